@@ -16,7 +16,7 @@ const ROOMS: &[(&str, u8, &[&str])] = &[
     ("common",      0, &[]),
     ("env",         0, &["common"]),
     ("protocol",    1, &["env", "common"]),
-    ("config",      1, &["common"]),
+    ("config",      1, &["env", "common"]),
     ("telemetry",   1, &["common"]),
     ("storage",     2, &["protocol", "config", "telemetry", "env", "common"]),
     ("machine",     2, &["env", "common"]),
@@ -257,6 +257,8 @@ const READ_AS: &[(&str, &[&str])] = &[
     ("advertised_for",           &["advertised.listeners"]),
     ("connection_overrides",     &["max.connections.per.ip.overrides"]),
     ("directories",              &["log.dir", "log.dirs"]),
+    ("cordoned_directories",     &["cordoned.log.dirs"]),
+    ("inter_broker",             &["inter.broker.listener.name", "security.inter.broker.protocol"]),
     ("flush_ms",                 &["log.flush.interval.ms"]),
     ("retention_ms",             &["log.retention.minutes", "log.retention.hours"]),
     ("segment_ms",               &["log.roll.ms", "log.roll.hours"]),
@@ -271,8 +273,6 @@ const READ_AS: &[(&str, &[&str])] = &[
 /// and no other brokers to copy from. Topics keep theirs for a cluster that has.
 const WITHOUT_MEANING: &[&str] = &[
     "controller.quorum.voters",
-    "inter.broker.listener.name",
-    "security.inter.broker.protocol",
     "errors.deadletterqueue.group.enable",
     "follower.replication.throttled.replicas",
     "leader.replication.throttled.replicas",
@@ -286,8 +286,7 @@ const WITHOUT_MEANING: &[&str] = &[
 ];
 
 /// Settings whose reader is being built.
-const WAITING: &[&str] =
-    &["flush.ms", "log.flush.interval.ms", "offsets.topic.compression.codec", "preallocate"];
+const WAITING: &[&str] = &["preallocate"];
 
 #[test]
 fn every_setting_that_is_honoured_has_a_reader_outside_config() {

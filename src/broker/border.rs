@@ -240,6 +240,7 @@ fn refusal_code(refusal: &Refusal) -> ErrorCode {
         Refusal::Twice(_) => ErrorCode::InvalidRequest,
         Refusal::Size(_) => ErrorCode::UnknownServerError,
         Refusal::NameTooLong => ErrorCode::InvalidTopicException,
+        Refusal::Cordoned(_) => ErrorCode::InvalidReplicaAssignment,
         Refusal::UnknownDirectory(_) => ErrorCode::LogDirNotFound,
     }
 }

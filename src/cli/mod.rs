@@ -81,12 +81,13 @@ pub fn parse(
         variables: around.variables.clone(),
         arguments: arguments.settings(),
         port: arguments.port,
+        files: around.files.clone(),
     };
     if let Some(path) = &arguments.config {
-        let text = around.files.read(path.as_ref()).map_err(|error| {
+        let bytes = around.files.read(path.as_ref()).map_err(|error| {
             Failure::failed(format!("cannot read the configuration: {error}")).at(path)
         })?;
-        sources.file = Some((path.clone(), String::from_utf8_lossy(&text).into_owned()));
+        sources.file = Some((path.clone(), bytes));
     }
     if arguments.ephemeral {
         let dir = around.ephemeral_dir.clone();

@@ -4,6 +4,7 @@
 mod ids;
 mod invariant;
 mod proof;
+mod token_bucket;
 mod txn_end;
 pub mod varint;
 
@@ -13,4 +14,5 @@ pub use ids::{
 };
 pub use invariant::broken_invariant;
 pub use proof::Proof;
+pub use token_bucket::{Quota, TokenBucket};
 pub use txn_end::TxnEnd;

@@ -4,6 +4,7 @@ use super::Values;
 use super::error::ConfigError;
 use super::key::{Dynamic, Key};
 use super::known;
+use super::providers::PROVIDERS;
 use super::rules::NO_CLEANER_THREAD;
 
 /// Whom dynamic broker values are for.
@@ -41,15 +42,24 @@ pub(super) fn check(level: Level, values: &Values) -> Result<(), ConfigError> {
          prefix",
         &|name, _| name.starts_with("ssl."),
     )?;
+    refuse(
+        "Config providers can be set only at the start, since any client could read the broker's \
+         files through them",
+        &|name, _| name == PROVIDERS,
+    )?;
     for (_, value, key) in known() {
         key.parse(value)?;
     }
     if level == Level::Broker {
         return Ok(());
     }
+    let is_for_all_listeners =
+        |key: &Key| known::LISTENER_KEYS.contains(&key.name) || key.name == "num.network.threads";
     refuse(
         "Cannot update these configs at default cluster level, broker id must be specified",
-        &|name, key| key.dynamic == Dynamic::PerBroker || name != key.name,
+        &|name, key| {
+            key.dynamic == Dynamic::PerBroker || (name != key.name && !is_for_all_listeners(key))
+        },
     )
 }
 

@@ -4,81 +4,53 @@
 use super::broker::{BrokerConfig, NodeKeys};
 use super::error::ConfigError;
 use super::key::Honour;
-use super::known;
-use super::properties;
+use super::notices::Notices;
+use super::providers::PROVIDERS;
 use super::source::{Origin, Statics};
+use super::{encoding, known, legacy, properties, providers, variables};
+use crate::env::{Files, SimFiles};
 
-/// What a node is started with. Reading files and the environment is the caller's.
-#[derive(Debug, Clone, Default)]
+/// What a node is started with.
+#[derive(Clone)]
 pub struct Sources {
-    /// Path as given, and text, of `server.properties`.
-    pub file: Option<(String, String)>,
+    /// Path as given, and content, of `server.properties`.
+    pub file: Option<(String, Vec<u8>)>,
     /// The environment; variables that are none of Ottla's are passed over.
     pub variables: Vec<(String, String)>,
     /// Arguments in their order: as written (`--port 9093`), key, value.
     pub arguments: Vec<(String, String, String)>,
     /// `--port`: stands over the port of the only client listener, whoever wrote it.
     pub port: Option<u16>,
+    /// Where the files are that settings refer to. They are only read.
+    pub files: Files,
 }
 
-/// What the operator should know about a configuration that works.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Notices {
-    /// Keys of Kafka that are not honoured yet.
-    pub not_honoured: Vec<String>,
-    /// Keys of Kafka that have nothing to tune here.
-    pub without_effect: Vec<String>,
-    /// Keys that nobody knows, with the nearest known name.
-    pub unknown: Vec<(String, Option<&'static str>)>,
-}
-
-/// Variables of the image's scripts that are no properties of the broker.
-const NOT_PROPERTIES: &[&str] = &[
-    "KAFKA_HEAP_OPTS",
-    "KAFKA_OPTS",
-    "KAFKA_JVM_PERFORMANCE_OPTS",
-    "KAFKA_GC_LOG_OPTS",
-    "KAFKA_JMX_OPTS",
-    "KAFKA_JMX_PORT",
-    "KAFKA_JMX_HOSTNAME",
-    "KAFKA_DEBUG",
-    "KAFKA_HOME",
-    "KAFKA_VERSION",
-];
-
-/// The property that an environment variable sets, by the image's rules: `KAFKA_` taken off, lower
-/// case, `___` is `-`, `__` is `_`, `_` is `.`.
-pub fn property_of_variable(name: &str) -> Option<String> {
-    if NOT_PROPERTIES.contains(&name) || name.starts_with("KAFKA_LOG4J_") {
-        return None;
+impl Default for Sources {
+    /// No settings, and no files.
+    fn default() -> Self {
+        let files = Files::Sim(SimFiles::default());
+        Self { file: None, variables: Vec::new(), arguments: Vec::new(), port: None, files }
     }
-    let rest = name.strip_prefix("KAFKA_")?.to_lowercase();
-    // From the longest run to the shortest, as the wrapper does, through signs no name has.
-    let plain = rest.replace("___", "\u{1}").replace("__", "\u{2}").replace('_', ".");
-    Some(plain.replace('\u{1}', "-").replace('\u{2}', "_"))
 }
 
 impl Sources {
-    fn statics(&self) -> Statics {
+    fn statics(&self) -> Result<Statics, ConfigError> {
         let mut statics = Statics::default();
-        if let Some((path, text)) = &self.file {
-            for (line, key, value) in properties::parse(text) {
-                statics.set(key, value, Origin::File { path: path.clone(), line });
+        if let Some((path, bytes)) = &self.file {
+            for (line, key, value) in properties::parse(&encoding::decode(path, bytes)?) {
+                // Text that was copied from a web page has no-break spaces around its keys.
+                statics.set(key.trim(), value, Origin::File { path: path.clone(), line });
             }
         }
-        for (name, value) in &self.variables {
-            let key = match name.as_str() {
-                "CLUSTER_ID" | "KAFKA_CLUSTER_ID" => Some("ottla.cluster.id".to_owned()),
-                name => property_of_variable(name),
-            };
-            if let Some(key) = key {
-                statics.set(key, value, Origin::Variable(name.clone()));
-            }
-        }
+        variables::apply(&mut statics, &self.variables);
+        self.apply_arguments(&mut statics);
+        Ok(statics)
+    }
+
+    pub(super) fn apply_arguments(&self, statics: &mut Statics) {
         for (argument, key, value) in &self.arguments {
             statics.set(key, value, Origin::Argument(argument.clone()));
         }
-        statics
     }
 }
 
@@ -87,10 +59,14 @@ impl Sources {
 /// # Errors
 /// The first thing that is wrong, with its place: [`ConfigError::At`].
 pub fn load(sources: &Sources) -> Result<(BrokerConfig, Notices), ConfigError> {
-    let mut statics = sources.statics();
-    let notices = judge(&statics)?;
-    if let Some(port) = sources.port {
-        set_port(&mut statics, port)?;
+    let mut statics = sources.statics()?;
+    let unresolved = providers::resolve(&mut statics, sources)?;
+    let overruled = legacy::keep_identity(&mut statics, sources);
+    check_identity_is_resolved(&statics, &unresolved, sources)?;
+    let notices = Notices { unresolved, overruled, ..judge(&statics)? };
+    match sources.port {
+        Some(port) => set_port(&mut statics, port)?,
+        None => variables::derive_listeners(&mut statics),
     }
     statics.fill_from_house();
     let config = BrokerConfig::from_statics(statics.clone()).map_err(|error| {
@@ -101,6 +77,26 @@ pub fn load(sources: &Sources) -> Result<(BrokerConfig, Notices), ConfigError> {
         }
     })?;
     Ok((config, notices))
+}
+
+/// A directory named after a variable that is missing would be begun as an empty node.
+fn check_identity_is_resolved(
+    statics: &Statics,
+    unresolved: &[String],
+    sources: &Sources,
+) -> Result<(), ConfigError> {
+    let mut identity = statics.iter().filter(|(name, _, _)| legacy::IDENTITY_KEYS.contains(name));
+    match identity.find(|(name, _, _)| unresolved.iter().any(|key| key == name)) {
+        Some((name, value, origin)) if !legacy::names_a_node(statics, sources) => {
+            Err(ConfigError::rule_with_hint(
+                format!("`{name}` has a variable that no config provider resolves: {value}"),
+                "set it; the providers are Kafka's EnvVarConfigProvider, FileConfigProvider and \
+                 DirectoryConfigProvider",
+            )
+            .at(origin))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Gives the only client listener another port, and its advertised address too, where that had the
@@ -170,53 +166,30 @@ fn unknown(name: &str) -> ConfigError {
 
 fn judge(statics: &Statics) -> Result<Notices, ConfigError> {
     let mut notices = Notices::default();
-    for (name, value, origin) in statics.iter() {
+    for (name, value, origin) in statics.iter().filter(|(name, _, _)| !name.starts_with(PROVIDERS))
+    {
         let Some(key) = known::broker_key(name) else {
-            match (known::is_of_a_plugin(name), origin) {
-                (true, _) => notices.not_honoured.push(name.to_owned()),
-                (false, Origin::Argument(_)) => return Err(unknown(name).at(origin)),
-                (false, _) if name.starts_with("ottla.") => return Err(unknown(name).at(origin)),
-                (false, _) => {
-                    notices.unknown.push((name.to_owned(), known::nearest_broker_key(name)));
-                }
+            let is_meant_for_us =
+                matches!(origin, Origin::Argument(_)) || name.starts_with("ottla.");
+            if is_meant_for_us && !known::is_of_a_plugin(name) {
+                return Err(unknown(name).at(origin));
             }
+            notices.add(name, None);
             continue;
         };
+        let is_default = value.trim().is_empty() || Some(value.trim()) == key.default_text();
         match key.honour {
-            Honour::Yes if name == key.name => {}
-            Honour::Yes | Honour::NotYet => notices.not_honoured.push(name.to_owned()),
-            Honour::NoEffect => notices.without_effect.push(name.to_owned()),
-            Honour::Refused(_) if value.is_empty() || Some(value) == key.default_text() => {}
+            Honour::Refused(_) if is_default => {}
             Honour::Refused(reason) => {
                 let reason = format!("`{name}` cannot be honoured: {reason}");
                 let hint = format!("take `{name}` out");
                 return Err(ConfigError::rule_with_hint(reason, hint).at(origin));
             }
+            Honour::Yes | Honour::NotYet | Honour::NoEffect => notices.add(name, Some(key)),
         }
-        if key.honour != Honour::Yes {
+        if key.honour != Honour::Yes || known::LISTENER_KEYS.contains(&key.name) {
             key.parse(value).map_err(|error| error.at(origin))?;
         }
     }
     Ok(notices)
-}
-
-impl Notices {
-    /// Says each kind in one line of the log, or nothing.
-    pub fn tell(&self) {
-        if !self.not_honoured.is_empty() || !self.without_effect.is_empty() {
-            tracing::warn!(
-                not_honoured_yet = self.not_honoured.join(","),
-                without_effect = self.without_effect.join(","),
-                "some settings of Kafka change nothing here"
-            );
-        }
-        if !self.unknown.is_empty() {
-            let names = self.unknown.iter().map(|(name, near)| match near {
-                Some(near) => format!("{name} (did you mean {near}?)"),
-                None => name.clone(),
-            });
-            let names = names.collect::<Vec<_>>().join(", ");
-            tracing::warn!(names, "unknown settings");
-        }
-    }
 }

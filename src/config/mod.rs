@@ -1,22 +1,27 @@
 //! The configuration: every key of Kafka 4.4 and Ottla's own, declared once in tables.
 //! Lives here: the tables ([`TopicConfig`], the families of [`BrokerConfig`]), the sources of
 //! static values, Kafka's rules and messages for values, what DescribeConfigs says.
-//! May not live here: I/O (a file's text comes as an argument), defaults or bounds said a second
-//! time, what a value does.
+//! May not live here: I/O other than reading what a start's settings refer to, defaults or bounds
+//! said a second time, what a value does.
 
 use std::collections::BTreeMap;
 
 mod broker;
+mod changes;
 mod describe;
 mod duration;
 mod dynamic;
+mod encoding;
 mod error;
 mod group;
 mod key;
 mod known;
+mod legacy;
 mod listeners;
 mod load;
+mod notices;
 mod properties;
+mod providers;
 mod rules;
 mod source;
 mod stored;
@@ -25,6 +30,7 @@ mod table;
 mod tests;
 pub mod topic;
 mod value;
+mod variables;
 
 #[cfg(test)]
 pub(crate) use broker::fields;
@@ -38,20 +44,23 @@ pub use error::ConfigError;
 pub use group::{GroupSettings, left_out as left_out_of_group, validate as validate_of_group};
 pub use key::{Dynamic, Fallback, Honour, Key, Kind, Parsed, Valid};
 pub use known::{broker_key, broker_keys, nearest_broker_key};
+pub use legacy::METADATA_DIR_NAME;
 pub use listeners::{EndPoint, Listeners, SecurityProtocol};
-pub use load::{Notices, Sources, load, property_of_variable};
+pub use load::{Sources, load};
+pub use notices::Notices;
 pub use source::{Origin, Statics};
 pub use stored::{Instead, LeftOut};
 pub use topic::TopicConfig;
 pub use value::{CleanupPolicy, CompressionType, MigrationPolicy, TimestampType};
+pub use variables::property_of_variable;
 
 /// Config values by name, as the metadata image keeps them for one resource.
 pub type Values = BTreeMap<String, String>;
 
-/// Fuzz target: any text as the lines of `server.properties`.
+/// Fuzz target: any bytes as the lines of `server.properties`.
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) fn fuzz_properties(data: &[u8]) {
-    let text = String::from_utf8_lossy(data);
-    let lines = text.lines().count().max(text.split('\r').count());
+    let Ok(text) = encoding::decode("server.properties", data) else { return };
+    let lines = text.lines().count();
     assert!(properties::parse(&text).iter().all(|(line, _, _)| *line <= lines + 1));
 }

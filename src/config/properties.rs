@@ -64,21 +64,33 @@ fn unescape(text: &str) -> String {
             Some('n') => plain.push('\n'),
             Some('r') => plain.push('\r'),
             Some('f') => plain.push('\u{c}'),
-            Some('u') => {
-                let code = rest.as_str().get(..4).and_then(|hex| u32::from_str_radix(hex, 16).ok());
-                match code.and_then(char::from_u32) {
-                    Some(c) => {
-                        plain.push(c);
-                        rest.nth(3);
-                    }
-                    None => plain.push('u'),
+            Some('u') => match unicode_escape(rest.as_str()) {
+                Some((c, after)) => {
+                    plain.push(c);
+                    rest = after.chars();
                 }
-            }
+                None => plain.push('u'),
+            },
             Some(other) => plain.push(other),
             None => {}
         }
     }
     plain
+}
+
+/// The character of the digits behind a `\u`, and the text after them. Java writes a character above
+/// U+FFFF as two escapes.
+fn unicode_escape(text: &str) -> Option<(char, &str)> {
+    fn unit(text: &str) -> Option<(u16, &str)> {
+        let (digits, rest) = text.split_at_checked(4)?;
+        Some((u16::from_str_radix(digits, 16).ok()?, rest))
+    }
+    let (first, rest) = unit(text)?;
+    if let Some(c) = char::from_u32(first.into()) {
+        return Some((c, rest));
+    }
+    let (second, rest) = unit(rest.strip_prefix("\\u")?)?;
+    Some((char::decode_utf16([first, second]).next()?.ok()?, rest))
 }
 
 #[cfg(test)]
@@ -92,7 +104,8 @@ mod tests {
     fn lines_are_read_as_java_reads_them() {
         type Settings = [(usize, &'static str, &'static str)];
         #[rustfmt::skip]
-        let table: [(&str, &Settings); 12] = [
+        let table: [(&str, &Settings); 13] = [
+            ("a=\\uD83D\\ude00!",      &[(1, "a", "\u{1f600}!")]),
             ("a=b",                    &[(1, "a", "b")]),
             ("  a = b  ",              &[(1, "a", "b  ")]),
             ("a:b",                    &[(1, "a", "b")]),

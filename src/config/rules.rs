@@ -127,7 +127,24 @@ fn check_logs(config: &BrokerConfig) -> Result<(), ConfigError> {
     if topic.flush_ms < 0 {
         return rule("log.flush.interval.ms must be greater than or equal to 0");
     }
+    check_cordons(config)?;
     check_cleaner(config)
+}
+
+fn check_cordons(config: &BrokerConfig) -> Result<(), ConfigError> {
+    let (cordoned, all) = (config.log.cordoned_directories(), config.log.directories());
+    let missing: Vec<_> = cordoned.iter().filter(|dir| !all.contains(dir)).cloned().collect();
+    if missing.iter().any(|dir| dir == "*") {
+        return rule("When cordoned.log.dirs is set to *, it must not contain other values");
+    }
+    if missing.is_empty() {
+        return Ok(());
+    }
+    rule(&format!(
+        "All entries in cordoned.log.dirs must be present in log.dirs or log.dir. Missing entries \
+         : {}",
+        missing.join(", ")
+    ))
 }
 
 /// How the value of the first key must stand to that of the second.
@@ -208,52 +225,6 @@ fn check_cleaner(config: &BrokerConfig) -> Result<(), ConfigError> {
     let Some(each_bytes) = each else { return rule(NO_CLEANER_THREAD) };
     if each_bytes <= 1 << 20 {
         return rule("log.cleaner.dedupe.buffer.size must be at least 1MB per cleaner thread.");
-    }
-    Ok(())
-}
-
-/// Threads that Kafka takes up while it runs, in steps of at most half or double.
-const THREADS: &[&str] = &[
-    "background.threads",
-    "num.io.threads",
-    "num.recovery.threads.per.data.dir",
-    "num.replica.fetchers",
-];
-
-/// Checks what may not change so far in one step.
-///
-/// # Errors
-/// [`ConfigError::Rule`] with Kafka's text.
-pub(super) fn check_change(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), ConfigError> {
-    let exception = "org.apache.kafka.common.config.ConfigException";
-    let refuse = |reason: String| {
-        rule(&format!(
-            "Invalid value {exception}: {reason} for configuration Invalid dynamic configuration"
-        ))
-    };
-    let (threads, current) = (after.cleaner.threads, before.cleaner.threads);
-    let step = match i64::from(threads) {
-        few if few < i64::from(current / 2) => Some("reduced to less than half"),
-        many if many > i64::from(current) * 2 => Some("increased to more than double"),
-        _ => None,
-    };
-    if let Some(step) = step {
-        return refuse(format!("Log cleaner threads cannot be {step} the current value {current}"));
-    }
-    for name in THREADS {
-        let (Some(wanted), Some(current)) = (after.number(name), before.number(name)) else {
-            continue;
-        };
-        let bound = match wanted {
-            few if few < current / 2 => "at least half",
-            many if many > current * 2 => "not be greater than double",
-            _ => continue,
-        };
-        let should = if bound.starts_with("not") { "should" } else { "should be" };
-        return refuse(format!(
-            "Dynamic thread count update validation failed for {name}={wanted}, value {should} \
-             {bound} the current value {current}"
-        ));
     }
     Ok(())
 }

@@ -81,6 +81,14 @@ impl Statics {
         }
     }
 
+    /// Makes `name` what it is in `other`, set or not.
+    pub(super) fn copy_from(&mut self, other: &Self, name: &str) {
+        match other.values.get(name) {
+            Some(entry) => self.values.insert(name.to_owned(), entry.clone()),
+            None => self.values.remove(name),
+        };
+    }
+
     pub fn has(&self, name: &str) -> bool {
         self.values.contains_key(name)
     }

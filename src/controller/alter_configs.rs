@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::bootstrap::{ELR_FEATURE, MIN_ISR};
+use super::cordon::{self, CORDONED_LOG_DIRS, supports_cordons};
 use super::create_topics::CONFIG_VALUE_BYTES_MAX;
 use super::error::{ConfigFault, Refusal, RequestFault, TooLarge};
 use super::machine::{Cx, Plan};
 use super::names;
-use super::request::{AlterConfigs, ConfigEdit, ConfigEdits, ConfigResult, ReplaceConfigs};
+use super::request::{
+    AlterConfigs, ConfigEdit, ConfigEdits, ConfigResult, Recipient, ReplaceConfigs,
+};
 use super::world::Proposed;
-use crate::common::BrokerId;
 use crate::metadata::{ConfigKind, ConfigResource, Configs, Image};
 use crate::protocol::records::metadata::{ConfigRecord, MetadataRecord};
 
@@ -107,7 +109,7 @@ fn plan_each(
 fn edits(
     image: &Image,
     ask: &ConfigEdits,
-    at: BrokerId,
+    at: Recipient,
     cx: &Cx<'_>,
 ) -> Result<Vec<MetadataRecord>, Refusal> {
     let operations = ask.operations()?;
@@ -117,13 +119,13 @@ fn edits(
     for (edit, operation) in ask.edits.iter().zip(operations) {
         change.apply(&resource, edit, operation, cx)?;
     }
-    change.into_records(image, &resource, &own, cx)
+    change.into_records(image, &resource, &own, at, cx)
 }
 
 fn replacement(
     image: &Image,
     ask: &ConfigEdits,
-    at: BrokerId,
+    at: Recipient,
     cx: &Cx<'_>,
 ) -> Result<Vec<MetadataRecord>, Refusal> {
     ask.operations()?;
@@ -135,7 +137,7 @@ fn replacement(
     }
     let gone = own.keys().filter(|key| !change.own.contains_key(*key)).cloned();
     change.deleted = gone.collect();
-    change.into_records(image, &resource, &own, cx)
+    change.into_records(image, &resource, &own, at, cx)
 }
 
 impl ConfigEdits {
@@ -166,7 +168,8 @@ impl ConfigEdits {
 }
 
 /// The resource named, where that name can be altered at all.
-fn resource(ask: &ConfigEdits, at: BrokerId) -> Result<ConfigResource, Refusal> {
+fn resource(ask: &ConfigEdits, at: Recipient) -> Result<ConfigResource, Refusal> {
+    let (Recipient::Broker(at) | Recipient::Controller(at)) = at;
     let name = ask.name.as_str();
     let kind = ConfigKind::from_number(ask.kind).ok_or(RequestFault::UnknownResource(ask.kind))?;
     match kind {
@@ -237,6 +240,7 @@ impl Change {
         image: &Image,
         resource: &ConfigResource,
         before: &Configs,
+        at: Recipient,
         cx: &Cx<'_>,
     ) -> Result<Vec<MetadataRecord>, Refusal> {
         if resource.kind == ConfigKind::Topic {
@@ -244,6 +248,15 @@ impl Change {
                 return Err(RequestFault::DefaultResource("topic").into());
             }
             names::check(&resource.name)?;
+        }
+        let mut names = self.set.iter().chain(&self.deleted);
+        if resource.kind == ConfigKind::Broker && names.any(|name| name == CORDONED_LOG_DIRS) {
+            if !supports_cordons(image) {
+                return Err(ConfigFault::CordonUnsupported.into());
+            }
+            if matches!(at, Recipient::Controller(_)) {
+                cordon::check_direct_change(before, &self.own)?;
+            }
         }
         let proposed =
             Proposed { settings: &self.own, set: &self.set, deleted: &self.deleted, image };

@@ -163,6 +163,16 @@ pub enum ConfigFault {
     MinIsrOfOneBroker,
     #[error("Cluster-level min.insync.replicas cannot be removed while ELR is enabled.")]
     MinIsrRemoved,
+    #[error(
+        "The cordoned.log.dirs configuration value cannot be set because it requires \
+         metadata.version >= 4.3-IV0"
+    )]
+    CordonUnsupported,
+    #[error(
+        "When updating cordoned.log.dirs via controllers,  the new value must be a subset of the \
+         current configuration value."
+    )]
+    CordonByController,
     #[error("Logger {0} does not exist!")]
     NoLogger(String),
     #[error(

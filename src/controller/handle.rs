@@ -59,6 +59,7 @@ asks! {
     AllocateProducerIds => AllocateProducerIds(Result<ProducerIdBlock, super::Refusal>);
     AssignDirectories   => AssignDirectories(Result<usize, super::Refusal>);
     FailDirectories     => FailDirectories(Result<bool, super::Refusal>);
+    CordonDirectories   => CordonDirectories(Result<(), super::Refusal>);
     UpdateFeatures      => UpdateFeatures(Result<(), super::Refusal>);
 }
 

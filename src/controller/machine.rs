@@ -105,6 +105,9 @@ impl Machine for Controller {
             }
             Request::AssignDirectories(ask) => assign_directories::plan(image, &ask, cx)
                 .into_decision(cx, Answer::AssignDirectories),
+            Request::CordonDirectories(ask) => {
+                super::cordon::plan(image, &ask).into_decision(cx, Answer::CordonDirectories)
+            }
             Request::FailDirectories(ask) => {
                 fail_directories::plan(image, &ask, cx).into_decision(cx, Answer::FailDirectories)
             }

@@ -12,6 +12,7 @@ mod assign_directories;
 mod auto_create;
 mod bootstrap;
 mod brokers;
+mod cordon;
 mod create_partitions;
 mod create_topics;
 mod delete_topics;
@@ -34,6 +35,7 @@ pub use alter_configs::{Operation, node_id};
 pub use bootstrap::{
     FEATURES, Feature, GROUP_FEATURE, Levels, METADATA_FEATURE, batch_of, bootstrap, fresh_levels,
 };
+pub use cordon::supports_cordons;
 pub use error::{
     AssignmentFault, BrokerFault, ConfigFault, FeatureFault, LevelFault, NameFault,
     PartitionsFault, PlacementFault, Refusal, RequestFault, TooLarge,

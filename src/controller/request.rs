@@ -21,6 +21,7 @@ pub enum Request {
     AllocateProducerIds(AllocateProducerIds),
     AssignDirectories(AssignDirectories),
     FailDirectories(FailDirectories),
+    CordonDirectories(CordonDirectories),
     UpdateFeatures(UpdateFeatures),
     /// From [`due`](crate::machine::Machine::due): a session is over.
     FenceSilent(BrokerId),
@@ -39,6 +40,7 @@ pub enum Answer {
     AllocateProducerIds(Result<ProducerIdBlock, Refusal>),
     AssignDirectories(Result<usize, Refusal>),
     FailDirectories(Result<bool, Refusal>),
+    CordonDirectories(Result<(), Refusal>),
     UpdateFeatures(Result<(), Refusal>),
     /// Nobody waits for it.
     Fenced,
@@ -137,7 +139,7 @@ pub struct TopicResult {
 #[derive(Debug, Clone)]
 pub struct AlterConfigs {
     /// The broker that took the request: configs of one broker are altered at that broker.
-    pub at: BrokerId,
+    pub at: Recipient,
     pub resources: Vec<ConfigEdits>,
     pub validate_only: bool,
 }
@@ -163,9 +165,16 @@ pub struct ConfigEdit {
 #[derive(Debug, Clone)]
 pub struct ReplaceConfigs {
     /// See [`AlterConfigs::at`].
-    pub at: BrokerId,
+    pub at: Recipient,
     pub resources: Vec<NewConfigs>,
     pub validate_only: bool,
+}
+
+/// The node that a client sent its request to, and in which role.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Recipient {
+    Broker(BrokerId),
+    Controller(BrokerId),
 }
 
 #[derive(Debug, Clone)]
@@ -249,6 +258,15 @@ pub struct FailDirectories {
     pub broker: BrokerId,
     pub broker_epoch: i64,
     pub failed: Vec<Uuid>,
+}
+
+/// All log directories of a broker that take no new replicas. Source: `CordonedLogDirs` of
+/// BrokerHeartbeat (key 63).
+#[derive(Debug, Clone)]
+pub struct CordonDirectories {
+    pub broker: BrokerId,
+    pub broker_epoch: i64,
+    pub cordoned: Vec<Uuid>,
 }
 
 /// Finalized levels of features that shall change, all or none. Source: UpdateFeatures (key 57).

@@ -40,7 +40,7 @@ pub enum Bound {
 }
 
 impl Net {
-    /// Takes `address` (port 0: a free one).
+    /// Takes `address` (port 0: a free one). `[::]` is every address, those of IPv4 too.
     ///
     /// # Errors
     /// What the system says, `AddrInUse` above all.
@@ -54,6 +54,9 @@ impl Net {
         // Connections inherit it: a peer whose machine is gone is found out, also where a silent
         // connection may last for ever.
         socket.set_keepalive(true)?;
+        if address.is_ipv6() && address.ip().is_unspecified() {
+            socket.set_only_v6(false)?;
+        }
         socket.bind(&address.into())?;
         socket.set_nonblocking(true)?;
         Ok(Bound::Real { socket, backlog })
@@ -136,7 +139,8 @@ impl Listener {
         };
         let (stream, peer) = listener.accept().await?;
         stream.set_nodelay(true)?;
-        Ok((Stream::Tcp(stream), peer))
+        // A socket for both families shows an IPv4 peer as `::ffff:a.b.c.d`.
+        Ok((Stream::Tcp(stream), SocketAddr::new(peer.ip().to_canonical(), peer.port())))
     }
 
     /// # Errors

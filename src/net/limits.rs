@@ -2,11 +2,14 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Notify;
+
+use super::ListenerInfo;
+use crate::common::{Quota, TokenBucket};
+use crate::env::Clock;
 
 /// Settings of one connection.
 #[derive(Debug, Clone, Copy)]
@@ -17,102 +20,173 @@ pub struct Limits {
     pub idle: Duration,
 }
 
-/// `max.connections`, `max.connections.per.ip` and its overrides, over all listeners.
+/// `max.connections` and `max.connection.creation.rate`, of the broker or of one listener.
+#[derive(Debug, Clone, Copy)]
+pub struct ConnectionLimit {
+    pub count: usize,
+    pub rate: Quota,
+}
+
+/// All limits on connections. A change concerns new connections; those that are open stay.
+#[derive(Debug, Clone)]
 pub struct ConnectionLimits {
-    all: Arc<Semaphore>,
-    all_max: usize,
-    /// What sets the number of all, for the log.
-    set_by: &'static str,
-    full_told: AtomicBool,
-    per_ip: usize,
-    per_ip_overrides: HashMap<IpAddr, usize>,
-    by_ip: Mutex<HashMap<IpAddr, usize>>,
+    /// How many the process has file descriptors for.
+    pub descriptors: usize,
+    pub broker: ConnectionLimit,
+    /// By name. A listener that is not here has the broker's limit as its own.
+    pub listeners: HashMap<Arc<str>, ConnectionLimit>,
+    /// The inter-broker listener, if there are others: clients must not be able to fill it up, so
+    /// only its own limit holds for it (KIP-402).
+    pub protected_listener: Option<Arc<str>>,
+    pub per_ip: usize,
+    pub per_ip_overrides: HashMap<IpAddr, usize>,
+    /// The longest that a rate holds up one connection.
+    pub delay_max: Duration,
 }
 
-/// A connection's place; dropping frees it.
-pub struct Place {
-    limits: Arc<ConnectionLimits>,
+/// Counts the connections of a node and keeps them within their [`ConnectionLimits`].
+pub struct ConnectionQuotas {
+    state: Mutex<State>,
+    /// A connection has ended, or the limits have changed.
+    vacancy: Notify,
+}
+
+struct State {
+    limits: ConnectionLimits,
+    /// The broker and the controller, by `is_controller`: in Kafka each counts for itself.
+    roles: [Usage; 2],
+    by_ip: HashMap<(bool, IpAddr), usize>,
+    listeners: HashMap<Arc<str>, Usage>,
+    /// The number of connections at which the log last said that no more fit.
+    warned_at: Option<usize>,
+}
+
+#[derive(Default)]
+struct Usage {
+    count: usize,
+    creations: TokenBucket,
+}
+
+/// A connection's share of the limits; dropping frees it.
+pub struct ConnectionSlot {
+    quotas: Arc<ConnectionQuotas>,
+    listener: Arc<ListenerInfo>,
     ip: IpAddr,
-    _permit: OwnedSemaphorePermit,
 }
 
-impl ConnectionLimits {
-    /// - `all`: how many there may be, and what says so.
-    pub fn new(
-        (all, set_by): (usize, &'static str),
-        per_ip: usize,
-        per_ip_overrides: HashMap<IpAddr, usize>,
-    ) -> Arc<Self> {
-        let all_max = all.min(Semaphore::MAX_PERMITS);
-        let (all, full_told) = (Arc::new(Semaphore::new(all_max)), AtomicBool::new(false));
-        let by_ip = Mutex::default();
-        Arc::new(Self { all, all_max, set_by, full_told, per_ip, per_ip_overrides, by_ip })
+impl ConnectionQuotas {
+    pub fn new(limits: ConnectionLimits) -> Arc<Self> {
+        let (roles, by_ip, listeners) = Default::default();
+        let state = Mutex::new(State { limits, roles, by_ip, listeners, warned_at: None });
+        Arc::new(Self { state, vacancy: Notify::new() })
     }
 
-    /// Waits for a place among all connections: at the limit, accepting stops, as Kafka's does.
-    pub async fn permit(&self) -> OwnedSemaphorePermit {
-        if let Ok(permit) = self.all.clone().try_acquire_owned() {
-            if self.all.available_permits() > self.all_max / 8 {
-                self.full_told.store(false, Ordering::Relaxed);
-            }
-            return permit;
+    pub fn configure(&self, limits: ConnectionLimits) {
+        self.state().limits = limits;
+        self.vacancy.notify_waiters();
+    }
+
+    /// Waits until the rates and counts allow another connection, as Kafka's acceptor does. Returns
+    /// `None` when `ip` has as many as it may have: that one is to be closed at once.
+    pub async fn acquire(
+        self: &Arc<Self>,
+        listener: &Arc<ListenerInfo>,
+        ip: IpAddr,
+        clock: &Clock,
+    ) -> Option<ConnectionSlot> {
+        let delay = self.state().record_creation(listener, clock.now().0);
+        if !delay.is_zero() {
+            clock.sleep(delay).await;
         }
-        // Once, until a good part of them has gone: at the limit each one that ends lets one in.
-        if !self.full_told.swap(true, Ordering::Relaxed) {
-            let (connections, set_by) = (self.all_max, self.set_by);
+        loop {
+            let vacancy = self.vacancy.notified();
+            {
+                let mut state = self.state();
+                let Some(set_by) = state.limit_reached(listener) else {
+                    let slot =
+                        || ConnectionSlot { quotas: self.clone(), listener: listener.clone(), ip };
+                    return state.enter(listener, ip).then(slot);
+                };
+                state.warn_once(set_by);
+            }
+            vacancy.await;
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    fn total(&self) -> usize {
+        self.roles.iter().map(|role| role.count).sum()
+    }
+
+    /// What a connection of this listener is counted in, each with the limit that it has to keep.
+    fn usages(&mut self, listener: &ListenerInfo) -> [(&mut Usage, Option<ConnectionLimit>); 2] {
+        let (limits, name) = (&self.limits, &listener.name);
+        let own = limits.listeners.get(name).copied().unwrap_or(limits.broker);
+        let shared = (limits.protected_listener.as_ref() != Some(name)).then_some(limits.broker);
+        [
+            (&mut self.roles[usize::from(listener.is_controller)], shared),
+            (self.listeners.entry(name.clone()).or_default(), Some(own)),
+        ]
+    }
+
+    fn record_creation(&mut self, listener: &ListenerInfo, now: Duration) -> Duration {
+        let usages = self.usages(listener).into_iter();
+        let delays =
+            usages.filter_map(|(usage, limit)| Some(usage.creations.record(1.0, limit?.rate, now)));
+        delays.max().unwrap_or_default().min(self.limits.delay_max)
+    }
+
+    /// The setting that allows no further connection now, if there is one.
+    fn limit_reached(&mut self, listener: &ListenerInfo) -> Option<&'static str> {
+        if self.total() >= self.limits.descriptors {
+            return Some("ulimit -n");
+        }
+        let mut usages = self.usages(listener).into_iter();
+        usages
+            .any(|(usage, limit)| limit.is_some_and(|limit| usage.count >= limit.count))
+            .then_some("max.connections")
+    }
+
+    fn warn_once(&mut self, set_by: &str) {
+        let connections = self.total();
+        if self.warned_at.replace(connections).is_none() {
             tracing::warn!(
                 connections,
                 set_by,
                 "no more connections fit, new ones wait for others to end"
             );
         }
-        let permit = self.all.clone().acquire_owned().await;
-        permit.unwrap_or_else(|_| {
-            crate::common::broken_invariant("net", "never closed", "connection semaphore closed")
-        })
     }
 
-    /// `None` when `ip` has as many connections as it may: Kafka closes the new one at once.
-    pub fn enter(self: &Arc<Self>, ip: IpAddr, permit: OwnedSemaphorePermit) -> Option<Place> {
-        let max = self.per_ip_overrides.get(&ip).copied().unwrap_or(self.per_ip);
-        let mut by_ip = self.by_ip.lock().unwrap_or_else(PoisonError::into_inner);
-        let count = by_ip.get(&ip).copied().unwrap_or_default();
+    fn enter(&mut self, listener: &ListenerInfo, ip: IpAddr) -> bool {
+        let max = self.limits.per_ip_overrides.get(&ip).copied().unwrap_or(self.limits.per_ip);
+        let count = self.by_ip.get(&(listener.is_controller, ip)).copied().unwrap_or_default();
         if count >= max {
-            return None;
+            return false;
         }
-        by_ip.insert(ip, count + 1);
-        Some(Place { limits: self.clone(), ip, _permit: permit })
+        self.by_ip.insert((listener.is_controller, ip), count + 1);
+        self.usages(listener).into_iter().for_each(|(usage, _)| usage.count += 1);
+        // At the limit each one that ends lets one in, so the warning waits until many have gone.
+        let total = self.total();
+        self.warned_at.take_if(|full| total < *full - *full / 8);
+        true
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        let mut by_ip = self.limits.by_ip.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(count) = by_ip.get_mut(&self.ip) {
-            *count -= 1;
-            if *count == 0 {
-                by_ip.remove(&self.ip);
-            }
+        let mut state = self.quotas.state();
+        let key = (self.listener.is_controller, self.ip);
+        if let Some(count @ 2..) = state.by_ip.remove(&key) {
+            state.by_ip.insert(key, count - 1);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn an_address_gets_its_own_limit_and_its_places_back() {
-        let (one, two) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([127, 0, 0, 2]));
-        let limits = ConnectionLimits::new((10, "a test"), 1, HashMap::from([(two, 2)]));
-        let first = limits.enter(one, limits.permit().await);
-        assert!(first.is_some());
-        assert!(limits.enter(one, limits.permit().await).is_none());
-        let others =
-            [limits.enter(two, limits.permit().await), limits.enter(two, limits.permit().await)];
-        assert!(others.iter().all(Option::is_some));
-        drop(first);
-        assert!(limits.enter(one, limits.permit().await).is_some());
-        assert_eq!(limits.all.available_permits(), 8);
+        state.usages(&self.listener).into_iter().for_each(|(usage, _)| usage.count -= 1);
+        drop(state);
+        self.quotas.vacancy.notify_waiters();
     }
 }

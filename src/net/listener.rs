@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use super::connection::{Connection, Shared};
 use super::events::{AcceptFailed, ConnectionAccepted, ConnectionRefused};
-use super::limits::ConnectionLimits;
+use super::limits::ConnectionQuotas;
 use super::{ListenerInfo, Service};
 use crate::env::{Env, Listener};
 use crate::telemetry::Event as _;
@@ -30,6 +30,12 @@ impl Default for Stop {
 }
 
 impl Stop {
+    /// A stop for one listener alone, whose connections are counted in this one.
+    #[must_use]
+    pub fn for_listener(&self) -> Self {
+        Self { phase: watch::Sender::new(false), open: self.open.clone() }
+    }
+
     /// Nothing new is accepted or started; Produces in flight still get their answers.
     pub fn begin(&self) {
         self.phase.send_replace(true);
@@ -70,22 +76,22 @@ pub async fn serve<S: Service>(
     info: Arc<ListenerInfo>,
     service: Arc<S>,
     shared: Arc<Shared>,
-    limits: Arc<ConnectionLimits>,
+    quotas: Arc<ConnectionQuotas>,
 ) {
     let begun = shared.stop.clone();
     let mut begun = std::pin::pin!(begun.begun());
     loop {
         let accepted = async {
-            let accepted = listener.accept().await?;
+            let (stream, peer) = listener.accept().await?;
             // In this order, as in Kafka: a listener that nobody calls takes no place from others.
-            Ok((accepted, limits.permit().await))
+            Ok((stream, peer, quotas.acquire(&info, peer.ip(), &shared.env.clock).await))
         };
         let accepted: io::Result<_> = tokio::select! {
             biased;
             () = &mut begun => return,
             accepted = accepted => accepted,
         };
-        let ((stream, peer), permit) = match accepted {
+        let (stream, peer, slot) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
                 let (listener, limits) = (&info.name, &shared.warn_limits);
@@ -95,7 +101,7 @@ pub async fn serve<S: Service>(
                 continue;
             }
         };
-        let Some(place) = limits.enter(peer.ip(), permit) else {
+        let Some(slot) = slot else {
             let (listener, limits) = (&info.name, &shared.warn_limits);
             let now = shared.env.clock.now();
             ConnectionRefused { listener, peer, limits, now }.tell(&shared.metrics);
@@ -107,7 +113,7 @@ pub async fn serve<S: Service>(
         let open = shared.stop.enter();
         spawn(&shared.env, info.is_controller, async move {
             connection.run().await;
-            drop((place, open));
+            drop((slot, open));
         });
     }
 }

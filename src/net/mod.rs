@@ -29,7 +29,7 @@ use crate::security::Session;
 
 pub use connection::Shared;
 pub use events::WarnLimits;
-pub use limits::{ConnectionLimits, Limits};
+pub use limits::{ConnectionLimit, ConnectionLimits, ConnectionQuotas, Limits};
 pub use listener::{Stop, serve};
 pub use memory::{Charge, RequestMemory};
 

@@ -16,6 +16,7 @@ use crate::coordinator::txn::{FreshIds, TxnCoordinator};
 use crate::env::Env;
 use crate::machine::Journal;
 use crate::metadata::{GROUP_TOPIC, TXN_TOPIC};
+use crate::protocol::batch::Compression;
 use crate::replica::{PartitionJournal, Replicas};
 use crate::telemetry::Metrics;
 
@@ -57,11 +58,13 @@ impl Coordinators {
         let now = config.load();
         let group = Arc::new(ArcSwap::from_pointee(now.group.clone()));
         let txn = Arc::new(ArcSwap::from_pointee(now.txn.clone()));
+        // The configuration has refused every number that is no codec.
+        let codec = Compression::from_id(now.group.offsets_topic_compression_codec as u8);
         let groups = Arc::new(GroupCoordinator::new(
             env.clone(),
             id,
             group.clone(),
-            journals(replicas, GROUP_TOPIC),
+            journals(replicas, GROUP_TOPIC, codec.unwrap_or_default()),
             told(metrics.clone()),
         ));
         let markers = TxnMarkers {
@@ -76,7 +79,7 @@ impl Coordinators {
             env.clone(),
             id,
             txn.clone(),
-            journals(replicas, TXN_TOPIC),
+            journals(replicas, TXN_TOPIC, Compression::None),
             fresh(producer_ids.clone()),
             Arc::new(markers.clone()),
         ));
@@ -102,10 +105,11 @@ fn fresh(ids: Arc<ProducerIds>) -> FreshIds {
 }
 
 /// The partitions of a coordinator's topic, as its machines write to them.
-fn journals(replicas: &Arc<Replicas>, topic: &'static str) -> Journals {
+fn journals(replicas: &Arc<Replicas>, topic: &'static str, compression: Compression) -> Journals {
     let replicas = replicas.clone();
     Box::new(move |index| {
         let partition = replicas.partition(topic, index)?;
-        Some(Arc::new(PartitionJournal::new(replicas.clone(), partition)) as Arc<dyn Journal>)
+        let journal = PartitionJournal::new(replicas.clone(), partition);
+        Some(Arc::new(journal.with_compression(compression)) as Arc<dyn Journal>)
     })
 }

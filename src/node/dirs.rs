@@ -215,7 +215,6 @@ pub fn open(
     }
     let options = LogDirOptions {
         open_segments_max: descriptors::segments_max(config.log.directories().len()),
-        producer_expiration_ms: i64::from(config.log.producer_id_expiration_ms),
         reserve_bytes: config.ottla.disk_reserve_bytes.map(i64::unsigned_abs),
         is_kafkas: matches!(imported, Some(import::Imported::Cluster(_))),
     };
@@ -248,6 +247,7 @@ pub fn replicas(
         },
         fetch_bytes_max: config.network.fetch_max_bytes,
         session_slots: super::session_slots(config),
+        directories: super::settings::directories(config),
         dead_dirs,
         on_dir_failed: Box::new(move |dir, was_last| end_without(&tasks, dir, was_last, &parent)),
     };

@@ -15,6 +15,8 @@ use crate::storage::{OperatorFault, StorageError};
 pub enum NodeError {
     #[error("cannot listen on {address}: {source}")]
     Bind { address: String, source: io::Error },
+    #[error("HTTP: {0}")]
+    Http(Box<NodeError>),
     #[error("cannot resolve `{address}`: {source}")]
     Resolve { address: String, source: io::Error },
     #[error("log directories `{one}` and `{other}` have the same id: one is a copy of the other")]
@@ -58,8 +60,12 @@ impl NodeError {
     pub fn into_failure(self) -> Failure {
         let failure = Failure::failed(&self);
         match &self {
+            Self::Http(_) => failure.hint(
+                "give another `--http-port` (`ottla.http.port`), 0 for a free one or -1 for none; \
+                 the address is `ottla.http.host`",
+            ),
             Self::Bind { source, .. } if source.kind() == io::ErrorKind::AddrInUse => failure
-                .hint("another program listens there; give another `--port`, or 0 for a free one"),
+                .hint("another program listens there; change `listeners` or `--port` (0: a free one)"),
             Self::Bind { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {
                 failure.hint("ports below 1024 need privileges; give another `--port`")
             }

@@ -1,7 +1,7 @@
 //! The node's ports: taken first, so that they are known and registered, opened last.
 
 use std::io::ErrorKind;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use super::error::NodeError;
@@ -16,30 +16,47 @@ pub struct Taken {
     /// One per address of the host's name: some clients try IPv6 first.
     pub bound: Vec<Bound>,
     pub address: SocketAddr,
-    security_protocol: i16,
+    pub endpoint: EndPoint,
 }
 
 /// Takes the ports of all listeners, the clients' first.
 pub fn take(config: &BrokerConfig, env: &Env) -> Result<Vec<Taken>, NodeError> {
-    let listeners = &config.listeners;
-    let clients = listeners.client.iter().map(|endpoint| (endpoint, false));
-    let controllers = listeners.controller.iter().map(|endpoint| (endpoint, true));
-    clients
-        .chain(controllers)
-        .map(|(endpoint, is_controller)| one(endpoint, is_controller, env))
-        .collect()
+    let all = config.listeners.client.iter().chain(&config.listeners.controller);
+    all.map(|endpoint| take_one(endpoint, config, env)).collect()
 }
 
-fn one(endpoint: &EndPoint, is_controller: bool, env: &Env) -> Result<Taken, NodeError> {
-    let (bound, address) = bind(&endpoint.host, endpoint.port, env)?;
+/// Takes the port of one of the listeners of `config`.
+pub fn take_one(endpoint: &EndPoint, config: &BrokerConfig, env: &Env) -> Result<Taken, NodeError> {
+    let (listeners, port) = (&config.listeners, endpoint.port);
+    let mut all = listeners.client.iter().chain(&listeners.controller);
+    // Two listeners may share a port, one for each family of addresses.
+    let (bound, address) = match port != 0 && all.any(|it| it != endpoint && it.port == port) {
+        true => bind_each_address(&endpoint.host, port, env)?,
+        false => bind(&endpoint.host, port, env)?,
+    };
+    let is_controller = listeners.controller.contains(endpoint);
     let info = ListenerInfo { name: endpoint.name.as_str().into(), is_controller };
-    let security_protocol = endpoint.protocol as i16;
-    Ok(Taken { info: Arc::new(info), bound, address, security_protocol })
+    Ok(Taken { info: Arc::new(info), bound, address, endpoint: endpoint.clone() })
 }
 
-/// Takes `host:port` on every address of the name; an empty host is every address of the machine.
-/// Port 0 is a free one, the same on all.
+/// Takes `host:port` with one socket at least. As in Java, `0.0.0.0` and the empty host are every
+/// address of the machine, those of IPv6 too where it has any. Port 0 is a free one.
 pub fn bind(host: &str, port: u16, env: &Env) -> Result<(Vec<Bound>, SocketAddr), NodeError> {
+    if matches!(host, "" | "0.0.0.0")
+        && let Ok(bound) = env.net.bind((Ipv6Addr::UNSPECIFIED, port).into())
+        && let Ok(address) = bound.local_addr()
+    {
+        return Ok((vec![bound], (Ipv4Addr::UNSPECIFIED, address.port()).into()));
+    }
+    bind_each_address(host, port, env)
+}
+
+/// Takes the same port on every address that the name has.
+fn bind_each_address(
+    host: &str,
+    port: u16,
+    env: &Env,
+) -> Result<(Vec<Bound>, SocketAddr), NodeError> {
     let shown = format!("{}:{port}", if host.is_empty() { "0.0.0.0" } else { host });
     let wrong = |source| NodeError::Bind { address: shown.clone(), source };
     let (mut taken, mut first, mut failed) = (Vec::new(), None::<SocketAddr>, None);
@@ -51,7 +68,7 @@ pub fn bind(host: &str, port: u16, env: &Env) -> Result<(Vec<Bound>, SocketAddr)
                 taken.push(bound);
             }
             // A machine without IPv6 still resolves names to it.
-            Err(error) if error.kind() == ErrorKind::AddrNotAvailable => failed = Some(error),
+            Err(error) if error.kind() != ErrorKind::AddrInUse => failed = Some(error),
             Err(error) => return Err(wrong(error)),
         }
     }
@@ -91,7 +108,7 @@ pub fn advertised(config: &BrokerConfig, taken: &[Taken], env: &Env) -> Advertis
             name: listener.info.name.clone(),
             host: host.into(),
             port,
-            security_protocol: listener.security_protocol,
+            security_protocol: listener.endpoint.protocol as i16,
         })
     };
     let of = |is_controller: bool| {
@@ -107,5 +124,29 @@ fn own_host(env: &Env) -> String {
     match env.net.resolve(&name, 0) {
         Ok(addresses) if !addresses.is_empty() => name,
         _ => "localhost".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::env::{Clock, Files, Net, Random, Tasks};
+
+    #[tokio::test]
+    async fn the_wildcard_serves_both_families_and_shows_each_peer_in_its_own() {
+        let (clock, random, files) = (Clock::real(), Random::seeded(1), Files::Real);
+        let env =
+            Env { clock, random, files, net: Net::Real { backlog: 8 }, tasks: Tasks::current() };
+        // Not every machine has IPv6.
+        let loopbacks = ["127.0.0.1:0", "[::1]:0"].map(|text| text.parse::<SocketAddr>().unwrap());
+        for mut loopback in loopbacks.into_iter().filter(|address| env.net.bind(*address).is_ok()) {
+            for host in ["", "0.0.0.0"] {
+                let (mut bound, address) = bind(host, 0, &env).unwrap();
+                let listener = bound.remove(0).listen().unwrap();
+                loopback.set_port(address.port());
+                let _client = env.net.connect(&loopback.to_string()).await.unwrap();
+                assert_eq!(listener.accept().await.unwrap().1.ip(), loopback.ip());
+            }
+        }
     }
 }

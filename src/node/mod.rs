@@ -2,10 +2,12 @@
 //! Lives here: the start and the end of a node. May not live here: protocol or storage logic.
 
 mod coordinators;
+mod cordon;
 mod descriptors;
 mod dirs;
 mod error;
 mod gauges;
+mod http_port;
 mod import;
 mod life;
 mod listeners;
@@ -15,7 +17,11 @@ mod quorum;
 mod reconfigure;
 mod settings;
 #[cfg(test)]
+mod settings_tests;
+#[cfg(test)]
 mod sim;
+#[cfg(test)]
+mod testing;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -23,6 +29,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use tokio::sync::Notify;
 
 use crate::broker::{Broker, Dispatch, RequestCounters};
 use crate::cli::{Run, TopicSpec};
@@ -32,13 +39,15 @@ use crate::controller::{CreateTopics, NewTopic, PlacementFault, Refusal, check_t
 use crate::env::Env;
 use crate::http;
 use crate::metadata::{Delta, Image};
-use crate::net::{RequestMemory, Stop};
+use crate::net::RequestMemory;
 use crate::replica::{Cleaner, Intervals, Replicas};
 use crate::security::Authorizer;
 use crate::storage::LogDir;
 use crate::telemetry::Metrics;
 
 use coordinators::Coordinators;
+use http_port::HttpPort;
+use ports::Ports;
 use reconfigure::{Part, Reconfiguration};
 
 pub use error::NodeError;
@@ -52,7 +61,7 @@ pub struct Node {
     env: Env,
     broker: Arc<Broker>,
     metadata: quorum::MetadataSide,
-    stop: Stop,
+    ports: Arc<Ports>,
     http: Option<http::Server>,
     draining: Arc<AtomicBool>,
     ready_line: String,
@@ -69,10 +78,7 @@ impl Node {
         let Run { config, topics, is_ephemeral, .. } = run;
         let metrics = Arc::new(Metrics::new());
         let taken = listeners::take(&config, &env)?;
-        let http_taken = match config.ottla.http_port {
-            -1 => None,
-            port => Some(listeners::bind(&config.ottla.http_host, port as u16, &env)?),
-        };
+        let http_port = HttpPort::take(&config, &env)?;
         let opened = dirs::open(&config, &env, |image| check_topics(&config, &topics, image))?;
         let dirs::OpenedDirs { dirs, dead, metadata, imported } = opened;
         let cluster_id: Arc<str> = dirs[0].cluster_id().into();
@@ -92,7 +98,7 @@ impl Node {
         drop(image);
         let coordinators = Coordinators::new(&env, &live, id, &metadata, (&metrics, &replicas));
         let cleaner = Cleaner::start(replicas.clone(), config.cleaner.clone());
-        subscribe(&live, &metadata, (&replicas, cleaner), &coordinators);
+        let port_changes = subscribe(&live, &metadata, (&replicas, cleaner), &coordinators);
         if !metadata.is_fresh {
             registration.previous_broker_epoch =
                 last_epoch.filter(|_| replicas.was_clean()).unwrap_or(-1);
@@ -122,16 +128,16 @@ impl Node {
         env.tasks.spawn_data(replicas.clone().keep_house(intervals(&config)));
         env.tasks.spawn_data(dirs::keep(replicas, &metadata.handle, id));
         let draining = Arc::new(AtomicBool::new(false));
-        let stop = Stop::default();
         let frames = RequestMemory::new(config.network.queued_max_request_bytes);
         let publisher = metadata.publisher.clone();
         gauges::register(&metrics, publisher, frames.clone(), draining.clone());
-        ports::open(taken, &broker, &config, &stop, frames)?;
-        let http_address = http_taken.as_ref().map(|(_, address)| address.to_string());
-        let http = ports::open_http(http_taken, &env, &metrics, &draining)?;
+        cordon::start(&broker).await;
+        let ports = Ports::open(taken, &broker, frames, port_changes)?;
+        let http = http_port.map(|port| port.open((&config, &env), &metrics, &draining));
+        let (http, http_address) = http.transpose()?.unzip();
         let ready_line = ready_line(&broker, &told.to_clients, http_address, &config);
         let ephemeral = is_ephemeral.then(|| PathBuf::from(&config.log.directories()[0]));
-        Ok(Self { env, broker, metadata, stop, http, draining, ready_line, ephemeral })
+        Ok(Self { env, broker, metadata, ports, http, draining, ready_line, ephemeral })
     }
 
     /// `ottla ready {…}`: the one line on stdout, for whoever started the node.
@@ -161,9 +167,9 @@ impl Node {
         let clock = &self.env.clock;
         let deadline = clock.deadline_in(grace);
         self.draining.store(true, Ordering::Relaxed);
-        self.stop.begin();
-        if clock.until(deadline, self.stop.drained()).await.is_none() {
-            let connections = self.stop.connections();
+        let stop = self.ports.close();
+        if clock.until(deadline, stop.drained()).await.is_none() {
+            let connections = stop.connections();
             tracing::warn!(?grace, connections, "grace is over, stopping with work left");
         }
         if let Some(http) = self.http {
@@ -188,13 +194,14 @@ impl Node {
     }
 }
 
-/// Who lives by the metadata, in the fixed order: configs, replicas, coordinators.
+/// Who lives by the metadata, in the fixed order: configs, replicas, coordinators. The ports open
+/// later: the result tells them of changes.
 fn subscribe(
     live: &Arc<ArcSwap<BrokerConfig>>,
     metadata: &quorum::MetadataSide,
     (replicas, cleaner): (&Arc<Replicas>, Arc<Cleaner>),
     coordinators: &Coordinators,
-) {
+) -> Arc<Notify> {
     let mut reconfiguration = Reconfiguration::new(live.clone());
     coordinators.cells.subscribe(&mut reconfiguration);
     reconfiguration.subscribe(Part::Cleaner, move |changed| {
@@ -204,11 +211,19 @@ fn subscribe(
     reconfiguration.subscribe(Part::TopicDefaults, move |changed| {
         configured.set_topic_defaults(changed.config.topic_defaults.clone(), changed.image);
     });
+    let configured = replicas.clone();
+    reconfiguration.subscribe(Part::Directories, move |changed| {
+        configured.configure_directories(settings::directories(changed.config));
+    });
+    let port_changes = Arc::new(Notify::new());
+    let ports = port_changes.clone();
+    reconfiguration.subscribe(Part::Ports, move |_| ports.notify_one());
     reconfiguration.begin(&metadata.publisher);
     let following = replicas.clone();
     metadata.publisher.subscribe(move |delta: &Delta| following.publish(delta));
     metadata.publisher.subscribe((*coordinators.groups).clone());
     metadata.publisher.subscribe((*coordinators.txns).clone());
+    port_changes
 }
 
 /// Refuses the topics that could not be created, while nothing has changed yet.
@@ -285,7 +300,7 @@ fn intervals(config: &BrokerConfig) -> Intervals {
 fn ready_line(
     broker: &Broker,
     endpoints: &[crate::metadata::Endpoint],
-    http: Option<String>,
+    http: Option<std::net::SocketAddr>,
     config: &BrokerConfig,
 ) -> String {
     let bootstrap = endpoints.first().map(|one| format!("{}:{}", one.host, one.port));

@@ -1,71 +1,177 @@
-//! The ports of a node, once everything behind them works.
+//! The open listeners of a node, which follow `listeners` and the connection limits as they change.
 
-use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::Notify;
+use tokio::task::JoinHandle;
 
 use super::error::NodeError;
-use super::{listeners, settings};
+use super::listeners::{self, Taken};
+use super::settings;
 use crate::broker::{Broker, Dispatch};
-use crate::config::BrokerConfig;
-use crate::env::{Bound, Env};
-use crate::http;
-use crate::net::{self, RequestMemory, Stop, WarnLimits};
-use crate::telemetry::Metrics;
+use crate::config::{BrokerConfig, EndPoint};
+use crate::net::{self, ConnectionQuotas, RequestMemory, Stop, WarnLimits};
 
 /// What decoded requests of all connections may take together.
 const DECODED_BYTES_MAX: i64 = 128 << 20;
 /// Answers that their peers have not taken yet, of all connections.
 const ANSWERS_BYTES_MAX: i64 = 64 << 20;
 
-/// Opens the ports: from here on a client that connects is served.
-pub fn open(
-    taken: Vec<listeners::Taken>,
-    broker: &Arc<Broker>,
-    config: &BrokerConfig,
-    stop: &Stop,
+/// The listeners that are open, and what their connections share.
+pub struct Ports {
+    broker: Arc<Broker>,
+    dispatch: Arc<Dispatch>,
+    quotas: Arc<ConnectionQuotas>,
     frames: RequestMemory,
-) -> Result<(), NodeError> {
-    let shared = Arc::new(net::Shared {
-        env: broker.env.clone(),
-        limits: settings::connection(config),
-        frames,
-        decoded: RequestMemory::new(DECODED_BYTES_MAX),
-        answers: RequestMemory::new(ANSWERS_BYTES_MAX),
-        metrics: broker.metrics.clone(),
-        warn_limits: WarnLimits::default(),
-        stop: stop.clone(),
-    });
-    let limits = settings::connections(config, &broker.env.net);
-    let dispatch = Arc::new(Dispatch::new(broker.clone()));
-    for listener in taken {
-        for bound in listener.bound {
-            let address = listener.address.to_string();
-            let open = bound.listen();
-            let open = open.map_err(|source| NodeError::Bind { address, source })?;
-            let (info, service) = (listener.info.clone(), dispatch.clone());
-            let serving = net::serve(open, info, service, shared.clone(), limits.clone());
-            broker.env.tasks.spawn_data(serving);
-        }
-    }
-    Ok(())
+    decoded: RequestMemory,
+    answers: RequestMemory,
+    /// Counts the connections of all listeners.
+    stop: Stop,
+    /// `None` once the node stops.
+    open: Mutex<Option<Vec<OpenListener>>>,
 }
 
-pub fn open_http(
-    taken: Option<(Vec<Bound>, SocketAddr)>,
-    env: &Env,
-    metrics: &Arc<Metrics>,
-    draining: &Arc<AtomicBool>,
-) -> Result<Option<http::Server>, NodeError> {
-    let Some((bound, address)) = taken else { return Ok(None) };
-    let Some(first) = bound.into_iter().next() else { return Ok(None) };
-    let listener = first.listen();
-    let listener =
-        listener.map_err(|source| NodeError::Bind { address: address.to_string(), source })?;
-    let draining = draining.clone();
-    let probe = Arc::new(move || match draining.load(Ordering::Relaxed) {
-        false => http::Health { is_ready: true, phase: "running" },
-        true => http::Health { is_ready: false, phase: "draining" },
-    });
-    Ok(Some(http::serve(listener, env, metrics.clone(), probe)))
+struct OpenListener {
+    endpoint: EndPoint,
+    is_controller: bool,
+    stop: Stop,
+    acceptors: Vec<JoinHandle<()>>,
+}
+
+impl Ports {
+    /// Opens the ports: from here on a client that connects is served.
+    /// - `taken`: the listeners of the static configuration.
+    /// - `changes`: notified when the listeners or limits of the live configuration have changed.
+    pub fn open(
+        taken: Vec<Taken>,
+        broker: &Arc<Broker>,
+        frames: RequestMemory,
+        changes: Arc<Notify>,
+    ) -> Result<Arc<Self>, NodeError> {
+        let config = broker.config.load_full();
+        let ports = Arc::new(Self {
+            broker: broker.clone(),
+            dispatch: Arc::new(Dispatch::new(broker.clone())),
+            quotas: ConnectionQuotas::new(settings::connections(&config, &broker.env.net)),
+            frames,
+            decoded: RequestMemory::new(DECODED_BYTES_MAX),
+            answers: RequestMemory::new(ANSWERS_BYTES_MAX),
+            stop: Stop::default(),
+            open: Mutex::new(Some(Vec::new())),
+        });
+        for listener in taken {
+            if ports.stays(&listener.endpoint, listener.info.is_controller, &config) {
+                ports.listen(listener, &config)?;
+            }
+        }
+        ports.open_added(&config);
+        broker.env.tasks.spawn_data(ports.clone().follow(changes));
+        Ok(ports)
+    }
+
+    /// Ends all listeners. The result tells when their connections have ended too.
+    pub fn close(&self) -> &Stop {
+        self.stop.begin();
+        self.listeners().take().into_iter().flatten().for_each(|listener| listener.stop.begin());
+        &self.stop
+    }
+
+    async fn follow(self: Arc<Self>, changes: Arc<Notify>) {
+        loop {
+            tokio::select! {
+                biased;
+                () = self.stop.begun() => return,
+                () = changes.notified() => {}
+            }
+            let (ports, config) = (self.clone(), self.broker.config.load_full());
+            for removed in self.close_removed(&config) {
+                // Another listener may be about to take its port.
+                for acceptor in removed.acceptors {
+                    let _ = acceptor.await;
+                }
+                tracing::info!(listener = %removed.endpoint, "listener closed");
+            }
+            // Both look up host names, which may take seconds.
+            let reconfigured = self.broker.env.tasks.spawn_blocking(move || {
+                ports.quotas.configure(settings::connections(&config, &ports.broker.env.net));
+                ports.open_added(&config);
+            });
+            if let Err(error) = reconfigured.await {
+                tracing::error!(%error, "the listeners could not be reconfigured");
+            }
+        }
+    }
+
+    /// A node registers its addresses once, at its start. As in Kafka, a listener that others are
+    /// sent to therefore keeps its static address, whatever is set later.
+    fn stays(&self, endpoint: &EndPoint, is_controller: bool, config: &BrokerConfig) -> bool {
+        let listeners = &config.listeners;
+        if listeners.client.contains(endpoint) || listeners.controller.contains(endpoint) {
+            return true;
+        }
+        let image = self.broker.image();
+        let mut registered = image.broker(self.broker.id).into_iter().flat_map(|it| &it.endpoints);
+        let is_advertised = is_controller || registered.any(|it| *it.name == *endpoint.name);
+        if is_advertised {
+            tracing::warn!(
+                listener = %endpoint,
+                "an advertised listener stays as it is; change it in the static settings and restart"
+            );
+        }
+        is_advertised
+    }
+
+    fn close_removed(&self, config: &BrokerConfig) -> Vec<OpenListener> {
+        let mut open = self.listeners();
+        let Some(open) = open.as_mut() else { return Vec::new() };
+        let removed = open.extract_if(.., |it| !self.stays(&it.endpoint, it.is_controller, config));
+        removed.inspect(|listener| listener.stop.begin()).collect()
+    }
+
+    /// A listener that cannot be opened costs only itself: the setting is stored by now, and a node
+    /// that stopped over it could not be reached to take it back.
+    fn open_added(&self, config: &BrokerConfig) {
+        for endpoint in &config.listeners.client {
+            if self.listeners().iter().flatten().any(|open| open.endpoint.name == endpoint.name) {
+                continue;
+            }
+            let taken = listeners::take_one(endpoint, config, &self.broker.env);
+            match taken.and_then(|taken| self.listen(taken, config)) {
+                Ok(()) => tracing::info!(listener = %endpoint, "listener opened"),
+                Err(error) => tracing::error!(listener = %endpoint, %error, "listener not opened"),
+            }
+        }
+    }
+
+    fn listen(&self, taken: Taken, config: &BrokerConfig) -> Result<(), NodeError> {
+        let Taken { endpoint, info, bound, address } = taken;
+        let sockets: Result<Vec<_>, _> = bound.into_iter().map(|bound| bound.listen()).collect();
+        let sockets =
+            sockets.map_err(|source| NodeError::Bind { address: address.to_string(), source })?;
+        let stop = self.stop.for_listener();
+        let shared = Arc::new(net::Shared {
+            env: self.broker.env.clone(),
+            limits: settings::connection(config),
+            frames: self.frames.clone(),
+            decoded: self.decoded.clone(),
+            answers: self.answers.clone(),
+            metrics: self.broker.metrics.clone(),
+            warn_limits: WarnLimits::default(),
+            stop: stop.clone(),
+        });
+        let mut open = self.listeners();
+        let Some(open) = open.as_mut() else { return Ok(()) };
+        let accept = |socket| {
+            let (info, service) = (info.clone(), self.dispatch.clone());
+            let serving = net::serve(socket, info, service, shared.clone(), self.quotas.clone());
+            self.broker.env.tasks.spawn_data(serving)
+        };
+        let acceptors = sockets.into_iter().map(accept).collect();
+        open.push(OpenListener { endpoint, is_controller: info.is_controller, stop, acceptors });
+        Ok(())
+    }
+
+    fn listeners(&self) -> MutexGuard<'_, Option<Vec<OpenListener>>> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }

@@ -20,8 +20,7 @@ use crate::metadata::{Broker, Endpoint, Image, Publisher};
 use crate::quorum::{Quorum, QuorumConfig, QuorumError, Writes, end_process};
 use crate::storage::{Identity, OperatorFault, StorageError, TakenDir};
 
-/// Directory of the quorum's log, below the metadata directory.
-pub const DIR_NAME: &str = "__ottla_metadata";
+pub use crate::config::METADATA_DIR_NAME as DIR_NAME;
 
 /// Records of one batch at most, of those that a log begins with.
 const FIRST_RECORDS: usize = 500;

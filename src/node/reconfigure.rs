@@ -16,19 +16,33 @@ use crate::metadata::{Delta, Image, Publisher};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Part {
     Cleaner,
+    Directories,
     Groups,
+    Ports,
     Transactions,
     TopicDefaults,
 }
 
 impl Part {
-    pub const ALL: &'static [Self] =
-        &[Self::Cleaner, Self::Groups, Self::Transactions, Self::TopicDefaults];
+    pub const ALL: &'static [Self] = &[
+        Self::Cleaner,
+        Self::Directories,
+        Self::Groups,
+        Self::Ports,
+        Self::Transactions,
+        Self::TopicDefaults,
+    ];
 
     /// Whether the two configurations differ in it.
     fn differs(self, one: &BrokerConfig, other: &BrokerConfig) -> bool {
         match self {
             Self::Cleaner => one.cleaner != other.cleaner,
+            Self::Directories => settings::directories(one) != settings::directories(other),
+            Self::Ports => {
+                one.network != other.network
+                    || one.listeners != other.listeners
+                    || one.listener_limits().ne(other.listener_limits())
+            }
             Self::Groups => one.group != other.group,
             Self::Transactions => one.txn != other.txn,
             Self::TopicDefaults => one.topic_defaults != other.topic_defaults,
@@ -110,7 +124,7 @@ mod tests {
             (_, Kind::Boolean) => (now == "false").to_string(),
             (_, Kind::Double) => "0.25".to_owned(),
             (_, Kind::Int | Kind::Long | Kind::Short) => match now.parse::<i64>().unwrap() {
-                most if most > 1 << 30 => (most - 1).to_string(),
+                most if most > 1 << 30 => (most / 2).to_string(),
                 few => (few + 1).to_string(),
             },
             _ => special(key.name).to_owned(),
@@ -121,6 +135,7 @@ mod tests {
         match name {
             "listeners" => "PLAINTEXT://localhost:9092,OTHER://localhost:9094",
             "max.connections.per.ip.overrides" => "127.0.0.1:7",
+            "cordoned.log.dirs" => "*",
             name => panic!("which other value may {name} have?"),
         }
     }
@@ -134,23 +149,17 @@ mod tests {
         }
     }
 
-    /// Settings whose subscriber is being built.
-    const WAITING: &[&str] = &[
-        "listeners",
-        "max.connections",
-        "max.connections.per.ip",
-        "max.connections.per.ip.overrides",
-        "num.recovery.threads.per.data.dir",
-        "producer.id.expiration.ms",
-    ];
-
     #[test]
     fn every_dynamic_setting_that_is_honoured_is_taken_up_by_somebody() {
         let before = BrokerConfig::default();
         let mut problems = Vec::new();
         for key in honoured_keys().filter(|key| key.dynamic != Dynamic::ReadOnly) {
-            // Alone it changes nothing: it says what the names of listeners mean.
-            if key.name == "listener.security.protocol.map" {
+            // The first only says what the names of listeners mean. The second is for recoveries, so
+            // the next start takes it up, as in Kafka.
+            if matches!(
+                key.name,
+                "listener.security.protocol.map" | "num.recovery.threads.per.data.dir"
+            ) {
                 continue;
             }
             let beside = beside(key.name).into_iter().map(|(name, value)| (name, value.to_owned()));
@@ -160,12 +169,8 @@ mod tests {
                 .collect();
             let (after, left_out) = before.with_dynamic(&Values::new(), &own);
             problems.extend(left_out.iter().map(ToString::to_string));
-            let is_taken_up = Part::ALL.iter().any(|part| part.differs(&before, &after));
-            let waits = WAITING.contains(&key.name);
-            match (is_taken_up, waits) {
-                (false, false) => problems.push(format!("{}: nobody is told of it", key.name)),
-                (true, true) => problems.push(format!("{}: take it out of WAITING", key.name)),
-                _ => {}
+            if !Part::ALL.iter().any(|part| part.differs(&before, &after)) {
+                problems.push(format!("{}: nobody is told of it", key.name));
             }
         }
         assert!(problems.is_empty(), "{problems:#?}");

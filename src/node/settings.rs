@@ -2,15 +2,15 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use super::descriptors;
-use crate::common::BrokerId;
+use crate::common::{BrokerId, Quota};
 use crate::config::{BrokerConfig, Values};
 use crate::env::Net;
 use crate::metadata::{ConfigResource, Delta, Image};
-use crate::net::{ConnectionLimits, Limits};
+use crate::net::{ConnectionLimit, ConnectionLimits, Limits};
+use crate::replica::DirectorySettings;
 
 /// Longer than any connection lives.
 const NEVER: Duration = Duration::from_secs(i32::MAX as u64);
@@ -25,18 +25,51 @@ pub fn connection(config: &BrokerConfig) -> Limits {
     }
 }
 
-pub fn connections(config: &BrokerConfig, net: &Net) -> Arc<ConnectionLimits> {
+pub fn connections(config: &BrokerConfig, net: &Net) -> ConnectionLimits {
     let network = &config.network;
     let overrides = network.connection_overrides().unwrap_or_default();
     let resolved = overrides.into_iter().flat_map(|(host, max)| {
-        let addresses = net.resolve(&host, 0).into_iter().flatten();
+        let addresses = net.resolve(host.trim_matches(['[', ']']), 0).inspect_err(|error| {
+            tracing::warn!(host, %error, "a host of max.connections.per.ip.overrides is unknown");
+        });
+        let addresses = addresses.into_iter().flatten();
         addresses.map(move |address| (address.ip(), max.max(0) as usize)).collect::<Vec<_>>()
     });
-    let overrides: HashMap<IpAddr, usize> = resolved.collect();
-    let (all, per_ip) = (network.max_connections, network.max_connections_per_ip);
-    let wanted = (all.max(0) as usize, "max.connections");
-    let fitting = (descriptors::connections_max(config.log.directories().len()), "ulimit -n");
-    ConnectionLimits::new(wanted.min(fitting), per_ip.max(0) as usize, overrides)
+    let per_ip_overrides: HashMap<IpAddr, usize> = resolved.collect();
+    let (windows, seconds) = (network.quota_window_num, network.quota_window_size_seconds);
+    let limit = |[count, rate]: [i64; 2]| ConnectionLimit {
+        count: count as usize,
+        rate: quota(rate, windows, seconds),
+    };
+    let listeners = &config.listeners;
+    ConnectionLimits {
+        descriptors: descriptors::connections_max(config.log.directories().len()),
+        broker: limit(
+            [network.max_connections, network.max_connection_creation_rate].map(i64::from),
+        ),
+        listeners: config.listener_limits().map(|(name, own)| (name.into(), limit(own))).collect(),
+        protected_listener: (listeners.client.len() > 1)
+            .then(|| listeners.inter_broker.as_str().into()),
+        per_ip: network.max_connections_per_ip as usize,
+        per_ip_overrides,
+        delay_max: Duration::from_secs(seconds as u64),
+    }
+}
+
+pub fn directories(config: &BrokerConfig) -> DirectorySettings {
+    let log = &config.log;
+    let (windows, seconds) = (log.move_quota_window_num, log.move_quota_window_size_seconds);
+    DirectorySettings {
+        cordoned: log.cordoned_directories().iter().map(Into::into).collect(),
+        move_quota: quota(log.move_bytes_per_second, windows, seconds),
+        producer_expiration_ms: log.producer_id_expiration_ms.into(),
+    }
+}
+
+/// Kafka divides what was used by the length of all windows but one, so that much may come at once.
+fn quota(per_second: i64, windows: i32, window_seconds: i32) -> Quota {
+    let burst = Duration::from_secs((windows - 1).max(1) as u64 * window_seconds as u64);
+    Quota { per_second: per_second as f64, burst }
 }
 
 /// `config` with the dynamic values of `image` in place of its own; what is wrong there is told once
@@ -46,11 +79,12 @@ pub fn with_dynamic(config: &BrokerConfig, image: &Image) -> BrokerConfig {
         image.configs(&resource).map(|own| (**own).clone()).unwrap_or_default()
     };
     let own = values(ConfigResource::broker(BrokerId(config.node.node_id)));
-    let (config, refused) = config.with_dynamic(&values(ConfigResource::all_brokers()), &own);
+    let (changed, refused) = config.with_dynamic(&values(ConfigResource::all_brokers()), &own);
     for error in refused {
         tracing::warn!(%error, "dynamic config value left out");
     }
-    config
+    changed.notices_since(config).tell();
+    changed
 }
 
 /// Whether the step changes a config of brokers.

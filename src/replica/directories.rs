@@ -83,6 +83,7 @@ pub(super) fn open(
         let now_ms = env.clock.wall_ms();
         let threads = config.recovery_threads;
         let loading = Loading { last_broker_epoch, now_ms, threads, config: &cell };
+        logs.set_producer_expiration(config.directories.producer_expiration_ms);
         let found = match logs.load(&loading) {
             Ok(found) => found,
             Err(StorageError::Disk(error)) => {
@@ -180,6 +181,7 @@ pub struct DirDescription {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OnlineDir {
     pub space: Space,
+    pub is_cordoned: bool,
     /// By partition.
     pub logs: Vec<LogDescription>,
 }
@@ -239,7 +241,10 @@ impl Replicas {
                 return DirDescription { path, online: None };
             }
             match self.env().files.space(dir.logs.path()) {
-                Ok(space) => DirDescription { path, online: Some(OnlineDir { space, logs }) },
+                Ok(space) => DirDescription {
+                    path,
+                    online: Some(OnlineDir { space, is_cordoned: self.is_cordoned(at), logs }),
+                },
                 Err(error) => {
                     self.fail_dir(at, &error.to_string());
                     DirDescription { path, online: None }
@@ -274,14 +279,16 @@ impl Replicas {
     }
 
     /// The directory asked for, else the one that the image assigned, else the working one with
-    /// the fewest logs.
+    /// the fewest logs. A cordoned one is the last resort: the controller may not have known yet.
     pub(super) fn dir_for(&self, assigned: Uuid, asked: Option<usize>) -> usize {
         let works = |dir: &usize| !self.is_offline(*dir);
         if let Some(dir) = asked.or_else(|| self.dir_with_id(assigned)).filter(works) {
             return dir;
         }
         let held = |at: usize| self.dirs[at].held.load(Ordering::Relaxed);
-        (0..self.dirs.len()).min_by_key(|at| (self.is_offline(*at), held(*at))).unwrap_or(NO_DIR)
+        (0..self.dirs.len())
+            .min_by_key(|at| (self.is_offline(*at), self.is_cordoned(*at), held(*at)))
+            .unwrap_or(NO_DIR)
     }
 
     /// Takes what is on disk of a replica, and finishes a move that was cut off between its two

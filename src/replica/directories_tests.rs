@@ -364,3 +364,19 @@ fn a_setting_that_cannot_be_read_does_not_hide_that_a_log_is_compacted() {
     }
     assert!(opening_config(&TopicConfig::default(), &image, &name(0)).compacted);
 }
+
+#[tokio::test(start_paused = true)]
+async fn silent_producers_are_forgotten_by_the_expiration_that_holds_now() {
+    let node = Node::with_topic(&[]);
+    node.put(sequenced(9, 1, 0, 3)).await;
+    for (producer_expiration_ms, remembered) in [(60_001, 1), (60_000, 0)] {
+        let mut settings = node.replicas.config.directories.clone();
+        settings.producer_expiration_ms = producer_expiration_ms;
+        node.replicas.configure_directories(settings);
+        node.partition(0).locked(|state, _| {
+            let log = state.log().unwrap();
+            log.expire_producers(NOW_MS + 60_000);
+            assert_eq!(log.producers().iter().count(), remembered);
+        });
+    }
+}

@@ -51,6 +51,8 @@ pub enum Refusal {
     NameTooLong,
     #[error("`{0}` is not one of this node's log directories")]
     UnknownDirectory(String),
+    #[error("Log directory {0} is cordoned")]
+    Cordoned(String),
     /// A size that is none, in bytes.
     #[error("{0} is no size")]
     Size(i32),

@@ -38,6 +38,7 @@ struct Schedule {
     checkpoints: Instant,
     producers: Instant,
     flush: Option<Instant>,
+    last_flush_round: Instant,
 }
 
 impl Schedule {
@@ -49,6 +50,7 @@ impl Schedule {
             checkpoints: start + every.checkpoints,
             producers: start + every.producers,
             flush: every.flush.map(|_| after_delay),
+            last_flush_round: start,
         }
     }
 
@@ -72,7 +74,10 @@ impl Schedule {
             retention: due(&mut self.retention, every.retention),
             checkpoints: due(&mut self.checkpoints, every.checkpoints),
             producers: due(&mut self.producers, every.producers),
-            flush: flush.is_some_and(|(at, interval)| due(at, interval)),
+            flush: flush.is_some_and(|(at, interval)| due(at, interval)).then(|| FlushRound {
+                previous: std::mem::replace(&mut self.last_flush_round, now),
+                now,
+            }),
         }
     }
 }
@@ -109,11 +114,9 @@ impl Replicas {
                 });
             }
         }
-        if work.flush {
-            for partition in self.partitions() {
-                if partition.locked(|state, _| state.unflushed_records > 0) {
-                    self.flush_soon(&partition, Until::End);
-                }
+        if let Some(round) = work.flush {
+            for partition in self.partitions().iter().filter(|it| it.take_flush_by_age(round)) {
+                self.flush_soon(partition, Until::End);
             }
         }
         if work.checkpoints {
@@ -268,10 +271,31 @@ struct Work {
     retention: bool,
     checkpoints: bool,
     producers: bool,
-    flush: bool,
+    flush: Option<FlushRound>,
+}
+
+/// When the logs are looked through for `flush.ms`, and when they were before.
+#[derive(Clone, Copy)]
+struct FlushRound {
+    previous: Instant,
+    now: Instant,
 }
 
 impl Partition {
+    /// Whether `flush.ms` asks for a flush in this round; if so, its time begins anew.
+    fn take_flush_by_age(&self, round: FlushRound) -> bool {
+        let interval = Duration::from_millis(self.config.load().flush_ms.max(0) as u64);
+        self.locked(|state, _| {
+            // A log that no round has seen was made after the previous one.
+            let last_flush = state.last_flush.get_or_insert(round.previous);
+            let is_due = state.unflushed_records > 0 && round.now - *last_flush >= interval;
+            if is_due {
+                *last_flush = round.now;
+            }
+            is_due
+        })
+    }
+
     /// Of the log in directory `dir`, be it a future one: it has no other there.
     fn checkpoint_row(&self, dir: usize) -> Option<CheckpointRow> {
         self.locked(|state, _| {

@@ -14,8 +14,8 @@ use crate::machine::{
     ProducerFault, ReadEntry, Write,
 };
 use crate::protocol::batch::{
-    BatchBuilder, BatchError, BatchHeader, CheckedBatch, EndTxnMarker, Producer, Record, batches,
-    records,
+    BatchBuilder, BatchError, BatchHeader, CheckedBatch, Codec, Compression, EndTxnMarker,
+    Producer, Record, batches, records,
 };
 use crate::storage::{Appended, ClientFault, Log, StorageError};
 
@@ -23,11 +23,18 @@ use crate::storage::{Appended, ClientFault, Log, StorageError};
 pub struct PartitionJournal {
     replicas: Arc<Replicas>,
     partition: Arc<Partition>,
+    compression: Compression,
 }
 
 impl PartitionJournal {
     pub fn new(replicas: Arc<Replicas>, partition: Arc<Partition>) -> Self {
-        Self { replicas, partition }
+        Self { replicas, partition, compression: Compression::None }
+    }
+
+    /// Compresses what is appended, but for markers, which Kafka never compresses.
+    #[must_use]
+    pub fn with_compression(self, compression: Compression) -> Self {
+        Self { compression, ..self }
     }
 
     pub fn name(&self) -> TopicPartition {
@@ -62,7 +69,7 @@ impl Journal for PartitionJournal {
         batch: Batch,
     ) -> Result<Offset, JournalError> {
         let now_ms = self.replicas.env().clock.wall_ms();
-        let (batch, write) = (encode(expected_base, &batch), batch.write);
+        let (batch, write) = (encode(expected_base, &batch, self.compression), batch.write);
         let config = self.partition.config.load();
         let (result, flush, failure) = self.partition.locked(|state, wakes| {
             if !state.role.leads || state.role.epoch != LeaderEpoch(epoch) {
@@ -180,8 +187,8 @@ fn producer_fault(error: &StorageError) -> Option<ProducerFault> {
     }
 }
 
-fn encode(base_offset: Offset, batch: &Batch) -> CheckedBatch {
-    let mut builder = BatchBuilder::new(base_offset);
+fn encode(base_offset: Offset, batch: &Batch, compression: Compression) -> CheckedBatch {
+    let mut builder = BatchBuilder::new(base_offset).codec(Codec::of(compression));
     let timestamp = batch.timestamp_ms;
     match batch.write {
         Write::Plain => {}

@@ -120,3 +120,17 @@ async fn what_a_producer_may_not_write_leaves_the_journal_as_it_was() {
     assert_eq!(journal.append(0, 4, write(1, Proof::Unneeded)), refused(ProducerFault::StaleEpoch));
     assert_eq!(journal.end_offset(), 4);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_journal_writes_with_its_codec_and_reads_all_codecs() {
+    let node = Node::with_topic(&[]);
+    let journal = || PartitionJournal::new(node.replicas.clone(), node.partition(0));
+    for (offset, compression) in (0..).zip(Compression::ALL) {
+        journal().with_compression(compression).append(0, offset, plain(&["a"])).unwrap();
+        let stored = node.partition(0).look(|log| log.read(offset, offset + 1, 0, true));
+        let header = BatchHeader::parse(&stored.unwrap().unwrap().read().unwrap()).unwrap();
+        assert_eq!(header.attributes & 7, i16::from(compression.id()));
+    }
+    let records = journal().read(0, 1 << 20).unwrap().into_iter().map(|entry| entry.record);
+    assert_eq!(records.collect::<Vec<_>>(), vec![Some(record("a")); 5]);
+}

@@ -69,8 +69,8 @@ impl Replicas {
     /// or remembers it for a partition that is not here yet. Blocks on the disk.
     ///
     /// # Errors
-    /// [`Refusal::NameTooLong`], [`Refusal::UnknownDirectory`], [`ReplicaError::Offline`], and
-    /// `UnknownPartition` or `NotLeader` where it was only remembered.
+    /// [`Refusal::NameTooLong`], [`Refusal::UnknownDirectory`], [`Refusal::Cordoned`],
+    /// [`ReplicaError::Offline`], and `UnknownPartition` or `NotLeader` where it was only remembered.
     pub fn move_replica(&self, name: &TopicPartition, path: &str) -> Result<(), ReplicaError> {
         if !LogDir::has_room_for_future(name) {
             return Err(Refusal::NameTooLong.into());
@@ -82,6 +82,9 @@ impl Replicas {
             None if !is_dead => return Err(Refusal::UnknownDirectory(path.to_owned()).into()),
             _ => return Err(ReplicaError::Offline),
         };
+        if self.is_cordoned(dir) {
+            return Err(Refusal::Cordoned(path.to_owned()).into());
+        }
         let mut unclaimed = self.publishing();
         let topic = self.topic(&name.topic);
         let replica = topic.ok_or_else(ReplicaError::unknown);
@@ -154,8 +157,13 @@ impl Replicas {
                     false => is_told = false,
                 }
             }
-            let mut again = false;
+            let (mut again, mut pause) = (false, (!is_told).then_some(RETRY));
             for partition in self.moving() {
+                let throttle = self.throttle_moves(0);
+                if !throttle.is_zero() {
+                    (again, pause) = (false, Some(throttle.min(RETRY)));
+                    break;
+                }
                 let replicas = self.clone();
                 let step = move || replicas.step_move(&partition);
                 match self.env().tasks.spawn_blocking(step).await {
@@ -170,11 +178,11 @@ impl Replicas {
                 continue;
             }
             let due = self.moves_due.notified();
-            match is_told {
-                true => due.await,
-                false => {
+            match pause {
+                None => due.await,
+                Some(pause) => {
                     let clock = &self.env().clock;
-                    clock.until(clock.deadline_in(RETRY), due).await;
+                    clock.until(clock.deadline_in(pause), due).await;
                 }
             }
         }
@@ -243,6 +251,7 @@ impl Replicas {
         if bytes.is_empty() {
             return self.caught_up(partition);
         }
+        self.throttle_moves(bytes.len());
         partition.locked(|state, _| match &mut state.future {
             Some(coming) => coming.log.append_copied(&bytes, now_ms).map_err(future),
             None => Ok(()),

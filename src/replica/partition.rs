@@ -87,6 +87,8 @@ pub(super) struct State {
     pub gone: bool,
     /// Records appended since the last flush was asked for.
     pub unflushed_records: i64,
+    /// What `flush.ms` counts from.
+    pub last_flush: Option<crate::env::Instant>,
     /// A segment was sealed and not yet flushed.
     pub rolled: bool,
     /// The log could not be made so far.
@@ -154,6 +156,7 @@ impl Partition {
             waiters: Waiters::default(),
             gone: false,
             unflushed_records: 0,
+            last_flush: None,
             rolled: false,
         };
         Self {

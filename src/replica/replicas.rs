@@ -11,12 +11,13 @@ use tokio::sync::Notify;
 use uuid::Uuid;
 
 use super::directories::{self, Opened, Unclaimed};
+use super::directory_settings::DirectorySettings;
 use super::flusher::{Flusher, OnFailure, Until};
 use super::housekeeping::Deleted;
 use super::partition::{FutureLog, Left, Partition};
 use super::session::Sessions;
 use super::topics::{Topic, TopicRef};
-use crate::common::{BrokerId, TopicId, TopicName, TopicPartition};
+use crate::common::{BrokerId, TokenBucket, TopicId, TopicName, TopicPartition};
 use crate::config::TopicConfig;
 use crate::env::{DiskReaders, Env, Instant};
 use crate::metadata::Image;
@@ -40,6 +41,8 @@ pub struct ReplicasConfig {
     pub fetch_bytes_max: i32,
     /// `max.incremental.fetch.session.cache.slots`
     pub session_slots: usize,
+    /// Those of the start; see [`Replicas::configure_directories`].
+    pub directories: DirectorySettings,
     /// Log directories that could not be opened, as absolute paths.
     pub dead_dirs: Vec<String>,
     /// Called when a log directory has failed; the second value: it was the last one.
@@ -53,6 +56,9 @@ pub struct Replicas {
     metrics: Arc<Metrics>,
     pub(super) defaults: ArcSwap<TopicConfig>,
     pub(super) dirs: Vec<Dir>,
+    pub(super) directory_settings: ArcSwap<DirectorySettings>,
+    /// What moves between directories have copied, for their throttle.
+    pub(super) moved_bytes: Mutex<TokenBucket>,
     pub(super) topics: ArcSwap<Topics>,
     /// One change of `topics` at a time.
     pub(super) publishing: Mutex<Unclaimed>,
@@ -173,6 +179,8 @@ impl Replicas {
             disk_readers: DiskReaders::new(env.tasks.clone()),
             topics: ArcSwap::from_pointee(Topics::new(&env)),
             dirs,
+            directory_settings: ArcSwap::from_pointee(config.directories.clone()),
+            moved_bytes: Mutex::default(),
             moves_due: Notify::new(),
             publishing: Mutex::new(unclaimed),
             dirs_changed: AtomicBool::new(false),

@@ -74,6 +74,14 @@ impl Node {
             recovery_threads: 1,
             fetch_bytes_max: 57_671_680,
             session_slots: 10,
+            directories: DirectorySettings {
+                cordoned: Vec::new(),
+                move_quota: crate::common::Quota {
+                    per_second: f64::MAX,
+                    burst: Duration::from_secs(1),
+                },
+                producer_expiration_ms: 86_400_000,
+            },
             dead_dirs: dead.iter().map(|path| (*path).to_owned()).collect(),
             on_dir_failed: Box::new(move |_, last| failed.lock().unwrap().push(last)),
         };
@@ -281,6 +289,7 @@ pub fn word(error: &ReplicaError) -> &'static str {
             Refusal::Size(_) => "size",
             Refusal::Deleted => "deleted",
             Refusal::NameTooLong => "name",
+            Refusal::Cordoned(_) => "cordoned",
             Refusal::UnknownDirectory(_) => "unknown dir",
         },
     }

@@ -457,7 +457,7 @@ pub(super) fn rebuild_producers(
         if let Some(producers) = snapshot::decode(&bytes) {
             log.producers = Producers::at(*offset);
             producers.into_iter().for_each(|(id, producer)| log.producers.restore(id, producer));
-            log.producers.expire(now_ms, shared.producer_expiration_ms);
+            log.expire_producers(now_ms);
             recall(log, *offset)?;
             break;
         }

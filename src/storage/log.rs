@@ -5,6 +5,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use arc_swap::ArcSwap;
 
@@ -57,7 +58,7 @@ pub(super) struct Shared {
     pub random: Random,
     pub open_files: Arc<FdCache>,
     /// `producer.id.expiration.ms`
-    pub producer_expiration_ms: i64,
+    pub producer_expiration_ms: AtomicI64,
     pub room: Room,
 }
 
@@ -186,7 +187,7 @@ impl Log {
 
     /// Forgets producers that have been silent for `producer.id.expiration.ms`.
     pub fn expire_producers(&mut self, now_ms: i64) {
-        self.producers.expire(now_ms, self.shared.producer_expiration_ms);
+        self.producers.expire(now_ms, self.shared.producer_expiration_ms.load(Ordering::Relaxed));
     }
 
     /// Appends a client's batch, or finds that it is a retry.

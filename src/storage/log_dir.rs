@@ -42,8 +42,6 @@ pub struct Identity {
 pub struct LogDirOptions {
     /// Segments that are open at once, at most.
     pub open_segments_max: usize,
-    /// `producer.id.expiration.ms`
-    pub producer_expiration_ms: i64,
     /// `ottla.disk.reserve.bytes`; 0: none is kept.
     pub reserve_bytes: Option<u64>,
     /// Kafka has left it, and this is the first start here: it keeps another order of writes.
@@ -52,12 +50,7 @@ pub struct LogDirOptions {
 
 impl Default for LogDirOptions {
     fn default() -> Self {
-        Self {
-            open_segments_max: 4096,
-            producer_expiration_ms: 24 * 3_600_000,
-            reserve_bytes: Some(0),
-            is_kafkas: false,
-        }
+        Self { open_segments_max: 4096, reserve_bytes: Some(0), is_kafkas: false }
     }
 }
 
@@ -105,6 +98,11 @@ impl LogDir {
 
     pub fn cluster_id(&self) -> &str {
         &self.meta.cluster_id
+    }
+
+    /// Sets `producer.id.expiration.ms` for all logs here; it is a day until then.
+    pub fn set_producer_expiration(&self, expiration_ms: i64) {
+        self.shared.producer_expiration_ms.store(expiration_ms, Ordering::Relaxed);
     }
 
     pub fn directory_id(&self) -> Uuid {
@@ -333,7 +331,7 @@ impl TakenDir {
                 files: files.clone(),
                 random: random.clone(),
                 open_files: FdCache::new(options.open_segments_max),
-                producer_expiration_ms: options.producer_expiration_ms,
+                producer_expiration_ms: (24 * 3_600_000).into(),
                 room: Room::new(&files, &path, options.reserve_bytes),
             }),
             path,

@@ -24,7 +24,7 @@ impl Handler for Api {
     async fn handle(broker: &Broker, call: &Call<AlterConfigsRequest>) -> AlterConfigsResponse {
         let request = &call.request;
         let ask = ReplaceConfigs {
-            at: broker.id,
+            at: call.recipient(broker),
             resources: request.resources.iter().map(read).collect(),
             validate_only: request.validate_only,
         };

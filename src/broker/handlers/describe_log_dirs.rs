@@ -7,6 +7,7 @@ use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::shape::text;
 use crate::common::TopicPartition;
+use crate::controller::supports_cordons;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
@@ -41,12 +42,13 @@ impl Handler for Api {
             Ok(dirs) => dirs,
             Err(error) => std::panic::resume_unwind(error.into_panic()),
         };
-        let results = dirs.into_iter().map(shape).collect();
+        let has_cordons = supports_cordons(&broker.image());
+        let results = dirs.into_iter().map(|dir| shape(dir, has_cordons)).collect();
         DescribeLogDirsResponse { results, ..DescribeLogDirsResponse::default() }
     }
 }
 
-fn shape(dir: DirDescription) -> DescribeLogDirsResult {
+fn shape(dir: DirDescription, has_cordons: bool) -> DescribeLogDirsResult {
     let result =
         DescribeLogDirsResult { log_dir: text(&dir.path), ..DescribeLogDirsResult::default() };
     let Some(online) = dir.online else {
@@ -70,6 +72,7 @@ fn shape(dir: DirDescription) -> DescribeLogDirsResult {
     }
     DescribeLogDirsResult {
         topics,
+        is_cordoned: has_cordons && online.is_cordoned,
         total_bytes: bytes(online.space.total_bytes),
         usable_bytes: bytes(online.space.usable_bytes),
         ..result

@@ -1,5 +1,7 @@
 //! IncrementalAlterConfigs (key 44): edits named configs of resources (KIP-339).
 
+use std::collections::BTreeMap;
+
 use super::{Call, Handler};
 use crate::broker::{Broker, border, loggers};
 use crate::broker::shape::{config_resource, text};
@@ -36,7 +38,8 @@ impl Handler for Api {
         let validate_only = request.validate_only;
         let mut results = Vec::new();
         if !others.is_empty() {
-            let ask = AlterConfigs { at: broker.id, resources: others, validate_only };
+            let at = call.recipient(broker);
+            let ask = AlterConfigs { at, resources: others, validate_only };
             match broker.ask_controller(ask, broker.request_timeout_ms()).await {
                 Ok(of_others) => results = of_others,
                 Err(error) => return refuse(request, border::ask_code(&error) as i16),
@@ -44,13 +47,10 @@ impl Handler for Api {
         }
         results.extend(loggers::alter(of_process(), broker.id, &levels, validate_only));
         // In the order of the request: clients of Kafka's get it so.
-        let place = |result: &ConfigResult| {
-            let is_it = |asked: &AlterConfigsResource| {
-                asked.resource_type == result.kind && *asked.resource_name == result.name
-            };
-            request.resources.iter().position(is_it)
-        };
-        results.sort_by_cached_key(place);
+        let resources = request.resources.iter().enumerate().rev();
+        let places: BTreeMap<_, _> =
+            resources.map(|(place, it)| ((it.resource_type, &*it.resource_name), place)).collect();
+        results.sort_by_cached_key(|result| places.get(&(result.kind, &*result.name)).copied());
         IncrementalAlterConfigsResponse::default()
             .with_responses(results.iter().map(shape).collect())
     }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::{Broker, dispatch};
+use crate::controller::Recipient;
 use crate::net::{CloseReason, Incoming, ListenerInfo, Progress, Reply};
 use crate::protocol::api::ApiKey;
 use crate::protocol::header::RequestHeader;
@@ -19,6 +20,16 @@ pub struct Call<R> {
     pub listener: Arc<ListenerInfo>,
     pub session: Session,
     pub allowed: Allowed,
+}
+
+impl<R> Call<R> {
+    /// This node, in the role that the client addressed.
+    pub fn recipient(&self, broker: &Broker) -> Recipient {
+        match self.listener.is_controller {
+            true => Recipient::Controller(broker.id),
+            false => Recipient::Broker(broker.id),
+        }
+    }
 }
 
 /// A group, a topic, a transactional id; what of it; a partition, or the kind where there are several.

@@ -13,10 +13,22 @@ config_keys! {
     /// Directories of the logs, separated by commas.
     dirs: Option<Vec<String>> = null, NotEmptyList;
         key "log.dirs", dynamic ReadOnly;
+    /// Entries of `log.dirs` that take no new replicas, or `*` for all.
+    cordoned_dirs: Vec<String> = "", Any;
+        key "cordoned.log.dirs", dynamic PerBroker;
+    /// Bytes per second that moves between log directories may copy together.
+    move_bytes_per_second: i64 = "9223372036854775807", AtLeast(0);
+        key "replica.alter.log.dirs.io.max.bytes.per.second", dynamic ClusterWide, internal;
+    /// Over how many windows the speed of moves is measured.
+    move_quota_window_num: i32 = "11", AtLeast(1);
+        key "alter.log.dirs.replication.quota.window.num", dynamic ReadOnly;
+    /// The length of such a window in seconds.
+    move_quota_window_size_seconds: i32 = "1", AtLeast(1);
+        key "alter.log.dirs.replication.quota.window.size.seconds", dynamic ReadOnly;
     /// Threads of each directory that open its logs at the start.
     recovery_threads: i32 = "2", AtLeast(1);
         key "num.recovery.threads.per.data.dir", dynamic ClusterWide;
-    /// The log is synced when its oldest unsynced record is this old, in milliseconds; not set:
+    /// The log is synced when its last sync is this long ago, in milliseconds; not set:
     /// `log.flush.scheduler.interval.ms`.
     flush_interval_ms: Option<i64> = null, Any;
         key "log.flush.interval.ms", dynamic ClusterWide;
@@ -72,6 +84,11 @@ impl LogKeys {
     /// The directories in use, at least one.
     pub fn directories(&self) -> &[String] {
         self.dirs.as_deref().unwrap_or(&self.dir)
+    }
+
+    /// The directories that take no new replicas.
+    pub fn cordoned_directories(&self) -> &[String] {
+        if self.cordoned_dirs == ["*"] { self.directories() } else { &self.cordoned_dirs }
     }
 
     /// A directory named twice is one directory.

@@ -22,11 +22,13 @@ pub use topics::TopicKeys;
 pub use txn::TxnKeys;
 
 use super::Values;
+use super::changes;
 use super::dynamic::{self, Level};
 use super::error::ConfigError;
 use super::key::Key;
 use super::known;
 use super::listeners::Listeners;
+use super::notices::Notices;
 use super::rules;
 use super::source::Statics;
 use super::stored::{self, Instead, LeftOut};
@@ -245,6 +247,30 @@ impl BrokerConfig {
         self.layers.text(name)
     }
 
+    /// The number that holds for one listener: its own, else the broker's.
+    pub(in crate::config) fn listener_number(&self, listener: &str, name: &str) -> Option<i64> {
+        let own = self.text_of(&format!("listener.name.{}.{name}", listener.to_lowercase()));
+        own.and_then(|text| text.trim().parse().ok()).or_else(|| self.number(name))
+    }
+
+    /// The name of each listener with its `max.connections` and `max.connection.creation.rate`.
+    pub fn listener_limits(&self) -> impl Iterator<Item = (&str, [i64; 2])> {
+        self.listeners.client.iter().chain(&self.listeners.controller).map(|listener| {
+            let limit = |name| self.listener_number(&listener.name, name).unwrap_or(i64::MAX);
+            (listener.name.as_str(), known::LISTENER_KEYS.map(limit))
+        })
+    }
+
+    /// What is to be said of the dynamic values that are new since `before`.
+    pub fn notices_since(&self, before: &Self) -> Notices {
+        let mut notices = Notices::default();
+        let names = self.layers.own.keys().chain(self.layers.cluster.keys());
+        for name in names.filter(|name| self.text_of(name) != before.text_of(name)) {
+            notices.add(name, known::broker_key(name));
+        }
+        notices
+    }
+
     /// Whether someone, not Ottla, has set `name`.
     pub fn is_written(&self, name: &str) -> bool {
         self.layers.is_written(name)
@@ -260,7 +286,7 @@ impl BrokerConfig {
         let mut layers = self.layers.clone();
         *layers.of(level) = Arc::new(values.clone());
         let after = Self::from_layers(layers).map_err(dynamic::requirement)?;
-        rules::check_change(self, &after)
+        changes::check(self, &after)
     }
 }
 

@@ -13,6 +13,15 @@ config_keys! {
     /// Most connections at a time.
     max_connections: i32 = "2147483647", AtLeast(0);
         key "max.connections", dynamic ClusterWide;
+    /// Most new connections per second; above it each waits before it is served.
+    max_connection_creation_rate: i32 = "2147483647", AtLeast(0);
+        key "max.connection.creation.rate", dynamic ClusterWide;
+    /// Over how many windows the rate of new connections is measured.
+    quota_window_num: i32 = "11", AtLeast(1);
+        key "quota.window.num", dynamic ReadOnly;
+    /// The length of such a window in seconds.
+    quota_window_size_seconds: i32 = "1", AtLeast(1);
+        key "quota.window.size.seconds", dynamic ReadOnly;
     /// Most connections at a time from one address.
     max_connections_per_ip: i32 = "2147483647", AtLeast(0);
         key "max.connections.per.ip", dynamic ClusterWide;

@@ -4,18 +4,15 @@
 use super::other_keys;
 
 other_keys! {
-    /// Two-phase commit, newer groups, quotas, telemetry.
+    /// Share and streams groups, two-phase commit, quotas and client telemetry are not built yet.
     LATER, NotYet;
 
-    "alter.log.dirs.replication.quota.window.num": Int = "11", AtLeast(1), ReadOnly;
-    "alter.log.dirs.replication.quota.window.size.seconds": Int = "1", AtLeast(1), ReadOnly;
     "client.quota.callback.class": Class =
         null, Any, ReadOnly, refused "Ottla loads no Java classes";
     "controller.quota.window.num": Int = "11", AtLeast(1), ReadOnly;
     "controller.quota.window.size.seconds": Int = "1", AtLeast(1), ReadOnly;
     "errors.deadletterqueue.auto.create.topics.enable": Boolean = "false", Any, ClusterWide;
     "errors.deadletterqueue.topic.name.prefix": String = "dlq.", Any, ClusterWide;
-    "group.consumer.assignor.offload.enable": Boolean = "true", Any, ClusterWide, internal;
     "group.share.assignment.interval.ms": Int = "1000", AtLeast(0), ClusterWide;
     "group.share.assignor.offload.enable": Boolean = "true", Any, ClusterWide, internal;
     "group.share.assignors": List = "simple", Any, ReadOnly;
@@ -65,8 +62,6 @@ other_keys! {
     "group.streams.session.timeout.ms": Int = "45000", AtLeast(1), ReadOnly;
     "group.streams.task.offset.interval.ms": Int = "60000", AtLeast(1), ReadOnly, internal;
     "group.streams.topology.description.plugin.class": Class = null, Any, ReadOnly;
-    "quota.window.num": Int = "11", AtLeast(1), ReadOnly;
-    "quota.window.size.seconds": Int = "1", AtLeast(1), ReadOnly;
     "replication.quota.window.num": Int = "11", AtLeast(1), ReadOnly;
     "replication.quota.window.size.seconds": Int = "1", AtLeast(1), ReadOnly;
     "share.coordinator.append.linger.ms": Int = "-1", AtLeast(-1), ReadOnly;
@@ -86,12 +81,11 @@ other_keys! {
     "share.coordinator.threads": Int = "1", AtLeast(1), ReadOnly;
     "share.coordinator.write.timeout.ms": Int = "5000", AtLeast(1), ReadOnly;
     "telemetry.max.bytes": Int = "1048576", AtLeast(1), ReadOnly;
-    "transaction.state.log.load.buffer.size": Int = "5242880", AtLeast(1), ReadOnly;
     "transaction.two.phase.commit.enable": Boolean = "false", Any, ReadOnly;
 }
 
 other_keys! {
-    /// Tiered storage.
+    /// Tiered storage is not built yet.
     REMOTE, NotYet;
 
     "follower.fetch.last.tiered.offset.enable": Boolean = "false", Any, ClusterWide;
@@ -131,26 +125,21 @@ other_keys! {
 }
 
 other_keys! {
-    /// Speed of replicas that are copied; set while the broker runs, and shown once they are set.
+    /// A single node has no replication to throttle.
     THROTTLES, NotYet;
 
     "follower.replication.throttled.rate": Long =
         "9223372036854775807", AtLeast(0), ClusterWide, internal;
     "leader.replication.throttled.rate": Long =
         "9223372036854775807", AtLeast(0), ClusterWide, internal;
-    "replica.alter.log.dirs.io.max.bytes.per.second": Long =
-        "9223372036854775807", AtLeast(0), ClusterWide, internal;
 }
 
 other_keys! {
-    /// Several nodes, and what is left.
-    OTHER, NotYet;
+    /// A single node has no others to wait for or to copy from.
+    CLUSTER, NotYet;
 
-    "alter.config.policy.class.name": Class =
-        null, Any, ReadOnly, refused "Ottla loads no Java classes, and configs would be changed against the policy";
     "auto.leader.rebalance.enable": Boolean = "true", Any, ReadOnly;
     "broker.heartbeat.interval.ms": Int = "2000", Any, ReadOnly;
-    "config.providers": List = "", Any, ClusterWide;
     "controlled.shutdown.enable": Boolean = "true", Any, ReadOnly;
     "controller.quorum.auto.join.enable": Boolean = "false", Any, ReadOnly;
     "controller.quorum.bootstrap.servers": List = "", Any, ReadOnly;
@@ -162,16 +151,9 @@ other_keys! {
     "controller.quorum.request.timeout.ms": Int = "2000", AtLeast(0), ReadOnly;
     "controller.quorum.retry.backoff.ms": Int = "20", AtLeast(0), ReadOnly;
     "controller.socket.timeout.ms": Int = "30000", Any, ReadOnly;
-    "cordoned.log.dirs": List = "", Any, PerBroker;
-    "create.topic.policy.class.name": Class =
-        null, Any, ReadOnly, refused "Ottla loads no Java classes, and topics would be created against the policy";
     "initial.broker.registration.timeout.ms": Int = "60000", Any, ReadOnly;
     "leader.imbalance.check.interval.seconds": Long = "300", AtLeast(1), ReadOnly;
     "log.dir.failure.timeout.ms": Long = "30000", AtLeast(1), ReadOnly;
-    "max.connection.creation.rate": Int = "2147483647", AtLeast(0), ClusterWide;
-    "metadata.log.max.record.bytes.between.snapshots": Long = "20971520", AtLeast(1), ReadOnly;
-    "metadata.log.max.snapshot.interval.ms": Long = "3600000", AtLeast(0), ReadOnly;
-    "num.replica.alter.log.dirs.threads": Int = null, Any, ReadOnly;
     "num.replica.fetchers": Int = "1", AtLeast(1), ClusterWide;
     "offsets.commit.timeout.ms": Int = "5000", AtLeast(1), ReadOnly;
     "replica.fetch.backoff.ms": Int = "1000", AtLeast(0), ReadOnly;
@@ -185,7 +167,15 @@ other_keys! {
     "replica.socket.timeout.ms": Int = "30000", Any, ReadOnly;
     "socket.connection.setup.timeout.max.ms": Long = "30000", Any, ReadOnly;
     "socket.connection.setup.timeout.ms": Long = "10000", Any, ReadOnly;
-    "socket.receive.buffer.bytes": Int = "102400", Any, ReadOnly;
-    "socket.send.buffer.bytes": Int = "102400", Any, ReadOnly;
     "unclean.leader.election.interval.ms": Long = "300000", AtLeast(1), ReadOnly, internal;
+}
+
+other_keys! {
+    /// A policy is a Java class.
+    POLICIES, NotYet;
+
+    "alter.config.policy.class.name": Class =
+        null, Any, ReadOnly, refused "Ottla loads no Java classes, and configs would be changed against the policy";
+    "create.topic.policy.class.name": Class =
+        null, Any, ReadOnly, refused "Ottla loads no Java classes, and topics would be created against the policy";
 }

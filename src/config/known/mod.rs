@@ -12,7 +12,7 @@ use hashbrown::HashMap;
 use super::broker::honoured_keys;
 use super::key::Key;
 
-/// Rows of keys without a typed field.
+/// Rows of keys without a typed field. The table's doc is the reason that an operator is told.
 macro_rules! other_keys {
     (
         #[doc = $doc:literal] $table:ident, $honour:ident;
@@ -53,6 +53,16 @@ macro_rules! honour {
 
 pub(super) use {honour, other_keys};
 
+other_keys! {
+    /// Providers of the variables in static values, separated by commas.
+    LOADING, Yes;
+
+    "config.providers": List = "", Any, ClusterWide;
+}
+
+/// Honoured keys that a listener may have a value of its own for, behind `listener.name.<name>.`.
+pub(super) const LISTENER_KEYS: [&str; 2] = ["max.connections", "max.connection.creation.rate"];
+
 /// Settings of Kafka's own authorizer, which are no rows of its table.
 const OF_PLUGINS: &[&str] = &["super.users", "allow.everyone.if.no.acl.found"];
 
@@ -62,7 +72,11 @@ pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
         later::LATER,
         later::REMOTE,
         later::THROTTLES,
-        later::OTHER,
+        later::CLUSTER,
+        later::POLICIES,
+        tuning::SOCKET_BUFFERS,
+        tuning::SNAPSHOTS,
+        LOADING,
         security::SECURITY,
         tuning::TUNING,
     ];

@@ -3,7 +3,7 @@
 use super::other_keys;
 
 other_keys! {
-    /// Known; security is not built yet.
+    /// Security is not built yet.
     SECURITY, NotYet;
 
     "authorizer.class.name": String =

@@ -4,7 +4,7 @@
 use super::other_keys;
 
 other_keys! {
-    /// Accepted, without effect.
+    /// Tunes a part of Kafka that Ottla does not have.
     TUNING, NoEffect;
 
     "background.threads": Int = "10", AtLeast(1), ClusterWide;
@@ -40,6 +40,25 @@ other_keys! {
     "security.providers": String = null, Any, ReadOnly;
     "server.max.startup.time.ms": Long = "9223372036854775807", AtLeast(0), ReadOnly, internal;
     "share.fetch.purgatory.purge.interval.requests": Int = "1000", Any, ReadOnly;
+    "num.replica.alter.log.dirs.threads": Int = null, Any, ReadOnly;
+    "transaction.state.log.load.buffer.size": Int = "5242880", AtLeast(1), ReadOnly;
+    "group.consumer.assignor.offload.enable": Boolean = "true", Any, ClusterWide, internal;
     "unstable.api.versions.enable": Boolean = "false", Any, ReadOnly, internal;
     "unstable.feature.versions.enable": Boolean = "false", Any, ReadOnly, internal;
+}
+
+other_keys! {
+    /// The kernel sizes the buffers of sockets.
+    SOCKET_BUFFERS, NoEffect;
+
+    "socket.receive.buffer.bytes": Int = "102400", Any, ReadOnly;
+    "socket.send.buffer.bytes": Int = "102400", Any, ReadOnly;
+}
+
+other_keys! {
+    /// The metadata log is Ottla's own and takes snapshots by its own rule.
+    SNAPSHOTS, NoEffect;
+
+    "metadata.log.max.record.bytes.between.snapshots": Long = "20971520", AtLeast(1), ReadOnly;
+    "metadata.log.max.snapshot.interval.ms": Long = "3600000", AtLeast(0), ReadOnly;
 }

@@ -2,12 +2,12 @@
 
 use crate::config::*;
 
-fn file(text: &str) -> Sources {
-    let file = Some(("server.properties".to_owned(), text.replace(';', "\n")));
+pub(super) fn file(text: &str) -> Sources {
+    let file = Some(("server.properties".to_owned(), text.replace(';', "\n").into()));
     Sources { file, ..Sources::default() }
 }
 
-fn environment(variables: &[(&str, &str)]) -> Sources {
+pub(super) fn environment(variables: &[(&str, &str)]) -> Sources {
     let variables = variables.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned())).collect();
     Sources { variables, ..Sources::default() }
 }
@@ -62,8 +62,7 @@ fn the_environment_of_testcontainers_starts_a_node() {
     assert_eq!(told("OTHER"), None);
     assert_eq!(config.ottla.cluster_id.as_deref(), Some("4L6g3nShT-eMCtK--X86sw"));
     assert_eq!(config.group.initial_rebalance_delay_ms, 0);
-    assert_eq!(notices.not_honoured, Vec::<String>::new());
-    assert_eq!(notices.unknown, []);
+    assert_eq!(notices, Notices::default());
 }
 
 #[test]
@@ -106,8 +105,12 @@ fn what_changes_nothing_is_named_once() {
     let (_, notices) =
         load(&file("num.io.threads=4;ssl.protocol=TLSv1.3;num.partition=3;my.own=1;super.users=a"))
             .unwrap();
-    assert_eq!(notices.without_effect, ["num.io.threads"]);
-    assert_eq!(notices.not_honoured, ["ssl.protocol", "super.users"]);
+    let reasons = [
+        ("Tunes a part of Kafka that Ottla does not have", "num.io.threads"),
+        ("Security is not built yet", "ssl.protocol"),
+        ("Ottla loads no Java plug-ins", "super.users"),
+    ];
+    assert_eq!(notices.without_effect, reasons.map(|(why, name)| (why, vec![name.into()])).into());
     let unknown = [("my.own", None), ("num.partition", Some("num.partitions"))];
     assert_eq!(notices.unknown, unknown.map(|(name, near)| (name.to_owned(), near)));
 }

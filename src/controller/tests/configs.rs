@@ -21,7 +21,8 @@ fn edits(kind: i8, name: &str, edits: &[Edit]) -> ConfigEdits {
 }
 
 fn alter(lab: &mut Lab, resources: Vec<ConfigEdits>, validate_only: bool) -> Vec<(i16, String)> {
-    let results = lab.ask(AlterConfigs { at: BrokerId(1), resources, validate_only });
+    let results =
+        lab.ask(AlterConfigs { at: Recipient::Broker(BrokerId(1)), resources, validate_only });
     results.iter().map(|result| told(&result.outcome)).collect()
 }
 
@@ -152,7 +153,11 @@ fn legacy_alter_replaces_all_settings() {
             name: name.to_owned(),
             configs: configs.iter().map(|(k, v)| ((*k).to_owned(), v.map(str::to_owned))).collect(),
         });
-        let ask = ReplaceConfigs { at: BrokerId(1), resources: resources.collect(), validate_only };
+        let ask = ReplaceConfigs {
+            at: Recipient::Broker(BrokerId(1)),
+            resources: resources.collect(),
+            validate_only,
+        };
         lab.ask(ask).iter().map(|it| told(&it.outcome)).collect::<Vec<_>>()
     };
     let mut lab = Lab::with_elr(1);

@@ -29,7 +29,8 @@ impl Lab {
         let edit = ConfigEdit { key: key.into(), operation, value: Some(value.into()) };
         let resources = vec![ConfigEdits { kind, name: name.into(), edits: vec![edit] }];
         let at = BrokerId(self.world_node());
-        let results = self.ask(AlterConfigs { at, resources, validate_only: false });
+        let results =
+            self.ask(AlterConfigs { at: Recipient::Broker(at), resources, validate_only: false });
         told(&results[0].outcome)
     }
 }

@@ -1,0 +1,83 @@
+//! Changes that a running broker refuses, although it would start with their result. The texts are
+//! Kafka's.
+
+use super::broker::BrokerConfig;
+use super::error::ConfigError;
+use super::known::LISTENER_KEYS;
+use super::listeners::EndPoint;
+
+/// Threads that Kafka takes up while it runs, in steps of at most half or double.
+const THREADS: &[&str] = &[
+    "background.threads",
+    "num.io.threads",
+    "num.recovery.threads.per.data.dir",
+    "num.replica.fetchers",
+];
+
+/// # Errors
+/// [`ConfigError::Rule`] for the first step that is not allowed.
+pub(super) fn check(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), ConfigError> {
+    let checks = [check_each_listener, check_threads, check_advertised];
+    checks.iter().try_for_each(|check| check(before, after)).map_err(|reason| {
+        ConfigError::rule(format!(
+            "Invalid value org.apache.kafka.common.config.ConfigException: {reason} for \
+             configuration Invalid dynamic configuration"
+        ))
+    })
+}
+
+fn check_each_listener(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), String> {
+    for listener in &before.listeners.client {
+        let values = |name| [before, after].map(|it| it.listener_number(&listener.name, name));
+        for name in LISTENER_KEYS {
+            if let [Some(1..), Some(0)] = values(name) {
+                return Err(format!("Invalid {name} 0"));
+            }
+        }
+        check_thread_count("num.network.threads", values("num.network.threads"))?;
+    }
+    Ok(())
+}
+
+fn check_threads(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), String> {
+    let current = i64::from(before.cleaner.threads);
+    let step = match i64::from(after.cleaner.threads) {
+        few if few < current / 2 => Some("reduced to less than half"),
+        many if many > current * 2 => Some("increased to more than double"),
+        _ => None,
+    };
+    if let Some(step) = step {
+        return Err(format!("Log cleaner threads cannot be {step} the current value {current}"));
+    }
+    let check = |name: &&str| check_thread_count(name, [before.number(name), after.number(name)]);
+    THREADS.iter().try_for_each(check)
+}
+
+fn check_thread_count(name: &str, counts: [Option<i64>; 2]) -> Result<(), String> {
+    let [Some(current), Some(wanted)] = counts else { return Ok(()) };
+    let bound = match wanted {
+        few if few < current / 2 => "be at least half",
+        many if many > current * 2 => "not be greater than double",
+        _ => return Ok(()),
+    };
+    Err(format!(
+        "Dynamic thread count update validation failed for {name}={wanted}, value should {bound} \
+         the current value {current}"
+    ))
+}
+
+/// Clients would go on being sent to an advertised listener that was taken away.
+fn check_advertised(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), String> {
+    let name = |endpoint: &EndPoint| format!("ListenerName({})", endpoint.name);
+    let advertised: Vec<_> = before.listeners.advertised.iter().map(name).collect();
+    let listeners = &after.listeners;
+    let all: Vec<_> = listeners.client.iter().chain(&listeners.controller).map(name).collect();
+    if advertised.iter().all(|name| all.contains(name)) {
+        return Ok(());
+    }
+    Err(format!(
+        "Advertised listeners 'Set({})' must be a subset of listeners 'Set({})'",
+        advertised.join(", "),
+        all.join(", ")
+    ))
+}

@@ -1,0 +1,62 @@
+//! The text of a settings file, in whichever encoding an editor or a shell saved it.
+
+use super::error::ConfigError;
+use super::source::Origin;
+
+const BYTE_ORDER_MARK: char = '\u{feff}';
+
+/// Reads UTF-8, UTF-16 and Latin-1, and ends every line with `\n`.
+///
+/// Kafka reads every file as Latin-1. Here valid UTF-8 is UTF-8, since that is what people mean by
+/// it, and only the other bytes are Latin-1.
+///
+/// # Errors
+/// [`ConfigError::At`] for a file that is not text in one encoding: read anyway, its settings would
+/// pass for unknown ones and the defaults would take their place.
+pub(super) fn decode(path: &str, bytes: &[u8]) -> Result<String, ConfigError> {
+    let refuse = |line: usize, reason: &str| {
+        ConfigError::rule_with_hint(reason, "save the file as plain text in UTF-8")
+            .at(&Origin::File { path: path.to_owned(), line })
+    };
+    let text = match bytes {
+        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err("the file is in UTF-32"),
+        [b'{', b'\\', b'r', b't', b'f', ..] => Err("the file is in Rich Text Format"),
+        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => utf16(bytes, u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => utf16(bytes, u16::from_be_bytes),
+        _ => Ok(utf8_or_latin1(bytes)),
+    };
+    let text = text.map_err(|reason| refuse(1, reason))?.replace("\r\n", "\n");
+    // Files that were joined have a mark at the start of each part.
+    let lines: Vec<_> =
+        text.split(['\n', '\r']).map(|line| line.trim_start_matches(BYTE_ORDER_MARK)).collect();
+    match lines.iter().position(|line| line.contains('\0')) {
+        Some(index) => Err(refuse(
+            index + 1,
+            "the file has zero bytes: it is not text, or only a part of it is in UTF-16",
+        )),
+        None => Ok(lines.join("\n")),
+    }
+}
+
+fn utf8_or_latin1(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        text.push_str(chunk.valid());
+        text.extend(chunk.invalid().iter().copied().map(char::from));
+    }
+    text
+}
+
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, &'static str> {
+    const MIXED: &str = "the file begins in UTF-16, but is cut off or goes on in another encoding";
+    let (pairs, rest) = bytes.as_chunks::<2>();
+    // A setting that `echo >>` appended is valid UTF-16 too: it would be read as Chinese.
+    let is_ascii_setting = |run: &[u8]| {
+        let is_of_key = |byte: &u8| byte.is_ascii_lowercase() || *byte == b'.';
+        run.windows(8).any(|word| word[..7].iter().all(is_of_key) && b"=: ".contains(&word[7]))
+    };
+    if !rest.is_empty() || is_ascii_setting(bytes) {
+        return Err(MIXED);
+    }
+    char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<_, _>>().map_err(|_| MIXED)
+}

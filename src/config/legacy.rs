@@ -1,0 +1,88 @@
+//! Keeps a node on its data where the first release read the same settings differently.
+//!
+//! That release took every file for UTF-8 with `\n` between its lines, and knew neither
+//! `KAFKA_CFG_*` nor providers. A node that it started from such settings has its data in another
+//! directory, or under another id, than they say. Read correctly, they would start an empty node.
+
+use std::path::Path;
+
+use super::broker::LogKeys;
+use super::load::Sources;
+use super::properties;
+use super::source::{Origin, Statics};
+use super::table::Texts;
+use super::variables::{BITNAMI_PREFIX, property_of_variable};
+
+/// Directory of the quorum's log, below the metadata directory.
+pub const METADATA_DIR_NAME: &str = "__ottla_metadata";
+
+/// The keys that say where a node's data is, and whose it is.
+pub(super) const IDENTITY_KEYS: &[&str] = &[
+    "log.dirs",
+    "log.dir",
+    "metadata.log.dir",
+    "node.id",
+    "broker.id",
+    "controller.quorum.voters",
+    "ottla.cluster.id",
+];
+
+/// Goes back to the legacy reading of [`IDENTITY_KEYS`] if that names an existing node and the
+/// correct reading does not. Returns the keys that were overruled.
+pub(super) fn keep_identity(statics: &mut Statics, sources: &Sources) -> Vec<&'static str> {
+    let legacy = legacy_reading(sources);
+    let keys = IDENTITY_KEYS.iter().copied();
+    let differing: Vec<_> = keys.filter(|key| legacy.text(key) != statics.text(key)).collect();
+    if differing.is_empty() || !names_a_node(&legacy, sources) || names_a_node(statics, sources) {
+        return Vec::new();
+    }
+    differing.iter().for_each(|key| statics.copy_from(&legacy, key));
+    differing
+}
+
+fn legacy_reading(sources: &Sources) -> Statics {
+    let mut statics = Statics::default();
+    if let Some((path, bytes)) = &sources.file {
+        // The escape of a surrogate stood for its letters.
+        let mut text = String::from_utf8_lossy(bytes).into_owned();
+        for digit in "89abcdefABCDEF".chars() {
+            for letters in [format!("ud{digit}"), format!("uD{digit}")] {
+                text = text.replace(&format!("\\{letters}"), &letters);
+            }
+        }
+        for (line, key, value) in properties::parse(&text) {
+            statics.set(key, value, Origin::File { path: path.clone(), line });
+        }
+    }
+    for (name, value) in &sources.variables {
+        if let Some(key) = property_of_variable(name).filter(|_| !name.starts_with(BITNAMI_PREFIX))
+        {
+            statics.set(key, value, Origin::Variable(name.clone()));
+        }
+    }
+    sources.apply_arguments(&mut statics);
+    statics
+}
+
+/// Whether Ottla has run on the directories that these settings name, with the ids that they name.
+pub(super) fn names_a_node(statics: &Statics, sources: &Sources) -> bool {
+    let mut identity = Statics::default();
+    IDENTITY_KEYS.iter().for_each(|key| identity.copy_from(statics, key));
+    identity.fill_from_house();
+    let Ok(log) = LogKeys::read(&identity) else { return false };
+    let setting = |key: &str| identity.text(key).map(str::trim);
+    let is_its_own = |dir: &String| {
+        let Ok(bytes) = sources.files.read(&Path::new(dir).join("meta.properties")) else {
+            return false;
+        };
+        let stored = properties::parse(&String::from_utf8_lossy(&bytes));
+        stored.iter().all(|(_, name, value)| match name.as_str() {
+            "node.id" => setting("node.id") == Some(value),
+            "cluster.id" => setting("ottla.cluster.id").is_none_or(|id| id == value),
+            _ => true,
+        })
+    };
+    let dirs = log.directories();
+    let metadata = Path::new(setting("metadata.log.dir").unwrap_or(&dirs[0]));
+    sources.files.exists(&metadata.join(METADATA_DIR_NAME)) && dirs.iter().all(is_its_own)
+}

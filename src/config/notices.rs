@@ -1,0 +1,63 @@
+//! What the operator is told about a configuration that works, but not quite as it is written.
+
+use std::collections::BTreeMap;
+
+use super::key::{Honour, Key};
+use super::known;
+
+/// Findings that do not stop a node; each kind is one line of the log.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Notices {
+    /// Keys of Kafka that change nothing here, by the reason.
+    pub without_effect: BTreeMap<&'static str, Vec<String>>,
+    /// Keys that nobody knows, with the nearest known name.
+    pub unknown: Vec<(String, Option<&'static str>)>,
+    /// Keys with a variable that its provider does not have.
+    pub unresolved: Vec<String>,
+    /// Keys that are read as an earlier release read them, since the node's data is there.
+    pub overruled: Vec<&'static str>,
+}
+
+impl Notices {
+    /// Takes note of `name` unless it is honoured. `key` is its row, if Kafka's table has one.
+    pub(super) fn add(&mut self, name: &str, key: Option<&'static Key>) {
+        let reason = match key {
+            Some(key) if key.honour != Honour::Yes => key.doc.trim().trim_end_matches('.'),
+            Some(key) if name == key.name || known::LISTENER_KEYS.contains(&key.name) => return,
+            Some(_) => "Not a setting of single listeners",
+            None if known::is_of_a_plugin(name) => "Ottla loads no Java plug-ins",
+            None => return self.unknown.push((name.to_owned(), known::nearest_broker_key(name))),
+        };
+        self.without_effect.entry(reason).or_default().push(name.to_owned());
+    }
+
+    /// Says each kind in one line of the log, or nothing.
+    pub fn tell(&self) {
+        if !self.without_effect.is_empty() {
+            let groups = self.without_effect.iter();
+            let groups = groups.map(|(reason, names)| format!("{reason}: {}", names.join(", ")));
+            let names = groups.collect::<Vec<_>>().join(". ");
+            tracing::warn!(names, "some settings of Kafka change nothing here");
+        }
+        if !self.unknown.is_empty() {
+            let names = self.unknown.iter().map(|(name, near)| match near {
+                Some(near) => format!("{name} (did you mean {near}?)"),
+                None => name.clone(),
+            });
+            let names = names.collect::<Vec<_>>().join(", ");
+            tracing::warn!(names, "unknown settings");
+        }
+        if !self.unresolved.is_empty() {
+            let names = self.unresolved.join(", ");
+            tracing::warn!(names, "variables that no config provider has stay as they are written");
+        }
+        if !self.overruled.is_empty() {
+            tracing::warn!(
+                names = self.overruled.join(", "),
+                "these settings are not followed: an earlier release misread them, and the node \
+                 stays on the data that it has; set them to what the ready line says, or move that \
+                 directory away to begin anew"
+            );
+        }
+    }
+}

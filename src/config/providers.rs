@@ -1,0 +1,192 @@
+//! `config.providers` (KIP-421): `${provider:[path:]key}` in a static value stands for an
+//! environment variable, a setting in another file, or the content of a file.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::{Component, Path, PathBuf};
+
+use regex::Regex;
+
+use super::error::ConfigError;
+use super::load::Sources;
+use super::source::{Origin, Statics};
+use super::table::Texts;
+use super::{encoding, properties};
+
+/// The key that lists the providers, and the prefix of their own settings.
+pub(super) const PROVIDERS: &str = "config.providers";
+const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
+
+enum Provider {
+    Environment {
+        allowlist: Option<Regex>,
+    },
+    File(AllowedPaths),
+    Directory(AllowedPaths),
+    /// A Java class other than Kafka's three, or none: it resolves nothing.
+    Unavailable,
+}
+
+/// The directories that a provider may read in; an empty list allows all.
+struct AllowedPaths(Vec<PathBuf>);
+
+/// Replaces the variables in all values. One that its provider does not have stays as it is written,
+/// as in Kafka; the keys with such a variable are returned.
+///
+/// # Errors
+/// [`ConfigError::At`] for a wrong parameter of a provider, or a file that cannot be read.
+pub(super) fn resolve(
+    statics: &mut Statics,
+    sources: &Sources,
+) -> Result<Vec<String>, ConfigError> {
+    let (Some(names), Some(origin)) = (statics.text(PROVIDERS), statics.origin(PROVIDERS)) else {
+        return Ok(Vec::new());
+    };
+    let mut providers = BTreeMap::new();
+    for name in names.split(',').map(str::trim) {
+        let provider = Provider::new(name, statics, sources).map_err(|error| error.at(origin))?;
+        providers.insert(name, provider);
+    }
+    let (mut resolved, mut unresolved) = (Vec::<(String, String, Origin)>::new(), Vec::new());
+    for (name, value, origin) in statics.iter().filter(|(_, value, _)| value.contains("${")) {
+        let (value, is_complete) =
+            substitute(value, &providers, sources).map_err(|error| error.at(origin))?;
+        if !is_complete {
+            unresolved.push(name.to_owned());
+        }
+        resolved.push((name.to_owned(), value, origin.clone()));
+    }
+    resolved.into_iter().for_each(|(name, value, origin)| statics.set(name, value, origin));
+    Ok(unresolved)
+}
+
+/// The text with its variables replaced, and whether their providers had them all.
+fn substitute(
+    mut text: &str,
+    providers: &BTreeMap<&str, Provider>,
+    sources: &Sources,
+) -> Result<(String, bool), ConfigError> {
+    let (mut result, mut is_complete) = (String::new(), true);
+    while let Some((before, rest)) = text.split_once("${")
+        && let Some((variable, after)) = rest.split_once('}')
+    {
+        let mut value = None;
+        if let Some((name, address)) = variable.split_once(':')
+            && let Some(provider) = providers.get(name)
+        {
+            let (path, key) = address.split_once(':').unwrap_or(("", address));
+            value = provider.look_up(path, key, sources)?;
+            is_complete &= value.is_some();
+        }
+        result.push_str(before);
+        result.push_str(&value.unwrap_or_else(|| format!("${{{variable}}}")));
+        text = after;
+    }
+    Ok((result + text, is_complete))
+}
+
+impl Provider {
+    fn new(name: &str, statics: &Statics, sources: &Sources) -> Result<Self, ConfigError> {
+        let key = |suffix: &str| format!("{PROVIDERS}.{name}.{suffix}");
+        let setting = |suffix: &str| statics.text(&key(suffix)).map(str::trim);
+        let paths = || AllowedPaths::new(setting("param.allowed.paths").unwrap_or(""), sources);
+        match setting("class").and_then(|class| class.strip_prefix(PACKAGE)) {
+            Some("FileConfigProvider") => paths().map(Self::File),
+            Some("DirectoryConfigProvider") => paths().map(Self::Directory),
+            Some("EnvVarConfigProvider") => {
+                let suffix = "param.allowlist.pattern";
+                let compile = |pattern: &str| {
+                    Regex::new(&format!("^(?:{pattern})$")).map_err(|error| {
+                        ConfigError::value(&key(suffix), pattern, error.to_string())
+                    })
+                };
+                Ok(Self::Environment { allowlist: setting(suffix).map(compile).transpose()? })
+            }
+            _ => Ok(Self::Unavailable),
+        }
+    }
+
+    fn look_up(
+        &self,
+        path: &str,
+        key: &str,
+        sources: &Sources,
+    ) -> Result<Option<String>, ConfigError> {
+        match self {
+            Self::Unavailable => Ok(None),
+            Self::Environment { .. } if !path.is_empty() => Err(ConfigError::rule(format!(
+                "Path is not supported for EnvVarConfigProvider, invalid value '{path}'"
+            ))),
+            Self::Environment { allowlist: Some(pattern) } if !pattern.is_match(key) => Ok(None),
+            Self::Environment { .. } => {
+                let variable = sources.variables.iter().find(|(name, _)| name == key);
+                Ok(variable.map(|(_, value)| value.clone()))
+            }
+            Self::File(allowed) => {
+                let Some(file) = allowed.permit(path) else { return Ok(None) };
+                let bytes = sources.files.read(&file).map_err(|error| {
+                    ConfigError::rule(format!(
+                        "Could not read properties from file {path}: {error}"
+                    ))
+                })?;
+                let settings = properties::parse(&encoding::decode(path, &bytes)?);
+                Ok(settings
+                    .into_iter()
+                    .rfind(|(_, name, _)| name == key)
+                    .map(|(_, _, value)| value))
+            }
+            Self::Directory(allowed) => {
+                use ErrorKind::{IsADirectory, NotADirectory, NotFound};
+                let dir = allowed.permit(path).filter(|_| !key.contains('/'));
+                let Some(file) = dir.map(|dir| dir.join(key)) else { return Ok(None) };
+                let shown = file.display().to_string();
+                match sources.files.read(&file) {
+                    Ok(bytes) => encoding::decode(&shown, &bytes).map(Some),
+                    Err(error)
+                        if [NotFound, NotADirectory, IsADirectory].contains(&error.kind()) =>
+                    {
+                        Ok(None)
+                    }
+                    Err(error) => Err(ConfigError::rule(format!(
+                        "Could not read file {shown} for property {key}: {error}"
+                    ))),
+                }
+            }
+        }
+    }
+}
+
+impl AllowedPaths {
+    fn new(list: &str, sources: &Sources) -> Result<Self, ConfigError> {
+        let check = |text: &str| {
+            let path = normalized(text);
+            match (path.is_absolute(), sources.files.exists(&path)) {
+                (false, _) => Err(ConfigError::rule(format!("Path {text} is not absolute"))),
+                (true, false) => Err(ConfigError::rule(format!("Path {text} does not exist"))),
+                (true, true) => Ok(path),
+            }
+        };
+        let entries = list.split(',').map(str::trim).filter(|text| !text.is_empty());
+        entries.map(check).collect::<Result<_, _>>().map(Self)
+    }
+
+    /// The path to open, if it may be opened.
+    fn permit(&self, path: &str) -> Option<PathBuf> {
+        if self.0.is_empty() {
+            return (!path.is_empty()).then(|| path.into());
+        }
+        Some(normalized(path)).filter(|path| self.0.iter().any(|root| path.starts_with(root)))
+    }
+}
+
+/// The path without `..`, so that its beginning says where it leads.
+fn normalized(path: &str) -> PathBuf {
+    let mut result = PathBuf::new();
+    for component in Path::new(path).components() {
+        match component {
+            Component::ParentDir => _ = result.pop(),
+            other => result.push(other),
+        }
+    }
+    result
+}

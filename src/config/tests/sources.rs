@@ -1,0 +1,181 @@
+//! Settings as people write them: files of any editor, variables of any image, providers.
+
+use std::path::Path;
+
+use super::start::{environment, file};
+use crate::config::*;
+
+fn bytes(content: impl Into<Vec<u8>>) -> Sources {
+    Sources { file: Some(("server.properties".to_owned(), content.into())), ..Sources::default() }
+}
+
+fn utf16(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
+    text.encode_utf16().flat_map(unit).collect()
+}
+
+fn put(sources: &Sources, path: &str, content: &str) {
+    sources.files.create_dir_all(Path::new(path).parent().unwrap()).unwrap();
+    sources.files.write(path.as_ref(), content.as_bytes()).unwrap();
+}
+
+fn refusal(sources: &Sources) -> String {
+    load(sources).expect_err("refused").to_string()
+}
+
+#[test]
+fn a_file_means_the_same_in_every_encoding_and_with_every_line_end() {
+    let lines =
+        ["node.id = 7", "# Größe", "log.dirs:/müll,\\", "   /b ", "\u{a0}num.partitions\t3"];
+    for end in ["\n", "\r\n", "\r"] {
+        let text = lines.join(end);
+        let marked = format!("\u{feff}{text}{end}");
+        let mut contents = vec![text.chars().map(|c| c as u8).collect::<Vec<_>>()];
+        for text in [format!("\u{feff}# first part{end}{marked}"), marked, text] {
+            contents.extend([utf16(&text, u16::to_le_bytes), utf16(&text, u16::to_be_bytes)]);
+            contents.push(text.into());
+        }
+        for content in contents {
+            let (config, notices) = load(&bytes(&*content)).unwrap();
+            assert_eq!(notices, Notices::default(), "{content:?}");
+            assert_eq!((config.node.node_id, config.topics.num_partitions), (7, 3));
+            assert_eq!(config.log.directories(), ["/müll", "/b"]);
+        }
+    }
+}
+
+#[test]
+fn one_byte_of_latin1_does_not_change_the_utf8_beside_it() {
+    let (config, _) = load(&bytes([b"# \xe4\n", "log.dirs=/müll".as_bytes()].concat())).unwrap();
+    assert_eq!(config.log.directories(), ["/müll"]);
+}
+
+#[test]
+fn a_file_that_is_not_in_one_encoding_is_refused() {
+    let wide = utf16("\u{feff}node.id=7\n", u16::to_le_bytes);
+    let table = [
+        ([b"log.dirs=/a\n", &wide[2..]].concat(), "only a part of it is in UTF-16"),
+        ([&wide[..], b"log.dirs=/a\n"].concat(), "goes on in another encoding"),
+        (wide[..7].to_vec(), "cut off"),
+        (b"\xff\xfe\0\0n\0\0\0".to_vec(), "UTF-32"),
+        (b"{\\rtf1\\ansi node.id=7}".to_vec(), "Rich Text"),
+        (b"PK\x03\x04\0\0".to_vec(), "not text"),
+    ];
+    for (content, reason) in table {
+        let refusal = refusal(&bytes(content));
+        assert!(refusal.contains(reason), "{refusal}");
+    }
+}
+
+#[test]
+fn no_empty_variable_stops_a_start() {
+    let names = broker_keys().map(|key| format!("KAFKA_{}", key.name.replace('.', "_")));
+    for name in names.map(|name| name.to_uppercase()).chain(["CLUSTER_ID".to_owned()]) {
+        load(&environment(&[(&name, "")])).unwrap_or_else(|error| panic!("{name}: {error}"));
+    }
+    let empty = environment(&[("KAFKA_NODE_ID", " "), ("KAFKA_CORDONED_LOG_DIRS", "")]).variables;
+    let sources = Sources { variables: empty, ..file("node.id=7;cordoned.log.dirs=*") };
+    let (config, _) = load(&sources).unwrap();
+    assert_eq!(config.node.node_id, 7, "it cannot be empty");
+    assert!(config.log.cordoned_directories().is_empty(), "it can be");
+}
+
+#[test]
+fn bitnami_s_variables_count_where_no_plain_one_is_set() {
+    let variables =
+        [("KAFKA_NODE_ID", "2"), ("KAFKA_CFG_NODE_ID", "7"), ("KAFKA_CFG_NUM_PARTITIONS", "3")];
+    let (config, _) = load(&environment(&variables)).unwrap();
+    assert_eq!((config.node.node_id, config.topics.num_partitions), (2, 3));
+}
+
+#[test]
+fn listeners_follow_the_advertised_variable_unless_something_says_where_to_listen() {
+    let advertised = [("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://[::1]:7, CONTROLLER://c:8")];
+    let table = [
+        (file(""), "PLAINTEXT://0.0.0.0:7,CONTROLLER://0.0.0.0:8"),
+        (file("listeners=PLAINTEXT://h:1"), "PLAINTEXT://h:1"),
+        (Sources { port: Some(2), ..file("") }, "PLAINTEXT://localhost:2"),
+    ];
+    for (sources, listeners) in table {
+        let sources = Sources { variables: environment(&advertised).variables, ..sources };
+        assert_eq!(load(&sources).unwrap().0.node.listeners.join(","), listeners);
+    }
+}
+
+fn with_providers(settings: &str) -> Sources {
+    let package = "org.apache.kafka.common.config.provider";
+    let mut sources = file(&format!(
+        "config.providers=env, file,dir,vault;\
+         config.providers.env.class={package}.EnvVarConfigProvider;\
+         config.providers.env.param.allowlist.pattern=MY_.*;\
+         config.providers.file.class={package}.FileConfigProvider;\
+         config.providers.dir.class={package}.DirectoryConfigProvider;\
+         config.providers.dir.param.allowed.paths=/secrets;\
+         config.providers.vault.class=com.example.Vault;{settings}"
+    ));
+    let variables = [("MY_ZONE", "z"), ("MY_LOOP", "${env:MY_LOOP}"), ("NOT_MY_ZONE", "x")];
+    sources.variables = environment(&variables).variables;
+    put(&sources, "/secrets/rack", "from-dir\n");
+    put(&sources, "/etc/other", "\u{feff}rack=old\r\nrack=from-file\r\n");
+    sources
+}
+
+#[test]
+fn providers_fill_in_variables() {
+    let table = [
+        ("a-${env:MY_ZONE}-${env::MY_ZONE}", "a-z-z"),
+        ("${file:/etc/other:rack}", "from-file"),
+        ("${dir:/secrets:rack}", "from-dir"),
+        ("${env:MY_LOOP}", "${env:MY_LOOP}"),
+        ("${MY_ZONE}${other:x}${env:MY_ZONE", "${MY_ZONE}${other:x}${env:MY_ZONE"),
+    ];
+    for (written, rack) in table {
+        let (config, notices) = load(&with_providers(&format!("broker.rack={written}"))).unwrap();
+        assert_eq!((config.node.rack.as_deref(), notices), (Some(rack), Notices::default()));
+    }
+    assert!(refusal(&with_providers("a=${file:/gone:b}")).contains("from file /gone"));
+    assert!(refusal(&with_providers("a=${env:path:b}")).contains("Path is not supported"));
+}
+
+#[test]
+fn a_variable_that_is_missing_or_forbidden_is_named_and_never_becomes_a_directory() {
+    for written in [
+        "${env:MY_DISK}",
+        "${env:NOT_MY_ZONE}",
+        "${file:/etc/other:disk}",
+        "${dir:/secrets:disk}",
+        "${dir:/secrets/../etc:other}",
+        "${dir:/secrets:/etc/other}",
+        "${vault:disk}",
+    ] {
+        let (config, notices) = load(&with_providers(&format!("broker.rack={written}"))).unwrap();
+        assert_eq!(config.node.rack.as_deref(), Some(written));
+        assert_eq!(notices.unresolved, ["broker.rack"]);
+        assert!(refusal(&with_providers(&format!("log.dirs=/{written}"))).contains(written));
+    }
+}
+
+#[test]
+fn a_node_stays_on_the_data_that_a_misread_setting_gave_it() {
+    let bitnami = [("KAFKA_CFG_NODE_ID", "0"), ("KAFKA_CFG_CONTROLLER_QUORUM_VOTERS", "0@h:1")];
+    let variables = environment(&bitnami).variables;
+    let table = [
+        (bytes(*b"log.dirs=/m\xfcll"), ("/m\u{fffd}ll", 1), ("/müll", 1)),
+        (bytes("log.dirs=/\\uD83D\\uDE00"), ("/uD83DuDE00", 1), ("/\u{1f600}", 1)),
+        (bytes("\u{feff}log.dirs=/a\nlog.dir=/b"), ("/b", 1), ("/a", 1)),
+        (bytes("log.dirs=/a\n# id\rnode.id=7\r"), ("/a", 1), ("/a", 7)),
+        (with_providers("log.dirs=/${env:MY_ZONE}"), ("/${env:MY_ZONE}", 1), ("/z", 1)),
+        (Sources { variables, ..file("log.dirs=/a") }, ("/a", 1), ("/a", 0)),
+    ];
+    for (sources, misread, meant) in table {
+        for (existing, expected) in [(None, meant), (Some(misread), misread), (Some(meant), meant)]
+        {
+            if let Some((dir, id)) = existing {
+                put(&sources, &format!("{dir}/meta.properties"), &format!("node.id={id}"));
+                put(&sources, &format!("{dir}/{METADATA_DIR_NAME}/log"), "");
+            }
+            let (config, notices) = load(&sources).unwrap();
+            assert_eq!((&*config.log.directories()[0], config.node.node_id), expected);
+            assert_eq!(notices.overruled.is_empty(), expected == meant);
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Settings in the environment, by the rules of the Apache, Confluent and Bitnami images.
+
+use super::known;
+use super::source::{Origin, Statics};
+use super::table::Texts;
+
+/// Bitnami's image has this where the others have `KAFKA_`.
+pub(super) const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
+
+/// Variables of the images' scripts that are no properties of the broker.
+const NOT_PROPERTIES: &[&str] = &[
+    "KAFKA_HEAP_OPTS",
+    "KAFKA_OPTS",
+    "KAFKA_JVM_PERFORMANCE_OPTS",
+    "KAFKA_GC_LOG_OPTS",
+    "KAFKA_JMX_OPTS",
+    "KAFKA_JMX_PORT",
+    "KAFKA_JMX_HOSTNAME",
+    "KAFKA_DEBUG",
+    "KAFKA_HOME",
+    "KAFKA_VERSION",
+];
+
+/// Keys whose type allows an empty value, although no node can work with one.
+const NEVER_EMPTY: &[&str] = &[
+    "group.consumer.assignors",
+    "inter.broker.listener.name",
+    "listener.security.protocol.map",
+    "metadata.log.dir",
+];
+
+/// The property that an environment variable sets: `KAFKA_` or `KAFKA_CFG_` taken off, lower case,
+/// `___` is `-`, `__` is `_`, `_` is `.`.
+pub fn property_of_variable(name: &str) -> Option<String> {
+    if matches!(name, "CLUSTER_ID" | "KAFKA_CLUSTER_ID" | "KAFKA_CFG_CLUSTER_ID") {
+        return Some("ottla.cluster.id".to_owned());
+    }
+    if NOT_PROPERTIES.contains(&name) || name.starts_with("KAFKA_LOG4J_") {
+        return None;
+    }
+    let rest = name.strip_prefix(BITNAMI_PREFIX).or(name.strip_prefix("KAFKA_"))?.to_lowercase();
+    // From the longest run to the shortest, as the wrapper does, through signs no name has.
+    let plain = rest.replace("___", "\u{1}").replace("__", "\u{2}").replace('_', ".");
+    Some(plain.replace('\u{1}', "-").replace('\u{2}', "_"))
+}
+
+/// Sets what the variables say. Where both forms name one key, the plain one counts.
+pub(super) fn apply(statics: &mut Statics, variables: &[(String, String)]) {
+    let (bitnami, plain): (Vec<_>, Vec<_>) =
+        variables.iter().partition(|(name, _)| name.starts_with(BITNAMI_PREFIX));
+    for (name, value) in bitnami.into_iter().chain(plain) {
+        let Some(key) = property_of_variable(name) else { continue };
+        // A compose file passes `NAME: ${NAME}` as empty where nobody has set it.
+        if !value.trim().is_empty() || may_be_empty(&key) {
+            statics.set(key, value, Origin::Variable(name.clone()));
+        }
+    }
+}
+
+fn may_be_empty(name: &str) -> bool {
+    !NEVER_EMPTY.contains(&name) && known::broker_key(name).is_some_and(|key| key.parse("").is_ok())
+}
+
+/// Where the environment advertises listeners and nothing says where to listen, the images listen
+/// on the advertised ports of every address.
+pub(super) fn derive_listeners(statics: &mut Statics) {
+    let name = "advertised.listeners";
+    let (Some(advertised), Some(origin @ Origin::Variable(_))) =
+        (statics.text(name), statics.origin(name))
+    else {
+        return;
+    };
+    let on_every_address = |entry: &str| {
+        let (name, address) = entry.split_once("://")?;
+        Some(format!("{name}://0.0.0.0:{}", address.rsplit_once(':')?.1))
+    };
+    let entries = advertised.split(',');
+    let listeners: Vec<_> =
+        entries.map(|entry| on_every_address(entry).unwrap_or_else(|| entry.to_owned())).collect();
+    statics.set_if_absent("listeners", &listeners.join(","), origin.clone());
+}

@@ -1,0 +1,43 @@
+//! Log directories that take no new replicas (KIP-1066).
+
+use super::bootstrap::METADATA_FEATURE;
+use super::brokers::check_epoch;
+use super::error::{ConfigFault, Refusal};
+use super::machine::Plan;
+use super::request::CordonDirectories;
+use crate::metadata::{Configs, Image};
+use crate::protocol::records::metadata::BrokerRegistrationChangeRecord;
+
+pub(super) const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
+
+/// Whether registrations can name cordoned directories: from metadata version 4.3-IV0 on.
+pub fn supports_cordons(image: &Image) -> bool {
+    image.feature(METADATA_FEATURE) >= 30
+}
+
+pub(super) fn plan(image: &Image, request: &CordonDirectories) -> Plan<Result<(), Refusal>> {
+    if let Err(fault) = check_epoch(image, request.broker, request.broker_epoch) {
+        return Plan::of(Err(fault.into()));
+    }
+    let change = BrokerRegistrationChangeRecord {
+        broker_id: request.broker.0,
+        broker_epoch: request.broker_epoch,
+        cordoned_log_dirs: Some(request.cordoned.clone()),
+        ..BrokerRegistrationChangeRecord::default()
+    };
+    Plan { records: vec![change.into()], answer: Ok(()) }
+}
+
+/// Only a broker knows its directories, so a client that asks the controller directly may lift
+/// cordons but not add any.
+pub(super) fn check_direct_change(before: &Configs, after: &Configs) -> Result<(), ConfigFault> {
+    fn entries(configs: &Configs) -> Vec<&str> {
+        let list = configs.get(CORDONED_LOG_DIRS).filter(|list| !list.trim().is_empty());
+        list.into_iter().flat_map(|list| list.split(',')).map(str::trim).collect()
+    }
+    let current = entries(before);
+    match entries(after).iter().all(|dir| current.contains(dir)) {
+        true => Ok(()),
+        false => Err(ConfigFault::CordonByController),
+    }
+}

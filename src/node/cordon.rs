@@ -1,0 +1,38 @@
+//! Tells the controller which log directories of this broker take no new replicas (KIP-1066).
+
+use std::sync::Arc;
+
+use crate::broker::Broker;
+use crate::controller::{CordonDirectories, supports_cordons};
+
+/// Brings the broker's registration in line with `cordoned.log.dirs`, now and after every change of
+/// the metadata.
+pub async fn start(broker: &Arc<Broker>) {
+    let mut applied = broker.publisher.applied();
+    report(broker).await;
+    let follower = Arc::downgrade(broker);
+    broker.env.tasks.spawn_control(async move {
+        while applied.changed().await.is_ok()
+            && let Some(broker) = follower.upgrade()
+        {
+            report(&broker).await;
+        }
+    });
+}
+
+async fn report(broker: &Broker) {
+    let (image, cordoned) = (broker.publisher.image(), broker.replicas.cordoned_dirs());
+    let Some(registration) = image.broker(broker.id) else { return };
+    let registered = registration.cordoned_log_dirs.as_deref().unwrap_or_default();
+    if registered == cordoned || !supports_cordons(&image) {
+        return;
+    }
+    let request =
+        CordonDirectories { broker: broker.id, broker_epoch: registration.epoch, cordoned };
+    let error = match broker.controller.ask(request).await {
+        Ok(Ok(())) => return,
+        Ok(Err(refusal)) => refusal.to_string(),
+        Err(error) => error.to_string(),
+    };
+    tracing::warn!(error, "the controller was not told which log directories are cordoned");
+}

@@ -1,0 +1,93 @@
+//! The port of `/health` and `/metrics`. One that was asked for must be free; the default one gives
+//! way, so that several brokers start on one host.
+
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use super::error::NodeError;
+use super::listeners;
+use crate::config::BrokerConfig;
+use crate::env::{Bound, Env, Listener};
+use crate::http;
+use crate::telemetry::Metrics;
+
+/// The HTTP port, taken but not open.
+pub struct HttpPort {
+    bound: Bound,
+    address: SocketAddr,
+}
+
+impl HttpPort {
+    /// Returns `None` where HTTP is switched off.
+    pub fn take(config: &BrokerConfig, env: &Env) -> Result<Option<Self>, NodeError> {
+        let Ok(port) = u16::try_from(config.ottla.http_port) else { return Ok(None) };
+        let taken =
+            Self::bind(port, config, env).or_else(|error| Self::replace(error, config, env));
+        taken.map(Some)
+    }
+
+    pub fn open(
+        self,
+        (config, env): (&BrokerConfig, &Env),
+        metrics: &Arc<Metrics>,
+        draining: &Arc<AtomicBool>,
+    ) -> Result<(http::Server, SocketAddr), NodeError> {
+        // Two nodes that start together can both take a port; only one of them can open it.
+        let (listener, address) =
+            self.listen().or_else(|error| Self::replace(error, config, env)?.listen())?;
+        let draining = draining.clone();
+        let probe = Arc::new(move || match draining.load(Ordering::Relaxed) {
+            false => http::Health { is_ready: true, phase: "running" },
+            true => http::Health { is_ready: false, phase: "draining" },
+        });
+        Ok((http::serve(listener, env, metrics.clone(), probe), address))
+    }
+
+    fn bind(port: u16, config: &BrokerConfig, env: &Env) -> Result<Self, NodeError> {
+        let (mut bound, address) = listeners::bind(&config.ottla.http_host, port, env)?;
+        Ok(Self { bound: bound.swap_remove(0), address })
+    }
+
+    fn listen(self) -> Result<(Listener, SocketAddr), NodeError> {
+        let failure = |source| NodeError::Bind { address: self.address.to_string(), source };
+        Ok((self.bound.listen().map_err(failure)?, self.address))
+    }
+
+    fn replace(error: NodeError, config: &BrokerConfig, env: &Env) -> Result<Self, NodeError> {
+        let is_in_use = matches!(&error, NodeError::Bind { source, .. } if source.kind() == ErrorKind::AddrInUse);
+        if !is_in_use || config.is_written("ottla.http.port") {
+            return Err(NodeError::Http(Box::new(error)));
+        }
+        let free = Self::bind(0, config, env)?;
+        let (default, address) = (config.ottla.http_port, free.address);
+        tracing::warn!(default, %address, "the default HTTP port is in use, a free one is taken");
+        Ok(free)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Sources, load};
+    use crate::node::testing::Lab;
+
+    #[test]
+    fn a_port_in_use_is_replaced_only_if_nobody_asked_for_it() {
+        let live = async |node: &crate::node::Node| {
+            let take = |config| HttpPort::take(&config, &node.env).map(Option::unwrap);
+            let [first, second] = [(); 2].map(|()| take(BrokerConfig::default()).unwrap());
+            assert_eq!(first.address.port(), 9664);
+            assert_ne!(second.address.port(), 9664);
+            let variables = vec![("KAFKA_OTTLA_HTTP_PORT".into(), "9664".into())];
+            let (explicit, _) = load(&Sources { variables, ..Sources::default() }).unwrap();
+            let message = take(explicit).err().unwrap().into_failure().to_string();
+            assert!(
+                message.contains("`--http-port`") && !message.contains("`--port`"),
+                "{message}"
+            );
+        };
+        Lab::new().start(&[("log.dirs", "/a")], live, false).unwrap();
+    }
+}

@@ -1,0 +1,261 @@
+//! Settings do what they say, also when they change while the node runs.
+
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::Node;
+use super::testing::{Lab, Settings, write};
+use crate::common::TopicPartition;
+use crate::controller::{AlterConfigs, ConfigEdit, ConfigEdits, Recipient};
+use crate::env::Stream;
+use crate::metadata::ConfigKind;
+
+const DIRS: (&str, &str) = ("log.dirs", "/a,/b");
+const ADVERTISED: (&str, &str) = ("advertised.listeners", "PLAINTEXT://127.0.0.1:9092");
+const PROTOCOLS: (&str, &str) = (
+    "listener.security.protocol.map",
+    "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,EXTRA:PLAINTEXT,OTHER:PLAINTEXT",
+);
+
+fn on_node(settings: Settings<'_>, live: impl AsyncFnOnce(&Node)) {
+    Lab::new().start(&[&[DIRS], settings].concat(), live, false).unwrap();
+}
+
+async fn pause(node: &Node, seconds: u64) {
+    node.env.clock.sleep(Duration::from_secs(seconds)).await;
+}
+
+async fn set_at(node: &Node, at: Recipient, key: &str, value: &str) -> Result<(), String> {
+    let edits = vec![ConfigEdit { key: key.into(), operation: 0, value: Some(value.into()) }];
+    let resources = vec![ConfigEdits { kind: ConfigKind::Broker as i8, name: "1".into(), edits }];
+    let results = node.broker.controller.ask(AlterConfigs { at, resources, validate_only: false });
+    let outcome = results.await.unwrap().remove(0).outcome;
+    pause(node, 1).await;
+    outcome.map_err(|refusal| refusal.to_string())
+}
+
+async fn set(node: &Node, key: &str, value: &str) -> Result<(), String> {
+    set_at(node, Recipient::Broker(node.broker.id), key, value).await
+}
+
+fn listeners_with(extra: &str) -> String {
+    format!("PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093{extra}")
+}
+
+#[derive(Debug, PartialEq)]
+enum Outcome {
+    Served,
+    Waiting,
+    Closed,
+}
+
+/// What becomes of an ApiVersions request within five seconds.
+async fn request(node: &Node, stream: &mut Stream) -> Outcome {
+    let exchange = async {
+        stream.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff]).await?;
+        let mut answer = vec![0; stream.read_u32().await? as usize];
+        stream.read_exact(&mut answer).await
+    };
+    let clock = &node.env.clock;
+    match clock.until(clock.deadline_in(Duration::from_secs(5)), exchange).await {
+        Some(Ok(_)) => Outcome::Served,
+        Some(Err(_)) => Outcome::Closed,
+        None => Outcome::Waiting,
+    }
+}
+
+async fn connect(node: &Node, port: u16, expected: Outcome) -> Stream {
+    let mut stream = node.env.net.connect(&format!("127.0.0.1:{port}")).await.expect("it listens");
+    assert_eq!(request(node, &mut stream).await, expected, "port {port}");
+    stream
+}
+
+#[test]
+fn listeners_come_and_go_and_are_there_after_a_restart() {
+    let (mut lab, settings) = (Lab::new(), [DIRS, ADVERTISED, PROTOCOLS]);
+    let first_life = async |node: &Node| {
+        let mut bystander = connect(node, 9092, Outcome::Served).await;
+        set(node, "listeners", &listeners_with(",EXTRA://:9094")).await.unwrap();
+        let mut guest = connect(node, 9094, Outcome::Served).await;
+        set(node, "listeners", &listeners_with(",OTHER://:9094")).await.unwrap();
+        assert_eq!(request(node, &mut guest).await, Outcome::Closed);
+        connect(node, 9094, Outcome::Served).await;
+        assert_eq!(request(node, &mut bystander).await, Outcome::Served);
+    };
+    lab.start(&settings, first_life, false).unwrap();
+    let second_life = async |node: &Node| {
+        connect(node, 9094, Outcome::Served).await;
+        set(node, "listeners", &listeners_with("")).await.unwrap();
+        assert!(node.env.net.connect("127.0.0.1:9094").await.is_err());
+    };
+    lab.start(&settings, second_life, false).unwrap();
+}
+
+#[test]
+fn no_change_of_listeners_locks_clients_out() {
+    on_node(&[PROTOCOLS], async |node| {
+        let _in_use = node.env.net.bind("127.0.0.1:9094".parse().unwrap()).unwrap();
+        set(node, "listeners", "PLAINTEXT://:7,EXTRA://:9094").await.unwrap();
+        connect(node, 9092, Outcome::Served).await;
+        connect(node, 9093, Outcome::Served).await;
+        let refusal = set(node, "listeners", &listeners_with("")).await.unwrap_err();
+        assert!(refusal.contains("must be a subset of listeners"), "{refusal}");
+    });
+}
+
+#[test]
+fn a_connection_over_the_limit_waits_until_one_ends_or_the_limit_rises() {
+    for key in ["max.connections", "listener.name.plaintext.max.connections"] {
+        on_node(&[], async |node| {
+            set(node, key, "1").await.unwrap();
+            let first = connect(node, 9092, Outcome::Served).await;
+            let mut second = connect(node, 9092, Outcome::Waiting).await;
+            let _of_controller = connect(node, 9093, Outcome::Served).await;
+            drop(first);
+            assert_eq!(request(node, &mut second).await, Outcome::Served);
+            let mut third = connect(node, 9092, Outcome::Waiting).await;
+            set(node, key, "2").await.unwrap();
+            assert_eq!(request(node, &mut third).await, Outcome::Served);
+        });
+    }
+}
+
+#[test]
+fn clients_cannot_fill_up_the_listener_of_brokers() {
+    let listeners = listeners_with(",EXTRA://:9094");
+    on_node(&[PROTOCOLS, ("listeners", &listeners), ("max.connections", "1")], async |node| {
+        let _client = connect(node, 9094, Outcome::Served).await;
+        let _broker = connect(node, 9092, Outcome::Served).await;
+        connect(node, 9094, Outcome::Waiting).await;
+    });
+}
+
+#[test]
+fn an_address_over_its_limit_is_turned_away() {
+    on_node(&[], async |node| {
+        let first = connect(node, 9092, Outcome::Served).await;
+        set(node, "max.connections.per.ip", "1").await.unwrap();
+        connect(node, 9092, Outcome::Closed).await;
+        set(node, "max.connections.per.ip.overrides", "127.0.0.2:9,localhost:2").await.unwrap();
+        let _second = connect(node, 9092, Outcome::Served).await;
+        connect(node, 9092, Outcome::Closed).await;
+        drop(first);
+        pause(node, 1).await;
+        connect(node, 9092, Outcome::Served).await;
+    });
+}
+
+#[test]
+fn new_connections_keep_their_rate_after_a_burst_of_ten_seconds() {
+    for prefix in ["", "listener.name.plaintext."] {
+        on_node(&[], async |node| {
+            set(node, &format!("{prefix}max.connection.creation.rate"), "5").await.unwrap();
+            let start = node.env.clock.now();
+            for seconds in [0.0, 10.0, 20.0] {
+                for _ in 0..50 {
+                    connect(node, 9092, Outcome::Served).await;
+                }
+                assert_eq!((node.env.clock.now() - start).as_secs_f64().round(), seconds);
+            }
+        });
+    }
+}
+
+#[test]
+fn changes_that_cannot_work_are_refused_with_the_reason() {
+    #[rustfmt::skip]
+    let table = [
+        ("max.connections",                             "0",    "Invalid max.connections 0"),
+        ("listener.name.plaintext.max.connections",     "0",    "Invalid max.connections 0"),
+        ("max.connection.creation.rate",                "0",    "Invalid max.connection.creation.rate 0"),
+        ("num.network.threads",                         "7",    "greater than double the current value 3"),
+        ("listener.name.plaintext.num.network.threads", "7",    "greater than double the current value 3"),
+        ("num.io.threads",                              "3",    "at least half the current value 8"),
+        ("leader.replication.throttled.rate",           "-1",   "must be at least 0"),
+        ("cordoned.log.dirs",                           "/a,/c", "Missing entries : /c"),
+        ("cordoned.log.dirs",                           "/a,*", "must not contain other values"),
+        ("config.providers",                            "file", "only at the start"),
+    ];
+    on_node(&[], async |node| {
+        for (key, value, reason) in table {
+            let refusal = set(node, key, value).await.expect_err(key);
+            assert!(refusal.contains(reason), "{key}: {refusal}");
+        }
+    });
+}
+
+async fn create(node: &Node, topic: &str) -> Result<(), String> {
+    let created = super::create_topics(&node.metadata, &[topic.parse().unwrap()]).await;
+    created.map_err(|error| error.to_string())
+}
+
+/// Of each directory whether it is cordoned, and how many logs it has.
+fn directories(node: &Node) -> Vec<(bool, usize)> {
+    let dirs = node.broker.replicas.describe_dirs(None).into_iter().filter_map(|dir| dir.online);
+    dirs.map(|dir| (dir.is_cordoned, dir.logs.len())).collect()
+}
+
+#[test]
+fn a_cordoned_directory_takes_no_new_replica() {
+    let (mut lab, key) = (Lab::new(), "cordoned.log.dirs");
+    let first_life = async |node: &Node| {
+        set(node, key, "/a").await.unwrap();
+        create(node, "u:3").await.unwrap();
+        assert_eq!(directories(node), [(true, 2), (false, 5)]);
+        let moved = node.broker.replicas.move_replica(&TopicPartition::new("u", 0), "/a");
+        assert!(moved.unwrap_err().to_string().contains("cordoned"));
+        set(node, key, "*").await.unwrap();
+        assert!(create(node, "v").await.unwrap_err().contains("cordoned"));
+    };
+    lab.start(&[DIRS], first_life, true).unwrap();
+    let second_life = async |node: &Node| {
+        assert!(create(node, "v").await.unwrap_err().contains("cordoned"));
+        let controller = Recipient::Controller(node.broker.id);
+        set_at(node, controller, key, "").await.unwrap();
+        assert!(set_at(node, controller, key, "/a").await.unwrap_err().contains("subset"));
+        create(node, "v").await.unwrap();
+        assert_eq!(directories(node), [(false, 3), (false, 5)]);
+    };
+    lab.start(&[DIRS], second_life, false).unwrap();
+}
+
+#[test]
+fn a_move_keeps_its_throttle_until_that_is_lifted() {
+    let key = "replica.alter.log.dirs.io.max.bytes.per.second";
+    for rate in ["0", "100"] {
+        on_node(&[], async |node| {
+            write(node, 0, 1_000).await;
+            set(node, key, rate).await.unwrap();
+            node.broker.replicas.move_replica(&TopicPartition::new("t", 0), "/b").unwrap();
+            pause(node, 60).await;
+            assert_eq!(directories(node), [(false, 2), (false, 3)], "it is in both");
+            set(node, key, "1000000").await.unwrap();
+            assert_eq!(directories(node), [(false, 1), (false, 3)]);
+        });
+    }
+}
+
+#[test]
+fn a_log_is_synced_as_often_as_flush_ms_says() {
+    for (flush_ms, expected) in [("1000", 60), ("10000", 6), ("3600000", 0)] {
+        let settings = [
+            ("log.flush.interval.messages", "1000"),
+            ("log.flush.scheduler.interval.ms", "1000"),
+            ("log.initial.task.delay.ms", "1000"),
+            ("log.flush.interval.ms", flush_ms),
+        ];
+        on_node(&settings, async |node| {
+            let (partition, mut syncs) = (node.broker.replicas.partition("t", 0).unwrap(), 0);
+            // Half-way between two rounds.
+            node.env.clock.sleep(Duration::from_millis(500)).await;
+            for _ in 0..60 {
+                write(node, 0, 1).await;
+                pause(node, 1).await;
+                let is_synced = partition.look(|log| log.durable_until() == log.end_offset());
+                syncs += usize::from(is_synced.unwrap());
+            }
+            assert_eq!(syncs, expected, "{flush_ms}");
+        });
+    }
+}

@@ -1,0 +1,114 @@
+//! A whole node on a simulated disk and network, started and stopped as often as a test likes.
+
+use std::time::Duration;
+
+use super::Node;
+use crate::cli::Run;
+use crate::common::Proof;
+use crate::config::{self, Sources};
+use crate::env::{Clock, Env, Files, Net, Random, SimFiles, SimNet, Tasks};
+use crate::protocol::batch::BatchBuilder;
+use crate::replica::{ProduceAsk, Produced, ToProduce};
+
+pub const NOW_MS: i64 = 1_700_000_000_000;
+
+#[derive(Clone)]
+pub struct Lab {
+    pub disk: SimFiles,
+    pub files: Files,
+    starts: u64,
+    /// To be made, if it is not there.
+    pub topic: &'static str,
+}
+
+pub type Settings<'a> = &'a [(&'a str, &'a str)];
+
+impl Lab {
+    pub fn new() -> Self {
+        let disk = SimFiles::default();
+        Self { files: Files::Sim(disk.clone()), disk, starts: 0, topic: "t:4" }
+    }
+
+    /// One life of a node: what `live` says of it, or why it did not start.
+    pub fn start<T>(
+        &mut self,
+        settings: Settings<'_>,
+        live: impl AsyncFnOnce(&Node) -> T,
+        is_killed: bool,
+    ) -> Result<T, String> {
+        self.starts += 1;
+        let random = Random::seeded(self.starts);
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.enable_all().start_paused(true).build().expect("a runtime");
+        let disk = self.disk.clone();
+        let said = runtime.block_on(async {
+            let env = Env {
+                clock: Clock::simulated(NOW_MS),
+                files: self.files.clone(),
+                net: Net::Sim(SimNet::default()),
+                tasks: Tasks::simulated(Random::seeded(random.next_u64())),
+                random,
+            };
+            let life = async {
+                let node = Node::start(run(settings, self.topic), env).await;
+                let node = node.map_err(|error| error.to_string())?;
+                let said = live(&node).await;
+                if !is_killed {
+                    node.shut_down(Duration::from_secs(5)).await.expect("stopped in order");
+                }
+                Ok(said)
+            };
+            tokio::select! {
+                biased;
+                () = disk.power_lost() => Err("the power has gone".to_owned()),
+                said = life => said,
+            }
+        });
+        drop(runtime);
+        self.disk.kill();
+        said
+    }
+
+    pub fn refusal(&mut self, settings: Settings<'_>) -> String {
+        let said = self.start(settings, async |_| (), false).err();
+        said.unwrap_or_else(|| panic!("it starts: {settings:?}"))
+    }
+}
+
+fn run(settings: Settings<'_>, topic: &str) -> Run {
+    let keys = [
+        ("listeners", "PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093"),
+        ("ottla.http.port", "-1"),
+        ("log.flush.interval.messages", "1"),
+    ];
+    let argument = |(key, value): &(&str, &str)| {
+        (String::from(*key), String::from(*key), String::from(*value))
+    };
+    let arguments = keys.iter().chain(settings).map(argument).collect();
+    let (config, notices) =
+        config::load(&Sources { arguments, ..Sources::default() }).expect("a configuration");
+    let topics = vec![topic.parse().expect("a topic")];
+    Run { config, notices, topics, is_ephemeral: false }
+}
+
+pub async fn write(node: &Node, partition: i32, count: usize) {
+    if count == 0 {
+        return;
+    }
+    let mut batch = BatchBuilder::new(0);
+    (0..count).for_each(|_| batch.push(NOW_MS, None, Some(b"value"), &[]));
+    let (topic, records) = (node.broker.replicas.topic("t").expect("there"), batch.build());
+    let part = ToProduce { topic: Ok(topic), partition, records, proof: Proof::Unneeded };
+    let ask = ProduceAsk {
+        acks: -1,
+        timeout: Duration::from_secs(5),
+        version: 9,
+        internal_allowed: false,
+        parts: vec![part],
+    };
+    let outcomes = match node.broker.replicas.produce(ask).await {
+        Produced::Done(outcomes) => outcomes,
+        Produced::Waiting(wait) => wait.done().await,
+    };
+    outcomes.into_iter().for_each(|outcome| outcome.result.expect("written"));
+}
