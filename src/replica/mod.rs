@@ -44,7 +44,7 @@ pub use fetch::{Asked, FetchAnswer, FetchAsk, Isolation, PartFetched, PartRead};
 pub use housekeeping::Intervals;
 pub use journal::PartitionJournal;
 pub use moves::{Assign, Assignment, TellFailed};
-pub use offsets::{Found, Lookup};
+pub use offsets::{Found, Lookup, OffsetAsk};
 pub use partition::{Offsets, Partition};
 pub use produce::{Outcome, ProduceAsk, Produced, ToProduce};
 pub use replicas::{OnDirFailed, Replicas, ReplicasConfig};

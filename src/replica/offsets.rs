@@ -1,8 +1,11 @@
 //! Questions about offsets of a partition, and DeleteRecords.
 
+use std::sync::Arc;
+
 use super::error::{NotNow, Refusal, ReplicaError};
 use super::fetch::{Isolation, look_again};
 use super::partition::{Partition, last_stable};
+use super::replicas::Replicas;
 use crate::common::{LeaderEpoch, NO_OFFSET, NO_TIMESTAMP, Offset, ProducerId};
 use crate::storage::{Producer, TimePlan, TimedOffset};
 
@@ -64,13 +67,41 @@ enum Looked {
     Search(TimePlan, Offset, bool),
 }
 
+/// One partition of a ListOffsets.
+pub struct OffsetAsk {
+    pub partition: Arc<Partition>,
+    pub lookup: Lookup,
+    pub isolation: Isolation,
+    pub current_leader_epoch: Option<LeaderEpoch>,
+}
+
+impl Replicas {
+    /// Answers ListOffsets: an outcome for each partition, in order. Lookups by time read files,
+    /// the first one after a start the time index of every segment, so the disk readers do them.
+    /// A request without any is answered at its first poll.
+    pub async fn list_offsets(&self, asks: Vec<OffsetAsk>) -> Vec<Result<Found, ReplicaError>> {
+        let is_by_time =
+            |ask: &OffsetAsk| matches!(ask.lookup, Lookup::MaxTimestamp | Lookup::AtOrAfter(_));
+        let (count, reads_files) = (asks.len(), asks.iter().any(is_by_time));
+        let one = |ask: OffsetAsk| {
+            ask.partition.list_offset(ask.lookup, ask.isolation, ask.current_leader_epoch)
+        };
+        let all = move || asks.into_iter().map(one).collect();
+        if !reads_files {
+            return all();
+        }
+        let given_up = || (0..count).map(|_| Err(ReplicaError::Offline)).collect();
+        self.disk_readers.run(all).await.unwrap_or_else(given_up)
+    }
+}
+
 impl Partition {
-    /// Answers ListOffsets of a consumer; by time it reads at most an index interval and a batch.
+    /// Answers ListOffsets of a consumer; by time it may wait for the disk.
     ///
     /// # Errors
     /// The leader's refusals; [`NotNow::OffsetNotAvailable`] while a new leader does not know yet
     /// what is committed.
-    pub fn list_offset(
+    fn list_offset(
         &self,
         lookup: Lookup,
         isolation: Isolation,

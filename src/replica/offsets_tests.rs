@@ -144,3 +144,37 @@ async fn an_epoch_ends_where_the_next_begins() {
         assert_eq!(ask(epoch, current), answer, "{epoch} {current:?}");
     }
 }
+
+#[test]
+fn lookups_by_time_are_left_to_other_threads_and_the_others_answered_at_once() {
+    use std::task::{Context, Poll, Waker};
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.enable_all().max_blocking_threads(1).build().unwrap().block_on(async {
+        let node = Node::with_topic(&[]);
+        node.put(stamped(&[(NOW_MS, "a"), (NOW_MS + 1, "b")])).await;
+        let table: [(&[i64], bool, &[Offset]); 4] = [
+            (&[-1, -2, -4, -5, -6], true, &[2, 0, 0, -1, -1]),
+            (&[NOW_MS + 1], false, &[1]),
+            (&[-3], false, &[1]),
+            (&[-1, 0, NOW_MS + 2], false, &[2, 0, -1]),
+        ];
+        for (numbers, is_at_once, expected) in table {
+            // The only other thread is kept busy, so that what is left to it cannot be done yet.
+            let (release, held) = std::sync::mpsc::channel::<()>();
+            node.env.tasks.spawn_blocking(move || held.recv());
+            let asks = numbers.iter().map(|number| OffsetAsk {
+                partition: node.partition(0),
+                lookup: Lookup::from_number(*number).unwrap(),
+                isolation: Isolation::ReadUncommitted,
+                current_leader_epoch: None,
+            });
+            let mut listing = std::pin::pin!(node.replicas.list_offsets(asks.collect()));
+            let first = listing.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+            assert_eq!(first.is_ready(), is_at_once, "{numbers:?}");
+            drop(release);
+            let found = if let Poll::Ready(found) = first { found } else { listing.await };
+            let offsets: Vec<Offset> = found.into_iter().map(|one| one.unwrap().offset).collect();
+            assert_eq!(offsets, expected, "{numbers:?}");
+        }
+    });
+}

@@ -12,7 +12,7 @@ use crate::protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use crate::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
-use crate::replica::{Found, Isolation, Lookup, NotNow, ReplicaError};
+use crate::replica::{Found, Isolation, Lookup, NotNow, OffsetAsk};
 use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
@@ -29,6 +29,7 @@ impl Handler for Api {
         let (request, version) = (&call.request, call.header.version);
         let isolation = Isolation::from_number(request.isolation_level);
         let twice = named_twice(request);
+        let mut asks = Vec::new();
         let topics = request.topics.iter().map(|topic| {
             let mut refused = HashSet::new();
             let partitions = topic.partitions.iter().filter_map(|asked| {
@@ -40,13 +41,23 @@ impl Handler for Api {
                         refused.insert(asked.partition_index).then_some(())?;
                         Err(ErrorCode::InvalidRequest)
                     }
-                    Some(isolation) => look(broker, &topic.name, asked, isolation, version),
+                    Some(isolation) => read(broker, &topic.name, asked, isolation, version),
                 };
-                Some(shape(asked.partition_index, outcome))
+                let outcome = outcome.map(|ask| asks.push(ask));
+                Some(shape(asked.partition_index, outcome.map(|()| Found::NOTHING)))
             });
             ListOffsetsTopicResponse { name: topic.name.clone(), partitions: partitions.collect() }
         });
-        ListOffsetsResponse { topics: topics.collect(), ..ListOffsetsResponse::default() }
+        let mut topics: Vec<_> = topics.collect();
+        let found = broker.replicas.list_offsets(asks).await;
+        // The partitions that were not refused above are those that were asked, in the same order.
+        let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+        let asked = partitions.filter(|partition| partition.error_code == ErrorCode::None as i16);
+        for (partition, found) in asked.zip(found) {
+            let outcome = found.map_err(|error| border::list_offsets_code(&error, version));
+            *partition = shape(partition.partition_index, outcome);
+        }
+        ListOffsetsResponse { topics, ..ListOffsetsResponse::default() }
     }
 }
 
@@ -63,21 +74,21 @@ fn named_twice(request: &ListOffsetsRequest) -> HashSet<(&str, i32)> {
     twice
 }
 
-fn look(
+fn read(
     broker: &Broker,
     topic: &str,
     asked: &ListOffsetsPartition,
     isolation: Isolation,
     version: i16,
-) -> Result<Found, ErrorCode> {
+) -> Result<OffsetAsk, ErrorCode> {
     let lookup = Lookup::from_number(asked.timestamp)
         .ok()
         .filter(|lookup| version >= first_version(*lookup))
         .ok_or(ErrorCode::UnsupportedVersion)?;
     let epoch = Some(LeaderEpoch(asked.current_leader_epoch)).filter(|epoch| epoch.0 >= 0);
-    let partition = broker.replicas.partition(topic, asked.partition_index).ok_or(NotNow::UnknownPartition.into());
-    let found = partition.and_then(|partition| partition.list_offset(lookup, isolation, epoch));
-    found.map_err(|error: ReplicaError| border::list_offsets_code(&error, version))
+    let unknown = || border::list_offsets_code(&NotNow::UnknownPartition.into(), version);
+    let partition = broker.replicas.partition(topic, asked.partition_index).ok_or_else(unknown)?;
+    Ok(OffsetAsk { partition, lookup, isolation, current_leader_epoch: epoch })
 }
 
 fn first_version(lookup: Lookup) -> i16 {
