@@ -11,14 +11,14 @@ use crate::common::BrokerId;
 use crate::config::{BrokerConfig, GroupKeys, TxnKeys};
 use crate::controller::ProducerIds;
 use crate::coordinator::Journals;
-use crate::coordinator::group::{GroupCoordinator, GroupEffect, OnGroupEffect};
+use crate::coordinator::group::{GroupCoordinator, OnGroupEffect};
 use crate::coordinator::txn::{FreshIds, TxnCoordinator};
 use crate::env::Env;
 use crate::machine::Journal;
 use crate::metadata::{GROUP_TOPIC, TXN_TOPIC};
 use crate::protocol::batch::Compression;
 use crate::replica::{PartitionJournal, Replicas};
-use crate::telemetry::Metrics;
+use crate::telemetry::{Event as _, Metrics};
 
 pub struct Coordinators {
     pub groups: Arc<GroupCoordinator>,
@@ -88,13 +88,7 @@ impl Coordinators {
 }
 
 fn told(metrics: Arc<Metrics>) -> OnGroupEffect {
-    Arc::new(move |effect| match effect {
-        GroupEffect::RebalanceCompleted => metrics.group_rebalances.inc(),
-        GroupEffect::ConsumerRebalance => metrics.consumer_group_rebalances.inc(),
-        // The coordinator's own.
-        GroupEffect::ResolveRegexes { .. } => {}
-        GroupEffect::OffsetsExpired { count } => metrics.offset_expirations.inc_by(count as u64),
-    })
+    Arc::new(move |effect| effect.tell(&metrics))
 }
 
 fn fresh(ids: Arc<ProducerIds>) -> FreshIds {

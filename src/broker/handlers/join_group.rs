@@ -51,6 +51,7 @@ fn read(call: &Call<JoinGroupRequest>) -> JoinGroup {
         protocols,
         requires_member_id: version >= 4,
         can_skip_assignment: version >= 9,
+        reason: shared_option(request.reason.as_ref()),
     }
 }
 

@@ -37,12 +37,13 @@ impl Handler for Api {
 fn read(request: &LeaveGroupRequest, version: i16) -> LeaveGroup {
     let members = if version < 3 {
         let member_id = shared(&request.member_id);
-        vec![LeavingMember { member_id, group_instance_id: None }]
+        vec![LeavingMember { member_id, group_instance_id: None, reason: None }]
     } else {
         let members = request.members.iter();
         let read = members.map(|member| LeavingMember {
             member_id: shared(&member.member_id),
             group_instance_id: shared_option(member.group_instance_id.as_ref()),
+            reason: shared_option(member.reason.as_ref()),
         });
         read.collect()
     };

@@ -3,6 +3,7 @@
 use uuid::Uuid;
 
 use super::error::{ClientFault, GroupError, NotNow};
+use super::events::Reason;
 use super::live::{Live, Member};
 use super::machine::{GroupAnswer, LiveGroups, Turn};
 use super::record::{GroupRecord, NAME_BYTES_MAX};
@@ -131,7 +132,8 @@ impl Turn<'_> {
             is_new: true,
         });
         self.arm_session_for(group, &member_id, NEW_MEMBER_TIMEOUT_MS);
-        self.rebalance_or_complete(group);
+        let cause = Reason::Join.of(&member_id).with_client_reason(ask.reason.as_ref());
+        self.rebalance_or_complete(group, cause);
     }
 
     fn join_known(&mut self, group: &mut Live, ask: JoinGroup) {
@@ -159,8 +161,11 @@ impl Turn<'_> {
             GroupState::Empty => return self.refuse_join(member_id, ClientFault::UnknownMember),
         };
         if rejoins {
+            let reason = if is_changed { Reason::Subscription } else { Reason::LeaderRejoin };
+            let cause = reason.of(&member_id).with_client_reason(ask.reason.as_ref());
+
             self.rejoin(group, ask, &member_id);
-            self.rebalance_or_complete(group);
+            self.rebalance_or_complete(group, cause);
         } else {
             // It did not get the answer; in a stable group it is a follower.
             let joined = Self::joined(group, &member_id);
@@ -187,16 +192,17 @@ impl Turn<'_> {
         let before = group.clone();
         let Some(instance) = ask.group_instance_id.clone() else { return };
         let can_skip_assignment = ask.can_skip_assignment;
+        let cause = Reason::StaticRejoin.of(&member_id).with_client_reason(ask.reason.as_ref());
         self.rename(group, &instance, replaced, member_id.clone());
         self.arm_session(group, &member_id);
         self.rejoin(group, ask, &member_id);
         match group.state {
             GroupState::PreparingRebalance => self.complete_if_all_joined(group),
             // The leader may already assign to the id that is gone.
-            GroupState::CompletingRebalance => self.prepare_rebalance(group),
+            GroupState::CompletingRebalance => self.prepare_rebalance(group, cause),
             GroupState::Empty => {}
             GroupState::Stable if group.select_protocol() != group.protocol_name => {
-                self.prepare_rebalance(group);
+                self.prepare_rebalance(group, cause);
             }
             GroupState::Stable => {
                 let record = GroupRecord::group(group.id.clone(), group.metadata());

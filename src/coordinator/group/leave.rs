@@ -1,9 +1,10 @@
 //! LeaveGroup: members go by themselves, or an administrator removes static ones.
 
 use super::error::{ClientFault, GroupError};
+use super::events::Reason;
 use super::live::Live;
 use super::machine::{GroupAnswer, LiveGroups, Turn};
-use super::types::{GroupState, LeaveGroup, LeavingMember, LeftMember};
+use super::types::{GroupState, LeaveGroup, LeavingMember, LeftMember, MemberId};
 
 impl Turn<'_> {
     pub fn decide_leave(&mut self, groups: &mut LiveGroups, ask: LeaveGroup) {
@@ -18,12 +19,19 @@ impl Turn<'_> {
             return self.answer(GroupAnswer::Leave(left.collect()));
         };
         let mut left = Vec::with_capacity(ask.members.len());
+        let mut cause = None;
         for member in ask.members {
-            let outcome = self.remove_leaving(group, &member);
+            let outcome = self.remove_leaving(group, &member).map(|id| {
+                cause.get_or_insert_with(|| {
+                    Reason::Leave.of(&id).with_client_reason(member.reason.as_ref())
+                });
+            });
             left.push(LeftMember { member, outcome });
         }
-        if left.iter().any(|member| member.outcome.is_ok()) && group.state != GroupState::Empty {
-            self.rebalance_or_complete(group);
+        if let Some(cause) = cause
+            && group.state != GroupState::Empty
+        {
+            self.rebalance_or_complete(group, cause);
         }
         self.answer(GroupAnswer::Leave(left));
         self.settle(groups, &ask.group_id);
@@ -33,7 +41,7 @@ impl Turn<'_> {
         &mut self,
         group: &mut Live,
         leaving: &LeavingMember,
-    ) -> Result<(), GroupError> {
+    ) -> Result<MemberId, GroupError> {
         let member_id = if leaving.member_id.is_empty() {
             let instance = leaving.group_instance_id.as_ref();
             let found = instance.and_then(|instance| group.instances.get(instance));
@@ -44,12 +52,12 @@ impl Turn<'_> {
         if group.pending_join.contains(&member_id) {
             group.remove(&member_id);
             self.cancel_session(group, &member_id);
-            return Ok(());
+            return Ok(member_id);
         }
         if !leaving.member_id.is_empty() {
             group.check_member(&member_id, leaving.group_instance_id.as_ref())?;
         }
         self.remove_member(group, &member_id);
-        Ok(())
+        Ok(member_id)
     }
 }

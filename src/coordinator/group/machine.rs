@@ -12,6 +12,7 @@ use super::consumer::{
 };
 use super::describe::ListFilter;
 use super::error::{ClientFault, GroupError};
+use super::events::{Reason, Rebalance};
 use super::live::Live;
 use super::record::GroupRecord;
 use super::state::{Groups, Kept};
@@ -99,8 +100,9 @@ pub enum GroupAnswer {
 /// What has happened, for those who count it, and what is to be done aside.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GroupEffect {
+    Rebalance(Rebalance),
     RebalanceCompleted,
-    /// A consumer group's epoch went up.
+    /// A consumer group's epoch went up; as in Kafka, not counted where a member went.
     ConsumerRebalance,
     OffsetsExpired {
         count: usize,
@@ -153,7 +155,7 @@ impl Machine for Groups {
             turn.arm_sessions(&group);
             if group.members.len() > turn.size_max() {
                 // The limit was lowered: whoever rejoins first stays.
-                turn.prepare_rebalance(&mut group);
+                turn.prepare_rebalance(&mut group, Reason::GroupTooLarge.into());
             }
             soft.groups.insert(id.clone(), group);
         }

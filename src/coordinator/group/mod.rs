@@ -16,6 +16,7 @@ mod coordinator;
 mod delete;
 mod describe;
 mod error;
+mod events;
 mod join;
 mod leave;
 mod live;

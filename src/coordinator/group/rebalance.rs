@@ -1,20 +1,21 @@
 //! The rebalance itself: from "members are to join again" to "everybody knows the generation".
 
 use super::error::{ClientFault, GroupError, NotNow};
+use super::events::{Cause, Reason, Rebalance};
 use super::live::{InitialDelay, Live, Member};
-use super::machine::{GroupAnswer, LiveGroups, Turn};
+use super::machine::{GroupAnswer, GroupEffect, LiveGroups, Turn};
 use super::record::GroupRecord;
 use super::timers::{Timer, millis};
-use super::types::{GroupState, JoinRefused, Joined, MemberId, Synced};
+use super::types::{CLASSIC_TYPE, GroupState, JoinRefused, Joined, MemberId, Synced};
 use crate::machine::Ticket;
 
 impl Turn<'_> {
     /// Starts a rebalance where one can start, else looks whether the running one is complete.
-    pub fn rebalance_or_complete(&mut self, group: &mut Live) {
+    pub fn rebalance_or_complete(&mut self, group: &mut Live, cause: Cause) {
         if group.state == GroupState::PreparingRebalance {
             self.complete_if_all_joined(group);
         } else {
-            self.prepare_rebalance(group);
+            self.prepare_rebalance(group, cause);
         }
     }
 
@@ -27,7 +28,10 @@ impl Turn<'_> {
     }
 
     /// Everybody is to join again. Who waits for an assignment is told so.
-    pub fn prepare_rebalance(&mut self, group: &mut Live) {
+    pub fn prepare_rebalance(&mut self, group: &mut Live, cause: Cause) {
+        let (group_id, epoch) = (group.id.clone(), group.generation_id.wrapping_add(1));
+        let rebalance = Rebalance { group_id, protocol: CLASSIC_TYPE, epoch, cause };
+        self.decision.effects.push(GroupEffect::Rebalance(rebalance));
         if group.state == GroupState::CompletingRebalance {
             self.drop_assignments(group, &NotNow::RebalanceInProgress.into());
         }
@@ -114,14 +118,13 @@ impl Turn<'_> {
 
     /// Members that have not fetched their assignment in time are gone.
     fn sync_time_passed(&mut self, group: &mut Live) {
-        if group.pending_sync.is_empty() {
-            return;
-        }
+        let Some(late) = group.pending_sync.first() else { return };
+        let cause = Reason::SyncTimeout.of(late);
         for member_id in std::mem::take(&mut group.pending_sync) {
             group.remove(&member_id);
             self.cancel_session(group, &member_id);
         }
-        self.prepare_rebalance(group);
+        self.prepare_rebalance(group, cause);
     }
 
     /// Takes all assignments back and tells those who wait for one why.
@@ -178,7 +181,7 @@ impl Turn<'_> {
         } else if group.members.get(member_id).is_some_and(|member| !member.is_excused()) {
             self.remove_member(group, member_id);
             if group.state != GroupState::PreparingRebalance {
-                return self.rebalance_or_complete(group);
+                return self.prepare_rebalance(group, Reason::SessionTimeout.of(member_id));
             }
         } else {
             return;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::error::{ClientFault, GroupError, NotNow};
+use super::events::Reason;
 use super::live::Live;
 use super::machine::{GroupAnswer, GroupEffect, LiveGroups, Turn};
 use super::record::GroupRecord;
@@ -75,7 +76,7 @@ impl Turn<'_> {
             }
             Err(error) => {
                 self.drop_assignments(group, &error);
-                self.prepare_rebalance(group);
+                self.prepare_rebalance(group, Reason::AssignmentTooLarge.of(&ask.member_id));
             }
         }
     }

@@ -40,6 +40,8 @@ pub struct JoinGroup {
     pub requires_member_id: bool,
     /// Version 9 and later: a returning static leader is told to skip the assignment (KIP-814).
     pub can_skip_assignment: bool,
+    /// Version 8 and later: why the client joins, for the log (KIP-800).
+    pub reason: Option<Arc<str>>,
 }
 
 /// A member has a generation.
@@ -115,6 +117,8 @@ pub struct LeaveGroup {
 pub struct LeavingMember {
     pub member_id: MemberId,
     pub group_instance_id: Option<InstanceId>,
+    /// Version 5 and later: why it leaves, for the log (KIP-800).
+    pub reason: Option<Arc<str>>,
 }
 
 /// What became of a [`LeavingMember`].

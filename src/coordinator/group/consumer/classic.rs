@@ -15,6 +15,7 @@ use super::step::Work;
 use super::types::ConsumerFault;
 use crate::config::MigrationPolicy;
 use crate::coordinator::group::error::{ClientFault, GroupError, NotNow};
+use crate::coordinator::group::events::Reason;
 use crate::coordinator::group::machine::{GroupAnswer, LiveGroups, Turn};
 use crate::coordinator::group::subscription::CONSUMER;
 use crate::coordinator::group::timers::Timer;
@@ -73,19 +74,20 @@ impl Turn<'_> {
         let downgrades =
             replaced.is_some_and(|(_, member)| self.may_downgrade_without(group, member));
         let mut work = Work::on(&ask.group_id, group);
+        let cause = work.cause_by(member_id).with_client_reason(ask.reason.as_ref());
         let before = enter(&mut work, &ask, member_id)?;
         let (session_ms, rebalance_ms) = (ask.session_timeout_ms, ask.rebalance_timeout_ms);
         let owned = by_id(&wanted.owned_partitions, &self.image);
         let about = told(&before.about, ask, wanted);
         let changed = self.subscribe(&mut work, member_id, &before.about, about)?;
-        self.renew_epoch(&mut work, changed.subscription);
+        self.renew_epoch(&mut work, changed.subscription.then(|| cause.clone()));
         if downgrades {
             let is_stale = work.group.target_epoch.epoch < work.group.epoch.epoch;
             if !is_stale {
                 self.reconcile(&mut work, member_id, changed.subscription, Some(&owned))?;
             }
             let generation_id = epoch_of(&work.group, member_id);
-            self.convert_to_classic(groups, work, &BTreeSet::new(), is_stale)?;
+            self.convert_to_classic(groups, work, &BTreeSet::new(), is_stale.then_some(cause))?;
             return Ok(joined(member_id, generation_id, &first.name));
         }
         self.renew_target(&mut work)?;
@@ -163,11 +165,14 @@ impl Turn<'_> {
         group: &ConsumerGroup,
         ask: LeaveGroup,
     ) {
-        let mut gone = BTreeSet::new();
+        let (mut gone, mut cause) = (BTreeSet::new(), None);
         let mut left = Vec::with_capacity(ask.members.len());
         for member in ask.members {
             let outcome = match leaving(group, &member, &ask.group_id) {
                 Ok(id) => {
+                    cause.get_or_insert_with(|| {
+                        Reason::Leave.of(&id).with_client_reason(member.reason.as_ref())
+                    });
                     gone.insert(id);
                     Ok(())
                 }
@@ -175,8 +180,8 @@ impl Turn<'_> {
             };
             left.push(LeftMember { member, outcome });
         }
-        if !gone.is_empty()
-            && let Err(error) = self.fence(groups, Work::on(&ask.group_id, group), &gone)
+        if let Some(cause) = cause
+            && let Err(error) = self.fence(groups, Work::on(&ask.group_id, group), &gone, cause)
         {
             let failed = left.iter_mut().filter(|member| member.outcome.is_ok());
             failed.for_each(|member| member.outcome = Err(error.clone()));

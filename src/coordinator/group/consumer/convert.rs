@@ -16,8 +16,9 @@ use super::state::{
 use super::step::Work;
 use crate::config::MigrationPolicy;
 use crate::coordinator::group::error::GroupError;
+use crate::coordinator::group::events::Cause;
 use crate::coordinator::group::live::{Live, Member};
-use crate::coordinator::group::machine::{LiveGroups, Turn};
+use crate::coordinator::group::machine::{GroupEffect, LiveGroups, Turn};
 use crate::coordinator::group::record::GroupRecord;
 use crate::coordinator::group::subscription::CONSUMER;
 use crate::coordinator::group::types::{GroupId, GroupState, MemberId};
@@ -145,7 +146,7 @@ impl Turn<'_> {
         groups: &mut LiveGroups,
         mut work: Work,
         leaving: &BTreeSet<MemberId>,
-        rebalances: bool,
+        rebalance: Option<Cause>,
     ) -> Result<(), GroupError> {
         let mut live = Live::new(work.id.clone(), self.cx.now_ms);
         live.state = GroupState::Stable;
@@ -169,14 +170,16 @@ impl Turn<'_> {
         }
         work.push_other(GroupRecord::group(work.id.clone(), live.metadata()));
         let members: Vec<MemberId> = work.group.members.keys().cloned().collect();
+        // A rebalance that this decision began goes on as the classic one, which is told below.
+        work.effects.retain(|effect| !matches!(effect, GroupEffect::Rebalance(_)));
         self.finish(groups, &mut work)?;
         self.watches.remove(&work.id);
         for id in members.iter().chain(leaving) {
             self.cancel_member(&work.id, id);
         }
         self.arm_sessions(&live);
-        if rebalances {
-            self.prepare_rebalance(&mut live);
+        if let Some(cause) = rebalance {
+            self.prepare_rebalance(&mut live, cause);
         }
         groups.insert(work.id.clone(), Box::new(live));
         Ok(())

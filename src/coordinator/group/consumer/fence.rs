@@ -6,10 +6,11 @@ use std::sync::Arc;
 use super::change::ConsumerChange;
 use super::hash;
 use super::heartbeat::{find, unknown};
-use super::state::{ConsumerGroup, ConsumerMember, Current, GroupEpoch, MemberState, TargetEpoch};
+use super::state::{ConsumerGroup, ConsumerMember, Current, MemberState, TargetEpoch};
 use super::step::Work;
 use super::types::{ConsumerFault, ConsumerHeartbeat, HeartbeatAnswer, LEAVES_FOR_A_WHILE};
 use crate::coordinator::group::error::GroupError;
+use crate::coordinator::group::events::{Cause, Reason};
 use crate::coordinator::group::machine::{LiveGroups, Turn};
 use crate::coordinator::group::timers::{Timer, millis};
 use crate::coordinator::group::types::{GroupId, InstanceId, MemberId};
@@ -34,7 +35,8 @@ impl Turn<'_> {
             work.push(ConsumerChange::Current(member_id, Some(Arc::new(current))));
             self.finish(groups, &mut work)?;
         } else {
-            self.fence(groups, work, &BTreeSet::from([ask.member_id.clone()]))?;
+            let cause = Reason::Leave.of(&ask.member_id);
+            self.fence(groups, work, &BTreeSet::from([ask.member_id.clone()]), cause)?;
         }
         Ok(HeartbeatAnswer {
             member_id: ask.member_id.clone(),
@@ -50,9 +52,10 @@ impl Turn<'_> {
         groups: &mut LiveGroups,
         mut work: Work,
         members: &BTreeSet<MemberId>,
+        cause: Cause,
     ) -> Result<(), GroupError> {
         if self.may_downgrade(&work.group, members) {
-            self.convert_to_classic(groups, work, members, true)?;
+            self.convert_to_classic(groups, work, members, Some(cause))?;
         } else {
             members.iter().for_each(|id| work.remove_member(id));
             let mut unused: Vec<Arc<str>> = work.group.regexes.keys().cloned().collect();
@@ -61,11 +64,10 @@ impl Turn<'_> {
                 work.push(ConsumerChange::Regex(regex, None));
             }
             let metadata_hash = hash::of_topics(&work.group.subscribed(), &self.image);
-            let epoch = work.group.epoch.epoch + 1;
-            work.push(ConsumerChange::Epoch(Some(GroupEpoch { epoch, metadata_hash })));
+            work.raise_epoch(metadata_hash, cause);
             if work.group.members.is_empty() {
                 // Whoever comes next is assigned to at once.
-                let target = TargetEpoch { epoch, timestamp_ms: 0 };
+                let target = TargetEpoch { epoch: work.group.epoch.epoch, timestamp_ms: 0 };
                 work.push(ConsumerChange::TargetEpoch(Some(target)));
             }
             let id = work.id.clone();
@@ -94,12 +96,12 @@ impl Turn<'_> {
 
     /// A deadline of a member of a consumer group passed.
     pub fn decide_member_passed(&mut self, groups: &mut LiveGroups, timer: &Timer) {
-        let (Timer::Session(id, member)
-        | Timer::Revoke(id, member)
-        | Timer::ClassicJoin(id, member)
-        | Timer::ClassicSync(id, member)) = timer
-        else {
-            return;
+        let (id, member, reason) = match timer {
+            Timer::Session(id, member) => (id, member, Reason::SessionTimeout),
+            Timer::Revoke(id, member) => (id, member, Reason::RevocationTimeout),
+            Timer::ClassicJoin(id, member) => (id, member, Reason::JoinTimeout),
+            Timer::ClassicSync(id, member) => (id, member, Reason::SyncTimeout),
+            Timer::Join(_) | Timer::Sync(_) | Timer::Expiry => return,
         };
         let Some(group) = self.state.consumer(id) else { return };
         let Some(found) = group.members.get(member) else { return };
@@ -107,7 +109,8 @@ impl Turn<'_> {
         if matches!(timer, Timer::Revoke(..)) && has_revoked {
             return;
         }
-        let fenced = self.fence(groups, Work::on(id, group), &BTreeSet::from([member.clone()]));
+        let gone = BTreeSet::from([member.clone()]);
+        let fenced = self.fence(groups, Work::on(id, group), &gone, reason.of(member));
         if fenced.is_err() {
             // No batch can take it: looked at again later, like a member that is still heard of.
             let session_ms = self.settings(id).session_timeout_ms;

@@ -12,6 +12,7 @@ use super::types::{
 use super::{assignor::Assignor, regex};
 use crate::config::GroupSettings;
 use crate::coordinator::group::error::GroupError;
+use crate::coordinator::group::events::Reason;
 use crate::coordinator::group::machine::{GroupAnswer, GroupConfig, GroupEffect, LiveGroups, Turn};
 use crate::coordinator::group::state::Groups;
 use crate::coordinator::group::timers::Timer;
@@ -108,10 +109,11 @@ impl Turn<'_> {
             true => Random::seeded(self.cx.seed).uuid().to_string().into(),
             false => ask.member_id.clone(),
         };
+        let cause = work.cause_by(&member_id);
         let before = enter(&mut work, ask, &member_id)?;
         let about = told(&before.about, ask);
         let changed = self.subscribe(&mut work, &member_id, &before.about, about)?;
-        self.renew_epoch(&mut work, changed.bumps);
+        self.renew_epoch(&mut work, changed.bumps.then_some(cause));
         self.renew_target(&mut work)?;
         self.reconcile(&mut work, &member_id, changed.subscription, ask.owned.as_ref())?;
         self.finish(groups, &mut work)?;
@@ -283,7 +285,7 @@ impl Turn<'_> {
             };
             work.push(ConsumerChange::Regex(regex, Some(resolved)));
         }
-        self.renew_epoch(&mut work, bump);
+        self.renew_epoch(&mut work, bump.then(|| Reason::Topics.into()));
         // What fits no batch is asked for again with the next refresh.
         let _ = self.finish(groups, &mut work);
     }

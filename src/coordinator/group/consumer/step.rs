@@ -10,10 +10,11 @@ use super::types::ConsumerFault;
 use super::{assignor, hash, reconcile};
 use crate::common::{Offset, TopicId};
 use crate::coordinator::group::error::GroupError;
+use crate::coordinator::group::events::{Cause, Reason, Rebalance};
 use crate::coordinator::group::machine::{GroupEffect, LiveGroups, Turn};
 use crate::coordinator::group::record::GroupRecord;
 use crate::coordinator::group::timers::Timer;
-use crate::coordinator::group::types::{GroupId, MemberId};
+use crate::coordinator::group::types::{CONSUMER_TYPE, GroupId, MemberId};
 
 /// What a coordinator remembers of a consumer group beside its records.
 #[derive(Debug, Default)]
@@ -32,6 +33,8 @@ pub struct Work {
     pub group: ConsumerGroup,
     records: Vec<GroupRecord>,
     checked: Option<Offset>,
+    /// Told only if the records are written.
+    pub effects: Vec<GroupEffect>,
     /// The group was a classic one until now.
     pub was_classic: bool,
 }
@@ -39,7 +42,14 @@ pub struct Work {
 impl Work {
     pub fn on(id: &GroupId, group: &ConsumerGroup) -> Self {
         let (id, group) = (id.clone(), group.clone());
-        Self { id, group, records: Vec::new(), checked: None, was_classic: false }
+        Self {
+            id,
+            group,
+            records: Vec::new(),
+            checked: None,
+            effects: Vec::new(),
+            was_classic: false,
+        }
     }
 
     /// A group that takes the place of a classic one.
@@ -53,6 +63,19 @@ impl Work {
     pub fn push(&mut self, change: ConsumerChange) {
         self.group.apply(&change);
         self.records.push(GroupRecord::Consumer { group_id: self.id.clone(), change });
+    }
+
+    /// Begins a rebalance.
+    pub fn raise_epoch(&mut self, metadata_hash: i64, cause: Cause) {
+        let (group_id, epoch) = (self.id.clone(), self.group.epoch.epoch + 1);
+        self.push(ConsumerChange::Epoch(Some(GroupEpoch { epoch, metadata_hash })));
+        let rebalance = Rebalance { group_id, protocol: CONSUMER_TYPE, epoch, cause };
+        self.effects.push(GroupEffect::Rebalance(rebalance));
+    }
+
+    /// The cause of the rebalance, should what this member is about to say begin one.
+    pub fn cause_by(&self, id: &MemberId) -> Cause {
+        if self.group.members.contains_key(id) { Reason::Subscription } else { Reason::Join }.of(id)
     }
 
     /// A record that is not of the consumer group.
@@ -74,6 +97,7 @@ impl Turn<'_> {
     /// [`GroupError::TooLarge`]: nothing has changed.
     pub fn finish(&mut self, groups: &mut LiveGroups, work: &mut Work) -> Result<(), GroupError> {
         self.write(std::mem::take(&mut work.records))?;
+        self.decision.effects.append(&mut work.effects);
         if work.was_classic {
             self.forget(groups, &work.id);
             for (id, member) in &work.group.members {
@@ -88,18 +112,16 @@ impl Turn<'_> {
     }
 
     /// Compares the group with the image where that is due; the group's epoch goes up if its
-    /// topics have changed, or if `bump` says so.
-    pub fn renew_epoch(&mut self, work: &mut Work, bump: bool) {
+    /// topics have changed, or for the `cause` that is given.
+    pub fn renew_epoch(&mut self, work: &mut Work, cause: Option<Cause>) {
         let checked = self.watches.get(&work.id).and_then(|watch| watch.checked);
-        if !bump && checked == Some(self.image.end_offset) {
+        if cause.is_none() && checked == Some(self.image.end_offset) {
             return;
         }
         let metadata_hash = hash::of_topics(&work.group.subscribed(), &self.image);
-        let GroupEpoch { epoch, metadata_hash: before } = work.group.epoch;
-        if bump || metadata_hash != before {
-            let next = GroupEpoch { epoch: epoch + 1, metadata_hash };
-            work.push(ConsumerChange::Epoch(Some(next)));
-            self.decision.effects.push(GroupEffect::ConsumerRebalance);
+        if cause.is_some() || metadata_hash != work.group.epoch.metadata_hash {
+            work.raise_epoch(metadata_hash, cause.unwrap_or(Reason::Topics.into()));
+            work.effects.push(GroupEffect::ConsumerRebalance);
         }
         if work.group.has_partition_metadata {
             work.push(ConsumerChange::PartitionMetadata { exists: false });

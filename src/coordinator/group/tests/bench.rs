@@ -267,6 +267,7 @@ pub fn consumer(member_id: &str) -> JoinGroup {
         protocols: vec![protocol("range")],
         requires_member_id: true,
         can_skip_assignment: true,
+        reason: None,
     }
 }
 
@@ -315,7 +316,11 @@ pub fn commit_as(member_id: &str, generation_id: i32, offset: i64) -> OffsetComm
 }
 
 pub fn leaving(member_id: &str, instance: Option<&str>) -> LeavingMember {
-    LeavingMember { member_id: member_id.into(), group_instance_id: instance.map(Into::into) }
+    LeavingMember {
+        member_id: member_id.into(),
+        group_instance_id: instance.map(Into::into),
+        reason: None,
+    }
 }
 
 pub fn leave(members: Vec<LeavingMember>) -> GroupRequest {

@@ -20,7 +20,7 @@ fn topic_id(n: u128) -> TopicId {
 }
 
 /// Topics `t1`, `t2`, … with so many partitions.
-fn image(partitions: &[i32]) -> Arc<Image> {
+pub fn image(partitions: &[i32]) -> Arc<Image> {
     let mut image = Image::default();
     for (n, count) in (FIRST_TOPIC..).zip(partitions) {
         for record in topic_records(&format!("t{n}"), n, &vec![1; *count as usize]) {
@@ -31,14 +31,14 @@ fn image(partitions: &[i32]) -> Arc<Image> {
     Arc::new(image)
 }
 
-fn bench(partitions: &[i32]) -> Bench {
+pub fn bench(partitions: &[i32]) -> Bench {
     let mut bench = Bench::with(GroupConfig { consumer_assignment_interval_ms: 0, ..config() });
     bench.image = image(partitions);
     bench
 }
 
 /// The first heartbeat of a member that reads `topics`.
-fn joining(id: &str, topics: &[&str]) -> ConsumerHeartbeat {
+pub fn joining(id: &str, topics: &[&str]) -> ConsumerHeartbeat {
     ConsumerHeartbeat {
         group_id: "g".into(),
         member_id: id.into(),
@@ -57,7 +57,7 @@ fn joining(id: &str, topics: &[&str]) -> ConsumerHeartbeat {
 }
 
 /// A heartbeat that says nothing new.
-fn beating(id: &str, epoch: i32) -> ConsumerHeartbeat {
+pub fn beating(id: &str, epoch: i32) -> ConsumerHeartbeat {
     ConsumerHeartbeat {
         member_epoch: epoch,
         rebalance_timeout_ms: -1,
@@ -83,7 +83,7 @@ fn shown(assignment: &Assignment) -> String {
 }
 
 /// Epoch and assignment in a word, or the refusal.
-fn beat(bench: &mut Bench, ask: ConsumerHeartbeat) -> String {
+pub fn beat(bench: &mut Bench, ask: ConsumerHeartbeat) -> String {
     match bench.now(GroupRequest::ConsumerHeartbeat(ask)) {
         GroupAnswer::ConsumerHeartbeat(Ok(told)) => match &told.assignment {
             Some(assignment) => format!("{} [{}]", told.member_epoch, shown(assignment)),
@@ -328,7 +328,7 @@ fn a_member_that_meets_a_group_in_its_first_rebalance_is_not_told_the_epoch_of_j
 }
 
 /// A classic consumer of topic `t1`.
-fn classic(id: &str) -> JoinGroup {
+pub fn classic(id: &str) -> JoinGroup {
     let metadata = b"\0\x01\0\0\0\x01\0\x02t1\xff\xff\xff\xff\0\0\0\0";
     let metadata = bytes::Bytes::from_static(metadata);
     JoinGroup { protocols: vec![Protocol { name: "range".into(), metadata }], ..consumer(id) }

@@ -6,6 +6,7 @@ mod consumers;
 mod coordinator;
 mod offsets;
 mod others;
+mod reasons;
 mod rebalance;
 mod sim;
 mod states;

@@ -112,7 +112,10 @@ fn assignments_reach_their_members_byte_for_byte() {
     assert_eq!(bench.synced(late), Bytes::new(), "omitted by the leader");
     let again = bench.sync(followers[0], &[(&leader.member_id, b"ignored")]);
     assert_eq!(bench.synced(again), Bytes::from_static(&LARGE));
-    assert_eq!(bench.effects, [GroupEffect::RebalanceCompleted]);
+    assert!(matches!(
+        bench.effects[..],
+        [GroupEffect::Rebalance(_), GroupEffect::RebalanceCompleted]
+    ));
 }
 
 #[test]

@@ -1,0 +1,108 @@
+//! What groups tell their operator: a log line for each rebalance with its reason, and counters.
+
+use std::sync::Arc;
+
+use super::machine::GroupEffect;
+use super::types::{GroupId, MemberId};
+use crate::telemetry::{Event, Metrics};
+
+/// A client's text is cut to this length in the log; Kafka's clients cut their reasons likewise.
+const TEXT_CHARS_MAX: usize = 255;
+
+/// A rebalance that has begun.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Rebalance {
+    pub group_id: GroupId,
+    /// `classic` or `consumer`.
+    pub protocol: &'static str,
+    /// The generation or group epoch that it leads to.
+    pub epoch: i32,
+    pub cause: Cause,
+}
+
+/// Why a rebalance begins, and because of whom.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Cause {
+    pub reason: Reason,
+    /// The first one, where several members go together.
+    pub member_id: Option<MemberId>,
+    /// What that member gave as its own reason (KIP-800).
+    pub client_reason: Option<Arc<str>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reason {
+    Join,
+    Leave,
+    LeaderRejoin,
+    StaticRejoin,
+    Subscription,
+    Topics,
+    SessionTimeout,
+    JoinTimeout,
+    SyncTimeout,
+    RevocationTimeout,
+    AssignmentTooLarge,
+    GroupTooLarge,
+}
+
+impl Reason {
+    pub fn of(self, member_id: &MemberId) -> Cause {
+        Cause { member_id: Some(member_id.clone()), ..self.into() }
+    }
+
+    fn text(self) -> &'static str {
+        match self {
+            Self::Join => "a member joined",
+            Self::Leave => "a member left",
+            Self::LeaderRejoin => "the leader joined again",
+            Self::StaticRejoin => "a static member came back",
+            Self::Subscription => "a member changed its subscription or metadata",
+            Self::Topics => "the subscribed topics changed",
+            Self::SessionTimeout => "a member's session timed out",
+            Self::JoinTimeout => "a member did not join again in time",
+            Self::SyncTimeout => "a member did not fetch its assignment in time",
+            Self::RevocationTimeout => "a member did not give up its partitions in time",
+            Self::AssignmentTooLarge => "the assignment is too large to be stored",
+            Self::GroupTooLarge => "the group has more members than group.max.size",
+        }
+    }
+}
+
+impl From<Reason> for Cause {
+    fn from(reason: Reason) -> Self {
+        Self { reason, member_id: None, client_reason: None }
+    }
+}
+
+impl Cause {
+    pub fn with_client_reason(self, text: Option<&Arc<str>>) -> Self {
+        Self { client_reason: text.filter(|text| !text.is_empty()).cloned(), ..self }
+    }
+}
+
+impl Event for GroupEffect {
+    fn tell(self, metrics: &Metrics) {
+        match self {
+            // As fields of type `str`, clients' texts are quoted and escaped: none can end the line.
+            Self::Rebalance(Rebalance { group_id, protocol, epoch, cause }) => tracing::info!(
+                group = shortened(&group_id),
+                protocol,
+                epoch,
+                reason = cause.reason.text(),
+                member = cause.member_id.as_deref().map(shortened),
+                client_reason = cause.client_reason.as_deref().map(shortened),
+                "preparing to rebalance"
+            ),
+            Self::RebalanceCompleted => metrics.group_rebalances.inc(),
+            Self::ConsumerRebalance => metrics.consumer_group_rebalances.inc(),
+            Self::OffsetsExpired { count } => metrics.offset_expirations.inc_by(count as u64),
+            // This one is work for the coordinator itself.
+            Self::ResolveRegexes { .. } => {}
+        }
+    }
+}
+
+fn shortened(text: &str) -> &str {
+    text.char_indices().nth(TEXT_CHARS_MAX).map_or(text, |(end, _)| &text[..end])
+}
