@@ -1,33 +1,250 @@
-//! Requests by key and version: handles made at start, so that counting is one atomic add.
+//! What is counted of requests, by key. Every request and error code is counted. Times and sizes
+//! are taken of a sample, because reading the clock costs more than all the counting together.
 
-use prometheus::IntCounter;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
+use crate::env::{Clock, Instant};
 use crate::protocol::api::{self, ApiKey};
-use crate::telemetry::Metrics;
+use crate::protocol::error::ErrorCode;
+use crate::protocol::error_codes::ErrorCodes;
+use crate::telemetry::{Distribution, Page, Reading};
 
-/// One counter per served key and version.
-pub struct RequestCounters(Vec<(ApiKey, i16, Vec<IntCounter>)>);
+/// Requests of one key and version that are further apart than this are all sampled.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+/// At least one in so many is sampled. A prime, so that clients that take turns are all seen.
+const STRIDE_MAX: u64 = 127;
+
+/// The counters of all keys, by the key's number.
+pub struct RequestCounters(Vec<KeyCounters>);
+
+#[derive(Default)]
+struct KeyCounters {
+    /// By version, from 0 on.
+    versions: Vec<VersionCounters>,
+    successes: AtomicU64,
+    /// By code, other than NONE.
+    errors: Mutex<BTreeMap<i16, u64>>,
+    samples: Mutex<Samples>,
+}
+
+#[derive(Default)]
+struct VersionCounters {
+    requests: AtomicU64,
+    /// The number of the request that is sampled next.
+    next_sample: AtomicU64,
+    /// The number of the request that was sampled last, and when.
+    last_sample: Mutex<(u64, Instant)>,
+}
+
+#[derive(Default, Clone)]
+struct Samples {
+    total_us: Distribution,
+    local_us: Distribution,
+    remote_us: Distribution,
+    bytes: Distribution,
+}
+
+/// A request that is being timed.
+#[derive(Debug, Clone, Copy)]
+pub struct Sample {
+    /// How many requests it stands for.
+    requests: u64,
+    begun: Instant,
+}
+
+/// What was seen of a sampled request.
+pub struct Measurement {
+    pub body_bytes: usize,
+    /// When it was answered or began to wait.
+    pub local_end: Instant,
+    pub end: Instant,
+}
+
+impl Default for RequestCounters {
+    fn default() -> Self {
+        let mut keys = Vec::new();
+        for row in api::served() {
+            keys.resize_with(row.key as usize, KeyCounters::default);
+            let versions = (0..=row.max).map(|_| VersionCounters::default()).collect();
+            keys.push(KeyCounters { versions, ..KeyCounters::default() });
+        }
+        Self(keys)
+    }
+}
 
 impl RequestCounters {
-    pub fn new(metrics: &Metrics) -> Self {
-        let of = |key: ApiKey, version: i16| {
-            metrics.requests.with_label_values(&[key.name(), &version.to_string()])
-        };
-        let rows = api::served().map(|row| {
-            (row.key, row.min, (row.min..=row.max).map(|version| of(row.key, version)).collect())
-        });
-        Self(rows.collect())
+    /// Counts a request of a version that is served, and says whether it is to be timed.
+    #[inline]
+    pub fn count(&self, key: ApiKey, version: i16, clock: &Clock) -> Option<Sample> {
+        let counters = self.0.get(key as usize)?.versions.get(version as usize)?;
+        let number = counters.requests.fetch_add(1, Relaxed) + 1;
+        if number < counters.next_sample.load(Relaxed) {
+            return None;
+        }
+        counters.sample(number, clock.now())
     }
 
-    /// A version that is not served is not counted.
-    pub fn count(&self, key: ApiKey, version: i16) {
-        let row = self.0.binary_search_by_key(&key, |(of, ..)| *of);
-        if let Ok(at) = row {
-            let (_, min, counters) = &self.0[at];
-            let counter = usize::try_from(version - min).ok().and_then(|nth| counters.get(nth));
-            if let Some(counter) = counter {
-                counter.inc();
+    pub fn count_errors(&self, key: ApiKey, version: i16, response: &impl ErrorCodes) {
+        let Some(counters) = self.0.get(key as usize) else { return };
+        let mut successes = 0;
+        response.error_codes(version, &mut |code| match code {
+            0 => successes += 1,
+            _ => counters.count_error(code),
+        });
+        counters.successes.fetch_add(successes, Relaxed);
+    }
+
+    pub fn record(&self, key: ApiKey, Sample { requests, begun }: Sample, seen: &Measurement) {
+        let Some(counters) = self.0.get(key as usize) else { return };
+        let micros = |from: Instant, to: Instant| (to - from).as_micros() as u64;
+        let (mut samples, now) = (lock(&counters.samples), seen.end.0);
+        samples.total_us.record(micros(begun, seen.end), requests, now);
+        samples.local_us.record(micros(begun, seen.local_end), requests, now);
+        samples.remote_us.record(micros(seen.local_end, seen.end), requests, now);
+        samples.bytes.record(seen.body_bytes as u64, requests, now);
+    }
+
+    pub fn measure(&self, page: &mut Page) {
+        for row in api::served() {
+            let (counters, name) = (&self.0[row.key as usize], row.key.name());
+            counters.measure_errors(page, name);
+            counters.measure(page, name, row.min);
+            if row.key == ApiKey::Fetch {
+                // Kafka shows each Fetch a second time, by who sent it. Only consumers are served.
+                counters.measure(page, "FetchConsumer", row.min);
             }
         }
+    }
+}
+
+impl VersionCounters {
+    /// The stride grows slowly, so that a short burst is sampled well, and falls at once.
+    #[cold]
+    fn sample(&self, number: u64, now: Instant) -> Option<Sample> {
+        let mut last = lock(&self.last_sample);
+        if number < self.next_sample.load(Relaxed) {
+            // Another thread has taken this sample meanwhile.
+            return None;
+        }
+        let requests = number - last.0;
+        let gap_us = (now - last.1).as_micros().max(1) as u64;
+        let per_interval = requests * SAMPLE_INTERVAL.as_micros() as u64 / gap_us;
+        let stride = per_interval.min(requests + 1).clamp(1, STRIDE_MAX);
+        self.next_sample.store(number + stride, Relaxed);
+        *last = (number, now);
+        Some(Sample { requests, begun: now })
+    }
+}
+
+impl KeyCounters {
+    #[cold]
+    fn count_error(&self, code: i16) {
+        *lock(&self.errors).entry(code).or_default() += 1;
+    }
+
+    fn measure_errors(&self, page: &mut Page, request: &str) {
+        let errors = lock(&self.errors).clone();
+        for (code, count) in errors.into_iter().chain([(0, self.successes.load(Relaxed))]) {
+            if let Ok(code) = ErrorCode::try_from(code) {
+                page.put_with(Reading::Errors, &[code.name(), request], count);
+            }
+        }
+    }
+
+    fn measure(&self, page: &mut Page, request: &str, first_version: i16) {
+        let mut requests = 0;
+        for (version, counters) in self.versions.iter().enumerate().skip(first_version as usize) {
+            let count = counters.requests.load(Relaxed);
+            page.put_with(Reading::Requests, &[request, &version.to_string()], count);
+            requests += count;
+        }
+        let samples = lock(&self.samples).clone();
+        for (values, per_unit, quantiles, count) in [
+            (samples.total_us, 1e3, Reading::TotalTime, Reading::TotalTimeCount),
+            (samples.local_us, 1e3, Reading::LocalTime, Reading::LocalTimeCount),
+            (samples.remote_us, 1e3, Reading::RemoteTime, Reading::RemoteTimeCount),
+            (samples.bytes, 1.0, Reading::RequestBytes, Reading::RequestBytesCount),
+        ] {
+            page.put_with(count, &[request], requests);
+            for (quantile, value) in values.quantiles() {
+                page.put_with(quantiles, &[quantile, request], value as f64 / per_unit);
+            }
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::messages::LeaveGroupResponse;
+    use crate::protocol::messages::leave_group_response::MemberResponse;
+    use crate::telemetry::Metrics;
+
+    fn assert_shown(counters: RequestCounters, lines: &[&str]) {
+        let metrics = Metrics::new();
+        metrics.on_scrape(move |page| counters.measure(page));
+        let text = metrics.text();
+        for line in lines {
+            assert!(text.contains(&format!("kafka_network_requestmetrics_{line}\n")), "{line}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn rare_requests_are_all_timed_and_few_of_frequent_ones() {
+        let (counters, clock) = (RequestCounters::default(), Clock::simulated(0));
+        let (mut sent, mut stood_for) = (0, 0);
+        let table = [(50, 200, 50..=50), (100_000, 0, 787..=900), (300, 200, 173..=300)];
+        for (requests, pause_ms, expected) in table {
+            let mut samples = Vec::new();
+            for _ in 0..requests {
+                if pause_ms > 0 {
+                    clock.sleep(Duration::from_millis(pause_ms)).await;
+                }
+                samples.extend(counters.count(ApiKey::Produce, 9, &clock));
+            }
+            assert!(expected.contains(&samples.len()), "{} of {requests}", samples.len());
+            sent += requests;
+            stood_for += samples.iter().map(|sample| sample.requests).sum::<u64>();
+        }
+        assert_eq!(stood_for, sent);
+        assert_shown(counters, &[r#"requests_total{request="Produce",version="9"} 100350"#]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_time_of_a_request_is_parted_into_work_and_waiting() {
+        let (counters, clock) = (RequestCounters::default(), Clock::simulated(0));
+        assert!([-1, 999].iter().all(|v| counters.count(ApiKey::Fetch, *v, &clock).is_none()));
+        let sample = counters.count(ApiKey::Fetch, 12, &clock).unwrap();
+        let [local_end, end] = [512, 2_048].map(|us| clock.now() + Duration::from_micros(us));
+        counters.record(ApiKey::Fetch, sample, &Measurement { body_bytes: 90, local_end, end });
+        let lines = [
+            r#"totaltimems{quantile="0.99",request="FetchConsumer"} 2.048"#,
+            r#"localtimems{quantile="0.50",request="Fetch"} 0.512"#,
+            r#"remotetimems{quantile="0.50",request="Fetch"} 1.536"#,
+            r#"requestbytes{quantile="0.50",request="Fetch"} 90"#,
+            r#"totaltimems_count_total{request="Fetch"} 1"#,
+        ];
+        assert_shown(counters, &lines);
+    }
+
+    #[test]
+    fn error_codes_are_counted_at_every_depth_that_the_version_has() {
+        let counters = RequestCounters::default();
+        let members = [25, 0, 25].map(|code| MemberResponse::default().with_error_code(code));
+        let response = LeaveGroupResponse::default().with_members(members.to_vec());
+        counters.count_errors(ApiKey::LeaveGroup, 2, &response);
+        counters.count_errors(ApiKey::LeaveGroup, 3, &response);
+        let lines = [
+            r#"errors_total{error="NONE",request="LeaveGroup"} 3"#,
+            r#"errors_total{error="UNKNOWN_MEMBER_ID",request="LeaveGroup"} 2"#,
+        ];
+        assert_shown(counters, &lines);
     }
 }

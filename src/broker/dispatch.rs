@@ -1,12 +1,15 @@
 //! From an admitted request to its answer's frame: version, decoding, handler, encoding.
 
 use std::collections::HashMap;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
 use tracing::error;
 
+use super::counters::{Measurement, Sample};
 use super::handlers::{self, Call, Described, Handler};
 use super::{Broker, handlers::api_versions};
 use crate::net::{CloseReason, Incoming, Progress, Reply, Service};
@@ -31,14 +34,40 @@ impl Dispatch {
 impl Service for Dispatch {
     async fn call(&self, incoming: Incoming) -> Progress {
         let (broker, header) = (&self.broker, &incoming.header);
-        broker.requests.count(header.key, header.version);
         if !incoming.version_known {
             let response = api_versions::unknown_version();
             let asked = RequestHeader { version: 0, ..header.clone() };
-            return Progress::Done(answer(&asked, &response));
+            return Progress::Done(answer(broker, &asked, &response));
         }
-        handlers::route(broker, incoming).await
+        match broker.requests.count(header.key, header.version, &broker.env.clock) {
+            None => handlers::route(broker, incoming).await,
+            Some(sample) => Box::pin(timed(broker, incoming, sample)).await,
+        }
     }
+}
+
+/// Serves a request and records its times once it has its answer.
+async fn timed(broker: &Arc<Broker>, incoming: Incoming, sample: Sample) -> Progress {
+    let (key, body_bytes) = (incoming.header.key, incoming.body.len());
+    let mut serving = pin!(handlers::route(broker, incoming));
+    let mut first_poll_end = None;
+    let served = poll_fn(|cx| {
+        let progress = serving.as_mut().poll(cx);
+        let now = broker.env.clock.now();
+        let local_end = *first_poll_end.get_or_insert(now);
+        progress.map(|progress| (progress, Measurement { body_bytes, local_end, end: now }))
+    });
+    let (progress, seen) = served.await;
+    let Progress::Acks(reply) = progress else {
+        broker.requests.record(key, sample, &seen);
+        return progress;
+    };
+    let broker = broker.clone();
+    Progress::Acks(Box::pin(async move {
+        let reply = reply.await;
+        broker.requests.record(key, sample, &Measurement { end: broker.env.clock.now(), ..seen });
+        reply
+    }))
 }
 
 /// Decodes, asks the handler, encodes.
@@ -54,7 +83,7 @@ pub async fn serve<H: Handler>(broker: &Broker, incoming: Incoming) -> Progress 
     }
     call.allowed = broker.authorizer.judge(&call.session, || H::access(&call.request));
     let response = H::handle(broker, &call).await;
-    Progress::Done(answer(&call.header, &response))
+    Progress::Done(answer(broker, &call.header, &response))
 }
 
 /// Clients name a thing once; who names it a thousand times wants our memory, not an answer.
@@ -82,8 +111,9 @@ pub fn decode<R: WireRequest>(incoming: Incoming) -> Result<Call<R>, Reply> {
     }
 }
 
-/// The whole frame of an answer.
-pub fn answer<R: WireResponse>(header: &RequestHeader, response: &R) -> Reply {
+/// The whole frame of an answer, whose error codes are counted.
+pub fn answer<R: WireResponse>(broker: &Broker, header: &RequestHeader, response: &R) -> Reply {
+    broker.requests.count_errors(header.key, header.version, response);
     let mut pieces = Pieces::new();
     pieces.open().put_i32(0); // the size, known at the end
     response_header(header.key, header.version, header.correlation_id, pieces.open());

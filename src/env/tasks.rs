@@ -163,6 +163,14 @@ impl Tasks {
         builder.spawn(work).map(|_| ())
     }
 
+    /// How long each thread of the data runtime has worked since it began.
+    pub fn busy_times(&self) -> Vec<Duration> {
+        let runtime = self.data.metrics();
+        (0..runtime.num_workers())
+            .map(|thread| runtime.worker_total_busy_duration(thread))
+            .collect()
+    }
+
     /// Tasks spawned here that have not ended; work on threads is not counted.
     pub fn running(&self) -> usize {
         self.counts.running.load(Ordering::Relaxed)

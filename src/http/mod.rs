@@ -93,8 +93,7 @@ async fn health(State(shared): State<Shared>) -> Response {
 /// Not on the control runtime: with a hundred thousand partitions the controller would stand still
 /// for a second at each scrape.
 async fn metrics(State(Shared { metrics, tasks, .. }): State<Shared>) -> Response {
-    let told = tasks.spawn_blocking(move || metrics.text().map_err(|error| error.to_string()));
-    match told.await.unwrap_or_else(|error| Err(error.to_string())) {
+    match tasks.spawn_blocking(move || metrics.text()).await {
         Ok(text) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
             .into_response(),
         Err(error) => {
@@ -164,17 +163,16 @@ mod tests {
         let response = metrics(shared(Health { is_ready: true, phase: "running" })).await;
         let kind = response.headers()[header::CONTENT_TYPE].to_str().unwrap().to_owned();
         assert!(kind.starts_with("text/plain; version=0.0.4"), "{kind}");
-        assert!(body(response).await.contains("# TYPE kafka_server_kafkaserver_brokerstate gauge"));
+        assert!(body(response).await.contains("# TYPE ottla_frames_refused_total counter"));
     }
 
     #[tokio::test]
     async fn a_long_scrape_does_not_hold_up_the_runtime_that_serves_it() {
         let state = shared(Health { is_ready: true, phase: "running" });
         let (go_on, waits) = std::sync::mpsc::channel();
-        let waits = std::sync::Mutex::new(waits);
-        state.0.metrics.on_scrape(move |metrics| {
-            let told = waits.lock().unwrap().recv_timeout(Duration::from_secs(10));
-            metrics.partitions.set(if told.is_ok() { 7 } else { -1 });
+        state.0.metrics.on_scrape(move |page| {
+            let told = waits.recv_timeout(Duration::from_secs(10));
+            page.put(crate::telemetry::Reading::Partitions, if told.is_ok() { 7 } else { -1 });
         });
         let (response, sent) = tokio::join!(metrics(state), async { go_on.send(()) });
         sent.unwrap();

@@ -174,6 +174,17 @@ impl<M: Machine> Runtime<M> {
         }
     }
 
+    /// Looks at the state as it is now, committed or not: for metrics, never for an answer.
+    ///
+    /// # Errors
+    /// As for [`Runtime::ask`].
+    pub fn peek<R>(&self, look: impl FnOnce(&M, &M::Soft) -> R) -> Result<R, AskError> {
+        let inner = self.core.lock();
+        self.core.is_current(&inner)?;
+        let Phase::Leading(leading) = &inner.phase else { return Err(AskError::Loading) };
+        Ok(look(&leading.machine, &leading.soft))
+    }
+
     /// What [`Runtime::read`] found, and what to wait for if its state is not committed yet.
     fn look<R>(
         &self,

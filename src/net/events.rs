@@ -68,6 +68,8 @@ impl Event for ConnectionAccepted<'_> {
     fn tell(self, metrics: &Metrics) {
         metrics.connections.with_label_values(&[self.listener]).inc();
         metrics.connections_accepted.with_label_values(&[self.listener]).inc();
+        // A series has to be there at zero for its first step to show in a rate.
+        metrics.connections_closed.with_label_values(&[self.listener]);
         debug!(self.listener, peer = %self.peer, "connection accepted");
     }
 }

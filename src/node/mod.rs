@@ -123,14 +123,13 @@ impl Node {
             quorum: metadata.quorum.clone(),
             controller_endpoints: told.of_controllers,
             authorizer: Authorizer::default(),
-            requests: RequestCounters::new(&metrics),
+            requests: RequestCounters::default(),
         });
         env.tasks.spawn_data(replicas.clone().keep_house(intervals(&config)));
         env.tasks.spawn_data(dirs::keep(replicas, &metadata.handle, id));
         let draining = Arc::new(AtomicBool::new(false));
         let frames = RequestMemory::new(config.network.queued_max_request_bytes);
-        let publisher = metadata.publisher.clone();
-        gauges::register(&metrics, publisher, frames.clone(), draining.clone());
+        gauges::register(&broker, frames.clone(), draining.clone());
         cordon::start(&broker).await;
         let ports = Ports::open(taken, &broker, frames, port_changes)?;
         let http = http_port.map(|port| port.open((&config, &env), &metrics, &draining));

@@ -204,6 +204,15 @@ macro_rules! describe {
                 foreign: $is_foreign,
             };
         }
+
+        impl $crate::protocol::error_codes::ErrorCodes for $name {
+            #[inline]
+            fn error_codes(&self, _version: i16, _found: &mut impl FnMut(i16)) {
+                $(if const { $crate::protocol::schema::Versions::parse($versions) }.contains(_version) {
+                    $crate::protocol::error_codes::of_field!($field $kind, self.$field, _version, _found);
+                })*
+            }
+        }
     };
 }
 

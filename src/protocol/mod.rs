@@ -13,6 +13,7 @@ mod codec;
 mod codec_tests;
 mod dsl;
 pub mod error;
+pub mod error_codes;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzz;
 pub mod guard;

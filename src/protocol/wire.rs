@@ -4,6 +4,7 @@
 use bytes::{Bytes, BytesMut};
 
 use super::api::ApiKey;
+use super::error_codes::ErrorCodes;
 use crate::env::FileSlice;
 
 /// What is wrong with bytes that a peer sent.
@@ -98,7 +99,7 @@ pub trait WireRequest: Sized {
 }
 
 /// An answer as dispatch sees it.
-pub trait WireResponse: Sized {
+pub trait WireResponse: ErrorCodes + Sized {
     /// Appends the body, without the header, to `out`.
     ///
     /// # Errors

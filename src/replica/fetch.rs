@@ -309,6 +309,9 @@ impl Replicas {
 
     pub(super) fn read_failed(&self, partition: &Partition, error: DiskError) -> ReplicaError {
         let told = ReplicaError::of_read(&error);
+        if matches!(told, ReplicaError::Damaged) {
+            self.metrics().failed_fetch_requests.of(&partition.topic).inc();
+        }
         if let Some(failure) = disk_failed(&error.into()) {
             self.directory_failed(partition, &failure);
         }
@@ -317,12 +320,8 @@ impl Replicas {
 
     fn count_fetched(&self, answer: &FetchAnswer) {
         for part in &answer.parts {
-            match (&part.outcome, &part.topic) {
-                (Ok(read), TopicRef::Known(topic)) => {
-                    topic.counters.bytes_out.inc_by(read.size_bytes() as u64);
-                }
-                (Ok(_), _) => {}
-                (Err(_), _) => self.metrics().failed_fetch_requests.inc(),
+            if let (Ok(read), TopicRef::Known(topic)) = (&part.outcome, &part.topic) {
+                topic.counters.bytes_out.inc_by(read.size_bytes() as u64);
             }
         }
     }

@@ -9,8 +9,9 @@ use tokio::sync::Notify;
 
 use super::partition::Partition;
 use crate::common::TopicId;
-use crate::env::{Env, Files};
+use crate::env::{Clock, Env, Files, Instant};
 use crate::storage::{DiskError, FlushPlan, run_all};
+use crate::telemetry::Metrics;
 
 /// How soon a flush is tried again that a full disk or a shortage has stopped.
 const LOOK_FOR_ROOM_EVERY: Duration = Duration::from_millis(100);
@@ -38,6 +39,22 @@ struct Shared {
     queue: Mutex<Queue>,
     wake: Condvar,
     wake_task: Notify,
+    timer: Option<FlushTimer>,
+}
+
+/// Tells the operator how many flushes there are and how long they take.
+pub(super) struct FlushTimer {
+    pub clock: Clock,
+    pub metrics: Arc<Metrics>,
+}
+
+impl FlushTimer {
+    /// Logs that are flushed together have each waited for all of them.
+    fn record(&self, begun: Instant, logs: usize) {
+        let now = self.clock.now();
+        self.metrics.flushes.inc_by(logs as u64);
+        self.metrics.flush_time.record(now - begun, logs as u64, now.0);
+    }
 }
 
 #[derive(Default)]
@@ -67,8 +84,9 @@ impl Queue {
 
 impl Flusher {
     /// Where the system starts no thread for it, the flushes take turns on the blocking pool.
-    pub fn start(env: &Env, on_failure: OnFailure) -> Self {
-        let (shared, on_failure) = (Arc::new(Shared::default()), Arc::new(on_failure));
+    pub fn start(env: &Env, on_failure: OnFailure, timer: FlushTimer) -> Self {
+        let shared = Shared { timer: Some(timer), ..Shared::default() };
+        let (shared, on_failure) = (Arc::new(shared), Arc::new(on_failure));
         let started = env.tasks.has_threads() && {
             let (inner, files, failed) = (shared.clone(), env.files.clone(), on_failure.clone());
             let started = env.tasks.thread("flusher", move || run(&inner, &files, &failed));
@@ -92,7 +110,7 @@ impl Flusher {
     #[cfg(test)]
     pub fn run_once(&self, files: &Files, on_failure: &OnFailure) {
         let waiting = std::mem::take(&mut lock(&self.0.queue).waiting);
-        let stopped = flush(files, &waiting.into_values().collect::<Vec<_>>(), on_failure);
+        let stopped = flush(files, &waiting.into_values().collect::<Vec<_>>(), on_failure, None);
         lock(&self.0.queue).put_back(stopped);
     }
 
@@ -129,7 +147,7 @@ fn run(shared: &Shared, files: &Files, on_failure: &OnFailure) {
             }
             std::mem::take(&mut queue.waiting).into_values().collect()
         };
-        let stopped = flush(files, &batch, on_failure);
+        let stopped = flush(files, &batch, on_failure, shared.timer.as_ref());
         if stopped.is_empty() {
             continue;
         }
@@ -151,7 +169,8 @@ async fn run_as_task(shared: Arc<Shared>, env: Env, on_failure: Arc<OnFailure>) 
             (std::mem::take(&mut queue.waiting), queue.closed)
         };
         let (files, on_failure) = (env.files.clone(), on_failure.clone());
-        let work = move || flush(&files, &waiting.into_values().collect::<Vec<_>>(), &on_failure);
+        let (batch, inner) = (waiting.into_values().collect::<Vec<_>>(), shared.clone());
+        let work = move || flush(&files, &batch, &on_failure, inner.timer.as_ref());
         let stopped = match env.tasks.has_threads() {
             true => env.tasks.spawn_blocking(work).await.unwrap_or_default(),
             false => work(),
@@ -169,7 +188,12 @@ async fn run_as_task(shared: Arc<Shared>, env: Env, on_failure: Arc<OnFailure>) 
 
 /// Flushes all that is wanted together and moves the high watermarks on. Returns what a full disk or
 /// a shortage has stopped: it is to be tried again. (No fsync that failed passes for that.)
-pub(super) fn flush(files: &Files, wanted: &[Wanted], on_failure: &OnFailure) -> Vec<Wanted> {
+pub(super) fn flush(
+    files: &Files,
+    wanted: &[Wanted],
+    on_failure: &OnFailure,
+    timer: Option<&FlushTimer>,
+) -> Vec<Wanted> {
     let mut stopped = Vec::new();
     let mut planned: Vec<&Wanted> = Vec::with_capacity(wanted.len());
     let mut plans: Vec<FlushPlan> = Vec::with_capacity(wanted.len());
@@ -186,7 +210,12 @@ pub(super) fn flush(files: &Files, wanted: &[Wanted], on_failure: &OnFailure) ->
         }
     }
     let planned = planned.into_iter().zip(&plans);
-    match run_all(files, &plans) {
+    let timing = timer.filter(|_| !plans.is_empty()).map(|timer| (timer, timer.clock.now()));
+    let outcome = run_all(files, &plans);
+    if let Some((timer, begun)) = timing {
+        timer.record(begun, plans.len());
+    }
+    match outcome {
         Ok(()) => planned.for_each(|((partition, _), plan)| partition.flushed(plan)),
         Err(error) if error.passes() => {
             stopped.extend(planned.map(|((partition, until), plan)| {

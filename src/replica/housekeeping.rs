@@ -126,57 +126,6 @@ impl Replicas {
         self.remove_deleted();
     }
 
-    /// Drops what [`Replicas::measure`] set for a replica that is no longer here.
-    pub(super) fn forget_gauges(&self, partition: &Partition) {
-        let (metrics, index) = (self.metrics(), partition.index.to_string());
-        let gauges = [
-            &metrics.log_size,
-            &metrics.log_start_offset,
-            &metrics.log_end_offset,
-            &metrics.log_segments,
-        ];
-        for gauge in gauges {
-            // An error says that it was never set.
-            let _ = gauge.remove_label_values(&[&*partition.topic, index.as_str()]);
-        }
-    }
-
-    /// Sets the gauges of replicas, for a scrape.
-    pub(super) fn measure(&self) {
-        let metrics = self.metrics();
-        let (partitions, mut sums) = (self.partitions(), Sums::default());
-        metrics.partitions.set(partitions.len() as i64);
-        for partition in partitions {
-            let config = partition.config.load();
-            let index = partition.index.to_string();
-            let labels = [&*partition.topic, index.as_str()];
-            partition.locked(|state, _| {
-                if state.role.leads {
-                    let (in_sync, needed) = (state.role.isr.len(), state.in_sync_needed(&config));
-                    sums.leaders += 1;
-                    sums.under_replicated += i64::from(in_sync < state.role.replicas);
-                    sums.under_min_isr += i64::from(in_sync < needed);
-                }
-                let Some(log) = &state.log else {
-                    sums.offline += 1;
-                    return;
-                };
-                sums.producers += log.producers().iter().count() as i64;
-                metrics.log_size.with_label_values(&labels).set(log.size_bytes() as i64);
-                metrics.log_start_offset.with_label_values(&labels).set(log.start_offset());
-                metrics.log_end_offset.with_label_values(&labels).set(log.end_offset());
-                metrics.log_segments.with_label_values(&labels).set(log.segment_count() as i64);
-            });
-        }
-        metrics.leaders.set(sums.leaders);
-        metrics.under_replicated.set(sums.under_replicated);
-        metrics.under_min_isr.set(sums.under_min_isr);
-        metrics.offline_replicas.set(sums.offline);
-        metrics.producer_ids.set(sums.producers);
-        metrics.fetch_sessions.set(self.sessions().count() as i64);
-        metrics.fetch_session_partitions.set(self.sessions().partitions() as i64);
-    }
-
     /// One round of retention over all replicas: by time, by size, below the log start. The files
     /// go after `file.delete.delay.ms`.
     pub fn delete_old_segments(&self, now_ms: i64) {
@@ -253,16 +202,6 @@ impl Replicas {
             }
         }
     }
-}
-
-/// Sums over all replicas.
-#[derive(Default)]
-struct Sums {
-    leaders: i64,
-    under_replicated: i64,
-    under_min_isr: i64,
-    offline: i64,
-    producers: i64,
 }
 
 /// What is due.

@@ -98,6 +98,9 @@ impl Journal for PartitionJournal {
                 },
             }
         });
+        if result.is_ok() {
+            self.replicas.count_own_append(&self.partition, &batch);
+        }
         self.replicas.after_append(&self.partition, flush, failure);
         result
     }

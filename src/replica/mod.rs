@@ -17,6 +17,7 @@ mod directory_settings;
 mod error;
 mod fetch;
 mod flusher;
+mod gauges;
 mod housekeeping;
 mod journal;
 mod moves;

@@ -212,20 +212,22 @@ impl Run<'_> {
 
     fn count(&self, topic: &Topic, checked: &Result<CheckedBatch, BatchError>, outcome: &Outcome) {
         match checked {
-            Ok(batch) if outcome.result.is_ok() => {
-                topic.counters.messages_in.inc_by(batch.header.records_count as u64);
-                topic.counters.bytes_in.inc_by(batch.bytes.len() as u64);
-            }
+            Ok(batch) if outcome.result.is_ok() => return topic.counters.count_append(batch),
+            // Counting would bring back the series of a deleted topic.
+            _ if topic.is_gone() => return,
             Ok(_) => {}
-            Err(error) => self.count_refused(error),
+            Err(error) => self.count_refused(topic, error),
+        }
+        if outcome.result.as_ref().is_err_and(counts_as_failure) {
+            self.replicas.metrics().failed_produce_requests.of(&topic.name).inc();
         }
     }
 
-    fn count_refused(&self, error: &BatchError) {
+    fn count_refused(&self, topic: &Topic, error: &BatchError) {
         let metrics = self.replicas.metrics();
         match error {
             BatchError::TooLarge { size_bytes, .. } => {
-                metrics.bytes_rejected.inc_by(*size_bytes as u64);
+                metrics.bytes_rejected.of(&topic.name).inc_by(*size_bytes as u64);
             }
             BatchError::Corrupt { .. } => metrics.invalid_crc.inc(),
             BatchError::Records(faults) => {
@@ -316,6 +318,17 @@ impl State {
             return Some(Until::End);
         }
         rolled.then_some(Until::Rolled)
+    }
+}
+
+/// Alerts watch the count of failures, so Kafka leaves out what is usual or has a metric of its own.
+fn counts_as_failure(error: &ReplicaError) -> bool {
+    match error {
+        ReplicaError::Client(Refusal::Batch(error)) => {
+            !matches!(error, BatchError::TooLarge { .. } | BatchError::Corrupt { .. })
+        }
+        ReplicaError::Client(Refusal::Log(fault)) => !over_segment(fault),
+        other => matches!(other, ReplicaError::NotNow(NotNow::TooFewReplicas { .. })),
     }
 }
 

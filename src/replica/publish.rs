@@ -129,8 +129,10 @@ impl Replicas {
         for partition in partitions {
             by_dir.entry(partition.dir()).or_default().push((partition, Until::End));
         }
+        let timer = self.flush_timer();
         for wanted in by_dir.values() {
-            let stopped = flusher::flush(&self.env().files, wanted, &self.on_failure());
+            let stopped =
+                flusher::flush(&self.env().files, wanted, &self.on_failure(), Some(&timer));
             stopped.iter().for_each(|(partition, until)| self.flush_soon(partition, *until));
         }
     }
@@ -244,7 +246,6 @@ impl Replicas {
     }
 
     fn drop_replica(&self, partition: &Partition) {
-        self.forget_gauges(partition);
         let left = partition.leave(true);
         let future = left.future.map(|future| (future.dir, future.log));
         let log = left.log.map(|log| (left.dir, log));

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::directories::{self, Opened, Unclaimed};
 use super::directory_settings::DirectorySettings;
-use super::flusher::{Flusher, OnFailure, Until};
+use super::flusher::{FlushTimer, Flusher, OnFailure, Until};
 use super::housekeeping::Deleted;
 use super::partition::{FutureLog, Left, Partition};
 use super::session::Sessions;
@@ -21,6 +21,7 @@ use crate::common::{BrokerId, TokenBucket, TopicId, TopicName, TopicPartition};
 use crate::config::TopicConfig;
 use crate::env::{DiskReaders, Env, Instant};
 use crate::metadata::Image;
+use crate::protocol::batch::CheckedBatch;
 use crate::storage::{DiskError, Log, LogConfig, LogDir, StorageError};
 use crate::telemetry::{Metrics, RateLimit};
 
@@ -193,9 +194,9 @@ impl Replicas {
             metrics,
         });
         let own = replicas.own.clone();
-        scraped.on_scrape(move |_| {
+        scraped.on_scrape(move |page| {
             if let Some(replicas) = own.upgrade() {
-                replicas.measure();
+                replicas.measure(page);
             }
         });
         Ok(replicas)
@@ -276,8 +277,22 @@ impl Replicas {
     pub(super) fn flush_soon(&self, partition: &Arc<Partition>, until: Until) {
         let at = partition.dir();
         let Some(dir) = self.dirs.get(at) else { return };
-        let flusher = dir.flusher.get_or_init(|| Flusher::start(&self.env, self.on_failure()));
+        let flusher = dir
+            .flusher
+            .get_or_init(|| Flusher::start(&self.env, self.on_failure(), self.flush_timer()));
         flusher.flush(partition, until);
+    }
+
+    pub(super) fn flush_timer(&self) -> FlushTimer {
+        FlushTimer { clock: self.env.clock.clone(), metrics: self.metrics.clone() }
+    }
+
+    /// Counts an append of a coordinator, which Kafka counts like a producer's.
+    pub(super) fn count_own_append(&self, partition: &Partition, batch: &CheckedBatch) {
+        if let Some(topic) = self.topic_by_id(partition.topic_id) {
+            topic.counters.produce_requests.inc();
+            topic.counters.count_append(batch);
+        }
     }
 
     /// What is left to do after an append, without the lock: the directory that failed goes

@@ -10,6 +10,7 @@ use super::error::{NotNow, ReplicaError};
 use super::partition::Partition;
 use crate::common::{BrokerId, LeaderEpoch, TopicId, TopicName};
 use crate::config::TopicConfig;
+use crate::protocol::batch::CheckedBatch;
 use crate::telemetry::Metrics;
 use prometheus::IntCounter;
 
@@ -47,12 +48,18 @@ pub(super) struct TopicCounters {
 impl TopicCounters {
     pub fn new(metrics: &Metrics, topic: &str) -> Self {
         Self {
-            messages_in: metrics.messages_in.with_label_values(&[topic]),
-            bytes_in: metrics.bytes_in.with_label_values(&[topic]),
-            bytes_out: metrics.bytes_out.with_label_values(&[topic]),
-            produce_requests: metrics.produce_requests.with_label_values(&[topic]),
-            fetch_requests: metrics.fetch_requests.with_label_values(&[topic]),
+            messages_in: metrics.messages_in.of(topic),
+            bytes_in: metrics.bytes_in.of(topic),
+            bytes_out: metrics.bytes_out.of(topic),
+            produce_requests: metrics.produce_requests.of(topic),
+            fetch_requests: metrics.fetch_requests.of(topic),
         }
+    }
+
+    #[inline]
+    pub fn count_append(&self, batch: &CheckedBatch) {
+        self.messages_in.inc_by(batch.header.records_count as u64);
+        self.bytes_in.inc_by(batch.bytes.len() as u64);
     }
 }
 

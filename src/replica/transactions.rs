@@ -129,6 +129,7 @@ impl Replicas {
             }
         };
         let log_start_offset = log.start_offset();
+        self.count_own_append(partition, &batch);
         state.appended(1, appended.rolled);
         partition.advance(state, wakes);
         let wants = Wants::HighWatermark { above: appended.last_offset };

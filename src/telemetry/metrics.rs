@@ -1,220 +1,56 @@
-//! The table of metrics. Names are those that the JMX exporter gives Kafka's MBeans
-//! (`kafka.server:type=BrokerTopicMetrics,name=BytesInPerSec` becomes
-//! `kafka_server_brokertopicmetrics_bytesin_total`), so that dashboards made for Kafka work; a
-//! name that Kafka does not have starts with `ottla_`.
+//! What holds the values of the table's rows, and the scrape.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use prometheus::{
-    Encoder, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder,
-};
+use prometheus::core::Collector;
+use prometheus::proto::MetricType;
+use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts};
 
-type Refresh = Box<dyn Fn(&Metrics) + Send + Sync>;
+use super::distribution::Distribution;
+use super::page::{Page, Section};
+use super::table::Metrics;
 
-/// Makes one handle per row: `counter` and `gauge` are plain atomics; `counters` and `gauges`
-/// have labels, whose handles are to be taken once (`with_label_values`) and kept.
-macro_rules! metrics {
-    ($($(#[doc = $help:literal])+ $kind:ident $name:ident $([$($label:literal),+])?: $text:literal;)+) => {
-        /// Every metric of one node, ready to count.
-        pub struct Metrics {
-            registry: Registry,
-            refresh: Mutex<Vec<Refresh>>,
-            $($(#[doc = $help])+ pub $name: metrics!(@type $kind),)+
-        }
-
-        impl Metrics {
-            fn with_registry(registry: Registry) -> Result<Self, prometheus::Error> {
-                $(
-                    let options = Opts::new($text, concat!($($help),+).trim());
-                    let $name = metrics!(@make $kind options $([$($label),+])?)?;
-                    registry.register(Box::new($name.clone()))?;
-                )+
-                Ok(Self { registry, refresh: Mutex::default(), $($name),+ })
-            }
-        }
-    };
-    (@type counter) => { IntCounter };
-    (@type gauge) => { IntGauge };
-    (@type counters) => { IntCounterVec };
-    (@type gauges) => { IntGaugeVec };
-    (@make counter $options:ident) => { IntCounter::with_opts($options) };
-    (@make gauge $options:ident) => { IntGauge::with_opts($options) };
-    (@make counters $options:ident [$($label:literal),+]) => {
-        IntCounterVec::new($options, &[$($label),+])
-    };
-    (@make gauges $options:ident [$($label:literal),+]) => {
-        IntGaugeVec::new($options, &[$($label),+])
-    };
-}
-
-metrics! {
-    /// Records appended by producers.
-    counters messages_in["topic"]: "kafka_server_brokertopicmetrics_messagesin_total";
-    /// Bytes of record batches appended by producers.
-    counters bytes_in["topic"]: "kafka_server_brokertopicmetrics_bytesin_total";
-    /// Bytes of record batches sent to consumers.
-    counters bytes_out["topic"]: "kafka_server_brokertopicmetrics_bytesout_total";
-    /// Bytes of record batches refused because they are larger than max.message.bytes.
-    counter bytes_rejected: "kafka_server_brokertopicmetrics_bytesrejected_total";
-    /// Partitions asked for by Produce requests.
-    counters produce_requests["topic"]: "kafka_server_brokertopicmetrics_totalproducerequests_total";
-    /// Partitions asked for by Fetch requests.
-    counters fetch_requests["topic"]: "kafka_server_brokertopicmetrics_totalfetchrequests_total";
-    /// Partitions of Produce requests that got an error.
-    counter failed_produce_requests: "kafka_server_brokertopicmetrics_failedproducerequests_total";
-    /// Partitions of Fetch requests that got an error.
-    counter failed_fetch_requests: "kafka_server_brokertopicmetrics_failedfetchrequests_total";
-    /// Record batches refused for their checksum.
-    counter invalid_crc: "kafka_server_brokertopicmetrics_invalidmessagecrcrecords_total";
-    /// Record batches refused for their format version.
-    counter invalid_magic: "kafka_server_brokertopicmetrics_invalidmagicnumberrecords_total";
-    /// Record batches refused for offsets or sequences that do not follow each other.
-    counter invalid_sequence: "kafka_server_brokertopicmetrics_invalidoffsetorsequencerecords_total";
-    /// Records without a key refused by compacted topics.
-    counter no_key_compacted: "kafka_server_brokertopicmetrics_nokeycompactedtopicrecords_total";
-
-    /// Requests handled.
-    counters requests["request", "version"]: "kafka_network_requestmetrics_requests_total";
-    /// Frames refused before decoding, each closed its connection.
-    counter frames_refused: "ottla_frames_refused_total";
-    /// Request handlers that panicked, each closed its connection.
-    counter handler_panics: "ottla_handler_panics_total";
-    /// Bytes of requests in memory.
-    gauge request_bytes_in_memory: "kafka_network_socketserver_memorypoolused";
-
-    /// Connections open now.
-    gauges connections["listener"]: "kafka_server_socketservermetrics_connection_count";
-    /// Connections accepted.
-    counters connections_accepted["listener"]: "kafka_server_socketservermetrics_connection_creation_total";
-    /// Connections closed.
-    counters connections_closed["listener"]: "kafka_server_socketservermetrics_connection_close_total";
-    /// Connections refused for a limit (max.connections and its kin).
-    counters connections_refused["listener"]: "ottla_connections_refused_total";
-    /// Connections closed for being idle.
-    counter connections_idle_closed: "kafka_network_socketserver_expiredconnectionskilled_total";
-
-    /// State of the broker: 2 recovery, 3 running, 6 controlled shutdown, 7 shutting down.
-    gauge broker_state: "kafka_server_kafkaserver_brokerstate";
-    /// Partitions on this broker.
-    gauge partitions: "kafka_server_replicamanager_partitioncount";
-    /// Partitions led by this broker.
-    gauge leaders: "kafka_server_replicamanager_leadercount";
-    /// Led partitions with fewer in-sync replicas than replicas.
-    gauge under_replicated: "kafka_server_replicamanager_underreplicatedpartitions";
-    /// Led partitions with fewer in-sync replicas than min.insync.replicas.
-    gauge under_min_isr: "kafka_server_replicamanager_underminisrpartitioncount";
-    /// Partitions of offline log directories.
-    gauge offline_replicas: "kafka_server_replicamanager_offlinereplicacount";
-    /// Idempotent and transactional producers remembered.
-    gauge producer_ids: "kafka_server_replicamanager_produceridcount";
-    /// Fetch sessions in the cache.
-    gauge fetch_sessions: "kafka_server_fetchsessioncache_numincrementalfetchsessions";
-    /// Partitions in cached fetch sessions.
-    gauge fetch_session_partitions: "kafka_server_fetchsessioncache_numincrementalfetchpartitionscached";
-    /// Fetch sessions that lost their place to others.
-    counter fetch_sessions_evicted: "kafka_server_fetchsessioncache_incrementalfetchsessionevictions_total";
-    /// Requests that wait: Produce for acknowledgements, Fetch for data, Rebalance for members.
-    gauges delayed["delayedOperation"]: "kafka_server_delayedoperationpurgatory_numdelayedoperations";
-
-    /// Bytes of a partition's log.
-    gauges log_size["topic", "partition"]: "kafka_log_log_size";
-    /// Log start offset of a partition.
-    gauges log_start_offset["topic", "partition"]: "kafka_log_log_logstartoffset";
-    /// Log end offset of a partition.
-    gauges log_end_offset["topic", "partition"]: "kafka_log_log_logendoffset";
-    /// Segments of a partition's log.
-    gauges log_segments["topic", "partition"]: "kafka_log_log_numlogsegments";
-    /// Log directories taken offline by an I/O error.
-    gauge log_dirs_offline: "kafka_log_logmanager_offlinelogdirectorycount";
-
-    /// Largest part of the memory for keys that a cleaner used in its last pass, in percent.
-    gauge cleaner_buffer_percent: "kafka_log_logcleaner_max_buffer_utilization_percent";
-    /// Bytes that the last passes of all cleaners wrote, in percent of those read.
-    gauge cleaner_recopy_percent: "kafka_log_logcleaner_cleaner_recopy_percent";
-    /// Longest last pass of a cleaner, in seconds.
-    gauge cleaner_max_secs: "kafka_log_logcleaner_max_clean_time_secs";
-    /// Longest time that a log waits beyond max.compaction.lag.ms, in seconds.
-    gauge cleaner_max_delay_secs: "kafka_log_logcleaner_max_compaction_delay_secs";
-    /// Cleaners that should run and do not.
-    gauge cleaner_dead_threads: "kafka_log_logcleaner_deadthreadcount";
-    /// Part of the dirtiest log that is not compacted yet, in percent.
-    gauge cleaner_max_dirty_percent: "kafka_log_logcleanermanager_max_dirty_percent";
-    /// Milliseconds since a cleaner last looked for work.
-    gauge cleaner_since_run_ms: "kafka_log_logcleanermanager_time_since_last_run_ms";
-    /// Partitions that cannot be compacted because a pass failed on them.
-    gauges uncleanable_partitions["logDirectory"]: "kafka_log_logcleanermanager_uncleanable_partitions_count";
-    /// Bytes that wait in those partitions.
-    gauges uncleanable_bytes["logDirectory"]: "kafka_log_logcleanermanager_uncleanable_bytes";
-
-    /// 1 on the active controller.
-    gauge active_controller: "kafka_controller_kafkacontroller_activecontrollercount";
-    /// Brokers registered and not fenced.
-    gauge active_brokers: "kafka_controller_kafkacontroller_activebrokercount";
-    /// Brokers registered and fenced.
-    gauge fenced_brokers: "kafka_controller_kafkacontroller_fencedbrokercount";
-    /// Topics of the cluster.
-    gauge topics: "kafka_controller_kafkacontroller_globaltopiccount";
-    /// Partitions of the cluster.
-    gauge cluster_partitions: "kafka_controller_kafkacontroller_globalpartitioncount";
-    /// Partitions of the cluster without a leader.
-    gauge offline_partitions: "kafka_controller_kafkacontroller_offlinepartitionscount";
-    /// Offset of the newest metadata record applied by this broker.
-    gauge metadata_applied_offset: "kafka_server_brokermetadatametrics_last_applied_record_offset";
-
-    /// Groups on this broker by protocol.
-    gauges groups["protocol"]: "kafka_server_groupcoordinatormetrics_group_count";
-    /// Rebalances of classic groups completed.
-    counter group_rebalances: "kafka_server_groupcoordinatormetrics_group_completed_rebalance_count";
-    /// Consumer groups (KIP-848) whose epoch went up.
-    counter consumer_group_rebalances: "kafka_server_groupcoordinatormetrics_consumer_group_rebalance_count";
-    /// Offsets expired.
-    counter offset_expirations: "kafka_server_groupcoordinatormetrics_offset_expiration_count";
-}
+pub(super) type Readers = Mutex<Vec<Box<dyn FnMut(&mut Page) + Send>>>;
 
 impl Metrics {
     /// All handles of the table, at zero.
     pub fn new() -> Self {
-        match Self::with_registry(Registry::new()) {
-            Ok(metrics) => metrics,
-            // A wrong or doubled name in the table above; every test that makes a `Metrics` sees it.
-            Err(error) => crate::common::broken_invariant(
+        Self::at_zero().unwrap_or_else(|error| {
+            crate::common::broken_invariant(
                 concat!(file!(), ":", line!()),
-                "the table of metrics is well formed",
+                "the handles of metrics are well formed",
                 &error.to_string(),
-            ),
-        }
+            )
+        })
     }
 
-    /// `refresh` runs before each [`Metrics::text`]: for gauges that are cheaper to ask for than
-    /// to keep (sizes of logs, counts of groups).
-    pub fn on_scrape(&self, refresh: impl Fn(&Self) + Send + Sync + 'static) {
-        self.refreshers().push(Box::new(refresh));
+    /// `read` runs at each [`Metrics::text`]: for what is cheaper to ask for than to keep (sizes of
+    /// logs, counts of groups).
+    pub fn on_scrape(&self, read: impl FnMut(&mut Page) + Send + 'static) {
+        lock(&self.readers).push(Box::new(read));
     }
 
-    /// Drops what was counted under a topic's name: it is deleted.
+    /// Drops the series of a topic that is deleted. The broker's totals keep what it counted.
     pub fn forget_topic(&self, topic: &str) {
-        let families = [&self.messages_in, &self.bytes_in, &self.bytes_out, &self.produce_requests];
-        for family in families.into_iter().chain([&self.fetch_requests]) {
-            // An error says that nothing was counted under that name.
-            let _ = family.remove_label_values(&[topic]);
-        }
+        let counters = [
+            &self.messages_in,
+            &self.bytes_in,
+            &self.bytes_out,
+            &self.bytes_rejected,
+            &self.produce_requests,
+            &self.fetch_requests,
+            &self.failed_produce_requests,
+            &self.failed_fetch_requests,
+        ];
+        counters.into_iter().for_each(|counter| counter.forget(topic));
     }
 
     /// The text form of Prometheus, version 0.0.4.
-    ///
-    /// # Errors
-    /// When a family holds two kinds of metric: our own mistake, shown to the scraper.
-    pub fn text(&self) -> Result<String, prometheus::Error> {
-        for refresh in self.refreshers().iter() {
-            refresh(self);
-        }
-        let mut text = Vec::new();
-        TextEncoder::new().encode(&self.registry.gather(), &mut text)?;
-        Ok(String::from_utf8_lossy(&text).into_owned())
-    }
-
-    fn refreshers(&self) -> std::sync::MutexGuard<'_, Vec<Refresh>> {
-        self.refresh.lock().unwrap_or_else(PoisonError::into_inner)
+    pub fn text(&self) -> String {
+        let mut page = Page::new();
+        lock(&self.readers).iter_mut().for_each(|read| read(&mut page));
+        self.sections().chain(page.0).map(Section::finish).collect()
     }
 }
 
@@ -224,28 +60,195 @@ impl Default for Metrics {
     }
 }
 
+/// Holds the value of a row that is counted, or its values by one label.
+pub(super) trait Handle {
+    fn at_zero() -> prometheus::Result<Self>
+    where
+        Self: Sized;
+
+    fn show(&self, section: &mut Section);
+}
+
+/// The library wants a name for each handle; those that are shown come from the table.
+fn unnamed() -> Opts {
+    Opts::new("unnamed", "unnamed")
+}
+
+macro_rules! handles {
+    ($($plain:ty, $labelled:ty;)+) => {$(
+        impl Handle for $plain {
+            fn at_zero() -> prometheus::Result<Self> {
+                Self::with_opts(unnamed())
+            }
+
+            fn show(&self, section: &mut Section) {
+                section.put(&[], &self.get());
+            }
+        }
+
+        impl Handle for $labelled {
+            fn at_zero() -> prometheus::Result<Self> {
+                Self::new(unnamed(), &["label"])
+            }
+
+            fn show(&self, section: &mut Section) {
+                by_label(self).iter().for_each(|(label, value)| section.put(&[label], value));
+            }
+        }
+    )+};
+}
+
+handles! {
+    IntCounter, IntCounterVec;
+    IntGauge, IntGaugeVec;
+}
+
+/// The values of a handle with one label, in the order of that label.
+fn by_label(handle: &dyn Collector) -> Vec<(String, i64)> {
+    let mut values = Vec::new();
+    for family in handle.collect() {
+        for series in family.get_metric() {
+            let value = match family.get_field_type() {
+                MetricType::COUNTER => series.get_counter().get_value(),
+                _ => series.get_gauge().get_value(),
+            };
+            let label = series.get_label().first();
+            values.extend(label.map(|label| (label.value().to_owned(), value as i64)));
+        }
+    }
+    values.sort_unstable();
+    values
+}
+
+/// A counter for each topic. The broker's total, which has no label, is summed at a scrape.
+pub struct TopicCounter {
+    by_topic: IntCounterVec,
+    /// What deleted topics had counted. A scrape holds the lock, so that it sees each topic once.
+    forgotten: Mutex<u64>,
+}
+
+impl TopicCounter {
+    pub fn of(&self, topic: &str) -> IntCounter {
+        self.by_topic.with_label_values(&[topic])
+    }
+
+    fn forget(&self, topic: &str) {
+        let mut forgotten = lock(&self.forgotten);
+        let counter = self.of(topic);
+        if self.by_topic.remove_label_values(&[topic]).is_ok() {
+            *forgotten += counter.get();
+        }
+    }
+}
+
+impl Handle for TopicCounter {
+    fn at_zero() -> prometheus::Result<Self> {
+        Ok(Self { by_topic: Handle::at_zero()?, forgotten: Mutex::default() })
+    }
+
+    fn show(&self, section: &mut Section) {
+        let forgotten = lock(&self.forgotten);
+        let topics = by_label(&self.by_topic);
+        let total = *forgotten + topics.iter().map(|(_, count)| *count as u64).sum::<u64>();
+        drop(forgotten);
+        section.put(&[], &total);
+        topics.iter().for_each(|(topic, count)| section.put(&[topic], count));
+    }
+}
+
+/// Quantiles of how long something took, shown in milliseconds.
+pub struct Timer(Mutex<Distribution>);
+
+impl Timer {
+    /// As [`Distribution::record`].
+    pub fn record(&self, took: Duration, count: u64, now: Duration) {
+        lock(&self.0).record(took.as_micros() as u64, count, now);
+    }
+}
+
+impl Handle for Timer {
+    fn at_zero() -> prometheus::Result<Self> {
+        Ok(Self(Mutex::default()))
+    }
+
+    fn show(&self, section: &mut Section) {
+        for (quantile, micros) in lock(&self.0).quantiles() {
+            section.put(&[quantile], &(micros as f64 / 1e3));
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 #[cfg(test)]
 mod tests {
+    use super::super::Reading;
     use super::*;
 
-    #[test]
-    fn what_is_counted_is_in_the_text_until_its_topic_is_forgotten() {
-        let metrics = Metrics::new();
-        let handle = metrics.bytes_in.with_label_values(&["orders"]);
-        handle.inc_by(7);
-        let line = "kafka_server_brokertopicmetrics_bytesin_total{topic=\"orders\"} 7";
-        assert!(metrics.text().unwrap().contains(line));
-        metrics.forget_topic("orders");
-        assert!(!metrics.text().unwrap().contains("orders"));
+    fn lines(metrics: &Metrics, word: &str) -> Vec<String> {
+        let is_wanted = |line: &&str| line.contains(word) && !line.starts_with("# HELP");
+        metrics.text().lines().filter(is_wanted).map(str::to_owned).collect()
     }
 
     #[test]
-    fn gauges_are_refreshed_before_each_scrape() {
+    fn the_brokers_total_does_not_fall_when_a_topic_is_forgotten() {
         let metrics = Metrics::new();
-        metrics.on_scrape(|metrics| metrics.partitions.inc());
+        let name = "kafka_server_brokertopicmetrics_bytesin_total";
+        let shown = || lines(&metrics, name)[1..].concat().replace(name, ";");
+        metrics.bytes_in.of("a").inc_by(7);
+        metrics.bytes_in.of("b").inc_by(2);
+        assert_eq!(shown(), r#"; 9;{topic="a"} 7;{topic="b"} 2"#);
+        ["a", "a", "never"].into_iter().for_each(|topic| metrics.forget_topic(topic));
+        assert_eq!(shown(), r#"; 9;{topic="b"} 2"#);
+        metrics.bytes_in.of("a").inc();
+        assert_eq!(shown(), r#"; 10;{topic="a"} 1;{topic="b"} 2"#);
+    }
+
+    #[test]
+    fn each_scrape_shows_only_what_was_read_for_it() {
+        let (metrics, mut scrapes) = (Metrics::new(), 0);
+        metrics.on_scrape(move |page| {
+            scrapes += 1;
+            page.put_with(Reading::LogSize, &[&scrapes.to_string(), "t"], scrapes);
+        });
         for count in 1..3 {
-            let line = format!("kafka_server_replicamanager_partitioncount {count}\n");
-            assert!(metrics.text().unwrap().contains(&line), "scrape {count}");
+            let line = format!("kafka_log_log_size{{partition=\"{count}\",topic=\"t\"}} {count}");
+            assert_eq!(lines(&metrics, "log_size"), ["# TYPE kafka_log_log_size gauge", &line]);
         }
+    }
+
+    #[test]
+    fn any_text_makes_a_valid_name_and_a_valid_label() {
+        let metrics = Metrics::new();
+        metrics.connections.with_label_values(&["A\"b\\c\ndÉ1"]).inc();
+        let name = "kafka_server_socket_server_metrics_listener_a_b_c_d_1_networkprocessor_0";
+        let alias = "kafka_server_socketservermetrics";
+        let expected = [
+            format!("# TYPE {name}_connection_count gauge"),
+            format!("{name}_connection_count 1"),
+            format!("# TYPE {alias}_connection_count gauge"),
+            format!(r#"{alias}_connection_count{{listener="A\"b\\c\ndÉ1"}} 1"#),
+        ];
+        assert_eq!(lines(&metrics, "connection_count"), expected);
+    }
+
+    #[test]
+    fn the_docs_list_every_name_and_no_other() {
+        let mut rows = Vec::new();
+        for family in Metrics::FAMILIES.iter().chain(Reading::FAMILIES) {
+            let (name, kind, labels) = (family.name, family.kind, family.labels.join(", "));
+            let own = if name.contains('{') { "" } else { &labels };
+            rows.push(format!("| `{name}` | {kind} | {own} | {} |", family.help.trim()));
+            let row = |(alias, kind)| format!("| `{alias}` | {kind} | {labels} | `{name}` |");
+            rows.extend(family.alias.map(row));
+        }
+        let docs = include_str!("../../docs/metrics.md").lines();
+        let listed: Vec<&str> = docs.filter(|line| line.starts_with("| `")).collect();
+        for row in &rows {
+            assert!(listed.contains(&row.as_str()), "docs/metrics.md lacks the line\n{row}");
+        }
+        assert_eq!(listed.len(), rows.len(), "docs/metrics.md has a metric that the table has not");
     }
 }

@@ -4,14 +4,19 @@
 //! May not live here: what is measured, and events of other rooms (each tells its own); the
 //! clock (a time comes as an argument); HTTP (`http/` serves [`Metrics::text`]).
 
+mod distribution;
 mod limit;
 pub mod loggers;
 mod logging;
 mod metrics;
+mod page;
+mod table;
 
+pub use distribution::Distribution;
 pub use limit::RateLimit;
 pub use logging::{LogFilterError, init_logging};
-pub use metrics::Metrics;
+pub use page::Page;
+pub use table::{Metrics, Reading};
 
 /// Something worth counting, logging, or both, told once by the room where it happened.
 pub trait Event {

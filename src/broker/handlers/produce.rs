@@ -41,12 +41,14 @@ pub async fn serve(broker: &Arc<Broker>, incoming: Incoming) -> Progress {
     let admitted = match &call.request.transactional_id {
         None if any_transactional(&call.request) => {
             let code = ErrorCode::TransactionalIdAuthorizationFailed;
-            return Progress::Done(refuse_all(&call, code, None));
+            return Progress::Done(refuse_all(broker, &call, code, None));
         }
         None => Vec::new(),
         Some(id) => match Box::pin(admitted(broker, id, &call)).await {
             Ok(admitted) => admitted,
-            Err((code, message)) => return Progress::Done(refuse_all(&call, code, Some(message))),
+            Err((code, message)) => {
+                return Progress::Done(refuse_all(broker, &call, code, Some(message)));
+            }
         },
     };
     match broker.replicas.produce(read(broker, &call, &admitted)).await {
@@ -184,15 +186,11 @@ fn reply(
     admitted: &Admissions,
     outcomes: Vec<Outcome>,
 ) -> Reply {
-    let refused = admitted.iter().filter_map(|admitted| admitted.as_ref().err());
-    let refused = refused.map(|refusal| &refusal.code as &dyn Display);
-    let failed = outcomes.iter().filter_map(|outcome| outcome.result.as_ref().err());
-    let failed: Vec<&dyn Display> = refused.chain(failed.map(|error| error as _)).collect();
-    if !failed.is_empty() {
-        broker.metrics.failed_produce_requests.inc_by(failed.len() as u64);
-    }
     if call.request.acks == 0 {
-        return match failed.first() {
+        let refused = admitted.iter().filter_map(|admitted| admitted.as_ref().err());
+        let refused = refused.map(|refusal| &refusal.code as &dyn Display);
+        let failed = outcomes.iter().filter_map(|outcome| outcome.result.as_ref().err());
+        return match refused.chain(failed.map(|error| error as _)).next() {
             None => Reply::Silent,
             Some(error) => Reply::Close(CloseReason::FailedWithoutAcks(error.to_string())),
         };
@@ -227,7 +225,11 @@ fn reply(
         rack: node.rack,
     });
     let node_endpoints = node_endpoints.collect();
-    answer(&call.header, &ProduceResponse { responses, throttle_time_ms: 0, node_endpoints })
+    answer(
+        broker,
+        &call.header,
+        &ProduceResponse { responses, throttle_time_ms: 0, node_endpoints },
+    )
 }
 
 /// The topic's name for sentences that show it.
@@ -285,7 +287,12 @@ fn nothing() -> PartitionProduceResponse {
     PartitionProduceResponse { base_offset: NO_OFFSET, ..PartitionProduceResponse::default() }
 }
 
-fn refuse_all(call: &Call<ProduceRequest>, code: ErrorCode, message: Option<&str>) -> Reply {
+fn refuse_all(
+    broker: &Broker,
+    call: &Call<ProduceRequest>,
+    code: ErrorCode,
+    message: Option<&str>,
+) -> Reply {
     if call.request.acks == 0 {
         return Reply::Close(CloseReason::FailedWithoutAcks(code.to_string()));
     }
@@ -303,5 +310,9 @@ fn refuse_all(call: &Call<ProduceRequest>, code: ErrorCode, message: Option<&str
             })
             .collect(),
     });
-    answer(&call.header, &ProduceResponse { responses: responses.collect(), ..Default::default() })
+    answer(
+        broker,
+        &call.header,
+        &ProduceResponse { responses: responses.collect(), ..Default::default() },
+    )
 }

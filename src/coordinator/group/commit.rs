@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::error::{ClientFault, GroupError, NotNow};
 use super::live::Live;
-use super::machine::{GroupAnswer, LiveGroups, Turn, not_found};
+use super::machine::{GroupAnswer, GroupEffect, LiveGroups, Turn, not_found};
 use super::record::{GroupRecord, NAME_BYTES_MAX};
 use super::state::{CommittedOffset, OffsetKey};
 use super::types::{
@@ -171,7 +171,9 @@ impl Turn<'_> {
             }
             outcomes.push(TopicOutcome { id: TopicId::NONE, name, partitions: results });
         }
+        let count = records.len();
         self.write(records)?;
+        self.decision.effects.push(GroupEffect::OffsetsDeleted { count });
         Ok(outcomes)
     }
 }

@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
 
+use super::census::Census;
 use super::consumer::{self, ConsumerHeartbeat, DescribedConsumerGroup, HeartbeatAnswer};
 use super::describe::ListFilter;
 use super::error::{ClientFault, GroupError, NotNow};
@@ -13,7 +14,7 @@ use super::machine::{GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupW
 use super::state::Groups;
 use super::types::{
     Description, GroupId, Heartbeat, JoinGroup, JoinRefused, Joined, LeaveGroup, LeftMember,
-    ListGroups, ListedGroup, SyncGroup, Synced,
+    ListGroups, ListedGroup, SyncGroup, Synced, TopicOutcome,
 };
 use crate::common::{BrokerId, TopicName};
 use crate::config::{LeftOut, left_out_of_group};
@@ -249,17 +250,19 @@ impl GroupCoordinator {
         deleted
     }
 
-    /// Groups and committed offsets of the partitions that are led here: (groups, offsets).
-    pub async fn counts(&self) -> (usize, usize) {
-        let shards = self.shared.shards.all();
-        let mut sum = (0, 0);
-        for shard in shards.values() {
-            let counted = shard.read(|groups| (groups.groups_count(), groups.offsets_count()));
-            if let Ok((groups, offsets)) = counted.await {
-                sum = (sum.0 + groups, sum.1 + offsets);
-            }
-        }
-        sum
+    /// Walks all groups, holding one partition's lock at a time.
+    pub fn census(&self) -> Census {
+        let mut census = Census::default();
+        self.shared.shards.all().values().for_each(|shard| census.add(shard));
+        census
+    }
+
+    /// Commits are counted from their answers: an effect would wake the machine's task for each.
+    pub(super) fn counted(&self, commits: Vec<TopicOutcome>) -> Vec<TopicOutcome> {
+        let partitions = commits.iter().flat_map(|topic| &topic.partitions);
+        let count = partitions.filter(|(_, outcome)| outcome.is_ok()).count();
+        (self.shared.on_effect)(GroupEffect::OffsetsCommitted { count });
+        commits
     }
 
     /// No decision after this.

@@ -96,6 +96,8 @@ impl Event for GroupEffect {
             ),
             Self::RebalanceCompleted => metrics.group_rebalances.inc(),
             Self::ConsumerRebalance => metrics.consumer_group_rebalances.inc(),
+            Self::OffsetsCommitted { count } => metrics.offset_commits.inc_by(count as u64),
+            Self::OffsetsDeleted { count } => metrics.offset_deletions.inc_by(count as u64),
             Self::OffsetsExpired { count } => metrics.offset_expirations.inc_by(count as u64),
             // This one is work for the coordinator itself.
             Self::ResolveRegexes { .. } => {}

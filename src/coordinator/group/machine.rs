@@ -104,6 +104,12 @@ pub enum GroupEffect {
     RebalanceCompleted,
     /// A consumer group's epoch went up; as in Kafka, not counted where a member went.
     ConsumerRebalance,
+    OffsetsCommitted {
+        count: usize,
+    },
+    OffsetsDeleted {
+        count: usize,
+    },
     OffsetsExpired {
         count: usize,
     },

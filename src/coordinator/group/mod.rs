@@ -10,6 +10,7 @@
 //! parked joins and syncs, deadlines; a new coordinator starts from a stable or empty group, as
 //! Kafka's does.
 
+mod census;
 mod commit;
 pub mod consumer;
 mod coordinator;

@@ -20,7 +20,7 @@ impl GroupCoordinator {
     /// OffsetCommit: an outcome for each partition; topics that are not there come first, as Kafka
     /// has it. What the group itself refuses, it refuses for every partition that is there.
     pub async fn commit_offsets(&self, ask: OffsetCommit) -> Vec<TopicOutcome> {
-        self.commit(ask, ready(Ok(None))).await
+        self.counted(self.commit(ask, ready(Ok(None))).await)
     }
 
     /// TxnOffsetCommit, answered as [`Self::commit_offsets`]. What is committed counts once its
@@ -36,7 +36,7 @@ impl GroupCoordinator {
             check_group_id(&group_id)?;
             Ok(Some(admitted.await?))
         };
-        self.commit(ask, admitted).await
+        self.counted(self.commit(ask, admitted).await)
     }
 
     async fn commit(

@@ -308,6 +308,7 @@ impl Groups {
         topics
     }
 
+    #[cfg(test)]
     pub fn groups_count(&self) -> usize {
         self.groups.len()
     }

@@ -27,6 +27,12 @@ fn topic(id: TopicId, name: &str, partitions: &[i32]) -> CommitTopic {
     CommitTopic { id, name: name.into(), partitions: partitions.iter().map(one).collect() }
 }
 
+/// Classic groups and committed offsets.
+fn counts(coordinator: &GroupCoordinator) -> (usize, usize) {
+    let census = coordinator.census();
+    (census.classic.values().sum(), census.offsets)
+}
+
 #[test]
 fn groups_of_partitions_elsewhere_are_not_coordinated_here() {
     on_virtual_time(async {
@@ -36,7 +42,7 @@ fn groups_of_partitions_elsewhere_are_not_coordinated_here() {
             let ask = OffsetCommit { group_id, ..commit_as("", -1, 1) };
             assert_eq!(cluster.commit(ask).await, [format!("t: {outcome}")]);
         }
-        assert_eq!(cluster.coordinator.counts().await, (2, 2));
+        assert_eq!(counts(&cluster.coordinator), (2, 2));
         let listed = cluster.coordinator.list_groups(&ListGroups::default()).await;
         assert_eq!(listed.map(|groups| groups.len()), Ok(2));
         cluster.coordinator.stop();
@@ -196,11 +202,11 @@ fn offsets_of_a_topic_that_is_deleted_are_forgotten_and_a_group_is_deleted_whole
             };
             assert_eq!(cluster.commit(ask).await, ["t: ok", "u: ok"]);
         }
-        assert_eq!(cluster.coordinator.counts().await, (2, 4));
+        assert_eq!(counts(&cluster.coordinator), (2, 4));
         let topic_id = uuid::Uuid::from_u128(3);
         cluster.publish(&[MetadataRecord::RemoveTopic(records::RemoveTopicRecord { topic_id })]);
         cluster.settle().await;
-        assert_eq!(cluster.coordinator.counts().await, (2, 2));
+        assert_eq!(counts(&cluster.coordinator), (2, 2));
         let delete = OffsetDelete {
             group_id: cluster.group_in(1),
             topics: vec![("u".into(), vec![0]), ("t".into(), vec![0, 4])],
@@ -211,7 +217,7 @@ fn offsets_of_a_topic_that_is_deleted_are_forgotten_and_a_group_is_deleted_whole
         let deleted = cluster.coordinator.delete_groups(ids).await;
         assert_eq!(deleted[0].1, Ok(()));
         assert!(deleted[1].1.is_err());
-        assert_eq!(cluster.coordinator.counts().await, (1, 0));
+        assert_eq!(counts(&cluster.coordinator), (1, 0));
         cluster.coordinator.stop();
     });
 }

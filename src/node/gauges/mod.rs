@@ -1,0 +1,124 @@
+//! What is read of the whole node when somebody scrapes: the cluster, the quorum, requests, groups,
+//! threads and the process.
+
+mod idle;
+mod process;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use crate::broker::Broker;
+use crate::common::BrokerId;
+use crate::metadata::{Delta, Image, Partition};
+use crate::net::RequestMemory;
+use crate::telemetry::{Metrics, Page, Reading};
+
+/// Kafka's numbers for a broker that serves and for one that stops.
+const RUNNING: i64 = 3;
+const STOPPING: i64 = 7;
+
+pub fn register(broker: &Arc<Broker>, frames: RequestMemory, draining: Arc<AtomicBool>) {
+    let (metrics, id, clock) = (broker.metrics.clone(), broker.id, &broker.env.clock);
+    broker.publisher.subscribe(move |delta: &Delta| {
+        // A subscriber is first told all that is there, which holds no change to count.
+        if delta.before.end_offset > 0 {
+            let changes = delta.partitions().filter_map(|one| Some((one.before?, one.after)));
+            changes.for_each(|(before, after)| count_change(&metrics, id, before, after));
+        }
+    });
+    let started_ms = clock.wall_ms() - clock.now().0.as_millis() as i64;
+    // The broker holds the metrics, so they may not hold it.
+    let (weak, mut idleness) = (Arc::downgrade(broker), idle::Idleness::default());
+    broker.metrics.on_scrape(move |page| {
+        let Some(broker) = weak.upgrade() else { return };
+        let stops = draining.load(Ordering::Relaxed);
+        page.put(Reading::BrokerState, if stops { STOPPING } else { RUNNING });
+        page.put(Reading::StartTimeMs, started_ms);
+        page.put(Reading::StartTime, started_ms as f64 / 1e3);
+        page.put(Reading::RequestMemory, frames.used_bytes());
+        let timeout_ms = broker.config.load().txn.max_timeout_ms;
+        let late = broker.replicas.partitions_with_late_transactions(timeout_ms);
+        page.put(Reading::LateTransactions, late);
+        measure_cluster(page, &broker.publisher.image(), id);
+        measure_quorum(page, &broker);
+        broker.requests.measure(page);
+        broker.groups.census().show(page);
+        idleness.measure(page, broker.env.clock.now().0, broker.env.tasks.busy_times());
+        process::measure(page, &broker.env.files);
+    });
+}
+
+fn count_change(metrics: &Metrics, id: BrokerId, before: &Partition, after: &Partition) {
+    if before.leader == Some(id) && after.leader == Some(id) {
+        let exceeds =
+            |one: &[BrokerId], other: &[BrokerId]| one.iter().any(|id| !other.contains(id));
+        metrics.isr_shrinks.inc_by(exceeds(&before.isr, &after.isr).into());
+        metrics.isr_expands.inc_by(exceeds(&after.isr, &before.isr).into());
+    }
+    let may_lack_records = |id| !before.isr.contains(&id) && !before.elr.contains(&id);
+    if after.leader.is_some_and(may_lack_records) {
+        metrics.unclean_elections.inc();
+    }
+}
+
+fn measure_cluster(page: &mut Page, image: &Image, id: BrokerId) {
+    let (alive, all) = (image.alive_brokers().count(), image.brokers().count());
+    page.put(Reading::ActiveBrokers, alive);
+    page.put(Reading::FencedBrokers, all - alive);
+    page.put(Reading::Topics, image.topics().len());
+    let count = |holds: &dyn Fn(&Partition) -> bool| {
+        let partitions = image.topics().iter().flat_map(|topic| topic.partitions.values());
+        partitions.filter(|partition| holds(partition)).count()
+    };
+    page.put(Reading::ClusterPartitions, count(&|_| true));
+    page.put(Reading::OfflinePartitions, count(&|one| one.leader.is_none()));
+    let imbalance = count(&|one| one.leader.as_ref() != one.replicas.first());
+    page.put(Reading::PreferredReplicaImbalance, imbalance);
+    let moves = |one: &Partition| one.adding_replicas.len() + one.removing_replicas.len() > 0;
+    page.put(Reading::Reassigning, count(&|one| one.leader == Some(id) && moves(one)));
+    page.put(Reading::MetadataAppliedOffset, image.end_offset - 1);
+    page.put(Reading::MetadataVersion, image.feature("metadata.version"));
+}
+
+/// This node is the quorum's only voter: either it leads or nobody does.
+fn measure_quorum(page: &mut Page, broker: &Broker) {
+    let leadership = *broker.quorum.leadership().borrow();
+    let committed = *broker.quorum.committed().borrow();
+    let (state, leader) =
+        if leadership.leads { ("leader", broker.id.0) } else { ("unattached", -1) };
+    page.put(Reading::ActiveController, u8::from(leadership.leads));
+    page.put_with(Reading::QuorumState, &[state], 1);
+    page.put(Reading::QuorumLeader, leader);
+    page.put(Reading::QuorumEpoch, leadership.epoch);
+    page.put(Reading::QuorumHighWatermark, committed);
+    page.put(Reading::QuorumEndOffset, broker.quorum.end_offset());
+    page.put(Reading::MetadataCommittedOffset, committed - 1);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changes_of_in_sync_replicas_and_unclean_elections_are_counted() {
+        let led = |leader, isr: &[i32]| Partition {
+            leader: Some(BrokerId(leader)),
+            isr: isr.iter().copied().map(BrokerId).collect(),
+            elr: vec![BrokerId(4)],
+            ..Partition::default()
+        };
+        for (after, expected) in [
+            (led(1, &[2, 1]), [0, 0, 0]),
+            (led(1, &[1]), [1, 0, 0]),
+            (led(1, &[1, 2, 3]), [0, 1, 0]),
+            (led(2, &[2]), [0, 0, 0]),
+            (led(3, &[3]), [0, 0, 1]),
+            (led(4, &[4]), [0, 0, 0]),
+        ] {
+            let metrics = Metrics::new();
+            count_change(&metrics, BrokerId(1), &led(1, &[1, 2]), &after);
+            let counters = [metrics.isr_shrinks, metrics.isr_expands, metrics.unclean_elections];
+            assert_eq!(counters.map(|counter| counter.get()), expected, "{after:?}");
+        }
+    }
+}

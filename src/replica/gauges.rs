@@ -1,0 +1,161 @@
+//! What a scrape reads of the replicas. A partition's lock is held only to copy its numbers.
+
+use super::partition::{Partition, last_stable};
+use super::replicas::Replicas;
+use crate::telemetry::{Page, Reading};
+
+/// How long after the longest timeout an open transaction counts as hanging (KIP-664).
+const LATE_AFTER_MS: i64 = 5 * 60 * 1_000;
+
+/// The numbers of one replica. Those of replication are zero where it does not lead, as in Kafka.
+#[derive(Default)]
+struct Figures {
+    leads: bool,
+    replicas: usize,
+    in_sync: usize,
+    in_sync_needed: usize,
+    producers: usize,
+    /// `None`: it is offline.
+    log: Option<[(Reading, i64); 5]>,
+}
+
+impl Partition {
+    fn figures(&self) -> Figures {
+        let config = self.config.load();
+        self.locked(|state, _| {
+            let mut figures = Figures { leads: state.role.leads, ..Figures::default() };
+            if figures.leads {
+                (figures.replicas, figures.in_sync) = (state.role.replicas, state.role.isr.len());
+                figures.in_sync_needed = state.in_sync_needed(&config);
+            }
+            if let Some(log) = &mut state.log {
+                let held_back = state.high_watermark - last_stable(log, state.high_watermark);
+                figures.producers = log.producers().iter().count();
+                figures.log = Some([
+                    (Reading::LogSize, log.size_bytes() as i64),
+                    (Reading::LogStartOffset, log.start_offset()),
+                    (Reading::LogEndOffset, log.end_offset()),
+                    (Reading::LogSegments, log.segment_count() as i64),
+                    (Reading::LastStableOffsetLag, held_back),
+                ]);
+            }
+            figures
+        })
+    }
+
+    /// When the producer of the oldest open transaction last wrote, if this replica leads.
+    fn oldest_transaction_ms(&self) -> Option<i64> {
+        self.locked(|state, _| {
+            let producers = state.leader_log().ok()?.producers().iter();
+            let open =
+                producers.filter_map(|(_, of)| Some((of.txn_first_offset?, of.last_timestamp)));
+            open.min().map(|(_, written_ms)| written_ms)
+        })
+    }
+}
+
+impl Replicas {
+    /// Led partitions with a transaction that its coordinator should have ended long ago.
+    /// - `timeout_ms`: `transaction.max.timeout.ms`.
+    pub fn partitions_with_late_transactions(&self, timeout_ms: i32) -> usize {
+        let late = 1..self.env().clock.wall_ms() - i64::from(timeout_ms) - LATE_AFTER_MS;
+        let written = self.partitions().into_iter().filter_map(|one| one.oldest_transaction_ms());
+        written.filter(|written_ms| late.contains(written_ms)).count()
+    }
+
+    pub(super) fn measure(&self, page: &mut Page) {
+        self.measure_partitions(page);
+        page.put(Reading::FetchSessions, self.sessions().count());
+        page.put(Reading::FetchSessionPartitions, self.sessions().partitions());
+        page.put_with(Reading::PurgatorySize, &["Fetch"], self.waiting.fetch.get());
+        page.put_with(Reading::PurgatorySize, &["Produce"], self.waiting.produce.get());
+        for (at, dir) in self.dirs.iter().enumerate() {
+            let path = dir.logs.path().to_string_lossy();
+            page.put_with(Reading::LogDirectoryOffline, &[&path], u8::from(self.is_offline(at)));
+        }
+        for path in &self.config.dead_dirs {
+            page.put_with(Reading::LogDirectoryOffline, &[path], 1);
+        }
+    }
+
+    fn measure_partitions(&self, page: &mut Page) {
+        let (partitions, mut leaders, mut offline, mut producers) = (self.partitions(), 0, 0, 0);
+        let (mut under_replicated, mut under_min_isr, mut at_min_isr) = (0, 0, 0);
+        for partition in &partitions {
+            let (figures, index) = (partition.figures(), partition.index.to_string());
+            let Figures { leads, replicas, in_sync, in_sync_needed, .. } = figures;
+            let labels = [index.as_str(), &*partition.topic];
+            leaders += usize::from(leads);
+            offline += usize::from(figures.log.is_none());
+            producers += figures.producers;
+            page.put_with(Reading::PartitionReplicas, &labels, replicas);
+            page.put_with(Reading::PartitionInSync, &labels, in_sync);
+            for (reading, holds, sum) in [
+                (Reading::PartitionUnderReplicated, in_sync < replicas, &mut under_replicated),
+                (Reading::PartitionUnderMinIsr, in_sync < in_sync_needed, &mut under_min_isr),
+                (Reading::PartitionAtMinIsr, leads && in_sync == in_sync_needed, &mut at_min_isr),
+            ] {
+                page.put_with(reading, &labels, u8::from(holds));
+                *sum += usize::from(holds);
+            }
+            for (reading, number) in figures.log.into_iter().flatten() {
+                page.put_with(reading, &labels, number);
+            }
+        }
+        page.put(Reading::Partitions, partitions.len());
+        page.put(Reading::Leaders, leaders);
+        page.put(Reading::UnderReplicated, under_replicated);
+        page.put(Reading::UnderMinIsr, under_min_isr);
+        page.put(Reading::AtMinIsr, at_min_isr);
+        page.put(Reading::OfflineReplicas, offline);
+        page.put(Reading::ProducerIds, producers);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use crate::common::{ProducerEpoch, ProducerId, Proof};
+    use crate::machine::{Batch, Journal, JournalRecord, Write};
+    use crate::replica::PartitionJournal;
+    use crate::replica::testing::*;
+
+    fn assert_shown(node: &Node, ends: &[&str]) {
+        let text = node.metrics.text();
+        ends.iter().for_each(|end| assert!(text.contains(&format!("_{end}\n")), "{end}: {text}"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn partitions_that_lack_replicas_are_shown_by_their_leader_only() {
+        let mut node = Node::with_topic(&[("min.insync.replicas", "2")]);
+        node.apply((2..5).map(|index| partition(1, index, 1, &[1, 2, 3])));
+        node.apply([change(1, 2, -2, Some(&[1, 2])), change(1, 3, -2, Some(&[1]))]);
+        node.apply([change(1, 4, 2, Some(&[2]))]);
+        let ends = [
+            "underreplicatedpartitions 2",
+            "underminisrpartitioncount 1",
+            "atminisrpartitioncount 3",
+            r#"underminisr{partition="3",topic="t"} 1"#,
+            r#"insyncreplicascount{partition="2",topic="t"} 2"#,
+            r#"replicascount{partition="4",topic="t"} 0"#,
+        ];
+        assert_shown(&node, &ends);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_coordinators_open_transaction_is_counted_and_in_the_end_late() {
+        let node = Node::with_topic(&[]);
+        let (producer_id, producer_epoch) = (ProducerId(5), ProducerEpoch(0));
+        let write = Write::Transactional { producer_id, producer_epoch, proof: Proof::Unneeded };
+        let records = vec![JournalRecord { key: None, value: None }; 2];
+        let journal = PartitionJournal::new(node.replicas.clone(), node.partition(0));
+        journal.append(0, 0, Batch { write, records, timestamp_ms: NOW_MS }).unwrap();
+        let lag = r#"laststableoffsetlag{partition="0",topic="t"} 2"#;
+        assert_shown(&node, &[lag, "messagesin_total 2", "totalproducerequests_total 1"]);
+        for (seconds, late) in [(359, 0), (2, 1)] {
+            node.env.clock.sleep(Duration::from_secs(seconds)).await;
+            assert_eq!(node.replicas.partitions_with_late_transactions(60_000), late);
+        }
+    }
+}
