@@ -38,7 +38,7 @@ def wait(futures):
 admin = AdminClient(COMMON)
 wait(admin.create_topics([
     NewTopic("orders", 2, 1),
-    NewTopic("payments", 1, 1),
+    NewTopic("payments", 1, 1, config={"flush.messages": "1"}),
     NewTopic("small", 1, 1, config={"max.message.bytes": "200"}),
     NewTopic("keyed", 1, 1, config={"cleanup.policy": "compact"}),
 ]))

@@ -12,6 +12,7 @@ mod from_kafka;
 mod hostile;
 mod jbod;
 mod kafka_tests;
+mod metrics;
 mod options;
 mod places;
 mod proxy;
@@ -50,6 +51,13 @@ fn main() -> ExitCode {
         && word == "keep-format"
     {
         return finish(Places::find().and_then(|places| formats::keep(&places, name)).map(|()| 0));
+    }
+    if let [word, rules] = words.as_slice()
+        && word == "record-metrics"
+    {
+        return finish(
+            Places::find().and_then(|places| metrics::record(&places, rules)).map(|()| 0),
+        );
     }
     finish(Options::parse(&words).and_then(|options| run(&options)))
 }

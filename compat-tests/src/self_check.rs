@@ -12,7 +12,7 @@ use crate::suite::{Body, Suite};
 use crate::verdict::{Test, Verdict};
 use crate::wire::connection::{Answer, Connection};
 use crate::wire::schema::Schemas;
-use crate::{compaction, differential, formats, restart, retention, torture};
+use crate::{compaction, differential, formats, metrics, restart, retention, torture};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,6 +63,7 @@ pub fn run(places: &Places, suite: &Suite, kind: Kind) -> Result<Row, String> {
         Body::Alone(_) if suite.folder.name == "formats" => {
             vec![Test::of("what is not as it was is told", formats::notices(places))]
         }
+        Body::Alone(_) if suite.folder.name == "metrics" => metrics::notices(places)?,
         Body::Own(_) | Body::Alone(_) => Vec::new(),
     };
     let failed = tests.iter().filter(|t| t.verdict == Verdict::Fail);

@@ -8,7 +8,7 @@ use crate::places::Places;
 use crate::verdict::Test;
 use crate::{
     alone, compaction, differential, faults, formats, from_kafka, hostile, jbod, kafka_tests,
-    restart, retention, tables, torture,
+    metrics, restart, retention, tables, torture,
 };
 use std::path::Path;
 use std::time::Duration;
@@ -75,6 +75,7 @@ pub fn all(places: &Places) -> Result<Vec<Suite>, String> {
         own("kafka-tests", Body::Own(kafka_tests::run)),
         Suite { set: Set::All, ..own("kafka-tests-more", Body::Own(kafka_tests::run)) },
         alone("formats", Set::Ci, formats::run),
+        alone("metrics", Set::Ci, metrics::run),
         alone("fuzz", Set::All, alone::fuzz),
         alone("fuzz-long", Set::Long, alone::fuzz_long),
         alone("simulation", Set::Long, alone::simulation),
