@@ -14,6 +14,8 @@ use crate::telemetry::{Distribution, Page, Reading};
 
 /// Requests of one key and version that are further apart than this are all sampled.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+/// So are the first ones of a burst.
+const BURST_SAMPLES: u64 = 64;
 /// At least one in so many is sampled. A prime, so that clients that take turns are all seen.
 const STRIDE_MAX: u64 = 127;
 
@@ -35,8 +37,15 @@ struct VersionCounters {
     requests: AtomicU64,
     /// The number of the request that is sampled next.
     next_sample: AtomicU64,
-    /// The number of the request that was sampled last, and when.
-    last_sample: Mutex<(u64, Instant)>,
+    last_sample: Mutex<LastSample>,
+}
+
+#[derive(Default)]
+struct LastSample {
+    number: u64,
+    at: Instant,
+    /// Samples since requests were last rare.
+    burst: u64,
 }
 
 #[derive(Default, Clone)]
@@ -121,7 +130,7 @@ impl RequestCounters {
 }
 
 impl VersionCounters {
-    /// The stride grows slowly, so that a short burst is sampled well, and falls at once.
+    /// The stride grows slowly and falls at once.
     #[cold]
     fn sample(&self, number: u64, now: Instant) -> Option<Sample> {
         let mut last = lock(&self.last_sample);
@@ -129,12 +138,13 @@ impl VersionCounters {
             // Another thread has taken this sample meanwhile.
             return None;
         }
-        let requests = number - last.0;
-        let gap_us = (now - last.1).as_micros().max(1) as u64;
+        let requests = number - last.number;
+        let gap_us = (now - last.at).as_micros().max(1) as u64;
         let per_interval = requests * SAMPLE_INTERVAL.as_micros() as u64 / gap_us;
-        let stride = per_interval.min(requests + 1).clamp(1, STRIDE_MAX);
+        let burst = if per_interval > 1 { last.burst + 1 } else { 0 };
+        let stride = per_interval.min(burst.saturating_sub(BURST_SAMPLES)).clamp(1, STRIDE_MAX);
         self.next_sample.store(number + stride, Relaxed);
-        *last = (number, now);
+        *last = LastSample { number, at: now, burst };
         Some(Sample { requests, begun: now })
     }
 }
@@ -200,7 +210,8 @@ mod tests {
     async fn rare_requests_are_all_timed_and_few_of_frequent_ones() {
         let (counters, clock) = (RequestCounters::default(), Clock::simulated(0));
         let (mut sent, mut stood_for) = (0, 0);
-        let table = [(50, 200, 50..=50), (100_000, 0, 787..=900), (300, 200, 173..=300)];
+        let table =
+            [(50, 200, 50..=50), (60, 0, 60..=60), (100_000, 0, 787..=900), (300, 200, 173..=300)];
         for (requests, pause_ms, expected) in table {
             let mut samples = Vec::new();
             for _ in 0..requests {
@@ -214,7 +225,7 @@ mod tests {
             stood_for += samples.iter().map(|sample| sample.requests).sum::<u64>();
         }
         assert_eq!(stood_for, sent);
-        assert_shown(counters, &[r#"requests_total{request="Produce",version="9"} 100350"#]);
+        assert_shown(counters, &[r#"requests_total{request="Produce",version="9"} 100410"#]);
     }
 
     #[tokio::test(start_paused = true)]
