@@ -49,12 +49,11 @@ impl Turn<'_> {
                     partitions.push((sent.partition, Err(ClientFault::MetadataTooLarge.into())));
                     continue;
                 }
-                let allowed = behind
-                    .map_or(Ok(()), |member| member.check_commit(ask, topic.id, sent.partition));
-                partitions.push((sent.partition, allowed.clone()));
-                if allowed.is_err() {
-                    continue;
+                // One partition that the member has lost refuses the whole commit (KIP-1251).
+                if let Some(member) = behind {
+                    member.check_commit(ask, topic.id, sent.partition)?;
                 }
+                partitions.push((sent.partition, Ok(())));
                 let (key, value) = to_keep(&ask.group_id, topic, sent, now_ms);
                 let value = CommittedOffset { expire_timestamp_ms, ..value };
                 records.push(GroupRecord::Offset { key, value: Some(value) });

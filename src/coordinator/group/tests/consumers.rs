@@ -319,6 +319,39 @@ fn offsets_are_committed_and_read_with_the_member_s_epoch() {
 }
 
 #[test]
+fn a_commit_with_an_older_epoch_is_written_whole_or_not_at_all() {
+    let mut bench = bench(&[2]);
+    beat(&mut bench, joining("a", &["t1"]));
+    beat(&mut bench, joining("b", &["t1"]));
+    beat(&mut bench, beating("a", 2));
+    beat(&mut bench, owning("a", 2, &[(1, &[0])]));
+    let commit = |epoch: i32, partitions: &[i32]| {
+        let mut ask = commit_as("a", epoch, 5);
+        let sent = &ask.topics[0].partitions[0];
+        let of = |&partition: &i32| CommitPartition { partition, ..sent.clone() };
+        let partitions = partitions.iter().map(of).collect();
+        ask.topics = vec![CommitTopic { id: topic_id(1), name: "t1".into(), partitions }];
+        ask
+    };
+    let before_v6 = |ask| OffsetCommit { knows_group_not_found: false, ..in_transaction(ask) };
+    // It has kept partition 0 and given up 1.
+    #[rustfmt::skip]
+    let table = [
+        (commit(2, &[0, 1]),                 "stale epoch", 0),
+        (commit(2, &[1, 0]),                 "stale epoch", 0),
+        (in_transaction(commit(2, &[0, 1])), "stale epoch", 0),
+        (before_v6(commit(2, &[0, 1])),      "generation",  0),
+        (commit(2, &[0]),                    "ok",          1),
+        (commit(3, &[0, 1]),                 "ok ok",       2),
+    ];
+    for (row, (ask, answer, written)) in table.into_iter().enumerate() {
+        let before = bench.log.len();
+        assert_eq!(bench.commit(ask), answer, "row {row}");
+        assert_eq!(bench.log.len() - before, written, "row {row}");
+    }
+}
+
+#[test]
 fn a_member_that_meets_a_group_in_its_first_rebalance_is_not_told_the_epoch_of_joining() {
     let mut bench = bench(&[2]);
     let (_, waits) = bench.join_with_id(classic(""));
