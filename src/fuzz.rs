@@ -13,6 +13,7 @@ pub const TARGETS: &[Target] = &[
     ("group_records", crate::protocol::fuzz::group_records),
     ("txn_records", crate::protocol::fuzz::txn_records),
     ("metadata_records", crate::protocol::fuzz::metadata_records),
+    ("patterns", crate::coordinator::fuzz_patterns),
     ("properties", crate::config::fuzz_properties),
     ("offset_index", crate::storage::fuzz::offset_index),
     ("time_index", crate::storage::fuzz::time_index),

@@ -12,6 +12,8 @@ use crate::machine::JournalRecord;
 use crate::protocol::wire::EncodeError;
 
 pub use hash::partition_for;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) use pattern::fuzz as fuzz_patterns;
 pub use shards::Journals;
 
 /// A decided record on its way into a journal. What fits no record was refused before the decision.

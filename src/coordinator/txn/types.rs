@@ -6,7 +6,7 @@ use imbl::OrdSet;
 use regex::Regex;
 
 use crate::common::{ProducerEpoch, ProducerId, TopicName, TopicPartition, TransactionalId};
-use crate::coordinator::pattern::compile;
+use crate::coordinator::pattern::{Alphabet, PatternFault, compile};
 use crate::machine::Position;
 
 /// A producer in one of its incarnations.
@@ -187,8 +187,8 @@ pub struct TxnFilter {
 impl TxnFilter {
     /// # Errors
     /// What is wrong with the expression.
-    pub fn pattern(text: &str) -> Result<Regex, String> {
-        compile(text)
+    pub fn pattern(text: &str) -> Result<Regex, PatternFault> {
+        compile(text, Alphabet::Unicode)
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::state::Assignment;
 use crate::common::TopicName;
 use crate::coordinator::group::types::{GroupId, InstanceId, MemberId};
+use crate::coordinator::pattern::PatternFault;
 
 /// Member epochs that are no epochs.
 pub const JOINS: i32 = 0;
@@ -53,7 +54,7 @@ pub enum ConsumerFault {
     #[error("ServerAssignor {sent} is not supported. Supported assignors: {supported}.")]
     UnsupportedAssignor { sent: Arc<str>, supported: String },
     #[error("SubscribedTopicRegex `{regex}` is not a valid regular expression: {why}.")]
-    InvalidRegex { regex: String, why: String },
+    InvalidRegex { regex: String, why: PatternFault },
     #[error("{0}")]
     GroupNotFound(String),
     #[error("Member {member} is not a member of group {group}.")]

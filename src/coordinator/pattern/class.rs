@@ -1,0 +1,127 @@
+//! Sets of characters. Each function reads RE2/J's spelling of one and returns the `regex` crate's,
+//! in a form that may stand alone or within brackets.
+
+use super::PatternFault;
+use super::cursor::Cursor;
+
+const NOTHING: &str = "[a&&b]";
+
+/// A large category costs as much to fold as a range of so many code points.
+const PROPERTY_BREADTH: u64 = 30_000;
+
+const POSIX_CLASSES: &str =
+    "alnum alpha ascii blank cntrl digit graph lower print punct space upper word xdigit";
+
+/// The names that RE2/J knows, in the one spelling that it takes. The crate knows many more.
+const CATEGORIES: &str = "\
+    Cc Cf Co L Ll Lm Lo Lt Lu M Mc Me Mn N Nd Nl No P Pc Pd Pe Pf Pi Po Ps S Sc Sk Sm So Z Zl Zp Zs";
+const SCRIPTS: &str = "\
+    Arabic Armenian Avestan Balinese Bamum Batak Bengali Bopomofo Brahmi Braille Buginese Buhid \
+    Canadian_Aboriginal Carian Cham Cherokee Common Coptic Cuneiform Cypriot Cyrillic Deseret \
+    Devanagari Egyptian_Hieroglyphs Ethiopic Georgian Glagolitic Gothic Greek Gujarati Gurmukhi \
+    Han Hangul Hanunoo Hebrew Hiragana Imperial_Aramaic Inherited Inscriptional_Pahlavi \
+    Inscriptional_Parthian Javanese Kaithi Kannada Katakana Kayah_Li Kharoshthi Khmer Lao Latin \
+    Lepcha Limbu Linear_B Lisu Lycian Lydian Malayalam Mandaic Meetei_Mayek Mongolian Myanmar \
+    New_Tai_Lue Nko Ogham Ol_Chiki Old_Italic Old_Persian Old_South_Arabian Old_Turkic Oriya \
+    Osmanya Phags_Pa Phoenician Rejang Runic Samaritan Saurashtra Shavian Sinhala Sundanese \
+    Syloti_Nagri Syriac Tagalog Tagbanwa Tai_Le Tai_Tham Tai_Viet Tamil Telugu Thaana Thai \
+    Tibetan Tifinagh Ugaritic Vai Yi";
+
+fn is_among(names: &str, name: &str) -> bool {
+    names.split(' ').any(|known| known == name)
+}
+
+fn brackets(members: &str, is_negated: bool) -> String {
+    format!("[{}{members}]", if is_negated { "^" } else { "" })
+}
+
+/// The code points from `first` to `last`, less the surrogates: RE2/J lets an expression name them,
+/// the crate does not, and no name contains one.
+pub(super) fn range(first: u32, last: u32) -> String {
+    let first = char::from_u32(first).map_or(0xe000, u32::from);
+    let last = char::from_u32(last).map_or(0xd7ff, u32::from);
+    match first.cmp(&last) {
+        std::cmp::Ordering::Less => format!(r"[\x{{{first:x}}}-\x{{{last:x}}}]"),
+        std::cmp::Ordering::Equal => format!(r"\x{{{first:x}}}"),
+        std::cmp::Ordering::Greater => NOTHING.to_owned(),
+    }
+}
+
+/// What follows a `[`, with its `]`. There are no classes within classes and no operators; a `]` at
+/// the start and a `-` that cannot make a range stand for themselves.
+pub(super) fn bracketed(text: &mut Cursor<'_>) -> Result<String, PatternFault> {
+    let is_negated = text.skip("^");
+    let mut members = member(text)?;
+    while !text.skip("]") {
+        members.push_str(&member(text)?);
+    }
+    Ok(brackets(&members, is_negated))
+}
+
+fn member(text: &mut Cursor<'_>) -> Result<String, PatternFault> {
+    if text.rest.starts_with("[:")
+        && let Some(opened) = text.until(":]")
+    {
+        let (name, is_negated) = negation(opened.strip_prefix("[:").unwrap_or_default());
+        let known = is_among(POSIX_CLASSES, name).then(|| format!("[:{name}:]"));
+        return Ok(brackets(&known.ok_or(PatternFault::ClassRange)?, is_negated));
+    }
+    if let Some(class) = named(text)? {
+        return Ok(class);
+    }
+    let first = code_point(text)?;
+    let is_range = !text.rest.starts_with("-]") && text.skip("-");
+    let last = if is_range { code_point(text)? } else { first };
+    text.breadth += u64::from(last.checked_sub(first).ok_or(PatternFault::ClassRange)?);
+    Ok(range(first, last))
+}
+
+fn code_point(text: &mut Cursor<'_>) -> Result<u32, PatternFault> {
+    match text.pop().ok_or(PatternFault::UnclosedClass)? {
+        '\\' => text.escaped(),
+        character => Ok(character.into()),
+    }
+}
+
+/// A name without the `^` before it, and whether there was one.
+fn negation(name: &str) -> (&str, bool) {
+    name.strip_prefix('^').map_or((name, false), |name| (name, true))
+}
+
+/// `\d`, `\s` and `\w`, which are ASCII only, `\p`, or the opposite of one in capitals. Reads
+/// nothing if none of them follows.
+pub(super) fn named(text: &mut Cursor<'_>) -> Result<Option<String>, PatternFault> {
+    let mut ahead = *text;
+    let (Some('\\'), Some(letter)) = (ahead.pop(), ahead.pop()) else { return Ok(None) };
+    let is_opposite = letter.is_ascii_uppercase();
+    let class = match letter.to_ascii_lowercase() {
+        'd' => brackets("0-9", is_opposite),
+        's' => brackets(r"\t\n\f\r ", is_opposite),
+        'w' => brackets("0-9A-Za-z_", is_opposite),
+        'p' => property(&mut ahead, is_opposite).ok_or(PatternFault::ClassRange)?,
+        _ => return Ok(None),
+    };
+    *text = ahead;
+    Ok(Some(class))
+}
+
+/// What follows `\p`: a category or a script of Unicode, as one letter or in braces.
+fn property(text: &mut Cursor<'_>, is_opposite: bool) -> Option<String> {
+    let spelled = match text.pop()? {
+        '{' => text.until("}")?.to_owned(),
+        letter => letter.to_string(),
+    };
+    let (name, is_negated) = negation(&spelled);
+    text.breadth += if name == "Any" { char::MAX.into() } else { PROPERTY_BREADTH };
+    let members = match name {
+        "Any" => r"\p{Any}",
+        // To the crate, code points that are not assigned belong to this category too.
+        "C" => r"\p{gc=Cc}\p{gc=Cf}\p{gc=Co}",
+        "Cs" => NOTHING,
+        "Unknown" => r"\p{gc=Cn}\p{gc=Co}",
+        _ if is_among(CATEGORIES, name) => &format!(r"\p{{gc={name}}}"),
+        _ if is_among(SCRIPTS, name) => &format!(r"\p{{sc={name}}}"),
+        _ => return None,
+    };
+    Some(brackets(members, is_negated != is_opposite))
+}
