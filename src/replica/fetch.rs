@@ -164,7 +164,10 @@ impl Replicas {
         ask.max_bytes = ask.max_bytes.min(self.fetch_bytes_max());
         ask.min_bytes = ask.min_bytes.min(ask.max_bytes);
         let deadline = self.env().clock.deadline_in(ask.max_wait);
-        let plan = self.plan(&ask, None).await;
+        let mut plan = self.plan(&ask, None).await;
+        if ask.by_topic_id && plan.known < ask.parts.len() {
+            self.refuse_superseded(&mut plan);
+        }
         let answer = match ask.max_wait.is_zero() || plan.is_enough(&ask) {
             true => plan.answer,
             false => {
@@ -174,6 +177,22 @@ impl Replicas {
         };
         self.count_fetched(&answer);
         answer
+    }
+
+    /// A session goes on asking for a deleted topic, and is told when another one has taken its
+    /// name. That is judged as the fetch arrives only: a topic that goes while the fetch waits is
+    /// unknown, however soon its name is in use again.
+    fn refuse_superseded(&self, plan: &mut Plan) {
+        for part in &mut plan.answer.parts {
+            if let TopicRef::Known(asked) = &part.topic
+                && asked.is_gone()
+                // While it is being deleted, the name still leads to the topic itself.
+                && self.topic(&asked.name).is_some_and(|named| named.id != asked.id)
+            {
+                part.outcome = Err(Refusal::InconsistentTopicId.into());
+                plan.tell_now = true;
+            }
+        }
     }
 
     async fn wait(&self, ask: &FetchAsk, deadline: Instant) -> FetchAnswer {
@@ -207,10 +226,6 @@ impl Replicas {
             tokio::task::coop::consume_budget().await;
             let found = match &part.topic {
                 TopicRef::Known(topic) if !topic.is_gone() => topic.partition(part.partition),
-                // The session goes on asking for the topic that had this name before.
-                TopicRef::Known(gone) if ask.by_topic_id && self.topic(&gone.name).is_some() => {
-                    Err(Refusal::InconsistentTopicId.into())
-                }
                 TopicRef::Known(_) | TopicRef::Name(_) => Err(ReplicaError::unknown()),
                 TopicRef::Id(_) => Err(Refusal::UnknownTopicId.into()),
             };
@@ -301,6 +316,10 @@ impl Replicas {
 
     /// The records that a plan found could not be read.
     pub fn failed_to_read(&self, part: &PartFetched, error: DiskError) -> ReplicaError {
+        // The files went with their topic. "Out of range" would make the consumer reset its position.
+        if matches!(&part.topic, TopicRef::Known(topic) if topic.is_gone()) {
+            return ReplicaError::unknown();
+        }
         match self.partition(&part.topic.name(), part.partition) {
             Some(partition) => self.read_failed(&partition, error),
             None => ReplicaError::of_read(&error),

@@ -245,14 +245,30 @@ async fn a_sleeping_fetch_is_told_when_one_of_its_topics_goes() {
 
 #[tokio::test(start_paused = true)]
 async fn a_sleeping_fetch_is_told_when_its_topic_goes() {
-    let mut node = Node::with_topic(&[]);
-    let replicas = node.replicas.clone();
-    let ask = FetchAsk { max_wait: Duration::from_secs(60), ..node.fetch_ask(&[(0, 0, 9999)]) };
-    let mut fetch = std::pin::pin!(replicas.fetch(ask));
-    assert!(is_ready(fetch.as_mut()).await.is_none());
-    node.delete(1);
-    let answer = is_ready(fetch.as_mut()).await.expect("told at once");
-    assert_eq!(told(&answer), [("unknown", 0)]);
+    for (by_topic_id, is_made_again) in [(false, false), (false, true), (true, false), (true, true)]
+    {
+        let mut node = Node::with_topic(&[]);
+        let (replicas, max_wait) = (node.replicas.clone(), Duration::from_secs(60));
+        let ask = FetchAsk { max_wait, by_topic_id, ..node.fetch_ask(&[(0, 0, 9999)]) };
+        let mut fetch = std::pin::pin!(replicas.fetch(ask));
+        assert!(is_ready(fetch.as_mut()).await.is_none());
+        node.delete(1);
+        if is_made_again {
+            node.create("t", 2, 1, &[]);
+        }
+        let answer = is_ready(fetch.as_mut()).await.expect("told at once");
+        assert_eq!(told(&answer), [("unknown", 0)], "{by_topic_id} {is_made_again}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_in_the_middle_of_its_deletion_is_unknown() {
+    let node = Node::with_topic(&[]);
+    node.replicas.topic("t").unwrap().set_gone();
+    for by_topic_id in [false, true] {
+        let ask = FetchAsk { by_topic_id, ..node.fetch_ask(&[(0, 0, 9999)]) };
+        assert_eq!(told(&node.replicas.fetch(ask).await), [("unknown", 0)]);
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -269,4 +285,20 @@ async fn a_name_follows_the_topic_created_anew_and_an_id_does_not() {
         let ask = FetchAsk { by_topic_id, parts: old.clone(), ..node.fetch_ask(&[]) };
         assert_eq!(told(&node.replicas.fetch(ask).await), [(outcome, 0)]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_whose_topic_goes_before_they_are_read_are_unknown_and_not_out_of_range() {
+    let (mut node, _) = filled().await;
+    let answer = node.replicas.fetch(node.fetch_ask(&[(0, 0, 9999)])).await;
+    let told = |node: &Node| {
+        let source = std::io::ErrorKind::NotFound.into();
+        let error = DiskError { doing: "use", path: "segment".into(), source };
+        word(&node.replicas.failed_to_read(&answer.parts[0], error))
+    };
+    assert_eq!(told(&node), "deleted", "retention took them");
+    node.delete(1);
+    assert_eq!(told(&node), "unknown");
+    node.create("t", 2, 1, &[]);
+    assert_eq!(told(&node), "unknown");
 }
