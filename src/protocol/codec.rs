@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use super::StrBytes;
 use super::schema::{DescribedMessage, Field};
+use super::text::lossy;
 use super::wire::{DecodeError, EncodeError, Fault, Out, Stored};
 use crate::common::varint::{self, VarintError};
 
@@ -354,24 +355,8 @@ fn read_text(bytes: &mut Bytes, at: At) -> Result<Option<StrBytes>, DecodeError>
         return Err(Fault::Length.into());
     }
     let text = take(bytes, length)?;
-    Ok(Some(StrBytes::from_utf8(text.clone()).unwrap_or_else(|_| replaced(&text))))
-}
-
-/// Heap bytes that a string of `length` bytes takes when it is not UTF-8: each byte may become the
-/// three of U+FFFD, and somebody counts who shares them.
-pub(crate) const fn replaced_bytes_max(length: usize) -> usize {
-    3 * length + 64
-}
-
-fn replaced(text: &[u8]) -> StrBytes {
-    let mut out = String::with_capacity(3 * text.len());
-    for chunk in text.utf8_chunks() {
-        out.push_str(chunk.valid());
-        if !chunk.invalid().is_empty() {
-            out.push(char::REPLACEMENT_CHARACTER);
-        }
-    }
-    StrBytes::from_string(out)
+    let replaced = |_| StrBytes::from_string(lossy(&text).into_owned());
+    Ok(Some(StrBytes::from_utf8(text.clone()).unwrap_or_else(replaced)))
 }
 
 fn write_text<O: Out>(text: Option<&str>, out: &mut O, at: At) -> Result<(), EncodeError> {

@@ -5,14 +5,15 @@
 //! Where Kafka 4.4 is lenient, so is the guard (tried on a real one): bytes after the body are
 //! ignored, any negative length is null, unknown tagged fields are skipped. It is stricter where a
 //! decoder could lose step with it: a tagged field fills exactly the size that it names, a varint
-//! fits its type. Of messages that kafka-protocol decodes strings must be UTF-8 and null is -1; our
-//! own codecs take any negative length and replace what is not UTF-8, as Kafka does.
+//! fits its type. Of messages that kafka-protocol decodes null is -1; our own codecs take any
+//! negative length, as Kafka does.
 //! What it passes, the decoder behind it reads without an error.
 
 use super::api::ApiKey;
-use super::codec::{ARRAY_ELEMENTS_MAX, STRING_BYTES_MAX, TAGGED_FIELDS_MAX, replaced_bytes_max};
+use super::codec::{ARRAY_ELEMENTS_MAX, STRING_BYTES_MAX, TAGGED_FIELDS_MAX};
 use super::messages;
-use super::schema::{Field, Kind, Schema};
+use super::schema::{Field, Kind, Message, Schema};
+use super::text::replaced_bytes_max;
 use super::wire::Fault;
 use crate::common::varint;
 
@@ -56,11 +57,20 @@ pub fn check(
     let served = key.row().is_some_and(|row| row.serves(version));
     let message = messages::request_message(key).filter(|_| served);
     let message = message.ok_or(GuardError::NotServed { key, version })?;
-    let flexible = message.flexible.contains(version);
-    let mut walk = Walk { rest: body, version, flexible, charge: 0, charge_max };
+    let mut walk = Walk::new(message, version, body, charge_max);
     walk.charge(message.schema.decoded_bytes)?;
     walk.structure(message.schema)?;
     Ok(walk.charge)
+}
+
+/// The strings of a body that are not UTF-8, in order, each as the number of bytes from its start to
+/// the end of the body. Allocates only if there are any.
+pub(super) fn strings_not_utf8(message: &Message, version: i16, body: &[u8]) -> Vec<usize> {
+    let mut walk = Walk::new(message, version, body, usize::MAX);
+    walk.not_utf8 = Some(Vec::new());
+    // What else may be wrong with the body is for `check` to say.
+    let _ = walk.structure(message.schema);
+    walk.not_utf8.unwrap_or_default()
 }
 
 /// The place in a body, and what it costs so far.
@@ -70,9 +80,16 @@ struct Walk<'a> {
     flexible: bool,
     charge: usize,
     charge_max: usize,
+    /// Kept for [`strings_not_utf8`] only.
+    not_utf8: Option<Vec<usize>>,
 }
 
-impl Walk<'_> {
+impl<'a> Walk<'a> {
+    fn new(message: &Message, version: i16, body: &'a [u8], charge_max: usize) -> Self {
+        let flexible = message.flexible.contains(version);
+        Self { rest: body, version, flexible, charge: 0, charge_max, not_utf8: None }
+    }
+
     fn charge(&mut self, bytes: usize) -> Result<(), GuardError> {
         self.charge = self.charge.saturating_add(bytes);
         if self.charge > self.charge_max {
@@ -190,8 +207,8 @@ impl Walk<'_> {
         let value = self.rest;
         self.skip(length).map_err(malformed)?;
         if is_text && std::str::from_utf8(&value[..length]).is_err() {
-            if of.foreign {
-                return Err(malformed(Fault::Utf8));
+            if let Some(places) = &mut self.not_utf8 {
+                places.push(value.len());
             }
             self.charge(replaced_bytes_max(length))?;
         }

@@ -70,6 +70,24 @@ fn honest_bodies_pass_at_every_size() {
 }
 
 #[test]
+fn text_that_is_not_utf8_is_decoded_at_every_place() {
+    for (key, version, flexible) in every_version() {
+        let sample = sampled(key, version, 7, 3);
+        let mut body = sample.bytes.clone();
+        for &(_, at) in sample.spots.iter().filter(|(spot, _)| *spot == Spot::Length) {
+            let length_bytes = match (flexible, body[at]) {
+                (true, 0) | (false, 0xff) => continue, // null
+                (true, _) => 1,
+                (false, _) if is_text(&sample, at) => 2,
+                (false, _) => 4,
+            };
+            body[at + length_bytes] = 0xe9;
+            assert_eq!(guarded(key, version, &body).err(), None, "{key} {version} at {at}");
+        }
+    }
+}
+
+#[test]
 fn a_metadata_body_of_four_bytes_is_refused_before_anything_is_reserved() {
     let refused = Err(GuardError::Malformed { field: "topics", fault: Fault::Length });
     assert_eq!(guarded(ApiKey::Metadata, 1, &[0x7f, 0xff, 0xff, 0xff]), refused);

@@ -26,6 +26,7 @@ pub mod records;
 mod sample;
 pub mod schema;
 mod schemas;
+pub mod text;
 pub mod wire;
 
 pub use kafka_protocol::protocol::StrBytes;

@@ -16,8 +16,6 @@ pub enum Fault {
     Length,
     #[error("it is null, which this version does not allow")]
     Null,
-    #[error("it is not UTF-8")]
-    Utf8,
     #[error("a varint is longer than its type allows")]
     Varint,
     #[error("the byte that says whether it is null is neither 1 nor -1")]

@@ -88,6 +88,8 @@ fn generated(
         add(version, "sample", encoded.bytes.clone());
         add(version, "defaults", encode(message, version, &sample::empty_body(message))?.bytes);
         if [min, max, message.flexible.min].contains(&version) {
+            let latin1 = sample::body(message, version, &format!("{own}/caf\u{f7e9}"));
+            add(version, "not UTF-8", encode(message, version, &latin1)?.bytes);
             let spoiled = sample::spoiled(&encoded).into_iter();
             for (name, bytes) in
                 spoiled.filter(|(name, _)| !is_lenient(name) && !is_hasty(api, name))

@@ -188,9 +188,9 @@ impl Writer {
             Kind::String => match value {
                 Value::Null => self.null(Counts::StringBytes, compact, path),
                 value => {
-                    let text = value.as_str().ok_or_else(wrong)?;
+                    let text = text_bytes(value.as_str().ok_or_else(wrong)?);
                     self.length(text.len(), Counts::StringBytes, compact, path);
-                    self.out.extend(text.as_bytes());
+                    self.out.extend(text);
                 }
             },
             Kind::Bytes | Kind::Records => match value {
@@ -261,6 +261,19 @@ pub fn from_hex(text: &str) -> Option<Vec<u8>> {
         .chunks(2)
         .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok())
         .collect()
+}
+
+/// UTF-8, except that the private characters U+F780 to U+F7FF stand for the single bytes 80 to FF:
+/// JSON has no other way to spell a string that is not UTF-8.
+fn text_bytes(text: &str) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(text.len());
+    for character in text.chars() {
+        match character {
+            '\u{f780}'..='\u{f7ff}' => bytes.push(character as u8),
+            _ => bytes.extend(character.encode_utf8(&mut [0; 4]).bytes()),
+        }
+    }
+    bytes
 }
 
 pub fn to_hex(bytes: &[u8]) -> String {

@@ -2,6 +2,7 @@
 //! else in a member's metadata, and all of its assignment, is opaque.
 
 use crate::common::TopicName;
+use crate::protocol::text::lossy;
 
 /// Protocol type of consumers; groups of other types (Connect) have metadata of their own.
 pub const CONSUMER: &str = "consumer";
@@ -17,7 +18,7 @@ pub fn topics(mut metadata: &[u8]) -> Option<Vec<TopicName>> {
     for _ in 0..usize::try_from(count).ok()? {
         let size = usize::try_from(i16::from_be_bytes(take(bytes)?)).ok()?;
         let (name, rest) = bytes.split_at_checked(size)?;
-        topics.push(TopicName::from(std::str::from_utf8(name).ok()?));
+        topics.push(TopicName::from(lossy(name)));
         *bytes = rest;
     }
     let user_data = i32::from_be_bytes(take(bytes)?);
@@ -46,7 +47,7 @@ mod tests {
             (b"",                                                 None),
             (b"\0\0\xff\xff\xff\xff",                             None), // null topics
             (b"\0\0\x7f\xff\xff\xff",                             None),
-            (b"\0\0\0\0\0\x01\0\x01\xff\xff\xff\xff\xff",         None), // not UTF-8
+            (b"\0\0\0\0\0\x01\0\x01\xff\xff\xff\xff\xff",         Some(&["\u{fffd}"])), // not UTF-8
         ];
         for (bytes, expected) in table {
             let got = topics(bytes);

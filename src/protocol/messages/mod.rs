@@ -11,6 +11,7 @@ use kafka_protocol::protocol::{Decodable, Encodable};
 
 use super::api::ApiKey;
 use super::schema::{DescribedMessage, Message};
+use super::text::LossyBody;
 use super::wire::{DecodeError, EncodeError, Pieces, WireRequest, WireResponse};
 
 pub mod api_versions;
@@ -88,6 +89,7 @@ macro_rules! messages_of {
             type Response = $response;
 
             fn decode(body: &mut Bytes, version: i16) -> Result<Self, DecodeError> {
+                let body = &mut LossyBody::new(body, &<Self as DescribedMessage>::MESSAGE, version);
                 <Self as Decodable>::decode(body, version).map_err(|error| DecodeError::Crate {
                     message: stringify!($request),
                     reason: error.to_string(),

@@ -1,0 +1,125 @@
+//! Strings that are not UTF-8, as C clients in a Latin-1 locale send them. Kafka reads U+FFFD for
+//! the bad bytes and serves the request; so does every decoder here.
+
+use std::borrow::Cow;
+use std::ops::Range;
+
+use bytes::{Buf, Bytes};
+use kafka_protocol::protocol::buf::ByteBuf;
+
+use super::codec::STRING_BYTES_MAX;
+use super::guard;
+use super::schema::Message;
+
+/// Heap bytes that a string of `length` bytes takes when it is not UTF-8: each byte may become the
+/// three of U+FFFD, somebody counts who shares them, and [`LossyBody`] notes where it stands.
+pub(super) const fn replaced_bytes_max(length: usize) -> usize {
+    3 * length + 96
+}
+
+/// The text that Java makes of `bytes`. What the replacements push beyond the longest string of the
+/// protocol is cut off, since no record and no answer could hold it.
+pub fn lossy(mut bytes: &[u8]) -> Cow<'_, str> {
+    if let Ok(text) = std::str::from_utf8(bytes) {
+        return text.into();
+    }
+    let mut text = String::with_capacity(3 * bytes.len());
+    while let Some(chunk) = bytes.utf8_chunks().next() {
+        text.push_str(chunk.valid());
+        bytes = match &bytes[chunk.valid().len()..] {
+            [] => break,
+            // An encoded surrogate is one mistake to Java, and one for each byte to Rust.
+            [0xed, 0xa0..=0xbf, 0x80..=0xbf, rest @ ..] | [0xed, 0xa0..=0xbf, rest @ ..] => rest,
+            rest => &rest[chunk.invalid().len()..],
+        };
+        text.push(char::REPLACEMENT_CHARACTER);
+    }
+    while text.len() > STRING_BYTES_MAX {
+        text.pop();
+    }
+    text.into()
+}
+
+/// A request body for kafka-protocol, which refuses strings that are not UTF-8. The crate takes each
+/// string with one `get_bytes`, and is handed the [`lossy`] text for those; opaque bytes, which it
+/// takes the same way, are told from them by their place.
+pub(super) struct LossyBody<'a> {
+    body: &'a mut Bytes,
+    /// For each bad string the number of bytes from its start to the end of the body, ascending.
+    places: Vec<usize>,
+}
+
+impl<'a> LossyBody<'a> {
+    pub fn new(body: &'a mut Bytes, message: &Message, version: i16) -> Self {
+        let mut places = guard::strings_not_utf8(message, version, body);
+        places.reverse();
+        Self { body, places }
+    }
+}
+
+impl Buf for LossyBody<'_> {
+    fn remaining(&self) -> usize {
+        self.body.len()
+    }
+
+    fn chunk(&self) -> &[u8] {
+        self.body
+    }
+
+    fn advance(&mut self, count: usize) {
+        self.body.advance(count);
+    }
+}
+
+impl ByteBuf for LossyBody<'_> {
+    fn peek_bytes(&mut self, range: Range<usize>) -> Bytes {
+        self.body.slice(range)
+    }
+
+    fn get_bytes(&mut self, size: usize) -> Bytes {
+        let is_bad = self.places.binary_search(&self.body.len()).is_ok();
+        let bytes = self.body.split_to(size);
+        if is_bad { lossy(&bytes).into_owned().into() } else { bytes }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::messages::SyncGroupRequest;
+    use crate::protocol::wire::WireRequest;
+
+    #[test]
+    fn bad_bytes_become_as_many_replacements_as_in_java() {
+        #[rustfmt::skip]
+        let table: [(&[u8], &str); 8] = [
+            (b"caf\xc3\xa9",              "café"),
+            (b"caf\xe9",                  "caf?"),
+            (b"\xe9\xe9x",                "??x"),
+            (b"\xf0\x9f\x98x",            "?x"),
+            (b"\xc0\x80",                 "??"),
+            (b"\xf4\x90\x80\x80",         "????"),
+            (b"\xed\xa0\xbd\xed\xb8\x80", "??"),
+            (b"\xed\xa0x",                "?x"),
+        ];
+        for (bytes, expected) in table {
+            assert_eq!(lossy(bytes), expected.replace('?', "\u{fffd}"), "{bytes:x?}");
+        }
+    }
+
+    #[test]
+    fn a_string_never_outgrows_what_a_record_can_hold() {
+        for length in [10_922, 10_923, STRING_BYTES_MAX] {
+            assert_eq!(lossy(&vec![0xff; length]), "\u{fffd}".repeat(10_922));
+        }
+    }
+
+    #[test]
+    fn strings_are_replaced_and_the_opaque_bytes_between_them_are_not() {
+        let body = b"\0\x02g\xe9\0\0\0\x07\0\x01m\0\0\0\x01\0\x01\xe9\0\0\0\x01\xe9";
+        let request = SyncGroupRequest::decode(&mut Bytes::from_static(body), 0).unwrap();
+        assert_eq!((request.group_id.as_str(), request.member_id.as_str()), ("g\u{fffd}", "m"));
+        let sent = &request.assignments[0];
+        assert_eq!((sent.member_id.as_str(), &sent.assignment[..]), ("\u{fffd}", &b"\xe9"[..]));
+    }
+}
