@@ -10,6 +10,7 @@ mod counters;
 mod dispatch;
 mod handlers;
 mod loggers;
+mod mentions;
 mod shape;
 mod transactions;
 mod txn_markers;
@@ -24,7 +25,7 @@ use crate::config::BrokerConfig;
 use crate::controller::{Ask, GROUP_FEATURE, Handle as ControllerHandle, ProducerIds};
 use crate::coordinator::group::GroupCoordinator;
 use crate::coordinator::txn::TxnCoordinator;
-use crate::env::Env;
+use crate::env::{Clock, Env};
 use crate::machine::{AskError, Journal};
 use crate::metadata::{Endpoint, Image, Publisher};
 use crate::replica::Replicas;
@@ -76,17 +77,19 @@ impl Broker {
         ask: Q,
         timeout_ms: i32,
     ) -> Result<Q::Answer, Unanswered> {
-        let wait = Duration::from_millis(timeout_ms.max(0) as u64);
-        let deadline = self.env.clock.deadline_in(wait);
-        match self.env.clock.until(deadline, self.controller.ask(ask)).await {
-            Some(answer) => Ok(answer?),
-            None => Err(Unanswered::TimedOut),
-        }
+        let answer = self.controller.ask(ask);
+        Ok(in_time(&self.env.clock, timeout_ms, self.request_timeout_ms(), answer).await??)
+    }
+
+    /// The time for a request about topics. Kafka refuses what is wrong by its form alone before it
+    /// looks at the clock, so a request that leaves the controller no work cannot time out.
+    pub fn topics_timeout_ms(&self, sent_ms: i32, has_work: bool) -> i32 {
+        if has_work { sent_ms } else { self.request_timeout_ms() }
     }
 
     /// `request.timeout.ms`: how long a request without a timeout of its own may take.
     pub fn request_timeout_ms(&self) -> i32 {
-        self.config.load().network.request_timeout_ms
+        self.config.load().network.request_timeout_ms.max(1)
     }
 
     /// Whether consumer groups (KIP-848) are on: by the cluster's `group.version`, and here.
@@ -109,5 +112,50 @@ impl Broker {
     /// The cluster as this broker knows it.
     pub fn image(&self) -> Arc<Image> {
         self.publisher.image()
+    }
+}
+
+/// As in Kafka, a request's timeout is the time for its change to *begin*, which here it does at once
+/// unless there is no time at all. What has begun is waited for, `patience_ms` at least, so that
+/// "timed out" is not said of a change that merely takes an fsync.
+async fn in_time<T>(
+    clock: &Clock,
+    timeout_ms: i32,
+    patience_ms: i32,
+    change: impl Future<Output = T>,
+) -> Result<T, Unanswered> {
+    if timeout_ms <= 0 {
+        return Err(Unanswered::TimedOut);
+    }
+    let wait = Duration::from_millis(timeout_ms.max(patience_ms) as u64);
+    clock.until(clock.deadline_in(wait), change).await.ok_or(Unanswered::TimedOut)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_change_without_time_is_not_begun_and_one_that_has_begun_is_waited_for() {
+        #[rustfmt::skip]
+        let table = [
+            // timeout  takes   begun  answered
+            (0,         0,      false, false),
+            (-1,        5,      false, false),
+            (i32::MIN,  5,      false, false),
+            (1,         5,      true,  true),
+            (1,         40_000, true,  false),
+            (60_000,    40_000, true,  true),
+        ];
+        let clock = Clock::simulated(0);
+        for (timeout_ms, takes_ms, begun, answered) in table {
+            let mut has_begun = false;
+            let change = async {
+                has_begun = true;
+                clock.sleep(Duration::from_millis(takes_ms)).await;
+            };
+            let outcome = in_time(&clock, timeout_ms, 30_000, change).await;
+            assert_eq!((has_begun, outcome.is_ok()), (begun, answered), "{timeout_ms} {takes_ms}");
+        }
     }
 }

@@ -15,10 +15,9 @@ pub(super) fn plan(image: &Image, ask: &DeleteTopics, cx: &Cx<'_>) -> Plan<Vec<D
     let mut plan = Plan::of(Vec::new());
     for topic in &ask.topics {
         let key = (topic.name.clone(), topic.id);
-        let is_reference = topic.name.is_some() != (topic.id != TopicId::NONE);
         let result = if !cx.world.is_deletion_enabled {
             result(topic, Err(Refusal::DeletionDisabled))
-        } else if is_reference && !answered.insert(key) {
+        } else if topic.is_well_formed() && !answered.insert(key) {
             continue; // a duplicate is answered once
         } else if let Some(result) = judge(image, topic, &counts) {
             result

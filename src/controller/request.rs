@@ -97,10 +97,16 @@ pub struct DeleteTopics {
 }
 
 /// Either must be given, not both; the nil id counts as none.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct TopicReference {
     pub name: Option<TopicName>,
     pub id: TopicId,
+}
+
+impl TopicReference {
+    pub fn is_well_formed(&self) -> bool {
+        self.name.is_some() != (self.id != TopicId::NONE)
+    }
 }
 
 /// One per distinct name or id. With success both are filled.

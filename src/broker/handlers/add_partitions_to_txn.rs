@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
+use crate::broker::mentions::last_by_partition;
 use crate::broker::shape::shared;
 use crate::common::TopicPartition;
 use crate::coordinator::txn::{
@@ -85,14 +86,15 @@ async fn one(
     };
     if topics.iter().flat_map(named).any(|partition| refusal(&partition).is_some()) {
         let rest = ErrorCode::OperationNotAttempted;
-        return shape(topics, |partition| refusal(&partition).unwrap_or(rest));
+        return shape(&distinct(topics), |partition| refusal(&partition).unwrap_or(rest));
     }
     let outcome = match transaction.verify_only {
-        true => verify(broker, transaction).await,
-        false => add(broker, transaction, version).await.map(|()| BTreeSet::new()),
+        true => verify(broker, transaction).await.map(Some),
+        false => add(broker, transaction, version).await.map(|()| None),
     };
     match outcome {
-        Ok(missing) => shape(topics, |partition| match missing.contains(&partition) {
+        Ok(None) => shape(topics, |_| ErrorCode::None),
+        Ok(Some(missing)) => shape(&distinct(topics), |one| match missing.contains(&one) {
             true => ErrorCode::TransactionAbortable,
             false => ErrorCode::None,
         }),
@@ -135,6 +137,20 @@ async fn verify(
 fn named(topic: &AddPartitionsToTxnTopic) -> impl Iterator<Item = TopicPartition> + '_ {
     let name = shared(&topic.name);
     topic.partitions.iter().map(move |index| TopicPartition::new(name.clone(), *index))
+}
+
+/// Where partitions are judged one by one Kafka answers each once; one outcome for all of them
+/// repeats the request as it came.
+fn distinct(topics: &[AddPartitionsToTxnTopic]) -> Vec<AddPartitionsToTxnTopic> {
+    let merged = last_by_partition(topics.iter().map(|topic| {
+        (&topic.name, topic.partitions.iter().map(|index| (*index, ())))
+    }));
+    let topics = merged.into_iter().map(|(name, partitions)| {
+        AddPartitionsToTxnTopic::default()
+            .with_name(name.clone())
+            .with_partitions(partitions.into_keys().collect())
+    });
+    topics.collect()
 }
 
 fn shape(

@@ -3,6 +3,7 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
+use crate::broker::mentions::has_single;
 use crate::broker::shape::{shared, text};
 use crate::common::BrokerId;
 use crate::controller::{CreatePartitions, MorePartitions, Refusal, TopicResult};
@@ -30,7 +31,9 @@ impl Handler for Api {
             topics: request.topics.iter().map(read).collect(),
             validate_only: request.validate_only,
         };
-        let results = match broker.ask_controller(ask, request.timeout_ms).await {
+        let has_work = has_single(ask.topics.iter().map(|topic| &topic.name));
+        let timeout_ms = broker.topics_timeout_ms(request.timeout_ms, has_work);
+        let results = match broker.ask_controller(ask, timeout_ms).await {
             Ok(results) => results.iter().map(shape).collect(),
             Err(error) => {
                 let code = border::ask_code(&error) as i16;

@@ -4,10 +4,12 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
+use crate::broker::mentions::has_single;
 use crate::broker::shape::{shared, text};
 use crate::common;
 use crate::config::ConfigRow;
 use crate::controller::{CreateTopicResult, CreateTopics, CreatedTopic, NewTopic};
+use crate::metadata::METADATA_TOPIC;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::create_topics_request::CreatableTopic;
 use crate::protocol::messages::create_topics_response::{
@@ -32,7 +34,10 @@ impl Handler for Api {
             topics: request.topics.iter().map(read).collect(),
             validate_only: request.validate_only,
         };
-        let topics = match broker.ask_controller(ask, request.timeout_ms).await {
+        let names = ask.topics.iter().map(|topic| &*topic.name);
+        let has_work = has_single(names.filter(|name| *name != METADATA_TOPIC));
+        let timeout_ms = broker.topics_timeout_ms(request.timeout_ms, has_work);
+        let topics = match broker.ask_controller(ask, timeout_ms).await {
             Ok(results) => results.into_iter().map(shape).collect(),
             Err(error) => {
                 let code = border::ask_code(&error);

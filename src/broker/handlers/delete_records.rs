@@ -3,6 +3,7 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
+use crate::broker::mentions::last_by_partition;
 use crate::metadata;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::delete_records_response::{
@@ -26,20 +27,23 @@ impl Handler for Api {
     }
 
     async fn handle(broker: &Broker, call: &Call<DeleteRecordsRequest>) -> DeleteRecordsResponse {
-        let topics = call.request.topics.iter().map(|topic| {
-            let partitions = topic.partitions.iter().map(|asked| {
-                let outcome = delete(broker, &topic.name, asked.partition_index, asked.offset);
+        let asked = last_by_partition(call.request.topics.iter().map(|topic| {
+            (&topic.name, topic.partitions.iter().map(|one| (one.partition_index, one.offset)))
+        }));
+        let topics = asked.into_iter().map(|(name, offsets)| {
+            let partitions = offsets.into_iter().map(|(index, offset)| {
+                let outcome = delete(broker, name, index, offset);
                 let (code, low_watermark) = match outcome {
                     Ok(low_watermark) => (ErrorCode::None, low_watermark),
                     Err(code) => (code, NO_LOW_WATERMARK),
                 };
                 DeleteRecordsPartitionResult::default()
-                    .with_partition_index(asked.partition_index)
+                    .with_partition_index(index)
                     .with_low_watermark(low_watermark)
                     .with_error_code(code as i16)
             });
             DeleteRecordsTopicResult::default()
-                .with_name(topic.name.clone())
+                .with_name(name.clone())
                 .with_partitions(partitions.collect())
         });
         DeleteRecordsResponse::default().with_topics(topics.collect())

@@ -3,6 +3,7 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
+use crate::broker::mentions::has_single;
 use crate::broker::shape::{shared, text};
 use crate::common::TopicId;
 use crate::controller::{DeleteTopicResult, DeleteTopics, Refusal, TopicReference};
@@ -27,7 +28,10 @@ impl Handler for Api {
         let version = call.header.version;
         let topics = read(request, version);
         let ask = DeleteTopics { topics: topics.clone() };
-        let responses = match broker.ask_controller(ask, request.timeout_ms).await {
+        let has_work = broker.config.load().topics.delete_topic_enable
+            && has_single(topics.iter().filter(|topic| topic.is_well_formed()));
+        let timeout_ms = broker.topics_timeout_ms(request.timeout_ms, has_work);
+        let responses = match broker.ask_controller(ask, timeout_ms).await {
             Ok(results) => results.iter().map(|result| shape(result, version)).collect(),
             Err(error) => {
                 let code = border::ask_code(&error) as i16;

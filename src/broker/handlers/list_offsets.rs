@@ -6,6 +6,7 @@ use std::collections::HashSet;
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
+use crate::broker::mentions::last_by_partition;
 use crate::common::LeaderEpoch;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::list_offsets::{
@@ -30,23 +31,23 @@ impl Handler for Api {
         let isolation = Isolation::from_number(request.isolation_level);
         let twice = named_twice(request);
         let mut asks = Vec::new();
-        let topics = request.topics.iter().map(|topic| {
-            let mut refused = HashSet::new();
-            let partitions = topic.partitions.iter().filter_map(|asked| {
+        let merged = last_by_partition(request.topics.iter().map(|topic| {
+            (&topic.name, topic.partitions.iter().map(|asked| (asked.partition_index, asked)))
+        }));
+        let topics = merged.into_iter().map(|(name, partitions)| {
+            let partitions = partitions.into_values().map(|asked| {
                 let outcome = match isolation {
                     // As for a Fetch, for everything.
                     None => Err(ErrorCode::UnknownServerError),
-                    Some(_) if twice.contains(&(&*topic.name, asked.partition_index)) => {
-                        // One answer for all mentions, as Kafka has it.
-                        refused.insert(asked.partition_index).then_some(())?;
+                    Some(_) if twice.contains(&(name.as_str(), asked.partition_index)) => {
                         Err(ErrorCode::InvalidRequest)
                     }
-                    Some(isolation) => read(broker, &topic.name, asked, isolation, version),
+                    Some(isolation) => read(broker, name, asked, isolation, version),
                 };
                 let outcome = outcome.map(|ask| asks.push(ask));
-                Some(shape(asked.partition_index, outcome.map(|()| Found::NOTHING)))
+                shape(asked.partition_index, outcome.map(|()| Found::NOTHING))
             });
-            ListOffsetsTopicResponse { name: topic.name.clone(), partitions: partitions.collect() }
+            ListOffsetsTopicResponse { name: name.clone(), partitions: partitions.collect() }
         });
         let mut topics: Vec<_> = topics.collect();
         let found = broker.replicas.list_offsets(asks).await;

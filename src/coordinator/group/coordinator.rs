@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
+use indexmap::IndexSet;
 
 use super::census::Census;
 use super::consumer::{self, ConsumerHeartbeat, DescribedConsumerGroup, HeartbeatAnswer};
@@ -233,10 +234,10 @@ impl GroupCoordinator {
         Ok(listed)
     }
 
-    /// DeleteGroups: an outcome for each group, in the order asked for.
+    /// DeleteGroups: an outcome for each group, however often it is named, in the order asked for.
     pub async fn delete_groups(&self, ids: Vec<GroupId>) -> Vec<(GroupId, Result<(), GroupError>)> {
         let mut deleted = Vec::with_capacity(ids.len());
-        for id in ids {
+        for id in ids.into_iter().collect::<IndexSet<_>>() {
             let outcome = loop {
                 match self.ask(&id, GroupRequest::Delete(id.clone())).await {
                     Ok(GroupAnswer::Delete(Ok(Progress::More))) => {}

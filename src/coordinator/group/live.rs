@@ -174,7 +174,9 @@ impl Live {
     }
 
     fn count_protocols(&mut self, protocols: &[Protocol], change: isize) {
-        for protocol in protocols {
+        // Members are counted, so one that names a protocol twice counts once.
+        let mut names = BTreeSet::new();
+        for protocol in protocols.iter().filter(|protocol| names.insert(&protocol.name)) {
             let count = self.supported.entry(protocol.name.clone()).or_default();
             *count = count.saturating_add_signed(change);
             if *count == 0 {

@@ -1,8 +1,9 @@
 //! The coordinator's offset requests: topics are checked against the image, those that are there
 //! go to the group's machine.
 
-use std::collections::BTreeMap;
 use std::future::ready;
+
+use indexmap::map::{Entry, IndexMap};
 
 use super::coordinator::{GroupCoordinator, check_group_id, unanswered};
 use super::error::{ClientFault, GroupError, NotNow};
@@ -58,7 +59,7 @@ impl GroupCoordinator {
             }
         }
         if known.is_empty() {
-            return outcomes;
+            return merge(outcomes, Vec::new());
         }
         ask.topics = known;
         let sent: Vec<(TopicId, TopicName, Vec<i32>)> = ask.topics.iter().map(named).collect();
@@ -212,18 +213,19 @@ fn unknown_fetch(topic: FetchTopic) -> FetchedTopic {
     FetchedTopic { id: topic.id, partitions: partitions.collect(), name: topic.name }
 }
 
-/// Adds outcomes behind those of the same topic, or at the end.
-fn merge(mut first: Vec<TopicOutcome>, then: Vec<TopicOutcome>) -> Vec<TopicOutcome> {
-    if first.is_empty() {
-        return then;
+/// One entry for each topic, with its refused partitions first. Where none was refused Kafka leaves
+/// the entries as they were asked for, even two of the same topic.
+fn merge(refused: Vec<TopicOutcome>, decided: Vec<TopicOutcome>) -> Vec<TopicOutcome> {
+    if refused.is_empty() {
+        return decided;
     }
-    let places = first.iter().enumerate().map(|(place, topic)| (topic.name.clone(), place));
-    let places: BTreeMap<TopicName, usize> = places.collect();
-    for outcome in then {
-        match places.get(&outcome.name) {
-            Some(place) => first[*place].partitions.extend(outcome.partitions),
-            None => first.push(outcome),
+    let mut merged: IndexMap<_, TopicOutcome> = IndexMap::new();
+    for outcome in refused.into_iter().chain(decided) {
+        // An id that no topic has comes without a name.
+        match merged.entry((outcome.name.clone(), outcome.name.is_empty().then_some(outcome.id))) {
+            Entry::Occupied(topic) => topic.into_mut().partitions.extend(outcome.partitions),
+            Entry::Vacant(place) => _ = place.insert(outcome),
         }
     }
-    first
+    merged.into_values().collect()
 }

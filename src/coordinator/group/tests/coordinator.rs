@@ -209,12 +209,14 @@ fn offsets_of_a_topic_that_is_deleted_are_forgotten_and_a_group_is_deleted_whole
         assert_eq!(counts(&cluster.coordinator), (2, 2));
         let delete = OffsetDelete {
             group_id: cluster.group_in(1),
-            topics: vec![("u".into(), vec![0]), ("t".into(), vec![0, 4])],
+            topics: vec![("u".into(), vec![0]), ("t".into(), vec![0, 4]), ("u".into(), vec![1])],
         };
         let deleted = cluster.coordinator.delete_offsets(delete).await;
-        assert_eq!(short(&GroupAnswer::DeleteOffsets(deleted)), "no topic no topic ok");
+        assert_eq!(deleted.as_ref().map(Vec::len), Ok(2), "one entry for each topic");
+        assert_eq!(short(&GroupAnswer::DeleteOffsets(deleted)), "no topic no topic no topic ok");
         let ids = vec![cluster.group_in(0), "nobody".into()];
-        let deleted = cluster.coordinator.delete_groups(ids).await;
+        let deleted = cluster.coordinator.delete_groups([ids.clone(), ids].concat()).await;
+        assert_eq!(deleted.len(), 2, "a group that is named twice is answered once");
         assert_eq!(deleted[0].1, Ok(()));
         assert!(deleted[1].1.is_err());
         assert_eq!(counts(&cluster.coordinator), (1, 0));

@@ -519,3 +519,14 @@ proptest! {
         prop_assert_eq!(run(&steps).log, run(&steps).log);
     }
 }
+
+#[test]
+fn a_protocol_that_a_member_names_twice_is_chosen_like_any_other() {
+    for names in [&["range", "range"][..], &["range", "sticky", "range"]] {
+        let mut bench = Bench::new();
+        let protocols = names.iter().map(|name| protocol(name)).collect();
+        let (_, ticket) = bench.join_with_id(JoinGroup { protocols, ..consumer("") });
+        bench.pass_ms(10_000);
+        assert_eq!(bench.joined(ticket).protocol_name.as_deref(), Some("range"), "{names:?}");
+    }
+}
