@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use super::error::{DiskError, StorageError};
 use super::index::{self, OffsetEntry};
-use super::load::aborted_anew;
 use super::log::Log;
 use super::names::Kind;
+use super::reindex::aborted_anew;
 use super::segment::SealedSegment;
 use super::txn_index::AbortedTxn;
 use super::view::{LogSlices, Piece, ReadPlan};

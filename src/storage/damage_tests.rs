@@ -307,3 +307,40 @@ fn what_was_cut_off_says_nothing_of_what_is_written_in_its_place() {
     assert_eq!(contents(&log, 0).len(), 8);
     assert_eq!(contents(&log, 4).len(), 4);
 }
+
+/// Removing indexes is what operators are told to do when Kafka complains of one.
+#[test]
+fn aborted_transactions_stay_aborted_whichever_indexes_are_removed() {
+    let all_aborted = |log: &Log| {
+        let sealed = log.sealed.iter().map(|segment| segment.file.aborted(|_| Ok(Vec::new())));
+        let lists = sealed.map(Result::unwrap).chain([log.active.aborted.clone()]);
+        lists.flat_map(|list| list.to_vec()).collect::<Vec<_>>()
+    };
+    let removals: [&[&str]; 5] =
+        [&[".index"], &[".timeindex"], &["index"], &["index", ".snapshot"], &["8.index"]];
+    for (removed, last_epoch) in removals.into_iter().flat_map(|it| [(it, Some(7)), (it, None)]) {
+        let disk = Disk::new(small());
+        let dir = disk.open().unwrap();
+        let mut log = disk.create(&dir);
+        // Some lie within a segment, some span several, and the last ends in the active one.
+        for (id, between) in [(1, 0), (2, 20), (3, 1), (4, 9), (5, 12)] {
+            append(&mut log, &by_producer(id, 0, 0, 2, true)).unwrap();
+            fill(&mut log, between);
+            log.append_marker(&marker(id, 0, id == 4, 0), None, 0, EPOCH, NOW).unwrap();
+        }
+        let before = all_aborted(&log);
+        assert_eq!(before.len(), 4);
+        disk.stop(dir, log);
+        let home = disk.path.join("orders-0");
+        for entry in disk.files.list(&home).unwrap() {
+            if removed.iter().any(|end| entry.name.ends_with(end)) {
+                disk.files.remove_file(&home.join(entry.name)).unwrap();
+            }
+        }
+        for start in 0..2 {
+            let (dir, log) = disk.reopen(last_epoch);
+            assert_eq!(all_aborted(&log), before, "{removed:?}, {last_epoch:?}, start {start}");
+            disk.stop(dir, log);
+        }
+    }
+}

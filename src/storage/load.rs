@@ -16,15 +16,15 @@ use super::leader_epochs::LeaderEpochs;
 use super::leftovers::{Listing, tidy};
 use super::load_dir::take_clean_mark;
 use super::log::{Log, LogConfig, Shared, marker_of};
+use super::log_dir::read;
 use super::names::{EPOCH_CHECKPOINT, Kind, Place};
 use super::producer_state::{BATCHES_KEPT, Producers};
+use super::reindex::{index_anew, replay_batch};
 use super::segment::{ActiveSegment, Appending, Indexes, SealedSegment, find};
 use super::snapshot;
-use super::txn_index::AbortedTxn;
-use super::walk::{Headers, ValidBatch, ValidBatches, read_batch};
+use super::walk::{Headers, ValidBatch, ValidBatches, each_header};
 use crate::common::{NO_OFFSET, Offset};
-use crate::env::{Files, OpenMode};
-use crate::protocol::batch::BatchHeader;
+use crate::env::OpenMode;
 
 /// Entries of the offset index that are gone back from a snapshot: at least as many batches, and of
 /// small ones 256 KiB.
@@ -83,12 +83,12 @@ impl Opening {
             }
         };
         for pair in segments[..=trusted].windows(2) {
-            self.trust(&mut log, pair[0].base, pair[1].base, pair[0].indexed)?;
+            self.trust(&mut log, pair[0].base, pair[1].base, pair[0].indexed, &snapshots)?;
         }
         let unindexed = segments[..trusted].iter().find(|segment| !segment.indexed);
         log.unsynced_from = unindexed.map_or(segments[trusted].base, |segment| segment.base);
         if self.clean {
-            self.open_active(&mut log, segments[trusted].base)?;
+            self.open_active(&mut log, segments[trusted].base, &snapshots)?;
         }
         if saved.is_none() {
             rebuild_epochs(&mut log)?;
@@ -166,12 +166,14 @@ impl Opening {
         base_offset: Offset,
         next_base_offset: Offset,
         indexed: bool,
+        snapshots: &BTreeSet<Offset>,
     ) -> Result<(), DiskError> {
         let file = self.segment(base_offset);
         let size_bytes = self.size_of(&file)?;
         if !indexed {
-            let (mut anew, _) = index_anew(&file, size_bytes, self.interval_bytes(), self.now_ms)?;
+            let (mut anew, _) = self.reindex(log, (&file, size_bytes), snapshots)?;
             anew.size_bytes = size_bytes;
+            log.producers.end_offset = next_base_offset;
             anew.seal_indexes(&self.shared.files)?;
         }
         let sealed = Arc::new(SealedSegment::new(file, size_bytes, next_base_offset));
@@ -180,9 +182,29 @@ impl Opening {
         Ok(())
     }
 
+    /// Indexes the segment that follows those `log` has so far. A transaction that it aborts may
+    /// have begun in one of them.
+    fn reindex(
+        &self,
+        log: &mut Log,
+        segment: (&Arc<SegmentFile>, u32),
+        snapshots: &BTreeSet<Offset>,
+    ) -> Result<(ActiveSegment, Option<DiskError>), DiskError> {
+        if log.producers.end_offset != log.end_offset || snapshots.contains(&log.end_offset) {
+            rebuild_producers(log, snapshots, self.now_ms)?;
+        }
+        let files = &self.shared.files;
+        index_anew(files, segment, &mut log.producers, self.interval_bytes(), self.now_ms)
+    }
+
     /// Opens the last segment after a clean stop: the log end is found behind the last entry of
     /// its index.
-    fn open_active(&self, log: &mut Log, base_offset: Offset) -> Result<(), DiskError> {
+    fn open_active(
+        &self,
+        log: &mut Log,
+        base_offset: Offset,
+        snapshots: &BTreeSet<Offset>,
+    ) -> Result<(), DiskError> {
         let file = self.segment(base_offset);
         let size_bytes = self.size_of(&file)?;
         let jitter_ms = log.draw_jitter();
@@ -197,7 +219,7 @@ impl Opening {
                 ActiveSegment::opened(file.clone(), size_bytes, indexes, self.now_ms, jitter_ms)
             }
             None => {
-                let anew = index_anew(&file, size_bytes, self.interval_bytes(), self.now_ms)?;
+                let anew = self.reindex(log, (&file, size_bytes), snapshots)?;
                 anew.1.map_or(Ok(anew.0), Err)?
             }
         };
@@ -374,47 +396,6 @@ impl Opening {
     }
 }
 
-/// Indexes a segment by its headers, without looking at the records; as far as they can be read,
-/// and what is wrong there.
-pub(super) fn index_anew(
-    file: &Arc<SegmentFile>,
-    size_bytes: u32,
-    interval_bytes: u32,
-    now_ms: i64,
-) -> Result<(ActiveSegment, Option<DiskError>), DiskError> {
-    file.forget_indexes();
-    let mut segment = ActiveSegment::empty(file.clone(), now_ms, 0);
-    let damage = each_header(file, size_bytes, |_, header| {
-        segment.note(&Appending::from(header), header.size_bytes() as u32, interval_bytes);
-        Ok(())
-    })?;
-    Ok((segment, damage))
-}
-
-/// Shows the headers of a segment as far as they can be read; told and returned is what ends that.
-fn each_header(
-    file: &Arc<SegmentFile>,
-    size_bytes: u32,
-    mut see: impl FnMut(u32, &BatchHeader) -> Result<(), DiskError>,
-) -> Result<Option<DiskError>, DiskError> {
-    let mut headers = Headers::new(file, 0, size_bytes)?;
-    loop {
-        let seen = match headers.next() {
-            Ok(Some((position, header))) => see(position, &header),
-            Ok(None) => return Ok(None),
-            Err(error) => Err(error),
-        };
-        match seen {
-            Ok(()) => {}
-            Err(error) if error.is_damage() => {
-                file.tell_damage(&error);
-                return Ok(Some(error));
-            }
-            Err(error) => return Err(error),
-        }
-    }
-}
-
 /// `None`: the file is missing or damaged.
 fn read_epochs(log: &Log) -> Result<Option<LeaderEpochs>, DiskError> {
     let path = log.place.file(EPOCH_CHECKPOINT);
@@ -453,7 +434,8 @@ pub(super) fn rebuild_producers(
     log.producers = Producers::at(log.first_base_offset());
     for offset in snapshots.range(..=log.end_offset).rev() {
         let path = log.place.segment(*offset, Kind::Snapshot);
-        let bytes = shared.files.read(&path).at("read", &path)?;
+        // An earlier call has removed it if it was damaged.
+        let Some(bytes) = read(&shared.files, &path)? else { continue };
         if let Some(producers) = snapshot::decode(&bytes) {
             log.producers = Producers::at(*offset);
             producers.into_iter().for_each(|(id, producer)| log.producers.restore(id, producer));
@@ -531,39 +513,7 @@ fn replay(
         if header.base_offset < from || !header.has_producer_id() {
             return Ok(());
         }
-        let control = match header.is_control() {
-            true => read_batch(file, position, header)?,
-            false => Bytes::new(),
-        };
-        log.producers.apply(header, marker_of(header, || control));
-        Ok(())
+        replay_batch(&mut log.producers, file, position, header).map(drop)
     })
     .map(drop)
-}
-
-/// Finds the aborted transactions of a sealed segment in its batches.
-///
-/// # Errors
-/// [`DiskError`].
-pub(super) fn aborted_anew(
-    files: &Files,
-    file: &Arc<SegmentFile>,
-    size_bytes: u32,
-) -> Result<Vec<AbortedTxn>, DiskError> {
-    let mut producers = Producers::at(file.base_offset);
-    let known = files.read(&file.path(Kind::Snapshot)).ok();
-    let known = known.and_then(|bytes| snapshot::decode(&bytes)).unwrap_or_default();
-    known.into_iter().for_each(|(id, producer)| producers.restore(id, producer));
-    let mut aborted = Vec::new();
-    each_header(file, size_bytes, |position, header| {
-        let control = match header.is_control() {
-            true => read_batch(file, position, header)?,
-            false => Bytes::new(),
-        };
-        if let Some((ended, stable)) = producers.apply(header, marker_of(header, || control)) {
-            aborted.extend(AbortedTxn::of(&ended, stable));
-        }
-        Ok(())
-    })?;
-    Ok(aborted)
 }

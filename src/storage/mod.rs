@@ -28,6 +28,7 @@ mod meta_properties;
 mod mmap;
 mod names;
 mod producer_state;
+mod reindex;
 mod room;
 mod segment;
 mod small_files;

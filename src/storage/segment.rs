@@ -295,9 +295,10 @@ impl ActiveSegment {
         if complete && self.aborted_written == Some(self.aborted.len()) {
             return Ok(false);
         }
+        // First, since a segment that has the other two passes for indexed.
+        self.write_aborted(files)?;
         self.offsets.write(files, &self.file.path(Kind::OffsetIndex))?;
         self.times.write(files, &self.file.path(Kind::TimeIndex))?;
-        self.write_aborted(files)?;
         Ok(true)
     }
 

@@ -10,6 +10,7 @@ use super::load;
 use super::log::Log;
 use super::names::{Kind, parse_segment_file};
 use super::producer_state::Producers;
+use super::reindex::{index_anew, producers_before};
 use super::segment::{ActiveSegment, SealedSegment, find};
 use crate::common::Offset;
 use crate::env::OpenMode;
@@ -236,7 +237,9 @@ impl Log {
             }
             None => {
                 let interval_bytes = self.config.load().index_interval_bytes;
-                let anew = load::index_anew(&last.file, last.size_bytes, interval_bytes, now_ms)?;
+                let mut producers = producers_before(files, &last.file)?;
+                let segment = (&last.file, last.size_bytes);
+                let anew = index_anew(files, segment, &mut producers, interval_bytes, now_ms)?;
                 anew.1.map_or(Ok(anew.0), Err)?
             }
         };

@@ -98,6 +98,30 @@ impl Headers {
     }
 }
 
+/// Shows the headers of a segment as far as they can be read; told and returned is what ends that.
+pub(super) fn each_header(
+    file: &Arc<SegmentFile>,
+    size_bytes: u32,
+    mut see: impl FnMut(u32, &BatchHeader) -> Result<(), DiskError>,
+) -> Result<Option<DiskError>, DiskError> {
+    let mut headers = Headers::new(file, 0, size_bytes)?;
+    loop {
+        let seen = match headers.next() {
+            Ok(Some((position, header))) => see(position, &header),
+            Ok(None) => return Ok(None),
+            Err(error) => Err(error),
+        };
+        match seen {
+            Ok(()) => {}
+            Err(error) if error.is_damage() => {
+                file.tell_damage(&error);
+                return Ok(Some(error));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
 /// What batches that were not looked at since the start have to be like.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Expected {
