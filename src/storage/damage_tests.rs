@@ -344,3 +344,36 @@ fn aborted_transactions_stay_aborted_whichever_indexes_are_removed() {
         }
     }
 }
+
+/// A topic that was compacted once has holes in its offsets, whatever its policy is today.
+#[test]
+fn holes_in_a_log_that_came_from_elsewhere_are_no_tears_at_any_later_start() {
+    let table: [(&str, &[u8], Option<i64>, bool); 3] = [
+        ("moved here by hand", b"0\n0\n", Some(7), false),
+        ("its checkpoint is damaged", b"?", None, false),
+        ("Kafka was killed", b"0\n1\norders 0 0\n", None, true),
+    ];
+    for (what, recovery_points, last_epoch, is_kafkas) in table {
+        let disk = Disk::new(small());
+        let dir = disk.open().unwrap();
+        let mut log = disk.create(&dir);
+        for offset in (0..60).step_by(3) {
+            let mut sparse = crate::protocol::batch::BatchBuilder::new(offset);
+            sparse.push(NOW, None, Some(b"kept"), &[]);
+            log.append_copied(&sparse.build(), NOW).unwrap();
+        }
+        disk.stop(dir, log);
+        let checkpoint = disk.path.join("recovery-point-offset-checkpoint");
+        disk.files.write(&checkpoint, recovery_points).unwrap();
+        let mut dir = disk.open().unwrap();
+        dir.is_kafkas = is_kafkas;
+        assert_eq!(contents(&disk.load(&dir, last_epoch).logs[0].log, 0).len(), 20, "{what}");
+        drop(dir);
+        for kill in 0..2 {
+            disk.sim.kill();
+            let (dir, log) = disk.reopen(None);
+            assert_eq!(contents(&log, 0).len(), 20, "{what}, kill {kill}");
+            dir.write_checkpoints([row(&log)]).unwrap();
+        }
+    }
+}

@@ -8,6 +8,7 @@ use arc_swap::ArcSwap;
 
 use super::checkpoint::{CLEANER, LOG_START, RECOVERY_POINT, REPLICATION};
 use super::error::{At, DiskError, StorageError};
+use super::flush::run_all;
 use super::load::Opening;
 use super::log::{Log, LogConfig};
 use super::log_dir::{DeletedLog, FAILED, LogDir, read};
@@ -99,6 +100,8 @@ impl LogDir {
         let recovery_points = self.read_checkpoint(RECOVERY_POINT)?;
         let recovery_point = |partition: &TopicPartition| match recovery_points.get(partition) {
             Some(offset) => Some(*offset),
+            // A clean stop names all its logs, so somebody has brought this one here since.
+            None if clean => None,
             // A log that the checkpoint does not name yet is younger than it.
             None if self.written().contains_key(RECOVERY_POINT) || is_young => Some(0),
             None => None,
@@ -147,19 +150,37 @@ impl LogDir {
             let high_watermark = high_watermark.clamp(log.start_offset(), log.end_offset());
             Ok::<_, StorageError>(LoadedLog { partition, topic_id, log, high_watermark, is_future })
         })?;
+        self.settle_recovery_points(&mut loaded, recovery_point)?;
         self.take_clean_mark()?;
-        let is_lowered = |found: &LoadedLog| {
-            let written = recovery_points.get(&found.partition);
-            written.is_some_and(|at| *at > found.log.recovery_point())
-        };
-        if !clean && loaded.logs.iter().any(is_lowered) {
-            // Logs were cut. What is appended to them next may not pass for durable by the old word.
-            let row = |found: &LoadedLog| {
-                found.log.checkpoint_row(found.partition.clone(), found.high_watermark)
-            };
-            self.write_checkpoints(loaded.logs.iter().map(row))?;
-        }
         Ok(loaded)
+    }
+
+    /// Writes the checkpoints now where the next start would be misled by the old ones. It takes
+    /// all below a recovery point for durable, which is wrong once a log was cut below it. And it
+    /// takes a hole above one for a tear, which is wrong for a log that was compacted elsewhere.
+    fn settle_recovery_points(
+        &self,
+        loaded: &mut Loaded,
+        written: impl Fn(&TopicPartition) -> Option<Offset>,
+    ) -> Result<(), DiskError> {
+        let (mut is_lowered, mut adopted, mut plans) = (false, Vec::new(), Vec::new());
+        for LoadedLog { partition, log, .. } in &mut loaded.logs {
+            let written = written(partition);
+            is_lowered |= !loaded.clean && written.is_some_and(|at| at > log.recovery_point());
+            if (self.is_kafkas || written.is_none()) && written.unwrap_or(0) < log.end_offset() {
+                plans.push(log.plan_flush(log.end_offset())?);
+                adopted.push(log);
+            }
+        }
+        if !is_lowered && adopted.is_empty() {
+            return Ok(());
+        }
+        run_all(&self.shared.files, &plans)?;
+        adopted.into_iter().zip(&plans).for_each(|(log, plan)| log.flushed(plan));
+        let row = |found: &LoadedLog| {
+            found.log.checkpoint_row(found.partition.clone(), found.high_watermark)
+        };
+        self.write_checkpoints(loaded.logs.iter().map(row))
     }
 
     /// Whether a directory that is named as a log is one: others are named so too, `backup-2024` is
