@@ -114,6 +114,7 @@ impl Taken {
         let found: Vec<_> = self.dirs.iter().map(found).collect();
         let mut imported = import::look(self.identity.node_id, files, parent, &found)?;
         if let Some(import::Imported::Cluster(records)) = &mut imported {
+            self.dirs.iter().try_for_each(check_message_format)?;
             missing::mark(records, self.identity.node_id, &found);
         }
         Ok(imported)
@@ -166,6 +167,21 @@ impl Taken {
             Some((_, error)) if opened.is_empty() => Err(error.into()),
             _ => Ok((opened.into_iter().map(|(_, dir)| dir).collect(), told)),
         }
+    }
+}
+
+fn check_message_format(dir: &TakenDir) -> Result<(), NodeError> {
+    match dir.legacy_segment() {
+        Ok(None) => Ok(()),
+        Ok(Some(segment)) => Err(NodeError::Import {
+            dir: dir.path().display().to_string(),
+            reason: format!(
+                "`{}` has messages in a format from before Kafka 0.11, which this version does not \
+                 read; with Kafka, copy them to a new topic and delete the old one",
+                segment.display()
+            ),
+        }),
+        Err(error) => Err(StorageError::from(error).into()),
     }
 }
 

@@ -307,3 +307,26 @@ fn the_metadata_outlives_the_first_log_directory() {
         assert_eq!(end, Ok(Some(3)), "{metadata}");
     }
 }
+
+#[test]
+fn messages_of_the_old_formats_are_refused_and_not_cut_off() {
+    let message = |magic: u8, length: u8| {
+        let front = [0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, length, 9, 9, 9, 9, magic];
+        [&front[..], &vec![0; usize::from(length) - 5]].concat()
+    };
+    let kafkas = Lab::of_kafka();
+    for segment in ["/a/t-0/00000000000000000000.log", "/b/t-3/00000000000000000003.log"] {
+        for content in [message(0, 14), message(1, 22), message(1, 200).repeat(3)] {
+            let mut lab = kafkas.copy();
+            lab.files.write(segment.as_ref(), &content).unwrap();
+            let before = lab.tree();
+            let said = lab.refusal(&[("log.dirs", "/a,/b")]);
+            assert!(said.contains(segment) && said.contains("before Kafka 0.11"), "{said}");
+            assert!(lab.tree() == before, "{segment}");
+        }
+    }
+    // A segment that Kafka had preallocated when it was killed.
+    let mut lab = kafkas.copy();
+    lab.files.write("/b/t-3/00000000000000000003.log".as_ref(), &[0; 4096]).unwrap();
+    assert_eq!(lab.ends("/a,/b", 0), [Some(3); 4]);
+}

@@ -47,11 +47,6 @@ impl Reading {
         let mut batches = batch::batches(content);
         while let Some(Ok((header, bytes))) = batches.next() {
             if crc_of(&bytes) != header.crc {
-                let is_whole = |(header, bytes): (BatchHeader, Bytes)| crc_of(&bytes) == header.crc;
-                // What was written behind it was written after it: that is no torn end.
-                if batches.map_while(Result::ok).any(is_whole) {
-                    return Err(format!("damaged at byte {at}"));
-                }
                 break;
             }
             at += bytes.len();
@@ -66,6 +61,11 @@ impl Reading {
                 **next = header.next_offset();
             }
             self.take_batch(&header, &bytes, node)?;
+        }
+        // What stands behind a bad batch was written after it, so that is no torn end. The bad
+        // one's length may be what is damaged: the next one is looked for at every byte.
+        if (at + 1..content.len()).any(|from| begins_with_batch(&content[from..])) {
+            return Err(format!("damaged at byte {at}"));
         }
         Ok(at)
     }
@@ -187,6 +187,12 @@ impl Reading {
         }
         Ok(levels)
     }
+}
+
+fn begins_with_batch(bytes: &[u8]) -> bool {
+    BatchHeader::parse(bytes).is_ok_and(|header| {
+        bytes.get(..header.size_bytes()).is_some_and(|batch| crc_of(batch) == header.crc)
+    })
 }
 
 /// This node alone may have voted. Both records begin with a version and, the first one, with the

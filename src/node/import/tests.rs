@@ -212,6 +212,19 @@ fn a_torn_tail_is_cut_and_a_hole_is_refused() {
 }
 
 #[test]
+fn no_damage_in_the_middle_of_the_log_passes_for_its_end() {
+    let (first, middle) = (batch(0, &[broker(1)]), batch(1, &[topic("t", 1)]));
+    let log = [&first[..], &middle, &batch(2, &[topic("u", 2)])].concat();
+    for (at, bit) in (0..middle.len()).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
+        let mut damaged = log.clone();
+        damaged[first.len() + at] ^= 1 << bit;
+        if let Ok(topics) = take(&damaged) {
+            assert_eq!(topics, ["t", "u"], "bit {bit} of byte {at}");
+        }
+    }
+}
+
+#[test]
 fn only_a_quorum_of_this_node_alone_is_taken_over() {
     let leader_change = |voters: &[u8]| control(2, &[&[0, 0, 0, 0, 0, 1], voters].concat());
     let rest = batch(1, &[broker(1)]);
