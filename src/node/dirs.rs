@@ -55,7 +55,7 @@ impl Taken {
             }
             match TakenDir::take(&env.files, &path, &taken.identity) {
                 Ok(dir) => taken.add(dir)?,
-                Err(error @ StorageError::Disk(_)) if path != parent => {
+                Err(error) if is_dead(&error) && path != parent => {
                     taken.dead.push((path, error));
                 }
                 Err(error) => return Err(error.into()),
@@ -152,7 +152,7 @@ impl Taken {
                     identity.cluster_id = Some(dir.cluster_id().to_owned());
                     opened.push((at, dir));
                 }
-                Err(error @ StorageError::Disk(_)) if path != parent => dead.push((path, error)),
+                Err(error) if is_dead(&error) && path != parent => dead.push((path, error)),
                 Err(error) => return Err(error.into()),
             }
         }
@@ -168,6 +168,12 @@ impl Taken {
             _ => Ok((opened.into_iter().map(|(_, dir)| dir).collect(), told)),
         }
     }
+}
+
+/// Whether the node is to start without the directory. What the machine is short of ends the start
+/// instead, since the directory would stay offline long after it has passed.
+fn is_dead(error: &StorageError) -> bool {
+    matches!(error, StorageError::Disk(error) if !error.is_shortage())
 }
 
 fn check_message_format(dir: &TakenDir) -> Result<(), NodeError> {

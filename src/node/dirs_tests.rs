@@ -330,3 +330,20 @@ fn messages_of_the_old_formats_are_refused_and_not_cut_off() {
     lab.files.write("/b/t-3/00000000000000000003.log".as_ref(), &[0; 4096]).unwrap();
     assert_eq!(lab.ends("/a,/b", 0), [Some(3); 4]);
 }
+
+#[test]
+fn a_shortage_at_any_call_of_a_start_leaves_no_directory_offline() {
+    const EMFILE: i32 = 24;
+    let used = Lab::used(false);
+    for calls in 0.. {
+        let mut lab = used.copy();
+        let disk = lab.disk.clone();
+        disk.fail(FaultOn::Open, calls, EMFILE);
+        let live = async |node: &Node| ([end(node, 0), end(node, 1)], disk.faults_hit());
+        let Ok((ends, hit)) = lab.start(&[("log.dirs", "/a,/b")], live, true) else { continue };
+        assert_eq!(ends, [Some(3); 2], "call {calls}");
+        if hit == 0 {
+            break;
+        }
+    }
+}

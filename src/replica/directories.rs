@@ -17,7 +17,7 @@ use crate::config::TopicConfig;
 use crate::env::{Env, Space};
 use crate::metadata::Image;
 use crate::protocol::batch::BatchHeader;
-use crate::storage::{LoadedLog, Loading, Log, LogConfig, LogDir, StorageError};
+use crate::storage::{DiskError, LoadedLog, Loading, Log, LogConfig, LogDir, StorageError};
 
 /// The directory of a replica whose log may lie in one that is offline since the start.
 pub(super) const NO_DIR: usize = usize::MAX;
@@ -86,7 +86,7 @@ pub(super) fn open(
         logs.set_producer_expiration(config.directories.producer_expiration_ms);
         let found = match logs.load(&loading) {
             Ok(found) => found,
-            Err(StorageError::Disk(error)) => {
+            Err(StorageError::Disk(error)) if !error.is_shortage() => {
                 tracing::error!(dir = path, %error, "log directory offline");
                 dead.push(path);
                 failed = Some(error);
@@ -245,8 +245,9 @@ impl Replicas {
                     path,
                     online: Some(OnlineDir { space, is_cordoned: self.is_cordoned(at), logs }),
                 },
-                Err(error) => {
-                    self.fail_dir(at, &error.to_string());
+                Err(source) => {
+                    let error = DiskError { doing: "measure", path: path.clone().into(), source };
+                    self.not_done(at, &error);
                     DirDescription { path, online: None }
                 }
             }
@@ -365,8 +366,9 @@ impl Replicas {
                 Some(found)
             }
             Err(error) => {
-                self.fail_dir(found.dir, &error.to_string());
-                None
+                self.not_done(found.dir, &error);
+                // It serves under the name that it has, and the next start renames it.
+                error.passes().then_some(found)
             }
         }
     }

@@ -313,10 +313,11 @@ impl Replicas {
         Ok(Step::Over)
     }
 
-    /// The new name reaches the disk before the old files go.
+    /// The new name reaches the disk before the old files go. Where a shortage puts a step off, a
+    /// start finds the log under either name, since the controller knows its directory.
     fn after_swap(&self, partition: &Partition, home: usize, old: Result<DeletedLog, DiskError>) {
         if let Err(error) = self.dirs[partition.dir()].logs.sync_created() {
-            self.fail_dir(partition.dir(), &error.to_string());
+            self.not_done(partition.dir(), &error);
         }
         let old = old.and_then(|deleted| self.dirs[home].logs.sync_created().map(|()| deleted));
         match old {
@@ -324,7 +325,7 @@ impl Replicas {
                 let delay_ms = partition.config.load().file_delete_delay_ms;
                 self.log_left(home, delay_ms, deleted);
             }
-            Err(error) => self.fail_dir(home, &error.to_string()),
+            Err(error) => self.not_done(home, &error),
         }
         self.write_checkpoints();
         let (name, dir) = (partition.name(), &self.dirs[partition.dir()].path);

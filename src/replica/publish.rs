@@ -313,7 +313,7 @@ impl Replicas {
     fn sync_dirs(&self) {
         for (at, dir) in self.dirs.iter().enumerate() {
             if let Err(error) = dir.logs.sync_created() {
-                self.fail_dir(at, &error.to_string());
+                self.not_done(at, &error);
             }
         }
     }

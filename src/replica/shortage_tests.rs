@@ -163,3 +163,28 @@ async fn a_coordinators_journal_takes_its_batch_after_a_shortage() {
     assert_eq!(journal.ready(), Ok(()));
     assert_eq!(journal.end_offset(), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_long_shortage_at_any_call_of_making_a_topic_takes_nothing_offline() {
+    for spare in 0..12 {
+        let mut node = Node::new();
+        (0..20).for_each(|_| disk_of(&node).fail(FaultOn::Open, spare, EMFILE));
+        node.create("t", 1, 1, &[]);
+        settle(&node).await;
+        (0..20).for_each(|_| node.replicas.make_missing_logs());
+        assert!(node.failed_dirs.lock().unwrap().is_empty(), "call {spare}");
+        assert!(node.partition(0).offsets().is_ok(), "call {spare}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_of_a_topic_whose_deletion_was_put_off_are_not_in_the_next_of_its_name() {
+    for errno in [28, ENOMEM] {
+        let mut node = settled(&[]).await;
+        node.put(batch(&["deleted"])).await;
+        disk_of(&node).fail(FaultOn::Name, 0, errno);
+        node.delete(1);
+        node.create("t", 2, 1, &[]);
+        assert_eq!(node.put(batch(&["new"])).await, 0, "{errno}");
+    }
+}

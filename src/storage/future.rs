@@ -46,7 +46,10 @@ impl LogDir {
     /// # Errors
     /// [`DiskError`]; the log then still has its old name.
     pub fn promote(&self, partition: &TopicPartition, log: &Log) -> Result<(), DiskError> {
-        let to = self.path().join(partition.to_string());
+        let to = self.vacate(partition)?;
+        if self.shared.files.exists(&to) {
+            self.shared.files.remove_dir_all(&to).at("remove", &to)?;
+        }
         let rename = |from: &Path| self.shared.files.rename(from, &to).at("rename", from);
         log.place.renamed(&to, false, rename)?;
         self.unsynced.store(true, std::sync::atomic::Ordering::Relaxed);

@@ -229,21 +229,26 @@ impl LogDir {
         partition: &TopicPartition,
         place: &Place,
     ) -> Result<Option<DeletedLog>, DiskError> {
-        let (files, dir) = (&self.shared.files, place.dir());
-        let mut is_missed = false;
-        for entry in files.list(&dir).at("list", &dir)? {
-            let path = dir.join(&entry.name);
-            is_missed |= !is_of_log(&entry.name)
-                || (entry.name.contains(Kind::Log.suffix())
-                    && files.size_of(&path).at("stat", &path)? > 0);
-        }
-        if !is_missed {
+        if !self.would_be_missed(&place.dir())? {
             return self.take_deleted(partition, place).map(Some);
         }
         let to = self.take_aside(partition, place)?;
         tracing::warn!(%partition, to = %to.display(), "a log that a crash left without its topic \
             id was never flushed, it is set aside");
         Ok(None)
+    }
+
+    /// Whether a log's directory has records, or files that are no log's.
+    pub(super) fn would_be_missed(&self, dir: &Path) -> Result<bool, DiskError> {
+        let files = &self.shared.files;
+        let mut is_missed = false;
+        for entry in files.list(dir).at("list", dir)? {
+            let path = dir.join(&entry.name);
+            is_missed |= !is_of_log(&entry.name)
+                || (entry.name.contains(Kind::Log.suffix())
+                    && files.size_of(&path).at("stat", &path)? > 0);
+        }
+        Ok(is_missed)
     }
 
     fn read_topic_id(&self, dir: &Path) -> Result<Option<TopicId>, StorageError> {

@@ -121,9 +121,20 @@ impl LogDir {
         config: Arc<ArcSwap<LogConfig>>,
         now_ms: i64,
     ) -> Result<Log, DiskError> {
+        let dir = self.vacate(partition)?;
         self.forget_checkpoints_of(partition)?;
-        let dir = self.path.join(partition.to_string());
         self.create_in(dir, topic_id, config, (0, now_ms))
+    }
+
+    /// The path for a new log of `partition`. An earlier one may still be there, if a full disk or
+    /// a shortage kept it from being renamed; its records must not become the new one's.
+    pub(super) fn vacate(&self, partition: &TopicPartition) -> Result<PathBuf, DiskError> {
+        let dir = self.path.join(partition.to_string());
+        if self.shared.files.exists(&dir) && self.would_be_missed(&dir)? {
+            let to = self.take_aside(partition, &Place::new(dir.clone()))?;
+            tracing::warn!(%partition, to = %to.display(), "what had the name of a new log is set aside");
+        }
+        Ok(dir)
     }
 
     pub(super) fn create_in(
@@ -171,7 +182,11 @@ impl LogDir {
     /// [`DiskError`].
     pub fn sync_created(&self) -> Result<(), DiskError> {
         if self.unsynced.swap(false, Ordering::Relaxed) {
-            self.shared.files.sync_dir(&self.path).at("sync", &self.path)?;
+            let synced = self.shared.files.sync_dir(&self.path).at("sync", &self.path);
+            // After a shortage the next call has it to do.
+            self.unsynced
+                .fetch_or(synced.as_ref().is_err_and(DiskError::passes), Ordering::Relaxed);
+            synced?;
         }
         Ok(())
     }
