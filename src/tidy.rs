@@ -286,7 +286,7 @@ const WITHOUT_MEANING: &[&str] = &[
 ];
 
 /// Settings whose reader is being built.
-const WAITING: &[&str] = &["preallocate"];
+const WAITING: &[&str] = &[];
 
 #[test]
 fn every_setting_that_is_honoured_has_a_reader_outside_config() {

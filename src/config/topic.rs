@@ -189,7 +189,7 @@ topic_keys! {
     /// With `acks=all` a write needs at least so many in-sync replicas, the leader included.
     min_insync_replicas: i32 = "1", AtLeast(1);
         key "min.insync.replicas", same "min.insync.replicas";
-    /// Whether a new segment's file gets its full size at once.
+    /// Whether disk space is reserved ahead of the end of the segment that is written to.
     preallocate: bool = "false", Any;
         key "preallocate", same "log.preallocate";
     /// Bytes of newer local data after which a segment may be copied to remote storage; 0: at

@@ -385,6 +385,21 @@ impl File {
         }
     }
 
+    /// Reserves blocks from `position` on and leaves the length as it is; [`File::set_len`] gives
+    /// back those behind the end.
+    ///
+    /// # Errors
+    /// What the system says; not every file system can do it, nor can the simulated one.
+    pub fn allocate(&self, position: u64, size_bytes: u64) -> io::Result<()> {
+        let Self::Real(file) = self else { return Err(io::ErrorKind::Unsupported.into()) };
+        Ok(rustix::fs::fallocate(
+            file,
+            rustix::fs::FallocateFlags::KEEP_SIZE,
+            position,
+            size_bytes,
+        )?)
+    }
+
     /// fdatasync.
     ///
     /// # Errors

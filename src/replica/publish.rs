@@ -330,6 +330,7 @@ pub(super) fn log_config(config: &TopicConfig) -> LogConfig {
         index_interval_bytes: size(config.index_interval_bytes),
         // Where the policy is not known, holes in the offsets may be compaction's.
         compacted: config.cleanup_policy.compact || config.keeps_all(),
+        preallocate: config.preallocate,
     }
 }
 

@@ -128,6 +128,7 @@ impl Opening {
             config: self.config.clone(),
             sealed: Arc::default(),
             active: ActiveSegment::empty(file, self.now_ms, 0),
+            preallocation: None,
             producers: Producers::at(base_offset),
             epochs: LeaderEpochs::default(),
             epochs_saved: LeaderEpochs::default(),
@@ -351,6 +352,7 @@ impl Opening {
         }
         let valid_bytes = batches.valid_bytes();
         if valid_bytes == batches.file_bytes() {
+            log.release_preallocation();
             return Ok(true);
         }
         let path = file.path(Kind::Log);

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 
@@ -14,6 +14,7 @@ use super::fd_cache::{FdCache, SegmentFile};
 use super::flush::FlushPlan;
 use super::leader_epochs::LeaderEpochs;
 use super::names::{EPOCH_CHECKPOINT, Kind, PARTITION_METADATA, Place, segment_file};
+use super::preallocation::Preallocation;
 use super::producer_state::{Origin, Producers};
 use super::room::Room;
 use super::segment::{ActiveSegment, Appending, SEGMENT_BYTES_MAX, SealedSegment};
@@ -37,6 +38,8 @@ pub struct LogConfig {
     pub index_interval_bytes: u32,
     /// `cleanup.policy` has `compact`: holes in the offsets are no damage.
     pub compacted: bool,
+    /// `preallocate`
+    pub preallocate: bool,
 }
 
 impl Default for LogConfig {
@@ -48,6 +51,7 @@ impl Default for LogConfig {
             segment_index_bytes: 10 << 20,
             index_interval_bytes: 4096,
             compacted: false,
+            preallocate: false,
         }
     }
 }
@@ -60,6 +64,8 @@ pub(super) struct Shared {
     /// `producer.id.expiration.ms`
     pub producer_expiration_ms: AtomicI64,
     pub room: Room,
+    /// The sum of their [`Preallocation`]s.
+    pub preallocated_bytes: AtomicU64,
 }
 
 /// Where an appended batch stands.
@@ -83,6 +89,7 @@ pub struct Log {
     /// By base offset. Copied when it changes, so that readers keep theirs.
     pub(super) sealed: Arc<Vec<Arc<SealedSegment>>>,
     pub(super) active: ActiveSegment,
+    pub(super) preallocation: Option<Preallocation>,
     pub(super) producers: Producers,
     pub(super) epochs: LeaderEpochs,
     /// What their file says.
@@ -335,6 +342,7 @@ impl Log {
         self.end_offset = header.next_offset();
         self.epochs.assign(header.leader_epoch, header.base_offset);
         self.active.write_full_pieces(&self.shared.files);
+        self.preallocate(config);
         if let Some((ended, stable)) = self.producers.apply(header, marker) {
             self.active.note_ended(&ended, stable);
         }
@@ -377,6 +385,7 @@ impl Log {
             return Ok(());
         }
         let shared = self.shared.clone();
+        self.release_preallocation();
         self.active.complete_indexes(&shared.files)?;
         self.write_snapshot()?;
         let next = self.begin_segment(self.end_offset, now_ms)?;
@@ -514,6 +523,7 @@ impl Log {
     /// # Errors
     /// [`DiskError`]; the directory must then not be marked clean.
     pub fn close(&mut self) -> Result<FlushPlan, DiskError> {
+        self.release_preallocation();
         self.write_snapshot()?;
         let shared = self.shared.clone();
         let completed = self.active.complete_indexes(&shared.files)?;

@@ -348,6 +348,7 @@ impl TakenDir {
                 open_files: FdCache::new(options.open_segments_max),
                 producer_expiration_ms: (24 * 3_600_000).into(),
                 room: Room::new(&files, &path, options.reserve_bytes),
+                preallocated_bytes: 0.into(),
             }),
             path,
             unsynced: AtomicBool::new(false),

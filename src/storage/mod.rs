@@ -27,6 +27,7 @@ mod log_dir;
 mod meta_properties;
 mod mmap;
 mod names;
+mod preallocation;
 mod producer_state;
 mod reindex;
 mod room;

@@ -67,6 +67,11 @@ impl Room {
         Ok(())
     }
 
+    /// What clients may still fill; nothing where the disk does not say.
+    pub(super) fn spare_bytes(&self) -> u64 {
+        self.files.free_bytes(&self.dir).map_or(0, |free| free.saturating_sub(self.reserve_bytes))
+    }
+
     /// Says that the disk is full, if `error` does and it was not said yet.
     pub(super) fn tell_full(&self, error: &DiskError) {
         if error.is_full() && !self.is_short.swap(true, Ordering::Relaxed) {

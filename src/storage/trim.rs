@@ -155,6 +155,7 @@ impl Log {
             self.truncate_fully(offset, now_ms)?;
             return Ok(true);
         }
+        self.preallocation = None;
         while self.active.base_offset() > offset {
             self.remove_files(&self.active.file.clone())?;
             self.reopen_last(now_ms)?;
@@ -185,6 +186,7 @@ impl Log {
         let sealed = std::mem::take(&mut self.sealed);
         sealed.iter().rev().try_for_each(|segment| self.remove_files(&segment.file))?;
         self.keep_snapshots(-1)?;
+        self.preallocation = None;
         self.active = self.begin_segment(offset, now_ms)?;
         (self.start_offset, self.end_offset) = (offset, offset);
         (self.durable_until, self.unsynced_from) = (offset, offset);
