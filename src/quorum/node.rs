@@ -22,7 +22,7 @@ use super::wal;
 use super::watch::{ELECTION_TIMEOUT_MIN, LEASE, Watch};
 use super::writer::{Full, LogFile, Writer, Writes};
 use crate::common::{BrokerId, Offset};
-use crate::env::{Env, FileLock, Files};
+use crate::env::{Clock, Env, FileLock, Files};
 use crate::machine::{Batch, CommitSink, Journal, JournalError, Leadership, NotReady, ReadEntry};
 
 /// Told once, by name, when the quorum cannot go on; see [`super::end_process`].
@@ -56,6 +56,8 @@ pub struct Quorum {
     state: Arc<State>,
     log: Log,
     writer: Writer,
+    full: Full,
+    clock: Clock,
 }
 
 /// The log of a directory, held and read; dropped, the directory is as it was.
@@ -149,8 +151,8 @@ impl Quorum {
         let on_fatal = only_once(config.on_fatal);
         let full = Full::new(config.writes);
         let known = (opened.whole_bytes, opened.durable_bytes);
-        let is_full = full.is_full.clone();
-        let file = LogFile::open(files, path.clone(), lock.keep(), known, full, on_fatal.clone());
+        let file =
+            LogFile::open(files, path.clone(), lock.keep(), known, full.clone(), on_fatal.clone());
         let file = file.map_err(QuorumError::io(&path))?;
         let writer =
             Writer::start(file, config.writes, &env.tasks).map_err(QuorumError::io(&path))?;
@@ -168,7 +170,7 @@ impl Quorum {
         let raft = Raft::new(member, Arc::new(raft_config()), Network, log_store, state_store);
         let raft = raft.await.map_err(|error| engine(error.to_string()))?;
 
-        let gate = Gate::new(is_full);
+        let gate = Gate::new(full.is_full.clone());
         let watch = Watch {
             member,
             raft: raft.clone(),
@@ -193,7 +195,7 @@ impl Quorum {
                 return Err(engine("it ended at its start".into()));
             }
         }
-        Ok(Arc::new(Self { raft, gate, state, log, writer }))
+        Ok(Arc::new(Self { raft, gate, state, log, writer, full, clock: env.clock }))
     }
 
     /// Stops taking batches, ends the engine, and closes the log in order, so that the next start
@@ -203,6 +205,18 @@ impl Quorum {
     /// [`QuorumError`]: the log was not closed in order.
     pub async fn shutdown(&self) -> Result<(), QuorumError> {
         self.gate.stop();
+        tokio::select! {
+            biased;
+            closed = self.close() => closed,
+            // The writer waits for room for as long as it takes, which a stop cannot.
+            () = self.full.lasts(&self.clock) => {
+                let source = std::io::Error::other("there is no room to close it, the next start recovers");
+                Err(QuorumError::Io { path: wal::FILE_NAME.into(), source })
+            }
+        }
+    }
+
+    async fn close(&self) -> Result<(), QuorumError> {
         self.raft.shutdown().await.map_err(|error| QuorumError::Engine(error.to_string()))?;
         let mut frames = Vec::new();
         if let Some(id) = self.log.lock().committed {

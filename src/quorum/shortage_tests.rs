@@ -64,3 +64,20 @@ fn a_lasting_shortage_is_waited_out() {
     lived.expect("it went on");
     assert_eq!(disk.faults_hit(), 5);
 }
+
+#[test]
+fn a_stop_does_not_wait_for_room_that_never_comes() {
+    let disk = SimFiles::default();
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.enable_all().build().expect("a runtime").block_on(async {
+        let (quorum, _) = open(&disk, Writes::OnThread).await;
+        append_all(&quorum, &numbered(0..3)).await;
+        disk.set_full(true);
+        let clock = Clock::real();
+        let stopped = clock.until(clock.deadline_in(Duration::from_secs(60)), quorum.shutdown());
+        let said = stopped.await.expect("it ended").expect_err("not closed").to_string();
+        assert!(said.contains("no room"), "{said}");
+        // Lets the writer's thread end.
+        disk.set_full(false);
+    });
+}

@@ -11,9 +11,11 @@ use tokio::sync::oneshot;
 use super::error::QuorumError;
 use super::frame::Frame;
 use super::node::OnFatal;
-use crate::env::{File, FileLock, Files, OpenMode, Tasks, is_shortage};
+use crate::env::{Clock, File, FileLock, Files, OpenMode, Tasks, is_shortage};
 
 const LOOK_FOR_ROOM_EVERY: Duration = Duration::from_millis(100);
+/// A stop finds no room so many times in a row before it gives up.
+const LOOKS_OF_STOP: u32 = 10;
 /// Where writes are inline nothing can be waited for: how often one is tried that met a shortage.
 const INLINE_TRIES: u32 = 10;
 
@@ -56,6 +58,15 @@ pub(super) struct Full {
 impl Full {
     pub fn new(writes: Writes) -> Self {
         Self { is_full: Arc::default(), waits: writes == Writes::OnThread }
+    }
+
+    /// Returns once the writer has waited for room for longer than a stop does.
+    pub async fn lasts(&self, clock: &Clock) {
+        let mut looks = 0;
+        while looks < LOOKS_OF_STOP {
+            clock.sleep(LOOK_FOR_ROOM_EVERY).await;
+            looks = if self.is_full.load(Ordering::Relaxed) { looks + 1 } else { 0 };
+        }
     }
 }
 

@@ -364,40 +364,47 @@ impl Replicas {
     /// [`DiskError`]; the directory is then not marked, and the next start scans it.
     pub fn close(&self, broker_epoch: i64) -> Result<(), DiskError> {
         let partitions = self.partitions();
-        let mut closed: Vec<_> = self.dirs.iter().map(|_| (Vec::new(), Vec::new())).collect();
+        let mut closed: Vec<_> = self.dirs.iter().map(|_| Ok((Vec::new(), Vec::new()))).collect();
         let mut close = |at: usize, log: &mut Log, name: TopicPartition, high_watermark| {
             if self.is_offline(at) {
-                return Ok(());
+                return;
             }
-            let (plans, rows) = &mut closed[at];
-            let plan = log.close()?;
-            // The rows are written once all plans have run.
-            log.flushed(&plan);
-            plans.push(plan);
-            rows.push(log.checkpoint_row(name, high_watermark));
-            Ok::<(), DiskError>(())
+            let Ok((plans, rows)) = &mut closed[at] else { return };
+            match log.close() {
+                Ok(plan) => {
+                    // The rows are written once all plans have run.
+                    log.flushed(&plan);
+                    plans.push(plan);
+                    rows.push(log.checkpoint_row(name, high_watermark));
+                }
+                Err(error) => closed[at] = Err(error),
+            }
         };
         for partition in partitions {
             let Left { dir, log, high_watermark, future } = partition.leave(false);
             if let Some(mut log) = log {
-                close(dir, &mut log, partition.name(), high_watermark)?;
+                close(dir, &mut log, partition.name(), high_watermark);
             }
             if let Some(FutureLog { dir, mut log, .. }) = future {
-                close(dir, &mut log, partition.name(), high_watermark)?;
+                close(dir, &mut log, partition.name(), high_watermark);
             }
         }
         // What no topic claimed stays as it is, checkpoints included.
         for (name, all) in &mut self.publishing().found {
             for found in all {
-                close(found.dir, &mut found.log.log, name.clone(), found.high_watermark)?;
+                close(found.dir, &mut found.log.log, name.clone(), found.high_watermark);
             }
         }
-        for (at, (dir, (plans, rows))) in self.dirs.iter().zip(&closed).enumerate() {
+        // One directory that is full or fails keeps no other from being made durable.
+        let mut outcome = Ok(());
+        for (at, (dir, closed)) in self.dirs.iter().zip(closed).enumerate() {
             if !self.is_offline(at) {
-                dir.logs.close_clean(plans, rows, broker_epoch)?;
+                let marked = closed
+                    .and_then(|(plans, rows)| dir.logs.close_clean(&plans, &rows, broker_epoch));
+                outcome = outcome.and(marked);
             }
         }
-        Ok(())
+        outcome
     }
 }
 

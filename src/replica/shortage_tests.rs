@@ -188,3 +188,18 @@ async fn records_of_a_topic_whose_deletion_was_put_off_are_not_in_the_next_of_it
         assert_eq!(node.put(batch(&["new"])).await, 0, "{errno}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_directory_that_is_full_at_a_stop_keeps_no_other_from_being_closed() {
+    for spare in 0..10 {
+        let mut node = Node::on_dirs(Files::Sim(SimFiles::default()), &["/a", "/b"]);
+        node.create("t", 1, 2, &[]);
+        node.produce(vec![(0, batch(&["a"])), (1, batch(&["b"]))]).await;
+        settle(&node).await;
+        disk_of(&node).fail(FaultOn::Write, spare, 28);
+        assert!(node.replicas.close(7).unwrap_err().is_full(), "call {spare}");
+        let marks = ["/a/.kafka_cleanshutdown", "/b/.kafka_cleanshutdown"];
+        let [a, b] = marks.map(|mark| node.env.files.exists(mark.as_ref()));
+        assert_ne!(a, b, "call {spare}");
+    }
+}
