@@ -34,6 +34,7 @@ impl Streams {
 }
 
 fn main() -> ExitCode {
+    heap::fit_address_space();
     let streams = match Streams::open() {
         Ok(streams) => streams,
         Err(error) => {

@@ -17,6 +17,19 @@ unsafe extern "C" {
     /// Any thread may call it at any time; who allocates meanwhile waits, some milliseconds for a
     /// hundred megabytes.
     safe fn malloc_trim(pad: usize) -> std::ffi::c_int;
+    /// Takes the allocator's own lock, and refuses what it does not know.
+    safe fn mallopt(parameter: std::ffi::c_int, value: std::ffi::c_int) -> std::ffi::c_int;
+}
+
+/// glibc reserves 64 MiB of addresses for the heap of each thread, so that under `ulimit -v` a few
+/// threads leave none for anything else. To be called before a thread is started.
+pub fn fit_address_space() {
+    #[cfg(target_env = "gnu")]
+    if let Some(limit) = rustix::process::getrlimit(rustix::process::Resource::As).current {
+        const M_ARENA_MAX: std::ffi::c_int = -8;
+        const BYTES_PER_HEAP: u64 = 512 << 20;
+        mallopt(M_ARENA_MAX, (limit / BYTES_PER_HEAP).clamp(1, 64) as std::ffi::c_int);
+    }
 }
 
 /// Other allocators give back by themselves.
@@ -81,6 +94,33 @@ mod tests {
     fn the_system_says_how_large_the_process_is() {
         assert!(resident_kib(&Files::Real) > 1024);
         assert_eq!(malloc_trim(0) & !1, 0);
+    }
+
+    #[test]
+    #[ignore = "run in another process by the test below"]
+    fn under_a_limit() {
+        use rustix::process::{Resource, Rlimit, setrlimit};
+        const THREADS: usize = 16;
+        if std::env::var_os("OTTLA_TEST_LIMITED").is_none() {
+            return;
+        }
+        setrlimit(Resource::As, Rlimit { current: Some(900 << 20), maximum: None }).unwrap();
+        fit_address_space();
+        let all = std::sync::Barrier::new(THREADS);
+        std::thread::scope(|scope| {
+            for _ in 0..THREADS {
+                scope.spawn(|| (has_room(100), all.wait()));
+            }
+        });
+        assert!(has_room(300 << 20));
+    }
+
+    #[test]
+    fn threads_do_not_use_up_a_limited_address_space() {
+        let mut other = std::process::Command::new(std::env::current_exe().unwrap());
+        other.args(["--ignored", "heap::tests::under_a_limit"]).env("OTTLA_TEST_LIMITED", "1");
+        let said = String::from_utf8(other.output().unwrap().stdout).unwrap();
+        assert!(said.contains("1 passed"), "{said}");
     }
 
     #[test]
