@@ -1,5 +1,8 @@
 //! The levels of this process's logs as configs of the resource BROKER_LOGGER (KIP-412). They live as
 //! long as the process, so that no controller is asked.
+//!
+//! `kafka-configs` refuses a colon in a name, so the module `ottla::net` is the logger `ottla.net`.
+//! Both spellings are understood.
 
 use crate::common::BrokerId;
 use crate::controller::{
@@ -26,11 +29,14 @@ const LEVELS: [(&str, Level); 6] = [
 /// - `names`: those asked for; empty: all.
 pub fn describe(loggers: Option<&Loggers>, names: &[&str]) -> Vec<DescribeConfigsResourceResult> {
     let levels = loggers.map(Loggers::levels).unwrap_or_default();
-    let asked = levels.iter().filter(|(name, _)| names.is_empty() || names.contains(&&***name));
+    let asked = levels.iter().filter_map(|(module, level)| match names {
+        [] => Some((dotted(module), level)),
+        _ => Some(((*names.iter().find(|name| is_name_of(name, module))?).to_owned(), level)),
+    });
     let rows = asked.map(|(name, level)| {
         let known = LEVELS.iter().find(|(_, of)| of == level);
         DescribeConfigsResourceResult::default()
-            .with_name(text(name))
+            .with_name(text(&name))
             .with_value(Some(text(known.map_or("OFF", |(word, _)| word))))
             .with_config_source(SOURCE)
     });
@@ -66,21 +72,22 @@ fn alter_one(
     if received != at.0 {
         return Err(RequestFault::OtherNode { expected: at, received }.into());
     }
+    let levels = loggers.map(Loggers::levels).unwrap_or_default();
     let mut changes = Vec::with_capacity(operations.len());
     for (edit, operation) in ask.edits.iter().zip(operations) {
         if matches!(operation, Operation::Append | Operation::Subtract) {
             return Err(RequestFault::LoggerOperation(operation.name()).into());
         }
         let name = edit.key.as_str();
-        if !loggers.is_some_and(|loggers| loggers.exists(name)) {
+        let Some(module) = levels.keys().find(|module| is_name_of(name, module)) else {
             return Err(ConfigFault::NoLogger(name.to_owned()).into());
-        }
+        };
         let level = match (operation, &edit.value) {
             (Operation::Set, Some(word)) => Some(level(name, word)?),
             _ if name == ROOT => return Err(RequestFault::RootLogger.into()),
             _ => None,
         };
-        changes.push((name, level));
+        changes.push((module.as_str(), level));
     }
     for (name, level) in changes.into_iter().filter(|_| !validate_only) {
         if let Some(loggers) = loggers {
@@ -90,6 +97,14 @@ fn alter_one(
         tracing::warn!(logger = name, level, "log level changed");
     }
     Ok(())
+}
+
+fn dotted(module: &str) -> String {
+    module.replace("::", ".")
+}
+
+fn is_name_of(name: &str, module: &str) -> bool {
+    name == module || name.split('.').eq(module.split("::"))
 }
 
 fn level(logger: &str, word: &str) -> Result<Level, ConfigFault> {
@@ -150,5 +165,17 @@ mod tests {
         let asked = [edits("1", &[("root", SET, Some("TRACE"))])];
         assert!(alter(Some(&loggers), BrokerId(1), &asked, true)[0].outcome.is_ok());
         assert_eq!(loggers.levels()[ROOT], Level::INFO);
+    }
+
+    #[test]
+    fn every_logger_can_be_changed_under_a_name_that_kafka_configs_allows() {
+        let loggers = Loggers::alone("info,openraft::core::sm=warn");
+        for row in describe(Some(&loggers), &[]) {
+            let name = row.name.as_str();
+            assert!(name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c)), "{name}");
+            let asked = [edits("1", &[(name, SET, Some("TRACE"))])];
+            assert!(alter(Some(&loggers), BrokerId(1), &asked, false)[0].outcome.is_ok());
+            assert_eq!(loggers.levels()[&name.replace('.', "::")], Level::TRACE);
+        }
     }
 }

@@ -42,18 +42,16 @@ pub struct Run {
 
 /// What the command line is read in.
 pub struct Surroundings {
-    pub variables: Vec<(String, String)>,
+    pub variables: Vec<(OsString, OsString)>,
     pub files: Files,
     /// A path that does not exist, for `--ephemeral`.
     pub ephemeral_dir: String,
 }
 
 impl Surroundings {
-    /// The process's own. Variables that are not UTF-8 are none of ours.
+    /// The process's own.
     pub fn of_process(files: Files, random: &Random) -> Self {
-        let variables = std::env::vars_os()
-            .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-            .collect();
+        let variables = std::env::vars_os().collect();
         let name = format!("ottla-{:016x}", random.next_u64());
         let ephemeral_dir = std::env::temp_dir().join(name).to_string_lossy().into_owned();
         Self { variables, files, ephemeral_dir }
@@ -76,17 +74,27 @@ pub fn parse(
         }
         arguments::Asked::Show(text) => return Ok(Command::Show(text)),
     };
+    let (mut variables, mut unreadable) = (Vec::new(), Vec::new());
+    for (name, value) in &around.variables {
+        let name = name.to_string_lossy().into_owned();
+        match value.to_str() {
+            Some(value) => variables.push((name, value.to_owned())),
+            None if config::property_of_variable(&name).is_some() => unreadable.push(name),
+            None => {}
+        }
+    }
     let mut sources = Sources {
         file: None,
-        variables: around.variables.clone(),
+        variables,
         arguments: arguments.settings(),
         port: arguments.port,
         files: around.files.clone(),
     };
     if let Some(path) = &arguments.config {
-        let bytes = around.files.read(path.as_ref()).map_err(|error| {
-            Failure::failed(format!("cannot read the configuration: {error}")).at(path)
-        })?;
+        let bytes =
+            around.files.read_bounded(path.as_ref(), Sources::FILE_BYTES_MAX).map_err(|error| {
+                Failure::failed(format!("cannot read the configuration: {error}")).at(path)
+            })?;
         sources.file = Some((path.clone(), bytes));
     }
     if arguments.ephemeral {
@@ -94,6 +102,7 @@ pub fn parse(
         sources.arguments.push(("--ephemeral".to_owned(), "log.dirs".to_owned(), dir));
     }
     let (config, notices) = config::load(&sources)?;
+    let notices = Notices { unreadable, ..notices };
     let (topics, is_ephemeral) = (arguments.topic, arguments.ephemeral);
     Ok(Command::Run(Box::new(Run { config, notices, topics, is_ephemeral })))
 }

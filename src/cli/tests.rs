@@ -4,7 +4,7 @@ use super::*;
 
 fn around(variables: &[(&str, &str)]) -> Surroundings {
     Surroundings {
-        variables: variables.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned())).collect(),
+        variables: variables.iter().map(|(n, v)| (n.into(), v.into())).collect(),
         files: Files::Real,
         ephemeral_dir: "/tmp/ottla-1".to_owned(),
     }
@@ -153,4 +153,26 @@ fn a_wrong_line_of_the_file_is_named() {
     let told = failure(&format!("--config {}", path.display()));
     let told = told.replace(&dir.path().display().to_string(), "DIR");
     insta::assert_snapshot!("wrong_file", told);
+}
+
+#[test]
+fn a_configuration_without_an_end_is_refused() {
+    let provider = "--set config.providers=p --set config.providers.p.class=org.apache.kafka.common.config.provider";
+    for line in [
+        "--config /dev/zero".to_owned(),
+        format!("{provider}.FileConfigProvider --set broker.rack=${{p:/dev/zero:rack}}"),
+        format!("{provider}.DirectoryConfigProvider --set broker.rack=${{p:/dev:zero}}"),
+    ] {
+        assert!(failure(&line).contains("it is larger than"), "{line}");
+    }
+}
+
+#[test]
+fn a_variable_of_ours_that_is_not_utf8_is_named() {
+    use std::os::unix::ffi::OsStringExt;
+    let latin1 = |name: &str| (name.into(), OsString::from_vec(b"/m\xfcll".to_vec()));
+    let variables = ["KAFKA_LOG_DIRS", "HOME"].map(latin1).to_vec();
+    let command = parse_line("", &Surroundings { variables, ..around(&[]) });
+    let Ok(Command::Run(run)) = command else { panic!("it starts") };
+    assert_eq!(run.notices.unreadable, ["KAFKA_LOG_DIRS"]);
 }

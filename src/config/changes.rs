@@ -12,12 +12,22 @@ const THREADS: &[&str] = &[
     "num.io.threads",
     "num.recovery.threads.per.data.dir",
     "num.replica.fetchers",
+    "remote.log.manager.copier.thread.pool.size",
+    "remote.log.manager.expiration.thread.pool.size",
+    "remote.log.manager.follower.thread.pool.size",
+    "remote.log.reader.threads",
 ];
 
 /// # Errors
 /// [`ConfigError::Rule`] for the first step that is not allowed.
 pub(super) fn check(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), ConfigError> {
-    let checks = [check_each_listener, check_threads, check_advertised];
+    if after.listeners.controller.is_empty() && !before.listeners.controller.is_empty() {
+        return Err(ConfigError::rule(
+            "requirement failed: controller.listener.names must contain at least one value \
+             appearing in the 'listeners' configuration when running the KRaft controller role",
+        ));
+    }
+    let checks = [check_each_listener, check_threads, check_advertised, check_local_retention];
     checks.iter().try_for_each(|check| check(before, after)).map_err(|reason| {
         ConfigError::rule(format!(
             "Invalid value org.apache.kafka.common.config.ConfigException: {reason} for \
@@ -80,4 +90,36 @@ fn check_advertised(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), S
         advertised.join(", "),
         all.join(", ")
     ))
+}
+
+/// Kafka checks the limits of tiered storage at each change of the topics' defaults, also where
+/// tiered storage is off.
+fn check_local_retention(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), String> {
+    const AS_RETENTION: i64 = -2;
+    let topic = &after.topic_defaults;
+    if *topic == before.topic_defaults {
+        return Ok(());
+    }
+    for (unit, total, local, lag) in [
+        ("ms", topic.retention_ms, topic.local_retention_ms, topic.remote_copy_lag_ms),
+        ("bytes", topic.retention_bytes, topic.local_retention_bytes, topic.remote_copy_lag_bytes),
+    ] {
+        let (total_key, local_key) =
+            (format!("log.retention.{unit}"), format!("log.local.retention.{unit}"));
+        let local = if local == AS_RETENTION { total } else { local };
+        let (key, value, rule) = if total >= 0 && local == -1 {
+            (local_key, local, format!("be -1 as {total_key} value is set as {total}."))
+        } else if total >= 0 && local > total {
+            (local_key, local, format!("be more than {total_key} property value: {total}"))
+        } else if local >= 0 && lag > local {
+            let rule = format!("exceed {local_key} (effective value: {local})");
+            (format!("log.remote.copy.lag.{unit}"), lag, rule)
+        } else {
+            continue;
+        };
+        return Err(format!(
+            "Invalid value {value} for configuration {key}: Value must not {rule}"
+        ));
+    }
+    Ok(())
 }

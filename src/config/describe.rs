@@ -195,7 +195,7 @@ impl BrokerConfig {
         // A prefixed key has no default: the plain one's follows.
         let default = |name: &str| {
             let key = known::broker_key(name).filter(|key| key.name == name)?;
-            key.default_text().map(str::to_owned)
+            key.default_text().filter(|_| !known::THROTTLE_KEYS.contains(&name)).map(str::to_owned)
         };
         let mut add = |source: ConfigSource, values: &dyn Fn(&str) -> Option<String>| {
             for name in &chain {

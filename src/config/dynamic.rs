@@ -2,7 +2,7 @@
 
 use super::Values;
 use super::error::ConfigError;
-use super::key::{Dynamic, Key};
+use super::key::{Dynamic, Honour, Key, Parsed};
 use super::known;
 use super::providers::PROVIDERS;
 use super::rules::NO_CLEANER_THREAD;
@@ -36,51 +36,90 @@ pub(super) fn check(level: Level, values: &Values) -> Result<(), ConfigError> {
             names => Err(ConfigError::rule(format!("{because}: [{}]", names.join(", ")))),
         }
     };
-    refuse("Cannot update these configs dynamically", &|_, key| key.dynamic == Dynamic::ReadOnly)?;
+    refuse("Cannot update these configs dynamically", &|name, key| {
+        name == key.name && !key.is_dynamic()
+    })?;
     refuse(
         "These security configs can be dynamically updated only per-listener using the listener \
          prefix",
-        &|name, _| name.starts_with("ssl."),
+        &|name, _| {
+            ["ssl.key.", "ssl.keystore.", "ssl.truststore."].iter().any(|it| name.starts_with(it))
+        },
     )?;
     refuse(
         "Config providers can be set only at the start, since any client could read the broker's \
          files through them",
         &|name, _| name == PROVIDERS,
     )?;
-    for (_, value, key) in known() {
+    for (name, value, key) in known() {
         key.parse(value)?;
+        if let Honour::Refused(reason) = key.honour
+            && Some(value.trim()) != key.default_text()
+        {
+            return Err(ConfigError::value(name, value, reason));
+        }
     }
-    if level == Level::Broker {
+    let per_broker: Vec<_> =
+        values.keys().map(String::as_str).filter(|name| is_per_broker(name)).collect();
+    if level == Level::Broker || per_broker.is_empty() {
         return Ok(());
     }
-    let is_for_all_listeners =
-        |key: &Key| known::LISTENER_KEYS.contains(&key.name) || key.name == "num.network.threads";
-    refuse(
-        "Cannot update these configs at default cluster level, broker id must be specified",
-        &|name, key| {
-            key.dynamic == Dynamic::PerBroker || (name != key.name && !is_for_all_listeners(key))
-        },
-    )
+    Err(ConfigError::rule(format!(
+        "Cannot update these configs at default cluster level, broker id must be specified: [{}]",
+        per_broker.join(", ")
+    )))
+}
+
+fn is_per_broker(name: &str) -> bool {
+    match known::without_listener(name) {
+        plain if plain != name => {
+            !known::LISTENER_KEYS.contains(&plain) && plain != "num.network.threads"
+        }
+        _ => known::broker_key(name).is_some_and(|key| key.dynamic == Dynamic::PerBroker),
+    }
+}
+
+/// Kafka reads a list with a repeated entry, but does not let a broker be given one while it runs.
+pub(super) fn check_duplicates(before: &Values, after: &Values) -> Result<(), ConfigError> {
+    for (name, text) in after.iter().filter(|(name, text)| before.get(*name) != Some(*text)) {
+        if let Some(key) = known::broker_key(name)
+            && let Parsed::List(distinct) = key.parse(text)?
+            && (1..text.split(',').count()).contains(&distinct.len())
+        {
+            let reason = format!("Configuration '{}' values must not be duplicated.", key.name);
+            return Err(ConfigError::rule(reason));
+        }
+    }
+    Ok(())
 }
 
 impl Level {
-    /// Checks a value by itself.
+    /// Checks a stored value by itself.
     ///
     /// # Errors
     /// [`ConfigError`] with Kafka's text.
     pub fn check_one(self, name: &str, value: &str) -> Result<(), ConfigError> {
+        // An earlier release stored such limits. Nobody could connect to take one back.
+        if known::LISTENER_KEYS.contains(&known::without_listener(name))
+            && value.trim().parse() == Ok(0)
+        {
+            return Err(ConfigError::value(name, value, "Value must be at least 1"));
+        }
         check(self, &Values::from([(name.to_owned(), value.to_owned())]))
     }
 }
 
 /// A rule between keys as a dynamic change is told of it.
 pub(super) fn requirement(error: ConfigError) -> ConfigError {
+    // Kafka's messages that begin like this have no other words before them.
+    let bare = ["group.", "Error ", "max.connections.per.ip.overrides"];
     match error {
         ConfigError::Rule { reason, hint } if reason == NO_CLEANER_THREAD => {
             ConfigError::Rule { reason: "/ by zero".to_owned(), hint }
         }
-        // Kafka's rules for groups have no such words before them.
-        ConfigError::Rule { reason, hint } if !reason.starts_with("group.") => {
+        ConfigError::Rule { reason, hint }
+            if !bare.iter().any(|start| reason.starts_with(start)) =>
+        {
             ConfigError::Rule { reason: format!("requirement failed: {reason}"), hint }
         }
         other => other,

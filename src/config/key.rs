@@ -1,6 +1,8 @@
 //! One row of a config table, and Kafka's rules for the text of a value.
 //! Messages are Kafka's (`ConfigDef`): clients and tests look at them.
 
+use std::collections::BTreeSet;
+
 use super::duration;
 use super::error::ConfigError;
 
@@ -180,13 +182,20 @@ impl Key {
             Kind::Short => number(i16::MIN.into(), i16::MAX.into()),
             Kind::Int => number(i32::MIN.into(), i32::MAX.into()),
             Kind::Long => number(i64::MIN, i64::MAX),
-            Kind::Double => match text.parse() {
-                Ok(value) => Ok(Parsed::Double(value)),
-                Err(_) => Err("Not a number of type DOUBLE".to_owned()),
+            Kind::Double => match parse_java_double(text) {
+                Some(value) => Ok(Parsed::Double(value)),
+                None => Err("Not a number of type DOUBLE".to_owned()),
             },
             Kind::String | Kind::Class | Kind::Password => Ok(Parsed::Text(text.to_owned())),
             Kind::List if text.is_empty() => Ok(Parsed::List(Vec::new())),
-            Kind::List => Ok(Parsed::List(text.split(',').map(|s| s.trim().to_owned()).collect())),
+            Kind::List => {
+                // Kafka takes an entry that is named twice for one, in all lists but this kind.
+                let (may_repeat, mut seen) =
+                    (self.valid == Valid::ThrottledReplicas, BTreeSet::new());
+                let items =
+                    text.split(',').map(str::trim).filter(|item| may_repeat || seen.insert(*item));
+                Ok(Parsed::List(items.map(str::to_owned).collect()))
+            }
         }
     }
 
@@ -239,7 +248,7 @@ impl Key {
         let is_pair = |item: &String| {
             item.split_once(':').is_some_and(|(left, right)| is_number(left) && is_number(right))
         };
-        if items.iter().all(is_pair) || matches!(items, [only] if only == "*") {
+        if items.iter().all(|item| item.is_empty() || is_pair(item)) || items.concat() == "*" {
             return Ok(());
         }
         let name = self.name;
@@ -306,6 +315,15 @@ impl Parsed {
             Self::List(items) => items.join(","),
         }
     }
+}
+
+/// Java allows a letter for the type behind the digits, and has one spelling for each special value.
+fn parse_java_double(text: &str) -> Option<f64> {
+    if text.ends_with("NaN") || text.ends_with("Infinity") {
+        return text.parse().ok();
+    }
+    let number = text.strip_suffix(['d', 'D', 'f', 'F']).unwrap_or(text);
+    number.parse().ok().filter(|_| number.contains(|c: char| c.is_ascii_digit()))
 }
 
 /// A double as Java prints it: plain from 0.001 up to 10 000 000, with an exponent elsewhere, and

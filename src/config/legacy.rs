@@ -4,7 +4,7 @@
 //! `KAFKA_CFG_*` nor providers. A node that it started from such settings has its data in another
 //! directory, or under another id, than they say. Read correctly, they would start an empty node.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::broker::LogKeys;
 use super::load::Sources;
@@ -32,11 +32,23 @@ pub(super) const IDENTITY_KEYS: &[&str] = &[
 pub(super) fn keep_identity(statics: &mut Statics, sources: &Sources) -> Vec<&'static str> {
     let legacy = legacy_reading(sources);
     let keys = IDENTITY_KEYS.iter().copied();
-    let differing: Vec<_> = keys.filter(|key| legacy.text(key) != statics.text(key)).collect();
+    let mut differing: Vec<_> = keys.filter(|key| legacy.text(key) != statics.text(key)).collect();
     if differing.is_empty() || !names_a_node(&legacy, sources) || names_a_node(statics, sources) {
         return Vec::new();
     }
+    // A node of its own is never left for another one, also when one of its disks is new or missing.
+    if let Some(own) = metadata_log(statics, sources)
+        && Some(own) != metadata_log(&legacy, sources)
+    {
+        return Vec::new();
+    }
     differing.iter().for_each(|key| statics.copy_from(&legacy, key));
+    // It names the directories as they were meant, and would stop the start.
+    let cordons = "cordoned.log.dirs";
+    if differing.iter().any(|key| key.starts_with("log.dir")) && statics.has(cordons) {
+        statics.copy_from(&Statics::default(), cordons);
+        differing.push(cordons);
+    }
     differing
 }
 
@@ -66,9 +78,7 @@ fn legacy_reading(sources: &Sources) -> Statics {
 
 /// Whether Ottla has run on the directories that these settings name, with the ids that they name.
 pub(super) fn names_a_node(statics: &Statics, sources: &Sources) -> bool {
-    let mut identity = Statics::default();
-    IDENTITY_KEYS.iter().for_each(|key| identity.copy_from(statics, key));
-    identity.fill_from_house();
+    let identity = identity(statics);
     let Ok(log) = LogKeys::read(&identity) else { return false };
     let setting = |key: &str| identity.text(key).map(str::trim);
     let is_its_own = |dir: &String| {
@@ -82,7 +92,22 @@ pub(super) fn names_a_node(statics: &Statics, sources: &Sources) -> bool {
             _ => true,
         })
     };
-    let dirs = log.directories();
-    let metadata = Path::new(setting("metadata.log.dir").unwrap_or(&dirs[0]));
-    sources.files.exists(&metadata.join(METADATA_DIR_NAME)) && dirs.iter().all(is_its_own)
+    metadata_log(statics, sources).is_some() && log.directories().iter().all(is_its_own)
+}
+
+/// The directory of the metadata log that these settings name, if it exists.
+fn metadata_log(statics: &Statics, sources: &Sources) -> Option<PathBuf> {
+    let identity = identity(statics);
+    let log = LogKeys::read(&identity).ok()?;
+    let parent = identity.text("metadata.log.dir").unwrap_or(&log.directories()[0]).trim();
+    let dir = Path::new(parent).join(METADATA_DIR_NAME);
+    // One directory may be written as `data` in one reading and with its whole path in the other.
+    sources.files.exists(&dir).then(|| std::path::absolute(&dir).unwrap_or(dir))
+}
+
+fn identity(statics: &Statics) -> Statics {
+    let mut identity = Statics::default();
+    IDENTITY_KEYS.iter().for_each(|key| identity.copy_from(statics, key));
+    identity.fill_from_house();
+    identity
 }

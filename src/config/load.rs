@@ -34,6 +34,9 @@ impl Default for Sources {
 }
 
 impl Sources {
+    /// No file of settings is this large, so one that is was named by mistake.
+    pub const FILE_BYTES_MAX: u64 = 4 << 20;
+
     fn statics(&self) -> Result<Statics, ConfigError> {
         let mut statics = Statics::default();
         if let Some((path, bytes)) = &self.file {

@@ -12,6 +12,8 @@ pub struct Notices {
     pub without_effect: BTreeMap<&'static str, Vec<String>>,
     /// Keys that nobody knows, with the nearest known name.
     pub unknown: Vec<(String, Option<&'static str>)>,
+    /// Environment variables whose value is not UTF-8.
+    pub unreadable: Vec<String>,
     /// Keys with a variable that its provider does not have.
     pub unresolved: Vec<String>,
     /// Keys that are read as an earlier release read them, since the node's data is there.
@@ -46,6 +48,10 @@ impl Notices {
             });
             let names = names.collect::<Vec<_>>().join(", ");
             tracing::warn!(names, "unknown settings");
+        }
+        if !self.unreadable.is_empty() {
+            let names = self.unreadable.join(", ");
+            tracing::warn!(names, "environment variables that are not UTF-8 count as not set");
         }
         if !self.unresolved.is_empty() {
             let names = self.unresolved.join(", ");

@@ -14,12 +14,11 @@ pub fn parse(text: &str) -> Vec<Line> {
         if logical.is_empty() || logical.starts_with(['#', '!']) {
             continue;
         }
-        while ends_in_continuation(&logical) {
+        let mut last = line;
+        while ends_in_continuation(last) {
             logical.pop();
-            match lines.next() {
-                Some((_, next)) => logical.push_str(next.trim_start_matches(is_blank)),
-                None => break,
-            }
+            last = lines.next().map_or("", |(_, next)| next.trim_start_matches(is_blank));
+            logical.push_str(last);
         }
         let (key, value) = split(&logical);
         settings.push((at + 1, unescape(key), unescape(value)));

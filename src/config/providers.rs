@@ -124,11 +124,13 @@ impl Provider {
             }
             Self::File(allowed) => {
                 let Some(file) = allowed.permit(path) else { return Ok(None) };
-                let bytes = sources.files.read(&file).map_err(|error| {
-                    ConfigError::rule(format!(
-                        "Could not read properties from file {path}: {error}"
-                    ))
-                })?;
+                let bytes = sources.files.read_bounded(&file, Sources::FILE_BYTES_MAX).map_err(
+                    |error| {
+                        ConfigError::rule(format!(
+                            "Could not read properties from file {path}: {error}"
+                        ))
+                    },
+                )?;
                 let settings = properties::parse(&encoding::decode(path, &bytes)?);
                 Ok(settings
                     .into_iter()
@@ -140,7 +142,7 @@ impl Provider {
                 let dir = allowed.permit(path).filter(|_| !key.contains('/'));
                 let Some(file) = dir.map(|dir| dir.join(key)) else { return Ok(None) };
                 let shown = file.display().to_string();
-                match sources.files.read(&file) {
+                match sources.files.read_bounded(&file, Sources::FILE_BYTES_MAX) {
                     Ok(bytes) => encoding::decode(&shown, &bytes).map(Some),
                     Err(error)
                         if [NotFound, NotADirectory, IsADirectory].contains(&error.kind()) =>

@@ -13,26 +13,21 @@ pub(super) fn check(
 ) -> Result<(), ConfigError> {
     check_identity(config, is_set)?;
     check_logs(config)?;
-    let network = &config.network;
-    let request = i64::from(network.socket_request_max_bytes);
-    if network.queued_max_request_bytes > 0 && network.queued_max_request_bytes < request {
-        return rule(
-            "queued.max.request.bytes must be larger or equal to socket.request.max.bytes",
-        );
-    }
+    check_network(config)?;
+    check_timeouts(config)?;
     check_groups(config)?;
-    let overrides = network.connection_overrides()?;
-    if network.max_connections_per_ip == 0 && overrides.is_empty() {
-        return rule(
-            "max.connections.per.ip can be set to zero only if max.connections.per.ip.overrides \
-             property is set.",
-        );
+    for name in
+        ["offsets.topic.compression.codec", "share.coordinator.state.topic.compression.codec"]
+    {
+        if let Some(codec) = config.number(name).filter(|codec| !(0..=4).contains(codec)) {
+            return rule(&format!("Unknown compression type id: {codec} ({name})"));
+        }
     }
-    let codec = config.group.offsets_topic_compression_codec;
-    if !(0..=4).contains(&codec) {
-        return rule(&format!(
-            "Unknown compression type id: {codec} (offsets.topic.compression.codec)"
-        ));
+    // These are sent to clients and stored in records, whose strings have a length of 16 bits.
+    for name in ["broker.rack", "listeners", "advertised.listeners", "ottla.cluster.id"] {
+        if config.text_of(name).is_some_and(|text| i16::try_from(text.len()).is_err()) {
+            return rule(&format!("{name} must not be longer than {} bytes", i16::MAX));
+        }
     }
     if let Some(id) = &config.ottla.cluster_id
         && (id.is_empty() || !id.bytes().all(|byte| byte.is_ascii_graphic()))
@@ -40,6 +35,54 @@ pub(super) fn check(
         return Err(ConfigError::value("ottla.cluster.id", id, "Not a cluster id"));
     }
     Ok(())
+}
+
+fn check_network(config: &BrokerConfig) -> Result<(), ConfigError> {
+    let network = &config.network;
+    let request = i64::from(network.socket_request_max_bytes);
+    if network.queued_max_request_bytes > 0 && network.queued_max_request_bytes < request {
+        return rule(
+            "queued.max.request.bytes must be larger or equal to socket.request.max.bytes",
+        );
+    }
+    let overrides = network.connection_overrides()?;
+    if network.max_connections_per_ip == 0 && overrides.is_empty() {
+        return rule(
+            "max.connections.per.ip can be set to zero only if max.connections.per.ip.overrides \
+             property is set.",
+        );
+    }
+    let is_of_host = |c: char| c.is_ascii_alphanumeric() || "-%._:[]".contains(c);
+    match overrides.iter().find(|(host, _)| !host.chars().all(is_of_host)) {
+        Some((host, _)) => {
+            rule(&format!("max.connections.per.ip.overrides contains invalid addresses : {host}"))
+        }
+        None => Ok(()),
+    }
+}
+
+fn check_timeouts(config: &BrokerConfig) -> Result<(), ConfigError> {
+    let fetch_wait = config.number("replica.fetch.wait.max.ms");
+    if fetch_wait > config.number("replica.socket.timeout.ms") {
+        return rule(
+            "replica.socket.timeout.ms should always be at least replica.fetch.wait.max.ms to \
+             prevent unnecessary socket timeouts",
+        );
+    }
+    if fetch_wait > config.number("replica.lag.time.max.ms") {
+        return rule(
+            "replica.fetch.wait.max.ms should always be less than or equal to \
+             replica.lag.time.max.ms to prevent frequent changes in ISR",
+        );
+    }
+    let idle = config.network.connections_max_idle_ms;
+    match config.number("connection.failed.authentication.delay.ms") {
+        Some(delay) if (0..=delay).contains(&idle) => rule(&format!(
+            "connection.failed.authentication.delay.ms={delay} should always be less than \
+             connections.max.idle.ms={idle} to prevent failed authentication responses from timing out"
+        )),
+        _ => Ok(()),
+    }
 }
 
 fn check_identity(config: &BrokerConfig, is_set: &dyn Fn(&str) -> bool) -> Result<(), ConfigError> {
@@ -125,7 +168,11 @@ fn check_logs(config: &BrokerConfig) -> Result<(), ConfigError> {
     }
     // Kafka starts with it, and then refuses every change of every topic.
     if topic.flush_ms < 0 {
-        return rule("log.flush.interval.ms must be greater than or equal to 0");
+        let name = match config.log.flush_interval_ms {
+            Some(_) => "log.flush.interval.ms",
+            None => "log.flush.scheduler.interval.ms",
+        };
+        return rule(&format!("{name} must be greater than or equal to 0"));
     }
     check_cordons(config)?;
     check_cleaner(config)

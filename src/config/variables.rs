@@ -22,12 +22,8 @@ const NOT_PROPERTIES: &[&str] = &[
 ];
 
 /// Keys whose type allows an empty value, although no node can work with one.
-const NEVER_EMPTY: &[&str] = &[
-    "group.consumer.assignors",
-    "inter.broker.listener.name",
-    "listener.security.protocol.map",
-    "metadata.log.dir",
-];
+const NEVER_EMPTY: &[&str] =
+    &["inter.broker.listener.name", "listener.security.protocol.map", "metadata.log.dir"];
 
 /// The property that an environment variable sets: `KAFKA_` or `KAFKA_CFG_` taken off, lower case,
 /// `___` is `-`, `__` is `_`, `_` is `.`.

@@ -306,9 +306,9 @@ fn not_a_list(resource: &ConfigResource, edit: &ConfigEdit, operation: Operation
 }
 
 /// The list `now` with the entries of `given` added where missing, or taken away. Entries are
-/// compared as written, spaces included, and trailing empty ones are lost, as in Kafka.
+/// compared as written, spaces included, and empty ones are lost, as in Kafka.
 fn edited(now: &str, given: &str, operation: Operation) -> String {
-    let mut entries = if now.is_empty() { Vec::new() } else { split(now) };
+    let mut entries: Vec<_> = now.split(',').filter(|entry| !entry.is_empty()).collect();
     for entry in split(given) {
         match operation {
             Operation::Subtract => entries.retain(|it| *it != entry),

@@ -144,7 +144,8 @@ impl ConfigRules for KafkaRules {
     }
 
     fn min_insync_replicas(&self, image: &Image, own: Option<&Configs>) -> usize {
-        let set = self.value(image, own, "min.insync.replicas").and_then(|text| text.parse().ok());
+        let set =
+            self.value(image, own, "min.insync.replicas").and_then(|text| text.trim().parse().ok());
         set.unwrap_or_else(|| self.config.topic_defaults.min_insync_replicas.max(1) as usize)
     }
 

@@ -43,9 +43,9 @@ impl World {
 
 /// Which config keys and values are right, and what holds where nothing is set.
 pub trait ConfigRules: Send + Sync + 'static {
-    /// For a key of type LIST: the value that holds where the resource sets none (dynamic
-    /// values of brokers aside, as Kafka does it); `None` when the key has another type or is
-    /// unknown.
+    /// For a key of type LIST: the static value that holds where the resource sets none; `None`
+    /// when the key has another type or is unknown. Kafka takes its built-in default instead, by
+    /// which an APPEND can turn deletion on for a topic that was only compacted.
     fn list_default(&self, kind: ConfigKind, key: &str) -> Option<String>;
 
     /// Judges the settings that `resource` would have.

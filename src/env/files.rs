@@ -3,7 +3,7 @@
 
 use std::convert::Infallible;
 use std::fs;
-use std::io::{self, IoSlice};
+use std::io::{self, IoSlice, Read};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -80,6 +80,25 @@ impl Files {
         let Self::Sim(_) = self else { return fs::read(path) };
         let (file, mut content) = (self.open(path, OpenMode::Read)?, Vec::new());
         file.read_append(&mut content, 0, file.size_bytes()? as usize)?;
+        Ok(content)
+    }
+
+    /// The whole content of a file that somebody has named, and which may be a pipe or have no end.
+    ///
+    /// # Errors
+    /// What the system says, or that there are more than `bytes_max` bytes.
+    pub fn read_bounded(&self, path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+        let mut content = Vec::new();
+        match self {
+            Self::Sim(_) => content = self.read(path)?,
+            Self::Real => {
+                _ = fs::File::open(path)?.take(bytes_max + 1).read_to_end(&mut content)?
+            }
+        }
+        if content.len() as u64 > bytes_max {
+            let reason = format!("it is larger than {bytes_max} bytes");
+            return Err(io::Error::new(io::ErrorKind::FileTooLarge, reason));
+        }
         Ok(content)
     }
 

@@ -14,6 +14,10 @@ use crate::env::descriptors;
 const ALWAYS: usize = 64;
 /// A flush syncs 32 files at once; the cleaner, a move and the checkpoints need one or two each.
 const OF_DIR: usize = 40;
+/// So many listeners are part of [`ALWAYS`]; more are taken from the share of connections.
+const LISTENERS_RESERVED: usize = 4;
+/// A socket for each family of addresses, each with a connection that waits to be let in.
+const OF_LISTENER: usize = 4;
 /// With fewer to share between clients and segments the node would do little but wait.
 const SHARED_MIN: usize = 24;
 
@@ -25,10 +29,23 @@ pub fn segments_max(dirs: usize) -> usize {
     (shared(limit(), dirs) / 4 / dirs.max(1)).max(1)
 }
 
-/// Connections that fit beside `dirs` log directories.
-pub fn connections_max(dirs: usize) -> usize {
-    let shared = shared(limit(), dirs);
-    shared - shared / 4
+/// Connections that fit beside `dirs` log directories and the configured number of `listeners`.
+pub fn connections_max(dirs: usize, listeners: usize) -> usize {
+    connections_within(shared(limit(), dirs), listeners)
+}
+
+/// The number of open listeners at which no further one is added.
+pub fn listeners_max(dirs: usize) -> usize {
+    listeners_within(shared(limit(), dirs))
+}
+
+fn connections_within(shared: usize, listeners: usize) -> usize {
+    let further = listeners.min(listeners_within(shared)).saturating_sub(LISTENERS_RESERVED);
+    shared - shared / 4 - further * OF_LISTENER
+}
+
+fn listeners_within(shared: usize) -> usize {
+    LISTENERS_RESERVED + shared / 8 / OF_LISTENER
 }
 
 /// Why the process cannot work with the descriptors that the system allows it, if that is so.
@@ -63,10 +80,20 @@ mod tests {
                     continue;
                 }
                 let shared = shared(limit, dirs);
-                let (segments, connections) = (shared / 4 / dirs * dirs, shared - shared / 4);
+                let (segments, connections) =
+                    (shared / 4 / dirs * dirs, connections_within(shared, 2));
                 assert!(segments + connections + reserve(dirs) <= limit, "{limit}, {dirs}");
                 assert!(segments >= dirs.min(6) && connections >= 18, "{limit}, {dirs}");
             }
+        }
+    }
+
+    #[test]
+    fn listeners_take_a_small_part_of_the_connections_however_many_are_asked_for() {
+        for shared in [SHARED_MIN, 152, 920, 20_000] {
+            let (usual, left) = (connections_within(shared, 2), connections_within(shared, 5_000));
+            let of_listeners = (listeners_within(shared) - LISTENERS_RESERVED) * OF_LISTENER;
+            assert!(left + of_listeners <= usual && left > usual * 3 / 4, "{shared}");
         }
     }
 }

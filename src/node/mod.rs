@@ -131,9 +131,10 @@ impl Node {
         let frames = RequestMemory::new(config.network.queued_max_request_bytes);
         gauges::register(&broker, frames.clone(), draining.clone());
         cordon::start(&broker).await;
-        let ports = Ports::open(taken, &broker, frames, port_changes)?;
+        let ports = Ports::open(taken, &broker, frames)?;
         let http = http_port.map(|port| port.open((&config, &env), &metrics, &draining));
         let (http, http_address) = http.transpose()?.unzip();
+        ports.open_dynamic(port_changes);
         let ready_line = ready_line(&broker, &told.to_clients, http_address, &config);
         let ephemeral = is_ephemeral.then(|| PathBuf::from(&config.log.directories()[0]));
         Ok(Self { env, broker, metadata, ports, http, draining, ready_line, ephemeral })
@@ -282,17 +283,20 @@ fn session_slots(config: &BrokerConfig) -> usize {
 fn intervals(config: &BrokerConfig) -> Intervals {
     let millis = |ms: i64| Duration::from_millis(ms.max(1) as u64);
     let flush = config.log.flush_scheduler_interval_ms;
-    // All three checkpoints are written together.
-    let checkpoints = config.topics.replica_high_watermark_checkpoint_interval_ms;
-    let checkpoints = checkpoints
-        .min(i64::from(config.log.flush_offset_checkpoint_interval_ms))
-        .min(i64::from(config.log.flush_start_offset_checkpoint_interval_ms));
+    // Kafka does not repeat a task whose interval is not positive. All three checkpoints are written
+    // together, and with them missing logs are made, so that this task goes on in any case.
+    let checkpoints = [
+        config.topics.replica_high_watermark_checkpoint_interval_ms,
+        config.log.flush_offset_checkpoint_interval_ms.into(),
+        config.log.flush_start_offset_checkpoint_interval_ms.into(),
+    ];
+    let checkpoints = checkpoints.into_iter().filter(|ms| *ms > 0).min().unwrap_or(60_000);
     Intervals {
         initial_delay: millis(config.log.initial_task_delay_ms),
         retention: millis(config.log.retention_check_interval_ms),
         checkpoints: millis(checkpoints),
         producers: millis(i64::from(config.log.producer_id_expiration_check_interval_ms)),
-        flush: (flush < i64::MAX).then(|| millis(flush)),
+        flush: (1..i64::MAX).contains(&flush).then(|| millis(flush)),
     }
 }
 

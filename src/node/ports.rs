@@ -7,7 +7,7 @@ use tokio::task::JoinHandle;
 
 use super::error::NodeError;
 use super::listeners::{self, Taken};
-use super::settings;
+use super::{descriptors, settings};
 use crate::broker::{Broker, Dispatch};
 use crate::config::{BrokerConfig, EndPoint};
 use crate::net::{self, ConnectionQuotas, RequestMemory, Stop, WarnLimits};
@@ -41,12 +41,10 @@ struct OpenListener {
 impl Ports {
     /// Opens the ports: from here on a client that connects is served.
     /// - `taken`: the listeners of the static configuration.
-    /// - `changes`: notified when the listeners or limits of the live configuration have changed.
     pub fn open(
         taken: Vec<Taken>,
         broker: &Arc<Broker>,
         frames: RequestMemory,
-        changes: Arc<Notify>,
     ) -> Result<Arc<Self>, NodeError> {
         let config = broker.config.load_full();
         let ports = Arc::new(Self {
@@ -64,9 +62,15 @@ impl Ports {
                 ports.listen(listener, &config)?;
             }
         }
-        ports.open_added(&config);
-        broker.env.tasks.spawn_data(ports.clone().follow(changes));
         Ok(ports)
+    }
+
+    /// Opens the listeners of the dynamic configuration, now and as it changes. This comes after all
+    /// static ports are open, so that a stored listener cannot take one and stop every start.
+    /// - `changes`: notified when the listeners or limits of the live configuration have changed.
+    pub fn open_dynamic(self: &Arc<Self>, changes: Arc<Notify>) {
+        self.open_added(&self.broker.config.load_full());
+        self.broker.env.tasks.spawn_data(self.clone().follow(changes));
     }
 
     /// Ends all listeners. The result tells when their connections have ended too.
@@ -131,9 +135,18 @@ impl Ports {
     /// A listener that cannot be opened costs only itself: the setting is stored by now, and a node
     /// that stopped over it could not be reached to take it back.
     fn open_added(&self, config: &BrokerConfig) {
+        let most = descriptors::listeners_max(config.log.directories().len());
         for endpoint in &config.listeners.client {
             if self.listeners().iter().flatten().any(|open| open.endpoint.name == endpoint.name) {
                 continue;
+            }
+            if self.listeners().iter().flatten().count() >= most {
+                tracing::error!(
+                    listener = %endpoint,
+                    most,
+                    "this listener and those after it are not opened: `ulimit -n` allows no more"
+                );
+                return;
             }
             let taken = listeners::take_one(endpoint, config, &self.broker.env);
             match taken.and_then(|taken| self.listen(taken, config)) {

@@ -43,7 +43,10 @@ pub fn connections(config: &BrokerConfig, net: &Net) -> ConnectionLimits {
     };
     let listeners = &config.listeners;
     ConnectionLimits {
-        descriptors: descriptors::connections_max(config.log.directories().len()),
+        descriptors: descriptors::connections_max(
+            config.log.directories().len(),
+            listeners.client.len() + listeners.controller.len(),
+        ),
         broker: limit(
             [network.max_connections, network.max_connection_creation_rate].map(i64::from),
         ),

@@ -96,7 +96,7 @@ fn listeners_come_and_go_and_are_there_after_a_restart() {
 fn no_change_of_listeners_locks_clients_out() {
     on_node(&[PROTOCOLS], async |node| {
         let _in_use = node.env.net.bind("127.0.0.1:9094".parse().unwrap()).unwrap();
-        set(node, "listeners", "PLAINTEXT://:7,EXTRA://:9094").await.unwrap();
+        set(node, "listeners", "PLAINTEXT://:7,CONTROLLER://:8,EXTRA://:9094").await.unwrap();
         connect(node, 9092, Outcome::Served).await;
         connect(node, 9093, Outcome::Served).await;
         let refusal = set(node, "listeners", &listeners_with("")).await.unwrap_err();
@@ -256,6 +256,21 @@ fn a_log_is_synced_as_often_as_flush_ms_says() {
                 syncs += usize::from(is_synced.unwrap());
             }
             assert_eq!(syncs, expected, "{flush_ms}");
+        });
+    }
+}
+
+#[test]
+fn an_interval_that_is_not_positive_does_not_mean_all_the_time() {
+    for (key, value, checkpoint_seconds) in [
+        ("replica.high.watermark.checkpoint.interval.ms", "-1", 60),
+        ("log.flush.offset.checkpoint.interval.ms", "0", 5),
+        ("log.flush.start.offset.checkpoint.interval.ms", "0", 5),
+        ("log.flush.scheduler.interval.ms", "0", 5),
+    ] {
+        on_node(&[(key, value)], async |node| {
+            let every = super::intervals(&node.broker.config.load());
+            assert_eq!((every.checkpoints.as_secs(), every.flush), (checkpoint_seconds, None));
         });
     }
 }

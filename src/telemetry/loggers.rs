@@ -78,10 +78,6 @@ impl Loggers {
         names.map(|name| (name.clone(), level_of(&set, &name))).collect()
     }
 
-    pub fn exists(&self, name: &str) -> bool {
-        self.levels().contains_key(name)
-    }
-
     /// Sets the level of a logger; `None` gives it back to the one that it inherits from.
     pub fn change(&self, name: &str, level: Option<Level>) {
         let mut set = self.set();

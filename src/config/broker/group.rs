@@ -49,7 +49,7 @@ config_keys! {
         "classic,consumer,streams", SomeOf(&["consumer", "classic", "share", "streams"]);
         key "group.coordinator.rebalance.protocols", dynamic ReadOnly;
     /// Assignors that members may ask for, by name; the first is taken where none is asked for.
-    consumer_assignors: Vec<String> = "uniform,range", Any;
+    consumer_assignors: Vec<String> = "uniform,range", NotEmptyList;
         key "group.consumer.assignors", dynamic ReadOnly;
     /// How often members of a consumer group are told to send a heartbeat, in milliseconds.
     consumer_heartbeat_interval_ms: i32 = "5000", AtLeast(1);

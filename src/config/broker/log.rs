@@ -91,19 +91,6 @@ impl LogKeys {
         if self.cordoned_dirs == ["*"] { self.directories() } else { &self.cordoned_dirs }
     }
 
-    /// A directory named twice is one directory.
-    pub(in crate::config) fn drop_repeated(&mut self) {
-        let lists = std::iter::once(&mut self.dir).chain(&mut self.dirs);
-        for list in lists {
-            let mut seen = Vec::new();
-            list.retain(|dir| {
-                let is_new = !seen.contains(dir);
-                seen.push(dir.clone());
-                is_new
-            });
-        }
-    }
-
     pub(in crate::config) fn topic_flush_ms(&self) -> i64 {
         self.flush_interval_ms.unwrap_or(self.flush_scheduler_interval_ms)
     }

@@ -130,8 +130,7 @@ impl BrokerConfig {
 
     fn from_layers(layers: Layers) -> Result<Self, ConfigError> {
         let node = NodeKeys::read(&layers)?;
-        let mut log = LogKeys::read(&layers)?;
-        log.drop_repeated();
+        let log = LogKeys::read(&layers)?;
         let mut group = GroupKeys::read(&layers)?;
         group.name_assignors();
         let config = Self {
@@ -284,7 +283,8 @@ impl BrokerConfig {
     pub fn check_dynamic(&self, level: Level, values: &Values) -> Result<(), ConfigError> {
         dynamic::check(level, values)?;
         let mut layers = self.layers.clone();
-        *layers.of(level) = Arc::new(values.clone());
+        let before = std::mem::replace(layers.of(level), Arc::new(values.clone()));
+        dynamic::check_duplicates(&before, values)?;
         let after = Self::from_layers(layers).map_err(dynamic::requirement)?;
         changes::check(self, &after)
     }

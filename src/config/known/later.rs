@@ -15,7 +15,7 @@ other_keys! {
     "errors.deadletterqueue.topic.name.prefix": String = "dlq.", Any, ClusterWide;
     "group.share.assignment.interval.ms": Int = "1000", AtLeast(0), ClusterWide;
     "group.share.assignor.offload.enable": Boolean = "true", Any, ClusterWide, internal;
-    "group.share.assignors": List = "simple", Any, ReadOnly;
+    "group.share.assignors": List = "simple", NotEmptyList, ReadOnly;
     "group.share.delivery.count.limit": Int = "5", Between(2, 10), ReadOnly;
     "group.share.dlq.manager.class.name": String =
         "org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager", Any, ReadOnly, internal;
@@ -43,7 +43,7 @@ other_keys! {
     "group.streams.acceptable.recovery.lag": Long = "10000", AtLeast(0), ReadOnly, internal;
     "group.streams.assignment.interval.ms": Int = "1000", AtLeast(0), ClusterWide;
     "group.streams.assignor.offload.enable": Boolean = "true", Any, ClusterWide, internal;
-    "group.streams.assignors": List = "sticky", Any, ReadOnly;
+    "group.streams.assignors": List = "sticky", NotEmptyList, ReadOnly;
     "group.streams.heartbeat.interval.ms": Int = "5000", AtLeast(1), ReadOnly;
     "group.streams.initial.rebalance.delay.ms": Int = "3000", AtLeast(0), ReadOnly;
     "group.streams.max.assignment.interval.ms": Int = "15000", AtLeast(0), ReadOnly;

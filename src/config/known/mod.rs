@@ -63,6 +63,13 @@ other_keys! {
 /// Honoured keys that a listener may have a value of its own for, behind `listener.name.<name>.`.
 pub(super) const LISTENER_KEYS: [&str; 2] = ["max.connections", "max.connection.creation.rate"];
 
+/// The throttles, which Kafka has in a table of their own and describes without a default.
+pub(super) const THROTTLE_KEYS: [&str; 3] = [
+    "leader.replication.throttled.rate",
+    "follower.replication.throttled.rate",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
+];
+
 /// Settings of Kafka's own authorizer, which are no rows of its table.
 const OF_PLUGINS: &[&str] = &["super.users", "allow.everyone.if.no.acl.found"];
 

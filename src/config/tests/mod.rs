@@ -54,11 +54,7 @@ fn broker_keys_are_those_of_kafka_with_type_default_dynamic_mode_and_values() {
         Dynamic::PerBroker => "per-broker",
         Dynamic::ClusterWide => "cluster-wide",
     };
-    // Throttles are dynamic only: Kafka has them in a table of their own.
-    let throttles = ["throttled.rate", "io.max.bytes.per.second"];
-    let is_throttle = |key: &Key| {
-        key.name.contains("repl") && throttles.iter().any(|end| key.name.ends_with(end))
-    };
+    let is_throttle = |key: &Key| known::THROTTLE_KEYS.contains(&key.name);
     let own = broker_keys().filter(|key| !key.name.starts_with("ottla.") && !is_throttle(key));
     let mut own: Vec<_> = own.map(|key| (row_of(key), mode(key), valid_of(key))).collect();
     own.sort();

@@ -162,6 +162,7 @@ fn a_node_stays_on_the_data_that_a_misread_setting_gave_it() {
         (bytes(*b"log.dirs=/m\xfcll"), ("/m\u{fffd}ll", 1), ("/müll", 1)),
         (bytes("log.dirs=/\\uD83D\\uDE00"), ("/uD83DuDE00", 1), ("/\u{1f600}", 1)),
         (bytes("\u{feff}log.dirs=/a\nlog.dir=/b"), ("/b", 1), ("/a", 1)),
+        (bytes("\u{feff}log.dirs=/a\nlog.dir=/b\ncordoned.log.dirs=/a"), ("/b", 1), ("/a", 1)),
         (bytes("log.dirs=/a\n# id\rnode.id=7\r"), ("/a", 1), ("/a", 7)),
         (with_providers("log.dirs=/${env:MY_ZONE}"), ("/${env:MY_ZONE}", 1), ("/z", 1)),
         (Sources { variables, ..file("log.dirs=/a") }, ("/a", 1), ("/a", 0)),
@@ -177,5 +178,41 @@ fn a_node_stays_on_the_data_that_a_misread_setting_gave_it() {
             assert_eq!((&*config.log.directories()[0], config.node.node_id), expected);
             assert_eq!(notices.overruled.is_empty(), expected == meant);
         }
+    }
+}
+
+#[test]
+fn a_node_with_a_new_disk_or_a_wrong_id_is_not_left_for_another_one() {
+    for (dirs, id) in [("/own,/new", "1"), ("/own", "2")] {
+        let variables =
+            environment(&[("KAFKA_CFG_LOG_DIRS", dirs), ("KAFKA_CFG_NODE_ID", id)]).variables;
+        let sources = Sources { variables, ..file("log.dirs=/other") };
+        for dir in ["/own", "/other"] {
+            put(&sources, &format!("{dir}/meta.properties"), "node.id=1");
+            put(&sources, &format!("{dir}/{METADATA_DIR_NAME}/log"), "");
+        }
+        assert_eq!(load(&sources).unwrap().0.log.directories().join(","), dirs);
+    }
+}
+
+#[test]
+fn a_value_that_no_broker_can_run_with_is_refused_by_its_name() {
+    let long = "x".repeat(32_768);
+    for (name, value) in [
+        ("connections.max.idle.ms", "0"),
+        ("connections.max.idle.ms", "100"),
+        ("replica.socket.timeout.ms", "499"),
+        ("replica.lag.time.max.ms", "499"),
+        ("log.flush.scheduler.interval.ms", "-1"),
+        ("group.consumer.assignors", ""),
+        ("share.coordinator.state.topic.compression.codec", "5"),
+        ("max.connections.per.ip.overrides", "127.0.0.0/8:1"),
+        ("log.cleaner.io.max.bytes.per.second", "inf"),
+        ("log.cleaner.io.max.bytes.per.second", "nan"),
+        ("broker.rack", &long),
+        ("ottla.cluster.id", &long),
+        ("advertised.listeners", &format!("PLAINTEXT://{long}:1")),
+    ] {
+        assert!(refusal(&file(&format!("{name}={value}"))).contains(name), "{name}");
     }
 }

@@ -286,3 +286,53 @@ fn a_stored_value_of_brokers_that_does_not_fit_costs_itself_alone() {
         assert_eq!(config.topic_defaults.keeps_all(), *keeps_all, "{cluster:?} {own:?}");
     }
 }
+
+#[test]
+fn lists_and_doubles_are_read_as_in_java() {
+    for (name, written, read) in [
+        ("cleanup.policy", "delete, compact,delete", "delete,compact"),
+        ("leader.replication.throttled.replicas", "0:1,,0:1,", "0:1,,0:1,"),
+        ("leader.replication.throttled.replicas", "*,", "*,"),
+        ("min.cleanable.dirty.ratio", "0.5d", "0.5"),
+        ("min.cleanable.dirty.ratio", ".25F", "0.25"),
+    ] {
+        assert_eq!(topic::key(name).unwrap().parse(written).unwrap().render(), read);
+    }
+}
+
+#[test]
+fn a_running_broker_refuses_the_changes_that_kafka_refuses() {
+    use Level::{Broker, Cluster};
+    let (config, _) =
+        load(&super::start::file("listeners=PLAINTEXT://:1,CONTROLLER://:2;log.retention.bytes=5"))
+            .unwrap();
+    for (level, name, value, reason) in [
+        (Broker, "listeners", "PLAINTEXT://:1", Some("controller.listener.names must")),
+        (Broker, "log.cleanup.policy", "delete,delete", Some("must not be duplicated")),
+        (Broker, "principal.builder.class", "com.example.Own", Some("no Java classes")),
+        (Broker, "remote.log.reader.threads", "21", Some("greater than double")),
+        (Broker, "log.local.retention.ms", "-1", Some("must not be -1")),
+        (Broker, "log.local.retention.bytes", "6", Some("must not be more than")),
+        (Broker, "log.local.retention.bytes", "5", None),
+        (Broker, "log.remote.copy.lag.bytes", "6", Some("(effective value: 5)")),
+        (Broker, "ssl.cipher.suites", "x", None),
+        (Broker, "listener.name.a.connections.max.reauth.ms", "1", None),
+        (Cluster, "listener.name.a.plain.sasl.jaas.config", "x", Some("broker id must")),
+    ] {
+        let answer = text(config.check_dynamic(level, &[(name.into(), value.into())].into()));
+        assert!(reason.map_or(answer == OK, |it| answer.contains(it)), "{name}: {answer}");
+    }
+}
+
+#[test]
+fn a_stored_limit_that_lets_nobody_in_is_left_out() {
+    let plain = BrokerConfig::default();
+    for prefix in ["", "listener.name.plaintext."] {
+        for key in ["max.connections", "max.connection.creation.rate"] {
+            let stored = Values::from([(format!("{prefix}{key}"), "0".to_owned())]);
+            let (config, left_out) = plain.with_dynamic(&stored, &stored);
+            assert!(config.listener_limits().eq(plain.listener_limits()), "{stored:?}");
+            assert_eq!(left_out.len(), 2);
+        }
+    }
+}

@@ -112,6 +112,8 @@ fn lists_grow_and_shrink_as_written() {
         (APPEND,   "delete",           "cleanup.policy=delete"),
         (APPEND,   "",                 "cleanup.policy=delete,"),
         (SUBTRACT, "delete",           "cleanup.policy="), // a trailing comma is lost
+        (SET,      ",delete",          "cleanup.policy=,delete"),
+        (APPEND,   "compact",          "cleanup.policy=delete,compact"),
         (DELETE,   "whatever",         ""),
     ];
     for (operation, value, now) in table {
