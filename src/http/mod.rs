@@ -3,6 +3,7 @@
 //! health means (the caller says it), what is measured.
 
 mod guests;
+mod scrapes;
 
 use std::convert::Infallible;
 use std::io;
@@ -18,9 +19,10 @@ use axum::routing::get;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use crate::env::{Env, Listener, Tasks};
+use crate::env::{Env, Listener};
 use crate::telemetry::Metrics;
 use guests::{Guest, Guests};
+use scrapes::Scrapes;
 
 /// How the node is, as `/health` tells it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,9 +38,8 @@ pub type Probe = Arc<dyn Fn() -> Health + Send + Sync>;
 
 #[derive(Clone)]
 struct Shared {
-    metrics: Arc<Metrics>,
+    scrapes: Arc<Scrapes>,
     probe: Probe,
-    tasks: Tasks,
 }
 
 /// A running HTTP server.
@@ -54,7 +55,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Serves on the control runtime until [`Server::close`].
 pub fn serve(listener: Listener, env: &Env, metrics: Arc<Metrics>, probe: Probe) -> Server {
     let (stop, stopped) = oneshot::channel::<Infallible>();
-    let router = router(Shared { metrics, probe, tasks: env.tasks.clone() });
+    let scrapes = Arc::new(Scrapes::new(metrics, env.tasks.clone()));
+    let router = router(Shared { scrapes, probe });
     let incoming = Incoming { listener, env: env.clone(), guests: Guests::default() };
     let task = env.tasks.spawn_control(async move {
         let until_dropped = async move {
@@ -90,10 +92,8 @@ async fn health(State(shared): State<Shared>) -> Response {
     (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
-/// Not on the control runtime: with a hundred thousand partitions the controller would stand still
-/// for a second at each scrape.
-async fn metrics(State(Shared { metrics, tasks, .. }): State<Shared>) -> Response {
-    match tasks.spawn_blocking(move || metrics.text()).await {
+async fn metrics(State(shared): State<Shared>) -> Response {
+    match shared.scrapes.page().await {
         Ok(text) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
             .into_response(),
         Err(error) => {
@@ -135,8 +135,8 @@ mod tests {
     use super::*;
 
     fn shared(health: Health) -> State<Shared> {
-        let tasks = Tasks::current();
-        State(Shared { metrics: Arc::default(), probe: Arc::new(move || health), tasks })
+        let scrapes = Arc::new(Scrapes::new(Arc::default(), crate::env::Tasks::current()));
+        State(Shared { scrapes, probe: Arc::new(move || health) })
     }
 
     async fn body(response: Response) -> String {
@@ -164,18 +164,5 @@ mod tests {
         let kind = response.headers()[header::CONTENT_TYPE].to_str().unwrap().to_owned();
         assert!(kind.starts_with("text/plain; version=0.0.4"), "{kind}");
         assert!(body(response).await.contains("# TYPE ottla_frames_refused_total counter"));
-    }
-
-    #[tokio::test]
-    async fn a_long_scrape_does_not_hold_up_the_runtime_that_serves_it() {
-        let state = shared(Health { is_ready: true, phase: "running" });
-        let (go_on, waits) = std::sync::mpsc::channel();
-        state.0.metrics.on_scrape(move |page| {
-            let told = waits.recv_timeout(Duration::from_secs(10));
-            page.put(crate::telemetry::Reading::Partitions, if told.is_ok() { 7 } else { -1 });
-        });
-        let (response, sent) = tokio::join!(metrics(state), async { go_on.send(()) });
-        sent.unwrap();
-        assert!(body(response).await.contains("partitioncount 7\n"));
     }
 }
