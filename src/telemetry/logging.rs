@@ -70,7 +70,10 @@ impl<'a, F: Fn(Level, &[u8]) + 'a> MakeWriter<'a> for Lines<F> {
 
 impl<F: Fn(Level, &[u8])> io::Write for Line<'_, F> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        (self.write)(self.level, line);
+        // Errors and paths may hold anybody's text, which must not pass for a line of its own.
+        let text = String::from_utf8_lossy(line.strip_suffix(b"\n").unwrap_or(line));
+        let text = text.replace('\n', "\\n").replace('\r', "\\r") + "\n";
+        (self.write)(self.level, text.as_bytes());
         Ok(line.len())
     }
 
@@ -106,14 +109,14 @@ mod tests {
         let subscriber = tracing_subscriber::registry().with(layer.with_ansi(false));
         tracing::subscriber::with_default(subscriber, || {
             tracing::info!(topic = "orders", "made");
-            tracing::error!("the disk\nfailed");
+            tracing::error!(error = %"a\r\nINFO b\n", "the disk\nfailed");
         });
         let lines = lines.lock().unwrap();
         let [(Level::INFO, first), (Level::ERROR, second)] = &lines[..] else {
             panic!("{lines:?}")
         };
         assert!(first.ends_with("made topic=\"orders\"\n"), "{first}");
-        assert!(second.contains("failed") && second.ends_with('\n'), "{second}");
+        assert!(second.ends_with("the disk\\nfailed error=a\\r\\nINFO b\\n\n"), "{second}");
     }
 
     #[test]
