@@ -157,9 +157,6 @@ impl Replicas {
     pub async fn fetch(&self, mut ask: FetchAsk) -> FetchAnswer {
         for part in &mut ask.parts {
             self.resolve(&mut part.topic, ask.by_topic_id);
-            if let TopicRef::Known(topic) = &part.topic {
-                topic.counters.fetch_requests.inc();
-            }
         }
         ask.max_bytes = ask.max_bytes.min(self.fetch_bytes_max());
         ask.min_bytes = ask.min_bytes.min(ask.max_bytes);
@@ -328,8 +325,10 @@ impl Replicas {
 
     pub(super) fn read_failed(&self, partition: &Partition, error: DiskError) -> ReplicaError {
         let told = ReplicaError::of_read(&error);
-        if matches!(told, ReplicaError::Damaged) {
-            self.metrics().failed_fetch_requests.of(&partition.topic).inc();
+        if matches!(told, ReplicaError::Damaged)
+            && let Some(topic) = self.topic_by_id(partition.topic_id)
+        {
+            topic.count_fault(&self.metrics().failed_fetch_requests, 1);
         }
         if let Some(failure) = disk_failed(&error.into()) {
             self.directory_failed(partition, &failure);
@@ -339,9 +338,16 @@ impl Replicas {
 
     fn count_fetched(&self, answer: &FetchAnswer) {
         for part in &answer.parts {
-            if let (Ok(read), TopicRef::Known(topic)) = (&part.outcome, &part.topic) {
-                topic.counters.bytes_out.inc_by(read.size_bytes() as u64);
+            let TopicRef::Known(topic) = &part.topic else { continue };
+            match &part.outcome {
+                Ok(read) => topic.counters.bytes_out.inc_by(read.size_bytes() as u64),
+                Err(ReplicaError::NotNow(NotNow::UnknownPartition)) => continue,
+                Err(ReplicaError::Client(Refusal::Size(_))) => {
+                    topic.count_fault(&self.metrics().failed_fetch_requests, 1);
+                }
+                Err(_) => {}
             }
+            topic.counters.fetch_requests.inc();
         }
     }
 }

@@ -1,5 +1,7 @@
 //! What a scrape reads of the replicas. A partition's lock is held only to copy its numbers.
 
+use std::path::Path;
+
 use super::partition::{Partition, last_stable};
 use super::replicas::Replicas;
 use crate::telemetry::{Page, Reading};
@@ -69,13 +71,22 @@ impl Replicas {
         page.put(Reading::FetchSessionPartitions, self.sessions().partitions());
         page.put_with(Reading::PurgatorySize, &["Fetch"], self.waiting.fetch.get());
         page.put_with(Reading::PurgatorySize, &["Produce"], self.waiting.produce.get());
-        for (at, dir) in self.dirs.iter().enumerate() {
-            let path = dir.logs.path().to_string_lossy();
-            page.put_with(Reading::LogDirectoryOffline, &[&path], u8::from(self.is_offline(at)));
+        self.measure_directories(page);
+    }
+
+    fn measure_directories(&self, page: &mut Page) {
+        let (settings, mut cordoned) = (self.directory_settings.load(), 0);
+        let opened = self.dirs.iter().enumerate();
+        let opened = opened.map(|(at, dir)| (dir.logs.path(), self.is_offline(at)));
+        let dead = self.config.dead_dirs.iter().map(|path| (Path::new(path), true));
+        for (path, is_offline) in opened.chain(dead) {
+            let label = path.to_string_lossy();
+            let is_cordoned = settings.cordoned.iter().any(|one| one == path);
+            page.put_with(Reading::LogDirectoryOffline, &[&label], u8::from(is_offline));
+            page.put_with(Reading::LogDirectoryCordoned, &[&label], u8::from(is_cordoned));
+            cordoned += usize::from(is_cordoned);
         }
-        for path in &self.config.dead_dirs {
-            page.put_with(Reading::LogDirectoryOffline, &[path], 1);
-        }
+        page.put(Reading::CordonedLogDirectories, cordoned);
     }
 
     fn measure_partitions(&self, page: &mut Page) {

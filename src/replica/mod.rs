@@ -12,6 +12,8 @@
 mod acks;
 mod cleaner;
 mod cleaning;
+#[cfg(test)]
+mod counters_tests;
 mod directories;
 mod directory_settings;
 mod error;

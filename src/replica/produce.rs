@@ -163,7 +163,6 @@ impl Run<'_> {
                 return Outcome::refused(ReplicaError::Offline, NO_OFFSET);
             }
         };
-        topic.counters.produce_requests.inc();
         self.known(at, topic, part, checked)
     }
 
@@ -187,6 +186,7 @@ impl Run<'_> {
         if !(-1..=1).contains(&self.ask.acks) {
             return Outcome::refused(Refusal::Acks(self.ask.acks), NO_OFFSET);
         }
+        topic.counters.produce_requests.inc();
         if topic.is_internal && !self.ask.internal_allowed {
             return Outcome::refused(Refusal::InternalTopic, NO_OFFSET);
         }
@@ -206,28 +206,34 @@ impl Run<'_> {
             (outcome, state.flush_due(config), failure)
         });
         self.replicas.after_append(&partition, flush, failure);
-        self.count(topic, &checked, &outcome);
+        self.count(topic, part.records.len(), &checked, &outcome);
         outcome
     }
 
-    fn count(&self, topic: &Topic, checked: &Result<CheckedBatch, BatchError>, outcome: &Outcome) {
+    fn count(
+        &self,
+        topic: &Topic,
+        sent_bytes: usize,
+        checked: &Result<CheckedBatch, BatchError>,
+        outcome: &Outcome,
+    ) {
         match checked {
-            Ok(batch) if outcome.result.is_ok() => return topic.counters.count_append(batch),
-            // Counting would bring back the series of a deleted topic.
-            _ if topic.is_gone() => return,
+            Ok(batch) if outcome.result.is_ok() => {
+                return topic.counters.count_append(batch, sent_bytes);
+            }
             Ok(_) => {}
-            Err(error) => self.count_refused(topic, error),
+            Err(error) => self.count_refused(topic, sent_bytes, error),
         }
         if outcome.result.as_ref().is_err_and(counts_as_failure) {
-            self.replicas.metrics().failed_produce_requests.of(&topic.name).inc();
+            topic.count_fault(&self.replicas.metrics().failed_produce_requests, 1);
         }
     }
 
-    fn count_refused(&self, topic: &Topic, error: &BatchError) {
+    fn count_refused(&self, topic: &Topic, sent_bytes: usize, error: &BatchError) {
         let metrics = self.replicas.metrics();
         match error {
-            BatchError::TooLarge { size_bytes, .. } => {
-                metrics.bytes_rejected.of(&topic.name).inc_by(*size_bytes as u64);
+            BatchError::TooLarge { .. } => {
+                topic.count_fault(&metrics.bytes_rejected, sent_bytes as u64);
             }
             BatchError::Corrupt { .. } => metrics.invalid_crc.inc(),
             BatchError::Records(faults) => {
@@ -237,8 +243,15 @@ impl Run<'_> {
             BatchError::Invalid(Invalid::Magic(_)) | BatchError::Unreadable(_) => {
                 metrics.invalid_magic.inc();
             }
-            BatchError::Invalid(_) => metrics.invalid_sequence.inc(),
-            BatchError::ZstdTooEarly { .. }
+            BatchError::Invalid(
+                Invalid::OffsetRange(_)
+                | Invalid::Count(_)
+                | Invalid::OffsetsAndCount { .. }
+                | Invalid::Control
+                | Invalid::Sequence(_),
+            ) => metrics.invalid_sequence.inc(),
+            BatchError::Invalid(_)
+            | BatchError::ZstdTooEarly { .. }
             | BatchError::Undecodable(_)
             | BatchError::UnknownCodec(_) => {}
         }

@@ -291,7 +291,7 @@ impl Replicas {
     pub(super) fn count_own_append(&self, partition: &Partition, batch: &CheckedBatch) {
         if let Some(topic) = self.topic_by_id(partition.topic_id) {
             topic.counters.produce_requests.inc();
-            topic.counters.count_append(batch);
+            topic.counters.count_append(batch, batch.bytes.len());
         }
     }
 

@@ -11,7 +11,7 @@ use super::partition::Partition;
 use crate::common::{BrokerId, LeaderEpoch, TopicId, TopicName};
 use crate::config::TopicConfig;
 use crate::protocol::batch::CheckedBatch;
-use crate::telemetry::Metrics;
+use crate::telemetry::{Metrics, TopicCounter};
 use prometheus::IntCounter;
 
 /// A topic of the image.
@@ -57,9 +57,9 @@ impl TopicCounters {
     }
 
     #[inline]
-    pub fn count_append(&self, batch: &CheckedBatch) {
+    pub fn count_append(&self, batch: &CheckedBatch, sent_bytes: usize) {
         self.messages_in.inc_by(batch.header.records_count as u64);
-        self.bytes_in.inc_by(batch.bytes.len() as u64);
+        self.bytes_in.inc_by(sent_bytes as u64);
     }
 }
 
@@ -99,6 +99,16 @@ impl Topic {
     /// It was deleted; a topic of the same name is another one.
     pub fn is_gone(&self) -> bool {
         self.gone.load(Ordering::Acquire)
+    }
+
+    /// Counts what is too rare to keep a handle for. That makes the series, so it is dropped again
+    /// if the topic was deleted meanwhile.
+    #[cold]
+    pub(super) fn count_fault(&self, counter: &TopicCounter, amount: u64) {
+        counter.of(&self.name).inc_by(amount);
+        if self.is_gone() {
+            counter.forget(&self.name);
+        }
     }
 
     pub(super) fn set_gone(&self) {

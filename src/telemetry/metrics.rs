@@ -132,7 +132,7 @@ impl TopicCounter {
         self.by_topic.with_label_values(&[topic])
     }
 
-    fn forget(&self, topic: &str) {
+    pub fn forget(&self, topic: &str) {
         let mut forgotten = lock(&self.forgotten);
         let counter = self.of(topic);
         if self.by_topic.remove_label_values(&[topic]).is_ok() {

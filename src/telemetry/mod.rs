@@ -15,6 +15,7 @@ mod table;
 pub use distribution::Distribution;
 pub use limit::RateLimit;
 pub use logging::{LogFilterError, init_logging};
+pub use metrics::TopicCounter;
 pub use page::Page;
 pub use table::{Metrics, Reading};
 

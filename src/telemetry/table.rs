@@ -77,19 +77,19 @@ macro_rules! read {
 counted! {
     /// Records appended, those of coordinators and markers of transactions included.
     counter messages_in["topic"] in TopicCounter: "kafka_server_brokertopicmetrics_messagesin_total";
-    /// Bytes of record batches appended.
+    /// Bytes of record batches appended, as producers sent them.
     counter bytes_in["topic"] in TopicCounter: "kafka_server_brokertopicmetrics_bytesin_total";
     /// Bytes of record batches sent to consumers.
     counter bytes_out["topic"] in TopicCounter: "kafka_server_brokertopicmetrics_bytesout_total";
     /// Bytes of record batches refused because they are larger than max.message.bytes.
     counter bytes_rejected["topic"] in TopicCounter: "kafka_server_brokertopicmetrics_bytesrejected_total";
-    /// Partitions asked for by Produce requests, and appends of coordinators.
+    /// Appends to partitions that producers and coordinators have tried.
     counter produce_requests["topic"] in TopicCounter: "kafka_server_brokertopicmetrics_totalproducerequests_total";
     /// Partitions asked for by Fetch requests.
     counter fetch_requests["topic"] in TopicCounter: "kafka_server_brokertopicmetrics_totalfetchrequests_total";
     /// Appends that failed, other than for leadership, size, checksum or storage.
     counter failed_produce_requests["topic"] in TopicCounter: "kafka_server_brokertopicmetrics_failedproducerequests_total";
-    /// Reads that met damaged records.
+    /// Reads that met damaged records or had a negative size.
     counter failed_fetch_requests["topic"] in TopicCounter: "kafka_server_brokertopicmetrics_failedfetchrequests_total";
     /// Record batches refused for their checksum.
     counter invalid_crc in IntCounter: "kafka_server_brokertopicmetrics_invalidmessagecrcrecords_total";
@@ -254,6 +254,10 @@ read! {
     gauge LastStableOffsetLag["partition", "topic"]: "kafka_cluster_partition_laststableoffsetlag";
     /// 1 if a log directory is offline.
     gauge LogDirectoryOffline["logDirectory"]: "kafka_log_logmanager_logdirectoryoffline";
+    /// 1 if a log directory is cordoned, so that it takes no new partitions.
+    gauge LogDirectoryCordoned["logDirectory"]: "kafka_log_logmanager_logdirectorycordoned";
+    /// Log directories that are cordoned.
+    gauge CordonedLogDirectories: "kafka_log_logmanager_cordonedlogdirectorycount";
 
     /// 1 on the active controller.
     gauge ActiveController: "kafka_controller_kafkacontroller_activecontrollercount";

@@ -186,14 +186,15 @@ fn reply(
     admitted: &Admissions,
     outcomes: Vec<Outcome>,
 ) -> Reply {
+    let mut failure = None;
     if call.request.acks == 0 {
         let refused = admitted.iter().filter_map(|admitted| admitted.as_ref().err());
         let refused = refused.map(|refusal| &refusal.code as &dyn Display);
         let failed = outcomes.iter().filter_map(|outcome| outcome.result.as_ref().err());
-        return match refused.chain(failed.map(|error| error as _)).next() {
-            None => Reply::Silent,
-            Some(error) => Reply::Close(CloseReason::FailedWithoutAcks(error.to_string())),
+        let Some(error) = refused.chain(failed.map(|error| error as _)).next() else {
+            return Reply::Silent;
         };
+        failure = Some(error.to_string());
     }
     let version = call.header.version;
     let mut leaders = Leaders::new(broker, &call.listener.name);
@@ -225,11 +226,24 @@ fn reply(
         rack: node.rack,
     });
     let node_endpoints = node_endpoints.collect();
-    answer(
-        broker,
-        &call.header,
-        &ProduceResponse { responses, throttle_time_ms: 0, node_endpoints },
-    )
+    let response = ProduceResponse { responses, throttle_time_ms: 0, node_endpoints };
+    match failure {
+        None => answer(broker, &call.header, &response),
+        Some(failure) => close(broker, call, &response, failure),
+    }
+}
+
+/// A producer that wants no answer learns of a failure by losing its connection, and the operator
+/// by the error codes that the answer would have had.
+#[cold]
+fn close(
+    broker: &Broker,
+    call: &Call<ProduceRequest>,
+    response: &ProduceResponse,
+    failure: String,
+) -> Reply {
+    broker.requests.count_errors(call.header.key, call.header.version, response);
+    Reply::Close(CloseReason::FailedWithoutAcks(failure))
 }
 
 /// The topic's name for sentences that show it.
@@ -293,9 +307,6 @@ fn refuse_all(
     code: ErrorCode,
     message: Option<&str>,
 ) -> Reply {
-    if call.request.acks == 0 {
-        return Reply::Close(CloseReason::FailedWithoutAcks(code.to_string()));
-    }
     let responses = call.request.topic_data.iter().map(|topic| TopicProduceResponse {
         name: topic.name.clone(),
         topic_id: topic.topic_id,
@@ -310,9 +321,9 @@ fn refuse_all(
             })
             .collect(),
     });
-    answer(
-        broker,
-        &call.header,
-        &ProduceResponse { responses: responses.collect(), ..Default::default() },
-    )
+    let response = ProduceResponse { responses: responses.collect(), ..Default::default() };
+    match call.request.acks {
+        0 => close(broker, call, &response, code.to_string()),
+        _ => answer(broker, &call.header, &response),
+    }
 }

@@ -97,7 +97,48 @@ fn measure_quorum(page: &mut Page, broker: &Broker) {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
     use super::*;
+    use crate::node::{Node, testing::Lab};
+
+    fn assert_shown(node: &Node, end: &str) {
+        assert!(node.broker.metrics.text().contains(&format!("_{end}\n")), "{end}");
+    }
+
+    #[test]
+    fn cordoned_directories_are_named_and_counted() {
+        let live = async |node: &Node| {
+            assert_shown(node, "cordonedlogdirectorycount 2");
+            for (path, value) in [("/a", 1), ("/b", 0), ("/c", 1)] {
+                assert_shown(
+                    node,
+                    &format!("logdirectorycordoned{{logDirectory={path:?}}} {value}"),
+                );
+            }
+        };
+        let settings = [("log.dirs", "/a,/b,/c"), ("cordoned.log.dirs", "/c,/a")];
+        Lab::new().start(&settings, live, false).unwrap();
+    }
+
+    #[test]
+    fn errors_are_counted_though_the_producer_wants_no_answer() {
+        let live = async |node: &Node| {
+            for (topic, error) in [(b"t", "INVALID_RECORD"), (b"u", "UNKNOWN_TOPIC_OR_PARTITION")] {
+                // Produce v3 with acks=0 and no records for partition 0.
+                let head = b"\0\0\0\x25\0\0\0\x03\0\0\0\0\0\0\xff\xff\0\0\0\0\0\0\0\0\0\x01\0\x01";
+                let frame = [&head[..], topic, &[0, 0, 0, 1], &[0; 8]].concat();
+                let mut stream = node.env.net.connect("127.0.0.1:9092").await.unwrap();
+                stream.write_all(&frame).await.unwrap();
+                assert!(stream.read_u8().await.is_err(), "the connection is closed");
+                assert_shown(
+                    node,
+                    &format!(r#"errors_total{{error="{error}",request="Produce"}} 1"#),
+                );
+            }
+        };
+        Lab::new().start(&[("log.dirs", "/a")], live, false).unwrap();
+    }
 
     #[test]
     fn changes_of_in_sync_replicas_and_unclean_elections_are_counted() {

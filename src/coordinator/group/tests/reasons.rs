@@ -51,6 +51,85 @@ fn a_classic_group_tells_what_began_each_rebalance() {
 }
 
 #[test]
+fn a_classic_group_tells_why_a_rebalance_has_to_begin_again() {
+    type Step = fn(&mut Bench, &Joined);
+    let silence: Step = |bench, _| bench.pass_ms(20_000);
+    let restart: Step = |bench, _| {
+        bench.join(instance("", "i"));
+    };
+    let overflow: Step = |bench, leader| {
+        bench.batch_bytes_max = 1_000;
+        bench.sync(leader, &[(&leader.member_id, &[0; 2_000])]);
+    };
+    let table =
+        [(silence, "SyncTimeout"), (restart, "StaticRejoin"), (overflow, "AssignmentTooLarge")];
+    for (step, reason) in table {
+        let mut bench = Bench::new();
+        let ticket = bench.join(JoinGroup { rebalance_timeout_ms: 20_000, ..instance("", "i") });
+        bench.pass_ms(10_000);
+        let leader = bench.joined(ticket);
+        step(&mut bench, &leader);
+        let told = told(&mut bench);
+        let expected = format!("classic 2 {reason} i-");
+        assert!(matches!(&told[..], [_, line] if line.starts_with(&expected)), "{told:?}");
+    }
+}
+
+#[test]
+fn a_group_above_a_lowered_limit_tells_so() {
+    let mut bench = Bench::new();
+    bench.stable(3);
+    bench.config.max_size = 2;
+    bench.fail_over();
+    assert_eq!(told(&mut bench)[1..], ["classic 2 GroupTooLarge"]);
+}
+
+#[test]
+fn a_consumer_group_tells_which_deadline_a_member_missed() {
+    let hasty = || JoinGroup { rebalance_timeout_ms: 5_000, ..classic("old") };
+    let keeps_partitions = |bench: &mut Bench| {
+        beat(bench, joining("b", &["t1"]));
+        for _ in 0..2 {
+            beat(bench, beating("a", 2));
+            beat(bench, beating("b", 3));
+            bench.pass_ms(29_000);
+        }
+    };
+    let never_syncs = |bench: &mut Bench| {
+        bench.join(hasty());
+    };
+    let never_rejoins = |bench: &mut Bench| {
+        let ticket = bench.join(hasty());
+        let joined = bench.joined(ticket);
+        bench.sync(&joined, &[]);
+        beat(bench, joining("b", &["t1"]));
+        bench.heartbeat("old", joined.generation_id);
+    };
+    let last_after = |step: &dyn Fn(&mut Bench)| {
+        let mut bench = bench(&[2]);
+        beat(&mut bench, joining("a", &["t1"]));
+        step(&mut bench);
+        bench.pass_ms(6_000);
+        told(&mut bench).pop().unwrap()
+    };
+    assert_eq!(last_after(&keeps_partitions), "consumer 4 RevocationTimeout a");
+    assert_eq!(last_after(&never_syncs), "consumer 4 SyncTimeout old");
+    assert_eq!(last_after(&never_rejoins), "consumer 5 JoinTimeout old");
+}
+
+#[test]
+fn only_offsets_that_were_there_count_as_deleted() {
+    let (mut bench, metrics) = (Bench::new(), Metrics::new());
+    bench.commit(commit_as("", -1, 1));
+    for _ in 0..2 {
+        let topics = vec![("t".into(), vec![0, 7])];
+        bench.now(GroupRequest::DeleteOffsets(OffsetDelete { group_id: "g".into(), topics }));
+        bench.effects.drain(..).for_each(|effect| effect.tell(&metrics));
+        assert_eq!(metrics.offset_deletions.get(), 1);
+    }
+}
+
+#[test]
 fn a_consumer_group_tells_why_its_epoch_went_up() {
     let mut bench = bench(&[2, 2]);
     beat(&mut bench, joining("a", &["t1"]));

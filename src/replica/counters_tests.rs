@@ -1,0 +1,85 @@
+//! What the counters of topics say of good and bad requests. The figures are those of Kafka 4.4.
+
+use bytes::Bytes;
+
+use super::testing::*;
+
+/// The broker's totals that are not zero.
+fn totals(node: &Node) -> String {
+    let text = node.metrics.text();
+    let all = text.lines().filter_map(|line| line.strip_prefix("kafka_server_brokertopicmetrics_"));
+    let counted = all.filter(|line| !line.contains('{') && !line.ends_with(" 0"));
+    counted.collect::<Vec<_>>().join(", ").replace("_total", "")
+}
+
+/// A batch with one byte changed and the right checksum.
+fn spoiled(at: usize, byte: u8) -> Bytes {
+    let mut bytes = batch(&["a", "b"]).to_vec();
+    bytes[at] = byte;
+    let crc = crate::protocol::batch::crc_of(&bytes);
+    bytes[17..21].copy_from_slice(&crc.to_be_bytes());
+    bytes.into()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_batch_is_counted_by_how_far_it_came() {
+    let failed = "totalproducerequests 1, failedproducerequests 1";
+    let misnumbered = &*format!("{failed}, invalidoffsetorsequencerecords 1");
+    #[rustfmt::skip]
+    let table = [
+        // name          partition  acks  records
+        ("no partition", 7,         1,    batch(&["a"]),          ""),
+        ("acks",         0,         2,    batch(&["a"]),          ""),
+        ("no batch",     0,         1,    Bytes::new(),           ""),
+        ("magic 1",      0,         1,    spoiled(16, 1),         ""),
+        ("base offset",  0,         1,    spoiled(7, 1),          failed),
+        ("short record", 0,         1,    spoiled(61, 2),         failed),
+        ("no records",   0,         1,    spoiled(60, 0),         misnumbered),
+        ("wrong count",  0,         1,    spoiled(60, 5),         misnumbered),
+        ("control",      0,         1,    spoiled(22, 0x20),      misnumbered),
+        ("no sequence",  0,         1,    sequenced(5, 0, -1, 1), misnumbered),
+    ];
+    for (name, partition, acks, records, expected) in table {
+        let node = Node::with_topic(&[]);
+        let _ = node.replicas.produce(node.produce_ask(acks, vec![(partition, records)])).await;
+        assert_eq!(totals(&node), expected, "{name}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn bytes_are_counted_as_the_producer_sent_them_whatever_the_topics_codec() {
+    for codec in ["gzip", "snappy", "lz4", "zstd"] {
+        // So small a batch grows by compression.
+        for (limit, counted) in [("200", "messagesin 1, bytesin 70"), ("70", "bytesrejected 70")] {
+            let node =
+                Node::with_topic(&[("compression.type", codec), ("max.message.bytes", limit)]);
+            node.produce(vec![(0, batch(&["a"]))]).await;
+            assert_eq!(totals(&node), format!("{counted}, totalproducerequests 1"), "{codec}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fetch_counts_where_the_partition_exists_and_fails_only_for_the_unexpected() {
+    for (part, expected) in [
+        ((7, 0, 100), ""),
+        ((0, 9, 100), ", totalfetchrequests 1"),
+        ((0, 0, -1), ", totalfetchrequests 1, failedfetchrequests 1"),
+    ] {
+        let node = Node::with_topic(&[]);
+        node.put(batch(&["a"])).await;
+        let before = totals(&node);
+        node.replicas.fetch(node.fetch_ask(&[part])).await;
+        assert_eq!(totals(&node), before + expected, "{part:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fault_that_is_counted_late_brings_no_deleted_topic_back() {
+    let mut node = Node::with_topic(&[]);
+    let topic = node.replicas.topic("t").unwrap();
+    node.delete(1);
+    topic.count_fault(&node.metrics.failed_fetch_requests, 1);
+    assert_eq!(totals(&node), "failedfetchrequests 1");
+    assert!(!node.metrics.text().contains("topic=\"t\""));
+}
