@@ -39,7 +39,8 @@ impl CheckedBatch {
         leader_epoch: LeaderEpoch,
         append_time_ms: Option<i64>,
     ) -> [u8; HEADER_BYTES] {
-        self.header.patched(base_offset, leader_epoch, append_time_ms, self.max_timestamp)
+        let body = &self.bytes[HEADER_BYTES..];
+        self.header.patched(body, base_offset, leader_epoch, append_time_ms, self.max_timestamp)
     }
 }
 
@@ -80,7 +81,7 @@ impl Rules {
 }
 
 /// The only batch of a partition in a Produce request, header included, cut from bytes that
-/// follow it without being a batch. Done for all partitions before the first append.
+/// follow it without being a batch.
 ///
 /// # Errors
 /// [`BatchError::Unreadable`], [`BatchError::Invalid`], [`BatchError::ZstdTooEarly`],
@@ -101,6 +102,11 @@ pub fn shape(bytes: &Bytes, produce_version: i16) -> Result<Bytes, BatchError> {
         Ok(Some(_)) => Err(Invalid::ManyBatches.into()),
         Err(_) => Err(BatchError::Corrupt { size_bytes, crc: header.crc }),
     }
+}
+
+/// The [`BatchError::Unreadable`] that [`shape`] would find, for which a whole request is refused.
+pub fn unreadable(bytes: &[u8]) -> Option<BatchError> {
+    first_size(bytes).err()
 }
 
 /// How long the batch at the front is; `None` when it is not all there.
@@ -151,7 +157,7 @@ pub fn check(batch: &Bytes, rules: &Rules) -> Result<CheckedBatch, BatchError> {
     let compression = header.compression()?;
     check_header(&header)?;
     let mut pass = Pass::new(rules, &header, compression);
-    walk(batch, &header, rules.max_record_bytes.into(), |seen| pass.see(seen))?;
+    walk(batch, &header, rules.max_record_bytes, |seen| pass.see(seen))?;
     if !pass.faults.is_empty() {
         return Err(BatchError::Records(pass.faults));
     }
@@ -199,6 +205,8 @@ struct Pass<'a> {
     max_timestamp: i64,
     offset_delta_of_max_timestamp: i32,
     in_sequence: bool,
+    /// Of the last record without a fault. Most records have the timestamp of the one before.
+    sound_timestamp: Option<i64>,
 }
 
 impl<'a> Pass<'a> {
@@ -211,18 +219,28 @@ impl<'a> Pass<'a> {
             max_timestamp: NO_TIMESTAMP,
             offset_delta_of_max_timestamp: 0,
             in_sequence: true,
+            sound_timestamp: None,
         }
     }
 
     #[inline]
     fn see(&mut self, seen: Seen) {
         self.in_sequence &= seen.offset_delta == seen.index;
+        let lacks_key = self.rules.compacted && seen.key_size < 0;
+        if self.sound_timestamp != Some(seen.timestamp) || lacks_key {
+            self.judge(seen);
+        }
+    }
+
+    #[inline(never)]
+    fn judge(&mut self, seen: Seen) {
         if seen.timestamp > self.max_timestamp {
             self.max_timestamp = seen.timestamp;
             self.offset_delta_of_max_timestamp = seen.index;
         }
-        if let Some(kind) = self.fault_of(&seen) {
-            self.faults.push(RecordFault { batch_index: seen.index, kind });
+        match self.fault_of(&seen) {
+            Some(kind) => self.faults.push(RecordFault { batch_index: seen.index, kind }),
+            None => self.sound_timestamp = Some(seen.timestamp),
         }
     }
 

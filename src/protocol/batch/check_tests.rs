@@ -162,6 +162,19 @@ fn refused_records_are_named_in_kafkas_words() {
 }
 
 #[test]
+fn each_of_several_records_with_one_timestamp_is_judged() {
+    let (key, late) = (Some(&b"k"[..]), NOW_MS + 6);
+    let mut builder = BatchBuilder::new(0);
+    for (timestamp, key) in [(NOW_MS, key), (NOW_MS, None), (late, key), (late, key), (NOW_MS, key)]
+    {
+        builder.push(timestamp, key, None, &[]);
+    }
+    let refused = check(&builder.build(), &Rules { compacted: true, after_max_ms: 5, ..rules() });
+    let Err(BatchError::Records(faults)) = refused else { panic!("{refused:?}") };
+    assert_eq!(faults.iter().map(|fault| fault.batch_index).collect::<Vec<_>>(), [1, 2, 3]);
+}
+
+#[test]
 fn a_topic_with_log_append_time_takes_any_timestamp() {
     let append = Rules { timestamp_type: TimestampType::LogAppendTime, after_max_ms: 0, ..rules() };
     assert!(check(&three_records(Codec::NONE).build(), &append).is_ok());
@@ -319,4 +332,36 @@ fn an_independent_decoder_reads_what_is_built() {
     assert_eq!((read[0].key.as_deref(), read[0].value.as_deref()), (Some(&b"key"[..]), None));
     let headers: Vec<_> = read[1].headers.iter().map(|(k, v)| (k.to_string(), v.clone())).collect();
     assert_eq!(headers, [("h".to_owned(), None), (String::new(), Some(Bytes::new()))]);
+}
+
+/// The batch with its records in snappy blocks of `block_bytes`.
+fn in_blocks(plain: &Bytes, block_bytes: usize) -> Bytes {
+    let mut bytes = plain[..HEADER_BYTES].to_vec();
+    for block in plain[HEADER_BYTES..].chunks(block_bytes) {
+        bytes.extend(Codec::of(Compression::Snappy).compress(block).expect("bytes in memory"));
+    }
+    let length = (bytes.len() - LOG_OVERHEAD_BYTES) as u32;
+    patched(&patched(&bytes.into(), 8, &length.to_be_bytes()), 22, &[Compression::Snappy.id()])
+}
+
+#[test]
+fn records_and_their_flaws_are_seen_alike_wherever_blocks_end() {
+    let mut builder = three_records(Codec::NONE);
+    let header = Header { key: "name".into(), value: Some("value".into()) };
+    builder.push(NOW_MS + 100_000, Some(b"key"), Some(&[7; 70]), &[header]);
+    let sound = builder.build();
+    let walked = |batch: &Bytes| {
+        let (header, mut all) = (BatchHeader::parse(batch).expect("a header"), Vec::new());
+        (walk(batch, &header, i32::MAX, |seen| all.push(seen)), all)
+    };
+    for at in HEADER_BYTES..sound.len() {
+        for byte in [sound[at], 0, 1, 0xfe] {
+            let plain = patched(&sound, at, &[byte]);
+            for block_bytes in [3, at - HEADER_BYTES + 1, sound.len()] {
+                let packed = in_blocks(&plain, block_bytes);
+                assert_eq!(walked(&packed), walked(&plain), "{byte} at {at}, by {block_bytes}");
+                assert!(records(&packed).flatten().eq(records(&plain).flatten()));
+            }
+        }
+    }
 }

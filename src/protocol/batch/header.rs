@@ -9,6 +9,8 @@ pub const HEADER_BYTES: usize = 61;
 pub const LOG_OVERHEAD_BYTES: usize = 12;
 /// Where the CRC-covered part begins: after the CRC itself.
 pub(super) const CRC_START: usize = 21;
+/// Up to this size, summing a batch again is cheaper than the matrices that combine two CRCs.
+const SUMMED_AGAIN_BYTES_MAX: usize = 512 << 10;
 
 const TIMESTAMP_TYPE: i16 = 1 << 3;
 const TRANSACTIONAL: i16 = 1 << 4;
@@ -165,11 +167,13 @@ impl BatchHeader {
     }
 
     /// The same header as the log keeps it: its offsets and epoch assigned, and its timestamp
-    /// where the broker sets it. The CRC follows without a look at the records.
+    /// where the broker sets it. The CRC follows.
+    /// - `body`: the bytes of the batch after this header.
     /// - `append_time_ms`: the time for LogAppendTime, `None` for CreateTime.
     /// - `max_timestamp`: of the records; used for CreateTime.
     pub(super) fn patched(
         &self,
+        body: &[u8],
         base_offset: Offset,
         leader_epoch: LeaderEpoch,
         append_time_ms: Option<i64>,
@@ -189,14 +193,14 @@ impl BatchHeader {
         let mut bytes = [0; HEADER_BYTES];
         new.write(&mut bytes);
         if (new.attributes, new.max_timestamp) != (self.attributes, self.max_timestamp) {
-            let mut old = [0; HEADER_BYTES];
-            self.write(&mut old);
-            let body = self.size_bytes() - HEADER_BYTES;
-            // CRC is linear: what the header contributes to it is taken out and put in anew.
-            let share = |header: &[u8; HEADER_BYTES]| {
-                crc32c::crc32c_combine(crc32c::crc32c(&header[CRC_START..]), 0, body)
+            let crc = if body.len() <= SUMMED_AGAIN_BYTES_MAX {
+                crc32c::crc32c_append(crc_of(&bytes), body)
+            } else {
+                let mut old = [0; HEADER_BYTES];
+                self.write(&mut old);
+                // CRC is linear: the difference of the two headers is carried past the body.
+                crc32c::crc32c_combine(crc_of(&old) ^ crc_of(&bytes), self.crc, body.len())
             };
-            let crc = self.crc ^ share(&old) ^ share(&bytes);
             bytes[17..21].copy_from_slice(&crc.to_be_bytes());
         }
         bytes
@@ -233,13 +237,15 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_patched_header_keeps_the_batch_valid(base: i64, epoch: i32, time in proptest::option::of(0..i64::MAX), max: i64) {
+        fn a_patched_header_keeps_the_batch_valid(base: i64, epoch: i32, time in proptest::option::of(0..i64::MAX), max: i64, is_large in proptest::bool::weighted(0.1)) {
             let mut builder = BatchBuilder::new(7);
-            builder.push(1000, Some(b"k"), Some(b"value"), &[]);
+            let value = vec![7; if is_large { SUMMED_AGAIN_BYTES_MAX } else { 5 }];
+            builder.push(1000, Some(b"k"), Some(&value), &[]);
             let batch = builder.build();
             let header = BatchHeader::parse(&batch).expect("own batch");
-            let mut patched = header.patched(base, LeaderEpoch(epoch), time, max).to_vec();
-            patched.extend_from_slice(&batch[HEADER_BYTES..]);
+            let body = &batch[HEADER_BYTES..];
+            let mut patched = header.patched(body, base, LeaderEpoch(epoch), time, max).to_vec();
+            patched.extend_from_slice(body);
             let read = BatchHeader::parse(&patched).expect("still a batch");
             prop_assert_eq!(read.crc, crc_of(&patched));
             prop_assert_eq!((read.base_offset, read.leader_epoch.0), (base, epoch));

@@ -8,6 +8,7 @@
 mod builder;
 mod check;
 mod codec;
+mod decompress;
 mod error;
 mod header;
 mod rebuild;
@@ -15,7 +16,7 @@ mod records;
 mod walk;
 
 pub use builder::{BatchBuilder, EndTxnMarker, Producer};
-pub use check::{CheckedBatch, HEAVY_BYTES, Rules, check, is_heavy, shape};
+pub use check::{CheckedBatch, HEAVY_BYTES, Rules, check, is_heavy, shape, unreadable};
 pub use codec::{Codec, Compression};
 pub use error::{BatchError, Invalid, RecordFault, RecordFaultKind, Unreadable};
 pub use header::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, TimestampType, crc_of};

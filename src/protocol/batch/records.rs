@@ -2,10 +2,9 @@
 
 use bytes::Bytes;
 
-use super::codec::Decompressed;
-use super::walk::{Source, Stream, varint};
+use super::walk::Stream;
 use super::{BatchError, BatchHeader, Compression, HEADER_BYTES, Invalid, TimestampType};
-use crate::common::{Offset, varint as bytes_varint};
+use crate::common::{Offset, varint};
 
 /// A record as a consumer sees it. Null and empty differ, for key, value and header values.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,17 +38,12 @@ pub fn records(batch: &Bytes) -> Records {
         let payload = batch.slice(HEADER_BYTES..size_bytes);
         let from = match header.compression()? {
             Compression::None => From::Slice(payload),
-            compression => {
-                let stream = Decompressed::new(compression, payload)?;
-                From::Stream(Stream::new(stream, STREAM_BUFFER_BYTES))
-            }
+            compression => From::Stream(Stream::new(compression, payload)?),
         };
         Ok(Open { header, from, index: 0 })
     };
     Records(open().map(Some))
 }
-
-const STREAM_BUFFER_BYTES: usize = 16 << 10;
 
 /// Whole batches at the front of `bytes`, one slice each; what is cut short ends the iteration.
 ///
@@ -111,7 +105,7 @@ impl Open {
         let body = match &mut self.from {
             From::Slice(rest) => {
                 let mut front = &rest[..];
-                let size = bytes_varint::read_i32(&mut front).map_err(|_| cut())?;
+                let size = varint::read_i32(&mut front).map_err(|_| cut())?;
                 let size = usize::try_from(size).map_err(|_| cut())?;
                 let at = rest.len() - front.len();
                 if size > front.len() {
@@ -121,15 +115,7 @@ impl Open {
                 *rest = rest.slice(at + size..);
                 body
             }
-            From::Stream(stream) => {
-                let size = usize::try_from(varint(stream, index)?).map_err(|_| cut())?;
-                let mut body = Vec::with_capacity(size.min(STREAM_BUFFER_BYTES));
-                if !stream.take(size, &mut body)? {
-                    return Err(cut());
-                }
-                invariant_taken(stream);
-                Bytes::from(body)
-            }
+            From::Stream(stream) => stream.record_body(index)?.into(),
         };
         parse(&body, &self.header).ok_or(BatchError::Invalid(Invalid::Record {
             index,
@@ -138,17 +124,13 @@ impl Open {
     }
 }
 
-fn invariant_taken(stream: &Stream) {
-    crate::invariant!(stream.taken() <= i32::MAX as u64, "the codec lets more through");
-}
-
 fn parse(body: &Bytes, header: &BatchHeader) -> Option<Record> {
     let mut rest = body.get(1..)?; // the attributes of a record are not used
-    let timestamp_delta = bytes_varint::read_i64(&mut rest).ok()?;
-    let offset_delta = bytes_varint::read_i32(&mut rest).ok()?;
+    let timestamp_delta = varint::read_i64(&mut rest).ok()?;
+    let offset_delta = varint::read_i32(&mut rest).ok()?;
     let key = sized(body, &mut rest)?;
     let value = sized(body, &mut rest)?;
-    let count = usize::try_from(bytes_varint::read_i32(&mut rest).ok()?).ok()?;
+    let count = usize::try_from(varint::read_i32(&mut rest).ok()?).ok()?;
     if count > rest.len() {
         return None;
     }
@@ -167,7 +149,7 @@ fn parse(body: &Bytes, header: &BatchHeader) -> Option<Record> {
 
 /// A field with its length in front, as a slice of `body`; `Some(None)` for null.
 fn sized(body: &Bytes, rest: &mut &[u8]) -> Option<Option<Bytes>> {
-    let size = bytes_varint::read_i32(rest).ok()?;
+    let size = varint::read_i32(rest).ok()?;
     let Ok(size) = usize::try_from(size) else { return Some(None) };
     let (field, after) = rest.split_at_checked(size)?;
     *rest = after;

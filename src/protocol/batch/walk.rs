@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::codec::Decompressed;
+use super::decompress::Decompressed;
 use super::{BatchError, BatchHeader, Compression, HEADER_BYTES, Invalid, TimestampType};
 
 /// What the pass tells of each record.
@@ -26,219 +26,278 @@ pub(super) struct Seen {
 pub(super) fn walk(
     batch: &Bytes,
     header: &BatchHeader,
-    record_bytes_max: i64,
+    record_bytes_max: i32,
     visit: impl FnMut(Seen),
 ) -> Result<(), BatchError> {
-    match header.compression()? {
+    let mut walk = Walk { header, index: 0, record_bytes_max, visit };
+    let has_more = match header.compression()? {
         Compression::None => {
-            let source = Slice { all: &batch[HEADER_BYTES..], taken: 0 };
-            walk_source(source, header, i64::MAX, visit)
+            walk.record_bytes_max = i32::MAX;
+            let (rest, outcome) = walk.slice(&batch[HEADER_BYTES..]);
+            outcome.map_err(|flaw| flaw.at(walk.index))?;
+            rest > 0
         }
         compression => {
-            let payload = batch.slice(HEADER_BYTES..);
-            let stream = Decompressed::new(compression, payload)?;
-            let source = Stream::new(stream, STREAM_BUFFER_BYTES);
-            walk_source(source, header, record_bytes_max, visit)
+            let mut stream = Stream::new(compression, batch.slice(HEADER_BYTES..))?;
+            walk.stream(&mut stream).map_err(|flaw| stream.error(flaw, walk.index))?;
+            let has_more = stream.fill();
+            stream.failure.map_or(Ok(has_more), Err)?
         }
+    };
+    if has_more { Err(Invalid::Trailing.into()) } else { Ok(()) }
+}
+
+struct Walk<'a, V> {
+    header: &'a BatchHeader,
+    /// Of the next record.
+    index: i32,
+    record_bytes_max: i32,
+    visit: V,
+}
+
+impl<V: FnMut(Seen)> Walk<'_, V> {
+    /// Visits records until the last one, or until one cannot be read from `bytes`. Returns how many
+    /// bytes follow those that were visited. Nearly all of a batch's time is spent in this loop.
+    #[inline(never)]
+    fn slice(&mut self, bytes: &[u8]) -> (usize, Result<(), Flaw>) {
+        let mut source = Slice { bytes, taken: 0 };
+        while self.index < self.header.records_count {
+            let start = source.taken;
+            if let Err(flaw) = self.record(&mut source) {
+                return (bytes.len() - start, Err(flaw));
+            }
+        }
+        (bytes.len() - source.taken, Ok(()))
+    }
+
+    /// Walks each block as a slice. Only a record that lies across blocks is read through the stream.
+    fn stream(&mut self, stream: &mut Stream) -> Result<(), Flaw> {
+        while self.index < self.header.records_count {
+            stream.fill();
+            let (rest, outcome) = self.slice(stream.buffered());
+            stream.from += stream.buffered().len() - rest;
+            if outcome.is_err() {
+                self.record(stream)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads one record, and visits it if it is sound.
+    #[inline(always)]
+    fn record(&mut self, source: &mut impl Source) -> Result<(), Flaw> {
+        let size = varint(source)?;
+        if size > self.record_bytes_max {
+            return Err(Flaw::TooLarge);
+        }
+        let end = source.taken() as i64 + i64::from(size);
+        source.byte()?; // attributes of a record are not used
+        let timestamp_delta = varlong(source)?;
+        let offset_delta = varint(source)?;
+        let key_size = sized(source)?;
+        let value_size = sized(source)?;
+        for _ in 0..length(source)?.ok_or(Flaw::HeaderCount)? {
+            if sized(source)? < 0 {
+                return Err(Flaw::HeaderKey);
+            }
+            sized(source)?;
+        }
+        if source.taken() as i64 != end {
+            return Err(Flaw::Size);
+        }
+        let timestamp = match self.header.timestamp_type() {
+            TimestampType::CreateTime => self.header.base_timestamp.wrapping_add(timestamp_delta),
+            TimestampType::LogAppendTime => self.header.max_timestamp,
+        };
+        (self.visit)(Seen { index: self.index, offset_delta, timestamp, key_size, value_size });
+        self.index += 1;
+        Ok(())
     }
 }
 
-const STREAM_BUFFER_BYTES: usize = 16 << 10;
-
-/// Bytes taken from the front.
-pub(super) trait Source {
-    /// `Ok(None)` at the end.
-    fn byte(&mut self) -> Result<Option<u8>, BatchError>;
-    /// Whether `count` bytes were there to be passed over.
-    fn skip(&mut self, count: usize) -> Result<bool, BatchError>;
-    /// How many were taken so far.
-    fn taken(&self) -> u64;
+/// What is wrong with a record. Unlike a [`BatchError`] it fits a register, which the walk needs.
+#[derive(Clone, Copy)]
+enum Flaw {
+    Cut,
+    Varint,
+    TooLarge,
+    HeaderCount,
+    HeaderKey,
+    Size,
 }
 
-pub(super) struct Slice<'a> {
-    pub all: &'a [u8],
-    pub taken: usize,
+impl Flaw {
+    #[cold]
+    fn at(self, index: i32) -> BatchError {
+        let what = match self {
+            Self::Cut => "bytes end inside it",
+            Self::Varint => "a varint has no end",
+            Self::TooLarge => "larger than max.decompressed.message.bytes",
+            Self::HeaderCount => "negative number of headers",
+            Self::HeaderKey => "header without a key",
+            Self::Size => "size does not match its fields",
+        };
+        Invalid::Record { index, what }.into()
+    }
+}
+
+/// Bytes taken from the front; [`Flaw::Cut`] when they are not there.
+trait Source {
+    fn byte(&mut self) -> Result<u8, Flaw>;
+    fn skip(&mut self, count: usize) -> Result<(), Flaw>;
+    /// How many were taken so far.
+    fn taken(&self) -> usize;
+}
+
+struct Slice<'a> {
+    bytes: &'a [u8],
+    taken: usize,
 }
 
 impl Source for Slice<'_> {
-    #[inline]
-    fn byte(&mut self) -> Result<Option<u8>, BatchError> {
-        let byte = self.all.get(self.taken).copied();
-        self.taken += usize::from(byte.is_some());
+    #[inline(always)]
+    fn byte(&mut self) -> Result<u8, Flaw> {
+        let byte = *self.bytes.get(self.taken).ok_or(Flaw::Cut)?;
+        self.taken += 1;
         Ok(byte)
     }
 
-    #[inline]
-    fn skip(&mut self, count: usize) -> Result<bool, BatchError> {
-        let there = count <= self.all.len() - self.taken;
-        if there {
-            self.taken += count;
-        }
-        Ok(there)
+    #[inline(always)]
+    fn skip(&mut self, count: usize) -> Result<(), Flaw> {
+        self.taken += count;
+        if self.taken <= self.bytes.len() { Ok(()) } else { Err(Flaw::Cut) }
     }
 
-    #[inline]
-    fn taken(&self) -> u64 {
-        self.taken as u64
+    #[inline(always)]
+    fn taken(&self) -> usize {
+        self.taken
     }
 }
 
+/// The decompressed bytes of a batch without the borders between their blocks.
 pub(super) struct Stream {
-    decompressed: Decompressed,
-    buffer: Vec<u8>,
+    blocks: Decompressed,
+    /// Bytes taken of the current block, and of all before it.
     from: usize,
-    until: usize,
-    before: u64,
+    before: usize,
+    /// Why the bytes have ended early, if they have.
+    failure: Option<BatchError>,
 }
 
 impl Stream {
-    pub fn new(decompressed: Decompressed, buffer_bytes: usize) -> Self {
-        Self { decompressed, buffer: vec![0; buffer_bytes], from: 0, until: 0, before: 0 }
+    /// # Errors
+    /// Those of [`Decompressed::new`].
+    pub fn new(compression: Compression, payload: Bytes) -> Result<Self, BatchError> {
+        let blocks = Decompressed::new(compression, payload)?;
+        Ok(Self { blocks, from: 0, before: 0, failure: None })
     }
 
-    /// Whether there is at least one more byte in the buffer.
-    fn fill(&mut self) -> Result<bool, BatchError> {
-        if self.from == self.until {
-            self.before += self.until as u64;
-            (self.from, self.until) = (0, 0);
-            self.until = self.decompressed.read(&mut self.buffer)?;
+    /// The next record without its length field. Memory grows with the bytes that are there, not with
+    /// what the field claims.
+    ///
+    /// # Errors
+    /// As [`walk`].
+    pub fn record_body(&mut self, index: i32) -> Result<Vec<u8>, BatchError> {
+        let mut body = Vec::new();
+        let size = length(self).and_then(|size| size.ok_or(Flaw::Cut));
+        let read = size.and_then(|size| self.take(size, |bytes| body.extend_from_slice(bytes)));
+        read.map(|()| body).map_err(|flaw| self.error(flaw, index))
+    }
+
+    fn error(&self, flaw: Flaw, index: i32) -> BatchError {
+        self.failure.clone().unwrap_or_else(|| flaw.at(index))
+    }
+
+    fn buffered(&self) -> &[u8] {
+        &self.blocks.block()[self.from..]
+    }
+
+    /// Whether there is at least one more byte.
+    fn fill(&mut self) -> bool {
+        if self.buffered().is_empty() && self.failure.is_none() {
+            self.before += std::mem::take(&mut self.from);
+            self.failure = self.blocks.advance().err();
         }
-        Ok(self.from < self.until)
+        !self.buffered().is_empty()
     }
 
-    /// Appends up to `count` bytes to `out`; whether all were there.
-    pub fn take(&mut self, mut count: usize, out: &mut Vec<u8>) -> Result<bool, BatchError> {
-        while count > 0 && self.fill()? {
-            let step = count.min(self.until - self.from);
-            out.extend_from_slice(&self.buffer[self.from..self.from + step]);
+    fn take(&mut self, mut count: usize, mut sink: impl FnMut(&[u8])) -> Result<(), Flaw> {
+        while count > 0 {
+            if !self.fill() {
+                return Err(Flaw::Cut);
+            }
+            let step = count.min(self.buffered().len());
+            sink(&self.buffered()[..step]);
             self.from += step;
             count -= step;
         }
-        Ok(count == 0)
+        Ok(())
     }
 }
 
 impl Source for Stream {
-    fn byte(&mut self) -> Result<Option<u8>, BatchError> {
-        if !self.fill()? {
-            return Ok(None);
-        }
-        self.from += 1;
-        Ok(Some(self.buffer[self.from - 1]))
+    fn byte(&mut self) -> Result<u8, Flaw> {
+        let mut byte = 0;
+        self.take(1, |bytes| byte = bytes[0]).map(|()| byte)
     }
 
-    fn skip(&mut self, mut count: usize) -> Result<bool, BatchError> {
-        while count > 0 && self.fill()? {
-            let step = count.min(self.until - self.from);
-            self.from += step;
-            count -= step;
-        }
-        Ok(count == 0)
+    fn skip(&mut self, count: usize) -> Result<(), Flaw> {
+        self.take(count, |_| {})
     }
 
-    fn taken(&self) -> u64 {
-        self.before + self.from as u64
+    fn taken(&self) -> usize {
+        self.before + self.from
     }
-}
-
-fn walk_source(
-    mut source: impl Source,
-    header: &BatchHeader,
-    record_bytes_max: i64,
-    mut visit: impl FnMut(Seen),
-) -> Result<(), BatchError> {
-    let append_time = match header.timestamp_type() {
-        TimestampType::CreateTime => None,
-        TimestampType::LogAppendTime => Some(header.max_timestamp),
-    };
-    for index in 0..header.records_count {
-        let mut seen = record(&mut source, index, record_bytes_max)?;
-        let create_time = header.base_timestamp.wrapping_add(seen.timestamp);
-        seen.timestamp = append_time.unwrap_or(create_time);
-        visit(seen);
-    }
-    match source.byte()? {
-        None => Ok(()),
-        Some(_) => Err(Invalid::Trailing.into()),
-    }
-}
-
-/// Reads one record; its timestamp is still a delta.
-fn record(source: &mut impl Source, index: i32, size_max: i64) -> Result<Seen, BatchError> {
-    let wrong = |what| BatchError::Invalid(Invalid::Record { index, what });
-    let size = i64::from(varint(source, index)?);
-    if size > size_max {
-        return Err(wrong("larger than max.decompressed.message.bytes"));
-    }
-    let start = source.taken();
-    byte(source, index)?; // attributes of a record are not used
-    let timestamp = varlong(source, index)?;
-    let offset_delta = varint(source, index)?;
-    let key_size = sized(source, index)?;
-    let value_size = sized(source, index)?;
-    let headers = varint(source, index)?;
-    if headers < 0 {
-        return Err(wrong("negative number of headers"));
-    }
-    for _ in 0..headers {
-        if sized(source, index)? < 0 {
-            return Err(wrong("header without a key"));
-        }
-        sized(source, index)?;
-    }
-    if source.taken() as i64 - start as i64 != size {
-        return Err(wrong("size does not match its fields"));
-    }
-    Ok(Seen { index, offset_delta, timestamp, key_size, value_size })
 }
 
 /// Passes over a field with a length in front; returns that length, negative for null.
-#[inline]
-fn sized(source: &mut impl Source, index: i32) -> Result<i32, BatchError> {
-    let size = varint(source, index)?;
-    match usize::try_from(size) {
-        Ok(count) if !source.skip(count)? => Err(cut(index)),
-        _ => Ok(size),
+#[inline(always)]
+fn sized(source: &mut impl Source) -> Result<i32, Flaw> {
+    match length(source)? {
+        Some(size) => source.skip(size).map(|()| size as i32),
+        None => Ok(-1),
     }
 }
 
-#[cold]
-fn cut(index: i32) -> BatchError {
-    BatchError::Invalid(Invalid::Record { index, what: "bytes end inside it" })
-}
-
-#[inline]
-fn byte(source: &mut impl Source, index: i32) -> Result<u8, BatchError> {
-    source.byte()?.ok_or_else(|| cut(index))
+/// A [`varint`], or `None` if it is negative, which its lowest bit tells.
+#[inline(always)]
+fn length(source: &mut impl Source) -> Result<Option<usize>, Flaw> {
+    let raw = unsigned(source, 5)? as u32;
+    Ok((raw & 1 == 0).then_some((raw >> 1) as usize))
 }
 
 /// Zig-zag, at most 5 bytes; bits above the 32nd are dropped, as Kafka does.
-#[inline]
-pub(super) fn varint(source: &mut impl Source, index: i32) -> Result<i32, BatchError> {
-    let raw = unsigned(source, index, 5)? as u32;
+#[inline(always)]
+fn varint(source: &mut impl Source) -> Result<i32, Flaw> {
+    let raw = unsigned(source, 5)? as u32;
     Ok((raw >> 1) as i32 ^ -((raw & 1) as i32))
 }
 
 /// Zig-zag, at most 10 bytes.
-#[inline]
-fn varlong(source: &mut impl Source, index: i32) -> Result<i64, BatchError> {
-    let raw = unsigned(source, index, 10)?;
+#[inline(always)]
+fn varlong(source: &mut impl Source) -> Result<i64, Flaw> {
+    let raw = unsigned(source, 10)?;
     Ok((raw >> 1) as i64 ^ -((raw & 1) as i64))
 }
 
-#[inline]
-fn unsigned(source: &mut impl Source, index: i32, longest: u32) -> Result<u64, BatchError> {
-    let first = byte(source, index)?;
-    let mut value = u64::from(first & 0x7f);
-    if first < 0x80 {
+/// The usual one and two bytes are spelled out, which saves them the loop's variable shifts.
+#[inline(always)]
+fn unsigned(source: &mut impl Source, longest: u32) -> Result<u64, Flaw> {
+    let mut value = u64::from(source.byte()?);
+    if value < 1 << 7 {
         return Ok(value);
     }
-    for at in 1..longest {
-        let next = byte(source, index)?;
-        value |= u64::from(next & 0x7f) << (7 * at);
-        if next < 0x80 {
+    value = value - (1 << 7) + (u64::from(source.byte()?) << 7);
+    if value < 1 << 14 {
+        return Ok(value);
+    }
+    value -= 1 << 14;
+    for at in 2..longest {
+        let byte = source.byte()?;
+        value |= u64::from(byte & 0x7f) << (7 * at);
+        if byte < 0x80 {
             return Ok(value);
         }
     }
-    Err(BatchError::Invalid(Invalid::Record { index, what: "a varint has no end" }))
+    Err(Flaw::Varint)
 }
