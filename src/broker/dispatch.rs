@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes};
+use bytes::BufMut;
 use tracing::error;
 
 use super::counters::{Measurement, Sample};
@@ -14,7 +14,7 @@ use super::handlers::{self, Call, Described, Handler};
 use super::{Broker, handlers::api_versions};
 use crate::net::{CloseReason, Incoming, Progress, Reply, Service};
 use crate::protocol::header::{RequestHeader, response_header};
-use crate::protocol::wire::{Out as _, Piece, Pieces, WireRequest, WireResponse};
+use crate::protocol::wire::{Out as _, Pieces, WireRequest, WireResponse};
 use crate::security::Allowed;
 
 /// Of one thing in a request to describe it.
@@ -124,16 +124,9 @@ pub fn answer<R: WireResponse>(broker: &Broker, header: &RequestHeader, response
     }
     let throttle = Duration::ZERO; // quotas are not enforced in this version: nothing throttles
     let size = pieces.size_bytes() - 4;
-    let mut pieces = pieces.finish().into_iter();
-    // The header made the first one, so it is no file.
-    let Some(Piece::Bytes(head)) = pieces.next() else { unreachable!("an answer has a header") };
-    Reply::Frame { head: with_size(head, size), rest: pieces.collect(), throttle }
-}
-
-fn with_size(head: Bytes, size: usize) -> Bytes {
-    let mut head = head.try_into_mut().unwrap_or_else(|shared| shared[..].into());
+    let (mut head, rest) = pieces.into_head_and_rest();
     head[..4].copy_from_slice(&(size as u32).to_be_bytes());
-    head.freeze()
+    Reply::Frame { head: head.freeze(), rest, throttle }
 }
 
 #[cfg(test)]

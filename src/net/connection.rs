@@ -169,7 +169,7 @@ impl<S: Service> Connection<S> {
             }
             if self.turn().await? {
                 self.flush().await?;
-                tokio::task::yield_now().await;
+                self.make_way().await?;
                 continue;
             }
             match self.input {
@@ -186,7 +186,8 @@ impl<S: Service> Connection<S> {
 
     /// Starts the requests that are complete in the buffer; true when a further turn has work.
     async fn turn(&mut self) -> Result<bool, End> {
-        let (begun, mut started_bytes) = (self.shared.env.clock.now(), 0);
+        // A turn begins right after an event, which has read the clock.
+        let (begun, mut started_bytes) = (self.last_active, 0);
         for _ in 0..FRAMES_PER_TURN {
             if self.input == Input::Open && self.muted() {
                 return Ok(false);
@@ -234,8 +235,7 @@ impl<S: Service> Connection<S> {
     }
 
     fn muted(&mut self) -> bool {
-        let now = self.shared.env.clock.now();
-        self.muted_until = self.muted_until.filter(|until| *until > now);
+        self.muted_until = self.muted_until.filter(|until| *until > self.shared.env.clock.now());
         self.muted_until.is_some()
     }
 
@@ -279,6 +279,9 @@ impl<S: Service> Connection<S> {
     /// Waits for the memory that a decoded request takes. Earlier answers leave meanwhile: what they
     /// hold, and their turn at the disk, others may be waiting for.
     async fn charge_decoded(&mut self, bytes: usize) -> Result<Charge, End> {
+        if bytes <= SMALL_BYTES {
+            return Ok(self.shared.decoded.take(bytes));
+        }
         let memory = self.shared.decoded.clone();
         let mut charging = pin!(memory.charge(bytes));
         loop {

@@ -1,4 +1,5 @@
-//! Framing: a buffer that grows with what has arrived, never with what a length field claims.
+//! Framing: a buffer that grows with what has arrived, never with what a length field claims. A claim
+//! is believed only as far as the connection has sent such a frame before.
 
 use std::future::Future;
 use std::io;
@@ -18,6 +19,8 @@ const STEP_BYTES_MAX: usize = 120 << 10;
 const KEEP_BYTES: usize = 64 << 10;
 /// So much more is not there for sure.
 const LARGE_BYTES: usize = 1 << 20;
+/// The largest frame that gets its memory at once; producers send 1 MB unless told otherwise.
+const BELIEVED_BYTES_MAX: usize = 2 << 20;
 const SIZE_FIELD_BYTES: usize = 4;
 
 /// A length field that no Kafka client would send.
@@ -34,11 +37,13 @@ pub enum FrameError {
 pub struct FrameBuffer {
     bytes: BytesMut,
     step_bytes: usize,
+    /// Twice the largest frame so far. Growing a buffer step by step copies it and faults its pages in.
+    believed_bytes: usize,
 }
 
 impl Default for FrameBuffer {
     fn default() -> Self {
-        Self { bytes: BytesMut::new(), step_bytes: STEP_BYTES }
+        Self { bytes: BytesMut::new(), step_bytes: STEP_BYTES, believed_bytes: 0 }
     }
 }
 
@@ -75,16 +80,33 @@ impl FrameBuffer {
         Some(i32::from_be_bytes([size[0], size[1], size[2], size[3]]))
     }
 
+    /// Whether the frame at the front has arrived, or can be refused without waiting for it.
+    pub fn has_frame(&self, max_bytes: i32) -> bool {
+        self.front_bytes() <= self.len()
+            || self.claimed_bytes().is_some_and(|size| size > max_bytes)
+    }
+
+    /// Of the frame at the front with its size field, as far as that is known.
+    fn front_bytes(&self) -> usize {
+        SIZE_FIELD_BYTES + self.claimed_bytes().map_or(0, |size| size.max(0) as usize)
+    }
+
     /// Where the next read goes: at least a quarter of a step free, at most a step more than is
     /// there, or twice of that; a large frame gets no more than it needs to be whole.
     ///
     /// # Errors
     /// The system has no memory for it: this connection has to go, not the node.
     fn space(&mut self) -> io::Result<&mut BytesMut> {
-        let held = self.bytes.len();
-        if self.bytes.capacity() - held < self.step_bytes / 4 {
-            let whole = self.claimed_bytes().map_or(0, |size| size.max(0) as usize);
-            let missing = (SIZE_FIELD_BYTES + whole).saturating_sub(held);
+        let (held, whole) = (self.bytes.len(), self.front_bytes());
+        let missing = whole.saturating_sub(held);
+        if missing > 0 && whole > KEEP_BYTES && whole <= self.believed_bytes {
+            if self.bytes.capacity() < whole {
+                // With the size of the next frame and no more of it, so that it is not copied either.
+                let mut fitting = BytesMut::with_capacity(whole + SIZE_FIELD_BYTES);
+                fitting.extend_from_slice(&self.bytes);
+                self.bytes = fitting;
+            }
+        } else if self.bytes.capacity() - held < self.step_bytes / 4 {
             let more = held.min(missing).max(self.step_bytes);
             if more >= LARGE_BYTES && !heap::has_room(held + more) {
                 return Err(io::ErrorKind::OutOfMemory.into());
@@ -127,13 +149,16 @@ impl FrameBuffer {
         }
         self.bytes.advance(SIZE_FIELD_BYTES);
         let frame = self.bytes.split_to(size as usize).freeze();
-        if self.bytes.is_empty() {
-            if self.bytes.capacity() > KEEP_BYTES {
-                self.bytes = BytesMut::new();
+        if whole > KEEP_BYTES {
+            self.believed_bytes = self.believed_bytes.max(2 * whole).min(BELIEVED_BYTES_MAX);
+            // The next one is likely to be large too, and its first step will be copied.
+            self.step_bytes = STEP_BYTES;
+            if self.bytes.len() < frame.len() {
+                // What is left would keep the memory of this frame.
+                self.bytes = BytesMut::from(&self.bytes[..]);
             }
-        } else if frame.len() > KEEP_BYTES && self.bytes.len() < frame.len() {
-            // The begin of the next frame would keep the memory of this one.
-            self.bytes = BytesMut::from(&self.bytes[..]);
+        } else if self.bytes.is_empty() && self.bytes.capacity() > KEEP_BYTES {
+            self.bytes = BytesMut::new();
         }
         Ok(Some(frame))
     }
@@ -200,6 +225,46 @@ mod tests {
         assert!(buffer.bytes.capacity() <= KEEP_BYTES, "{}", buffer.bytes.capacity());
         buffer.space().unwrap().put_u8(9);
         assert_eq!(buffer.next_frame(100), Ok(Some(Bytes::from_static(&[8, 9]))));
+    }
+
+    fn frame_of(size: usize) -> Vec<u8> {
+        [&(size as u32).to_be_bytes()[..], &vec![7; size]].concat()
+    }
+
+    /// Reads all of `sent`; returns the sizes of the frames that came out.
+    fn receive(buffer: &mut FrameBuffer, mut sent: &[u8]) -> Vec<usize> {
+        let (mut context, mut sizes) = (Context::from_waker(std::task::Waker::noop()), Vec::new());
+        while !sent.is_empty() {
+            assert!(matches!(buffer.poll_read(&mut sent, &mut context), Poll::Ready(Ok(1..))));
+            while buffer.has_frame(i32::MAX) {
+                sizes.push(buffer.next_frame(i32::MAX).unwrap().expect("it is whole").len());
+            }
+        }
+        sizes
+    }
+
+    #[test]
+    fn large_frames_after_the_first_are_allocated_once() {
+        for size in [70_000, 131_072, 1_000_000] {
+            let mut buffer = FrameBuffer::default();
+            receive(&mut buffer, &frame_of(size));
+            let sizes = [size, size + 999, 10, size - 999, size];
+            let sent = sizes.map(frame_of).concat();
+            let used =
+                allocation_counter::measure(|| assert_eq!(receive(&mut buffer, &sent), sizes));
+            let beside = used.bytes_total as usize - sent.len();
+            assert!(beside < 3 * STEP_BYTES, "{beside} bytes beside frames of {size}");
+        }
+    }
+
+    #[test]
+    fn a_claim_far_above_what_was_sent_before_takes_no_memory() {
+        for (sent, claimed) in [(10, 100_000), (100_000, 300_000), (3 << 20, 3 << 20)] {
+            let mut buffer = FrameBuffer::default();
+            receive(&mut buffer, &frame_of(sent));
+            receive(&mut buffer, &frame_of(claimed)[..9]);
+            assert!(buffer.space().unwrap().capacity() <= STEP_BYTES, "{claimed} after {sent}");
+        }
     }
 
     #[test]

@@ -82,6 +82,10 @@ impl Outbound {
         stream: &mut Stream,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
+        if let (1, Some(Piece::Bytes(only))) = (self.pieces.len(), self.pieces.front()) {
+            // This is `send`, whose way through the kernel is shorter than that of `writev`.
+            return Pin::new(stream).poll_write(cx, only);
+        }
         let mut slices = [IoSlice::new(&[]); SLICES_MAX];
         let mut count = 0;
         let mut file_follows = false;

@@ -119,7 +119,13 @@ impl Tagged {
         Ok(())
     }
 
+    #[inline]
     pub fn finish<O: Out>(self, out: &mut O) {
+        if self.fields.is_empty() { out.open().put_u8(0) } else { self.write_fields(out) }
+    }
+
+    #[cold]
+    fn write_fields<O: Out>(self, out: &mut O) {
         varint::write_u64(out.open(), self.fields.len() as u64);
         for (tag, body) in self.fields {
             varint::write_u32(out.open(), tag);

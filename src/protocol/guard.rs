@@ -100,8 +100,13 @@ impl<'a> Walk<'a> {
 
     fn structure(&mut self, schema: &'static Schema) -> Result<(), GuardError> {
         for field in schema.fields {
-            if field.is_in_order(self.version) {
-                self.field(field, schema)?;
+            if !field.is_in_order(self.version) {
+                continue;
+            }
+            // Most fields are numbers, which only have to be there.
+            match fixed_bytes(&field.kind).and_then(|size| self.rest.get(size..)) {
+                Some(rest) => self.rest = rest,
+                None => self.field(field, schema)?,
             }
         }
         if self.flexible { self.tags(schema) } else { Ok(()) }

@@ -201,6 +201,19 @@ impl Pieces {
         self.done
     }
 
+    /// The first piece, to be written to again, and those after it. Most answers are one piece, which
+    /// is handed over without an allocation.
+    pub fn into_head_and_rest(self) -> (BytesMut, Vec<Piece>) {
+        if self.done.is_empty() {
+            return (self.open, self.done);
+        }
+        let mut rest = self.finish();
+        let Some(Piece::Bytes(head)) = rest.first_mut() else { return (BytesMut::new(), rest) };
+        let head = BytesMut::from(std::mem::take(head));
+        rest.remove(0);
+        (head, rest)
+    }
+
     fn close_open(&mut self) {
         if !self.open.is_empty() {
             self.done.push(Piece::Bytes(self.open.split().freeze()));

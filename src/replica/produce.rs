@@ -82,17 +82,15 @@ impl Replicas {
     /// Appends to all partitions that take it. Resolves at its first poll, unless a compressed
     /// batch of more than 1 MiB has to be checked on the blocking pool.
     pub async fn produce(&self, ask: ProduceAsk) -> Produced {
-        let unreadable = |part: &ToProduce| match shape(&part.records, ask.version) {
-            Err(error @ BatchError::Unreadable(_)) => Some(error),
-            _ => None,
-        };
-        if let Some(error) = ask.parts.iter().find_map(unreadable) {
+        if let Some(error) = ask.parts.iter().find_map(|part| batch::unreadable(&part.records)) {
             let refused = |_: &ToProduce| Outcome::refused(error.clone(), NO_OFFSET);
             return Produced::Done(ask.parts.iter().map(refused).collect());
         }
         let mut heavy = Vec::new();
         for (at, part) in ask.parts.iter().enumerate() {
-            heavy.extend(self.check_if_heavy(&ask, part).await.map(|checked| (at, checked)));
+            if part.records.len() > batch::HEAVY_BYTES {
+                heavy.extend(self.check_if_heavy(&ask, part).await.map(|checked| (at, checked)));
+            }
         }
         let now_ms = self.env().clock.wall_ms();
         let mut run = Run { replicas: self, ask: &ask, now_ms, acks: Acks::default() };
@@ -113,9 +111,6 @@ impl Replicas {
         ask: &ProduceAsk,
         part: &ToProduce,
     ) -> Option<Result<CheckedBatch, BatchError>> {
-        if part.records.len() <= batch::HEAVY_BYTES {
-            return None;
-        }
         let topic = part.topic.as_ref().ok()?;
         let bytes = shape(&part.records, ask.version).ok()?;
         let header = BatchHeader::parse(&bytes).ok()?;

@@ -218,3 +218,20 @@ fn much_work_of_one_client_is_done_between_that_of_others() {
         assert!(busy.events.lock().expect("events").len() < 10);
     });
 }
+
+#[test]
+fn a_client_whose_next_request_has_always_arrived_still_makes_way() {
+    // A turn is full by its time, or by its bytes. No read brings two of these frames.
+    for frame in [unanswered(LABORIOUS, 200_000), unanswered(1, BYTES_PER_TURN)] {
+        with_sockets(async {
+            let mut shared = shared();
+            Arc::get_mut(&mut shared).expect("not shared yet").env.clock = Clock::real();
+            let mut busy = connect_by(Stream::pair(32 << 20), &shared);
+            let mut other = connect_to(&shared);
+            busy.write(&frame.repeat(20)).await;
+            other.send(ApiKey::ApiVersions, 1).await;
+            assert_eq!(other.answer().await, 1);
+            assert!(busy.events.lock().expect("events").len() < 10);
+        });
+    }
+}

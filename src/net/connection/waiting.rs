@@ -2,7 +2,7 @@
 
 use std::future::{Future, poll_fn};
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -84,6 +84,27 @@ impl<S: Service> Connection<S> {
             Event::Timer => self.timer_fired(),
             event => self.handle(event),
         }
+    }
+
+    /// Lets other tasks run after a full turn. Yielding makes the runtime wake a second thread, so
+    /// a connection that has to wait for its next request anyway, as a consumer's does, only waits.
+    pub(super) async fn make_way(&mut self) -> Result<(), End> {
+        let mut has_waited = false;
+        if self.input == Input::Open && !self.inbound.has_frame(self.shared.limits.frame_bytes_max)
+        {
+            let mut waiting = pin!(self.wait());
+            let watched = poll_fn(|cx| {
+                let outcome = waiting.as_mut().poll(cx);
+                has_waited |= outcome.is_pending();
+                outcome
+            });
+            watched.await?;
+        }
+        if !has_waited {
+            tokio::task::yield_now().await;
+            self.last_active = self.shared.env.clock.now();
+        }
+        Ok(())
     }
 
     pub(super) async fn finish_acks(&mut self) -> Result<(), End> {
