@@ -15,7 +15,7 @@ use ottla::cli::{self, Surroundings};
 use ottla::env::{Clock, Env, Files, Net, Random, Tasks};
 use ottla::net::{Incoming, ListenerInfo, Progress, Reply, Service};
 use ottla::node::Node;
-use ottla::protocol::batch::Codec;
+use ottla::protocol::batch::{Codec, Compression};
 use ottla::security::Session;
 use support::{TOPIC, admit, batch, fetch_frame, produce_frame};
 
@@ -56,7 +56,7 @@ fn measure_all() -> Result<ExitCode, String> {
         } else {
             "ok"
         };
-        println!("{case:12} {used:>8} instructions, budget {budget:>8}: {verdict}");
+        println!("{case:14} {used:>8} instructions, budget {budget:>8}: {verdict}");
     }
     Ok(if within { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -85,8 +85,13 @@ fn run_case(words: &[String]) -> Result<ExitCode, String> {
         let node = start(&dir.path().display().to_string()).await?;
         let dispatch = node.dispatch();
         let full = produce_frame(&batch(RECORDS, RECORD_BYTES, Codec::NONE));
+        let packed = |codec| produce_frame(&batch(RECORDS, RECORD_BYTES, Codec::of(codec)));
         let frame = match case.as_str() {
             "produce-16k" => full,
+            "produce-gzip" => packed(Compression::Gzip),
+            "produce-snappy" => packed(Compression::Snappy),
+            "produce-lz4" => packed(Compression::Lz4),
+            "produce-zstd" => packed(Compression::Zstd),
             "produce-1" => produce_frame(&batch(1, RECORD_BYTES, Codec::NONE)),
             "fetch-16k" => {
                 serve(&dispatch, full.clone()).await?;

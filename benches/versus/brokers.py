@@ -12,7 +12,6 @@ from pathlib import Path
 
 import wire
 
-TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 PATIENCE_S = 300
 
 
@@ -36,9 +35,8 @@ free_port.taken = 0
 
 
 def cpu_s(pid):
-    """Processor time so far: utime + stime of /proc/PID/stat."""
-    fields = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / TICKS_PER_SECOND
+    """User and system time so far, by the clock that clock_getcpuclockid(3) names; /proc counts in steps of 10 ms."""
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 class Broker:
@@ -76,6 +74,10 @@ class Broker:
 
     def cpu_s(self):
         return cpu_s(self.process.pid)
+
+    def page_faults(self):
+        """Minor ones so far: each is a page of memory that was used for the first time."""
+        return int(Path(f"/proc/{self.process.pid}/stat").read_text().rsplit(")", 1)[1].split()[7])
 
     def rss_mib(self):
         status = Path(f"/proc/{self.process.pid}/status").read_text()

@@ -6,7 +6,7 @@ import re
 import resource
 import subprocess
 import time
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import brokers
@@ -18,8 +18,10 @@ LARGE = {"batch.size": 131_072}
 # Each record goes to a partition of its own (the client's default fills one for 10 ms, then another); the linger is
 # so long that batches are full all the same.
 SPREAD = {"sticky.partitioning.linger.ms": 0, "linger.ms": 200}
-# A consumer takes less processor time than a tick can show, so the same bytes are read this often.
+# A consumer takes little processor time, so the same bytes are read this often.
 READINGS = 4
+# The same holds for the bare decompression, beside the reading of its files.
+PASSES = 4
 
 
 @dataclass(frozen=True)
@@ -55,6 +57,8 @@ LOADS = {
                              properties={**LARGE, **SPREAD}),
     "produce-1k-1m": Load("produce 1 KB, 1 MB batches", 1000, 800_000, properties={"batch.size": 1_000_000}),
     "produce-lz4": Load("produce 100 B, lz4", 100, 5_000_000, codec="lz4"),
+    "produce-snappy": Load("produce 100 B, snappy", 100, 5_000_000, codec="snappy"),
+    "produce-gzip": Load("produce 100 B, gzip", 100, 2_000_000, codec="gzip"),
     "consume-100": Load("consume 100 B", 100, 4_000_000, consume=True),
     "consume-1k": Load("consume 1 KB", 1000, 500_000, consume=True),
     "pipelined": Load("one-record requests, pipelined", 100, 60_000, per_request=True,
@@ -76,6 +80,13 @@ class Figure:
     value: float
     rate: float | None = None
     others: float | None = None
+    page_faults: int | None = None
+
+
+def children_s():
+    """Processor time of our child processes that have ended."""
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
 
 
 class Meter:
@@ -87,8 +98,7 @@ class Meter:
         self.before = self.read()
 
     def read(self):
-        usage = resource.getrusage(resource.RUSAGE_CHILDREN)
-        clients = usage.ru_utime + usage.ru_stime + (brokers.cpu_s(self.pid) if self.pid else 0.0)
+        clients = children_s() + (brokers.cpu_s(self.pid) if self.pid else 0.0)
         machine = [int(ticks) for ticks in Path("/proc/stat").read_text().split("\n", 1)[0].split()[1:9]]
         busy = sum(machine) - machine[3] - machine[4]  # without idle and iowait
         return self.broker.cpu_s(), clients, busy, sum(machine)
@@ -106,28 +116,54 @@ def run(load, broker, scale, number):
     """One run of one row against one broker, in a topic of its own."""
     topic, records = f"{'read' if load.consume else 'written'}-{number}", max(1000, int(load.records * scale))
     broker.create_topic(topic, load.partitions)
-    readings = 1
-    if load.consume:
-        # as few and as large batches as a busy topic has
-        client(broker, "-P", topic, load.size, records, {**PRODUCER, "batch.size": 100_000})
-        readings = READINGS
+    prepare(load, broker, topic, records)
     os.sync()
-    meter = Meter(broker)
-    rates = []
-    for _ in range(readings):
-        if load.consume:
-            said = client(broker, "-C", topic, load.size, records, {}, "-p", "0", "-o", "beginning")
-        else:
-            properties = {**PRODUCER, **load.properties}
-            said = client(broker, "-P", topic, load.size, records, properties, "-z", load.codec)
-        rates.append(records_per_s(said) * load.size / 1e6)
-    used, others = meter.broker_s(), meter.others()
-    broker.delete_topic(topic)
-    done, rate = records * readings, sum(rates) / len(rates)
-    value = used / done * 1e6 if load.per_request else used / (done * load.size / 1e9)
-    yield Figure(load.name, load.unit, value, rate, others)
+    meter, faults = Meter(broker), broker.page_faults()
+    rates = [drive(load, broker, topic, records) for _ in range(READINGS if load.consume else 1)]
+    used, others, faults = meter.broker_s(), meter.others(), broker.page_faults() - faults
+    done, rate = records * len(rates), sum(rates) / len(rates)
+    amount = done / 1e6 if load.per_request else done * load.size / 1e9
+    figure = Figure(load.name, load.unit, used / amount, rate, others, faults)
+    yield figure
     if load.counted:
         yield Figure(f"{load.name}: acknowledged", "records/s", rate * 1e6 / load.size, others=others)
+    if load.codec != "none":
+        bare_s = (decompress(broker, topic, PASSES) - decompress(broker, topic, 0)) / PASSES
+        yield from beside_decompression(figure, type(broker), bare_s / amount)
+    broker.delete_topic(topic)
+
+
+def prepare(load, broker, topic, records):
+    """Writes what a consumer is to read, in as few and as large batches as a busy topic has."""
+    if load.consume:
+        client(broker, "-P", topic, load.size, records, {**PRODUCER, "batch.size": 100_000})
+
+
+def drive(load, broker, topic, records):
+    """Sends or reads the records once; returns MB/s of values."""
+    if load.consume:
+        said = client(broker, "-C", topic, load.size, records, {}, "-p", "0", "-o", "beginning")
+    else:
+        said = client(broker, "-P", topic, load.size, records, {**PRODUCER, **load.properties}, "-z", load.codec)
+    return records_per_s(said) * load.size / 1e6
+
+
+def decompress(broker, topic, passes, wrapper=()):
+    """Runs the bare decompression over the topic's log; returns its processor time."""
+    before = children_s()
+    words = [*wrapper, os.environ["DECOMPRESS"], str(passes), *broker.logs_of(topic)]
+    if int(subprocess.check_output(words)) == 0 and passes > 0:
+        raise RuntimeError(f"the client sent nothing compressed to {broker.name}")
+    return children_s() - before
+
+
+def beside_decompression(figure, kind, bare):
+    """Splits a figure into the bare decompression, which the null broker does not do, and the rest."""
+    part = replace(figure, rate=None, page_faults=None)
+    if kind is not brokers.Null:
+        yield replace(part, name=f"{figure.name}: the bare decompression", value=bare)
+        part.value -= bare
+    yield replace(part, name=f"{figure.name}: without the bare decompression")
 
 
 def client(broker, mode, topic, size, records, properties, *more):

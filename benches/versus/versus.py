@@ -18,6 +18,7 @@ from pathlib import Path
 import brokers
 import cold
 import commit
+import counts
 import groups
 import growth
 import life
@@ -51,10 +52,12 @@ def options():
     parser = argparse.ArgumentParser(prog="benches/versus/run", description=__doc__.split("\n")[0])
     parser.add_argument("--rows", default="", help="comma-separated, `groups` and `transactions` for all of them; all without it "
                         "(see --list)")
-    parser.add_argument("--brokers", default="null,kafka,ottla", help="comma-separated, in this order")
+    parser.add_argument("--brokers", help="comma-separated, in this order (null,kafka,ottla)")
     parser.add_argument("--runs", type=int, default=3, help="runs of each load, interleaved (3)")
     parser.add_argument("--scale", type=float, default=1.0, help="multiplies the records of each load (1)")
     parser.add_argument("--dir", help="where brokers keep their data; a temporary directory without it")
+    parser.add_argument("--instructions", action="store_true", help="counts instructions instead of seconds: rows "
+                        "that produce or consume, without Kafka (needs valgrind)")
     parser.add_argument("--list", action="store_true", help="names the rows")
     return parser.parse_args()
 
@@ -70,23 +73,34 @@ def main():
             print(f"{name:16} {what}")
         return 0
     words = [word for word in chosen.rows.split(",") if word]
-    rows = [row for word in words for row in SETS.get(word, [word])] or list(all_rows())
-    names = chosen.brokers.split(",")
-    strange = set(rows) - set(all_rows()) | set(names) - set(brokers.KINDS)
+    known, kinds = (loads.LOADS, ["null", "ottla"]) if chosen.instructions else (all_rows(), list(brokers.KINDS))
+    rows = [row for word in words for row in SETS.get(word, [word])] or list(known)
+    names = chosen.brokers.split(",") if chosen.brokers else kinds
+    strange = set(rows) - set(known) | set(names) - set(kinds)
     if strange:
-        print(f"error: unknown: {', '.join(sorted(strange))}\n hint: see --list", file=sys.stderr)
+        what = "cannot be counted" if chosen.instructions else "unknown"
+        print(f"error: {what}: {', '.join(sorted(strange))}\n hint: see --list", file=sys.stderr)
         return 2
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # what was begun is cleared away
     work = tempfile.mkdtemp(prefix="ottla-versus-", dir=chosen.dir)
     try:
-        table = measure(rows, [brokers.KINDS[name] for name in names], chosen, work)
+        table = (count if chosen.instructions else measure)(rows, [brokers.KINDS[name] for name in names], chosen, work)
     finally:
         for broker in brokers.Broker.made:
             broker.discard()
         shutil.rmtree(work, ignore_errors=True)
-    print(conditions(chosen))
+    print("Instructions outside the kernel; GB = 10⁹ bytes of values.\n" if chosen.instructions else conditions(chosen))
     table.print(names)
     return 0
+
+
+def count(rows, kinds, chosen, work):
+    table = Table()
+    for row, kind in itertools.product(rows, kinds):
+        for figure in counts.run(loads.LOADS[row], kind, work, chosen.scale):
+            table.add(figure, kind.name)
+            note(f"{figure.name}, {kind.name}: {figure.value:.0f} {figure.unit}")
+    return table
 
 
 def measure(rows, kinds, chosen, work):
@@ -127,8 +141,9 @@ def interleave(row, running, chosen, table):
             for figure in measure_one(broker, chosen.scale, f"{row}-{number}"):
                 table.add(figure, broker.name)
                 rate = "" if figure.rate is None else f", {figure.rate:.0f} MB/s"
+                faults = "" if figure.page_faults is None else f"{figure.page_faults} page faults, "
                 note(f"{figure.name}, run {number + 1}, {broker.name}: {figure.value:.4g} {figure.unit}{rate}, "
-                     f"others {figure.others:.0%}")
+                     f"{faults}others {figure.others:.0%}")
 
 
 def pre_touch(work, size):
@@ -169,7 +184,8 @@ class Table:
     def add(self, figure, broker):
         row = self.row(figure.name, figure.unit)
         row["cells"].setdefault(broker, []).append((figure.value, figure.rate))
-        row["others"].append(figure.others)
+        if figure.others is not None:
+            row["others"].append(figure.others)
 
     def put(self, name, unit, broker, text):
         self.row(name, unit)["cells"][broker] = text
@@ -196,7 +212,7 @@ def show(cell):
         return cell
     values, rates = [value for value, _ in cell], [rate for _, rate in cell if rate is not None]
     digits = 0 if max(values) >= 100 else 1 if max(values) >= 10 else 2
-    text = f"{statistics.median(values):.{digits}f} ({max(values):.{digits}f})"
+    text = f"{statistics.median(values):.{digits}f}" + (f" ({max(values):.{digits}f})" if len(values) > 1 else "")
     return f"{text}, {statistics.median(rates):.0f} MB/s" if rates else text
 
 

@@ -1,0 +1,63 @@
+//! The bare decompression, which no broker that validates records can avoid.
+//! `decompress PASSES FILE…` hands the batches of log files to the libraries that Ottla uses, with one
+//! buffer for all, and prints the bytes that came out. It reads what librdkafka writes, nothing else.
+
+use std::error::Error;
+use std::io::Read;
+
+use bytes::Buf;
+use flate2::bufread::GzDecoder;
+use rustix::fs::{Mode, OFlags};
+
+const BATCH_HEADER_BYTES: usize = 61;
+const LENGTH_AT: usize = 8;
+const CODEC_AT: usize = 22;
+const LZ4_HEADER_BYTES: usize = 7;
+const LZ4_STORED: u32 = 1 << 31;
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let mut words = std::env::args().skip(1);
+    let passes: u32 = words.next().ok_or("usage: decompress PASSES FILE...")?.parse()?;
+    let mut log = Vec::new();
+    for path in words {
+        let file = rustix::fs::open(path, OFlags::RDONLY, Mode::empty())?;
+        std::fs::File::from(file).read_to_end(&mut log)?;
+    }
+    let (mut out, mut gzip, mut total) = (vec![0; 1 << 20], GzDecoder::new(&[][..]), 0);
+    for _ in 0..passes {
+        let mut rest = &log[..];
+        while !rest.is_empty() {
+            let batch;
+            (batch, rest) = rest.split_at(LENGTH_AT + 4 + (&rest[LENGTH_AT..]).get_u32() as usize);
+            let payload = &batch[BATCH_HEADER_BYTES..];
+            match batch[CODEC_AT] & 7 {
+                // The client sends a batch as it is when compression does not make it smaller.
+                0 => {}
+                1 => {
+                    gzip.reset(payload);
+                    while let size @ 1.. = gzip.read(&mut out)? {
+                        total += size;
+                    }
+                }
+                2 => total += snap::raw::Decoder::new().decompress(payload, &mut out)?,
+                3 => total += lz4_blocks(&payload[LZ4_HEADER_BYTES..], &mut out)?,
+                codec => return Err(format!("the client does not write codec {codec}").into()),
+            }
+        }
+    }
+    println!("{total}");
+    Ok(())
+}
+
+fn lz4_blocks(mut blocks: &[u8], out: &mut [u8]) -> std::io::Result<usize> {
+    let mut total = 0;
+    while let word @ 1.. = blocks.get_u32_le() {
+        let block;
+        (block, blocks) = blocks.split_at((word & !LZ4_STORED) as usize);
+        total += match word & LZ4_STORED {
+            0 => lz4::block::decompress_to_buffer(block, Some(out.len() as i32), out)?,
+            _ => block.len(),
+        };
+    }
+    Ok(total)
+}
