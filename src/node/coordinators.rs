@@ -107,3 +107,25 @@ fn journals(replicas: &Arc<Replicas>, topic: &'static str, compression: Compress
         Some(Arc::new(journal.with_compression(compression)) as Arc<dyn Journal>)
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use crate::node::Node;
+    use crate::node::testing::Lab;
+
+    #[test]
+    fn a_transactional_producer_is_served_before_anybody_has_asked_for_a_coordinator() {
+        // InitProducerId v0 for the id "x", with a timeout of 4096 ms.
+        let request = b"\0\0\0\x11\0\x16\0\0\0\0\0\x01\xff\xff\0\x01x\0\0\x10\0";
+        let error_code = async |node: &Node| {
+            let mut stream = node.env.net.connect("127.0.0.1:9092").await.unwrap();
+            stream.write_all(request).await.unwrap();
+            // The length, the correlation id and the throttle time come first.
+            stream.read_exact(&mut [0; 12]).await.unwrap();
+            stream.read_i16().await.unwrap()
+        };
+        assert_eq!(Lab::new().start(&[("log.dirs", "/a")], error_code, false), Ok(0));
+    }
+}

@@ -84,8 +84,8 @@ pub fn versions(schemas: &Schemas, address: &str) -> Result<Served, String> {
     Ok(named.collect())
 }
 
-/// Until every partition of the offsets topic has its coordinator, so that answers do not depend on
-/// how fast that topic comes up. What stays wrong shows in the cases.
+/// Until every partition of the internal topics has its coordinator, so that answers do not depend on
+/// how fast those topics come up. What stays wrong shows in the cases.
 fn warm_up(schemas: &Schemas, address: &str) {
     let deadline = Instant::now() + Duration::from_secs(60);
     let ask = |api: &str, version: i16, body: Value| -> Option<Value> {
@@ -108,7 +108,12 @@ fn warm_up(schemas: &Schemas, address: &str) {
         while Instant::now() < deadline {
             ask("FindCoordinator", 3, json!({ "key": name }));
             let answer = ask("OffsetFetch", 7, json!({ "groupId": name, "topics": [] }));
-            if answer.is_some_and(|answer| answer["errorCode"] == json!(0)) {
+            ask("FindCoordinator", 3, json!({ "key": name, "keyType": 1 }));
+            let described = ask("DescribeTransactions", 0, json!({ "transactionalIds": [name] }));
+            let state = &described.unwrap_or_default()["transactionStates"][0];
+            if answer.is_some_and(|answer| answer["errorCode"] == json!(0))
+                && state["errorCode"] == json!(TRANSACTIONAL_ID_NOT_FOUND)
+            {
                 break;
             }
             std::thread::sleep(Duration::from_millis(50));
@@ -116,8 +121,9 @@ fn warm_up(schemas: &Schemas, address: &str) {
     }
 }
 
-/// So many names fall on all partitions of the offsets topic.
+/// So many names fall on all partitions of an internal topic.
 const GROUPS_FOR_ALL_PARTITIONS: usize = 40;
+const TRANSACTIONAL_ID_NOT_FOUND: i16 = 105;
 
 /// The APIs that both serve, and a test for each of the other broker's: Kafka serves the same versions.
 fn common(kafka: &Served, other: &Served) -> (Served, Vec<Test>) {

@@ -3,9 +3,11 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
+use crate::broker::auto_create;
 use crate::broker::border;
 use crate::broker::shape::shared;
 use crate::coordinator::txn::{InitProducer, Owner};
+use crate::metadata::TXN_TOPIC;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::{ProducerId, InitProducerIdRequest, InitProducerIdResponse};
 use crate::security::{Access, Operation, Resource};
@@ -33,6 +35,8 @@ impl Handler for Api {
                 fresh.map_err(|error| border::producer_ids_code(&error))
             }
             (Some(id), is_new, _) => {
+                // A client that knows of one broker only may not have asked for a coordinator (D2).
+                auto_create::internal(broker, TXN_TOPIC).await;
                 let owner = broker.txns.init(InitProducer {
                     transactional_id: shared(id),
                     timeout_ms: request.transaction_timeout_ms,
