@@ -73,7 +73,10 @@ fn member(text: &mut Cursor<'_>) -> Result<String, PatternFault> {
     let is_range = !text.rest.starts_with("-]") && text.skip("-");
     let last = if is_range { code_point(text)? } else { first };
     text.breadth += u64::from(last.checked_sub(first).ok_or(PatternFault::ClassRange)?);
-    Ok(range(first, last))
+    // To ignore case the crate folds what stands in brackets, unless each member is folded already.
+    // One bare letter beside `\W` would have it visit a million code points.
+    let set = range(first, last);
+    Ok(if set.starts_with('[') { set } else { brackets(&set, false) })
 }
 
 fn code_point(text: &mut Cursor<'_>) -> Result<u32, PatternFault> {

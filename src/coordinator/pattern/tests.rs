@@ -109,3 +109,13 @@ fn case_is_ignored_in_some_wide_classes_but_not_in_a_thousand() {
         assert_eq!((fault(2), fault(1000)), (None, Some(TooLarge)), "{class}");
     }
 }
+
+#[test]
+fn a_letter_beside_a_negated_class_is_folded_on_its_own() {
+    for negated in [r"\W", r"\D", r"\S", r"\P{Greek}", "[:^alpha:]"] {
+        let pattern = format!("(?i)[{negated}a]");
+        let translated = super::translation::translate(&pattern, Alphabet::Unicode).unwrap();
+        assert!(translated.contains(r"[\x{61}]"), "{translated}");
+        assert!(compile(&pattern, Alphabet::Ascii).unwrap().is_match("A"), "{pattern}");
+    }
+}
