@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use crate::common::LeaderEpoch;
 use crate::metadata::ConfigKind;
 use crate::protocol::StrBytes;
+use crate::protocol::text::fitting;
 use crate::security::Resource;
 
 /// `authorized_operations` where they were not asked for (KIP-430).
@@ -22,12 +24,19 @@ pub fn shared_option(text: Option<&StrBytes>) -> Option<Arc<str>> {
     text.map(|text| Arc::from(&**text))
 }
 
+/// A message that quotes a long name is cut, since no client could read the answer otherwise.
 pub fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
+    StrBytes::from_string(fitting(text).to_owned())
 }
 
 pub fn text_option(text: Option<&Arc<str>>) -> Option<StrBytes> {
     text.map(|text| self::text(text))
+}
+
+/// The leader epoch that a client believes in. Only -1 means none; a lower one is merely old.
+/// Fetch differs: it takes every negative epoch for none.
+pub fn current_epoch(sent: i32) -> Option<LeaderEpoch> {
+    Some(LeaderEpoch(sent)).filter(|epoch| *epoch != LeaderEpoch::NONE)
 }
 
 /// Whose rights a config request needs: a topic's, a group's, or the cluster's.
@@ -44,4 +53,16 @@ pub fn config_resource(kind: i8, name: &str) -> Resource<'_> {
 /// The operations that an answer names, if it was asked to.
 pub fn operations(asked: bool, all: i32) -> i32 {
     if asked { all } else { OPERATIONS_NOT_ASKED }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_text_is_cut_between_characters_to_what_the_protocol_holds() {
+        for (letter, count, kept) in [("x", 0, 0), ("x", 32_768, 32_767), ("é", 20_000, 16_383)] {
+            assert!(*text(&letter.repeat(count)) == letter.repeat(kept), "{count} of {letter}");
+        }
+    }
 }

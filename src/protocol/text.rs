@@ -34,10 +34,13 @@ pub fn lossy(mut bytes: &[u8]) -> Cow<'_, str> {
         };
         text.push(char::REPLACEMENT_CHARACTER);
     }
-    while text.len() > STRING_BYTES_MAX {
-        text.pop();
-    }
+    text.truncate(fitting(&text).len());
     text.into()
+}
+
+/// As much of `text` as a string of the protocol holds.
+pub fn fitting(text: &str) -> &str {
+    (0..=text.len().min(STRING_BYTES_MAX)).rev().find_map(|end| text.get(..end)).unwrap_or_default()
 }
 
 /// A request body for kafka-protocol, which refuses strings that are not UTF-8. The crate takes each

@@ -7,7 +7,7 @@ use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::mentions::last_by_partition;
-use crate::common::LeaderEpoch;
+use crate::broker::shape::current_epoch;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
@@ -86,7 +86,7 @@ fn read(
         .ok()
         .filter(|lookup| version >= first_version(*lookup))
         .ok_or(ErrorCode::UnsupportedVersion)?;
-    let epoch = Some(LeaderEpoch(asked.current_leader_epoch)).filter(|epoch| epoch.0 >= 0);
+    let epoch = current_epoch(asked.current_leader_epoch);
     let unknown = || border::list_offsets_code(&NotNow::UnknownPartition.into(), version);
     let partition = broker.replicas.partition(topic, asked.partition_index).ok_or_else(unknown)?;
     Ok(OffsetAsk { partition, lookup, isolation, current_leader_epoch: epoch })

@@ -4,6 +4,7 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
+use crate::broker::shape::current_epoch;
 use crate::common::{LeaderEpoch, NO_OFFSET};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
@@ -39,7 +40,7 @@ impl Handler for Api {
 }
 
 fn end(broker: &Broker, topic: &str, asked: &OffsetForLeaderPartition) -> EpochEndOffset {
-    let current = Some(LeaderEpoch(asked.current_leader_epoch)).filter(|epoch| epoch.0 >= 0);
+    let current = current_epoch(asked.current_leader_epoch);
     let partition = broker.replicas.partition(topic, asked.partition).ok_or(NotNow::UnknownPartition.into());
     let found = partition.and_then(|partition| {
         partition.offset_for_leader_epoch(LeaderEpoch(asked.leader_epoch), current)
