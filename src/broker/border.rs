@@ -251,11 +251,11 @@ fn batch_code(error: &BatchError) -> ErrorCode {
         BatchError::TooLarge { .. } => ErrorCode::MessageTooLarge,
         BatchError::ZstdTooEarly { .. } => ErrorCode::UnsupportedCompressionType,
         BatchError::Invalid(_) => ErrorCode::InvalidRecord,
-        BatchError::Records(faults) if faults.iter().any(|fault| fault.is_timestamp()) => {
-            ErrorCode::InvalidTimestamp
-        }
+        BatchError::Records(faults) if faults.has_timestamp() => ErrorCode::InvalidTimestamp,
         BatchError::Records(_) => ErrorCode::InvalidRecord,
-        BatchError::Undecodable(_) | BatchError::UnknownCodec(_) => ErrorCode::UnknownServerError,
+        BatchError::Undecodable(_) | BatchError::UnknownCodec(_) | BatchError::Heavy => {
+            ErrorCode::UnknownServerError
+        }
     }
 }
 
@@ -312,7 +312,7 @@ pub fn produce_refusal(error: &ReplicaError, partition: &dyn std::fmt::Display) 
         ReplicaError::Client(Refusal::Batch(error)) => {
             let records = match error {
                 BatchError::Records(faults) => {
-                    let named = faults.iter();
+                    let named = faults.named.iter();
                     named.map(|fault| (fault.batch_index, Some(fault.message(partition)))).collect()
                 }
                 _ => Vec::new(),

@@ -15,9 +15,12 @@ use super::waiters::{Wakes, Wants};
 use crate::common::{NO_OFFSET, NO_TIMESTAMP, Offset, Proof};
 use crate::config::{CompressionType, TimestampType, TopicConfig};
 use crate::protocol::batch::{
-    self, BatchError, BatchHeader, CheckedBatch, Codec, Compression, Invalid, Rules, check,
-    is_heavy, shape,
+    self, Allowance, BatchError, CheckedBatch, Codec, Compression, Invalid, Rules, check_within,
+    shape,
 };
+
+/// So much work of the codecs counts as one step of a task, of which tokio allows 128 in a row.
+const STEP_WORK_BYTES: usize = 128 << 10;
 
 /// A Produce request.
 pub struct ProduceAsk {
@@ -79,48 +82,33 @@ enum Prepared {
 }
 
 impl Replicas {
-    /// Appends to all partitions that take it. Resolves at its first poll, unless a compressed
-    /// batch of more than 1 MiB has to be checked on the blocking pool.
+    /// Appends to all partitions that take it. Resolves at its first poll, unless the codecs have
+    /// so much to do that other connections would wait for it.
     pub async fn produce(&self, ask: ProduceAsk) -> Produced {
         if let Some(error) = ask.parts.iter().find_map(|part| batch::unreadable(&part.records)) {
             let refused = |_: &ToProduce| Outcome::refused(error.clone(), NO_OFFSET);
             return Produced::Done(ask.parts.iter().map(refused).collect());
         }
-        let mut heavy = Vec::new();
+        let (now_ms, allowance) = (self.env().clock.wall_ms(), Allowance::REQUEST);
+        let mut run = Run { replicas: self, ask: &ask, now_ms, allowance, acks: Acks::default() };
+        let mut outcomes = Vec::with_capacity(ask.parts.len());
         for (at, part) in ask.parts.iter().enumerate() {
-            if part.records.len() > batch::HEAVY_BYTES {
-                heavy.extend(self.check_if_heavy(&ask, part).await.map(|checked| (at, checked)));
+            outcomes.push(run.one(at, part));
+            if let Err(ReplicaError::Client(Refusal::Batch(BatchError::Heavy))) =
+                outcomes[at].result
+                && let Ok(topic) = &part.topic
+            {
+                let checked = Box::pin(run.check_heavy(topic, part)).await;
+                outcomes[at] = run.known(at, topic, part, Some(checked));
             }
         }
-        let now_ms = self.env().clock.wall_ms();
-        let mut run = Run { replicas: self, ask: &ask, now_ms, acks: Acks::default() };
-        let mut outcomes = Vec::with_capacity(ask.parts.len());
-        let mut heavy = heavy.into_iter().peekable();
-        for (at, part) in ask.parts.iter().enumerate() {
-            let checked = heavy.next_if(|(of, _)| *of == at).map(|(_, checked)| checked);
-            outcomes.push(run.one(at, part, checked));
+        for _ in 0..(allowance.work_bytes - run.allowance.work_bytes) / STEP_WORK_BYTES {
+            tokio::task::coop::consume_budget().await;
         }
         match run.acks.wait(self, outcomes, ask.timeout) {
             Ok(wait) => Produced::Waiting(wait),
             Err(outcomes) => Produced::Done(outcomes),
         }
-    }
-
-    async fn check_if_heavy(
-        &self,
-        ask: &ProduceAsk,
-        part: &ToProduce,
-    ) -> Option<Result<CheckedBatch, BatchError>> {
-        let topic = part.topic.as_ref().ok()?;
-        let bytes = shape(&part.records, ask.version).ok()?;
-        let header = BatchHeader::parse(&bytes).ok()?;
-        let rules = rules(&topic.config.load(), self.env().clock.wall_ms());
-        if !is_heavy(&bytes, &header, &rules) {
-            return None;
-        }
-        let work = self.env().tasks.spawn_blocking(move || check(&bytes, &rules));
-        let panicked = |error| Err(BatchError::Undecodable(format!("{error}")));
-        Some(work.await.unwrap_or_else(panicked))
     }
 }
 
@@ -129,6 +117,7 @@ struct Run<'a> {
     replicas: &'a Replicas,
     ask: &'a ProduceAsk,
     now_ms: i64,
+    allowance: Allowance,
     acks: Acks,
 }
 
@@ -142,12 +131,24 @@ struct Target<'a> {
 }
 
 impl Run<'_> {
-    fn one(
+    /// Checks a batch on the blocking pool.
+    async fn check_heavy(
         &mut self,
-        at: usize,
+        topic: &Topic,
         part: &ToProduce,
-        checked: Option<Result<CheckedBatch, BatchError>>,
-    ) -> Outcome {
+    ) -> Result<CheckedBatch, BatchError> {
+        let (env, bytes) = (self.replicas.env(), shape(&part.records, self.ask.version)?);
+        let rules = rules(&topic.config.load(), self.now_ms);
+        let mut allowance = self.allowance.unhurried();
+        let work = move || (check_within(&bytes, &rules, &mut allowance), allowance.named_faults);
+        let _turn = self.replicas.heavy_checks.acquire().await;
+        let done = env.tasks.spawn_blocking(work).await;
+        let (checked, left) = done.map_err(|panic| BatchError::Undecodable(panic.to_string()))?;
+        (self.allowance.named_faults, self.now_ms) = (left, env.clock.wall_ms());
+        checked
+    }
+
+    fn one(&mut self, at: usize, part: &ToProduce) -> Outcome {
         let topic = match &part.topic {
             Ok(topic) => topic,
             Err(ReplicaError::Client(refusal)) => {
@@ -158,7 +159,7 @@ impl Run<'_> {
                 return Outcome::refused(ReplicaError::Offline, NO_OFFSET);
             }
         };
-        self.known(at, topic, part, checked)
+        self.known(at, topic, part, None)
     }
 
     /// Kafka's order: existence, shape, acks, internal topics, leadership, then the batch.
@@ -181,7 +182,10 @@ impl Run<'_> {
         if !(-1..=1).contains(&self.ask.acks) {
             return Outcome::refused(Refusal::Acks(self.ask.acks), NO_OFFSET);
         }
-        topic.counters.produce_requests.inc();
+        // A heavy batch comes here a second time when it has been checked.
+        if matches!(prepared, Prepared::Shaped(_)) {
+            topic.counters.produce_requests.inc();
+        }
         if topic.is_internal && !self.ask.internal_allowed {
             return Outcome::refused(Refusal::InternalTopic, NO_OFFSET);
         }
@@ -192,8 +196,13 @@ impl Run<'_> {
         let config = topic.config.load();
         let checked = match prepared {
             Prepared::Checked(checked) => checked,
-            Prepared::Shaped(bytes) => check(&bytes, &rules(&config, self.now_ms)),
+            Prepared::Shaped(bytes) => {
+                check_within(&bytes, &rules(&config, self.now_ms), &mut self.allowance)
+            }
         };
+        if matches!(checked, Err(BatchError::Heavy)) {
+            return Outcome::refused(BatchError::Heavy, NO_OFFSET);
+        }
         let (outcome, flush, failure) = partition.locked(|state, wakes| {
             let (config, proof) = (&config, part.proof);
             let target = Target { at, partition: &partition, config, proof };
@@ -232,8 +241,7 @@ impl Run<'_> {
             }
             BatchError::Corrupt { .. } => metrics.invalid_crc.inc(),
             BatchError::Records(faults) => {
-                let keyless = faults.iter().filter(|fault| !fault.is_timestamp()).count();
-                metrics.no_key_compacted.inc_by(keyless as u64);
+                metrics.no_key_compacted.inc_by(faults.keyless.into());
             }
             BatchError::Invalid(Invalid::Magic(_)) | BatchError::Unreadable(_) => {
                 metrics.invalid_magic.inc();
@@ -247,6 +255,7 @@ impl Run<'_> {
             ) => metrics.invalid_sequence.inc(),
             BatchError::Invalid(_)
             | BatchError::ZstdTooEarly { .. }
+            | BatchError::Heavy
             | BatchError::Undecodable(_)
             | BatchError::UnknownCodec(_) => {}
         }

@@ -93,7 +93,7 @@ async fn a_log_append_time_topic_tells_and_stores_its_own_clock() {
     let records: Result<Vec<_>, _> = batch::records(&read).collect();
     let stamps: Vec<i64> = records.unwrap().iter().map(|record| record.timestamp).collect();
     assert_eq!(stamps, [NOW_MS + 3000; 2]);
-    let header = BatchHeader::parse(&read).unwrap();
+    let header = batch::BatchHeader::parse(&read).unwrap();
     assert_eq!(header.crc, batch::crc_of(&read));
 }
 
@@ -244,22 +244,18 @@ async fn internal_topics_are_closed_to_producers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_large_compressed_batch_is_checked_off_the_thread_and_stored_as_sent() {
-    let node = Node::with_topic(&[("max.message.bytes", "10000000")]);
-    let mut builder = batch::BatchBuilder::new(0).codec(Codec::of(Compression::Lz4));
-    let mut noise: u64 = 1;
-    for _ in 0..300 {
-        let value: Vec<u8> = (0..5000)
-            .map(|_| {
-                noise = noise.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-                (noise >> 56) as u8
-            })
-            .collect();
-        builder.push(NOW_MS, None, Some(&value), &[]);
-    }
+async fn a_batch_that_decompresses_to_much_waits_for_another_thread_and_is_stored_as_sent() {
+    let node = Node::with_topic(&[]);
+    let mut builder = batch::BatchBuilder::new(0).codec(Codec::of(Compression::Zstd));
+    builder.push(NOW_MS, None, Some(&vec![0; Allowance::REQUEST.work_bytes]), &[]);
     let sent = builder.build();
-    assert!(sent.len() > batch::HEAVY_BYTES);
-    assert_eq!(node.put(sent.clone()).await, 0);
+    let turns = &node.replicas.heavy_checks;
+    let taken = turns.try_acquire_many(turns.available_permits() as u32).unwrap();
+    let mut put = std::pin::pin!(node.put(sent.clone()));
+    let clock = &node.replicas.env().clock;
+    assert_eq!(clock.until(clock.deadline_in(Duration::from_secs(1)), &mut put).await, None);
+    drop(taken);
+    assert_eq!(put.await, 0);
     let answer = node.replicas.fetch(node.fetch_ask(&[(0, 0, 1)])).await;
     let read = answer.parts[0].outcome.as_ref().unwrap().slices.as_ref().unwrap().read().unwrap();
     assert_eq!(read[batch::HEADER_BYTES..], sent[batch::HEADER_BYTES..]);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use prometheus::IntGauge;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 use uuid::Uuid;
 
 use super::directories::{self, Opened, Unclaimed};
@@ -27,6 +27,9 @@ use crate::telemetry::{Metrics, RateLimit};
 
 /// One line per interval says that something was put off.
 const PUT_OFF_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Each takes a core, and with zstd a window of up to 128 MB.
+const HEAVY_CHECKS_MAX: usize = 4;
 
 /// See [`ReplicasConfig::on_dir_failed`].
 pub type OnDirFailed = Box<dyn Fn(&Path, bool) + Send + Sync>;
@@ -72,6 +75,8 @@ pub struct Replicas {
     sessions: Sessions,
     /// Who waits for disks, so that clients are served.
     pub(super) disk_readers: Arc<DiskReaders>,
+    /// Turns at checking batches on the blocking pool.
+    pub(super) heavy_checks: Semaphore,
     pub(super) waiting: Waiting,
     /// The last guard of a verification; each has its own.
     pub(super) last_guard: AtomicU64,
@@ -177,6 +182,7 @@ impl Replicas {
                 env.random.clone(),
                 metrics.fetch_sessions_evicted.clone(),
             ),
+            heavy_checks: Semaphore::new(HEAVY_CHECKS_MAX),
             disk_readers: DiskReaders::new(env.tasks.clone()),
             topics: ArcSwap::from_pointee(Topics::new(&env)),
             dirs,

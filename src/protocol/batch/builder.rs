@@ -1,4 +1,4 @@
-//! Making a batch: for journals, control markers, topics that ask for another codec, and tests.
+//! Making a batch: for journals, control markers and tests.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -189,7 +189,7 @@ impl BatchBuilder {
 }
 
 /// Writes one record with its length in front.
-pub(super) fn put_record(
+fn put_record(
     out: &mut BytesMut,
     timestamp_delta: i64,
     offset_delta: i32,

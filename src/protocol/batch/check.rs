@@ -3,10 +3,11 @@
 use bytes::Bytes;
 
 use super::error::Unreadable;
+use super::rebuild::recompressed;
 use super::walk::{Seen, walk};
 use super::{
-    BatchBuilder, BatchError, BatchHeader, Codec, Compression, HEADER_BYTES, Invalid,
-    LOG_OVERHEAD_BYTES, Producer, RecordFault, RecordFaultKind, TimestampType, crc_of, records,
+    BatchError, BatchHeader, Codec, Compression, HEADER_BYTES, Invalid, LOG_OVERHEAD_BYTES,
+    RecordFault, RecordFaultKind, RecordFaults, TimestampType, crc_of,
 };
 use crate::common::{LeaderEpoch, NO_TIMESTAMP, Offset};
 
@@ -126,14 +127,42 @@ fn first_size(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
     Ok((size_bytes <= bytes.len()).then_some(size_bytes))
 }
 
-/// A larger batch may take so long to decompress that others on the thread would notice.
-pub const HEAVY_BYTES: usize = 1 << 20;
+/// Compressing a byte, or decoding one that hardly expands, takes as long as decompressing about so
+/// many.
+const SLOW_BYTE_WORK: usize = 8;
 
-/// Whether `batch` should be checked where it may take its time (decompression of more than
-/// [`HEAVY_BYTES`]), not on the connection's thread.
-pub fn is_heavy(batch: &Bytes, header: &BatchHeader, rules: &Rules) -> bool {
-    let compressed = header.attributes & 7 != 0 || rules.codec.is_some_and(|c| c != Codec::NONE);
-    compressed && batch.len() > HEAVY_BYTES
+/// What the batches of one request may still cost. Their sizes do not tell: a kilobyte of zstd can
+/// hold a million records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Allowance {
+    /// Work of the codecs, in decompressed bytes.
+    pub work_bytes: usize,
+    /// Refused records that the answer may name, besides the first three of each batch.
+    pub named_faults: usize,
+}
+
+impl Allowance {
+    /// For a request on its connection's thread, where others would notice more.
+    pub const REQUEST: Self = Self { work_bytes: 16 << 20, named_faults: 20_000 };
+
+    /// For a thread that may take its time.
+    #[must_use]
+    pub fn unhurried(self) -> Self {
+        Self { work_bytes: usize::MAX, ..self }
+    }
+
+    fn spend_on_slow(&mut self, bytes: usize) -> Result<(), BatchError> {
+        let left = self.work_bytes.checked_sub(bytes.saturating_mul(SLOW_BYTE_WORK));
+        left.map(|left| self.work_bytes = left).ok_or(BatchError::Heavy)
+    }
+}
+
+/// As [`check_within`], however long it takes.
+///
+/// # Errors
+/// The same, but for `Heavy`.
+pub fn check(batch: &Bytes, rules: &Rules) -> Result<CheckedBatch, BatchError> {
+    check_within(batch, rules, &mut Allowance::REQUEST.unhurried())
 }
 
 /// Checks the batch that [`shape`] cut out, by all of Kafka's rules and in its order.
@@ -142,7 +171,11 @@ pub fn is_heavy(batch: &Bytes, header: &BatchHeader, rules: &Rules) -> bool {
 ///
 /// # Errors
 /// Every [`BatchError`] but `Unreadable` and `ZstdTooEarly`.
-pub fn check(batch: &Bytes, rules: &Rules) -> Result<CheckedBatch, BatchError> {
+pub fn check_within(
+    batch: &Bytes,
+    rules: &Rules,
+    allowance: &mut Allowance,
+) -> Result<CheckedBatch, BatchError> {
     let header = BatchHeader::parse(batch)?;
     if header.base_offset != 0 {
         return Err(Invalid::BaseOffset(header.base_offset).into());
@@ -156,20 +189,31 @@ pub fn check(batch: &Bytes, rules: &Rules) -> Result<CheckedBatch, BatchError> {
     }
     let compression = header.compression()?;
     check_header(&header)?;
-    let mut pass = Pass::new(rules, &header, compression);
-    walk(batch, &header, rules.max_record_bytes, |seen| pass.see(seen))?;
-    if !pass.faults.is_empty() {
+    if compression != Compression::None {
+        allowance.spend_on_slow(size_bytes)?;
+    }
+    let work_bytes = allowance.work_bytes;
+    let mut pass = Pass::new(rules, &header, compression, allowance.named_faults);
+    walk(batch, &header, rules.max_record_bytes, &mut allowance.work_bytes, |seen| pass.see(seen))?;
+    if pass.faults.count > 0 {
+        allowance.named_faults = allowance.named_faults.saturating_sub(pass.faults.named.len());
         return Err(BatchError::Records(pass.faults));
     }
-    if let Some(codec) = rules.codec.filter(|codec| codec.compression != compression) {
-        return recompress(batch, &header, codec, max_bytes);
-    }
-    if compression != Compression::None && !pass.in_sequence {
-        // Kafka would have to rewrite the batch here, and fails to.
-        return Err(BatchError::Undecodable("offsets of compressed records have holes".to_owned()));
-    }
+    let (header, bytes) = match rules.codec.filter(|codec| codec.compression != compression) {
+        Some(codec) => {
+            let decompressed_bytes = work_bytes - allowance.work_bytes;
+            allowance.spend_on_slow(size_bytes.max(decompressed_bytes))?;
+            recompressed(batch, codec, max_bytes)?
+        }
+        None if compression != Compression::None && !pass.in_sequence => {
+            // Kafka would have to rewrite the batch here, and fails to.
+            let why = "offsets of compressed records have holes";
+            return Err(BatchError::Undecodable(why.to_owned()));
+        }
+        None => (header, batch.clone()),
+    };
     Ok(CheckedBatch {
-        bytes: batch.clone(),
+        bytes,
         header,
         max_timestamp: pass.max_timestamp,
         offset_delta_of_max_timestamp: pass.offset_delta_of_max_timestamp,
@@ -201,7 +245,8 @@ struct Pass<'a> {
     rules: &'a Rules,
     append_time_set: bool,
     compressed: bool,
-    faults: Vec<RecordFault>,
+    faults: RecordFaults,
+    named_max: usize,
     max_timestamp: i64,
     offset_delta_of_max_timestamp: i32,
     in_sequence: bool,
@@ -210,12 +255,18 @@ struct Pass<'a> {
 }
 
 impl<'a> Pass<'a> {
-    fn new(rules: &'a Rules, header: &BatchHeader, compression: Compression) -> Self {
+    fn new(
+        rules: &'a Rules,
+        header: &BatchHeader,
+        compression: Compression,
+        named_max: usize,
+    ) -> Self {
         Self {
             rules,
             append_time_set: header.timestamp_type() == TimestampType::LogAppendTime,
             compressed: compression != Compression::None,
-            faults: Vec::new(),
+            faults: RecordFaults::default(),
+            named_max,
             max_timestamp: NO_TIMESTAMP,
             offset_delta_of_max_timestamp: 0,
             in_sequence: true,
@@ -239,8 +290,17 @@ impl<'a> Pass<'a> {
             self.offset_delta_of_max_timestamp = seen.index;
         }
         match self.fault_of(&seen) {
-            Some(kind) => self.faults.push(RecordFault { batch_index: seen.index, kind }),
+            Some(kind) => self.refuse(RecordFault { batch_index: seen.index, kind }),
             None => self.sound_timestamp = Some(seen.timestamp),
+        }
+    }
+
+    #[cold]
+    fn refuse(&mut self, fault: RecordFault) {
+        self.faults.count += 1;
+        self.faults.keyless += u32::from(fault.kind == RecordFaultKind::NullKey);
+        if self.faults.named.len() < self.named_max.max(RecordFaults::QUOTED) {
+            self.faults.named.push(fault);
         }
     }
 
@@ -269,33 +329,6 @@ impl<'a> Pass<'a> {
             compressed: self.compressed,
         })
     }
-}
-
-/// The same records in the topic's own codec.
-#[cold]
-fn recompress(
-    batch: &Bytes,
-    header: &BatchHeader,
-    codec: Codec,
-    max_bytes: usize,
-) -> Result<CheckedBatch, BatchError> {
-    let mut builder = BatchBuilder::new(0).codec(codec).producer(Producer {
-        id: header.producer_id,
-        epoch: header.producer_epoch,
-        base_sequence: header.base_sequence,
-        transactional: header.is_transactional(),
-    });
-    for record in records(batch) {
-        let record = record?;
-        let (key, value) = (record.key.as_deref(), record.value.as_deref());
-        builder.push(record.timestamp, key, value, &record.headers);
-    }
-    let batch = builder.build_checked();
-    let size_bytes = batch.bytes.len();
-    if size_bytes > max_bytes {
-        return Err(BatchError::TooLarge { size_bytes, max_bytes });
-    }
-    Ok(batch)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::common::{ProducerEpoch, ProducerId};
-use crate::protocol::batch::Header;
+use crate::protocol::batch::{BatchBuilder, Header, Producer, records};
 use proptest::prelude::*;
 
 const NOW_MS: i64 = 1_700_000_000_000;
@@ -133,7 +133,7 @@ fn refused_records_are_named_in_kafkas_words() {
     let compacted = Rules { compacted: true, ..rules() };
     let error = check(&three_records(Codec::NONE).build(), &compacted).expect_err("null key");
     let BatchError::Records(faults) = &error else { panic!("{error:?}") };
-    assert_eq!(faults, &[RecordFault { batch_index: 1, kind: RecordFaultKind::NullKey }]);
+    assert_eq!(faults.named, [RecordFault { batch_index: 1, kind: RecordFaultKind::NullKey }]);
     assert_eq!(
         error.message(&"t-0").as_deref(),
         Some(
@@ -146,10 +146,10 @@ fn refused_records_are_named_in_kafkas_words() {
     for codec in all_codecs() {
         let error = check(&three_records(codec).build(), &strict).expect_err("time");
         let BatchError::Records(faults) = &error else { panic!("{error:?}") };
-        let named: Vec<i32> = faults.iter().map(|fault| fault.batch_index).collect();
+        let named: Vec<i32> = faults.named.iter().map(|fault| fault.batch_index).collect();
         assert_eq!(named, [1, 2], "{codec:?}");
         assert_eq!(
-            faults[0].message(&"t-0"),
+            faults.named[0].message(&"t-0"),
             format!(
                 "Timestamp {} of message with offset 1 is out of range. The timestamp should be \
                  within [{}, {}]",
@@ -171,7 +171,7 @@ fn each_of_several_records_with_one_timestamp_is_judged() {
     }
     let refused = check(&builder.build(), &Rules { compacted: true, after_max_ms: 5, ..rules() });
     let Err(BatchError::Records(faults)) = refused else { panic!("{refused:?}") };
-    assert_eq!(faults.iter().map(|fault| fault.batch_index).collect::<Vec<_>>(), [1, 2, 3]);
+    assert_eq!(faults.named.iter().map(|fault| fault.batch_index).collect::<Vec<_>>(), [1, 2, 3]);
 }
 
 #[test]
@@ -180,7 +180,7 @@ fn a_topic_with_log_append_time_takes_any_timestamp() {
     assert!(check(&three_records(Codec::NONE).build(), &append).is_ok());
     let stamped = patched(&three_records(Codec::NONE).build(), 21, &8_i16.to_be_bytes());
     let error = check(&stamped, &append).expect_err("producer set the bit");
-    assert!(matches!(error, BatchError::Records(faults) if faults.len() == 3));
+    assert!(matches!(error, BatchError::Records(faults) if faults.count == 3));
 }
 
 #[test]
@@ -352,7 +352,7 @@ fn records_and_their_flaws_are_seen_alike_wherever_blocks_end() {
     let sound = builder.build();
     let walked = |batch: &Bytes| {
         let (header, mut all) = (BatchHeader::parse(batch).expect("a header"), Vec::new());
-        (walk(batch, &header, i32::MAX, |seen| all.push(seen)), all)
+        (walk(batch, &header, i32::MAX, &mut (1 << 20), |seen| all.push(seen)), all)
     };
     for at in HEADER_BYTES..sound.len() {
         for byte in [sound[at], 0, 1, 0xfe] {

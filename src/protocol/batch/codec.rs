@@ -10,8 +10,8 @@ const LZ4_DEFAULT_LEVEL: i32 = 9;
 /// Xerial's stream magic, followed by two version words.
 pub(super) const XERIAL_MAGIC: &[u8; 8] = b"\x82SNAPPY\0";
 pub(super) const XERIAL_HEADER_BYTES: usize = 16;
-/// Kafka's block size for snappy.
-const XERIAL_BLOCK_BYTES: usize = 32 << 10;
+/// Kafka's block size for snappy, and enough at a time for the other codecs.
+pub(super) const PIECE_BYTES: usize = 32 << 10;
 
 /// How the records of a batch are compressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -65,53 +65,73 @@ impl Codec {
     /// # Errors
     /// What the codec says; for bytes in memory it has no reason to.
     pub(super) fn compress(self, records: &[u8]) -> io::Result<Vec<u8>> {
+        self.pack(Vec::new(), &mut |plain| plain.write_all(records))
+    }
+
+    /// Compresses into `out` what `fill` writes, which should come in pieces of [`PIECE_BYTES`] or more.
+    ///
+    /// # Errors
+    /// Those of `fill` and of `out`.
+    pub(super) fn pack<W: Write>(self, mut out: W, fill: Fill<'_>) -> io::Result<W> {
         match self.compression {
-            Compression::None => Ok(records.to_vec()),
+            Compression::None => filled(out, fill),
             Compression::Gzip => {
                 let level = u32::try_from(self.level)
                     .map_or(flate2::Compression::default(), |l| flate2::Compression::new(l.min(9)));
-                let mut encoder = flate2::write::GzEncoder::new(Vec::new(), level);
-                encoder.write_all(records)?;
-                encoder.finish()
+                filled(flate2::write::GzEncoder::new(out, level), fill)?.finish()
             }
-            Compression::Snappy => xerial(records),
-            Compression::Lz4 if self.level != LZ4_DEFAULT_LEVEL => lz4_high(records, self.level),
+            Compression::Snappy => {
+                out.write_all(XERIAL_MAGIC)?;
+                out.write_all([1_i32.to_be_bytes(); 2].as_flattened())?;
+                Ok(filled(XerialBlocks { out, encoder: snap::raw::Encoder::new() }, fill)?.out)
+            }
+            Compression::Lz4 if self.level != LZ4_DEFAULT_LEVEL => lz4_high(out, self.level, fill),
             Compression::Lz4 => {
                 let info = lz4_flex::frame::FrameInfo::new()
                     .block_size(lz4_flex::frame::BlockSize::Max64KB)
                     .block_mode(lz4_flex::frame::BlockMode::Independent);
-                let mut encoder = lz4_flex::frame::FrameEncoder::with_frame_info(info, Vec::new());
-                encoder.write_all(records)?;
-                encoder.finish().map_err(io::Error::other)
+                let encoder = lz4_flex::frame::FrameEncoder::with_frame_info(info, out);
+                filled(encoder, fill)?.finish().map_err(io::Error::other)
             }
-            Compression::Zstd => zstd::stream::encode_all(records, self.level),
+            Compression::Zstd => filled(zstd::Encoder::new(out, self.level)?, fill)?.finish(),
         }
     }
 }
 
+/// Writes the bytes that are to be compressed.
+type Fill<'a> = &'a mut dyn FnMut(&mut dyn Write) -> io::Result<()>;
+
+fn filled<W: Write>(mut encoder: W, fill: Fill<'_>) -> io::Result<W> {
+    fill(&mut encoder).map(|()| encoder)
+}
+
 /// As Kafka: the default level is the fast compressor, every other one the thorough one.
-fn lz4_high(records: &[u8], level: i32) -> io::Result<Vec<u8>> {
-    let mut encoder = lz4::EncoderBuilder::new()
+fn lz4_high<W: Write>(out: W, level: i32, fill: Fill<'_>) -> io::Result<W> {
+    let encoder = lz4::EncoderBuilder::new()
         .block_size(lz4::BlockSize::Max64KB)
         .block_mode(lz4::BlockMode::Independent)
         .checksum(lz4::ContentChecksum::NoChecksum)
         .level(level.clamp(3, 12) as u32)
-        .build(Vec::new())?;
-    encoder.write_all(records)?;
-    let (packed, done) = encoder.finish();
+        .build(out)?;
+    let (packed, done) = filled(encoder, fill)?.finish();
     done.map(|()| packed)
 }
 
-fn xerial(records: &[u8]) -> io::Result<Vec<u8>> {
-    let mut out = Vec::with_capacity(XERIAL_HEADER_BYTES + records.len() / 2);
-    out.extend_from_slice(XERIAL_MAGIC);
-    out.extend_from_slice(&1_i32.to_be_bytes());
-    out.extend_from_slice(&1_i32.to_be_bytes());
-    let mut encoder = snap::raw::Encoder::new();
-    for block in records.chunks(XERIAL_BLOCK_BYTES) {
-        let packed = encoder.compress_vec(block).map_err(io::Error::other)?;
-        out.extend_from_slice(&(packed.len() as u32).to_be_bytes());
-        out.extend_from_slice(&packed);
+/// Makes a block of each write.
+struct XerialBlocks<W> {
+    out: W,
+    encoder: snap::raw::Encoder,
+}
+
+impl<W: Write> Write for XerialBlocks<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let block = &bytes[..bytes.len().min(PIECE_BYTES)];
+        let packed = self.encoder.compress_vec(block)?;
+        self.out.write_all(&(packed.len() as u32).to_be_bytes())?;
+        self.out.write_all(&packed).map(|()| block.len())
     }
-    Ok(out)
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
+    }
 }

@@ -89,7 +89,10 @@ impl Decompressed {
                 Decoder::Gzip(decoder)
             }
             Compression::Snappy if payload.is_empty() => return Err(cut_short()),
-            Compression::Snappy if has_xerial_header(payload) => Decoder::Xerial,
+            Compression::Snappy if has_xerial_header(payload) => {
+                payload.advance(XERIAL_HEADER_BYTES);
+                Decoder::Xerial
+            }
             Compression::Snappy => Decoder::RawSnappy,
             Compression::Lz4 => Decoder::Lz4(Lz4Frame::open(payload)?),
             Compression::Zstd => Decoder::Zstd(ZstdFrames::open(workspace.zstd.take(), payload)?),
@@ -191,6 +194,10 @@ fn has_xerial_header(payload: &[u8]) -> bool {
 fn xerial_block(payload: &mut Bytes, buffer: &mut Vec<u8>) -> io::Result<usize> {
     loop {
         while has_xerial_header(payload) {
+            // Kafka's reader looks at the version of every stream but the first.
+            if (&payload[XERIAL_MAGIC.len()..]).get_i32() < 1 {
+                return Err(io::Error::other("snappy stream of an unknown version"));
+            }
             payload.advance(XERIAL_HEADER_BYTES);
         }
         let Ok(length) = payload.try_get_u32() else { return Ok(0) };

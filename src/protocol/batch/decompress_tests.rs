@@ -83,6 +83,16 @@ fn the_first_bytes_of_a_second_stream_are_ignored_where_kafka_ignores_them() {
 }
 
 #[test]
+fn the_version_of_a_snappy_stream_counts_from_the_second_on() {
+    for version in [-1_i32, 0, 1, 9] {
+        let mut stream = compress(Snappy, TEXT);
+        stream[8..12].copy_from_slice(&version.to_be_bytes());
+        assert_eq!(decompress(Snappy, stream.repeat(2)).is_ok(), version >= 1, "{version}");
+        assert_eq!(decompress(Snappy, stream), Ok(TEXT.into()));
+    }
+}
+
+#[test]
 fn a_stream_that_is_cut_short_is_refused_and_does_not_harm_the_next() {
     for compression in CODECS {
         let stream = compress(compression, TEXT);

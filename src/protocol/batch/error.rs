@@ -22,8 +22,12 @@ pub enum BatchError {
     #[error("invalid record batch: {0}")]
     Invalid(#[from] Invalid),
     /// Single records are against the topic's rules; named for the producer (KIP-467).
-    #[error("{} records rejected, the first is number {}", .0.len(), .0[0].batch_index)]
-    Records(Vec<RecordFault>),
+    #[error("{} records rejected, the first is number {}", .0.count, .0.named[0].batch_index)]
+    Records(RecordFaults),
+    /// No verdict yet: the check takes more work than it was allowed, and is to be done again where it
+    /// holds nobody up.
+    #[error("the batch takes long to check")]
+    Heavy,
     /// The payload does not decompress, or its codec is unknown. Kafka has no code for this but
     /// "unknown server error".
     #[error("cannot decode the records: {0}")]
@@ -69,6 +73,25 @@ pub enum Invalid {
     Trailing,
 }
 
+/// The records of a batch that a topic's rules refuse.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RecordFaults {
+    /// The first of them; see [`Allowance`](super::Allowance).
+    pub named: Vec<RecordFault>,
+    pub count: u32,
+    /// How many of them lack a key. The others have a wrong timestamp.
+    pub keyless: u32,
+}
+
+impl RecordFaults {
+    /// So many are quoted in the message for the partition.
+    pub(super) const QUOTED: usize = 3;
+
+    pub fn has_timestamp(&self) -> bool {
+        self.count > self.keyless
+    }
+}
+
 /// One record that a topic's rules refuse.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordFault {
@@ -89,10 +112,6 @@ pub enum RecordFaultKind {
 }
 
 impl RecordFault {
-    pub fn is_timestamp(&self) -> bool {
-        !matches!(self.kind, RecordFaultKind::NullKey)
-    }
-
     /// What Kafka tells the producer of this record.
     pub fn message(&self, partition: &dyn Display) -> String {
         use RecordFaultKind::{AppendTime, NullKey, Timestamp};
@@ -131,17 +150,17 @@ impl BatchError {
             }
             _ => return None,
         };
-        if faults.iter().any(RecordFault::is_timestamp) {
+        if faults.has_timestamp() {
             return Some(
                 "One or more records have been rejected due to invalid timestamp".to_owned(),
             );
         }
-        let shown: Vec<String> =
-            faults.iter().take(3).map(|fault| Shown(fault, partition).to_string()).collect();
+        let quoted = faults.named.iter().take(RecordFaults::QUOTED);
+        let shown: Vec<String> = quoted.map(|fault| Shown(fault, partition).to_string()).collect();
         Some(format!(
             "One or more records have been rejected due to {} record errors in total, and only \
              showing the first three errors at most: [{}]",
-            faults.len(),
+            faults.count,
             shown.join(", ")
         ))
     }

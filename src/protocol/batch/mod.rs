@@ -5,6 +5,8 @@
 //! maps [`BatchError`]). A client's batch is never re-encoded unless the topic asks for another
 //! codec. Source: protocol guide, "Record Batch".
 
+#[cfg(test)]
+mod bounds_tests;
 mod builder;
 mod check;
 mod codec;
@@ -13,12 +15,14 @@ mod error;
 mod header;
 mod rebuild;
 mod records;
+mod scan;
 mod walk;
 
 pub use builder::{BatchBuilder, EndTxnMarker, Producer};
-pub use check::{CheckedBatch, HEAVY_BYTES, Rules, check, is_heavy, shape, unreadable};
+pub use check::{Allowance, CheckedBatch, Rules, check, check_within, shape, unreadable};
 pub use codec::{Codec, Compression};
-pub use error::{BatchError, Invalid, RecordFault, RecordFaultKind, Unreadable};
+pub use error::{BatchError, Invalid, RecordFault, RecordFaultKind, RecordFaults, Unreadable};
 pub use header::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, TimestampType, crc_of};
 pub use rebuild::{emptied, rebuilt};
 pub use records::{Header, Record, Records, batches, records};
+pub use scan::{Outline, Scan, Stamp};

@@ -1,62 +1,143 @@
-//! What compaction makes of a batch: some of its records under their old offsets, or its header
-//! alone. The last offset stays, and with it the producer's last sequence.
+//! A batch made of another: in the codec that its topic asks for, or what compaction leaves of it.
+//! The last offset stays, and with it the producer's last sequence. Records go from decoder to
+//! encoder in pieces, so memory does not grow with what they decompress to.
 
-use bytes::{Bytes, BytesMut};
+use std::io::{self, BufWriter, Write};
 
-use super::builder::{assemble, put_record};
+use bytes::Bytes;
+
+use super::builder::assemble;
+use super::codec::PIECE_BYTES;
 use super::header::DELETE_HORIZON;
-use super::{BatchError, BatchHeader, Codec, Compression, Record, TimestampType};
-use crate::common::NO_TIMESTAMP;
+use super::{BatchError, BatchHeader, Codec, HEADER_BYTES, Scan, Stamp};
+use crate::common::{NO_TIMESTAMP, varint};
 
 /// The lowest bits of the attributes: the codec.
 const CODEC: i16 = 7;
 
-/// The batch of `header` with only `kept` of its records, in its codec, and the largest timestamp
-/// that they have.
-/// - `kept`: at least one record of that batch, ascending.
+/// `batch` with some of its records under their old offsets, in its codec.
+/// - `stays`: for each record whether it is kept; at least one is.
 /// - `delete_horizon_ms`: takes the place of the base timestamp (KIP-534), in milliseconds since
 ///   the Unix epoch.
 ///
 /// # Errors
-/// [`BatchError::UnknownCodec`].
+/// [`BatchError`]: it cannot be read.
 pub fn rebuilt(
-    header: &BatchHeader,
-    kept: &[Record],
+    batch: &Bytes,
+    stays: &[bool],
     delete_horizon_ms: Option<i64>,
 ) -> Result<(BatchHeader, Bytes), BatchError> {
-    let first_timestamp = kept.first().map_or(NO_TIMESTAMP, |record| record.timestamp);
-    let base_timestamp = delete_horizon_ms.unwrap_or(first_timestamp);
-    let mut plain = BytesMut::new();
-    for record in kept {
-        let offset_delta = (record.offset - header.base_offset) as i32;
-        let timestamp_delta = record.timestamp.wrapping_sub(base_timestamp);
-        let fields = (record.key.as_deref(), record.value.as_deref());
-        put_record(&mut plain, timestamp_delta, offset_delta, fields, &record.headers);
-    }
-    let compression = header.compression()?;
-    // As in `BatchBuilder`: a batch left uncompressed is right as well.
-    let packed = match compression {
-        Compression::None => None,
-        _ => Codec::of(compression).compress(&plain).ok(),
-    };
-    let codec = packed.as_ref().map_or(Compression::None, |_| compression);
-    let newest = kept.iter().map(|record| record.timestamp).max().unwrap_or(NO_TIMESTAMP);
-    let max_timestamp = match header.timestamp_type() {
-        TimestampType::CreateTime => newest.max(NO_TIMESTAMP),
-        TimestampType::LogAppendTime => header.max_timestamp,
-    };
+    let old = BatchHeader::parse(batch)?;
     let horizon = if delete_horizon_ms.is_some() { DELETE_HORIZON } else { 0 };
-    let mut made = BatchHeader {
-        attributes: (header.attributes & !(CODEC | DELETE_HORIZON))
-            | i16::from(codec.id())
-            | horizon,
-        base_timestamp,
-        max_timestamp,
-        records_count: kept.len() as i32,
-        ..*header
+    let header = BatchHeader {
+        attributes: (old.attributes & !DELETE_HORIZON) | horizon,
+        base_timestamp: delete_horizon_ms.unwrap_or(NO_TIMESTAMP),
+        ..old
     };
-    let bytes = assemble(&mut made, packed.as_deref().unwrap_or(&plain));
-    Ok((made, bytes))
+    let mut stays = stays.iter();
+    rewritten(batch, header, Codec::of(old.compression()?), i32::MAX as usize, |stamp| {
+        stays.next()?.then_some(stamp.offset.wrapping_sub(old.base_offset) as i32)
+    })
+}
+
+/// All records of a client's `batch` in another codec, at offsets without holes.
+///
+/// # Errors
+/// [`BatchError::TooLarge`] above `max_bytes`.
+#[cold]
+pub(super) fn recompressed(
+    batch: &Bytes,
+    codec: Codec,
+    max_bytes: usize,
+) -> Result<(BatchHeader, Bytes), BatchError> {
+    let old = BatchHeader::parse(batch)?;
+    let attributes = BatchHeader::attributes(codec.compression, old.is_transactional(), false);
+    let mut offset_deltas = 0..;
+    rewritten(batch, BatchHeader { attributes, ..old }, codec, max_bytes, |_| offset_deltas.next())
+}
+
+/// The records of `batch` to which `place` gives an offset delta, under `header` with their count
+/// and their timestamps.
+fn rewritten(
+    batch: &Bytes,
+    mut header: BatchHeader,
+    codec: Codec,
+    max_bytes: usize,
+    mut place: impl FnMut(Stamp) -> Option<i32>,
+) -> Result<(BatchHeader, Bytes), BatchError> {
+    let mut scan = Scan::new(batch)?;
+    (header.records_count, header.max_timestamp) = (0, NO_TIMESTAMP);
+    let payload = Payload { bytes: Vec::new(), size_bytes: HEADER_BYTES, max_bytes };
+    let payload = codec.pack(payload, &mut |plain| {
+        let mut plain = BufWriter::with_capacity(PIECE_BYTES, plain);
+        while let Some(stamp) = scan.next_stamp().map_err(io::Error::other)? {
+            let Some(offset_delta) = place(stamp) else { continue };
+            if header.records_count == 0 && header.attributes & DELETE_HORIZON == 0 {
+                header.base_timestamp = stamp.timestamp;
+            }
+            header.records_count += 1;
+            header.max_timestamp = header.max_timestamp.max(stamp.timestamp);
+            let timestamp_delta = stamp.timestamp.wrapping_sub(header.base_timestamp);
+            copy_record(&mut scan, timestamp_delta, offset_delta, &mut plain)?;
+        }
+        // A flush would reach the encoder too, and cost it bytes.
+        plain.into_inner().map(drop).map_err(io::IntoInnerError::into_error)
+    });
+    let Payload { bytes, size_bytes, .. } =
+        payload.map_err(|error| BatchError::Undecodable(error.to_string()))?;
+    if size_bytes > max_bytes {
+        return Err(BatchError::TooLarge { size_bytes, max_bytes });
+    }
+    let bytes = assemble(&mut header, &bytes);
+    Ok((header, bytes))
+}
+
+/// Writes the record whose stamp was just read, with new deltas.
+fn copy_record(
+    scan: &mut Scan,
+    timestamp_delta: i64,
+    offset_delta: i32,
+    out: &mut impl Write,
+) -> io::Result<()> {
+    const FRONT_BYTES_MAX: usize = 5 + 1 + 10 + 5;
+    let rest_bytes = scan.rest_bytes().map_err(io::Error::other)?;
+    let size = 1 + varint::size_i64(timestamp_delta) + varint::size_i32(offset_delta) + rest_bytes;
+    let mut front = [0; FRONT_BYTES_MAX];
+    let mut free = &mut front[..];
+    varint::write_i32(&mut free, i32::try_from(size).map_err(io::Error::other)?);
+    free.write_all(&[0])?;
+    varint::write_i64(&mut free, timestamp_delta);
+    varint::write_i32(&mut free, offset_delta);
+    let front_bytes = FRONT_BYTES_MAX - free.len();
+    let mut written = out.write_all(&front[..front_bytes]);
+    let read = scan.take_rest(|bytes| {
+        if written.is_ok() {
+            written = out.write_all(bytes);
+        }
+    });
+    read.map_err(io::Error::other).and(written)
+}
+
+/// The compressed records of a new batch. Once that is too large they are only counted.
+struct Payload {
+    bytes: Vec<u8>,
+    /// Of the batch, with its header.
+    size_bytes: usize,
+    max_bytes: usize,
+}
+
+impl Write for Payload {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.size_bytes += bytes.len();
+        if self.size_bytes <= self.max_bytes {
+            self.bytes.extend_from_slice(bytes);
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// The batch of `header` without records: what is left when only its last offset or its producer's
@@ -74,7 +155,7 @@ pub fn emptied(header: &BatchHeader) -> (BatchHeader, Bytes) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{BatchBuilder, records};
+    use super::super::{BatchBuilder, Compression, Record, records};
     use super::*;
     use proptest::prelude::*;
 
@@ -98,7 +179,7 @@ mod tests {
             let kept: Vec<Record> =
                 all.iter().zip(&keep).filter(|(_, keep)| **keep).map(|(r, _)| r.clone()).collect();
             prop_assume!(!kept.is_empty());
-            let (made, bytes) = rebuilt(&header, &kept, horizon).unwrap();
+            let (made, bytes) = rebuilt(&whole, &keep, horizon).unwrap();
             prop_assert_eq!(BatchHeader::parse(&bytes).unwrap(), made);
             prop_assert_eq!(made.crc, super::super::crc_of(&bytes));
             prop_assert_eq!(made.delete_horizon(), horizon);
@@ -107,7 +188,7 @@ mod tests {
             let read: Vec<Record> = records(&bytes).map(Result::unwrap).collect();
             prop_assert_eq!(&read, &kept);
             prop_assert_eq!(Some(made.max_timestamp), kept.iter().map(|r| r.timestamp).max());
-            let (again, bytes) = rebuilt(&made, &read[..1], made.delete_horizon()).unwrap();
+            let (again, bytes) = rebuilt(&bytes, &[true], made.delete_horizon()).unwrap();
             prop_assert_eq!(again.delete_horizon(), horizon);
             let read: Vec<Record> = records(&bytes).map(Result::unwrap).collect();
             prop_assert_eq!(&read[..], &kept[..1]);

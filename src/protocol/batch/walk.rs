@@ -19,14 +19,17 @@ pub(super) struct Seen {
 
 /// Shows every record of `batch` (whole, header included) to `visit`.
 /// - `record_bytes_max`: largest record in a compressed batch, without its length field.
+/// - `work_bytes`: how much may be decompressed; what was is taken off.
 ///
 /// # Errors
 /// [`BatchError::Invalid`]: a record's structure is broken, or bytes are missing or left over.
 /// [`BatchError::Undecodable`]: the payload does not decompress.
+/// [`BatchError::Heavy`]: `work_bytes` are used up.
 pub(super) fn walk(
     batch: &Bytes,
     header: &BatchHeader,
     record_bytes_max: i32,
+    work_bytes: &mut usize,
     visit: impl FnMut(Seen),
 ) -> Result<(), BatchError> {
     let mut walk = Walk { header, index: 0, record_bytes_max, visit };
@@ -39,8 +42,10 @@ pub(super) fn walk(
         }
         compression => {
             let mut stream = Stream::new(compression, batch.slice(HEADER_BYTES..))?;
-            walk.stream(&mut stream).map_err(|flaw| stream.error(flaw, walk.index))?;
-            let has_more = stream.fill();
+            stream.bytes_max = *work_bytes;
+            let has_more = walk.stream(&mut stream).map(|()| stream.fill());
+            *work_bytes = work_bytes.saturating_sub(stream.taken() + stream.buffered().len());
+            let has_more = has_more.map_err(|flaw| stream.error(flaw, walk.index))?;
             stream.failure.map_or(Ok(has_more), Err)?
         }
     };
@@ -117,7 +122,7 @@ impl<V: FnMut(Seen)> Walk<'_, V> {
 
 /// What is wrong with a record. Unlike a [`BatchError`] it fits a register, which the walk needs.
 #[derive(Clone, Copy)]
-enum Flaw {
+pub(super) enum Flaw {
     Cut,
     Varint,
     TooLarge,
@@ -142,7 +147,7 @@ impl Flaw {
 }
 
 /// Bytes taken from the front; [`Flaw::Cut`] when they are not there.
-trait Source {
+pub(super) trait Source {
     fn byte(&mut self) -> Result<u8, Flaw>;
     fn skip(&mut self, count: usize) -> Result<(), Flaw>;
     /// How many were taken so far.
@@ -180,6 +185,8 @@ pub(super) struct Stream {
     /// Bytes taken of the current block, and of all before it.
     from: usize,
     before: usize,
+    /// No block is begun after so many bytes.
+    bytes_max: usize,
     /// Why the bytes have ended early, if they have.
     failure: Option<BatchError>,
 }
@@ -189,7 +196,7 @@ impl Stream {
     /// Those of [`Decompressed::new`].
     pub fn new(compression: Compression, payload: Bytes) -> Result<Self, BatchError> {
         let blocks = Decompressed::new(compression, payload)?;
-        Ok(Self { blocks, from: 0, before: 0, failure: None })
+        Ok(Self { blocks, from: 0, before: 0, bytes_max: usize::MAX, failure: None })
     }
 
     /// The next record without its length field. Memory grows with the bytes that are there, not with
@@ -204,7 +211,7 @@ impl Stream {
         read.map(|()| body).map_err(|flaw| self.error(flaw, index))
     }
 
-    fn error(&self, flaw: Flaw, index: i32) -> BatchError {
+    pub fn error(&self, flaw: Flaw, index: i32) -> BatchError {
         self.failure.clone().unwrap_or_else(|| flaw.at(index))
     }
 
@@ -215,13 +222,18 @@ impl Stream {
     /// Whether there is at least one more byte.
     fn fill(&mut self) -> bool {
         if self.buffered().is_empty() && self.failure.is_none() {
+            if self.taken() >= self.bytes_max {
+                self.failure = Some(BatchError::Heavy);
+                return false;
+            }
             self.before += std::mem::take(&mut self.from);
             self.failure = self.blocks.advance().err();
         }
         !self.buffered().is_empty()
     }
 
-    fn take(&mut self, mut count: usize, mut sink: impl FnMut(&[u8])) -> Result<(), Flaw> {
+    /// Hands the next `count` bytes to `sink`, a piece at a time.
+    pub fn take(&mut self, mut count: usize, mut sink: impl FnMut(&[u8])) -> Result<(), Flaw> {
         while count > 0 {
             if !self.fill() {
                 return Err(Flaw::Cut);
@@ -261,21 +273,21 @@ fn sized(source: &mut impl Source) -> Result<i32, Flaw> {
 
 /// A [`varint`], or `None` if it is negative, which its lowest bit tells.
 #[inline(always)]
-fn length(source: &mut impl Source) -> Result<Option<usize>, Flaw> {
+pub(super) fn length(source: &mut impl Source) -> Result<Option<usize>, Flaw> {
     let raw = unsigned(source, 5)? as u32;
     Ok((raw & 1 == 0).then_some((raw >> 1) as usize))
 }
 
 /// Zig-zag, at most 5 bytes; bits above the 32nd are dropped, as Kafka does.
 #[inline(always)]
-fn varint(source: &mut impl Source) -> Result<i32, Flaw> {
+pub(super) fn varint(source: &mut impl Source) -> Result<i32, Flaw> {
     let raw = unsigned(source, 5)? as u32;
     Ok((raw >> 1) as i32 ^ -((raw & 1) as i32))
 }
 
 /// Zig-zag, at most 10 bytes.
 #[inline(always)]
-fn varlong(source: &mut impl Source) -> Result<i64, Flaw> {
+pub(super) fn varlong(source: &mut impl Source) -> Result<i64, Flaw> {
     let raw = unsigned(source, 10)?;
     Ok((raw >> 1) as i64 ^ -((raw & 1) as i64))
 }

@@ -7,7 +7,7 @@ use super::transactions::{CleanedTxns, Marker};
 use super::view::LastRecords;
 use crate::common::Offset;
 use crate::protocol::batch::{
-    BatchError, BatchHeader, EndTxnMarker, Record, emptied, rebuilt, records,
+    BatchError, BatchHeader, EndTxnMarker, Outline, Record, Scan, emptied, rebuilt, records,
 };
 use crate::storage::txn_index::AbortedTxn;
 
@@ -61,20 +61,20 @@ impl Filter<'_> {
         if goes_whole && !header_stays {
             return Ok(Filtered { kept: Kept::Nothing, entry });
         }
-        let mut kept = Vec::new();
+        let (mut verdicts, mut has_tombstones) = (Vec::new(), false);
         if !goes_whole {
-            for record in records(bytes) {
-                let record = record?;
-                if header.is_control() || self.stays(&record, is_over) {
-                    kept.push(record);
-                }
+            let mut scan = Scan::new(bytes)?;
+            while let Some(record) = scan.next_outline()? {
+                let stays = header.is_control() || self.stays(&record, is_over);
+                has_tombstones |= stays && record.is_tombstone;
+                verdicts.push(stays);
             }
         }
-        self.records_kept += kept.len() as u64;
-        let has_tombstones = kept.iter().any(|record| record.value.is_none());
+        let kept_count = verdicts.iter().filter(|stays| **stays).count();
+        self.records_kept += kept_count as u64;
         let ends_nothing = header.is_control() && can_go;
         let begins_horizon = (has_tombstones || ends_nothing) && horizon.is_none();
-        let kept = match kept.len() {
+        let kept = match kept_count {
             0 if header_stays => {
                 let (header, bytes) = emptied(header);
                 Kept::New(header, bytes)
@@ -84,7 +84,7 @@ impl Filter<'_> {
             _ => {
                 let new =
                     begins_horizon.then(|| self.now_ms.saturating_add(self.delete_retention_ms));
-                let (header, bytes) = rebuilt(header, &kept, new.or(horizon))?;
+                let (header, bytes) = rebuilt(bytes, &verdicts, new.or(horizon))?;
                 Kept::New(header, bytes)
             }
         };
@@ -109,16 +109,16 @@ impl Filter<'_> {
     }
 
     /// - `is_over`: the batch's delete horizon has passed.
-    fn stays(&mut self, record: &Record, is_over: bool) -> bool {
+    fn stays(&mut self, record: &Outline<'_>, is_over: bool) -> bool {
         if record.offset > self.map.latest() {
             return true;
         }
-        let Some(key) = &record.key else {
+        let Some(key) = record.key else {
             self.keyless += 1;
             return false;
         };
         let is_newest = self.map.get(key).is_none_or(|newest| record.offset >= newest);
-        is_newest && (record.value.is_some() || !is_over)
+        is_newest && (!record.is_tombstone || !is_over)
     }
 }
 

@@ -23,7 +23,7 @@ use super::error::{At, DiskError};
 use super::names::Kind;
 use super::segment::SealedSegment;
 use crate::common::Offset;
-use crate::protocol::batch::records;
+use crate::protocol::batch::Scan;
 use filter::{Control, Filter, control_of};
 use offset_map::OffsetMap;
 use segments::{Batches, CleanedSegment};
@@ -187,15 +187,15 @@ impl Pass<'_> {
                     txns.saw_marker(&header, Some(marker));
                 }
             } else if !txns.saw_data(&header) {
-                for record in records(&bytes) {
-                    let record = record.map_err(damaged)?;
+                let mut scan = Scan::new(&bytes).map_err(damaged)?;
+                while let Some(record) = scan.next_outline().map_err(damaged)? {
                     let Some(key) = record.key.filter(|_| record.offset >= first_dirty) else {
                         continue;
                     };
                     if map.is_full() {
                         return Ok(false);
                     }
-                    map.put(&key, record.offset);
+                    map.put(key, record.offset);
                 }
             }
             if header.last_offset() >= first_dirty {

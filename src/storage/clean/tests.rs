@@ -7,7 +7,7 @@ use super::*;
 use crate::common::{ProducerEpoch, ProducerId, Proof};
 use crate::env::FaultOn;
 use crate::protocol::batch::{
-    BatchBuilder, BatchHeader, CheckedBatch, Codec, Compression, Producer, Record, batches,
+    BatchBuilder, BatchHeader, CheckedBatch, Codec, Compression, Producer, Record, batches, records,
 };
 use crate::storage::testing::{Disk, EPOCH, NOW, aborted, append, contents, marker, row};
 use crate::storage::{DeletedSegments, Log, LogConfig, LogDir};

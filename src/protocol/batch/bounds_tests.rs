@@ -1,0 +1,75 @@
+//! What a batch may cost that is small only as long as it is compressed.
+
+use bytes::Bytes;
+
+use super::Compression::{Gzip, Lz4, Snappy, Zstd};
+use super::*;
+
+const NOW_MS: i64 = 1_700_000_000_000;
+
+/// Two records, the second with `value_bytes` zeros and `headers` empty headers.
+fn zeros(compression: Compression, value_bytes: usize, headers: usize) -> Bytes {
+    let mut builder = BatchBuilder::new(0).codec(Codec::of(compression));
+    let headers = vec![Header { key: Bytes::new(), value: None }; headers];
+    builder.push(NOW_MS, None, None, &[]);
+    builder.push(NOW_MS + 500, Some(b"k"), Some(&vec![0; value_bytes]), &headers);
+    builder.build()
+}
+
+fn in_little_memory<T>(work: impl FnOnce() -> T) -> T {
+    let mut done = None;
+    let held = allocation_counter::measure(|| done = Some(work())).bytes_max;
+    assert!(held < 2 << 20, "{held} bytes");
+    done.expect("it has run")
+}
+
+#[test]
+fn large_records_are_scanned_compacted_and_recompressed_in_little_memory() {
+    for (from, to) in [(Gzip, Snappy), (Snappy, Lz4), (Lz4, Zstd), (Zstd, Gzip)] {
+        let sent = zeros(from, 3 << 20, 40_000);
+        in_little_memory(|| {
+            let mut scan = Scan::new(&sent).unwrap();
+            for (offset, key, is_tombstone) in [(0, None, true), (1, Some(&b"k"[..]), false)] {
+                assert_eq!(scan.next_outline(), Ok(Some(Outline { offset, key, is_tombstone })));
+            }
+            assert_eq!(scan.next_outline(), Ok(None));
+        });
+        let (_, compacted) = in_little_memory(|| rebuilt(&sent, &[false, true], None)).unwrap();
+        assert!(records(&compacted).eq(records(&sent).skip(1)), "{from:?}");
+        let into = |codec| {
+            let rules = Rules { codec: Some(codec), max_bytes: 400_000, ..Rules::defaults(NOW_MS) };
+            in_little_memory(|| check(&sent, &rules))
+        };
+        assert!(records(&into(Codec::of(to)).unwrap().bytes).eq(records(&sent)), "{to:?}");
+        assert!(matches!(into(Codec::NONE), Err(BatchError::TooLarge { .. })));
+    }
+}
+
+#[test]
+fn the_batches_of_a_request_share_an_allowance_of_work() {
+    for compression in Compression::ALL {
+        let (sent, rules) = (zeros(compression, 600_000, 0), Rules::defaults(NOW_MS));
+        let fresh = || Allowance { work_bytes: 1 << 20, ..Allowance::REQUEST };
+        let mut allowance = fresh();
+        let errors = [(); 2].map(|()| check_within(&sent, &rules, &mut allowance).err());
+        let second = (compression != Compression::None).then_some(BatchError::Heavy);
+        assert_eq!(errors, [None, second], "{compression:?}");
+        let rules = Rules { codec: Some(Codec::of(Lz4)), ..rules };
+        let error = check_within(&sent, &rules, &mut fresh()).err();
+        assert_eq!(error, (compression != Lz4).then_some(BatchError::Heavy), "{compression:?}");
+    }
+}
+
+#[test]
+fn all_refused_records_are_counted_and_only_so_many_of_a_request_are_named() {
+    let mut builder = BatchBuilder::new(0);
+    (0..9).for_each(|_| builder.push(NOW_MS, None, None, &[]));
+    builder.push(2 * NOW_MS, Some(b"k"), None, &[]);
+    let (sent, rules) = (builder.build(), Rules { compacted: true, ..Rules::defaults(NOW_MS) });
+    let mut allowance = Allowance { named_faults: 15, ..Allowance::REQUEST };
+    for named in [10, 5, 3] {
+        let refused = check_within(&sent, &rules, &mut allowance);
+        let Err(BatchError::Records(faults)) = refused else { panic!("{refused:?}") };
+        assert_eq!((faults.named.len(), faults.count, faults.has_timestamp()), (named, 10, true));
+    }
+}
