@@ -12,6 +12,7 @@ use crate::config::BrokerConfig;
 use crate::controller::{AssignDirectories, FailDirectories, Handle};
 use crate::env::{Env, Files, Tasks};
 use crate::metadata::Image;
+use crate::protocol::records::metadata::MetadataRecord;
 use crate::replica::{Assign, Replicas, ReplicasConfig, TellFailed};
 use crate::storage::{Identity, LogDir, LogDirOptions, StorageError, TakenDir};
 use crate::telemetry::Metrics;
@@ -133,6 +134,33 @@ impl Taken {
         }
     }
 
+    /// Metadata in a directory without `meta.properties` does not say which cluster it is of, but it
+    /// names log directories. These are all of one cluster, so it is enough that it knows one.
+    fn check_known(&self, image: &Image, parent: &Path) -> Result<(), NodeError> {
+        let is_here = |id: &Uuid| self.dirs.iter().any(|dir| dir.found().directory_id == Some(*id));
+        let registered = image.broker(self.identity.node_id).map(|node| node.log_dirs.to_vec());
+        let mut known = registered.unwrap_or_default();
+        if !known.iter().any(is_here) {
+            // A directory that was offline at the last start is named only by its replicas.
+            for record in image.to_records() {
+                if let MetadataRecord::Partition(partition) = record {
+                    known.extend(partition.directories.iter().copied());
+                }
+            }
+            known.retain(|id| Replicas::is_somewhere(*id));
+        }
+        // Beside a dead directory, a start that was killed may have made one and not registered it.
+        let is_used =
+            |dir: &&TakenDir| dir.found().has_logs || (dir.is_formatted() && self.dead.is_empty());
+        match self.dirs.iter().find(is_used) {
+            Some(used) if !known.is_empty() && !known.iter().any(is_here) => {
+                let [dir, of] = [parent, used.path()].map(|path| path.display().to_string());
+                Err(NodeError::OtherMetadata { dir, of })
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Opens them all; the one that holds the metadata is made first, so that a start that is killed
     /// is known for one.
     fn open(
@@ -209,6 +237,8 @@ pub fn open(
     let mut metadata = quorum::Found::look(env, &parent, &taken.identity, is_beside)?;
     if metadata.is_fresh() {
         taken.check_unused(&env.files, &parent, is_made || metadata.is_begun())?;
+    } else if is_beside && !metadata.names_its_cluster() {
+        taken.check_known(&metadata.image(), &parent)?;
     }
     let node = taken.identity.node_id;
     let imported = match metadata.is_fresh() {

@@ -310,13 +310,13 @@ fn the_metadata_outlives_the_first_log_directory() {
 
 #[test]
 fn messages_of_the_old_formats_are_refused_and_not_cut_off() {
-    let message = |magic: u8, length: u8| {
-        let front = [0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, length, 9, 9, 9, 9, magic];
-        [&front[..], &vec![0; usize::from(length) - 5]].concat()
-    };
+    let message = crate::storage::legacy_message;
+    let mut batch = BatchBuilder::new(3);
+    batch.push(NOW_MS, None, Some(b"v"), &[]);
+    let behind_a_batch = [batch.build().to_vec(), message(1, 22)].concat();
     let kafkas = Lab::of_kafka();
     for segment in ["/a/t-0/00000000000000000000.log", "/b/t-3/00000000000000000003.log"] {
-        for content in [message(0, 14), message(1, 22), message(1, 200).repeat(3)] {
+        for content in [message(0, 14), behind_a_batch.clone(), message(1, 200).repeat(3)] {
             let mut lab = kafkas.copy();
             lab.files.write(segment.as_ref(), &content).unwrap();
             let before = lab.tree();
@@ -343,6 +343,54 @@ fn a_shortage_at_any_call_of_a_start_leaves_no_directory_offline() {
         let Ok((ends, hit)) = lab.start(&[("log.dirs", "/a,/b")], live, true) else { continue };
         assert_eq!(ends, [Some(3); 2], "call {calls}");
         if hit == 0 {
+            break;
+        }
+    }
+}
+
+#[test]
+fn the_metadata_of_another_cluster_is_refused_and_nothing_is_touched() {
+    let with = |dirs, metadata| [("log.dirs", dirs), ("metadata.log.dir", metadata)];
+    for is_killed in [false, true] {
+        let mut lab = Lab::new();
+        for settings in [with("/a,/b", "/m"), with("/c", "/n")] {
+            let live = async |node: &Node| {
+                write(node, 0, 3).await;
+                node.env.clock.sleep(Duration::from_secs(2)).await;
+            };
+            lab.start(&settings, live, is_killed).expect("it starts");
+        }
+        let before = lab.tree();
+        for settings in [with("/a,/b", "/n"), with("/b", "/n"), with("/c", "/m")] {
+            let said = lab.refusal(&settings);
+            assert!(said.contains("another cluster"), "{settings:?}: {said}");
+            assert!(lab.tree() == before, "{settings:?}");
+        }
+        // A directory that was away at the last start is still known by its replicas.
+        for (dirs, expected) in [("/b", None), ("/a", Some(3))] {
+            let found = lab.start(&with(dirs, "/m"), async |node| end(node, 0), false);
+            assert_eq!(found, Ok(expected), "{dirs}");
+        }
+    }
+}
+
+#[test]
+fn a_first_start_on_kafkas_directories_says_what_to_remove_before_it_makes_it() {
+    use std::io::{Read, Seek};
+    let kafkas = Lab::of_kafka();
+    // With a single subscriber, the threads of other tests would decide which lines are wanted.
+    let _second = tracing::Dispatch::new(tracing_subscriber::registry());
+    for calls in 0.. {
+        let (mut lab, file) = (kafkas.copy(), std::sync::Arc::new(tempfile::tempfile().unwrap()));
+        lab.disk.lose_power(calls);
+        let log = tracing_subscriber::fmt().with_writer(file.clone()).finish();
+        let start = || lab.start(&[("log.dirs", "/a,/b")], async |_| (), true);
+        assert!(tracing::subscriber::with_default(log, start).is_err());
+        if lab.files.exists(Path::new(OWN_METADATA)) {
+            let mut said = String::new();
+            (&*file).rewind().and_then(|()| (&*file).read_to_string(&mut said)).unwrap();
+            let tells = |line: &str| line.contains(OWN_METADATA) && line.contains("back to Kafka");
+            assert!(said.lines().any(tells), "{said}");
             break;
         }
     }

@@ -31,6 +31,8 @@ pub enum NodeError {
         "log directory `{of}` is in use, but the metadata that belongs to it is not in `{dir}`"
     )]
     NoMetadata { dir: String, of: String },
+    #[error("the metadata in `{dir}` is of another cluster: it does not know log directory `{of}`")]
+    OtherMetadata { dir: String, of: String },
     #[error("`{dir}`: {source}")]
     Directory { dir: String, source: io::Error },
     /// A directory of Kafka's that this version cannot take over; nothing in it was touched.
@@ -80,7 +82,7 @@ impl NodeError {
                 "mount its disk; if it is a new one, leave it out of `log.dirs` for one start: what \
                  the missing one held is offline until that is back",
             ),
-            Self::NoMetadata { .. } => {
+            Self::NoMetadata { .. } | Self::OtherMetadata { .. } => {
                 failure.hint("mount its disk, or correct `metadata.log.dir` or `log.dirs`")
             }
             _ => failure,

@@ -128,6 +128,11 @@ impl Found {
         self.is_begun
     }
 
+    /// It is in a directory of its own with a `meta.properties`, whose cluster id was checked.
+    pub fn names_its_cluster(&self) -> bool {
+        self.beside.is_some()
+    }
+
     /// What the node stopped with.
     pub fn image(&self) -> Arc<Image> {
         self.publisher.image()
@@ -144,6 +149,14 @@ impl Found {
     /// [`NodeError::Directory`].
     pub fn make_dir(&mut self, env: &Env, kafkas: Option<&Broker>) -> Result<(), NodeError> {
         let dir = || self.dir.display().to_string();
+        if kafkas.is_some() {
+            // Said beforehand, since a signal ends a start at once and no `Trial` is dropped then.
+            tracing::warn!(
+                "taking over from Kafka, which does not start beside `{}`: if this start is cut \
+                 short, start again to go on, or remove that directory to go back to Kafka",
+                dir()
+            );
+        }
         let made = env.files.create_dir_all(&self.dir);
         made.map_err(|source| NodeError::Directory { dir: dir(), source })?;
         self.trial = kafkas.map(|broker| Trial {

@@ -348,7 +348,8 @@ fn aborted_transactions_stay_aborted_whichever_indexes_are_removed() {
 /// A topic that was compacted once has holes in its offsets, whatever its policy is today.
 #[test]
 fn holes_in_a_log_that_came_from_elsewhere_are_no_tears_at_any_later_start() {
-    let table: [(&str, &[u8], Option<i64>, bool); 3] = [
+    let table: [(&str, &[u8], Option<i64>, bool); 4] = [
+        ("moved here after a kill", b"0\n0\n", None, false),
         ("moved here by hand", b"0\n0\n", Some(7), false),
         ("its checkpoint is damaged", b"?", None, false),
         ("Kafka was killed", b"0\n1\norders 0 0\n", None, true),
@@ -374,6 +375,47 @@ fn holes_in_a_log_that_came_from_elsewhere_are_no_tears_at_any_later_start() {
             let (dir, log) = disk.reopen(None);
             assert_eq!(contents(&log, 0).len(), 20, "{what}, kill {kill}");
             dir.write_checkpoints([row(&log)]).unwrap();
+        }
+    }
+}
+
+#[test]
+fn whole_records_that_do_not_continue_a_log_are_set_aside_and_torn_ones_are_not() {
+    let at = |offset: Offset| {
+        let mut one = crate::protocol::batch::BatchBuilder::new(offset);
+        one.push(NOW, None, Some(b"kept"), &[]);
+        one.build().to_vec()
+    };
+    let legacy = super::legacy_message;
+    // What follows offset 0 in the first segment, the second segment, and whether they are kept.
+    let table = [
+        ("a hole within a segment", [at(3), at(4)].concat(), at(9), true),
+        ("a hole between segments", Vec::new(), at(9), true),
+        ("format 0", legacy(0, 14), Vec::new(), true),
+        ("format 1", [legacy(1, 300_000), at(4)].concat(), at(9), true),
+        ("half a batch", at(1)[..65].to_vec(), at(9), false),
+        ("a length and zeros", [&at(1)[..12], &[0; 200][..]].concat(), at(9), false),
+    ];
+    for (what, tail, second, is_kept) in table {
+        let disk = Disk::new(small());
+        let dir = disk.open().unwrap();
+        let mut log = disk.create(&dir);
+        fill(&mut log, 1);
+        disk.stop(dir, log);
+        let home = disk.path.join("orders-0");
+        let first = home.join("00000000000000000000.log");
+        let content = [disk.files.read(&first).unwrap(), tail.clone()].concat();
+        disk.files.write(&first, &content).unwrap();
+        disk.files.write(&home.join("00000000000000000009.log"), &second).unwrap();
+        let expected = if is_kept { [tail, second].concat() } else { Vec::new() };
+        for start in 0..2 {
+            assert_eq!(disk.reopen(None).1.end_offset(), 1, "{what}");
+            disk.sim.kill();
+            let names = disk.files.list(&home).unwrap().into_iter().map(|entry| entry.name);
+            let strays = names.filter(|name| name.ends_with("-stray"));
+            let kept: Vec<u8> =
+                strays.flat_map(|name| disk.files.read(&home.join(name)).unwrap()).collect();
+            assert!(kept == expected, "{what}, start {start}");
         }
     }
 }

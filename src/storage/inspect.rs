@@ -4,17 +4,16 @@ use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use bytes::Buf;
 use uuid::Uuid;
 
 use super::error::{At, DiskError, OperatorFault, StorageError};
+use super::foreign;
 use super::load_dir::dirs_in;
 use super::log_dir::{Identity, META_PROPERTIES, check_identity, read};
 use super::meta_properties::MetaProperties;
-use super::names::{DirName, Kind, parse_segment_file};
+use super::names::DirName;
 use crate::common::TopicPartition;
-use crate::env::{FileLock, Files, OpenMode};
-use crate::protocol::batch::LOG_OVERHEAD_BYTES;
+use crate::env::{FileLock, Files};
 
 const LOCK: &str = ".lock";
 /// What a directory may hold beside hidden files before it is ours.
@@ -96,21 +95,17 @@ impl TakenDir {
         &self.found
     }
 
-    /// A segment that begins with a message of format 0 or 1 (before Kafka 0.11). Kafka still
-    /// serves those; here recovery would take them for a torn end and cut them off.
-    /// - Cost: one small read of each segment.
+    /// A segment with a message of format 0 or 1 (before Kafka 0.11), which Kafka still serves and
+    /// this engine does not read.
+    /// - Cost: one small read of each segment, and a walk through the last one of each log.
     ///
     /// # Errors
     /// [`DiskError`].
     pub fn legacy_segment(&self) -> Result<Option<PathBuf>, DiskError> {
         for partition in &self.found.logs {
             let dir = self.path.join(partition.to_string());
-            for entry in self.files.list(&dir).at("list", &dir)? {
-                let path = dir.join(&entry.name);
-                let is_segment = matches!(parse_segment_file(&entry.name), Some((_, Kind::Log)));
-                if is_segment && is_legacy(&self.files, &path).at("read", &path)? {
-                    return Ok(Some(path));
-                }
+            if let Some(segment) = foreign::legacy_segment(&self.files, &dir)? {
+                return Ok(Some(segment));
             }
         }
         Ok(None)
@@ -125,19 +120,6 @@ impl TakenDir {
     pub fn is_formatted(&self) -> bool {
         self.meta.is_some()
     }
-}
-
-/// All formats have their length and their magic byte at the same places. The zeros that a crash
-/// or preallocation leaves have no length.
-fn is_legacy(files: &Files, segment: &Path) -> std::io::Result<bool> {
-    const LENGTH_AT: usize = 8;
-    const MAGIC_AT: usize = 16;
-    const LENGTH_MIN: u64 = 14;
-    let (file, mut front) = (files.open(segment, OpenMode::Read)?, [0; MAGIC_AT + 1]);
-    file.read_at(&mut front, 0)?;
-    let length = u64::from((&front[LENGTH_AT..]).get_u32());
-    let length_max = file.size_bytes()?.saturating_sub(LOG_OVERHEAD_BYTES as u64);
-    Ok(front[MAGIC_AT] < 2 && (LENGTH_MIN..=length_max).contains(&length))
 }
 
 pub(super) fn lock(files: &Files, dir: &Path) -> Result<FileLock, StorageError> {

@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use super::error::{At, DiskError};
 use super::fd_cache::SegmentFile;
+use super::foreign;
 use super::leader_epochs::LeaderEpochs;
 use super::leftovers::{Listing, tidy};
 use super::load_dir::take_clean_mark;
@@ -29,6 +30,16 @@ use crate::env::OpenMode;
 /// Entries of the offset index that are gone back from a snapshot: at least as many batches, and of
 /// small ones 256 KiB.
 const RECALLED_ENTRIES: usize = 64;
+
+/// What a scan found behind the last batch that it took of a segment.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Tail {
+    Empty,
+    /// A part of a batch, as a crash leaves it. It is cut off.
+    Torn,
+    /// Whole records that do not continue the log. They are set aside.
+    Stray,
+}
 
 /// A log that is about to be opened, or made.
 pub(super) struct Opening {
@@ -283,14 +294,14 @@ impl Opening {
         log.epochs.truncate_from_end(first);
         rebuild_producers(log, &snapshots, self.now_ms)?;
         for (at, base_offset) in bases.iter().enumerate() {
-            let whole = self.scan_segment(log, *base_offset)?;
+            let tail = self.scan_segment(log, *base_offset)?;
             let Some(next) = bases.get(at + 1).copied() else { break };
-            if !whole || next < log.end_offset || self.is_torn(log.end_offset, &bases[at + 1..])? {
+            if tail != Tail::Empty
+                || next < log.end_offset
+                || self.is_torn(log.end_offset, &bases[at + 1..])?
+            {
                 for later in bases[at + 1..].iter().rev() {
-                    let file = self.place.segment(*later, Kind::Log);
-                    let file = file.display();
-                    tracing::warn!(%file, "segment behind the cut end of its log is removed");
-                    log.remove_files(&self.segment(*later))?;
+                    self.take_out(log, *later, tail)?;
                 }
                 let dir = self.place.dir();
                 return files.sync_dir(&dir).at("sync", &dir);
@@ -298,6 +309,22 @@ impl Opening {
             self.seal_scanned(log, next)?;
         }
         Ok(())
+    }
+
+    /// Takes out a segment that lies behind the end of its log. Only a torn batch proves that a
+    /// crash ended the log there; a hole in the offsets may as well be compaction's.
+    fn take_out(&self, log: &Log, base_offset: Offset, tail: Tail) -> Result<(), DiskError> {
+        let (files, segment) = (&self.shared.files, self.segment(base_offset));
+        let path = segment.path(Kind::Log);
+        if tail == Tail::Torn || self.size_of(&segment)? == 0 {
+            let file = path.display();
+            tracing::warn!(%file, "segment behind the cut end of its log is removed");
+            return log.remove_files(&segment);
+        }
+        foreign::set_aside(&self.shared, &path)?;
+        let paths = Kind::OF_SEGMENT.map(|kind| segment.path(kind));
+        let mut indexes = paths.iter().filter(|path| files.exists(path));
+        indexes.try_for_each(|path| files.remove_file(path).at("remove", path))
     }
 
     fn seal_scanned(&self, log: &mut Log, next_base_offset: Offset) -> Result<(), DiskError> {
@@ -334,9 +361,8 @@ impl Opening {
         self.recovery_point.filter(|_| !self.is_kafkas && !self.config.load().compacted)
     }
 
-    /// Makes `base_offset`'s segment the active one, with what of it is valid. `false`: some of it
-    /// was cut off.
-    fn scan_segment(&self, log: &mut Log, base_offset: Offset) -> Result<bool, DiskError> {
+    /// Makes `base_offset`'s segment the active one, with what of it is valid.
+    fn scan_segment(&self, log: &mut Log, base_offset: Offset) -> Result<Tail, DiskError> {
         let file = self.segment(base_offset);
         log.active = ActiveSegment::empty(file.clone(), self.now_ms, log.draw_jitter());
         let interval_bytes = self.interval_bytes();
@@ -353,15 +379,21 @@ impl Opening {
         let valid_bytes = batches.valid_bytes();
         if valid_bytes == batches.file_bytes() {
             log.release_preallocation();
-            return Ok(true);
+            return Ok(Tail::Empty);
         }
         let path = file.path(Kind::Log);
-        self.tell_cut(log, &path, valid_bytes, batches.file_bytes());
         let open = file.log()?;
+        let tail = if foreign::is_intact(&open, valid_bytes).at("read", &path)? {
+            foreign::set_tail_aside(&self.shared, &path, valid_bytes)?;
+            Tail::Stray
+        } else {
+            self.tell_cut(log, &path, valid_bytes, batches.file_bytes());
+            Tail::Torn
+        };
         open.set_len(valid_bytes).at("truncate", &path)?;
         // Or a second crash could bring the cut part back behind what is appended next.
         open.sync_data().at("sync", &path)?;
-        Ok(false)
+        Ok(tail)
     }
 
     fn tell_cut(&self, log: &Log, path: &Path, byte: u64, size_bytes: u64) {

@@ -1,5 +1,6 @@
 //! Opening a log directory at the start: every log in it, by as many threads as are allowed.
 
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
@@ -9,6 +10,7 @@ use arc_swap::ArcSwap;
 use super::checkpoint::{CLEANER, LOG_START, RECOVERY_POINT, REPLICATION};
 use super::error::{At, DiskError, StorageError};
 use super::flush::run_all;
+use super::foreign::was_compacted;
 use super::load::Opening;
 use super::log::{Log, LogConfig};
 use super::log_dir::{DeletedLog, FAILED, LogDir, read};
@@ -109,7 +111,7 @@ impl LogDir {
         let start_offsets = self.read_checkpoint(LOG_START)?;
         let high_watermarks = self.read_checkpoint(REPLICATION)?;
         let mut loaded = Loaded { logs: Vec::new(), clean, deleted: Vec::new() };
-        let mut openings = Vec::new();
+        let (mut openings, mut brought) = (Vec::new(), BTreeSet::new());
         for (name, entry) in dirs_in(&self.shared.files, &self.path)? {
             let dir = self.path.join(entry);
             let (partition, is_future) = match name {
@@ -130,12 +132,16 @@ impl LogDir {
                 loaded.deleted.extend(self.put_away_nameless(&partition, &place)?);
                 continue;
             }
+            // The cleaner has a log named before it begins, so this one was compacted elsewhere.
+            let is_unnamed = is_unsure && !is_future && !recovery_points.contains_key(&partition);
+            let is_brought = is_unnamed && was_compacted(&self.shared.files, &place.dir())?;
+            brought.extend(is_brought.then(|| partition.clone()));
             let opening = Opening {
                 shared: self.shared.clone(),
                 place,
                 config: (loading.config)(&partition),
                 clean,
-                recovery_point: recovery_point(&partition),
+                recovery_point: recovery_point(&partition).filter(|_| !is_brought),
                 start_offset: start_offsets.get(&partition).copied().unwrap_or(0),
                 high_watermark: high_watermarks.get(&partition).copied(),
                 is_kafkas: self.is_kafkas,
@@ -150,7 +156,8 @@ impl LogDir {
             let high_watermark = high_watermark.clamp(log.start_offset(), log.end_offset());
             Ok::<_, StorageError>(LoadedLog { partition, topic_id, log, high_watermark, is_future })
         })?;
-        self.settle_recovery_points(&mut loaded, recovery_point)?;
+        let written = |log: &TopicPartition| recovery_point(log).filter(|_| !brought.contains(log));
+        self.settle_recovery_points(&mut loaded, written)?;
         self.take_clean_mark()?;
         Ok(loaded)
     }

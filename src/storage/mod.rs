@@ -13,6 +13,7 @@ mod dir_checkpoints;
 mod error;
 mod fd_cache;
 mod flush;
+mod foreign;
 mod future;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzz;
@@ -67,6 +68,8 @@ pub use load_dir::{Loaded, LoadedLog, Loading};
 pub use log::{Appended, Log, LogConfig};
 pub use log_dir::{DeletedLog, Identity, LogDir, LogDirOptions};
 pub use producer_state::{BatchSeen, Producer, Producers, Verification};
+#[cfg(test)]
+pub(crate) use testing::legacy_message;
 pub use trim::{DeletedSegments, SegmentInfo};
 pub use txn_index::AbortedTxn;
 pub use view::{LogSlices, ReadPlan, TimePlan, TimedOffset};

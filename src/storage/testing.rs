@@ -188,3 +188,12 @@ pub(super) fn whole(bytes: &Bytes) -> Vec<(Offset, String)> {
     }
     found
 }
+
+/// A message of format 0 or 1 at offset 3, with `length` bytes behind its length field.
+pub(crate) fn legacy_message(magic: u8, length: u32) -> Vec<u8> {
+    let mut body = vec![0; length as usize - 4];
+    body[0] = magic;
+    let mut crc = flate2::Crc::new();
+    crc.update(&body);
+    [&3_i64.to_be_bytes()[..], &length.to_be_bytes(), &crc.sum().to_be_bytes(), &body].concat()
+}

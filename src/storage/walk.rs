@@ -145,7 +145,7 @@ impl<'a> Window<'a> {
     }
 
     /// Bytes from `at` on: some if there are any before `end`, and `least` if there are so many.
-    fn get(&mut self, at: u64, least: usize, end: u64) -> io::Result<&[u8]> {
+    pub(super) fn get(&mut self, at: u64, least: usize, end: u64) -> io::Result<&[u8]> {
         let left = end.saturating_sub(at);
         let least = left.min(least as u64);
         let there = self.at..self.at + self.bytes.len() as u64;
@@ -160,7 +160,7 @@ impl<'a> Window<'a> {
     }
 
     /// The CRC of the batch in `batch`.
-    fn crc_of(&mut self, batch: Range<u64>) -> io::Result<u32> {
+    pub(super) fn crc_of(&mut self, batch: Range<u64>) -> io::Result<u32> {
         let first = self.get(batch.start, HEADER_BYTES, batch.end)?;
         let (mut crc, mut at) = (crc_of(first), batch.start + first.len() as u64);
         while at < batch.end {
