@@ -98,7 +98,7 @@ pub struct Connection<S> {
     /// One answer was given up, so none may leave after it.
     is_mute: bool,
     acks: VecDeque<Due>,
-    /// The large frame that is not whole yet.
+    /// The large frame at the front, until its turn comes.
     arriving: Option<Arriving>,
     last_active: Instant,
     muted_until: Option<Instant>,

@@ -114,6 +114,27 @@ fn large_frames_that_arrive_slowly_have_an_account_and_give_way_when_others_wait
     });
 }
 
+#[test]
+fn a_large_frame_that_is_whole_keeps_its_turn_while_others_wait_for_memory() {
+    for size in [2 * SMALL_BYTES, 3 * MB] {
+        simulated(async move {
+            let shared = shared();
+            let mut client = connect_to(&shared);
+            let held = client.hold(1);
+            client.write(&fetch_of(1, 1)).await;
+            client.write(&acked(2, size)).await;
+            assert_eq!(client.events().await, ["started 1"]);
+            let _full = shared.frames.take(512 * MB);
+            let mut other = connect_to(&shared);
+            other.write(&unanswered(1, 2 * MB)[..1000]).await;
+            shared.env.clock.sleep(Duration::from_secs(60)).await;
+            assert!(shared.frames.is_short());
+            held.send(()).expect("waiting");
+            assert_eq!([client.answer().await, client.answer().await], [1, 2]);
+        });
+    }
+}
+
 /// What a client would not wait for much longer.
 async fn in_time<T>(shared: &Shared, work: impl Future<Output = T>) -> T {
     let clock = &shared.env.clock;

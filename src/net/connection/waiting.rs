@@ -279,7 +279,10 @@ impl<S: Service> Connection<S> {
             return Err(End::Idle);
         }
         let mut next = if now >= idle_at { now + idle } else { idle_at };
-        if let Some(Arriving::Paid { timed_from, .. }) = &self.arriving {
+        // A frame that is whole waits for its turn, which is not the peer's slowness.
+        if let Some(Arriving::Paid { timed_from, .. }) = &self.arriving
+            && !self.inbound.has_frame(self.shared.limits.frame_bytes_max)
+        {
             let expected = (now - *timed_from).as_secs() * ARRIVAL_BYTES_PER_SECOND;
             if expected > self.inbound.len() as u64 && self.shared.frames.is_short() {
                 self.give_up_arriving();
