@@ -1,6 +1,7 @@
 //! The whole life of the process: arguments, two runtimes, a node, a signal, an orderly end.
 
 use std::io::{self, IsTerminal as _};
+use std::panic::PanicHookInfo;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -77,11 +78,13 @@ fn with_runtimes(run: Run, streams: &Streams) -> Result<ExitCode, Failure> {
     init_logging(&run.config.ottla.log_filter, io::stderr().is_terminal(), write)
         .map_err(|error| Failure::wrong_use(error).at("ottla.log.filter"))?;
     descriptors::raise_limit();
-    std::panic::set_hook(Box::new(|panic| tracing::error!(%panic, "panic")));
+    let err = streams.err.clone();
+    std::panic::set_hook(Box::new(move |panic| end_without_threads(panic, &err)));
     let data = Builder::new_multi_thread().thread_name("ottla-data").enable_all().build();
     let data = data.map_err(no_runtime)?;
     let control = Builder::new_current_thread().enable_all().build().map_err(no_runtime)?;
     let tasks = Tasks::new(data.handle().clone(), control.handle().clone());
+    std::panic::set_hook(Box::new(|panic| tracing::error!(%panic, "panic")));
     let signals = data.block_on(async { Signals::watch(&Files::Real) }).map_err(no_signal)?;
     let life = std::sync::Arc::new(Life::default());
     // A directory that is to go with the process goes with an orderly end.
@@ -147,8 +150,25 @@ fn healthcheck(bootstrap: &str, out: &Outlet) -> Result<ExitCode, Failure> {
     })
 }
 
+/// Tokio panics when the system refuses one of its first threads. Unwinding would wait for ever for
+/// those that did start, so the process ends here; nothing has been opened yet.
+#[expect(clippy::disallowed_methods, reason = "a panic hook cannot return to main")]
+fn end_without_threads(panic: &PanicHookInfo<'_>, err: &Outlet) {
+    let reason = panic.payload().downcast_ref::<String>().map_or("no thread", String::as_str);
+    let failure = no_runtime(io::Error::new(io::ErrorKind::WouldBlock, reason));
+    err.write(told(&failure).as_bytes());
+    err.flush(LAST_WORDS);
+    std::process::exit(failure.exit_code.into());
+}
+
 fn no_runtime(error: io::Error) -> Failure {
-    Failure::failed(format!("cannot start the runtime: {error}"))
+    let failure = Failure::failed(format!("cannot start the runtime: {error}"));
+    match error.kind() {
+        io::ErrorKind::WouldBlock => {
+            failure.hint("raise the limit on processes (`ulimit -u`, `pids.max`) or on memory")
+        }
+        _ => failure,
+    }
 }
 
 fn no_signal(error: io::Error) -> Failure {

@@ -38,6 +38,7 @@ const ROOMS: &[(&str, u8, &[&str])] = &[
 #[rustfmt::skip]
 const EXEMPTIONS: &[(&str, &str, &str)] = &[
     ("env/mod.rs", "disallowed_methods", "the doors are where the originals are used"),
+    ("main.rs",    "disallowed_methods", "a panic hook cannot return an exit code to main"),
 ];
 
 struct Source {
