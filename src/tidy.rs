@@ -286,9 +286,6 @@ const WITHOUT_MEANING: &[&str] = &[
     "remote.storage.enable",
 ];
 
-/// Settings whose reader is being built.
-const WAITING: &[&str] = &[];
-
 #[test]
 fn every_setting_that_is_honoured_has_a_reader_outside_config() {
     let mut words = BTreeSet::new();
@@ -308,12 +305,8 @@ fn every_setting_that_is_honoured_has_a_reader_outside_config() {
     let mut problems = Vec::new();
     for (key, field) in crate::config::fields().filter(|(key, _)| !WITHOUT_MEANING.contains(key)) {
         let name = READ_AS.iter().find(|(_, of)| of.contains(&key)).map_or(field, |(name, _)| name);
-        match (words.contains(name), WAITING.contains(&key)) {
-            (false, false) => {
-                problems.push(format!("{key}: nothing outside src/config/ reads `{name}`"));
-            }
-            (true, true) => problems.push(format!("{key} has a reader; take it out of WAITING")),
-            _ => {}
+        if !words.contains(name) {
+            problems.push(format!("{key}: nothing outside src/config/ reads `{name}`"));
         }
     }
     complain(&problems);
