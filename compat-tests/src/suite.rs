@@ -74,6 +74,9 @@ pub fn all(places: &Places) -> Result<Vec<Suite>, String> {
     suites.extend([
         own("kafka-tests", Body::Own(kafka_tests::run)),
         Suite { set: Set::All, ..own("kafka-tests-more", Body::Own(kafka_tests::run)) },
+        Suite { set: Set::All, ..own("kafka-tests-admin", Body::Own(kafka_tests::run)) },
+        Suite { set: Set::All, ..own("kafka-tests-streams", Body::Own(kafka_tests::run)) },
+        Suite { set: Set::All, ..own("kafka-tests-connect", Body::Own(kafka_tests::run)) },
         alone("formats", Set::Ci, formats::run),
         alone("metrics", Set::Ci, metrics::run),
         alone("fuzz", Set::All, alone::fuzz),

@@ -1,0 +1,4 @@
+#!/bin/bash
+# run.sh kafka | ottla BINARY | HOST:PORT "" [TESTS] : Kafka's own tests of the admin client and the tools
+here=$(dirname "$(readlink -f "$0")")
+exec "$here/../kafka-tests-kit/run.sh" "$here/classes" "$@"
