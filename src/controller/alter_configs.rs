@@ -310,10 +310,11 @@ fn not_a_list(resource: &ConfigResource, edit: &ConfigEdit, operation: Operation
 fn edited(now: &str, given: &str, operation: Operation) -> String {
     let mut entries: Vec<_> = now.split(',').filter(|entry| !entry.is_empty()).collect();
     for entry in split(given) {
-        match operation {
-            Operation::Subtract => entries.retain(|it| *it != entry),
-            _ if entries.contains(&entry) => {}
-            _ => entries.push(entry),
+        match (operation, entries.iter().position(|it| *it == entry)) {
+            // Of an entry that stands twice, Kafka takes away only the first.
+            (Operation::Subtract, Some(first)) => _ = entries.remove(first),
+            (Operation::Append, None) => entries.push(entry),
+            _ => {}
         }
     }
     entries.join(",")

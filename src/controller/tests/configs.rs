@@ -114,6 +114,9 @@ fn lists_grow_and_shrink_as_written() {
         (SUBTRACT, "delete",           "cleanup.policy="), // a trailing comma is lost
         (SET,      ",delete",          "cleanup.policy=,delete"),
         (APPEND,   "compact",          "cleanup.policy=delete,compact"),
+        (SET,      "delete,compact,delete,delete", "cleanup.policy=delete,compact,delete,delete"),
+        (SUBTRACT, "delete",           "cleanup.policy=compact,delete,delete"), // only the first
+        (SUBTRACT, "delete,delete",    "cleanup.policy=compact"),
         (DELETE,   "whatever",         ""),
     ];
     for (operation, value, now) in table {
