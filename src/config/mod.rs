@@ -57,6 +57,15 @@ pub use variables::property_of_variable;
 /// Config values by name, as the metadata image keeps them for one resource.
 pub type Values = BTreeMap<String, String>;
 
+/// The settings of a properties file in any common encoding; `path` is for messages.
+///
+/// # Errors
+/// [`ConfigError::At`] for a file that is not text.
+pub fn read_properties(path: &str, bytes: &[u8]) -> Result<Values, ConfigError> {
+    let lines = properties::parse(&encoding::decode(path, bytes)?);
+    Ok(lines.into_iter().map(|(_, key, value)| (key, value)).collect())
+}
+
 /// Fuzz target: any bytes as the lines of `server.properties`.
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) fn fuzz_properties(data: &[u8]) {

@@ -1,0 +1,56 @@
+//! How the tools reach a broker: the properties of Java's clients, and connections with the TLS
+//! and SASL that those ask for.
+
+mod jks;
+pub mod properties;
+mod sasl;
+mod security;
+mod tls;
+pub mod transport;
+
+/// Why there is no connection. Only `Io` may go away by trying again.
+#[derive(Debug, thiserror::Error)]
+pub enum ClientError {
+    #[error("{0}")]
+    NoSuchFile(String),
+    #[error("{0}")]
+    Config(String),
+    #[error("SSL handshake failed: {0}")]
+    Tls(String),
+    #[error("{0}")]
+    Sasl(String),
+    #[error("{0}")]
+    SaslMechanism(String),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+}
+
+impl ClientError {
+    pub fn is_retriable(&self) -> bool {
+        matches!(self, Self::Io(_))
+    }
+
+    /// The class of the exception that Java's client throws in this case.
+    pub fn exception(&self) -> &'static str {
+        match self {
+            Self::NoSuchFile(_) => "java.nio.file.NoSuchFileException",
+            Self::Config(_) => "org.apache.kafka.common.config.ConfigException",
+            Self::Tls(_) => "org.apache.kafka.common.errors.SslAuthenticationException",
+            Self::Sasl(_) => "org.apache.kafka.common.errors.SaslAuthenticationException",
+            Self::SaslMechanism(_) => {
+                "org.apache.kafka.common.errors.UnsupportedSaslMechanismException"
+            }
+            Self::Io(_) => "java.io.IOException",
+        }
+    }
+
+    fn invalid_value(key: &str, value: &str, reason: &str) -> Self {
+        Self::Config(format!("Invalid value {value} for configuration {key}: {reason}"))
+    }
+}
+
+impl From<openssl::error::ErrorStack> for ClientError {
+    fn from(error: openssl::error::ErrorStack) -> Self {
+        Self::Config(format!("OpenSSL refuses the security settings: {error}"))
+    }
+}

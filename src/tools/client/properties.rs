@@ -1,0 +1,69 @@
+//! The properties of Java's clients, as `--command-config` and its relatives give them.
+
+use std::collections::BTreeMap;
+use std::io::{ErrorKind, Read};
+use std::path::Path;
+
+use super::ClientError;
+
+/// Far above any settings file or key store; a wrong path must not fill the memory.
+const FILE_BYTES_MAX: u64 = 16 << 20;
+
+#[derive(Clone, Default)]
+pub struct ClientProperties {
+    values: BTreeMap<String, String>,
+}
+
+impl ClientProperties {
+    pub fn from_file(path: impl AsRef<Path>) -> Result<Self, ClientError> {
+        let path = path.as_ref();
+        let settings = crate::config::read_properties(&path.to_string_lossy(), &read_file(path)?)
+            .map_err(|error| ClientError::Config(error.to_string()))?;
+        Ok(Self { values: settings })
+    }
+
+    /// The value without the blanks around it, as Java's clients read every setting.
+    pub fn get(&self, key: &str) -> Option<&str> {
+        self.verbatim(key).map(str::trim)
+    }
+
+    pub fn verbatim(&self, key: &str) -> Option<&str> {
+        self.values.get(key).map(String::as_str)
+    }
+
+    pub fn set(&mut self, key: impl Into<String>, value: impl Into<String>) {
+        self.values.insert(key.into(), value.into());
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.values.iter().map(|(key, value)| (key.as_str(), value.as_str()))
+    }
+
+    /// Templates leave a key without a value where they mean that it is not set.
+    pub(super) fn non_empty(&self, key: &str) -> Option<&str> {
+        self.get(key).filter(|value| !value.is_empty())
+    }
+}
+
+/// Shows the keys alone, since values may be passwords.
+impl std::fmt::Debug for ClientProperties {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_set().entries(self.values.keys()).finish()
+    }
+}
+
+pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, ClientError> {
+    let mut bytes = Vec::new();
+    let name = path.display();
+    let file = std::fs::File::open(path);
+    match file.and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)) {
+        Ok(length) if length as u64 > FILE_BYTES_MAX => {
+            Err(ClientError::Config(format!("{name} is larger than {FILE_BYTES_MAX} bytes")))
+        }
+        Ok(_) => Ok(bytes),
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            Err(ClientError::NoSuchFile(name.to_string()))
+        }
+        Err(error) => Err(ClientError::Config(format!("{name}: {error}"))),
+    }
+}

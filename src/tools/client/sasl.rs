@@ -1,0 +1,199 @@
+//! `sasl.jaas.config`, and the client's side of PLAIN and SCRAM.
+//!
+//! Libraries of SASL normalize names and passwords (SASLprep) and Kafka does not, so they would
+//! lock out some users. SCRAM is therefore put together here from OpenSSL's primitives.
+
+use std::io::{self, Read, Write};
+
+use bytes::{Buf, Bytes};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{RequestHeader, SaslAuthenticateRequest, SaslHandshakeRequest};
+use kafka_protocol::protocol::{Decodable, Encodable, Request, StrBytes};
+use openssl::base64::{decode_block, encode_block};
+use openssl::hash::{MessageDigest, hash};
+use openssl::pkey::PKey;
+use openssl::sign::Signer;
+use regex::Regex;
+
+use super::ClientError;
+use super::properties::ClientProperties;
+use super::security::refuse_classes;
+use super::transport::Transport;
+
+/// Of both requests and of their header. Every broker since Kafka 2.2 has it.
+const VERSION: i16 = 1;
+const RESPONSE_BYTES_MAX: usize = 512 << 10;
+/// Fewer would let a false broker guess the password cheaply, more would let it stall the tool.
+const ITERATIONS: std::ops::RangeInclusive<usize> = 4096..=1_000_000;
+
+pub(super) struct Login {
+    pub mechanism: String,
+    pub username: String,
+    pub password: String,
+}
+
+impl Login {
+    pub fn of(properties: &ClientProperties) -> Result<Self, ClientError> {
+        let mechanism = properties.get("sasl.mechanism").unwrap_or("GSSAPI");
+        if !["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"].contains(&mechanism) {
+            let reason = "the tools have PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512";
+            return Err(ClientError::invalid_value("sasl.mechanism", mechanism, reason));
+        }
+        let plugins = [
+            "sasl.client.callback.handler.class",
+            "sasl.login.callback.handler.class",
+            "sasl.login.class",
+        ];
+        refuse_classes(properties, &plugins)?;
+        let refuse = |reason: &str| ClientError::Config(format!("sasl.jaas.config {reason}"));
+        let entry = properties.non_empty("sasl.jaas.config").ok_or_else(|| {
+            refuse("is not set (a JAAS file in java.security.auth.login.config is not read)")
+        })?;
+        let module = entry.split_whitespace().next().unwrap_or_default();
+        if !module.ends_with(".PlainLoginModule") && !module.ends_with(".ScramLoginModule") {
+            return Err(refuse("must begin with Kafka's PlainLoginModule or ScramLoginModule"));
+        }
+        if jaas_option(entry, "tokenauth").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
+            return Err(refuse("has tokenauth, and the tools cannot use delegation tokens"));
+        }
+        Ok(Self {
+            mechanism: mechanism.to_owned(),
+            username: jaas_option(entry, "username").ok_or_else(|| refuse("has no username"))?,
+            password: jaas_option(entry, "password").ok_or_else(|| refuse("has no password"))?,
+        })
+    }
+
+    pub fn authenticate(&self, transport: &mut Transport) -> Result<(), ClientError> {
+        self.handshake(transport)?;
+        let mut step = |message: String| exchange_token(transport, message);
+        if self.mechanism == "PLAIN" {
+            return step(format!("\0{}\0{}", self.username, self.password)).map(drop);
+        }
+        self.scram(&uuid::Uuid::new_v4().simple().to_string(), step)
+    }
+
+    fn handshake(&self, transport: &mut Transport) -> Result<(), ClientError> {
+        let mechanism = &self.mechanism;
+        let request = SaslHandshakeRequest::default()
+            .with_mechanism(StrBytes::from_string(mechanism.clone()));
+        let mut body = call(transport, &request)?;
+        // The decoder reserves room for as many mechanisms as the answer claims to have.
+        if body.get(2..6).is_none_or(|mut count| count.get_u32() as usize > body.len()) {
+            return Err(not_kafka().into());
+        }
+        let response = decode::<SaslHandshakeRequest>(&mut body)?;
+        let offers: Vec<&str> = response.mechanisms.iter().map(StrBytes::as_str).collect();
+        let offers = format!("enabled mechanisms are [{}]", offers.join(", "));
+        match ResponseError::try_from_code(response.error_code) {
+            None => Ok(()),
+            Some(ResponseError::UnsupportedSaslMechanism) => Err(ClientError::SaslMechanism(
+                format!("Client SASL mechanism '{mechanism}' not enabled in the server, {offers}"),
+            )),
+            Some(_) => Err(ClientError::Sasl(format!(
+                "Unexpected handshake request with client mechanism {mechanism}, {offers}"
+            ))),
+        }
+    }
+
+    /// RFC 5802. `step` sends a message and gives the broker's answer.
+    fn scram(
+        &self,
+        nonce: &str,
+        mut step: impl FnMut(String) -> Result<String, ClientError>,
+    ) -> Result<(), ClientError> {
+        let is_sha256 = self.mechanism == "SCRAM-SHA-256";
+        let digest = if is_sha256 { MessageDigest::sha256() } else { MessageDigest::sha512() };
+        let invalid = |part: &str| ClientError::Sasl(format!("Invalid SCRAM server {part}"));
+        let name = self.username.replace('=', "=3D").replace(',', "=2C");
+        let first = format!("n={name},r={nonce}");
+        let challenge = step(format!("n,,{first}"))?;
+        let attribute = |name: &str| challenge.split(',').find_map(|part| part.strip_prefix(name));
+        let nonces = attribute("r=").filter(|nonces| nonces.starts_with(nonce));
+        let nonces = nonces.ok_or_else(|| invalid("nonce"))?;
+        let salt = attribute("s=").and_then(|salt| decode_block(salt).ok());
+        let salt = salt.ok_or_else(|| invalid("salt"))?;
+        let iterations = attribute("i=")
+            .and_then(|count| count.parse::<usize>().ok())
+            .filter(|count| ITERATIONS.contains(count))
+            .ok_or_else(|| invalid("iteration count"))?;
+
+        let mut secret = vec![0; digest.size()];
+        let password = self.password.as_bytes();
+        openssl::pkcs5::pbkdf2_hmac(password, &salt, iterations, digest, &mut secret)?;
+        let last = format!("c=biws,r={nonces}");
+        let transcript = format!("{first},{challenge},{last}");
+        let client_key = hmac(digest, &secret, "Client Key")?;
+        let signature = hmac(digest, &hash(digest, &client_key)?, &transcript)?;
+        let proof: Vec<u8> = client_key.iter().zip(signature).map(|(a, b)| a ^ b).collect();
+        let verdict = step(format!("{last},p={}", encode_block(&proof)))?;
+
+        let signature = hmac(digest, &hmac(digest, &secret, "Server Key")?, &transcript)?;
+        if verdict.split(',').next() != Some(format!("v={}", encode_block(&signature)).as_str()) {
+            return Err(invalid("signature"));
+        }
+        Ok(())
+    }
+}
+
+fn hmac(digest: MessageDigest, key: &[u8], text: &str) -> Result<Vec<u8>, ClientError> {
+    let key = PKey::hmac(key)?;
+    Ok(Signer::new(digest, &key)?.sign_oneshot_to_vec(text.as_bytes())?)
+}
+
+/// The value of `name=value` in a login module's entry. It may stand in either kind of quotes.
+fn jaas_option(entry: &str, name: &str) -> Option<String> {
+    let option = r#"([^\s=]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\.)*)'|([^\s;"']+))"#;
+    let option = Regex::new(option).expect("a valid pattern");
+    let found = option.captures_iter(entry).filter(|found| &found[1] == name).last()?;
+    let mut characters = found.iter().skip(2).flatten().next()?.as_str().chars();
+    let mut value = String::new();
+    while let Some(character) = characters.next() {
+        value.push(match character {
+            '\\' => match characters.next()? {
+                'n' => '\n',
+                'r' => '\r',
+                't' => '\t',
+                other => other,
+            },
+            other => other,
+        });
+    }
+    Some(value)
+}
+
+fn exchange_token(transport: &mut Transport, token: String) -> Result<String, ClientError> {
+    let request = SaslAuthenticateRequest::default().with_auth_bytes(token.into());
+    let response = decode::<SaslAuthenticateRequest>(&mut call(transport, &request)?)?;
+    if response.error_code != 0 {
+        let message = response.error_message.as_deref().unwrap_or("Authentication failed");
+        return Err(ClientError::Sasl(message.to_owned()));
+    }
+    Ok(String::from_utf8_lossy(&response.auth_bytes).into_owned())
+}
+
+/// Sends the request and gives the body of its response.
+fn call<R: Request>(transport: &mut Transport, request: &R) -> io::Result<Bytes> {
+    let header =
+        RequestHeader::default().with_request_api_key(R::KEY).with_request_api_version(VERSION);
+    let mut frame: Vec<u8> = Vec::new();
+    header.encode(&mut frame, VERSION).map_err(io::Error::other)?;
+    request.encode(&mut frame, VERSION).map_err(io::Error::other)?;
+    transport.write_all(&[&(frame.len() as u32).to_be_bytes()[..], &frame[..]].concat())?;
+    let mut length = [0; 4];
+    transport.read_exact(&mut length)?;
+    let length = u32::from_be_bytes(length) as usize;
+    if !(4..=RESPONSE_BYTES_MAX).contains(&length) {
+        return Err(not_kafka());
+    }
+    let mut response = vec![0; length];
+    transport.read_exact(&mut response)?;
+    Ok(Bytes::from(response).slice(4..))
+}
+
+fn decode<R: Request>(body: &mut Bytes) -> io::Result<R::Response> {
+    <R::Response as Decodable>::decode(body, VERSION).map_err(|_| not_kafka())
+}
+
+fn not_kafka() -> io::Error {
+    io::Error::other("the answer to SASL is not Kafka's; does security.protocol fit the listener?")
+}

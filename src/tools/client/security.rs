@@ -1,0 +1,45 @@
+//! What `security.protocol` asks for. It is read here alone, so that all tools agree on it.
+
+use super::ClientError;
+use super::properties::ClientProperties;
+use super::sasl::Login;
+use super::tls::TlsSettings;
+
+pub(super) struct Security {
+    pub tls: Option<TlsSettings>,
+    pub login: Option<Login>,
+}
+
+impl Security {
+    /// Touches OpenSSL only for TLS: its start takes longer than most tools run.
+    pub fn of(properties: &ClientProperties) -> Result<Self, ClientError> {
+        if let Some(value) = properties.non_empty("config.providers") {
+            let reason = "the tools have no config providers; put the values into the file";
+            return Err(ClientError::invalid_value("config.providers", value, reason));
+        }
+        let protocol = properties.get("security.protocol").unwrap_or("PLAINTEXT");
+        let name = protocol.to_ascii_uppercase();
+        if !["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"].contains(&name.as_str()) {
+            let reason = "String must be one of (case insensitive): \
+                          SASL_SSL, PLAINTEXT, SSL, SASL_PLAINTEXT";
+            return Err(ClientError::invalid_value("security.protocol", protocol, reason));
+        }
+        Ok(Self {
+            tls: name.ends_with("SSL").then(|| TlsSettings::of(properties)).transpose()?,
+            login: name.starts_with("SASL").then(|| Login::of(properties)).transpose()?,
+        })
+    }
+}
+
+/// Fails if one of the keys is set: each names a plug-in for Java's client.
+pub(super) fn refuse_classes(
+    properties: &ClientProperties,
+    keys: &[&str],
+) -> Result<(), ClientError> {
+    for key in keys {
+        if let Some(class) = properties.non_empty(key) {
+            return Err(ClientError::invalid_value(key, class, "Java classes cannot be loaded"));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,237 @@
+//! Java's `ssl.*` properties: trust and key stores in PEM, PKCS12 and JKS, and the handshake.
+
+use std::net::TcpStream;
+use std::path::Path;
+
+use openssl::pkcs12::Pkcs12;
+use openssl::pkey::{PKey, Private};
+use openssl::provider::Provider;
+use openssl::ssl::{ErrorCode, HandshakeError, SslConnector, SslMethod, SslStream, SslVersion};
+use openssl::x509::X509;
+use openssl::x509::store::X509StoreBuilder;
+use openssl::x509::verify::X509VerifyFlags;
+
+use super::properties::{ClientProperties, read_file};
+use super::security::refuse_classes;
+use super::{ClientError, jks};
+
+/// The OpenSSL that is compiled in does not know where a distribution keeps its authorities.
+const SYSTEM_CA_FILES: &[&str] = &[
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+];
+
+pub(super) type StoreError = Box<dyn std::error::Error>;
+
+/// The contents of a store. Where there is a key, the certificates are its chain, its own first.
+#[derive(Default)]
+pub(super) struct Store {
+    pub key: Option<PKey<Private>>,
+    pub certificates: Vec<X509>,
+}
+
+pub(super) struct TlsSettings {
+    pub authorities: Vec<X509>,
+    pub identity: Store,
+    pub verifies_host: bool,
+    pub allows_tls12: bool,
+    pub allows_tls13: bool,
+    /// In OpenSSL's names; empty for its defaults.
+    pub ciphers: Vec<&'static str>,
+}
+
+impl TlsSettings {
+    pub fn of(properties: &ClientProperties) -> Result<Self, ClientError> {
+        refuse_classes(properties, &["ssl.engine.factory.class", "security.providers"])?;
+        let protocols = properties.non_empty("ssl.enabled.protocols").unwrap_or("TLSv1.2,TLSv1.3");
+        let settings = Self {
+            authorities: authorities(properties)?,
+            identity: identity(properties)?,
+            verifies_host: properties.get("ssl.endpoint.identification.algorithm") != Some(""),
+            allows_tls12: protocols.contains("TLSv1.2"),
+            allows_tls13: protocols.contains("TLSv1.3"),
+            ciphers: ciphers(properties)?,
+        };
+        if !settings.allows_tls12 && !settings.allows_tls13 {
+            let reason = "TLSv1.2 or TLSv1.3 must be among them";
+            return Err(ClientError::invalid_value("ssl.enabled.protocols", protocols, reason));
+        }
+        Ok(settings)
+    }
+
+    pub fn handshake(
+        &self,
+        host: &str,
+        socket: TcpStream,
+    ) -> Result<SslStream<TcpStream>, ClientError> {
+        let session = self.connector()?.configure()?.verify_hostname(self.verifies_host);
+        session.connect(host, socket).map_err(|error| match error {
+            HandshakeError::SetupFailure(error) => error.into(),
+            HandshakeError::WouldBlock(_) => ClientError::Io(std::io::ErrorKind::TimedOut.into()),
+            HandshakeError::Failure(stream) => {
+                let verdict = stream.ssl().verify_result();
+                let reason = stream.error().to_string();
+                if verdict.as_raw() != 0 {
+                    ClientError::Tls(format!("the certificate of {host}: {verdict}"))
+                } else if stream.error().code() == ErrorCode::SSL && !reason.contains("eof") {
+                    ClientError::Tls(reason)
+                } else {
+                    let text = "closed during the TLS handshake; does the listener speak TLS?";
+                    ClientError::Io(std::io::Error::other(text))
+                }
+            }
+        })
+    }
+
+    fn connector(&self) -> Result<SslConnector, ClientError> {
+        let mut builder = SslConnector::builder(SslMethod::tls_client())?;
+        let mut trust = X509StoreBuilder::new()?;
+        for authority in &self.authorities {
+            trust.add_cert(authority.clone())?;
+        }
+        // Java trusts every certificate of a trust store, be it a root or not.
+        trust.set_flags(X509VerifyFlags::PARTIAL_CHAIN)?;
+        builder.set_cert_store(trust.build());
+        if let (Some(key), [own, chain @ ..]) =
+            (&self.identity.key, &self.identity.certificates[..])
+        {
+            builder.set_certificate(own)?;
+            builder.set_private_key(key)?;
+            for certificate in chain {
+                builder.add_extra_chain_cert(certificate.clone())?;
+            }
+        }
+        // OpenSSL keeps the suites of TLS 1.3, whose names alone begin so, in a list of their own.
+        let (new, old): (Vec<&str>, Vec<&str>) =
+            self.ciphers.iter().copied().partition(|name| name.starts_with("TLS_"));
+        if !new.is_empty() {
+            builder.set_ciphersuites(&new.join(":"))?;
+        }
+        if !old.is_empty() {
+            builder.set_cipher_list(&old.join(":"))?;
+        }
+        let tls12 = self.allows_tls12 && (self.ciphers.is_empty() || !old.is_empty());
+        let tls13 = self.allows_tls13 && (self.ciphers.is_empty() || !new.is_empty());
+        let version = |is_new: bool| if is_new { SslVersion::TLS1_3 } else { SslVersion::TLS1_2 };
+        builder.set_min_proto_version(Some(version(!tls12)))?;
+        builder.set_max_proto_version(Some(version(tls13)))?;
+        Ok(builder.build())
+    }
+}
+
+fn ciphers(properties: &ClientProperties) -> Result<Vec<&'static str>, ClientError> {
+    let Some(names) = properties.non_empty("ssl.cipher.suites") else { return Ok(Vec::new()) };
+    let translate = |name: &str| match openssl::ssl::cipher_name(&name.replace('\0', " ")) {
+        "(NONE)" => Err(ClientError::invalid_value("ssl.cipher.suites", name, "no such suite")),
+        known => Ok(known),
+    };
+    names.split(',').map(str::trim).map(translate).collect()
+}
+
+fn authorities(properties: &ClientProperties) -> Result<Vec<X509>, ClientError> {
+    if let Some(text) = properties.non_empty("ssl.truststore.certificates") {
+        let store = read_pem(text, None);
+        return Ok(check_store("ssl.truststore.certificates", store)?.certificates);
+    }
+    let variable = std::env::var("SSL_CERT_FILE").ok().filter(|path| !path.is_empty());
+    let path = properties
+        .non_empty("ssl.truststore.location")
+        .or(variable.as_deref())
+        .or_else(|| SYSTEM_CA_FILES.iter().copied().find(|path| Path::new(path).exists()))
+        .ok_or_else(|| {
+            ClientError::Config("This system has no CA file: set ssl.truststore.location".into())
+        })?;
+    let password = properties.non_empty("ssl.truststore.password");
+    Ok(check_store(path, read_store(&read_file(Path::new(path))?, password, None))?.certificates)
+}
+
+fn identity(properties: &ClientProperties) -> Result<Store, ClientError> {
+    let password = properties.non_empty("ssl.keystore.password");
+    let key_password = properties.non_empty("ssl.key.password").or(password).or(Some(""));
+    let texts = ["ssl.keystore.key", "ssl.keystore.certificate.chain"];
+    let text: String = texts.iter().filter_map(|key| properties.get(key)).collect();
+    if !text.is_empty() {
+        return check_store(&texts.join(" with "), read_pem(&text, key_password));
+    }
+    match properties.non_empty("ssl.keystore.location") {
+        Some(path) => {
+            check_store(path, read_store(&read_file(Path::new(path))?, password, key_password))
+        }
+        None => Ok(Store::default()),
+    }
+}
+
+fn check_store(name: &str, store: Result<Store, StoreError>) -> Result<Store, ClientError> {
+    let reason = match store {
+        Ok(store) if !store.certificates.is_empty() => return Ok(store),
+        Ok(_) => "it has no certificate".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    Err(ClientError::Config(format!("Failed to load SSL keystore {name}: {reason}")))
+}
+
+/// The contents say what kind of store it is: most files called `.jks` are PKCS12, and Java reads
+/// either under both types. A key is looked for only if there is a `key_password`.
+fn read_store(
+    bytes: &[u8],
+    password: Option<&str>,
+    key_password: Option<&str>,
+) -> Result<Store, StoreError> {
+    if bytes.starts_with(&jks::MAGIC) {
+        return jks::read(bytes, password, key_password);
+    }
+    if let Ok(archive) = Pkcs12::from_der(bytes) {
+        return read_pkcs12(&archive, c_string(password.unwrap_or_default())?);
+    }
+    match String::from_utf8_lossy(bytes) {
+        text if text.contains("-----BEGIN") => read_pem(&text, key_password),
+        _ => Err("it is neither JKS, PKCS12 nor PEM".into()),
+    }
+}
+
+/// The bindings of OpenSSL panic at a zero byte.
+fn c_string(password: &str) -> Result<&str, StoreError> {
+    if password.contains('\0') { Err("the password has a zero byte".into()) } else { Ok(password) }
+}
+
+fn read_pkcs12(archive: &Pkcs12, password: &str) -> Result<Store, StoreError> {
+    let contents = archive.parse2(password).or_else(|_| {
+        // Older versions of keytool encrypt certificates with RC2.
+        let _legacy = Provider::try_load(None, "legacy", true);
+        archive.parse2(password)
+    });
+    let contents = contents.map_err(|_| "keystore password was incorrect")?;
+    let certificates = contents.cert.into_iter().chain(contents.ca.into_iter().flatten()).collect();
+    Ok(Store { key: contents.pkey, certificates })
+}
+
+/// In a properties file PEM stands on one line, which OpenSSL's own reader refuses.
+fn read_pem(text: &str, key_password: Option<&str>) -> Result<Store, StoreError> {
+    let mut store = Store::default();
+    for block in text.split("-----BEGIN").skip(1) {
+        let mut parts = block.split("-----");
+        let label = parts.next().unwrap_or_default().trim();
+        let body: String = parts.next().unwrap_or_default().split_whitespace().collect();
+        let der = openssl::base64::decode_block(&body)
+            .map_err(|_| format!("its {label} is not in Base64"))?;
+        match (label, key_password) {
+            ("CERTIFICATE", _) => store.certificates.push(X509::from_der(&der)?),
+            ("ENCRYPTED PRIVATE KEY", Some(password)) => {
+                let password = c_string(password)?.as_bytes();
+                let key = PKey::private_key_from_pkcs8_passphrase(&der, password);
+                store.key = Some(key.map_err(|_| "ssl.key.password does not open its key")?);
+            }
+            (_, Some(_)) if label.ends_with("PRIVATE KEY") => {
+                store.key = Some(PKey::private_key_from_der(&der)?);
+            }
+            _ => {}
+        }
+    }
+    if key_password.is_some() && store.key.is_none() {
+        return Err("it has no private key".into());
+    }
+    Ok(store)
+}
