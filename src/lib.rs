@@ -21,6 +21,8 @@ pub mod replica;
 pub mod security;
 pub mod storage;
 pub mod telemetry;
+#[cfg(feature = "tools")]
+pub mod tools;
 
 #[cfg(test)]
 mod tidy;

@@ -36,6 +36,10 @@ impl Streams {
 
 fn main() -> ExitCode {
     heap::fit_address_space();
+    #[cfg(feature = "tools")]
+    if let Some(code) = ottla::tools::dispatch(&std::env::args_os().collect::<Vec<_>>()) {
+        return code;
+    }
     let streams = match Streams::open() {
         Ok(streams) => streams,
         Err(error) => {

@@ -30,6 +30,7 @@ const ROOMS: &[(&str, u8, &[&str])] = &[
     ("broker",      6, &["coordinator", "replica", "controller", "metadata", "net", "security", "machine", "storage", "protocol", "config", "telemetry", "env", "common"]),
     ("http",        7, &["telemetry", "env", "common"]),
     ("cli",         8, &["config", "protocol", "telemetry", "env", "common"]),
+    ("tools",       8, &["coordinator", "storage", "protocol", "config", "env", "common"]),
     ("fuzz",        8, &["protocol", "config", "storage", "quorum", "coordinator", "env"]),
     ("node",        8, &["broker", "http", "coordinator", "replica", "quorum", "controller", "metadata", "net", "security", "machine", "storage", "protocol", "config", "telemetry", "env", "common", "cli"]),
 ];
@@ -39,6 +40,7 @@ const ROOMS: &[(&str, u8, &[&str])] = &[
 const EXEMPTIONS: &[(&str, &str, &str)] = &[
     ("env/mod.rs", "disallowed_methods", "the doors are where the originals are used"),
     ("main.rs",    "disallowed_methods", "a panic hook cannot return an exit code to main"),
+    ("tools/mod.rs", "disallowed_methods", "tools are not simulated"),
 ];
 
 struct Source {
@@ -291,7 +293,10 @@ fn every_setting_that_is_honoured_has_a_reader_outside_config() {
     let mut words = BTreeSet::new();
     for source in sources() {
         let is_test = ["test", "sim/", "bench", "fuzz"].iter().any(|it| source.path.contains(it));
-        if source.room == "config" || source.path == "tidy.rs" || is_test {
+        if ["config", "tools"].contains(&source.room.as_str())
+            || source.path == "tidy.rs"
+            || is_test
+        {
             continue;
         }
         let tests = source.lines.iter().position(|line| line == "mod tests {");

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use crate::machine::JournalRecord;
 use crate::protocol::wire::EncodeError;
 
-pub use hash::partition_for;
+pub use hash::{java_hash, partition_for};
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use pattern::fuzz as fuzz_patterns;
 pub use shards::Journals;

@@ -1,0 +1,147 @@
+//! Which node a request goes to.
+
+use kafka_protocol::messages::{DescribeClusterRequest, FindCoordinatorRequest, MetadataRequest};
+
+use super::bootstrap::address;
+use super::{Admin, Connection, Failure, check_settled, text};
+use crate::common::TopicPartition;
+use crate::tools::Exception;
+
+const GROUP_KEY: i8 = 0;
+const TRANSACTION_KEY: i8 = 1;
+const CONTROLLER_ENDPOINTS: i8 = 2;
+
+#[derive(Debug, Clone, Copy)]
+pub enum Target<'a> {
+    /// The node that answered at a bootstrap address; among controllers, the active one.
+    Any,
+    /// The broker with this id, or the controller if the bootstrap addresses are controllers'.
+    Node(i32),
+    /// The active controller, or the broker that passes requests on to it.
+    Controller,
+    Leader(&'a TopicPartition),
+    GroupCoordinator(&'a str),
+    TransactionCoordinator(&'a str),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Node {
+    pub id: i32,
+    pub host: String,
+    pub port: i32,
+    pub rack: Option<String>,
+}
+
+#[derive(Debug, Clone)]
+pub struct Cluster {
+    pub id: Option<String>,
+    pub controller_id: i32,
+    /// The live brokers, or the controllers, in the order of the response.
+    pub nodes: Vec<Node>,
+}
+
+impl Admin {
+    /// Waits until the cluster has a node.
+    pub fn cluster(&mut self) -> Result<Cluster, Exception> {
+        self.cluster = None;
+        self.retry("listNodes", Self::known_cluster)
+    }
+
+    /// The node behind a target, for tools that print it.
+    pub fn node(&mut self, target: Target<'_>) -> Result<Node, Exception> {
+        self.retry("findNode", |admin| admin.find_node(target))
+    }
+
+    pub(super) fn address_of(&mut self, target: Target<'_>) -> Result<String, Failure> {
+        self.known_cluster()?;
+        if matches!(target, Target::Any) && !self.is_for_controllers {
+            return Ok(self.bootstrap[0].clone());
+        }
+        self.find_node(target).map(|node| address(&node.host, node.port))
+    }
+
+    fn find_node(&mut self, target: Target<'_>) -> Result<Node, Failure> {
+        let cluster = self.known_cluster()?;
+        let id = match target {
+            Target::Any | Target::Controller => cluster.controller_id,
+            Target::Node(id) => id,
+            Target::Leader(partition) => {
+                let topics = self.fetch_metadata(Some(&[&partition.topic]))?;
+                super::topics::leader_of(&topics, partition)?
+            }
+            Target::GroupCoordinator(group) => return self.find_coordinator(GROUP_KEY, group),
+            Target::TransactionCoordinator(id) => {
+                return self.find_coordinator(TRANSACTION_KEY, id);
+            }
+        };
+        let node = cluster.nodes.into_iter().find(|node| node.id == id);
+        node.ok_or_else(|| Failure::Network(format!("The cluster has no live node {id}")))
+    }
+
+    fn find_coordinator(&mut self, key_type: i8, key: &str) -> Result<Node, Failure> {
+        let request = FindCoordinatorRequest::default().with_key_type(key_type).with_key(text(key));
+        let address = self.address_of(Target::Any)?;
+        let response = self.on_connection(&address, |connection| {
+            // Later versions only add batches of keys.
+            connection.send(&request, connection.version::<FindCoordinatorRequest>()?.min(3))
+        })?;
+        check_settled(response.error_code)?;
+        Exception::check(response.error_code, response.error_message.as_deref())?;
+        let host = response.host.to_string();
+        Ok(Node { id: response.node_id.0, host, port: response.port, rack: None })
+    }
+
+    fn known_cluster(&mut self) -> Result<Cluster, Failure> {
+        if let Some(cluster) = &self.cluster {
+            return Ok(cluster.clone());
+        }
+        let describe =
+            if self.is_for_controllers { describe_controllers } else { describe_brokers };
+        let mut causes = Vec::new();
+        for address in self.bootstrap.clone() {
+            match self.on_connection(&address, describe) {
+                Ok(cluster) if cluster.nodes.is_empty() => {
+                    causes.push(format!("{address} knows no live node"));
+                }
+                Ok(cluster) => return Ok(self.cluster.insert(cluster).clone()),
+                Err(Failure::Network(cause)) => causes.push(cause),
+                Err(failure) => return Err(failure),
+            }
+            self.bootstrap.rotate_left(1);
+        }
+        Err(Failure::Network(causes.join("; ")))
+    }
+}
+
+fn describe_brokers(connection: &mut Connection) -> Result<Cluster, Failure> {
+    let request = MetadataRequest::default().with_topics(Some(Vec::new()));
+    let response = connection.send(&request, connection.version::<MetadataRequest>()?)?;
+    let nodes = response.brokers.iter().map(|broker| Node {
+        id: broker.node_id.0,
+        host: broker.host.to_string(),
+        port: broker.port,
+        rack: broker.rack.as_deref().map(str::to_owned),
+    });
+    Ok(Cluster {
+        id: response.cluster_id.as_deref().map(str::to_owned),
+        controller_id: response.controller_id.0,
+        nodes: nodes.collect(),
+    })
+}
+
+fn describe_controllers(connection: &mut Connection) -> Result<Cluster, Failure> {
+    let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLER_ENDPOINTS);
+    let response = connection.send(&request, connection.version::<DescribeClusterRequest>()?)?;
+    Exception::check(response.error_code, response.error_message.as_deref())?;
+    let nodes = response.brokers.iter().map(|controller| Node {
+        id: controller.broker_id.0,
+        host: controller.host.to_string(),
+        port: controller.port,
+        rack: controller.rack.as_deref().map(str::to_owned),
+    });
+    Ok(Cluster {
+        id: Some(response.cluster_id.to_string()),
+        controller_id: response.controller_id.0,
+        nodes: nodes.collect(),
+    })
+}

@@ -1,0 +1,35 @@
+//! The command lines of those of Kafka's tools that have subcommands. They use argparse4j, which
+//! clap can be set up to resemble.
+
+use clap::{Command, Parser};
+
+use super::{Output, ToolError, ToolResult};
+
+/// Help goes to stdout and ends the tool with 0; a mistake goes to stderr and ends it with 1.
+pub fn parse<T: Parser>(arguments: &[String], out: &mut Output) -> ToolResult<T> {
+    let command = like_argparse4j(T::command());
+    let name = command.get_name().to_owned();
+    let matches = command.try_get_matches_from(std::iter::once(&name).chain(arguments));
+    match matches.and_then(|matches| T::from_arg_matches(&matches)) {
+        Ok(options) => Ok(options),
+        Err(error) if error.use_stderr() => Err(ToolError::message(error.to_string().trim_end())),
+        Err(help) => {
+            write!(out, "{help}")?;
+            Err(ToolError::Exit(0))
+        }
+    }
+}
+
+/// Names may be abbreviated, the last of a repeated option counts, and `-1` is a value.
+fn like_argparse4j(command: Command) -> Command {
+    command
+        .infer_long_args(true)
+        .infer_subcommands(true)
+        .args_override_self(true)
+        .disable_help_subcommand(true)
+        .mut_args(|argument| {
+            let takes_values = argument.get_action().takes_values();
+            argument.allow_negative_numbers(takes_values)
+        })
+        .mut_subcommands(like_argparse4j)
+}

@@ -1,0 +1,47 @@
+//! The habits of Java that show in what Kafka's tools accept and print.
+
+use std::fmt::Display;
+
+use super::Exception;
+use crate::common::TopicPartition;
+pub use crate::coordinator::java_hash as string_hash;
+
+/// `TopicPartition.hashCode()`.
+pub fn partition_hash(partition: &TopicPartition) -> i32 {
+    let of_index = partition.partition.wrapping_add(31);
+    of_index.wrapping_mul(31).wrapping_add(string_hash(&partition.topic))
+}
+
+/// Sorts `items`, given in the order of their insertion, as a `new HashMap<>()` iterates over them.
+pub fn hash_order<T>(items: &mut [T], hash: impl Fn(&T) -> i32) {
+    hash_order_with_capacity(items, 16, hash);
+}
+
+/// The same for a `new HashMap<>(capacity)`.
+pub fn hash_order_with_capacity<T>(items: &mut [T], capacity: usize, hash: impl Fn(&T) -> i32) {
+    let buckets = capacity.max((items.len() * 4).div_ceil(3)).next_power_of_two();
+    items.sort_by_cached_key(|item| {
+        let hash = hash(item) as u32;
+        (hash ^ (hash >> 16)) as usize & (buckets - 1)
+    });
+}
+
+/// `String.join`, for anything that can be displayed.
+pub fn join(items: impl IntoIterator<Item = impl Display>, separator: &str) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(separator)
+}
+
+/// `String.split`, which drops empty parts at the end.
+pub fn split(text: &str, separator: char) -> Vec<&str> {
+    match text.trim_end_matches(separator) {
+        "" if !text.is_empty() => Vec::new(),
+        rest => rest.split(separator).collect(),
+    }
+}
+
+/// `Integer.parseInt` and its kin.
+pub fn parse_number<T: std::str::FromStr>(text: &str) -> Result<T, Exception> {
+    text.parse().map_err(|_| {
+        Exception::new("java.lang.NumberFormatException", format!("For input string: \"{text}\""))
+    })
+}

@@ -1,0 +1,100 @@
+//! Kafka's command-line tools without a JVM: `ottla tools topics …`, or a link named `kafka-topics`.
+//! Lives here: a file or folder per tool, the table of all of Kafka's scripts, and what the tools
+//! share: options, output, Java's exceptions, an admin client.
+//! May not live here: anything that the broker needs. Tools are plain blocking code on the real
+//! clock, files and sockets.
+#![allow(clippy::disallowed_methods)]
+
+mod admin;
+mod argparse;
+mod client;
+mod error;
+mod exception;
+mod java;
+mod options;
+mod output;
+mod table;
+
+use std::ffi::OsString;
+use std::path::Path;
+use std::process::ExitCode;
+
+use error::{ToolError, ToolResult};
+use exception::Exception;
+use output::Output;
+use table::{Support, TOOLS, Tool};
+
+/// The release of Kafka whose tools these follow.
+const KAFKA_VERSION: &str = "4.4.0";
+
+/// Runs the tool that the command line asks for, by the program's name or after `tools`.
+/// Returns `None` if the command line is the broker's.
+pub fn dispatch(command_line: &[OsString]) -> Option<ExitCode> {
+    let (program, arguments) = command_line.split_first()?;
+    let program = Path::new(program).file_name()?.to_string_lossy();
+    let mut out = Output::stdout();
+    let result = match (Tool::of_script(&program), arguments) {
+        (Some(tool), _) => run(tool, arguments, &mut out)?,
+        (None, [word]) if word == "tools" => Err(ToolError::Message(help())),
+        (None, [word, name, arguments @ ..]) if word == "tools" => {
+            let name = name.to_string_lossy();
+            match Tool::of_script(&name).or_else(|| Tool::of_script(&format!("kafka-{name}"))) {
+                Some(tool) => run(tool, arguments, &mut out)?,
+                None => answer_without_tool(&name, &mut out),
+            }
+        }
+        (None, _) => return None,
+    };
+    let flush = out.flush();
+    let result = if result == Err(ToolError::Exit(0)) { flush } else { result.and(flush) };
+    Some(match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(ToolError::Exit(code)) => ExitCode::from(code),
+        Err(error) => {
+            out.warn(error);
+            ExitCode::FAILURE
+        }
+    })
+}
+
+fn run(tool: &Tool, arguments: &[OsString], out: &mut Output) -> Option<ToolResult> {
+    let script = tool.script;
+    Some(match tool.support {
+        Support::Broker => return None,
+        Support::Main(main) => as_text(arguments).and_then(|arguments| main(&arguments, out)),
+        Support::MissingApi(api) => Err(ToolError::message(format!(
+            "{script} is not included: it needs the {api} API, which Ottla does not serve yet."
+        ))),
+        Support::JavaOnly => Err(ToolError::message(format!(
+            "{script} is not included. Apache Kafka's own {script}.sh works against Ottla."
+        ))),
+        Support::None(reason) => {
+            Err(ToolError::message(format!("{script} is not included: {reason}.")))
+        }
+    })
+}
+
+fn as_text(arguments: &[OsString]) -> ToolResult<Vec<String>> {
+    let refusal = |word| ToolError::message(format!("The argument {word:?} is not UTF-8."));
+    arguments.iter().map(|word| word.clone().into_string().map_err(refusal)).collect()
+}
+
+fn answer_without_tool(word: &str, out: &mut Output) -> ToolResult {
+    match word {
+        "--names" => TOOLS.iter().try_for_each(|tool| writeln!(out, "{}", tool.script)),
+        "--help" | "-h" => writeln!(out, "{}", help()),
+        _ => Err(ToolError::message(format!("There is no tool named '{word}'.\n\n{}", help()))),
+    }
+}
+
+fn help() -> String {
+    let tools = TOOLS.iter().filter(|it| matches!(it.support, Support::Main(_) | Support::Broker));
+    let names = java::join(tools.map(|tool| tool.script.trim_start_matches("kafka-")), "\n  ");
+    format!(
+        "Kafka's command-line tools, with the options and the output of Kafka {KAFKA_VERSION}.\n\n\
+         Usage: ottla tools <TOOL> [OPTIONS]\n       ottla tools <TOOL> --help\n\n\
+         Tools:\n  {names}\n\n\
+         A link to ottla that is named as Kafka's script, such as kafka-topics.sh, runs that tool.\n\
+         `ottla tools --names` lists the names for such links."
+    )
+}

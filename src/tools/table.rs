@@ -1,0 +1,87 @@
+//! Every script of Kafka's `bin/`, and what happens when it is called.
+
+use super::{Output, ToolResult};
+use crate::protocol::api::ApiKey;
+
+pub struct Tool {
+    /// The name of the script, without `.sh`.
+    pub script: &'static str,
+    pub support: Support,
+}
+
+pub enum Support {
+    /// The tool is included. It is given the arguments after its name.
+    Main(fn(&[String], &mut Output) -> ToolResult),
+    /// The broker itself, whose command line `cli/` reads.
+    Broker,
+    /// The tool comes with this API.
+    MissingApi(ApiKey),
+    /// Kafka's own tool is the one to use.
+    JavaOnly,
+    /// The tool has no meaning here, for this reason.
+    None(&'static str),
+}
+
+impl Tool {
+    pub fn of_script(file_name: &str) -> Option<&'static Self> {
+        let script = file_name.strip_suffix(".sh").unwrap_or(file_name);
+        TOOLS.iter().find(|tool| tool.script == script)
+    }
+}
+
+const fn tool(script: &'static str, support: Support) -> Tool {
+    Tool { script, support }
+}
+
+#[rustfmt::skip]
+pub const TOOLS: &[Tool] = &[
+    // Topics and settings.
+
+    // Records.
+
+    // Groups, transactions and the cluster.
+
+    // The process and its files.
+    tool("kafka-server-start", Support::Broker),
+
+    // Not included.
+    tool("kafka-acls", Support::MissingApi(ApiKey::DescribeAcls)),
+    tool("kafka-client-metrics", Support::MissingApi(ApiKey::GetTelemetrySubscriptions)),
+    tool("kafka-console-share-consumer", Support::MissingApi(ApiKey::ShareFetch)),
+    tool("kafka-delegation-tokens", Support::MissingApi(ApiKey::CreateDelegationToken)),
+    tool("kafka-leader-election", Support::MissingApi(ApiKey::ElectLeaders)),
+    tool("kafka-reassign-partitions", Support::MissingApi(ApiKey::AlterPartitionReassignments)),
+    tool("kafka-share-consumer-perf-test", Support::MissingApi(ApiKey::ShareFetch)),
+    tool("kafka-share-groups", Support::MissingApi(ApiKey::ShareGroupDescribe)),
+    tool("kafka-streams-groups", Support::MissingApi(ApiKey::StreamsGroupDescribe)),
+    tool("kafka-verifiable-share-consumer", Support::MissingApi(ApiKey::ShareFetch)),
+    tool("connect-distributed", Support::JavaOnly),
+    tool("connect-mirror-maker", Support::JavaOnly),
+    tool("connect-standalone", Support::JavaOnly),
+    tool("kafka-consumer-perf-test", Support::JavaOnly),
+    tool("kafka-e2e-latency", Support::JavaOnly),
+    tool("kafka-producer-perf-test", Support::JavaOnly),
+    tool("kafka-streams-application-reset", Support::JavaOnly),
+    tool("kafka-verifiable-consumer", Support::JavaOnly),
+    tool("kafka-verifiable-producer", Support::JavaOnly),
+    tool("connect-plugin-path", Support::None("it manages the Java plugins of Kafka Connect")),
+    tool("kafka-jmx", Support::None("Ottla has no JMX; its metrics are at /metrics on its HTTP port")),
+    tool("kafka-metadata-shell", Support::None("kafka-topics, kafka-configs and kafka-features show the metadata")),
+    tool("kafka-replica-verification", Support::None("a single node has no replicas to compare")),
+    tool("kafka-run-class", Support::None("there is no JVM; `ottla tools --help` lists the tools")),
+    tool("trogdor", Support::None("it is the test framework of Apache Kafka")),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_tool_waits_for_an_api_that_is_served() {
+        for tool in TOOLS {
+            if let Support::MissingApi(api) = tool.support {
+                assert!(api.row().is_none(), "{api} is served: write {}", tool.script);
+            }
+        }
+    }
+}
