@@ -133,7 +133,11 @@ async fn serve(dispatch: &Dispatch, frame: Bytes) -> Result<(), String> {
         body,
         version_known: true,
         peer: SocketAddr::from((Ipv4Addr::LOCALHOST, 1)),
-        listener: Arc::new(ListenerInfo { name: name.clone(), is_controller: false }),
+        listener: Arc::new(ListenerInfo {
+            name: name.clone(),
+            is_controller: false,
+            host: Default::default(),
+        }),
         session: Session::anonymous(name),
     };
     match dispatch.call(incoming).await {

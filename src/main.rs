@@ -6,8 +6,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use ottla::cli::{self, Command, Failure, Run, Surroundings};
-use ottla::env::{Clock, Env, Files, Net, Outlet, Random, Signals, Tasks, descriptors, heap};
-use ottla::node::{End, Life, Node};
+use ottla::env::{
+    Clock, Env, Files, Net, Outlet, Random, Signals, Tasks, descriptors, heap, process,
+};
+use ottla::node::{End, Life, MemoryBudget, Node};
 use ottla::telemetry::init_logging;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
@@ -51,6 +53,12 @@ fn main() -> ExitCode {
     let done = match cli::parse(std::env::args_os(), &around) {
         Ok(Command::Run(run)) => with_runtimes(*run, &streams),
         Ok(Command::Healthcheck { bootstrap }) => healthcheck(&bootstrap, &streams.out),
+        Ok(Command::Daemon { arguments, log }) => match process::spawn_daemon(&arguments, &log) {
+            Ok(()) => Ok(ExitCode::SUCCESS),
+            Err(error) => Err(Failure::failed(format!("cannot start in the background: {error}"))
+                .at(log.display())
+                .hint("LOG_DIR names the directory of this file")),
+        },
         Ok(Command::Show(text)) => {
             streams.out.write(text.as_bytes());
             Ok(ExitCode::SUCCESS)
@@ -82,6 +90,9 @@ fn with_runtimes(run: Run, streams: &Streams) -> Result<ExitCode, Failure> {
     init_logging(&run.config.ottla.log_filter, io::stderr().is_terminal(), write)
         .map_err(|error| Failure::wrong_use(error).at("ottla.log.filter"))?;
     descriptors::raise_limit();
+    if let Some(ceiling) = MemoryBudget::of(&run.config, &Files::Real).ceiling_bytes {
+        heap::fit_ceiling(ceiling);
+    }
     let err = streams.err.clone();
     std::panic::set_hook(Box::new(move |panic| end_without_threads(panic, &err)));
     let data = Builder::new_multi_thread().thread_name("ottla-data").enable_all().build();
@@ -129,9 +140,15 @@ async fn live(run: Run, tasks: Tasks, life: &Life, out: &Outlet) -> Result<(), F
     let (clock, random, files) = (Clock::real(), Random::Os, Files::Real);
     let env = Env { clock, random, files, net, tasks };
     run.notices.tell();
+    let (is_image, node_id) = (run.is_image, run.config.node.node_id);
     let node = Node::start(run, env.clone()).await.map_err(|error| error.into_failure())?;
     if life.serves() {
-        node.tell_running();
+        if is_image {
+            cli::image::publish_address(&env.files, node.address());
+            out.write(cli::image::ready_lines(node_id).as_bytes());
+        } else {
+            node.tell_running();
+        }
         out.write(format!("{}\n", node.ready_line()).as_bytes());
     }
     tokio::select! {

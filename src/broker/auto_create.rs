@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::Broker;
 use super::border;
+use super::memory::MemoryShortage;
 use crate::controller::{CreateTopics, NewTopic, Refusal, check_topic_name};
 use crate::protocol::error::ErrorCode;
 
@@ -17,7 +18,11 @@ pub async fn missing(broker: &Broker, names: &[Arc<str>], may_create: bool) -> V
     let is_enabled = may_create && broker.config.load().topics.auto_create_topics_enable;
     let mut refused = Vec::new();
     if is_enabled && !wanted.is_empty() {
-        refused = create(broker, wanted.iter().map(|name| new_topic(broker, name)).collect()).await;
+        let topics: Vec<_> = wanted.iter().map(|name| new_topic(broker, name)).collect();
+        if broker.reserve_topics(&topics).is_err() {
+            return vec![MemoryShortage::CODE; names.len()];
+        }
+        refused = create(broker, topics).await;
     }
     let code = |name: &Arc<str>| {
         let refusal = refused.iter().find(|(of, _)| of == name).map(|(_, code)| *code);

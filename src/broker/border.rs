@@ -11,6 +11,7 @@ use crate::coordinator::group::consumer::ConsumerFault;
 use crate::coordinator::group::{ClientFault as GroupFault, GroupError, NotNow as GroupNotNow};
 use crate::coordinator::txn::{NotNow as TxnNotNow, TxnError, TxnRefusal};
 use crate::machine::{AskError, ProducerFault};
+use crate::net::ListenerInfo;
 use crate::protocol::StrBytes;
 use crate::protocol::batch::BatchError;
 use crate::protocol::error::ErrorCode;
@@ -327,7 +328,7 @@ pub fn produce_refusal(error: &ReplicaError, partition: &dyn std::fmt::Display) 
 /// Collects the leaders that refusals name, for the answer's endpoints (KIP-951).
 pub struct Leaders<'a> {
     broker: &'a Broker,
-    listener: &'a str,
+    listener: &'a ListenerInfo,
     named: BTreeSet<i32>,
 }
 
@@ -340,7 +341,7 @@ pub struct NodeAddress {
 }
 
 impl<'a> Leaders<'a> {
-    pub fn new(broker: &'a Broker, listener: &'a str) -> Self {
+    pub fn new(broker: &'a Broker, listener: &'a ListenerInfo) -> Self {
         Self { broker, listener, named: BTreeSet::new() }
     }
 
@@ -361,7 +362,7 @@ impl<'a> Leaders<'a> {
         let image = self.broker.image();
         let address = |id: &i32| {
             let node = image.broker(crate::common::BrokerId(*id))?;
-            let endpoint = node.endpoints.iter().find(|e| *e.name == *self.listener)?;
+            let endpoint = self.broker.endpoint_for(self.listener, node.id, &node.endpoints)?;
             Some(NodeAddress {
                 id: *id,
                 host: text(&endpoint.host),

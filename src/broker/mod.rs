@@ -10,6 +10,7 @@ mod counters;
 mod dispatch;
 mod handlers;
 mod loggers;
+mod memory;
 mod mentions;
 mod shape;
 mod transactions;
@@ -25,9 +26,10 @@ use crate::config::BrokerConfig;
 use crate::controller::{Ask, GROUP_FEATURE, Handle as ControllerHandle, ProducerIds};
 use crate::coordinator::group::GroupCoordinator;
 use crate::coordinator::txn::TxnCoordinator;
-use crate::env::{Clock, Env};
+use crate::env::{Clock, Env, Headroom};
 use crate::machine::{AskError, Journal};
 use crate::metadata::{Endpoint, Image, Publisher};
+use crate::net::{AdvertisedHost, ListenerInfo};
 use crate::replica::Replicas;
 use crate::security::Authorizer;
 use crate::telemetry::Metrics;
@@ -65,6 +67,7 @@ pub struct Broker {
     pub producer_ids: Arc<ProducerIds>,
     pub authorizer: Authorizer,
     pub requests: RequestCounters,
+    pub headroom: Headroom,
 }
 
 impl Broker {
@@ -107,6 +110,23 @@ impl Broker {
         }
         let nth = self.env.random.below(alive) as usize;
         image.alive_brokers().nth(nth).map_or(-1, |node| node.id.0)
+    }
+
+    /// Where a client of `listener` reaches `node`, which has registered `endpoints`.
+    pub fn endpoint_for(
+        &self,
+        listener: &ListenerInfo,
+        node: BrokerId,
+        endpoints: &[Endpoint],
+    ) -> Option<Endpoint> {
+        let mut endpoint =
+            endpoints.iter().find(|endpoint| endpoint.name == listener.name)?.clone();
+        if let AdvertisedHost::Chosen(host) = &listener.host
+            && node == self.id
+        {
+            endpoint.host = host.clone();
+        }
+        Some(endpoint)
     }
 
     /// The cluster as this broker knows it.

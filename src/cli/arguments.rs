@@ -7,6 +7,7 @@ use clap::Parser;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use super::failure::Failure;
+use super::topics::TopicList;
 
 /// A broker that speaks the Kafka wire protocol. Without arguments it serves localhost:9092 and
 /// keeps its data in ./data.
@@ -22,6 +23,9 @@ pub(super) struct Arguments {
     /// Set one setting, such as --set num.partitions=3; may be given several times
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<Setting>,
+    /// The spelling of --set in kafka-server-start
+    #[arg(long = "override", value_name = "KEY=VALUE", hide = true)]
+    overrides: Vec<Setting>,
     /// Keep data in this directory (log.dirs)
     #[arg(long, value_name = "DIR")]
     data_dir: Option<String>,
@@ -31,12 +35,15 @@ pub(super) struct Arguments {
     /// Serve /health and /metrics on this port; 0 picks a free one, -1 is none (ottla.http.port)
     #[arg(long, value_name = "N", value_parser = http_port, allow_negative_numbers = true)]
     http_port: Option<i32>,
-    /// Create a topic before the broker is ready; may be given several times
-    #[arg(long, value_name = "NAME[:PARTITIONS[:REPLICAS]]")]
-    pub topic: Vec<TopicSpec>,
+    /// Create a topic before the broker is ready; may be given several times (OTTLA_TOPICS)
+    #[arg(long, value_name = "NAME[:PARTITIONS[:REPLICAS]][:KEY=VALUE]...")]
+    pub topic: Vec<TopicList>,
     /// Keep data in a new directory that is removed at the end
     #[arg(long, conflicts_with = "data_dir")]
     pub ephemeral: bool,
+    /// Check the settings, print them as a file of properties, passwords included, and end
+    #[arg(long)]
+    pub print_config: bool,
     #[command(subcommand)]
     command: Option<Subcommand>,
 }
@@ -45,9 +52,14 @@ pub(super) struct Arguments {
 enum Subcommand {
     /// Ask a running broker whether it serves: exit code 0 if it does, 1 if not
     Healthcheck {
-        /// Address of the broker
-        #[arg(long, value_name = "HOST:PORT", default_value = "localhost:9092")]
-        bootstrap: String,
+        /// Address of the broker [default: localhost:9092, in the image the container's own broker]
+        #[arg(long, value_name = "HOST:PORT")]
+        bootstrap: Option<String>,
+    },
+    /// Run one of Kafka's scripts, such as topics or console-consumer, without a JVM
+    Tools {
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<OsString>,
     },
 }
 
@@ -71,40 +83,6 @@ impl FromStr for Setting {
     }
 }
 
-/// `name[:partitions[:replicas]]` of `--topic`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TopicSpec {
-    pub name: String,
-    /// `None`: `num.partitions`.
-    pub partitions: Option<i32>,
-    /// `None`: `default.replication.factor`.
-    pub replicas: Option<i16>,
-}
-
-impl FromStr for TopicSpec {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let form = "write NAME[:PARTITIONS[:REPLICAS]], such as orders:3, with numbers from 1 on";
-        let mut parts = text.split(':');
-        let name = parts.next().unwrap_or_default().to_owned();
-        let partitions = number(parts.next()).ok_or(form)?;
-        let replicas = number(parts.next()).ok_or(form)?;
-        if name.is_empty() || parts.next().is_some() {
-            return Err(form.to_owned());
-        }
-        Ok(Self { name, partitions, replicas })
-    }
-}
-
-/// `Some(None)` where nothing is written, `None` for what is no number from 1 on.
-fn number<T: FromStr + PartialOrd + From<u8>>(text: Option<&str>) -> Option<Option<T>> {
-    match text {
-        None => Some(None),
-        Some(text) => text.parse().ok().filter(|number| *number >= T::from(1)).map(Some),
-    }
-}
-
 fn port(text: &str) -> Result<u16, String> {
     text.parse().map_err(|_| "a port is a number from 0 to 65535".to_owned())
 }
@@ -120,7 +98,7 @@ fn http_port(text: &str) -> Result<i32, String> {
 /// What the arguments ask for.
 pub(super) enum Asked {
     Run(Arguments),
-    Healthcheck { bootstrap: String },
+    Healthcheck { bootstrap: Option<String> },
     Show(String),
 }
 
@@ -130,6 +108,13 @@ pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Ask
     match Arguments::try_parse_from(arguments) {
         Ok(Arguments { command: Some(Subcommand::Healthcheck { bootstrap }), .. }) => {
             Ok(Asked::Healthcheck { bootstrap })
+        }
+        // Where the tools are built in, they have taken their command lines before this.
+        Ok(Arguments { command: Some(Subcommand::Tools { .. }), .. }) => {
+            Err(Failure::wrong_use(match cfg!(feature = "tools") {
+                true => "`tools` must be the first argument",
+                false => "this binary was built without the feature `tools`",
+            }))
         }
         Ok(arguments) => Ok(Asked::Run(arguments)),
         Err(error)
@@ -144,13 +129,12 @@ pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Ask
 impl Arguments {
     /// The settings among the arguments: as written, key, value.
     pub fn settings(&self) -> Vec<(String, String, String)> {
-        let mut settings: Vec<_> = self
-            .set
-            .iter()
-            .map(|Setting { key, value }| {
-                (format!("--set {key}={value}"), key.clone(), value.clone())
-            })
-            .collect();
+        let mut settings = Vec::new();
+        for (option, list) in [("--override", &self.overrides), ("--set", &self.set)] {
+            settings.extend(list.iter().map(|Setting { key, value }| {
+                (format!("{option} {key}={value}"), key.clone(), value.clone())
+            }));
+        }
         if let Some(dir) = &self.data_dir {
             settings.push((format!("--data-dir {dir}"), "log.dirs".to_owned(), dir.clone()));
         }

@@ -6,15 +6,24 @@
 mod arguments;
 mod failure;
 mod healthcheck;
+pub mod image;
+mod server_start;
+mod topics;
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::path::{Path, PathBuf};
 
-pub use arguments::TopicSpec;
 pub use failure::Failure;
 pub use healthcheck::healthcheck;
+pub use topics::TopicSpec;
 
-use crate::config::{self, BrokerConfig, Notices, Sources};
+use crate::config::{self, BrokerConfig, Notices, Origin, Sources};
 use crate::env::{Files, Random};
+use arguments::{Arguments, Asked};
+use topics::TopicList;
+
+const TOPICS_VARIABLE: &str = "OTTLA_TOPICS";
 
 /// What the program is asked to do.
 #[derive(Debug)]
@@ -24,7 +33,12 @@ pub enum Command {
     Healthcheck {
         bootstrap: String,
     },
-    /// Print this on stdout and end well: help or version.
+    /// Start this program again in the background, with its output in `log`.
+    Daemon {
+        arguments: Vec<OsString>,
+        log: PathBuf,
+    },
+    /// Print this on stdout and end well: help, version or settings.
     Show(String),
 }
 
@@ -38,6 +52,8 @@ pub struct Run {
     pub topics: Vec<TopicSpec>,
     /// The data directory does not exist yet, and is to be removed at the end.
     pub is_ephemeral: bool,
+    /// Whether it runs in Ottla's container image.
+    pub is_image: bool,
 }
 
 /// What the command line is read in.
@@ -67,44 +83,83 @@ pub fn parse(
     arguments: impl IntoIterator<Item = OsString>,
     around: &Surroundings,
 ) -> Result<Command, Failure> {
-    let arguments = match arguments::parse(arguments)? {
-        arguments::Asked::Run(arguments) => arguments,
-        arguments::Asked::Healthcheck { bootstrap } => {
+    let mut words: Vec<_> = arguments.into_iter().collect();
+    let (mut sources, unreadable) = environment(around);
+    let log_dir = sources.variable("LOG_DIR").unwrap_or("logs");
+    let (log, mut daemon) = (Path::new(log_dir).join("kafkaServer.out"), None);
+    if let Some(script) = server_start::recognize(&words)? {
+        sources.is_kafkas_script = true;
+        (words, daemon) = (script.arguments, script.daemon);
+    }
+    let arguments = match arguments::parse(words)? {
+        Asked::Run(arguments) => arguments,
+        Asked::Healthcheck { bootstrap } => {
+            let own = || sources.is_image().then(|| image::published_address(&around.files))?;
+            let bootstrap = bootstrap.or_else(own).unwrap_or_else(|| "localhost:9092".to_owned());
             return Ok(Command::Healthcheck { bootstrap });
         }
-        arguments::Asked::Show(text) => return Ok(Command::Show(text)),
+        Asked::Show(text) => return Ok(Command::Show(text)),
     };
+    add_arguments(&mut sources, &arguments, around)?;
+    let (config, notices) = config::load(&sources)?;
+    let notices = Notices { unreadable, ..notices };
+    let (topics, is_image) = (initial_topics(&sources, arguments.topic)?, sources.is_image());
+    if is_image {
+        image::check_volumes(&config, &around.files)?;
+    }
+    let run = Run { config, notices, topics, is_ephemeral: arguments.ephemeral, is_image };
+    Ok(match daemon {
+        _ if arguments.print_config => Command::Show(run.config.static_properties()),
+        Some(arguments) => Command::Daemon { arguments, log },
+        None => Command::Run(Box::new(run)),
+    })
+}
+
+/// The variables as a source of settings, and the names of those whose values are not UTF-8.
+fn environment(around: &Surroundings) -> (Sources, Vec<String>) {
     let (mut variables, mut unreadable) = (Vec::new(), Vec::new());
     for (name, value) in &around.variables {
         let name = name.to_string_lossy().into_owned();
         match value.to_str() {
             Some(value) => variables.push((name, value.to_owned())),
-            None if config::property_of_variable(&name).is_some() => unreadable.push(name),
+            None if name == TOPICS_VARIABLE || config::property_of_variable(&name).is_some() => {
+                unreadable.push(name);
+            }
             None => {}
         }
     }
-    let mut sources = Sources {
-        file: None,
-        variables,
-        arguments: arguments.settings(),
-        port: arguments.port,
-        files: around.files.clone(),
-    };
-    if let Some(path) = &arguments.config {
+    (Sources { variables, files: around.files.clone(), ..Sources::default() }, unreadable)
+}
+
+fn add_arguments(
+    sources: &mut Sources,
+    arguments: &Arguments,
+    around: &Surroundings,
+) -> Result<(), Failure> {
+    (sources.arguments, sources.port) = (arguments.settings(), arguments.port);
+    let mounted = || sources.is_image().then(|| image::settings_file(&around.files))?;
+    if let Some(path) = arguments.config.clone().or_else(mounted) {
         let bytes =
             around.files.read_bounded(path.as_ref(), Sources::FILE_BYTES_MAX).map_err(|error| {
-                Failure::failed(format!("cannot read the configuration: {error}")).at(path)
+                Failure::failed(format!("cannot read the configuration: {error}")).at(&path)
             })?;
-        sources.file = Some((path.clone(), bytes));
+        sources.file = Some((path, bytes));
     }
     if arguments.ephemeral {
         let dir = around.ephemeral_dir.clone();
         sources.arguments.push(("--ephemeral".to_owned(), "log.dirs".to_owned(), dir));
     }
-    let (config, notices) = config::load(&sources)?;
-    let notices = Notices { unreadable, ..notices };
-    let (topics, is_ephemeral) = (arguments.topic, arguments.ephemeral);
-    Ok(Command::Run(Box::new(Run { config, notices, topics, is_ephemeral })))
+    Ok(())
+}
+
+/// The topics of the environment and of the arguments. The last mention of a name counts.
+fn initial_topics(sources: &Sources, arguments: Vec<TopicList>) -> Result<Vec<TopicSpec>, Failure> {
+    let variable = sources.variable(TOPICS_VARIABLE).unwrap_or_default().parse::<TopicList>();
+    let origin = Origin::Variable(TOPICS_VARIABLE.to_owned());
+    let variable = variable.map_err(|reason| Failure::wrong_use(reason).at(origin))?;
+    let all = std::iter::once(variable).chain(arguments).flat_map(|list| list.0);
+    let by_name: BTreeMap<_, _> = all.map(|topic| (topic.name.clone(), topic)).collect();
+    Ok(by_name.into_values().collect())
 }
 
 #[cfg(test)]

@@ -32,7 +32,7 @@ fn failure(line: &str) -> String {
 
 #[test]
 fn without_arguments_it_is_a_broker_on_localhost_9092() {
-    let Run { config, notices, topics, is_ephemeral } = run("");
+    let Run { config, notices, topics, is_ephemeral, .. } = run("");
     assert_eq!(config.listeners.client[0].to_string(), "PLAINTEXT://localhost:9092");
     assert_eq!(config.listeners.advertised, config.listeners.client);
     assert_eq!(config.listeners.controller, []);
@@ -55,6 +55,7 @@ fn arguments_stand_over_everything() {
         name: name.to_owned(),
         partitions,
         replicas,
+        configs: Default::default(),
     };
     assert_eq!(run.topics, [spec("a", None, None), spec("b", Some(3), Some(2))]);
 }
@@ -175,4 +176,31 @@ fn a_variable_of_ours_that_is_not_utf8_is_named() {
     let command = parse_line("", &Surroundings { variables, ..around(&[]) });
     let Ok(Command::Run(run)) = command else { panic!("it starts") };
     assert_eq!(run.notices.unreadable, ["KAFKA_LOG_DIRS"]);
+}
+
+#[test]
+fn a_topic_of_the_arguments_stands_over_that_of_the_environment() {
+    let around = around(&[("OTTLA_TOPICS", "a:2\nb:3")]);
+    let Ok(Command::Run(run)) = parse_line("--topic b:5", &around) else { panic!() };
+    let topics: Vec<_> = run.topics.iter().map(|it| (it.name.as_str(), it.partitions)).collect();
+    assert_eq!(topics, [("a", Some(2)), ("b", Some(5))]);
+}
+
+#[test]
+fn kafkas_start_script_takes_its_file_and_overrides_but_not_kafkas_variables() {
+    let files = Files::holding(&[("/k/s.properties", "num.partitions=3\nnode.id=4")]);
+    let variables = [("KAFKA_NUM_PARTITIONS", "9"), ("OTTLA_HTTP_PORT", "1"), ("LOG_DIR", "/l")];
+    let around = Surroundings { files, ..around(&variables) };
+    let parse = |line: String| parse(line.split(' ').map(OsString::from), &around);
+    for script in ["/bin/kafka-server-start.sh", "kafka-server-start", "ottla tools server-start"] {
+        let line = format!("{script} /k/s.properties --override node.id=5 --override=port=1");
+        let Ok(Command::Run(run)) = parse(line) else { panic!("{script}") };
+        let BrokerConfig { topics, node, ottla, .. } = run.config;
+        assert_eq!((topics.num_partitions, node.node_id, ottla.http_port), (3, 5, 1));
+        assert_eq!(parse(script.to_owned()).unwrap_err().exit_code, 1);
+        let daemon = parse(format!("{script} -daemon /k/s.properties"));
+        let Ok(Command::Daemon { arguments, log }) = daemon else { panic!("{script}") };
+        assert_eq!(arguments, ["tools", "server-start", "/k/s.properties"]);
+        assert_eq!(log, Path::new("/l/kafkaServer.out"));
+    }
 }

@@ -11,7 +11,7 @@ use super::load::Sources;
 use super::properties;
 use super::source::{Origin, Statics};
 use super::table::Texts;
-use super::variables::{BITNAMI_PREFIX, property_of_variable};
+use super::variables::{BITNAMI_PREFIX, OWN_PREFIX, property_of_variable};
 
 /// Directory of the quorum's log, below the metadata directory.
 pub const METADATA_DIR_NAME: &str = "__ottla_metadata";
@@ -46,7 +46,7 @@ pub(super) fn keep_identity(statics: &mut Statics, sources: &Sources) -> Vec<&'s
     // It names the directories as they were meant, and would stop the start.
     let cordons = "cordoned.log.dirs";
     if differing.iter().any(|key| key.starts_with("log.dir")) && statics.has(cordons) {
-        statics.copy_from(&Statics::default(), cordons);
+        statics.remove(cordons);
         differing.push(cordons);
     }
     differing
@@ -67,8 +67,8 @@ fn legacy_reading(sources: &Sources) -> Statics {
         }
     }
     for (name, value) in &sources.variables {
-        if let Some(key) = property_of_variable(name).filter(|_| !name.starts_with(BITNAMI_PREFIX))
-        {
+        let was_known = !name.starts_with(BITNAMI_PREFIX) && !name.starts_with(OWN_PREFIX);
+        if let Some(key) = property_of_variable(name).filter(|_| was_known) {
             statics.set(key, value, Origin::Variable(name.clone()));
         }
     }

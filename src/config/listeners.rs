@@ -119,6 +119,12 @@ impl Listeners {
         Some((host.to_owned(), port))
     }
 
+    /// Whether the settings leave the advertised host of listener `name` open.
+    pub fn advertises_no_host(&self, name: &str) -> bool {
+        let mut all = self.advertised.iter().chain(&self.controller_advertised);
+        all.any(|endpoint| endpoint.name == name && endpoint.host.is_empty())
+    }
+
     fn check_advertised(&self, all: &[EndPoint]) -> Result<(), ConfigError> {
         let names = |endpoints: &[EndPoint]| {
             endpoints.iter().map(|endpoint| endpoint.name.as_str()).collect::<Vec<_>>().join(",")

@@ -7,7 +7,7 @@ use super::key::Honour;
 use super::notices::Notices;
 use super::providers::PROVIDERS;
 use super::source::{Origin, Statics};
-use super::{encoding, known, legacy, properties, providers, variables};
+use super::{encoding, image, known, legacy, properties, providers, variables};
 use crate::env::{Files, SimFiles};
 
 /// What a node is started with.
@@ -17,6 +17,8 @@ pub struct Sources {
     pub file: Option<(String, Vec<u8>)>,
     /// The environment; variables that are none of Ottla's are passed over.
     pub variables: Vec<(String, String)>,
+    /// Kafka's scripts take no settings from `KAFKA_*`, so under their names only `OTTLA_*` counts.
+    pub is_kafkas_script: bool,
     /// Arguments in their order: as written (`--port 9093`), key, value.
     pub arguments: Vec<(String, String, String)>,
     /// `--port`: stands over the port of the only client listener, whoever wrote it.
@@ -29,13 +31,30 @@ impl Default for Sources {
     /// No settings, and no files.
     fn default() -> Self {
         let files = Files::Sim(SimFiles::default());
-        Self { file: None, variables: Vec::new(), arguments: Vec::new(), port: None, files }
+        Self {
+            file: None,
+            variables: Vec::new(),
+            is_kafkas_script: false,
+            arguments: Vec::new(),
+            port: None,
+            files,
+        }
     }
 }
 
 impl Sources {
     /// No file of settings is this large, so one that is was named by mistake.
     pub const FILE_BYTES_MAX: u64 = 4 << 20;
+
+    /// The value of an environment variable.
+    pub fn variable(&self, name: &str) -> Option<&str> {
+        self.variables.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+    }
+
+    /// Whether this is a start inside Ottla's container image, which sets the variable.
+    pub fn is_image(&self) -> bool {
+        self.variable("OTTLA_IMAGE") == Some("1")
+    }
 
     fn statics(&self) -> Result<Statics, ConfigError> {
         let mut statics = Statics::default();
@@ -45,7 +64,8 @@ impl Sources {
                 statics.set(key.trim(), value, Origin::File { path: path.clone(), line });
             }
         }
-        variables::apply(&mut statics, &self.variables);
+        let counts = |name: &str| !self.is_kafkas_script || name.starts_with(variables::OWN_PREFIX);
+        variables::apply(&mut statics, self.variables.iter().filter(|(name, _)| counts(name)));
         self.apply_arguments(&mut statics);
         Ok(statics)
     }
@@ -64,12 +84,25 @@ impl Sources {
 pub fn load(sources: &Sources) -> Result<(BrokerConfig, Notices), ConfigError> {
     let mut statics = sources.statics()?;
     let unresolved = providers::resolve(&mut statics, sources)?;
-    let overruled = legacy::keep_identity(&mut statics, sources);
+    let (mut overruled, mut of_image) = (Vec::new(), Vec::new());
+    if sources.is_image() {
+        image::translate(&mut statics, sources)?;
+        of_image.extend(image::find_data(&mut statics, &sources.files)?);
+        of_image.extend(image::keep_cluster_id(&mut statics, &sources.files));
+    } else if !sources.is_kafkas_script {
+        // The release that misread settings had neither the image nor the scripts.
+        overruled = legacy::keep_identity(&mut statics, sources);
+    }
     check_identity_is_resolved(&statics, &unresolved, sources)?;
-    let notices = Notices { unresolved, overruled, ..judge(&statics)? };
-    match sources.port {
-        Some(port) => set_port(&mut statics, port)?,
-        None => variables::derive_listeners(&mut statics),
+    let notices = Notices { unresolved, overruled, of_image, ..judge(&statics)? };
+    if sources.port.is_none() {
+        variables::derive_listeners(&mut statics);
+    }
+    if sources.is_image() {
+        image::open_addresses(&mut statics);
+    }
+    if let Some(port) = sources.port {
+        set_port(&mut statics, port)?;
     }
     statics.fill_from_house();
     let config = BrokerConfig::from_statics(statics.clone()).map_err(|error| {
@@ -172,8 +205,9 @@ fn judge(statics: &Statics) -> Result<Notices, ConfigError> {
     for (name, value, origin) in statics.iter().filter(|(name, _, _)| !name.starts_with(PROVIDERS))
     {
         let Some(key) = known::broker_key(name) else {
-            let is_meant_for_us =
-                matches!(origin, Origin::Argument(_)) || name.starts_with("ottla.");
+            // Scripts that were written for Kafka pass keys of other versions with `--override`.
+            let is_meant_for_us = matches!(origin, Origin::Argument(text) if !text.starts_with("--override"))
+                || name.starts_with("ottla.");
             if is_meant_for_us && !known::is_of_a_plugin(name) {
                 return Err(unknown(name).at(origin));
             }

@@ -18,6 +18,8 @@ pub struct Notices {
     pub unresolved: Vec<String>,
     /// Keys that are read as an earlier release read them, since the node's data is there.
     pub overruled: Vec<&'static str>,
+    /// Warnings about the volumes that the container image has found.
+    pub of_image: Vec<String>,
 }
 
 impl Notices {
@@ -28,6 +30,14 @@ impl Notices {
             Some(key) if name == key.name || known::LISTENER_KEYS.contains(&key.name) => return,
             Some(_) => "Not a setting of single listeners",
             None if known::is_of_a_plugin(name) => "Ottla loads no Java plug-ins",
+            None if name.starts_with("zookeeper.")
+                || matches!(name, "enable.kraft" | "kraft.mode") =>
+            {
+                "Ottla needs no ZooKeeper"
+            }
+            None if name.starts_with("confluent.") || name.starts_with("rest.") => {
+                "Confluent's additions are not part of Kafka"
+            }
             None => return self.unknown.push((name.to_owned(), known::nearest_broker_key(name))),
         };
         self.without_effect.entry(reason).or_default().push(name.to_owned());
@@ -35,6 +45,7 @@ impl Notices {
 
     /// Says each kind in one line of the log, or nothing.
     pub fn tell(&self) {
+        self.of_image.iter().for_each(|warning| tracing::warn!(warning));
         if !self.without_effect.is_empty() {
             let groups = self.without_effect.iter();
             let groups = groups.map(|(reason, names)| format!("{reason}: {}", names.join(", ")));

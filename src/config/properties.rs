@@ -26,6 +26,21 @@ pub fn parse(text: &str) -> Vec<Line> {
     settings
 }
 
+/// One setting as a line that [`parse`] and Java read back as it is.
+pub(super) fn line(key: &str, value: &str) -> String {
+    let escape = |text: &str, special: &[u8]| -> String {
+        let unit = |(at, unit): (usize, u16)| match u8::try_from(unit) {
+            Ok(byte) if special.contains(&byte) || (at, byte) == (0, b' ') => {
+                format!("\\{}", char::from(byte))
+            }
+            Ok(byte @ b' '..=b'~') => char::from(byte).to_string(),
+            _ => format!("\\u{unit:04x}"),
+        };
+        text.encode_utf16().enumerate().map(unit).collect()
+    };
+    format!("{}={}\n", escape(key, b"\\ =:#!"), escape(value, b"\\"))
+}
+
 fn is_blank(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\u{c}')
 }

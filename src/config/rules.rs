@@ -3,6 +3,10 @@
 use super::broker::BrokerConfig;
 use super::error::ConfigError;
 
+/// Below this ceiling a node could not take the largest request of a producer with default settings
+/// beside its own state.
+pub const MEMORY_BYTES_MIN: i64 = 32 << 20;
+
 /// Checks what no key says alone. `is_set`: whether a key was written by someone.
 ///
 /// # Errors
@@ -28,6 +32,9 @@ pub(super) fn check(
         if config.text_of(name).is_some_and(|text| i16::try_from(text.len()).is_err()) {
             return rule(&format!("{name} must not be longer than {} bytes", i16::MAX));
         }
+    }
+    if config.ottla.memory_max_bytes.is_some_and(|bytes| (0..MEMORY_BYTES_MIN).contains(&bytes)) {
+        return rule(&format!("ottla.memory.max.bytes must be at least {MEMORY_BYTES_MIN}, or -1"));
     }
     if let Some(id) = &config.ottla.cluster_id
         && (id.is_empty() || !id.bytes().all(|byte| byte.is_ascii_graphic()))

@@ -89,6 +89,10 @@ impl Statics {
         };
     }
 
+    pub(super) fn remove(&mut self, name: &str) -> Option<(String, Origin)> {
+        self.values.remove(name)
+    }
+
     pub fn has(&self, name: &str) -> bool {
         self.values.contains_key(name)
     }

@@ -1,11 +1,15 @@
 //! Settings in the environment, by the rules of the Apache, Confluent and Bitnami images.
 
+use super::broker::OttlaKeys;
 use super::known;
 use super::source::{Origin, Statics};
 use super::table::Texts;
 
 /// Bitnami's image has this where the others have `KAFKA_`.
 pub(super) const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
+
+/// Ottla's own keys need no `KAFKA_` in front: `OTTLA_HTTP_PORT` is `ottla.http.port`.
+pub(super) const OWN_PREFIX: &str = "OTTLA_";
 
 /// Variables of the images' scripts that are no properties of the broker.
 const NOT_PROPERTIES: &[&str] = &[
@@ -31,6 +35,11 @@ pub fn property_of_variable(name: &str) -> Option<String> {
     if matches!(name, "CLUSTER_ID" | "KAFKA_CLUSTER_ID" | "KAFKA_CFG_CLUSTER_ID") {
         return Some("ottla.cluster.id".to_owned());
     }
+    if name.starts_with(OWN_PREFIX) {
+        // Other programs set such variables too, so a name that is no key is no mistake.
+        let key = name.to_lowercase().replace('_', ".");
+        return OttlaKeys::KEYS.iter().any(|own| own.name == key).then_some(key);
+    }
     if NOT_PROPERTIES.contains(&name) || name.starts_with("KAFKA_LOG4J_") {
         return None;
     }
@@ -41,11 +50,18 @@ pub fn property_of_variable(name: &str) -> Option<String> {
 }
 
 /// Sets what the variables say. Where both forms name one key, the plain one counts.
-pub(super) fn apply(statics: &mut Statics, variables: &[(String, String)]) {
+pub(super) fn apply<'a>(
+    statics: &mut Statics,
+    variables: impl Iterator<Item = &'a (String, String)>,
+) {
     let (bitnami, plain): (Vec<_>, Vec<_>) =
-        variables.iter().partition(|(name, _)| name.starts_with(BITNAMI_PREFIX));
+        variables.partition(|(name, _)| name.starts_with(BITNAMI_PREFIX));
     for (name, value) in bitnami.into_iter().chain(plain) {
         let Some(key) = property_of_variable(name) else { continue };
+        // Kubernetes sets OTTLA_HTTP_PORT to the address of a service that is named `ottla-http`.
+        if name.ends_with("_PORT") && value.starts_with("tcp://") {
+            continue;
+        }
         // A compose file passes `NAME: ${NAME}` as empty where nobody has set it.
         if !value.trim().is_empty() || may_be_empty(&key) {
             statics.set(key, value, Origin::Variable(name.clone()));

@@ -15,7 +15,7 @@ use crate::metadata::{ConfigKind, ConfigResource, Configs, Image, METADATA_TOPIC
 use crate::protocol::records::metadata::{ConfigRecord, MetadataRecord, TopicRecord};
 
 /// Most partitions that one request may add.
-pub(super) const PARTITIONS_MAX: i64 = 10_000;
+pub const PARTITIONS_MAX: i64 = 10_000;
 /// Longest config value, in bytes (Kafka's `Short.MAX_VALUE`).
 pub(super) const CONFIG_VALUE_BYTES_MAX: usize = 32_767;
 

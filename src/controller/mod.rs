@@ -36,6 +36,7 @@ pub use bootstrap::{
     FEATURES, Feature, GROUP_FEATURE, Levels, METADATA_FEATURE, batch_of, bootstrap, fresh_levels,
 };
 pub use cordon::supports_cordons;
+pub use create_topics::PARTITIONS_MAX;
 pub use error::{
     AssignmentFault, BrokerFault, ConfigFault, FeatureFault, LevelFault, NameFault,
     PartitionsFault, PlacementFault, Refusal, RequestFault, TooLarge,

@@ -20,8 +20,6 @@ const PROBE_BYTES: usize = 64 << 10;
 const READ_BYTES: usize = 64 << 10;
 /// Threads that read from disks for clients at once, which bounds what they take of memory.
 const TURNS: usize = 16;
-/// Records that were copied for answers not sent yet, of the whole node.
-const COPIED_BYTES_MAX: usize = 16 << 20;
 /// What `statfs` says of a tmpfs.
 const TMPFS: u64 = 0x0102_1994;
 
@@ -99,12 +97,14 @@ pub struct DiskReaders {
     tasks: Tasks,
     turns: Arc<Semaphore>,
     copied_bytes: AtomicUsize,
+    copied_bytes_max: usize,
 }
 
 impl DiskReaders {
-    pub fn new(tasks: Tasks) -> Arc<Self> {
+    /// - `copied_bytes_max`: what records that were copied for unsent answers may take together.
+    pub fn new(tasks: Tasks, copied_bytes_max: usize) -> Arc<Self> {
         let turns = Arc::new(Semaphore::new(TURNS));
-        Arc::new(Self { tasks, turns, copied_bytes: AtomicUsize::new(0) })
+        Arc::new(Self { tasks, turns, copied_bytes: AtomicUsize::new(0), copied_bytes_max })
     }
 
     /// Does what may wait for a disk, when it is its turn. `None`: it panicked, or the node stops.
@@ -132,7 +132,8 @@ impl DiskReaders {
     /// Room for a copy of so many bytes, which an answer holds until it is sent; `None`: answers
     /// hold as much as they may.
     pub fn room(self: &Arc<Self>, size_bytes: usize) -> Option<Room> {
-        let fits = |held: usize| Some(held + size_bytes).filter(|held| *held <= COPIED_BYTES_MAX);
+        let fits =
+            |held: usize| Some(held + size_bytes).filter(|held| *held <= self.copied_bytes_max);
         self.copied_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits).ok()?;
         Some(Room { readers: self.clone(), size_bytes })
     }
@@ -195,13 +196,15 @@ mod tests {
     use super::*;
     use crate::env::{Files, OpenMode};
 
+    const COPIED_BYTES_MAX: usize = 16 << 20;
+
     fn open(path: &Path) -> Arc<File> {
         Arc::new(Files::Real.open(path, OpenMode::Read).unwrap())
     }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn readers_wait_their_turn_and_all_get_it() {
-        let readers = DiskReaders::new(Tasks::current());
+        let readers = DiskReaders::new(Tasks::current(), COPIED_BYTES_MAX);
         let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(0)));
         let reads = (0..500).map(|number| {
             let (readers, running, most) = (readers.clone(), running.clone(), most.clone());
@@ -226,7 +229,7 @@ mod tests {
 
     #[tokio::test]
     async fn copies_are_counted_until_their_last_clone_is_gone() {
-        let readers = DiskReaders::new(Tasks::current());
+        let readers = DiskReaders::new(Tasks::current(), COPIED_BYTES_MAX);
         let kept = readers.room(COPIED_BYTES_MAX - 10).unwrap().keep(Bytes::from_static(b"kept"));
         assert!(readers.room(11).is_none());
         let (small, part) = (readers.room(10), kept.slice(1..2));
@@ -248,7 +251,7 @@ mod tests {
         }
         assert_eq!(open(Path::new("/proc/version")).is_cached(0, 10), None);
         // Shorter than it was when it was planned: found out by who sends it.
-        let readers = DiskReaders::new(Tasks::current());
+        let readers = DiskReaders::new(Tasks::current(), COPIED_BYTES_MAX);
         readers.load(vec![FileSlice::new(written, 200_000, 200_000)]).await.unwrap();
     }
 }

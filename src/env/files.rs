@@ -55,6 +55,17 @@ pub struct Space {
 }
 
 impl Files {
+    /// A simulated disk with these files, each a path and its text.
+    #[cfg(test)]
+    pub fn holding(contents: &[(&str, &str)]) -> Self {
+        let files = Self::Sim(SimFiles::default());
+        for (path, text) in contents {
+            files.create_dir_all(Path::new(path).parent().unwrap()).unwrap();
+            files.write(path.as_ref(), text.as_bytes()).unwrap();
+        }
+        files
+    }
+
     /// # Errors
     /// What the system says.
     pub fn open(&self, path: &Path, mode: OpenMode) -> io::Result<File> {

@@ -13,6 +13,9 @@ const PAUSE: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_secs(80);
 
 #[cfg(target_env = "gnu")]
+const M_ARENA_MAX: std::ffi::c_int = -8;
+
+#[cfg(target_env = "gnu")]
 unsafe extern "C" {
     /// Any thread may call it at any time; who allocates meanwhile waits, some milliseconds for a
     /// hundred megabytes.
@@ -26,10 +29,31 @@ unsafe extern "C" {
 pub fn fit_address_space() {
     #[cfg(target_env = "gnu")]
     if let Some(limit) = rustix::process::getrlimit(rustix::process::Resource::As).current {
-        const M_ARENA_MAX: std::ffi::c_int = -8;
         const BYTES_PER_HEAP: u64 = 512 << 20;
         mallopt(M_ARENA_MAX, (limit / BYTES_PER_HEAP).clamp(1, 64) as std::ffi::c_int);
     }
+}
+
+/// Each thread's heap keeps up to 64 MiB that were freed, which a low memory ceiling cannot spare.
+/// Below one, threads share few heaps and large blocks go back at once. To be called before the
+/// runtimes start.
+pub fn fit_ceiling(ceiling_bytes: u64) {
+    const LOW_BYTES: u64 = 1 << 30;
+    if ceiling_bytes <= LOW_BYTES {
+        #[cfg(target_env = "gnu")]
+        {
+            const M_TRIM_THRESHOLD: std::ffi::c_int = -1;
+            const M_MMAP_THRESHOLD: std::ffi::c_int = -3;
+            mallopt(M_ARENA_MAX, ceiling_bytes.div_ceil(256 << 20) as std::ffi::c_int);
+            mallopt(M_MMAP_THRESHOLD, (ceiling_bytes / 128) as std::ffi::c_int);
+            mallopt(M_TRIM_THRESHOLD, (ceiling_bytes / 64) as std::ffi::c_int);
+        }
+    }
+}
+
+/// Gives what was freed back to the system now.
+pub(super) fn trim() {
+    malloc_trim(0);
 }
 
 /// Other allocators give back by themselves.
@@ -55,7 +79,7 @@ pub async fn give_back(env: &Env) {
         let before = resident_kib(&env.files);
         let mut after = before;
         if before > SMALL_KIB {
-            let _ = env.tasks.spawn_blocking(|| malloc_trim(0)).await;
+            let _ = env.tasks.spawn_blocking(trim).await;
             after = resident_kib(&env.files);
         }
         pause = next_pause(pause, before, after);
@@ -67,11 +91,20 @@ fn next_pause(pause: Duration, before_kib: u64, after_kib: u64) -> Duration {
     if is_in_use { (2 * pause).min(PAUSE_MAX) } else { PAUSE }
 }
 
-/// 0 where the system does not say.
 fn resident_kib(files: &Files) -> u64 {
+    status_kib(files, "VmRSS:")
+}
+
+/// The memory that the kernel cannot take back, as it can the pages of files.
+pub(super) fn anonymous_bytes(files: &Files) -> u64 {
+    status_kib(files, "RssAnon:") << 10
+}
+
+/// 0 where the system does not say.
+fn status_kib(files: &Files, field: &str) -> u64 {
     let status = files.read("/proc/self/status".as_ref()).unwrap_or_default();
     let status = String::from_utf8_lossy(&status);
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    let line = status.lines().find_map(|line| line.strip_prefix(field));
     line.and_then(|line| line.trim().strip_suffix(" kB")?.parse().ok()).unwrap_or(0)
 }
 

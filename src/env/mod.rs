@@ -6,16 +6,19 @@
 #![expect(clippy::disallowed_methods, reason = "the doors are where the originals are used")]
 
 mod clock;
+pub mod container;
 pub mod descriptors;
 mod faults;
 mod file_cache;
 mod files;
 mod files_sim;
+mod headroom;
 pub mod heap;
 mod lock;
 mod net;
 mod net_sim;
 mod outlet;
+pub mod process;
 mod random;
 #[cfg(test)]
 pub(crate) mod seeds;
@@ -30,6 +33,7 @@ pub use faults::FaultOn;
 pub use file_cache::{DiskReaders, FileSlice};
 pub use files::{DirEntry, File, Files, OpenMode, Space};
 pub use files_sim::{SimCounts, SimFiles};
+pub use headroom::Headroom;
 pub use lock::FileLock;
 pub use net::{Bound, Listener, Net, Stream};
 pub use net_sim::SimNet;

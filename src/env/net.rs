@@ -166,6 +166,12 @@ impl Stream {
         (Self::Simulated(a), Self::Simulated(b))
     }
 
+    /// The address of this machine that the peer has reached; a simulated stream has none.
+    pub fn local_ip(&self) -> Option<std::net::IpAddr> {
+        let Self::Tcp(stream) = self else { return None };
+        Some(stream.local_addr().ok()?.ip().to_canonical())
+    }
+
     /// As `poll_write_vectored`, for bytes that more follow: they need not leave at once.
     ///
     /// # Errors

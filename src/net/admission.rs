@@ -27,14 +27,14 @@ pub struct Refused {
 /// # Errors
 /// [`Refused`]: the bytes are no request, of no served key or version, or would not decode within
 /// their budget. ApiVersions of any version passes (KIP-511).
-pub fn admit(mut frame: Bytes) -> Result<Admitted, Refused> {
+pub fn admit(mut frame: Bytes, decoded_bytes_max: usize) -> Result<Admitted, Refused> {
     let number = |at: usize| Some(i16::from_be_bytes([*frame.get(at)?, *frame.get(at + 1)?]));
     let (api_key, version) = (number(0), number(2));
     let refuse = |reason: String| Refused { api_key, version, reason };
     let header = RequestHeader::parse(&mut frame).map_err(|error| refuse(error.to_string()))?;
     let version_known = header.key.row().is_some_and(|row| row.serves(header.version));
     let decoded_bytes = if version_known {
-        let charge_max = guard::charge_max(frame.len());
+        let charge_max = guard::charge_max(frame.len()).min(decoded_bytes_max);
         guard::check(header.key, header.version, &frame, charge_max)
             .map_err(|error| refuse(error.to_string()))?
     } else {

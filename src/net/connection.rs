@@ -209,7 +209,8 @@ impl<S: Service> Connection<S> {
             started_bytes += frame.len();
             let paid = self.arriving.take().and_then(Arriving::paid);
             let charge = paid.unwrap_or_else(|| self.shared.frames.take(frame.len()));
-            let admitted = admit(frame).map_err(|refused| self.refuse(&refused))?;
+            let admitted = admit(frame, self.shared.limits.decoded_bytes_max)
+                .map_err(|refused| self.refuse(&refused))?;
             self.start(admitted, charge).await?;
         }
         Ok(true)

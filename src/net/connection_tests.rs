@@ -112,10 +112,14 @@ fn shared() -> Arc<Shared> {
     };
     Arc::new(Shared {
         env,
-        limits: Limits { frame_bytes_max: 100 << 20, idle: Duration::from_secs(600) },
-        frames: RequestMemory::new(-1),
-        decoded: RequestMemory::new(-1),
-        answers: RequestMemory::new(-1),
+        limits: Limits {
+            frame_bytes_max: 100 << 20,
+            decoded_bytes_max: usize::MAX,
+            idle: Duration::from_secs(600),
+        },
+        frames: RequestMemory::new(256 << 20),
+        decoded: RequestMemory::new(256 << 20),
+        answers: RequestMemory::new(256 << 20),
         metrics: Arc::new(Metrics::new()),
         warn_limits: WarnLimits::default(),
         stop: Stop::default(),
@@ -133,7 +137,11 @@ fn connect_to(shared: &Arc<Shared>) -> Client {
 /// - `streams`: the client's end, then the broker's.
 fn connect_by((ours, theirs): (Stream, Stream), shared: &Arc<Shared>) -> Client {
     let (events, held) = (Events::default(), Held::default());
-    let info = Arc::new(ListenerInfo { name: "PLAINTEXT".into(), is_controller: false });
+    let info = Arc::new(ListenerInfo {
+        name: "PLAINTEXT".into(),
+        is_controller: false,
+        host: Default::default(),
+    });
     let metadata = Bytes::from(vec![0; METADATA_BYTES]);
     let service = Arc::new(Fake { events: events.clone(), held: held.clone(), metadata });
     let peer = SocketAddr::from(([127, 0, 0, 1], 1));

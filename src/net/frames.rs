@@ -28,7 +28,9 @@ const SIZE_FIELD_BYTES: usize = 4;
 pub enum FrameError {
     #[error("frame size {0} is not positive")]
     NotPositive(i32),
-    #[error("frame size {size} is over socket.request.max.bytes ({max})")]
+    #[error(
+        "frame size {size} is over socket.request.max.bytes or an eighth of the memory ceiling ({max})"
+    )]
     TooLarge { size: i32, max: i32 },
 }
 

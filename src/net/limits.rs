@@ -14,8 +14,10 @@ use crate::env::Clock;
 /// Settings of one connection.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// `socket.request.max.bytes`.
+    /// `socket.request.max.bytes`, or less under a memory ceiling.
     pub frame_bytes_max: i32,
+    /// What one request may take once it is decoded.
+    pub decoded_bytes_max: usize,
     /// `connections.max.idle.ms`.
     pub idle: Duration,
 }
@@ -30,7 +32,7 @@ pub struct ConnectionLimit {
 /// All limits on connections. A change concerns new connections; those that are open stay.
 #[derive(Debug, Clone)]
 pub struct ConnectionLimits {
-    /// How many the process has file descriptors for.
+    /// How many the process has file descriptors and memory for.
     pub descriptors: usize,
     pub broker: ConnectionLimit,
     /// By name. A listener that is not here has the broker's limit as its own.

@@ -1,16 +1,18 @@
 //! The accept loop of one listener, and the count of its connections.
 
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
 
+use super::advertising::{AdvertisedHost, host_for};
 use super::connection::{Connection, Shared};
 use super::events::{AcceptFailed, ConnectionAccepted, ConnectionRefused};
 use super::limits::ConnectionQuotas;
 use super::{ListenerInfo, Service};
-use crate::env::{Env, Listener};
+use crate::env::{Env, Files, Listener, Stream};
 use crate::telemetry::Event as _;
 
 /// Pause after a failed accept (`EMFILE` passes when a connection ends).
@@ -108,14 +110,30 @@ pub async fn serve<S: Service>(
             continue;
         };
         ConnectionAccepted { listener: &info.name, peer }.tell(&shared.metrics);
-        let connection =
-            Connection::new(stream, peer, info.clone(), service.clone(), shared.clone());
+        let view = client_view(&info, &stream, peer.ip(), &shared.env.files);
+        let connection = Connection::new(stream, peer, view, service.clone(), shared.clone());
         let open = shared.stop.enter();
         spawn(&shared.env, info.is_controller, async move {
             connection.run().await;
             drop((slot, open));
         });
     }
+}
+
+/// The listener as one client sees it.
+fn client_view(
+    info: &Arc<ListenerInfo>,
+    stream: &Stream,
+    peer: IpAddr,
+    files: &Files,
+) -> Arc<ListenerInfo> {
+    if info.host == AdvertisedHost::PerClient
+        && let Some(local) = stream.local_ip()
+    {
+        let host = AdvertisedHost::Chosen(host_for(peer, local, files));
+        return Arc::new(ListenerInfo { host, ..ListenerInfo::clone(info) });
+    }
+    info.clone()
 }
 
 fn spawn(env: &Env, control: bool, work: impl Future<Output = ()> + Send + 'static) {

@@ -13,8 +13,6 @@ pub const SMALL_BYTES: usize = 64 << 10;
 /// Up to this, which holds what producers send unless told otherwise, nobody waits for anything
 /// larger: that may take its sender minutes.
 const USUAL_BYTES: usize = 2 << 20;
-/// Of an account without a limit of its own (`queued.max.request.bytes=-1`).
-const UNSET_BYTES_MAX: usize = 256 << 20;
 
 /// One account of a node. Cloning shares it.
 #[derive(Clone)]
@@ -39,14 +37,9 @@ struct Queue {
 }
 
 impl RequestMemory {
-    /// - `max_bytes` ≤ 0: the account has the size that we give it.
-    pub fn new(max_bytes: i64) -> Self {
-        let max_bytes = usize::try_from(max_bytes).ok().filter(|max| *max > 0);
-        let shared = Shared {
-            used_bytes: AtomicUsize::new(0),
-            max_bytes: max_bytes.unwrap_or(UNSET_BYTES_MAX),
-            queues: Default::default(),
-        };
+    pub fn new(max_bytes: usize) -> Self {
+        let shared =
+            Shared { used_bytes: AtomicUsize::new(0), max_bytes, queues: Default::default() };
         Self { shared: Arc::new(shared) }
     }
 
@@ -166,7 +159,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_full_account_makes_the_large_wait_and_never_the_small() {
-        let memory = RequestMemory::new(10 * MB as i64);
+        let memory = RequestMemory::new(10 * MB);
         let held = memory.take(15 * MB);
         assert!(memory.is_full() && !memory.is_short());
         let mut large = memory.clone().charged(SMALL_BYTES + 1);
@@ -181,7 +174,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_giant_gets_its_turn_before_those_that_came_later() {
-        let memory = RequestMemory::new(10 * MB as i64);
+        let memory = RequestMemory::new(10 * MB);
         let (first, second) = (memory.charge(4 * MB).await, memory.charge(4 * MB).await);
         let mut giant = memory.clone().charged(1000 * MB);
         assert!(!is_ready(giant.as_mut()));
@@ -197,7 +190,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_producers_usually_send_does_not_wait_for_giants() {
-        let memory = RequestMemory::new(100 * MB as i64);
+        let memory = RequestMemory::new(100 * MB);
         let held = memory.charge(100 * MB).await;
         let mut giant = memory.clone().charged(50 * MB);
         assert!(!is_ready(giant.as_mut()));
@@ -224,7 +217,7 @@ mod tests {
 
     #[tokio::test]
     async fn who_gives_up_waiting_leaves_the_turn_to_the_next() {
-        let memory = RequestMemory::new(MB as i64);
+        let memory = RequestMemory::new(MB);
         let held = memory.take(2 * MB);
         let (mut first, mut second) = (memory.clone().charged(MB), memory.clone().charged(MB));
         assert!(!is_ready(first.as_mut()) && !is_ready(second.as_mut()));

@@ -6,6 +6,7 @@
 //! may start while earlier Produces still await their acknowledgement.
 
 mod admission;
+mod advertising;
 mod connection;
 mod events;
 mod frames;
@@ -27,6 +28,7 @@ use crate::protocol::header::RequestHeader;
 use crate::protocol::wire::Piece;
 use crate::security::Session;
 
+pub use advertising::AdvertisedHost;
 pub use connection::Shared;
 pub use events::WarnLimits;
 pub use limits::{ConnectionLimit, ConnectionLimits, ConnectionQuotas, Limits};
@@ -40,6 +42,7 @@ pub struct ListenerInfo {
     pub name: Arc<str>,
     /// Whether it is one of `controller.listener.names`.
     pub is_controller: bool,
+    pub host: AdvertisedHost,
 }
 
 /// One admitted request.

@@ -216,7 +216,7 @@ mod tests {
     }
 
     fn cold(file: &Arc<File>, position: u64, size_bytes: usize) -> Piece {
-        let readers = Some(DiskReaders::new(Tasks::current()));
+        let readers = Some(DiskReaders::new(Tasks::current(), 16 << 20));
         let slice = FileSlice::new(file.clone(), position, size_bytes);
         Piece::File(FileSlice { is_cold: true, readers, ..slice })
     }

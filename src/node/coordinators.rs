@@ -13,7 +13,7 @@ use crate::controller::ProducerIds;
 use crate::coordinator::Journals;
 use crate::coordinator::group::{GroupCoordinator, OnGroupEffect};
 use crate::coordinator::txn::{FreshIds, TxnCoordinator};
-use crate::env::Env;
+use crate::env::{Env, Headroom};
 use crate::machine::Journal;
 use crate::metadata::{GROUP_TOPIC, TXN_TOPIC};
 use crate::protocol::batch::Compression;
@@ -51,11 +51,12 @@ impl Coordinators {
     pub fn new(
         env: &Env,
         config: &Arc<ArcSwap<BrokerConfig>>,
-        id: BrokerId,
+        headroom: &Headroom,
         metadata: &MetadataSide,
         (metrics, replicas): (&Arc<Metrics>, &Arc<Replicas>),
     ) -> Self {
         let now = config.load();
+        let id = BrokerId(now.node.node_id);
         let group = Arc::new(ArcSwap::from_pointee(now.group.clone()));
         let txn = Arc::new(ArcSwap::from_pointee(now.txn.clone()));
         // The configuration has refused every number that is no codec.
@@ -66,6 +67,7 @@ impl Coordinators {
             group.clone(),
             journals(replicas, GROUP_TOPIC, codec.unwrap_or_default()),
             told(metrics.clone()),
+            headroom.clone(),
         ));
         let markers = TxnMarkers {
             env: env.clone(),

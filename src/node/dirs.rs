@@ -6,7 +6,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::error::NodeError;
-use super::{descriptors, import, missing, quorum};
+use super::{MemoryBudget, descriptors, import, missing, quorum};
 use crate::common::BrokerId;
 use crate::config::BrokerConfig;
 use crate::controller::{AssignDirectories, FailDirectories, Handle};
@@ -287,6 +287,7 @@ pub fn replicas(
     metrics: &Arc<Metrics>,
     (dirs, dead_dirs): (Vec<LogDir>, Vec<String>),
     last_epoch: Option<i64>,
+    budget: MemoryBudget,
 ) -> Result<Arc<Replicas>, NodeError> {
     let (parent, tasks) = (metadata_parent(config), env.tasks.clone());
     let settings = ReplicasConfig {
@@ -298,6 +299,7 @@ pub fn replicas(
             1
         },
         fetch_bytes_max: config.network.fetch_max_bytes,
+        copied_bytes_max: budget.copies_bytes(),
         session_slots: super::session_slots(config),
         directories: super::settings::directories(config),
         dead_dirs,

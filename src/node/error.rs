@@ -48,8 +48,8 @@ pub enum NodeError {
     Register(Refusal),
     #[error("the controller does not answer: {0}")]
     Controller(#[from] AskError),
-    #[error("cannot create topic `{name}`: {refusal}")]
-    Topic { name: String, refusal: Refusal },
+    #[error("cannot create topic `{name}`: {reason}")]
+    Topic { name: String, reason: String },
 }
 
 impl NodeError {

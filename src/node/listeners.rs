@@ -8,7 +8,7 @@ use super::error::NodeError;
 use crate::config::{BrokerConfig, EndPoint};
 use crate::env::{Bound, Env};
 use crate::metadata::Endpoint;
-use crate::net::ListenerInfo;
+use crate::net::{AdvertisedHost, ListenerInfo};
 
 /// A port that is taken but not open.
 pub struct Taken {
@@ -35,7 +35,12 @@ pub fn take_one(endpoint: &EndPoint, config: &BrokerConfig, env: &Env) -> Result
         false => bind(&endpoint.host, port, env)?,
     };
     let is_controller = listeners.controller.contains(endpoint);
-    let info = ListenerInfo { name: endpoint.name.as_str().into(), is_controller };
+    let host =
+        match config.ottla.advertise_per_client && listeners.advertises_no_host(&endpoint.name) {
+            true => AdvertisedHost::PerClient,
+            false => AdvertisedHost::Registered,
+        };
+    let info = ListenerInfo { name: endpoint.name.as_str().into(), is_controller, host };
     Ok(Taken { info: Arc::new(info), bound, address, endpoint: endpoint.clone() })
 }
 

@@ -11,6 +11,7 @@ mod http_port;
 mod import;
 mod life;
 mod listeners;
+mod memory;
 mod missing;
 mod ports;
 mod quorum;
@@ -22,7 +23,9 @@ mod settings_tests;
 mod sim;
 #[cfg(test)]
 mod testing;
+mod topics;
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -32,14 +35,12 @@ use arc_swap::ArcSwap;
 use tokio::sync::Notify;
 
 use crate::broker::{Broker, Dispatch, RequestCounters};
-use crate::cli::{Run, TopicSpec};
+use crate::cli::Run;
 use crate::common::BrokerId;
 use crate::config::BrokerConfig;
-use crate::controller::{CreateTopics, NewTopic, PlacementFault, Refusal, check_topic_name};
 use crate::env::Env;
 use crate::http;
-use crate::metadata::{Delta, Image};
-use crate::net::RequestMemory;
+use crate::metadata::Delta;
 use crate::replica::{Cleaner, Intervals, Replicas};
 use crate::security::Authorizer;
 use crate::storage::LogDir;
@@ -52,6 +53,7 @@ use reconfigure::{Part, Reconfiguration};
 
 pub use error::NodeError;
 pub use life::{End, Life};
+pub use memory::MemoryBudget;
 
 /// How long the HTTP server may finish answers at the end.
 const HTTP_GRACE: Duration = Duration::from_millis(10);
@@ -64,6 +66,7 @@ pub struct Node {
     ports: Arc<Ports>,
     http: Option<http::Server>,
     draining: Arc<AtomicBool>,
+    address: SocketAddr,
     ready_line: String,
     /// To be removed at the end (`--ephemeral`).
     ephemeral: Option<PathBuf>,
@@ -77,9 +80,14 @@ impl Node {
     pub async fn start(run: Run, env: Env) -> Result<Self, NodeError> {
         let Run { config, topics, is_ephemeral, .. } = run;
         let metrics = Arc::new(Metrics::new());
+        let budget = MemoryBudget::of(&config, &env.files);
+        budget.log(&config);
+        let frames = budget.frames(&config);
+        let headroom = budget.headroom(&env, &frames);
         let taken = listeners::take(&config, &env)?;
+        let address = taken[0].address;
         let http_port = HttpPort::take(&config, &env)?;
-        let opened = dirs::open(&config, &env, |image| check_topics(&config, &topics, image))?;
+        let opened = dirs::open(&config, &env, |image| topics::check(&config, &topics, image))?;
         let dirs::OpenedDirs { dirs, dead, metadata, imported } = opened;
         let cluster_id: Arc<str> = dirs[0].cluster_id().into();
         let told = listeners::advertised(&config, &taken, &env);
@@ -94,19 +102,18 @@ impl Node {
         let config = Arc::new(settings::with_dynamic(&config, &image));
         let live = Arc::new(ArcSwap::new(config.clone()));
         let dirs = (dirs, dead);
-        let replicas = dirs::replicas((&config, &image), &env, &metrics, dirs, last_epoch)?;
+        let replicas = dirs::replicas((&config, &image), &env, &metrics, dirs, last_epoch, budget)?;
         drop(image);
-        let coordinators = Coordinators::new(&env, &live, id, &metadata, (&metrics, &replicas));
-        let cleaner = Cleaner::start(replicas.clone(), config.cleaner.clone());
-        let port_changes = subscribe(&live, &metadata, (&replicas, cleaner), &coordinators);
+        let coordinators =
+            Coordinators::new(&env, &live, &headroom, &metadata, (&metrics, &replicas));
+        let cleaner = Cleaner::start(replicas.clone(), budget.cleaner(&config));
+        let port_changes = subscribe(&live, &metadata, (&replicas, cleaner), &coordinators, budget);
         if !metadata.is_fresh {
             registration.previous_broker_epoch =
                 last_epoch.filter(|_| replicas.was_clean()).unwrap_or(-1);
             let registered = metadata.handle.ask(registration).await?;
             registered.map_err(NodeError::Register)?;
         }
-        create_topics(&metadata, &topics).await?;
-        replicas.flush_what_a_crash_left().await;
         let broker = Arc::new(Broker {
             id,
             cluster_id,
@@ -114,7 +121,7 @@ impl Node {
             metrics: metrics.clone(),
             config: live,
             publisher: metadata.publisher.clone(),
-            replicas: replicas.clone(),
+            replicas,
             groups: coordinators.groups,
             txns: coordinators.txns,
             markers: coordinators.markers,
@@ -124,25 +131,29 @@ impl Node {
             controller_endpoints: told.of_controllers,
             authorizer: Authorizer::default(),
             requests: RequestCounters::default(),
+            headroom,
         });
-        env.tasks.spawn_data(replicas.clone().keep_house(intervals(&config)));
-        env.tasks.spawn_data(dirs::keep(replicas, &metadata.handle, id));
+        topics::create(&broker, topics).await?;
         let draining = Arc::new(AtomicBool::new(false));
-        let frames = RequestMemory::new(config.network.queued_max_request_bytes);
         gauges::register(&broker, frames.clone(), draining.clone());
-        cordon::start(&broker).await;
-        let ports = Ports::open(taken, &broker, frames)?;
+        start_housekeeping(&broker).await;
+        let ports = Ports::open(taken, &broker, budget, frames)?;
         let http = http_port.map(|port| port.open((&config, &env), &metrics, &draining));
         let (http, http_address) = http.transpose()?.unzip();
         ports.open_dynamic(port_changes);
         let ready_line = ready_line(&broker, &told.to_clients, http_address, &config);
         let ephemeral = is_ephemeral.then(|| PathBuf::from(&config.log.directories()[0]));
-        Ok(Self { env, broker, metadata, ports, http, draining, ready_line, ephemeral })
+        Ok(Self { env, broker, metadata, ports, http, draining, address, ready_line, ephemeral })
     }
 
     /// `ottla ready {…}`: the one line on stdout, for whoever started the node.
     pub fn ready_line(&self) -> &str {
         &self.ready_line
+    }
+
+    /// Where the first client listener is bound.
+    pub fn address(&self) -> SocketAddr {
+        self.address
     }
 
     /// What serves the listeners, for a caller in this process.
@@ -194,6 +205,14 @@ impl Node {
     }
 }
 
+async fn start_housekeeping(broker: &Arc<Broker>) {
+    let Broker { env, replicas, .. } = &**broker;
+    replicas.flush_what_a_crash_left().await;
+    env.tasks.spawn_data(replicas.clone().keep_house(intervals(&broker.config.load())));
+    env.tasks.spawn_data(dirs::keep(replicas.clone(), &broker.controller, broker.id));
+    cordon::start(broker).await;
+}
+
 /// Who lives by the metadata, in the fixed order: configs, replicas, coordinators. The ports open
 /// later: the result tells them of changes.
 fn subscribe(
@@ -201,11 +220,12 @@ fn subscribe(
     metadata: &quorum::MetadataSide,
     (replicas, cleaner): (&Arc<Replicas>, Arc<Cleaner>),
     coordinators: &Coordinators,
+    budget: MemoryBudget,
 ) -> Arc<Notify> {
     let mut reconfiguration = Reconfiguration::new(live.clone());
     coordinators.cells.subscribe(&mut reconfiguration);
     reconfiguration.subscribe(Part::Cleaner, move |changed| {
-        cleaner.configure(changed.config.cleaner.clone());
+        cleaner.configure(budget.cleaner(changed.config));
     });
     let configured = replicas.clone();
     reconfiguration.subscribe(Part::TopicDefaults, move |changed| {
@@ -224,54 +244,6 @@ fn subscribe(
     metadata.publisher.subscribe((*coordinators.groups).clone());
     metadata.publisher.subscribe((*coordinators.txns).clone());
     port_changes
-}
-
-/// Refuses the topics that could not be created, while nothing has changed yet.
-/// - `image`: of the topics that are there.
-fn check_topics(
-    config: &BrokerConfig,
-    topics: &[TopicSpec],
-    image: &Image,
-) -> Result<(), NodeError> {
-    let default = config.topics.default_replication_factor;
-    for topic in topics.iter().filter(|topic| image.topic(&topic.name).is_none()) {
-        let asked = topic.replicas.map_or(default, i32::from);
-        let placed = match asked {
-            1 => Ok(()),
-            2.. => Err(PlacementFault::TooFewBrokers { asked, brokers: 1 }),
-            _ => Err(PlacementFault::NotPositive),
-        };
-        let named = check_topic_name(&topic.name).map_err(Refusal::from);
-        named.and(placed.map_err(Refusal::from)).map_err(|refusal| {
-            let name = topic.name.clone();
-            NodeError::Topic { name, refusal }
-        })?;
-    }
-    Ok(())
-}
-
-async fn create_topics(
-    metadata: &quorum::MetadataSide,
-    topics: &[TopicSpec],
-) -> Result<(), NodeError> {
-    if topics.is_empty() {
-        return Ok(());
-    }
-    let topics = topics.iter().map(|topic| NewTopic {
-        partitions: topic.partitions.unwrap_or(-1),
-        replication_factor: topic.replicas.unwrap_or(-1),
-        ..NewTopic::named(topic.name.as_str())
-    });
-    let ask = CreateTopics { topics: topics.collect(), validate_only: false };
-    for result in metadata.handle.ask(ask).await? {
-        match result.outcome {
-            Ok(_) | Err(Refusal::TopicExists(_)) => {}
-            Err(refusal) => {
-                return Err(NodeError::Topic { name: result.name.to_string(), refusal });
-            }
-        }
-    }
-    Ok(())
 }
 
 /// Kafka's cache has eight parts, which share the slots: what is over a multiple is not used.
@@ -303,7 +275,7 @@ fn intervals(config: &BrokerConfig) -> Intervals {
 fn ready_line(
     broker: &Broker,
     endpoints: &[crate::metadata::Endpoint],
-    http: Option<std::net::SocketAddr>,
+    http: Option<SocketAddr>,
     config: &BrokerConfig,
 ) -> String {
     let bootstrap = endpoints.first().map(|one| format!("{}:{}", one.host, one.port));

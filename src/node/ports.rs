@@ -7,21 +7,17 @@ use tokio::task::JoinHandle;
 
 use super::error::NodeError;
 use super::listeners::{self, Taken};
-use super::{descriptors, settings};
+use super::{MemoryBudget, descriptors, settings};
 use crate::broker::{Broker, Dispatch};
 use crate::config::{BrokerConfig, EndPoint};
 use crate::net::{self, ConnectionQuotas, RequestMemory, Stop, WarnLimits};
-
-/// What decoded requests of all connections may take together.
-const DECODED_BYTES_MAX: i64 = 128 << 20;
-/// Answers that their peers have not taken yet, of all connections.
-const ANSWERS_BYTES_MAX: i64 = 64 << 20;
 
 /// The listeners that are open, and what their connections share.
 pub struct Ports {
     broker: Arc<Broker>,
     dispatch: Arc<Dispatch>,
     quotas: Arc<ConnectionQuotas>,
+    budget: MemoryBudget,
     frames: RequestMemory,
     decoded: RequestMemory,
     answers: RequestMemory,
@@ -44,16 +40,18 @@ impl Ports {
     pub fn open(
         taken: Vec<Taken>,
         broker: &Arc<Broker>,
+        budget: MemoryBudget,
         frames: RequestMemory,
     ) -> Result<Arc<Self>, NodeError> {
         let config = broker.config.load_full();
         let ports = Arc::new(Self {
             broker: broker.clone(),
             dispatch: Arc::new(Dispatch::new(broker.clone())),
-            quotas: ConnectionQuotas::new(settings::connections(&config, &broker.env.net)),
+            quotas: ConnectionQuotas::new(settings::connections(&config, &broker.env.net, budget)),
+            budget,
             frames,
-            decoded: RequestMemory::new(DECODED_BYTES_MAX),
-            answers: RequestMemory::new(ANSWERS_BYTES_MAX),
+            decoded: budget.decoded(),
+            answers: budget.answers(),
             stop: Stop::default(),
             open: Mutex::new(Some(Vec::new())),
         });
@@ -97,7 +95,11 @@ impl Ports {
             }
             // Both look up host names, which may take seconds.
             let reconfigured = self.broker.env.tasks.spawn_blocking(move || {
-                ports.quotas.configure(settings::connections(&config, &ports.broker.env.net));
+                ports.quotas.configure(settings::connections(
+                    &config,
+                    &ports.broker.env.net,
+                    ports.budget,
+                ));
                 ports.open_added(&config);
             });
             if let Err(error) = reconfigured.await {
@@ -164,7 +166,7 @@ impl Ports {
         let stop = self.stop.for_listener();
         let shared = Arc::new(net::Shared {
             env: self.broker.env.clone(),
-            limits: settings::connection(config),
+            limits: settings::connection(config, self.budget),
             frames: self.frames.clone(),
             decoded: self.decoded.clone(),
             answers: self.answers.clone(),

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::descriptors;
+use super::{MemoryBudget, descriptors};
 use crate::common::{BrokerId, Quota};
 use crate::config::{BrokerConfig, Values};
 use crate::env::Net;
@@ -15,9 +15,10 @@ use crate::replica::DirectorySettings;
 /// Longer than any connection lives.
 const NEVER: Duration = Duration::from_secs(i32::MAX as u64);
 
-pub fn connection(config: &BrokerConfig) -> Limits {
+pub fn connection(config: &BrokerConfig, budget: MemoryBudget) -> Limits {
     Limits {
-        frame_bytes_max: config.network.socket_request_max_bytes,
+        frame_bytes_max: budget.frame_bytes(config),
+        decoded_bytes_max: budget.decoded_request_bytes(),
         idle: match u64::try_from(config.network.connections_max_idle_ms) {
             Ok(idle_ms) => Duration::from_millis(idle_ms),
             Err(_) => NEVER,
@@ -25,7 +26,7 @@ pub fn connection(config: &BrokerConfig) -> Limits {
     }
 }
 
-pub fn connections(config: &BrokerConfig, net: &Net) -> ConnectionLimits {
+pub fn connections(config: &BrokerConfig, net: &Net, budget: MemoryBudget) -> ConnectionLimits {
     let network = &config.network;
     let overrides = network.connection_overrides().unwrap_or_default();
     let resolved = overrides.into_iter().flat_map(|(host, max)| {
@@ -46,7 +47,8 @@ pub fn connections(config: &BrokerConfig, net: &Net) -> ConnectionLimits {
         descriptors: descriptors::connections_max(
             config.log.directories().len(),
             listeners.client.len() + listeners.controller.len(),
-        ),
+        )
+        .min(budget.connections()),
         broker: limit(
             [network.max_connections, network.max_connection_creation_rate].map(i64::from),
         ),

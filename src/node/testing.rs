@@ -88,7 +88,7 @@ fn run(settings: Settings<'_>, topic: &str) -> Run {
     let (config, notices) =
         config::load(&Sources { arguments, ..Sources::default() }).expect("a configuration");
     let topics = vec![topic.parse().expect("a topic")];
-    Run { config, notices, topics, is_ephemeral: false }
+    Run { config, notices, topics, is_ephemeral: false, is_image: false }
 }
 
 pub async fn write(node: &Node, partition: i32, count: usize) {

@@ -45,6 +45,8 @@ pub struct ReplicasConfig {
     pub fetch_bytes_max: i32,
     /// `max.incremental.fetch.session.cache.slots`
     pub session_slots: usize,
+    /// What records that were copied for unsent answers may take together.
+    pub copied_bytes_max: usize,
     /// Those of the start; see [`Replicas::configure_directories`].
     pub directories: DirectorySettings,
     /// Log directories that could not be opened, as absolute paths.
@@ -183,7 +185,7 @@ impl Replicas {
                 metrics.fetch_sessions_evicted.clone(),
             ),
             heavy_checks: Semaphore::new(HEAVY_CHECKS_MAX),
-            disk_readers: DiskReaders::new(env.tasks.clone()),
+            disk_readers: DiskReaders::new(env.tasks.clone(), config.copied_bytes_max),
             topics: ArcSwap::from_pointee(Topics::new(&env)),
             dirs,
             directory_settings: ArcSwap::from_pointee(config.directories.clone()),

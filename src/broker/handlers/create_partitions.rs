@@ -4,6 +4,7 @@ use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::mentions::has_single;
+use crate::broker::memory::MemoryShortage;
 use crate::broker::shape::{shared, text};
 use crate::common::BrokerId;
 use crate::controller::{CreatePartitions, MorePartitions, Refusal, TopicResult};
@@ -31,6 +32,15 @@ impl Handler for Api {
             topics: request.topics.iter().map(read).collect(),
             validate_only: request.validate_only,
         };
+        if let Err(shortage) = broker.reserve_partitions(&ask.topics) {
+            let results = request.topics.iter().map(|topic| {
+                CreatePartitionsTopicResult::default()
+                    .with_name(topic.name.clone())
+                    .with_error_code(MemoryShortage::CODE as i16)
+                    .with_error_message(Some(text(&shortage.to_string())))
+            });
+            return CreatePartitionsResponse::default().with_results(results.collect());
+        }
         let has_work = has_single(ask.topics.iter().map(|topic| &topic.name));
         let timeout_ms = broker.topics_timeout_ms(request.timeout_ms, has_work);
         let results = match broker.ask_controller(ask, timeout_ms).await {

@@ -5,6 +5,7 @@ use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::mentions::has_single;
+use crate::broker::memory::MemoryShortage;
 use crate::broker::shape::{shared, text};
 use crate::common;
 use crate::config::ConfigRow;
@@ -34,6 +35,12 @@ impl Handler for Api {
             topics: request.topics.iter().map(read).collect(),
             validate_only: request.validate_only,
         };
+        if let Err(shortage) = broker.reserve_topics(&ask.topics) {
+            let topics = request.topics.iter().map(|topic| {
+                refuse(topic.name.clone(), MemoryShortage::CODE, Some(shortage.to_string()))
+            });
+            return CreateTopicsResponse::default().with_topics(topics.collect());
+        }
         let names = ask.topics.iter().map(|topic| &*topic.name);
         let has_work = has_single(names.filter(|name| *name != METADATA_TOPIC));
         let timeout_ms = broker.topics_timeout_ms(request.timeout_ms, has_work);

@@ -46,16 +46,17 @@ impl Handler for Api {
             .with_endpoint_type(own)
             .with_cluster_id(text(&broker.cluster_id))
             .with_cluster_authorized_operations(operations(asked, CLUSTER_OPERATIONS));
-        let listener = &call.listener.name;
+        let listener = &call.listener;
         if own == CONTROLLERS {
-            let node = shape(broker.id, &broker.controller_endpoints, listener);
+            let endpoint = broker.endpoint_for(listener, broker.id, &broker.controller_endpoints);
+            let node = endpoint.map(|endpoint| shape(broker.id, &endpoint));
             return response
                 .with_controller_id(BrokerId(broker.id.0))
                 .with_brokers(node.into_iter().collect());
         }
         let shown = image.brokers().filter(|node| request.include_fenced_brokers || !node.is_fenced);
         let brokers = shown.filter_map(|node| {
-            let shaped = shape(node.id, &node.endpoints, listener)?;
+            let shaped = shape(node.id, &broker.endpoint_for(listener, node.id, &node.endpoints)?);
             Some(shaped.with_rack(text_option(node.rack.as_ref())).with_is_fenced(node.is_fenced))
         });
         response
@@ -84,17 +85,11 @@ fn mismatch(own: i8, asked: i8, version: i16) -> Option<(ErrorCode, String)> {
     Some((if version == 0 { ErrorCode::InvalidRequest } else { code }, message))
 }
 
-fn shape(
-    id: common::BrokerId,
-    endpoints: &[Endpoint],
-    listener: &str,
-) -> Option<DescribeClusterBroker> {
-    let endpoint = endpoints.iter().find(|endpoint| *endpoint.name == *listener)?;
-    let node = DescribeClusterBroker::default()
+fn shape(id: common::BrokerId, endpoint: &Endpoint) -> DescribeClusterBroker {
+    DescribeClusterBroker::default()
         .with_broker_id(BrokerId(id.0))
         .with_host(text(&endpoint.host))
-        .with_port(i32::from(endpoint.port));
-    Some(node)
+        .with_port(i32::from(endpoint.port))
 }
 
 fn refuse(code: ErrorCode, message: &str) -> DescribeClusterResponse {

@@ -148,7 +148,7 @@ fn shape(
     records: Vec<Stored>,
     session_id: i32,
 ) -> FetchResponse {
-    let mut leaders = Leaders::new(broker, &call.listener.name);
+    let mut leaders = Leaders::new(broker, &call.listener);
     let mut responses: Vec<FetchableTopicResponse> = Vec::new();
     let mut last: Option<TopicRef> = None;
     for (part, records) in answer.parts.into_iter().zip(records) {

@@ -81,9 +81,8 @@ async fn find(
     let topic = image.topic(name);
     let leader = topic.and_then(|topic| topic.partition(partition)).and_then(|p| p.leader);
     let node = leader.and_then(|leader| image.broker(leader)).filter(|node| !node.is_fenced);
-    let endpoint = node.and_then(|node| {
-        node.endpoints.iter().find(|endpoint| *endpoint.name == *call.listener.name)
-    });
+    let endpoint =
+        node.and_then(|node| broker.endpoint_for(&call.listener, node.id, &node.endpoints));
     match (leader, endpoint) {
         (Some(id), Some(endpoint)) => {
             Ok(Place { id, host: text(&endpoint.host), port: i32::from(endpoint.port) })

@@ -29,6 +29,7 @@ impl Handler for Api {
         let sent = Owner::new(*request.producer_id, request.producer_epoch);
         let outcome = match (&request.transactional_id, sent.id.0 == -1, sent.epoch.0 == -1) {
             (_, true, false) | (_, false, true) => Err(ErrorCode::InvalidRequest),
+            _ if lacks_memory(broker, request).await => Err(ErrorCode::CoordinatorLoadInProgress),
             (None, ..) => {
                 let fresh = broker.producer_ids.next().await;
                 let fresh = fresh.map(|id| Owner::new(id.0, 0));
@@ -53,5 +54,16 @@ impl Handler for Api {
             Err(code) => (response.with_error_code(code as i16), Owner::new(-1, -1)),
         };
         response.with_producer_id(ProducerId(id.0)).with_producer_epoch(epoch.0)
+    }
+}
+
+/// Whether the producer has to wait until the memory ceiling has room for its state. Nearly every
+/// client needs a plain producer id, so those are refused last.
+async fn lacks_memory(broker: &Broker, request: &InitProducerIdRequest) -> bool {
+    match &request.transactional_id {
+        None => broker.headroom.is_critical(),
+        Some(id) => {
+            broker.headroom.is_exhausted() && broker.txns.describe(&shared(id)).await.is_err()
+        }
     }
 }

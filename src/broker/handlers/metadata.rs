@@ -197,7 +197,7 @@ fn answer(
     topics: Vec<MetadataResponseTopic>,
 ) -> MetadataResponse {
     let brokers = image.alive_brokers().filter_map(|node| {
-        let endpoint = endpoint(node, &call.listener.name)?;
+        let endpoint = broker.endpoint_for(&call.listener, node.id, &node.endpoints)?;
         let shaped = MetadataResponseBroker::default()
             .with_node_id(BrokerId(node.id.0))
             .with_host(text(&endpoint.host))

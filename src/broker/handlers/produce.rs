@@ -197,7 +197,7 @@ fn reply(
         failure = Some(error.to_string());
     }
     let version = call.header.version;
-    let mut leaders = Leaders::new(broker, &call.listener.name);
+    let mut leaders = Leaders::new(broker, &call.listener);
     let mut answers = answered(admitted, outcomes);
     let responses = call.request.topic_data.iter().map(|topic| TopicProduceResponse {
         name: topic.name.clone(),

@@ -128,6 +128,15 @@ impl BrokerConfig {
         Self::from_layers(Layers { statics: Arc::new(statics), ..Layers::default() })
     }
 
+    /// The static settings as a file of properties. Defaults of Ottla's own keys are left out, because
+    /// a port that is written down counts as one that was asked for.
+    pub fn static_properties(&self) -> String {
+        let statics = &self.layers.statics;
+        let is_shown = |name: &str| statics.is_written(name) || !name.starts_with("ottla.");
+        let shown = statics.iter().filter(|(name, _, _)| is_shown(name));
+        shown.map(|(name, value, _)| super::properties::line(name, value)).collect()
+    }
+
     fn from_layers(layers: Layers) -> Result<Self, ConfigError> {
         let node = NodeKeys::read(&layers)?;
         let log = LogKeys::read(&layers)?;

@@ -21,6 +21,14 @@ config_keys! {
     /// set: 32 MB, of a small disk a tenth.
     disk_reserve_bytes: Option<i64> = null, AtLeast(0);
         key "ottla.disk.reserve.bytes", dynamic ReadOnly;
+    /// The memory that the broker stays within, in bytes. A lower limit of its container counts
+    /// instead; -1: no ceiling, whatever the container's limit.
+    memory_max_bytes: Option<i64> = null, AtLeast(-1);
+        key "ottla.memory.max.bytes", dynamic ReadOnly;
+    /// Whether a listener without an advertised host tells each client an address that this client
+    /// can reach, instead of the machine's name.
+    advertise_per_client: bool = "false", Any;
+        key "ottla.advertise.per.client", dynamic ReadOnly;
     /// What is logged: a level, or targets with levels, such as `warn,ottla::broker=debug`.
     log_filter: String = "info", NotEmpty;
         key "ottla.log.filter", dynamic ReadOnly;

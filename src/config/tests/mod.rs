@@ -1,6 +1,7 @@
 //! The tables and the answers made of them, compared with what Apache Kafka 4.4 has and says
 //! (`fixtures/`, recorded from it).
 
+mod image;
 mod sources;
 mod start;
 mod values;

@@ -22,7 +22,7 @@ use crate::config::{LeftOut, left_out_of_group};
 use crate::coordinator::hash::partition_for;
 use crate::coordinator::mismatched;
 use crate::coordinator::shards::{ByPartition, Journals, Shards};
-use crate::env::Env;
+use crate::env::{Env, Headroom};
 use crate::machine::{AskError, Journal, NotReady, Runtime};
 use crate::metadata::{ConfigKind, Delta, GROUP_TOPIC, Image, Subscriber};
 
@@ -41,6 +41,7 @@ pub(super) struct Shared {
     world: Arc<ArcSwap<GroupWorld>>,
     on_effect: OnGroupEffect,
     shards: Shards<Groups>,
+    headroom: Headroom,
 }
 
 impl GroupCoordinator {
@@ -51,10 +52,11 @@ impl GroupCoordinator {
         config: Arc<ArcSwap<GroupConfig>>,
         journals: Journals,
         on_effect: OnGroupEffect,
+        headroom: Headroom,
     ) -> Self {
         let world = Arc::new(ArcSwap::from_pointee(GroupWorld::new(config.clone())));
         let shards = Shards::new(GROUP_TOPIC, broker_id, journals);
-        let shared = Shared { env, config, world, on_effect, shards };
+        let shared = Shared { env, config, world, on_effect, shards, headroom };
         Self { shared: Arc::new(shared) }
     }
 
@@ -106,11 +108,22 @@ impl GroupCoordinator {
         }
     }
 
+    /// Refuses a group that does not exist yet while the memory ceiling has no room for it.
+    pub(super) fn check_memory(&self, group_id: &str) -> Result<(), GroupError> {
+        if self.shared.headroom.is_exhausted()
+            && let Ok(false) = self.shard(group_id)?.peek(|groups, _| groups.has_group(group_id))
+        {
+            return Err(NotNow::NotAvailable.into());
+        }
+        Ok(())
+    }
+
     /// JoinGroup: waits until the group has a new generation, or for the refusal.
     pub async fn join_group(&self, ask: JoinGroup) -> Result<Joined, JoinRefused> {
         let (group_id, member_id) = (ask.group_id.clone(), ask.member_id.clone());
         let refused = |error| JoinRefused { member_id: member_id.clone(), error };
         self.check_join(&ask).map_err(|fault| refused(fault.into()))?;
+        self.check_memory(&group_id).map_err(refused)?;
         match self.ask(&group_id, GroupRequest::Join(ask)).await {
             Ok(GroupAnswer::Join(outcome)) => outcome,
             Ok(other) => mismatched(&other),
@@ -159,6 +172,7 @@ impl GroupCoordinator {
         ask: ConsumerHeartbeat,
     ) -> Result<HeartbeatAnswer, GroupError> {
         consumer::check(&ask, &self.shared.config.load())?;
+        self.check_memory(&ask.group_id)?;
         match self.ask(&ask.group_id.clone(), GroupRequest::ConsumerHeartbeat(ask)).await? {
             GroupAnswer::ConsumerHeartbeat(outcome) => outcome,
             other => mismatched(&other),

@@ -75,6 +75,7 @@ impl GroupCoordinator {
     }
 
     async fn commit_known(&self, ask: OffsetCommit) -> Result<Vec<TopicOutcome>, GroupError> {
+        self.check_memory(&ask.group_id)?;
         match self.ask(&ask.group_id.clone(), GroupRequest::Commit(ask)).await? {
             GroupAnswer::Commit(outcome) => outcome,
             other => mismatched(&other),

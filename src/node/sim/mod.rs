@@ -342,5 +342,5 @@ fn settings(flushes_by_default: bool) -> Run {
     let arguments = keys.into_iter().map(argument).collect();
     let (config, notices) =
         config::load(&Sources { arguments, ..Sources::default() }).expect("a configuration");
-    Run { config, notices, topics: Vec::new(), is_ephemeral: false }
+    Run { config, notices, topics: Vec::new(), is_ephemeral: false, is_image: false }
 }

@@ -111,5 +111,12 @@ fn coordinator(env: &Env, config: &GroupConfig, journals: &Made) -> GroupCoordin
         Some(journal as Arc<dyn Journal>)
     };
     let config = Arc::new(ArcSwap::from_pointee(config.clone()));
-    GroupCoordinator::new(env.clone(), HERE, config, Box::new(make), Arc::new(|_| {}))
+    GroupCoordinator::new(
+        env.clone(),
+        HERE,
+        config,
+        Box::new(make),
+        Arc::new(|_| {}),
+        Default::default(),
+    )
 }

@@ -1,0 +1,81 @@
+//! What the program does differently inside its container image, apart from settings.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+
+use super::failure::Failure;
+use crate::config::BrokerConfig;
+use crate::env::{Files, process};
+
+/// Where the images of Apache and Bitnami take a mounted file of settings. The last is the image's.
+const SETTINGS_FILES: &[&str] = &[
+    "/mnt/shared/config/server.properties",
+    "/bitnami/kafka/config/server.properties",
+    "/bitnami/kafka/config/kraft/server.properties",
+    "/opt/bitnami/kafka/config/server.properties",
+    "/opt/bitnami/kafka/conf/server.properties",
+    "/opt/kafka/config/server.properties",
+];
+
+/// The health check sees neither the broker's arguments nor the variables of its start script, so
+/// the broker leaves its address here. The second place is writable on a read-only root.
+const ADDRESS_FILES: [&str; 2] = ["/tmp/.ottla-address", "/dev/shm/.ottla-address"];
+
+pub(super) fn settings_file(files: &Files) -> Option<String> {
+    SETTINGS_FILES.iter().find(|path| files.exists(path.as_ref())).map(|path| (*path).to_owned())
+}
+
+/// Tells the health check where a client listener is bound.
+pub fn publish_address(files: &Files, mut address: SocketAddr) {
+    if address.ip().is_unspecified() {
+        address.set_ip(Ipv4Addr::LOCALHOST.into());
+    }
+    let text = address.to_string();
+    if !ADDRESS_FILES.iter().any(|path| files.write(path.as_ref(), text.as_bytes()).is_ok()) {
+        tracing::warn!("/tmp and /dev/shm are not writable: the health check asks localhost:9092");
+    }
+}
+
+pub(super) fn published_address(files: &Files) -> Option<String> {
+    let read = |path: &&str| String::from_utf8(files.read(path.as_ref()).ok()?).ok();
+    ADDRESS_FILES.iter().filter_map(read).find(|text| text.parse::<SocketAddr>().is_ok())
+}
+
+/// The lines of Kafka's log that Testcontainers' modules and Quarkus wait for on standard output.
+pub fn ready_lines(node_id: i32) -> String {
+    format!(
+        "[BrokerLifecycleManager id={node_id}] The broker has been unfenced. Transitioning from \
+         RECOVERY to RUNNING.\n\
+         [KafkaRaftServer nodeId={node_id}] Kafka Server started (kafka.server.KafkaRaftServer)\n\
+         [KafkaServer id={node_id}] started (kafka.server.KafkaServer)\n\
+         Kafka broker started\n"
+    )
+}
+
+/// Refuses a volume that belongs to another user, before anything in it is touched.
+pub(super) fn check_volumes(config: &BrokerConfig, files: &Files) -> Result<(), Failure> {
+    for dir in config.log.directories().iter().chain(&config.node.metadata_log_dir) {
+        let identity = Path::new(dir).join("meta.properties");
+        // The directory may be open to all while its files are another user's.
+        let nearest = Path::new(dir).ancestors().find(|path| files.exists(path));
+        let Some(volume) = nearest else { continue };
+        let Some(owner) = [&*identity, volume].into_iter().find_map(process::obstructing_owner)
+        else {
+            continue;
+        };
+        let ((user, group), shown) = (process::user_and_group(), volume.display());
+        let failure = Failure::failed(format!(
+            "user {user} may not write to the data directory: `{shown}` belongs to user {owner}"
+        ));
+        let mounts = crate::env::container::mount_points(files);
+        let is_mounted = mounts.iter().any(|it| it.parent().is_some() && volume.starts_with(it));
+        return Err(failure.at(dir).hint(match is_mounted {
+            true => format!(
+                "run `chown -R {user}:{group} {shown}` as root in a container with this volume, or \
+                 start this one with `--user {owner}`"
+            ),
+            false => "mount a volume there, or leave `log.dirs` at /var/lib/kafka/data".to_owned(),
+        }));
+    }
+    Ok(())
+}

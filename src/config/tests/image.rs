@@ -1,0 +1,102 @@
+//! The settings of a start inside the container image.
+
+use super::start::environment;
+use crate::config::{BrokerConfig, ConfigError, Notices, Sources, load};
+use crate::env::Files;
+
+type Pairs<'a> = &'a [(&'a str, &'a str)];
+
+fn start(variables: Pairs<'_>, files: Pairs<'_>) -> Result<(BrokerConfig, Notices), ConfigError> {
+    let sources = environment(&[variables, &[("OTTLA_IMAGE", "1")]].concat());
+    load(&Sources { files: Files::holding(files), ..sources })
+}
+
+#[test]
+fn data_is_kept_where_it_is_or_else_where_a_volume_is_mounted() {
+    #[rustfmt::skip]
+    let table = [
+        // mounted          has a node                  chosen                      warnings
+        ("/",               "/none",                    "/var/lib/kafka/data",      0),
+        ("/tmp",            "/none",                    "/var/lib/kafka/data",      0),
+        ("/tmp",            "/tmp/kraft-combined-logs", "/tmp/kraft-combined-logs", 0),
+        ("/tmp/kafka-logs", "/none",                    "/tmp/kafka-logs",          0),
+        ("/bitnami",        "/none",                    "/bitnami/kafka/data",      0),
+        ("/bitnami/kafka",  "/var/lib/kafka/data",      "/var/lib/kafka/data",      1),
+        ("/bitnami/kafka/config", "/none",              "/var/lib/kafka/data",      0),
+    ];
+    for (mount, node, chosen, warnings) in table {
+        let (mounts, identity) = (format!("disk {mount} ext4"), format!("{node}/meta.properties"));
+        let (config, notices) =
+            start(&[], &[("/proc/self/mounts", &mounts), (&identity, "")]).unwrap();
+        assert_eq!(config.log.directories(), [chosen], "{mount} {node}");
+        assert_eq!(notices.of_image.len(), warnings, "{mount} {node}");
+    }
+}
+
+#[test]
+fn between_two_nodes_only_the_operator_chooses() {
+    let files =
+        [("/var/lib/kafka/data/meta.properties", ""), ("/bitnami/kafka/data/meta.properties", "")];
+    let error = start(&[], &files).unwrap_err().to_string();
+    assert!(error.contains("/var/lib/kafka/data, /bitnami/kafka/data"), "{error}");
+    let (config, _) = start(&[("KAFKA_LOG_DIRS", "/bitnami/kafka/data")], &files).unwrap();
+    assert_eq!(config.log.directories(), ["/bitnami/kafka/data"]);
+}
+
+#[test]
+fn a_cluster_id_is_for_a_new_directory_only() {
+    let variables = [("KAFKA_KRAFT_CLUSTER_ID", "new")];
+    assert_eq!(start(&variables, &[]).unwrap().0.ottla.cluster_id.as_deref(), Some("new"));
+    let formatted = [("/var/lib/kafka/data/meta.properties", "cluster.id=old")];
+    let (config, notices) = start(&variables, &formatted).unwrap();
+    assert_eq!((config.ottla.cluster_id, notices.of_image.len()), (None, 1));
+}
+
+#[test]
+fn a_host_is_chosen_per_client_only_where_none_is_advertised() {
+    #[rustfmt::skip]
+    let table = [
+        ("KAFKA_LISTENERS",                "",                         true),
+        ("KAFKA_LISTENERS",                "PLAINTEXT://0.0.0.0:9092", true),
+        ("KAFKA_CFG_ADVERTISED_LISTENERS", "PLAINTEXT://:9092",        true),
+        ("KAFKA_LISTENERS",                "PLAINTEXT://kafka:9092",   false),
+        ("KAFKA_ADVERTISED_LISTENERS",     "PLAINTEXT://kafka:9092,",  false),
+    ];
+    for (name, value, is_open) in table {
+        let (config, _) = start(&[(name, value)], &[]).unwrap();
+        assert!(config.ottla.advertise_per_client);
+        assert_eq!(config.listeners.advertises_no_host("PLAINTEXT"), is_open, "{name}={value}");
+    }
+    assert!(!BrokerConfig::default().ottla.advertise_per_client);
+}
+
+#[test]
+fn variables_of_other_images_and_of_kubernetes_stop_no_start() {
+    let variables = [
+        ("KAFKA_ZOOKEEPER_CONNECT", "localhost:2181"),
+        ("KAFKA_ENABLE_KRAFT", "yes"),
+        ("KAFKA_BROKER_ID", "-1"),
+        ("OTTLA_SERVICE_HOST", "192.0.2.1"),
+        ("OTTLA_HTTP_PORT", "tcp://192.0.2.1:9664"),
+    ];
+    let (_, notices) = start(&variables, &[]).unwrap();
+    let named: Vec<_> = notices.without_effect.into_values().flatten().collect();
+    assert_eq!(named, ["enable.kraft", "zookeeper.connect"]);
+    assert_eq!(notices.unknown, []);
+}
+
+#[test]
+fn printed_settings_read_back_as_they_were() {
+    let variables = [
+        ("KAFKA_BROKER_RACK", "a\\b\nnode.id=9 é\r#😀"),
+        ("KAFKA_SSL_KEYSTORE_FILENAME", "kafka.p12"),
+        ("KAFKA_SSL_KEY_CREDENTIALS", "key"),
+    ];
+    let (config, _) = start(&variables, &[("/etc/kafka/secrets/key", "secret\r\n")]).unwrap();
+    let text = config.static_properties();
+    assert!(text.contains("\nssl.key.password=secret\n"), "{text}");
+    assert!(text.contains("\nssl.keystore.location=/etc/kafka/secrets/kafka.p12\n"), "{text}");
+    let file = Some(("kafka.properties".to_owned(), text.clone().into_bytes()));
+    let (again, _) = load(&Sources { file, ..Sources::default() }).unwrap();
+    assert_eq!((again.static_properties(), again.node.node_id), (text, 1));
+}

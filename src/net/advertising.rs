@@ -1,0 +1,58 @@
+//! The address under which one client can reach this node again, where none is advertised.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+
+use crate::env::{Files, container};
+
+/// Docker Desktop forwards the host's connections from the gateway of its virtual machine.
+const DOCKER_DESKTOP_HOST: Ipv4Addr = Ipv4Addr::new(192, 168, 65, 1);
+
+/// The host that answers on a listener name as this node's.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum AdvertisedHost {
+    /// The one in the node's registration.
+    #[default]
+    Registered,
+    /// It is chosen as each connection is accepted.
+    PerClient,
+    /// The choice for this connection.
+    Chosen(Arc<str>),
+}
+
+/// A client on the container's host comes through a mapped port, and may have no route to the
+/// container's own address. It appears as the gateway, or with rootless engines as the container
+/// itself. Every other client has just reached `local`.
+pub(super) fn host_for(peer: IpAddr, local: IpAddr, files: &Files) -> Arc<str> {
+    let is_host = peer == local
+        || peer.is_loopback()
+        || peer == DOCKER_DESKTOP_HOST
+        || container::is_gateway(files, peer);
+    if is_host { "localhost".into() } else { local.to_string().into() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_host_is_told_localhost_and_a_neighbour_the_address_that_it_reached() {
+        let gateway = u32::from_ne_bytes([192, 0, 2, 1]);
+        let v4 = format!("Iface\tDestination\tGateway\neth0\t00000000\t{gateway:08X}\t0003\n");
+        let v6 = format!("{0:032} 00 {0:032} 00 20010db8{1:024} 00000400 eth0\n", 0, 1);
+        let files = Files::holding(&[("/proc/net/route", &v4), ("/proc/net/ipv6_route", &v6)]);
+        #[rustfmt::skip]
+        let table = [
+            ("192.0.2.1",    "192.0.2.7",    "localhost"),
+            ("192.0.2.7",    "192.0.2.7",    "localhost"),
+            ("127.0.0.1",    "127.0.0.2",    "localhost"),
+            ("192.0.2.8",    "192.0.2.7",    "192.0.2.7"),
+            ("198.51.100.3", "198.51.100.2", "198.51.100.2"),
+            ("2001:db8::1",  "2001:db8::7",  "localhost"),
+            ("2001:db8::8",  "2001:db8::7",  "2001:db8::7"),
+        ];
+        for (peer, local, host) in table {
+            assert_eq!(&*host_for(peer.parse().unwrap(), local.parse().unwrap(), &files), host);
+        }
+    }
+}
