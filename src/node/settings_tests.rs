@@ -186,7 +186,7 @@ fn changes_that_cannot_work_are_refused_with_the_reason() {
 }
 
 async fn create(node: &Node, topic: &str) -> Result<(), String> {
-    let created = super::create_topics(&node.metadata, &[topic.parse().unwrap()]).await;
+    let created = super::topics::create(&node.broker, vec![topic.parse().unwrap()]).await;
     created.map_err(|error| error.to_string())
 }
 
