@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from case_file import Case
-from programs import Job, KafkaTools, Outcome, start_process
+from programs import HOME, Job, KafkaTools, Outcome, start_process
 
 UNTIL_SECONDS = 30
 
@@ -55,6 +55,7 @@ class Lane:
         self.folder.mkdir()
         places = {"DIR": str(self.folder), "DATA": self.broker.data, "BROKER": self.broker.address, "NAME": self.name}
         self.variables = {name: value for name, value in places.items() if value}
+        self.captures |= {"REPOSITORY": str(HOME.parents[1]), "BINARY": str(Path(self.binary or "").absolute())}
 
     def __str__(self) -> str:
         return f"{'Ottla' if self.binary else 'Kafka'}'s tool on {self.broker.name}"

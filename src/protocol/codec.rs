@@ -271,7 +271,7 @@ impl Wire for Uuid {
 
 /// Reads a length in four bytes, or a varint of length + 1; `None` is null, which any negative
 /// length says.
-fn read_length(bytes: &mut Bytes, at: At) -> Result<Option<usize>, DecodeError> {
+pub(super) fn read_length(bytes: &mut Bytes, at: At) -> Result<Option<usize>, DecodeError> {
     if at.flexible {
         return Ok((read_varint(bytes)? as usize).checked_sub(1));
     }

@@ -7,10 +7,8 @@ use bytes::Bytes;
 use crate::common::{LeaderEpoch, Offset};
 use crate::machine::JournalRecord;
 use crate::protocol::batch::{self, BatchBuilder, BatchHeader, crc_of};
+use crate::protocol::records::control::{SNAPSHOT_FOOTER, SNAPSHOT_HEADER, control_key};
 
-/// Control record types of the format.
-const SNAPSHOT_HEADER: i16 = 3;
-const SNAPSHOT_FOOTER: i16 = 4;
 /// Records go into a batch until it has this size.
 const BATCH_BYTES: usize = 64 << 10;
 
@@ -50,15 +48,47 @@ pub(super) fn encode(
     records: &[JournalRecord],
     last_timestamp_ms: i64,
 ) -> Vec<u8> {
+    encode_with_controls(id, &[], records, last_timestamp_ms)
+}
+
+/// The snapshot that `kafka-storage format` leaves for a metadata log to begin with.
+pub struct BootstrapCheckpoint {
+    /// Control records that follow the header in its batch: the version and voters of the quorum.
+    pub controls: Vec<JournalRecord>,
+    pub records: Vec<JournalRecord>,
+}
+
+impl BootstrapCheckpoint {
+    const ID: CheckpointId = CheckpointId { end: 0, epoch: 0 };
+
+    pub fn file_name() -> String {
+        Self::ID.file_name()
+    }
+
+    pub fn encode(&self, now_ms: i64) -> Vec<u8> {
+        encode_with_controls(Self::ID, &self.controls, &self.records, now_ms)
+    }
+}
+
+fn encode_with_controls(
+    id: CheckpointId,
+    controls: &[JournalRecord],
+    records: &[JournalRecord],
+    last_timestamp_ms: i64,
+) -> Vec<u8> {
     let builder = |base| BatchBuilder::new(base).leader_epoch(LeaderEpoch(id.epoch));
     let mut header = Vec::from([0, 0]);
     header.extend_from_slice(&last_timestamp_ms.to_be_bytes());
     header.push(0);
     let mut first = builder(0).control();
     first.push(last_timestamp_ms, Some(&control_key(SNAPSHOT_HEADER)), Some(&header), &[]);
+    for control in controls {
+        first.push(last_timestamp_ms, control.key.as_deref(), control.value.as_deref(), &[]);
+    }
+    let mut base = Offset::from(first.records_count());
     let mut out = Vec::from(first.build());
 
-    let (mut base, mut open) = (1, builder(1));
+    let mut open = builder(base);
     for record in records {
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
         open.push(last_timestamp_ms, key, value, &[]);
@@ -75,12 +105,6 @@ pub(super) fn encode(
     last.push(last_timestamp_ms, Some(&control_key(SNAPSHOT_FOOTER)), Some(&[0, 0, 0]), &[]);
     out.extend_from_slice(&last.build());
     out
-}
-
-/// Key of a control record: version 0, then the type.
-fn control_key(kind: i16) -> [u8; 4] {
-    let kind = kind.to_be_bytes();
-    [0, 0, kind[0], kind[1]]
 }
 
 /// The records of a checkpoint file, without header and footer.

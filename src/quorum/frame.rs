@@ -9,6 +9,8 @@
 //! durable, a damaged file.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
 use openraft::{BasicNode, EntryPayload};
@@ -17,6 +19,7 @@ use uuid::Uuid;
 use super::types::{
     LogId, MemberId, Membership, Payload, RaftEntry, SnapshotMeta, StoredMembership, Vote, log_id,
 };
+use crate::env::File;
 
 /// Length and CRC.
 const FRONT_BYTES: usize = 8;
@@ -279,6 +282,41 @@ fn take_membership(from: &mut Bytes) -> Option<Membership> {
         nodes.insert(take_member(from)?, BasicNode::new(take_text(from)?));
     }
     Some(Membership::new(configs, nodes))
+}
+
+/// What a frame means to somebody who reads the file for its record batches.
+pub struct FrameOutline {
+    /// The position of its batches, which reach to its end. Most kinds of frames have none.
+    pub batches_start: u64,
+    pub end: u64,
+    /// The index from which it makes earlier entries void.
+    pub truncation: Option<u64>,
+}
+
+impl FrameOutline {
+    /// The frame at the start of `range`; `None` if it is not whole or cannot be read.
+    ///
+    /// # Errors
+    /// What the system says.
+    pub fn read(file: &File, range: Range<u64>) -> io::Result<Option<Self>> {
+        let mut length = [0; 4];
+        file.read_at(&mut length, range.start)?;
+        let size = FRONT_BYTES + FRAME_BYTES_MAX.min(u32::from_le_bytes(length) as usize);
+        let end = range.start + size as u64;
+        if end > range.end {
+            return Ok(None);
+        }
+        let mut bytes = vec![0; size];
+        file.read_exact_at(&mut bytes, range.start)?;
+        let empty = Self { batches_start: end, end, truncation: None };
+        Ok(content_at(&bytes.into(), 0).and_then(Frame::take_content).map(|frame| match frame {
+            Frame::Entry(RaftEntry { payload: EntryPayload::Normal(Payload(batches)), .. }) => {
+                Self { batches_start: end - batches.len() as u64, ..empty }
+            }
+            Frame::Truncate(index) => Self { truncation: Some(index), ..empty },
+            _ => empty,
+        }))
+    }
 }
 
 /// What [`scan`] found.

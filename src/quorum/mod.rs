@@ -32,6 +32,9 @@ mod suite;
 #[cfg(test)]
 mod tests;
 
+pub use checkpoint::BootstrapCheckpoint;
 pub use error::{QuorumError, end_process};
+pub use frame::FrameOutline;
 pub use node::{Found, OnFatal, Quorum, QuorumConfig};
+pub use wal::FILE_NAME as LOG_FILE_NAME;
 pub use writer::Writes;

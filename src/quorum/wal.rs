@@ -13,7 +13,7 @@ use super::types::{LogId, MemberId, Membership, Payload, RaftEntry, SnapshotMeta
 use crate::env::Files;
 
 /// The log of Raft: entries, vote, and what stands in the newest snapshot.
-pub(super) const FILE_NAME: &str = "quorum.log";
+pub const FILE_NAME: &str = "quorum.log";
 /// Term of the first leader; the epoch of the first records.
 pub(super) const FIRST_TERM: u64 = 1;
 

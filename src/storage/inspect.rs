@@ -15,7 +15,7 @@ use super::names::DirName;
 use crate::common::TopicPartition;
 use crate::env::{FileLock, Files};
 
-const LOCK: &str = ".lock";
+pub const LOCK: &str = ".lock";
 /// What a directory may hold beside hidden files before it is ours.
 const HARMLESS: [&str; 4] =
     ["lost+found", "meta.properties.tmp", "__ottla_metadata", "bootstrap.checkpoint"];

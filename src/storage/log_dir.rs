@@ -27,7 +27,7 @@ use crate::env::{FileLock, Files, Random};
 
 /// Stands while a failure of this directory is to be seen to by the next start.
 pub(super) const FAILED: &str = ".ottla_failed";
-pub(super) const META_PROPERTIES: &str = "meta.properties";
+pub const META_PROPERTIES: &str = "meta.properties";
 
 /// Who opens a directory.
 #[derive(Debug, Clone)]

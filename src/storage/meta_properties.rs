@@ -8,7 +8,7 @@ use crate::common::{BrokerId, format_uuid, parse_uuid};
 
 /// The content of the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct MetaProperties {
+pub struct MetaProperties {
     pub cluster_id: String,
     pub node_id: BrokerId,
     /// `None` in files of before Kafka 3.7.
@@ -16,7 +16,7 @@ pub(super) struct MetaProperties {
 }
 
 impl MetaProperties {
-    pub(super) fn encode(&self) -> String {
+    pub fn encode(&self) -> String {
         let mut rows = format!("cluster.id={}\n", escaped(&self.cluster_id));
         if let Some(id) = self.directory_id {
             rows.push_str(&format!("directory.id={}\n", format_uuid(id)));
@@ -29,7 +29,7 @@ impl MetaProperties {
     ///
     /// # Errors
     /// [`Malformed`]: a key is missing or its value is not what it must be.
-    pub(super) fn decode(text: &str) -> Result<Self, Malformed> {
+    pub fn decode(text: &str) -> Result<Self, Malformed> {
         let mut version = None;
         let (mut cluster_id, mut node_id, mut directory_id) = (None, None, None);
         // Some editors put a mark before the text.

@@ -41,7 +41,7 @@ impl BatchSeen {
     }
 
     /// Sequences wrap from 2³¹−1 to 0.
-    fn base_sequence(&self) -> i32 {
+    pub fn base_sequence(&self) -> i32 {
         match self.last_sequence.checked_sub(self.offset_delta) {
             Some(base) if base >= 0 => base,
             _ => (i64::from(self.last_sequence) - i64::from(self.offset_delta) + (1 << 31)) as i32,

@@ -43,7 +43,7 @@ pub(super) fn encode<'a>(
 
 /// Reads what [`encode`] writes; `None` for another version, a wrong CRC or a wrong size: the
 /// caller then looks for an older snapshot.
-pub(super) fn decode(mut bytes: &[u8]) -> Option<Vec<(ProducerId, Producer)>> {
+pub fn decode(mut bytes: &[u8]) -> Option<Vec<(ProducerId, Producer)>> {
     if bytes.len() < FRONT_BYTES + 4 || bytes.get_i16() != VERSION {
         return None;
     }

@@ -13,7 +13,7 @@ use crate::common::{Offset, ProducerId};
 use crate::env::{Files, OpenMode};
 
 const VERSION: i16 = 0;
-pub(super) const ENTRY_BYTES: usize = 34;
+pub const ENTRY_BYTES: usize = 34;
 
 /// One aborted transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,8 +53,9 @@ impl AbortedTxn {
         ends && stable && self.producer_id.0 >= 0
     }
 
-    fn decode(mut bytes: &[u8]) -> Option<Self> {
-        (bytes.get_i16() == VERSION).then(|| Self {
+    /// One entry of the file; `None` if it is cut short or of another version.
+    pub fn decode(mut bytes: &[u8]) -> Option<Self> {
+        (bytes.len() >= ENTRY_BYTES && bytes.get_i16() == VERSION).then(|| Self {
             producer_id: ProducerId(bytes.get_i64()),
             first_offset: bytes.get_i64(),
             last_offset: bytes.get_i64(),

@@ -1,6 +1,8 @@
 //! How a tool ends other than by doing its work.
 
 use std::fmt::Display;
+use std::io;
+use std::path::Path;
 
 use super::client::ClientError;
 use super::exception::Exception;
@@ -41,6 +43,22 @@ impl ToolError {
     /// `class` is the name of a Java class with its package.
     pub fn exception(class: &str, message: impl Display) -> Self {
         Exception::new(class, message).into()
+    }
+
+    pub fn runtime(message: impl Display) -> Self {
+        Self::exception("java.lang.RuntimeException", message)
+    }
+
+    /// A file could not be opened or read.
+    pub fn of_file(path: &Path, error: &io::Error) -> Self {
+        let path = path.display();
+        match error.kind() {
+            io::ErrorKind::NotFound => Self::exception("java.nio.file.NoSuchFileException", path),
+            io::ErrorKind::PermissionDenied => {
+                Self::exception("java.nio.file.AccessDeniedException", path)
+            }
+            _ => Self::exception("java.io.IOException", format!("{path}: {error}")),
+        }
     }
 
     pub fn illegal_argument(message: impl Display) -> Self {

@@ -8,11 +8,15 @@
 mod admin;
 mod argparse;
 mod client;
+mod dump_log;
 mod error;
 mod exception;
+mod feature_levels;
 mod java;
 mod options;
 mod output;
+mod server_stop;
+mod storage;
 mod table;
 
 use std::ffi::OsString;

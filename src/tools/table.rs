@@ -42,7 +42,10 @@ pub const TOOLS: &[Tool] = &[
     // Groups, transactions and the cluster.
 
     // The process and its files.
+    tool("kafka-dump-log", Support::Main(super::dump_log::main)),
     tool("kafka-server-start", Support::Broker),
+    tool("kafka-server-stop", Support::Main(super::server_stop::main)),
+    tool("kafka-storage", Support::Main(super::storage::main)),
 
     // Not included.
     tool("kafka-acls", Support::MissingApi(ApiKey::DescribeAcls)),

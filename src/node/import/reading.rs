@@ -8,12 +8,9 @@ use crate::common::{BrokerId, Offset, varint};
 use crate::controller::{FEATURES, Levels, METADATA_FEATURE};
 use crate::metadata::{ConfigKind, Image};
 use crate::protocol::batch::{self, BatchHeader, crc_of, records};
+use crate::protocol::records::control::{KRAFT_VOTERS, LEADER_CHANGE, control_type};
 use crate::protocol::records::metadata::{KafkaRecord, MetadataRecord};
 use crate::protocol::wire::DecodeError;
-
-/// Control records, by type: who leads with whom, and who may vote (KIP-853).
-const LEADER_CHANGE: i16 = 2;
-const VOTERS: i16 = 6;
 
 /// The setting of a topic whose old records are elsewhere.
 const REMOTE: &str = "remote.storage.enable";
@@ -198,10 +195,9 @@ fn begins_with_batch(bytes: &[u8]) -> bool {
 /// This node alone may have voted. Both records begin with a version and, the first one, with the
 /// leader; then come the voters, each beginning with its id.
 fn check_voters(key: &[u8], value: &[u8], node: BrokerId) -> Result<(), String> {
-    let kind = key.get(2..4).map_or(0, |kind| i16::from_be_bytes([kind[0], kind[1]]));
-    let skipped = match kind {
-        LEADER_CHANGE => 6,
-        VOTERS => 2,
+    let skipped = match control_type(key) {
+        Some(LEADER_CHANGE) => 6,
+        Some(KRAFT_VOTERS) => 2,
         _ => return Ok(()),
     };
     let mut rest = value.get(skipped..).unwrap_or_default();

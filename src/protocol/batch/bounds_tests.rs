@@ -73,3 +73,11 @@ fn all_refused_records_are_counted_and_only_so_many_of_a_request_are_named() {
         assert_eq!((faults.named.len(), faults.count, faults.has_timestamp()), (named, 10, true));
     }
 }
+
+#[test]
+fn a_record_that_decompresses_beyond_the_readers_limit_is_an_error() {
+    for batch in [zeros(Zstd, 5000, 0), zeros(Zstd, 0, 100)] {
+        assert!(records_within(&batch, 8000).all(|record| record.is_ok()));
+        assert!(records_within(&batch, 4000).any(|record| record.is_err()));
+    }
+}

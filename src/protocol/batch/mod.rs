@@ -24,5 +24,5 @@ pub use codec::{Codec, Compression};
 pub use error::{BatchError, Invalid, RecordFault, RecordFaultKind, RecordFaults, Unreadable};
 pub use header::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, TimestampType, crc_of};
 pub use rebuild::{emptied, rebuilt};
-pub use records::{Header, Record, Records, batches, records};
+pub use records::{Header, Record, Records, batches, records, records_within};
 pub use scan::{Outline, Scan, Stamp};

@@ -29,6 +29,12 @@ pub struct Header {
 /// The CRC is not checked. Uncompressed records are slices of `batch`; of compressed ones only
 /// the current record is in memory.
 pub fn records(batch: &Bytes) -> Records {
+    records_within(batch, usize::MAX)
+}
+
+/// As [`records`], for a batch that nobody has checked: it is an error if a record decompresses to
+/// more than `bytes_max`, or if the list of its headers would take more.
+pub fn records_within(batch: &Bytes, bytes_max: usize) -> Records {
     let open = || {
         let header = BatchHeader::parse(batch)?;
         let size_bytes = header.size_bytes();
@@ -40,7 +46,7 @@ pub fn records(batch: &Bytes) -> Records {
             Compression::None => From::Slice(payload),
             compression => From::Stream(Stream::new(compression, payload)?),
         };
-        Ok(Open { header, from, index: 0 })
+        Ok(Open { header, from, index: 0, bytes_max })
     };
     Records(open().map(Some))
 }
@@ -73,6 +79,7 @@ struct Open {
     header: BatchHeader,
     from: From,
     index: i32,
+    bytes_max: usize,
 }
 
 enum From {
@@ -115,23 +122,23 @@ impl Open {
                 *rest = rest.slice(at + size..);
                 body
             }
-            From::Stream(stream) => stream.record_body(index)?.into(),
+            From::Stream(stream) => stream.record_body(index, self.bytes_max)?.into(),
         };
-        parse(&body, &self.header).ok_or(BatchError::Invalid(Invalid::Record {
+        parse(&body, &self.header, self.bytes_max).ok_or(BatchError::Invalid(Invalid::Record {
             index,
             what: "its fields do not fit its size",
         }))
     }
 }
 
-fn parse(body: &Bytes, header: &BatchHeader) -> Option<Record> {
+fn parse(body: &Bytes, header: &BatchHeader, bytes_max: usize) -> Option<Record> {
     let mut rest = body.get(1..)?; // the attributes of a record are not used
     let timestamp_delta = varint::read_i64(&mut rest).ok()?;
     let offset_delta = varint::read_i32(&mut rest).ok()?;
     let key = sized(body, &mut rest)?;
     let value = sized(body, &mut rest)?;
     let count = usize::try_from(varint::read_i32(&mut rest).ok()?).ok()?;
-    if count > rest.len() {
+    if count > rest.len().min(bytes_max / size_of::<Header>()) {
         return None;
     }
     let mut headers = Vec::with_capacity(count);

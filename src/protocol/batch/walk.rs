@@ -204,9 +204,12 @@ impl Stream {
     ///
     /// # Errors
     /// As [`walk`].
-    pub fn record_body(&mut self, index: i32) -> Result<Vec<u8>, BatchError> {
+    pub fn record_body(&mut self, index: i32, bytes_max: usize) -> Result<Vec<u8>, BatchError> {
         let mut body = Vec::new();
         let size = length(self).and_then(|size| size.ok_or(Flaw::Cut));
+        if size.as_ref().is_ok_and(|size| *size > bytes_max) {
+            return Err(Invalid::Record { index, what: "it is too large to be read" }.into());
+        }
         let read = size.and_then(|size| self.take(size, |bytes| body.extend_from_slice(bytes)));
         read.map(|()| body).map_err(|flaw| self.error(flaw, index))
     }

@@ -2,6 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 
+use super::RecordSchemas;
 use super::group::{with_prefix, without_prefix};
 use crate::common::varint;
 use crate::protocol::codec::{self, At, Wire};
@@ -60,6 +61,13 @@ macro_rules! kinds {
 
         /// The schemas of the records above.
         pub(crate) const MESSAGES: &[&Message] = &[$(&$key::MESSAGE, &$value::MESSAGE,)*];
+
+        pub(super) fn schemas_of(kind: i16) -> Option<RecordSchemas> {
+            match kind {
+                $($kind => Some(RecordSchemas::of::<$key, $value>()),)*
+                _ => None,
+            }
+        }
     };
 }
 

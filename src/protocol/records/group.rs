@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use super::consumer_group::ConsumerGroupRecord;
+use super::RecordSchemas;
+use super::consumer_group::{self, ConsumerGroupRecord};
 use crate::protocol::codec::{At, Wire};
 use crate::protocol::dsl::messages;
 use crate::protocol::schema::{DescribedMessage, Message};
@@ -168,6 +169,18 @@ pub(super) fn without_prefix(record: &[u8]) -> Result<(Bytes, i16), DecodeError>
     let mut bytes = Bytes::copy_from_slice(record);
     let prefix = i16::read(&mut bytes, At { version: 0, flexible: false })?;
     Ok((bytes, prefix))
+}
+
+/// The schemas of the records whose key begins with this type.
+pub fn schemas_of(kind: i16) -> Option<RecordSchemas> {
+    match kind {
+        LEGACY_OFFSET_COMMIT => {
+            Some(RecordSchemas::of::<LegacyOffsetCommitKey, LegacyOffsetCommitValue>())
+        }
+        OFFSET_COMMIT => Some(RecordSchemas::of::<OffsetCommitKey, OffsetCommitValue>()),
+        GROUP_METADATA => Some(RecordSchemas::of::<GroupMetadataKey, GroupMetadataValue>()),
+        _ => consumer_group::schemas_of(kind),
+    }
 }
 
 impl From<LegacyOffsetCommitKey> for OffsetCommitKey {

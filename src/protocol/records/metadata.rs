@@ -57,14 +57,7 @@ macro_rules! metadata_records {
                 /// one of these: a node must not serve without it. Otherwise the record is damaged.
                 pub fn decode(value: &[u8]) -> Result<Self, DecodeError> {
                     let mut bytes = Bytes::copy_from_slice(value);
-                    let frame = codec::read_varint(&mut bytes)?;
-                    if frame != FRAME_VERSION {
-                        return Err(unknown("metadata frame version", frame));
-                    }
-                    let id = codec::read_varint(&mut bytes)?;
-                    let version = codec::read_varint(&mut bytes)?;
-                    let version = i16::try_from(version)
-                        .map_err(|_| unknown("metadata record version", version))?;
+                    let (id, version) = read_frame(&mut bytes)?;
                     match id {
                         $($id => Ok(Self::$variant($record::decode(&mut bytes, version)?)),)*
                         _ => Err(unknown("metadata record type", id)),
@@ -75,7 +68,31 @@ macro_rules! metadata_records {
 
         /// The schemas of the records above.
         pub(crate) const MESSAGES: &[&Message] = &[$($(&$record::MESSAGE,)*)+];
+
+        /// The schema of a type of record.
+        ///
+        /// # Errors
+        /// [`DecodeError::UnknownKind`].
+        pub fn schema_of(id: u32) -> Result<&'static Message, DecodeError> {
+            match id {
+                $($($id => Ok(&$record::MESSAGE),)*)+
+                _ => Err(unknown("metadata record type", id)),
+            }
+        }
     };
+}
+
+/// Takes the three leading varints; returns the type and the version of the record.
+pub(super) fn read_frame(bytes: &mut Bytes) -> Result<(u32, i16), DecodeError> {
+    let frame = codec::read_varint(bytes)?;
+    if frame != FRAME_VERSION {
+        return Err(unknown("metadata frame version", frame));
+    }
+    let id = codec::read_varint(bytes)?;
+    let version = codec::read_varint(bytes)?;
+    let version =
+        i16::try_from(version).map_err(|_| unknown("metadata record version", version))?;
+    Ok((id, version))
 }
 
 fn unknown(what: &'static str, id: u32) -> DecodeError {

@@ -2,8 +2,25 @@
 
 pub mod consumer_group;
 pub mod consumer_protocol;
+pub mod control;
 pub mod group;
+#[cfg(feature = "tools")]
+pub mod json;
 #[cfg(test)]
 mod kafka_tests;
 pub mod metadata;
 pub mod txn;
+
+use super::schema::{DescribedMessage, Message};
+
+/// The schemas of one type of a coordinator's records.
+pub struct RecordSchemas {
+    pub key: Message,
+    pub value: Message,
+}
+
+impl RecordSchemas {
+    fn of<Key: DescribedMessage, Value: DescribedMessage>() -> Self {
+        Self { key: Key::MESSAGE, value: Value::MESSAGE }
+    }
+}

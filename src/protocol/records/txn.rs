@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 
+use super::RecordSchemas;
 use super::group::{with_prefix, without_prefix};
 use crate::protocol::dsl::messages;
 use crate::protocol::schema::{DescribedMessage, Message};
@@ -62,6 +63,11 @@ impl TransactionRecord {
 /// The schemas of the records above.
 pub(crate) const MESSAGES: &[&Message] =
     &[&TransactionLogKey::MESSAGE, &TransactionLogValue::MESSAGE];
+
+/// The schemas of the records whose key begins with this type.
+pub fn schemas_of(kind: i16) -> Option<RecordSchemas> {
+    (kind == TRANSACTION).then(RecordSchemas::of::<TransactionLogKey, TransactionLogValue>)
+}
 
 messages! {
     /// Key type 0: whose transactions.

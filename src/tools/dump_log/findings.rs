@@ -1,0 +1,36 @@
+//! What looks wrong in the files. As in Kafka it goes to stderr at the end and is no failure.
+
+use std::path::Path;
+
+use indexmap::IndexMap;
+
+use crate::tools::Output;
+
+/// A compacted log may have a gap after each of millions of records.
+const LINES_MAX: usize = 10_000;
+
+#[derive(Default)]
+pub struct Findings {
+    lines_by_heading: IndexMap<String, Vec<String>>,
+    count: usize,
+}
+
+impl Findings {
+    pub fn add(&mut self, heading: &str, path: &Path, line: String) {
+        self.count += 1;
+        if self.count <= LINES_MAX {
+            let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+            let heading = format!("{heading}{}", path.display());
+            self.lines_by_heading.entry(heading).or_default().push(line);
+        }
+    }
+
+    pub fn print(&self, out: &mut Output) {
+        for (heading, lines) in &self.lines_by_heading {
+            out.warn(format!("{heading}\n{}", lines.join("\n")));
+        }
+        if self.count > LINES_MAX {
+            out.warn(format!("{} more findings are not shown.", self.count - LINES_MAX));
+        }
+    }
+}

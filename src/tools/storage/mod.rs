@@ -1,0 +1,155 @@
+//! `kafka-storage`. Ottla needs no format step, but start scripts have one, and it is the way to
+//! begin a cluster with other levels of features.
+
+mod bootstrap;
+mod directory;
+mod format;
+#[cfg(test)]
+mod tests;
+
+use clap::Parser;
+use uuid::Uuid;
+
+use super::{Output, ToolError, ToolResult, argparse, feature_levels, java};
+use crate::cli::Failure;
+use crate::common::format_uuid;
+use crate::config::{self, BrokerConfig, Sources};
+use crate::env::Files;
+use crate::storage::MetaProperties;
+use directory::{Content, Directory};
+
+/// Prepares and inspects the log directories of a node.
+#[derive(Parser)]
+#[command(name = "kafka-storage")]
+enum Command {
+    /// Show whose the log directories are
+    Info {
+        /// The broker's settings
+        #[arg(long, short, value_name = "FILE")]
+        config: String,
+    },
+    /// Prepare the log directories for a first start
+    Format(format::FormatOptions),
+    /// Show the levels of features that a release begins with
+    VersionMapping {
+        /// A release such as 3.9 or 4.0-IV1; the default is the newest
+        #[arg(long, short)]
+        release_version: Option<String>,
+    },
+    /// Show what a level of a feature depends on
+    FeatureDependencies {
+        /// May be given several times
+        #[arg(long, short, value_name = "NAME=LEVEL", required = true)]
+        feature: Vec<String>,
+    },
+    /// Print a new id for a cluster or a directory
+    RandomUuid,
+}
+
+pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
+    match argparse::parse(arguments, out)? {
+        Command::Info { config } => info(&load_config(&config)?, out),
+        Command::Format(options) => format::run(&options, &load_config(&options.config)?, out),
+        Command::VersionMapping { release_version } => {
+            feature_levels::print_version_mapping(release_version.as_deref(), out)
+        }
+        Command::FeatureDependencies { feature } => {
+            feature.iter().try_for_each(|feature| print_dependencies(feature, out))
+        }
+        Command::RandomUuid => writeln!(out, "{}", format_uuid(random_uuid())),
+    }
+}
+
+/// As Kafka's it has no dash, so that no command line takes it for an option.
+fn random_uuid() -> Uuid {
+    loop {
+        let id = Uuid::new_v4();
+        if !format_uuid(id).contains('-') {
+            return id;
+        }
+    }
+}
+
+/// Reads the settings as `kafka-server-start` does, so that both mean the same directories.
+fn load_config(path: &str) -> ToolResult<BrokerConfig> {
+    let files = Files::Real;
+    let content = files.read_bounded(path.as_ref(), Sources::FILE_BYTES_MAX);
+    let content = content.map_err(|error| ToolError::of_file(path.as_ref(), &error))?;
+    let variables = std::env::vars_os()
+        .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
+        .collect();
+    let file = Some((path.to_owned(), content));
+    match config::load(&Sources {
+        file,
+        variables,
+        files,
+        is_kafkas_script: true,
+        ..Sources::default()
+    }) {
+        Ok((config, _notices)) => Ok(config),
+        Err(error) => Err(ToolError::message(Failure::from(error))),
+    }
+}
+
+fn print_dependencies(feature: &str, out: &mut Output) -> ToolResult {
+    let Some((name, level)) = feature.split_once('=') else {
+        return Err(ToolError::message(format!(
+            "Invalid feature format: {feature}. Expected format: 'feature=version' \
+             (e.g. 'group.version=1')"
+        )));
+    };
+    let (name, level) = (name.trim(), level.trim());
+    let level = level.parse().map_err(|_| {
+        ToolError::message(format!("Invalid version format: {level} for feature {name}"))
+    })?;
+    feature_levels::print_dependencies(name, level, out)
+}
+
+fn info(config: &BrokerConfig, out: &mut Output) -> ToolResult {
+    let (mut found, mut problems) = (Vec::new(), Vec::new());
+    let mut first: Option<MetaProperties> = None;
+    for directory in Directory::all(config) {
+        if !directory.path.is_dir() {
+            let what =
+                if directory.path.exists() { "is not a directory" } else { "does not exist" };
+            problems.push(format!("{directory} {what}"));
+            continue;
+        }
+        found.push(directory.to_string());
+        match directory.content() {
+            Ok(Content::Nothing | Content::Logs(_)) => {
+                problems.push(format!("{directory} is not formatted."));
+            }
+            Ok(Content::OttlaMetadata) => {}
+            Ok(Content::MetaProperties(meta)) => {
+                let first = first.get_or_insert_with(|| meta.clone());
+                if first.cluster_id != meta.cluster_id {
+                    problems.push("Mismatched cluster IDs between storage directories.".into());
+                } else if first.node_id != meta.node_id {
+                    problems.push("Mismatched node IDs between storage directories.".into());
+                }
+            }
+            Err(error) => {
+                problems.push(format!("Error loading {directory}/meta.properties: {error}"));
+            }
+        }
+    }
+    print_findings(&found, "log directory", "log directories", out)?;
+    if let Some(MetaProperties { cluster_id, node_id, directory_id }) = first {
+        write!(out, "Found metadata: {{cluster.id={cluster_id}, ")?;
+        if let Some(id) = directory_id {
+            write!(out, "directory.id={}, ", format_uuid(id))?;
+        }
+        writeln!(out, "node.id={node_id}, version=1}}\n")?;
+    }
+    print_findings(&problems, "problem", "problems", out)?;
+    if problems.is_empty() { Ok(()) } else { Err(ToolError::Exit(1)) }
+}
+
+fn print_findings(lines: &[String], singular: &str, plural: &str, out: &mut Output) -> ToolResult {
+    match lines {
+        [] => Ok(()),
+        [line] => writeln!(out, "Found {singular}:\n  {line}\n"),
+        _ => writeln!(out, "Found {plural}:\n  {}\n", java::join(lines, "\n  ")),
+    }
+}

@@ -1,0 +1,86 @@
+//! Where `format` differs from Kafka's. The compat suite `tools` compares the rest.
+
+use std::fs;
+
+use super::main;
+use crate::tools::{Output, ToolResult};
+
+struct Node(tempfile::TempDir);
+
+impl Node {
+    fn with_files(names: &[&str]) -> Self {
+        let node = Self(tempfile::tempdir().unwrap());
+        for name in names {
+            let path = node.0.path().join(name);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, "content").unwrap();
+        }
+        node
+    }
+
+    /// In `settings` a `~` stands for the node's folder.
+    fn format(&self, settings: &str, options: &str) -> ToolResult {
+        let home = self.0.path().display().to_string();
+        fs::write(format!("{home}/settings"), settings.replace('~', &home)).unwrap();
+        let command = format!("format -c {home}/settings {options}");
+        main(&command.split(' ').map(str::to_owned).collect::<Vec<_>>(), &mut Output::stdout())
+    }
+
+    fn meta_properties(&self, directory: &str) -> Option<String> {
+        fs::read_to_string(self.0.path().join(directory).join("meta.properties")).ok()
+    }
+}
+
+#[test]
+fn a_restart_with_a_new_random_id_keeps_the_cluster() {
+    let node = Node::with_files(&[]);
+    node.format("log.dirs=~/a", "-g -t first").unwrap();
+    let before = node.meta_properties("a").unwrap();
+    node.format("log.dirs=~/a", "-g -t second").unwrap();
+    assert_eq!(node.meta_properties("a"), Some(before));
+}
+
+#[test]
+fn a_new_directory_is_not_given_to_another_cluster() {
+    let node = Node::with_files(&[]);
+    node.format("log.dirs=~/a", "-t first").unwrap();
+    let error = node.format("log.dirs=~/a,~/b", "-g -t second").unwrap_err();
+    assert!(error.to_string().ends_with("Expected second, but read first"), "{error}");
+    assert_eq!(node.meta_properties("b"), None);
+}
+
+#[test]
+fn a_metadata_directory_that_ottla_made_counts_as_formatted() {
+    let node = Node::with_files(&["m/__ottla_metadata/quorum.log"]);
+    let settings = "log.dirs=~/a\nmetadata.log.dir=~/m";
+    let error = node.format(settings, "-t id").unwrap_err();
+    assert!(error.to_string().contains("/m is already formatted"), "{error}");
+    node.format(settings, "-g -t id").unwrap();
+    assert_eq!(node.meta_properties("m"), None);
+}
+
+#[test]
+fn logs_whose_owner_is_unknown_are_not_adopted() {
+    let node = Node::with_files(&["a/orders-0/00000000000000000000.log", "b/meta.properties"]);
+    assert!(node.format("log.dirs=~/a", "-g -t id").unwrap_err().to_string().contains("orders-0"));
+    assert_eq!(node.meta_properties("a"), None);
+    assert!(node.format("log.dirs=~/b", "-g -t id").is_err());
+    assert_eq!(node.meta_properties("b").unwrap(), "content");
+}
+
+#[test]
+fn a_run_that_was_cut_short_can_be_repeated() {
+    let checkpoint = "a/__cluster_metadata-0/00000000000000000000-0000000000.checkpoint";
+    let node = Node::with_files(&[checkpoint, "a/meta.properties.tmp", "a/lost+found/#12"]);
+    node.format("\u{feff}log.dirs=~/a\r\n", "-t id").unwrap();
+    assert!(node.meta_properties("a").unwrap().contains("cluster.id=id\n"));
+}
+
+#[test]
+fn nothing_is_written_for_an_empty_id_or_for_credentials() {
+    let node = Node::with_files(&[]);
+    assert!(node.format("log.dirs=~/a", "-t ").is_err());
+    let error = node.format("log.dirs=~/a", "-t id -S SCRAM-SHA-256=[name=a]").unwrap_err();
+    assert!(error.to_string().contains("AlterUserScramCredentials"), "{error}");
+    assert_eq!(node.meta_properties("a"), None);
+}
