@@ -46,6 +46,11 @@ impl Exception {
         self.code == Some(code)
     }
 
+    /// Whether the broker lacks an API or keeps it from this user.
+    pub fn is_api_unavailable(&self) -> bool {
+        self.is(ErrorCode::UnsupportedVersion) || self.is(ErrorCode::ClusterAuthorizationFailed)
+    }
+
     /// As it comes out of `Future.get()`, which many of Kafka's tools print without unwrapping it.
     pub fn in_execution(self) -> Self {
         Self { code: self.code, ..Self::new("java.util.concurrent.ExecutionException", &self) }

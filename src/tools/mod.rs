@@ -7,17 +7,23 @@
 
 mod admin;
 mod argparse;
+mod broker_api_versions;
 mod client;
+mod configs;
 mod dump_log;
 mod error;
 mod exception;
 mod feature_levels;
+mod get_offsets;
 mod java;
+mod kafka_ready;
 mod options;
 mod output;
 mod server_stop;
 mod storage;
 mod table;
+mod topic_filter;
+mod topics;
 
 use std::ffi::OsString;
 use std::path::Path;

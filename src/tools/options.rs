@@ -159,8 +159,16 @@ impl Options {
     }
 
     pub fn required(&self, name: &str) -> ToolResult<&str> {
-        let missing = || self.usage_error(format!("Missing required argument \"[{name}]\""));
-        self.value(name)?.ok_or_else(missing)
+        self.require(name)?;
+        Ok(self.value(name)?.unwrap_or_default())
+    }
+
+    /// Fails unless the option was given.
+    pub fn require(&self, name: &str) -> ToolResult {
+        if self.has(name) {
+            return Ok(());
+        }
+        Err(self.usage_error(format!("Missing required argument \"[{name}]\"")))
     }
 
     pub fn number<T: FromStr>(&self, name: &str) -> ToolResult<Option<T>> {

@@ -36,6 +36,10 @@ const fn tool(script: &'static str, support: Support) -> Tool {
 #[rustfmt::skip]
 pub const TOOLS: &[Tool] = &[
     // Topics and settings.
+    tool("kafka-topics", Support::Main(super::topics::main)),
+    tool("kafka-configs", Support::Main(super::configs::main)),
+    tool("kafka-get-offsets", Support::Main(super::get_offsets::main)),
+    tool("kafka-broker-api-versions", Support::Main(super::broker_api_versions::main)),
 
     // Records.
 
@@ -46,6 +50,10 @@ pub const TOOLS: &[Tool] = &[
     tool("kafka-server-start", Support::Broker),
     tool("kafka-server-stop", Support::Main(super::server_stop::main)),
     tool("kafka-storage", Support::Main(super::storage::main)),
+
+    // The helpers of Confluent's images.
+    tool("cub", Support::Main(super::kafka_ready::main)),
+    tool("ub", Support::Main(super::kafka_ready::main)),
 
     // Not included.
     tool("kafka-acls", Support::MissingApi(ApiKey::DescribeAcls)),

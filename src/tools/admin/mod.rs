@@ -2,6 +2,7 @@
 //! the node, agrees on a version, and tries again until `default.api.timeout.ms` as Java's does.
 
 mod bootstrap;
+mod configs;
 mod connection;
 mod offsets;
 mod routing;
@@ -15,9 +16,11 @@ use kafka_protocol::messages::{ApiVersionsResponse, TopicName};
 use kafka_protocol::protocol::{Request, StrBytes};
 
 pub use bootstrap::Bootstrap;
+pub use configs::{ConfigEntry, ResourceType};
 use connection::{Connection, api_name};
 pub use offsets::{EARLIEST, LATEST};
 pub use routing::{Cluster, Node, Target};
+pub use topics::Topics;
 
 use super::client::properties::ClientProperties;
 use super::options::Options;
@@ -35,6 +38,7 @@ pub struct Admin {
     /// The address that answered last comes first.
     bootstrap: Vec<String>,
     is_for_controllers: bool,
+    reconnects: bool,
     api_timeout: Duration,
     request_timeout: Duration,
     /// When the current call gives up.
@@ -74,6 +78,7 @@ impl Admin {
             properties,
             bootstrap: addresses,
             is_for_controllers: matches!(bootstrap, Bootstrap::Controllers(_)),
+            reconnects: true,
             api_timeout: api_timeout.unwrap_or(request_timeout.max(Duration::from_secs(60))),
             request_timeout,
             deadline: Instant::now(),
@@ -95,6 +100,11 @@ impl Admin {
             controllers => Bootstrap::either(options.value("bootstrap-server")?, controllers)?,
         };
         Self::with_file(bootstrap, options.value("command-config")?)
+    }
+
+    /// Makes a call fail with `NetworkException` as soon as its node cannot be reached.
+    pub fn without_reconnecting(self) -> Self {
+        Self { reconnects: false, ..self }
     }
 
     /// How long each call may take from now on, for tools that have a `--timeout`.
@@ -160,6 +170,9 @@ impl Admin {
                 Ok(answer) => return Ok(answer),
                 Err(Failure::Final(exception)) => return Err(exception),
                 Err(Failure::Transient(cause)) => format!("Call {call} timed out: {cause}"),
+                Err(Failure::Network(cause)) if !self.reconnects => {
+                    return Err(Exception::of(ErrorCode::NetworkException, Some(&cause)));
+                }
                 Err(Failure::Network(cause)) => {
                     if self.warnings.insert(cause.clone()) {
                         let ms = self.api_timeout.as_millis();
@@ -237,7 +250,7 @@ fn duration(properties: &ClientProperties, key: &str) -> Result<Option<Duration>
     Err(config_exception(format!("Invalid value {value} for configuration {key}: {reason}")))
 }
 
-fn config_exception(message: impl Display) -> Exception {
+pub fn config_exception(message: impl Display) -> Exception {
     Exception::new("org.apache.kafka.common.config.ConfigException", message)
 }
 

@@ -53,8 +53,14 @@ impl Admin {
     }
 
     pub(super) fn address_of(&mut self, target: Target<'_>) -> Result<String, Failure> {
-        self.known_cluster()?;
-        if matches!(target, Target::Any) && !self.is_for_controllers {
+        let node_count = self.known_cluster()?.nodes.len();
+        // Inside a container the advertised address of its only broker is often out of reach.
+        let is_any_broker = match target {
+            Target::Any => true,
+            Target::Controller => node_count == 1,
+            _ => false,
+        };
+        if is_any_broker && !self.is_for_controllers {
             return Ok(self.bootstrap[0].clone());
         }
         self.find_node(target).map(|node| address(&node.host, node.port))

@@ -20,6 +20,12 @@ impl Admin {
         self.retry("listTopics", |admin| admin.fetch_metadata(None))
     }
 
+    /// The names of all topics in the broker's order, which decides between equal hashes in Java.
+    pub fn topic_names(&mut self) -> Result<Vec<String>, Exception> {
+        let response = self.call(Target::Any, &MetadataRequest::default().with_topics(None))?;
+        Ok(response.topics.into_iter().filter_map(|topic| Some(topic.name?.to_string())).collect())
+    }
+
     /// These topics, each with its own error code. None is created by asking.
     pub fn describe_topics(&mut self, names: &[&str]) -> Result<Topics, Exception> {
         self.retry("describeTopics", |admin| admin.fetch_metadata(Some(names)))

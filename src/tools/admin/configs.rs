@@ -1,0 +1,63 @@
+//! The settings of topics, brokers and other resources.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::DescribeConfigsRequest;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+
+use super::{Admin, Target, text};
+use crate::protocol::error::ErrorCode;
+use crate::tools::Exception;
+
+pub type ConfigEntry = DescribeConfigsResourceResult;
+
+/// `as i8` gives its number on the wire.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ResourceType {
+    Topic = 2,
+    Broker = 4,
+    BrokerLogger = 8,
+    ClientMetrics = 16,
+    Group = 32,
+}
+
+impl ResourceType {
+    /// Only a node itself knows its settings and its loggers.
+    pub fn target(self, name: &str) -> Target<'static> {
+        match (self, name.parse()) {
+            (Self::Broker | Self::BrokerLogger, Ok(id)) => Target::Node(id),
+            _ => Target::Any,
+        }
+    }
+}
+
+impl Admin {
+    /// One result for each name, in the order of the names.
+    pub fn describe_configs(
+        &mut self,
+        resource_type: ResourceType,
+        names: &[&str],
+    ) -> Result<Vec<Result<Vec<ConfigEntry>, Exception>>, Exception> {
+        const RESOURCES_PER_REQUEST: usize = 500;
+        let is_of_nodes =
+            matches!(resource_type, ResourceType::Broker | ResourceType::BrokerLogger);
+        let resource = DescribeConfigsResource::default()
+            .with_resource_type(resource_type as i8)
+            .with_configuration_keys(None);
+        let mut results = BTreeMap::new();
+        for batch in names.chunks(if is_of_nodes { 1 } else { RESOURCES_PER_REQUEST }) {
+            let resources =
+                batch.iter().map(|name| resource.clone().with_resource_name(text(name)));
+            let request = DescribeConfigsRequest::default()
+                .with_resources(resources.collect())
+                .with_include_synonyms(true);
+            for result in self.call(resource_type.target(batch[0]), &request)?.results {
+                let outcome = Exception::check(result.error_code, result.error_message.as_deref());
+                results.insert(result.resource_name.to_string(), outcome.map(|()| result.configs));
+            }
+        }
+        let omission = || Err(Exception::of(ErrorCode::ResourceNotFound, None));
+        Ok(names.iter().map(|name| results.remove(*name).unwrap_or_else(omission)).collect())
+    }
+}

@@ -1,0 +1,135 @@
+//! `kafka-broker-api-versions`: the APIs that each broker serves. Many health checks call it, so it
+//! fails at once where no broker listens, as Kafka's does.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use kafka_protocol::messages::api_versions_response::ApiVersion;
+
+use super::admin::{Admin, Bootstrap, Node, Target};
+use super::client::properties::ClientProperties;
+use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Options};
+use super::{Output, ToolError, ToolResult, java};
+use crate::protocol::api::ApiKey;
+use crate::protocol::error::ErrorCode;
+
+const ABOUT: &str = "Prints the versions of each API that each broker serves.";
+
+pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
+    let options = Options::parse(ABOUT, &[BOOTSTRAP_SERVER, COMMAND_CONFIG], arguments, out)?;
+    let brokers = options.required("bootstrap-server")?;
+    let file = options.value("command-config")?.map(ClientProperties::from_file);
+    let mut properties = file.transpose()?.unwrap_or_default();
+    if properties.get("request.timeout.ms").is_none() {
+        properties.set("request.timeout.ms", "5000");
+    }
+    let mut admin = Admin::new(Bootstrap::Brokers(brokers), properties)?.without_reconnecting();
+    let mut cluster = admin.cluster().map_err(|error| match error.code {
+        Some(ErrorCode::NetworkException) => ToolError::exception(
+            "java.lang.RuntimeException",
+            format!("Request METADATA failed on brokers [{brokers}]: {}", error.message),
+        ),
+        _ => error.into(),
+    })?;
+    java::hash_order(&mut cluster.nodes, node_hash);
+    for Node { id, host, port, rack } in cluster.nodes {
+        let rack = rack.as_deref().unwrap_or("null");
+        write!(out, "{host}:{port} (id: {id} rack: {rack} isFenced: false) -> ")?;
+        match admin.api_versions(Target::Node(id)) {
+            Ok(response) => writeln!(out, "(\n\t{}\n)", listing(&response.api_keys))?,
+            Err(error) => writeln!(out, "ERROR: {error}")?,
+        }
+    }
+    Ok(())
+}
+
+/// `Node.hashCode()` of a broker that is not fenced.
+fn node_hash(node: &Node) -> i32 {
+    const HASH_OF_FALSE: i32 = 1237;
+    let rack = node.rack.as_deref().map_or(0, java::string_hash);
+    let fields = [java::string_hash(&node.host), node.id, node.port, rack, HASH_OF_FALSE];
+    fields.into_iter().fold(1, |hash, field| hash.wrapping_mul(31).wrapping_add(field))
+}
+
+fn listing(apis: &[ApiVersion]) -> String {
+    let of_clients = ApiKey::ALL.iter().filter(|key| client_versions(**key).is_some());
+    let mut lines: BTreeMap<i16, String> = of_clients
+        .map(|&key| (key as i16, format!("{}({}): UNSUPPORTED", key.name(), key as i16)))
+        .collect();
+    lines.extend(apis.iter().map(|api| (api.api_key, line(api))));
+    java::join(lines.values(), ",\n\t")
+}
+
+fn line(api: &ApiVersion) -> String {
+    let (number, min, max) = (api.api_key, api.min_version, api.max_version);
+    let range = if min == max { min.to_string() } else { format!("{min} to {max}") };
+    let Ok(key) = ApiKey::try_from(number) else { return format!("UNKNOWN({number}): {range}") };
+    let verdict = match client_versions(key) {
+        Some(ours) if max < *ours.start() => "unusable: node too old".to_owned(),
+        Some(ours) if min <= *ours.end() => format!("usable: {}", max.min(*ours.end())),
+        _ => "unusable: node too new".to_owned(),
+    };
+    format!("{}({number}): {range} [{verdict}]", key.name())
+}
+
+/// The versions that Kafka 4.4's Java client speaks; `None` for an API that is not for clients.
+/// Those of the APIs that Ottla serves in full come from the table of the protocol.
+fn client_versions(key: ApiKey) -> Option<RangeInclusive<i16>> {
+    match key {
+        ApiKey::ListPartitionReassignments
+        | ApiKey::DescribeUserScramCredentials
+        | ApiKey::AlterUserScramCredentials
+        | ApiKey::UnregisterBroker
+        | ApiKey::GetTelemetrySubscriptions
+        | ApiKey::PushTelemetry
+        | ApiKey::RemoveRaftVoter
+        | ApiKey::InitializeShareGroupState
+        | ApiKey::ReadShareGroupState
+        | ApiKey::DeleteShareGroupState
+        | ApiKey::AlterShareGroupOffsets
+        | ApiKey::DeleteShareGroupOffsets
+        | ApiKey::StreamsGroupTopologyDescriptionUpdate
+        | ApiKey::UnregisterController => Some(0..=0),
+        ApiKey::SaslHandshake
+        | ApiKey::AlterPartitionReassignments
+        | ApiKey::DescribeClientQuotas
+        | ApiKey::AlterClientQuotas
+        | ApiKey::AddRaftVoter
+        | ApiKey::WriteShareGroupState
+        | ApiKey::ReadShareGroupStateSummary
+        | ApiKey::StreamsGroupHeartbeat
+        | ApiKey::StreamsGroupDescribe
+        | ApiKey::DescribeShareGroupOffsets => Some(0..=1),
+        ApiKey::SaslAuthenticate | ApiKey::ElectLeaders => Some(0..=2),
+        ApiKey::InitProducerId => Some(0..=6),
+        ApiKey::ShareGroupHeartbeat | ApiKey::ShareGroupDescribe => Some(1..=1),
+        ApiKey::RenewDelegationToken
+        | ApiKey::ExpireDelegationToken
+        | ApiKey::ShareFetch
+        | ApiKey::ShareAcknowledge => Some(1..=2),
+        ApiKey::DescribeAcls
+        | ApiKey::CreateAcls
+        | ApiKey::DeleteAcls
+        | ApiKey::CreateDelegationToken
+        | ApiKey::DescribeDelegationToken => Some(1..=3),
+        _ => key.row().map(|row| row.min..=row.max),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn brokers_of_other_releases_are_judged_by_what_the_client_speaks() {
+        for (key, min, max, expected) in [
+            (1, 0, 3, "Fetch(1): 0 to 3 [unusable: node too old]"),
+            (1, 4, 99, "Fetch(1): 4 to 99 [usable: 18]"),
+            (1, 99, 99, "Fetch(1): 99 [unusable: node too new]"),
+            (10_000, 0, 1, "UNKNOWN(10000): 0 to 1"),
+        ] {
+            let api = ApiVersion::default().with_api_key(key);
+            assert_eq!(line(&api.with_min_version(min).with_max_version(max)), expected);
+        }
+    }
+}

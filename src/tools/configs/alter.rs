@@ -1,0 +1,127 @@
+//! `--alter`.
+
+use kafka_protocol::messages::IncrementalAlterConfigsRequest;
+use kafka_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+
+use super::{Entity, ensure};
+use crate::config::Values;
+use crate::tools::admin::{Admin, ResourceType, Target, text};
+use crate::tools::client::properties::ClientProperties;
+use crate::tools::options::Options;
+use crate::tools::{Exception, Output, ToolError, ToolResult, java};
+
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+
+pub(super) fn alter(
+    entity: &Entity<'_>,
+    options: &Options,
+    admin: &mut Admin,
+    out: &mut Output,
+) -> ToolResult {
+    let name = entity.name.unwrap_or_default();
+    let changes = changes(options)?;
+    if entity.resource == ResourceType::BrokerLogger {
+        check_loggers(admin, name, &changes)?;
+    }
+    // A broker checks its own settings before it passes them on; a controller passes nothing on.
+    let target = match entity.resource {
+        ResourceType::Broker if options.has("bootstrap-controller") => Target::Controller,
+        resource => resource.target(name),
+    };
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(entity.resource as i8)
+        .with_resource_name(text(name))
+        .with_configs(changes);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let response = admin.call_until_settled(target, &request, |response| {
+        response.responses.first().map(|result| result.error_code)
+    })?;
+    for result in response.responses {
+        Exception::check(result.error_code, result.error_message.as_deref())?;
+    }
+    match name {
+        "" => {
+            writeln!(out, "Completed updating default config for {} in the cluster.", entity.plural)
+        }
+        _ => writeln!(out, "Completed updating config for {} {name}.", entity.singular()),
+    }
+}
+
+fn changes(options: &Options) -> ToolResult<Vec<AlterableConfig>> {
+    ensure(
+        options.count(&["add-config", "add-config-file", "delete-config"]) > 0,
+        "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter",
+    )?;
+    ensure(
+        options.count(&["add-config", "add-config-file"]) < 2,
+        "Only one of --add-config or --add-config-file must be specified",
+    )?;
+    let mut settings =
+        options.value("add-config")?.map(parse_settings).transpose()?.unwrap_or_default();
+    if let Some(path) = options.value("add-config-file")? {
+        let file = ClientProperties::from_file(path)?;
+        settings.extend(file.iter().map(|(key, value)| (key.to_owned(), value.to_owned())));
+    }
+    for key in settings.keys() {
+        let is_valid = key.chars().all(|c| c.is_ascii_alphanumeric() || "$._-".contains(c));
+        ensure(is_valid, &format!("Invalid character found for config key: {key}"))?;
+    }
+    let change = |operation, key: &str, value: &str| {
+        AlterableConfig::default()
+            .with_config_operation(operation)
+            .with_name(text(key))
+            .with_value(Some(text(value)))
+    };
+    let keys = options.values("delete-config").into_iter().flat_map(|list| list.split(','));
+    let deletions = keys.filter(|key| !key.is_empty()).map(|key| change(DELETE, key.trim(), ""));
+    Ok(deletions.chain(settings.iter().map(|(key, value)| change(SET, key, value))).collect())
+}
+
+fn parse_settings(list: &str) -> ToolResult<Values> {
+    let setting = |text| match split_outside_brackets(text, '=')[..] {
+        [key, value] => {
+            Ok((key.trim().to_owned(), value.replace(['[', ']'], "").trim().to_owned()))
+        }
+        _ => Err(ToolError::message(
+            "Invalid entity config: all configs to be added must be in the format \"key=val\" or  \
+             \"key=[val1,val2]\" to group values which contain commas.",
+        )),
+    };
+    split_outside_brackets(list.trim_end_matches(','), ',').into_iter().map(setting).collect()
+}
+
+/// As in Kafka, a separator is inside brackets if the next bracket after it is a closing one.
+fn split_outside_brackets(text: &str, separator: char) -> Vec<&str> {
+    let mut is_inside = false;
+    let is_boundary = |c| {
+        is_inside = c == ']' || (is_inside && c != '[');
+        c == separator && !is_inside
+    };
+    let mut parts: Vec<&str> = text.rsplit(is_boundary).collect();
+    parts.reverse();
+    parts
+}
+
+fn check_loggers(admin: &mut Admin, broker: &str, changes: &[AlterableConfig]) -> ToolResult {
+    let loggers = admin.describe_configs(ResourceType::BrokerLogger, &[broker])?.remove(0)?;
+    let names = changes.iter().map(|change| &change.name);
+    let unknown: Vec<_> = names.filter(|name| loggers.iter().all(|it| it.name != **name)).collect();
+    ensure(unknown.is_empty(), &format!("Invalid broker logger(s): {}", java::join(&unknown, ",")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn brackets_protect_commas_and_equals_signs() {
+        let settings = parse_settings("a = 1, b=[x=1,y],c=,d=[],").unwrap();
+        assert_eq!(format!("{settings:?}"), r#"{"a": "1", "b": "x=1,y", "c": "", "d": ""}"#);
+        for list in ["", "a", "a=x,y", "a=b=c", "a=[x,y"] {
+            assert!(parse_settings(list).is_err(), "{list}");
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! `--describe`.
+
+use indexmap::IndexSet;
+use kafka_protocol::messages::{ListConfigResourcesRequest, ListGroupsRequest};
+
+use super::Entity;
+use crate::protocol::error::ErrorCode;
+use crate::tools::admin::{Admin, ConfigEntry, ResourceType, Target};
+use crate::tools::{Exception, Output, ToolResult, java};
+
+pub(super) fn describe(
+    entity: &Entity<'_>,
+    with_defaults: bool,
+    admin: &mut Admin,
+    out: &mut Output,
+) -> ToolResult {
+    let (plural, singular) = (entity.plural, entity.singular());
+    let names = match entity.name {
+        Some(name) => {
+            if entity.resource == ResourceType::Topic {
+                check_topic_name(name)?;
+            }
+            if !with_defaults && !exists(admin, entity.resource, name)? {
+                return writeln!(
+                    out,
+                    "The {singular} '{name}' doesn't exist and doesn't have dynamic config."
+                );
+            }
+            vec![name.to_owned()]
+        }
+        None => all_names(admin, entity.resource)?.names,
+    };
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    for (&name, entries) in names.iter().zip(admin.describe_configs(entity.resource, &names)?) {
+        match name {
+            "" => writeln!(out, "Default configs for {plural} in the cluster are:")?,
+            _ if with_defaults => writeln!(out, "All configs for {singular} {name} are:")?,
+            _ => writeln!(out, "Dynamic configs for {singular} {name} are:")?,
+        }
+        let mut entries = entries?;
+        let own_source = own_source(entity.resource, name);
+        entries.retain(|entry| with_defaults || source_name(entry.config_source) == own_source);
+        entries.sort_by(|a, b| a.name.cmp(&b.name));
+        entries.iter().try_for_each(|entry| print_entry(entry, out))?;
+    }
+    Ok(())
+}
+
+fn check_topic_name(name: &str) -> Result<(), Exception> {
+    crate::controller::check_topic_name(name)
+        .map_err(|fault| Exception::of(ErrorCode::InvalidTopicException, Some(&fault.to_string())))
+}
+
+fn print_entry(entry: &ConfigEntry, out: &mut Output) -> ToolResult {
+    let synonyms = entry.synonyms.iter().map(|synonym| {
+        let value = synonym.value.as_deref().unwrap_or("null");
+        format!("{}:{}={value}", source_name(synonym.source), synonym.name)
+    });
+    write!(out, "  {}={}", entry.name, entry.value.as_deref().unwrap_or("null"))?;
+    writeln!(out, " sensitive={} synonyms={{{}}}", entry.is_sensitive, java::join(synonyms, ", "))
+}
+
+fn source_name(source: i8) -> &'static str {
+    match source {
+        1 => "DYNAMIC_TOPIC_CONFIG",
+        2 => "DYNAMIC_BROKER_CONFIG",
+        3 => "DYNAMIC_DEFAULT_BROKER_CONFIG",
+        4 => "STATIC_BROKER_CONFIG",
+        5 => "DEFAULT_CONFIG",
+        6 => "DYNAMIC_BROKER_LOGGER_CONFIG",
+        7 => "DYNAMIC_CLIENT_METRICS_CONFIG",
+        8 => "DYNAMIC_GROUP_CONFIG",
+        _ => "UNKNOWN",
+    }
+}
+
+/// The source of the settings that were made for this very entity.
+fn own_source(resource: ResourceType, name: &str) -> &'static str {
+    match resource {
+        ResourceType::Topic => "DYNAMIC_TOPIC_CONFIG",
+        ResourceType::Broker if name.is_empty() => "DYNAMIC_DEFAULT_BROKER_CONFIG",
+        ResourceType::Broker => "DYNAMIC_BROKER_CONFIG",
+        ResourceType::BrokerLogger => "DYNAMIC_BROKER_LOGGER_CONFIG",
+        ResourceType::ClientMetrics => "DYNAMIC_CLIENT_METRICS_CONFIG",
+        ResourceType::Group => "DYNAMIC_GROUP_CONFIG",
+    }
+}
+
+struct Listing {
+    /// In the order in which Kafka's tool prints them.
+    names: Vec<String>,
+    /// A broker may be unable or unwilling to list the groups that have only settings.
+    is_complete: bool,
+}
+
+fn exists(admin: &mut Admin, resource: ResourceType, name: &str) -> Result<bool, Exception> {
+    let listing = all_names(admin, resource)?;
+    Ok(!listing.is_complete || listing.names.iter().any(|it| it == name))
+}
+
+fn all_names(admin: &mut Admin, resource: ResourceType) -> Result<Listing, Exception> {
+    let mut is_complete = true;
+    let names = match resource {
+        ResourceType::Topic => in_hash_order(admin.topic_names()?),
+        ResourceType::Broker | ResourceType::BrokerLogger => {
+            let mut nodes = admin.cluster()?.nodes;
+            java::hash_order(&mut nodes, |node| node.id);
+            nodes.iter().map(|node| node.id.to_string()).chain([String::new()]).collect()
+        }
+        ResourceType::ClientMetrics => names_with_settings(admin, resource)?,
+        ResourceType::Group => {
+            let mut groups: IndexSet<String> =
+                in_hash_order(group_ids(admin)?).into_iter().collect();
+            match names_with_settings(admin, resource) {
+                Ok(names) => groups.extend(names),
+                Err(error) if error.is_api_unavailable() => is_complete = false,
+                Err(error) => return Err(error),
+            }
+            groups.into_iter().collect()
+        }
+    };
+    Ok(Listing { names, is_complete })
+}
+
+fn in_hash_order(mut names: Vec<String>) -> Vec<String> {
+    java::hash_order(&mut names, |name| java::string_hash(name));
+    names
+}
+
+fn names_with_settings(
+    admin: &mut Admin,
+    resource: ResourceType,
+) -> Result<Vec<String>, Exception> {
+    let mut request = ListConfigResourcesRequest::default();
+    // Version 0 lists client metrics and has no field to say so.
+    if resource != ResourceType::ClientMetrics
+        || admin.version::<ListConfigResourcesRequest>(Target::Any)? > 0
+    {
+        request.resource_types = vec![resource as i8];
+    }
+    let response = admin.call(Target::Any, &request)?;
+    Exception::check(response.error_code, None)?;
+    Ok(response.config_resources.iter().map(|it| it.resource_name.to_string()).collect())
+}
+
+fn group_ids(admin: &mut Admin) -> Result<Vec<String>, Exception> {
+    let request = ListGroupsRequest::default();
+    let mut ids = Vec::new();
+    for node in admin.cluster()?.nodes {
+        let response =
+            admin.call_until_settled(Target::Node(node.id), &request, |it| [it.error_code])?;
+        Exception::check(response.error_code, None)?;
+        ids.extend(response.groups.iter().map(|group| group.group_id.to_string()));
+    }
+    Ok(ids)
+}

@@ -1,0 +1,82 @@
+//! `kafka-configs`: shows and changes the settings of topics, brokers, loggers, groups and client
+//! metrics. Quotas and credentials come with their APIs.
+
+mod alter;
+mod describe;
+mod entity;
+
+use entity::Entity;
+
+use super::admin::Admin;
+use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
+use super::{Output, ToolError, ToolResult};
+
+const ABOUT: &str = "Shows and changes the settings of topics, brokers, loggers and groups.";
+
+#[rustfmt::skip]
+const OPTIONS: &[OptionSpec] = &[
+    BOOTSTRAP_SERVER,
+    value("bootstrap-controller", "HOST:PORT,...", "The controllers to connect to, instead of brokers."),
+    COMMAND_CONFIG,
+    flag("describe", "Print the settings that were made for an entity, or for each of a type."),
+    flag("all", "With --describe: print defaults and static settings too."),
+    flag("alter", "Change the settings of an entity."),
+    value("add-config", "KEY=VALUE,...", "The settings to make. A value with commas goes in brackets: k=[a,b]."),
+    value("add-config-file", "FILE", "The settings to make, as a properties file."),
+    value("delete-config", "KEY,...", "The settings to return to their defaults."),
+    value("entity-type", "TYPE", "topics, brokers, broker-loggers, groups or client-metrics.\n        users, clients and ips need APIs that Ottla does not serve yet."),
+    value("entity-name", "NAME", "The name of the entity, or the id of the broker."),
+    flag("entity-default", "The defaults of all entities of the type, instead of one entity."),
+    value("topic", "NAME", "Short for --entity-type topics --entity-name NAME."),
+    value("broker", "ID", "Short for --entity-type brokers --entity-name ID."),
+    flag("broker-defaults", "Short for --entity-type brokers --entity-default."),
+    value("broker-logger", "ID", "Short for --entity-type broker-loggers --entity-name ID."),
+    value("group", "NAME", "Short for --entity-type groups --entity-name NAME."),
+    value("client-metrics", "NAME", "Short for --entity-type client-metrics --entity-name NAME."),
+    value("user", "NAME", "Short for --entity-type users --entity-name NAME."),
+    flag("user-defaults", "Short for --entity-type users --entity-default."),
+    value("client", "ID", "Short for --entity-type clients --entity-name ID."),
+    flag("client-defaults", "Short for --entity-type clients --entity-default."),
+    value("ip", "ADDRESS", "Short for --entity-type ips --entity-name ADDRESS."),
+    flag("ip-defaults", "Short for --entity-type ips --entity-default."),
+    flag("force", "Kafka 3's option against prompts. The tool never prompts."),
+];
+
+pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
+    let options = Options::parse(ABOUT, OPTIONS, arguments, out)?;
+    if options.count(&["describe", "alter"]) != 1 {
+        let message = "Command must include exactly one action: --describe, --alter";
+        return Err(options.usage_error(message));
+    }
+    options.exclude("describe", &["add-config", "delete-config"])?;
+    for (name, action) in [("add-config-file", "alter"), ("all", "describe")] {
+        if options.has(name) && !options.has(action) {
+            out.warn(format!("Warning: --{name} has no effect without --{action}."));
+        }
+    }
+    let bootstraps = options.count(&["bootstrap-server", "bootstrap-controller"]);
+    ensure(
+        bootstraps > 0,
+        "Either --bootstrap-server or --bootstrap-controller must be specified.",
+    )?;
+    ensure(
+        bootstraps < 2,
+        "Only one of --bootstrap-server or --bootstrap-controller can be specified",
+    )?;
+    let entity = Entity::of(&options)?;
+    let mut admin = Admin::from_options(&options)?;
+    let result = if options.has("alter") {
+        alter::alter(&entity, &options, &mut admin, out)
+    } else {
+        describe::describe(&entity, options.has("all"), &mut admin, out)
+    };
+    if let Err(ToolError::Exception(_)) = result {
+        // Kafka's tool repeats the arguments here, and with them any password into a log.
+        out.warn("Error while executing config command");
+    }
+    result
+}
+
+fn ensure(condition: bool, message: &str) -> ToolResult {
+    if condition { Ok(()) } else { Err(ToolError::message(message)) }
+}

@@ -1,0 +1,190 @@
+//! `--create`, `--alter` and `--delete`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use kafka_protocol::messages::create_partitions_request::{
+    CreatePartitionsAssignment, CreatePartitionsTopic,
+};
+use kafka_protocol::messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
+};
+use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
+use kafka_protocol::messages::{
+    BrokerId, CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
+};
+
+use super::existing_topics;
+use crate::config::{self, ConfigError};
+use crate::protocol::error::ErrorCode;
+use crate::tools::admin::{Admin, Target, config_exception, text, topic_name};
+use crate::tools::options::Options;
+use crate::tools::{Exception, Output, ToolError, ToolResult, java};
+
+pub(super) fn create(options: &Options, admin: &mut Admin, out: &mut Output) -> ToolResult {
+    let name = options.required("topic")?;
+    let partitions: Option<i32> = options.number("partitions")?;
+    let replication_factor: Option<i32> = options.number("replication-factor")?;
+    let assignments = replica_assignment(options)?.into_iter().zip(0..).map(|(brokers, index)| {
+        CreatableReplicaAssignment::default().with_partition_index(index).with_broker_ids(brokers)
+    });
+    let configs = configs(options)?;
+    if name.contains(['.', '_']) {
+        writeln!(
+            out,
+            "WARNING: Due to limitations in metric names, topics with a period ('.') or underscore \
+             ('_') could collide. To avoid issues it is best to use either, but not both."
+        )?;
+    }
+    if replication_factor.is_some_and(|factor| !(1..=i16::MAX.into()).contains(&factor)) {
+        let message = "The replication factor must be between 1 and 32767 inclusive";
+        return Err(ToolError::illegal_argument(message));
+    }
+    if partitions.is_some_and(|count| count < 1) {
+        return Err(ToolError::illegal_argument("The partitions must be greater than 0"));
+    }
+    if name.is_empty() {
+        let message = "The given topic name '' cannot be represented in a request.";
+        return Err(Exception::of(ErrorCode::InvalidTopicException, Some(message)).into());
+    }
+    let topic = CreatableTopic::default()
+        .with_name(topic_name(name))
+        .with_num_partitions(partitions.unwrap_or(-1))
+        .with_replication_factor(replication_factor.unwrap_or(-1) as i16)
+        .with_assignments(assignments.collect())
+        .with_configs(configs);
+    let request =
+        CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(admin.timeout_ms());
+    let response = admin.call_until_settled(Target::Controller, &request, |response| {
+        response.topics.first().map(|topic| topic.error_code)
+    })?;
+    let mut results = response.topics.iter();
+    match results.try_for_each(|it| Exception::check(it.error_code, it.error_message.as_deref())) {
+        Ok(()) => {
+            await_metadata(admin, name);
+            writeln!(out, "Created topic {name}.")
+        }
+        Err(error) if error.is(ErrorCode::TopicAlreadyExists) && options.has("if-not-exists") => {
+            Ok(())
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Kafka's brokers learn of a topic a moment after the controller has confirmed it. The start of a
+/// JVM hides that from a script's next command, but these tools start too fast for that.
+fn await_metadata(admin: &mut Admin, name: &str) {
+    const PAUSE: Duration = Duration::from_millis(20);
+    const PAUSES_MAX: u32 = 100;
+    admin.set_timeout(PAUSE * PAUSES_MAX);
+    for _ in 0..PAUSES_MAX {
+        let topics = admin.describe_topics(&[name]).unwrap_or_default();
+        if topics.values().all(|it| it.error_code != ErrorCode::UnknownTopicOrPartition as i16) {
+            return;
+        }
+        std::thread::sleep(PAUSE);
+    }
+}
+
+pub(super) fn add_partitions(options: &Options, admin: &mut Admin) -> ToolResult {
+    let count = options.number("partitions")?.unwrap_or_default();
+    let assignment = replica_assignment(options)?;
+    let mut request = CreatePartitionsRequest::default().with_timeout_ms(admin.timeout_ms());
+    for (name, topic) in existing_topics(options, admin)? {
+        let additions = assignment.iter().skip(topic.partitions.len()).cloned();
+        let additions =
+            additions.map(|it| CreatePartitionsAssignment::default().with_broker_ids(it));
+        let topic = CreatePartitionsTopic::default()
+            .with_name(topic_name(&name))
+            .with_count(count)
+            .with_assignments((!assignment.is_empty()).then(|| additions.collect()));
+        request.topics.push(topic);
+    }
+    if request.topics.is_empty() {
+        return Ok(());
+    }
+    let response = admin.call_until_settled(Target::Controller, &request, |response| {
+        response.results.first().map(|topic| topic.error_code)
+    })?;
+    for result in response.results {
+        Exception::check(result.error_code, result.error_message.as_deref())?;
+    }
+    Ok(())
+}
+
+pub(super) fn delete(options: &Options, admin: &mut Admin) -> ToolResult {
+    let topics = existing_topics(options, admin)?;
+    if topics.is_empty() {
+        return Ok(());
+    }
+    let names = topics.keys().map(|name| topic_name(name));
+    let mut request = DeleteTopicsRequest::default().with_timeout_ms(admin.timeout_ms());
+    if admin.version::<DeleteTopicsRequest>(Target::Controller)? >= 6 {
+        request.topics =
+            names.map(|name| DeleteTopicState::default().with_name(Some(name))).collect();
+    } else {
+        request.topic_names = names.collect();
+    }
+    let response = admin.call_until_settled(Target::Controller, &request, |response| {
+        response.responses.first().map(|topic| topic.error_code)
+    })?;
+    for result in response.responses {
+        Exception::check(result.error_code, result.error_message.as_deref())?;
+    }
+    Ok(())
+}
+
+/// The brokers of each partition; empty if the controller is to choose.
+fn replica_assignment(options: &Options) -> ToolResult<Vec<Vec<BrokerId>>> {
+    let mut assignment: Vec<Vec<BrokerId>> = Vec::new();
+    let Some(list) = options.value("replica-assignment")?.filter(|list| !list.is_empty()) else {
+        return Ok(assignment);
+    };
+    for (index, replicas) in java::split(list, ',').into_iter().enumerate() {
+        let brokers =
+            java::split(replicas, ':').into_iter().map(|id| java::parse_number(id.trim()));
+        let brokers: Vec<i32> = brokers.collect::<Result<_, _>>()?;
+        let mut distinct = BTreeSet::new();
+        let duplicates: BTreeSet<_> = brokers.iter().filter(|id| !distinct.insert(**id)).collect();
+        if !duplicates.is_empty() {
+            let ids = java::join(duplicates, ",");
+            return Err(ToolError::exception(
+                "org.apache.kafka.tools.AdminCommandFailedException",
+                format!("Partition replica lists may not contain duplicate entries: {ids}"),
+            ));
+        }
+        if assignment.first().is_some_and(|first| first.len() != brokers.len()) {
+            return Err(ToolError::exception(
+                "org.apache.kafka.tools.AdminOperationException",
+                format!("Partition {index} has different replication factor: {brokers:?}"),
+            ));
+        }
+        assignment.push(brokers.into_iter().map(BrokerId).collect());
+    }
+    Ok(assignment)
+}
+
+/// They are checked here as well as by the broker, so that `--if-not-exists` hides no mistake.
+fn configs(options: &Options) -> ToolResult<Vec<CreatableTopicConfig>> {
+    let mut values = BTreeMap::new();
+    for config in options.values("config") {
+        let [key, value] = java::split(config.trim_end(), '=')[..] else {
+            return Err(ToolError::illegal_argument(
+                "requirement failed: Invalid topic config: all configs to be added must be in the \
+                 format \"key=val\".",
+            ));
+        };
+        values.insert(key.trim(), value.trim());
+    }
+    let configs =
+        values.into_iter().map(|(key, value)| match config::topic::validate(key, value) {
+            Ok(()) => Ok(CreatableTopicConfig::default()
+                .with_name(text(key))
+                .with_value(Some(text(value)))),
+            Err(error @ ConfigError::UnknownName { .. }) => {
+                Err(Exception::of(ErrorCode::InvalidConfig, Some(&error.to_string())).into())
+            }
+            Err(error) => Err(config_exception(error).into()),
+        });
+    configs.collect()
+}
