@@ -13,6 +13,7 @@ use super::state::{
 };
 use super::step::Work;
 use super::types::ConsumerFault;
+use crate::common::format_uuid;
 use crate::config::MigrationPolicy;
 use crate::coordinator::group::error::{ClientFault, GroupError, NotNow};
 use crate::coordinator::group::events::Reason;
@@ -38,7 +39,7 @@ impl Turn<'_> {
         ask: JoinGroup,
     ) {
         let member_id = match ask.member_id.is_empty() {
-            true => Random::seeded(self.cx.seed).uuid().to_string().into(),
+            true => format_uuid(Random::seeded(self.cx.seed).uuid()).into(),
             false => ask.member_id.clone(),
         };
         let outcome = self.join_consumer(groups, group, ask, &member_id).map_err(|error| {

@@ -10,6 +10,7 @@ use super::types::{
     ConsumerFault, ConsumerHeartbeat, HeartbeatAnswer, JOINS, LEAVES, LEAVES_FOR_A_WHILE,
 };
 use super::{assignor::Assignor, regex};
+use crate::common::format_uuid;
 use crate::config::GroupSettings;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::events::Reason;
@@ -106,7 +107,7 @@ impl Turn<'_> {
         let mut work = self.open(groups, &ask.group_id, ask.member_epoch == JOINS)?;
         self.check_room(&work.group, &ask.member_id, ask.instance_id.as_ref())?;
         let member_id = match ask.member_id.is_empty() {
-            true => Random::seeded(self.cx.seed).uuid().to_string().into(),
+            true => format_uuid(Random::seeded(self.cx.seed).uuid()).into(),
             false => ask.member_id.clone(),
         };
         let cause = work.cause_by(&member_id);
