@@ -3,7 +3,7 @@
 const NANOS: i128 = 1_000_000_000;
 
 /// The length in nanoseconds; `None`: not a duration, or one whose seconds are no `i64`.
-pub(super) fn parse(text: &str) -> Option<i128> {
+pub fn parse(text: &str) -> Option<i128> {
     let text = text.to_ascii_uppercase();
     let (is_negative, rest) = match text.strip_prefix('-') {
         Some(rest) => (true, rest),

@@ -13,7 +13,7 @@ const BYTE_ORDER_MARK: char = '\u{feff}';
 /// # Errors
 /// [`ConfigError::At`] for a file that is not text in one encoding: read anyway, its settings would
 /// pass for unknown ones and the defaults would take their place.
-pub(super) fn decode(path: &str, bytes: &[u8]) -> Result<String, ConfigError> {
+pub fn decode(path: &str, bytes: &[u8]) -> Result<String, ConfigError> {
     let refuse = |line: usize, reason: &str| {
         ConfigError::rule_with_hint(reason, "save the file as plain text in UTF-8")
             .at(&Origin::File { path: path.to_owned(), line })

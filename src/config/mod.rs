@@ -40,7 +40,9 @@ pub use broker::{
     TxnKeys, honoured_keys,
 };
 pub use describe::{ConfigRow, ConfigSource, ConfigSynonym, describe_cluster_default};
+pub use duration::parse as parse_iso_duration;
 pub use dynamic::Level;
+pub use encoding::decode as decode_text;
 pub use error::ConfigError;
 pub use group::{GroupSettings, left_out as left_out_of_group, validate as validate_of_group};
 pub use key::{Dynamic, Fallback, Honour, Key, Kind, Parsed, Valid};

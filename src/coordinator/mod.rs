@@ -12,6 +12,7 @@ use crate::machine::JournalRecord;
 use crate::protocol::wire::EncodeError;
 
 pub use hash::{java_hash, partition_for};
+pub use pattern::check_subscription_pattern;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use pattern::fuzz as fuzz_patterns;
 pub use shards::Journals;

@@ -1,9 +1,33 @@
 //! The command lines of those of Kafka's tools that have subcommands. They use argparse4j, which
 //! clap can be set up to resemble.
 
-use clap::{Command, Parser};
+use clap::error::ErrorKind;
+use clap::{Args, Command, Parser};
 
-use super::{Output, ToolError, ToolResult};
+use super::admin::{Admin, Bootstrap};
+use super::{KAFKA_VERSION, Output, ToolError, ToolResult};
+
+/// The options of a tool that talks to brokers or to controllers.
+#[derive(Args)]
+pub struct Connection {
+    /// The brokers to connect to.
+    #[arg(long, value_name = "HOST:PORT,...")]
+    bootstrap_server: Option<String>,
+    /// The controllers to connect to.
+    #[arg(long, value_name = "HOST:PORT,...")]
+    bootstrap_controller: Option<String>,
+    /// Properties of the client, as Kafka's Java client takes them.
+    #[arg(long, value_name = "FILE")]
+    pub command_config: Option<String>,
+}
+
+impl Connection {
+    pub fn admin(&self) -> ToolResult<Admin> {
+        let controllers = self.bootstrap_controller.as_deref();
+        let bootstrap = Bootstrap::either(self.bootstrap_server.as_deref(), controllers)?;
+        Admin::with_file(bootstrap, self.command_config.as_deref())
+    }
+}
 
 /// Help goes to stdout and ends the tool with 0; a mistake goes to stderr and ends it with 1.
 pub fn parse<T: Parser>(arguments: &[String], out: &mut Output) -> ToolResult<T> {
@@ -13,6 +37,10 @@ pub fn parse<T: Parser>(arguments: &[String], out: &mut Output) -> ToolResult<T>
     match matches.and_then(|matches| T::from_arg_matches(&matches)) {
         Ok(options) => Ok(options),
         Err(error) if error.use_stderr() => Err(ToolError::message(error.to_string().trim_end())),
+        Err(error) if error.kind() == ErrorKind::DisplayVersion => {
+            writeln!(out, "{KAFKA_VERSION}")?;
+            Err(ToolError::Exit(0))
+        }
         Err(help) => {
             write!(out, "{help}")?;
             Err(ToolError::Exit(0))

@@ -32,7 +32,11 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
         _ => error.into(),
     })?;
     java::hash_order(&mut cluster.nodes, node_hash);
-    for Node { id, host, port, rack } in cluster.nodes {
+    print(&mut admin, cluster.nodes, out)
+}
+
+pub(super) fn print(admin: &mut Admin, nodes: Vec<Node>, out: &mut Output) -> ToolResult {
+    for Node { id, host, port, rack } in nodes {
         let rack = rack.as_deref().unwrap_or("null");
         write!(out, "{host}:{port} (id: {id} rack: {rack} isFenced: false) -> ")?;
         match admin.api_versions(Target::Node(id)) {

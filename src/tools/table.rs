@@ -44,6 +44,14 @@ pub const TOOLS: &[Tool] = &[
     // Records.
 
     // Groups, transactions and the cluster.
+    tool("kafka-cluster", Support::Main(super::cluster::main)),
+    tool("kafka-consumer-groups", Support::Main(super::consumer_groups::main)),
+    tool("kafka-delete-records", Support::Main(super::delete_records::main)),
+    tool("kafka-features", Support::Main(super::features::main)),
+    tool("kafka-groups", Support::Main(super::groups::main)),
+    tool("kafka-log-dirs", Support::Main(super::log_dirs::main)),
+    tool("kafka-metadata-quorum", Support::Main(super::metadata_quorum::main)),
+    tool("kafka-transactions", Support::Main(super::transactions::main)),
 
     // The process and its files.
     tool("kafka-dump-log", Support::Main(super::dump_log::main)),

@@ -74,6 +74,14 @@ pub(super) fn compile(pattern: &str, alphabet: Alphabet) -> Result<Regex, Patter
     })
 }
 
+/// Whether a consumer may subscribe with this expression.
+///
+/// # Errors
+/// What the coordinator would refuse it for.
+pub fn check_subscription_pattern(pattern: &str) -> Result<(), PatternFault> {
+    compile(pattern, Alphabet::Ascii).map(drop)
+}
+
 /// The fuzz target: what RE2/J's rules accept must come out as something that the crate reads.
 #[cfg(any(test, feature = "fuzzing"))]
 pub fn fuzz(data: &[u8]) {

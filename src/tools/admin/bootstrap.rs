@@ -49,7 +49,7 @@ fn parse_url(url: &str) -> Result<String, Exception> {
 }
 
 /// Java takes an empty host, as in `:9092`, for this machine.
-pub(super) fn address(host: &str, port: i32) -> String {
+pub fn address(host: &str, port: i32) -> String {
     match host {
         "" => format!("localhost:{port}"),
         _ if host.contains(':') => format!("[{host}]:{port}"),

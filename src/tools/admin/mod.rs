@@ -5,6 +5,7 @@ mod bootstrap;
 mod configs;
 mod connection;
 mod offsets;
+mod registration;
 mod routing;
 mod topics;
 
@@ -15,7 +16,7 @@ use std::time::{Duration, Instant};
 use kafka_protocol::messages::{ApiVersionsResponse, TopicName};
 use kafka_protocol::protocol::{Request, StrBytes};
 
-pub use bootstrap::Bootstrap;
+pub use bootstrap::{Bootstrap, address};
 pub use configs::{ConfigEntry, ResourceType};
 use connection::{Connection, api_name};
 pub use offsets::{EARLIEST, LATEST};
@@ -134,8 +135,21 @@ impl Admin {
         request: &R,
         error_codes: impl Fn(&R::Response) -> Codes,
     ) -> Result<R::Response, Exception> {
+        self.call_up_to_version(target, request, i16::MAX, error_codes)
+    }
+
+    /// As [`Self::call_until_settled`], for a request that has another layout after `newest`.
+    pub fn call_up_to_version<R: Request, Codes: IntoIterator<Item = i16>>(
+        &mut self,
+        target: Target<'_>,
+        request: &R,
+        newest: i16,
+        error_codes: impl Fn(&R::Response) -> Codes,
+    ) -> Result<R::Response, Exception> {
         self.retry(api_name::<R>(), |admin| {
-            let response = admin.send(target, request)?;
+            let address = admin.address_of(target)?;
+            let response = admin
+                .on_connection(&address, |it| it.send(request, it.version::<R>()?.min(newest)))?;
             error_codes(&response).into_iter().try_for_each(check_settled)?;
             Ok(response)
         })
@@ -233,6 +247,7 @@ fn check_settled(code: i16) -> Result<(), Failure> {
         ErrorCode::CoordinatorNotAvailable,
         ErrorCode::NotCoordinator,
         ErrorCode::NotController,
+        ErrorCode::ConcurrentTransactions,
     ];
     match TRANSIENT.iter().find(|transient| **transient as i16 == code) {
         Some(code) => Err(Failure::Transient(Exception::of(*code, None))),
@@ -252,6 +267,15 @@ fn duration(properties: &ClientProperties, key: &str) -> Result<Option<Duration>
 
 pub fn config_exception(message: impl Display) -> Exception {
     Exception::new("org.apache.kafka.common.config.ConfigException", message)
+}
+
+/// The result in the response to a request that asked about one thing.
+pub fn only_result<T>(results: impl IntoIterator<Item = T>) -> Result<T, Exception> {
+    let message = "The response has no result for what was asked.";
+    results
+        .into_iter()
+        .next()
+        .ok_or_else(|| Exception::of(ErrorCode::UnknownServerError, Some(message)))
 }
 
 /// A string as requests hold it.

@@ -5,6 +5,7 @@ use std::io::{ErrorKind, Read};
 use std::path::Path;
 
 use super::ClientError;
+use crate::tools::Exception;
 
 /// Far above any settings file or key store; a wrong path must not fill the memory.
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -50,6 +51,15 @@ impl std::fmt::Debug for ClientProperties {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.debug_set().entries(self.values.keys()).finish()
     }
+}
+
+/// Reads a file that a person wrote, in any of the encodings that a properties file may have.
+pub fn read_text(path: &str) -> Result<String, Exception> {
+    let refusal = |cause: String| {
+        Exception::new("java.io.IOException", format!("Unable to read file {cause}"))
+    };
+    let bytes = read_file(Path::new(path)).map_err(|error| refusal(error.to_string()))?;
+    crate::config::decode_text(path, &bytes).map_err(|error| refusal(error.to_string()))
 }
 
 pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, ClientError> {

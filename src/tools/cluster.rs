@@ -1,0 +1,137 @@
+//! `kafka-cluster`: the id and the nodes of a cluster, and the removal of nodes that are gone.
+
+use clap::{Args, Parser};
+use kafka_protocol::messages::DescribeClusterRequest;
+
+use super::admin::{Admin, Bootstrap, Target};
+use super::columns::{Columns, width};
+use super::{Exception, Output, ToolError, ToolResult, argparse, broker_api_versions};
+use crate::protocol::error::ErrorCode;
+
+/// Shows the id and the nodes of a cluster, and unregisters nodes.
+#[derive(Parser)]
+#[command(name = "kafka-cluster")]
+enum Command {
+    /// Print the id of the cluster.
+    ClusterId(Connection),
+    /// List the brokers, or with --bootstrap-controller the controllers.
+    ListEndpoints {
+        #[command(flatten)]
+        connection: Connection,
+        /// List the brokers that are fenced too.
+        #[arg(long)]
+        include_fenced_brokers: bool,
+    },
+    /// Print the versions of every API that each node serves.
+    ApiVersions(Connection),
+    /// Remove the registration of a broker.
+    Unregister(Removal),
+    /// Remove the registration of a controller.
+    UnregisterController(Removal),
+}
+
+#[derive(Args)]
+struct Removal {
+    #[command(flatten)]
+    connection: Connection,
+    /// The id of the node.
+    #[arg(long, short)]
+    id: i32,
+}
+
+#[derive(Args)]
+struct Connection {
+    /// The brokers to connect to.
+    #[arg(long, short, value_name = "HOST:PORT,...")]
+    bootstrap_server: Option<String>,
+    /// The controllers to connect to.
+    #[arg(long, short = 'C', value_name = "HOST:PORT,...")]
+    bootstrap_controller: Option<String>,
+    /// Properties of the client, as Kafka's Java client takes them.
+    #[arg(long, short, value_name = "FILE")]
+    command_config: Option<String>,
+    /// The older name of --command-config.
+    #[arg(long, value_name = "FILE", conflicts_with = "command_config")]
+    config: Option<String>,
+}
+
+impl Connection {
+    fn admin(&self, out: &mut Output) -> ToolResult<Admin> {
+        let controllers = self.bootstrap_controller.as_deref();
+        let bootstrap = Bootstrap::either(self.bootstrap_server.as_deref(), controllers)?;
+        if self.config.is_some() {
+            writeln!(
+                out,
+                "Option --config has been deprecated and will be removed in a future version. \
+                 Use --command-config instead."
+            )?;
+        }
+        Admin::with_file(bootstrap, self.command_config.as_deref().or(self.config.as_deref()))
+    }
+}
+
+pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
+    match argparse::parse(arguments, out)? {
+        Command::ClusterId(connection) => match connection.admin(out)?.cluster()?.id {
+            Some(id) => writeln!(out, "Cluster ID: {id}"),
+            None => writeln!(out, "No cluster ID found. The Kafka version is probably too old."),
+        },
+        Command::ListEndpoints { connection, include_fenced_brokers } => {
+            list_endpoints(&connection, include_fenced_brokers, out)
+        }
+        Command::ApiVersions(connection) => {
+            let admin = &mut connection.admin(out)?;
+            let mut nodes = admin.cluster()?.nodes;
+            nodes.sort_by_key(|node| node.id);
+            broker_api_versions::print(admin, nodes, out)
+        }
+        Command::Unregister(Removal { connection, id }) => {
+            report_removal("Broker", id, connection.admin(out)?.unregister_broker(id), out)
+        }
+        Command::UnregisterController(Removal { connection, id }) => {
+            report_removal("Controller", id, connection.admin(out)?.unregister_controller(id), out)
+        }
+    }
+}
+
+fn report_removal(
+    role: &str,
+    id: i32,
+    outcome: Result<(), Exception>,
+    out: &mut Output,
+) -> ToolResult {
+    if outcome.as_ref().is_err_and(|exception| exception.is(ErrorCode::UnsupportedVersion)) {
+        let role = role.to_lowercase();
+        writeln!(out, "The target cluster does not support the {role} unregistration API.")?;
+    }
+    outcome?;
+    writeln!(out, "{role} {id} is no longer registered.")
+}
+
+fn list_endpoints(connection: &Connection, with_fenced: bool, out: &mut Output) -> ToolResult {
+    let of_controllers = connection.bootstrap_controller.is_some();
+    if with_fenced && of_controllers {
+        return Err(ToolError::illegal_argument(
+            "The option --include-fenced-brokers is only supported with --bootstrap-server option",
+        ));
+    }
+    let (endpoint_type, role) = if of_controllers { (2, "controller") } else { (1, "broker") };
+    let request = DescribeClusterRequest::default()
+        .with_endpoint_type(endpoint_type)
+        .with_include_fenced_brokers(with_fenced);
+    let response = connection.admin(out)?.call(Target::Any, &request)?;
+    Exception::check(response.error_code, response.error_message.as_deref())?;
+    let mut nodes = response.brokers;
+    super::java::hash_order(&mut nodes, |node| node.broker_id.0);
+    let rack_width = nodes.iter().filter_map(|node| node.rack.as_deref()).map(width).max();
+    let mut columns = Columns::new(&nodes);
+    columns.fixed("ID", 10, |node| node.broker_id.0);
+    columns.growing("HOST", 0, |node| &node.host);
+    columns.fixed("PORT", 10, |node| node.port);
+    columns.fixed("RACK", rack_width.unwrap_or(10), |node| node.rack.as_deref().unwrap_or("null"));
+    if !of_controllers {
+        columns.fixed("STATE", 10, |node| if node.is_fenced { "fenced" } else { "unfenced" });
+    }
+    columns.fixed("ENDPOINT_TYPE", 15, |_| role);
+    columns.print(out)
+}

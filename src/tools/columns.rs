@@ -1,0 +1,56 @@
+//! Text in columns, as Kafka's tools lay it out with `printf`.
+
+use std::fmt::Display;
+
+use super::{Output, ToolResult};
+
+/// The length by which Java pads: in UTF-16 units.
+pub fn width(text: &str) -> usize {
+    text.encode_utf16().count()
+}
+
+/// Java's `%-Ns`.
+pub fn pad(text: &str, least: usize) -> String {
+    text.to_owned() + &" ".repeat(least.saturating_sub(width(text)))
+}
+
+/// A table with a line for the titles and one per row, built column by column.
+pub struct Columns<'a, Row> {
+    rows: &'a [Row],
+    lines: Vec<Vec<String>>,
+}
+
+impl<'a, Row> Columns<'a, Row> {
+    pub fn new(rows: &'a [Row]) -> Self {
+        Self { rows, lines: vec![Vec::new(); rows.len() + 1] }
+    }
+
+    /// Adds a column of this width. A longer cell pushes the rest of its line to the right.
+    pub fn fixed<T: Display>(&mut self, title: &str, width: usize, cell: impl Fn(&'a Row) -> T) {
+        self.lines[0].push(pad(title, width));
+        for (line, row) in self.lines[1..].iter_mut().zip(self.rows) {
+            line.push(pad(&cell(row).to_string(), width));
+        }
+    }
+
+    /// Adds a column that is as wide as its longest cell, and at least `least`.
+    pub fn growing<T: Display>(&mut self, title: &str, least: usize, cell: impl Fn(&'a Row) -> T) {
+        let widths = self.rows.iter().map(|row| width(&cell(row).to_string()));
+        self.fixed(title, widths.fold(least, usize::max), cell);
+    }
+
+    /// Adds a column that is as wide as its title or its longest cell.
+    pub fn fitting<T: Display>(&mut self, title: &str, cell: impl Fn(&'a Row) -> T) {
+        self.growing(title, width(title), cell);
+    }
+
+    /// Prints a space between the cells.
+    pub fn print(&self, out: &mut Output) -> ToolResult {
+        self.lines.iter().try_for_each(|cells| writeln!(out, "{}", cells.join(" ")))
+    }
+
+    /// Prints a tab after each cell.
+    pub fn print_with_tabs(&self, out: &mut Output) -> ToolResult {
+        self.lines.iter().try_for_each(|cells| writeln!(out, "{}\t", cells.join("\t")))
+    }
+}

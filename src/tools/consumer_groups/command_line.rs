@@ -1,0 +1,125 @@
+//! The options of the tool, and which of them go together.
+
+use crate::tools::options::{
+    BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, optional, value,
+};
+use crate::tools::{Output, ToolResult, java};
+
+const ABOUT: &str = "Lists, describes and deletes consumer groups, and changes their offsets.";
+
+#[rustfmt::skip]
+const OPTIONS: &[OptionSpec] = &[
+    BOOTSTRAP_SERVER,
+    COMMAND_CONFIG,
+    value("timeout", "MS", "How long to wait for each answer of the cluster (default: 30000)."),
+    flag("list", "List the groups."),
+    flag("describe", "Show the offsets, the members or the state of groups."),
+    flag("delete", "Delete groups that have no members, with their offsets."),
+    flag("delete-offsets", "Delete the offsets that one group has for the given topics."),
+    flag("reset-offsets", "Set the offsets of groups that have no members. Needs --execute to take effect."),
+    value("validate-regex", "REGEX", "Check a subscription pattern against the syntax of RE2. Needs no broker."),
+    value("group", "GROUP", "The group. May be repeated."),
+    flag("all-groups", "Every consumer group."),
+    value("topic", "TOPIC[:0,1,...]", "A topic, or some of its partitions. May be repeated."),
+    flag("all-topics", "With --reset-offsets: every partition for which the group has an offset."),
+    flag("offsets", "With --describe: the offset and lag of each partition (the default)."),
+    flag("members", "With --describe: the members."),
+    optional("state", "STATE,...", "With --describe: the state. With --list: show states, or list only these."),
+    optional("type", "TYPE,...", "With --list: show types, or list only these (classic, consumer)."),
+    flag("verbose", "With --describe: show epochs and assignments too."),
+    flag("dry-run", "With --reset-offsets: only show the new offsets (the default)."),
+    flag("execute", "With --reset-offsets: commit the new offsets."),
+    flag("export", "With --reset-offsets: print CSV that --from-file reads."),
+    flag("to-earliest", "Reset to the start of each partition."),
+    flag("to-latest", "Reset to the end of each partition."),
+    flag("to-current", "Reset to the committed offset, or to the end where there is none."),
+    value("to-offset", "OFFSET", "Reset to this offset."),
+    value("shift-by", "NUMBER", "Add this number, which may be negative, to the committed offset."),
+    value("to-datetime", "YYYY-MM-DDThh:mm:ss.sss", "Reset to the first record from this time on (UTC, unless a zone follows)."),
+    value("by-duration", "PnDTnHnMnS", "Reset to the first record that is at most this old."),
+    value("from-file", "FILE", "Reset to the offsets in a file with lines of [group,]topic,partition,offset."),
+];
+
+const ACTIONS: &[&str] =
+    &["list", "describe", "delete", "reset-offsets", "delete-offsets", "validate-regex"];
+const VIEWS: &[&str] = &["members", "offsets", "state"];
+const GROUP_SCOPES: &[&str] = &["group", "all-groups"];
+#[rustfmt::skip]
+pub const SCENARIOS: &[&str] = &[
+    "to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "to-current", "shift-by", "from-file",
+];
+
+pub fn parse(arguments: &[String], out: &mut Output) -> ToolResult<Options> {
+    let options = Options::parse(ABOUT, OPTIONS, arguments, out)?;
+    if !options.has("validate-regex") {
+        options.required("bootstrap-server")?;
+    }
+    if let Some(mistake) = unavailable_option(&options).or_else(|| mistake_in_action(&options)) {
+        return Err(options.usage_error(mistake));
+    }
+    for (at, scenario) in SCENARIOS.iter().enumerate() {
+        options.exclude(scenario, &SCENARIOS[at + 1..])?;
+    }
+    options.exclude("group", &["all-groups", "list"])?;
+    options.exclude("topic", &["list", "describe"])?;
+    if options.count(ACTIONS) != 1 {
+        let actions = ACTIONS.join(", --");
+        let message = format!("Command must include exactly one action: --{actions}");
+        return Err(options.usage_error(message));
+    }
+    if !options.has("reset-offsets") {
+        // Kafka's tool passes over these in silence, so scripts may have them.
+        let of_reset = SCENARIOS.iter().chain(&["dry-run", "execute", "export", "all-topics"]);
+        for name in of_reset.filter(|name| options.has(name)) {
+            out.warn(format!("Warning: --{name} has no effect without --reset-offsets."));
+        }
+    } else if options.count(&["dry-run", "execute"]) == 0 {
+        out.warn(
+            "WARN: No action will be performed as the --execute option is missing. \
+             Add --dry-run to say that this is meant.",
+        );
+    }
+    Ok(options)
+}
+
+fn unavailable_option(options: &Options) -> Option<String> {
+    let is_available = |name: &str| match name {
+        "members" | "offsets" | "verbose" => options.has("describe"),
+        "state" => options.has("describe") || options.has("list"),
+        "type" => options.has("list"),
+        _ => true,
+    };
+    let name = options.occurrences().iter().find(|it| !is_available(it.name))?.name;
+    Some(format!("Option(s) [{name}] are unavailable given other options on the command line"))
+}
+
+fn mistake_in_action(options: &Options) -> Option<String> {
+    let action = *ACTIONS.iter().find(|action| options.has(action))?;
+    let rule = match action {
+        "describe" | "delete" | "reset-offsets" if options.count(GROUP_SCOPES) == 0 => {
+            format!("takes one of these options: {}", in_brackets(GROUP_SCOPES))
+        }
+        "describe" if options.count(VIEWS) > 1 => {
+            format!("takes at most one of these options: {}", in_brackets(VIEWS))
+        }
+        "describe" if !options.values("state").is_empty() => {
+            "does not take a value for [state]".into()
+        }
+        "delete" if options.has("topic") => {
+            let what = "topic-specific offset deletion from a consumer group";
+            return Some(format!("The consumer does not support {what}."));
+        }
+        "delete-offsets" if options.count(&["group", "topic"]) < 2 => {
+            "takes the following options: [group], [topic]".into()
+        }
+        "reset-offsets" if options.count(&["dry-run", "execute"]) > 1 => {
+            "only accepts one of [execute] and [dry-run]".into()
+        }
+        _ => return None,
+    };
+    Some(format!("Option [{action}] {rule}"))
+}
+
+pub fn in_brackets(names: &[&str]) -> String {
+    java::join(names.iter().map(|name| format!("[{name}]")), ", ")
+}

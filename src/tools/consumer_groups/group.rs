@@ -1,0 +1,146 @@
+//! What a coordinator knows of a group, in one form for the classic and the consumer protocol.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::messages::consumer_group_describe_response::Assignment;
+use kafka_protocol::messages::describe_groups_response::DescribedGroupMember;
+use kafka_protocol::messages::{
+    ConsumerGroupDescribeRequest, DescribeGroupsRequest, OffsetFetchRequest,
+};
+
+use crate::common::{Offset, TopicPartition};
+use crate::protocol::error::ErrorCode;
+use crate::protocol::records::consumer_protocol::ConsumerProtocolAssignment;
+use crate::tools::admin::{Admin, Target, only_result, text};
+use crate::tools::{Exception, groups};
+
+/// Epochs and targets exist only in the consumer protocol.
+#[derive(Default)]
+pub struct Group {
+    pub id: String,
+    pub state: String,
+    pub assignor: String,
+    pub epoch: Option<i32>,
+    pub target_epoch: Option<i32>,
+    pub members: Vec<Member>,
+}
+
+#[derive(Default)]
+pub struct Member {
+    pub id: String,
+    pub instance_id: String,
+    pub client_id: String,
+    pub host: String,
+    pub assignment: BTreeSet<TopicPartition>,
+    pub target: BTreeSet<TopicPartition>,
+    pub epoch: Option<i32>,
+    /// Whether a member of a consumer group speaks the consumer protocol itself.
+    pub is_upgraded: Option<bool>,
+}
+
+pub struct Commit {
+    pub offset: Offset,
+    pub leader_epoch: Option<i32>,
+}
+
+pub fn describe(admin: &mut Admin, id: &str) -> Result<Group, Exception> {
+    match describe_consumer_group(admin, id) {
+        Err(first) if first.is(ErrorCode::UnsupportedVersion) => describe_classic_group(admin, id),
+        // The first refusal says more: that a share group is not a consumer group, for instance.
+        Err(first) if first.is(ErrorCode::GroupIdNotFound) => describe_classic_group(admin, id)
+            .map_err(|second| if second.code == first.code { first } else { second }),
+        result => result,
+    }
+}
+
+fn describe_consumer_group(admin: &mut Admin, id: &str) -> Result<Group, Exception> {
+    let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![text(id).into()]);
+    let response = admin.call_until_settled(Target::GroupCoordinator(id), &request, |it| {
+        it.groups.first().map(|group| group.error_code)
+    })?;
+    let group = only_result(response.groups)?;
+    Exception::check(group.error_code, group.error_message.as_deref())?;
+    let partitions = |assignment: &Assignment| {
+        let topics = assignment.topic_partitions.iter();
+        topics.flat_map(|it| partitions_of(&it.topic_name, &it.partitions)).collect()
+    };
+    let members = group.members.iter().map(|member| Member {
+        id: member.member_id.to_string(),
+        instance_id: member.instance_id.as_deref().unwrap_or_default().to_owned(),
+        client_id: member.client_id.to_string(),
+        host: member.client_host.to_string(),
+        assignment: partitions(&member.assignment),
+        target: partitions(&member.target_assignment),
+        epoch: Some(member.member_epoch),
+        is_upgraded: (member.member_type >= 0).then_some(member.member_type == 1),
+    });
+    Ok(Group {
+        id: id.to_owned(),
+        state: group.group_state.to_string(),
+        assignor: group.assignor_name.to_string(),
+        epoch: Some(group.group_epoch),
+        target_epoch: Some(group.assignment_epoch),
+        members: members.collect(),
+    })
+}
+
+fn describe_classic_group(admin: &mut Admin, id: &str) -> Result<Group, Exception> {
+    let request = DescribeGroupsRequest::default().with_groups(vec![text(id).into()]);
+    let response = admin.call_until_settled(Target::GroupCoordinator(id), &request, |it| {
+        it.groups.first().map(|group| group.error_code)
+    })?;
+    let group = only_result(response.groups)?;
+    Exception::check(group.error_code, group.error_message.as_deref())?;
+    if !groups::is_of_consumers(&group.protocol_type) {
+        let message = format!("GroupId {id} is not a consumer group ({}).", group.protocol_type);
+        return Err(Exception::new("java.lang.IllegalArgumentException", message));
+    }
+    Ok(Group {
+        id: id.to_owned(),
+        state: group.group_state.to_string(),
+        assignor: group.protocol_data.to_string(),
+        members: group.members.iter().map(classic_member).collect::<Result<_, _>>()?,
+        ..Group::default()
+    })
+}
+
+fn classic_member(member: &DescribedGroupMember) -> Result<Member, Exception> {
+    let assignment = match &member.member_assignment[..] {
+        [] => ConsumerProtocolAssignment::default(),
+        bytes => ConsumerProtocolAssignment::parse(bytes).map_err(|error| {
+            let message = format!("Malformed consumer protocol assignment: {error}");
+            Exception::new("org.apache.kafka.common.protocol.types.SchemaException", message)
+        })?,
+    };
+    let topics = assignment.assigned_partitions.iter();
+    Ok(Member {
+        id: member.member_id.to_string(),
+        instance_id: member.group_instance_id.as_deref().unwrap_or_default().to_owned(),
+        client_id: member.client_id.to_string(),
+        host: member.client_host.to_string(),
+        assignment: topics.flat_map(|it| partitions_of(&it.topic, &it.partitions)).collect(),
+        ..Member::default()
+    })
+}
+
+fn partitions_of(topic: &str, indexes: &[i32]) -> impl Iterator<Item = TopicPartition> {
+    indexes.iter().map(move |index| TopicPartition::new(topic, *index))
+}
+
+pub fn commits(admin: &mut Admin, id: &str) -> Result<BTreeMap<TopicPartition, Commit>, Exception> {
+    // Later versions only add batches of groups, in another layout.
+    const VERSION: i16 = 7;
+    let request = OffsetFetchRequest::default().with_group_id(text(id).into()).with_topics(None);
+    let target = Target::GroupCoordinator(id);
+    let response = admin.call_up_to_version(target, &request, VERSION, |it| [it.error_code])?;
+    Exception::check(response.error_code, None)?;
+    let mut commits = BTreeMap::new();
+    for topic in &response.topics {
+        for row in topic.partitions.iter().filter(|row| row.committed_offset >= 0) {
+            let leader_epoch = Some(row.committed_leader_epoch).filter(|epoch| *epoch >= 0);
+            let partition = TopicPartition::new(topic.name.as_str(), row.partition_index);
+            commits.insert(partition, Commit { offset: row.committed_offset, leader_epoch });
+        }
+    }
+    Ok(commits)
+}

@@ -1,0 +1,65 @@
+//! The values of `--to-datetime` and `--by-duration`, as milliseconds since the epoch.
+
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::fmt::strtime;
+use jiff::tz::Offset;
+
+use crate::config::parse_iso_duration;
+use crate::tools::Exception;
+
+pub fn of_datetime(text: &str) -> Result<i64, Exception> {
+    let refusal = |message: &str| Exception::new("java.text.ParseException", message);
+    let (_, time) = text.split_once('T').ok_or_else(|| {
+        refusal("Error parsing timestamp. It does not contain a 'T' according to ISO8601 format")
+    })?;
+    let text = if time.contains(['+', '-', 'Z']) { text.to_owned() } else { format!("{text}Z") };
+    with_zone(&text).ok_or_else(|| refusal(&format!("Unparseable date: \"{text}\"")))
+}
+
+/// To Java's `SSS` the digits after the point are a count of milliseconds, and no fraction.
+fn with_zone(text: &str) -> Option<i64> {
+    let (civil, rest) = text.split_once('.')?;
+    let (millis, zone) = rest.split_at(rest.find(['+', '-', 'Z'])?);
+    let millis = millis.parse::<i64>().ok().filter(|millis| *millis < 1000)?;
+    let offset = match zone {
+        "Z" => Offset::UTC,
+        _ => strtime::parse("%z", format!("{:0<5}", zone.replace(':', ""))).ok()?.offset()?,
+    };
+    let civil = DateTime::strptime("%Y-%m-%dT%H:%M:%S", civil).ok()?;
+    Some(offset.to_timestamp(civil).ok()?.as_millisecond() + millis)
+}
+
+pub fn of_age(text: &str) -> Result<i64, Exception> {
+    let timestamp = parse_iso_duration(text).and_then(|nanos| {
+        i64::try_from((Timestamp::now().as_nanosecond() - nanos) / 1_000_000).ok()
+    });
+    let class = "java.time.format.DateTimeParseException";
+    timestamp.ok_or_else(|| Exception::new(class, "Text cannot be parsed to a Duration"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_is_in_utc_unless_a_zone_follows() {
+        let times = [
+            "10:00:00.005",
+            "10:00:00.5Z",
+            "12:00:00.005+02",
+            "08:30:00.005-01:30",
+            "11:00:00.005+0100",
+        ];
+        for time in times {
+            assert_eq!(of_datetime(&format!("1970-01-01T{time}")), Ok(36_000_005), "{time}");
+        }
+    }
+
+    #[test]
+    fn a_time_needs_milliseconds_and_a_day_that_exists() {
+        for text in ["2024-01-01T00:00:00", "2023-02-29T00:00:00.000", "2024-01-01T00:00:00.1000"] {
+            assert!(of_datetime(text).is_err(), "{text}");
+        }
+    }
+}

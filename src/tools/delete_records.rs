@@ -1,0 +1,109 @@
+//! `kafka-delete-records`: moves the start of partitions up to the offsets in a JSON file.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::messages::DeleteRecordsRequest;
+use kafka_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
+use serde::Deserialize;
+
+use super::admin::{Admin, Target, only_result, topic_name};
+use super::client::properties::read_text;
+use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, value};
+use super::{Exception, Output, ToolError, ToolResult, java};
+use crate::common::{Offset, TopicPartition};
+
+const ABOUT: &str = "Deletes the records of partitions before given offsets.";
+const OPTIONS: &[OptionSpec] = &[
+    BOOTSTRAP_SERVER,
+    COMMAND_CONFIG,
+    value(
+        "offset-json-file",
+        "FILE",
+        r#"As in {"partitions": [{"topic": "orders", "partition": 0, "offset": 7}]}; -1 is the end."#,
+    ),
+];
+
+#[derive(Deserialize)]
+#[serde(expecting = "a JSON object")]
+struct OffsetFile {
+    version: Option<i32>,
+    partitions: Option<Vec<Entry>>,
+}
+
+#[derive(Deserialize)]
+#[serde(expecting = "a JSON object")]
+struct Entry {
+    topic: String,
+    partition: i32,
+    offset: Offset,
+}
+
+/// As with Kafka's tool, a partition that fails has its error on stdout, and the exit code is 0.
+pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
+    let options = Options::parse(ABOUT, OPTIONS, arguments, out)?;
+    let mut admin = Admin::from_options(&options)?;
+    let offsets = parse(&read_text(options.required("offset-json-file")?)?)?;
+    writeln!(out, "Executing records delete operation\nRecords delete operation completed:")?;
+    // A cluster that is not there is waited for once, and not for each partition.
+    let contact = admin.cluster().map(drop);
+    // All is deleted before it is printed, because a closed pipe ends the tool.
+    let lines = offsets.iter().map(|(partition, offset)| {
+        match contact.clone().and_then(|()| delete(&mut admin, partition, *offset)) {
+            Ok(start) => format!("partition: {partition}\tlow_watermark: {start}\n"),
+            Err(exception) => format!("partition: {partition}\terror: {exception}\n"),
+        }
+    });
+    write!(out, "{}", lines.collect::<String>())
+}
+
+fn parse(json: &str) -> ToolResult<BTreeMap<TopicPartition, Offset>> {
+    let refusal =
+        |message| ToolError::exception("org.apache.kafka.tools.AdminOperationException", message);
+    let file: OffsetFile = serde_json::from_str(json).map_err(|error| {
+        if error.is_data() {
+            ToolError::exception("com.fasterxml.jackson.databind.JsonMappingException", error)
+        } else {
+            refusal(format!("The input string is not a valid JSON: {error}"))
+        }
+    })?;
+    if let Some(version) = file.version.filter(|version| *version != 1) {
+        return Err(refusal(format!("Not supported version field value {version}")));
+    }
+    let (mut offsets, mut duplicates) = (BTreeMap::new(), BTreeSet::new());
+    for entry in file.partitions.ok_or_else(|| refusal("Missing partitions field".into()))? {
+        let partition = TopicPartition::new(entry.topic, entry.partition);
+        if offsets.insert(partition.clone(), entry.offset).is_some() {
+            duplicates.insert(partition);
+        }
+    }
+    if !duplicates.is_empty() {
+        let names = java::join(duplicates, ",");
+        return Err(ToolError::exception(
+            "org.apache.kafka.tools.AdminCommandFailedException",
+            format!("Offset json file contains duplicate topic partitions: {names}"),
+        ));
+    }
+    Ok(offsets)
+}
+
+/// Returns the new start of the partition.
+fn delete(
+    admin: &mut Admin,
+    partition: &TopicPartition,
+    offset: Offset,
+) -> Result<Offset, Exception> {
+    let row = DeleteRecordsPartition::default().with_partition_index(partition.partition);
+    let topic = DeleteRecordsTopic::default()
+        .with_name(topic_name(&partition.topic))
+        .with_partitions(vec![row.with_offset(offset)]);
+    let request = DeleteRecordsRequest::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(admin.timeout_ms());
+    let response = admin.call_until_settled(Target::Leader(partition), &request, |it| {
+        Some(it.topics.first()?.partitions.first()?.error_code)
+    })?;
+    let result = only_result(only_result(response.topics)?.partitions)?;
+    Exception::check(result.error_code, None).map(|()| result.low_watermark)
+}

@@ -1,0 +1,169 @@
+//! `add-controller` and `remove-controller`.
+
+use clap::Args;
+use kafka_protocol::messages::add_raft_voter_request::Listener;
+use kafka_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
+use uuid::Uuid;
+
+use super::url;
+use crate::common::{format_uuid, parse_uuid};
+use crate::protocol::error::ErrorCode;
+use crate::tools::admin::{Admin, Target, text};
+use crate::tools::client::properties::ClientProperties;
+use crate::tools::{Exception, Output, ToolError, ToolResult, java};
+
+pub fn add(
+    admin: &mut Admin,
+    file: Option<&str>,
+    is_dry_run: bool,
+    out: &mut Output,
+) -> ToolResult {
+    let settings = ClientProperties::from_file(file.ok_or_else(|| {
+        ToolError::message(
+            "You must supply the configuration file of the controller you are adding when using \
+             add-controller.",
+        )
+    })?)?;
+    let request = AddRaftVoterRequest::default()
+        .with_cluster_id(None)
+        .with_timeout_ms(admin.timeout_ms())
+        .with_voter_id(controller_id(&settings)?)
+        .with_voter_directory_id(directory_id(&settings)?)
+        .with_listeners(listeners(&settings)?);
+    if !is_dry_run {
+        let response = admin.call_until_settled(Target::Any, &request, |it| [it.error_code])?;
+        Exception::check(response.error_code, response.error_message.as_deref())?;
+    }
+    writeln!(
+        out,
+        "{} controller {} with directory id {} and endpoints: {}",
+        if is_dry_run { "DRY RUN of adding" } else { "Added" },
+        request.voter_id,
+        format_uuid(request.voter_directory_id),
+        java::join(request.listeners.iter().map(|it| url(&it.name, &it.host, it.port)), ", ")
+    )
+}
+
+fn bad_settings(fault: &str) -> ToolError {
+    ToolError::message(format!("{fault}. Is this a valid controller configuration file?"))
+}
+
+fn controller_id(settings: &ClientProperties) -> ToolResult<i32> {
+    let roles = settings.get("process.roles").unwrap_or_default();
+    let fault = match settings.get("node.id").map(java::parse_number::<i32>).transpose()? {
+        None => "node.id not found",
+        Some(..0) => "node.id was negative",
+        Some(id) if roles.contains("controller") => return Ok(id),
+        Some(_) => "process.roles did not contain 'controller'",
+    };
+    Err(bad_settings(&format!("{fault} in configuration file")))
+}
+
+fn directory_id(settings: &ClientProperties) -> ToolResult<Uuid> {
+    let directory = settings
+        .get("metadata.log.dir")
+        .or_else(|| settings.get("log.dirs")?.split(',').next())
+        .ok_or_else(|| bad_settings("Neither metadata.log.dir nor log.dirs were found"))?;
+    let meta =
+        ClientProperties::from_file(format!("{directory}/meta.properties")).map_err(|error| {
+            let cause = Exception::from(error);
+            ToolError::message(format!("Unable to read meta.properties from {directory}: {cause}"))
+        })?;
+    let missing = || ToolError::message(format!("No directory id found in {directory}"));
+    parse_uuid(meta.get("directory.id").ok_or_else(missing)?).map_err(ToolError::message)
+}
+
+/// The controller's listeners, as they are advertised or else as they are bound.
+fn listeners(settings: &ClientProperties) -> ToolResult<Vec<Listener>> {
+    let lists = ["advertised.listeners", "listeners"].map(|key| settings.get(key));
+    let urls = lists.iter().flatten().flat_map(|list| list.split_terminator(','));
+    let known = urls.map(|url| {
+        let refusal = || ToolError::message(format!("Unable to parse {url} to a broker endpoint"));
+        parse_listener(url.trim()).ok_or_else(refusal)
+    });
+    let known = known.collect::<ToolResult<Vec<Listener>>>()?;
+    let names = settings.get("controller.listener.names");
+    let names = names.ok_or_else(|| bad_settings("controller.listener.names was not found"))?;
+    let find = |name: &str| {
+        known.iter().find(|it| it.name.as_str() == name).cloned().ok_or_else(|| {
+            ToolError::message(format!(
+                "Cannot find information about controller listener name: {name}"
+            ))
+        })
+    };
+    names.to_uppercase().split(',').map(str::trim).map(find).collect()
+}
+
+fn parse_listener(url: &str) -> Option<Listener> {
+    let (name, address) = url.split_once("://")?;
+    let (host, port) = address.rsplit_once(':')?;
+    let host = if host.is_empty() { "localhost" } else { host.trim_matches(['[', ']']) };
+    let listener = Listener::default().with_name(text(&name.to_uppercase()));
+    Some(listener.with_host(text(host)).with_port(port.parse().ok()?))
+}
+
+#[derive(Args)]
+pub struct Removal {
+    /// The id of the controller.
+    #[arg(long, short = 'i')]
+    controller_id: i32,
+    /// The id of its metadata directory.
+    #[arg(long, short = 'd')]
+    controller_directory_id: String,
+    /// Remove its registration too.
+    #[arg(long)]
+    unregister: bool,
+    /// Only print what would be done.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Removal {
+    pub fn run(&self, admin: &mut Admin, out: &mut Output) -> ToolResult {
+        let Self { controller_id: id, controller_directory_id: directory, .. } = self;
+        if *id < 0 {
+            return Err(ToolError::message(format!("Invalid negative --controller-id: {id}")));
+        }
+        let directory_id = parse_uuid(directory).map_err(|error| {
+            ToolError::message(format!("Failed to parse --controller-directory-id: {error}"))
+        })?;
+        let voter = format!("KRaft controller {id} with directory id {directory}");
+        if self.dry_run {
+            writeln!(out, "DRY RUN of removing {voter}")?;
+            if self.unregister {
+                writeln!(out, "DRY RUN of unregistering KRaft controller {id}")?;
+            }
+            return Ok(());
+        }
+        self.remove(admin, directory_id).map_err(|cause| match cause.code {
+            Some(ErrorCode::UnsupportedVersion | ErrorCode::VoterNotFound) if self.unregister => {
+                self.advice("remove KRaft voter", &cause)
+            }
+            _ => cause.into(),
+        })?;
+        writeln!(out, "Removed {voter}")?;
+        if self.unregister {
+            let outcome = admin.unregister_controller(*id);
+            outcome.map_err(|cause| self.advice("unregister controller", &cause))?;
+            writeln!(out, "Unregistered KRaft controller {id}")?;
+        }
+        Ok(())
+    }
+
+    fn remove(&self, admin: &mut Admin, directory_id: Uuid) -> Result<(), Exception> {
+        let request = RemoveRaftVoterRequest::default()
+            .with_cluster_id(None)
+            .with_voter_id(self.controller_id)
+            .with_voter_directory_id(directory_id);
+        let response = admin.call_until_settled(Target::Any, &request, |it| [it.error_code])?;
+        Exception::check(response.error_code, response.error_message.as_deref())
+    }
+
+    fn advice(&self, step: &str, cause: &Exception) -> ToolError {
+        let (id, cause) = (self.controller_id, &cause.message);
+        ToolError::message(format!(
+            "Failed to {step} {id}: {cause}. To unregister the controller from the cluster, run \
+             `kafka-cluster.sh unregister-controller --id {id}`."
+        ))
+    }
+}

@@ -1,0 +1,120 @@
+//! What the tool asks of coordinators and of the brokers that hold partitions.
+
+use kafka_protocol::messages::describe_producers_request::TopicRequest;
+use kafka_protocol::messages::describe_producers_response::ProducerState;
+use kafka_protocol::messages::describe_transactions_response::TransactionState;
+use kafka_protocol::messages::write_txn_markers_request::{
+    WritableTxnMarker, WritableTxnMarkerTopic,
+};
+use kafka_protocol::messages::{
+    DescribeProducersRequest, DescribeTransactionsRequest, InitProducerIdRequest,
+    ListTransactionsRequest, WriteTxnMarkersRequest,
+};
+
+use crate::common::TopicPartition;
+use crate::protocol::error::ErrorCode;
+use crate::tools::admin::{Admin, Target, only_result, text, topic_name};
+use crate::tools::{Exception, java};
+
+pub struct Listing {
+    pub id: String,
+    pub coordinator: i32,
+    pub producer_id: i64,
+    pub state: String,
+}
+
+pub fn list(
+    admin: &mut Admin,
+    request: &ListTransactionsRequest,
+) -> Result<Vec<Listing>, Exception> {
+    let mut nodes = admin.cluster()?.nodes;
+    let count = nodes.len();
+    java::hash_order_with_capacity(&mut nodes, count, |node| node.id);
+    let mut listings = Vec::new();
+    for node in nodes {
+        let response =
+            admin.call_until_settled(Target::Node(node.id), request, |it| [it.error_code])?;
+        Exception::check(response.error_code, None)?;
+        listings.extend(response.transaction_states.iter().map(|it| Listing {
+            id: it.transactional_id.to_string(),
+            coordinator: node.id,
+            producer_id: it.producer_id.0,
+            state: it.transaction_state.to_string(),
+        }));
+    }
+    Ok(listings)
+}
+
+pub fn describe(admin: &mut Admin, id: &str) -> Result<TransactionState, Exception> {
+    let request =
+        DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id).into()]);
+    let response =
+        admin.call_until_settled(Target::TransactionCoordinator(id), &request, |it| {
+            it.transaction_states.first().map(|state| state.error_code)
+        })?;
+    let state = only_result(response.transaction_states)?;
+    let message = (state.error_code == ErrorCode::TransactionalIdNotFound as i16).then(|| {
+        format!(
+            "DescribeTransactions request for transactionalId `{id}` failed because the ID could \
+             not be found"
+        )
+    });
+    Exception::check(state.error_code, message.as_deref()).map(|()| state)
+}
+
+/// In the order of Java's hash set.
+pub fn partitions_of(transaction: &TransactionState) -> Vec<TopicPartition> {
+    let mut partitions = Vec::from_iter(transaction.topics.iter().flat_map(|it| {
+        it.partitions.iter().map(|index| TopicPartition::new(it.topic.as_str(), *index))
+    }));
+    java::hash_order(&mut partitions, java::partition_hash);
+    partitions
+}
+
+/// Asks the given broker, or else the leader.
+pub fn producers(
+    admin: &mut Admin,
+    partition: &TopicPartition,
+    broker: Option<i32>,
+) -> Result<Vec<ProducerState>, Exception> {
+    let topic = TopicRequest::default()
+        .with_name(topic_name(&partition.topic))
+        .with_partition_indexes(vec![partition.partition]);
+    let request = DescribeProducersRequest::default().with_topics(vec![topic]);
+    let response = match broker {
+        Some(id) => admin.call(Target::Node(id), &request)?,
+        None => admin.call_until_settled(Target::Leader(partition), &request, |it| {
+            Some(it.topics.first()?.partitions.first()?.error_code)
+        })?,
+    };
+    let result = only_result(only_result(response.topics)?.partitions)?;
+    Exception::check(result.error_code, result.error_message.as_deref())?;
+    Ok(result.active_producers)
+}
+
+pub fn write_marker(
+    admin: &mut Admin,
+    partition: &TopicPartition,
+    marker: WritableTxnMarker,
+) -> Result<(), Exception> {
+    let topic = WritableTxnMarkerTopic::default()
+        .with_name(topic_name(&partition.topic))
+        .with_partition_indexes(vec![partition.partition]);
+    let request =
+        WriteTxnMarkersRequest::default().with_markers(vec![marker.with_topics(vec![topic])]);
+    let response = admin.call_until_settled(Target::Leader(partition), &request, |it| {
+        Some(it.markers.first()?.topics.first()?.partitions.first()?.error_code)
+    })?;
+    let topic = only_result(only_result(response.markers)?.topics)?;
+    Exception::check(only_result(topic.partitions)?.error_code, None)
+}
+
+/// Starts a new epoch, which aborts the open transaction and shuts out its producer.
+pub fn fence(admin: &mut Admin, id: &str) -> Result<(), Exception> {
+    let request = InitProducerIdRequest::default()
+        .with_transactional_id(Some(text(id).into()))
+        .with_transaction_timeout_ms(admin.timeout_ms());
+    let target = Target::TransactionCoordinator(id);
+    let response = admin.call_until_settled(target, &request, |it| [it.error_code])?;
+    Exception::check(response.error_code, None)
+}

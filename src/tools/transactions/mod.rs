@@ -1,0 +1,167 @@
+//! `kafka-transactions`: shows transactions and producers, and ends transactions by force.
+
+mod calls;
+mod hanging;
+
+use std::fmt::Display;
+
+use clap::{Args, Parser, Subcommand};
+use kafka_protocol::messages::ListTransactionsRequest;
+
+use super::admin::{Admin, Bootstrap, Target, text};
+use super::columns::Columns;
+use super::{Exception, KAFKA_VERSION, Output, ToolError, ToolResult, argparse, java};
+use crate::common::TopicPartition;
+
+/// Shows transactions and producers, and ends transactions by force.
+#[derive(Parser)]
+#[command(name = "kafka-transactions", version = KAFKA_VERSION, disable_version_flag = true)]
+struct CommandLine {
+    /// The brokers to connect to.
+    #[arg(long, value_name = "HOST:PORT,...")]
+    bootstrap_server: String,
+    /// Properties of the client, as Kafka's Java client takes them.
+    #[arg(long, value_name = "FILE")]
+    command_config: Option<String>,
+    /// Print the version of Kafka whose tool this one follows.
+    #[arg(long, short, action = clap::ArgAction::Version)]
+    version: (),
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// List the transactional ids.
+    List {
+        /// Only transactions that have been running for longer than this.
+        #[arg(long, value_name = "MS")]
+        duration_filter: Option<i64>,
+        /// Only ids that match this regular expression.
+        #[arg(long, value_name = "REGEX")]
+        transactional_id_pattern: Option<String>,
+    },
+    /// Show the state of a transactional id.
+    Describe {
+        /// The transactional id.
+        #[arg(long)]
+        transactional_id: String,
+    },
+    /// Show the producers that a partition remembers.
+    DescribeProducers {
+        #[command(flatten)]
+        partition: Partition,
+        /// Ask this broker instead of the leader.
+        #[arg(long)]
+        broker_id: Option<i32>,
+    },
+    /// Find open transactions that no coordinator will end.
+    FindHanging(hanging::Search),
+    /// Abort a hanging transaction in one partition.
+    Abort(hanging::Abort),
+    /// Abort the open transaction of an id, and fence its producer.
+    #[command(name = "forceTerminateTransaction")]
+    ForceTerminate {
+        /// The transactional id.
+        #[arg(long = "transactionalId")]
+        id: String,
+    },
+}
+
+#[derive(Args)]
+struct Partition {
+    /// The name of the topic.
+    #[arg(long)]
+    topic: String,
+    /// The number of the partition.
+    #[arg(long)]
+    partition: i32,
+}
+
+impl Partition {
+    fn to_topic_partition(&self) -> TopicPartition {
+        TopicPartition::new(self.topic.as_str(), self.partition)
+    }
+}
+
+pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
+    let line: CommandLine = argparse::parse(arguments, out)?;
+    let bootstrap = Bootstrap::Brokers(&line.bootstrap_server);
+    let admin = &mut Admin::with_file(bootstrap, line.command_config.as_deref())?;
+    match line.command {
+        Command::List { duration_filter, transactional_id_pattern } => {
+            let pattern = transactional_id_pattern.as_deref().filter(|it| !it.is_empty());
+            let request = ListTransactionsRequest::default()
+                .with_duration_filter(duration_filter.unwrap_or(-1))
+                .with_transactional_id_pattern(pattern.map(text));
+            list(admin, &request, out)
+        }
+        Command::Describe { transactional_id } => describe(admin, &transactional_id, out),
+        Command::DescribeProducers { partition, broker_id } => {
+            describe_producers(admin, &partition.to_topic_partition(), broker_id, out)
+        }
+        Command::FindHanging(search) => search.run(admin, out),
+        Command::Abort(abort) => abort.run(admin),
+        Command::ForceTerminate { id } => calls::fence(admin, &id)
+            .map_err(failure(format!("force terminate transactionalId `{id}`"))),
+    }
+}
+
+fn list(admin: &mut Admin, request: &ListTransactionsRequest, out: &mut Output) -> ToolResult {
+    let listings = calls::list(admin, request).map_err(failure("list transactions"))?;
+    let mut columns = Columns::new(&listings);
+    columns.fitting("TransactionalId", |it| &it.id);
+    columns.fitting("Coordinator", |it| it.coordinator);
+    columns.fitting("ProducerId", |it| it.producer_id);
+    columns.fitting("TransactionState", |it| &it.state);
+    columns.print_with_tabs(out)
+}
+
+fn describe(admin: &mut Admin, id: &str, out: &mut Output) -> ToolResult {
+    let step = format!("describe transaction state of transactional-id `{id}`");
+    let transaction = calls::describe(admin, id).map_err(failure(&step))?;
+    let coordinator = admin.node(Target::TransactionCoordinator(id)).map_err(failure(&step))?;
+    let start = Some(transaction.transaction_start_time_ms).filter(|start| *start >= 0);
+    let duration = start.map(|start| jiff::Timestamp::now().as_millisecond() - start);
+    let mut columns = Columns::new(std::slice::from_ref(&transaction));
+    columns.fitting("CoordinatorId", |_| coordinator.id);
+    columns.fitting("TransactionalId", |_| id);
+    columns.fitting("ProducerId", |it| it.producer_id.0);
+    columns.fitting("ProducerEpoch", |it| it.producer_epoch);
+    columns.fitting("TransactionState", |it| &it.transaction_state);
+    columns.fitting("TransactionTimeoutMs", |it| it.transaction_timeout_ms);
+    columns.fitting("CurrentTransactionStartTimeMs", |_| or_none(start));
+    columns.fitting("TransactionDurationMs", |_| or_none(duration));
+    columns.fitting("TopicPartitions", |it| java::join(calls::partitions_of(it), ","));
+    columns.print_with_tabs(out)
+}
+
+fn describe_producers(
+    admin: &mut Admin,
+    partition: &TopicPartition,
+    broker: Option<i32>,
+    out: &mut Output,
+) -> ToolResult {
+    let node = broker.map_or_else(|| "leader".to_owned(), |id| format!("broker {id}"));
+    let producers = calls::producers(admin, partition, broker)
+        .map_err(failure(format!("describe producers for partition {partition} on {node}")))?;
+    let mut columns = Columns::new(&producers);
+    columns.fitting("ProducerId", |it| it.producer_id.0);
+    columns.fitting("ProducerEpoch", |it| it.producer_epoch);
+    columns.fitting("LatestCoordinatorEpoch", |it| it.coordinator_epoch);
+    columns.fitting("LastSequence", |it| it.last_sequence);
+    columns.fitting("LastTimestamp", |it| it.last_timestamp);
+    columns.fitting("CurrentTransactionStartOffset", |it| {
+        or_none(Some(it.current_txn_start_offset).filter(|offset| *offset >= 0))
+    });
+    columns.print_with_tabs(out)
+}
+
+fn or_none(number: Option<i64>) -> String {
+    number.map_or_else(|| "None".to_owned(), |number| number.to_string())
+}
+
+/// Puts the step that failed in front of an exception's message.
+fn failure(step: impl Display) -> impl FnOnce(Exception) -> ToolError {
+    move |cause| ToolError::message(format!("Failed to {step}: {}", cause.message))
+}
