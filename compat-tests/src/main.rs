@@ -22,6 +22,7 @@ mod retention;
 mod self_check;
 mod suite;
 mod tables;
+mod tools;
 mod torture;
 mod verdict;
 mod wire;
@@ -156,13 +157,13 @@ fn against_ottla(places: &Places, suite: &Suite, serves: &[String]) -> Result<Ro
     // A record that cannot be used is told before minutes are spent.
     let oracle = match suite.body {
         Body::Client | Body::Own(_) => Some(Oracle::usable(places, &suite.folder)?),
-        Body::Differential | Body::Beside(_) | Body::Probes | Body::Alone(_) => None,
+        Body::Differential | Body::Tools | Body::Beside(_) | Body::Probes | Body::Alone(_) => None,
     };
     let tests = suite.run(places, Kind::Ottla)?;
     let kafka: BTreeMap<String, Verdict> = match suite.body {
         Body::Probes => suite.run(places, Kind::Kafka)?.iter().map(recorded).collect(),
         // Kafka ran beside it, or is what the tables were compared with: its answers are the right ones.
-        Body::Differential | Body::Beside(_) | Body::Alone(_) => {
+        Body::Differential | Body::Tools | Body::Beside(_) | Body::Alone(_) => {
             tests.iter().map(|test| (test.name.clone(), Verdict::Pass)).collect()
         }
         Body::Client | Body::Own(_) => oracle.map_or_else(BTreeMap::new, |oracle| oracle.tests),
@@ -190,7 +191,9 @@ fn against_kafka(places: &Places, suite: &Suite) -> Result<Row, String> {
         failed.map(|t| format!("{}: {}", t.name, t.detail)).collect()
     };
     let problems = match suite.body {
-        Body::Differential | Body::Beside(_) | Body::Alone(_) | Body::Probes => failing(&tests),
+        Body::Differential | Body::Tools | Body::Beside(_) | Body::Alone(_) | Body::Probes => {
+            failing(&tests)
+        }
         Body::Client | Body::Own(_) => Oracle::record(places, &suite.folder, &tests)?,
     };
     let passed = tests.len() - problems.len().min(tests.len());

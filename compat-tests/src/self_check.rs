@@ -12,7 +12,7 @@ use crate::suite::{Body, Suite};
 use crate::verdict::{Test, Verdict};
 use crate::wire::connection::{Answer, Connection};
 use crate::wire::schema::Schemas;
-use crate::{compaction, differential, formats, metrics, restart, retention, torture};
+use crate::{compaction, differential, formats, metrics, restart, retention, tools, torture};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,6 +43,9 @@ pub fn run(places: &Places, suite: &Suite, kind: Kind) -> Result<Row, String> {
         Body::Client => client(places, suite, kind)?,
         // They spoil answers by themselves, each in the way that it has to notice.
         Body::Probes => suite.script(places, kind, vec!["--self-check".into()])?,
+        // Differences can only be planted where there are two tools and two brokers.
+        Body::Tools if kind == Kind::Kafka => Vec::new(),
+        Body::Tools => tools::run(places, &suite.folder, kind, &["--self-check"])?,
         Body::Differential => {
             vec![Test::of("differences are found", differential::notices(places))]
         }

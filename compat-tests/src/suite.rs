@@ -8,7 +8,7 @@ use crate::places::Places;
 use crate::verdict::Test;
 use crate::{
     alone, compaction, differential, faults, formats, from_kafka, hostile, jbod, kafka_tests,
-    metrics, restart, retention, tables, torture,
+    metrics, restart, retention, tables, tools, torture,
 };
 use std::path::Path;
 use std::time::Duration;
@@ -34,6 +34,8 @@ pub enum Body {
     Own(OwnRun),
     /// By its script, against Kafka and then Ottla, both live.
     Probes,
+    /// Kafka's tools and Ottla's, on Kafka and on Ottla.
+    Tools,
     /// A foreign client, by its script.
     Client,
 }
@@ -61,6 +63,7 @@ pub fn all(places: &Places) -> Result<Vec<Suite>, String> {
         own("tables", Body::Alone(tables::run)),
         own("differential", Body::Differential),
         own("probes", Body::Probes),
+        own("tools", Body::Tools),
         own("retention", Body::Beside(retention::run)),
         own("hostile", Body::Own(hostile::run)),
         own("restart", Body::Own(restart::run)),
@@ -111,6 +114,7 @@ impl Suite {
         match self.body {
             Body::Alone(run) => run(places),
             Body::Own(run) => run(places, &self.folder, kind),
+            Body::Tools => tools::run(places, &self.folder, kind, &[]),
             Body::Differential => {
                 let settings = differential::settings(&self.folder.path)?;
                 let kafka = Broker::start(Kind::Kafka, places, "differential-oracle", &settings)?;

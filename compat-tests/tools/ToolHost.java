@@ -71,7 +71,12 @@ public final class ToolHost {
         var router = new OutputStream() {
             @Override
             public void write(int value) throws IOException {
-                (CALL.get() == null ? hostErrors : streamOf.apply(CALL.get())).write(value);
+                write(new byte[] {(byte) value});
+            }
+
+            @Override
+            public void write(byte[] bytes, int start, int length) throws IOException {
+                (CALL.get() == null ? hostErrors : streamOf.apply(CALL.get())).write(bytes, start, length);
             }
         };
         return new PrintStream(router, true, StandardCharsets.UTF_8) {

@@ -1,0 +1,41 @@
+//! `ottla tools` beside Kafka's own tools, on both brokers. The cases and their harness are in the
+//! folder `tools`; this starts the brokers for them.
+
+use crate::broker::{Broker, Kind};
+use crate::folder::Folder;
+use crate::folder::script::Script;
+use crate::places::Places;
+use crate::verdict::Test;
+use std::time::Duration;
+
+const LIMIT: Duration = Duration::from_secs(900);
+
+/// On Kafka alone, only Kafka's tools run: that shows whether the cases expect the right things.
+pub fn run(
+    places: &Places,
+    folder: &Folder,
+    kind: Kind,
+    options: &[&str],
+) -> Result<Vec<Test>, String> {
+    let settings = folder.settings()?;
+    let start = |kind| Broker::start(kind, places, &folder.name, &settings);
+    let place = |broker: &Broker| format!("{}={}", broker.bootstrap(), broker.data().display());
+    let kafka = start(Kind::Kafka)?;
+    let ottla = (kind == Kind::Ottla).then(|| start(kind)).transpose()?;
+    let mut more = vec!["--kafka".to_string(), place(&kafka)];
+    if ottla.is_some() {
+        let binary = std::path::absolute(places.ottla()).map_err(|e| e.to_string())?;
+        more.extend(["--binary".to_string(), binary.display().to_string()]);
+    }
+    more.extend(options.iter().map(|option| option.to_string()));
+    let script = Script {
+        places,
+        folder,
+        bootstrap: ottla.as_ref().map_or_else(|| "-".to_string(), place),
+        more,
+        broker_ctl: "false".into(),
+        label: "cases".into(),
+        limit: LIMIT,
+    };
+    script.run(|_| false)
+}
