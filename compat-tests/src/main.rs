@@ -10,6 +10,7 @@ mod folder;
 mod formats;
 mod from_kafka;
 mod hostile;
+mod install;
 mod jbod;
 mod kafka_tests;
 mod metrics;

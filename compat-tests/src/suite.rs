@@ -85,6 +85,7 @@ pub fn all(places: &Places) -> Result<Vec<Suite>, String> {
         alone("fuzz", Set::All, alone::fuzz),
         alone("fuzz-long", Set::Long, alone::fuzz_long),
         alone("simulation", Set::Long, alone::simulation),
+        alone("install", Set::All, crate::install::run),
     ]);
     let clients = places.home.join("clients");
     let entries = std::fs::read_dir(&clients).map_err(|e| format!("{clients:?}: {e}"))?;

@@ -19,7 +19,25 @@ const LOAD: &str = "metrics/load.py";
 const KAFKA_PAUSE_SECONDS: u32 = 65;
 
 pub fn run(places: &Places) -> Result<Vec<Test>, String> {
-    judge(places, &ottla_page(places)?)
+    let page = ottla_page(places)?;
+    let mut tests = judge(places, &page)?;
+    for file in ["deploy/grafana/ottla.json", "deploy/prometheus/alerts.yml"] {
+        let queries = read(&places.home.join("..").join(file))?;
+        tests.push(Test::of(format!("the metrics of {file} exist"), has_all(&page, &queries)));
+    }
+    Ok(tests)
+}
+
+/// Every query selects its job first, so the name of a metric is what stands before `{job=`.
+fn has_all(page: &str, queries: &str) -> Result<(), String> {
+    let (selectors, _) = queries.rsplit_once("{job=").ok_or("there is no query")?;
+    let is_boundary = |c: char| !c.is_alphanumeric() && c != '_';
+    let mut names = selectors.split("{job=").filter_map(|text| text.rsplit(is_boundary).next());
+    // Prometheus makes `up` itself.
+    match names.find(|name| *name != "up" && !page.contains(&format!("# TYPE {name} "))) {
+        Some(name) => Err(format!("Ottla has no metric `{name}`")),
+        None => Ok(()),
+    }
 }
 
 /// The real page passes, and each way of spoiling it is noticed.

@@ -1,0 +1,64 @@
+"""The dashboard and the alerts on a real Prometheus that scrapes a broker."""
+
+import json
+import os
+import re
+import shutil
+import urllib.parse
+import urllib.request
+from pathlib import Path
+from typing import Any
+
+from processes import CACHE, PATIENCE_SECONDS, REPOSITORY, broker, run, server, wait_until_none
+
+RULES = REPOSITORY / "deploy/prometheus"
+# As Grafana fills them in when "All" is chosen.
+VARIABLES = {"$job": "ottla", "$instance": ".+", "$topic": ".+", "$__rate_interval": "1m"}
+
+
+def alerts_pass_their_rule_tests(_: Path) -> None:
+    run(CACHE / "prometheus/promtool", "check", "config", RULES / "prometheus.yml")
+    run(CACHE / "prometheus/promtool", "test", "rules", RULES / "alerts-test.yml")
+    alerts = set(re.findall(r"alert: (\w+)", (RULES / "alerts.yml").read_text()))
+    untested = alerts - set(re.findall(r"alertname: (\w+)", (RULES / "alerts-test.yml").read_text()))
+    assert not untested, f"no test of {untested}"
+
+
+def dashboard_queries() -> list[str]:
+    text = (REPOSITORY / "deploy/grafana/ottla.json").read_text()
+    for name, value in VARIABLES.items():
+        text = text.replace(name, value)
+    dashboard = json.loads(text)
+    queries = [target["expr"] for panel in dashboard["panels"] for target in panel.get("targets", [])]
+    variables = [variable["query"] for variable in dashboard["templating"]["list"] if variable["type"] == "query"]
+    return queries + [re.sub(r"label_values\((.*), \w+\)", r"\1", query) for query in variables]
+
+
+def ask(prometheus: str, path: str, **parameters: str) -> Any:
+    url = f"http://{prometheus}/api/v1/{path}?{urllib.parse.urlencode(parameters)}"
+    with urllib.request.urlopen(url, timeout=PATIENCE_SECONDS) as answer:
+        return json.load(answer)["data"]
+
+
+def every_query_has_data_and_a_full_disk_raises_its_alert(binary: Path) -> None:
+    python = CACHE / f"confluent-kafka-{os.environ['CONFLUENT_KAFKA']}/bin/python"
+    with broker(binary) as well, broker(binary, f"--set=ottla.disk.reserve.bytes={2**60}", "--topic=t") as full:
+        run(python, REPOSITORY / "compat-tests/metrics/load.py", well["bootstrap"], f"http://{well['http']}/metrics", "0")
+        producer = f"Producer({{'bootstrap.servers': '{full['bootstrap']}', 'retries': 0}})"
+        run(python, "-c", f"from confluent_kafka import Producer; p = {producer}; p.produce('t', b'x'); p.flush()")
+        settings = (RULES / "prometheus.yml").read_text().replace("15s", "1s")
+        settings, count = re.subn(r"targets: .*", f"targets: {[well['http'], full['http']]}", settings)
+        assert count == 1, "prometheus.yml has no list of targets"
+        Path("prometheus.yml").write_text(settings)
+        shutil.copy(RULES / "alerts.yml", ".")
+        ready = r'(?s)\A(?=.*Server is ready).*"Listening on"[^\n]* address=(\S+)'
+        options = ["--config.file=prometheus.yml", "--storage.tsdb.path=series", "--web.listen-address=127.0.0.1:0"]
+        with server(ready, CACHE / "prometheus/prometheus", *options) as prometheus:
+            rules = ask(prometheus, "rules")["groups"][0]["rules"]
+            # Without its threshold, the query of an alert has a value on any broker.
+            queries = dashboard_queries() + [re.sub(r" [<>=]+ [\d.]+$", "", rule["query"]) for rule in rules]
+            wait_until_none(lambda: [query for query in queries if not ask(prometheus, "query", query=query)["result"]])
+            firing = 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
+            wait_until_none(lambda: not ask(prometheus, "query", query=firing)["result"] and "no alert fires")
+            alerts = [series["metric"] for series in ask(prometheus, "query", query=firing)["result"]]
+            assert alerts == [{"alertname": "OttlaStorageErrors", "instance": full["http"]}], alerts

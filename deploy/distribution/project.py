@@ -1,0 +1,42 @@
+"""The checkout that a release is made of, as Cargo sees it."""
+
+import functools
+import json
+import os
+from pathlib import Path
+from typing import TypedDict
+
+from image.debian import output_of
+
+REPOSITORY = Path(__file__).resolve().parents[2]
+TARGET = Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target")).resolve()
+
+
+class Crate(TypedDict):
+    name: str
+    version: str
+    description: str
+    license: str
+    manifest_path: str
+
+
+def cargo(*arguments: str) -> str:
+    return output_of("cargo", *arguments, "--locked", "--color=never", cwd=REPOSITORY)
+
+
+def crates(option: str) -> list[Crate]:
+    return list(json.loads(cargo("metadata", "--format-version=1", option))["packages"])
+
+
+@functools.cache
+def manifest() -> Crate:
+    return next(crate for crate in crates("--no-deps") if crate["name"] == "ottla")
+
+
+def dependencies(edges: str) -> list[Crate]:
+    """What `cargo tree --edges` reaches from Ottla, with its default features on this machine."""
+    tree = cargo("tree", "--package=ottla", f"--edges={edges}", "--prefix=none")
+    names = {" ".join(line.split()[:2]) for line in tree.splitlines()[1:]}
+    host = output_of("rustc", "--print=host-tuple").strip()
+    known = crates(f"--filter-platform={host}")
+    return [crate for crate in known if f"{crate['name']} v{crate['version']}" in names]

@@ -1,0 +1,190 @@
+# promtool test rules alerts-test.yml
+# In each test the instance `ill` must raise the alert and `well` must not.
+rule_files:
+  - alerts.yml
+tests:
+  - interval: 1m
+    input_series:
+      - series: up{job="ottla", instance="ill"}
+        values: "0x30"
+      - series: up{job="ottla", instance="well"}
+        values: "1x29 0"
+    alert_rule_test:
+      - alertname: OttlaDown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: critical }
+            exp_annotations:
+              summary: The broker does not answer scrapes.
+
+  - interval: 1m
+    input_series:
+      - series: process_start_time_seconds{job="ottla", instance="ill"}
+        values: "0+60x30"
+      - series: process_start_time_seconds{job="ottla", instance="well"}
+        values: "0x25 1500x4"
+    alert_rule_test:
+      - alertname: OttlaRestartsOften
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: warning }
+            exp_annotations:
+              summary: The broker has started more than twice in 15 minutes.
+
+  - interval: 1m
+    input_series:
+      - series: kafka_log_logmanager_offlinelogdirectorycount{job="ottla", instance="ill"}
+        values: "1x30"
+      - series: kafka_log_logmanager_offlinelogdirectorycount{job="ottla", instance="well"}
+        values: "0x30"
+    alert_rule_test:
+      - alertname: OttlaLogDirectoryOffline
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: critical }
+            exp_annotations:
+              summary: A log directory has failed. Repair its disk, then restart the broker.
+
+  - interval: 1m
+    input_series:
+      - series: kafka_controller_kafkacontroller_offlinepartitionscount{job="ottla", instance="ill"}
+        values: "1x30"
+      - series: kafka_controller_kafkacontroller_offlinepartitionscount{job="ottla", instance="well"}
+        values: "0x30"
+    alert_rule_test:
+      - alertname: OttlaPartitionsOffline
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: critical }
+            exp_annotations:
+              summary: Some partitions have no leader and serve nobody.
+
+  - interval: 1m
+    input_series:
+      - series: kafka_server_replicamanager_underminisrpartitioncount{job="ottla", instance="ill"}
+        values: "1x30"
+      - series: kafka_server_replicamanager_underminisrpartitioncount{job="ottla", instance="well"}
+        values: "0x30"
+    alert_rule_test:
+      - alertname: OttlaUnderMinIsr
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: critical }
+            exp_annotations:
+              summary: Some partitions have fewer in-sync replicas than min.insync.replicas.
+
+  - interval: 1m
+    input_series:
+      - series: kafka_network_requestmetrics_errors_total{job="ottla", instance="ill", error="KAFKA_STORAGE_ERROR", request="Produce"}
+        values: "0+5x30"
+      - series: kafka_network_requestmetrics_errors_total{job="ottla", instance="well", error="KAFKA_STORAGE_ERROR", request="Produce"}
+        values: "5x30"
+    alert_rule_test:
+      - alertname: OttlaStorageErrors
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: critical }
+            exp_annotations:
+              summary: Requests fail for a full or failing disk.
+
+  - interval: 1m
+    input_series:
+      - series: kafka_network_requestmetrics_errors_total{job="ottla", instance="ill", error="KAFKA_STORAGE_ERROR", request="Produce"}
+        values: "_x28 1x2"
+      - series: kafka_network_requestmetrics_errors_total{job="ottla", instance="well", error="KAFKA_STORAGE_ERROR", request="Produce"}
+        values: "_x10 1x20"
+    alert_rule_test:
+      - alertname: OttlaStorageErrors
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: critical }
+            exp_annotations:
+              summary: Requests fail for a full or failing disk.
+
+  - interval: 1m
+    input_series:
+      - series: kafka_server_group_coordinator_metrics_state_failed_num_partitions{job="ottla", instance="ill"}
+        values: "1x30"
+      - series: kafka_server_group_coordinator_metrics_state_failed_num_partitions{job="ottla", instance="well"}
+        values: "0x30"
+    alert_rule_test:
+      - alertname: OttlaGroupCoordinatorFailed
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: critical }
+            exp_annotations:
+              summary: A partition of __consumer_offsets cannot be loaded, so its groups stand still.
+
+  - interval: 1m
+    input_series:
+      - series: kafka_log_logcleanermanager_uncleanable_partitions_count{job="ottla", instance="ill", logDirectory="/data"}
+        values: "1x30"
+      - series: kafka_log_logcleanermanager_uncleanable_partitions_count{job="ottla", instance="well", logDirectory="/data"}
+        values: "0x30"
+    alert_rule_test:
+      - alertname: OttlaCompactionFails
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: warning }
+            exp_annotations:
+              summary: Some partitions cannot be compacted and keep growing. The log names them.
+
+  - interval: 1m
+    input_series:
+      - series: kafka_server_replicamanager_partitionswithlatetransactionscount{job="ottla", instance="ill"}
+        values: "1x30"
+      - series: kafka_server_replicamanager_partitionswithlatetransactionscount{job="ottla", instance="well"}
+        values: "0x30"
+    alert_rule_test:
+      - alertname: OttlaTransactionHangs
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: warning }
+            exp_annotations:
+              summary: An overdue transaction holds back read_committed consumers. Run kafka-transactions find-hanging.
+
+  - interval: 1m
+    input_series:
+      - series: process_open_fds{job="ottla", instance="ill"}
+        values: "950x30"
+      - series: process_open_fds{job="ottla", instance="well"}
+        values: "800x30"
+      - series: process_max_fds{job="ottla", instance="ill"}
+        values: "1000x30"
+      - series: process_max_fds{job="ottla", instance="well"}
+        values: "1000x30"
+    alert_rule_test:
+      - alertname: OttlaDescriptorsRunOut
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: warning }
+            exp_annotations:
+              summary: Over 90 % of the file descriptors are in use. Raise the limit.
+
+  - interval: 1m
+    input_series:
+      - series: kafka_network_socketserver_networkprocessoravgidlepercent{job="ottla", instance="ill"}
+        values: "0.05x30"
+      - series: kafka_network_socketserver_networkprocessoravgidlepercent{job="ottla", instance="well"}
+        values: "0.8x20 0.05x9"
+    alert_rule_test:
+      - alertname: OttlaThreadsSaturated
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: warning }
+            exp_annotations:
+              summary: The threads that serve clients are busy over 90 % of the time.
+
+  - interval: 1m
+    input_series:
+      - series: ottla_handler_panics_total{job="ottla", instance="ill"}
+        values: "0x25 1x4"
+      - series: ottla_handler_panics_total{job="ottla", instance="well"}
+        values: "0 1x29"
+    alert_rule_test:
+      - alertname: OttlaHandlerPanicked
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: warning }
+            exp_annotations:
+              summary: A request met a bug in Ottla. Please report it with the log.

@@ -1,0 +1,88 @@
+groups:
+  - name: ottla
+    rules:
+      - alert: OttlaDown
+        expr: up{job="ottla"} == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The broker does not answer scrapes.
+
+      - alert: OttlaRestartsOften
+        expr: changes(process_start_time_seconds{job="ottla"}[15m]) > 2
+        labels: { severity: warning }
+        annotations:
+          summary: The broker has started more than twice in 15 minutes.
+
+      - alert: OttlaLogDirectoryOffline
+        expr: kafka_log_logmanager_offlinelogdirectorycount{job="ottla"} > 0
+        labels: { severity: critical }
+        annotations:
+          summary: A log directory has failed. Repair its disk, then restart the broker.
+
+      - alert: OttlaPartitionsOffline
+        expr: kafka_controller_kafkacontroller_offlinepartitionscount{job="ottla"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Some partitions have no leader and serve nobody.
+
+      - alert: OttlaUnderMinIsr
+        expr: kafka_server_replicamanager_underminisrpartitioncount{job="ottla"} > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: Some partitions have fewer in-sync replicas than min.insync.replicas.
+
+      # The series of an error begins with its first occurrence, which increase() does not see.
+      - alert: OttlaStorageErrors
+        expr: |
+          sum without (error, request) (
+            increase(kafka_network_requestmetrics_errors_total{job="ottla", error="KAFKA_STORAGE_ERROR"}[5m]) > 0
+            or (kafka_network_requestmetrics_errors_total{job="ottla", error="KAFKA_STORAGE_ERROR"}
+              unless kafka_network_requestmetrics_errors_total{job="ottla", error="KAFKA_STORAGE_ERROR"} offset 5m)
+          ) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: Requests fail for a full or failing disk.
+
+      - alert: OttlaGroupCoordinatorFailed
+        expr: kafka_server_group_coordinator_metrics_state_failed_num_partitions{job="ottla"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: A partition of __consumer_offsets cannot be loaded, so its groups stand still.
+
+      - alert: OttlaCompactionFails
+        expr: sum without (logDirectory) (kafka_log_logcleanermanager_uncleanable_partitions_count{job="ottla"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Some partitions cannot be compacted and keep growing. The log names them.
+
+      - alert: OttlaTransactionHangs
+        expr: kafka_server_replicamanager_partitionswithlatetransactionscount{job="ottla"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: An overdue transaction holds back read_committed consumers. Run kafka-transactions find-hanging.
+
+      - alert: OttlaDescriptorsRunOut
+        expr: process_open_fds{job="ottla"} / process_max_fds{job="ottla"} > 0.9
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Over 90 % of the file descriptors are in use. Raise the limit.
+
+      - alert: OttlaThreadsSaturated
+        expr: kafka_network_socketserver_networkprocessoravgidlepercent{job="ottla"} < 0.1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The threads that serve clients are busy over 90 % of the time.
+
+      - alert: OttlaHandlerPanicked
+        expr: increase(ottla_handler_panics_total{job="ottla"}[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: A request met a bug in Ottla. Please report it with the log.
