@@ -7,6 +7,8 @@ mod connection;
 mod offsets;
 mod registration;
 mod routing;
+#[cfg(test)]
+mod tests;
 mod topics;
 
 use std::collections::{HashMap, HashSet};
@@ -21,7 +23,7 @@ pub use configs::{ConfigEntry, ResourceType};
 use connection::{Connection, api_name};
 pub use offsets::{EARLIEST, LATEST};
 pub use routing::{Cluster, Node, Target};
-pub use topics::Topics;
+pub use topics::{Topics, check_topic_name};
 
 use super::client::properties::ClientProperties;
 use super::options::Options;

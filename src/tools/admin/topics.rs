@@ -45,6 +45,11 @@ impl Admin {
     }
 }
 
+pub fn check_topic_name(name: &str) -> Result<(), Exception> {
+    crate::controller::check_topic_name(name)
+        .map_err(|fault| Exception::of(ErrorCode::InvalidTopicException, Some(&fault.to_string())))
+}
+
 pub(super) fn leader_of(topics: &Topics, partition: &TopicPartition) -> Result<i32, Failure> {
     let unknown = || Exception::of(ErrorCode::UnknownTopicOrPartition, None);
     let topic = topics.get(&*partition.topic).ok_or_else(unknown)?;

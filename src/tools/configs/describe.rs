@@ -4,8 +4,7 @@ use indexmap::IndexSet;
 use kafka_protocol::messages::{ListConfigResourcesRequest, ListGroupsRequest};
 
 use super::Entity;
-use crate::protocol::error::ErrorCode;
-use crate::tools::admin::{Admin, ConfigEntry, ResourceType, Target};
+use crate::tools::admin::{Admin, ConfigEntry, ResourceType, Target, check_topic_name};
 use crate::tools::{Exception, Output, ToolResult, java};
 
 pub(super) fn describe(
@@ -44,11 +43,6 @@ pub(super) fn describe(
         entries.iter().try_for_each(|entry| print_entry(entry, out))?;
     }
     Ok(())
-}
-
-fn check_topic_name(name: &str) -> Result<(), Exception> {
-    crate::controller::check_topic_name(name)
-        .map_err(|fault| Exception::of(ErrorCode::InvalidTopicException, Some(&fault.to_string())))
 }
 
 fn print_entry(entry: &ConfigEntry, out: &mut Output) -> ToolResult {

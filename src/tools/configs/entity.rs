@@ -4,6 +4,7 @@ use super::ensure;
 use crate::protocol::api::ApiKey;
 use crate::tools::admin::ResourceType;
 use crate::tools::options::Options;
+use crate::tools::output::warn;
 use crate::tools::{ToolError, ToolResult, java};
 
 struct EntityType {
@@ -60,7 +61,7 @@ impl<'a> Entity<'a> {
                 options.has("describe"),
                 "An entity name must be specified for every entity type",
             )?;
-            crate::tools::output::warn("Warning: only the first entity is described.");
+            warn("Warning: only the first entity is described.");
         }
         let entity = Self { resource, plural: entity_type.name, name: names.first().copied() };
         entity.check_name(options)?;

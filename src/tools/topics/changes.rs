@@ -17,7 +17,7 @@ use kafka_protocol::messages::{
 use super::existing_topics;
 use crate::config::{self, ConfigError};
 use crate::protocol::error::ErrorCode;
-use crate::tools::admin::{Admin, Target, config_exception, text, topic_name};
+use crate::tools::admin::{Admin, Target, check_topic_name, config_exception, text, topic_name};
 use crate::tools::options::Options;
 use crate::tools::{Exception, Output, ToolError, ToolResult, java};
 
@@ -47,6 +47,7 @@ pub(super) fn create(options: &Options, admin: &mut Admin, out: &mut Output) -> 
         let message = "The given topic name '' cannot be represented in a request.";
         return Err(Exception::of(ErrorCode::InvalidTopicException, Some(message)).into());
     }
+    check_topic_name(name)?;
     let topic = CreatableTopic::default()
         .with_name(topic_name(name))
         .with_num_partitions(partitions.unwrap_or(-1))

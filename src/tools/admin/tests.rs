@@ -1,0 +1,135 @@
+//! The admin client against brokers that follow a script.
+
+use std::io::{Read, Write};
+use std::net::TcpListener;
+
+use bytes::Bytes;
+use kafka_protocol::messages::api_versions_response::ApiVersion;
+use kafka_protocol::messages::metadata_response::MetadataResponseBroker;
+use kafka_protocol::messages::{
+    ApiKey, DescribeAclsRequest, FindCoordinatorResponse, HeartbeatRequest, HeartbeatResponse,
+    MetadataResponse, ResponseHeader, ResponseKind,
+};
+use kafka_protocol::protocol::{Encodable, decode_request_header_from_buffer};
+
+use super::*;
+
+const HOST: &str = "127.0.0.1";
+
+/// What a broker does with the next request.
+enum Step {
+    Response(Box<ResponseKind>),
+    Bytes(&'static [u8]),
+    Disconnection,
+}
+
+fn response(response: impl Into<ResponseKind>) -> Step {
+    Step::Response(Box::new(response.into()))
+}
+
+/// Returns the broker's port.
+fn broker(script: impl FnOnce(i32) -> Vec<Step>) -> i32 {
+    let listener = TcpListener::bind((HOST, 0)).unwrap();
+    let port = listener.local_addr().unwrap().port().into();
+    let steps = script(port);
+    std::thread::spawn(move || {
+        let mut connection = None;
+        for step in steps {
+            let socket = connection.get_or_insert_with(|| listener.accept().unwrap().0);
+            let mut length = [0; 4];
+            socket.read_exact(&mut length).unwrap();
+            let mut request = vec![0; u32::from_be_bytes(length) as usize];
+            socket.read_exact(&mut request).unwrap();
+            match step {
+                Step::Response(body) => socket.write_all(&frame(request.into(), &body)).unwrap(),
+                Step::Bytes(bytes) => socket.write_all(bytes).unwrap(),
+                Step::Disconnection => connection = None,
+            }
+        }
+    });
+    port
+}
+
+fn frame(mut request: Bytes, body: &ResponseKind) -> Vec<u8> {
+    let request = decode_request_header_from_buffer(&mut request).unwrap();
+    let version = request.request_api_version;
+    let mut bytes = bytes::BytesMut::new();
+    let header = ResponseHeader::default().with_correlation_id(request.correlation_id);
+    header.encode(&mut bytes, body.header_version(version)).unwrap();
+    body.encode(&mut bytes, version).unwrap();
+    [&(bytes.len() as u32).to_be_bytes(), &bytes[..]].concat()
+}
+
+fn versions() -> Step {
+    let keys = [ApiKey::Metadata, ApiKey::FindCoordinator, ApiKey::Heartbeat];
+    let apis = keys.map(|key| ApiVersion::default().with_api_key(key as i16).with_max_version(4));
+    response(ApiVersionsResponse::default().with_api_keys(apis.into()))
+}
+
+fn metadata(port: i32) -> Step {
+    let broker = MetadataResponseBroker::default().with_host(text(HOST)).with_port(port);
+    response(MetadataResponse::default().with_brokers(vec![broker]))
+}
+
+fn admin(ports: &[i32]) -> Admin {
+    let list = crate::tools::java::join(ports.iter().map(|port| format!("{HOST}:{port}")), ",");
+    Admin::new(Bootstrap::Brokers(&list), ClientProperties::default()).unwrap()
+}
+
+#[test]
+fn a_call_waits_for_a_broker_that_is_still_starting() {
+    let no_brokers = response(MetadataResponse::default());
+    let port = broker(|port| vec![Step::Disconnection, versions(), no_brokers, metadata(port)]);
+    assert_eq!(admin(&[port]).cluster().unwrap().nodes[0].port, port);
+}
+
+#[test]
+fn a_call_gives_up_when_its_time_is_over() {
+    let mut admin = admin(&[broker(|_| vec![Step::Disconnection])]);
+    admin.set_timeout(Duration::ZERO);
+    let message = admin.list_topics().unwrap_err().message;
+    assert_eq!(message, "Timed out waiting for a node assignment. Call: listTopics");
+}
+
+#[test]
+fn without_reconnecting_each_address_is_tried_once() {
+    let dead = || broker(|_| vec![Step::Disconnection]);
+    let live = broker(|port| vec![versions(), metadata(port)]);
+    assert!(admin(&[dead(), live]).without_reconnecting().cluster().is_ok());
+    let error = admin(&[dead()]).without_reconnecting().cluster().unwrap_err();
+    assert!(error.is(ErrorCode::NetworkException), "{error}");
+}
+
+#[test]
+fn an_older_broker_is_spoken_to_in_its_versions_and_a_missing_api_is_named() {
+    let refusal = Step::Bytes(&[0, 0, 0, 10, 0, 0, 0, 1, 0, 35, 0, 0, 0, 0]);
+    let mut admin = admin(&[broker(|port| vec![refusal, versions(), metadata(port)])]);
+    assert_eq!(admin.version::<kafka_protocol::messages::MetadataRequest>(Target::Any), Ok(4));
+    let error = admin.call(Target::Any, &DescribeAclsRequest::default()).unwrap_err();
+    assert!(error.message.ends_with("does not support the DescribeAcls API."), "{error}");
+}
+
+#[test]
+fn a_request_follows_a_coordinator_that_moves() {
+    let heartbeat =
+        |code: ErrorCode| response(HeartbeatResponse::default().with_error_code(code as i16));
+    let coordinator =
+        |port| response(FindCoordinatorResponse::default().with_host(text(HOST)).with_port(port));
+    let new = broker(|_| vec![versions(), heartbeat(ErrorCode::UnknownMemberId)]);
+    let old = broker(|old| {
+        let refusal = heartbeat(ErrorCode::NotCoordinator);
+        vec![versions(), metadata(old), coordinator(old), refusal, metadata(old), coordinator(new)]
+    });
+    let (target, request) = (Target::GroupCoordinator("g"), HeartbeatRequest::default());
+    let answer = admin(&[old]).call_until_settled(target, &request, |it| [it.error_code]);
+    assert_eq!(answer.unwrap().error_code, ErrorCode::UnknownMemberId as i16);
+}
+
+#[test]
+fn a_port_of_another_protocol_fails_at_once() {
+    for bytes in [&b"HTTP/1.1 400 Bad Request\r\n"[..], b"\x15\x03\x03\0\x02\x02\x50", b"\0\0\0\0"]
+    {
+        let error = admin(&[broker(|_| vec![Step::Bytes(bytes)])]).cluster().unwrap_err();
+        assert!(error.message.contains("does not answer in Kafka's protocol"), "{error}");
+    }
+}
