@@ -5,7 +5,7 @@ use kafka_protocol::messages::{ListConfigResourcesRequest, ListGroupsRequest};
 
 use super::Entity;
 use crate::tools::admin::{Admin, ConfigEntry, ResourceType, Target, check_topic_name};
-use crate::tools::{Exception, Output, ToolResult, java};
+use crate::tools::{Exception, Output, ToolResult, groups, java};
 
 pub(super) fn describe(
     entity: &Entity<'_>,
@@ -95,7 +95,11 @@ fn exists(admin: &mut Admin, resource: ResourceType, name: &str) -> Result<bool,
 fn all_names(admin: &mut Admin, resource: ResourceType) -> Result<Listing, Exception> {
     let mut is_complete = true;
     let names = match resource {
-        ResourceType::Topic => in_hash_order(admin.topic_names()?),
+        ResourceType::Topic => {
+            let mut names = admin.topic_names()?;
+            java::hash_order(&mut names, |name| java::string_hash(name));
+            names
+        }
         ResourceType::Broker | ResourceType::BrokerLogger => {
             let mut nodes = admin.cluster()?.nodes;
             java::hash_order(&mut nodes, |node| node.id);
@@ -103,8 +107,9 @@ fn all_names(admin: &mut Admin, resource: ResourceType) -> Result<Listing, Excep
         }
         ResourceType::ClientMetrics => names_with_settings(admin, resource)?,
         ResourceType::Group => {
+            let groups = groups::list(admin, &ListGroupsRequest::default(), |_| true)?;
             let mut groups: IndexSet<String> =
-                in_hash_order(group_ids(admin)?).into_iter().collect();
+                groups.iter().map(|group| group.group_id.to_string()).collect();
             match names_with_settings(admin, resource) {
                 Ok(names) => groups.extend(names),
                 Err(error) if error.is_api_unavailable() => is_complete = false,
@@ -114,11 +119,6 @@ fn all_names(admin: &mut Admin, resource: ResourceType) -> Result<Listing, Excep
         }
     };
     Ok(Listing { names, is_complete })
-}
-
-fn in_hash_order(mut names: Vec<String>) -> Vec<String> {
-    java::hash_order(&mut names, |name| java::string_hash(name));
-    names
 }
 
 fn names_with_settings(
@@ -135,16 +135,4 @@ fn names_with_settings(
     let response = admin.call(Target::Any, &request)?;
     Exception::check(response.error_code, None)?;
     Ok(response.config_resources.iter().map(|it| it.resource_name.to_string()).collect())
-}
-
-fn group_ids(admin: &mut Admin) -> Result<Vec<String>, Exception> {
-    let request = ListGroupsRequest::default();
-    let mut ids = Vec::new();
-    for node in admin.cluster()?.nodes {
-        let response =
-            admin.call_until_settled(Target::Node(node.id), &request, |it| [it.error_code])?;
-        Exception::check(response.error_code, None)?;
-        ids.extend(response.groups.iter().map(|group| group.group_id.to_string()));
-    }
-    Ok(ids)
 }
