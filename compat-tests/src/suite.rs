@@ -82,6 +82,7 @@ pub fn all(places: &Places) -> Result<Vec<Suite>, String> {
         Suite { set: Set::All, ..own("kafka-tests-connect", Body::Own(kafka_tests::run)) },
         alone("formats", Set::Ci, formats::run),
         alone("metrics", Set::Ci, metrics::run),
+        alone("tools-security", Set::All, tools::run_with_security),
         alone("fuzz", Set::All, alone::fuzz),
         alone("fuzz-long", Set::Long, alone::fuzz_long),
         alone("simulation", Set::Long, alone::simulation),

@@ -1,11 +1,13 @@
 //! `ottla tools` beside Kafka's own tools, on both brokers. The cases and their harness are in the
 //! folder `tools`; this starts the brokers for them.
 
-use crate::broker::{Broker, Kind};
+use crate::broker::settings::Settings;
+use crate::broker::{Broker, Kind, ports};
 use crate::folder::Folder;
 use crate::folder::script::Script;
 use crate::places::Places;
 use crate::verdict::Test;
+use std::process::Command;
 use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(900);
@@ -35,6 +37,38 @@ pub fn run(
         more,
         broker_ctl: "false".into(),
         label: "cases".into(),
+        limit: LIMIT,
+    };
+    script.run(|_| false)
+}
+
+/// Both sets of tools on a Kafka that has listeners with TLS and SASL.
+pub fn run_with_security(places: &Places) -> Result<Vec<Test>, String> {
+    let folder = &Folder::built_in(places, "tools");
+    let stores = places.room("tools-security-stores")?;
+    let ports = [ports::free()?, ports::free()?, ports::free()?, ports::free()?];
+    let preparation = Command::new(folder.path.join("security/prepare.sh"))
+        .arg(&stores)
+        .args(ports.map(|port| port.to_string()))
+        .output()
+        .map_err(|e| format!("prepare.sh: {e}"))?;
+    if !preparation.status.success() {
+        return Err(format!("prepare.sh: {}", String::from_utf8_lossy(&preparation.stderr)));
+    }
+    let settings = Settings::of_folder(&stores)?;
+    let _kafka = Broker::start(Kind::Kafka, places, "tools-security", &settings)?;
+    let binary = std::path::absolute(places.ottla()).map_err(|e| e.to_string())?;
+    let script = Script {
+        places,
+        folder,
+        bootstrap: "-".into(),
+        more: vec![
+            format!("--kafka=127.0.0.1:{}={}", ports[0], stores.display()),
+            format!("--binary={}", binary.display()),
+            folder.path.join("security/security.toml").display().to_string(),
+        ],
+        broker_ctl: "false".into(),
+        label: "security-cases".into(),
         limit: LIMIT,
     };
     script.run(|_| false)

@@ -12,6 +12,7 @@ mod client;
 mod cluster;
 mod columns;
 mod configs;
+mod console;
 mod consumer_groups;
 mod delete_records;
 mod dump_log;

@@ -42,6 +42,8 @@ pub const TOOLS: &[Tool] = &[
     tool("kafka-broker-api-versions", Support::Main(super::broker_api_versions::main)),
 
     // Records.
+    tool("kafka-console-consumer", Support::Main(super::console::consumer::main)),
+    tool("kafka-console-producer", Support::Main(super::console::producer::main)),
 
     // Groups, transactions and the cluster.
     tool("kafka-cluster", Support::Main(super::cluster::main)),

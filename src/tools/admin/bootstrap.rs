@@ -58,7 +58,7 @@ pub fn address(host: &str, port: i32) -> String {
 }
 
 /// A misspelt host fails at once, unless the user allows it time to appear.
-pub(super) fn await_resolution(addresses: &[String], timeout: Duration) -> Result<(), Exception> {
+pub fn await_resolution(addresses: &[String], timeout: Duration) -> Result<(), Exception> {
     let start = Instant::now();
     while !addresses.iter().any(|address| address.to_socket_addrs().is_ok()) {
         let Some(rest) = timeout.checked_sub(start.elapsed()) else {

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use kafka_protocol::messages::{ApiVersionsResponse, TopicName};
 use kafka_protocol::protocol::{Request, StrBytes};
 
-pub use bootstrap::{Bootstrap, address};
+pub use bootstrap::{Bootstrap, address, await_resolution};
 pub use configs::{ConfigEntry, ResourceType};
 use connection::{Connection, api_name};
 pub use offsets::{EARLIEST, LATEST};

@@ -73,7 +73,7 @@ fn decrypt_key(mut der: &[u8], password: &str) -> Result<PKey<Private>, StoreErr
         key.extend(chunk.iter().zip(mask).map(|(byte, mask)| byte ^ mask));
     }
     if sha1(&[&password[..], &key[..]].concat()) != *checksum {
-        return Err("ssl.key.password does not open its key".into());
+        return Err("Cannot recover key with ssl.key.password".into());
     }
     Ok(PKey::private_key_from_pkcs8(&key)?)
 }

@@ -2,6 +2,7 @@
 //! and SASL that those ask for.
 
 mod jks;
+pub mod librdkafka;
 pub mod properties;
 mod sasl;
 mod security;
@@ -44,7 +45,7 @@ impl ClientError {
         }
     }
 
-    fn invalid_value(key: &str, value: &str, reason: &str) -> Self {
+    pub fn invalid_value(key: &str, value: &str, reason: &str) -> Self {
         Self::Config(format!("Invalid value {value} for configuration {key}: {reason}"))
     }
 }

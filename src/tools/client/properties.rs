@@ -36,6 +36,20 @@ impl ClientProperties {
         self.values.insert(key.into(), value.into());
     }
 
+    pub fn set_default(&mut self, key: &str, value: &str) {
+        self.values.entry(key.to_owned()).or_insert_with(|| value.to_owned());
+    }
+
+    pub fn number<T: std::str::FromStr>(&self, key: &str) -> Result<Option<T>, ClientError> {
+        let refusal = |text| ClientError::invalid_value(key, text, "Not a number in its range");
+        self.get(key).map(|text| text.parse().map_err(|_| refusal(text))).transpose()
+    }
+
+    /// As Java's `Boolean.parseBoolean`, for which every other word is false.
+    pub fn flag(&self, key: &str) -> Option<bool> {
+        self.get(key).map(|text| text.eq_ignore_ascii_case("true"))
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.values.iter().map(|(key, value)| (key.as_str(), value.as_str()))
     }

@@ -3,12 +3,10 @@
 //! Libraries of SASL normalize names and passwords (SASLprep) and Kafka does not, so they would
 //! lock out some users. SCRAM is therefore put together here from OpenSSL's primitives.
 
-use std::io::{self, Read, Write};
-
-use bytes::{Buf, Bytes};
+use bytes::Buf;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{RequestHeader, SaslAuthenticateRequest, SaslHandshakeRequest};
-use kafka_protocol::protocol::{Decodable, Encodable, Request, StrBytes};
+use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use kafka_protocol::protocol::StrBytes;
 use openssl::base64::{decode_block, encode_block};
 use openssl::hash::{MessageDigest, hash};
 use openssl::pkey::PKey;
@@ -18,11 +16,8 @@ use regex::Regex;
 use super::ClientError;
 use super::properties::ClientProperties;
 use super::security::refuse_classes;
-use super::transport::Transport;
+use super::transport::{Transport, call, decode, not_kafka};
 
-/// Of both requests and of their header. Every broker since Kafka 2.2 has it.
-const VERSION: i16 = 1;
-const RESPONSE_BYTES_MAX: usize = 512 << 10;
 /// Fewer would let a false broker guess the password cheaply, more would let it stall the tool.
 const ITERATIONS: std::ops::RangeInclusive<usize> = 4096..=1_000_000;
 
@@ -171,29 +166,46 @@ fn exchange_token(transport: &mut Transport, token: String) -> Result<String, Cl
     Ok(String::from_utf8_lossy(&response.auth_bytes).into_owned())
 }
 
-/// Sends the request and gives the body of its response.
-fn call<R: Request>(transport: &mut Transport, request: &R) -> io::Result<Bytes> {
-    let header =
-        RequestHeader::default().with_request_api_key(R::KEY).with_request_api_version(VERSION);
-    let mut frame: Vec<u8> = Vec::new();
-    header.encode(&mut frame, VERSION).map_err(io::Error::other)?;
-    request.encode(&mut frame, VERSION).map_err(io::Error::other)?;
-    transport.write_all(&[&(frame.len() as u32).to_be_bytes()[..], &frame[..]].concat())?;
-    let mut length = [0; 4];
-    transport.read_exact(&mut length)?;
-    let length = u32::from_be_bytes(length) as usize;
-    if !(4..=RESPONSE_BYTES_MAX).contains(&length) {
-        return Err(not_kafka());
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NONCE: &str = "rOprNGfwEbeRWgbNEkqO";
+    const CHALLENGE: &str =
+        "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
+    const VERDICT: &str = "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=";
+
+    /// Plays the client of RFC 7677's example, and gives its last message.
+    fn scram(answers: [&str; 2]) -> Result<String, String> {
+        let [mechanism, username, password] = ["SCRAM-SHA-256", "user", "pencil"].map(String::from);
+        let (mut answers, mut last) = (answers.into_iter(), String::new());
+        let result = Login { mechanism, username, password }.scram(NONCE, |message| {
+            last = message;
+            Ok(answers.next().unwrap().to_owned())
+        });
+        result.map(|()| last).map_err(|error| error.to_string())
     }
-    let mut response = vec![0; length];
-    transport.read_exact(&mut response)?;
-    Ok(Bytes::from(response).slice(4..))
-}
 
-fn decode<R: Request>(body: &mut Bytes) -> io::Result<R::Response> {
-    <R::Response as Decodable>::decode(body, VERSION).map_err(|_| not_kafka())
-}
+    #[test]
+    fn scram_gives_the_proof_of_the_rfc() {
+        let last = scram([CHALLENGE, VERDICT]).unwrap();
+        assert!(last.ends_with(",p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="), "{last}");
+    }
 
-fn not_kafka() -> io::Error {
-    io::Error::other("the answer to SASL is not Kafka's; does security.protocol fit the listener?")
+    #[test]
+    fn scram_refuses_a_broker_that_does_not_prove_itself() {
+        assert!(scram([CHALLENGE, "v=AAAA"]).unwrap_err().ends_with("signature"));
+        for [part, forgery, name] in [[NONCE, "other", "nonce"], ["4096", "1", "count"]] {
+            assert!(
+                scram([&CHALLENGE.replace(part, forgery), VERDICT]).unwrap_err().ends_with(name)
+            );
+        }
+    }
+
+    #[test]
+    fn what_looks_like_an_option_inside_quotes_is_part_of_the_value() {
+        let entry = r#"Module required username = me password="\" username='you';";"#;
+        assert_eq!(jaas_option(entry, "username").unwrap(), "me");
+        assert_eq!(jaas_option(entry, "password").unwrap(), r#"" username='you';"#);
+    }
 }

@@ -222,7 +222,7 @@ fn read_pem(text: &str, key_password: Option<&str>) -> Result<Store, StoreError>
             ("ENCRYPTED PRIVATE KEY", Some(password)) => {
                 let password = c_string(password)?.as_bytes();
                 let key = PKey::private_key_from_pkcs8_passphrase(&der, password);
-                store.key = Some(key.map_err(|_| "ssl.key.password does not open its key")?);
+                store.key = Some(key.map_err(|_| "Cannot recover key with ssl.key.password")?);
             }
             (_, Some(_)) if label.ends_with("PRIVATE KEY") => {
                 store.key = Some(PKey::private_key_from_der(&der)?);

@@ -4,12 +4,18 @@ use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
+use bytes::Bytes;
+use kafka_protocol::messages::{ApiVersionsRequest, RequestHeader};
+use kafka_protocol::protocol::{Decodable, Encodable, Request};
 use openssl::ssl::SslStream;
 
 use super::ClientError;
 use super::properties::ClientProperties;
 use super::security::Security;
 
+/// Of the requests that set a connection up, and of their header. Kafka has it since 2.2.
+const VERSION: i16 = 1;
+const RESPONSE_BYTES_MAX: usize = 512 << 10;
 /// The system takes a timeout of zero for none at all.
 const TIMEOUT_MIN: Duration = Duration::from_millis(1);
 
@@ -34,10 +40,24 @@ pub fn connect(
         Some(tls) => Transport::Tls(Box::new(tls.handshake(host, socket)?)),
         None => Transport::Plain(socket),
     };
+    if security.tls.is_some() {
+        confirm_handshake(&mut transport)?;
+    }
     if let Some(login) = &security.login {
         login.authenticate(&mut transport)?;
     }
     Ok(transport)
+}
+
+/// In TLS 1.3 a client learns only from its first read that its certificate was refused.
+fn confirm_handshake(transport: &mut Transport) -> Result<(), ClientError> {
+    match call(transport, &ApiVersionsRequest::default()) {
+        Ok(_) => Ok(()),
+        Err(error) if error.to_string().contains(" alert ") => {
+            Err(ClientError::Tls(error.to_string()))
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
 fn open_socket(address: &str, timeout: Duration) -> io::Result<TcpStream> {
@@ -96,4 +116,31 @@ impl Write for Transport {
             Self::Tls(stream) => stream.flush(),
         }
     }
+}
+
+/// Sends the request and gives the body of its response.
+pub(super) fn call<R: Request>(transport: &mut Transport, request: &R) -> io::Result<Bytes> {
+    let header =
+        RequestHeader::default().with_request_api_key(R::KEY).with_request_api_version(VERSION);
+    let mut frame: Vec<u8> = Vec::new();
+    header.encode(&mut frame, VERSION).map_err(io::Error::other)?;
+    request.encode(&mut frame, VERSION).map_err(io::Error::other)?;
+    transport.write_all(&[&(frame.len() as u32).to_be_bytes()[..], &frame[..]].concat())?;
+    let mut length = [0; 4];
+    transport.read_exact(&mut length)?;
+    let length = u32::from_be_bytes(length) as usize;
+    if !(4..=RESPONSE_BYTES_MAX).contains(&length) {
+        return Err(not_kafka());
+    }
+    let mut response = vec![0; length];
+    transport.read_exact(&mut response)?;
+    Ok(Bytes::from(response).slice(4..))
+}
+
+pub(super) fn decode<R: Request>(body: &mut Bytes) -> io::Result<R::Response> {
+    <R::Response as Decodable>::decode(body, VERSION).map_err(|_| not_kafka())
+}
+
+pub(super) fn not_kafka() -> io::Error {
+    io::Error::other("the answer is not Kafka's; does security.protocol fit the listener?")
 }

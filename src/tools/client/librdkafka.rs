@@ -1,0 +1,229 @@
+//! Java's client properties as a configuration of librdkafka, with Java's defaults where the two
+//! libraries have different ones.
+
+use openssl::x509::X509;
+use rdkafka::ClientConfig;
+use rdkafka::config::RDKafkaLogLevel;
+
+use super::ClientError;
+use super::properties::ClientProperties;
+use super::security::{Security, refuse_classes};
+
+/// Properties with the same name and meaning in both libraries, and librdkafka's own `debug`.
+#[rustfmt::skip]
+const COMMON_KEYS: &[&str] = &[
+    "bootstrap.servers", "client.dns.lookup", "client.id", "client.rack", "debug",
+    "enable.metrics.push", "metadata.recovery.rebootstrap.trigger.ms", "metadata.recovery.strategy",
+    "reconnect.backoff.max.ms", "reconnect.backoff.ms",
+];
+#[rustfmt::skip]
+const PRODUCER_KEYS: &[&str] = &[
+    "acks", "compression.type", "delivery.timeout.ms", "enable.idempotence", "linger.ms",
+    "max.in.flight.requests.per.connection", "request.timeout.ms", "retries",
+];
+#[rustfmt::skip]
+const CONSUMER_KEYS: &[&str] = &[
+    "allow.auto.create.topics", "auto.commit.interval.ms", "check.crcs", "enable.auto.commit",
+    "fetch.min.bytes", "group.id", "group.instance.id", "group.protocol", "group.remote.assignor",
+    "heartbeat.interval.ms", "isolation.level", "max.poll.interval.ms", "session.timeout.ms",
+];
+
+/// Java's name, librdkafka's name, and the narrower range that librdkafka takes.
+struct Number(&'static str, &'static str, std::ops::RangeInclusive<i64>);
+
+const INT_MAX: i64 = i32::MAX as i64;
+const MESSAGE_BYTES_MAX: i64 = 1_000_000_000;
+
+#[rustfmt::skip]
+const COMMON_NUMBERS: &[Number] = &[
+    Number("connections.max.idle.ms", "connections.max.idle.ms", 0..=INT_MAX),
+    Number("metadata.max.age.ms", "topic.metadata.refresh.interval.ms", 100..=3_600_000),
+    Number("receive.buffer.bytes", "socket.receive.buffer.bytes", 0..=100_000_000),
+    Number("retry.backoff.max.ms", "retry.backoff.max.ms", 1..=300_000),
+    Number("retry.backoff.ms", "retry.backoff.ms", 1..=300_000),
+    Number("send.buffer.bytes", "socket.send.buffer.bytes", 0..=100_000_000),
+    Number("socket.connection.setup.timeout.ms", "socket.connection.setup.timeout.ms", 1000..=INT_MAX),
+];
+const PRODUCER_NUMBERS: &[Number] = &[
+    Number("batch.size", "batch.size", 1..=INT_MAX),
+    Number("max.request.size", "message.max.bytes", 1000..=MESSAGE_BYTES_MAX),
+];
+const CONSUMER_NUMBERS: &[Number] = &[
+    Number("fetch.max.bytes", "fetch.max.bytes", 1000..=MESSAGE_BYTES_MAX),
+    Number("fetch.max.wait.ms", "fetch.wait.max.ms", 0..=300_000),
+    Number("max.partition.fetch.bytes", "max.partition.fetch.bytes", 1..=MESSAGE_BYTES_MAX),
+    Number("request.timeout.ms", "socket.timeout.ms", 10..=300_000),
+];
+
+/// Properties that are read by code rather than by the tables above. Records are taken one at a
+/// time, which is within every `max.poll.records`.
+#[rustfmt::skip]
+const OTHER_KEYS: &[&str] = &[
+    "auto.offset.reset", "bootstrap.resolve.timeout.ms", "buffer.memory", "compression.gzip.level",
+    "compression.lz4.level", "compression.zstd.level", "exclude.internal.topics", "max.block.ms",
+    "max.poll.records", "partition.assignment.strategy", "partitioner.class",
+    "partitioner.ignore.keys", "sasl.jaas.config", "sasl.mechanism", "security.protocol",
+    "ssl.endpoint.identification.algorithm", "ssl.key.password",
+];
+
+/// The properties that neither a producer nor a consumer heeds. One file often serves both, so
+/// those of the other role are not worth a warning.
+pub fn unused_keys(properties: &ClientProperties) -> Vec<&str> {
+    let numbers = || [COMMON_NUMBERS, PRODUCER_NUMBERS, CONSUMER_NUMBERS].into_iter().flatten();
+    let is_used = |key: &str| {
+        [COMMON_KEYS, PRODUCER_KEYS, CONSUMER_KEYS, OTHER_KEYS].iter().any(|it| it.contains(&key))
+            || numbers().any(|number| number.0 == key)
+            || key.starts_with("ssl.keystore.")
+            || key.starts_with("ssl.truststore.")
+    };
+    properties.iter().map(|(key, _)| key).filter(|key| !is_used(key)).collect()
+}
+
+pub fn producer_config(properties: &ClientProperties) -> Result<ClientConfig, ClientError> {
+    if let Some(id) = properties.get("transactional.id") {
+        let reason = "the console producer begins no transactions";
+        return Err(ClientError::invalid_value("transactional.id", id, reason));
+    }
+    let mut config = common_config(properties)?;
+    // Java gives up idempotence for settings that rule it out, unless the user has asked for it.
+    let is_idempotent = matches!(properties.get("acks"), None | Some("all" | "-1"))
+        && properties.get("retries") != Some("0");
+    config
+        .set("enable.idempotence", is_idempotent.to_string())
+        .set("partitioner", "murmur2_random")
+        .set("delivery.timeout.ms", "120000")
+        .set("delivery.report.only.error", "true");
+    copy(properties, PRODUCER_KEYS, PRODUCER_NUMBERS, &mut config)?;
+    if let Some(bytes) = properties.number::<u64>("buffer.memory")? {
+        let kilobytes = bytes.div_ceil(1024).clamp(1, INT_MAX as u64);
+        config.set("queue.buffering.max.kbytes", kilobytes.to_string());
+    }
+    let codec = properties.get("compression.type").unwrap_or("none");
+    if let Some(level) = properties.get(&format!("compression.{codec}.level")) {
+        config.set("compression.level", level);
+    }
+    Ok(config)
+}
+
+pub fn consumer_config(properties: &ClientProperties) -> Result<ClientConfig, ClientError> {
+    let mut config = common_config(properties)?;
+    let reset = match properties.get("auto.offset.reset") {
+        None | Some("latest") => "latest",
+        Some("none") => "error",
+        Some(_) => "earliest",
+    };
+    config
+        .set("auto.offset.reset", reset)
+        .set("allow.auto.create.topics", "true")
+        .set("check.crcs", "true")
+        .set("isolation.level", "read_uncommitted")
+        .set("enable.auto.offset.store", "false")
+        // A fetched record takes some hundred bytes however short it is, so little is read ahead.
+        .set("queued.min.messages", "10000")
+        .set("queued.max.messages.kbytes", "4096")
+        .set("fetch.max.bytes", "1048576")
+        .set("fetch.queue.backoff.ms", "5")
+        // For a consumer this is only the lowest `fetch.max.bytes` that is accepted.
+        .set("message.max.bytes", "1000")
+        // The first fetch may leave before all partitions are ready, and the others wait for it.
+        .set("fetch.wait.max.ms", "100")
+        .set("fetch.error.backoff.ms", "100");
+    copy(properties, CONSUMER_KEYS, CONSUMER_NUMBERS, &mut config)?;
+    if let Some(classes) = properties.non_empty("partition.assignment.strategy") {
+        config.set("partition.assignment.strategy", assignors(classes)?);
+    }
+    Ok(config)
+}
+
+fn common_config(properties: &ClientProperties) -> Result<ClientConfig, ClientError> {
+    refuse_classes(properties, &["interceptor.classes"])?;
+    // librdkafka's threads take random numbers from OpenSSL even without TLS. If they were the first
+    // to use it, it would be torn down under them when the process ends.
+    openssl::init();
+    let mut config = ClientConfig::new();
+    let is_debug = properties.get("debug").is_some();
+    let backoff = properties.number::<u32>("reconnect.backoff.ms")?.unwrap_or(0);
+    config
+        .set_log_level(if is_debug { RDKafkaLogLevel::Debug } else { RDKafkaLogLevel::Info })
+        .set("log.thread.name", "false")
+        .set("enable.metrics.push", "false")
+        // This pause also lies between two addresses of a host, such as ::1 and 127.0.0.1.
+        .set("reconnect.backoff.ms", "2")
+        .set("reconnect.backoff.max.ms", backoff.max(1000).to_string());
+    copy(properties, COMMON_KEYS, COMMON_NUMBERS, &mut config)?;
+    add_security(properties, &mut config)?;
+    Ok(config)
+}
+
+fn copy(
+    properties: &ClientProperties,
+    keys: &[&str],
+    numbers: &[Number],
+    config: &mut ClientConfig,
+) -> Result<(), ClientError> {
+    for (key, value) in properties.iter().filter(|(key, _)| keys.contains(key)) {
+        config.set(key, value.trim());
+    }
+    for Number(key, name, range) in numbers {
+        let Some(value) = properties.number::<i64>(key)? else { continue };
+        // Java says -1 for "no limit" and "the system's size", where librdkafka says 0.
+        let lowest = if *range.start() == 0 { -1 } else { 0 };
+        if value < lowest {
+            let reason = format!("Value must be at least {lowest}");
+            return Err(ClientError::invalid_value(key, &value.to_string(), &reason));
+        }
+        config.set(*name, value.clamp(*range.start(), *range.end()).to_string());
+    }
+    Ok(())
+}
+
+fn add_security(
+    properties: &ClientProperties,
+    config: &mut ClientConfig,
+) -> Result<(), ClientError> {
+    let security = Security::of(properties)?;
+    config.set("security.protocol", properties.get("security.protocol").unwrap_or("PLAINTEXT"));
+    if let Some(login) = security.login {
+        config
+            .set("sasl.mechanism", login.mechanism)
+            .set("sasl.username", login.username)
+            .set("sasl.password", login.password);
+    }
+    if let Some(tls) = security.tls {
+        let algorithm = if tls.verifies_host { "https" } else { "none" };
+        config
+            .set("ssl.ca.pem", pem(&tls.authorities)?)
+            .set("ssl.endpoint.identification.algorithm", algorithm);
+        if let Some(key) = tls.identity.key {
+            config
+                .set("ssl.key.pem", String::from_utf8_lossy(&key.private_key_to_pem_pkcs8()?))
+                .set("ssl.certificate.pem", pem(&tls.identity.certificates)?);
+        }
+    }
+    Ok(())
+}
+
+fn pem(certificates: &[X509]) -> Result<String, ClientError> {
+    let blocks: Result<Vec<_>, _> = certificates.iter().map(|it| it.to_pem()).collect();
+    Ok(String::from_utf8_lossy(&blocks?.concat()).into_owned())
+}
+
+/// librdkafka cannot offer eager and cooperative assignors together, so the first class decides.
+fn assignors(classes: &str) -> Result<String, ClientError> {
+    const COOPERATIVE: &str = "cooperative-sticky";
+    let translate = |class: &str| match class.strip_prefix("org.apache.kafka.clients.consumer.") {
+        Some("RangeAssignor") => Ok("range"),
+        Some("RoundRobinAssignor") => Ok("roundrobin"),
+        Some("CooperativeStickyAssignor") => Ok(COOPERATIVE),
+        _ => Err(ClientError::invalid_value(
+            "partition.assignment.strategy",
+            class,
+            "the tools have Kafka's RangeAssignor, RoundRobinAssignor and CooperativeStickyAssignor",
+        )),
+    };
+    let mut names: Vec<_> =
+        classes.split(',').map(str::trim).map(translate).collect::<Result<_, _>>()?;
+    let is_cooperative = names.first() == Some(&COOPERATIVE);
+    names.retain(|name| (*name == COOPERATIVE) == is_cooperative);
+    Ok(names.join(","))
+}

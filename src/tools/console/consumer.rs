@@ -1,0 +1,159 @@
+//! `kafka-console-consumer`: prints records, and commits exactly those that it has printed.
+
+use std::time::{Duration, Instant};
+
+use rdkafka::Offset;
+use rdkafka::consumer::Consumer;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::message::{BorrowedMessage, Message};
+
+use super::assignment::{self, ConsoleConsumer, Policy};
+use super::consumer_options::{ConsumerOptions, Source};
+use super::monitor::{Monitor, exception, timeout_exception};
+use super::shutdown::Shutdown;
+use super::{BUSY_TICK, IDLE_TICK, log, spawn};
+use crate::tools::client::librdkafka;
+use crate::tools::{Output, ToolError, ToolResult};
+
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
+    let options = ConsumerOptions::parse(arguments, out)?;
+    let shutdown = Shutdown::watch()?;
+    let mut session = Session { consumer: start(&options)?, options, shutdown, count: 0 };
+    let result = session.print_records(out);
+    session.close();
+    out.warn(format!("Processed a total of {} messages", session.count));
+    if session.options.prints_events {
+        writeln!(out, "shutdown_complete")?;
+    }
+    result
+}
+
+fn start(options: &ConsumerOptions) -> ToolResult<&'static ConsoleConsumer> {
+    let monitor = Monitor::new(Policy::new(&options.properties)?);
+    let consumer = librdkafka::consumer_config(&options.properties)?.create_with_context(monitor);
+    let consumer: &ConsoleConsumer = Box::leak(Box::new(consumer.map_err(|it| exception(&it))?));
+    let source = options.source.clone();
+    spawn(move || {
+        if let Err(exception) = assignment::subscribe(consumer, &source) {
+            consumer.context().fail(exception);
+        }
+    })?;
+    Ok(consumer)
+}
+
+struct Session {
+    consumer: &'static ConsoleConsumer,
+    options: ConsumerOptions,
+    shutdown: Shutdown,
+    count: i64,
+}
+
+impl Session {
+    fn print_records(&mut self, out: &mut Output) -> ToolResult {
+        while self.count < self.options.max_messages {
+            let record = match self.receive() {
+                // Kafka's tool ends with 0 here, and scripts that use --timeout-ms rely on it.
+                Err(ToolError::Exception(cause)) => {
+                    log(
+                        "ERROR",
+                        format!(
+                            "Error processing message, terminating consumer process: \n{cause}"
+                        ),
+                    );
+                    return Ok(());
+                }
+                other => other?,
+            };
+            self.count += 1;
+            let fault = match self.options.formatter.write(&record, out) {
+                Err(ToolError::Exception(fault)) => Some(fault),
+                other => other.map(|()| None)?,
+            };
+            out.flush()?;
+            // As with Kafka's tool, a record that the formatter refuses has been consumed too.
+            let _ = self.consumer.store_offset_from_message(&record);
+            match fault {
+                Some(fault) if self.options.skips_errors => {
+                    log(
+                        "ERROR",
+                        format!("Error processing message, skipping this message: \n{fault}"),
+                    );
+                }
+                Some(fault) => return Err(fault.into()),
+                None => {}
+            }
+        }
+        let next = self.consumer.poll(Duration::ZERO).and_then(Result::ok);
+        self.store_positions(next.as_ref());
+        Ok(())
+    }
+
+    fn receive(&self) -> ToolResult<BorrowedMessage<'static>> {
+        let start = Instant::now();
+        let timeout = self.options.timeout;
+        loop {
+            self.shutdown.check()?;
+            self.consumer.context().check()?;
+            match self.consumer.poll(timeout.saturating_sub(start.elapsed()).min(IDLE_TICK)) {
+                Some(Ok(record)) => return Ok(record),
+                Some(Err(error)) if self.is_fatal(&error) => return Err(exception(&error).into()),
+                // The monitor has seen it, together with its reason.
+                Some(Err(_)) => {}
+                None => self.store_positions(None),
+            }
+            if start.elapsed() >= timeout {
+                let text = format!("No record came within {} ms.", timeout.as_millis());
+                return Err(timeout_exception(&text).into());
+            }
+        }
+    }
+
+    fn is_fatal(&self, error: &KafkaError) -> bool {
+        match error {
+            KafkaError::MessageConsumption(RDKafkaErrorCode::GroupAuthorizationFailed) => {
+                self.needs_group()
+            }
+            other => matches!(other, KafkaError::MessageConsumptionFatal(_)),
+        }
+    }
+
+    fn needs_group(&self) -> bool {
+        self.consumer.context().role.commits
+            || !matches!(self.options.source, Source::Partition { .. })
+    }
+
+    /// Positions are past the markers of transactions, which would otherwise stay as the group's
+    /// lag. `next` is a record that was received and will not be printed.
+    fn store_positions(&self, next: Option<&BorrowedMessage<'_>>) {
+        if !self.consumer.context().role.commits {
+            return;
+        }
+        let Ok(mut positions) = self.consumer.position() else { return };
+        if let Some(next) = next {
+            let offset = Offset::Offset(next.offset());
+            let _ = positions.set_partition_offset(next.topic(), next.partition(), offset);
+        }
+        assignment::store(self.consumer, &positions);
+    }
+
+    /// Commits what is stored, and leaves the group.
+    fn close(&self) {
+        if !self.needs_group() || self.consumer.close_queue().is_err() {
+            return;
+        }
+        let start = Instant::now();
+        while !self.consumer.closed() {
+            if start.elapsed() > CLOSE_TIMEOUT {
+                return log(
+                    "WARN",
+                    "The group's coordinator does not answer; the last offsets may not be committed.",
+                );
+            }
+            if self.consumer.poll(Duration::ZERO).is_none() {
+                std::thread::sleep(BUSY_TICK);
+            }
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! The command line of `kafka-console-consumer`.
+
+use std::time::Duration;
+
+use rdkafka::Offset;
+use regex::Regex;
+
+use super::formatter::Formatter;
+use super::{add_pairs, complete_properties, deprecation, either, properties_file};
+use crate::tools::client::properties::ClientProperties;
+use crate::tools::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
+use crate::tools::{Output, ToolError, ToolResult, java};
+
+const ABOUT: &str = "Prints the records of topics to standard output.";
+
+#[rustfmt::skip]
+const OPTIONS: &[OptionSpec] = &[
+    BOOTSTRAP_SERVER,
+    value("topic", "TOPIC", "The topic to read."),
+    value("include", "REGEX", "Read all topics whose whole name matches."),
+    value("partition", "NUMBER", "Read only this partition, without joining a group."),
+    value("offset", "OFFSET", "Where to start in that partition: a number, earliest or latest (the default)."),
+    value("group", "GROUP", "The group to join and to commit for. Without one, nothing is committed."),
+    flag("from-beginning", "Start at the oldest record where the group has no offset."),
+    value("max-messages", "COUNT", "End after this many records."),
+    value("timeout-ms", "MS", "End when no record has come for this long."),
+    value("isolation-level", "LEVEL", "read_uncommitted (the default) or read_committed."),
+    COMMAND_CONFIG,
+    value("command-property", "KEY=VALUE", "A property of the consumer; it wins over the file."),
+    value("formatter", "CLASS", "One of Kafka's own message formatters."),
+    value("formatter-property", "KEY=VALUE", "What is printed: print.timestamp, print.partition, print.offset, print.epoch, print.headers,\n        print.key, print.value, key.separator, line.separator, headers.separator, null.literal,\n        key.deserializer, value.deserializer, headers.deserializer."),
+    value("formatter-config", "FILE", "A file of such properties."),
+    value("key-deserializer", "CLASS", "One of Kafka's own deserializers, for keys."),
+    value("value-deserializer", "CLASS", "One of Kafka's own deserializers, for values."),
+    flag("skip-message-on-error", "Go on after a record that cannot be formatted."),
+    flag("enable-systest-events", "Print shutdown_complete at the end."),
+    value("consumer-property", "KEY=VALUE", "The old name of --command-property."),
+    value("consumer.config", "FILE", "The old name of --command-config."),
+    value("property", "KEY=VALUE", "The old name of --formatter-property."),
+    value("whitelist", "REGEX", "The old name of --include."),
+];
+
+/// What is read.
+#[derive(Clone)]
+pub enum Source {
+    Topic(String),
+    Pattern(Regex),
+    Partition { topic: String, partition: i32, offset: Offset },
+}
+
+pub struct ConsumerOptions {
+    pub source: Source,
+    pub properties: ClientProperties,
+    pub formatter: Formatter,
+    pub max_messages: i64,
+    pub timeout: Duration,
+    pub skips_errors: bool,
+    pub prints_events: bool,
+}
+
+impl ConsumerOptions {
+    pub fn parse(arguments: &[String], out: &mut Output) -> ToolResult<Self> {
+        let options = Options::parse(ABOUT, OPTIONS, arguments, out)?;
+        let source = source(&options)?;
+        let bootstrap = options.required("bootstrap-server")?;
+        let mut properties = client_properties(&options, out)?;
+        if matches!(source, Source::Pattern(_)) {
+            // The matches are subscribed to by name, which must not bring back a deleted topic.
+            properties.set("allow.auto.create.topics", "false");
+        }
+        let formatter = formatter(&options, out)?;
+        out.flush()?;
+        complete_properties(&mut properties, bootstrap)?;
+        let timeout = options.number::<i64>("timeout-ms")?.and_then(|it| u64::try_from(it).ok());
+        Ok(Self {
+            source,
+            properties,
+            formatter,
+            max_messages: options
+                .number("max-messages")?
+                .filter(|it| *it != -1)
+                .unwrap_or(i64::MAX),
+            timeout: timeout.map_or(Duration::MAX, Duration::from_millis),
+            skips_errors: options.has("skip-message-on-error"),
+            prints_events: options.has("enable-systest-events"),
+        })
+    }
+}
+
+fn source(options: &Options) -> ToolResult<Source> {
+    let refuse = |message: &str| Err(options.usage_error(message));
+    let pattern = options.value("include")?.or(options.value("whitelist")?);
+    match (options.value("topic")?, pattern, options.number::<i32>("partition")?) {
+        (None, None, _) | (Some(_), Some(_), _) => {
+            refuse("Exactly one of the following arguments is required: [topic], [include]")
+        }
+        (None, _, Some(_)) => refuse("The topic is required when partition is specified."),
+        (_, _, None) if options.has("offset") => {
+            refuse("The partition is required when offset is specified.")
+        }
+        (Some(topic), ..) if topic.trim().is_empty() => Err(ToolError::illegal_argument(
+            "Topic collection to subscribe to cannot contain null or empty topic",
+        )),
+        (_, _, Some(..0)) => refuse("The partition cannot be negative."),
+        (Some(topic), _, Some(partition)) => {
+            Ok(Source::Partition { topic: topic.to_owned(), partition, offset: offset(options)? })
+        }
+        (Some(topic), _, None) => Ok(Source::Topic(topic.to_owned())),
+        (_, Some(""), _) => {
+            Err(ToolError::illegal_argument("Topic pattern to subscribe to cannot be empty"))
+        }
+        (None, Some(pattern), None) => Regex::new(pattern)
+            .and_then(|_| Regex::new(&format!("^(?:{pattern})$")))
+            .map(Source::Pattern)
+            .map_err(|error| ToolError::exception("java.util.regex.PatternSyntaxException", error)),
+    }
+}
+
+fn offset(options: &Options) -> ToolResult<Offset> {
+    let Some(text) = options.value("offset")? else {
+        return Ok(if options.has("from-beginning") { Offset::Beginning } else { Offset::End });
+    };
+    if options.has("from-beginning") {
+        return Err(
+            options.usage_error("Options from-beginning and offset cannot be specified together.")
+        );
+    }
+    match (text.to_ascii_lowercase().as_str(), text.parse()) {
+        ("earliest", _) => Ok(Offset::Beginning),
+        ("latest", _) => Ok(Offset::End),
+        (_, Ok(offset @ 0..)) => Ok(Offset::Offset(offset)),
+        _ => Err(options.usage_error(format!(
+            "The provided offset value '{text}' is incorrect. \
+             Valid values are 'earliest', 'latest', or a non-negative long."
+        ))),
+    }
+}
+
+/// The name under which an option was given. Kafka tells of an old one on stdout.
+fn given_name<'a>(
+    options: &Options,
+    old: &'a str,
+    new: &'a str,
+    out: &mut Output,
+) -> ToolResult<&'a str> {
+    let name = either(options, old, new)?;
+    if options.has(old) {
+        writeln!(out, "Option {}", deprecation(old, new))?;
+    }
+    Ok(name)
+}
+
+fn client_properties(options: &Options, out: &mut Output) -> ToolResult<ClientProperties> {
+    let pairs = given_name(options, "consumer-property", "command-property", out)?;
+    let file = given_name(options, "consumer.config", "command-config", out)?;
+    let file = properties_file(options, file)?;
+    let mut properties = file.clone();
+    add_pairs(&mut properties, &options.values(pairs));
+    let groups = [options.value("group")?, file.get("group.id"), properties.get("group.id")];
+    match group(options, groups.into_iter().flatten().collect())? {
+        Some(group) => properties.set("group.id", group),
+        None => {
+            properties
+                .set("group.id", format!("console-consumer-{}", rand::random::<u32>() % 100_000));
+            properties.set_default("enable.auto.commit", "false");
+        }
+    }
+    if options.has("from-beginning") {
+        if let Some(other) = properties.get("auto.offset.reset").filter(|it| *it != "earliest") {
+            return Err(ToolError::message(format!(
+                "Can't simultaneously specify --from-beginning and 'auto.offset.reset={other}', \
+                 please remove one option"
+            )));
+        }
+        properties.set("auto.offset.reset", "earliest");
+    }
+    if let Some(level) = options.value("isolation-level")? {
+        properties.set("isolation.level", level);
+    }
+    properties.set_default("client.id", "console-consumer");
+    Ok(properties)
+}
+
+fn group(options: &Options, mut groups: Vec<&str>) -> ToolResult<Option<String>> {
+    groups.sort_unstable();
+    groups.dedup();
+    match groups[..] {
+        [] => Ok(None),
+        [_] if options.has("partition") => {
+            Err(options.usage_error("Options group and partition cannot be specified together."))
+        }
+        [group] if group.trim().is_empty() => Err(ToolError::exception(
+            "org.apache.kafka.common.errors.InvalidGroupIdException",
+            "The configured group.id should not be an empty string or whitespace.",
+        )),
+        [group] => Ok(Some(group.to_owned())),
+        _ => Err(options.usage_error(format!(
+            "The group ids provided in different places (directly using '--group', via \
+             '--consumer-property', or via '--consumer.config') do not match. \
+             Detected group ids: '{}'",
+            java::join(groups, "', '")
+        ))),
+    }
+}
+
+fn formatter(options: &Options, out: &mut Output) -> ToolResult<Formatter> {
+    let pairs = given_name(options, "property", "formatter-property", out)?;
+    let mut properties = properties_file(options, "formatter-config")?;
+    for option in ["key-deserializer", "value-deserializer"] {
+        if let Some(class) = options.value(option)?.filter(|class| !class.is_empty()) {
+            properties.set(option.replace('-', "."), class);
+        }
+    }
+    add_pairs(&mut properties, &options.values(pairs));
+    Formatter::new(options.value("formatter")?, &properties)
+}

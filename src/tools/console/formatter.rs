@@ -1,0 +1,203 @@
+//! How the console consumer prints a record: Kafka's message formatters, by their class names.
+
+use std::panic::{self, AssertUnwindSafe};
+
+use bytes::{Buf, Bytes};
+use rdkafka::message::{BorrowedMessage, Header, Headers, Message, Timestamp};
+
+use super::deserializer::{self, Deserializer, serialization_exception};
+use super::{unknown_class, warn_of_unknown_keys};
+use crate::protocol::records::{RecordSchemas, group, json, txn};
+use crate::protocol::wire::{DecodeError, Fault};
+use crate::tools::client::properties::ClientProperties;
+use crate::tools::{Output, ToolError, ToolResult};
+
+/// The schemas of those types of a coordinator's records that are printed.
+type SchemaTable = fn(i16) -> Option<RecordSchemas>;
+
+pub enum Formatter {
+    Columns(Columns),
+    Coordinator(SchemaTable),
+    Silence,
+}
+
+impl Formatter {
+    pub fn new(class: Option<&str>, properties: &ClientProperties) -> ToolResult<Self> {
+        let class = class.unwrap_or("org.apache.kafka.tools.consumer.DefaultMessageFormatter");
+        let name = PACKAGES.iter().find_map(|package| class.strip_prefix(package));
+        let formatter = match name.and_then(|name| name.strip_suffix("MessageFormatter")) {
+            // What the logging formatter adds is below the level that Kafka's tools log at.
+            Some("Default" | "Logging") => return Columns::new(properties).map(Self::Columns),
+            Some("Offsets") => {
+                Self::Coordinator(|kind| group::schemas_of(kind).filter(|_| kind < GROUP_METADATA))
+            }
+            Some("GroupMetadata") => {
+                Self::Coordinator(|kind| group::schemas_of(kind).filter(|_| kind == GROUP_METADATA))
+            }
+            Some("TransactionLog") => Self::Coordinator(txn::schemas_of),
+            Some("NoOp") => Self::Silence,
+            _ => return Err(unknown_class(class, CLASSES)),
+        };
+        warn_of_unknown_keys("formatter", properties, &[]);
+        Ok(formatter)
+    }
+
+    /// An `Exception` is the record's fault, and any other error the output's.
+    pub fn write(&self, record: &BorrowedMessage<'_>, out: &mut Output) -> ToolResult {
+        match self {
+            Self::Columns(columns) => columns.write(record, out),
+            Self::Coordinator(table) => match coordinator_json(*table, record) {
+                Ok(json) => out.write_all(json.as_bytes()),
+                Err(error) => Err(ToolError::runtime(format!(
+                    "Could not read record at offset {} due to: {error}",
+                    record.offset()
+                ))),
+            },
+            Self::Silence => Ok(()),
+        }
+    }
+}
+
+/// Where the formatters are, and where Kafka 3 had them.
+const PACKAGES: &[&str] = &["org.apache.kafka.tools.consumer.", "kafka.tools."];
+const CLASSES: &str = "org.apache.kafka.tools.consumer.\
+                       {Default,Logging,NoOp,Offsets,GroupMetadata,TransactionLog}MessageFormatter";
+/// The type of a classic group's record. The types below it are committed offsets.
+const GROUP_METADATA: i16 = 2;
+
+/// Empty for a record of another type. Kafka puts no line end between records.
+fn coordinator_json(
+    table: SchemaTable,
+    record: &BorrowedMessage<'_>,
+) -> Result<String, DecodeError> {
+    let Some(mut key) = record.key().map(Bytes::copy_from_slice) else { return Ok(String::new()) };
+    let kind = key.try_get_i16().map_err(|_| Fault::Cut)?;
+    let Some(schemas) = table(kind) else { return Ok(String::new()) };
+    let key = json::of_message(&schemas.key, 0, key)?;
+    let value = match record.payload().map(Bytes::copy_from_slice) {
+        None => "null".to_owned(),
+        Some(mut value) => {
+            let version = value.try_get_i16().map_err(|_| Fault::Cut)?;
+            let data = json::of_message(&schemas.value, version, value)?;
+            format!(r#"{{"version":{version},"data":{data}}}"#)
+        }
+    };
+    Ok(format!(r#"{{"key":{{"type":{kind},"data":{key}}},"value":{value}}}"#))
+}
+
+#[derive(Clone, Copy)]
+enum Column {
+    Timestamp,
+    Partition,
+    Offset,
+    Text(&'static str),
+    Headers(Option<Deserializer>),
+    Key(Option<Deserializer>),
+    Value(Option<Deserializer>),
+}
+
+/// Kafka's `DefaultMessageFormatter`.
+pub struct Columns {
+    columns: Vec<Column>,
+    key_separator: String,
+    line_separator: String,
+    headers_separator: String,
+    null_literal: String,
+}
+
+#[rustfmt::skip]
+const KEYS: &[&str] = &[
+    "headers.deserializer", "headers.separator", "key.deserializer", "key.separator",
+    "line.separator", "null.literal", "value.deserializer",
+];
+
+impl Columns {
+    fn new(properties: &ClientProperties) -> ToolResult<Self> {
+        let class = |key| properties.get(key).map(deserializer::by_class).transpose();
+        let columns = [
+            ("print.timestamp", Column::Timestamp),
+            ("print.partition", Column::Partition),
+            ("print.offset", Column::Offset),
+            // Kafka's console consumer hands neither of these to its formatter.
+            ("print.delivery", Column::Text("Delivery:NOT_PRESENT")),
+            ("print.epoch", Column::Text("Epoch:NOT_PRESENT")),
+            ("print.headers", Column::Headers(class("headers.deserializer")?)),
+            ("print.key", Column::Key(class("key.deserializer")?)),
+            ("print.value", Column::Value(class("value.deserializer")?)),
+        ];
+        warn_of_unknown_keys("formatter", properties, &[KEYS, &columns.map(|row| row.0)].concat());
+        let is_printed = |key| properties.flag(key).unwrap_or(key == "print.value");
+        let text = |key, default| properties.verbatim(key).unwrap_or(default).to_owned();
+        Ok(Self {
+            columns: columns.iter().filter(|row| is_printed(row.0)).map(|row| row.1).collect(),
+            key_separator: text("key.separator", "\t"),
+            line_separator: text("line.separator", "\n"),
+            headers_separator: text("headers.separator", ","),
+            null_literal: text("null.literal", "null"),
+        })
+    }
+
+    fn write(&self, record: &BorrowedMessage<'_>, out: &mut Output) -> ToolResult {
+        for (index, column) in self.columns.iter().enumerate() {
+            match *column {
+                Column::Timestamp => match record.timestamp() {
+                    Timestamp::CreateTime(time) => write!(out, "CreateTime:{time}"),
+                    Timestamp::LogAppendTime(time) => write!(out, "LogAppendTime:{time}"),
+                    // Every batch of today's format has a type of timestamp, even without a time.
+                    Timestamp::NotAvailable => write!(out, "CreateTime:-1"),
+                },
+                Column::Partition => write!(out, "Partition:{}", record.partition()),
+                Column::Offset => write!(out, "Offset:{}", record.offset()),
+                Column::Text(text) => write!(out, "{text}"),
+                Column::Headers(class) => self.write_headers(record, class, out),
+                Column::Key(class) => self.write_field(record.key(), class, out),
+                Column::Value(class) => self.write_field(record.payload(), class, out),
+            }?;
+            let is_last = index + 1 == self.columns.len();
+            write!(out, "{}", if is_last { &self.line_separator } else { &self.key_separator })?;
+        }
+        Ok(())
+    }
+
+    fn write_headers(
+        &self,
+        record: &BorrowedMessage<'_>,
+        class: Option<Deserializer>,
+        out: &mut Output,
+    ) -> ToolResult {
+        let headers = headers(record)?;
+        if headers.is_empty() {
+            return write!(out, "NO_HEADERS");
+        }
+        for (index, header) in headers.iter().enumerate() {
+            let separator = if index == 0 { "" } else { &self.headers_separator };
+            write!(out, "{separator}{}:", header.key)?;
+            self.write_field(header.value, class, out)?;
+        }
+        Ok(())
+    }
+
+    /// Kafka gives the deserializer the null literal too.
+    fn write_field(
+        &self,
+        data: Option<&[u8]>,
+        class: Option<Deserializer>,
+        out: &mut Output,
+    ) -> ToolResult {
+        let data = data.unwrap_or(self.null_literal.as_bytes());
+        match class {
+            Some(deserialize) => out.write_all(deserialize(data)?.as_bytes()),
+            None => out.write_all(data),
+        }
+    }
+}
+
+/// The rdkafka crate panics at a header whose name is not UTF-8, and has no other way to read it.
+fn headers<'a>(record: &'a BorrowedMessage<'_>) -> ToolResult<Vec<Header<'a, &'a [u8]>>> {
+    let Some(headers) = record.headers() else { return Ok(Vec::new()) };
+    let hook = panic::take_hook();
+    panic::set_hook(Box::new(|_| {}));
+    let headers = panic::catch_unwind(AssertUnwindSafe(|| headers.iter().collect()));
+    panic::set_hook(hook);
+    headers.map_err(|_| serialization_exception("The name of a header is not UTF-8").into())
+}
