@@ -105,6 +105,7 @@ def main() -> int:
         for path in paths:
             lanes = [Lane(broker, kafka_tools, binary, Path(work)) for broker in brokers for binary in binaries]
             all_passed &= play_file(path, lanes, options)
+    kafka_tools.close()
     return 0 if all_passed else 1
 
 

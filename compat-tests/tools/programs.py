@@ -72,7 +72,7 @@ def start_process(words: list[str], stdin: bytes) -> Job:
 
 
 class KafkaTools:
-    """The JVM of ToolHost.java. It ends when this process does, which closes its stdin."""
+    """The JVM of ToolHost.java. It ends when its stdin is closed, so it never outlives this process."""
 
     def __init__(self) -> None:
         class_path = subprocess.check_output([HOME / "setup.sh"], text=True).strip()
@@ -92,6 +92,11 @@ class KafkaTools:
         main_class = MAIN_CLASSES.get(words[0], words[0])
         self.send(id=number, mainClass=main_class, arguments=words[1:], stdin=base64.b64encode(stdin).decode())
         return Job(self.outcomes[number], lambda: self.send(id=number))
+
+    def close(self) -> None:
+        if self.host.stdin:
+            self.host.stdin.close()
+        self.host.wait()
 
     def send(self, **order: object) -> None:
         with self.lock:
