@@ -68,7 +68,7 @@ fn line(api: &ApiVersion) -> String {
     let (number, min, max) = (api.api_key, api.min_version, api.max_version);
     let range = if min == max { min.to_string() } else { format!("{min} to {max}") };
     let Ok(key) = ApiKey::try_from(number) else { return format!("UNKNOWN({number}): {range}") };
-    let verdict = match client_versions(key) {
+    let verdict = match client_versions(key).or_else(|| controller_versions(key)) {
         Some(ours) if max < *ours.start() => "unusable: node too old".to_owned(),
         Some(ours) if min <= *ours.end() => format!("usable: {}", max.min(*ours.end())),
         _ => "unusable: node too new".to_owned(),
@@ -120,6 +120,22 @@ fn client_versions(key: ApiKey) -> Option<RangeInclusive<i16>> {
     }
 }
 
+/// The same for the APIs that only controllers serve, which `kafka-cluster api-versions` shows.
+fn controller_versions(key: ApiKey) -> Option<RangeInclusive<i16>> {
+    match key {
+        ApiKey::AllocateProducerIds
+        | ApiKey::AssignReplicasToDirs
+        | ApiKey::ControllerRegistration
+        | ApiKey::Envelope
+        | ApiKey::UpdateRaftVoter => Some(0..=0),
+        ApiKey::BeginQuorumEpoch | ApiKey::EndQuorumEpoch | ApiKey::FetchSnapshot => Some(0..=1),
+        ApiKey::BrokerHeartbeat | ApiKey::Vote => Some(0..=2),
+        ApiKey::BrokerRegistration => Some(0..=4),
+        ApiKey::AlterPartition => Some(2..=3),
+        _ => None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -130,6 +146,7 @@ mod tests {
             (1, 0, 3, "Fetch(1): 0 to 3 [unusable: node too old]"),
             (1, 4, 99, "Fetch(1): 4 to 99 [usable: 18]"),
             (1, 99, 99, "Fetch(1): 99 [unusable: node too new]"),
+            (52, 0, 2, "Vote(52): 0 to 2 [usable: 2]"),
             (10_000, 0, 1, "UNKNOWN(10000): 0 to 1"),
         ] {
             let api = ApiVersion::default().with_api_key(key);

@@ -6,6 +6,7 @@ use kafka_protocol::messages::list_groups_response::ListedGroup;
 use super::admin::{Admin, Target, text};
 use super::columns::{pad, width};
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
+use super::output::warn;
 use super::{Exception, Output, ToolError, ToolResult, java};
 
 const OPTIONS: &[OptionSpec] = &[
@@ -19,6 +20,7 @@ const OPTIONS: &[OptionSpec] = &[
     flag("streams", "Only streams groups."),
 ];
 
+const KAFKA_EXCEPTION: &str = "org.apache.kafka.common.KafkaException";
 const TYPES: &[&str] = &["Classic", "Consumer", "Share", "Streams"];
 
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
@@ -65,8 +67,7 @@ pub(super) fn creation_failure(error: ToolError, out: &mut Output) -> ToolResult
         return Err(error);
     }
     out.warn(error);
-    let class = "org.apache.kafka.common.KafkaException";
-    Ok(Exception::new(class, "Failed to create new KafkaAdminClient"))
+    Ok(Exception::new(KAFKA_EXCEPTION, "Failed to create new KafkaAdminClient"))
 }
 
 fn print(groups: &[ListedGroup], out: &mut Output) -> ToolResult {
@@ -84,8 +85,12 @@ pub(super) fn list(
     request: &ListGroupsRequest,
     filter: impl Fn(&ListedGroup) -> bool,
 ) -> Result<Vec<ListedGroup>, Exception> {
+    let cluster = admin.cluster().map_err(|cause| {
+        warn(cause);
+        Exception::new(KAFKA_EXCEPTION, "Failed to find brokers to send ListGroups")
+    })?;
     let mut by_id = indexmap::IndexMap::new();
-    for node in admin.cluster()?.nodes {
+    for node in cluster.nodes {
         let response =
             admin.call_until_settled(Target::Node(node.id), request, |it| [it.error_code])?;
         Exception::check(response.error_code, None)?;
