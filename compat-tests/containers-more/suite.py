@@ -1,0 +1,64 @@
+"""The suite `containers-more`."""
+
+from functools import partial
+
+from compose_files import ComposeFile
+from dotnet import KRAFT, ZOOKEEPER, replay
+from modules import STARTERS, check_module
+from podman import IMAGE, NUMBERED_IMAGE, podman
+from runner import FORGETFUL_START, Defect, Test, main
+
+
+def node(image: str, mode: str) -> None:
+    # The tag decides what the module does: from 8 on KRaft, before that ZooKeeper unless it is told.
+    podman("tag", IMAGE, f"docker.io/library/{image}")
+    check_module(["node", STARTERS / "node/starter.mjs", image, mode], "kafka:9092")
+
+
+def quarkus(provider: str, inside: str) -> None:
+    check_module([STARTERS / "quarkus/starter", IMAGE, provider], inside)
+
+
+TOPICS = {"orders": 3, "customers": 1}
+TESTS: dict[str, Test] = {
+    "node: KafkaContainer": partial(node, NUMBERED_IMAGE, "default"),
+    "node: KafkaContainer under a tag 7": partial(node, "ottla:7.2.2", "default"),
+    "node: KafkaContainer under a tag 7 with KRaft": partial(node, "ottla:7.2.2", "kraft"),
+    "rust: apache::Kafka": partial(check_module, [STARTERS / "rust/starter", IMAGE], "localhost:9093"),
+    "quarkus: upstream-kafka-native": partial(quarkus, "upstream-kafka-native", "{name}:9093"),
+    "quarkus: kafka-native": partial(quarkus, "kafka-native", "{name}:9093"),
+    "dotnet: Apache": partial(replay, "/etc/kafka/docker/run", KRAFT),
+    "dotnet: Confluent": partial(replay, "/etc/confluent/docker/run", ZOOKEEPER),
+    "dotnet: Confluent with KRaft": partial(replay, "/etc/confluent/docker/run", KRAFT),
+    "compose: no settings": ComposeFile("compose/bare.yaml").check,
+    "compose: Apache": ComposeFile("compose/apache.yaml", "kafka:19092", topics=TOPICS).check,
+    "compose: Confluent": ComposeFile(
+        "compose/confluent.yaml", "kafka:29092", topics=TOPICS, has_volume=True
+    ).check,
+    "compose: Confluent with ZooKeeper's settings": ComposeFile(
+        "compose/zookeeper.yaml", outside="localhost:29092"
+    ).check,
+    "compose: Bitnami": ComposeFile(
+        "compose/bitnami.yaml", outside="localhost:9094", topics={"orders": 3}, has_volume=True
+    ).check,
+    "compose: deploy/compose": ComposeFile(
+        "../../deploy/compose/compose.yaml", topics=TOPICS, has_volume=True
+    ).check,
+}
+
+DEFECTS = [
+    Defect(
+        "a start script that loses the data",
+        FORGETFUL_START,
+        "dotnet: Confluent with KRaft",
+        "['after-the-restart'] instead of",
+    ),
+    Defect(
+        "data beside the volume",
+        "ENV KAFKA_CFG_LOG_DIRS=/tmp/elsewhere",
+        "compose: Bitnami",
+        "the topic is gone",
+    ),
+]
+
+main(TESTS, DEFECTS)

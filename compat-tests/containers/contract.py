@@ -1,0 +1,229 @@
+"""What code that was written for Apache's, Confluent's or Bitnami's image expects of Ottla's."""
+
+import os
+import re
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from clients import HOST, TOPIC, contains, equal, exchange, expect_records, kcat
+from clients import metadata, partitions, produce
+from podman import IMAGE, READY, Container, host_file, host_folder, in_neighbour, launch, podman
+from podman import run, start, variables
+from runner import Test
+
+TESTS: dict[str, Test] = {}
+DATA = "/var/lib/kafka/data"
+CLUSTER_ID = "q1Sh-9_ISia_zwGINzRvyQ"
+NO_GROUP_DELAY = "--env=KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS=0"
+SCRIPTS = """broker-api-versions cluster configs console-consumer console-producer consumer-groups
+    delete-records dump-log features get-offsets groups log-dirs metadata-quorum server-start
+    server-stop storage topics transactions""".split()
+
+
+def test(function: Test) -> Test:
+    TESTS[f"image: {function.__name__.replace('_', ' ')}"] = function
+    return function
+
+
+@test
+def the_archive_has_at_most_25_megabytes() -> None:
+    size = Path(os.environ["ARCHIVE"]).stat().st_size
+    assert size <= 25_000_000, f"{size} bytes"
+
+
+@test
+def without_listener_settings_the_host_and_another_container_are_served() -> None:
+    kafka = start(NO_GROUP_DELAY)
+    # Here the host could reach the container's own address too, which on a Mac it cannot.
+    equal(metadata()["brokers"][0]["name"], HOST)
+    exchange()
+    group = kcat(HOST, "-G", "readers", "-X", "auto.offset.reset=earliest", "-c", "1", TOPIC)
+    equal(group, "from-the-host\n")
+    kafka.stop()
+
+
+@test
+def what_is_advertised_wins() -> None:
+    kafka = start(*variables(KAFKA_ADVERTISED_LISTENERS="PLAINTEXT://kafka:9092"))
+    equal(metadata()["brokers"][0]["name"], "kafka:9092")
+    script = f"kafka-broker-api-versions --bootstrap-server {kafka.address()}:9092"
+    contains(in_neighbour(script), "kafka:9092 (id")
+
+
+@test
+def names_of_containers_resolve_and_ipv6_is_served() -> None:
+    podman("network", "create", "--ipv6", "--subnet=fd00:6::/64", "six")
+    options = ["--detach", "--name=kafka", "--network=six", "--ip6=fd00:6::92", "--publish=9092:9092"]
+    Container(podman("run", *options, NO_GROUP_DELAY, IMAGE)).wait_for(READY)
+    exchange(inside="[fd00:6::92]:9092", network="six")
+    script = "getent ahostsv6 kafka; kafka-topics --bootstrap-server kafka:9092 --list"
+    seen = in_neighbour(script, "six")
+    contains(seen, "fd00:6::92")
+    contains(seen, TOPIC)
+
+
+@test
+def the_ready_lines_are_on_stdout_and_http_answers_from_outside() -> None:
+    kafka = start("--publish=9664:9664", *variables(KAFKA_NODE_ID="7"))
+    run("curl", "-fsS", "http://127.0.0.1:9664/health")
+    contains(run("curl", "-fsS", "http://127.0.0.1:9664/metrics"), "process_resident_memory_bytes")
+    kafka.wait_for("Transitioning from RECOVERY to RUNNING")
+    kafka.wait_for("[KafkaServer id=7] started")
+    kafka.wait_for("Kafka broker started")
+
+
+@test
+def the_health_check_tells_whether_the_broker_serves() -> None:
+    script = "until [ -e /tmp/go ]; do sleep 0.05; done; exec /etc/kafka/docker/run"
+    kafka = launch(command=["sh", "-c", script])
+    equal(kafka.inspect()["Config"]["Healthcheck"]["Test"][0], "CMD")
+    check = ["podman", "healthcheck", "run", kafka.name]
+    assert subprocess.run(check, capture_output=True).returncode == 1, "healthy without a broker"
+    kafka.shell("touch /tmp/go")
+    kafka.wait_for(READY)
+    run(*check)
+
+
+@test
+def scripts_find_their_commands_and_folders() -> None:
+    kafka = start(command=["--topic", "orders"])
+    equal(kafka.shell("echo $(id -u) $(id -un)"), "1000 appuser")
+    kafka.shell(f"""set -x
+        for folder in /opt/kafka/bin/ /opt/bitnami/kafka/bin/ ''; do for ending in .sh ''; do
+            for name in {" ".join(SCRIPTS)}; do command -v "${{folder}}kafka-$name$ending"; done
+            "${{folder}}kafka-topics$ending" --bootstrap-server {HOST} --list | grep -x orders
+        done; done
+        for folder in . /tmp /opt/kafka /opt/kafka/config /etc/kafka /etc/kafka/secrets \\
+            /etc/confluent/docker /mnt/shared/config; do touch $folder/probe; done
+        nc -z "$(hostname -i)" 9092
+        bash -c '< /dev/tcp/localhost/9092'
+        cat /proc/net/tcp* | awk '{{print $2}}' | grep -i :{9092:04x}
+        curl -f localhost:9664/health
+        wget -O- localhost:9664/health
+        grep -q 'BEGIN CERTIFICATE' /etc/ssl/certs/ca-certificates.crt""")
+
+
+@test
+def data_in_the_declared_volume_outlives_the_container() -> None:
+    first = start()
+    produce("kept")
+    first.stop()
+    volumes = {mount["Destination"]: mount["Name"] for mount in first.inspect()["Mounts"]}
+    first.remove()
+    start(f"--volume={volumes[DATA]}:{DATA}")
+    expect_records(["kept"])
+
+
+def expect_node_5(kafka: Container, data: Path) -> None:
+    """The vendors' tests each ask for node 5 of one cluster, 3 partitions and a folder of the host."""
+    produce("kept")
+    equal(metadata()["brokers"][0]["id"], 5)
+    equal(partitions()[TOPIC], 3)
+    kafka.stop()
+    contains((data / "meta.properties").read_text(), f"cluster.id={CLUSTER_ID}")
+    assert any(b"kept" in log.read_bytes() for log in data.glob(f"{TOPIC}-*/*.log")), "no record"
+
+
+@test
+def apache_start_script_with_variables_over_a_settings_file() -> None:
+    data, settings = host_folder(1000), host_file("num.partitions=3\nnode.id=4\n")
+    kafka = start(
+        "--entrypoint=/etc/kafka/docker/run",
+        f"--volume={data}:/tmp/kraft-combined-logs",
+        f"--volume={settings}:/mnt/shared/config/server.properties:ro",
+        *variables(CLUSTER_ID=CLUSTER_ID, KAFKA_NODE_ID="5", KAFKA_HEAP_OPTS="-Xmx512m"),
+        *variables(KAFKA_LOG_DIRS="/tmp/kraft-combined-logs"),
+    )
+    expect_node_5(kafka, data)
+
+
+@test
+def confluent_start_script_writes_the_variables_to_its_settings_file() -> None:
+    data = host_folder(1000)
+    kafka = start(
+        "--entrypoint=/etc/confluent/docker/run",
+        f"--volume={data}:{DATA}",
+        f"--volume={host_folder(0)}:/etc/kafka/secrets:ro",
+        *variables(CLUSTER_ID=CLUSTER_ID, KAFKA_NODE_ID="5", KAFKA_NUM_PARTITIONS="3"),
+    )
+    contains(kafka.shell("cat /etc/kafka/kafka.properties"), "num.partitions=3")
+    expect_node_5(kafka, data)
+
+
+@test
+def bitnami_start_script_with_its_user_variables_volume_and_settings_file() -> None:
+    volume, settings = host_folder(1001), host_file("num.partitions=3\n")
+    kafka = start(
+        "--entrypoint=/opt/bitnami/scripts/kafka/entrypoint.sh",
+        "--user=1001:0",
+        f"--volume={volume}:/bitnami/kafka",
+        f"--volume={settings}:/bitnami/kafka/config/server.properties:ro",
+        *variables(KAFKA_KRAFT_CLUSTER_ID=CLUSTER_ID, KAFKA_CFG_NODE_ID="5"),
+        *variables(KAFKA_ENABLE_KRAFT="yes", ALLOW_PLAINTEXT_LISTENER="yes"),
+        command=["/opt/bitnami/scripts/kafka/run.sh"],
+    )
+    expect_node_5(kafka, volume / "data")
+
+
+@test
+def any_user_id_starts_it() -> None:
+    # OpenShift picks an id in group 0; people pass their own id and group.
+    for user in ("1000680000:0", "4321:4321"):
+        kafka = start(f"--user={user}", "--passwd=false", command=["/etc/confluent/docker/run"])
+        produce("written")
+        kafka.remove()
+
+
+@test
+def a_volume_of_another_owner_is_refused_with_the_chown_that_mends_it() -> None:
+    volume = f"--volume={host_folder(4321)}:{DATA}"
+    kafka = launch(volume)
+    assert kafka.exit_code() != 0, "exit code 0"
+    advice = re.search(rf"chown -R 1000(:\d+)? '?{DATA}'?", kafka.log())
+    assert advice, f"no chown in {kafka.log()!r}"
+    kafka.remove()
+    podman("run", "--rm", "--network=none", "--user=0", volume, IMAGE, "sh", "-c", advice[0])
+    start(volume)
+    produce("written")
+
+
+@test
+def lost_and_found_is_no_topic() -> None:
+    data = host_folder(1000)
+    (data / "lost+found").mkdir(mode=0o700)
+    start(f"--volume={data}:{DATA}")
+    produce("written")
+    equal(partitions(), {TOPIC: 1})
+
+
+@test
+def a_read_only_root_without_capabilities_is_enough() -> None:
+    kafka = start("--read-only", "--read-only-tmpfs=false", "--cap-drop=all")
+    produce("written")
+    podman("healthcheck", "run", kafka.name)
+    kafka.stop()
+
+
+@test
+def topics_of_the_environment_are_there_when_it_is_ready() -> None:
+    kafka = start(*variables(OTTLA_TOPICS="a:3,b;c:2:cleanup.policy=compact,delete\nd:4:1"))
+    equal(partitions(), {"a": 3, "b": 1, "c": 2, "d": 4})
+    description = kafka.shell(f"kafka-topics --bootstrap-server {HOST} --describe --topic c")
+    contains(description, "cleanup.policy=compact,delete")
+
+
+@test
+def a_load_larger_than_the_memory_limit_is_served() -> None:
+    limits = ["--memory=64m", "--memory-swap=64m"]
+    kafka = start(*limits, f"--volume={host_folder(1000)}:{DATA}", command=["--topic", "load:16"])
+    records = [str(host_file("x" * 900_000))] * 10
+
+    def write_and_read(partition: int) -> list[str]:
+        target = ["-t", "load", "-p", str(partition)]
+        kcat(HOST, "-P", *target, *records)
+        return kcat(HOST, "-C", *target, "-e", "-f", "%S ").split()
+
+    with ThreadPoolExecutor(16) as pool:
+        equal(list(pool.map(write_and_read, range(16))), [["900000"] * 10] * 16)
+    kafka.stop()

@@ -1,0 +1,60 @@
+"""What is asked of every library that starts the image.
+
+A starter is a small program that uses such a library as its documentation says, with the image's
+name changed. It prints `STARTED` and the bootstrap address, and stops the container when its input
+ends. All checks are made from here, so they are the same for every language.
+"""
+
+import os
+import signal
+import subprocess
+import sys
+import threading
+from pathlib import Path
+
+from clients import GREETINGS, equal, exchange, expect_records, produce
+from podman import PATIENCE, READY, Container, containers, podman
+
+STARTERS = Path(os.environ["OTTLA_CACHE"], "containers")
+
+
+def bootstrap_of(starter: subprocess.Popen[str]) -> str:
+    watchdog = threading.Timer(2 * PATIENCE, os.killpg, [starter.pid, signal.SIGKILL])
+    watchdog.start()
+    try:
+        for line in starter.stdout or []:
+            if "STARTED " in line:
+                return line.split()[-1]
+            sys.stderr.write(line)
+    finally:
+        watchdog.cancel()
+    logs = [container.log()[-500:] for container in containers()]
+    raise AssertionError(f"the module did not start the image: {logs}")
+
+
+def use_and_restart(kafka: Container, outside: str, inside: str) -> None:
+    # Where a module advertises nothing but localhost, a second container has to share the address.
+    network = f"container:{kafka.name}" if inside.startswith("localhost:") else kafka.network()
+    exchange(outside, inside, network)
+    # Process 1 is the module's own shell, which need not pass on a SIGTERM.
+    podman("restart", "--time=0", kafka.name)
+    kafka.wait_for(READY, times=2)
+    produce("after-the-restart", outside)
+    expect_records([*GREETINGS, "after-the-restart"], outside)
+    podman("healthcheck", "run", kafka.name)
+
+
+def check_module(command: list[str | Path], inside: str) -> None:
+    """`inside` is the bootstrap address for a second container; `{name}` is the first one's."""
+    pipe = subprocess.PIPE
+    with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, process_group=0) as starter:
+        try:
+            outside = bootstrap_of(starter)
+            [kafka] = containers()
+            use_and_restart(kafka, outside, inside.format(name=kafka.name))
+            sys.stderr.write(starter.communicate(timeout=PATIENCE)[0])
+        finally:
+            if starter.poll() is None:
+                os.killpg(starter.pid, signal.SIGKILL)
+    assert starter.returncode == 0, "the module failed to stop the container"
+    equal(containers(), [])

@@ -1,0 +1,53 @@
+"""The suite `containers`."""
+
+from functools import partial
+
+import contract
+from modules import STARTERS, check_module
+from podman import IMAGE, NUMBERED_IMAGE
+from runner import FORGETFUL_START, Defect, Test, main
+
+
+def java(image: str, mode: str, inside: str) -> Test:
+    jvm = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
+    classes = f"{STARTERS}/java:{STARTERS}/java/libs/*"
+    return partial(check_module, [*jvm, "-cp", classes, "Starter", image, mode], inside)
+
+
+def python(image: str, mode: str) -> Test:
+    starter = [STARTERS / "python/bin/python", "-I", STARTERS / "python/starter.py"]
+    return partial(check_module, [*starter, image, mode], "kafka:9092")
+
+
+MODULES: dict[str, Test] = {
+    "java: kafka.KafkaContainer with a listener": java(IMAGE, "apache", "kafka:19092"),
+    "java: kafka.ConfluentKafkaContainer": java(IMAGE, "confluent", "kafka:9093"),
+    "java: containers.KafkaContainer": java(IMAGE, "old", "kafka:9092"),
+    "java: containers.KafkaContainer with KRaft": java(NUMBERED_IMAGE, "old-kraft", "kafka:9092"),
+    "go: kafka.Run": partial(check_module, [STARTERS / "go/starter", IMAGE], "kafka:9092"),
+    "python: KafkaContainer": python(IMAGE, "default"),
+    "python: KafkaContainer with KRaft": python(NUMBERED_IMAGE, "kraft"),
+}
+
+DEFECTS = [
+    Defect(
+        "a start script that loses the data",
+        FORGETFUL_START,
+        "python: KafkaContainer",
+        "['after-the-restart'] instead of",
+    ),
+    Defect(
+        "a stop that kills",
+        "STOPSIGNAL SIGKILL",
+        "image: data in the declared volume outlives the container",
+        "exit code 137",
+    ),
+    Defect(
+        "a health check that asks nobody",
+        'HEALTHCHECK CMD ["true"]',
+        "image: the health check tells whether the broker serves",
+        "healthy without a broker",
+    ),
+]
+
+main(contract.TESTS | MODULES, DEFECTS)
