@@ -19,6 +19,7 @@ build_rust() {
 
 # Quarkus fetches most of itself when a test starts, and beside the engine there is no network. So it runs once here.
 build_quarkus() {
+  perl -pi -e 's/@(\w+)@/$ENV{$1}/' pom.xml
   install -D -t src/test/java/compat StarterTest.java
   mkdir -p target/classes
   mvn -q -B test -Dquarkus.devservices.enabled=false -Dkafka.bootstrap.servers=localhost:0 -Dinput=/dev/null

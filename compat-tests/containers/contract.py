@@ -214,7 +214,7 @@ def topics_of_the_environment_are_there_when_it_is_ready() -> None:
 
 
 @test
-def a_load_larger_than_the_memory_limit_is_served() -> None:
+def the_memory_limit_of_the_container_is_kept() -> None:
     limits = ["--memory=64m", "--memory-swap=64m"]
     kafka = start(*limits, f"--volume={host_folder(1000)}:{DATA}", command=["--topic", "load:16"])
     records = [str(host_file("x" * 900_000))] * 10
@@ -226,4 +226,6 @@ def a_load_larger_than_the_memory_limit_is_served() -> None:
 
     with ThreadPoolExecutor(16) as pool:
         equal(list(pool.map(write_and_read, range(16))), [["900000"] * 10] * 16)
+    too_much = f"kafka-topics --bootstrap-server {HOST} --create --topic wide --partitions 9999"
+    contains(in_neighbour(f"! {too_much} 2>&1", "container:kafka"), "ottla.memory.max.bytes")
     kafka.stop()

@@ -36,8 +36,8 @@ def use_and_restart(kafka: Container, outside: str, inside: str) -> None:
     # Where a module advertises nothing but localhost, a second container has to share the address.
     network = f"container:{kafka.name}" if inside.startswith("localhost:") else kafka.network()
     exchange(outside, inside, network)
-    # Process 1 is the module's own shell, which need not pass on a SIGTERM.
-    podman("restart", "--time=0", kafka.name)
+    kafka.stop()
+    podman("start", kafka.name)
     kafka.wait_for(READY, times=2)
     produce("after-the-restart", outside)
     expect_records([*GREETINGS, "after-the-restart"], outside)

@@ -4,6 +4,7 @@
 mod alone;
 mod broker;
 mod compaction;
+mod containers;
 mod differential;
 mod faults;
 mod folder;

@@ -12,7 +12,9 @@ use crate::suite::{Body, Suite};
 use crate::verdict::{Test, Verdict};
 use crate::wire::connection::{Answer, Connection};
 use crate::wire::schema::Schemas;
-use crate::{compaction, differential, formats, metrics, restart, retention, tools, torture};
+use crate::{
+    compaction, containers, differential, formats, metrics, restart, retention, tools, torture,
+};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,6 +69,9 @@ pub fn run(places: &Places, suite: &Suite, kind: Kind) -> Result<Row, String> {
             vec![Test::of("what is not as it was is told", formats::notices(places))]
         }
         Body::Alone(_) if suite.folder.name == "metrics" => metrics::notices(places)?,
+        Body::Alone(_) if suite.folder.name.starts_with("containers") => {
+            containers::notices(places, &suite.folder)?
+        }
         Body::Own(_) | Body::Alone(_) => Vec::new(),
     };
     let failed = tests.iter().filter(|t| t.verdict == Verdict::Fail);

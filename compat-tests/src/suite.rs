@@ -7,8 +7,8 @@ use crate::folder::script::Script;
 use crate::places::Places;
 use crate::verdict::Test;
 use crate::{
-    alone, compaction, differential, faults, formats, from_kafka, hostile, jbod, kafka_tests,
-    metrics, restart, retention, tables, tools, torture,
+    alone, compaction, containers, differential, faults, formats, from_kafka, hostile, jbod,
+    kafka_tests, metrics, restart, retention, tables, tools, torture,
 };
 use std::path::Path;
 use std::time::Duration;
@@ -83,6 +83,8 @@ pub fn all(places: &Places) -> Result<Vec<Suite>, String> {
         alone("formats", Set::Ci, formats::run),
         alone("metrics", Set::Ci, metrics::run),
         alone("tools-security", Set::All, tools::run_with_security),
+        alone("containers", Set::Ci, containers::run),
+        alone("containers-more", Set::All, containers::run_more),
         alone("fuzz", Set::All, alone::fuzz),
         alone("fuzz-long", Set::Long, alone::fuzz_long),
         alone("simulation", Set::Long, alone::simulation),

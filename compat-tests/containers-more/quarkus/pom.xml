@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The smallest application for which Quarkus starts a Kafka. The versions are those of compat-tests/versions. -->
+<!-- The smallest application for which Quarkus starts a Kafka. ../setup.sh fills in the versions. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>compat</groupId>
@@ -12,7 +12,7 @@
   <dependencyManagement>
     <dependencies>
       <dependency>
-        <groupId>io.quarkus</groupId><artifactId>quarkus-bom</artifactId><version>${env.QUARKUS}</version>
+        <groupId>io.quarkus.platform</groupId><artifactId>quarkus-bom</artifactId><version>@QUARKUS@</version>
         <type>pom</type><scope>import</scope>
       </dependency>
     </dependencies>
@@ -23,9 +23,9 @@
   </dependencies>
   <build>
     <plugins>
-      <plugin><artifactId>maven-resources-plugin</artifactId><version>${env.MAVEN_RESOURCES_PLUGIN}</version></plugin>
-      <plugin><artifactId>maven-compiler-plugin</artifactId><version>${env.MAVEN_COMPILER_PLUGIN}</version></plugin>
-      <plugin><artifactId>maven-surefire-plugin</artifactId><version>${env.MAVEN_SUREFIRE_PLUGIN}</version></plugin>
+      <plugin><artifactId>maven-resources-plugin</artifactId><version>@MAVEN_RESOURCES_PLUGIN@</version></plugin>
+      <plugin><artifactId>maven-compiler-plugin</artifactId><version>@MAVEN_COMPILER_PLUGIN@</version></plugin>
+      <plugin><artifactId>maven-surefire-plugin</artifactId><version>@MAVEN_SUREFIRE_PLUGIN@</version></plugin>
     </plugins>
   </build>
 </project>
