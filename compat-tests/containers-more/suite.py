@@ -2,17 +2,24 @@
 
 from functools import partial
 
+import docker_api
 from compose_files import ComposeFile
 from dotnet import KRAFT, ZOOKEEPER, replay
 from modules import STARTERS, check_module
 from podman import IMAGE, NUMBERED_IMAGE, podman
 from runner import FORGETFUL_START, Defect, Test, main
 
+RELAY = ["env", f"DOCKER_HOST={docker_api.serve()}"]
+
 
 def node(image: str, mode: str) -> None:
     # The tag decides what the module does: from 8 on KRaft, before that ZooKeeper unless it is told.
     podman("tag", IMAGE, f"docker.io/library/{image}")
-    check_module(["node", STARTERS / "node/starter.mjs", image, mode], "kafka:9092")
+    check_module([*RELAY, "node", STARTERS / "node/starter.mjs", image, mode], "kafka:9092")
+
+
+def rust() -> None:
+    check_module([*RELAY, STARTERS / "rust/starter", IMAGE], "localhost:9093")
 
 
 def quarkus(provider: str, inside: str) -> None:
@@ -24,7 +31,7 @@ TESTS: dict[str, Test] = {
     "node: KafkaContainer": partial(node, NUMBERED_IMAGE, "default"),
     "node: KafkaContainer under a tag 7": partial(node, "ottla:7.2.2", "default"),
     "node: KafkaContainer under a tag 7 with KRaft": partial(node, "ottla:7.2.2", "kraft"),
-    "rust: apache::Kafka": partial(check_module, [STARTERS / "rust/starter", IMAGE], "localhost:9093"),
+    "rust: apache::Kafka": rust,
     "quarkus: upstream-kafka-native": partial(quarkus, "upstream-kafka-native", "{name}:9093"),
     "quarkus: kafka-native": partial(quarkus, "kafka-native", "{name}:9093"),
     "dotnet: Apache": partial(replay, "/etc/kafka/docker/run", KRAFT),

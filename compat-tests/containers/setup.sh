@@ -19,9 +19,10 @@ build_go() {
 
 build_python() {
   python3 -m venv .
-  bin/pip -q --disable-pip-version-check install "testcontainers==$TESTCONTAINERS_PYTHON"
+  # The module imports `packaging` without depending on it; its users have that through pytest.
+  bin/pip -q --disable-pip-version-check install "testcontainers==$TESTCONTAINERS_PYTHON" "pytest==$PYTEST"
 }
 
 install_starter java "$TESTCONTAINERS_JAVA $SLF4J"
 install_starter go "$TESTCONTAINERS_GO"
-install_starter python "$TESTCONTAINERS_PYTHON"
+install_starter python "$TESTCONTAINERS_PYTHON $PYTEST"
