@@ -22,8 +22,8 @@ def rust() -> None:
     check_module([*RELAY, STARTERS / "rust/starter", IMAGE], "localhost:9093")
 
 
-def quarkus(provider: str, inside: str) -> None:
-    check_module([STARTERS / "quarkus/starter", IMAGE, provider], inside)
+def quarkus(provider: str, inside: str, *settings: str) -> None:
+    check_module(["env", *settings, STARTERS / "quarkus/starter", IMAGE, provider], inside)
 
 
 TOPICS = {"orders": 3, "customers": 1}
@@ -32,8 +32,13 @@ TESTS: dict[str, Test] = {
     "node: KafkaContainer under a tag 7": partial(node, "ottla:7.2.2", "default"),
     "node: KafkaContainer under a tag 7 with KRaft": partial(node, "ottla:7.2.2", "kraft"),
     "rust: apache::Kafka": rust,
-    "quarkus: upstream-kafka-native": partial(quarkus, "upstream-kafka-native", "{name}:9093"),
-    "quarkus: kafka-native": partial(quarkus, "kafka-native", "{name}:9093"),
+    "quarkus: upstream-kafka-native": partial(quarkus, "upstream-kafka-native", "localhost:9093"),
+    "quarkus: kafka-native": partial(
+        quarkus, "kafka-native", "localhost:9092", "QUARKUS_KAFKA_DEVSERVICES_PORT=9092"
+    ),
+    "quarkus: kafka-native on a shared network": partial(
+        quarkus, "kafka-native", "{name}:9093", "QUARKUS_DEVSERVICES_LAUNCH_ON_SHARED_NETWORK=true"
+    ),
     "dotnet: Apache": partial(replay, "/etc/kafka/docker/run", KRAFT),
     "dotnet: Confluent": partial(replay, "/etc/confluent/docker/run", ZOOKEEPER),
     "dotnet: Confluent with KRaft": partial(replay, "/etc/confluent/docker/run", KRAFT),

@@ -24,7 +24,8 @@ def bootstrap_of(starter: subprocess.Popen[str]) -> str:
     try:
         for line in starter.stdout or []:
             if "STARTED " in line:
-                return line.split()[-1]
+                # On a shared network Quarkus names the listener for containers first.
+                return line.split()[-1].split(",")[-1]
             sys.stderr.write(line)
     finally:
         watchdog.cancel()
@@ -33,7 +34,7 @@ def bootstrap_of(starter: subprocess.Popen[str]) -> str:
 
 
 def use_and_restart(kafka: Container, outside: str, inside: str) -> None:
-    # Where a module advertises nothing but localhost, a second container has to share the address.
+    # Where a module advertises no name that others resolve, the second container is a sidecar.
     network = f"container:{kafka.name}" if inside.startswith("localhost:") else kafka.network()
     exchange(outside, inside, network)
     kafka.stop()
