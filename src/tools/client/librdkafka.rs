@@ -1,6 +1,9 @@
 //! Java's client properties as a configuration of librdkafka, with Java's defaults where the two
 //! libraries have different ones.
 
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::time::Duration;
+
 use openssl::x509::X509;
 use rdkafka::ClientConfig;
 use rdkafka::config::RDKafkaLogLevel;
@@ -8,13 +11,17 @@ use rdkafka::config::RDKafkaLogLevel;
 use super::ClientError;
 use super::properties::ClientProperties;
 use super::security::{Security, refuse_classes};
+use super::transport::open_socket;
 
-/// Properties with the same name and meaning in both libraries, and librdkafka's own `debug`.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Properties with the same name and meaning in both libraries, and two of librdkafka's own.
 #[rustfmt::skip]
 const COMMON_KEYS: &[&str] = &[
-    "bootstrap.servers", "client.dns.lookup", "client.id", "client.rack", "debug",
+    "bootstrap.servers", "client.dns.lookup", "client.id", "client.rack",
     "enable.metrics.push", "metadata.recovery.rebootstrap.trigger.ms", "metadata.recovery.strategy",
     "reconnect.backoff.max.ms", "reconnect.backoff.ms",
+    "broker.address.family", "debug",
 ];
 #[rustfmt::skip]
 const PRODUCER_KEYS: &[&str] = &[
@@ -145,6 +152,7 @@ fn common_config(properties: &ClientProperties) -> Result<ClientConfig, ClientEr
     let backoff = properties.number::<u32>("reconnect.backoff.ms")?.unwrap_or(0);
     config
         .set_log_level(if is_debug { RDKafkaLogLevel::Debug } else { RDKafkaLogLevel::Info })
+        .set("broker.address.family", address_family(properties))
         .set("log.thread.name", "false")
         .set("enable.metrics.push", "false")
         // This pause also lies between two addresses of a host, such as ::1 and 127.0.0.1.
@@ -153,6 +161,19 @@ fn common_config(properties: &ClientProperties) -> Result<ClientConfig, ClientEr
     copy(properties, COMMON_KEYS, COMMON_NUMBERS, &mut config)?;
     add_security(properties, &mut config)?;
     Ok(config)
+}
+
+/// Java prefers IPv4. librdkafka picks one of a host's addresses at random, and loses up to a second
+/// whenever the broker does not listen there. So a cluster that is entered by IPv4 is kept to it.
+fn address_family(properties: &ClientProperties) -> &'static str {
+    let is_ipv4 = |address: &str| {
+        let candidates: Vec<SocketAddr> = address.to_socket_addrs().into_iter().flatten().collect();
+        let peer = || open_socket(address, PROBE_TIMEOUT).and_then(|socket| socket.peer_addr());
+        candidates.iter().all(SocketAddr::is_ipv4)
+            || (candidates.iter().any(SocketAddr::is_ipv4) && peer().is_ok_and(|it| it.is_ipv4()))
+    };
+    let addresses = properties.get("bootstrap.servers").unwrap_or_default();
+    if addresses.split(',').all(is_ipv4) { "v4" } else { "any" }
 }
 
 fn copy(
@@ -226,4 +247,19 @@ fn assignors(classes: &str) -> Result<String, ClientError> {
     let is_cooperative = names.first() == Some(&COOPERATIVE);
     names.retain(|name| (*name == COOPERATIVE) == is_cooperative);
     Ok(names.join(","))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_that_is_entered_by_ipv4_alone_is_kept_to_it() {
+        for [addresses, family] in [["127.0.0.1:1", "v4"], ["127.0.0.1:1,[::1]:1", "any"]] {
+            let mut properties = ClientProperties::default();
+            properties.set("bootstrap.servers", addresses);
+            let config = consumer_config(&properties).unwrap();
+            assert_eq!(config.get("broker.address.family"), Some(family));
+        }
+    }
 }

@@ -60,7 +60,7 @@ fn confirm_handshake(transport: &mut Transport) -> Result<(), ClientError> {
     }
 }
 
-fn open_socket(address: &str, timeout: Duration) -> io::Result<TcpStream> {
+pub(super) fn open_socket(address: &str, timeout: Duration) -> io::Result<TcpStream> {
     let mut candidates: Vec<SocketAddr> = address.to_socket_addrs()?.collect();
     // Java prefers IPv4, so that is where brokers are known to be reachable.
     candidates.sort_by_key(SocketAddr::is_ipv6);
