@@ -9,9 +9,10 @@ from debian import Packages, output_of
 ROOTFS = Path(__file__).resolve().parent / "rootfs"
 APPUSER = 1000
 
-PACKAGES = ["base-files", "bash", "busybox", "ca-certificates", "curl", "libc-bin", "netcat-openbsd"]
-# Health checks call `nc -z` and `curl`, which Debian's BusyBox does not have.
-PROGRAMS = {"bash": "bash", "busybox": "busybox", "curl": "curl", "getent": "getent", "nc": "nc.openbsd"}
+PACKAGES = "base-files bash busybox ca-certificates coreutils curl libc-bin netcat-openbsd".split()
+# By their names here and in their packages. Health checks and start scripts call `curl`, `getent`,
+# `nc -z` and `nohup`, which Debian's BusyBox does not have.
+PROGRAMS = {name: name for name in ("bash", "busybox", "curl", "getent", "nohup")} | {"nc": "nc.openbsd"}
 
 # A new volume takes the mode of the folder that it is mounted on, so any user id can start on these.
 DATA_FOLDERS = [

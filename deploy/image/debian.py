@@ -66,7 +66,9 @@ def download(names: list[str], scratch: Path) -> list[Path]:
     options += ["-oAcquire::Languages=none", "-oAcquire::Retries=3", "-oDebug::NoLocking=true"]
     apt = ["flock", str(CACHE), "apt-get", *options]
     # A failure may concern a source that the image does not need; the next step tells.
-    subprocess.run([*apt, "update", "-qq"], stdout=sys.stderr, check=False)
+    update = subprocess.run([*apt, "update", "--error-on=any"], capture_output=True, text=True)
+    if update.returncode:
+        print(update.stderr, end="", file=sys.stderr)
     plan = output_of(*apt, "install", "--simulate", "--no-install-recommends", *names)
     libraries = re.findall(r"^Inst (z?lib\S+|gcc-\S+-base) ", plan, re.MULTILINE)
     output_of(*apt, "download", *sorted({*names, *libraries}), cwd=scratch)
