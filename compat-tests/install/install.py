@@ -59,11 +59,12 @@ def the_contents_name_crates_libraries_and_packages(binary: Path) -> None:
     assert "proptest" not in contents, "a crate of the tests is listed"
 
 
-def the_image_has_both_lines_of_tags(binary: Path) -> None:
+def the_image_has_both_lines_of_tags_and_the_licences(binary: Path) -> None:
     run("tar", "xf", release_file(binary, ".image.tar"))
     [image] = json.loads(Path("manifest.json").read_text())
     tags, version = [name.split(":")[-1] for name in image["RepoTags"]], version_of(binary)
     assert tags == ([version] if "-" in version else [version, "latest", "8.4.0"]), tags
+    assert f"usr/share/doc/ottla/{NOTICES}" in run("tar", "tf", image["Layers"][-1])
 
 
 def pip_installs_the_command_from_the_wheel(binary: Path) -> None:
@@ -129,7 +130,7 @@ TESTS = [
     a_release_of_another_version_is_refused,
     checksums_cover_every_file,
     the_contents_name_crates_libraries_and_packages,
-    the_image_has_both_lines_of_tags,
+    the_image_has_both_lines_of_tags_and_the_licences,
     pip_installs_the_command_from_the_wheel,
     the_wheel_claims_the_glibc_that_the_binary_needs,
     the_tarball_installs_a_unit_that_systemd_accepts,
