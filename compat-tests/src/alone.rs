@@ -19,7 +19,7 @@ const SECONDS_EACH: u64 = 60;
 /// Of all targets together in the long run, which goes in rounds.
 const EXECUTIONS: u64 = 1_000_000_000;
 const SECONDS_EACH_ROUND: u64 = 300;
-const SEEDS: std::ops::Range<u64> = 1_000..101_000;
+const SEEDS: std::ops::Range<u64> = 0..100_000;
 const SEEDS_EACH: usize = 1_000;
 
 /// A minute for each target.

@@ -13,26 +13,10 @@ fn run_all(seeds: std::ops::Range<u64>, fates: Fates) -> Outcome {
     all
 }
 
-macro_rules! slices {
-    ($($name:ident: $seeds:expr;)+) => {$(
-        #[test]
-        fn $name() {
-            let all = run_all($seeds, Fates::Any);
-            assert!(all.acknowledged > 0 && all.committed > 0, "{all:?}");
-        }
-    )+};
-}
-
-// In slices, so that the test threads share them.
-slices! {
-    no_seed_of_0_to_124_breaks_a_promise: 0..125;
-    no_seed_of_125_to_249_breaks_a_promise: 125..250;
-    no_seed_of_250_to_374_breaks_a_promise: 250..375;
-    no_seed_of_375_to_499_breaks_a_promise: 375..500;
-    no_seed_of_500_to_624_breaks_a_promise: 500..625;
-    no_seed_of_625_to_749_breaks_a_promise: 625..750;
-    no_seed_of_750_to_874_breaks_a_promise: 750..875;
-    no_seed_of_875_to_999_breaks_a_promise: 875..1_000;
+#[test]
+fn no_seed_of_0_to_249_breaks_a_promise() {
+    let all = run_all(0..250, Fates::Any);
+    assert!(all.acknowledged > 0 && all.committed > 0, "{all:?}");
 }
 
 /// Beyond those that always run.

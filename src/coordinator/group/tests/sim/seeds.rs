@@ -13,24 +13,12 @@ fn run_all(seeds: std::ops::Range<u64>) -> Outcome {
     all
 }
 
-macro_rules! slices {
-    ($($name:ident: $seeds:expr;)+) => {$(
-        #[test]
-        fn $name() {
-            let all = run_all($seeds);
-            // A simulation that does nothing shows nothing.
-            let did = [all.taken_up, all.commits, all.failovers];
-            assert!(did.iter().all(|count| *count >= 250), "{all:?}");
-        }
-    )+};
-}
-
-// In slices, so that the test threads share them.
-slices! {
-    no_seed_of_0_to_249_breaks_a_promise: 0..250;
-    no_seed_of_250_to_499_breaks_a_promise: 250..500;
-    no_seed_of_500_to_749_breaks_a_promise: 500..750;
-    no_seed_of_750_to_999_breaks_a_promise: 750..1_000;
+#[test]
+fn no_seed_of_0_to_249_breaks_a_promise() {
+    let all = run_all(0..250);
+    // A simulation that does nothing shows nothing.
+    let did = [all.taken_up, all.commits, all.failovers];
+    assert!(did.iter().all(|count| *count >= 250), "{all:?}");
 }
 
 #[test]
