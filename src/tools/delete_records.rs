@@ -46,16 +46,13 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     let mut admin = Admin::from_options(&options)?;
     let offsets = parse(&read_text(options.required("offset-json-file")?)?)?;
     writeln!(out, "Executing records delete operation\nRecords delete operation completed:")?;
-    // A cluster that is not there is waited for once, and not for each partition.
-    let contact = admin.cluster().map(drop);
-    // All is deleted before it is printed, because a closed pipe ends the tool.
-    let lines = offsets.iter().map(|(partition, offset)| {
-        match contact.clone().and_then(|()| delete(&mut admin, partition, *offset)) {
-            Ok(start) => format!("partition: {partition}\tlow_watermark: {start}\n"),
-            Err(exception) => format!("partition: {partition}\terror: {exception}\n"),
+    for (partition, offset) in offsets {
+        match delete(&mut admin, &partition, offset) {
+            Ok(start) => writeln!(out, "partition: {partition}\tlow_watermark: {start}")?,
+            Err(exception) => writeln!(out, "partition: {partition}\terror: {exception}")?,
         }
-    });
-    write!(out, "{}", lines.collect::<String>())
+    }
+    Ok(())
 }
 
 fn parse(json: &str) -> ToolResult<BTreeMap<TopicPartition, Offset>> {

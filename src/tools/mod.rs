@@ -28,6 +28,7 @@ mod log_dirs;
 mod metadata_quorum;
 mod options;
 mod output;
+mod run_class;
 mod server_stop;
 mod storage;
 mod table;

@@ -57,6 +57,7 @@ pub const TOOLS: &[Tool] = &[
 
     // The process and its files.
     tool("kafka-dump-log", Support::Main(super::dump_log::main)),
+    tool("kafka-run-class", Support::Main(super::run_class::main)),
     tool("kafka-server-start", Support::Broker),
     tool("kafka-server-stop", Support::Main(super::server_stop::main)),
     tool("kafka-storage", Support::Main(super::storage::main)),
@@ -89,7 +90,6 @@ pub const TOOLS: &[Tool] = &[
     tool("kafka-jmx", Support::None("Ottla has no JMX; its metrics are at /metrics on its HTTP port")),
     tool("kafka-metadata-shell", Support::None("kafka-topics, kafka-configs and kafka-features show the metadata")),
     tool("kafka-replica-verification", Support::None("a single node has no replicas to compare")),
-    tool("kafka-run-class", Support::None("there is no JVM; `ottla tools --help` lists the tools")),
     tool("trogdor", Support::None("it is the test framework of Apache Kafka")),
 ];
 

@@ -14,6 +14,7 @@ use crate::protocol::api::ApiKey;
 use crate::protocol::error::ErrorCode;
 use crate::tools::Exception;
 use crate::tools::client::properties::ClientProperties;
+use crate::tools::client::response;
 use crate::tools::client::transport::{Transport, connect};
 
 /// Less than what the first bytes of a TLS alert or of an HTTP response give as a length.
@@ -138,7 +139,7 @@ impl Connection {
     }
 
     fn decode<T: Decodable>(&self, bytes: &mut Bytes, version: i16) -> Result<T, Exception> {
-        T::decode(bytes, version).map_err(|error| self.foreign_response(&error.to_string()))
+        response::decode(bytes, version).map_err(|error| self.foreign_response(&error.to_string()))
     }
 
     fn loss(&self, error: &io::Error) -> Failure {

@@ -23,7 +23,7 @@ pub use configs::{ConfigEntry, ResourceType};
 use connection::{Connection, api_name};
 pub use offsets::{EARLIEST, LATEST};
 pub use routing::{Cluster, Node, Target};
-pub use topics::{Topics, check_topic_name};
+pub use topics::{Topics, check_topic_name, refuse_empty_name};
 
 use super::client::properties::ClientProperties;
 use super::options::Options;
@@ -35,6 +35,8 @@ const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(250);
 /// A silent address must leave time for the next one of the list.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The least time for an attempt, so that a distant node is not taken for a lost one at a deadline.
+const LAST_ATTEMPT: Duration = Duration::from_millis(500);
 
 pub struct Admin {
     properties: ClientProperties,
@@ -46,9 +48,16 @@ pub struct Admin {
     request_timeout: Duration,
     /// When the current call gives up.
     deadline: Instant,
+    /// Tools make a call for each of thousands of groups or partitions, and must not wait for a
+    /// lost node every time. After one timeout, calls get one attempt and avoid the `outages`.
+    has_timed_out: bool,
+    /// The addresses that failed when they were last used, with the cause.
+    outages: HashMap<String, String>,
     /// By address.
     connections: HashMap<String, Connection>,
     cluster: Option<Cluster>,
+    /// By the type of the key and the key. Like `cluster`, they are forgotten at each failure.
+    coordinators: HashMap<(i8, String), Node>,
     /// Each trouble with the network is reported once, however long it lasts.
     warnings: HashSet<String>,
 }
@@ -85,8 +94,11 @@ impl Admin {
             api_timeout: api_timeout.unwrap_or(request_timeout.max(Duration::from_secs(60))),
             request_timeout,
             deadline: Instant::now(),
+            has_timed_out: false,
+            outages: HashMap::new(),
             connections: HashMap::new(),
             cluster: None,
+            coordinators: HashMap::new(),
             warnings: HashSet::new(),
         })
     }
@@ -190,7 +202,7 @@ impl Admin {
                     return Err(Exception::of(ErrorCode::NetworkException, Some(&cause)));
                 }
                 Err(Failure::Network(cause)) => {
-                    if self.warnings.insert(cause.clone()) {
+                    if !self.has_timed_out && self.warnings.insert(cause.clone()) {
                         let ms = self.api_timeout.as_millis();
                         warn(format!("Warning: {cause}; trying again for up to {ms} ms."));
                     }
@@ -200,8 +212,12 @@ impl Admin {
                 }
             };
             self.cluster = None;
-            std::thread::sleep(backoff.min(self.time_left()));
-            if self.time_left().is_zero() {
+            self.coordinators.clear();
+            if !self.has_timed_out {
+                std::thread::sleep(backoff.min(self.time_left()));
+                self.has_timed_out = self.time_left().is_zero();
+            }
+            if self.has_timed_out {
                 return Err(Exception::of(ErrorCode::RequestTimedOut, Some(&message)));
             }
             backoff = (backoff * 2).min(BACKOFF_MAX);
@@ -222,13 +238,28 @@ impl Admin {
         self.on_connection(&address, |it| it.send(request, it.version::<R>()?))
     }
 
-    /// A connection on which something failed is not used again.
     fn on_connection<T>(
         &mut self,
         address: &str,
         action: impl FnOnce(&mut Connection) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        let timeout = self.request_timeout.min(self.time_left()).max(BACKOFF_MIN);
+        let outcome = match self.outages.remove(address) {
+            Some(cause) if self.has_timed_out => Err(Failure::Network(cause)),
+            _ => self.use_connection(address, action),
+        };
+        if let Err(Failure::Network(cause)) = &outcome {
+            self.outages.insert(address.to_owned(), cause.clone());
+        }
+        outcome
+    }
+
+    /// A connection on which something failed is not used again.
+    fn use_connection<T>(
+        &mut self,
+        address: &str,
+        action: impl FnOnce(&mut Connection) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let timeout = self.request_timeout.min(self.time_left().max(LAST_ATTEMPT)).max(BACKOFF_MIN);
         let mut connection = match self.connections.remove(address) {
             Some(connection) => connection,
             None => Connection::open(address, &self.properties, timeout.min(SETUP_TIMEOUT))?,

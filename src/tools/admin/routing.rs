@@ -85,6 +85,10 @@ impl Admin {
     }
 
     fn find_coordinator(&mut self, key_type: i8, key: &str) -> Result<Node, Failure> {
+        let subject = (key_type, key.to_owned());
+        if let Some(node) = self.coordinators.get(&subject) {
+            return Ok(node.clone());
+        }
         let request = FindCoordinatorRequest::default().with_key_type(key_type).with_key(text(key));
         let address = self.address_of(Target::Any)?;
         let response = self.on_connection(&address, |connection| {
@@ -94,7 +98,9 @@ impl Admin {
         check_settled(response.error_code)?;
         Exception::check(response.error_code, response.error_message.as_deref())?;
         let host = response.host.to_string();
-        Ok(Node { id: response.node_id.0, host, port: response.port, rack: None })
+        let node = Node { id: response.node_id.0, host, port: response.port, rack: None };
+        self.coordinators.insert(subject, node.clone());
+        Ok(node)
     }
 
     fn known_cluster(&mut self) -> Result<Cluster, Failure> {

@@ -92,6 +92,15 @@ fn a_call_gives_up_when_its_time_is_over() {
 }
 
 #[test]
+fn a_broker_that_was_awaited_in_vain_is_not_awaited_again() {
+    let mut admin = admin(&[broker(|port| vec![Step::Disconnection, versions(), metadata(port)])]);
+    admin.set_timeout(Duration::ZERO);
+    admin.cluster().unwrap_err();
+    admin.set_timeout(Duration::from_secs(60));
+    assert!(admin.cluster().unwrap_err().is(ErrorCode::RequestTimedOut));
+}
+
+#[test]
 fn without_reconnecting_each_address_is_tried_once() {
     let dead = || broker(|_| vec![Step::Disconnection]);
     let live = broker(|port| vec![versions(), metadata(port)]);
@@ -121,8 +130,10 @@ fn a_request_follows_a_coordinator_that_moves() {
         vec![versions(), metadata(old), coordinator(old), refusal, metadata(old), coordinator(new)]
     });
     let (target, request) = (Target::GroupCoordinator("g"), HeartbeatRequest::default());
-    let answer = admin(&[old]).call_until_settled(target, &request, |it| [it.error_code]);
+    let mut admin = admin(&[old]);
+    let answer = admin.call_until_settled(target, &request, |it| [it.error_code]);
     assert_eq!(answer.unwrap().error_code, ErrorCode::UnknownMemberId as i16);
+    assert_eq!(admin.node(target).unwrap().port, new, "it is remembered");
 }
 
 #[test]

@@ -28,6 +28,7 @@ impl Admin {
 
     /// These topics, each with its own error code. None is created by asking.
     pub fn describe_topics(&mut self, names: &[&str]) -> Result<Topics, Exception> {
+        names.iter().copied().try_for_each(refuse_empty_name)?;
         self.retry("describeTopics", |admin| admin.fetch_metadata(Some(names)))
     }
 
@@ -43,6 +44,15 @@ impl Admin {
             });
         Ok(topics.collect())
     }
+}
+
+/// Java's client does so before it asks a broker.
+pub fn refuse_empty_name(topic: &str) -> Result<(), Exception> {
+    if topic.is_empty() {
+        let message = "The given topic name '' cannot be represented in a request.";
+        return Err(Exception::of(ErrorCode::InvalidTopicException, Some(message)));
+    }
+    Ok(())
 }
 
 pub fn check_topic_name(name: &str) -> Result<(), Exception> {

@@ -20,19 +20,17 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 const COMMON_KEYS: &[&str] = &[
     "bootstrap.servers", "client.dns.lookup", "client.id", "client.rack",
     "enable.metrics.push", "metadata.recovery.rebootstrap.trigger.ms", "metadata.recovery.strategy",
-    "reconnect.backoff.max.ms", "reconnect.backoff.ms",
     "broker.address.family", "debug",
 ];
 #[rustfmt::skip]
 const PRODUCER_KEYS: &[&str] = &[
-    "acks", "compression.type", "delivery.timeout.ms", "enable.idempotence", "linger.ms",
-    "max.in.flight.requests.per.connection", "request.timeout.ms", "retries",
+    "acks", "compression.type", "delivery.timeout.ms", "enable.idempotence", "linger.ms", "retries",
 ];
 #[rustfmt::skip]
 const CONSUMER_KEYS: &[&str] = &[
-    "allow.auto.create.topics", "auto.commit.interval.ms", "check.crcs", "enable.auto.commit",
-    "fetch.min.bytes", "group.id", "group.instance.id", "group.protocol", "group.remote.assignor",
-    "heartbeat.interval.ms", "isolation.level", "max.poll.interval.ms", "session.timeout.ms",
+    "allow.auto.create.topics", "check.crcs", "enable.auto.commit", "group.id", "group.instance.id",
+    "group.protocol", "group.remote.assignor", "heartbeat.interval.ms", "isolation.level",
+    "session.timeout.ms",
 ];
 
 /// Java's name, librdkafka's name, and the narrower range that librdkafka takes.
@@ -40,12 +38,15 @@ struct Number(&'static str, &'static str, std::ops::RangeInclusive<i64>);
 
 const INT_MAX: i64 = i32::MAX as i64;
 const MESSAGE_BYTES_MAX: i64 = 1_000_000_000;
+const DAY_MS: i64 = 86_400_000;
 
 #[rustfmt::skip]
 const COMMON_NUMBERS: &[Number] = &[
     Number("connections.max.idle.ms", "connections.max.idle.ms", 0..=INT_MAX),
     Number("metadata.max.age.ms", "topic.metadata.refresh.interval.ms", 100..=3_600_000),
     Number("receive.buffer.bytes", "socket.receive.buffer.bytes", 0..=100_000_000),
+    Number("reconnect.backoff.max.ms", "reconnect.backoff.max.ms", 1..=3_600_000),
+    Number("reconnect.backoff.ms", "reconnect.backoff.ms", 1..=3_600_000),
     Number("retry.backoff.max.ms", "retry.backoff.max.ms", 1..=300_000),
     Number("retry.backoff.ms", "retry.backoff.ms", 1..=300_000),
     Number("send.buffer.bytes", "socket.send.buffer.bytes", 0..=100_000_000),
@@ -53,12 +54,17 @@ const COMMON_NUMBERS: &[Number] = &[
 ];
 const PRODUCER_NUMBERS: &[Number] = &[
     Number("batch.size", "batch.size", 1..=INT_MAX),
+    Number("max.in.flight.requests.per.connection", "max.in.flight", 1..=1_000_000),
     Number("max.request.size", "message.max.bytes", 1000..=MESSAGE_BYTES_MAX),
+    Number("request.timeout.ms", "request.timeout.ms", 1..=900_000),
 ];
 const CONSUMER_NUMBERS: &[Number] = &[
+    Number("auto.commit.interval.ms", "auto.commit.interval.ms", 1..=DAY_MS),
     Number("fetch.max.bytes", "fetch.max.bytes", 1000..=MESSAGE_BYTES_MAX),
     Number("fetch.max.wait.ms", "fetch.wait.max.ms", 0..=300_000),
+    Number("fetch.min.bytes", "fetch.min.bytes", 1..=100_000_000),
     Number("max.partition.fetch.bytes", "max.partition.fetch.bytes", 1..=MESSAGE_BYTES_MAX),
+    Number("max.poll.interval.ms", "max.poll.interval.ms", 1..=DAY_MS),
     Number("request.timeout.ms", "socket.timeout.ms", 10..=300_000),
 ];
 
@@ -90,6 +96,13 @@ pub fn producer_config(properties: &ClientProperties) -> Result<ClientConfig, Cl
     if let Some(id) = properties.get("transactional.id") {
         let reason = "the console producer begins no transactions";
         return Err(ClientError::invalid_value("transactional.id", id, reason));
+    }
+    if let Some(acks) = properties.get("acks").filter(|it| !["all", "-1", "0", "1"].contains(it)) {
+        return Err(ClientError::invalid_value(
+            "acks",
+            acks,
+            "String must be one of: all, -1, 0, 1",
+        ));
     }
     let mut config = common_config(properties)?;
     // Java gives up idempotence for settings that rule it out, unless the user has asked for it.
@@ -136,6 +149,10 @@ pub fn consumer_config(properties: &ClientProperties) -> Result<ClientConfig, Cl
         .set("fetch.wait.max.ms", "100")
         .set("fetch.error.backoff.ms", "100");
     copy(properties, CONSUMER_KEYS, CONSUMER_NUMBERS, &mut config)?;
+    let session_ms = number(&config, "session.timeout.ms").unwrap_or(45_000);
+    // Unlike Java, librdkafka refuses a session that is longer than the time between two polls.
+    let poll_ms = number(&config, "max.poll.interval.ms").unwrap_or(300_000);
+    config.set("max.poll.interval.ms", poll_ms.max(session_ms).to_string());
     if let Some(classes) = properties.non_empty("partition.assignment.strategy") {
         config.set("partition.assignment.strategy", assignors(classes)?);
     }
@@ -149,16 +166,17 @@ fn common_config(properties: &ClientProperties) -> Result<ClientConfig, ClientEr
     openssl::init();
     let mut config = ClientConfig::new();
     let is_debug = properties.get("debug").is_some();
-    let backoff = properties.number::<u32>("reconnect.backoff.ms")?.unwrap_or(0);
     config
         .set_log_level(if is_debug { RDKafkaLogLevel::Debug } else { RDKafkaLogLevel::Info })
         .set("broker.address.family", address_family(properties))
         .set("log.thread.name", "false")
         .set("enable.metrics.push", "false")
         // This pause also lies between two addresses of a host, such as ::1 and 127.0.0.1.
-        .set("reconnect.backoff.ms", "2")
-        .set("reconnect.backoff.max.ms", backoff.max(1000).to_string());
+        .set("reconnect.backoff.ms", "2");
     copy(properties, COMMON_KEYS, COMMON_NUMBERS, &mut config)?;
+    let backoff_ms = number(&config, "reconnect.backoff.ms").unwrap_or(0);
+    let backoff_max_ms = number(&config, "reconnect.backoff.max.ms").unwrap_or(1000);
+    config.set("reconnect.backoff.max.ms", backoff_max_ms.max(backoff_ms).to_string());
     add_security(properties, &mut config)?;
     Ok(config)
 }
@@ -174,6 +192,10 @@ fn address_family(properties: &ClientProperties) -> &'static str {
     };
     let addresses = properties.get("bootstrap.servers").unwrap_or_default();
     if addresses.split(',').all(is_ipv4) { "v4" } else { "any" }
+}
+
+fn number(config: &ClientConfig, name: &str) -> Option<i64> {
+    config.get(name)?.parse().ok()
 }
 
 fn copy(

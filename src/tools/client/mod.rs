@@ -4,6 +4,7 @@
 mod jks;
 pub mod librdkafka;
 pub mod properties;
+pub mod response;
 mod sasl;
 mod security;
 mod tls;

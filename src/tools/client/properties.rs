@@ -6,6 +6,7 @@ use std::path::Path;
 
 use super::ClientError;
 use crate::tools::Exception;
+use crate::tools::output::warn;
 
 /// Far above any settings file or key store; a wrong path must not fill the memory.
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -47,7 +48,11 @@ impl ClientProperties {
 
     /// As Java's `Boolean.parseBoolean`, for which every other word is false.
     pub fn flag(&self, key: &str) -> Option<bool> {
-        self.get(key).map(|text| text.eq_ignore_ascii_case("true"))
+        let text = self.get(key)?;
+        Some(text.to_ascii_lowercase().parse().unwrap_or_else(|_| {
+            warn(format!("Warning: {key}={text} counts as false."));
+            false
+        }))
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {

@@ -3,7 +3,6 @@
 //! Libraries of SASL normalize names and passwords (SASLprep) and Kafka does not, so they would
 //! lock out some users. SCRAM is therefore put together here from OpenSSL's primitives.
 
-use bytes::Buf;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use kafka_protocol::protocol::StrBytes;
@@ -16,7 +15,7 @@ use regex::Regex;
 use super::ClientError;
 use super::properties::ClientProperties;
 use super::security::refuse_classes;
-use super::transport::{Transport, call, decode, not_kafka};
+use super::transport::{Transport, call, decode};
 
 /// Fewer would let a false broker guess the password cheaply, more would let it stall the tool.
 const ITERATIONS: std::ops::RangeInclusive<usize> = 4096..=1_000_000;
@@ -71,12 +70,7 @@ impl Login {
         let mechanism = &self.mechanism;
         let request = SaslHandshakeRequest::default()
             .with_mechanism(StrBytes::from_string(mechanism.clone()));
-        let mut body = call(transport, &request)?;
-        // The decoder reserves room for as many mechanisms as the answer claims to have.
-        if body.get(2..6).is_none_or(|mut count| count.get_u32() as usize > body.len()) {
-            return Err(not_kafka().into());
-        }
-        let response = decode::<SaslHandshakeRequest>(&mut body)?;
+        let response = decode::<SaslHandshakeRequest>(&mut call(transport, &request)?)?;
         let offers: Vec<&str> = response.mechanisms.iter().map(StrBytes::as_str).collect();
         let offers = format!("enabled mechanisms are [{}]", offers.join(", "));
         match ResponseError::try_from_code(response.error_code) {

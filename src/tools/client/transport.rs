@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiVersionsRequest, RequestHeader};
-use kafka_protocol::protocol::{Decodable, Encodable, Request};
+use kafka_protocol::protocol::{Encodable, Request};
 use openssl::ssl::SslStream;
 
-use super::ClientError;
 use super::properties::ClientProperties;
 use super::security::Security;
+use super::{ClientError, response};
 
 /// Of the requests that set a connection up, and of their header. Kafka has it since 2.2.
 const VERSION: i16 = 1;
@@ -138,9 +138,9 @@ pub(super) fn call<R: Request>(transport: &mut Transport, request: &R) -> io::Re
 }
 
 pub(super) fn decode<R: Request>(body: &mut Bytes) -> io::Result<R::Response> {
-    <R::Response as Decodable>::decode(body, VERSION).map_err(|_| not_kafka())
+    response::decode(body, VERSION).map_err(|_| not_kafka())
 }
 
-pub(super) fn not_kafka() -> io::Error {
+pub fn not_kafka() -> io::Error {
     io::Error::other("the answer is not Kafka's; does security.protocol fit the listener?")
 }

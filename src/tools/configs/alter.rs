@@ -7,6 +7,7 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
 
 use super::{Entity, ensure};
 use crate::config::Values;
+use crate::protocol::api::ApiKey;
 use crate::tools::admin::{Admin, ResourceType, Target, text};
 use crate::tools::client::properties::ClientProperties;
 use crate::tools::options::Options;
@@ -40,13 +41,26 @@ pub(super) fn alter(
         response.responses.first().map(|result| result.error_code)
     })?;
     for result in response.responses {
-        Exception::check(result.error_code, result.error_message.as_deref())?;
+        Exception::check(result.error_code, result.error_message.as_deref())
+            .map_err(explain_refusal)?;
     }
     match name {
         "" => {
             writeln!(out, "Completed updating default config for {} in the cluster.", entity.plural)
         }
         _ => writeln!(out, "Completed updating config for {} {name}.", entity.singular()),
+    }
+}
+
+/// Only its refusal shows that a broker has no client metrics: Kafka takes their settings even
+/// while it does not list their APIs.
+fn explain_refusal(refusal: Exception) -> ToolError {
+    match refusal.message.strip_prefix("Unknown client metrics configuration: ") {
+        Some("interval.ms" | "match" | "metrics") => ToolError::message(format!(
+            "The entity type client-metrics needs the {} API, which Ottla does not serve yet.",
+            ApiKey::GetTelemetrySubscriptions
+        )),
+        _ => refusal.into(),
     }
 }
 

@@ -18,6 +18,7 @@ use crate::tools::{Output, ToolError, ToolResult};
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
+    out.end_with_reader();
     let options = ConsumerOptions::parse(arguments, out)?;
     let shutdown = Shutdown::watch()?;
     let mut session = Session { consumer: start(&options)?, options, shutdown, count: 0 };

@@ -11,6 +11,7 @@ use super::{kafka_exception, log};
 use crate::protocol::error::ErrorCode;
 use crate::tools::Exception;
 use crate::tools::client::ClientError;
+use crate::tools::client::transport::not_kafka;
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -111,6 +112,11 @@ pub fn exception_of_code(code: Code, reason: Option<&str>) -> Exception {
         }
         Code::Authentication => ClientError::Sasl(text).into(),
         Code::SSL => ClientError::Tls(text.replace("ssl.ca.", "ssl.truststore.")).into(),
+        // librdkafka takes the start of an HTTP response for a size, and advises to raise a limit.
+        Code::BadMessage if text.contains("APIVERSION_QUERY") => {
+            let address = text.split('/').next().unwrap_or_default();
+            kafka_exception(format!("{address}: {}", not_kafka()))
+        }
         Code::MessageTimedOut | Code::OperationTimedOut => timeout_exception(&text),
         Code::AutoOffsetReset => {
             let is_out_of_range = text.contains("out of range");

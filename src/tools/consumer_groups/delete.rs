@@ -19,11 +19,9 @@ use crate::tools::{Exception, Output, ToolResult, java};
 type Outcomes = BTreeMap<TopicPartition, Result<(), Exception>>;
 
 pub fn groups(admin: &mut Admin, ids: &[String], out: &mut Output) -> ToolResult {
-    // A cluster that is not there is waited for once, and not for each group.
-    let contact = admin.cluster().map(drop);
     let (mut successes, mut failures) = (Vec::new(), Vec::new());
     for id in ids {
-        match contact.clone().and_then(|()| delete_group(admin, id)) {
+        match delete_group(admin, id) {
             Ok(()) => successes.push(id),
             Err(exception) => failures.push((id, exception)),
         }

@@ -66,6 +66,10 @@ pub fn run(admin: &mut Admin, ids: &[String], options: &Options, out: &mut Outpu
         let message = "One of the reset scopes should be defined: --all-topics, --topic.";
         return Err(options.usage_error(message));
     }
+    let wider_scope = ["from-file", "all-topics"].into_iter().find(|name| options.has(name));
+    if let Some(name) = wider_scope.filter(|_| options.has("topic")) {
+        out.warn(format!("Warning: --topic does not narrow what --{name} resets."));
+    }
     let scenario = Scenario::parse(options)?;
     // Kafka's tool works through a copy of its map of groups, which is just big enough.
     let mut turns = Vec::from_iter(ids.iter().enumerate());
@@ -127,6 +131,11 @@ impl Reset<'_> {
 
     fn scope(&mut self, scenario: &Scenario) -> ToolResult<IndexSet<TopicPartition>> {
         if let Scenario::Plan(rows) = scenario {
+            // The plan alone decides, but a wrong --topic stops Kafka's tool all the same.
+            if self.options.has("topic") {
+                let selection = Vec::from_iter(self.selection()?);
+                self.check_leaders(&selection)?;
+            }
             let rows = rows.iter().filter(|row| row.group == self.id);
             let partitions: IndexSet<_> = rows.map(|row| row.partition.clone()).collect();
             if partitions.is_empty() {
@@ -134,6 +143,10 @@ impl Reset<'_> {
             }
             return Ok(partitions);
         }
+        self.selection()
+    }
+
+    fn selection(&mut self) -> ToolResult<IndexSet<TopicPartition>> {
         if self.options.has("all-topics") {
             return Ok(self.current()?.into_keys().collect());
         }

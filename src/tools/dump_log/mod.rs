@@ -51,6 +51,7 @@ struct Dump<'a> {
 }
 
 pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
+    out.end_with_reader();
     let options = Options::parse(ABOUT, OPTIONS, arguments, out)?;
     let files = java::split(options.required("files")?, ',');
     let mut dump = Dump {

@@ -17,7 +17,9 @@ use kafka_protocol::messages::{
 use super::existing_topics;
 use crate::config::{self, ConfigError};
 use crate::protocol::error::ErrorCode;
-use crate::tools::admin::{Admin, Target, check_topic_name, config_exception, text, topic_name};
+use crate::tools::admin::{
+    Admin, Target, check_topic_name, config_exception, refuse_empty_name, text, topic_name,
+};
 use crate::tools::options::Options;
 use crate::tools::{Exception, Output, ToolError, ToolResult, java};
 
@@ -43,10 +45,7 @@ pub(super) fn create(options: &Options, admin: &mut Admin, out: &mut Output) -> 
     if partitions.is_some_and(|count| count < 1) {
         return Err(ToolError::illegal_argument("The partitions must be greater than 0"));
     }
-    if name.is_empty() {
-        let message = "The given topic name '' cannot be represented in a request.";
-        return Err(Exception::of(ErrorCode::InvalidTopicException, Some(message)).into());
-    }
+    refuse_empty_name(name)?;
     check_topic_name(name)?;
     let topic = CreatableTopic::default()
         .with_name(topic_name(name))
