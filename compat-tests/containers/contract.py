@@ -99,6 +99,9 @@ def scripts_find_their_commands_and_folders() -> None:
         nc -z "$(hostname -i)" 9092
         bash -c '< /dev/tcp/localhost/9092'
         cat /proc/net/tcp* | awk '{{print $2}}' | grep -i :{9092:04x}
+        timeout 0.01 sleep infinity || [ $? = 124 ]
+        echo 1 | grep --quiet -P '^[0-9]++$'
+        cat /opt/bitnami/kafka/config/producer.properties /opt/kafka/config/consumer.properties
         curl -f localhost:9664/health
         wget -O- localhost:9664/health
         grep -q 'BEGIN CERTIFICATE' /etc/ssl/certs/ca-certificates.crt""")
@@ -164,6 +167,41 @@ def bitnami_start_script_with_its_user_variables_volume_and_settings_file() -> N
         command=["/opt/bitnami/scripts/kafka/run.sh"],
     )
     expect_node_5(kafka, volume / "data")
+
+
+@test
+def a_start_script_may_source_the_steps_of_apache() -> None:
+    steps = "for step in bash-config configureDefaults configure launch; do . /etc/kafka/docker/$step; done"
+    start(command=["bash", "-euc", steps]).wait_for("5L6g3nShT-eMCtK--X86sw")
+
+
+@test
+def a_start_script_may_format_with_the_settings_file_of_bitnami_and_start_a_daemon() -> None:
+    script = f"""/opt/bitnami/scripts/kafka/setup.sh
+        kafka-storage.sh format --standalone -t {CLUSTER_ID} -c /opt/bitnami/kafka/config/server.properties
+        kafka-server-start.sh -daemon /opt/bitnami/kafka/config/server.properties
+        exec tail -f /opt/kafka/logs/kafkaServer.out"""
+    options = ["--user=1001", "--workdir=/", "--env=KAFKA_NODE_ID_COMMAND=echo 5"]
+    kafka = start(*options, command=["sh", "-ec", script])
+    equal(metadata()["brokers"][0]["id"], 5)
+    assert "are not served" not in kafka.log(), "it warns of a feature that nobody asked for"
+
+
+@test
+def the_first_start_alone_runs_init_scripts_and_sets_the_cluster_id() -> None:
+    script = f"""/run.sh --version; /run.sh --version
+        kafka-storage format --standalone -t {CLUSTER_ID} -c /etc/kafka/server.properties
+        CLUSTER_ID=another /etc/confluent/docker/configure 2>&1"""
+    hook = f"--volume={host_file('echo prepared')}:/docker-entrypoint-initdb.d/hook.sh"
+    output = podman("run", "--rm", "--network=none", hook, IMAGE, "sh", "-ec", script)
+    equal(output.count("prepared"), 1)
+    contains(output, f"the cluster id stays {CLUSTER_ID}")
+
+
+@test
+def a_folder_may_be_mounted_over_the_settings_of_confluent() -> None:
+    for owner in (1000, 0):
+        start("--read-only", f"--volume={host_folder(owner)}:/etc/kafka").remove()
 
 
 @test

@@ -1,4 +1,4 @@
-# One broker. Programs on the host connect to localhost:9092, other services to kafka:9092.
+# One broker. Programs on the host connect to 127.0.0.1:9092, other services to kafka:9092.
 services:
   kafka:
     image: ottla:latest

@@ -9,10 +9,12 @@ from debian import Packages, output_of
 ROOTFS = Path(__file__).resolve().parent / "rootfs"
 APPUSER = 1000
 
-PACKAGES = "base-files bash busybox ca-certificates coreutils curl libc-bin netcat-openbsd".split()
+PACKAGES = "base-files bash busybox ca-certificates coreutils curl grep libc-bin netcat-openbsd".split()
 # By their names here and in their packages. Health checks and start scripts call `curl`, `getent`,
-# `nc -z` and `nohup`, which Debian's BusyBox does not have.
-PROGRAMS = {name: name for name in ("bash", "busybox", "curl", "getent", "nohup")} | {"nc": "nc.openbsd"}
+# `nc -z` and `nohup`, which Debian's BusyBox does not have, and GNU's options of `grep`. BusyBox's
+# `timeout` would leave a zombie at every health check.
+PROGRAMS = {name: name for name in "bash busybox curl getent grep nohup timeout".split()}
+PROGRAMS["nc"] = "nc.openbsd"
 
 # A new volume takes the mode of the folder that it is mounted on, so any user id can start on these.
 DATA_FOLDERS = [
@@ -20,6 +22,7 @@ DATA_FOLDERS = [
     "bitnami/kafka",
     "bitnami/kafka/data",
     "data",
+    "opt/kafka/logs",
     "tmp/kafka-logs",
     "tmp/kraft-combined-logs",
     "var/lib/kafka",
@@ -33,6 +36,7 @@ USER_FOLDERS = [
     "etc/kafka/secrets",
     "home/appuser",
     "mnt/shared/config",
+    "opt/bitnami/kafka",
     "opt/bitnami/kafka/conf",
     "opt/bitnami/kafka/config",
     "opt/kafka",
@@ -45,14 +49,12 @@ SCRIPT_FOLDERS = ["opt/bitnami/kafka/bin", "opt/kafka/bin", "usr/bin"]
 LINKS = {
     "__cacert_entrypoint.sh": "/entrypoint.sh",
     "etc/kafka/docker/bash-config": "/etc/confluent/docker/bash-config",
-    "etc/kafka/docker/launch": "run",
     "etc/kafka/kraft/server.properties": "/opt/kafka/config/server.properties",
     "etc/kafka/server.properties": "/opt/kafka/config/server.properties",
     # Apache's and Bitnami's images start in `/`, so people write `./opt/kafka/bin/…`.
     "home/appuser/opt": "/opt",
     "opt/bitnami/scripts/kafka/entrypoint.sh": "/entrypoint.sh",
     "opt/bitnami/scripts/kafka/run.sh": "/etc/kafka/docker/run",
-    "opt/bitnami/scripts/kafka/setup.sh": "/etc/confluent/docker/ensure",
     "opt/kafka/config/kraft/server.properties": "../server.properties",
     "run.sh": "/etc/kafka/docker/run",
     "usr/bin/zookeeper-server-start.sh": "zookeeper-server-start",
@@ -128,6 +130,10 @@ def ottla_layer(binary: Path, stripped: Path) -> Tree:
         for folder in SCRIPT_FOLDERS:
             tree.add_link(f"{folder}/{name}", "/usr/bin/ottla")
             tree.add_link(f"{folder}/{name}.sh", "/usr/bin/ottla")
+    # The vendors' examples pass these files to the console tools.
+    for folder in ("etc/kafka", "opt/bitnami/kafka/config", "opt/kafka/config"):
+        for client in ("consumer", "producer"):
+            tree.add_file(f"{folder}/{client}.properties", b"", 0o664, APPUSER)
     for path, target in LINKS.items():
         tree.add_link(path, target)
     return tree

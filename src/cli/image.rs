@@ -14,6 +14,7 @@ const SETTINGS_FILES: &[&str] = &[
     "/bitnami/kafka/config/kraft/server.properties",
     "/opt/bitnami/kafka/config/server.properties",
     "/opt/bitnami/kafka/conf/server.properties",
+    "/etc/kafka/docker/server.properties",
     "/opt/kafka/config/server.properties",
 ];
 

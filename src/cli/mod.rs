@@ -85,9 +85,13 @@ pub fn parse(
 ) -> Result<Command, Failure> {
     let mut words: Vec<_> = arguments.into_iter().collect();
     let (mut sources, unreadable) = environment(around);
-    let log_dir = sources.variable("LOG_DIR").unwrap_or("logs");
+    let default_log_dir = if sources.is_image() { "/opt/kafka/logs" } else { "logs" };
+    let log_dir = sources.variable("LOG_DIR").unwrap_or(default_log_dir);
     let (log, mut daemon) = (Path::new(log_dir).join("kafkaServer.out"), None);
     if let Some(script) = server_start::recognize(&words)? {
+        if script.arguments.iter().any(|word| word == "--help") {
+            return Ok(Command::Show(format!("USAGE: {}\n", server_start::USAGE)));
+        }
         sources.is_kafkas_script = true;
         (words, daemon) = (script.arguments, script.daemon);
     }
@@ -109,10 +113,17 @@ pub fn parse(
     }
     let run = Run { config, notices, topics, is_ephemeral: arguments.ephemeral, is_image };
     Ok(match daemon {
-        _ if arguments.print_config => Command::Show(run.config.static_properties()),
+        _ if arguments.print_config => Command::Show(printed_config(&run)),
         Some(arguments) => Command::Daemon { arguments, log },
         None => Command::Run(Box::new(run)),
     })
+}
+
+/// A start from these settings no longer sees the cause of the image's warnings, so they go along.
+fn printed_config(run: &Run) -> String {
+    let warnings = run.notices.of_image.iter().flat_map(|warning| warning.split(['\r', '\n']));
+    let comments: Vec<_> = warnings.map(|line| format!("# warning: {line}\n")).collect();
+    comments.concat() + &run.config.static_properties()
 }
 
 /// The variables as a source of settings, and the names of those whose values are not UTF-8.

@@ -5,7 +5,8 @@ use std::path::Path;
 
 use super::failure::Failure;
 
-const USAGE: &str = "kafka-server-start [-daemon] server.properties [--override property=value]*";
+pub(super) const USAGE: &str =
+    "kafka-server-start [-daemon] server.properties [--override property=value]*";
 
 pub(super) struct ServerStart {
     /// The same request in Ottla's arguments, with a program name in front.
@@ -33,7 +34,7 @@ fn translate(words: &[OsString]) -> Result<ServerStart, Failure> {
     let in_background = words.strip_prefix(&[OsString::from("-daemon")]);
     let mut arguments = vec![OsString::from("ottla")];
     let rest = match in_background.unwrap_or(words) {
-        [word] if word == "--version" => std::slice::from_ref(word),
+        [word] if word == "--version" || word == "--help" => std::slice::from_ref(word),
         [file, rest @ ..] if !file.as_encoded_bytes().starts_with(b"-") => {
             arguments.extend(["--config".into(), file.clone()]);
             rest

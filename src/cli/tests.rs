@@ -202,5 +202,7 @@ fn kafkas_start_script_takes_its_file_and_overrides_but_not_kafkas_variables() {
         let Ok(Command::Daemon { arguments, log }) = daemon else { panic!("{script}") };
         assert_eq!(arguments, ["tools", "server-start", "/k/s.properties"]);
         assert_eq!(log, Path::new("/l/kafkaServer.out"));
+        let help = parse(format!("{script} --help"));
+        assert!(matches!(help, Ok(Command::Show(text)) if text.contains("[-daemon]")), "{script}");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use crate::config::{Values, topic};
+use crate::config::{Values, topic, without_quotes};
 
 const FORM: &str = "write NAME[:PARTITIONS[:REPLICAS]][:KEY=VALUE]..., such as orders:3 or \
                     users:1:cleanup.policy=compact, with numbers from 1 on";
@@ -28,19 +28,13 @@ impl FromStr for TopicList {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let mut entries = Vec::new();
-        for line in without_quotes(text.trim()).split([';', '\n', '\r']) {
+        for line in without_quotes(text).split([';', '\n', '\r']) {
             let before_settings = line.split('=').next().unwrap_or_default();
             entries.extend(line.splitn(before_settings.matches(',').count() + 1, ','));
         }
         let entries = entries.into_iter().map(str::trim).filter(|entry| !entry.is_empty());
         entries.map(str::parse).collect::<Result<_, _>>().map(Self)
     }
-}
-
-/// `--env-file` and the list form of compose's `environment` keep quotes as part of the value.
-fn without_quotes(text: &str) -> &str {
-    let inside = |quote: char| text.strip_prefix(quote)?.strip_suffix(quote);
-    inside('"').or(inside('\'')).unwrap_or(text)
 }
 
 impl FromStr for TopicSpec {

@@ -8,6 +8,7 @@ use super::load::Sources;
 use super::properties;
 use super::source::{Origin, Statics};
 use super::table::Texts;
+use super::variables::{BITNAMI_PREFIX, without_quotes};
 use crate::env::{Files, container};
 
 /// The image's declared volume, then where the other images keep their data by default.
@@ -15,6 +16,11 @@ const DATA_DIRS: [&str; 4] =
     ["/var/lib/kafka/data", "/bitnami/kafka/data", "/tmp/kraft-combined-logs", "/tmp/kafka-logs"];
 
 const SECRETS_DIR: &str = "/etc/kafka/secrets";
+
+const KAFKAS_AUTHORIZERS: [&str; 2] = [
+    "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "kafka.security.authorizer.AclAuthorizer",
+];
 
 /// Turns the variables of the images' start scripts into the settings that they stand for.
 ///
@@ -35,7 +41,8 @@ pub(super) fn translate(statics: &mut Statics, sources: &Sources) -> Result<(), 
         }
     }
     let name = "KAFKA_LOG4J_ROOT_LOGLEVEL";
-    if let Some(level) = sources.variable(name).map(|level| level.trim().to_lowercase())
+    if let Some(level) =
+        sources.variable(name).map(|level| without_quotes(level).trim().to_lowercase())
         && ["off", "error", "warn", "info", "debug", "trace"].contains(&level.as_str())
     {
         statics.set_if_absent("ottla.log.filter", &level, Origin::Variable(name.to_owned()));
@@ -64,8 +71,27 @@ fn translate_secrets(statics: &mut Statics, files: &Files) -> Result<(), ConfigE
     Ok(())
 }
 
+/// Whether `name` sets up Kafka's own authorizer so that it allows everything until an ACL exists.
+/// Ottla refuses to create or import ACLs, so it lets nobody in whom Kafka would keep out.
+pub(super) fn is_of_an_open_authorizer(name: &str, statics: &Statics) -> bool {
+    let keys = ["authorizer.class.name", "allow.everyone.if.no.acl.found"];
+    let [class, is_open] = keys.map(|key| statics.text(key).unwrap_or_default().trim());
+    keys.contains(&name)
+        && KAFKAS_AUTHORIZERS.contains(&class)
+        && is_open.eq_ignore_ascii_case("true")
+}
+
+/// Bitnami's image listens on 9092 whatever is advertised, so its users advertise a mapped port.
+pub(super) fn keeps_default_port(statics: &Statics) -> bool {
+    let key = "advertised.listeners";
+    matches!(statics.origin(key), Some(Origin::Variable(name)) if name.starts_with(BITNAMI_PREFIX))
+        && statics
+            .text(key)
+            .is_some_and(|list| list.starts_with("PLAINTEXT:") && !list.contains(','))
+}
+
 /// Makes the node reachable from outside its container, as far as nothing else is set.
-pub(super) fn open_addresses(statics: &mut Statics) {
+pub(super) fn open_addresses(statics: &mut Statics, client_port: Option<u16>) {
     statics.set_if_absent("ottla.http.host", "0.0.0.0", Origin::House);
     // `--port` would pick a free one, which nobody could have mapped.
     statics.set_if_absent("ottla.http.port", "9664", Origin::House);
@@ -73,8 +99,9 @@ pub(super) fn open_addresses(statics: &mut Statics) {
     let names = statics.text("controller.listener.names").unwrap_or("CONTROLLER");
     let controller = names.split(',').next().unwrap_or(names).trim().to_owned();
     let map = statics.text("listener.security.protocol.map");
+    let controller_port = if client_port == Some(9093) { 9094 } else { 9093 };
     let listeners = match map.is_none_or(|map| map.contains(&format!("{controller}:"))) {
-        true => format!("PLAINTEXT://:9092,{controller}://:9093"),
+        true => format!("PLAINTEXT://:9092,{controller}://:{controller_port}"),
         false => "PLAINTEXT://:9092".to_owned(),
     };
     let (mut listeners, origin) = statics.remove("listeners").unwrap_or((listeners, Origin::House));

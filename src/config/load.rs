@@ -65,7 +65,12 @@ impl Sources {
             }
         }
         let counts = |name: &str| !self.is_kafkas_script || name.starts_with(variables::OWN_PREFIX);
-        variables::apply(&mut statics, self.variables.iter().filter(|(name, _)| counts(name)));
+        let is_image = self.is_image();
+        let all = self.variables.iter().map(|(name, value)| match is_image {
+            true => (name.as_str(), variables::without_quotes(value)),
+            false => (name.as_str(), value.as_str()),
+        });
+        variables::apply(&mut statics, all.filter(|(name, _)| counts(name)));
         self.apply_arguments(&mut statics);
         Ok(statics)
     }
@@ -94,12 +99,13 @@ pub fn load(sources: &Sources) -> Result<(BrokerConfig, Notices), ConfigError> {
         overruled = legacy::keep_identity(&mut statics, sources);
     }
     check_identity_is_resolved(&statics, &unresolved, sources)?;
-    let notices = Notices { unresolved, overruled, of_image, ..judge(&statics)? };
-    if sources.port.is_none() {
+    let notices = Notices { unresolved, overruled, of_image, ..judge(&statics, sources)? };
+    let keeps_port = sources.is_image() && image::keeps_default_port(&statics);
+    if sources.port.is_none() && !keeps_port {
         variables::derive_listeners(&mut statics);
     }
     if sources.is_image() {
-        image::open_addresses(&mut statics);
+        image::open_addresses(&mut statics, sources.port);
     }
     if let Some(port) = sources.port {
         set_port(&mut statics, port)?;
@@ -200,10 +206,15 @@ fn unknown(name: &str) -> ConfigError {
     ConfigError::rule_with_hint(format!("unknown key `{name}`"), hint)
 }
 
-fn judge(statics: &Statics) -> Result<Notices, ConfigError> {
+fn judge(statics: &Statics, sources: &Sources) -> Result<Notices, ConfigError> {
     let mut notices = Notices::default();
     for (name, value, origin) in statics.iter().filter(|(name, _, _)| !name.starts_with(PROVIDERS))
     {
+        if sources.is_image() && image::is_of_an_open_authorizer(name, statics) {
+            let reason = "There are no ACLs, so everyone is allowed everything";
+            notices.without_effect.entry(reason).or_default().push(name.to_owned());
+            continue;
+        }
         let Some(key) = known::broker_key(name) else {
             // Scripts that were written for Kafka pass keys of other versions with `--override`.
             let is_meant_for_us = matches!(origin, Origin::Argument(text) if !text.starts_with("--override"))

@@ -56,7 +56,7 @@ pub use source::{Origin, Statics};
 pub use stored::{Instead, LeftOut};
 pub use topic::TopicConfig;
 pub use value::{CleanupPolicy, CompressionType, MigrationPolicy, TimestampType};
-pub use variables::property_of_variable;
+pub use variables::{property_of_variable, without_quotes};
 
 /// Config values by name, as the metadata image keeps them for one resource.
 pub type Values = BTreeMap<String, String>;

@@ -20,6 +20,7 @@ const NOT_PROPERTIES: &[&str] = &[
     "KAFKA_JMX_OPTS",
     "KAFKA_JMX_PORT",
     "KAFKA_JMX_HOSTNAME",
+    "KAFKA_TOOLS_LOG4J_LOGLEVEL",
     "KAFKA_DEBUG",
     "KAFKA_HOME",
     "KAFKA_VERSION",
@@ -49,22 +50,38 @@ pub fn property_of_variable(name: &str) -> Option<String> {
     Some(plain.replace('\u{1}', "-").replace('\u{2}', "_"))
 }
 
+/// `--env-file` and the list form of compose's `environment` keep quotes as part of the value.
+pub fn without_quotes(text: &str) -> &str {
+    let inside = |quote: char| text.trim().strip_prefix(quote)?.strip_suffix(quote);
+    inside('"').or(inside('\'')).unwrap_or(text)
+}
+
+/// Kubernetes describes every service of a namespace in variables that begin with its name, which
+/// may be `kafka`, `kafka-ottla` or `ottla-http`.
+fn is_service_link(name: &str, value: &str) -> bool {
+    let has_port_number =
+        name.split("_PORT_").skip(1).any(|rest| rest.starts_with(|c: char| c.is_ascii_digit()));
+    has_port_number
+        || name.ends_with("_SERVICE_HOST")
+        || name.contains("_SERVICE_PORT")
+        || (name.ends_with("_PORT") && value.starts_with("tcp://"))
+}
+
 /// Sets what the variables say. Where both forms name one key, the plain one counts.
 pub(super) fn apply<'a>(
     statics: &mut Statics,
-    variables: impl Iterator<Item = &'a (String, String)>,
+    variables: impl Iterator<Item = (&'a str, &'a str)>,
 ) {
     let (bitnami, plain): (Vec<_>, Vec<_>) =
         variables.partition(|(name, _)| name.starts_with(BITNAMI_PREFIX));
     for (name, value) in bitnami.into_iter().chain(plain) {
         let Some(key) = property_of_variable(name) else { continue };
-        // Kubernetes sets OTTLA_HTTP_PORT to the address of a service that is named `ottla-http`.
-        if name.ends_with("_PORT") && value.starts_with("tcp://") {
+        if is_service_link(name, value) {
             continue;
         }
         // A compose file passes `NAME: ${NAME}` as empty where nobody has set it.
         if !value.trim().is_empty() || may_be_empty(&key) {
-            statics.set(key, value, Origin::Variable(name.clone()));
+            statics.set(key, value, Origin::Variable(name.to_owned()));
         }
     }
 }

@@ -75,7 +75,11 @@ fn variables_of_other_images_and_of_kubernetes_stop_no_start() {
     let variables = [
         ("KAFKA_ZOOKEEPER_CONNECT", "localhost:2181"),
         ("KAFKA_ENABLE_KRAFT", "yes"),
+        ("KAFKA_TOOLS_LOG4J_LOGLEVEL", "ERROR"),
         ("KAFKA_BROKER_ID", "-1"),
+        ("KAFKA_OTTLA_SERVICE_HOST", "192.0.2.1"),
+        ("KAFKA_SERVICE_PORT_CLIENT", "9092"),
+        ("KAFKA_PORT_9092_TCP_PROTO", "tcp"),
         ("OTTLA_SERVICE_HOST", "192.0.2.1"),
         ("OTTLA_HTTP_PORT", "tcp://192.0.2.1:9664"),
     ];
@@ -99,4 +103,45 @@ fn printed_settings_read_back_as_they_were() {
     let file = Some(("kafka.properties".to_owned(), text.clone().into_bytes()));
     let (again, _) = load(&Sources { file, ..Sources::default() }).unwrap();
     assert_eq!((again.static_properties(), again.node.node_id), (text, 1));
+}
+
+#[test]
+fn the_quotes_that_an_env_file_keeps_are_no_part_of_a_value() {
+    let variables =
+        [("KAFKA_LOG_DIRS", "\"/data\" "), ("CLUSTER_ID", "'id'"), ("KAFKA_NODE_ID", "\"\"")];
+    let (config, _) = start(&variables, &[]).unwrap();
+    assert_eq!(config.log.directories(), ["/data"]);
+    assert_eq!((config.ottla.cluster_id.as_deref(), config.node.node_id), (Some("id"), 1));
+}
+
+#[test]
+fn an_authorizer_stops_the_start_unless_it_would_allow_everything() {
+    let with = |class: &str, is_open: &str| {
+        let open = ("KAFKA_ALLOW_EVERYONE_IF_NO_ACL_FOUND", is_open);
+        start(&[("KAFKA_AUTHORIZER_CLASS_NAME", class), open], &[])
+    };
+    let standard = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let (_, notices) = with(standard, "true").unwrap();
+    let named: Vec<_> = notices.without_effect.into_values().flatten().collect();
+    assert_eq!(named, ["allow.everyone.if.no.acl.found", "authorizer.class.name"]);
+    for (class, is_open) in [(standard, "false"), (standard, ""), ("com.example.Own", "true")] {
+        let error = with(class, is_open).unwrap_err().to_string();
+        assert!(error.contains("cannot be honoured"), "{class} {is_open}: {error}");
+    }
+}
+
+#[test]
+fn the_advertised_port_is_listened_on_for_confluent_but_not_for_bitnami() {
+    for (name, port) in
+        [("KAFKA_ADVERTISED_LISTENERS", 29092), ("KAFKA_CFG_ADVERTISED_LISTENERS", 9092)]
+    {
+        let (config, _) = start(&[(name, "PLAINTEXT://localhost:29092")], &[]).unwrap();
+        assert_eq!(config.listeners.client[0].port, port, "{name}");
+    }
+}
+
+#[test]
+fn the_default_controller_listener_makes_way_for_the_client_port() {
+    let sources = Sources { port: Some(9093), ..environment(&[("OTTLA_IMAGE", "1")]) };
+    assert_eq!(load(&sources).unwrap().0.listeners.client[0].port, 9093);
 }

@@ -136,6 +136,7 @@ impl Reading {
             return Err(format!("it is of a cluster with other brokers, {} is one", other.id));
         }
         self.check_configs()?;
+        self.warn_of_other_features(&levels);
         let served = |record: &MetadataRecord| match record {
             MetadataRecord::FeatureLevel(record) => levels.contains_key(&*record.name),
             _ => true,
@@ -163,7 +164,7 @@ impl Reading {
 
     /// Levels of the features that are served; the others are left out.
     fn levels(&self) -> Result<Levels, String> {
-        let (mut levels, mut left) = (Levels::new(), Vec::new());
+        let mut levels = Levels::new();
         for (name, level) in self.image.features() {
             match FEATURES.iter().find(|feature| *feature.name == **name) {
                 Some(feature) if (feature.min..=feature.max).contains(&level) => {
@@ -173,16 +174,22 @@ impl Reading {
                     let (min, max) = (feature.min, feature.max);
                     return Err(format!("its {name} is {level}, {min} to {max} can be served"));
                 }
-                None => left.push(format!("{name}={level}")),
+                None => {}
             }
         }
+        Ok(levels)
+    }
+
+    /// Only a cluster that has run can have used them; formatting turns them on without being asked.
+    fn warn_of_other_features(&self, served: &Levels) {
+        let others = self.image.features().filter(|(name, _)| !served.contains_key(&name[..]));
+        let left: Vec<_> = others.map(|(name, level)| format!("{name}={level}")).collect();
         if !left.is_empty() {
             tracing::warn!(
                 features = left.join(","),
                 "features of Kafka are not served and left out"
             );
         }
-        Ok(levels)
     }
 }
 
