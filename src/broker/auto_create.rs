@@ -19,10 +19,13 @@ pub async fn missing(broker: &Broker, names: &[Arc<str>], may_create: bool) -> V
     let mut refused = Vec::new();
     if is_enabled && !wanted.is_empty() {
         let topics: Vec<_> = wanted.iter().map(|name| new_topic(broker, name)).collect();
-        if broker.reserve_topics(&topics).is_err() {
-            return vec![MemoryShortage::CODE; names.len()];
-        }
-        refused = create(broker, topics).await;
+        refused = match broker.reserve_topics(&topics) {
+            Ok(_reservation) => create(broker, topics).await,
+            Err(_) => {
+                let new = topics.into_iter().filter(|topic| broker.new_partitions(topic).is_some());
+                new.map(|topic| (topic.name, MemoryShortage::CODE)).collect()
+            }
+        };
     }
     let code = |name: &Arc<str>| {
         let refusal = refused.iter().find(|(of, _)| of == name).map(|(_, code)| *code);

@@ -1,52 +1,122 @@
-//! Keeps new partitions within the memory ceiling.
+//! Keeps new partitions within the memory ceiling. They are counted, because a partition takes most
+//! of its memory only when it is written to, which must not be refused.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use super::Broker;
-use crate::controller::{MorePartitions, NewTopic, PARTITIONS_MAX};
+use crate::controller::{MorePartitions, NewTopic, PARTITIONS_MAX, check_topic_name};
 use crate::protocol::error::ErrorCode;
+use crate::telemetry::RateLimit;
 
 /// What a partition takes with its metadata once it has records and a producer.
 const PARTITION_BYTES: u64 = 8 << 10;
+/// What a new topic takes until its creator has been told all of its settings.
+const ANSWER_BYTES: u64 = 12 << 10;
 
 #[derive(Debug, thiserror::Error)]
 #[error(
     "The broker has no memory for {0} more partitions. Delete topics, or raise \
      ottla.memory.max.bytes or the memory limit of its container."
 )]
-pub struct MemoryShortage(i64);
+pub struct MemoryShortage(u64);
 
 impl MemoryShortage {
     /// Kafka's code for a request with too many partitions.
     pub const CODE: ErrorCode = ErrorCode::PolicyViolation;
 }
 
-impl Broker {
-    /// # Errors
-    /// Those of `topics` that do not exist yet would not fit.
-    pub fn reserve_topics(&self, topics: &[NewTopic]) -> Result<(), MemoryShortage> {
-        let (image, default) = (self.image(), self.config.load().topics.num_partitions);
-        let new = topics.iter().filter(|topic| image.topic(&topic.name).is_none());
-        self.reserve(new.map(|topic| match (topic.assignments.len(), topic.partitions) {
-            (0, -1) => i64::from(default),
-            (0, count) => i64::from(count),
-            (count, _) => count as i64,
-        }))
-    }
+/// How many partitions the node may have.
+pub struct PartitionQuota {
+    count_max: Option<u64>,
+    /// Those that are being created.
+    pending: AtomicU64,
+    warnings: RateLimit,
+}
 
-    /// # Errors
-    /// The partitions that `topics` add would not fit.
-    pub fn reserve_partitions(&self, topics: &[MorePartitions]) -> Result<(), MemoryShortage> {
-        let image = self.image();
-        self.reserve(topics.iter().filter_map(|topic| {
-            Some(i64::from(topic.count) - i64::from(image.topic(&topic.name)?.partition_count()))
-        }))
-    }
-
-    fn reserve(&self, counts: impl Iterator<Item = i64>) -> Result<(), MemoryShortage> {
-        // The controller refuses every other count, in Kafka's words.
-        let total: i64 = counts.filter(|count| (1..=PARTITIONS_MAX).contains(count)).sum();
-        match total == 0 || self.headroom.reserve(total as u64 * PARTITION_BYTES) {
-            true => Ok(()),
-            false => Err(MemoryShortage(total)),
+impl PartitionQuota {
+    pub fn new(bytes_max: Option<u64>) -> Self {
+        Self {
+            count_max: bytes_max.map(|bytes| bytes / PARTITION_BYTES),
+            pending: AtomicU64::new(0),
+            warnings: RateLimit::per(Duration::from_secs(60)),
         }
     }
+}
+
+/// Keeps other requests from taking the same room. To be held until the partitions exist.
+#[must_use]
+pub struct Reservation<'a> {
+    quota: &'a PartitionQuota,
+    count: u64,
+}
+
+impl Drop for Reservation<'_> {
+    fn drop(&mut self) {
+        self.quota.pending.fetch_sub(self.count, Ordering::SeqCst);
+    }
+}
+
+impl Broker {
+    /// # Errors
+    /// Those of `topics` that have [`Broker::new_partitions`] would not fit.
+    pub fn reserve_topics(&self, topics: &[NewTopic]) -> Result<Reservation<'_>, MemoryShortage> {
+        let counts: Vec<_> = topics.iter().filter_map(|topic| self.new_partitions(topic)).collect();
+        self.reserve(counts.iter().sum(), counts.len() as u64 * ANSWER_BYTES)
+    }
+
+    /// # Errors
+    /// Those of `topics` that have [`Broker::added_partitions`] would not fit.
+    pub fn reserve_partitions(
+        &self,
+        topics: &[MorePartitions],
+    ) -> Result<Reservation<'_>, MemoryShortage> {
+        self.reserve(topics.iter().filter_map(|topic| self.added_partitions(topic)).sum(), 0)
+    }
+
+    /// Returns `None` for what the controller refuses in Kafka's words, such as a topic that exists.
+    pub(super) fn new_partitions(&self, topic: &NewTopic) -> Option<u64> {
+        if self.image().topic(&topic.name).is_some() || check_topic_name(&topic.name).is_err() {
+            return None;
+        }
+        valid_count(match (topic.assignments.len(), topic.partitions) {
+            (0, -1) => self.config.load().topics.num_partitions.into(),
+            (0, count) => count.into(),
+            (count, _) => count as i64,
+        })
+    }
+
+    /// As [`Broker::new_partitions`], for a topic that is to grow.
+    pub(super) fn added_partitions(&self, topic: &MorePartitions) -> Option<u64> {
+        let present = self.image().topic(&topic.name)?.partition_count();
+        valid_count(i64::from(topic.count) - i64::from(present))
+    }
+
+    fn reserve(&self, count: u64, answer_bytes: u64) -> Result<Reservation<'_>, MemoryShortage> {
+        let quota = &self.partition_quota;
+        let pending = quota.pending.fetch_add(count, Ordering::SeqCst) + count;
+        let reservation = Reservation { quota, count };
+        let Some(count_max) = quota.count_max.filter(|_| count > 0) else { return Ok(reservation) };
+        let image = self.image();
+        let present: u64 = image.topics().iter().map(|topic| topic.partition_count() as u64).sum();
+        if present + pending > count_max {
+            if quota.warnings.pass(self.env.clock.now().0).is_some() {
+                tracing::warn!(
+                    present,
+                    count_max,
+                    "the memory ceiling leaves no room for new partitions: delete topics, or raise \
+                     ottla.memory.max.bytes or the container's limit"
+                );
+            }
+            return Err(MemoryShortage(count));
+        }
+        match self.headroom.is_critical_with(pending * PARTITION_BYTES + answer_bytes) {
+            true => Err(MemoryShortage(count)),
+            false => Ok(reservation),
+        }
+    }
+}
+
+fn valid_count(count: i64) -> Option<u64> {
+    (1..=PARTITIONS_MAX).contains(&count).then_some(count as u64)
 }

@@ -8,6 +8,7 @@ mod auto_create;
 mod border;
 mod counters;
 mod dispatch;
+mod fetch_quota;
 mod handlers;
 mod loggers;
 mod memory;
@@ -36,6 +37,8 @@ use crate::telemetry::Metrics;
 
 pub use counters::RequestCounters;
 pub use dispatch::Dispatch;
+pub use fetch_quota::FetchQuota;
+pub use memory::PartitionQuota;
 pub use txn_markers::TxnMarkers;
 
 /// Why the controller's answer is missing; the change may have happened.
@@ -68,6 +71,9 @@ pub struct Broker {
     pub authorizer: Authorizer,
     pub requests: RequestCounters,
     pub headroom: Headroom,
+    pub partition_quota: PartitionQuota,
+    /// `None` without a memory ceiling.
+    pub fetch_quota: Option<FetchQuota>,
 }
 
 impl Broker {

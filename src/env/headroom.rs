@@ -43,24 +43,24 @@ impl Headroom {
         Self(Some(Arc::new(Meter { env, limit_bytes, in_flight_bytes, sample })))
     }
 
-    /// Whether `bytes` more fit. If so they count as used until the next measurement.
-    pub fn reserve(&self, bytes: u64) -> bool {
-        self.0.as_ref().is_none_or(|meter| meter.reserve(bytes, meter.limit_bytes))
-    }
-
     pub fn is_exhausted(&self) -> bool {
-        !self.reserve(0)
+        self.0.as_ref().is_some_and(|meter| !meter.fits(0, meter.limit_bytes))
     }
 
-    /// Whether state has grown by another quarter. What ordinary clients cannot work without is
-    /// refused only then.
+    /// Whether state has grown by another quarter. What ordinary clients cannot work without, and
+    /// what they do not ask for a second time, is refused only then.
     pub fn is_critical(&self) -> bool {
-        self.0.as_ref().is_some_and(|meter| !meter.reserve(0, meter.limit_bytes / 4 * 5))
+        self.is_critical_with(0)
+    }
+
+    /// Whether `bytes` more would make it critical.
+    pub fn is_critical_with(&self, bytes: u64) -> bool {
+        self.0.as_ref().is_some_and(|meter| !meter.fits(bytes, meter.limit_bytes / 4 * 5))
     }
 }
 
 impl Meter {
-    fn reserve(&self, bytes: u64, limit_bytes: u64) -> bool {
+    fn fits(&self, bytes: u64, limit_bytes: u64) -> bool {
         let mut sample = self.sample();
         let fits = |sample: &Sample| sample.state_bytes.saturating_add(bytes) <= limit_bytes;
         if !fits(&sample) && self.is_due(&mut sample.last_trim, TRIM_INTERVAL) {
@@ -68,7 +68,6 @@ impl Meter {
             sample.state_bytes = self.measure();
         }
         if fits(&sample) {
-            sample.state_bytes += bytes;
             return true;
         }
         if self.is_due(&mut sample.last_warning, WARNING_INTERVAL) {

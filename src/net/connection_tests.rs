@@ -113,6 +113,7 @@ fn shared() -> Arc<Shared> {
     Arc::new(Shared {
         env,
         limits: Limits {
+            crowd: None,
             frame_bytes_max: 100 << 20,
             decoded_bytes_max: usize::MAX,
             idle: Duration::from_secs(600),

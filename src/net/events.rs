@@ -42,8 +42,9 @@ impl Event for AcceptFailed<'_> {
     }
 }
 
-/// Over `max.connections.per.ip`; closed at once, as Kafka does.
+/// Over `max.connections.per.ip`; closed at once, as Kafka does. So is one over the memory ceiling.
 pub struct ConnectionRefused<'a> {
+    pub limit: &'a str,
     pub listener: &'a str,
     pub peer: SocketAddr,
     pub limits: &'a WarnLimits,
@@ -54,7 +55,7 @@ impl Event for ConnectionRefused<'_> {
     fn tell(self, metrics: &Metrics) {
         metrics.connections_refused.with_label_values(&[self.listener]).inc();
         if let Some(suppressed) = self.limits.connections.pass(self.now.0) {
-            warn!(peer = %self.peer, suppressed, "connection refused, max.connections.per.ip reached");
+            warn!(peer = %self.peer, suppressed, "connection refused, {} reached", self.limit);
         }
     }
 }

@@ -5,9 +5,10 @@ use std::future::Future;
 use std::io;
 use std::task::{Context, Poll, ready};
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
+use super::memory::SMALL_BYTES;
 use crate::env::heap;
 
 /// Space asked for a first read, and for each step of a growing frame. A connection whose reads
@@ -15,8 +16,6 @@ use crate::env::heap;
 /// at most as much as malloc still takes from its heap instead of mapping it anew each time.
 const STEP_BYTES: usize = 16 << 10;
 const STEP_BYTES_MAX: usize = 120 << 10;
-/// A buffer above this is given back when nothing is left in it.
-const KEEP_BYTES: usize = 64 << 10;
 /// So much more is not there for sure.
 const LARGE_BYTES: usize = 1 << 20;
 /// The largest frame that gets its memory at once; producers send 1 MB unless told otherwise.
@@ -39,17 +38,37 @@ pub enum FrameError {
 pub struct FrameBuffer {
     bytes: BytesMut,
     step_bytes: usize,
+    small_bytes: usize,
     /// Twice the largest frame so far. Growing a buffer step by step copies it and faults its pages in.
     believed_bytes: usize,
 }
 
 impl Default for FrameBuffer {
     fn default() -> Self {
-        Self { bytes: BytesMut::new(), step_bytes: STEP_BYTES, believed_bytes: 0 }
+        Self {
+            bytes: BytesMut::new(),
+            step_bytes: STEP_BYTES,
+            small_bytes: SMALL_BYTES,
+            believed_bytes: 0,
+        }
     }
 }
 
 impl FrameBuffer {
+    /// What may be held without an account. A larger buffer is given back once it is empty.
+    pub fn small_bytes(&self) -> usize {
+        self.small_bytes
+    }
+
+    /// In a crowd a connection reads little at a time. Every larger frame has been paid for, so it
+    /// gets a buffer of its size at once.
+    pub fn set_crowded(&mut self, is_crowded: bool) {
+        self.small_bytes = if is_crowded { STEP_BYTES } else { SMALL_BYTES };
+        if is_crowded {
+            (self.step_bytes, self.believed_bytes) = (STEP_BYTES, BELIEVED_BYTES_MAX);
+        }
+    }
+
     /// Reads once; `Ready(0)` when the peer has closed its side.
     ///
     /// # Errors
@@ -59,9 +78,12 @@ impl FrameBuffer {
         stream: &mut (impl AsyncRead + Unpin),
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
+        // A buffer that has doubled has room for much of the next frame, which is not paid for.
+        let most = self.front_bytes().saturating_sub(self.len()) + 2 * self.small_bytes;
         let space = self.space()?;
-        let free = space.capacity() - space.len();
-        let read = std::pin::pin!(stream.read_buf(space));
+        let free = most.min(space.capacity() - space.len());
+        let mut space = space.limit(most);
+        let read = std::pin::pin!(stream.read_buf(&mut space));
         let read = ready!(read.poll(cx))?;
         self.fit_step(free, read);
         Poll::Ready(Ok(read))
@@ -101,7 +123,7 @@ impl FrameBuffer {
     fn space(&mut self) -> io::Result<&mut BytesMut> {
         let (held, whole) = (self.bytes.len(), self.front_bytes());
         let missing = whole.saturating_sub(held);
-        if missing > 0 && whole > KEEP_BYTES && whole <= self.believed_bytes {
+        if missing > 0 && whole > self.small_bytes && whole <= self.believed_bytes {
             if self.bytes.capacity() < whole {
                 // With the size of the next frame and no more of it, so that it is not copied either.
                 let mut fitting = BytesMut::with_capacity(whole + SIZE_FIELD_BYTES);
@@ -151,7 +173,7 @@ impl FrameBuffer {
         }
         self.bytes.advance(SIZE_FIELD_BYTES);
         let frame = self.bytes.split_to(size as usize).freeze();
-        if whole > KEEP_BYTES {
+        if whole > self.small_bytes {
             self.believed_bytes = self.believed_bytes.max(2 * whole).min(BELIEVED_BYTES_MAX);
             // The next one is likely to be large too, and its first step will be copied.
             self.step_bytes = STEP_BYTES;
@@ -159,7 +181,7 @@ impl FrameBuffer {
                 // What is left would keep the memory of this frame.
                 self.bytes = BytesMut::from(&self.bytes[..]);
             }
-        } else if self.bytes.is_empty() && self.bytes.capacity() > KEEP_BYTES {
+        } else if self.bytes.is_empty() && self.bytes.capacity() > self.small_bytes {
             self.bytes = BytesMut::new();
         }
         Ok(Some(frame))
@@ -224,7 +246,7 @@ mod tests {
             buffer.next_frame(2 << 20).map(|frame| frame.map(|bytes| bytes.len())),
             Ok(Some(1 << 20))
         );
-        assert!(buffer.bytes.capacity() <= KEEP_BYTES, "{}", buffer.bytes.capacity());
+        assert!(buffer.bytes.capacity() <= SMALL_BYTES, "{}", buffer.bytes.capacity());
         buffer.space().unwrap().put_u8(9);
         assert_eq!(buffer.next_frame(100), Ok(Some(Bytes::from_static(&[8, 9]))));
     }
@@ -274,5 +296,21 @@ mod tests {
         let mut buffer = buffer_of(&[0x05, 0, 0, 0, 1, 2, 3]);
         assert_eq!(buffer.next_frame(100 << 20), Ok(None));
         assert!(buffer.space().unwrap().capacity() <= STEP_BYTES);
+    }
+
+    #[test]
+    fn little_is_read_beyond_the_frame_that_is_paid_for() {
+        let mut cx = Context::from_waker(std::task::Waker::noop());
+        for (is_crowded, size, most) in [(false, 600_000, 128 << 10), (true, 60_000, 16 << 10)] {
+            let sent = [&i32::to_be_bytes(size)[..], &vec![0; size as usize]].concat().repeat(9);
+            let (mut stream, mut buffer) = (&sent[..], FrameBuffer::default());
+            for _ in 0..9 {
+                while buffer.next_frame(i32::MAX).unwrap().is_none() {
+                    buffer.set_crowded(is_crowded);
+                    assert!(matches!(buffer.poll_read(&mut stream, &mut cx), Poll::Ready(Ok(1..))));
+                }
+                assert!(buffer.len() <= most, "{} bytes after {size}", buffer.len());
+            }
+        }
     }
 }

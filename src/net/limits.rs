@@ -11,6 +11,9 @@ use super::ListenerInfo;
 use crate::common::{Quota, TokenBucket};
 use crate::env::Clock;
 
+/// Above what the memory ceiling allows, for the health check and tools on the broker's own host.
+const LOCAL_RESERVE: usize = 8;
+
 /// Settings of one connection.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
@@ -18,6 +21,9 @@ pub struct Limits {
     pub frame_bytes_max: i32,
     /// What one request may take once it is decoded.
     pub decoded_bytes_max: usize,
+    /// With more connections than this, each holds less that no account pays for. `None` without a
+    /// memory ceiling.
+    pub crowd: Option<usize>,
     /// `connections.max.idle.ms`.
     pub idle: Duration,
 }
@@ -32,8 +38,11 @@ pub struct ConnectionLimit {
 /// All limits on connections. A change concerns new connections; those that are open stay.
 #[derive(Debug, Clone)]
 pub struct ConnectionLimits {
-    /// How many the process has file descriptors and memory for.
+    /// How many the process has file descriptors for.
     pub descriptors: usize,
+    /// How many the memory ceiling has room for. More are closed, because the health check would
+    /// have to queue behind them if they waited.
+    pub memory: usize,
     pub broker: ConnectionLimit,
     /// By name. A listener that is not here has the broker's limit as its own.
     pub listeners: HashMap<Arc<str>, ConnectionLimit>,
@@ -86,6 +95,12 @@ impl ConnectionQuotas {
     pub fn configure(&self, limits: ConnectionLimits) {
         self.state().limits = limits;
         self.vacancy.notify_waiters();
+    }
+
+    /// Whether the memory ceiling has room for another connection.
+    pub fn has_memory(&self, is_local: bool) -> bool {
+        let state = self.state();
+        state.total() < state.limits.memory.saturating_add(if is_local { LOCAL_RESERVE } else { 0 })
     }
 
     /// Waits until the rates and counts allow another connection, as Kafka's acceptor does. Returns

@@ -85,8 +85,12 @@ pub async fn serve<S: Service>(
     loop {
         let accepted = async {
             let (stream, peer) = listener.accept().await?;
+            if !quotas.has_memory(stream.local_ip() == Some(peer.ip())) {
+                return Ok((stream, peer, Err("the memory ceiling")));
+            }
             // In this order, as in Kafka: a listener that nobody calls takes no place from others.
-            Ok((stream, peer, quotas.acquire(&info, peer.ip(), &shared.env.clock).await))
+            let slot = quotas.acquire(&info, peer.ip(), &shared.env.clock).await;
+            Ok((stream, peer, slot.ok_or("max.connections.per.ip")))
         };
         let accepted: io::Result<_> = tokio::select! {
             biased;
@@ -103,11 +107,14 @@ pub async fn serve<S: Service>(
                 continue;
             }
         };
-        let Some(slot) = slot else {
-            let (listener, limits) = (&info.name, &shared.warn_limits);
-            let now = shared.env.clock.now();
-            ConnectionRefused { listener, peer, limits, now }.tell(&shared.metrics);
-            continue;
+        let slot = match slot {
+            Ok(slot) => slot,
+            Err(limit) => {
+                let (listener, limits) = (&info.name, &shared.warn_limits);
+                let now = shared.env.clock.now();
+                ConnectionRefused { limit, listener, peer, limits, now }.tell(&shared.metrics);
+                continue;
+            }
         };
         ConnectionAccepted { listener: &info.name, peer }.tell(&shared.metrics);
         let view = client_view(&info, &stream, peer.ip(), &shared.env.files);

@@ -49,6 +49,10 @@ impl RequestMemory {
         if bytes <= SMALL_BYTES {
             return self.take(bytes);
         }
+        self.charge_in_turn(bytes).await
+    }
+
+    async fn charge_in_turn(&self, bytes: usize) -> Charge {
         let queue = &self.shared.queues[usize::from(bytes > USUAL_BYTES)];
         if !queue.is_used()
             && let Some(charge) = self.try_charge(bytes)
@@ -65,9 +69,9 @@ impl RequestMemory {
         }
     }
 
-    /// [`RequestMemory::charge`] as a value to keep and poll.
+    /// [`RequestMemory::charge`] as a value to keep and poll. Here small amounts wait as well.
     pub fn charged(self, bytes: usize) -> Pin<Box<dyn Future<Output = Charge> + Send>> {
-        Box::pin(async move { self.charge(bytes).await })
+        Box::pin(async move { self.charge_in_turn(bytes).await })
     }
 
     /// For what is in memory already, whatever the account says.

@@ -299,7 +299,7 @@ pub fn replicas(
             1
         },
         fetch_bytes_max: config.network.fetch_max_bytes,
-        copied_bytes_max: budget.copies_bytes(),
+        memory: budget.replicas(),
         session_slots: super::session_slots(config),
         directories: super::settings::directories(config),
         dead_dirs,

@@ -1,16 +1,22 @@
 //! How a memory ceiling is shared out. Lasting state may take half of it. The other half is for what
 //! requests, answers and the cleaner hold for a while, whose limits shrink to fit.
 
+use crate::broker::{FetchQuota, PartitionQuota};
 use crate::config::{BrokerConfig, CleanerKeys, MEMORY_BYTES_MIN};
 use crate::env::{Env, Files, Headroom, container};
 use crate::net::RequestMemory;
+use crate::replica::MemoryLimits;
 
 /// The size of the account of frames where `queued.max.request.bytes` is not set.
 const FRAMES_BYTES_MAX: u64 = 256 << 20;
 const DECODED_BYTES_MAX: u64 = 128 << 20;
 const ANSWERS_BYTES_MAX: u64 = 64 << 20;
-const COPIES_BYTES_MAX: u64 = 16 << 20;
-/// A connection may hold half of this outside the accounts.
+/// What a partition takes in a fetch session, and in the Fetch that waits for it.
+const SESSION_PARTITION_BYTES: u64 = 640;
+const BYTES_PER_HEAVY_CHECK: u64 = 128 << 20;
+/// A connection may hold an eighth of this outside the accounts while there are few of them.
+const BYTES_PER_UNCROWDED_CONNECTION: u64 = 2 << 20;
+/// In a crowd it may hold a quarter of this.
 const BYTES_PER_CONNECTION: u64 = 128 << 10;
 
 /// The limits that follow from the memory ceiling, or from there being none.
@@ -64,9 +70,36 @@ impl MemoryBudget {
         RequestMemory::new(self.share(parts, most) as usize)
     }
 
-    /// What the records that are copied into answers may take together.
-    pub(super) fn copies_bytes(self) -> usize {
-        self.share(32, COPIES_BYTES_MAX) as usize
+    pub(super) fn replicas(self) -> MemoryLimits {
+        let most = MemoryLimits::default();
+        let Some(ceiling) = self.ceiling_bytes else { return most };
+        MemoryLimits {
+            copied_bytes: self.share(32, most.copied_bytes as u64) as usize,
+            session_partitions: Some((ceiling / 16 / SESSION_PARTITION_BYTES) as usize),
+            heavy_checks: self.share(BYTES_PER_HEAVY_CHECK, most.heavy_checks as u64).max(1)
+                as usize,
+            // However small the batch, an encoder takes up to 4, 16, 90 and 800 MB at these levels.
+            zstd_level: match ceiling >> 20 {
+                0..512 => 3,
+                512..4096 => 9,
+                4096..32_768 => 19,
+                _ => most.zstd_level,
+            },
+            journal_read_bytes: (ceiling / 4096) as usize,
+        }
+    }
+
+    /// Less than all state may take, so that a node full of topics still has room for their clients.
+    pub(super) fn partition_quota(self) -> PartitionQuota {
+        PartitionQuota::new(self.ceiling_bytes.map(|ceiling| ceiling / 3))
+    }
+
+    pub(super) fn fetch_quota(self) -> Option<FetchQuota> {
+        self.ceiling_bytes.map(|ceiling| FetchQuota::new(ceiling / 16))
+    }
+
+    pub(super) fn crowd(self) -> Option<usize> {
+        self.ceiling_bytes.map(|ceiling| (ceiling / BYTES_PER_UNCROWDED_CONNECTION) as usize)
     }
 
     pub(super) fn connections(self) -> usize {
@@ -98,13 +131,8 @@ impl MemoryBudget {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::config::{Sources, load};
-    use crate::controller::NewTopic;
-    use crate::node::Node;
-    use crate::node::testing::Lab;
 
     #[test]
     fn the_ceiling_is_the_lower_of_the_setting_and_the_containers_limit() {
@@ -126,32 +154,5 @@ mod tests {
             let budget = MemoryBudget::of(&config, &Files::holding(&kernel));
             assert_eq!((budget.ceiling_bytes, budget.frame_bytes(&config)), (ceiling, request));
         }
-    }
-
-    #[test]
-    fn new_partitions_are_refused_while_state_takes_half_of_the_ceiling() {
-        let live = async |node: &Node| {
-            node.env.files.create_dir_all("/proc/self".as_ref()).unwrap();
-            #[rustfmt::skip]
-            let table = [
-                // MiB used, topic, partitions, fits, producers are refused
-                (4,  "new", 100,   true,  false),
-                (4,  "new", 9_000, false, false),
-                (33, "new", 1,     false, false),
-                (33, "t",   4,     true,  false),
-                (41, "new", 1,     false, true),
-                (30, "new", 1,     true,  false),
-            ];
-            for (used_mib, name, partitions, fits, is_critical) in table {
-                let status = format!("RssAnon:\t{} kB\n", used_mib << 10);
-                node.env.files.write("/proc/self/status".as_ref(), status.as_bytes()).unwrap();
-                node.env.clock.sleep(Duration::from_secs(1)).await;
-                let topics = [NewTopic { partitions, ..NewTopic::named(name) }];
-                assert_eq!(node.broker.reserve_topics(&topics).is_ok(), fits, "{used_mib} {name}");
-                assert_eq!(node.broker.headroom.is_critical(), is_critical, "{used_mib}");
-            }
-        };
-        let settings = [("log.dirs", "/a"), ("ottla.memory.max.bytes", "67108864")];
-        Lab::new().start(&settings, live, false).unwrap();
     }
 }

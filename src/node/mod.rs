@@ -12,6 +12,8 @@ mod import;
 mod life;
 mod listeners;
 mod memory;
+#[cfg(test)]
+mod memory_tests;
 mod missing;
 mod ports;
 mod quorum;
@@ -132,6 +134,8 @@ impl Node {
             authorizer: Authorizer::default(),
             requests: RequestCounters::default(),
             headroom,
+            partition_quota: budget.partition_quota(),
+            fetch_quota: budget.fetch_quota(),
         });
         topics::create(&broker, topics).await?;
         let draining = Arc::new(AtomicBool::new(false));

@@ -18,6 +18,7 @@ const NEVER: Duration = Duration::from_secs(i32::MAX as u64);
 pub fn connection(config: &BrokerConfig, budget: MemoryBudget) -> Limits {
     Limits {
         frame_bytes_max: budget.frame_bytes(config),
+        crowd: budget.crowd(),
         decoded_bytes_max: budget.decoded_request_bytes(),
         idle: match u64::try_from(config.network.connections_max_idle_ms) {
             Ok(idle_ms) => Duration::from_millis(idle_ms),
@@ -47,8 +48,8 @@ pub fn connections(config: &BrokerConfig, net: &Net, budget: MemoryBudget) -> Co
         descriptors: descriptors::connections_max(
             config.log.directories().len(),
             listeners.client.len() + listeners.controller.len(),
-        )
-        .min(budget.connections()),
+        ),
+        memory: budget.connections(),
         broker: limit(
             [network.max_connections, network.max_connection_creation_rate].map(i64::from),
         ),

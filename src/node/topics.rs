@@ -35,7 +35,8 @@ pub async fn create(broker: &Broker, topics: Vec<TopicSpec>) -> Result<(), NodeE
     let missing = topics.into_iter().filter(|topic| broker.image().topic(&topic.name).is_none());
     let topics: Vec<_> = missing.map(new_topic).collect();
     let Some(last) = topics.last() else { return Ok(()) };
-    broker.reserve_topics(&topics).map_err(|shortage| refusal(&last.name, shortage))?;
+    let _reservation =
+        broker.reserve_topics(&topics).map_err(|shortage| refusal(&last.name, shortage))?;
     for result in broker.controller.ask(CreateTopics { topics, validate_only: false }).await? {
         match result.outcome {
             Ok(_) | Err(Refusal::TopicExists(_)) => {}

@@ -123,6 +123,7 @@ impl Journal for PartitionJournal {
     }
 
     fn read(&self, from: Offset, bytes_max: usize) -> Result<Vec<ReadEntry>, JournalError> {
+        let bytes_max = bytes_max.min(self.replicas.config.memory.journal_read_bytes);
         let mut from = from;
         loop {
             let (found, next) = self.read_from(from, bytes_max)?;

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::acks::{Acks, AcksWait};
 use super::error::{NotNow, Refusal, ReplicaError};
 use super::flusher::Until;
+use super::memory::MemoryLimits;
 use super::partition::{Partition, State, disk_failed, flushes_each};
 use super::replicas::Replicas;
 use super::topics::Topic;
@@ -138,7 +139,7 @@ impl Run<'_> {
         part: &ToProduce,
     ) -> Result<CheckedBatch, BatchError> {
         let (env, bytes) = (self.replicas.env(), shape(&part.records, self.ask.version)?);
-        let rules = rules(&topic.config.load(), self.now_ms);
+        let rules = rules(&topic.config.load(), &self.replicas.config.memory, self.now_ms);
         let mut allowance = self.allowance.unhurried();
         let work = move || (check_within(&bytes, &rules, &mut allowance), allowance.named_faults);
         let _turn = self.replicas.heavy_checks.acquire().await;
@@ -197,7 +198,8 @@ impl Run<'_> {
         let checked = match prepared {
             Prepared::Checked(checked) => checked,
             Prepared::Shaped(bytes) => {
-                check_within(&bytes, &rules(&config, self.now_ms), &mut self.allowance)
+                let rules = rules(&config, &self.replicas.config.memory, self.now_ms);
+                check_within(&bytes, &rules, &mut self.allowance)
             }
         };
         if matches!(checked, Err(BatchError::Heavy)) {
@@ -363,7 +365,7 @@ fn refused_batch(error: &BatchError, log_start_offset: Offset) -> Outcome {
 }
 
 /// What the topic asks of a batch.
-fn rules(config: &TopicConfig, now_ms: i64) -> Rules {
+fn rules(config: &TopicConfig, memory: &MemoryLimits, now_ms: i64) -> Rules {
     Rules {
         max_bytes: usize::try_from(config.max_message_bytes).unwrap_or(0),
         max_record_bytes: config.max_decompressed_message_bytes,
@@ -375,7 +377,7 @@ fn rules(config: &TopicConfig, now_ms: i64) -> Rules {
         before_max_ms: config.message_timestamp_before_max_ms,
         after_max_ms: config.message_timestamp_after_max_ms,
         now_ms,
-        codec: codec(config),
+        codec: codec(config, memory),
     }
 }
 
@@ -383,14 +385,16 @@ fn append_time(config: &TopicConfig, now_ms: i64) -> Option<i64> {
     (config.message_timestamp_type == TimestampType::LogAppendTime).then_some(now_ms)
 }
 
-fn codec(config: &TopicConfig) -> Option<Codec> {
+fn codec(config: &TopicConfig, memory: &MemoryLimits) -> Option<Codec> {
     let (compression, level) = match config.compression_type {
         CompressionType::Producer => return None,
         CompressionType::Uncompressed => (Compression::None, 0),
         CompressionType::Gzip => (Compression::Gzip, config.compression_gzip_level),
         CompressionType::Snappy => (Compression::Snappy, 0),
         CompressionType::Lz4 => (Compression::Lz4, config.compression_lz4_level),
-        CompressionType::Zstd => (Compression::Zstd, config.compression_zstd_level),
+        CompressionType::Zstd => {
+            (Compression::Zstd, config.compression_zstd_level.min(memory.zstd_level))
+        }
     };
     Some(Codec { compression, level })
 }

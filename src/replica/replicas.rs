@@ -14,6 +14,7 @@ use super::directories::{self, Opened, Unclaimed};
 use super::directory_settings::DirectorySettings;
 use super::flusher::{FlushTimer, Flusher, OnFailure, Until};
 use super::housekeeping::Deleted;
+use super::memory::MemoryLimits;
 use super::partition::{FutureLog, Left, Partition};
 use super::session::Sessions;
 use super::topics::{Topic, TopicRef};
@@ -27,9 +28,6 @@ use crate::telemetry::{Metrics, RateLimit};
 
 /// One line per interval says that something was put off.
 const PUT_OFF_INTERVAL: Duration = Duration::from_secs(60);
-
-/// Each takes a core, and with zstd a window of up to 128 MB.
-const HEAVY_CHECKS_MAX: usize = 4;
 
 /// See [`ReplicasConfig::on_dir_failed`].
 pub type OnDirFailed = Box<dyn Fn(&Path, bool) + Send + Sync>;
@@ -45,8 +43,7 @@ pub struct ReplicasConfig {
     pub fetch_bytes_max: i32,
     /// `max.incremental.fetch.session.cache.slots`
     pub session_slots: usize,
-    /// What records that were copied for unsent answers may take together.
-    pub copied_bytes_max: usize,
+    pub memory: MemoryLimits,
     /// Those of the start; see [`Replicas::configure_directories`].
     pub directories: DirectorySettings,
     /// Log directories that could not be opened, as absolute paths.
@@ -183,9 +180,10 @@ impl Replicas {
                 config.session_slots,
                 env.random.clone(),
                 metrics.fetch_sessions_evicted.clone(),
-            ),
-            heavy_checks: Semaphore::new(HEAVY_CHECKS_MAX),
-            disk_readers: DiskReaders::new(env.tasks.clone(), config.copied_bytes_max),
+            )
+            .with_partitions_max(config.memory.session_partitions),
+            heavy_checks: Semaphore::new(config.memory.heavy_checks),
+            disk_readers: DiskReaders::new(env.tasks.clone(), config.memory.copied_bytes),
             topics: ArcSwap::from_pointee(Topics::new(&env)),
             dirs,
             directory_settings: ArcSwap::from_pointee(config.directories.clone()),

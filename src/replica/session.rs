@@ -164,6 +164,7 @@ fn next_epoch(epoch: i32) -> i32 {
 /// All sessions of a node; at most [`Sessions::new`]'s `slots`.
 pub struct Sessions {
     slots: usize,
+    partitions_max: Option<usize>,
     random: Random,
     hasher: ahash::RandomState,
     evicted: IntCounter,
@@ -177,7 +178,24 @@ impl Sessions {
         let seeds = [random.next_u64(), random.next_u64(), random.next_u64(), random.next_u64()];
         let hasher = ahash::RandomState::with_seeds(seeds[0], seeds[1], seeds[2], seeds[3]);
         let by_id = Mutex::new(HashMap::with_hasher(hasher.clone()));
-        Self { slots, random, hasher, evicted, by_id }
+        Self { slots, partitions_max: None, random, hasher, evicted, by_id }
+    }
+
+    /// Limits the partitions of all sessions together. Clients above that fetch without a session.
+    #[must_use]
+    pub fn with_partitions_max(self, partitions_max: Option<usize>) -> Self {
+        Self { partitions_max, ..self }
+    }
+
+    /// Whether `count` more partitions fit, if need be in the place of sessions that nobody uses.
+    fn make_room(&self, by_id: &mut ById, count: usize, now: Instant) -> bool {
+        let Some(max) = self.partitions_max else { return true };
+        if partitions(by_id) + count <= max {
+            return true;
+        }
+        let stale = by_id.extract_if(|_, session| lock(session).used + EVICTION_AGE < now);
+        self.evicted.inc_by(stale.count() as u64);
+        partitions(by_id) + count <= max
     }
 
     /// Sessions now.
@@ -187,13 +205,14 @@ impl Sessions {
 
     /// Partitions in all sessions.
     pub fn partitions(&self) -> usize {
-        lock(&self.by_id).values().map(|session| lock(session).order.len()).sum()
+        partitions(&lock(&self.by_id))
     }
 
     /// Takes the request into its session and says what to fetch.
     ///
     /// # Errors
-    /// [`SessionError`]: for the whole request; the session stays as it was.
+    /// [`SessionError`]: for the whole request; the session stays as it was, unless it has grown
+    /// too large.
     pub fn open(&self, ask: SessionAsk, now: Instant) -> Result<Fetching, SessionError> {
         let SessionAsk { id, epoch, by_topic_id, privileged, parts, forgotten } = ask;
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
@@ -214,6 +233,7 @@ impl Sessions {
         if session.by_topic_id != by_topic_id {
             return Err(SessionError::TopicIds { id });
         }
+        let size_before = session.order.len();
         parts.iter().for_each(|part| session.add(part.clone(), None));
         for (topic, partition) in &forgotten {
             session.forget(&key_of(topic, *partition, by_topic_id));
@@ -228,8 +248,13 @@ impl Sessions {
         session.used = now;
         session.advance();
         let epoch = session.epoch;
-        let parts = session.order.values().map(|cached| cached.asked.clone()).collect();
+        let parts: Vec<_> = session.order.values().map(|cached| cached.asked.clone()).collect();
         drop(session);
+        if parts.len() > size_before && !self.make_room(&mut by_id, 0, now) {
+            by_id.remove(&id);
+            self.evicted.inc();
+            return Err(SessionError::NotFound { id });
+        }
         let ticket = SessionTicket(Kind::Incremental { session: shared, epoch });
         Ok(Fetching { parts, ticket })
     }
@@ -271,6 +296,9 @@ impl Sessions {
         now: Instant,
     ) -> i32 {
         let mut by_id = lock(&self.by_id);
+        if !self.make_room(&mut by_id, asked.len(), now) {
+            return NO_SESSION;
+        }
         if by_id.len() >= self.slots {
             if !evict(&mut by_id, privileged, asked.len(), now) {
                 return NO_SESSION;
@@ -342,6 +370,10 @@ fn tell_changes(session: &mut Session, parts: &mut Vec<PartFetched>) {
 }
 
 type ById = HashMap<i32, Arc<Mutex<Session>>, ahash::RandomState>;
+
+fn partitions(by_id: &ById) -> usize {
+    by_id.values().map(|session| lock(session).order.len()).sum()
+}
 
 /// Makes room for a new session by closing an older one: one that nobody used for long, else the
 /// least valuable of those that may go, if the new one is worth more.

@@ -175,3 +175,17 @@ fn a_partition_named_twice_counts_once_as_asked_last() {
     let named: Vec<_> = parts.iter().map(|p| (p.partition, p.fetch_offset)).collect();
     assert_eq!(named, [(1, 77), (2, 0)]);
 }
+
+#[test]
+fn sessions_together_hold_no_more_partitions_than_their_limit() {
+    let sessions = sessions(10).with_partitions_max(Some(3));
+    let fetch = |ask, seconds| answer(&sessions, ask, at(seconds), |_| idle(5, 0));
+    fetch(ask(0, 0, &[0, 1]), 0).unwrap();
+    assert_eq!(fetch(ask(0, 0, &[0, 1]), 0), Ok((NO_SESSION, vec![0, 1])));
+    let (id, _) = fetch(ask(0, 0, &[0]), 0).unwrap();
+    assert_eq!(fetch(ask(id, 1, &[0]), 0), Ok((id, vec![])));
+    assert_eq!(fetch(ask(id, 2, &[1]), 0), Err(SessionError::NotFound { id }));
+    assert_eq!(sessions.partitions(), 2);
+    fetch(ask(0, 0, &[0, 1, 2]), 121).unwrap();
+    assert_eq!(sessions.partitions(), 3, "the session that nobody used has made room");
+}

@@ -4,6 +4,7 @@
 
 mod attacks;
 mod batches;
+mod ceiling;
 mod consumers;
 mod member;
 mod members;
@@ -58,6 +59,9 @@ pub fn run(places: &Places, folder: &Folder, kind: Kind) -> Result<Vec<Test>, St
         "what clients held goes back to the system when they have gone",
         || memory_goes_back(places, folder),
     ));
+    tests.push(only_ottla(kind, "the memory ceiling is kept", || {
+        ceiling::is_kept(places, folder, &schemas)
+    }));
     Ok(tests)
 }
 

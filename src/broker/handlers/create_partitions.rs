@@ -28,23 +28,25 @@ impl Handler for Api {
         call: &Call<CreatePartitionsRequest>,
     ) -> CreatePartitionsResponse {
         let request = &call.request;
-        let ask = CreatePartitions {
+        let mut ask = CreatePartitions {
             topics: request.topics.iter().map(read).collect(),
             validate_only: request.validate_only,
         };
-        if let Err(shortage) = broker.reserve_partitions(&ask.topics) {
-            let results = request.topics.iter().map(|topic| {
+        let reservation = broker.reserve_partitions(&ask.topics);
+        let mut refusals = Vec::new();
+        if let Err(shortage) = &reservation {
+            let grows = |topic: &mut MorePartitions| broker.added_partitions(topic).is_some();
+            refusals.extend(ask.topics.extract_if(.., grows).map(|topic| {
                 CreatePartitionsTopicResult::default()
-                    .with_name(topic.name.clone())
+                    .with_name(TopicName(text(&topic.name)))
                     .with_error_code(MemoryShortage::CODE as i16)
                     .with_error_message(Some(text(&shortage.to_string())))
-            });
-            return CreatePartitionsResponse::default().with_results(results.collect());
+            }));
         }
         let has_work = has_single(ask.topics.iter().map(|topic| &topic.name));
         let timeout_ms = broker.topics_timeout_ms(request.timeout_ms, has_work);
         let results = match broker.ask_controller(ask, timeout_ms).await {
-            Ok(results) => results.iter().map(shape).collect(),
+            Ok(results) => results.iter().map(shape).chain(refusals).collect(),
             Err(error) => {
                 let code = border::ask_code(&error) as i16;
                 let refuse = |topic: &CreatePartitionsTopic| {

@@ -31,21 +31,24 @@ impl Handler for Api {
 
     async fn handle(broker: &Broker, call: &Call<CreateTopicsRequest>) -> CreateTopicsResponse {
         let request = &call.request;
-        let ask = CreateTopics {
+        let mut ask = CreateTopics {
             topics: request.topics.iter().map(read).collect(),
             validate_only: request.validate_only,
         };
-        if let Err(shortage) = broker.reserve_topics(&ask.topics) {
-            let topics = request.topics.iter().map(|topic| {
-                refuse(topic.name.clone(), MemoryShortage::CODE, Some(shortage.to_string()))
-            });
-            return CreateTopicsResponse::default().with_topics(topics.collect());
+        let reservation = broker.reserve_topics(&ask.topics);
+        let mut refusals = Vec::new();
+        if let Err(shortage) = &reservation {
+            // Applications create their topics at each start, and must hear that they exist.
+            for topic in ask.topics.extract_if(.., |topic| broker.new_partitions(topic).is_some()) {
+                let name = TopicName(text(&topic.name));
+                refusals.push(refuse(name, MemoryShortage::CODE, Some(shortage.to_string())));
+            }
         }
         let names = ask.topics.iter().map(|topic| &*topic.name);
         let has_work = has_single(names.filter(|name| *name != METADATA_TOPIC));
         let timeout_ms = broker.topics_timeout_ms(request.timeout_ms, has_work);
         let topics = match broker.ask_controller(ask, timeout_ms).await {
-            Ok(results) => results.into_iter().map(shape).collect(),
+            Ok(results) => results.into_iter().map(shape).chain(refusals).collect(),
             Err(error) => {
                 let code = border::ask_code(&error);
                 request.topics.iter().map(|topic| refuse(topic.name.clone(), code, None)).collect()

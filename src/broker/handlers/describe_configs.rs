@@ -12,7 +12,8 @@ use crate::protocol::messages::describe_configs_request::DescribeConfigsResource
 use crate::protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
-use crate::protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
+use crate::protocol::messages::DescribeConfigsRequest;
+use crate::protocol::messages::describe_configs::{ConfigsAnswer, ConfigsQuery};
 use crate::security::{Access, Operation};
 use crate::telemetry::loggers::of_process;
 
@@ -24,37 +25,35 @@ pub struct Api;
 type Refusal = (ErrorCode, String);
 
 impl Handler for Api {
-    type Request = DescribeConfigsRequest;
+    type Request = ConfigsQuery;
 
-    fn access(request: &DescribeConfigsRequest) -> Access<'_> {
+    fn access(ConfigsQuery(request): &ConfigsQuery) -> Access<'_> {
         let resources = request.resources.iter();
         let resources = resources.map(|r| config_resource(r.resource_type, &r.resource_name));
         Access::each(resources, Operation::DescribeConfigs)
     }
 
-    fn described(request: &DescribeConfigsRequest) -> impl Iterator<Item = Described<'_>> {
+    fn described(ConfigsQuery(request): &ConfigsQuery) -> impl Iterator<Item = Described<'_>> {
         let resources = request.resources.iter();
         resources.map(|resource| {
             (resource.resource_name.as_bytes(), [].as_slice(), resource.resource_type.into())
         })
     }
 
-    async fn handle(
-        broker: &Broker,
-        call: &Call<DescribeConfigsRequest>,
-    ) -> DescribeConfigsResponse {
-        let results = call.request.resources.iter().map(|resource| {
+    async fn handle(broker: &Broker, call: &Call<ConfigsQuery>) -> ConfigsAnswer {
+        let ConfigsQuery(request) = &call.request;
+        let results = request.resources.iter().map(|resource| {
             let result = DescribeConfigsResult::default()
                 .with_resource_type(resource.resource_type)
                 .with_resource_name(resource.resource_name.clone());
-            match describe(broker, resource, &call.request) {
+            match describe(broker, resource, request) {
                 Ok(configs) => result.with_configs(configs),
                 Err((code, message)) => {
                     result.with_error_code(code as i16).with_error_message(Some(text(&message)))
                 }
             }
         });
-        DescribeConfigsResponse::default().with_results(results.collect())
+        ConfigsAnswer::new(results, call.header.version)
     }
 }
 

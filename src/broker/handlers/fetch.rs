@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::{Call, Handler};
-use crate::broker::Broker;
+use crate::broker::{Broker, FetchQuota};
 use crate::broker::border::{self, Leaders};
 use crate::broker::shape::text;
 use crate::common::{LeaderEpoch, TopicId};
@@ -35,6 +35,13 @@ impl Handler for Api {
         let Some(isolation) = Isolation::from_number(request.isolation_level) else {
             return refuse_all(request, version);
         };
+        let permit = match &broker.fetch_quota {
+            Some(quota) if partition_count(request) > FetchQuota::FREE_PARTITIONS => {
+                let (count, clock) = (partition_count(request), &broker.env.clock);
+                Some(quota.admit(count, max_wait(request), clock).await)
+            }
+            _ => None,
+        };
         let sessions = broker.replicas.sessions();
         let opened = sessions.open(session_ask(broker, request, version), broker.env.clock.now());
         let fetching = match opened {
@@ -42,7 +49,11 @@ impl Handler for Api {
             Err(error) => return refuse(border::session_code(&error)),
         };
         let asked = fetching.parts.clone();
-        let mut answer = broker.replicas.fetch(fetch_ask(request, version, isolation, fetching.parts)).await;
+        let mut ask = fetch_ask(request, version, isolation, fetching.parts);
+        if permit.as_ref().is_some_and(|permit| !permit.may_wait) {
+            ask.max_wait = Duration::ZERO;
+        }
+        let mut answer = broker.replicas.fetch(ask).await;
         if is_follower(request) {
             refuse_follower(broker, &mut answer);
         }
@@ -124,16 +135,24 @@ fn epoch(sent: i32) -> Option<LeaderEpoch> {
     Some(LeaderEpoch(sent)).filter(|epoch| epoch.0 >= 0)
 }
 
+fn partition_count(request: &FetchRequest) -> usize {
+    request.topics.iter().map(|topic| topic.partitions.len()).sum()
+}
+
+fn max_wait(request: &FetchRequest) -> Duration {
+    let max_wait_ms = if is_follower(request) { 0 } else { request.max_wait_ms.max(0) };
+    Duration::from_millis(max_wait_ms as u64)
+}
+
 fn fetch_ask(
     request: &FetchRequest,
     version: i16,
     isolation: Isolation,
     parts: Vec<Asked>,
 ) -> FetchAsk {
-    let max_wait_ms = if is_follower(request) { 0 } else { request.max_wait_ms.max(0) };
     FetchAsk {
         isolation,
-        max_wait: Duration::from_millis(max_wait_ms as u64),
+        max_wait: max_wait(request),
         min_bytes: request.min_bytes,
         max_bytes: request.max_bytes,
         by_topic_id: version >= 13,

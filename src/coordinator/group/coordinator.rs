@@ -108,14 +108,24 @@ impl GroupCoordinator {
         }
     }
 
-    /// Refuses a group that does not exist yet while the memory ceiling has no room for it.
-    pub(super) fn check_memory(&self, group_id: &str) -> Result<(), GroupError> {
-        if self.shared.headroom.is_exhausted()
-            && let Ok(false) = self.shard(group_id)?.peek(|groups, _| groups.has_group(group_id))
-        {
-            return Err(NotNow::NotAvailable.into());
+    /// Refuses what the memory ceiling has no room for: first new groups, and last a request that
+    /// `adds` members or offsets to a group that exists.
+    pub(super) fn check_memory(
+        &self,
+        group_id: &str,
+        adds: impl FnOnce(&Groups) -> bool,
+    ) -> Result<(), GroupError> {
+        if !self.shared.headroom.is_exhausted() {
+            return Ok(());
         }
-        Ok(())
+        let is_critical = self.shared.headroom.is_critical();
+        let is_refused = self
+            .shard(group_id)?
+            .peek(|groups, _| !groups.has_group(group_id) || is_critical && adds(groups));
+        match is_refused {
+            Ok(true) => Err(NotNow::NotAvailable.into()),
+            _ => Ok(()),
+        }
     }
 
     /// JoinGroup: waits until the group has a new generation, or for the refusal.
@@ -123,7 +133,7 @@ impl GroupCoordinator {
         let (group_id, member_id) = (ask.group_id.clone(), ask.member_id.clone());
         let refused = |error| JoinRefused { member_id: member_id.clone(), error };
         self.check_join(&ask).map_err(|fault| refused(fault.into()))?;
-        self.check_memory(&group_id).map_err(refused)?;
+        self.check_memory(&group_id, |_| member_id.is_empty()).map_err(refused)?;
         match self.ask(&group_id, GroupRequest::Join(ask)).await {
             Ok(GroupAnswer::Join(outcome)) => outcome,
             Ok(other) => mismatched(&other),
@@ -172,7 +182,11 @@ impl GroupCoordinator {
         ask: ConsumerHeartbeat,
     ) -> Result<HeartbeatAnswer, GroupError> {
         consumer::check(&ask, &self.shared.config.load())?;
-        self.check_memory(&ask.group_id)?;
+        self.check_memory(&ask.group_id, |groups| {
+            let group = groups.consumer(&ask.group_id);
+            ask.member_epoch == consumer::JOINS
+                && !group.is_some_and(|group| group.members.contains_key(&ask.member_id))
+        })?;
         match self.ask(&ask.group_id.clone(), GroupRequest::ConsumerHeartbeat(ask)).await? {
             GroupAnswer::ConsumerHeartbeat(outcome) => outcome,
             other => mismatched(&other),

@@ -8,6 +8,7 @@ use indexmap::map::{Entry, IndexMap};
 use super::coordinator::{GroupCoordinator, check_group_id, unanswered};
 use super::error::{ClientFault, GroupError, NotNow};
 use super::machine::{GroupAnswer, GroupRequest};
+use super::state::{Groups, OffsetKey};
 use super::types::{
     CommitTopic, FetchTopic, FetchedPartition, FetchedTopic, OffsetCommit, OffsetDelete,
     OffsetFetch, OffsetTransaction, TopicOutcome,
@@ -75,7 +76,7 @@ impl GroupCoordinator {
     }
 
     async fn commit_known(&self, ask: OffsetCommit) -> Result<Vec<TopicOutcome>, GroupError> {
-        self.check_memory(&ask.group_id)?;
+        self.check_memory(&ask.group_id, |groups| adds_offsets(groups, &ask))?;
         match self.ask(&ask.group_id.clone(), GroupRequest::Commit(ask)).await? {
             GroupAnswer::Commit(outcome) => outcome,
             other => mismatched(&other),
@@ -166,6 +167,14 @@ impl GroupCoordinator {
             other => mismatched(&other),
         }
     }
+}
+
+/// Whether the commit names a partition for which its group has no offset yet.
+fn adds_offsets(groups: &Groups, ask: &OffsetCommit) -> bool {
+    ask.topics.iter().any(|topic| {
+        let key = |partition| OffsetKey::new(ask.group_id.clone(), topic.name.clone(), partition);
+        topic.partitions.iter().any(|sent| groups.committed(&key(sent.partition)).is_none())
+    })
 }
 
 /// The name of a topic that was asked for by id or by name; `None` for an id that no topic has.

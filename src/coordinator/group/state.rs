@@ -122,7 +122,7 @@ impl Groups {
                     self.pending.insert((producer_id, key.clone()), committed);
                     self.open.insert((key.clone(), producer_id));
                 } else {
-                    self.offsets.insert(key.clone(), committed);
+                    self.put_offset(key, committed);
                 }
             }
         }
@@ -174,9 +174,26 @@ impl Groups {
             // compaction, so only the records' places tell.
             let is_newer = self.offsets.get(&key).is_none_or(|old| old.at < committed.at);
             if commit && is_newer {
-                self.offsets.insert(key, committed);
+                self.put_offset(&key, committed);
             }
         }
+    }
+
+    /// A new key shares its names with its neighbour. Each record of the log brings copies of its
+    /// own, with which offsets would take more memory after a restart than before it.
+    fn put_offset(&mut self, key: &OffsetKey, committed: Arc<Committed>) {
+        if let Some(old) = self.offsets.get_mut(key) {
+            *old = committed;
+            return;
+        }
+        let neighbours = [self.offsets.get_prev(key), self.offsets.get_next(key)];
+        let names = neighbours
+            .into_iter()
+            .flatten()
+            .map(|(other, _)| other)
+            .find(|other| other.group_id == key.group_id && other.topic == key.topic);
+        let key = OffsetKey { partition: key.partition, ..names.unwrap_or(key).clone() };
+        self.offsets.insert(key, committed);
     }
 
     fn forget(&mut self, key: &OffsetKey) {

@@ -10,13 +10,10 @@ use super::{Connection, End, Input, Shared};
 use crate::env::Instant;
 use crate::net::admission::Refused;
 use crate::net::frames::FrameBuffer;
-use crate::net::memory::{Charge, SMALL_BYTES};
+use crate::net::memory::Charge;
 use crate::net::outbound::Outbound;
 use crate::net::{Progress, Reply, Service};
 
-/// Read ahead while a request waits, so that the peer is seen to go behind pipelined requests. No
-/// account pays for it: all connections may do it at once.
-const READ_AHEAD_BYTES: usize = SMALL_BYTES;
 /// Taken at the end of what has arrived but was not read yet; the system holds less by default.
 const ARRIVED_BYTES_MAX: usize = 8 << 20;
 /// No timer is armed for less, so that a wait always yields.
@@ -201,6 +198,9 @@ impl<S: Service> Connection<S> {
         if self.input == Input::Over {
             return false;
         }
+        if let Some(crowd) = self.shared.limits.crowd {
+            self.inbound.set_crowded(self.shared.stop.connections() > crowd);
+        }
         let buffered = self.inbound.len();
         let Some(claimed) = self.inbound.claimed_bytes() else { return true };
         if claimed > self.shared.limits.frame_bytes_max {
@@ -209,9 +209,11 @@ impl<S: Service> Connection<S> {
         }
         let claimed = claimed.max(0) as usize;
         if claimed + 4 <= buffered {
-            return buffered < READ_AHEAD_BYTES;
+            // Reading ahead while a request waits shows a peer that goes behind pipelined requests.
+            return buffered < self.inbound.small_bytes();
         }
-        if claimed <= SMALL_BYTES {
+        // A frame that began to wait in a crowd has to take its turn, or nobody gets one after it.
+        if claimed <= self.inbound.small_bytes() && self.arriving.is_none() {
             return true;
         }
         let frames = &self.shared.frames;

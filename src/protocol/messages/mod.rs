@@ -16,6 +16,7 @@ use super::wire::{DecodeError, EncodeError, Pieces, WireRequest, WireResponse};
 
 pub mod api_versions;
 pub mod delete_groups;
+pub mod describe_configs;
 pub mod describe_log_dirs;
 pub mod fetch;
 pub mod list_offsets;

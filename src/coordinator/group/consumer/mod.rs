@@ -30,4 +30,6 @@ pub use state::{
     Owned, ResolvedRegex, Subscription, TargetEpoch,
 };
 pub use step::Watches;
-pub use types::{ConsumerFault, ConsumerHeartbeat, HeartbeatAnswer, LEAVES, LEAVES_FOR_A_WHILE};
+pub use types::{
+    ConsumerFault, ConsumerHeartbeat, HeartbeatAnswer, JOINS, LEAVES, LEAVES_FOR_A_WHILE,
+};

@@ -1,0 +1,57 @@
+//! Ordinary clients, in numbers that would take several times the memory ceiling.
+
+use super::member::{NONE, body, code, expect};
+use super::{PATIENCE, Siege, TOPIC};
+use crate::broker::{Broker, Kind};
+use crate::folder::Folder;
+use crate::places::Places;
+use crate::wire::batch;
+use crate::wire::codec::to_hex;
+use crate::wire::connection::Connection;
+use crate::wire::schema::Schemas;
+use serde_json::{Value, json};
+
+const CEILING_KIB: u64 = 32 << 10;
+const CLIENTS: usize = 200;
+const PARTITIONS: usize = 500;
+
+pub fn is_kept(places: &Places, folder: &Folder, schemas: &Schemas) -> Result<(), String> {
+    let mut settings = folder.settings()?;
+    settings.properties.insert("ottla.memory.max.bytes".into(), (CEILING_KIB << 10).to_string());
+    let broker = Broker::start(Kind::Ottla, places, "hostile-ceiling", &settings)?;
+    let mut siege = Siege::begin(schemas, broker)?;
+    let configs = json!([
+        { "name": "compression.type", "value": "zstd" },
+        { "name": "compression.zstd.level", "value": "19" },
+    ]);
+    let topic = json!({ "name": "wide", "numPartitions": PARTITIONS, "replicationFactor": 1, "configs": configs });
+    siege.neighbour.ask(schemas, "CreateTopics", 5, &json!({ "topics": [topic] }))?;
+    let clients = (0..CLIENTS).map(|_| Connection::open(&siege.broker.bootstrap(), PATIENCE));
+    let mut clients = clients.collect::<Result<Vec<_>, _>>()?;
+
+    let partitions: Vec<_> = (0..PARTITIONS).map(|index| json!({ "partition": index })).collect();
+    let topics = json!([{ "topic": "wide", "partitions": partitions }]);
+    let fetch = json!({ "maxWaitMs": 2000, "minBytes": 1, "sessionEpoch": 0, "topics": topics });
+    clients.iter_mut().try_for_each(|client| client.send(schemas, "Fetch", 12, &fetch))?;
+    for client in &mut clients {
+        expect("a fetch", code(&body(client.receive(schemas)?)?), NONE)?;
+    }
+    produce(schemas, &mut clients, TOPIC)?;
+    produce(schemas, &mut clients[..2], "wide")?;
+
+    // The peak includes the pages of the program's file, which the ceiling does not.
+    let peak_kib = siege.broker.memory_kib("VmHWM")? - siege.broker.memory_kib("RssFile")?;
+    if peak_kib <= CEILING_KIB { Ok(()) } else { Err(format!("{peak_kib} KiB at the peak")) }
+}
+
+fn produce(schemas: &Schemas, clients: &mut [Connection], topic: &str) -> Result<(), String> {
+    let records = batch::build(&json!({ "records": [{ "value": "v".repeat(20_000) }] }))?;
+    let topic =
+        json!({ "name": topic, "partitionData": [{ "index": 0, "records": to_hex(&records) }] });
+    let request: Value = json!({ "acks": -1, "timeoutMs": 20_000, "topicData": [topic] });
+    clients.iter_mut().try_for_each(|client| client.send(schemas, "Produce", 9, &request))?;
+    clients.iter_mut().try_for_each(|client| {
+        let answer = body(client.receive(schemas)?)?;
+        expect("a batch", code(&answer["responses"][0]["partitionResponses"][0]), NONE)
+    })
+}

@@ -1,0 +1,183 @@
+//! What clients are told by a node with a ceiling of 32 MiB. The tests say how large the process is.
+
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::{
+    ConsumerGroupHeartbeatRequest, CreateTopicsRequest, FetchRequest, FindCoordinatorRequest,
+    GroupId, InitProducerIdRequest, OffsetCommitRequest, RequestHeader, ResponseHeader, TopicName,
+    TransactionalId,
+};
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::Node;
+use super::testing::Lab;
+use crate::controller::NewTopic;
+use crate::protocol::error::ErrorCode;
+
+const LOADING: i16 = ErrorCode::CoordinatorLoadInProgress as i16;
+const UNAVAILABLE: i16 = ErrorCode::CoordinatorNotAvailable as i16;
+const EXISTS: i16 = ErrorCode::TopicAlreadyExists as i16;
+const POLICY: i16 = ErrorCode::PolicyViolation as i16;
+
+fn with_node(live: impl AsyncFnOnce(&Node)) {
+    let settings = [("log.dirs", "/a"), ("ottla.memory.max.bytes", "33554432")];
+    Lab::new().start(&settings, live, false).unwrap();
+}
+
+async fn set_size(node: &Node, mib: u64) {
+    let status = format!("RssAnon:\t{} kB\n", mib << 10);
+    node.env.files.create_dir_all("/proc/self".as_ref()).unwrap();
+    node.env.files.write("/proc/self/status".as_ref(), status.as_bytes()).unwrap();
+    node.env.clock.sleep(Duration::from_secs(1)).await;
+}
+
+async fn ask<R: Request>(node: &Node, request: R, version: i16) -> R::Response {
+    let header =
+        RequestHeader::default().with_request_api_key(R::KEY).with_request_api_version(version);
+    let mut frame = BytesMut::new();
+    header.encode(&mut frame, R::header_version(version)).unwrap();
+    request.encode(&mut frame, version).unwrap();
+    let mut stream = node.env.net.connect(&node.address.to_string()).await.unwrap();
+    stream.write_u32(frame.len() as u32).await.unwrap();
+    stream.write_all(&frame).await.unwrap();
+    let mut answer = vec![0; stream.read_u32().await.unwrap() as usize];
+    stream.read_exact(&mut answer).await.unwrap();
+    let mut answer = Bytes::from(answer);
+    ResponseHeader::decode(&mut answer, R::Response::header_version(version)).unwrap();
+    R::Response::decode(&mut answer, version).unwrap()
+}
+
+async fn create(node: &Node, names: &[&'static str], partitions: i32) -> Vec<i16> {
+    let topic =
+        CreatableTopic::default().with_num_partitions(partitions).with_replication_factor(1);
+    let topics = names.iter().map(|name| topic.clone().with_name(TopicName((*name).into())));
+    let answer = ask(node, CreateTopicsRequest::default().with_topics(topics.collect()), 7).await;
+    answer.topics.iter().map(|topic| topic.error_code).collect()
+}
+
+#[test]
+fn only_the_new_topics_of_a_request_are_refused() {
+    with_node(async |node| {
+        assert_eq!(create(node, &["t", "a"], 1400).await, [EXISTS, POLICY]);
+        set_size(node, 21).await;
+        assert_eq!(create(node, &["t", "a"], 1).await, [EXISTS, POLICY]);
+        set_size(node, 17).await;
+        assert_eq!(create(node, &["t", "a"], 1).await, [EXISTS, 0]);
+    });
+}
+
+#[test]
+fn partitions_count_while_they_are_being_created() {
+    with_node(async |node| {
+        let topics = [NewTopic { partitions: 1000, ..NewTopic::named("a") }];
+        let first = node.broker.reserve_topics(&topics).unwrap();
+        set_size(node, 1).await;
+        assert!(node.broker.reserve_topics(&topics).is_err());
+        drop(first);
+        assert!(node.broker.reserve_topics(&topics).is_ok());
+    });
+}
+
+#[test]
+fn new_groups_wait_first_and_then_new_offsets_and_members() {
+    with_node(async |node| {
+        ask(node, FindCoordinatorRequest::default().with_key("g".into()), 3).await;
+        #[rustfmt::skip]
+        let table = [
+            // MiB, group, partition and member, code
+            (4,  "old", 0, 0),
+            (17, "new", 0, UNAVAILABLE),
+            (17, "old", 1, 0),
+            (21, "old", 2, UNAVAILABLE),
+            (21, "old", 1, 0),
+            (4,  "new", 0, 0),
+        ];
+        for (mib, group, index, code) in table {
+            set_size(node, mib).await;
+            let partition = OffsetCommitRequestPartition::default().with_partition_index(index);
+            let topic = OffsetCommitRequestTopic::default()
+                .with_name(TopicName("t".into()))
+                .with_partitions(vec![partition]);
+            let commit = OffsetCommitRequest::default()
+                .with_group_id(GroupId(group.into()))
+                .with_topics(vec![topic]);
+            let join = ConsumerGroupHeartbeatRequest::default()
+                .with_group_id(GroupId(format!("{group}-members").into()))
+                .with_member_id(index.to_string().into())
+                .with_rebalance_timeout_ms(60_000)
+                .with_subscribed_topic_names(Some(vec![TopicName("t".into())]))
+                .with_topic_partitions(Some(Vec::new()));
+            let codes = [
+                ask(node, commit, 8).await.topics[0].partitions[0].error_code,
+                ask(node, join, 1).await.error_code,
+            ];
+            assert_eq!(codes, [code; 2], "{mib} MiB, {group} {index}");
+        }
+    });
+}
+
+#[test]
+fn new_transactional_ids_wait_first_and_then_idempotent_producers() {
+    with_node(async |node| {
+        ask(node, FindCoordinatorRequest::default().with_key("x".into()).with_key_type(1), 3).await;
+        #[rustfmt::skip]
+        let table = [
+            (4,  Some("old"), 0),
+            (17, Some("new"), LOADING),
+            (17, None,        0),
+            (21, None,        LOADING),
+            (21, Some("old"), 0),
+            (4,  Some("new"), 0),
+        ];
+        for (mib, id, code) in table {
+            set_size(node, mib).await;
+            let request = InitProducerIdRequest::default()
+                .with_transactional_id(id.map(|id| TransactionalId(id.into())))
+                .with_transaction_timeout_ms(60_000);
+            assert_eq!(ask(node, request, 4).await.error_code, code, "{mib} MiB, {id:?}");
+        }
+    });
+}
+
+#[test]
+fn a_fetch_without_room_to_wait_is_answered_early() {
+    with_node(async |node| {
+        let seconds_waited = async |count: i32| {
+            let partitions =
+                (0..count).map(|index| FetchPartition::default().with_partition(index));
+            let topic = FetchTopic::default()
+                .with_topic(TopicName("t".into()))
+                .with_partitions(partitions.collect());
+            let request = FetchRequest::default()
+                .with_max_wait_ms(9000)
+                .with_min_bytes(1)
+                .with_topics(vec![topic]);
+            let start = node.env.clock.now();
+            assert_eq!(ask(node, request, 12).await.responses[0].partitions.len(), count as usize);
+            (node.env.clock.now() - start).as_secs()
+        };
+        let (one, other, small) =
+            tokio::join!(seconds_waited(4096), seconds_waited(4096), seconds_waited(4));
+        assert_eq!([one.min(other), one.max(other), small], [0, 9, 9]);
+        assert_eq!(seconds_waited(4096).await, 9);
+    });
+}
+
+#[test]
+fn a_connection_without_room_is_closed_instead_of_holding_up_the_next() {
+    with_node(async |node| {
+        let (mut streams, start) = (Vec::new(), node.env.clock.now());
+        for _ in 0..=256 {
+            streams.push(node.env.net.connect(&node.address.to_string()).await.unwrap());
+        }
+        assert!(streams[256].read_u8().await.is_err());
+        assert!(node.env.clock.now() - start < Duration::from_secs(60), "not for being idle");
+    });
+}

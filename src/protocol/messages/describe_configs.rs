@@ -1,0 +1,93 @@
+//! DescribeConfigs with an answer that is encoded resource by resource. Tools ask for all topics at
+//! once, and a topic's settings take ten times as much memory in structs as on the wire.
+
+use bytes::{BufMut, Bytes, BytesMut};
+use kafka_protocol::protocol::Encodable;
+
+use super::DescribeConfigsRequest;
+use super::describe_configs_response::DescribeConfigsResult;
+use crate::common::varint;
+use crate::protocol::api::ApiKey;
+use crate::protocol::error_codes::ErrorCodes;
+use crate::protocol::wire::{DecodeError, EncodeError, Out, Pieces, WireRequest, WireResponse};
+
+const FIRST_FLEXIBLE_VERSION: i16 = 4;
+
+/// A request that is answered with [`ConfigsAnswer`].
+pub struct ConfigsQuery(pub DescribeConfigsRequest);
+
+impl WireRequest for ConfigsQuery {
+    const KEY: ApiKey = ApiKey::DescribeConfigs;
+    type Response = ConfigsAnswer;
+
+    fn decode(body: &mut Bytes, version: i16) -> Result<Self, DecodeError> {
+        DescribeConfigsRequest::decode(body, version).map(Self)
+    }
+}
+
+/// A `DescribeConfigsResponse` in one version.
+pub struct ConfigsAnswer {
+    error_codes: Vec<i16>,
+    results: Result<Bytes, String>,
+}
+
+impl ConfigsAnswer {
+    pub fn new(mut results: impl Iterator<Item = DescribeConfigsResult>, version: i16) -> Self {
+        let (mut error_codes, mut bytes) = (Vec::new(), BytesMut::new());
+        let outcome = results.try_for_each(|result| {
+            error_codes.push(result.error_code);
+            result.encode(&mut bytes, version).map_err(|error| error.to_string())
+        });
+        Self { error_codes, results: outcome.map(|()| bytes.freeze()) }
+    }
+
+    fn write(&self, out: &mut impl Out, version: i16) -> Result<(), EncodeError> {
+        let failure = |reason| EncodeError::Crate { message: "DescribeConfigsResponse", reason };
+        let (results, count) = (self.results.clone().map_err(failure)?, self.error_codes.len());
+        out.open().put_i32(0); // throttle_time_ms
+        if version < FIRST_FLEXIBLE_VERSION {
+            out.open().put_i32(count as i32);
+            out.put_shared(&results);
+        } else {
+            varint::write_u32(out.open(), count as u32 + 1);
+            out.put_shared(&results);
+            out.open().put_u8(0); // no tagged fields
+        }
+        Ok(())
+    }
+}
+
+impl ErrorCodes for ConfigsAnswer {
+    fn error_codes(&self, _: i16, found: &mut impl FnMut(i16)) {
+        self.error_codes.iter().copied().for_each(found);
+    }
+}
+
+impl WireResponse for ConfigsAnswer {
+    fn encode(&self, out: &mut BytesMut, version: i16) -> Result<(), EncodeError> {
+        self.write(out, version)
+    }
+
+    fn encode_pieces(&self, out: &mut Pieces, version: i16) -> Result<(), EncodeError> {
+        self.write(out, version)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::messages::DescribeConfigsResponse;
+
+    #[test]
+    fn the_bytes_are_those_of_the_whole_response() {
+        let results = vec![DescribeConfigsResult::default().with_error_code(3); 200];
+        let whole = DescribeConfigsResponse::default().with_results(results.clone());
+        for version in 1..=4 {
+            let (mut expected, mut bytes) = (BytesMut::new(), BytesMut::new());
+            Encodable::encode(&whole, &mut expected, version).unwrap();
+            let answer = ConfigsAnswer::new(results.iter().cloned(), version);
+            answer.encode(&mut bytes, version).unwrap();
+            assert_eq!(bytes, expected, "v{version}");
+        }
+    }
+}
