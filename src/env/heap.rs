@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use super::{Env, Files};
 
+/// Up to this ceiling, memory is saved at some cost in speed.
+pub const LOW_CEILING_BYTES: u64 = 1 << 30;
 /// A process of this size has nothing worth giving back.
 const SMALL_KIB: u64 = 32 << 10;
 const PAUSE: Duration = Duration::from_secs(5);
@@ -38,8 +40,7 @@ pub fn fit_address_space() {
 /// Below one, threads share few heaps and large blocks go back at once. To be called before the
 /// runtimes start.
 pub fn fit_ceiling(ceiling_bytes: u64) {
-    const LOW_BYTES: u64 = 1 << 30;
-    if ceiling_bytes <= LOW_BYTES {
+    if ceiling_bytes <= LOW_CEILING_BYTES {
         #[cfg(target_env = "gnu")]
         {
             const M_TRIM_THRESHOLD: std::ffi::c_int = -1;

@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 
 use rustix::fs::sendfile;
 use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, Interest, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -217,21 +217,41 @@ impl Stream {
                 let mut position = slice.position;
                 Ok(sendfile(fd, file, Some(&mut position), count)?)
             }),
-            (stream, _) => {
-                let mut bytes = vec![0; count.min(SIMULATED_SEND_BYTES)];
-                slice.file.read_exact_at(&mut bytes, slice.position)?;
-                Pin::new(stream).poll_write(cx, &bytes)
-            }
+            (stream, _) => stream.poll_copy_file(cx, slice, count),
         };
         match ready!(sent)? {
             0 => Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into())),
             count => Poll::Ready(Ok(count)),
         }
     }
+
+    /// As [`Stream::poll_send_file`], by reading and writing.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn poll_copy_file(
+        &mut self,
+        cx: &mut Context<'_>,
+        slice: &FileSlice,
+        count: usize,
+    ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_writable(cx))?;
+        let mut bytes = vec![0; count.min(COPY_BYTES)];
+        slice.file.read_exact_at(&mut bytes, slice.position)?;
+        Pin::new(self).poll_write(cx, &bytes)
+    }
+
+    /// Keeps the kernel from growing the socket's buffer to megabytes.
+    pub fn limit_send_buffer(&self, bytes: usize) {
+        if let Self::Tcp(stream) = self {
+            // A socket that refuses works as before.
+            let _ = SockRef::from(stream).set_send_buffer_size(bytes);
+        }
+    }
 }
 
 /// Without `sendfile`: so much is read for one write.
-const SIMULATED_SEND_BYTES: usize = 64 << 10;
+const COPY_BYTES: usize = 64 << 10;
 
 /// Runs `io` while the socket can be written to.
 fn poll_io(
@@ -306,8 +326,6 @@ impl AsyncWrite for Stream {
 
 #[cfg(test)]
 mod tests {
-    use socket2::SockRef;
-
     use super::*;
 
     #[tokio::test]

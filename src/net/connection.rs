@@ -342,6 +342,10 @@ impl<S: Service> Connection<S> {
                 for piece in rest {
                     if let Piece::Bytes(bytes) = &piece {
                         in_memory += bytes.len();
+                    } else if let Some(most) = self.shared.limits.sendfile_connections
+                        && self.shared.stop.connections() > most
+                    {
+                        self.outbound.copy_files(&self.stream);
                     }
                     self.outbound.push(piece);
                 }

@@ -114,6 +114,7 @@ fn shared() -> Arc<Shared> {
         env,
         limits: Limits {
             crowd: None,
+            sendfile_connections: None,
             frame_bytes_max: 100 << 20,
             decoded_bytes_max: usize::MAX,
             idle: Duration::from_secs(600),

@@ -24,6 +24,8 @@ pub struct Limits {
     /// With more connections than this, each holds less that no account pays for. `None` without a
     /// memory ceiling.
     pub crowd: Option<usize>,
+    /// With more connections than this, records are copied into sockets.
+    pub sendfile_connections: Option<usize>,
     /// `connections.max.idle.ms`.
     pub idle: Duration,
 }

@@ -20,6 +20,10 @@ const SLICES_MAX: usize = 64;
 const CACHED_BYTES: usize = 1 << 20;
 /// Slices that are made sure of at a time.
 const CACHED_SLICES: usize = 64;
+/// In the place of [`CACHED_BYTES`] where memory is short.
+const COPIED_BYTES: usize = 256 << 10;
+/// Kafka's default for `socket.send.buffer.bytes`.
+const SEND_BUFFER_BYTES: usize = 100 << 10;
 
 type Loading = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
 
@@ -37,9 +41,18 @@ pub struct Outbound {
     is_stale: bool,
     /// Brings `cached_bytes` there.
     loading: Option<Loading>,
+    copies_files: bool,
 }
 
 impl Outbound {
+    /// Does without `sendfile` from now on. The kernel cannot drop the pages that it has sent that
+    /// way until the peer has them, so that slow consumers would fill a small container with them.
+    pub fn copy_files(&mut self, stream: &Stream) {
+        if !std::mem::replace(&mut self.copies_files, true) {
+            stream.limit_send_buffer(SEND_BUFFER_BYTES);
+        }
+    }
+
     pub fn push(&mut self, piece: Piece) {
         self.bytes += piece.size_bytes();
         self.pieces.push_back(piece);
@@ -112,7 +125,10 @@ impl Outbound {
     ) -> Poll<io::Result<usize>> {
         let count = ready!(self.poll_cached(stream, cx))?;
         let Some(Piece::File(slice)) = self.pieces.front() else { return Poll::Ready(Ok(0)) };
-        let sent = stream.poll_send_file(cx, slice, count);
+        let sent = match self.copies_files {
+            true => stream.poll_copy_file(cx, slice, count),
+            false => stream.poll_send_file(cx, slice, count),
+        };
         match &sent {
             Poll::Ready(Ok(sent)) => self.cached_bytes = self.cached_bytes.saturating_sub(*sent),
             Poll::Ready(Err(_)) => {}
@@ -139,7 +155,8 @@ impl Outbound {
         }
         // For a peer that takes nothing nothing is read.
         ready!(stream.poll_writable(cx))?;
-        let slices = self.next_slices(if was_cached { self.cached_bytes } else { CACHED_BYTES });
+        let step_bytes = if self.copies_files { COPIED_BYTES } else { CACHED_BYTES };
+        let slices = self.next_slices(if was_cached { self.cached_bytes } else { step_bytes });
         // Where nobody can tell, what was read is taken to be there still.
         let is_there =
             |slice: &FileSlice| slice.is_cached().unwrap_or(was_cached || !slice.is_cold);
@@ -244,6 +261,25 @@ mod tests {
         let (got, ended) = send(outbound, 5).await;
         assert!(ended.is_ok());
         assert_eq!(got, expected);
+    }
+
+    /// A socket that held the file's own pages would deliver what is written into them later.
+    #[tokio::test]
+    async fn copied_records_leave_no_pages_of_their_file_in_the_socket() {
+        let net = crate::env::Net::default();
+        let bound = net.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = bound.local_addr().unwrap().to_string();
+        let listener = bound.listen().unwrap();
+        let mut theirs = net.connect(&address).await.unwrap();
+        let (mut ours, _) = listener.accept().await.unwrap();
+        let file = Arc::new(File::Real(tempfile::tempfile().unwrap()));
+        file.write_all_at(&[b"a"], 0).unwrap();
+        let mut outbound = Outbound::default();
+        outbound.copy_files(&ours);
+        outbound.push(Piece::File(FileSlice::new(file.clone(), 0, 1)));
+        std::future::poll_fn(|cx| outbound.poll_write(&mut ours, cx)).await.unwrap();
+        file.write_all_at(&[b"b"], 0).unwrap();
+        assert_eq!(theirs.read_u8().await.unwrap(), b'a');
     }
 
     /// Those in `/proc` can be read, and their file system cannot tell what is cached.

@@ -3,7 +3,7 @@
 
 use crate::broker::{FetchQuota, PartitionQuota};
 use crate::config::{BrokerConfig, CleanerKeys, MEMORY_BYTES_MIN};
-use crate::env::{Env, Files, Headroom, container};
+use crate::env::{Env, Files, Headroom, container, heap};
 use crate::net::RequestMemory;
 use crate::replica::MemoryLimits;
 
@@ -18,6 +18,8 @@ const BYTES_PER_HEAVY_CHECK: u64 = 128 << 20;
 const BYTES_PER_UNCROWDED_CONNECTION: u64 = 2 << 20;
 /// In a crowd it may hold a quarter of this.
 const BYTES_PER_CONNECTION: u64 = 128 << 10;
+/// A socket's send buffer grows to a quarter of this.
+const BYTES_PER_SENDFILE_CONNECTION: u64 = 16 << 20;
 
 /// The limits that follow from the memory ceiling, or from there being none.
 #[derive(Debug, Clone, Copy)]
@@ -100,6 +102,11 @@ impl MemoryBudget {
 
     pub(super) fn crowd(self) -> Option<usize> {
         self.ceiling_bytes.map(|ceiling| (ceiling / BYTES_PER_UNCROWDED_CONNECTION) as usize)
+    }
+
+    pub(super) fn sendfile_connections(self) -> Option<usize> {
+        let low_ceiling = self.ceiling_bytes.filter(|ceiling| *ceiling <= heap::LOW_CEILING_BYTES);
+        low_ceiling.map(|ceiling| (ceiling / BYTES_PER_SENDFILE_CONNECTION) as usize)
     }
 
     pub(super) fn connections(self) -> usize {

@@ -18,6 +18,7 @@ const NEVER: Duration = Duration::from_secs(i32::MAX as u64);
 pub fn connection(config: &BrokerConfig, budget: MemoryBudget) -> Limits {
     Limits {
         frame_bytes_max: budget.frame_bytes(config),
+        sendfile_connections: budget.sendfile_connections(),
         crowd: budget.crowd(),
         decoded_bytes_max: budget.decoded_request_bytes(),
         idle: match u64::try_from(config.network.connections_max_idle_ms) {
