@@ -169,7 +169,7 @@ mod tests {
         let mut large = memory.clone().charged(SMALL_BYTES + 1);
         assert!(!is_ready(large.as_mut()) && memory.is_short());
         for _ in 0..1000 {
-            assert!(is_ready(memory.clone().charged(SMALL_BYTES).as_mut()));
+            assert!(is_ready(Box::pin(memory.charge(SMALL_BYTES)).as_mut()));
         }
         drop(held);
         drop(large.await);
