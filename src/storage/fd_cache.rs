@@ -17,6 +17,8 @@ use crate::env::{File, Files, OpenMode, is_shortage, no_descriptors};
 
 /// More open segments than this would not make a log faster.
 const KEPT_OPEN_MAX: usize = 4096;
+/// A short sweep looks at this many of the oldest files, and of the newest.
+const SHORT_SWEEP_FILES: usize = 16;
 
 /// Closes the segment files used least of late (CLOCK: a file used since the hand last passed is
 /// spared once). One that somebody reads or sends from stays open, as closing it would free nothing.
@@ -29,6 +31,8 @@ pub(super) struct FdCache {
     hand: Mutex<VecDeque<Weak<SegmentFile>>>,
     /// How many are in `hand`.
     open_now: AtomicUsize,
+    /// How many sweeps are still to be short ones, after a full one found all files in use.
+    short_sweeps: AtomicUsize,
     shortage_told: AtomicBool,
 }
 
@@ -36,7 +40,13 @@ impl FdCache {
     pub(super) fn new(open_max: usize) -> Arc<Self> {
         let (hand, shortage_told) = (Mutex::default(), AtomicBool::new(false));
         let (open_max, open_now) = (open_max.max(1), AtomicUsize::new(0));
-        Arc::new(Self { open_max, hand, open_now, shortage_told })
+        Arc::new(Self {
+            open_max,
+            hand,
+            open_now,
+            short_sweeps: AtomicUsize::new(0),
+            shortage_told,
+        })
     }
 
     /// Runs `open`, which takes a descriptor for a moment; where there is none it closes some files
@@ -51,6 +61,7 @@ impl FdCache {
             }
             self.tell_shortage(&error);
             let open_now = self.hand().len();
+            self.short_sweeps.store(0, Ordering::Relaxed);
             self.close_until(open_now - open_now.div_ceil(4));
             open()
         })
@@ -76,15 +87,19 @@ impl FdCache {
     /// Closes files until `wanted` are left, or those in use; returns how many are.
     fn close_until(&self, wanted: usize) -> usize {
         let mut hand = self.hand();
-        let mut looks = 2 * hand.len();
-        while hand.len() > wanted && looks > 0 {
-            looks -= 1;
-            let Some(oldest) = hand.pop_front() else { break };
-            let Some(segment) = oldest.upgrade() else { continue };
-            if segment.used.swap(false, Ordering::Relaxed) || !segment.close_unused() {
-                hand.push_back(oldest);
+        // A Fetch of thousands of partitions holds all their files. A full sweep for each further
+        // one would take a time that grows with the square of their number.
+        let short_sweeps = match self.short_sweeps.load(Ordering::Relaxed).checked_sub(1) {
+            Some(remaining) => {
+                sweep_ends(&mut hand, wanted);
+                remaining
             }
-        }
+            None => {
+                sweep_all(&mut hand, wanted);
+                if hand.len() > wanted { hand.len() / (2 * SHORT_SWEEP_FILES) } else { 0 }
+            }
+        };
+        self.short_sweeps.store(short_sweeps, Ordering::Relaxed);
         self.open_now.store(hand.len(), Ordering::Relaxed);
         hand.len()
     }
@@ -98,6 +113,32 @@ impl FdCache {
 
     fn hand(&self) -> MutexGuard<'_, VecDeque<Weak<SegmentFile>>> {
         self.hand.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn sweep_all(hand: &mut VecDeque<Weak<SegmentFile>>, wanted: usize) {
+    // Whole rounds, so that the newest files are at the end again if both are fruitless.
+    for _round in 0..2 {
+        for _ in 0..hand.len() {
+            if hand.len() <= wanted {
+                return;
+            }
+            let Some(oldest) = hand.pop_front() else { return };
+            let Some(segment) = oldest.upgrade() else { continue };
+            if segment.used.swap(false, Ordering::Relaxed) || !segment.close_unused() {
+                hand.push_back(oldest);
+            }
+        }
+    }
+}
+
+/// The newest files may have been opened for a moment only, and the oldest are released first.
+fn sweep_ends(hand: &mut VecDeque<Weak<SegmentFile>>, wanted: usize) {
+    let newest = hand.len().saturating_sub(SHORT_SWEEP_FILES)..hand.len();
+    for at in (0..SHORT_SWEEP_FILES.min(newest.start)).chain(newest).rev() {
+        if hand.len() > wanted && hand[at].upgrade().is_none_or(|segment| segment.close_unused()) {
+            hand.remove(at);
+        }
     }
 }
 
@@ -453,16 +494,38 @@ impl std::fmt::Debug for SegmentFile {
 mod tests {
     use super::*;
 
-    #[test]
-    fn no_more_files_are_open_than_allowed_and_all_stay_readable() {
-        let (files, cache) = (Files::Sim(Default::default()), FdCache::new(3));
+    fn segments(count: Offset, open_max: usize) -> Vec<Arc<SegmentFile>> {
+        let (files, cache) = (Files::Sim(Default::default()), FdCache::new(open_max));
         let place = Arc::new(Place::new("/t-0".into()));
         files.create_dir_all(&place.dir()).unwrap();
         let make = |base| {
             files.write(&place.segment(base, Kind::Log), &[base as u8]).unwrap();
             SegmentFile::new(files.clone(), place.clone(), base, cache.clone())
         };
-        let segments: Vec<_> = (0..10).map(make).collect();
+        (0..count).map(make).collect()
+    }
+
+    #[test]
+    fn while_all_files_are_held_further_ones_cost_few_sweeps_and_one_descriptor() {
+        let segments = segments(900, 640);
+        let (first, further) = segments.split_at(640);
+        let held: Vec<_> = first.iter().map(|segment| segment.log_to_keep().unwrap()).collect();
+        let mut full_sweeps = 0;
+        for segment in further {
+            first[320].used.store(true, Ordering::Relaxed);
+            assert!(segment.log_to_keep().is_err());
+            full_sweeps += usize::from(!first[320].used.load(Ordering::Relaxed));
+            assert_eq!(segments.iter().filter(|it| it.open().log.is_some()).count(), 641);
+        }
+        assert!(full_sweeps < further.len() / 8, "{full_sweeps}");
+        drop(held);
+        let held: Result<Vec<_>, _> = further.iter().map(SegmentFile::log_to_keep).collect();
+        assert!(held.is_ok());
+    }
+
+    #[test]
+    fn no_more_files_are_open_than_allowed_and_all_stay_readable() {
+        let segments = segments(10, 3);
         for _ in 0..3 {
             for segment in &segments {
                 let mut byte = [0];
