@@ -90,13 +90,9 @@ fn with_runtimes(run: Run, streams: &Streams) -> Result<ExitCode, Failure> {
     init_logging(&run.config.ottla.log_filter, io::stderr().is_terminal(), write)
         .map_err(|error| Failure::wrong_use(error).at("ottla.log.filter"))?;
     descriptors::raise_limit();
-    if let Some(ceiling) = MemoryBudget::of(&run.config, &Files::Real).ceiling_bytes {
-        heap::fit_ceiling(ceiling);
-    }
     let err = streams.err.clone();
     std::panic::set_hook(Box::new(move |panic| end_without_threads(panic, &err)));
-    let data = Builder::new_multi_thread().thread_name("ottla-data").enable_all().build();
-    let data = data.map_err(no_runtime)?;
+    let data = data_runtime(MemoryBudget::of(&run.config, &Files::Real)).map_err(no_runtime)?;
     let control = Builder::new_current_thread().enable_all().build().map_err(no_runtime)?;
     let tasks = Tasks::new(data.handle().clone(), control.handle().clone());
     std::panic::set_hook(Box::new(|panic| tracing::error!(%panic, "panic")));
@@ -132,6 +128,18 @@ fn with_runtimes(run: Run, streams: &Streams) -> Result<ExitCode, Failure> {
             Ok(ExitCode::from(signal.exit_code()))
         }
     }
+}
+
+fn data_runtime(budget: MemoryBudget) -> io::Result<Runtime> {
+    let mut builder = Builder::new_multi_thread();
+    if let Some(ceiling) = budget.ceiling_bytes {
+        heap::fit_ceiling(ceiling);
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        if let Some(threads) = budget.thread_limit(cores) {
+            builder.worker_threads(threads);
+        }
+    }
+    builder.thread_name("ottla-data").enable_all().build()
 }
 
 async fn live(run: Run, tasks: Tasks, life: &Life, out: &Outlet) -> Result<(), Failure> {

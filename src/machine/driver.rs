@@ -188,8 +188,9 @@ impl<M: Machine> Core<M> {
             let entries = self.journal.read(next, LOAD_CHUNK_BYTES)?;
             let Some(last) = entries.last() else { break };
             next = last.position.0 + 1;
-            for entry in &entries {
-                skipped += u64::from(!replay_read(&mut machine, entry)?);
+            // By value, so that machines which load side by side hold no entries while they wait.
+            for entry in entries {
+                skipped += u64::from(!replay_read(&mut machine, &entry)?);
             }
             tokio::task::yield_now().await;
             if leadership.has_changed().unwrap_or(true) || self.is_stopped() {

@@ -13,6 +13,8 @@ const DECODED_BYTES_MAX: u64 = 128 << 20;
 const ANSWERS_BYTES_MAX: u64 = 64 << 20;
 /// What a partition takes in a fetch session, and in the Fetch that waits for it.
 const SESSION_PARTITION_BYTES: u64 = 640;
+/// Each thread that serves clients keeps some megabytes for the codecs.
+const BYTES_PER_THREAD: u64 = 16 << 20;
 const BYTES_PER_HEAVY_CHECK: u64 = 128 << 20;
 /// A connection may hold an eighth of this outside the accounts while there are few of them.
 const BYTES_PER_UNCROWDED_CONNECTION: u64 = 2 << 20;
@@ -40,6 +42,11 @@ impl MemoryBudget {
     /// One of `parts` equal parts of the ceiling, and at most `most`.
     fn share(self, parts: u64, most: u64) -> u64 {
         self.ceiling_bytes.map_or(most, |ceiling| most.min(ceiling / parts))
+    }
+
+    /// How many threads may serve clients, if that is fewer than `cores`.
+    pub fn thread_limit(self, cores: usize) -> Option<usize> {
+        Some(self.share(BYTES_PER_THREAD, cores as u64) as usize).filter(|threads| *threads < cores)
     }
 
     /// The size of the largest request.
@@ -140,6 +147,13 @@ impl MemoryBudget {
 mod tests {
     use super::*;
     use crate::config::{Sources, load};
+
+    #[test]
+    fn a_low_ceiling_on_a_large_machine_has_fewer_threads_than_cores() {
+        let limit = |ceiling_bytes, cores| MemoryBudget { ceiling_bytes }.thread_limit(cores);
+        assert_eq!(limit(Some(64 << 20), 32), Some(4));
+        assert_eq!((limit(Some(64 << 20), 4), limit(None, 32)), (None, None));
+    }
 
     #[test]
     fn the_ceiling_is_the_lower_of_the_setting_and_the_containers_limit() {
