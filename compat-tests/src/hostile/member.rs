@@ -43,6 +43,7 @@ pub struct Member<'a> {
     pub generation: i64,
     /// Milliseconds a rebalance waits for the others.
     pub rebalance_timeout: i64,
+    pub session_timeout: i64,
     pub metadata: Vec<u8>,
     /// Before 4 a member is in the group before it has an id.
     pub join_version: i16,
@@ -59,6 +60,7 @@ impl<'a> Member<'a> {
             id: String::new(),
             generation: -1,
             rebalance_timeout: SESSION_MS,
+            session_timeout: SESSION_MS,
             metadata: b"metadata".to_vec(),
             join_version: 9,
         })
@@ -84,7 +86,7 @@ impl<'a> Member<'a> {
     pub fn send_join(&mut self) -> Result<(), String> {
         let protocol = json!({ "name": "range", "metadata": to_hex(&self.metadata) });
         let body = json!({
-            "groupId": self.place.group, "sessionTimeoutMs": SESSION_MS,
+            "groupId": self.place.group, "sessionTimeoutMs": self.session_timeout,
             "rebalanceTimeoutMs": self.rebalance_timeout, "memberId": self.id,
             "protocolType": "consumer", "protocols": [protocol],
         });

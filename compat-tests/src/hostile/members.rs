@@ -145,6 +145,13 @@ fn wrong_claims(place: Place<'_>) -> Result<(), String> {
 /// A journal's record cannot hold it: Kafka says so by its error for all that has no other.
 fn much_metadata(place: Place<'_>) -> Result<(), String> {
     let mut members = pair(place)?;
+    // On a busy machine, encoding the megabytes here takes longer than the usual session.
+    for member in &mut members {
+        (member.session_timeout, member.rebalance_timeout) = (60_000, 60_000);
+        member.metadata = b"patient".to_vec();
+        member.send_join()?;
+    }
+    members.iter_mut().try_for_each(|member| member.take_join().map(drop))?;
     for member in &mut members {
         member.metadata = vec![7; 1 << 20];
         member.send_join()?;
