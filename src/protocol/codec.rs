@@ -67,6 +67,7 @@ impl<T: Wire> Wire for Option<T> {
 }
 
 /// Reads the value of `field`, checking that it is not null where it may not be.
+#[inline]
 pub(crate) fn read_field<T: Wire>(
     bytes: &mut Bytes,
     at: At,
@@ -80,6 +81,7 @@ pub(crate) fn read_field<T: Wire>(
 }
 
 /// Writes the value of `field`.
+#[inline]
 pub(crate) fn write_field<T: Wire, O: Out>(
     value: &T,
     out: &mut O,
@@ -181,6 +183,7 @@ pub(crate) fn encode_whole<T: Wire + DescribedMessage, O: Out>(
 
 /// Reads the tagged fields of one struct; `read` is given each tag with its bytes and ignores the
 /// ones that it does not know.
+#[inline]
 pub(crate) fn read_tagged(
     bytes: &mut Bytes,
     mut read: impl FnMut(u32, &mut Bytes) -> Result<(), DecodeError>,
