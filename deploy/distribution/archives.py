@@ -8,9 +8,10 @@ import tarfile
 from dataclasses import dataclass
 from pathlib import Path
 
+from image.checkout import REPOSITORY
 from image.debian import output_of
 
-from .project import REPOSITORY, manifest
+from .project import manifest
 
 WHEEL_TOOL = "wheel==0.48.0"
 # The libraries of glibc and GCC, which every manylinux system has.

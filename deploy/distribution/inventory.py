@@ -5,9 +5,10 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
+from image.checkout import REPOSITORY
 from image.debian import output_of
 
-from .project import REPOSITORY, Crate, dependencies
+from .project import Crate, dependencies
 
 LICENCE_FILE = re.compile(r"(un)?licen[cs]e|copying|copyright|notice", re.IGNORECASE)
 

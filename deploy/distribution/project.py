@@ -2,14 +2,10 @@
 
 import functools
 import json
-import os
-from pathlib import Path
 from typing import TypedDict
 
+from image.checkout import REPOSITORY
 from image.debian import output_of
-
-REPOSITORY = Path(__file__).resolve().parents[2]
-TARGET = Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target")).resolve()
 
 
 class Crate(TypedDict):
