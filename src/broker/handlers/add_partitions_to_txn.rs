@@ -9,9 +9,7 @@ use crate::broker::border;
 use crate::broker::mentions::last_by_partition;
 use crate::broker::shape::shared;
 use crate::common::TopicPartition;
-use crate::coordinator::txn::{
-    AddPartitions, ClientVersion, Owner, TxnRefusal, VerifyPartitions,
-};
+use crate::coordinator::txn::{AddPartitions, ClientVersion, Owner, TxnRefusal, VerifyPartitions};
 use crate::metadata::is_internal;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::add_partitions_to_txn_request::{
@@ -142,9 +140,9 @@ fn named(topic: &AddPartitionsToTxnTopic) -> impl Iterator<Item = TopicPartition
 /// Where partitions are judged one by one Kafka answers each once; one outcome for all of them
 /// repeats the request as it came.
 fn distinct(topics: &[AddPartitionsToTxnTopic]) -> Vec<AddPartitionsToTxnTopic> {
-    let merged = last_by_partition(topics.iter().map(|topic| {
-        (&topic.name, topic.partitions.iter().map(|index| (*index, ())))
-    }));
+    let merged = last_by_partition(
+        topics.iter().map(|topic| (&topic.name, topic.partitions.iter().map(|index| (*index, ())))),
+    );
     let topics = merged.into_iter().map(|(name, partitions)| {
         AddPartitionsToTxnTopic::default()
             .with_name(name.clone())

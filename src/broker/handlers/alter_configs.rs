@@ -46,9 +46,10 @@ impl Handler for Api {
 }
 
 fn read(resource: &AlterConfigsResource) -> NewConfigs {
-    let configs = resource.configs.iter().map(|config| {
-        (config.name.to_string(), config.value.as_ref().map(ToString::to_string))
-    });
+    let configs = resource
+        .configs
+        .iter()
+        .map(|config| (config.name.to_string(), config.value.as_ref().map(ToString::to_string)));
     NewConfigs {
         kind: resource.resource_type,
         name: resource.resource_name.to_string(),

@@ -3,8 +3,8 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::mentions::has_single;
 use crate::broker::memory::MemoryShortage;
+use crate::broker::mentions::has_single;
 use crate::broker::shape::{shared, text};
 use crate::common::BrokerId;
 use crate::controller::{CreatePartitions, MorePartitions, Refusal, TopicResult};

@@ -4,8 +4,8 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::mentions::has_single;
 use crate::broker::memory::MemoryShortage;
+use crate::broker::mentions::has_single;
 use crate::broker::shape::{shared, text};
 use crate::common;
 use crate::config::ConfigRow;
@@ -63,9 +63,10 @@ fn read(topic: &CreatableTopic) -> NewTopic {
         let brokers = assignment.broker_ids.iter().map(|id| common::BrokerId(id.0));
         (assignment.partition_index, brokers.collect())
     });
-    let configs = topic.configs.iter().map(|config| {
-        (config.name.to_string(), config.value.as_ref().map(ToString::to_string))
-    });
+    let configs = topic
+        .configs
+        .iter()
+        .map(|config| (config.name.to_string(), config.value.as_ref().map(ToString::to_string)));
     NewTopic {
         name: shared(&topic.name),
         partitions: topic.num_partitions,

@@ -54,7 +54,8 @@ fn delete(broker: &Broker, topic: &str, partition: i32, before: i64) -> Result<i
     if metadata::is_internal(topic) {
         return Err(ErrorCode::InvalidTopicException);
     }
-    let partition = broker.replicas.partition(topic, partition).ok_or(NotNow::UnknownPartition.into());
+    let partition =
+        broker.replicas.partition(topic, partition).ok_or(NotNow::UnknownPartition.into());
     let deleted = partition.and_then(|partition| partition.delete_records(before));
     deleted.map_err(|error: ReplicaError| border::replica_code(&error))
 }

@@ -51,7 +51,8 @@ impl Handler for Api {
 fn read(request: &DeleteTopicsRequest, version: i16) -> Vec<TopicReference> {
     if version < 6 {
         let names = request.topic_names.iter();
-        let named = names.map(|name| TopicReference { name: Some(shared(name)), id: TopicId::NONE });
+        let named =
+            names.map(|name| TopicReference { name: Some(shared(name)), id: TopicId::NONE });
         return named.collect();
     }
     let states = request.topics.iter().map(|topic| TopicReference {

@@ -54,7 +54,8 @@ impl Handler for Api {
                 .with_controller_id(BrokerId(broker.id.0))
                 .with_brokers(node.into_iter().collect());
         }
-        let shown = image.brokers().filter(|node| request.include_fenced_brokers || !node.is_fenced);
+        let shown =
+            image.brokers().filter(|node| request.include_fenced_brokers || !node.is_fenced);
         let brokers = shown.filter_map(|node| {
             let shaped = shape(node.id, &broker.endpoint_for(listener, node.id, &node.endpoints)?);
             Some(shaped.with_rack(text_option(node.rack.as_ref())).with_is_fenced(node.is_fenced))
@@ -78,9 +79,7 @@ fn mismatch(own: i8, asked: i8, version: i16) -> Option<(ErrorCode, String)> {
             );
             (ErrorCode::MismatchedEndpointType, message)
         }
-        other => {
-            (ErrorCode::UnsupportedEndpointType, format!("Unsupported endpoint type {other}"))
-        }
+        other => (ErrorCode::UnsupportedEndpointType, format!("Unsupported endpoint type {other}")),
     };
     Some((if version == 0 { ErrorCode::InvalidRequest } else { code }, message))
 }

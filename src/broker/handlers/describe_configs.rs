@@ -2,18 +2,18 @@
 //! and docs (KIP-569).
 
 use super::{Call, Described, Handler};
-use crate::broker::{Broker, loggers};
 use crate::broker::shape::{config_resource, text};
+use crate::broker::{Broker, loggers};
 use crate::config::{self, ConfigRow};
 use crate::metadata::{ConfigKind, ConfigResource, Configs};
 use crate::protocol::StrBytes;
 use crate::protocol::error::ErrorCode;
+use crate::protocol::messages::DescribeConfigsRequest;
+use crate::protocol::messages::describe_configs::{ConfigsAnswer, ConfigsQuery};
 use crate::protocol::messages::describe_configs_request::DescribeConfigsResource;
 use crate::protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
-use crate::protocol::messages::DescribeConfigsRequest;
-use crate::protocol::messages::describe_configs::{ConfigsAnswer, ConfigsQuery};
 use crate::security::{Access, Operation};
 use crate::telemetry::loggers::of_process;
 
@@ -121,9 +121,9 @@ fn node(broker: &Broker, name: &str, keys: &[&str]) -> Result<Vec<ConfigRow>, Re
 /// - `or`: what else the name may be, in Kafka's words.
 fn is_this_node(broker: &Broker, name: &str, or: &str) -> Result<(), Refusal> {
     let invalid = |message: String| (ErrorCode::InvalidRequest, message);
-    let id: i32 = name.parse().map_err(|_| {
-        invalid(format!("Broker id must be an integer, but it is: {name}"))
-    })?;
+    let id: i32 = name
+        .parse()
+        .map_err(|_| invalid(format!("Broker id must be an integer, but it is: {name}")))?;
     if id != broker.id.0 {
         let expected = broker.id;
         return Err(invalid(format!(

@@ -28,8 +28,7 @@ impl Handler for Api {
 
     async fn handle(broker: &Broker, call: &Call<DescribeGroupsRequest>) -> DescribeGroupsResponse {
         let ids = call.request.groups.iter().map(|group| shared(group)).collect();
-        let operations =
-            operations(call.request.include_authorized_operations, GROUP_OPERATIONS);
+        let operations = operations(call.request.include_authorized_operations, GROUP_OPERATIONS);
         let described = broker.groups.describe_groups(ids).await;
         let groups = described.into_iter().map(|(id, outcome)| {
             shape(&id, outcome, call.header.version).with_authorized_operations(operations)

@@ -37,7 +37,8 @@ impl Handler for Api {
             all.collect()
         });
         let replicas = broker.replicas.clone();
-        let looking = broker.env.tasks.spawn_blocking(move || replicas.describe_dirs(only.as_ref()));
+        let looking =
+            broker.env.tasks.spawn_blocking(move || replicas.describe_dirs(only.as_ref()));
         let dirs = match looking.await {
             Ok(dirs) => dirs,
             Err(error) => std::panic::resume_unwind(error.into_panic()),
@@ -52,10 +53,7 @@ fn shape(dir: DirDescription, has_cordons: bool) -> DescribeLogDirsResult {
     let result =
         DescribeLogDirsResult { log_dir: text(&dir.path), ..DescribeLogDirsResult::default() };
     let Some(online) = dir.online else {
-        return DescribeLogDirsResult {
-            error_code: ErrorCode::KafkaStorageError as i16,
-            ..result
-        };
+        return DescribeLogDirsResult { error_code: ErrorCode::KafkaStorageError as i16, ..result };
     };
     let bytes = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
     let mut topics: Vec<DescribeLogDirsTopic> = Vec::new();
@@ -64,10 +62,8 @@ fn shape(dir: DirDescription, has_cordons: bool) -> DescribeLogDirsResult {
         let name = &log.partition.topic;
         match topics.last_mut().filter(|last| *last.name == **name) {
             Some(topic) => topic.partitions.push(partition(log)),
-            None => topics.push(DescribeLogDirsTopic {
-                name: text(name),
-                partitions: vec![partition(log)],
-            }),
+            None => topics
+                .push(DescribeLogDirsTopic { name: text(name), partitions: vec![partition(log)] }),
         }
     }
     DescribeLogDirsResult {

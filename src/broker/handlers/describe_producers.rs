@@ -43,9 +43,9 @@ impl Handler for Api {
             let partitions = topic.partition_indexes.iter().map(|index| {
                 let response = PartitionResponse::default().with_partition_index(*index);
                 match &refusal {
-                    Some((code, why)) => response
-                        .with_error_code(*code as i16)
-                        .with_error_message(Some(text(why))),
+                    Some((code, why)) => {
+                        response.with_error_code(*code as i16).with_error_message(Some(text(why)))
+                    }
                     None => describe(broker, &topic.name, response),
                 }
             });
@@ -63,8 +63,7 @@ fn refusal(broker: &Broker, topic: &str) -> Option<(ErrorCode, String)> {
         return Some((ErrorCode::InvalidTopicException, fault.to_string()));
     }
     let is_unknown = broker.image().topic(topic).is_none();
-    is_unknown
-        .then(|| (ErrorCode::UnknownTopicOrPartition, Refusal::UnknownTopic.to_string()))
+    is_unknown.then(|| (ErrorCode::UnknownTopicOrPartition, Refusal::UnknownTopic.to_string()))
 }
 
 fn describe(broker: &Broker, topic: &str, response: PartitionResponse) -> PartitionResponse {

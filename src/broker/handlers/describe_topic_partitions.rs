@@ -48,8 +48,10 @@ impl Handler for Api {
         if names.is_empty() {
             names = image.topics().names().map(|name| &**name).collect();
         }
-        let from = request.cursor.as_ref().map(|cursor| (&**cursor.topic_name, cursor.partition_index));
-        let mut page = Page { image: &image, listener: &call.listener.name, left: limit, next: None };
+        let from =
+            request.cursor.as_ref().map(|cursor| (&**cursor.topic_name, cursor.partition_index));
+        let mut page =
+            Page { image: &image, listener: &call.listener.name, left: limit, next: None };
         let topics = page.topics(&names, from, !request.topics.is_empty());
         DescribeTopicPartitionsResponse::default().with_topics(topics).with_next_cursor(page.next)
     }
@@ -103,7 +105,8 @@ impl Page<'_> {
             if self.next.is_some() {
                 break;
             }
-            let start = from.filter(|(topic, _)| topic == name).map_or(0, |(_, partition)| partition);
+            let start =
+                from.filter(|(topic, _)| topic == name).map_or(0, |(_, partition)| partition);
             topics.extend(self.topic(name, start, were_named));
         }
         topics
@@ -153,7 +156,8 @@ impl Page<'_> {
                 !node.is_fenced && node.endpoints.iter().any(|e| *e.name == *self.listener)
             })
         };
-        let ids = |ids: &[common::BrokerId]| ids.iter().map(|id| BrokerId(id.0)).collect::<Vec<_>>();
+        let ids =
+            |ids: &[common::BrokerId]| ids.iter().map(|id| BrokerId(id.0)).collect::<Vec<_>>();
         let leader = partition.leader.filter(is_here);
         let code = if leader.is_some() { ErrorCode::None } else { ErrorCode::LeaderNotAvailable };
         let is_online =

@@ -44,9 +44,7 @@ impl Handler for Api {
 
 fn shape(id: &TransactionalId, txn: &DescribedTxn) -> TransactionState {
     let topics = by_topic(&txn.partitions).into_iter().map(|(name, partitions)| {
-        TopicData::default()
-            .with_topic(messages::TopicName(text(name)))
-            .with_partitions(partitions)
+        TopicData::default().with_topic(messages::TopicName(text(name))).with_partitions(partitions)
     });
     TransactionState::default()
         .with_transactional_id(id.clone())

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use super::{Call, Handler};
-use crate::broker::{Broker, FetchQuota};
 use crate::broker::border::{self, Leaders};
 use crate::broker::shape::text;
+use crate::broker::{Broker, FetchQuota};
 use crate::common::{LeaderEpoch, TopicId};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::fetch::{
@@ -78,7 +78,11 @@ fn refuse_all(request: &FetchRequest, version: i16) -> FetchResponse {
     let responses = named.map(|topic| FetchableTopicResponse {
         topic: topic.topic.clone(),
         topic_id: topic.topic_id,
-        partitions: topic.partitions.iter().map(|p| refused(p.partition, code, Some(Vec::new()))).collect(),
+        partitions: topic
+            .partitions
+            .iter()
+            .map(|p| refused(p.partition, code, Some(Vec::new())))
+            .collect(),
     });
     FetchResponse { responses: responses.collect(), ..refuse(code) }
 }
@@ -99,11 +103,7 @@ fn refuse_follower(broker: &Broker, answer: &mut FetchAnswer) {
 fn session_ask(broker: &Broker, request: &FetchRequest, version: i16) -> SessionAsk {
     let by_topic_id = version >= 13;
     let topic = |name: &str, id: uuid::Uuid| {
-        if by_topic_id {
-            broker.replicas.with_id(TopicId(id))
-        } else {
-            broker.replicas.named(name)
-        }
+        if by_topic_id { broker.replicas.with_id(TopicId(id)) } else { broker.replicas.named(name) }
     };
     let mut parts = Vec::with_capacity(request.topics.len());
     for FetchTopic { topic: name, topic_id, partitions } in &request.topics {
@@ -246,7 +246,8 @@ fn data(partition_index: i32, read: PartRead, records: Stored) -> PartitionData 
         });
         named.collect()
     });
-    let diverging = read.diverging.map(|(epoch, end_offset)| EpochEndOffset { epoch: epoch.0, end_offset });
+    let diverging =
+        read.diverging.map(|(epoch, end_offset)| EpochEndOffset { epoch: epoch.0, end_offset });
     PartitionData {
         partition_index,
         high_watermark: read.high_watermark,

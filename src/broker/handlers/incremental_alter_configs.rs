@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{Call, Handler};
-use crate::broker::{Broker, border, loggers};
 use crate::broker::shape::{config_resource, text};
+use crate::broker::{Broker, border, loggers};
 use crate::controller::{AlterConfigs, ConfigEdit, ConfigEdits, ConfigResult};
 use crate::metadata::ConfigKind;
 use crate::protocol::error::ErrorCode;

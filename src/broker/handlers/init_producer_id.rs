@@ -9,7 +9,7 @@ use crate::broker::shape::shared;
 use crate::coordinator::txn::{InitProducer, Owner};
 use crate::metadata::TXN_TOPIC;
 use crate::protocol::error::ErrorCode;
-use crate::protocol::messages::{ProducerId, InitProducerIdRequest, InitProducerIdResponse};
+use crate::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 use crate::security::{Access, Operation, Resource};
 
 pub struct Api;

@@ -46,7 +46,9 @@ impl Handler for Api {
         let resources = known.iter().filter(wanted).flat_map(|kind| {
             let kind = *kind;
             names(&image, kind, &call.listener.name).into_iter().map(move |name| {
-                ConfigResource::default().with_resource_name(text(&name)).with_resource_type(kind as i8)
+                ConfigResource::default()
+                    .with_resource_name(text(&name))
+                    .with_resource_type(kind as i8)
             })
         });
         ListConfigResourcesResponse::default().with_config_resources(resources.collect())

@@ -102,10 +102,7 @@ fn first_version(lookup: Lookup) -> i16 {
     }
 }
 
-fn shape(
-    partition_index: i32,
-    outcome: Result<Found, ErrorCode>,
-) -> ListOffsetsPartitionResponse {
+fn shape(partition_index: i32, outcome: Result<Found, ErrorCode>) -> ListOffsetsPartitionResponse {
     let (code, found) = match outcome {
         Ok(found) => (ErrorCode::None, found),
         Err(code) => (code, Found::NOTHING),

@@ -129,7 +129,8 @@ fn unknown(
 
 fn shape(topic: &Topic, image: &Image, asked: &Asked<'_>) -> MetadataResponseTopic {
     let partitions = topic.partitions.iter();
-    let partitions = partitions.map(|(index, partition)| shape_partition(*index, partition, image, asked));
+    let partitions =
+        partitions.map(|(index, partition)| shape_partition(*index, partition, image, asked));
     MetadataResponseTopic::default()
         .with_name(Some(TopicName(text(&topic.name))))
         .with_topic_id(topic.id.0)
@@ -145,7 +146,9 @@ fn shape_partition(
     asked: &Asked<'_>,
 ) -> MetadataResponsePartition {
     let is_here = |id: &crate::common::BrokerId| {
-        image.broker(*id).is_some_and(|node| !node.is_fenced && endpoint(node, asked.listener).is_some())
+        image
+            .broker(*id)
+            .is_some_and(|node| !node.is_fenced && endpoint(node, asked.listener).is_some())
     };
     let ids = |ids: &[crate::common::BrokerId]| {
         // Version 0 names only replicas that can be reached.
@@ -157,7 +160,11 @@ fn shape_partition(
         None => ErrorCode::LeaderNotAvailable,
         Some(id) if leader.is_none() => {
             let is_alive = image.broker(id).is_some_and(|node| !node.is_fenced);
-            if is_alive && asked.version >= 6 { ErrorCode::ListenerNotFound } else { ErrorCode::LeaderNotAvailable }
+            if is_alive && asked.version >= 6 {
+                ErrorCode::ListenerNotFound
+            } else {
+                ErrorCode::LeaderNotAvailable
+            }
         }
         Some(_) if asked.version == 0 && !partition.replicas.iter().all(is_here) => {
             ErrorCode::ReplicaNotAvailable

@@ -1,5 +1,48 @@
 //! One file per API key, one word in the list below: the listing is the table of what is served.
 
+mod add_offsets_to_txn;
+mod add_partitions_to_txn;
+mod alter_configs;
+mod alter_replica_log_dirs;
+pub mod api_versions;
+mod consumer_group_describe;
+mod consumer_group_heartbeat;
+mod create_partitions;
+mod create_topics;
+mod delete_groups;
+mod delete_records;
+mod delete_topics;
+mod describe_cluster;
+mod describe_configs;
+mod describe_groups;
+mod describe_log_dirs;
+mod describe_producers;
+mod describe_quorum;
+mod describe_topic_partitions;
+mod describe_transactions;
+mod end_txn;
+mod fetch;
+mod find_coordinator;
+mod heartbeat;
+mod incremental_alter_configs;
+mod init_producer_id;
+mod join_group;
+mod leave_group;
+mod list_config_resources;
+mod list_groups;
+mod list_offsets;
+mod list_transactions;
+mod metadata;
+mod offset_commit;
+mod offset_delete;
+mod offset_fetch;
+mod offset_for_leader_epoch;
+mod produce;
+mod sync_group;
+mod txn_offset_commit;
+mod update_features;
+mod write_txn_markers;
+
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -56,8 +99,6 @@ pub trait Handler {
 
 macro_rules! handlers {
     ($($name:ident)*) => {
-        $(pub mod $name;)*
-
         /// Runs the handler of the request's key. Cold futures are boxed, so that a connection
         /// does not carry room for the largest of them.
         pub async fn route(broker: &Arc<Broker>, incoming: Incoming) -> Progress {
@@ -76,8 +117,6 @@ macro_rules! handlers {
         const HANDLED: &[ApiKey] = &[ApiKey::Produce, $(<$name::Api as Handler>::KEY),*];
     };
 }
-
-pub mod produce;
 
 handlers! {
     add_offsets_to_txn

@@ -25,10 +25,8 @@ impl Handler for Api {
             let partitions = topic.partitions.iter().map(|partition| partition.partition_index);
             (shared(&topic.name), partitions.collect())
         });
-        let ask = OffsetDelete {
-            group_id: shared(&call.request.group_id),
-            topics: topics.collect(),
-        };
+        let ask =
+            OffsetDelete { group_id: shared(&call.request.group_id), topics: topics.collect() };
         match broker.groups.delete_offsets(ask).await {
             Ok(topics) => {
                 OffsetDeleteResponse::default().with_topics(topics.iter().map(shape).collect())

@@ -97,7 +97,11 @@ fn shape_one(
             let error_code = border::group_code(&error) as i16;
             let topics = request.topics.iter().flatten().map(|topic| OffsetFetchResponseTopic {
                 name: topic.name.clone(),
-                partitions: topic.partition_indexes.iter().map(|index| refused(*index, error_code)).collect(),
+                partitions: topic
+                    .partition_indexes
+                    .iter()
+                    .map(|index| refused(*index, error_code))
+                    .collect(),
             });
             OffsetFetchResponse { topics: topics.collect(), ..response }
         }

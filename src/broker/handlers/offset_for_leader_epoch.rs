@@ -41,7 +41,8 @@ impl Handler for Api {
 
 fn end(broker: &Broker, topic: &str, asked: &OffsetForLeaderPartition) -> EpochEndOffset {
     let current = current_epoch(asked.current_leader_epoch);
-    let partition = broker.replicas.partition(topic, asked.partition).ok_or(NotNow::UnknownPartition.into());
+    let partition =
+        broker.replicas.partition(topic, asked.partition).ok_or(NotNow::UnknownPartition.into());
     let found = partition.and_then(|partition| {
         partition.offset_for_leader_epoch(LeaderEpoch(asked.leader_epoch), current)
     });

@@ -20,10 +20,7 @@ impl Handler for Api {
         Access::one(Resource::Cluster, Operation::Alter)
     }
 
-    async fn handle(
-        broker: &Broker,
-        call: &Call<UpdateFeaturesRequest>,
-    ) -> UpdateFeaturesResponse {
+    async fn handle(broker: &Broker, call: &Call<UpdateFeaturesRequest>) -> UpdateFeaturesResponse {
         let request = &call.request;
         let ask = UpdateFeatures {
             updates: request.feature_updates.iter().map(read).collect(),
@@ -50,9 +47,9 @@ impl Handler for Api {
                     .with_error_code(border::controller_code(&refusal) as i16)
                     .with_error_message(Some(text(&message)))
             }
-            Err(error) => answer
-                .with_error_code(border::ask_code(&error) as i16)
-                .with_error_message(None),
+            Err(error) => {
+                answer.with_error_code(border::ask_code(&error) as i16).with_error_message(None)
+            }
         }
     }
 }
