@@ -13,15 +13,17 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use ottla::common::{BrokerId, LeaderEpoch, Proof, TopicId, TopicPartition};
-use ottla::env::{Files, Random};
-use ottla::protocol::StrBytes;
-use ottla::protocol::batch::{
+use ottla::internals::common::{BrokerId, LeaderEpoch, Proof, TopicId, TopicPartition};
+use ottla::internals::env::{Files, Random};
+use ottla::internals::protocol::StrBytes;
+use ottla::internals::protocol::batch::{
     BatchBuilder, CheckedBatch, Codec, Compression, Rules, check, crc_of,
 };
-use ottla::protocol::messages::{FetchResponse, ProduceRequest, ProduceResponse, fetch, produce};
-use ottla::protocol::wire::{Pieces, Stored, WireResponse};
-use ottla::storage::{Identity, Log, LogConfig, LogDir, LogDirOptions};
+use ottla::internals::protocol::messages::{
+    FetchResponse, ProduceRequest, ProduceResponse, fetch, produce,
+};
+use ottla::internals::protocol::wire::{Pieces, Stored, WireResponse};
+use ottla::internals::storage::{Identity, Log, LogConfig, LogDir, LogDirOptions};
 use support::{NOW_MS, TOPIC, batch, produce_frame};
 
 /// As many records of 100 bytes as a Java producer's batch holds.

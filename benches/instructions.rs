@@ -10,13 +10,13 @@ use std::process::{Command, ExitCode};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla::broker::Dispatch;
-use ottla::cli::{self, Surroundings};
-use ottla::env::{Clock, Env, Files, Net, Random, Tasks};
-use ottla::net::{Incoming, ListenerInfo, Progress, Reply, Service};
-use ottla::node::Node;
-use ottla::protocol::batch::{Codec, Compression};
-use ottla::security::Session;
+use ottla::internals::broker::Dispatch;
+use ottla::internals::cli::{self, Surroundings};
+use ottla::internals::env::{Clock, Env, Files, Net, Random, Tasks};
+use ottla::internals::net::{Incoming, ListenerInfo, Progress, Reply, Service};
+use ottla::internals::node::Node;
+use ottla::internals::protocol::batch::{Codec, Compression};
+use ottla::internals::security::Session;
 use support::{TOPIC, admit, batch, fetch_frame, produce_frame};
 
 const BUDGET: &str = include_str!("instructions.budget");

@@ -10,8 +10,8 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use ottla::env::Clock;
-use ottla::protocol::batch::Codec;
+use ottla::internals::env::Clock;
+use ottla::internals::protocol::batch::Codec;
 use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
 use rustix::fd::OwnedFd;

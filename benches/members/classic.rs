@@ -14,8 +14,8 @@ use kafka_protocol::messages::{
     consumer_protocol_assignment::TopicPartition,
 };
 use kafka_protocol::protocol::{Encodable, StrBytes};
-use ottla::env::Clock;
-use ottla::protocol::error::ErrorCode;
+use ottla::internals::env::Clock;
+use ottla::internals::protocol::error::ErrorCode;
 use tokio::task::JoinSet;
 
 use super::client::{Client, Outcome, comes_later, pause, said};

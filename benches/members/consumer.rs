@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
     GroupId, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
-use ottla::env::Clock;
+use ottla::internals::env::Clock;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 

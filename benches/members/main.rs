@@ -27,7 +27,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use client::{Outcome, said};
-use ottla::env::{Clock, Instant};
+use ottla::internals::env::{Clock, Instant};
 use tokio::task::JoinSet;
 
 /// The topic that members subscribe to and commit offsets of, and producers write to; it is there already.

@@ -11,10 +11,10 @@ use kafka_protocol::messages::{
     EndTxnRequest, InitProducerIdRequest, ProduceRequest, TopicName, TransactionalId,
 };
 use kafka_protocol::protocol::StrBytes;
-use ottla::common::{ProducerEpoch, ProducerId};
-use ottla::env::Clock;
-use ottla::protocol::batch::{BatchBuilder, Producer as Written};
-use ottla::protocol::error::ErrorCode;
+use ottla::internals::common::{ProducerEpoch, ProducerId};
+use ottla::internals::env::Clock;
+use ottla::internals::protocol::batch::{BatchBuilder, Producer as Written};
+use ottla::internals::protocol::error::ErrorCode;
 use tokio::task::JoinSet;
 
 use super::client::{Client, Outcome, comes_later, said};

@@ -1,9 +1,9 @@
 //! What the benches share: batches and the frames that carry them, as a client sends them.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use ottla::protocol::batch::{BatchBuilder, Codec};
-use ottla::protocol::guard;
-use ottla::protocol::header::RequestHeader;
+use ottla::internals::protocol::batch::{BatchBuilder, Codec};
+use ottla::internals::protocol::guard;
+use ottla::internals::protocol::header::RequestHeader;
 
 /// A time that every batch has, so that the same bytes come out each time.
 pub const NOW_MS: i64 = 1_700_000_000_000;

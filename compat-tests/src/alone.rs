@@ -2,7 +2,7 @@
 
 use crate::places::Places;
 use crate::verdict::{Test, Verdict};
-use ottla::fuzz::TARGETS;
+use ottla::internals::fuzz::TARGETS;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -5,13 +5,13 @@ use crate::places::Places;
 use crate::verdict::Test;
 use crate::wire::codec::default_of;
 use crate::wire::schema::{Field, Kind, Message, Schemas};
-use ottla::protocol::error::ErrorCode;
+use ottla::internals::protocol::error::ErrorCode;
 use std::collections::BTreeSet;
 use std::process::Command;
 
 pub fn run(places: &Places) -> Result<Vec<Test>, String> {
     let kafka = Schemas::load(&places.schemas())?;
-    let ours = Schemas::parse(&ottla::protocol::schema::to_json())?;
+    let ours = Schemas::parse(&ottla::internals::protocol::schema::to_json())?;
     let mut tests: Vec<Test> = ours
         .all()
         .map(|message| Test::of(format!("schema {}", message.name), same(&kafka, message)))

@@ -42,11 +42,19 @@ pub(super) fn published_address(files: &Files) -> Option<String> {
     ADDRESS_FILES.iter().filter_map(read).find(|text| text.parse::<SocketAddr>().is_ok())
 }
 
-/// The lines of Kafka's log that Testcontainers' modules and Quarkus wait for on standard output.
-pub fn ready_lines(node_id: i32) -> String {
+/// The line with which Kafka's log announces that the broker serves clients.
+pub fn unfenced_line(node_id: i32) -> String {
     format!(
         "[BrokerLifecycleManager id={node_id}] The broker has been unfenced. Transitioning from \
-         RECOVERY to RUNNING.\n\
+         RECOVERY to RUNNING."
+    )
+}
+
+/// The lines of Kafka's log that Testcontainers' modules and Quarkus wait for on standard output.
+pub fn ready_lines(node_id: i32) -> String {
+    let unfenced = unfenced_line(node_id);
+    format!(
+        "{unfenced}\n\
          [KafkaRaftServer nodeId={node_id}] Kafka Server started (kafka.server.KafkaRaftServer)\n\
          [KafkaServer id={node_id}] started (kafka.server.KafkaServer)\n\
          Kafka broker started\n"

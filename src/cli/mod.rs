@@ -68,10 +68,14 @@ impl Surroundings {
     /// The process's own.
     pub fn of_process(files: Files, random: &Random) -> Self {
         let variables = std::env::vars_os().collect();
-        let name = format!("ottla-{:016x}", random.next_u64());
-        let ephemeral_dir = std::env::temp_dir().join(name).to_string_lossy().into_owned();
-        Self { variables, files, ephemeral_dir }
+        Self { variables, files, ephemeral_dir: ephemeral_dir(random) }
     }
+}
+
+/// Returns a new path in the system's temporary directory, without creating it.
+pub fn ephemeral_dir(random: &Random) -> String {
+    let name = format!("ottla-{:016x}", random.next_u64());
+    std::env::temp_dir().join(name).to_string_lossy().into_owned()
 }
 
 /// Reads the command line, and the file and variables that belong to it.

@@ -2,7 +2,6 @@
 
 /// Stops the process when `condition` does not hold: recovery is fast and tested, a broken
 /// invariant carried on is not. In tests it panics. A client's bytes must never reach one.
-#[macro_export]
 macro_rules! invariant {
     ($condition:expr, $($message:tt)+) => {
         if !$condition {
@@ -14,6 +13,7 @@ macro_rules! invariant {
         }
     };
 }
+pub(crate) use invariant;
 
 /// What [`invariant!`](crate::invariant) calls; not for direct use.
 #[cold]

@@ -13,6 +13,7 @@ pub use ids::{
     ProducerId, TopicId, TopicName, TopicPartition, TransactionalId, format_uuid, parse_uuid,
 };
 pub use invariant::broken_invariant;
+pub(crate) use invariant::invariant;
 pub use proof::Proof;
 pub use token_bucket::{Quota, TokenBucket};
 pub use txn_end::TxnEnd;

@@ -71,7 +71,7 @@ pub fn read_properties(path: &str, bytes: &[u8]) -> Result<Values, ConfigError> 
 }
 
 /// Fuzz target: any bytes as the lines of `server.properties`.
-#[cfg(any(test, feature = "fuzzing"))]
+#[cfg(any(test, feature = "internals"))]
 pub(crate) fn fuzz_properties(data: &[u8]) {
     let Ok(text) = encoding::decode("server.properties", data) else { return };
     let lines = text.lines().count();

@@ -13,7 +13,7 @@ use crate::protocol::wire::EncodeError;
 
 pub use hash::{java_hash, partition_for};
 pub use pattern::check_subscription_pattern;
-#[cfg(any(test, feature = "fuzzing"))]
+#[cfg(any(test, feature = "internals"))]
 pub(crate) use pattern::fuzz as fuzz_patterns;
 pub use shards::Journals;
 

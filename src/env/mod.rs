@@ -12,6 +12,8 @@ mod faults;
 mod file_cache;
 mod files;
 mod files_sim;
+#[cfg(any(test, feature = "internals"))]
+pub mod generated_docs;
 mod headroom;
 pub mod heap;
 mod lock;
@@ -52,4 +54,11 @@ pub struct Env {
     pub files: Files,
     pub net: Net,
     pub tasks: Tasks,
+}
+
+impl Env {
+    /// The operating system's clock, randomness and files.
+    pub fn real(net: Net, tasks: Tasks) -> Self {
+        Self { clock: Clock::real(), random: Random::Os, files: Files::Real, net, tasks }
+    }
 }

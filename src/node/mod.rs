@@ -18,6 +18,7 @@ mod missing;
 mod ports;
 mod quorum;
 mod reconfigure;
+mod runtimes;
 mod settings;
 #[cfg(test)]
 mod settings_tests;
@@ -36,7 +37,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use tokio::sync::Notify;
 
-use crate::broker::{Broker, Dispatch, RequestCounters};
+use crate::broker::{Broker, RequestCounters};
 use crate::cli::Run;
 use crate::common::BrokerId;
 use crate::config::BrokerConfig;
@@ -56,7 +57,10 @@ use reconfigure::{Part, Reconfiguration};
 pub use error::NodeError;
 pub use life::{End, Life};
 pub use memory::MemoryBudget;
+pub use runtimes::Runtimes;
 
+/// How long connections may take to finish their requests at shutdown.
+pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 /// How long the HTTP server may finish answers at the end.
 const HTTP_GRACE: Duration = Duration::from_millis(10);
 
@@ -161,17 +165,9 @@ impl Node {
     }
 
     /// What serves the listeners, for a caller in this process.
-    pub fn dispatch(&self) -> Dispatch {
-        Dispatch::new(self.broker.clone())
-    }
-
-    /// The line that says in the log that this broker serves, as Kafka's own does.
-    pub fn tell_running(&self) {
-        tracing::info!(
-            "[BrokerLifecycleManager id={}] The broker has been unfenced. Transitioning from \
-             RECOVERY to RUNNING.",
-            self.broker.id
-        );
+    #[cfg(feature = "internals")]
+    pub fn dispatch(&self) -> crate::broker::Dispatch {
+        crate::broker::Dispatch::new(self.broker.clone())
     }
 
     /// Stops in order, every wait under one deadline, none longer than its reason lasts.

@@ -14,7 +14,7 @@ mod codec_tests;
 mod dsl;
 pub mod error;
 pub mod error_codes;
-#[cfg(any(test, feature = "fuzzing"))]
+#[cfg(any(test, feature = "internals"))]
 pub(crate) mod fuzz;
 pub mod guard;
 #[cfg(test)]

@@ -10,7 +10,7 @@ mod batches;
 mod checkpoint;
 mod error;
 mod frame;
-#[cfg(any(test, feature = "fuzzing"))]
+#[cfg(any(test, feature = "internals"))]
 pub(crate) mod fuzz;
 mod gate;
 mod log_store;

@@ -15,7 +15,7 @@ mod fd_cache;
 mod flush;
 mod foreign;
 mod future;
-#[cfg(any(test, feature = "fuzzing"))]
+#[cfg(any(test, feature = "internals"))]
 pub(crate) mod fuzz;
 mod index;
 mod inspect;

@@ -1,4 +1,4 @@
-//! libFuzzer around one of the targets of `ottla::fuzz`: the one that OTTLA_FUZZ_TARGET names.
+//! libFuzzer around one of the targets of `ottla::internals::fuzz`: the one that OTTLA_FUZZ_TARGET names.
 
 #![no_main]
 
@@ -10,7 +10,7 @@ static TARGET: OnceLock<fn(&[u8])> = OnceLock::new();
 
 fn chosen() -> fn(&[u8]) {
     let name = std::env::var("OTTLA_FUZZ_TARGET").unwrap_or_default();
-    let found = ottla::fuzz::TARGETS.iter().find(|(target, _)| *target == name);
+    let found = ottla::internals::fuzz::TARGETS.iter().find(|(target, _)| *target == name);
     found.map(|(_, run)| *run).expect("OTTLA_FUZZ_TARGET names a target")
 }
 

@@ -83,7 +83,7 @@ pub fn check_subscription_pattern(pattern: &str) -> Result<(), PatternFault> {
 }
 
 /// The fuzz target: what RE2/J's rules accept must come out as something that the crate reads.
-#[cfg(any(test, feature = "fuzzing"))]
+#[cfg(any(test, feature = "internals"))]
 pub fn fuzz(data: &[u8]) {
     // Too short to be too deep in earnest.
     let pattern = String::from_utf8_lossy(&data[..data.len().min(200)]);

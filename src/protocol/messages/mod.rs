@@ -41,7 +41,7 @@ macro_rules! messages_of {
         }
 
         /// Decodes a request of `key` and drops it.
-        #[cfg(any(test, feature = "fuzzing"))]
+        #[cfg(any(test, feature = "internals"))]
         pub(crate) fn decode_any(
             key: ApiKey,
             body: &mut Bytes,

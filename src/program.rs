@@ -1,0 +1,193 @@
+//! The `ottla` process: parses the command line, sets up what is process-wide (logger, panic hook,
+//! signals, allocator), runs a node until a signal arrives, and chooses the exit code.
+
+use std::io::{self, IsTerminal as _, Write as _};
+use std::panic::PanicHookInfo;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+use tracing::Level;
+
+use crate::cli::{self, Command, Failure, Run, Surroundings};
+use crate::env::{
+    Clock, Env, Files, Net, Outlet, Random, Signals, Tasks, descriptors, heap, process,
+};
+use crate::node::{End, Life, MemoryBudget, Node, NodeError, Runtimes, SHUTDOWN_GRACE};
+use crate::telemetry::init_logging;
+
+/// How long the exiting process waits for its remaining output to be read.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Writers that keep the broker serving, and let it exit, even if nothing reads its output.
+struct StandardStreams {
+    stdout: Outlet,
+    stderr: Outlet,
+}
+
+impl StandardStreams {
+    fn open() -> io::Result<Self> {
+        let on_loss = |lines| tracing::error!(lines, "log lines were lost, nobody took them");
+        let stdout = Outlet::new("ottla-stdout", io::stdout(), |_| {})?;
+        Ok(Self { stdout, stderr: Outlet::new("ottla-stderr", io::stderr(), on_loss)? })
+    }
+}
+
+/// The binary's `main`. It is public only because the binary is a crate of its own.
+pub fn run_program() -> ExitCode {
+    heap::fit_address_space();
+    #[cfg(feature = "tools")]
+    if let Some(code) = crate::tools::dispatch(&std::env::args_os().collect::<Vec<_>>()) {
+        return code;
+    }
+    let streams = match StandardStreams::open() {
+        Ok(streams) => streams,
+        Err(error) => {
+            let _ = writeln!(io::stderr(), "{}", runtime_failure(error));
+            return ExitCode::FAILURE;
+        }
+    };
+    let code = run_command(&streams).unwrap_or_else(|failure| {
+        streams.stderr.write(format!("{failure}\n").as_bytes());
+        ExitCode::from(failure.exit_code)
+    });
+    streams.stdout.flush(FLUSH_TIMEOUT);
+    streams.stderr.flush(FLUSH_TIMEOUT);
+    code
+}
+
+fn run_command(streams: &StandardStreams) -> Result<ExitCode, Failure> {
+    let context = Surroundings::of_process(Files::Real, &Random::Os);
+    match cli::parse(std::env::args_os(), &context)? {
+        Command::Run(options) => return run_until_signal(*options, streams),
+        Command::Healthcheck { bootstrap } => run_healthcheck(&bootstrap, &streams.stdout)?,
+        Command::Daemon { arguments, log } => {
+            process::spawn_daemon(&arguments, &log).map_err(|error| {
+                Failure::failed(format!("cannot start in the background: {error}"))
+                    .at(log.display())
+                    .hint("LOG_DIR names the directory of this file")
+            })?;
+        }
+        Command::Show(text) => streams.stdout.write(text.as_bytes()),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Runs the node on the control thread while this thread waits for signals, so that a hanging disk
+/// cannot keep the process from reacting to one.
+fn run_until_signal(options: Run, streams: &StandardStreams) -> Result<ExitCode, Failure> {
+    let Runtimes { data, control, env } = set_up_process(&options, &streams.stderr)?;
+    let signals = data
+        .block_on(async { Signals::watch(&Files::Real) })
+        .map_err(|error| Failure::failed(format!("cannot watch for signals: {error}")))?;
+    let lifecycle = Arc::new(Life::default());
+    // Only an orderly shutdown removes an ephemeral directory.
+    let may_interrupt_startup = !options.is_ephemeral;
+    let (result_sender, result) = oneshot::channel();
+    let node = run_node(options, env, lifecycle.clone(), streams.stdout.clone());
+    Runtimes::control_thread()
+        // The receiver is gone if a signal has interrupted the node.
+        .spawn(move || _ = result_sender.send(control.block_on(node)))
+        .map_err(runtime_failure)?;
+    let clock = Clock::real();
+    let exit = data.block_on(lifecycle.until_end(signals, &clock, result, may_interrupt_startup));
+    if matches!(exit, End::Ended(_)) {
+        data.shutdown_background();
+    } else {
+        // The node is still running and would mistake the loss of its runtime for a failure.
+        std::mem::forget(data);
+    }
+    match exit {
+        End::Ended(Ok(Ok(()))) => Ok(ExitCode::SUCCESS),
+        End::Ended(Ok(Err(error))) => Err(error.into_failure()),
+        End::Ended(Err(_)) => Err(Failure::failed("the node has panicked, see the log")),
+        End::CutStart(signal) => {
+            tracing::info!("{signal} during the start: ended, the next start goes on from there");
+            Ok(ExitCode::SUCCESS)
+        }
+        End::CutStop(signal) => {
+            tracing::warn!("{signal} during the stop: ended at once, the next start recovers");
+            Ok(ExitCode::from(signal.exit_code()))
+        }
+    }
+}
+
+fn set_up_process(options: &Run, stderr: &Outlet) -> Result<Runtimes, Failure> {
+    let log_output = stderr.clone();
+    // An error may be the last line before an abort, so it must not stay in the queue.
+    let write_line = move |level, line: &[u8]| match level {
+        Level::ERROR => log_output.write_through(line),
+        _ => log_output.write(line),
+    };
+    init_logging(&options.config.ottla.log_filter, io::stderr().is_terminal(), write_line)
+        .map_err(|error| Failure::wrong_use(error).at("ottla.log.filter"))?;
+    descriptors::raise_limit();
+    let budget = MemoryBudget::of(&options.config, &Files::Real);
+    if let Some(ceiling_bytes) = budget.ceiling_bytes {
+        heap::fit_ceiling(ceiling_bytes);
+    }
+    let stderr = stderr.clone();
+    std::panic::set_hook(Box::new(move |panic| exit_for_lack_of_threads(panic, &stderr)));
+    let runtimes = Runtimes::new(&options.config, budget).map_err(runtime_failure)?;
+    std::panic::set_hook(Box::new(|panic| tracing::error!(%panic, "panic")));
+    Ok(runtimes)
+}
+
+async fn run_node(
+    options: Run,
+    env: Env,
+    lifecycle: Arc<Life>,
+    stdout: Outlet,
+) -> Result<(), NodeError> {
+    options.notices.tell();
+    let is_image = options.is_image;
+    let node_id = options.config.node.node_id;
+    let node = Node::start(options, env.clone()).await?;
+    if lifecycle.serves() {
+        if is_image {
+            cli::image::publish_address(&env.files, node.address());
+            stdout.write(cli::image::ready_lines(node_id).as_bytes());
+        } else {
+            tracing::info!(target: "ottla::node", "{}", cli::image::unfenced_line(node_id));
+        }
+        stdout.write(format!("{}\n", node.ready_line()).as_bytes());
+    }
+    tokio::select! {
+        () = lifecycle.is_to_end() => {}
+        () = heap::give_back(&env) => {}
+    }
+    tracing::info!("stopping");
+    node.shut_down(SHUTDOWN_GRACE).await
+}
+
+fn run_healthcheck(bootstrap: &str, stdout: &Outlet) -> Result<(), Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.map_err(runtime_failure)?.block_on(async {
+        let env = Env::real(Net::default(), Tasks::current());
+        let summary = cli::healthcheck(&env, bootstrap).await?;
+        stdout.write(format!("{summary}\n").as_bytes());
+        Ok(())
+    })
+}
+
+/// Tokio panics when the system refuses one of its first threads. Unwinding would wait forever for
+/// the threads that did start, so the process exits here. No file has been opened yet.
+#[expect(clippy::disallowed_methods, reason = "a panic hook cannot return to main")]
+fn exit_for_lack_of_threads(panic: &PanicHookInfo<'_>, stderr: &Outlet) {
+    let reason = panic.payload().downcast_ref::<String>().map_or("no thread", String::as_str);
+    let failure = runtime_failure(io::Error::new(io::ErrorKind::WouldBlock, reason));
+    stderr.write(format!("{failure}\n").as_bytes());
+    stderr.flush(FLUSH_TIMEOUT);
+    std::process::exit(failure.exit_code.into());
+}
+
+fn runtime_failure(error: io::Error) -> Failure {
+    let failure = Failure::failed(format!("cannot start the runtime: {error}"));
+    match error.kind() {
+        io::ErrorKind::WouldBlock => {
+            failure.hint("raise the limit on processes (`ulimit -u`, `pids.max`) or on memory")
+        }
+        _ => failure,
+    }
+}
