@@ -10,7 +10,7 @@ use std::process::{Command, ExitCode};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla::internals::broker::Dispatch;
+use ottla::internals::broker::Dispatcher;
 use ottla::internals::cli::{self, Surroundings};
 use ottla::internals::env::{Clock, Env, Files, Net, Random, Tasks};
 use ottla::internals::net::{Incoming, ListenerInfo, Progress, Reply, Service};
@@ -125,7 +125,7 @@ async fn start(dir: &str) -> Result<Node, String> {
 }
 
 /// One request from its frame to its answer's frame, which is the whole answer of a good one.
-async fn serve(dispatch: &Dispatch, frame: Bytes) -> Result<(), String> {
+async fn serve(dispatch: &Dispatcher, frame: Bytes) -> Result<(), String> {
     let (header, body) = admit(frame);
     let name: Arc<str> = "PLAINTEXT".into();
     let incoming = Incoming {

@@ -4,7 +4,7 @@
 pub use crate::env::generated_docs;
 
 pub mod broker {
-    pub use crate::broker::Dispatch;
+    pub use crate::broker::Dispatcher;
 }
 
 pub mod cli {

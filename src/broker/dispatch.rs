@@ -21,17 +21,17 @@ use crate::security::Allowed;
 const MENTIONS_MAX: usize = 16;
 
 /// Serves the requests of all listeners of one broker.
-pub struct Dispatch {
+pub struct Dispatcher {
     broker: Arc<Broker>,
 }
 
-impl Dispatch {
+impl Dispatcher {
     pub fn new(broker: Arc<Broker>) -> Self {
         Self { broker }
     }
 }
 
-impl Service for Dispatch {
+impl Service for Dispatcher {
     async fn call(&self, incoming: Incoming) -> Progress {
         let (broker, header) = (&self.broker, &incoming.header);
         if !incoming.version_known {

@@ -36,7 +36,7 @@ use crate::security::Authorizer;
 use crate::telemetry::Metrics;
 
 pub use counters::RequestCounters;
-pub use dispatch::Dispatch;
+pub use dispatch::Dispatcher;
 pub use fetch_quota::FetchQuota;
 pub use memory::PartitionQuota;
 pub use txn_markers::TxnMarkers;

@@ -166,8 +166,8 @@ impl Node {
 
     /// What serves the listeners, for a caller in this process.
     #[cfg(feature = "internals")]
-    pub fn dispatch(&self) -> crate::broker::Dispatch {
-        crate::broker::Dispatch::new(self.broker.clone())
+    pub fn dispatch(&self) -> crate::broker::Dispatcher {
+        crate::broker::Dispatcher::new(self.broker.clone())
     }
 
     /// Stops in order, every wait under one deadline, none longer than its reason lasts.

@@ -8,14 +8,14 @@ use tokio::task::JoinHandle;
 use super::error::NodeError;
 use super::listeners::{self, Taken};
 use super::{MemoryBudget, descriptors, settings};
-use crate::broker::{Broker, Dispatch};
+use crate::broker::{Broker, Dispatcher};
 use crate::config::{BrokerConfig, EndPoint};
 use crate::net::{self, ConnectionQuotas, RequestMemory, Stop, WarnLimits};
 
 /// The listeners that are open, and what their connections share.
 pub struct Ports {
     broker: Arc<Broker>,
-    dispatch: Arc<Dispatch>,
+    dispatch: Arc<Dispatcher>,
     quotas: Arc<ConnectionQuotas>,
     budget: MemoryBudget,
     frames: RequestMemory,
@@ -46,7 +46,7 @@ impl Ports {
         let config = broker.config.load_full();
         let ports = Arc::new(Self {
             broker: broker.clone(),
-            dispatch: Arc::new(Dispatch::new(broker.clone())),
+            dispatch: Arc::new(Dispatcher::new(broker.clone())),
             quotas: ConnectionQuotas::new(settings::connections(&config, &broker.env.net, budget)),
             budget,
             frames,
