@@ -39,7 +39,7 @@ pub use counters::RequestCounters;
 pub use dispatch::Dispatcher;
 pub use fetch_quota::FetchQuota;
 pub use memory::PartitionQuota;
-pub use txn_markers::TxnMarkers;
+pub use txn_markers::LocalMarkerWriter;
 
 /// Why the controller's answer is missing; the change may have happened.
 #[derive(Debug, thiserror::Error)]
@@ -61,7 +61,7 @@ pub struct Broker {
     pub replicas: Arc<Replicas>,
     pub groups: Arc<GroupCoordinator>,
     pub txns: Arc<TxnCoordinator>,
-    pub markers: TxnMarkers,
+    pub markers: LocalMarkerWriter,
     pub controller: ControllerHandle,
     /// The metadata log.
     pub quorum: Arc<dyn Journal>,

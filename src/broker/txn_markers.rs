@@ -20,7 +20,7 @@ use crate::replica::{NotNow, Replicas};
 
 /// The rooms that keep partitions.
 #[derive(Clone)]
-pub struct TxnMarkers {
+pub struct LocalMarkerWriter {
     pub env: Env,
     pub config: Arc<ArcSwap<BrokerConfig>>,
     pub publisher: Arc<Publisher>,
@@ -28,7 +28,7 @@ pub struct TxnMarkers {
     pub groups: Arc<GroupCoordinator>,
 }
 
-impl TxnMarkers {
+impl LocalMarkerWriter {
     /// What became of each end in its partition, in order.
     pub async fn write(&self, ends: Vec<(TopicPartition, TxnEnd)>) -> Vec<ErrorCode> {
         let timeout_ms = self.config.load().network.request_timeout_ms;
@@ -95,7 +95,7 @@ impl TxnMarkers {
     }
 }
 
-impl MarkerWriter for TxnMarkers {
+impl MarkerWriter for LocalMarkerWriter {
     fn write(&self, markers: Arc<[Markers]>) -> Pin<Box<dyn Future<Output = MarkersLeft> + Send>> {
         let this = self.clone();
         Box::pin(async move {

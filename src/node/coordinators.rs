@@ -6,7 +6,7 @@ use arc_swap::ArcSwap;
 
 use super::quorum::MetadataSide;
 use super::reconfigure::{Part, Reconfiguration};
-use crate::broker::TxnMarkers;
+use crate::broker::LocalMarkerWriter;
 use crate::common::BrokerId;
 use crate::config::{BrokerConfig, GroupKeys, TxnKeys};
 use crate::controller::ProducerIds;
@@ -23,7 +23,7 @@ use crate::telemetry::{Event as _, Metrics};
 pub struct Coordinators {
     pub groups: Arc<GroupCoordinator>,
     pub txns: Arc<TxnCoordinator>,
-    pub markers: TxnMarkers,
+    pub markers: LocalMarkerWriter,
     pub producer_ids: Arc<ProducerIds>,
     pub cells: Cells,
 }
@@ -69,7 +69,7 @@ impl Coordinators {
             told(metrics.clone()),
             headroom.clone(),
         ));
-        let markers = TxnMarkers {
+        let markers = LocalMarkerWriter {
             env: env.clone(),
             config: config.clone(),
             publisher: metadata.publisher.clone(),
