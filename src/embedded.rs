@@ -10,7 +10,7 @@ use std::thread::JoinHandle;
 
 use tokio::sync::oneshot;
 
-use crate::cli::{self, Run, TopicSpec};
+use crate::cli::{self, NodeOptions, TopicSpec};
 use crate::config::{self, Sources, Values};
 use crate::env::{Files, Random};
 use crate::node::{MemoryBudget, Node, Runtimes, SHUTDOWN_GRACE};
@@ -73,7 +73,7 @@ impl Builder {
         }
     }
 
-    fn into_options(self) -> Result<Run, Error> {
+    fn into_options(self) -> Result<NodeOptions, Error> {
         let Self { mut settings, topics } = self;
         let is_set = |keys: [&str; 2]| keys.iter().any(|key| settings.contains_key(*key));
         let port = (!is_set(["listeners", "advertised.listeners"])).then_some(0);
@@ -86,7 +86,7 @@ impl Builder {
             settings.into_iter().map(|(key, value)| (key.clone(), key, value)).collect();
         let sources = Sources { arguments, port, files: Files::Real, ..Sources::default() };
         let (config, notices) = config::load(&sources).map_err(Error::new)?;
-        Ok(Run { config, notices, topics, is_ephemeral, is_image: false })
+        Ok(NodeOptions { config, notices, topics, is_ephemeral, is_image: false })
     }
 }
 
@@ -148,7 +148,7 @@ impl Drop for ControlThread {
 
 /// Runs a node from startup to shutdown. Its background tasks end when the runtimes are dropped.
 fn run_node(
-    options: Run,
+    options: NodeOptions,
     ready: mpsc::Sender<SocketAddr>,
     stop_signal: oneshot::Receiver<()>,
 ) -> Result<(), Error> {

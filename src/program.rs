@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tracing::Level;
 
-use crate::cli::{self, Command, Failure, Run, Surroundings};
+use crate::cli::{self, Command, Failure, NodeOptions, Surroundings};
 use crate::env::{
     Clock, Env, Files, Net, Outlet, Random, Signals, Tasks, descriptors, heap, process,
 };
@@ -76,7 +76,7 @@ fn run_command(streams: &StandardStreams) -> Result<ExitCode, Failure> {
 
 /// Runs the node on the control thread while this thread waits for signals, so that a hanging disk
 /// cannot keep the process from reacting to one.
-fn run_until_signal(options: Run, streams: &StandardStreams) -> Result<ExitCode, Failure> {
+fn run_until_signal(options: NodeOptions, streams: &StandardStreams) -> Result<ExitCode, Failure> {
     let Runtimes { data, control, env } = set_up_process(&options, &streams.stderr)?;
     let signals = data
         .block_on(async { Signals::watch(&Files::Real) })
@@ -113,7 +113,7 @@ fn run_until_signal(options: Run, streams: &StandardStreams) -> Result<ExitCode,
     }
 }
 
-fn set_up_process(options: &Run, stderr: &Outlet) -> Result<Runtimes, Failure> {
+fn set_up_process(options: &NodeOptions, stderr: &Outlet) -> Result<Runtimes, Failure> {
     let log_output = stderr.clone();
     // An error may be the last line before an abort, so it must not stay in the queue.
     let write_line = move |level, line: &[u8]| match level {
@@ -135,7 +135,7 @@ fn set_up_process(options: &Run, stderr: &Outlet) -> Result<Runtimes, Failure> {
 }
 
 async fn run_node(
-    options: Run,
+    options: NodeOptions,
     env: Env,
     lifecycle: Arc<Life>,
     stdout: Outlet,

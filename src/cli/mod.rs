@@ -28,7 +28,7 @@ const TOPICS_VARIABLE: &str = "OTTLA_TOPICS";
 /// What the program is asked to do.
 #[derive(Debug)]
 pub enum Command {
-    Run(Box<Run>),
+    Run(Box<NodeOptions>),
     /// Ask the broker at this address whether it serves; see [`healthcheck`].
     Healthcheck {
         bootstrap: String,
@@ -44,7 +44,7 @@ pub enum Command {
 
 /// A node to start.
 #[derive(Debug)]
-pub struct Run {
+pub struct NodeOptions {
     pub config: BrokerConfig,
     /// To be told once logging is set up.
     pub notices: Notices,
@@ -115,7 +115,7 @@ pub fn parse(
     if is_image {
         image::check_volumes(&config, &around.files)?;
     }
-    let run = Run { config, notices, topics, is_ephemeral: arguments.ephemeral, is_image };
+    let run = NodeOptions { config, notices, topics, is_ephemeral: arguments.ephemeral, is_image };
     Ok(match daemon {
         _ if arguments.print_config => Command::Show(printed_config(&run)),
         Some(arguments) => Command::Daemon { arguments, log },
@@ -124,7 +124,7 @@ pub fn parse(
 }
 
 /// A start from these settings no longer sees the cause of the image's warnings, so they go along.
-fn printed_config(run: &Run) -> String {
+fn printed_config(run: &NodeOptions) -> String {
     let warnings = run.notices.of_image.iter().flat_map(|warning| warning.split(['\r', '\n']));
     let comments: Vec<_> = warnings.map(|line| format!("# warning: {line}\n")).collect();
     comments.concat() + &run.config.static_properties()

@@ -15,7 +15,7 @@ fn parse_line(line: &str, around: &Surroundings) -> Result<Command, Failure> {
     parse(words.map(OsString::from), around)
 }
 
-fn run(line: &str) -> Run {
+fn run(line: &str) -> NodeOptions {
     match parse_line(line, &around(&[])) {
         Ok(Command::Run(run)) => *run,
         Ok(other) => panic!("{other:?}"),
@@ -32,7 +32,7 @@ fn failure(line: &str) -> String {
 
 #[test]
 fn without_arguments_it_is_a_broker_on_localhost_9092() {
-    let Run { config, notices, topics, is_ephemeral, .. } = run("");
+    let NodeOptions { config, notices, topics, is_ephemeral, .. } = run("");
     assert_eq!(config.listeners.client[0].to_string(), "PLAINTEXT://localhost:9092");
     assert_eq!(config.listeners.advertised, config.listeners.client);
     assert_eq!(config.listeners.controller, []);

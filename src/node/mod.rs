@@ -38,7 +38,7 @@ use arc_swap::ArcSwap;
 use tokio::sync::Notify;
 
 use crate::broker::{Broker, RequestCounters};
-use crate::cli::Run;
+use crate::cli::NodeOptions;
 use crate::common::BrokerId;
 use crate::config::BrokerConfig;
 use crate::env::Env;
@@ -83,8 +83,8 @@ impl Node {
     ///
     /// # Errors
     /// [`NodeError`]: nothing serves then.
-    pub async fn start(run: Run, env: Env) -> Result<Self, NodeError> {
-        let Run { config, topics, is_ephemeral, .. } = run;
+    pub async fn start(run: NodeOptions, env: Env) -> Result<Self, NodeError> {
+        let NodeOptions { config, topics, is_ephemeral, .. } = run;
         let metrics = Arc::new(Metrics::new());
         let budget = MemoryBudget::of(&config, &env.files);
         budget.log(&config);

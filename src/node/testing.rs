@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Node;
-use crate::cli::Run;
+use crate::cli::NodeOptions;
 use crate::common::Proof;
 use crate::config::{self, Sources};
 use crate::env::{Clock, Env, Files, Net, Random, SimFiles, SimNet, Tasks};
@@ -75,7 +75,7 @@ impl Lab {
     }
 }
 
-fn run(settings: Settings<'_>, topic: &str) -> Run {
+fn run(settings: Settings<'_>, topic: &str) -> NodeOptions {
     let keys = [
         ("listeners", "PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093"),
         ("ottla.http.port", "-1"),
@@ -88,7 +88,7 @@ fn run(settings: Settings<'_>, topic: &str) -> Run {
     let (config, notices) =
         config::load(&Sources { arguments, ..Sources::default() }).expect("a configuration");
     let topics = vec![topic.parse().expect("a topic")];
-    Run { config, notices, topics, is_ephemeral: false, is_image: false }
+    NodeOptions { config, notices, topics, is_ephemeral: false, is_image: false }
 }
 
 pub async fn write(node: &Node, partition: i32, count: usize) {

@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use super::Node;
-use crate::cli::Run;
+use crate::cli::NodeOptions;
 use crate::config::{self, Sources};
 use crate::env::{Clock, Env, FaultOn, Files, Net, Random, SimFiles, SimNet, Tasks, Trace};
 use client::Client;
@@ -323,7 +323,7 @@ async fn one_life(
     }
 }
 
-fn settings(flushes_by_default: bool) -> Run {
+fn settings(flushes_by_default: bool) -> NodeOptions {
     let flush = if flushes_by_default { "1" } else { "9223372036854775807" };
     let keys = [
         ("listeners", "PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093"),
@@ -342,5 +342,5 @@ fn settings(flushes_by_default: bool) -> Run {
     let arguments = keys.into_iter().map(argument).collect();
     let (config, notices) =
         config::load(&Sources { arguments, ..Sources::default() }).expect("a configuration");
-    Run { config, notices, topics: Vec::new(), is_ephemeral: false, is_image: false }
+    NodeOptions { config, notices, topics: Vec::new(), is_ephemeral: false, is_image: false }
 }
