@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla::internals::broker::Dispatcher;
-use ottla::internals::cli::{self, Surroundings};
+use ottla::internals::cli::{self, ProcessContext};
 use ottla::internals::env::{Clock, Env, Files, Net, Random, Tasks};
 use ottla::internals::net::{Incoming, ListenerInfo, Progress, Reply, Service};
 use ottla::internals::node::Node;
@@ -110,7 +110,7 @@ async fn start(dir: &str) -> Result<Node, String> {
     let topic = format!("{TOPIC}:1");
     let words = ["ottla", "--data-dir", dir, "--port", "0", "--http-port", "-1", "--topic", &topic];
     let around =
-        Surroundings { variables: Vec::new(), files: Files::Real, ephemeral_dir: String::new() };
+        ProcessContext { variables: Vec::new(), files: Files::Real, ephemeral_dir: String::new() };
     let parsed =
         cli::parse(words.map(Into::into), &around).map_err(|failure| failure.to_string())?;
     let cli::Command::Run(run) = parsed else { return Err("not asked to run".to_owned()) };

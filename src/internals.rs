@@ -8,7 +8,7 @@ pub mod broker {
 }
 
 pub mod cli {
-    pub use crate::cli::{Command, Surroundings, parse};
+    pub use crate::cli::{Command, ProcessContext, parse};
 }
 
 pub mod common {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tracing::Level;
 
-use crate::cli::{self, Command, Failure, NodeOptions, Surroundings};
+use crate::cli::{self, Command, Failure, NodeOptions, ProcessContext};
 use crate::env::{
     Clock, Env, Files, Net, Outlet, Random, Signals, Tasks, descriptors, heap, process,
 };
@@ -58,7 +58,7 @@ pub fn run_program() -> ExitCode {
 }
 
 fn run_command(streams: &StandardStreams) -> Result<ExitCode, Failure> {
-    let context = Surroundings::of_process(Files::Real, &Random::Os);
+    let context = ProcessContext::of_process(Files::Real, &Random::Os);
     match cli::parse(std::env::args_os(), &context)? {
         Command::Run(options) => return run_until_signal(*options, streams),
         Command::Healthcheck { bootstrap } => run_healthcheck(&bootstrap, &streams.stdout)?,

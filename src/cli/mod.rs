@@ -57,14 +57,14 @@ pub struct NodeOptions {
 }
 
 /// What the command line is read in.
-pub struct Surroundings {
+pub struct ProcessContext {
     pub variables: Vec<(OsString, OsString)>,
     pub files: Files,
     /// A path that does not exist, for `--ephemeral`.
     pub ephemeral_dir: String,
 }
 
-impl Surroundings {
+impl ProcessContext {
     /// The process's own.
     pub fn of_process(files: Files, random: &Random) -> Self {
         let variables = std::env::vars_os().collect();
@@ -85,7 +85,7 @@ pub fn ephemeral_dir(random: &Random) -> String {
 /// [`Failure`] ready to be shown, with its exit code.
 pub fn parse(
     arguments: impl IntoIterator<Item = OsString>,
-    around: &Surroundings,
+    around: &ProcessContext,
 ) -> Result<Command, Failure> {
     let mut words: Vec<_> = arguments.into_iter().collect();
     let (mut sources, unreadable) = environment(around);
@@ -131,7 +131,7 @@ fn printed_config(run: &NodeOptions) -> String {
 }
 
 /// The variables as a source of settings, and the names of those whose values are not UTF-8.
-fn environment(around: &Surroundings) -> (Sources, Vec<String>) {
+fn environment(around: &ProcessContext) -> (Sources, Vec<String>) {
     let (mut variables, mut unreadable) = (Vec::new(), Vec::new());
     for (name, value) in &around.variables {
         let name = name.to_string_lossy().into_owned();
@@ -149,7 +149,7 @@ fn environment(around: &Surroundings) -> (Sources, Vec<String>) {
 fn add_arguments(
     sources: &mut Sources,
     arguments: &Arguments,
-    around: &Surroundings,
+    around: &ProcessContext,
 ) -> Result<(), Failure> {
     (sources.arguments, sources.port) = (arguments.settings(), arguments.port);
     let mounted = || sources.is_image().then(|| image::settings_file(&around.files))?;

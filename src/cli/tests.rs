@@ -2,15 +2,15 @@
 
 use super::*;
 
-fn around(variables: &[(&str, &str)]) -> Surroundings {
-    Surroundings {
+fn around(variables: &[(&str, &str)]) -> ProcessContext {
+    ProcessContext {
         variables: variables.iter().map(|(n, v)| (n.into(), v.into())).collect(),
         files: Files::Real,
         ephemeral_dir: "/tmp/ottla-1".to_owned(),
     }
 }
 
-fn parse_line(line: &str, around: &Surroundings) -> Result<Command, Failure> {
+fn parse_line(line: &str, around: &ProcessContext) -> Result<Command, Failure> {
     let words = std::iter::once("ottla").chain(line.split_whitespace());
     parse(words.map(OsString::from), around)
 }
@@ -173,7 +173,7 @@ fn a_variable_of_ours_that_is_not_utf8_is_named() {
     use std::os::unix::ffi::OsStringExt;
     let latin1 = |name: &str| (name.into(), OsString::from_vec(b"/m\xfcll".to_vec()));
     let variables = ["KAFKA_LOG_DIRS", "HOME"].map(latin1).to_vec();
-    let command = parse_line("", &Surroundings { variables, ..around(&[]) });
+    let command = parse_line("", &ProcessContext { variables, ..around(&[]) });
     let Ok(Command::Run(run)) = command else { panic!("it starts") };
     assert_eq!(run.notices.unreadable, ["KAFKA_LOG_DIRS"]);
 }
@@ -190,7 +190,7 @@ fn a_topic_of_the_arguments_stands_over_that_of_the_environment() {
 fn kafkas_start_script_takes_its_file_and_overrides_but_not_kafkas_variables() {
     let files = Files::holding(&[("/k/s.properties", "num.partitions=3\nnode.id=4")]);
     let variables = [("KAFKA_NUM_PARTITIONS", "9"), ("OTTLA_HTTP_PORT", "1"), ("LOG_DIR", "/l")];
-    let around = Surroundings { files, ..around(&variables) };
+    let around = ProcessContext { files, ..around(&variables) };
     let parse = |line: String| parse(line.split(' ').map(OsString::from), &around);
     for script in ["/bin/kafka-server-start.sh", "kafka-server-start", "ottla tools server-start"] {
         let line = format!("{script} /k/s.properties --override node.id=5 --override=port=1");
