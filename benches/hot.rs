@@ -13,7 +13,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use ottla::internals::common::{BrokerId, LeaderEpoch, Proof, TopicId, TopicPartition};
+use ottla::internals::common::{BrokerId, LeaderEpoch, VerificationGuard, TopicId, TopicPartition};
 use ottla::internals::env::{Files, Random};
 use ottla::internals::protocol::StrBytes;
 use ottla::internals::protocol::batch::{
@@ -117,7 +117,7 @@ fn searched_log(path: &std::path::Path) -> Log {
     while log.size_bytes() < SEARCHED_BYTES {
         let mut builder = BatchBuilder::new(0);
         builder.push(NOW_MS + log.end_offset(), None, Some(&[b'v'; 1000]), &[]);
-        log.append(&builder.build_checked(), Proof::Unneeded, LeaderEpoch(0), NOW_MS, None)
+        log.append(&builder.build_checked(), VerificationGuard::Unneeded, LeaderEpoch(0), NOW_MS, None)
             .expect("space");
     }
     log
@@ -185,7 +185,7 @@ fn append(log: &mut Log, batch: &CheckedBatch) {
     if log.size_bytes() > LOG_BYTES_MAX {
         log.truncate_fully(0, NOW_MS).expect("a file of ours");
     }
-    log.append(batch, Proof::Unneeded, LeaderEpoch(0), NOW_MS, None).expect("space on the disk");
+    log.append(batch, VerificationGuard::Unneeded, LeaderEpoch(0), NOW_MS, None).expect("space on the disk");
 }
 
 fn new_log(path: &std::path::Path, config: LogConfig) -> Log {

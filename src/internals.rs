@@ -13,7 +13,7 @@ pub mod cli {
 
 pub mod common {
     pub use crate::common::{
-        BrokerId, LeaderEpoch, ProducerEpoch, ProducerId, Proof, TopicId, TopicPartition,
+        BrokerId, LeaderEpoch, ProducerEpoch, ProducerId, VerificationGuard, TopicId, TopicPartition,
     };
 }
 

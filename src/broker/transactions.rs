@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Broker;
-use crate::common::{Proof, TopicPartition, TransactionalId};
+use crate::common::{VerificationGuard, TopicPartition, TransactionalId};
 use crate::coordinator::txn::{
     AddPartitions, ClientVersion, Owner, TxnError, TxnRefusal, VerifyPartitions,
 };
@@ -48,7 +48,7 @@ pub struct Target {
 }
 
 /// What each target is written with, or why it may not be.
-pub type Admitted = Vec<Result<Proof, TxnRefusal>>;
+pub type Admitted = Vec<Result<VerificationGuard, TxnRefusal>>;
 
 /// Asks the coordinator for all targets at once, again for a while where the transaction before is
 /// not complete yet; clients that add partitions themselves have waited for that. A partition whose
@@ -57,7 +57,7 @@ pub async fn admit(broker: &Broker, writer: &Writer, targets: &[Target]) -> Admi
     let config = broker.config.load_full();
     let config = &config.txn;
     if writer.joining != Joining::Added && !config.partition_verification_enable {
-        return targets.iter().map(|_| Ok(Proof::Unneeded)).collect();
+        return targets.iter().map(|_| Ok(VerificationGuard::Unneeded)).collect();
     }
     let millis = |ms: i32| Duration::from_millis(ms.max(0) as u64);
     let most_ms = config.add_retry_backoff_max_ms.min(broker.request_timeout_ms());
@@ -76,7 +76,7 @@ pub async fn admit(broker: &Broker, writer: &Writer, targets: &[Target]) -> Admi
 async fn admit_once(broker: &Broker, writer: &Writer, targets: &[Target]) -> Admitted {
     let mut admitted: Admitted =
         targets.iter().map(|target| Ok(begin(broker, writer, target))).collect();
-    let is_asked = |proof: &Result<Proof, _>| matches!(proof, Ok(Proof::Guard(Some(_))));
+    let is_asked = |proof: &Result<VerificationGuard, _>| matches!(proof, Ok(VerificationGuard::Guard(Some(_))));
     let asked: Vec<usize> = (0..targets.len()).filter(|at| is_asked(&admitted[*at])).collect();
     if asked.is_empty() {
         return admitted;
@@ -98,7 +98,7 @@ async fn admit_once(broker: &Broker, writer: &Writer, targets: &[Target]) -> Adm
 
 /// Where the partition is not led here the append will say so; should that change until then, it
 /// needs an open transaction.
-fn begin(broker: &Broker, writer: &Writer, target: &Target) -> Proof {
+fn begin(broker: &Broker, writer: &Writer, target: &Target) -> VerificationGuard {
     let batch = Verifying {
         producer_id: writer.owner.id,
         producer_epoch: writer.owner.epoch,
@@ -106,7 +106,7 @@ fn begin(broker: &Broker, writer: &Writer, target: &Target) -> Proof {
         bumps_epoch: writer.joining == Joining::Added,
     };
     let begun = broker.replicas.begin_verification(&target.partition, batch);
-    begun.unwrap_or(Proof::Guard(None))
+    begun.unwrap_or(VerificationGuard::Guard(None))
 }
 
 async fn add(

@@ -14,6 +14,6 @@ pub use ids::{
 };
 pub use invariant::broken_invariant;
 pub(crate) use invariant::invariant;
-pub use proof::Proof;
+pub use proof::VerificationGuard;
 pub use token_bucket::{Quota, TokenBucket};
 pub use txn_end::TxnEnd;

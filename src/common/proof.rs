@@ -1,6 +1,6 @@
 /// Why a batch may be part of a transaction (KIP-890).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Proof {
+pub enum VerificationGuard {
     /// Nobody asks: the batch is not transactional, or verification is off.
     Unneeded,
     /// What was given out when the verification of the batch began; `None`: the log had the

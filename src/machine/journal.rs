@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use tokio::sync::watch;
 
-use crate::common::{Offset, ProducerEpoch, ProducerId, Proof, TxnEnd};
+use crate::common::{Offset, ProducerEpoch, ProducerId, VerificationGuard, TxnEnd};
 
 /// The offset of a record in its journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -41,7 +41,7 @@ pub enum Write {
     Transactional {
         producer_id: ProducerId,
         producer_epoch: ProducerEpoch,
-        proof: Proof,
+        proof: VerificationGuard,
     },
     /// Ends the producer's transaction; such a batch has no records of its machine.
     Marker(TxnEnd),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Node;
 use crate::cli::NodeOptions;
-use crate::common::Proof;
+use crate::common::VerificationGuard;
 use crate::config::{self, Sources};
 use crate::env::{Clock, Env, Files, Net, Random, SimFiles, SimNet, Tasks};
 use crate::protocol::batch::BatchBuilder;
@@ -98,7 +98,7 @@ pub async fn write(node: &Node, partition: i32, count: usize) {
     let mut batch = BatchBuilder::new(0);
     (0..count).for_each(|_| batch.push(NOW_MS, None, Some(b"value"), &[]));
     let (topic, records) = (node.broker.replicas.topic("t").expect("there"), batch.build());
-    let part = ToProduce { topic: Ok(topic), partition, records, proof: Proof::Unneeded };
+    let part = ToProduce { topic: Ok(topic), partition, records, proof: VerificationGuard::Unneeded };
     let ask = ProduceAsk {
         acks: -1,
         timeout: Duration::from_secs(5),

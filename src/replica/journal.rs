@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use super::Replicas;
 use super::error::ReplicaError;
 use super::partition::{Partition, disk_failed};
-use crate::common::{LeaderEpoch, Offset, Proof, TopicPartition};
+use crate::common::{LeaderEpoch, Offset, VerificationGuard, TopicPartition};
 use crate::machine::{
     Batch, EntryKind, Journal, JournalError, JournalRecord, Leadership, NotReady, Position,
     ProducerFault, ReadEntry, Write,
@@ -169,7 +169,7 @@ fn append(
     now_ms: i64,
 ) -> Result<Appended, StorageError> {
     match write {
-        Write::Plain => log.append_journal(batch, base, Proof::Unneeded, epoch, now_ms),
+        Write::Plain => log.append_journal(batch, base, VerificationGuard::Unneeded, epoch, now_ms),
         Write::Transactional { proof, .. } => log.append_journal(batch, base, proof, epoch, now_ms),
         Write::Marker(end) => {
             log.append_marker(batch, Some(base), end.transaction_version, epoch, now_ms)

@@ -13,7 +13,7 @@ use super::partition::{Partition, State, disk_failed, flushes_each};
 use super::replicas::Replicas;
 use super::topics::Topic;
 use super::waiters::{Wakes, Wants};
-use crate::common::{NO_OFFSET, NO_TIMESTAMP, Offset, Proof};
+use crate::common::{NO_OFFSET, NO_TIMESTAMP, Offset, VerificationGuard};
 use crate::config::{CompressionType, TimestampType, TopicConfig};
 use crate::protocol::batch::{
     self, Allowance, BatchError, CheckedBatch, Codec, Compression, Invalid, Rules, check_within,
@@ -42,7 +42,7 @@ pub struct ToProduce {
     /// As sent; empty for null.
     pub records: Bytes,
     /// Of a transactional batch.
-    pub proof: Proof,
+    pub proof: VerificationGuard,
 }
 
 /// What one partition is answered.
@@ -128,7 +128,7 @@ struct Target<'a> {
     at: usize,
     partition: &'a Arc<Partition>,
     config: &'a TopicConfig,
-    proof: Proof,
+    proof: VerificationGuard,
 }
 
 impl Run<'_> {

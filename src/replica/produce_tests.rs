@@ -235,7 +235,7 @@ async fn internal_topics_are_closed_to_producers() {
             topic: Ok(topic.clone()),
             partition: 0,
             records: batch(&["a"]),
-            proof: crate::common::Proof::Unneeded,
+            proof: crate::common::VerificationGuard::Unneeded,
         };
         let ask = ProduceAsk { internal_allowed, parts: vec![part], ..node.produce_ask(1, vec![]) };
         let Produced::Done(done) = node.replicas.produce(ask).await else { panic!("done") };

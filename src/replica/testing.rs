@@ -145,7 +145,7 @@ impl Node {
 
     pub fn produce_ask(&self, acks: i16, parts: Vec<(i32, Bytes)>) -> ProduceAsk {
         let topic = || self.replicas.topic("t").ok_or_else(ReplicaError::unknown);
-        let proof = crate::common::Proof::Unneeded;
+        let proof = crate::common::VerificationGuard::Unneeded;
         let part = |(partition, records)| ToProduce { topic: topic(), partition, records, proof };
         ProduceAsk {
             acks,

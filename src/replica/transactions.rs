@@ -11,7 +11,7 @@ use super::partition::{Partition, State, disk_failed};
 use super::produce::Outcome;
 use super::replicas::Replicas;
 use super::waiters::{Wakes, Wants};
-use crate::common::{NO_OFFSET, NO_TIMESTAMP, ProducerEpoch, ProducerId, Proof, TxnEnd};
+use crate::common::{NO_OFFSET, NO_TIMESTAMP, ProducerEpoch, ProducerId, VerificationGuard, TxnEnd};
 use crate::config::TopicConfig;
 use crate::protocol::batch::BatchBuilder;
 use crate::storage::Verification;
@@ -44,12 +44,12 @@ impl Replicas {
         &self,
         partition: &Partition,
         batch: Verifying,
-    ) -> Result<Proof, ReplicaError> {
+    ) -> Result<VerificationGuard, ReplicaError> {
         let id = batch.producer_id;
         partition.locked(|state, _| {
             let producers = state.leader_log()?.producers_mut();
             if producers.has_transaction(id, batch.producer_epoch) {
-                return Ok(Proof::Guard(None));
+                return Ok(VerificationGuard::Guard(None));
             }
             let new = Verification {
                 guard: self.last_guard.fetch_add(1, Ordering::Relaxed) + 1,
@@ -58,7 +58,7 @@ impl Replicas {
                 started_ms: self.env().clock.wall_ms(),
                 bumps_epoch: batch.bumps_epoch,
             };
-            Ok(Proof::Guard(Some(producers.verify(id, new))))
+            Ok(VerificationGuard::Guard(Some(producers.verify(id, new))))
         })
     }
 

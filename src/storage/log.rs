@@ -19,7 +19,7 @@ use super::producer_state::{Origin, Producers};
 use super::room::Room;
 use super::segment::{ActiveSegment, Appending, SEGMENT_BYTES_MAX, SealedSegment};
 use super::snapshot;
-use crate::common::{LeaderEpoch, NO_TIMESTAMP, Offset, Proof};
+use crate::common::{LeaderEpoch, NO_TIMESTAMP, Offset, VerificationGuard};
 use crate::env::{Files, OpenMode, Random};
 use crate::protocol::batch::{BatchHeader, CheckedBatch, EndTxnMarker, HEADER_BYTES, records};
 
@@ -207,7 +207,7 @@ impl Log {
     pub fn append(
         &mut self,
         batch: &CheckedBatch,
-        proof: Proof,
+        proof: VerificationGuard,
         leader_epoch: LeaderEpoch,
         now_ms: i64,
         append_time: Option<i64>,
@@ -237,7 +237,7 @@ impl Log {
         &mut self,
         batch: &CheckedBatch,
         expected_base: Offset,
-        proof: Proof,
+        proof: VerificationGuard,
         leader_epoch: LeaderEpoch,
         now_ms: i64,
     ) -> Result<Appended, StorageError> {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::error::ClientFault;
-use crate::common::{NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, Proof};
+use crate::common::{NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, VerificationGuard};
 use crate::protocol::batch::{BatchHeader, EndTxnMarker};
 
 /// Batches per producer that a retry is recognized by (KIP-98: five requests may be in flight).
@@ -187,7 +187,7 @@ impl Producers {
         &self,
         header: &BatchHeader,
         origin: Origin,
-        proof: Proof,
+        proof: VerificationGuard,
     ) -> Result<(), ClientFault> {
         let (producer_id, sent_epoch) = (header.producer_id, header.producer_epoch);
         let known = self.by_id.get(&producer_id);
@@ -215,11 +215,11 @@ impl Producers {
 
     /// Whether a transactional batch belongs to an open transaction: one that has begun here, or
     /// one that was verified, which no marker has ended since.
-    fn is_proven(&self, id: ProducerId, epoch: ProducerEpoch, proof: Proof) -> bool {
+    fn is_proven(&self, id: ProducerId, epoch: ProducerEpoch, proof: VerificationGuard) -> bool {
         match proof {
-            Proof::Unneeded => true,
-            Proof::Guard(_) if self.has_transaction(id, epoch) => true,
-            Proof::Guard(guard) => {
+            VerificationGuard::Unneeded => true,
+            VerificationGuard::Guard(_) if self.has_transaction(id, epoch) => true,
+            VerificationGuard::Guard(guard) => {
                 guard.is_some() && guard == self.verifying.get(&id).map(|held| held.guard)
             }
         }

@@ -15,7 +15,7 @@ use crate::broker::border::{self, Leaders, ProduceRefusal};
 use crate::broker::dispatch::{answer, decode};
 use crate::broker::shape::{shared, text};
 use crate::broker::transactions::{Joining, Target, Writer, admit};
-use crate::common::{NO_OFFSET, Proof, TopicId};
+use crate::common::{NO_OFFSET, VerificationGuard, TopicId};
 use crate::coordinator::txn::Owner;
 use crate::net::{CloseReason, Incoming, Progress, Reply};
 use crate::protocol::StrBytes;
@@ -64,7 +64,7 @@ pub async fn serve(broker: &Arc<Broker>, incoming: Incoming) -> Progress {
 }
 
 /// By partition of a transactional request, in its order.
-type Admissions = Vec<Result<Proof, ProduceRefusal>>;
+type Admissions = Vec<Result<VerificationGuard, ProduceRefusal>>;
 
 /// Makes sure that what is transactional is part of the producer's transaction.
 ///
@@ -80,7 +80,7 @@ async fn admitted(
     for data in &call.request.topic_data {
         for part in &data.partition_data {
             let at = admitted.len();
-            admitted.push(Ok(Proof::Unneeded));
+            admitted.push(Ok(VerificationGuard::Unneeded));
             let header = part.records.as_ref().and_then(transactional);
             let Some(header) = header.filter(BatchHeader::has_producer_id) else { continue };
             let owner = Owner { id: header.producer_id, epoch: header.producer_epoch };
@@ -127,7 +127,7 @@ fn read(broker: &Broker, call: &Call<ProduceRequest>, admitted: &Admissions) -> 
     let mut admitted = admitted.iter();
     for data in &request.topic_data {
         for partition in &data.partition_data {
-            let Ok(proof) = admitted.next().unwrap_or(&Ok(Proof::Unneeded)) else { continue };
+            let Ok(proof) = admitted.next().unwrap_or(&Ok(VerificationGuard::Unneeded)) else { continue };
             let records = partition.records.clone().unwrap_or_default();
             let topic = find(broker, data, version);
             parts.push(ToProduce { topic, partition: partition.index, records, proof: *proof });

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::error::GroupError;
-use crate::common::{Offset, ProducerEpoch, ProducerId, Proof, TopicId, TopicName};
+use crate::common::{Offset, ProducerEpoch, ProducerId, VerificationGuard, TopicId, TopicName};
 
 pub type GroupId = Arc<str>;
 /// Given out by the coordinator; empty: not known yet.
@@ -160,7 +160,7 @@ impl OffsetCommit {
 pub struct OffsetTransaction {
     pub producer_id: ProducerId,
     pub producer_epoch: ProducerEpoch,
-    pub proof: Proof,
+    pub proof: VerificationGuard,
 }
 
 /// Offsets of one topic, named by id or by name.

@@ -2,13 +2,13 @@
 
 use super::super::*;
 use super::bench::*;
-use crate::common::{ProducerEpoch, ProducerId, Proof, TopicId, TxnEnd};
+use crate::common::{ProducerEpoch, ProducerId, VerificationGuard, TopicId, TxnEnd};
 
 const PRODUCER: (ProducerId, ProducerEpoch) = (ProducerId(9), ProducerEpoch(0));
 
 pub fn in_transaction(ask: OffsetCommit) -> OffsetCommit {
     let (producer_id, producer_epoch) = PRODUCER;
-    let proof = Proof::Guard(None);
+    let proof = VerificationGuard::Guard(None);
     let transaction = Some(OffsetTransaction { producer_id, producer_epoch, proof });
     OffsetCommit { transaction, ..ask }
 }
