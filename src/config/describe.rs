@@ -31,7 +31,7 @@ pub struct ConfigSynonym {
 
 /// One entry of a DescribeConfigs answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ConfigRow {
+pub struct ConfigEntry {
     pub name: String,
     pub value: Option<String>,
     pub source: ConfigSource,
@@ -63,8 +63,8 @@ fn chain(name: &str) -> Vec<&str> {
 }
 
 /// The row of a topic or a group: the first synonym is where its value comes from.
-fn changeable_row(key: &Key, value: Option<String>, synonyms: Vec<ConfigSynonym>) -> ConfigRow {
-    ConfigRow {
+fn changeable_row(key: &Key, value: Option<String>, synonyms: Vec<ConfigSynonym>) -> ConfigEntry {
+    ConfigEntry {
         name: key.name.to_owned(),
         value,
         source: synonyms.first().map_or(ConfigSource::Default, |synonym| synonym.source),
@@ -80,7 +80,7 @@ impl BrokerConfig {
     /// The rows of a topic with the values `overrides` of its own: a wrong one is shown as it is
     /// stored, so that it can be corrected, one that nobody knows is not, as in Kafka.
     /// - `names`: those asked for; empty: all.
-    pub fn describe_topic(&self, overrides: &Values, names: &[&str]) -> Vec<ConfigRow> {
+    pub fn describe_topic(&self, overrides: &Values, names: &[&str]) -> Vec<ConfigEntry> {
         let shown = TopicConfig::KEYS.iter().filter(|key| {
             let is_asked = names.is_empty() || names.contains(&key.name);
             is_asked && (!key.internal || overrides.contains_key(key.name))
@@ -88,7 +88,7 @@ impl BrokerConfig {
         shown.map(|key| self.topic_row(key, overrides)).collect()
     }
 
-    fn topic_row(&self, key: &Key, overrides: &Values) -> ConfigRow {
+    fn topic_row(&self, key: &Key, overrides: &Values) -> ConfigEntry {
         let mut synonyms = Vec::new();
         let own = overrides.get(key.name).map(|text| rendered(key, text));
         if let Some(value) = &own {
@@ -114,7 +114,7 @@ impl BrokerConfig {
 
     /// The rows of a group, which need not exist, with the values `own`.
     /// - `names`: those asked for; empty: all.
-    pub fn describe_group(&self, own: &Values, names: &[&str]) -> Vec<ConfigRow> {
+    pub fn describe_group(&self, own: &Values, names: &[&str]) -> Vec<ConfigEntry> {
         let is_set = |key: &Key| {
             own.contains_key(key.name) || key.broker.is_some_and(|name| self.is_written(name))
         };
@@ -125,7 +125,7 @@ impl BrokerConfig {
         shown.map(|key| self.group_row(key, own)).collect()
     }
 
-    fn group_row(&self, key: &Key, own: &Values) -> ConfigRow {
+    fn group_row(&self, key: &Key, own: &Values) -> ConfigEntry {
         // Kafka has no typed values of internal keys at hand.
         let as_shown =
             |text: &String| if key.internal { text.clone() } else { rendered(key, text) };
@@ -152,7 +152,7 @@ impl BrokerConfig {
 
     /// The rows of this broker: every key of Kafka, and whatever else is set.
     /// - `names`: those asked for; empty: all.
-    pub fn describe_broker(&self, names: &[&str]) -> Vec<ConfigRow> {
+    pub fn describe_broker(&self, names: &[&str]) -> Vec<ConfigEntry> {
         let layers = &self.layers;
         let is_own = |name: &str| name.starts_with("ottla.");
         let mut shown: Vec<&str> = known::broker_keys()
@@ -167,11 +167,11 @@ impl BrokerConfig {
         shown.into_iter().map(|name| self.broker_row(name)).collect()
     }
 
-    fn broker_row(&self, name: &str) -> ConfigRow {
+    fn broker_row(&self, name: &str) -> ConfigEntry {
         let key = known::broker_key(name);
         let synonyms = self.synonyms(name);
         let text = self.layers.text(name).or(key.and_then(Key::default_text));
-        ConfigRow {
+        ConfigEntry {
             name: name.to_owned(),
             value: text.and_then(|text| shown(key, text)),
             source: synonyms.first().map_or(ConfigSource::Default, |synonym| synonym.source),
@@ -218,7 +218,7 @@ impl BrokerConfig {
 
 /// The rows of the resource with the empty name: the dynamic values for all brokers.
 /// - `names`: those asked for; empty: all.
-pub fn describe_cluster_default(cluster: &Values, names: &[&str]) -> Vec<ConfigRow> {
+pub fn describe_cluster_default(cluster: &Values, names: &[&str]) -> Vec<ConfigEntry> {
     let asked =
         cluster.iter().filter(|(name, _)| names.is_empty() || names.contains(&name.as_str()));
     let source = ConfigSource::DynamicDefaultBroker;
@@ -226,7 +226,7 @@ pub fn describe_cluster_default(cluster: &Values, names: &[&str]) -> Vec<ConfigR
         .map(|(name, text)| {
             let key = known::broker_key(name);
             let value = shown(key, text);
-            ConfigRow {
+            ConfigEntry {
                 name: name.clone(),
                 value: value.clone(),
                 source,

@@ -39,7 +39,7 @@ pub use broker::{
     BrokerConfig, CleanerKeys, GroupKeys, LogKeys, NetworkKeys, NodeKeys, OttlaKeys, TopicKeys,
     TxnKeys, honoured_keys,
 };
-pub use describe::{ConfigRow, ConfigSource, ConfigSynonym, describe_cluster_default};
+pub use describe::{ConfigEntry, ConfigSource, ConfigSynonym, describe_cluster_default};
 pub use duration::parse as parse_iso_duration;
 pub use dynamic::Level;
 pub use encoding::decode as decode_text;

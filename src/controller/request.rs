@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use super::error::Refusal;
 use crate::common::{BrokerId, ProducerId, TopicId, TopicName};
-use crate::config::ConfigRow;
+use crate::config::ConfigEntry;
 use crate::metadata::{Endpoint, FeatureRange};
 
 /// Everything that changes metadata.
@@ -87,7 +87,7 @@ pub struct CreatedTopic {
     pub partitions: i32,
     pub replication_factor: i16,
     /// All configs that hold for it, ordered by name.
-    pub configs: Vec<ConfigRow>,
+    pub configs: Vec<ConfigEntry>,
 }
 
 /// Topics to be removed. Source: DeleteTopics (key 20).

@@ -6,7 +6,7 @@ use super::error::{ConfigFault, Refusal, RequestFault};
 use super::world::{ConfigRules, Proposed};
 use crate::common::BrokerId;
 use crate::config::{
-    BrokerConfig, ConfigError, ConfigRow, Kind, Level, TopicConfig, Values, broker_key, topic,
+    BrokerConfig, ConfigError, ConfigEntry, Kind, Level, TopicConfig, Values, broker_key, topic,
     validate_of_group,
 };
 use crate::metadata::{ConfigKind, ConfigResource, Configs, Image};
@@ -139,7 +139,7 @@ impl ConfigRules for KafkaRules {
         }
     }
 
-    fn describe_topic(&self, image: &Image, own: &Configs) -> Vec<ConfigRow> {
+    fn describe_topic(&self, image: &Image, own: &Configs) -> Vec<ConfigEntry> {
         self.now(image).describe_topic(own, &[])
     }
 

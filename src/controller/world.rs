@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::error::Refusal;
 use super::rules::KafkaRules;
 use crate::common::BrokerId;
-use crate::config::{BrokerConfig, ConfigRow};
+use crate::config::{BrokerConfig, ConfigEntry};
 use crate::metadata::{ConfigKind, ConfigResource, Configs, Image};
 
 /// The controller's configuration as its decisions see it.
@@ -57,7 +57,7 @@ pub trait ConfigRules: Send + Sync + 'static {
     fn check(&self, resource: &ConfigResource, proposed: &Proposed<'_>) -> Result<(), Refusal>;
 
     /// All configs of a topic with the settings `own`, ordered by name.
-    fn describe_topic(&self, image: &Image, own: &Configs) -> Vec<ConfigRow>;
+    fn describe_topic(&self, image: &Image, own: &Configs) -> Vec<ConfigEntry>;
 
     /// What `min.insync.replicas` is for a topic with the settings `own`.
     fn min_insync_replicas(&self, image: &Image, own: Option<&Configs>) -> usize;

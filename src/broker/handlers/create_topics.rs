@@ -8,7 +8,7 @@ use crate::broker::memory::MemoryShortage;
 use crate::broker::mentions::has_single;
 use crate::broker::shape::{shared, text};
 use crate::common;
-use crate::config::ConfigRow;
+use crate::config::ConfigEntry;
 use crate::controller::{CreateTopicResult, CreateTopics, CreatedTopic, NewTopic};
 use crate::metadata::METADATA_TOPIC;
 use crate::protocol::error::ErrorCode;
@@ -97,7 +97,7 @@ fn success(name: TopicName, created: &CreatedTopic) -> CreatableTopicResult {
         .with_configs(Some(created.configs.iter().map(config).collect()))
 }
 
-fn config(config: &ConfigRow) -> CreatableTopicConfigs {
+fn config(config: &ConfigEntry) -> CreatableTopicConfigs {
     CreatableTopicConfigs::default()
         .with_name(text(&config.name))
         .with_value(config.value.as_deref().map(text))

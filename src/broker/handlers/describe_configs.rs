@@ -4,7 +4,7 @@
 use super::{Call, Described, Handler};
 use crate::broker::shape::{config_resource, text};
 use crate::broker::{Broker, loggers};
-use crate::config::{self, ConfigRow};
+use crate::config::{self, ConfigEntry};
 use crate::metadata::{ConfigKind, ConfigResource, Configs};
 use crate::protocol::StrBytes;
 use crate::protocol::error::ErrorCode;
@@ -64,7 +64,7 @@ fn describe(
 ) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
     let keys: Vec<&str> = resource.configuration_keys.iter().flatten().map(|key| &**key).collect();
     let name: &str = &resource.resource_name;
-    let shape = |rows: Vec<ConfigRow>| rows.iter().map(|row| shape(row, request)).collect();
+    let shape = |rows: Vec<ConfigEntry>| rows.iter().map(|row| shape(row, request)).collect();
     match ConfigKind::from_number(resource.resource_type) {
         Some(ConfigKind::Topic) => topic(broker, name, &keys).map(shape),
         Some(ConfigKind::Broker) => node(broker, name, &keys).map(shape),
@@ -96,7 +96,7 @@ fn describe(
     }
 }
 
-fn topic(broker: &Broker, name: &str, keys: &[&str]) -> Result<Vec<ConfigRow>, Refusal> {
+fn topic(broker: &Broker, name: &str, keys: &[&str]) -> Result<Vec<ConfigEntry>, Refusal> {
     if let Err(fault) = crate::controller::check_topic_name(name) {
         return Err((ErrorCode::InvalidTopicException, fault.to_string()));
     }
@@ -108,7 +108,7 @@ fn topic(broker: &Broker, name: &str, keys: &[&str]) -> Result<Vec<ConfigRow>, R
     Ok(broker.config.load().describe_topic(&overrides, keys))
 }
 
-fn node(broker: &Broker, name: &str, keys: &[&str]) -> Result<Vec<ConfigRow>, Refusal> {
+fn node(broker: &Broker, name: &str, keys: &[&str]) -> Result<Vec<ConfigEntry>, Refusal> {
     if name.is_empty() {
         let image = broker.image();
         let cluster = image.configs(&ConfigResource::all_brokers()).map(values).unwrap_or_default();
@@ -157,7 +157,7 @@ fn values(configs: &std::sync::Arc<Configs>) -> config::Values {
     configs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()
 }
 
-fn shape(row: &ConfigRow, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
+fn shape(row: &ConfigEntry, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
     let synonyms = row.synonyms.iter().filter(|_| request.include_synonyms).map(|synonym| {
         DescribeConfigsSynonym::default()
             .with_name(text(&synonym.name))

@@ -137,7 +137,7 @@ fn recorded_node() -> BrokerConfig {
     config
 }
 
-fn line_of(row: &ConfigRow) -> String {
+fn line_of(row: &ConfigEntry) -> String {
     let source = |source: ConfigSource| match source {
         ConfigSource::DynamicTopic => "DYNAMIC_TOPIC_CONFIG",
         ConfigSource::DynamicBroker => "DYNAMIC_BROKER_CONFIG",

@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::*;
 use crate::common::{BrokerId, Offset};
-use crate::config::{ConfigRow, ConfigSource};
+use crate::config::{ConfigEntry, ConfigSource};
 use crate::env::Instant;
 use crate::machine::{Context, Entry, Machine, Position, Ticket};
 use crate::metadata::{ConfigKind, ConfigResource, Configs, Endpoint, Image};
@@ -232,8 +232,8 @@ impl ConfigRules for FewKeys {
         Ok(())
     }
 
-    fn describe_topic(&self, _: &Image, own: &Configs) -> Vec<ConfigRow> {
-        let own = own.iter().map(|(name, value)| ConfigRow {
+    fn describe_topic(&self, _: &Image, own: &Configs) -> Vec<ConfigEntry> {
+        let own = own.iter().map(|(name, value)| ConfigEntry {
             name: name.clone(),
             value: Some(value.clone()),
             source: ConfigSource::DynamicTopic,
