@@ -2,7 +2,7 @@
 
 use super::Values;
 use super::error::ConfigError;
-use super::key::{Dynamic, Honour, Key, Parsed};
+use super::key::{UpdateMode, Honour, Key, Parsed};
 use super::known;
 use super::providers::PROVIDERS;
 use super::rules::NO_CLEANER_THREAD;
@@ -75,7 +75,7 @@ fn is_per_broker(name: &str) -> bool {
         plain if plain != name => {
             !known::LISTENER_KEYS.contains(&plain) && plain != "num.network.threads"
         }
-        _ => known::broker_key(name).is_some_and(|key| key.dynamic == Dynamic::PerBroker),
+        _ => known::broker_key(name).is_some_and(|key| key.dynamic == UpdateMode::PerBroker),
     }
 }
 

@@ -87,7 +87,7 @@ pub enum Valid {
 
 /// Who may change a broker key while the node runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Dynamic {
+pub enum UpdateMode {
     ReadOnly,
     /// For one broker only.
     PerBroker,
@@ -113,7 +113,7 @@ pub struct Key {
     pub kind: Kind,
     pub fallback: Fallback,
     pub valid: Valid,
-    pub dynamic: Dynamic,
+    pub dynamic: UpdateMode,
     pub honour: Honour,
     /// Known, but not shown by DescribeConfigs.
     pub internal: bool,
@@ -135,7 +135,7 @@ pub enum Parsed {
 
 impl Key {
     pub fn is_dynamic(&self) -> bool {
-        self.dynamic != Dynamic::ReadOnly
+        self.dynamic != UpdateMode::ReadOnly
     }
 
     pub fn is_sensitive(&self) -> bool {

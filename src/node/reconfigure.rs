@@ -110,7 +110,7 @@ impl Reconfiguration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Dynamic, Key, Kind, Valid, Values, honoured_keys};
+    use crate::config::{UpdateMode, Key, Kind, Valid, Values, honoured_keys};
 
     /// A value that is right, and not the one that holds.
     fn another(key: &Key) -> String {
@@ -153,7 +153,7 @@ mod tests {
     fn every_dynamic_setting_that_is_honoured_is_taken_up_by_somebody() {
         let before = BrokerConfig::default();
         let mut problems = Vec::new();
-        for key in honoured_keys().filter(|key| key.dynamic != Dynamic::ReadOnly) {
+        for key in honoured_keys().filter(|key| key.dynamic != UpdateMode::ReadOnly) {
             // The first only says what the names of listeners mean. The second is for recoveries, so
             // the next start takes it up, as in Kafka.
             if matches!(

@@ -51,9 +51,9 @@ fn valid_of(key: &Key) -> String {
 #[test]
 fn broker_keys_are_those_of_kafka_with_type_default_dynamic_mode_and_values() {
     let mode = |key: &Key| match key.dynamic {
-        Dynamic::ReadOnly => "",
-        Dynamic::PerBroker => "per-broker",
-        Dynamic::ClusterWide => "cluster-wide",
+        UpdateMode::ReadOnly => "",
+        UpdateMode::PerBroker => "per-broker",
+        UpdateMode::ClusterWide => "cluster-wide",
     };
     let is_throttle = |key: &Key| known::THROTTLE_KEYS.contains(&key.name);
     let own = broker_keys().filter(|key| !key.name.starts_with("ottla.") && !is_throttle(key));
