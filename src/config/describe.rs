@@ -3,7 +3,7 @@
 use super::Values;
 use super::broker::BrokerConfig;
 use super::group;
-use super::key::{Key, Kind, Parsed};
+use super::key::{ConfigKey, Kind, Parsed};
 use super::known;
 use super::table::Texts;
 use super::topic::TopicConfig;
@@ -63,7 +63,7 @@ fn chain(name: &str) -> Vec<&str> {
 }
 
 /// The row of a topic or a group: the first synonym is where its value comes from.
-fn changeable_row(key: &Key, value: Option<String>, synonyms: Vec<ConfigSynonym>) -> ConfigEntry {
+fn changeable_row(key: &ConfigKey, value: Option<String>, synonyms: Vec<ConfigSynonym>) -> ConfigEntry {
     ConfigEntry {
         name: key.name.to_owned(),
         value,
@@ -88,7 +88,7 @@ impl BrokerConfig {
         shown.map(|key| self.topic_row(key, overrides)).collect()
     }
 
-    fn topic_row(&self, key: &Key, overrides: &Values) -> ConfigEntry {
+    fn topic_row(&self, key: &ConfigKey, overrides: &Values) -> ConfigEntry {
         let mut synonyms = Vec::new();
         let own = overrides.get(key.name).map(|text| rendered(key, text));
         if let Some(value) = &own {
@@ -115,7 +115,7 @@ impl BrokerConfig {
     /// The rows of a group, which need not exist, with the values `own`.
     /// - `names`: those asked for; empty: all.
     pub fn describe_group(&self, own: &Values, names: &[&str]) -> Vec<ConfigEntry> {
-        let is_set = |key: &Key| {
+        let is_set = |key: &ConfigKey| {
             own.contains_key(key.name) || key.broker.is_some_and(|name| self.is_written(name))
         };
         let shown = group::KEYS.iter().filter(|key| {
@@ -125,7 +125,7 @@ impl BrokerConfig {
         shown.map(|key| self.group_row(key, own)).collect()
     }
 
-    fn group_row(&self, key: &Key, own: &Values) -> ConfigEntry {
+    fn group_row(&self, key: &ConfigKey, own: &Values) -> ConfigEntry {
         // Kafka has no typed values of internal keys at hand.
         let as_shown =
             |text: &String| if key.internal { text.clone() } else { rendered(key, text) };
@@ -170,14 +170,14 @@ impl BrokerConfig {
     fn broker_row(&self, name: &str) -> ConfigEntry {
         let key = known::broker_key(name);
         let synonyms = self.synonyms(name);
-        let text = self.layers.text(name).or(key.and_then(Key::default_text));
+        let text = self.layers.text(name).or(key.and_then(ConfigKey::default_text));
         ConfigEntry {
             name: name.to_owned(),
             value: text.and_then(|text| shown(key, text)),
             source: synonyms.first().map_or(ConfigSource::Default, |synonym| synonym.source),
             kind: key.map(|key| key.kind),
             is_read_only: key.is_none_or(|key| key.name != name || !key.is_dynamic()),
-            is_sensitive: key.is_none_or(Key::is_sensitive),
+            is_sensitive: key.is_none_or(ConfigKey::is_sensitive),
             synonyms,
             doc: key.map(|key| key.doc.trim()),
         }
@@ -232,7 +232,7 @@ pub fn describe_cluster_default(cluster: &Values, names: &[&str]) -> Vec<ConfigE
                 source,
                 kind: key.map(|key| key.kind),
                 is_read_only: key.is_none_or(|key| key.name != name || !key.is_dynamic()),
-                is_sensitive: key.is_none_or(Key::is_sensitive),
+                is_sensitive: key.is_none_or(ConfigKey::is_sensitive),
                 synonyms: vec![ConfigSynonym { name: name.clone(), value, source }],
                 doc: key.map(|key| key.doc.trim()),
             }
@@ -241,12 +241,12 @@ pub fn describe_cluster_default(cluster: &Values, names: &[&str]) -> Vec<ConfigE
 }
 
 /// A value as it may be shown: not at all where it is, or may be, a secret.
-fn shown(key: Option<&Key>, text: &str) -> Option<String> {
+fn shown(key: Option<&ConfigKey>, text: &str) -> Option<String> {
     let key = key.filter(|key| !key.is_sensitive())?;
     Some(rendered(key, text))
 }
 
 /// `text` in its type's own form; what does not parse is shown as it is.
-fn rendered(key: &Key, text: &str) -> String {
+fn rendered(key: &ConfigKey, text: &str) -> String {
     key.parse(text).map_or_else(|_| text.to_owned(), |parsed| parsed.render())
 }

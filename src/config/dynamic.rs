@@ -2,7 +2,7 @@
 
 use super::Values;
 use super::error::ConfigError;
-use super::key::{UpdateMode, Honour, Key, Parsed};
+use super::key::{UpdateMode, Honour, ConfigKey, Parsed};
 use super::known;
 use super::providers::PROVIDERS;
 use super::rules::NO_CLEANER_THREAD;
@@ -26,7 +26,7 @@ pub(super) fn check(level: Level, values: &Values) -> Result<(), ConfigError> {
         let row = |name: &'_ String| known::broker_key(name);
         values.iter().filter_map(move |(name, value)| Some((name, value, row(name)?)))
     };
-    let refuse = |because: &str, is_wrong: &dyn Fn(&str, &Key) -> bool| {
+    let refuse = |because: &str, is_wrong: &dyn Fn(&str, &ConfigKey) -> bool| {
         let wrong: Vec<_> = known()
             .filter(|(name, _, key)| is_wrong(name, key))
             .map(|(name, _, _)| name.as_str())

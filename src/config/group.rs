@@ -4,7 +4,7 @@
 use super::Values;
 use super::broker::{BrokerConfig, GroupKeys};
 use super::error::ConfigError;
-use super::key::{Key, Parsed};
+use super::key::{ConfigKey, Parsed};
 use super::known;
 use super::stored::{Instead, LeftOut};
 use super::table::row;
@@ -17,7 +17,7 @@ macro_rules! group_keys {
             $(, broker $broker:literal)? $(, flag $internal:ident)?;
     )+) => {
         /// Every group key of Kafka 4.4, in the order in which Kafka looks at their values.
-        pub(super) const KEYS: &[Key] = &[
+        pub(super) const KEYS: &[ConfigKey] = &[
             $(row!(
                 $type, $name, $default, $valid, ReadOnly,
                 group_keys!(@broker $($broker)?), [$($internal)?], $($doc),+
@@ -146,7 +146,7 @@ const ASSIGNOR: &str = "streams.assignor.name";
 const DEAD_LETTERS: &str = "errors.deadletterqueue.topic.name";
 
 /// The row of a group key.
-pub(super) fn key(name: &str) -> Option<&'static Key> {
+pub(super) fn key(name: &str) -> Option<&'static ConfigKey> {
     KEYS.iter().find(|key| key.name == name)
 }
 

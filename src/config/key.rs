@@ -108,7 +108,7 @@ pub enum Honour {
 
 /// One key of a config table.
 #[derive(Debug, Clone, Copy)]
-pub struct Key {
+pub struct ConfigKey {
     pub name: &'static str,
     pub kind: Kind,
     pub fallback: Fallback,
@@ -133,7 +133,7 @@ pub enum Parsed {
     List(Vec<String>),
 }
 
-impl Key {
+impl ConfigKey {
     pub fn is_dynamic(&self) -> bool {
         self.dynamic != UpdateMode::ReadOnly
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::key::{Honour, Key};
+use super::key::{Honour, ConfigKey};
 use super::known;
 
 /// Findings that do not stop a node; each kind is one line of the log.
@@ -24,7 +24,7 @@ pub struct Notices {
 
 impl Notices {
     /// Takes note of `name` unless it is honoured. `key` is its row, if Kafka's table has one.
-    pub(super) fn add(&mut self, name: &str, key: Option<&'static Key>) {
+    pub(super) fn add(&mut self, name: &str, key: Option<&'static ConfigKey>) {
         let reason = match key {
             Some(key) if key.honour != Honour::Yes => key.doc.trim().trim_end_matches('.'),
             Some(key) if name == key.name || known::LISTENER_KEYS.contains(&key.name) => return,

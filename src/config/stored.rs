@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use super::key::{Key, Parsed, Valid};
+use super::key::{ConfigKey, Parsed, Valid};
 use super::topic::{self, One, TopicConfig};
 
 /// Parts of the names of settings that say which records may go.
@@ -54,7 +54,7 @@ pub(super) fn decides_over_deletion(name: &str) -> bool {
     name.split('.').any(|part| OF_DELETION.contains(&part))
 }
 
-impl Key {
+impl ConfigKey {
     /// For a number that other versions allow: the nearest one allowed now. Numbers below one may
     /// have had a meaning of their own.
     fn nearest(&self, text: &str) -> Option<String> {

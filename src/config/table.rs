@@ -1,7 +1,7 @@
 //! `config_keys!`: one row gives the typed field, its key, bounds, default, dynamic mode and doc.
 
 use super::error::ConfigError;
-use super::key::{Fallback, Key, Parsed};
+use super::key::{Fallback, ConfigKey, Parsed};
 use super::value::Value;
 
 /// Where the text of a key comes from; `None`: not set.
@@ -13,7 +13,7 @@ pub(crate) trait Texts {
 ///
 /// # Errors
 /// [`ConfigError`] when the text is wrong, or the key must be set and is not.
-pub(crate) fn typed<T: Value>(key: &Key, texts: &dyn Texts) -> Result<T, ConfigError> {
+pub(crate) fn typed<T: Value>(key: &ConfigKey, texts: &dyn Texts) -> Result<T, ConfigError> {
     let parsed = match (texts.text(key.name), key.fallback) {
         (Some(text), _) | (None, Fallback::Is(text)) => key.parse(text)?,
         (None, Fallback::Null) => Parsed::Null,
@@ -45,7 +45,7 @@ macro_rules! config_keys {
         }
 
         impl $family {
-            pub const KEYS: &'static [$crate::config::Key] = &[
+            pub const KEYS: &'static [$crate::config::ConfigKey] = &[
                 $($crate::config::table::row!(
                     $type, $name, $default, $valid, $dynamic, None, [$($internal)?], $($doc),+
                 ),)+
@@ -61,7 +61,7 @@ macro_rules! config_keys {
             ) -> Result<Self, $crate::config::ConfigError> {
                 Ok(Self {
                     $($field: {
-                        const KEY: $crate::config::Key = $crate::config::table::row!(
+                        const KEY: $crate::config::ConfigKey = $crate::config::table::row!(
                             $type, $name, $default, $valid, $dynamic, None, [], $($doc),+
                         );
                         $crate::config::table::typed(&KEY, texts)?
@@ -78,7 +78,7 @@ macro_rules! row {
         $type:ty, $name:expr, $default:tt, $valid:expr, $dynamic:ident, $broker:expr,
         [$($internal:ident)?], $($doc:expr),+
     ) => {
-        $crate::config::Key {
+        $crate::config::ConfigKey {
             name: $name,
             kind: <$type as $crate::config::value::Value>::KIND,
             fallback: $crate::config::table::fallback!($default),

@@ -4,7 +4,7 @@
 use super::Values;
 use super::broker::LogKeys;
 use super::error::ConfigError;
-use super::key::Key;
+use super::key::ConfigKey;
 use super::stored::LeftOut;
 use super::table::{Texts, row, typed};
 use super::value::{CleanupPolicy, CompressionType, TimestampType};
@@ -30,7 +30,7 @@ macro_rules! topic_keys {
 
         impl TopicConfig {
             /// Every topic key of Kafka 4.4.
-            pub const KEYS: &'static [Key] = &[
+            pub const KEYS: &'static [ConfigKey] = &[
                 $(row!(
                     $type, $name, $default, $valid, ReadOnly,
                     topic_keys!(@first $($same)? $($first)?), [$($internal)?], $($doc),+
@@ -43,7 +43,7 @@ macro_rules! topic_keys {
                 &[$(($name, stringify!($field)),)+];
 
             /// The broker keys that are defaults of topic keys.
-            pub const BROKER_KEYS: &'static [&'static [Key]] = &[
+            pub const BROKER_KEYS: &'static [&'static [ConfigKey]] = &[
                 $(topic_keys!(@broker [$type, $default, $valid, $($doc),+] $($same)?),)+
             ];
 
@@ -82,7 +82,7 @@ macro_rules! topic_keys {
             pub(super) fn set(&mut self, name: &str, one: &dyn Texts) -> Result<(), ConfigError> {
                 match name {
                     $($name => {
-                        const KEY: Key = row!(
+                        const KEY: ConfigKey = row!(
                             $type, $name, $default, $valid, ReadOnly, None, [], $($doc),+
                         );
                         self.$field = typed(&KEY, one)?;
@@ -103,7 +103,7 @@ macro_rules! topic_keys {
     (@name $name:literal) => { $name };
     (@name $name:literal $same:literal) => { $same };
     (@default $texts:ident, $log:ident, [$type:ty, $name:expr, $default:tt, $valid:expr]) => {{
-        const KEY: Key = row!($type, $name, $default, $valid, ReadOnly, None, [], "");
+        const KEY: ConfigKey = row!($type, $name, $default, $valid, ReadOnly, None, [], "");
         typed(&KEY, $texts)?
     }};
     (@default $texts:ident, $log:ident, [$($row:tt)+] $by:expr) => { $by($log) };
@@ -233,7 +233,7 @@ topic_keys! {
 }
 
 /// The row of a topic key.
-pub fn key(name: &str) -> Option<&'static Key> {
+pub fn key(name: &str) -> Option<&'static ConfigKey> {
     TopicConfig::KEYS.iter().find(|key| key.name == name)
 }
 
@@ -329,7 +329,7 @@ impl TopicConfig {
 }
 
 /// Broker keys that come from topic keys, in the table's order.
-pub(super) fn broker_keys() -> impl Iterator<Item = &'static Key> {
+pub(super) fn broker_keys() -> impl Iterator<Item = &'static ConfigKey> {
     TopicConfig::BROKER_KEYS.iter().flat_map(|keys| keys.iter())
 }
 

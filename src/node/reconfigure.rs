@@ -110,10 +110,10 @@ impl Reconfiguration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{UpdateMode, Key, Kind, Valid, Values, honoured_keys};
+    use crate::config::{UpdateMode, ConfigKey, Kind, Valid, Values, honoured_keys};
 
     /// A value that is right, and not the one that holds.
-    fn another(key: &Key) -> String {
+    fn another(key: &ConfigKey) -> String {
         let now = key.default_text().unwrap_or("100000");
         match (key.valid, key.kind) {
             (Valid::OneOf(words), _) => {

@@ -25,7 +25,7 @@ use super::Values;
 use super::changes;
 use super::dynamic::{self, Level};
 use super::error::ConfigError;
-use super::key::Key;
+use super::key::ConfigKey;
 use super::known;
 use super::listeners::Listeners;
 use super::notices::Notices;
@@ -87,7 +87,7 @@ impl Layers {
 }
 
 /// Every honoured broker key.
-pub fn honoured_keys() -> impl Iterator<Item = &'static Key> {
+pub fn honoured_keys() -> impl Iterator<Item = &'static ConfigKey> {
     let families = [
         NodeKeys::KEYS,
         NetworkKeys::KEYS,
@@ -230,7 +230,7 @@ impl BrokerConfig {
     /// that do not say it themselves.
     fn leave_out(&mut self, (level, name, value, error): Refused<'_>) -> LeftOut {
         let key = known::broker_key(name);
-        let is_secret = key.is_none_or(Key::is_sensitive);
+        let is_secret = key.is_none_or(ConfigKey::is_sensitive);
         let value = if is_secret { "[hidden]" } else { value };
         let is_overruled = level == Level::Cluster && self.layers.own.contains_key(name);
         let instead = match stored::decides_over_deletion(name) && !is_overruled {
@@ -241,7 +241,7 @@ impl BrokerConfig {
                 Instead::AllIsKept
             }
             false => {
-                let stands = self.text_of(name).or(key.and_then(Key::default_text));
+                let stands = self.text_of(name).or(key.and_then(ConfigKey::default_text));
                 let shown =
                     if is_secret { "what was set before" } else { stands.unwrap_or("null") };
                 Instead::Value(shown.to_owned())

@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 use hashbrown::HashMap;
 
 use super::broker::honoured_keys;
-use super::key::Key;
+use super::key::ConfigKey;
 
 /// Rows of keys without a typed field. The table's doc is the reason that an operator is told.
 macro_rules! other_keys {
@@ -20,8 +20,8 @@ macro_rules! other_keys {
             $(, $flag:ident $($reason:literal)?)?;)+
     ) => {
         #[doc = $doc]
-        pub(super) const $table: &[$crate::config::Key] = &[
-            $($crate::config::Key {
+        pub(super) const $table: &[$crate::config::ConfigKey] = &[
+            $($crate::config::ConfigKey {
                 name: $name,
                 kind: $crate::config::Kind::$kind,
                 fallback: $crate::config::table::fallback!($default),
@@ -74,7 +74,7 @@ pub(super) const THROTTLE_KEYS: [&str; 3] = [
 const OF_PLUGINS: &[&str] = &["super.users", "allow.everyone.if.no.acl.found"];
 
 /// Every broker key of Kafka 4.4 and Ottla's own.
-pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
+pub fn broker_keys() -> impl Iterator<Item = &'static ConfigKey> {
     let others = [
         later::LATER,
         later::REMOTE,
@@ -91,11 +91,11 @@ pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
 }
 
 /// By name; made once of the tables, which never change.
-static BY_NAME: LazyLock<HashMap<&'static str, &'static Key>> =
+static BY_NAME: LazyLock<HashMap<&'static str, &'static ConfigKey>> =
     LazyLock::new(|| broker_keys().map(|key| (key.name, key)).collect());
 
 /// The row of a broker key, or of the key behind a `listener.name.<listener>.` prefix.
-pub fn broker_key(name: &str) -> Option<&'static Key> {
+pub fn broker_key(name: &str) -> Option<&'static ConfigKey> {
     BY_NAME.get(without_listener(name)).copied()
 }
 

@@ -16,7 +16,7 @@ fn table(text: &str) -> impl Iterator<Item = Vec<&str>> {
 }
 
 /// Kafka's tables print a list as `[a, b]`, a missing default as `(none)`.
-fn default_of(key: &Key) -> String {
+fn default_of(key: &ConfigKey) -> String {
     match (key.fallback, key.kind) {
         (Fallback::Required, _) => "(none)".to_owned(),
         (Fallback::Null, _) => "null".to_owned(),
@@ -25,13 +25,13 @@ fn default_of(key: &Key) -> String {
     }
 }
 
-fn row_of(key: &Key) -> (String, String, String, bool) {
+fn row_of(key: &ConfigKey) -> (String, String, String, bool) {
     let kind = format!("{:?}", key.kind).to_uppercase();
     (key.name.to_owned(), kind, default_of(key), key.internal)
 }
 
 /// The values allowed, as Kafka's tables print them.
-fn valid_of(key: &Key) -> String {
+fn valid_of(key: &ConfigKey) -> String {
     match key.valid {
         Valid::Any | Valid::ThrottledReplicas | Valid::ShareOffsetReset | Valid::NotEmptyList => {
             String::new()
@@ -50,12 +50,12 @@ fn valid_of(key: &Key) -> String {
 
 #[test]
 fn broker_keys_are_those_of_kafka_with_type_default_dynamic_mode_and_values() {
-    let mode = |key: &Key| match key.dynamic {
+    let mode = |key: &ConfigKey| match key.dynamic {
         UpdateMode::ReadOnly => "",
         UpdateMode::PerBroker => "per-broker",
         UpdateMode::ClusterWide => "cluster-wide",
     };
-    let is_throttle = |key: &Key| known::THROTTLE_KEYS.contains(&key.name);
+    let is_throttle = |key: &ConfigKey| known::THROTTLE_KEYS.contains(&key.name);
     let own = broker_keys().filter(|key| !key.name.starts_with("ottla.") && !is_throttle(key));
     let mut own: Vec<_> = own.map(|key| (row_of(key), mode(key), valid_of(key))).collect();
     own.sort();
