@@ -3,7 +3,7 @@
 use super::Values;
 use super::broker::BrokerConfig;
 use super::group;
-use super::key::{ConfigKey, Kind, Parsed};
+use super::key::{ConfigKey, ConfigType, Parsed};
 use super::known;
 use super::table::Texts;
 use super::topic::TopicConfig;
@@ -36,7 +36,7 @@ pub struct ConfigEntry {
     pub value: Option<String>,
     pub source: ConfigSource,
     /// `None`: the key is unknown.
-    pub kind: Option<Kind>,
+    pub kind: Option<ConfigType>,
     pub is_read_only: bool,
     pub is_sensitive: bool,
     /// Strongest first.
@@ -144,7 +144,7 @@ impl BrokerConfig {
         }
         let inherited = || match self.broker_value(key.broker?)? {
             // `streams.assignor.name`: the first of the broker's assignors.
-            Parsed::List(names) if key.kind == Kind::String => names.into_iter().next(),
+            Parsed::List(names) if key.kind == ConfigType::String => names.into_iter().next(),
             value => Some(value.render()),
         };
         changeable_row(key, own.or_else(inherited).or(default), synonyms)

@@ -8,7 +8,7 @@ use super::error::ConfigError;
 
 /// Kafka's type of a config value; `code` is what DescribeConfigs says.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum ConfigType {
     Boolean,
     String,
     Int,
@@ -20,7 +20,7 @@ pub enum Kind {
     Password,
 }
 
-impl Kind {
+impl ConfigType {
     /// `config_type` of DescribeConfigs v3; 0 is "unknown". Source: `DescribeConfigsResponse`.
     pub fn code(self) -> i8 {
         match self {
@@ -110,7 +110,7 @@ pub enum Honour {
 #[derive(Debug, Clone, Copy)]
 pub struct ConfigKey {
     pub name: &'static str,
-    pub kind: Kind,
+    pub kind: ConfigType,
     pub fallback: Fallback,
     pub valid: Valid,
     pub dynamic: UpdateMode,
@@ -139,7 +139,7 @@ impl ConfigKey {
     }
 
     pub fn is_sensitive(&self) -> bool {
-        self.kind == Kind::Password
+        self.kind == ConfigType::Password
     }
 
     /// The default as text; `None` where it is null or the key must be set.
@@ -176,19 +176,19 @@ impl ConfigKey {
             _ => Err(format!("Not a number of type {}", self.kind.name())),
         };
         match self.kind {
-            Kind::Boolean if text.eq_ignore_ascii_case("true") => Ok(Parsed::Boolean(true)),
-            Kind::Boolean if text.eq_ignore_ascii_case("false") => Ok(Parsed::Boolean(false)),
-            Kind::Boolean => Err("Expected value to be either true or false".to_owned()),
-            Kind::Short => number(i16::MIN.into(), i16::MAX.into()),
-            Kind::Int => number(i32::MIN.into(), i32::MAX.into()),
-            Kind::Long => number(i64::MIN, i64::MAX),
-            Kind::Double => match parse_java_double(text) {
+            ConfigType::Boolean if text.eq_ignore_ascii_case("true") => Ok(Parsed::Boolean(true)),
+            ConfigType::Boolean if text.eq_ignore_ascii_case("false") => Ok(Parsed::Boolean(false)),
+            ConfigType::Boolean => Err("Expected value to be either true or false".to_owned()),
+            ConfigType::Short => number(i16::MIN.into(), i16::MAX.into()),
+            ConfigType::Int => number(i32::MIN.into(), i32::MAX.into()),
+            ConfigType::Long => number(i64::MIN, i64::MAX),
+            ConfigType::Double => match parse_java_double(text) {
                 Some(value) => Ok(Parsed::Double(value)),
                 None => Err("Not a number of type DOUBLE".to_owned()),
             },
-            Kind::String | Kind::Class | Kind::Password => Ok(Parsed::Text(text.to_owned())),
-            Kind::List if text.is_empty() => Ok(Parsed::List(Vec::new())),
-            Kind::List => {
+            ConfigType::String | ConfigType::Class | ConfigType::Password => Ok(Parsed::Text(text.to_owned())),
+            ConfigType::List if text.is_empty() => Ok(Parsed::List(Vec::new())),
+            ConfigType::List => {
                 // Kafka takes an entry that is named twice for one, in all lists but this kind.
                 let (may_repeat, mut seen) =
                     (self.valid == Valid::ThrottledReplicas, BTreeSet::new());

@@ -1,10 +1,10 @@
 //! From a checked value to the Rust type of its field.
 
-use super::key::{Kind, Parsed};
+use super::key::{ConfigType, Parsed};
 
 /// A Rust type that a config field may have.
 pub trait Value: Sized {
-    const KIND: Kind;
+    const KIND: ConfigType;
     /// `None` only where the key's row allows values that the type has not: a mistake in a table,
     /// found by the test that reads every default.
     fn from_parsed(parsed: Parsed) -> Option<Self>;
@@ -13,7 +13,7 @@ pub trait Value: Sized {
 macro_rules! numbers {
     ($($type:ty = $kind:ident)+) => {$(
         impl Value for $type {
-            const KIND: Kind = Kind::$kind;
+            const KIND: ConfigType = Kind::$kind;
             fn from_parsed(parsed: Parsed) -> Option<Self> {
                 match parsed {
                     Parsed::Int(value) => value.try_into().ok(),
@@ -27,7 +27,7 @@ macro_rules! numbers {
 numbers! { i16 = Short i32 = Int i64 = Long }
 
 impl Value for f64 {
-    const KIND: Kind = Kind::Double;
+    const KIND: ConfigType = ConfigType::Double;
     fn from_parsed(parsed: Parsed) -> Option<Self> {
         match parsed {
             Parsed::Double(value) => Some(value),
@@ -37,7 +37,7 @@ impl Value for f64 {
 }
 
 impl Value for bool {
-    const KIND: Kind = Kind::Boolean;
+    const KIND: ConfigType = ConfigType::Boolean;
     fn from_parsed(parsed: Parsed) -> Option<Self> {
         match parsed {
             Parsed::Boolean(value) => Some(value),
@@ -47,7 +47,7 @@ impl Value for bool {
 }
 
 impl Value for String {
-    const KIND: Kind = Kind::String;
+    const KIND: ConfigType = ConfigType::String;
     fn from_parsed(parsed: Parsed) -> Option<Self> {
         match parsed {
             Parsed::Text(text) => Some(text),
@@ -57,7 +57,7 @@ impl Value for String {
 }
 
 impl Value for Vec<String> {
-    const KIND: Kind = Kind::List;
+    const KIND: ConfigType = ConfigType::List;
     fn from_parsed(parsed: Parsed) -> Option<Self> {
         match parsed {
             Parsed::List(items) => Some(items),
@@ -67,7 +67,7 @@ impl Value for Vec<String> {
 }
 
 impl<T: Value> Value for Option<T> {
-    const KIND: Kind = T::KIND;
+    const KIND: ConfigType = T::KIND;
     fn from_parsed(parsed: Parsed) -> Option<Self> {
         match parsed {
             Parsed::Null => Some(None),
@@ -91,7 +91,7 @@ macro_rules! words {
         }
 
         impl Value for $name {
-            const KIND: Kind = Kind::String;
+            const KIND: ConfigType = ConfigType::String;
             fn from_parsed(parsed: Parsed) -> Option<Self> {
                 match parsed {
                     Parsed::Text(text) => match text.as_str() {
@@ -134,7 +134,7 @@ impl CleanupPolicy {
 }
 
 impl Value for CleanupPolicy {
-    const KIND: Kind = Kind::List;
+    const KIND: ConfigType = ConfigType::List;
     fn from_parsed(parsed: Parsed) -> Option<Self> {
         let items = Vec::from_parsed(parsed)?;
         let has = |word: &str| items.iter().any(|item| item == word);
@@ -160,7 +160,7 @@ impl MigrationPolicy {
 }
 
 impl Value for MigrationPolicy {
-    const KIND: Kind = Kind::String;
+    const KIND: ConfigType = ConfigType::String;
     fn from_parsed(parsed: Parsed) -> Option<Self> {
         let text = String::from_parsed(parsed)?;
         let at = Self::WORDS.iter().position(|word| word.eq_ignore_ascii_case(&text))?;

@@ -6,7 +6,7 @@ use super::error::{ConfigFault, Refusal, RequestFault};
 use super::world::{ConfigRules, Proposed};
 use crate::common::BrokerId;
 use crate::config::{
-    BrokerConfig, ConfigError, ConfigEntry, Kind, Level, TopicConfig, Values, broker_key, topic,
+    BrokerConfig, ConfigError, ConfigEntry, ConfigType, Level, TopicConfig, Values, broker_key, topic,
     validate_of_group,
 };
 use crate::metadata::{ConfigKind, ConfigResource, Configs, Image};
@@ -104,7 +104,7 @@ impl ConfigRules for KafkaRules {
         };
         let value = rows.into_iter().next().and_then(|row| row.value);
         let default = || key.default_text().unwrap_or_default().to_owned();
-        (key.kind == Kind::List).then(|| value.unwrap_or_else(default))
+        (key.kind == ConfigType::List).then(|| value.unwrap_or_else(default))
     }
 
     fn check(&self, resource: &ConfigResource, proposed: &Proposed<'_>) -> Result<(), Refusal> {

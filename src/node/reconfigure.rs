@@ -110,7 +110,7 @@ impl Reconfiguration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{UpdateMode, ConfigKey, Kind, Valid, Values, honoured_keys};
+    use crate::config::{UpdateMode, ConfigKey, ConfigType, Valid, Values, honoured_keys};
 
     /// A value that is right, and not the one that holds.
     fn another(key: &ConfigKey) -> String {
@@ -121,9 +121,9 @@ mod tests {
             }
             (Valid::ListOf(words), _) if now != words[0] => words[0].to_owned(),
             (Valid::GzipLevel, _) => "3".to_owned(),
-            (_, Kind::Boolean) => (now == "false").to_string(),
-            (_, Kind::Double) => "0.25".to_owned(),
-            (_, Kind::Int | Kind::Long | Kind::Short) => match now.parse::<i64>().unwrap() {
+            (_, ConfigType::Boolean) => (now == "false").to_string(),
+            (_, ConfigType::Double) => "0.25".to_owned(),
+            (_, ConfigType::Int | ConfigType::Long | ConfigType::Short) => match now.parse::<i64>().unwrap() {
                 most if most > 1 << 30 => (most / 2).to_string(),
                 few => (few + 1).to_string(),
             },

@@ -20,7 +20,7 @@ fn default_of(key: &ConfigKey) -> String {
     match (key.fallback, key.kind) {
         (Fallback::Required, _) => "(none)".to_owned(),
         (Fallback::Null, _) => "null".to_owned(),
-        (Fallback::Is(text), Kind::List) => format!("[{}]", text.replace(',', ", ")),
+        (Fallback::Is(text), ConfigType::List) => format!("[{}]", text.replace(',', ", ")),
         (Fallback::Is(text), _) => text.to_owned(),
     }
 }
