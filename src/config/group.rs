@@ -6,7 +6,7 @@ use super::broker::{BrokerConfig, GroupKeys};
 use super::error::ConfigError;
 use super::key::{ConfigKey, Parsed};
 use super::known;
-use super::stored::{Instead, LeftOut};
+use super::stored::{Instead, IgnoredSetting};
 use super::table::row;
 
 /// `broker "k"`: the broker key `k` is the default; without it the row's own default is.
@@ -160,14 +160,14 @@ pub fn validate(name: &str, value: &str) -> Result<(), ConfigError> {
 }
 
 /// What of a group's stored settings cannot be read.
-pub fn left_out(own: &Values) -> Vec<LeftOut> {
+pub fn left_out(own: &Values) -> Vec<IgnoredSetting> {
     let leave = |(name, value): (&String, &String)| {
         let reason = validate(name, value).err()?.to_string();
         let instead = match key(name) {
             Some(_) => Instead::Value("the broker's setting for groups".to_owned()),
             None => Instead::Nothing,
         };
-        Some(LeftOut { name: name.clone(), value: value.clone(), reason, instead })
+        Some(IgnoredSetting { name: name.clone(), value: value.clone(), reason, instead })
     };
     own.iter().filter_map(leave).collect()
 }

@@ -53,7 +53,7 @@ pub use load::{Sources, load};
 pub use notices::Notices;
 pub use rules::MEMORY_BYTES_MIN;
 pub use source::{Origin, Statics};
-pub use stored::{Instead, LeftOut};
+pub use stored::{Instead, IgnoredSetting};
 pub use topic::TopicConfig;
 pub use value::{CleanupPolicy, CompressionType, MigrationPolicy, TimestampType};
 pub use variables::{property_of_variable, without_quotes};

@@ -11,7 +11,7 @@ const OF_DELETION: &[&str] = &["retention", "cleanup", "compaction"];
 
 /// A stored setting that does not hold as it stands.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LeftOut {
+pub struct IgnoredSetting {
     pub name: String,
     /// As stored, but for secrets.
     pub value: String,
@@ -42,7 +42,7 @@ impl fmt::Display for Instead {
     }
 }
 
-impl fmt::Display for LeftOut {
+impl fmt::Display for IgnoredSetting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { name, value, reason, instead } = self;
         write!(f, "{name}={value}: {reason}; {instead}")
@@ -96,7 +96,7 @@ impl TopicConfig {
 
     pub(super) fn leave_out(&mut self, name: &str, text: &str, reason: String, instead: Instead) {
         let (name, value) = (name.to_owned(), text.to_owned());
-        self.left_out.push(LeftOut { name, value, reason, instead });
+        self.left_out.push(IgnoredSetting { name, value, reason, instead });
     }
 
     /// Whether the cleaner may work on the topic's logs.

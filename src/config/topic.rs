@@ -5,7 +5,7 @@ use super::Values;
 use super::broker::LogKeys;
 use super::error::ConfigError;
 use super::key::ConfigKey;
-use super::stored::LeftOut;
+use super::stored::IgnoredSetting;
 use super::table::{Texts, row, typed};
 use super::value::{CleanupPolicy, CompressionType, TimestampType};
 
@@ -25,7 +25,7 @@ macro_rules! topic_keys {
         pub struct TopicConfig {
             $($(#[doc = $doc])+ pub $field: $type,)+
             /// Stored settings that do not hold as they stand.
-            pub left_out: Vec<LeftOut>,
+            pub left_out: Vec<IgnoredSetting>,
         }
 
         impl TopicConfig {

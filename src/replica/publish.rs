@@ -13,7 +13,7 @@ use super::partition::{FutureLog, Partition, Role};
 use super::replicas::{OwnedLog, Replicas, Topics};
 use super::topics::{Slot, Topic, TopicCounters};
 use crate::common::{TopicId, TopicPartition};
-use crate::config::{LeftOut, TopicConfig};
+use crate::config::{IgnoredSetting, TopicConfig};
 use crate::metadata::{self, ConfigKind, Delta, Image, PartitionChange};
 use crate::storage::{DeletedLog, Log, LogConfig};
 
@@ -81,12 +81,12 @@ impl Replicas {
 
     /// What holds for a topic: its own values over the broker's.
     /// - `told`: what was said of its settings before.
-    fn resolved(&self, name: &str, image: &Image, told: &[LeftOut]) -> TopicConfig {
+    fn resolved(&self, name: &str, image: &Image, told: &[IgnoredSetting]) -> TopicConfig {
         let defaults = self.defaults.load();
         let Some(own) = image.topic_configs(name) else { return TopicConfig::clone(&defaults) };
         let config = defaults.with_stored(own.iter().map(|(key, value)| (&**key, &**value)));
-        let is_new = |left: &&LeftOut| !told.contains(left) && !defaults.left_out.contains(left);
-        for LeftOut { name: key, value, reason, instead } in config.left_out.iter().filter(is_new) {
+        let is_new = |left: &&IgnoredSetting| !told.contains(left) && !defaults.left_out.contains(left);
+        for IgnoredSetting { name: key, value, reason, instead } in config.left_out.iter().filter(is_new) {
             tracing::warn!(topic = name, key, value, reason, %instead, "topic setting left out");
         }
         config

@@ -31,7 +31,7 @@ use super::listeners::Listeners;
 use super::notices::Notices;
 use super::rules;
 use super::source::Statics;
-use super::stored::{self, Instead, LeftOut};
+use super::stored::{self, Instead, IgnoredSetting};
 use super::table::Texts;
 use super::topic::{self, TopicConfig};
 
@@ -162,7 +162,7 @@ impl BrokerConfig {
     /// The static values with these dynamic ones: `cluster` for all brokers, `own` for this one. A
     /// value that is wrong, that does not fit the others, or whose key may not change at run time,
     /// is left out and returned: it may come from a newer or an older version.
-    pub fn with_dynamic(&self, cluster: &Values, own: &Values) -> (Self, Vec<LeftOut>) {
+    pub fn with_dynamic(&self, cluster: &Values, own: &Values) -> (Self, Vec<IgnoredSetting>) {
         let levels = [(Level::Cluster, cluster), (Level::Broker, own)];
         let mut refused: Vec<Refused<'_>> = Vec::new();
         let mut layers = Layers { statics: self.layers.statics.clone(), ..Layers::default() };
@@ -228,7 +228,7 @@ impl BrokerConfig {
 
     /// Says what holds instead. Where that was to say which records may go, none goes of topics
     /// that do not say it themselves.
-    fn leave_out(&mut self, (level, name, value, error): Refused<'_>) -> LeftOut {
+    fn leave_out(&mut self, (level, name, value, error): Refused<'_>) -> IgnoredSetting {
         let key = known::broker_key(name);
         let is_secret = key.is_none_or(ConfigKey::is_sensitive);
         let value = if is_secret { "[hidden]" } else { value };
@@ -247,7 +247,7 @@ impl BrokerConfig {
                 Instead::Value(shown.to_owned())
             }
         };
-        LeftOut { name: name.clone(), value: value.to_owned(), reason: error.to_string(), instead }
+        IgnoredSetting { name: name.clone(), value: value.to_owned(), reason: error.to_string(), instead }
     }
 
     /// What is set for a broker key.

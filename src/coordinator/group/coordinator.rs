@@ -18,7 +18,7 @@ use super::types::{
     ListGroups, ListedGroup, SyncGroup, Synced, TopicOutcome,
 };
 use crate::common::{BrokerId, TopicName};
-use crate::config::{LeftOut, left_out_of_group};
+use crate::config::{IgnoredSetting, left_out_of_group};
 use crate::coordinator::hash::partition_for;
 use crate::coordinator::mismatched;
 use crate::coordinator::shards::{ByPartition, Journals, Shards};
@@ -326,9 +326,9 @@ fn tell_left_out(delta: &Delta) {
             image.configs(resource).map(|own| left_out_of_group(own)).unwrap_or_default()
         };
         let before = left_out(&delta.before);
-        let is_new = |left: &LeftOut| !before.contains(left);
+        let is_new = |left: &IgnoredSetting| !before.contains(left);
         for left in left_out(&delta.after).into_iter().filter(is_new) {
-            let LeftOut { name: key, value, reason, instead } = left;
+            let IgnoredSetting { name: key, value, reason, instead } = left;
             let group = &*resource.name;
             tracing::warn!(group, key, value, reason, %instead, "group setting left out");
         }
