@@ -9,7 +9,7 @@ use super::rules::NO_CLEANER_THREAD;
 
 /// Whom dynamic broker values are for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Level {
+pub enum DynamicScope {
     /// All brokers: the resource with the empty name.
     Cluster,
     /// One broker.
@@ -21,7 +21,7 @@ pub enum Level {
 ///
 /// # Errors
 /// [`ConfigError`] with Kafka's text.
-pub(super) fn check(level: Level, values: &Values) -> Result<(), ConfigError> {
+pub(super) fn check(level: DynamicScope, values: &Values) -> Result<(), ConfigError> {
     let known = || {
         let row = |name: &'_ String| known::broker_key(name);
         values.iter().filter_map(move |(name, value)| Some((name, value, row(name)?)))
@@ -61,7 +61,7 @@ pub(super) fn check(level: Level, values: &Values) -> Result<(), ConfigError> {
     }
     let per_broker: Vec<_> =
         values.keys().map(String::as_str).filter(|name| is_per_broker(name)).collect();
-    if level == Level::Broker || per_broker.is_empty() {
+    if level == DynamicScope::Broker || per_broker.is_empty() {
         return Ok(());
     }
     Err(ConfigError::rule(format!(
@@ -93,7 +93,7 @@ pub(super) fn check_duplicates(before: &Values, after: &Values) -> Result<(), Co
     Ok(())
 }
 
-impl Level {
+impl DynamicScope {
     /// Checks a stored value by itself.
     ///
     /// # Errors

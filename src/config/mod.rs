@@ -41,7 +41,7 @@ pub use broker::{
 };
 pub use describe::{ConfigEntry, ConfigSource, ConfigSynonym, describe_cluster_default};
 pub use duration::parse as parse_iso_duration;
-pub use dynamic::Level;
+pub use dynamic::DynamicScope;
 pub use encoding::decode as decode_text;
 pub use error::ConfigError;
 pub use group::{GroupSettings, left_out as left_out_of_group, validate as validate_of_group};

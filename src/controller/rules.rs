@@ -6,7 +6,7 @@ use super::error::{ConfigFault, Refusal, RequestFault};
 use super::world::{ConfigRules, Proposed};
 use crate::common::BrokerId;
 use crate::config::{
-    BrokerConfig, ConfigError, ConfigEntry, ConfigType, Level, TopicConfig, Values, broker_key, topic,
+    BrokerConfig, ConfigError, ConfigEntry, ConfigType, DynamicScope, TopicConfig, Values, broker_key, topic,
     validate_of_group,
 };
 use crate::metadata::{ConfigKind, ConfigResource, Configs, Image};
@@ -35,8 +35,8 @@ fn same(a: &Option<Arc<Configs>>, b: Option<&Arc<Configs>>) -> bool {
     }
 }
 
-fn level_of(broker: &ConfigResource) -> Level {
-    if broker.name.is_empty() { Level::Cluster } else { Level::Broker }
+fn level_of(broker: &ConfigResource) -> DynamicScope {
+    if broker.name.is_empty() { DynamicScope::Cluster } else { DynamicScope::Broker }
 }
 
 /// Whether a stored setting is right by itself.

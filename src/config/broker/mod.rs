@@ -23,7 +23,7 @@ pub use txn::TxnKeys;
 
 use super::Values;
 use super::changes;
-use super::dynamic::{self, Level};
+use super::dynamic::{self, DynamicScope};
 use super::error::ConfigError;
 use super::key::ConfigKey;
 use super::known;
@@ -62,7 +62,7 @@ pub(in crate::config) struct Layers {
 }
 
 /// A dynamic value that is left out: level, name, value and why.
-type Refused<'a> = (Level, &'a String, &'a String, ConfigError);
+type Refused<'a> = (DynamicScope, &'a String, &'a String, ConfigError);
 
 impl Texts for Layers {
     fn text(&self, name: &str) -> Option<&str> {
@@ -72,10 +72,10 @@ impl Texts for Layers {
 }
 
 impl Layers {
-    fn of(&mut self, level: Level) -> &mut Arc<Values> {
+    fn of(&mut self, level: DynamicScope) -> &mut Arc<Values> {
         match level {
-            Level::Cluster => &mut self.cluster,
-            Level::Broker => &mut self.own,
+            DynamicScope::Cluster => &mut self.cluster,
+            DynamicScope::Broker => &mut self.own,
         }
     }
 
@@ -163,7 +163,7 @@ impl BrokerConfig {
     /// value that is wrong, that does not fit the others, or whose key may not change at run time,
     /// is left out and returned: it may come from a newer or an older version.
     pub fn with_dynamic(&self, cluster: &Values, own: &Values) -> (Self, Vec<IgnoredSetting>) {
-        let levels = [(Level::Cluster, cluster), (Level::Broker, own)];
+        let levels = [(DynamicScope::Cluster, cluster), (DynamicScope::Broker, own)];
         let mut refused: Vec<Refused<'_>> = Vec::new();
         let mut layers = Layers { statics: self.layers.statics.clone(), ..Layers::default() };
         for (level, values) in levels {
@@ -190,12 +190,12 @@ impl BrokerConfig {
     fn with_those_that_fit<'a>(
         &self,
         usable: &Layers,
-        levels: [(Level, &'a Values); 2],
+        levels: [(DynamicScope, &'a Values); 2],
         refused: &mut Vec<Refused<'a>>,
     ) -> Self {
-        let is_usable = |level: Level, name: &String| match level {
-            Level::Cluster => usable.cluster.contains_key(name),
-            Level::Broker => usable.own.contains_key(name),
+        let is_usable = |level: DynamicScope, name: &String| match level {
+            DynamicScope::Cluster => usable.cluster.contains_key(name),
+            DynamicScope::Broker => usable.own.contains_key(name),
         };
         let all = levels.into_iter().flat_map(|(level, values)| {
             values.iter().map(move |(name, value)| (level, name, value))
@@ -232,7 +232,7 @@ impl BrokerConfig {
         let key = known::broker_key(name);
         let is_secret = key.is_none_or(ConfigKey::is_sensitive);
         let value = if is_secret { "[hidden]" } else { value };
-        let is_overruled = level == Level::Cluster && self.layers.own.contains_key(name);
+        let is_overruled = level == DynamicScope::Cluster && self.layers.own.contains_key(name);
         let instead = match stored::decides_over_deletion(name) && !is_overruled {
             true => {
                 let of_topic = topic::key_of_broker(name).unwrap_or(name);
@@ -289,7 +289,7 @@ impl BrokerConfig {
     ///
     /// # Errors
     /// [`ConfigError`] with Kafka's text; Kafka answers INVALID_REQUEST.
-    pub fn check_dynamic(&self, level: Level, values: &Values) -> Result<(), ConfigError> {
+    pub fn check_dynamic(&self, level: DynamicScope, values: &Values) -> Result<(), ConfigError> {
         dynamic::check(level, values)?;
         let mut layers = self.layers.clone();
         let before = std::mem::replace(layers.of(level), Arc::new(values.clone()));

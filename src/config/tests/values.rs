@@ -86,7 +86,7 @@ fn topic_values_that_exclude_each_other_are_refused() {
 
 #[test]
 fn dynamic_broker_values_are_judged_as_by_kafka() {
-    use Level::{Broker, Cluster};
+    use DynamicScope::{Broker, Cluster};
     let security = "These security configs can be dynamically updated only per-listener using \
                     the listener prefix: [ssl.keystore.type]";
     let per_broker = |name: &str| {
@@ -97,7 +97,7 @@ fn dynamic_broker_values_are_judged_as_by_kafka() {
     };
     let prefixed = "listener.name.plaintext.ssl.keystore.type";
     #[rustfmt::skip]
-    let table: [(Level, Pairs, &str); 21] = [
+    let table: [(DynamicScope, Pairs, &str); 21] = [
         (Broker,  &[("num.io.threads", "abc")],  "Invalid value abc for configuration num.io.threads: Not a number of type INT"),
         (Broker,  &[("num.io.threads", "10")],   OK),
         (Broker,  &[("num.partitions", "10")],   "Cannot update these configs dynamically: [num.partitions]"),
@@ -302,7 +302,7 @@ fn lists_and_doubles_are_read_as_in_java() {
 
 #[test]
 fn a_running_broker_refuses_the_changes_that_kafka_refuses() {
-    use Level::{Broker, Cluster};
+    use DynamicScope::{Broker, Cluster};
     let (config, _) =
         load(&super::start::file("listeners=PLAINTEXT://:1,CONTROLLER://:2;log.retention.bytes=5"))
             .unwrap();
