@@ -18,7 +18,7 @@ pub use failure::Failure;
 pub use healthcheck::healthcheck;
 pub use topics::TopicSpec;
 
-use crate::config::{self, BrokerConfig, Notices, Origin, Sources};
+use crate::config::{self, BrokerConfig, ConfigWarnings, Origin, Sources};
 use crate::env::{Files, Random};
 use arguments::{Arguments, Asked};
 use topics::TopicList;
@@ -47,7 +47,7 @@ pub enum Command {
 pub struct NodeOptions {
     pub config: BrokerConfig,
     /// To be told once logging is set up.
-    pub notices: Notices,
+    pub notices: ConfigWarnings,
     /// Topics to create before the node is ready.
     pub topics: Vec<TopicSpec>,
     /// The data directory does not exist yet, and is to be removed at the end.
@@ -110,7 +110,7 @@ pub fn parse(
     };
     add_arguments(&mut sources, &arguments, around)?;
     let (config, notices) = config::load(&sources)?;
-    let notices = Notices { unreadable, ..notices };
+    let notices = ConfigWarnings { unreadable, ..notices };
     let (topics, is_image) = (initial_topics(&sources, arguments.topic)?, sources.is_image());
     if is_image {
         image::check_volumes(&config, &around.files)?;

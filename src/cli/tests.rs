@@ -40,7 +40,7 @@ fn without_arguments_it_is_a_broker_on_localhost_9092() {
     assert_eq!((config.node.node_id, config.ottla.http_port), (1, 9664));
     assert_eq!(config.group.offsets_topic_replication_factor, 1);
     assert_eq!(config.group.initial_rebalance_delay_ms, 3000);
-    assert_eq!((notices, topics.len(), is_ephemeral), (Notices::default(), 0, false));
+    assert_eq!((notices, topics.len(), is_ephemeral), (ConfigWarnings::default(), 0, false));
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use super::broker::{BrokerConfig, NodeKeys};
 use super::error::ConfigError;
 use super::key::Honour;
-use super::notices::Notices;
+use super::notices::ConfigWarnings;
 use super::providers::PROVIDERS;
 use super::source::{Origin, Statics};
 use super::{encoding, image, known, legacy, properties, providers, variables};
@@ -86,7 +86,7 @@ impl Sources {
 ///
 /// # Errors
 /// The first thing that is wrong, with its place: [`ConfigError::At`].
-pub fn load(sources: &Sources) -> Result<(BrokerConfig, Notices), ConfigError> {
+pub fn load(sources: &Sources) -> Result<(BrokerConfig, ConfigWarnings), ConfigError> {
     let mut statics = sources.statics()?;
     let unresolved = providers::resolve(&mut statics, sources)?;
     let (mut overruled, mut of_image) = (Vec::new(), Vec::new());
@@ -99,7 +99,7 @@ pub fn load(sources: &Sources) -> Result<(BrokerConfig, Notices), ConfigError> {
         overruled = legacy::keep_identity(&mut statics, sources);
     }
     check_identity_is_resolved(&statics, &unresolved, sources)?;
-    let notices = Notices { unresolved, overruled, of_image, ..judge(&statics, sources)? };
+    let notices = ConfigWarnings { unresolved, overruled, of_image, ..judge(&statics, sources)? };
     let keeps_port = sources.is_image() && image::keeps_default_port(&statics);
     if sources.port.is_none() && !keeps_port {
         variables::derive_listeners(&mut statics);
@@ -206,8 +206,8 @@ fn unknown(name: &str) -> ConfigError {
     ConfigError::rule_with_hint(format!("unknown key `{name}`"), hint)
 }
 
-fn judge(statics: &Statics, sources: &Sources) -> Result<Notices, ConfigError> {
-    let mut notices = Notices::default();
+fn judge(statics: &Statics, sources: &Sources) -> Result<ConfigWarnings, ConfigError> {
+    let mut notices = ConfigWarnings::default();
     for (name, value, origin) in statics.iter().filter(|(name, _, _)| !name.starts_with(PROVIDERS))
     {
         if sources.is_image() && image::is_of_an_open_authorizer(name, statics) {

@@ -50,7 +50,7 @@ pub use known::{broker_key, broker_keys, nearest_broker_key};
 pub use legacy::METADATA_DIR_NAME;
 pub use listeners::{EndPoint, Listeners, SecurityProtocol};
 pub use load::{Sources, load};
-pub use notices::Notices;
+pub use notices::ConfigWarnings;
 pub use rules::MEMORY_BYTES_MIN;
 pub use source::{Origin, Statics};
 pub use stored::{Instead, IgnoredSetting};

@@ -7,7 +7,7 @@ use super::known;
 
 /// Findings that do not stop a node; each kind is one line of the log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Notices {
+pub struct ConfigWarnings {
     /// Keys of Kafka that change nothing here, by the reason.
     pub without_effect: BTreeMap<&'static str, Vec<String>>,
     /// Keys that nobody knows, with the nearest known name.
@@ -22,7 +22,7 @@ pub struct Notices {
     pub of_image: Vec<String>,
 }
 
-impl Notices {
+impl ConfigWarnings {
     /// Takes note of `name` unless it is honoured. `key` is its row, if Kafka's table has one.
     pub(super) fn add(&mut self, name: &str, key: Option<&'static ConfigKey>) {
         let reason = match key {

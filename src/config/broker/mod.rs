@@ -28,7 +28,7 @@ use super::error::ConfigError;
 use super::key::ConfigKey;
 use super::known;
 use super::listeners::Listeners;
-use super::notices::Notices;
+use super::notices::ConfigWarnings;
 use super::rules;
 use super::source::Statics;
 use super::stored::{self, Instead, IgnoredSetting};
@@ -270,8 +270,8 @@ impl BrokerConfig {
     }
 
     /// What is to be said of the dynamic values that are new since `before`.
-    pub fn notices_since(&self, before: &Self) -> Notices {
-        let mut notices = Notices::default();
+    pub fn notices_since(&self, before: &Self) -> ConfigWarnings {
+        let mut notices = ConfigWarnings::default();
         let names = self.layers.own.keys().chain(self.layers.cluster.keys());
         for name in names.filter(|name| self.text_of(name) != before.text_of(name)) {
             notices.add(name, known::broker_key(name));

@@ -1,12 +1,12 @@
 //! The settings of a start inside the container image.
 
 use super::start::environment;
-use crate::config::{BrokerConfig, ConfigError, Notices, Sources, load};
+use crate::config::{BrokerConfig, ConfigError, ConfigWarnings, Sources, load};
 use crate::env::Files;
 
 type Pairs<'a> = &'a [(&'a str, &'a str)];
 
-fn start(variables: Pairs<'_>, files: Pairs<'_>) -> Result<(BrokerConfig, Notices), ConfigError> {
+fn start(variables: Pairs<'_>, files: Pairs<'_>) -> Result<(BrokerConfig, ConfigWarnings), ConfigError> {
     let sources = environment(&[variables, &[("OTTLA_IMAGE", "1")]].concat());
     load(&Sources { files: Files::holding(files), ..sources })
 }

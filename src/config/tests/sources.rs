@@ -36,7 +36,7 @@ fn a_file_means_the_same_in_every_encoding_and_with_every_line_end() {
         }
         for content in contents {
             let (config, notices) = load(&bytes(&*content)).unwrap();
-            assert_eq!(notices, Notices::default(), "{content:?}");
+            assert_eq!(notices, ConfigWarnings::default(), "{content:?}");
             assert_eq!((config.node.node_id, config.topics.num_partitions), (7, 3));
             assert_eq!(config.log.directories(), ["/müll", "/b"]);
         }
@@ -130,7 +130,7 @@ fn providers_fill_in_variables() {
     ];
     for (written, rack) in table {
         let (config, notices) = load(&with_providers(&format!("broker.rack={written}"))).unwrap();
-        assert_eq!((config.node.rack.as_deref(), notices), (Some(rack), Notices::default()));
+        assert_eq!((config.node.rack.as_deref(), notices), (Some(rack), ConfigWarnings::default()));
     }
     assert!(refusal(&with_providers("a=${file:/gone:b}")).contains("from file /gone"));
     assert!(refusal(&with_providers("a=${env:path:b}")).contains("Path is not supported"));

@@ -62,7 +62,7 @@ fn the_environment_of_testcontainers_starts_a_node() {
     assert_eq!(told("OTHER"), None);
     assert_eq!(config.ottla.cluster_id.as_deref(), Some("4L6g3nShT-eMCtK--X86sw"));
     assert_eq!(config.group.initial_rebalance_delay_ms, 0);
-    assert_eq!(notices, Notices::default());
+    assert_eq!(notices, ConfigWarnings::default());
 }
 
 #[test]
