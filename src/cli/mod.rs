@@ -18,7 +18,7 @@ pub use failure::Failure;
 pub use healthcheck::healthcheck;
 pub use topics::TopicSpec;
 
-use crate::config::{self, BrokerConfig, ConfigWarnings, Origin, Sources};
+use crate::config::{self, BrokerConfig, ConfigWarnings, ConfigOrigin, Sources};
 use crate::env::{Files, Random};
 use arguments::{Arguments, Asked};
 use topics::TopicList;
@@ -170,7 +170,7 @@ fn add_arguments(
 /// The topics of the environment and of the arguments. The last mention of a name counts.
 fn initial_topics(sources: &Sources, arguments: Vec<TopicList>) -> Result<Vec<TopicSpec>, Failure> {
     let variable = sources.variable(TOPICS_VARIABLE).unwrap_or_default().parse::<TopicList>();
-    let origin = Origin::Variable(TOPICS_VARIABLE.to_owned());
+    let origin = ConfigOrigin::Variable(TOPICS_VARIABLE.to_owned());
     let variable = variable.map_err(|reason| Failure::wrong_use(reason).at(origin))?;
     let all = std::iter::once(variable).chain(arguments).flat_map(|list| list.0);
     let by_name: BTreeMap<_, _> = all.map(|topic| (topic.name.clone(), topic)).collect();

@@ -1,7 +1,7 @@
 //! The text of a settings file, in whichever encoding an editor or a shell saved it.
 
 use super::error::ConfigError;
-use super::source::Origin;
+use super::source::ConfigOrigin;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
@@ -16,7 +16,7 @@ const BYTE_ORDER_MARK: char = '\u{feff}';
 pub fn decode(path: &str, bytes: &[u8]) -> Result<String, ConfigError> {
     let refuse = |line: usize, reason: &str| {
         ConfigError::rule_with_hint(reason, "save the file as plain text in UTF-8")
-            .at(&Origin::File { path: path.to_owned(), line })
+            .at(&ConfigOrigin::File { path: path.to_owned(), line })
     };
     let text = match bytes {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err("the file is in UTF-32"),

@@ -1,6 +1,6 @@
 //! What can be wrong with a configuration, and who has to act.
 
-use super::source::Origin;
+use super::source::ConfigOrigin;
 
 /// A configuration that the node, or a topic, cannot have.
 #[derive(Debug, Clone, thiserror::Error, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub enum ConfigError {
     Rule { reason: String, hint: Option<String> },
     /// An error of the start-up configuration with the place that it comes from.
     #[error("{error}")]
-    At { error: Box<ConfigError>, origin: Origin },
+    At { error: Box<ConfigError>, origin: ConfigOrigin },
 }
 
 impl ConfigError {
@@ -33,7 +33,7 @@ impl ConfigError {
         Self::Rule { reason: reason.into(), hint: Some(hint.into()) }
     }
 
-    pub fn at(self, origin: &Origin) -> Self {
+    pub fn at(self, origin: &ConfigOrigin) -> Self {
         match self {
             Self::At { .. } => self,
             error => Self::At { error: Box::new(error), origin: origin.clone() },

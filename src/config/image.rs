@@ -6,7 +6,7 @@ use super::broker::LogKeys;
 use super::error::ConfigError;
 use super::load::Sources;
 use super::properties;
-use super::source::{Origin, Statics};
+use super::source::{ConfigOrigin, Statics};
 use super::table::Texts;
 use super::variables::{BITNAMI_PREFIX, without_quotes};
 use crate::env::{Files, container};
@@ -45,7 +45,7 @@ pub(super) fn translate(statics: &mut Statics, sources: &Sources) -> Result<(), 
         sources.variable(name).map(|level| without_quotes(level).trim().to_lowercase())
         && ["off", "error", "warn", "info", "debug", "trace"].contains(&level.as_str())
     {
-        statics.set_if_absent("ottla.log.filter", &level, Origin::Variable(name.to_owned()));
+        statics.set_if_absent("ottla.log.filter", &level, ConfigOrigin::Variable(name.to_owned()));
     }
     translate_secrets(statics, &sources.files)
 }
@@ -84,7 +84,7 @@ pub(super) fn is_of_an_open_authorizer(name: &str, statics: &Statics) -> bool {
 /// Bitnami's image listens on 9092 whatever is advertised, so its users advertise a mapped port.
 pub(super) fn keeps_default_port(statics: &Statics) -> bool {
     let key = "advertised.listeners";
-    matches!(statics.origin(key), Some(Origin::Variable(name)) if name.starts_with(BITNAMI_PREFIX))
+    matches!(statics.origin(key), Some(ConfigOrigin::Variable(name)) if name.starts_with(BITNAMI_PREFIX))
         && statics
             .text(key)
             .is_some_and(|list| list.starts_with("PLAINTEXT:") && !list.contains(','))
@@ -92,10 +92,10 @@ pub(super) fn keeps_default_port(statics: &Statics) -> bool {
 
 /// Makes the node reachable from outside its container, as far as nothing else is set.
 pub(super) fn open_addresses(statics: &mut Statics, client_port: Option<u16>) {
-    statics.set_if_absent("ottla.http.host", "0.0.0.0", Origin::House);
+    statics.set_if_absent("ottla.http.host", "0.0.0.0", ConfigOrigin::House);
     // `--port` would pick a free one, which nobody could have mapped.
-    statics.set_if_absent("ottla.http.port", "9664", Origin::House);
-    statics.set_if_absent("ottla.advertise.per.client", "true", Origin::House);
+    statics.set_if_absent("ottla.http.port", "9664", ConfigOrigin::House);
+    statics.set_if_absent("ottla.advertise.per.client", "true", ConfigOrigin::House);
     let names = statics.text("controller.listener.names").unwrap_or("CONTROLLER");
     let controller = names.split(',').next().unwrap_or(names).trim().to_owned();
     let map = statics.text("listener.security.protocol.map");
@@ -104,7 +104,7 @@ pub(super) fn open_addresses(statics: &mut Statics, client_port: Option<u16>) {
         true => format!("PLAINTEXT://:9092,{controller}://:{controller_port}"),
         false => "PLAINTEXT://:9092".to_owned(),
     };
-    let (mut listeners, origin) = statics.remove("listeners").unwrap_or((listeners, Origin::House));
+    let (mut listeners, origin) = statics.remove("listeners").unwrap_or((listeners, ConfigOrigin::House));
     if !statics.has("advertised.listeners") {
         // An empty host is every address too, and leaves open what is advertised.
         listeners = listeners.replace("://0.0.0.0:", "://:").replace("://[::]:", "://:");
@@ -112,7 +112,7 @@ pub(super) fn open_addresses(statics: &mut Statics, client_port: Option<u16>) {
     if listeners.contains("PLAINTEXT_HOST://") {
         // Confluent's local image knows this name without being told.
         let map = format!("{controller}:PLAINTEXT,PLAINTEXT:PLAINTEXT,PLAINTEXT_HOST:PLAINTEXT");
-        statics.set_if_absent("listener.security.protocol.map", &map, Origin::House);
+        statics.set_if_absent("listener.security.protocol.map", &map, ConfigOrigin::House);
     }
     statics.set("listeners", listeners, origin);
 }
@@ -145,7 +145,7 @@ pub(super) fn find_data(
             ));
         }
     };
-    statics.set("log.dirs", dir, Origin::House);
+    statics.set("log.dirs", dir, ConfigOrigin::House);
     Ok(mounted.filter(|mounted| *mounted != dir).map(|mounted| {
         format!("{mounted} is mounted but not used, because {dir} has data; KAFKA_LOG_DIRS chooses")
     }))

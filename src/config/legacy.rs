@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use super::broker::LogKeys;
 use super::load::Sources;
 use super::properties;
-use super::source::{Origin, Statics};
+use super::source::{ConfigOrigin, Statics};
 use super::table::Texts;
 use super::variables::{BITNAMI_PREFIX, OWN_PREFIX, property_of_variable};
 
@@ -63,13 +63,13 @@ fn legacy_reading(sources: &Sources) -> Statics {
             }
         }
         for (line, key, value) in properties::parse(&text) {
-            statics.set(key, value, Origin::File { path: path.clone(), line });
+            statics.set(key, value, ConfigOrigin::File { path: path.clone(), line });
         }
     }
     for (name, value) in &sources.variables {
         let was_known = !name.starts_with(BITNAMI_PREFIX) && !name.starts_with(OWN_PREFIX);
         if let Some(key) = property_of_variable(name).filter(|_| was_known) {
-            statics.set(key, value, Origin::Variable(name.clone()));
+            statics.set(key, value, ConfigOrigin::Variable(name.clone()));
         }
     }
     sources.apply_arguments(&mut statics);

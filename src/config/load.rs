@@ -6,7 +6,7 @@ use super::error::ConfigError;
 use super::key::Honour;
 use super::notices::ConfigWarnings;
 use super::providers::PROVIDERS;
-use super::source::{Origin, Statics};
+use super::source::{ConfigOrigin, Statics};
 use super::{encoding, image, known, legacy, properties, providers, variables};
 use crate::env::{Files, SimFiles};
 
@@ -61,7 +61,7 @@ impl Sources {
         if let Some((path, bytes)) = &self.file {
             for (line, key, value) in properties::parse(&encoding::decode(path, bytes)?) {
                 // Text that was copied from a web page has no-break spaces around its keys.
-                statics.set(key.trim(), value, Origin::File { path: path.clone(), line });
+                statics.set(key.trim(), value, ConfigOrigin::File { path: path.clone(), line });
             }
         }
         let counts = |name: &str| !self.is_kafkas_script || name.starts_with(variables::OWN_PREFIX);
@@ -77,7 +77,7 @@ impl Sources {
 
     pub(super) fn apply_arguments(&self, statics: &mut Statics) {
         for (argument, key, value) in &self.arguments {
-            statics.set(key, value, Origin::Argument(argument.clone()));
+            statics.set(key, value, ConfigOrigin::Argument(argument.clone()));
         }
     }
 }
@@ -144,8 +144,8 @@ fn check_identity_is_resolved(
 /// Gives the only client listener another port, and its advertised address too, where that had the
 /// listener's port. Several brokers on one machine then also need several HTTP ports.
 fn set_port(statics: &mut Statics, port: u16) -> Result<(), ConfigError> {
-    let origin = Origin::Argument(format!("--port {port}"));
-    statics.set_if_absent("ottla.http.port", "0", Origin::House);
+    let origin = ConfigOrigin::Argument(format!("--port {port}"));
+    statics.set_if_absent("ottla.http.port", "0", ConfigOrigin::House);
     let mut written = statics.clone();
     written.fill_from_house();
     let node = NodeKeys::read(&written)?;
@@ -192,7 +192,7 @@ fn culprit(error: &ConfigError, statics: &Statics) -> Option<String> {
     }
     let named = statics
         .iter()
-        .filter(|(name, _, origin)| **origin != Origin::House && reason.contains(name));
+        .filter(|(name, _, origin)| **origin != ConfigOrigin::House && reason.contains(name));
     named.max_by_key(|(name, _, _)| name.len()).map(|(name, _, _)| name.to_owned())
 }
 
@@ -217,7 +217,7 @@ fn judge(statics: &Statics, sources: &Sources) -> Result<ConfigWarnings, ConfigE
         }
         let Some(key) = known::broker_key(name) else {
             // Scripts that were written for Kafka pass keys of other versions with `--override`.
-            let is_meant_for_us = matches!(origin, Origin::Argument(text) if !text.starts_with("--override"))
+            let is_meant_for_us = matches!(origin, ConfigOrigin::Argument(text) if !text.starts_with("--override"))
                 || name.starts_with("ottla.");
             if is_meant_for_us && !known::is_of_a_plugin(name) {
                 return Err(unknown(name).at(origin));

@@ -52,7 +52,7 @@ pub use listeners::{EndPoint, Listeners, SecurityProtocol};
 pub use load::{Sources, load};
 pub use notices::ConfigWarnings;
 pub use rules::MEMORY_BYTES_MIN;
-pub use source::{Origin, Statics};
+pub use source::{ConfigOrigin, Statics};
 pub use stored::{Instead, IgnoredSetting};
 pub use topic::TopicConfig;
 pub use value::{CleanupPolicy, CompressionType, MigrationPolicy, TimestampType};

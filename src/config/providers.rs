@@ -9,7 +9,7 @@ use regex::Regex;
 
 use super::error::ConfigError;
 use super::load::Sources;
-use super::source::{Origin, Statics};
+use super::source::{ConfigOrigin, Statics};
 use super::table::Texts;
 use super::{encoding, properties};
 
@@ -47,7 +47,7 @@ pub(super) fn resolve(
         let provider = Provider::new(name, statics, sources).map_err(|error| error.at(origin))?;
         providers.insert(name, provider);
     }
-    let (mut resolved, mut unresolved) = (Vec::<(String, String, Origin)>::new(), Vec::new());
+    let (mut resolved, mut unresolved) = (Vec::<(String, String, ConfigOrigin)>::new(), Vec::new());
     for (name, value, origin) in statics.iter().filter(|(_, value, _)| value.contains("${")) {
         let (value, is_complete) =
             substitute(value, &providers, sources).map_err(|error| error.at(origin))?;

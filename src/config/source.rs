@@ -7,7 +7,7 @@ use super::table::Texts;
 
 /// The place of a start-up value, as it is shown to who has to correct it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Origin {
+pub enum ConfigOrigin {
     /// Ottla's own choice where nothing is set.
     House,
     File {
@@ -19,7 +19,7 @@ pub enum Origin {
     Argument(String),
 }
 
-impl fmt::Display for Origin {
+impl fmt::Display for ConfigOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::House => f.write_str("Ottla's defaults"),
@@ -45,15 +45,15 @@ const HOUSE: &[(&str, &str)] = &[
 /// Static values by key; a later layer's value stands.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Statics {
-    values: BTreeMap<String, (String, Origin)>,
+    values: BTreeMap<String, (String, ConfigOrigin)>,
 }
 
 impl Statics {
-    pub fn set(&mut self, name: impl Into<String>, value: impl Into<String>, origin: Origin) {
+    pub fn set(&mut self, name: impl Into<String>, value: impl Into<String>, origin: ConfigOrigin) {
         self.values.insert(name.into(), (value.into(), origin));
     }
 
-    pub fn set_if_absent(&mut self, name: &str, value: &str, origin: Origin) {
+    pub fn set_if_absent(&mut self, name: &str, value: &str, origin: ConfigOrigin) {
         if !self.has(name) {
             self.set(name, value, origin);
         }
@@ -64,10 +64,10 @@ impl Statics {
     pub fn fill_from_house(&mut self) {
         self.share("node.id", "broker.id");
         for (name, value) in HOUSE {
-            self.set_if_absent(name, value, Origin::House);
+            self.set_if_absent(name, value, ConfigOrigin::House);
         }
         if !self.has("log.dirs") && !self.has("log.dir") {
-            self.set("log.dirs", "data", Origin::House);
+            self.set("log.dirs", "data", ConfigOrigin::House);
         }
         self.share("node.id", "broker.id");
     }
@@ -89,7 +89,7 @@ impl Statics {
         };
     }
 
-    pub(super) fn remove(&mut self, name: &str) -> Option<(String, Origin)> {
+    pub(super) fn remove(&mut self, name: &str) -> Option<(String, ConfigOrigin)> {
         self.values.remove(name)
     }
 
@@ -99,15 +99,15 @@ impl Statics {
 
     /// Whether someone, not Ottla, has set `name`.
     pub fn is_written(&self, name: &str) -> bool {
-        self.origin(name).is_some_and(|origin| *origin != Origin::House)
+        self.origin(name).is_some_and(|origin| *origin != ConfigOrigin::House)
     }
 
-    pub fn origin(&self, name: &str) -> Option<&Origin> {
+    pub fn origin(&self, name: &str) -> Option<&ConfigOrigin> {
         self.values.get(name).map(|(_, origin)| origin)
     }
 
     /// Name, value and origin, by name.
-    pub fn iter(&self) -> impl Iterator<Item = (&str, &str, &Origin)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &str, &ConfigOrigin)> {
         self.values.iter().map(|(name, (value, origin))| (name.as_str(), value.as_str(), origin))
     }
 }

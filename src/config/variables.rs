@@ -2,7 +2,7 @@
 
 use super::broker::OttlaKeys;
 use super::known;
-use super::source::{Origin, Statics};
+use super::source::{ConfigOrigin, Statics};
 use super::table::Texts;
 
 /// Bitnami's image has this where the others have `KAFKA_`.
@@ -81,7 +81,7 @@ pub(super) fn apply<'a>(
         }
         // A compose file passes `NAME: ${NAME}` as empty where nobody has set it.
         if !value.trim().is_empty() || may_be_empty(&key) {
-            statics.set(key, value, Origin::Variable(name.to_owned()));
+            statics.set(key, value, ConfigOrigin::Variable(name.to_owned()));
         }
     }
 }
@@ -94,7 +94,7 @@ fn may_be_empty(name: &str) -> bool {
 /// on the advertised ports of every address.
 pub(super) fn derive_listeners(statics: &mut Statics) {
     let name = "advertised.listeners";
-    let (Some(advertised), Some(origin @ Origin::Variable(_))) =
+    let (Some(advertised), Some(origin @ ConfigOrigin::Variable(_))) =
         (statics.text(name), statics.origin(name))
     else {
         return;

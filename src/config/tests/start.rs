@@ -199,7 +199,7 @@ fn an_error_names_the_line_that_it_comes_from() {
     ];
     for (text, line) in table {
         match load(&file(text)) {
-            Err(ConfigError::At { origin: Origin::File { line: at, .. }, .. }) => {
+            Err(ConfigError::At { origin: ConfigOrigin::File { line: at, .. }, .. }) => {
                 assert_eq!(at, line, "{text}");
             }
             other => panic!("{text}: {other:?}"),

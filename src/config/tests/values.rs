@@ -206,7 +206,7 @@ fn the_session_of_a_group_outlasts_its_heartbeats() {
     let close = ["session.timeout.ms", "heartbeat.interval.ms"];
     for (name, value) in [("min.session.timeout.ms", "6000"), ("session.timeout.ms", "7000")] {
         for family in ["consumer", "share", "streams"] {
-            statics.set(format!("group.{family}.{name}"), value, Origin::House);
+            statics.set(format!("group.{family}.{name}"), value, ConfigOrigin::House);
         }
     }
     statics.fill_from_house();
@@ -244,7 +244,7 @@ fn the_broker_s_values_for_groups_must_fit_each_other() {
     ];
     for (name, value, answer) in table {
         let mut statics = Statics::default();
-        statics.set(name, value, Origin::House);
+        statics.set(name, value, ConfigOrigin::House);
         statics.fill_from_house();
         assert_eq!(text(BrokerConfig::from_statics(statics).map(drop)), answer, "{name}={value}");
     }
@@ -275,7 +275,7 @@ fn a_stored_value_of_brokers_that_does_not_fit_costs_itself_alone() {
         (&[big, retention, ("log.cleanup.policy", "zip")], &[],     &["log.cleanup.policy"],           true),
     ];
     let mut statics = Statics::default();
-    statics.set("log.cleaner.threads", "4", Origin::House);
+    statics.set("log.cleaner.threads", "4", ConfigOrigin::House);
     statics.fill_from_house();
     let fixed = BrokerConfig::from_statics(statics).unwrap();
     for (cluster, own, expected, keeps_all) in table {
