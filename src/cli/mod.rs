@@ -18,7 +18,7 @@ pub use failure::Failure;
 pub use healthcheck::healthcheck;
 pub use topics::TopicSpec;
 
-use crate::config::{self, BrokerConfig, ConfigWarnings, ConfigOrigin, Sources};
+use crate::config::{self, BrokerConfig, ConfigWarnings, ConfigOrigin, StartupSources};
 use crate::env::{Files, Random};
 use arguments::{Arguments, Asked};
 use topics::TopicList;
@@ -131,7 +131,7 @@ fn printed_config(run: &NodeOptions) -> String {
 }
 
 /// The variables as a source of settings, and the names of those whose values are not UTF-8.
-fn environment(around: &ProcessContext) -> (Sources, Vec<String>) {
+fn environment(around: &ProcessContext) -> (StartupSources, Vec<String>) {
     let (mut variables, mut unreadable) = (Vec::new(), Vec::new());
     for (name, value) in &around.variables {
         let name = name.to_string_lossy().into_owned();
@@ -143,11 +143,11 @@ fn environment(around: &ProcessContext) -> (Sources, Vec<String>) {
             None => {}
         }
     }
-    (Sources { variables, files: around.files.clone(), ..Sources::default() }, unreadable)
+    (StartupSources { variables, files: around.files.clone(), ..StartupSources::default() }, unreadable)
 }
 
 fn add_arguments(
-    sources: &mut Sources,
+    sources: &mut StartupSources,
     arguments: &Arguments,
     around: &ProcessContext,
 ) -> Result<(), Failure> {
@@ -155,7 +155,7 @@ fn add_arguments(
     let mounted = || sources.is_image().then(|| image::settings_file(&around.files))?;
     if let Some(path) = arguments.config.clone().or_else(mounted) {
         let bytes =
-            around.files.read_bounded(path.as_ref(), Sources::FILE_BYTES_MAX).map_err(|error| {
+            around.files.read_bounded(path.as_ref(), StartupSources::FILE_BYTES_MAX).map_err(|error| {
                 Failure::failed(format!("cannot read the configuration: {error}")).at(&path)
             })?;
         sources.file = Some((path, bytes));
@@ -168,7 +168,7 @@ fn add_arguments(
 }
 
 /// The topics of the environment and of the arguments. The last mention of a name counts.
-fn initial_topics(sources: &Sources, arguments: Vec<TopicList>) -> Result<Vec<TopicSpec>, Failure> {
+fn initial_topics(sources: &StartupSources, arguments: Vec<TopicList>) -> Result<Vec<TopicSpec>, Failure> {
     let variable = sources.variable(TOPICS_VARIABLE).unwrap_or_default().parse::<TopicList>();
     let origin = ConfigOrigin::Variable(TOPICS_VARIABLE.to_owned());
     let variable = variable.map_err(|reason| Failure::wrong_use(reason).at(origin))?;

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::broker::LogKeys;
 use super::error::ConfigError;
-use super::load::Sources;
+use super::load::StartupSources;
 use super::properties;
 use super::source::{ConfigOrigin, Statics};
 use super::table::Texts;
@@ -26,7 +26,7 @@ const KAFKAS_AUTHORIZERS: [&str; 2] = [
 ///
 /// # Errors
 /// A file of credentials cannot be read.
-pub(super) fn translate(statics: &mut Statics, sources: &Sources) -> Result<(), ConfigError> {
+pub(super) fn translate(statics: &mut Statics, sources: &StartupSources) -> Result<(), ConfigError> {
     if let Some((id, origin)) = statics.remove("kraft.cluster.id") {
         statics.set_if_absent("ottla.cluster.id", &id, origin);
     }
@@ -62,7 +62,7 @@ fn translate_secrets(statics: &mut Statics, files: &Files) -> Result<(), ConfigE
         };
         let path = format!("{SECRETS_DIR}/{name}");
         let bytes =
-            files.read_bounded(path.as_ref(), Sources::FILE_BYTES_MAX).map_err(|error| {
+            files.read_bounded(path.as_ref(), StartupSources::FILE_BYTES_MAX).map_err(|error| {
                 ConfigError::rule(format!("cannot read `{path}`: {error}")).at(&origin)
             })?;
         let password = super::encoding::decode(&path, &bytes)?;

@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 
 use super::broker::LogKeys;
-use super::load::Sources;
+use super::load::StartupSources;
 use super::properties;
 use super::source::{ConfigOrigin, Statics};
 use super::table::Texts;
@@ -29,7 +29,7 @@ pub(super) const IDENTITY_KEYS: &[&str] = &[
 
 /// Goes back to the legacy reading of [`IDENTITY_KEYS`] if that names an existing node and the
 /// correct reading does not. Returns the keys that were overruled.
-pub(super) fn keep_identity(statics: &mut Statics, sources: &Sources) -> Vec<&'static str> {
+pub(super) fn keep_identity(statics: &mut Statics, sources: &StartupSources) -> Vec<&'static str> {
     let legacy = legacy_reading(sources);
     let keys = IDENTITY_KEYS.iter().copied();
     let mut differing: Vec<_> = keys.filter(|key| legacy.text(key) != statics.text(key)).collect();
@@ -52,7 +52,7 @@ pub(super) fn keep_identity(statics: &mut Statics, sources: &Sources) -> Vec<&'s
     differing
 }
 
-fn legacy_reading(sources: &Sources) -> Statics {
+fn legacy_reading(sources: &StartupSources) -> Statics {
     let mut statics = Statics::default();
     if let Some((path, bytes)) = &sources.file {
         // The escape of a surrogate stood for its letters.
@@ -77,7 +77,7 @@ fn legacy_reading(sources: &Sources) -> Statics {
 }
 
 /// Whether Ottla has run on the directories that these settings name, with the ids that they name.
-pub(super) fn names_a_node(statics: &Statics, sources: &Sources) -> bool {
+pub(super) fn names_a_node(statics: &Statics, sources: &StartupSources) -> bool {
     let identity = identity(statics);
     let Ok(log) = LogKeys::read(&identity) else { return false };
     let setting = |key: &str| identity.text(key).map(str::trim);
@@ -96,7 +96,7 @@ pub(super) fn names_a_node(statics: &Statics, sources: &Sources) -> bool {
 }
 
 /// The directory of the metadata log that these settings name, if it exists.
-fn metadata_log(statics: &Statics, sources: &Sources) -> Option<PathBuf> {
+fn metadata_log(statics: &Statics, sources: &StartupSources) -> Option<PathBuf> {
     let identity = identity(statics);
     let log = LogKeys::read(&identity).ok()?;
     let parent = identity.text("metadata.log.dir").unwrap_or(&log.directories()[0]).trim();

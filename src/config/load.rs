@@ -12,7 +12,7 @@ use crate::env::{Files, SimFiles};
 
 /// What a node is started with.
 #[derive(Clone)]
-pub struct Sources {
+pub struct StartupSources {
     /// Path as given, and content, of `server.properties`.
     pub file: Option<(String, Vec<u8>)>,
     /// The environment; variables that are none of Ottla's are passed over.
@@ -27,7 +27,7 @@ pub struct Sources {
     pub files: Files,
 }
 
-impl Default for Sources {
+impl Default for StartupSources {
     /// No settings, and no files.
     fn default() -> Self {
         let files = Files::Sim(SimFiles::default());
@@ -42,7 +42,7 @@ impl Default for Sources {
     }
 }
 
-impl Sources {
+impl StartupSources {
     /// No file of settings is this large, so one that is was named by mistake.
     pub const FILE_BYTES_MAX: u64 = 4 << 20;
 
@@ -86,7 +86,7 @@ impl Sources {
 ///
 /// # Errors
 /// The first thing that is wrong, with its place: [`ConfigError::At`].
-pub fn load(sources: &Sources) -> Result<(BrokerConfig, ConfigWarnings), ConfigError> {
+pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), ConfigError> {
     let mut statics = sources.statics()?;
     let unresolved = providers::resolve(&mut statics, sources)?;
     let (mut overruled, mut of_image) = (Vec::new(), Vec::new());
@@ -125,7 +125,7 @@ pub fn load(sources: &Sources) -> Result<(BrokerConfig, ConfigWarnings), ConfigE
 fn check_identity_is_resolved(
     statics: &Statics,
     unresolved: &[String],
-    sources: &Sources,
+    sources: &StartupSources,
 ) -> Result<(), ConfigError> {
     let mut identity = statics.iter().filter(|(name, _, _)| legacy::IDENTITY_KEYS.contains(name));
     match identity.find(|(name, _, _)| unresolved.iter().any(|key| key == name)) {
@@ -206,7 +206,7 @@ fn unknown(name: &str) -> ConfigError {
     ConfigError::rule_with_hint(format!("unknown key `{name}`"), hint)
 }
 
-fn judge(statics: &Statics, sources: &Sources) -> Result<ConfigWarnings, ConfigError> {
+fn judge(statics: &Statics, sources: &StartupSources) -> Result<ConfigWarnings, ConfigError> {
     let mut notices = ConfigWarnings::default();
     for (name, value, origin) in statics.iter().filter(|(name, _, _)| !name.starts_with(PROVIDERS))
     {

@@ -49,7 +49,7 @@ pub use key::{UpdateMode, Fallback, Honour, ConfigKey, ConfigType, Parsed, Valid
 pub use known::{broker_key, broker_keys, nearest_broker_key};
 pub use legacy::METADATA_DIR_NAME;
 pub use listeners::{EndPoint, Listeners, SecurityProtocol};
-pub use load::{Sources, load};
+pub use load::{StartupSources, load};
 pub use notices::ConfigWarnings;
 pub use rules::MEMORY_BYTES_MIN;
 pub use source::{ConfigOrigin, Statics};

@@ -8,7 +8,7 @@ use std::path::{Component, Path, PathBuf};
 use regex::Regex;
 
 use super::error::ConfigError;
-use super::load::Sources;
+use super::load::StartupSources;
 use super::source::{ConfigOrigin, Statics};
 use super::table::Texts;
 use super::{encoding, properties};
@@ -37,7 +37,7 @@ struct AllowedPaths(Vec<PathBuf>);
 /// [`ConfigError::At`] for a wrong parameter of a provider, or a file that cannot be read.
 pub(super) fn resolve(
     statics: &mut Statics,
-    sources: &Sources,
+    sources: &StartupSources,
 ) -> Result<Vec<String>, ConfigError> {
     let (Some(names), Some(origin)) = (statics.text(PROVIDERS), statics.origin(PROVIDERS)) else {
         return Ok(Vec::new());
@@ -64,7 +64,7 @@ pub(super) fn resolve(
 fn substitute(
     mut text: &str,
     providers: &BTreeMap<&str, Provider>,
-    sources: &Sources,
+    sources: &StartupSources,
 ) -> Result<(String, bool), ConfigError> {
     let (mut result, mut is_complete) = (String::new(), true);
     while let Some((before, rest)) = text.split_once("${")
@@ -86,7 +86,7 @@ fn substitute(
 }
 
 impl Provider {
-    fn new(name: &str, statics: &Statics, sources: &Sources) -> Result<Self, ConfigError> {
+    fn new(name: &str, statics: &Statics, sources: &StartupSources) -> Result<Self, ConfigError> {
         let key = |suffix: &str| format!("{PROVIDERS}.{name}.{suffix}");
         let setting = |suffix: &str| statics.text(&key(suffix)).map(str::trim);
         let paths = || AllowedPaths::new(setting("param.allowed.paths").unwrap_or(""), sources);
@@ -110,7 +110,7 @@ impl Provider {
         &self,
         path: &str,
         key: &str,
-        sources: &Sources,
+        sources: &StartupSources,
     ) -> Result<Option<String>, ConfigError> {
         match self {
             Self::Unavailable => Ok(None),
@@ -124,7 +124,7 @@ impl Provider {
             }
             Self::File(allowed) => {
                 let Some(file) = allowed.permit(path) else { return Ok(None) };
-                let bytes = sources.files.read_bounded(&file, Sources::FILE_BYTES_MAX).map_err(
+                let bytes = sources.files.read_bounded(&file, StartupSources::FILE_BYTES_MAX).map_err(
                     |error| {
                         ConfigError::rule(format!(
                             "Could not read properties from file {path}: {error}"
@@ -142,7 +142,7 @@ impl Provider {
                 let dir = allowed.permit(path).filter(|_| !key.contains('/'));
                 let Some(file) = dir.map(|dir| dir.join(key)) else { return Ok(None) };
                 let shown = file.display().to_string();
-                match sources.files.read_bounded(&file, Sources::FILE_BYTES_MAX) {
+                match sources.files.read_bounded(&file, StartupSources::FILE_BYTES_MAX) {
                     Ok(bytes) => encoding::decode(&shown, &bytes).map(Some),
                     Err(error)
                         if [NotFound, NotADirectory, IsADirectory].contains(&error.kind()) =>
@@ -159,7 +159,7 @@ impl Provider {
 }
 
 impl AllowedPaths {
-    fn new(list: &str, sources: &Sources) -> Result<Self, ConfigError> {
+    fn new(list: &str, sources: &StartupSources) -> Result<Self, ConfigError> {
         let check = |text: &str| {
             let path = normalized(text);
             match (path.is_absolute(), sources.files.exists(&path)) {

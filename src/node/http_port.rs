@@ -70,7 +70,7 @@ impl HttpPort {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Sources, load};
+    use crate::config::{StartupSources, load};
     use crate::node::testing::Lab;
 
     #[test]
@@ -81,7 +81,7 @@ mod tests {
             assert_eq!(first.address.port(), 9664);
             assert_ne!(second.address.port(), 9664);
             let variables = vec![("KAFKA_OTTLA_HTTP_PORT".into(), "9664".into())];
-            let (explicit, _) = load(&Sources { variables, ..Sources::default() }).unwrap();
+            let (explicit, _) = load(&StartupSources { variables, ..StartupSources::default() }).unwrap();
             let message = take(explicit).err().unwrap().into_failure().to_string();
             assert!(
                 message.contains("`--http-port`") && !message.contains("`--port`"),

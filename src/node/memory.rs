@@ -146,7 +146,7 @@ impl MemoryBudget {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Sources, load};
+    use crate::config::{StartupSources, load};
 
     #[test]
     fn a_low_ceiling_on_a_large_machine_has_fewer_threads_than_cores() {
@@ -170,7 +170,7 @@ mod tests {
         ];
         for (setting, limit, ceiling, request) in table {
             let variables = vec![("OTTLA_MEMORY_MAX_BYTES".into(), setting.into())];
-            let (config, _) = load(&Sources { variables, ..Sources::default() }).unwrap();
+            let (config, _) = load(&StartupSources { variables, ..StartupSources::default() }).unwrap();
             let kernel = [("/proc/self/cgroup", "0::/"), ("/sys/fs/cgroup/memory.max", limit)];
             let budget = MemoryBudget::of(&config, &Files::holding(&kernel));
             assert_eq!((budget.ceiling_bytes, budget.frame_bytes(&config)), (ceiling, request));

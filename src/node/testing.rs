@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::Node;
 use crate::cli::NodeOptions;
 use crate::common::VerificationGuard;
-use crate::config::{self, Sources};
+use crate::config::{self, StartupSources};
 use crate::env::{Clock, Env, Files, Net, Random, SimFiles, SimNet, Tasks};
 use crate::protocol::batch::BatchBuilder;
 use crate::replica::{ProduceAsk, Produced, ToProduce};
@@ -86,7 +86,7 @@ fn run(settings: Settings<'_>, topic: &str) -> NodeOptions {
     };
     let arguments = keys.iter().chain(settings).map(argument).collect();
     let (config, notices) =
-        config::load(&Sources { arguments, ..Sources::default() }).expect("a configuration");
+        config::load(&StartupSources { arguments, ..StartupSources::default() }).expect("a configuration");
     let topics = vec![topic.parse().expect("a topic")];
     NodeOptions { config, notices, topics, is_ephemeral: false, is_image: false }
 }

@@ -1,14 +1,14 @@
 //! The settings of a start inside the container image.
 
 use super::start::environment;
-use crate::config::{BrokerConfig, ConfigError, ConfigWarnings, Sources, load};
+use crate::config::{BrokerConfig, ConfigError, ConfigWarnings, StartupSources, load};
 use crate::env::Files;
 
 type Pairs<'a> = &'a [(&'a str, &'a str)];
 
 fn start(variables: Pairs<'_>, files: Pairs<'_>) -> Result<(BrokerConfig, ConfigWarnings), ConfigError> {
     let sources = environment(&[variables, &[("OTTLA_IMAGE", "1")]].concat());
-    load(&Sources { files: Files::holding(files), ..sources })
+    load(&StartupSources { files: Files::holding(files), ..sources })
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn printed_settings_read_back_as_they_were() {
     assert!(text.contains("\nssl.key.password=secret\n"), "{text}");
     assert!(text.contains("\nssl.keystore.location=/etc/kafka/secrets/kafka.p12\n"), "{text}");
     let file = Some(("kafka.properties".to_owned(), text.clone().into_bytes()));
-    let (again, _) = load(&Sources { file, ..Sources::default() }).unwrap();
+    let (again, _) = load(&StartupSources { file, ..StartupSources::default() }).unwrap();
     assert_eq!((again.static_properties(), again.node.node_id), (text, 1));
 }
 
@@ -142,6 +142,6 @@ fn the_advertised_port_is_listened_on_for_confluent_but_not_for_bitnami() {
 
 #[test]
 fn the_default_controller_listener_makes_way_for_the_client_port() {
-    let sources = Sources { port: Some(9093), ..environment(&[("OTTLA_IMAGE", "1")]) };
+    let sources = StartupSources { port: Some(9093), ..environment(&[("OTTLA_IMAGE", "1")]) };
     assert_eq!(load(&sources).unwrap().0.listeners.client[0].port, 9093);
 }

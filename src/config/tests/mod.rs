@@ -116,7 +116,7 @@ fn every_key_has_a_doc_and_a_default_that_it_allows() {
 fn recorded_node() -> BrokerConfig {
     let file =
         ("server.properties".to_owned(), include_str!("../fixtures/server.properties").into());
-    let sources = Sources { file: Some(file), ..Sources::default() };
+    let sources = StartupSources { file: Some(file), ..StartupSources::default() };
     let values = |pairs: &[(&str, &str)]| -> Values {
         pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
     };

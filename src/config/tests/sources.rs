@@ -5,20 +5,20 @@ use std::path::Path;
 use super::start::{environment, file};
 use crate::config::*;
 
-fn bytes(content: impl Into<Vec<u8>>) -> Sources {
-    Sources { file: Some(("server.properties".to_owned(), content.into())), ..Sources::default() }
+fn bytes(content: impl Into<Vec<u8>>) -> StartupSources {
+    StartupSources { file: Some(("server.properties".to_owned(), content.into())), ..StartupSources::default() }
 }
 
 fn utf16(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
     text.encode_utf16().flat_map(unit).collect()
 }
 
-fn put(sources: &Sources, path: &str, content: &str) {
+fn put(sources: &StartupSources, path: &str, content: &str) {
     sources.files.create_dir_all(Path::new(path).parent().unwrap()).unwrap();
     sources.files.write(path.as_ref(), content.as_bytes()).unwrap();
 }
 
-fn refusal(sources: &Sources) -> String {
+fn refusal(sources: &StartupSources) -> String {
     load(sources).expect_err("refused").to_string()
 }
 
@@ -73,7 +73,7 @@ fn no_empty_variable_stops_a_start() {
         load(&environment(&[(&name, "")])).unwrap_or_else(|error| panic!("{name}: {error}"));
     }
     let empty = environment(&[("KAFKA_NODE_ID", " "), ("KAFKA_CORDONED_LOG_DIRS", "")]).variables;
-    let sources = Sources { variables: empty, ..file("node.id=7;cordoned.log.dirs=*") };
+    let sources = StartupSources { variables: empty, ..file("node.id=7;cordoned.log.dirs=*") };
     let (config, _) = load(&sources).unwrap();
     assert_eq!(config.node.node_id, 7, "it cannot be empty");
     assert!(config.log.cordoned_directories().is_empty(), "it can be");
@@ -93,15 +93,15 @@ fn listeners_follow_the_advertised_variable_unless_something_says_where_to_liste
     let table = [
         (file(""), "PLAINTEXT://0.0.0.0:7,CONTROLLER://0.0.0.0:8"),
         (file("listeners=PLAINTEXT://h:1"), "PLAINTEXT://h:1"),
-        (Sources { port: Some(2), ..file("") }, "PLAINTEXT://localhost:2"),
+        (StartupSources { port: Some(2), ..file("") }, "PLAINTEXT://localhost:2"),
     ];
     for (sources, listeners) in table {
-        let sources = Sources { variables: environment(&advertised).variables, ..sources };
+        let sources = StartupSources { variables: environment(&advertised).variables, ..sources };
         assert_eq!(load(&sources).unwrap().0.node.listeners.join(","), listeners);
     }
 }
 
-fn with_providers(settings: &str) -> Sources {
+fn with_providers(settings: &str) -> StartupSources {
     let package = "org.apache.kafka.common.config.provider";
     let mut sources = file(&format!(
         "config.providers=env, file,dir,vault;\
@@ -165,7 +165,7 @@ fn a_node_stays_on_the_data_that_a_misread_setting_gave_it() {
         (bytes("\u{feff}log.dirs=/a\nlog.dir=/b\ncordoned.log.dirs=/a"), ("/b", 1), ("/a", 1)),
         (bytes("log.dirs=/a\n# id\rnode.id=7\r"), ("/a", 1), ("/a", 7)),
         (with_providers("log.dirs=/${env:MY_ZONE}"), ("/${env:MY_ZONE}", 1), ("/z", 1)),
-        (Sources { variables, ..file("log.dirs=/a") }, ("/a", 1), ("/a", 0)),
+        (StartupSources { variables, ..file("log.dirs=/a") }, ("/a", 1), ("/a", 0)),
     ];
     for (sources, misread, meant) in table {
         for (existing, expected) in [(None, meant), (Some(misread), misread), (Some(meant), meant)]
@@ -186,7 +186,7 @@ fn a_node_with_a_new_disk_or_a_wrong_id_is_not_left_for_another_one() {
     for (dirs, id) in [("/own,/new", "1"), ("/own", "2")] {
         let variables =
             environment(&[("KAFKA_CFG_LOG_DIRS", dirs), ("KAFKA_CFG_NODE_ID", id)]).variables;
-        let sources = Sources { variables, ..file("log.dirs=/other") };
+        let sources = StartupSources { variables, ..file("log.dirs=/other") };
         for dir in ["/own", "/other"] {
             put(&sources, &format!("{dir}/meta.properties"), "node.id=1");
             put(&sources, &format!("{dir}/{METADATA_DIR_NAME}/log"), "");

@@ -2,14 +2,14 @@
 
 use crate::config::*;
 
-pub(super) fn file(text: &str) -> Sources {
+pub(super) fn file(text: &str) -> StartupSources {
     let file = Some(("server.properties".to_owned(), text.replace(';', "\n").into()));
-    Sources { file, ..Sources::default() }
+    StartupSources { file, ..StartupSources::default() }
 }
 
-pub(super) fn environment(variables: &[(&str, &str)]) -> Sources {
+pub(super) fn environment(variables: &[(&str, &str)]) -> StartupSources {
     let variables = variables.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned())).collect();
-    Sources { variables, ..Sources::default() }
+    StartupSources { variables, ..StartupSources::default() }
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn another_port_moves_listener_and_advertised_address_together() {
             .filter(|(_, value)| !value.is_empty())
             .map(|(name, value)| format!("{name}={value}"))
             .collect::<Vec<_>>();
-        let sources = Sources { port: Some(7), ..file(&lines.join(";")) };
+        let sources = StartupSources { port: Some(7), ..file(&lines.join(";")) };
         let (config, _) = load(&sources).unwrap();
         assert_eq!(config.listeners.client[0].to_string(), bound);
         let (host, port) = config.listeners.advertised_for("PLAINTEXT", 7, "machine").unwrap();

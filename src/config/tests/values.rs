@@ -132,7 +132,7 @@ fn dynamic_broker_values_are_judged_as_by_kafka() {
 fn dynamic_values_stand_over_static_ones_own_over_those_for_all() {
     let statics = |text: &str| {
         let file = Some(("p".to_owned(), text.into()));
-        load(&Sources { file, ..Sources::default() }).unwrap().0
+        load(&StartupSources { file, ..StartupSources::default() }).unwrap().0
     };
     let values = |value: Option<&str>| -> Values {
         value.map(|value| ("message.max.bytes".to_owned(), value.to_owned())).into_iter().collect()

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use super::Node;
 use crate::cli::NodeOptions;
-use crate::config::{self, Sources};
+use crate::config::{self, StartupSources};
 use crate::env::{Clock, Env, FaultOn, Files, Net, Random, SimFiles, SimNet, Tasks, Trace};
 use client::Client;
 use model::{Kept, Model};
@@ -341,6 +341,6 @@ fn settings(flushes_by_default: bool) -> NodeOptions {
     let argument = |(key, value): (&str, &str)| (key.to_owned(), key.to_owned(), value.to_owned());
     let arguments = keys.into_iter().map(argument).collect();
     let (config, notices) =
-        config::load(&Sources { arguments, ..Sources::default() }).expect("a configuration");
+        config::load(&StartupSources { arguments, ..StartupSources::default() }).expect("a configuration");
     NodeOptions { config, notices, topics: Vec::new(), is_ephemeral: false, is_image: false }
 }

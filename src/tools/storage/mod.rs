@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::{Output, ToolError, ToolResult, argparse, feature_levels, java};
 use crate::cli::Failure;
 use crate::common::format_uuid;
-use crate::config::{self, BrokerConfig, Sources};
+use crate::config::{self, BrokerConfig, StartupSources};
 use crate::env::Files;
 use crate::storage::MetaProperties;
 use directory::{Content, Directory};
@@ -73,18 +73,18 @@ fn random_uuid() -> Uuid {
 /// Reads the settings as `kafka-server-start` does, so that both mean the same directories.
 fn load_config(path: &str) -> ToolResult<BrokerConfig> {
     let files = Files::Real;
-    let content = files.read_bounded(path.as_ref(), Sources::FILE_BYTES_MAX);
+    let content = files.read_bounded(path.as_ref(), StartupSources::FILE_BYTES_MAX);
     let content = content.map_err(|error| ToolError::of_file(path.as_ref(), &error))?;
     let variables = std::env::vars_os()
         .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
         .collect();
     let file = Some((path.to_owned(), content));
-    match config::load(&Sources {
+    match config::load(&StartupSources {
         file,
         variables,
         files,
         is_kafkas_script: true,
-        ..Sources::default()
+        ..StartupSources::default()
     }) {
         Ok((config, _notices)) => Ok(config),
         Err(error) => Err(ToolError::message(Failure::from(error))),
