@@ -63,7 +63,7 @@ pub enum Fallback {
 
 /// Which values of the right type are allowed.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub enum Valid {
+pub enum Validator {
     Any,
     AtLeast(i64),
     Between(i64, i64),
@@ -112,7 +112,7 @@ pub struct ConfigKey {
     pub name: &'static str,
     pub kind: ConfigType,
     pub fallback: Fallback,
-    pub valid: Valid,
+    pub valid: Validator,
     pub dynamic: UpdateMode,
     pub honour: Honour,
     /// Known, but not shown by DescribeConfigs.
@@ -162,7 +162,7 @@ impl ConfigKey {
         let parsed = self.typed(text.trim()).map_err(|reason| refuse(text, reason))?;
         match &parsed {
             Parsed::List(items) => self.check_list(items)?,
-            Parsed::Text(text) if self.valid == Valid::ShareOffsetReset => {
+            Parsed::Text(text) if self.valid == Validator::ShareOffsetReset => {
                 self.check_offset_reset(text)?;
             }
             one => self.valid.check(one).map_err(|reason| refuse(&one.render(), reason))?,
@@ -191,7 +191,7 @@ impl ConfigKey {
             ConfigType::List => {
                 // Kafka takes an entry that is named twice for one, in all lists but this kind.
                 let (may_repeat, mut seen) =
-                    (self.valid == Valid::ThrottledReplicas, BTreeSet::new());
+                    (self.valid == Validator::ThrottledReplicas, BTreeSet::new());
                 let items =
                     text.split(',').map(str::trim).filter(|item| may_repeat || seen.insert(*item));
                 Ok(Parsed::List(items.map(str::to_owned).collect()))
@@ -202,11 +202,11 @@ impl ConfigKey {
     fn check_list(&self, items: &[String]) -> Result<(), ConfigError> {
         let name = self.name;
         let words: &[&str] = match self.valid {
-            Valid::ListOf(words) | Valid::SomeOf(words) => words,
-            Valid::ThrottledReplicas => return self.check_throttled(items),
+            Validator::ListOf(words) | Validator::SomeOf(words) => words,
+            Validator::ThrottledReplicas => return self.check_throttled(items),
             _ => &[],
         };
-        if items.is_empty() && matches!(self.valid, Valid::SomeOf(_) | Valid::NotEmptyList) {
+        if items.is_empty() && matches!(self.valid, Validator::SomeOf(_) | Validator::NotEmptyList) {
             let those = match words {
                 [] => "any non-empty value".to_owned(),
                 words => format!("[{}]", words.join(", ")),
@@ -260,7 +260,7 @@ impl ConfigKey {
     }
 }
 
-impl Valid {
+impl Validator {
     fn check(&self, parsed: &Parsed) -> Result<(), String> {
         let at_least = |lowest: &dyn std::fmt::Display| format!("Value must be at least {lowest}");
         let at_most =

@@ -45,7 +45,7 @@ pub use dynamic::DynamicScope;
 pub use encoding::decode as decode_text;
 pub use error::ConfigError;
 pub use group::{GroupSettings, left_out as left_out_of_group, validate as validate_of_group};
-pub use key::{UpdateMode, Fallback, Honour, ConfigKey, ConfigType, Parsed, Valid};
+pub use key::{UpdateMode, Fallback, Honour, ConfigKey, ConfigType, Parsed, Validator};
 pub use known::{broker_key, broker_keys, nearest_broker_key};
 pub use legacy::METADATA_DIR_NAME;
 pub use listeners::{EndPoint, Listeners, SecurityProtocol};

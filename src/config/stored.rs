@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use super::key::{ConfigKey, Parsed, Valid};
+use super::key::{ConfigKey, Parsed, Validator};
 use super::topic::{self, One, TopicConfig};
 
 /// Parts of the names of settings that say which records may go.
@@ -60,8 +60,8 @@ impl ConfigKey {
     fn nearest(&self, text: &str) -> Option<String> {
         let wanted = text.trim().parse::<i64>().ok().filter(|wanted| *wanted > 0)?;
         let nearest = match self.valid {
-            Valid::AtLeast(least) => wanted.max(least),
-            Valid::Between(least, most) => wanted.clamp(least, most),
+            Validator::AtLeast(least) => wanted.max(least),
+            Validator::Between(least, most) => wanted.clamp(least, most),
             _ => return None,
         };
         (nearest != wanted).then(|| Parsed::Int(nearest).render())

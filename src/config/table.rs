@@ -82,7 +82,7 @@ macro_rules! row {
             name: $name,
             kind: <$type as $crate::config::value::Value>::KIND,
             fallback: $crate::config::table::fallback!($default),
-            valid: { use $crate::config::key::Valid::*; $valid },
+            valid: { use $crate::config::key::Validator::*; $valid },
             dynamic: $crate::config::key::Dynamic::$dynamic,
             honour: $crate::config::key::Honour::Yes,
             internal: $crate::config::table::is_internal!($($internal)?),

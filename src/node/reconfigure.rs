@@ -110,17 +110,17 @@ impl Reconfiguration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{UpdateMode, ConfigKey, ConfigType, Valid, Values, honoured_keys};
+    use crate::config::{UpdateMode, ConfigKey, ConfigType, Validator, Values, honoured_keys};
 
     /// A value that is right, and not the one that holds.
     fn another(key: &ConfigKey) -> String {
         let now = key.default_text().unwrap_or("100000");
         match (key.valid, key.kind) {
-            (Valid::OneOf(words), _) => {
+            (Validator::OneOf(words), _) => {
                 words.iter().find(|word| **word != now).unwrap().to_string()
             }
-            (Valid::ListOf(words), _) if now != words[0] => words[0].to_owned(),
-            (Valid::GzipLevel, _) => "3".to_owned(),
+            (Validator::ListOf(words), _) if now != words[0] => words[0].to_owned(),
+            (Validator::GzipLevel, _) => "3".to_owned(),
             (_, ConfigType::Boolean) => (now == "false").to_string(),
             (_, ConfigType::Double) => "0.25".to_owned(),
             (_, ConfigType::Int | ConfigType::Long | ConfigType::Short) => match now.parse::<i64>().unwrap() {

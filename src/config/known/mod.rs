@@ -26,7 +26,7 @@ macro_rules! other_keys {
                 kind: $crate::config::Kind::$kind,
                 fallback: $crate::config::table::fallback!($default),
                 valid: {
-                    use $crate::config::key::Valid::*;
+                    use $crate::config::key::Validator::*;
                     $valid
                 },
                 dynamic: $crate::config::Dynamic::$dynamic,

@@ -33,18 +33,18 @@ fn row_of(key: &ConfigKey) -> (String, String, String, bool) {
 /// The values allowed, as Kafka's tables print them.
 fn valid_of(key: &ConfigKey) -> String {
     match key.valid {
-        Valid::Any | Valid::ThrottledReplicas | Valid::ShareOffsetReset | Valid::NotEmptyList => {
+        Validator::Any | Validator::ThrottledReplicas | Validator::ShareOffsetReset | Validator::NotEmptyList => {
             String::new()
         }
-        Valid::AtLeast(least) => format!("[{least},...]"),
-        Valid::Between(least, most) => format!("[{least},...,{most}]"),
-        Valid::BetweenDoubles(least, most) => format!("[{least},...,{most}]"),
-        Valid::GzipLevel => "[1,...,9] or -1".to_owned(),
-        Valid::OneOf(words) | Valid::ListOf(words) | Valid::SomeOf(words) => {
+        Validator::AtLeast(least) => format!("[{least},...]"),
+        Validator::Between(least, most) => format!("[{least},...,{most}]"),
+        Validator::BetweenDoubles(least, most) => format!("[{least},...,{most}]"),
+        Validator::GzipLevel => "[1,...,9] or -1".to_owned(),
+        Validator::OneOf(words) | Validator::ListOf(words) | Validator::SomeOf(words) => {
             format!("[{}]", words.join(", "))
         }
-        Valid::OneOfAnyCase(words) => format!("(case insensitive) [{}]", words.join(", ")),
-        Valid::NotEmpty => "non-empty string".to_owned(),
+        Validator::OneOfAnyCase(words) => format!("(case insensitive) [{}]", words.join(", ")),
+        Validator::NotEmpty => "non-empty string".to_owned(),
     }
 }
 
