@@ -11,7 +11,7 @@ use std::thread::JoinHandle;
 use tokio::sync::oneshot;
 
 use crate::cli::{self, NodeOptions, TopicSpec};
-use crate::config::{self, StartupSources, Values};
+use crate::config::{self, StartupSources, ConfigMap};
 use crate::env::{Files, Random};
 use crate::node::{MemoryBudget, Node, Runtimes, SHUTDOWN_GRACE};
 
@@ -35,7 +35,7 @@ impl Error {
 #[derive(Debug, Clone, Default)]
 #[must_use]
 pub struct Builder {
-    settings: Values,
+    settings: ConfigMap,
     topics: Vec<TopicSpec>,
 }
 
@@ -51,7 +51,7 @@ impl Builder {
         let name = name.into();
         self.topics.retain(|topic| topic.name != name);
         let partitions = Some(partitions);
-        self.topics.push(TopicSpec { name, partitions, replicas: None, configs: Values::new() });
+        self.topics.push(TopicSpec { name, partitions, replicas: None, configs: ConfigMap::new() });
         self
     }
 

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use crate::config::{Values, topic, without_quotes};
+use crate::config::{ConfigMap, topic, without_quotes};
 
 const FORM: &str = "write NAME[:PARTITIONS[:REPLICAS]][:KEY=VALUE]..., such as orders:3 or \
                     users:1:cleanup.policy=compact, with numbers from 1 on";
@@ -15,7 +15,7 @@ pub struct TopicSpec {
     pub partitions: Option<i32>,
     /// `None`: `default.replication.factor`.
     pub replicas: Option<i16>,
-    pub configs: Values,
+    pub configs: ConfigMap,
 }
 
 /// Topics apart by `;` or line ends, and by commas as long as no setting has begun: a comma after
@@ -62,8 +62,8 @@ fn number<T: FromStr + PartialOrd + From<u8>>(text: Option<&str>) -> Option<Opti
     }
 }
 
-fn configs(fields: &[&str]) -> Result<Values, String> {
-    let mut configs = Values::new();
+fn configs(fields: &[&str]) -> Result<ConfigMap, String> {
+    let mut configs = ConfigMap::new();
     // A field without `=` continues the value before it: throttled replicas are written `0:1`.
     for setting in fields.chunk_by(|_, next| !next.contains('=')).map(|fields| fields.join(":")) {
         let (key, value) = setting.split_once('=').unwrap_or_default();

@@ -1,6 +1,6 @@
 //! What DescribeConfigs says of topics, groups and brokers. Source: answers of Apache Kafka 4.4.
 
-use super::Values;
+use super::ConfigMap;
 use super::broker::BrokerConfig;
 use super::group;
 use super::key::{ConfigKey, ConfigType, Parsed};
@@ -80,7 +80,7 @@ impl BrokerConfig {
     /// The rows of a topic with the values `overrides` of its own: a wrong one is shown as it is
     /// stored, so that it can be corrected, one that nobody knows is not, as in Kafka.
     /// - `names`: those asked for; empty: all.
-    pub fn describe_topic(&self, overrides: &Values, names: &[&str]) -> Vec<ConfigEntry> {
+    pub fn describe_topic(&self, overrides: &ConfigMap, names: &[&str]) -> Vec<ConfigEntry> {
         let shown = TopicConfig::KEYS.iter().filter(|key| {
             let is_asked = names.is_empty() || names.contains(&key.name);
             is_asked && (!key.internal || overrides.contains_key(key.name))
@@ -88,7 +88,7 @@ impl BrokerConfig {
         shown.map(|key| self.topic_row(key, overrides)).collect()
     }
 
-    fn topic_row(&self, key: &ConfigKey, overrides: &Values) -> ConfigEntry {
+    fn topic_row(&self, key: &ConfigKey, overrides: &ConfigMap) -> ConfigEntry {
         let mut synonyms = Vec::new();
         let own = overrides.get(key.name).map(|text| rendered(key, text));
         if let Some(value) = &own {
@@ -114,7 +114,7 @@ impl BrokerConfig {
 
     /// The rows of a group, which need not exist, with the values `own`.
     /// - `names`: those asked for; empty: all.
-    pub fn describe_group(&self, own: &Values, names: &[&str]) -> Vec<ConfigEntry> {
+    pub fn describe_group(&self, own: &ConfigMap, names: &[&str]) -> Vec<ConfigEntry> {
         let is_set = |key: &ConfigKey| {
             own.contains_key(key.name) || key.broker.is_some_and(|name| self.is_written(name))
         };
@@ -125,7 +125,7 @@ impl BrokerConfig {
         shown.map(|key| self.group_row(key, own)).collect()
     }
 
-    fn group_row(&self, key: &ConfigKey, own: &Values) -> ConfigEntry {
+    fn group_row(&self, key: &ConfigKey, own: &ConfigMap) -> ConfigEntry {
         // Kafka has no typed values of internal keys at hand.
         let as_shown =
             |text: &String| if key.internal { text.clone() } else { rendered(key, text) };
@@ -218,7 +218,7 @@ impl BrokerConfig {
 
 /// The rows of the resource with the empty name: the dynamic values for all brokers.
 /// - `names`: those asked for; empty: all.
-pub fn describe_cluster_default(cluster: &Values, names: &[&str]) -> Vec<ConfigEntry> {
+pub fn describe_cluster_default(cluster: &ConfigMap, names: &[&str]) -> Vec<ConfigEntry> {
     let asked =
         cluster.iter().filter(|(name, _)| names.is_empty() || names.contains(&name.as_str()));
     let source = ConfigSource::DynamicDefaultBroker;

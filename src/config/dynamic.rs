@@ -1,6 +1,6 @@
 //! Which broker keys may be changed while the node runs, and at which level.
 
-use super::Values;
+use super::ConfigMap;
 use super::error::ConfigError;
 use super::key::{UpdateMode, Honour, ConfigKey, Parsed};
 use super::known;
@@ -21,7 +21,7 @@ pub enum DynamicScope {
 ///
 /// # Errors
 /// [`ConfigError`] with Kafka's text.
-pub(super) fn check(level: DynamicScope, values: &Values) -> Result<(), ConfigError> {
+pub(super) fn check(level: DynamicScope, values: &ConfigMap) -> Result<(), ConfigError> {
     let known = || {
         let row = |name: &'_ String| known::broker_key(name);
         values.iter().filter_map(move |(name, value)| Some((name, value, row(name)?)))
@@ -80,7 +80,7 @@ fn is_per_broker(name: &str) -> bool {
 }
 
 /// Kafka reads a list with a repeated entry, but does not let a broker be given one while it runs.
-pub(super) fn check_duplicates(before: &Values, after: &Values) -> Result<(), ConfigError> {
+pub(super) fn check_duplicates(before: &ConfigMap, after: &ConfigMap) -> Result<(), ConfigError> {
     for (name, text) in after.iter().filter(|(name, text)| before.get(*name) != Some(*text)) {
         if let Some(key) = known::broker_key(name)
             && let Parsed::List(distinct) = key.parse(text)?
@@ -105,7 +105,7 @@ impl DynamicScope {
         {
             return Err(ConfigError::value(name, value, "Value must be at least 1"));
         }
-        check(self, &Values::from([(name.to_owned(), value.to_owned())]))
+        check(self, &ConfigMap::from([(name.to_owned(), value.to_owned())]))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The configuration of a group: every group key of Kafka 4.4, said once together with the broker
 //! key that is its default, and Kafka's rules for them.
 
-use super::Values;
+use super::ConfigMap;
 use super::broker::{BrokerConfig, GroupKeys};
 use super::error::ConfigError;
 use super::key::{ConfigKey, Parsed};
@@ -160,7 +160,7 @@ pub fn validate(name: &str, value: &str) -> Result<(), ConfigError> {
 }
 
 /// What of a group's stored settings cannot be read.
-pub fn left_out(own: &Values) -> Vec<IgnoredSetting> {
+pub fn left_out(own: &ConfigMap) -> Vec<IgnoredSetting> {
     let leave = |(name, value): (&String, &String)| {
         let reason = validate(name, value).err()?.to_string();
         let instead = match key(name) {
@@ -177,7 +177,7 @@ impl BrokerConfig {
     ///
     /// # Errors
     /// [`ConfigError`] with Kafka's text; Kafka answers INVALID_CONFIG.
-    pub fn check_group(&self, values: &Values) -> Result<(), ConfigError> {
+    pub fn check_group(&self, values: &ConfigMap) -> Result<(), ConfigError> {
         if let Some(name) = values.keys().find(|name| key(name).is_none()) {
             return Err(ConfigError::UnknownName { resource: "group", name: name.clone() });
         }
@@ -275,7 +275,7 @@ fn found<'a>(parsed: &'a [(&str, Parsed)], name: &str) -> Option<&'a Parsed> {
 }
 
 /// Kafka says it of the text, before it looks at any value.
-fn check_tags(values: &Values) -> Result<(), ConfigError> {
+fn check_tags(values: &ConfigMap) -> Result<(), ConfigError> {
     let text = values.get(TAGS).map_or("", |text| text.trim());
     let mut tags: Vec<_> = text.split(',').map(str::trim).collect();
     tags.sort_unstable();
@@ -300,7 +300,7 @@ impl GroupSettings {
     /// The group's own values, moved into the bounds of the broker where these have changed since
     /// they were set; the broker's where it has none.
     /// - `own`: as the metadata image keeps them; `None`: the group sets nothing.
-    pub fn of(own: Option<&Values>, keys: &GroupKeys) -> Self {
+    pub fn of(own: Option<&ConfigMap>, keys: &GroupKeys) -> Self {
         let value = |name: &str, broker: i32, min: i32, max: i32| {
             let own = own.and_then(|own| own.get(name)?.trim().parse::<i32>().ok());
             // Kafka looks at the lower bound first: with bounds that cross, it wins.

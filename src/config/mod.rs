@@ -59,13 +59,13 @@ pub use value::{CleanupPolicy, CompressionType, MigrationPolicy, TimestampType};
 pub use variables::{property_of_variable, without_quotes};
 
 /// Config values by name, as the metadata image keeps them for one resource.
-pub type Values = BTreeMap<String, String>;
+pub type ConfigMap = BTreeMap<String, String>;
 
 /// The settings of a properties file in any common encoding; `path` is for messages.
 ///
 /// # Errors
 /// [`ConfigError::At`] for a file that is not text.
-pub fn read_properties(path: &str, bytes: &[u8]) -> Result<Values, ConfigError> {
+pub fn read_properties(path: &str, bytes: &[u8]) -> Result<ConfigMap, ConfigError> {
     let lines = properties::parse(&encoding::decode(path, bytes)?);
     Ok(lines.into_iter().map(|(_, key, value)| (key, value)).collect())
 }

@@ -1,7 +1,7 @@
 //! The configuration of a topic: every topic key of Kafka 4.4, said once together with the broker
 //! key that is its default.
 
-use super::Values;
+use super::ConfigMap;
 use super::broker::LogKeys;
 use super::error::ConfigError;
 use super::key::ConfigKey;
@@ -292,7 +292,7 @@ impl TopicConfig {
     ///
     /// # Errors
     /// See there.
-    pub fn resolve(broker_default: &Self, overrides: &Values) -> Result<Self, ConfigError> {
+    pub fn resolve(broker_default: &Self, overrides: &ConfigMap) -> Result<Self, ConfigError> {
         broker_default.with(overrides.iter().map(|(name, value)| (name.as_str(), value.as_str())))
     }
 

@@ -6,7 +6,7 @@ use super::error::{ConfigFault, Refusal, RequestFault};
 use super::world::{ConfigRules, Proposed};
 use crate::common::BrokerId;
 use crate::config::{
-    BrokerConfig, ConfigError, ConfigEntry, ConfigType, DynamicScope, TopicConfig, Values, broker_key, topic,
+    BrokerConfig, ConfigError, ConfigEntry, ConfigType, DynamicScope, TopicConfig, ConfigMap, broker_key, topic,
     validate_of_group,
 };
 use crate::metadata::{ConfigKind, ConfigResource, Configs, Image};
@@ -65,7 +65,7 @@ impl KafkaRules {
         {
             return last.config.clone();
         }
-        let none = Values::new();
+        let none = ConfigMap::new();
         let values = |of: Option<&Arc<Configs>>| of.map_or(none.clone(), |of| (**of).clone());
         // What is refused here was told when it came into the image.
         let config = Arc::new(self.config.with_dynamic(&values(cluster), &values(own)).0);
@@ -74,7 +74,7 @@ impl KafkaRules {
         config
     }
 
-    fn check_topic(&self, image: &Image, settings: &Values) -> Result<(), ConfigError> {
+    fn check_topic(&self, image: &Image, settings: &ConfigMap) -> Result<(), ConfigError> {
         for name in settings.keys().filter(|name| topic::key(name).is_none()) {
             topic::validate(name, "")?;
         }
@@ -95,7 +95,7 @@ impl ConfigRules for KafkaRules {
     fn list_default(&self, kind: ConfigKind, name: &str) -> Option<String> {
         let (key, rows) = match kind {
             ConfigKind::Topic => {
-                (topic::key(name)?, self.config.describe_topic(&Values::new(), &[name]))
+                (topic::key(name)?, self.config.describe_topic(&ConfigMap::new(), &[name]))
             }
             ConfigKind::Broker => (broker_key(name)?, self.config.describe_broker(&[name])),
             ConfigKind::BrokerLogger | ConfigKind::ClientMetrics | ConfigKind::Group => {
@@ -114,7 +114,7 @@ impl ConfigRules for KafkaRules {
             proposed.set.contains(name) || is_readable(resource, name, value)
         };
         let settings = proposed.settings.iter().filter(is_checked);
-        let settings: Values =
+        let settings: ConfigMap =
             settings.map(|(name, value)| (name.clone(), value.clone())).collect();
         let broker = |level| {
             let checked = self.now(proposed.image).check_dynamic(level, &settings);

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use crate::common::{BrokerId, LeaderEpoch, Offset, TopicId, TopicName};
 
 /// A resource's own settings, by key; never holds what is only a default.
-pub type Configs = crate::config::Values;
+pub type Configs = crate::config::ConfigMap;
 
 /// All that the metadata log says up to `end_offset`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

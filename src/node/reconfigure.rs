@@ -110,7 +110,7 @@ impl Reconfiguration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{UpdateMode, ConfigKey, ConfigType, Validator, Values, honoured_keys};
+    use crate::config::{UpdateMode, ConfigKey, ConfigType, Validator, ConfigMap, honoured_keys};
 
     /// A value that is right, and not the one that holds.
     fn another(key: &ConfigKey) -> String {
@@ -163,11 +163,11 @@ mod tests {
                 continue;
             }
             let beside = beside(key.name).into_iter().map(|(name, value)| (name, value.to_owned()));
-            let own: Values = beside
+            let own: ConfigMap = beside
                 .chain([(key.name, another(key))])
                 .map(|(name, value)| (name.to_owned(), value))
                 .collect();
-            let (after, left_out) = before.with_dynamic(&Values::new(), &own);
+            let (after, left_out) = before.with_dynamic(&ConfigMap::new(), &own);
             problems.extend(left_out.iter().map(ToString::to_string));
             if !Part::ALL.iter().any(|part| part.differs(&before, &after)) {
                 problems.push(format!("{}: nobody is told of it", key.name));

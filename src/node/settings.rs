@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::{MemoryBudget, descriptors};
 use crate::common::{BrokerId, Quota};
-use crate::config::{BrokerConfig, Values};
+use crate::config::{BrokerConfig, ConfigMap};
 use crate::env::Net;
 use crate::metadata::{ConfigResource, Delta, Image};
 use crate::net::{ConnectionLimit, ConnectionLimits, Limits};
@@ -82,7 +82,7 @@ fn quota(per_second: i64, windows: i32, window_seconds: i32) -> Quota {
 /// `config` with the dynamic values of `image` in place of its own; what is wrong there is told once
 /// here.
 pub fn with_dynamic(config: &BrokerConfig, image: &Image) -> BrokerConfig {
-    let values = |resource| -> Values {
+    let values = |resource| -> ConfigMap {
         image.configs(&resource).map(|own| (**own).clone()).unwrap_or_default()
     };
     let own = values(ConfigResource::broker(BrokerId(config.node.node_id)));

@@ -153,7 +153,7 @@ fn client_metrics(
     rows.collect()
 }
 
-fn values(configs: &std::sync::Arc<Configs>) -> config::Values {
+fn values(configs: &std::sync::Arc<Configs>) -> config::ConfigMap {
     configs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()
 }
 

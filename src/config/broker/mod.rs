@@ -21,7 +21,7 @@ pub use ottla::OttlaKeys;
 pub use topics::TopicKeys;
 pub use txn::TxnKeys;
 
-use super::Values;
+use super::ConfigMap;
 use super::changes;
 use super::dynamic::{self, DynamicScope};
 use super::error::ConfigError;
@@ -56,8 +56,8 @@ pub struct BrokerConfig {
 /// The values of one broker by source, strongest first.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(in crate::config) struct Layers {
-    pub own: Arc<Values>,
-    pub cluster: Arc<Values>,
+    pub own: Arc<ConfigMap>,
+    pub cluster: Arc<ConfigMap>,
     pub statics: Arc<Statics>,
 }
 
@@ -72,7 +72,7 @@ impl Texts for Layers {
 }
 
 impl Layers {
-    fn of(&mut self, level: DynamicScope) -> &mut Arc<Values> {
+    fn of(&mut self, level: DynamicScope) -> &mut Arc<ConfigMap> {
         match level {
             DynamicScope::Cluster => &mut self.cluster,
             DynamicScope::Broker => &mut self.own,
@@ -162,12 +162,12 @@ impl BrokerConfig {
     /// The static values with these dynamic ones: `cluster` for all brokers, `own` for this one. A
     /// value that is wrong, that does not fit the others, or whose key may not change at run time,
     /// is left out and returned: it may come from a newer or an older version.
-    pub fn with_dynamic(&self, cluster: &Values, own: &Values) -> (Self, Vec<IgnoredSetting>) {
+    pub fn with_dynamic(&self, cluster: &ConfigMap, own: &ConfigMap) -> (Self, Vec<IgnoredSetting>) {
         let levels = [(DynamicScope::Cluster, cluster), (DynamicScope::Broker, own)];
         let mut refused: Vec<Refused<'_>> = Vec::new();
         let mut layers = Layers { statics: self.layers.statics.clone(), ..Layers::default() };
         for (level, values) in levels {
-            let mut usable = Values::new();
+            let mut usable = ConfigMap::new();
             for (name, value) in values {
                 match level.check_one(name, value) {
                     Ok(()) => drop(usable.insert(name.clone(), value.clone())),
@@ -190,7 +190,7 @@ impl BrokerConfig {
     fn with_those_that_fit<'a>(
         &self,
         usable: &Layers,
-        levels: [(DynamicScope, &'a Values); 2],
+        levels: [(DynamicScope, &'a ConfigMap); 2],
         refused: &mut Vec<Refused<'a>>,
     ) -> Self {
         let is_usable = |level: DynamicScope, name: &String| match level {
@@ -289,7 +289,7 @@ impl BrokerConfig {
     ///
     /// # Errors
     /// [`ConfigError`] with Kafka's text; Kafka answers INVALID_REQUEST.
-    pub fn check_dynamic(&self, level: DynamicScope, values: &Values) -> Result<(), ConfigError> {
+    pub fn check_dynamic(&self, level: DynamicScope, values: &ConfigMap) -> Result<(), ConfigError> {
         dynamic::check(level, values)?;
         let mut layers = self.layers.clone();
         let before = std::mem::replace(layers.of(level), Arc::new(values.clone()));

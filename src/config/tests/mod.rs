@@ -117,7 +117,7 @@ fn recorded_node() -> BrokerConfig {
     let file =
         ("server.properties".to_owned(), include_str!("../fixtures/server.properties").into());
     let sources = StartupSources { file: Some(file), ..StartupSources::default() };
-    let values = |pairs: &[(&str, &str)]| -> Values {
+    let values = |pairs: &[(&str, &str)]| -> ConfigMap {
         pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
     };
     let cluster = values(&[
@@ -187,7 +187,7 @@ fn a_topic_is_described_as_by_kafka() {
 
 #[test]
 fn a_group_is_described_as_by_kafka() {
-    let values = |pairs: &[(&str, &str)]| -> Values {
+    let values = |pairs: &[(&str, &str)]| -> ConfigMap {
         pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
     };
     let cluster = values(&[
@@ -203,7 +203,7 @@ fn a_group_is_described_as_by_kafka() {
         ("share.renew.acknowledge.enable", "FALSE"),
         ("streams.acceptable.recovery.lag", "5"),
     ]);
-    let (config, refused) = recorded_node().with_dynamic(&cluster, &Values::new());
+    let (config, refused) = recorded_node().with_dynamic(&cluster, &ConfigMap::new());
     assert_eq!(refused, []);
     let mut lines: Vec<_> = config.describe_group(&own, &[]).iter().map(line_of).collect();
     lines.sort();
@@ -245,7 +245,7 @@ fn the_default_of_all_brokers_is_described_as_by_kafka() {
 fn names_asked_for_filter_the_rows() {
     let config = BrokerConfig::default();
     let names = ["retention.ms", "no.such.key", "segment.bytes"];
-    let rows = config.describe_topic(&Values::new(), &names);
+    let rows = config.describe_topic(&ConfigMap::new(), &names);
     let got: Vec<_> = rows.iter().map(|row| row.name.as_str()).collect();
     assert_eq!(got, ["retention.ms", "segment.bytes"]);
     let rows = config.describe_broker(&["node.id", "no.such.key", "ottla.http.port"]);

@@ -134,7 +134,7 @@ fn dynamic_values_stand_over_static_ones_own_over_those_for_all() {
         let file = Some(("p".to_owned(), text.into()));
         load(&StartupSources { file, ..StartupSources::default() }).unwrap().0
     };
-    let values = |value: Option<&str>| -> Values {
+    let values = |value: Option<&str>| -> ConfigMap {
         value.map(|value| ("message.max.bytes".to_owned(), value.to_owned())).into_iter().collect()
     };
     #[rustfmt::skip]
@@ -252,7 +252,7 @@ fn the_broker_s_values_for_groups_must_fit_each_other() {
 
 #[test]
 fn a_stored_value_of_brokers_that_does_not_fit_costs_itself_alone() {
-    let values = |pairs: Pairs| -> Values {
+    let values = |pairs: Pairs| -> ConfigMap {
         pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
     };
     let (big, retention) = (("message.max.bytes", "5"), ("log.retention.ms", "-1"));
@@ -329,7 +329,7 @@ fn a_stored_limit_that_lets_nobody_in_is_left_out() {
     let plain = BrokerConfig::default();
     for prefix in ["", "listener.name.plaintext."] {
         for key in ["max.connections", "max.connection.creation.rate"] {
-            let stored = Values::from([(format!("{prefix}{key}"), "0".to_owned())]);
+            let stored = ConfigMap::from([(format!("{prefix}{key}"), "0".to_owned())]);
             let (config, left_out) = plain.with_dynamic(&stored, &stored);
             assert!(config.listener_limits().eq(plain.listener_limits()), "{stored:?}");
             assert_eq!(left_out.len(), 2);

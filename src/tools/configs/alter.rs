@@ -6,7 +6,7 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
 };
 
 use super::{Entity, ensure};
-use crate::config::Values;
+use crate::config::ConfigMap;
 use crate::protocol::api::ApiKey;
 use crate::tools::admin::{Admin, ResourceType, Target, text};
 use crate::tools::client::properties::ClientProperties;
@@ -94,7 +94,7 @@ fn changes(options: &Options) -> ToolResult<Vec<AlterableConfig>> {
     Ok(deletions.chain(settings.iter().map(|(key, value)| change(SET, key, value))).collect())
 }
 
-fn parse_settings(list: &str) -> ToolResult<Values> {
+fn parse_settings(list: &str) -> ToolResult<ConfigMap> {
     let setting = |text| match split_outside_brackets(text, '=')[..] {
         [key, value] => {
             Ok((key.trim().to_owned(), value.replace(['[', ']'], "").trim().to_owned()))
