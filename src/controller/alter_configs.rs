@@ -9,7 +9,7 @@ use super::error::{ConfigFault, Refusal, RequestFault, TooLarge};
 use super::machine::{Cx, Plan};
 use super::names;
 use super::request::{
-    AlterConfigs, ConfigEdit, ConfigEdits, ConfigResult, Recipient, ReplaceConfigs,
+    AlterConfigsParams, ConfigEdit, ConfigEdits, ConfigResult, Recipient, ReplaceConfigs,
 };
 use super::world::Proposed;
 use crate::metadata::{ConfigKind, ConfigResource, Configs, Image};
@@ -45,7 +45,7 @@ impl Operation {
     }
 }
 
-pub(super) fn plan(image: &Image, ask: &AlterConfigs, cx: &Cx<'_>) -> Plan<Vec<ConfigResult>> {
+pub(super) fn plan(image: &Image, ask: &AlterConfigsParams, cx: &Cx<'_>) -> Plan<Vec<ConfigResult>> {
     let judge = |resource: &ConfigEdits| edits(image, resource, ask.at, cx);
     let key = |resource: &ConfigEdits| (resource.kind, resource.name.clone());
     plan_each(&ask.resources, key, judge, ask.validate_only, cx)

@@ -13,7 +13,7 @@ pub enum Request {
     CreateTopics(CreateTopics),
     DeleteTopics(DeleteTopics),
     CreatePartitions(CreatePartitions),
-    AlterConfigs(AlterConfigs),
+    AlterConfigs(AlterConfigsParams),
     ReplaceConfigs(ReplaceConfigs),
     RegisterBroker(RegisterBroker),
     Heartbeat(Heartbeat),
@@ -143,7 +143,7 @@ pub struct TopicResult {
 /// Edits of named config keys; each resource is changed whole or not at all.
 /// Source: IncrementalAlterConfigs (key 44).
 #[derive(Debug, Clone)]
-pub struct AlterConfigs {
+pub struct AlterConfigsParams {
     /// The broker that took the request: configs of one broker are altered at that broker.
     pub at: Recipient,
     pub resources: Vec<ConfigEdits>,

@@ -7,7 +7,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::Node;
 use super::testing::{Lab, Settings, write};
 use crate::common::TopicPartition;
-use crate::controller::{AlterConfigs, ConfigEdit, ConfigEdits, Recipient};
+use crate::controller::{AlterConfigsParams, ConfigEdit, ConfigEdits, Recipient};
 use crate::env::Stream;
 use crate::metadata::ConfigKind;
 
@@ -29,7 +29,7 @@ async fn pause(node: &Node, seconds: u64) {
 async fn set_at(node: &Node, at: Recipient, key: &str, value: &str) -> Result<(), String> {
     let edits = vec![ConfigEdit { key: key.into(), operation: 0, value: Some(value.into()) }];
     let resources = vec![ConfigEdits { kind: ConfigKind::Broker as i8, name: "1".into(), edits }];
-    let results = node.broker.controller.ask(AlterConfigs { at, resources, validate_only: false });
+    let results = node.broker.controller.ask(AlterConfigsParams { at, resources, validate_only: false });
     let outcome = results.await.unwrap().remove(0).outcome;
     pause(node, 1).await;
     outcome.map_err(|refusal| refusal.to_string())

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{Call, Handler};
 use crate::broker::shape::{config_resource, text};
 use crate::broker::{Broker, border, loggers};
-use crate::controller::{AlterConfigs, ConfigEdit, ConfigEdits, ConfigResult};
+use crate::controller::{AlterConfigsParams, ConfigEdit, ConfigEdits, ConfigResult};
 use crate::metadata::ConfigKind;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
@@ -39,7 +39,7 @@ impl Handler for Api {
         let mut results = Vec::new();
         if !others.is_empty() {
             let at = call.recipient(broker);
-            let ask = AlterConfigs { at, resources: others, validate_only };
+            let ask = AlterConfigsParams { at, resources: others, validate_only };
             match broker.ask_controller(ask, broker.request_timeout_ms()).await {
                 Ok(of_others) => results = of_others,
                 Err(error) => return refuse(request, border::ask_code(&error) as i16),

@@ -136,7 +136,7 @@ fn below_min_isr_the_last_members_stay_eligible() {
     let key =
         ConfigEdit { key: "min.insync.replicas".into(), operation: 0, value: Some("2".into()) };
     let resources = vec![ConfigEdits { kind: 2, name: "two".into(), edits: vec![key] }];
-    lab.ask(AlterConfigs { at: Recipient::Broker(BrokerId(1)), resources, validate_only: false });
+    lab.ask(AlterConfigsParams { at: Recipient::Broker(BrokerId(1)), resources, validate_only: false });
     lab.now = Instant(Duration::from_secs(9));
     keep_alive(&mut lab, &[2, 3]);
     lab.run_due();

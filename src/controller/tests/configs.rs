@@ -22,7 +22,7 @@ fn edits(kind: i8, name: &str, edits: &[Edit]) -> ConfigEdits {
 
 fn alter(lab: &mut Lab, resources: Vec<ConfigEdits>, validate_only: bool) -> Vec<(i16, String)> {
     let results =
-        lab.ask(AlterConfigs { at: Recipient::Broker(BrokerId(1)), resources, validate_only });
+        lab.ask(AlterConfigsParams { at: Recipient::Broker(BrokerId(1)), resources, validate_only });
     results.iter().map(|result| told(&result.outcome)).collect()
 }
 

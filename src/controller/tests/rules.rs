@@ -30,7 +30,7 @@ impl Lab {
         let resources = vec![ConfigEdits { kind, name: name.into(), edits: vec![edit] }];
         let at = BrokerId(self.world_node());
         let results =
-            self.ask(AlterConfigs { at: Recipient::Broker(at), resources, validate_only: false });
+            self.ask(AlterConfigsParams { at: Recipient::Broker(at), resources, validate_only: false });
         told(&results[0].outcome)
     }
 }
