@@ -24,7 +24,7 @@ use arc_swap::ArcSwap;
 
 use crate::common::BrokerId;
 use crate::config::BrokerConfig;
-use crate::controller::{Ask, GROUP_FEATURE, Handle as ControllerHandle, ProducerIds};
+use crate::controller::{ControllerRequest, GROUP_FEATURE, Handle as ControllerHandle, ProducerIds};
 use crate::coordinator::group::GroupCoordinator;
 use crate::coordinator::txn::TxnCoordinator;
 use crate::env::{Clock, Env, Headroom};
@@ -81,7 +81,7 @@ impl Broker {
     ///
     /// # Errors
     /// [`Unanswered`]: by the deadline, or for lack of a controller.
-    pub async fn ask_controller<Q: Ask>(
+    pub async fn ask_controller<Q: ControllerRequest>(
         &self,
         ask: Q,
         timeout_ms: i32,

@@ -21,7 +21,7 @@ pub struct Handle {
 }
 
 /// A request with the type of its answer.
-pub trait Ask: Into<Request> {
+pub trait ControllerRequest: Into<Request> {
     type Answer;
     /// `None` for the answer to another request.
     fn answer(answer: Answer) -> Option<Self::Answer>;
@@ -35,7 +35,7 @@ macro_rules! asks {
             }
         }
 
-        impl Ask for $request {
+        impl ControllerRequest for $request {
             type Answer = $type;
             fn answer(answer: Answer) -> Option<$type> {
                 match answer {
@@ -91,7 +91,7 @@ impl Handle {
     /// # Errors
     /// [`AskError`]: all can be tried again; after [`AskError::Lost`] the change may have
     /// happened.
-    pub async fn ask<Q: Ask>(&self, request: Q) -> Result<Q::Answer, AskError> {
+    pub async fn ask<Q: ControllerRequest>(&self, request: Q) -> Result<Q::Answer, AskError> {
         let (answer, end_offset) = self.runtime.ask(request.into()).await?;
         let mut applied = self.publisher.applied();
         let reached = applied.wait_for(|offset| *offset >= end_offset).await;

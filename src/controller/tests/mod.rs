@@ -65,11 +65,11 @@ impl Lab {
     }
 
     /// Decides, replays, and gives the answer.
-    pub fn ask<Q: Ask>(&mut self, request: Q) -> Q::Answer {
+    pub fn ask<Q: ControllerRequest>(&mut self, request: Q) -> Q::Answer {
         self.ask_with_records(request).0
     }
 
-    pub fn ask_with_records<Q: Ask>(&mut self, request: Q) -> (Q::Answer, Vec<MetadataRecord>) {
+    pub fn ask_with_records<Q: ControllerRequest>(&mut self, request: Q) -> (Q::Answer, Vec<MetadataRecord>) {
         let (answer, records) = self.decide(request.into());
         let answer = Q::answer(answer).expect("the answer to this request");
         (answer, records)
