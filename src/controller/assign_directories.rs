@@ -6,7 +6,7 @@ use super::brokers::check_epoch;
 use super::election::Election;
 use super::error::Refusal;
 use super::machine::{Cx, Plan};
-use super::request::AssignDirectories;
+use super::request::AssignDirectoriesParams;
 use crate::metadata::{Image, Partition};
 use crate::protocol::records::metadata::PartitionChangeRecord;
 
@@ -14,7 +14,7 @@ use crate::protocol::records::metadata::PartitionChangeRecord;
 /// What nobody led, because it was where the broker has no directory, is led again.
 pub(super) fn plan(
     image: &Image,
-    ask: &AssignDirectories,
+    ask: &AssignDirectoriesParams,
     cx: &Cx<'_>,
 ) -> Plan<Result<usize, Refusal>> {
     if let Err(why) = check_epoch(image, ask.broker, ask.broker_epoch) {

@@ -19,7 +19,7 @@ pub enum Request {
     Heartbeat(Heartbeat),
     UnregisterBroker(UnregisterBroker),
     AllocateProducerIds(AllocateProducerIds),
-    AssignDirectories(AssignDirectories),
+    AssignDirectories(AssignDirectoriesParams),
     FailDirectories(FailDirectories),
     CordonDirectories(CordonDirectories),
     UpdateFeatures(UpdateFeatures),
@@ -250,7 +250,7 @@ pub struct UnregisterBroker {
 /// A broker says which of its log directories its replicas are in. The answer counts those that
 /// are known there now. Source: AssignReplicasToDirs (key 73).
 #[derive(Debug, Clone)]
-pub struct AssignDirectories {
+pub struct AssignDirectoriesParams {
     pub broker: BrokerId,
     pub broker_epoch: i64,
     /// (topic, partition, directory id); at most as many as one decision may change.

@@ -9,7 +9,7 @@ use super::error::NodeError;
 use super::{MemoryBudget, descriptors, import, missing, quorum};
 use crate::common::BrokerId;
 use crate::config::BrokerConfig;
-use crate::controller::{AssignDirectories, FailDirectories, Handle};
+use crate::controller::{AssignDirectoriesParams, FailDirectories, Handle};
 use crate::env::{Env, Files, Tasks};
 use crate::metadata::Image;
 use crate::protocol::records::metadata::MetadataRecord;
@@ -336,7 +336,7 @@ fn assign(controller: Handle, broker: BrokerId) -> Assign {
         Box::pin(async move {
             let Some(node) = controller.image().broker(broker).cloned() else { return false };
             let wanted = replicas.len();
-            let ask = AssignDirectories { broker, broker_epoch: node.epoch, replicas };
+            let ask = AssignDirectoriesParams { broker, broker_epoch: node.epoch, replicas };
             match controller.ask(ask).await {
                 Ok(Ok(known)) => known == wanted,
                 Ok(Err(error)) => {

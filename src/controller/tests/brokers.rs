@@ -324,7 +324,7 @@ fn what_is_in_a_failed_directory_is_led_elsewhere_or_by_nobody_until_it_is_back(
     let (first, second) = (id(&lab, "one"), id(&lab, "two"));
     let replicas = vec![(first, 0, dirs[0]), (second, 0, dirs[0]), (id(&lab, "three"), 0, dirs[1])];
     let broker_epoch = epoch_of(&lab, 1);
-    assert_eq!(lab.ask(AssignDirectories { broker, broker_epoch, replicas }), Ok(3));
+    assert_eq!(lab.ask(AssignDirectoriesParams { broker, broker_epoch, replicas }), Ok(3));
     let fail = |lab: &Lab, failed: &[Uuid]| FailDirectories {
         broker,
         broker_epoch: epoch_of(lab, 1),
@@ -370,7 +370,7 @@ fn a_replica_that_turns_up_in_another_directory_is_led_again() {
     let (broker, topic) = (BrokerId(1), lab.image().topic("one").unwrap().id);
     let broker_epoch = epoch_of(&lab, 1);
     let assign =
-        |dir: Uuid| AssignDirectories { broker, broker_epoch, replicas: vec![(topic, 0, dir)] };
+        |dir: Uuid| AssignDirectoriesParams { broker, broker_epoch, replicas: vec![(topic, 0, dir)] };
     assert_eq!(lab.ask(assign(dirs[0])), Ok(1));
     let failed = dirs[..1].to_vec();
     assert_eq!(lab.ask(FailDirectories { broker, broker_epoch, failed }), Ok(true));
