@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::shape::{text, text_option};
 use super::transactions::Joining;
 use super::{Broker, Unanswered};
-use crate::controller::{BrokerFault, ProducerIdsError, Refusal as ControllerRefusal};
+use crate::controller::{BrokerRequestError, ProducerIdsError, Refusal as ControllerRefusal};
 use crate::coordinator::group::consumer::ConsumerFault;
 use crate::coordinator::group::{ClientFault as GroupFault, GroupError, NotNow as GroupNotNow};
 use crate::coordinator::txn::{NotNow as TxnNotNow, TxnError, TxnRefusal};
@@ -179,11 +179,11 @@ pub fn controller_code(refusal: &ControllerRefusal) -> ErrorCode {
         ControllerRefusal::TooLarge(_) => ErrorCode::PolicyViolation,
         ControllerRefusal::Feature(_) => ErrorCode::InvalidUpdateVersion,
         ControllerRefusal::Broker(fault) => match fault {
-            BrokerFault::Duplicate => ErrorCode::DuplicateBrokerRegistration,
-            BrokerFault::Feature { .. } => ErrorCode::UnsupportedVersion,
-            BrokerFault::StaleEpoch { .. } => ErrorCode::StaleBrokerEpoch,
-            BrokerFault::NotRegistered(_) => ErrorCode::BrokerIdNotRegistered,
-            BrokerFault::ProducerIdsExhausted => ErrorCode::UnknownServerError,
+            BrokerRequestError::Duplicate => ErrorCode::DuplicateBrokerRegistration,
+            BrokerRequestError::Feature { .. } => ErrorCode::UnsupportedVersion,
+            BrokerRequestError::StaleEpoch { .. } => ErrorCode::StaleBrokerEpoch,
+            BrokerRequestError::NotRegistered(_) => ErrorCode::BrokerIdNotRegistered,
+            BrokerRequestError::ProducerIdsExhausted => ErrorCode::UnknownServerError,
         },
     }
 }

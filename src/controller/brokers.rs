@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::election::{Election, is_reserved_directory};
-use super::error::{BrokerFault, Refusal, RequestFault};
+use super::error::{BrokerRequestError, Refusal, RequestFault};
 use super::machine::{Controller, Cx, Plan};
 use super::request::{BrokerState, Heartbeat, RegisterBroker, Registered, UnregisterBroker};
 use crate::common::BrokerId;
@@ -92,11 +92,11 @@ pub(super) fn check_epoch(
     image: &Image,
     id: BrokerId,
     broker_epoch: i64,
-) -> Result<(), BrokerFault> {
+) -> Result<(), BrokerRequestError> {
     match image.broker(id).map(|broker| broker.epoch) {
-        None => Err(BrokerFault::NotRegistered(id)),
+        None => Err(BrokerRequestError::NotRegistered(id)),
         Some(expected) if expected != broker_epoch => {
-            Err(BrokerFault::StaleEpoch { expected, found: broker_epoch })
+            Err(BrokerRequestError::StaleEpoch { expected, found: broker_epoch })
         }
         Some(_) => Ok(()),
     }
@@ -153,7 +153,7 @@ fn check_registration(
         && !former.in_controlled_shutdown
         && soft.is_valid(former, cx)
     {
-        return Err(BrokerFault::Duplicate.into());
+        return Err(BrokerRequestError::Duplicate.into());
     }
     if ask.log_dirs.is_empty() {
         return Err(RequestFault::NoDirectories.into());
@@ -171,7 +171,7 @@ fn check_registration(
         let (min, max) = range.map_or((0, 0), |range| (range.min, range.max));
         if !(min..=max).contains(&level) {
             let feature = name.to_string();
-            return Err(BrokerFault::Feature { feature, level, min, max }.into());
+            return Err(BrokerRequestError::Feature { feature, level, min, max }.into());
         }
     }
     Ok(())
@@ -187,7 +187,7 @@ pub(super) fn heartbeat(
         return Plan::of(Err(why.into()));
     }
     let Some(broker) = image.broker(ask.id) else {
-        return Plan::of(Err(BrokerFault::NotRegistered(ask.id).into()));
+        return Plan::of(Err(BrokerRequestError::NotRegistered(ask.id).into()));
     };
     let session = soft.touch(ask.id, ask.broker_epoch, cx);
     session.metadata_offset = session.metadata_offset.max(ask.metadata_offset);
@@ -293,7 +293,7 @@ pub(super) fn unregister(
     cx: &Cx<'_>,
 ) -> Plan<Result<(), Refusal>> {
     let Some(broker) = image.broker(ask.id) else {
-        return Plan::of(Err(BrokerFault::NotRegistered(ask.id).into()));
+        return Plan::of(Err(BrokerRequestError::NotRegistered(ask.id).into()));
     };
     let election = Election { image, rules: &*cx.world.rules };
     let mut records: Vec<_> =

@@ -47,7 +47,7 @@ pub enum Refusal {
     Feature(#[from] FeatureFault),
     /// See each variant.
     #[error(transparent)]
-    Broker(#[from] BrokerFault),
+    Broker(#[from] BrokerRequestError),
 }
 
 /// What is wrong with a topic's name.
@@ -296,7 +296,7 @@ pub enum LevelFault {
 
 /// What a broker did wrong, or what is wrong with a broker.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum BrokerFault {
+pub enum BrokerRequestError {
     /// DUPLICATE_BROKER_REGISTRATION: the operator gave an id twice, or the broker must wait for
     /// its former session to end.
     #[error(

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::brokers::check_epoch;
-use super::error::{BrokerFault, Refusal};
+use super::error::{BrokerRequestError, Refusal};
 use super::handle::Handle;
 use super::machine::Plan;
 use super::request::{AllocateProducerIds, ProducerIdBlock};
@@ -24,7 +24,7 @@ pub(super) fn allocate(
     }
     let first = image.next_producer_id();
     let Some(next) = first.checked_add(BLOCK_IDS.into()) else {
-        return Plan::of(Err(BrokerFault::ProducerIdsExhausted.into()));
+        return Plan::of(Err(BrokerRequestError::ProducerIdsExhausted.into()));
     };
     let record = ProducerIdsRecord {
         broker_id: ask.broker.0,
@@ -68,7 +68,7 @@ impl ProducerIds {
             let ask = AllocateProducerIds {
                 broker: self.broker,
                 broker_epoch: registered
-                    .ok_or(Refusal::from(BrokerFault::NotRegistered(self.broker)))?,
+                    .ok_or(Refusal::from(BrokerRequestError::NotRegistered(self.broker)))?,
             };
             let fresh = self.handle.ask(ask).await??;
             *block = fresh.first.0..fresh.first.0 + i64::from(fresh.count);

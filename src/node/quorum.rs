@@ -11,7 +11,7 @@ use super::import::Imported;
 use crate::common::{BrokerId, Offset};
 use crate::config::BrokerConfig;
 use crate::controller::{
-    self, BrokerFault, Controller, FEATURES, Feature, Handle, RegisterBroker, World, batch_of,
+    self, BrokerRequestError, Controller, FEATURES, Feature, Handle, RegisterBroker, World, batch_of,
     bootstrap, fresh_levels,
 };
 use crate::env::{Env, FileLock, Files};
@@ -187,7 +187,7 @@ fn check_features(image: &Image) -> Result<(), NodeError> {
         let (min, max) = known.map_or((0, 0), |feature| (feature.min, feature.max));
         if !(min..=max).contains(&level) {
             let feature = name.to_string();
-            let fault = BrokerFault::Feature { feature, level, min, max };
+            let fault = BrokerRequestError::Feature { feature, level, min, max };
             return Err(NodeError::Register(fault.into()));
         }
     }

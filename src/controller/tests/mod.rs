@@ -193,10 +193,10 @@ pub(super) fn told<T>(outcome: &Result<T, Refusal>) -> (i16, String) {
         Refusal::Request(_) => 42,
         Refusal::TooLarge(_) => 44,
         Refusal::Feature(_) => 95,
-        Refusal::Broker(BrokerFault::Duplicate) => 101,
-        Refusal::Broker(BrokerFault::Feature { .. }) => 35,
-        Refusal::Broker(BrokerFault::StaleEpoch { .. } | BrokerFault::NotRegistered(_)) => 77,
-        Refusal::Broker(BrokerFault::ProducerIdsExhausted) => -1,
+        Refusal::Broker(BrokerRequestError::Duplicate) => 101,
+        Refusal::Broker(BrokerRequestError::Feature { .. }) => 35,
+        Refusal::Broker(BrokerRequestError::StaleEpoch { .. } | BrokerRequestError::NotRegistered(_)) => 77,
+        Refusal::Broker(BrokerRequestError::ProducerIdsExhausted) => -1,
     };
     (code, refusal.to_string())
 }
