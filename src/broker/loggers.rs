@@ -6,7 +6,7 @@
 
 use crate::common::BrokerId;
 use crate::controller::{
-    ConfigEdits, ConfigFault, ConfigResult, Operation, Refusal, RequestFault, node_id,
+    ConfigEdits, InvalidConfigError, ConfigResult, Operation, Refusal, RequestFault, node_id,
 };
 use crate::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use crate::telemetry::loggers::{Level, Loggers, ROOT};
@@ -80,7 +80,7 @@ fn alter_one(
         }
         let name = edit.key.as_str();
         let Some(module) = levels.keys().find(|module| is_name_of(name, module)) else {
-            return Err(ConfigFault::NoLogger(name.to_owned()).into());
+            return Err(InvalidConfigError::NoLogger(name.to_owned()).into());
         };
         let level = match (operation, &edit.value) {
             (Operation::Set, Some(word)) => Some(level(name, word)?),
@@ -107,11 +107,11 @@ fn is_name_of(name: &str, module: &str) -> bool {
     name == module || name.split('.').eq(module.split("::"))
 }
 
-fn level(logger: &str, word: &str) -> Result<Level, ConfigFault> {
+fn level(logger: &str, word: &str) -> Result<Level, InvalidConfigError> {
     let known = LEVELS.iter().find(|(known, _)| *known == word);
     known.map(|(_, level)| *level).ok_or_else(|| {
         let (logger, level) = (logger.to_owned(), word.to_owned());
-        ConfigFault::LogLevel { logger, level }
+        InvalidConfigError::LogLevel { logger, level }
     })
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::bootstrap::{ELR_FEATURE, MIN_ISR};
 use super::cordon::{self, CORDONED_LOG_DIRS, supports_cordons};
 use super::create_topics::CONFIG_VALUE_BYTES_MAX;
-use super::error::{ConfigFault, Refusal, RequestFault, TooLarge};
+use super::error::{InvalidConfigError, Refusal, RequestFault, TooLarge};
 use super::machine::{Cx, Plan};
 use super::names;
 use super::request::{
@@ -227,7 +227,7 @@ impl Change {
             }
         };
         if value.len() > CONFIG_VALUE_BYTES_MAX {
-            return Err(ConfigFault::TooLong.into());
+            return Err(InvalidConfigError::TooLong.into());
         }
         self.own.insert(key.clone(), value);
         self.set.push(key);
@@ -252,7 +252,7 @@ impl Change {
         let mut names = self.set.iter().chain(&self.deleted);
         if resource.kind == ConfigKind::Broker && names.any(|name| name == CORDONED_LOG_DIRS) {
             if !supports_cordons(image) {
-                return Err(ConfigFault::CordonUnsupported.into());
+                return Err(InvalidConfigError::CordonUnsupported.into());
             }
             if matches!(at, Recipient::Controller(_)) {
                 cordon::check_direct_change(before, &self.own)?;
@@ -279,29 +279,29 @@ impl Change {
     }
 
     /// While eligible leader replicas count, all brokers must agree on min.insync.replicas.
-    fn check_min_isr(&self, image: &Image, resource: &ConfigResource) -> Result<(), ConfigFault> {
+    fn check_min_isr(&self, image: &Image, resource: &ConfigResource) -> Result<(), InvalidConfigError> {
         let names = |keys: &[String]| keys.iter().any(|key| key == MIN_ISR);
         if resource.kind != ConfigKind::Broker || image.feature(ELR_FEATURE) == 0 {
             return Ok(());
         }
         match resource.name.is_empty() {
             false if names(&self.set) || names(&self.deleted) => {
-                Err(ConfigFault::MinIsrOfOneBroker)
+                Err(InvalidConfigError::MinIsrOfOneBroker)
             }
-            true if names(&self.deleted) => Err(ConfigFault::MinIsrRemoved),
+            true if names(&self.deleted) => Err(InvalidConfigError::MinIsrRemoved),
             _ => Ok(()),
         }
     }
 }
 
-fn not_a_list(resource: &ConfigResource, edit: &ConfigEdit, operation: Operation) -> ConfigFault {
+fn not_a_list(resource: &ConfigResource, edit: &ConfigEdit, operation: Operation) -> InvalidConfigError {
     let (key, name) = (edit.key.clone(), operation.name());
     match (resource.kind, operation) {
         (ConfigKind::Broker, Operation::Append) => {
-            ConfigFault::NotABrokerList { operation: "append", key }
+            InvalidConfigError::NotABrokerList { operation: "append", key }
         }
-        (ConfigKind::Broker, _) => ConfigFault::NotABrokerList { operation: "subtract", key },
-        _ => ConfigFault::NotAList { operation: name, key },
+        (ConfigKind::Broker, _) => InvalidConfigError::NotABrokerList { operation: "subtract", key },
+        _ => InvalidConfigError::NotAList { operation: name, key },
     }
 }
 

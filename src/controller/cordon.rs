@@ -2,7 +2,7 @@
 
 use super::bootstrap::METADATA_FEATURE;
 use super::brokers::check_epoch;
-use super::error::{ConfigFault, Refusal};
+use super::error::{InvalidConfigError, Refusal};
 use super::machine::Plan;
 use super::request::CordonDirectories;
 use crate::metadata::{Configs, Image};
@@ -30,7 +30,7 @@ pub(super) fn plan(image: &Image, request: &CordonDirectories) -> Plan<Result<()
 
 /// Only a broker knows its directories, so a client that asks the controller directly may lift
 /// cordons but not add any.
-pub(super) fn check_direct_change(before: &Configs, after: &Configs) -> Result<(), ConfigFault> {
+pub(super) fn check_direct_change(before: &Configs, after: &Configs) -> Result<(), InvalidConfigError> {
     fn entries(configs: &Configs) -> Vec<&str> {
         let list = configs.get(CORDONED_LOG_DIRS).filter(|list| !list.trim().is_empty());
         list.into_iter().flat_map(|list| list.split(',')).map(str::trim).collect()
@@ -38,6 +38,6 @@ pub(super) fn check_direct_change(before: &Configs, after: &Configs) -> Result<(
     let current = entries(before);
     match entries(after).iter().all(|dir| current.contains(dir)) {
         true => Ok(()),
-        false => Err(ConfigFault::CordonByController),
+        false => Err(InvalidConfigError::CordonByController),
     }
 }

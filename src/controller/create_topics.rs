@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
-use super::error::{AssignmentFault, ConfigFault, PlacementFault, Refusal, RequestFault, TooLarge};
+use super::error::{AssignmentFault, InvalidConfigError, PlacementFault, Refusal, RequestFault, TooLarge};
 use super::machine::{Cx, Plan};
 use super::request::{CreateTopicResult, CreateTopics, CreatedTopic, NewTopic};
 use super::world::Proposed;
@@ -142,13 +142,13 @@ fn settings(image: &Image, topic: &NewTopic, cx: &Cx<'_>) -> Result<Configs, Ref
     for (key, value) in &topic.configs {
         let Some(value) = value else { continue };
         if value.len() > CONFIG_VALUE_BYTES_MAX {
-            return Err(ConfigFault::TooLong.into());
+            return Err(InvalidConfigError::TooLong.into());
         }
         settings.insert(key.clone(), value.clone());
         set.push(key.clone());
     }
     if !nulls.is_empty() {
-        return Err(ConfigFault::NullOnCreate(nulls.join(",")).into());
+        return Err(InvalidConfigError::NullOnCreate(nulls.join(",")).into());
     }
     let proposed = Proposed { settings: &settings, set: &set, deleted: &[], image };
     cx.world.rules.check(&ConfigResource::topic(topic.name.clone()), &proposed)?;

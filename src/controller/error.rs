@@ -35,7 +35,7 @@ pub enum Refusal {
     Assignment(#[from] AssignmentFault),
     /// INVALID_CONFIG.
     #[error(transparent)]
-    Config(#[from] ConfigFault),
+    Config(#[from] InvalidConfigError),
     /// INVALID_REQUEST.
     #[error(transparent)]
     Request(#[from] RequestFault),
@@ -144,7 +144,7 @@ pub enum AssignmentFault {
 
 /// What is wrong with a config change.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ConfigFault {
+pub enum InvalidConfigError {
     /// Said by the rules of the config room; the text is Kafka's.
     #[error("{0}")]
     Value(String),

@@ -38,7 +38,7 @@ pub use bootstrap::{
 pub use cordon::supports_cordons;
 pub use create_topics::PARTITIONS_MAX;
 pub use error::{
-    AssignmentFault, BrokerRequestError, ConfigFault, FeatureFault, LevelFault, NameFault,
+    AssignmentFault, BrokerRequestError, InvalidConfigError, FeatureFault, LevelFault, NameFault,
     PartitionsFault, PlacementFault, Refusal, RequestFault, TooLarge,
 };
 pub use handle::{ControllerRequest, Handle, runtime};

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::error::{ConfigFault, Refusal, RequestFault};
+use super::error::{InvalidConfigError, Refusal, RequestFault};
 use super::world::{ConfigRules, Proposed};
 use crate::common::BrokerId;
 use crate::config::{
@@ -123,7 +123,7 @@ impl ConfigRules for KafkaRules {
         match resource.kind {
             ConfigKind::Topic => self
                 .check_topic(proposed.image, &settings)
-                .map_err(|error| ConfigFault::Value(error.to_string()).into()),
+                .map_err(|error| InvalidConfigError::Value(error.to_string()).into()),
             ConfigKind::Broker => broker(level_of(resource)),
             // Nothing here reads them yet, so that no key is known.
             ConfigKind::ClientMetrics => first.map_or(Ok(()), |key| {
@@ -133,7 +133,7 @@ impl ConfigRules for KafkaRules {
             ConfigKind::Group => self
                 .now(proposed.image)
                 .check_group(&settings)
-                .map_err(|error| ConfigFault::Value(error.to_string()).into()),
+                .map_err(|error| InvalidConfigError::Value(error.to_string()).into()),
             // Refused before: there are no loggers of Kafka's names.
             ConfigKind::BrokerLogger => Ok(()),
         }

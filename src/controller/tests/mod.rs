@@ -226,7 +226,7 @@ impl ConfigRules for FewKeys {
             };
             return Err(match resource.kind {
                 ConfigKind::Broker => RequestFault::BrokerConfig(fault).into(),
-                _ => ConfigFault::Value(fault).into(),
+                _ => InvalidConfigError::Value(fault).into(),
             });
         }
         Ok(())
