@@ -6,7 +6,7 @@
 
 use crate::common::BrokerId;
 use crate::controller::{
-    ConfigEdits, InvalidConfigError, ConfigResult, Operation, Refusal, RequestFault, node_id,
+    ConfigEdits, InvalidConfigError, AlterConfigResult, Operation, Refusal, RequestFault, node_id,
 };
 use crate::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use crate::telemetry::loggers::{Level, Loggers, ROOT};
@@ -49,14 +49,14 @@ pub fn alter(
     at: BrokerId,
     resources: &[ConfigEdits],
     validate_only: bool,
-) -> Vec<ConfigResult> {
+) -> Vec<AlterConfigResult> {
     let one = |ask: &ConfigEdits| {
         let is_double = resources.iter().filter(|other| other.name == ask.name).count() > 1;
         let outcome = match is_double {
             true => Err(RequestFault::DuplicateResource.into()),
             false => alter_one(loggers, at, ask, validate_only),
         };
-        ConfigResult { kind: ask.kind, name: ask.name.clone(), outcome }
+        AlterConfigResult { kind: ask.kind, name: ask.name.clone(), outcome }
     };
     resources.iter().map(one).collect()
 }

@@ -9,7 +9,7 @@ use super::error::{InvalidConfigError, Refusal, RequestFault, TooLarge};
 use super::machine::{Cx, Plan};
 use super::names;
 use super::request::{
-    AlterConfigsParams, ConfigEdit, ConfigEdits, ConfigResult, Recipient, ReplaceConfigs,
+    AlterConfigsParams, ConfigEdit, ConfigEdits, AlterConfigResult, Recipient, ReplaceConfigs,
 };
 use super::world::Proposed;
 use crate::metadata::{ConfigKind, ConfigResource, Configs, Image};
@@ -45,7 +45,7 @@ impl Operation {
     }
 }
 
-pub(super) fn plan(image: &Image, ask: &AlterConfigsParams, cx: &Cx<'_>) -> Plan<Vec<ConfigResult>> {
+pub(super) fn plan(image: &Image, ask: &AlterConfigsParams, cx: &Cx<'_>) -> Plan<Vec<AlterConfigResult>> {
     let judge = |resource: &ConfigEdits| edits(image, resource, ask.at, cx);
     let key = |resource: &ConfigEdits| (resource.kind, resource.name.clone());
     plan_each(&ask.resources, key, judge, ask.validate_only, cx)
@@ -55,7 +55,7 @@ pub(super) fn plan_replace(
     image: &Image,
     ask: &ReplaceConfigs,
     cx: &Cx<'_>,
-) -> Plan<Vec<ConfigResult>> {
+) -> Plan<Vec<AlterConfigResult>> {
     let edits_of = |resource: &super::request::NewConfigs| ConfigEdits {
         kind: resource.kind,
         name: resource.name.clone(),
@@ -77,12 +77,12 @@ fn plan_each(
     judge: impl Fn(&ConfigEdits) -> Result<Vec<MetadataRecord>, Refusal>,
     validate_only: bool,
     cx: &Cx<'_>,
-) -> Plan<Vec<ConfigResult>> {
+) -> Plan<Vec<AlterConfigResult>> {
     let mut counts: BTreeMap<_, usize> = BTreeMap::new();
     for resource in resources {
         *counts.entry(key(resource)).or_default() += 1;
     }
-    let result = |resource: &ConfigEdits, outcome| ConfigResult {
+    let result = |resource: &ConfigEdits, outcome| AlterConfigResult {
         kind: resource.kind,
         name: resource.name.clone(),
         outcome,

@@ -51,8 +51,8 @@ asks! {
     CreateTopics        => CreateTopics(Vec<CreateTopicResult>);
     DeleteTopics        => DeleteTopics(Vec<DeleteTopicResult>);
     CreatePartitions    => CreatePartitions(Vec<TopicResult>);
-    AlterConfigs        => AlterConfigs(Vec<ConfigResult>);
-    ReplaceConfigs      => AlterConfigs(Vec<ConfigResult>);
+    AlterConfigs        => AlterConfigs(Vec<AlterConfigResult>);
+    ReplaceConfigs      => AlterConfigs(Vec<AlterConfigResult>);
     RegisterBroker      => RegisterBroker(Result<Registered, super::Refusal>);
     Heartbeat           => Heartbeat(Result<BrokerState, super::Refusal>);
     UnregisterBroker    => UnregisterBroker(Result<(), super::Refusal>);

@@ -33,7 +33,7 @@ pub enum Answer {
     CreateTopics(Vec<CreateTopicResult>),
     DeleteTopics(Vec<DeleteTopicResult>),
     CreatePartitions(Vec<TopicResult>),
-    AlterConfigs(Vec<ConfigResult>),
+    AlterConfigs(Vec<AlterConfigResult>),
     RegisterBroker(Result<Registered, Refusal>),
     Heartbeat(Result<BrokerState, Refusal>),
     UnregisterBroker(Result<(), Refusal>),
@@ -193,7 +193,7 @@ pub struct NewConfigs {
 
 /// One per entry of the request, in its order.
 #[derive(Debug, Clone, PartialEq)]
-pub struct ConfigResult {
+pub struct AlterConfigResult {
     pub kind: i8,
     pub name: String,
     pub outcome: Result<(), Refusal>,

@@ -4,7 +4,7 @@ use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{config_resource, text};
-use crate::controller::{ConfigResult, NewConfigs, ReplaceConfigs};
+use crate::controller::{AlterConfigResult, NewConfigs, ReplaceConfigs};
 use crate::protocol::messages::alter_configs_request::AlterConfigsResource;
 use crate::protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use crate::protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
@@ -57,7 +57,7 @@ fn read(resource: &AlterConfigsResource) -> NewConfigs {
     }
 }
 
-fn shape(result: &ConfigResult) -> AlterConfigsResourceResponse {
+fn shape(result: &AlterConfigResult) -> AlterConfigsResourceResponse {
     let (code, message) = border::config_outcome(&result.outcome);
     AlterConfigsResourceResponse::default()
         .with_error_code(code as i16)

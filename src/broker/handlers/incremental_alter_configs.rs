@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{Call, Handler};
 use crate::broker::shape::{config_resource, text};
 use crate::broker::{Broker, border, loggers};
-use crate::controller::{AlterConfigsParams, ConfigEdit, ConfigEdits, ConfigResult};
+use crate::controller::{AlterConfigsParams, ConfigEdit, ConfigEdits, AlterConfigResult};
 use crate::metadata::ConfigKind;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
@@ -89,7 +89,7 @@ fn read(resource: &AlterConfigsResource) -> ConfigEdits {
     }
 }
 
-fn shape(result: &ConfigResult) -> AlterConfigsResourceResponse {
+fn shape(result: &AlterConfigResult) -> AlterConfigsResourceResponse {
     let (code, message) = border::config_outcome(&result.outcome);
     AlterConfigsResourceResponse::default()
         .with_error_code(code as i16)
