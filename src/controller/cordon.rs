@@ -4,7 +4,7 @@ use super::bootstrap::METADATA_FEATURE;
 use super::brokers::check_epoch;
 use super::error::{InvalidConfigError, Refusal};
 use super::machine::Plan;
-use super::request::CordonDirectories;
+use super::request::CordonDirectoriesParams;
 use crate::metadata::{Configs, Image};
 use crate::protocol::records::metadata::BrokerRegistrationChangeRecord;
 
@@ -15,7 +15,7 @@ pub fn supports_cordons(image: &Image) -> bool {
     image.feature(METADATA_FEATURE) >= 30
 }
 
-pub(super) fn plan(image: &Image, request: &CordonDirectories) -> Plan<Result<(), Refusal>> {
+pub(super) fn plan(image: &Image, request: &CordonDirectoriesParams) -> Plan<Result<(), Refusal>> {
     if let Err(fault) = check_epoch(image, request.broker, request.broker_epoch) {
         return Plan::of(Err(fault.into()));
     }

@@ -21,7 +21,7 @@ pub enum Request {
     AllocateProducerIds(AllocateProducerIds),
     AssignDirectories(AssignDirectoriesParams),
     FailDirectories(FailDirectories),
-    CordonDirectories(CordonDirectories),
+    CordonDirectories(CordonDirectoriesParams),
     UpdateFeatures(UpdateFeatures),
     /// From [`due`](crate::machine::Machine::due): a session is over.
     FenceSilent(BrokerId),
@@ -269,7 +269,7 @@ pub struct FailDirectories {
 /// All log directories of a broker that take no new replicas. Source: `CordonedLogDirs` of
 /// BrokerHeartbeat (key 63).
 #[derive(Debug, Clone)]
-pub struct CordonDirectories {
+pub struct CordonDirectoriesParams {
     pub broker: BrokerId,
     pub broker_epoch: i64,
     pub cordoned: Vec<Uuid>,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::broker::Broker;
-use crate::controller::{CordonDirectories, supports_cordons};
+use crate::controller::{CordonDirectoriesParams, supports_cordons};
 
 /// Brings the broker's registration in line with `cordoned.log.dirs`, now and after every change of
 /// the metadata.
@@ -28,7 +28,7 @@ async fn report(broker: &Broker) {
         return;
     }
     let request =
-        CordonDirectories { broker: broker.id, broker_epoch: registration.epoch, cordoned };
+        CordonDirectoriesParams { broker: broker.id, broker_epoch: registration.epoch, cordoned };
     let error = match broker.controller.ask(request).await {
         Ok(Ok(())) => return,
         Ok(Err(refusal)) => refusal.to_string(),
