@@ -8,13 +8,13 @@ use super::error::{
 };
 use super::machine::{Cx, Plan};
 use super::placement;
-use super::request::{CreatePartitions, MorePartitions, TopicResult};
+use super::request::{CreatePartitionsParams, MorePartitions, TopicResult};
 use crate::common::BrokerId;
 use crate::env::Random;
 use crate::metadata::{Image, Topic};
 use crate::protocol::records::metadata::MetadataRecord;
 
-pub(super) fn plan(image: &Image, ask: &CreatePartitions, cx: &Cx<'_>) -> Plan<Vec<TopicResult>> {
+pub(super) fn plan(image: &Image, ask: &CreatePartitionsParams, cx: &Cx<'_>) -> Plan<Vec<TopicResult>> {
     let random = Random::seeded(cx.seed);
     let (mut seen, mut twice) = (BTreeSet::new(), BTreeSet::new());
     for topic in &ask.topics {
@@ -52,7 +52,7 @@ pub(super) fn plan(image: &Image, ask: &CreatePartitions, cx: &Cx<'_>) -> Plan<V
     plan
 }
 
-fn refuse_all(ask: &CreatePartitions, why: TooLarge) -> Vec<TopicResult> {
+fn refuse_all(ask: &CreatePartitionsParams, why: TooLarge) -> Vec<TopicResult> {
     let refused = |topic: &MorePartitions| TopicResult {
         name: topic.name.clone(),
         outcome: Err(why.clone().into()),

@@ -12,7 +12,7 @@ use crate::metadata::{Endpoint, FeatureRange};
 pub enum Request {
     CreateTopics(CreateTopics),
     DeleteTopics(DeleteTopics),
-    CreatePartitions(CreatePartitions),
+    CreatePartitions(CreatePartitionsParams),
     AlterConfigs(AlterConfigsParams),
     ReplaceConfigs(ReplaceConfigs),
     RegisterBroker(RegisterBroker),
@@ -119,7 +119,7 @@ pub struct DeleteTopicResult {
 
 /// Topics that shall have more partitions. Source: CreatePartitions (key 37).
 #[derive(Debug, Clone, Default)]
-pub struct CreatePartitions {
+pub struct CreatePartitionsParams {
     pub topics: Vec<MorePartitions>,
     pub validate_only: bool,
 }

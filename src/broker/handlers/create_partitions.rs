@@ -7,7 +7,7 @@ use crate::broker::memory::MemoryShortage;
 use crate::broker::mentions::has_single;
 use crate::broker::shape::{shared, text};
 use crate::common::BrokerId;
-use crate::controller::{CreatePartitions, MorePartitions, Refusal, TopicResult};
+use crate::controller::{CreatePartitionsParams, MorePartitions, Refusal, TopicResult};
 use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use crate::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use crate::protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
@@ -28,7 +28,7 @@ impl Handler for Api {
         call: &Call<CreatePartitionsRequest>,
     ) -> CreatePartitionsResponse {
         let request = &call.request;
-        let mut ask = CreatePartitions {
+        let mut ask = CreatePartitionsParams {
             topics: request.topics.iter().map(read).collect(),
             validate_only: request.validate_only,
         };

@@ -215,7 +215,7 @@ fn create_partitions_answers_each_topic() {
     topics.extend([more("twice", 1, None), more("twice", 2, None)]);
     for validate_only in [true, false] {
         let before = lab.image().clone();
-        let results = lab.ask(CreatePartitions { topics: topics.clone(), validate_only });
+        let results = lab.ask(CreatePartitionsParams { topics: topics.clone(), validate_only });
         assert_eq!(results.len(), table.len() + 1, "one per distinct name");
         for ((asked, code, text, now), result) in table.iter().zip(&results) {
             assert_eq!(told(&result.outcome), (*code, text.clone()), "{asked:?}");
@@ -227,7 +227,7 @@ fn create_partitions_answers_each_topic() {
         assert_eq!(*lab.image() == before, validate_only);
     }
     let topics = vec![more("a", 9_000, None), more("b", 9_000, None)];
-    let results = lab.ask(CreatePartitions { topics, validate_only: true });
+    let results = lab.ask(CreatePartitionsParams { topics, validate_only: true });
     let text = "Excessively large number of additional partitions per request.";
     assert_eq!(told(&results[1].outcome), (44, text.into()));
 }
