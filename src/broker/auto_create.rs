@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::Broker;
 use super::border;
 use super::memory::MemoryShortage;
-use crate::controller::{CreateTopics, NewTopic, Refusal, check_topic_name};
+use crate::controller::{CreateTopicsParams, NewTopic, Refusal, check_topic_name};
 use crate::protocol::error::ErrorCode;
 
 /// What Metadata says of each name that has no topic, in order; missing topics are made first
@@ -49,7 +49,7 @@ fn new_topic(broker: &Broker, name: &str) -> NewTopic {
 }
 
 async fn create(broker: &Broker, topics: Vec<NewTopic>) -> Vec<(Arc<str>, ErrorCode)> {
-    let ask = CreateTopics { topics, validate_only: false };
+    let ask = CreateTopicsParams { topics, validate_only: false };
     let Ok(results) = broker.ask_controller(ask, broker.request_timeout_ms()).await else {
         return Vec::new();
     };

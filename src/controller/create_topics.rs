@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::error::{AssignmentFault, InvalidConfigError, PlacementFault, Refusal, RequestFault, TooLarge};
 use super::machine::{Cx, Plan};
-use super::request::{CreateTopicResult, CreateTopics, CreatedTopic, NewTopic};
+use super::request::{CreateTopicResult, CreateTopicsParams, CreatedTopic, NewTopic};
 use super::world::Proposed;
 use super::{PartitionsFault, names, placement};
 use crate::common::{BrokerId, TopicId, TopicName, format_uuid};
@@ -19,7 +19,7 @@ pub const PARTITIONS_MAX: i64 = 10_000;
 /// Longest config value, in bytes (Kafka's `Short.MAX_VALUE`).
 pub(super) const CONFIG_VALUE_BYTES_MAX: usize = 32_767;
 
-pub(super) fn plan(image: &Image, ask: &CreateTopics, cx: &Cx<'_>) -> Plan<Vec<CreateTopicResult>> {
+pub(super) fn plan(image: &Image, ask: &CreateTopicsParams, cx: &Cx<'_>) -> Plan<Vec<CreateTopicResult>> {
     let random = Random::seeded(cx.seed);
     let (mut seen, mut twice) = (BTreeSet::new(), BTreeSet::new());
     for topic in &ask.topics {
@@ -57,7 +57,7 @@ pub(super) fn plan(image: &Image, ask: &CreateTopics, cx: &Cx<'_>) -> Plan<Vec<C
     plan
 }
 
-fn refuse_all(ask: &CreateTopics, why: TooLarge) -> Vec<CreateTopicResult> {
+fn refuse_all(ask: &CreateTopicsParams, why: TooLarge) -> Vec<CreateTopicResult> {
     let refused = |topic: &NewTopic| CreateTopicResult {
         name: topic.name.clone(),
         outcome: Err(why.clone().into()),

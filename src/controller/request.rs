@@ -10,7 +10,7 @@ use crate::metadata::{Endpoint, FeatureRange};
 /// Everything that changes metadata.
 #[derive(Debug, Clone)]
 pub enum Request {
-    CreateTopics(CreateTopics),
+    CreateTopics(CreateTopicsParams),
     DeleteTopics(DeleteTopics),
     CreatePartitions(CreatePartitionsParams),
     AlterConfigs(AlterConfigsParams),
@@ -48,7 +48,7 @@ pub enum Answer {
 
 /// Topics to be made, each judged alone. Source: CreateTopics (key 19).
 #[derive(Debug, Clone, Default)]
-pub struct CreateTopics {
+pub struct CreateTopicsParams {
     pub topics: Vec<NewTopic>,
     /// Every check runs and the answers are the same, but nothing is made.
     pub validate_only: bool,

@@ -4,7 +4,7 @@ use super::error::NodeError;
 use crate::broker::Broker;
 use crate::cli::TopicSpec;
 use crate::config::{BrokerConfig, TopicConfig};
-use crate::controller::{CreateTopics, NewTopic, PlacementFault, Refusal, check_topic_name};
+use crate::controller::{CreateTopicsParams, NewTopic, PlacementFault, Refusal, check_topic_name};
 use crate::metadata::Image;
 
 fn refusal(name: &str, reason: impl ToString) -> NodeError {
@@ -37,7 +37,7 @@ pub async fn create(broker: &Broker, topics: Vec<TopicSpec>) -> Result<(), NodeE
     let Some(last) = topics.last() else { return Ok(()) };
     let _reservation =
         broker.reserve_topics(&topics).map_err(|shortage| refusal(&last.name, shortage))?;
-    for result in broker.controller.ask(CreateTopics { topics, validate_only: false }).await? {
+    for result in broker.controller.ask(CreateTopicsParams { topics, validate_only: false }).await? {
         match result.outcome {
             Ok(_) | Err(Refusal::TopicExists(_)) => {}
             Err(error) => return Err(refusal(&result.name, error)),

@@ -9,7 +9,7 @@ use crate::broker::mentions::has_single;
 use crate::broker::shape::{shared, text};
 use crate::common;
 use crate::config::ConfigEntry;
-use crate::controller::{CreateTopicResult, CreateTopics, CreatedTopic, NewTopic};
+use crate::controller::{CreateTopicResult, CreateTopicsParams, CreatedTopic, NewTopic};
 use crate::metadata::METADATA_TOPIC;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::create_topics_request::CreatableTopic;
@@ -31,7 +31,7 @@ impl Handler for Api {
 
     async fn handle(broker: &Broker, call: &Call<CreateTopicsRequest>) -> CreateTopicsResponse {
         let request = &call.request;
-        let mut ask = CreateTopics {
+        let mut ask = CreateTopicsParams {
             topics: request.topics.iter().map(read).collect(),
             validate_only: request.validate_only,
         };

@@ -24,7 +24,7 @@ fn cluster(mut lab: Lab) -> Lab {
         ..NewTopic::named(name)
     };
     let topics = vec![topic("one", &[1]), topic("two", &[1, 2]), topic("three", &[1, 2, 3])];
-    lab.ask(CreateTopics { topics, validate_only: false });
+    lab.ask(CreateTopicsParams { topics, validate_only: false });
     lab
 }
 
@@ -200,7 +200,7 @@ fn more_partitions_than_one_batch_holds_move_in_steps() {
     for at in 0..3 {
         let assignments = (0..9_000).map(|index| (index, vec![BrokerId(1), BrokerId(2)])).collect();
         let topic = NewTopic { assignments, ..NewTopic::named(format!("t{at}")) };
-        lab.ask(CreateTopics { topics: vec![topic], validate_only: false });
+        lab.ask(CreateTopicsParams { topics: vec![topic], validate_only: false });
     }
     lab.now = Instant(Duration::from_secs(9));
     keep_alive(&mut lab, &[2]);

@@ -41,8 +41,8 @@ impl Node {
         registered.0.unwrap().unwrap();
     }
 
-    fn create(&self, name: &str) -> CreateTopics {
-        CreateTopics { topics: vec![NewTopic::named(name)], validate_only: false }
+    fn create(&self, name: &str) -> CreateTopicsParams {
+        CreateTopicsParams { topics: vec![NewTopic::named(name)], validate_only: false }
     }
 }
 
@@ -88,7 +88,7 @@ fn a_new_leadership_starts_from_the_committed_image() {
             *state == crate::machine::RuntimeState::Leading { epoch: 2 }
         };
         state.wait_for(leads).await.unwrap();
-        let check = CreateTopics { validate_only: true, ..node.create("lost") };
+        let check = CreateTopicsParams { validate_only: true, ..node.create("lost") };
         let made = node.handle.ask(check).await.unwrap();
         assert!(made[0].outcome.is_ok(), "{made:?}");
     });

@@ -125,7 +125,7 @@ impl Lab {
 
     pub fn create(&mut self, name: &str, partitions: i32, replication_factor: i16) {
         let topic = NewTopic { partitions, replication_factor, ..NewTopic::named(name) };
-        let made = self.ask(CreateTopics { topics: vec![topic], validate_only: false });
+        let made = self.ask(CreateTopicsParams { topics: vec![topic], validate_only: false });
         assert!(made[0].outcome.is_ok(), "{made:?}");
     }
 

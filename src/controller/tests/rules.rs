@@ -66,7 +66,7 @@ fn values_are_judged_and_described_by_the_config_room() {
     assert_eq!(own.get("cleanup.policy").map(String::as_str), Some("delete,compact"));
     let topic =
         NewTopic { configs: vec![("segment.ms".into(), Some("7".into()))], ..NewTopic::named("u") };
-    let made = lab.ask(CreateTopics { topics: vec![topic], validate_only: true });
+    let made = lab.ask(CreateTopicsParams { topics: vec![topic], validate_only: true });
     let configs = &made[0].outcome.as_ref().unwrap().configs;
     let row = |name: &str| {
         let row = configs.iter().find(|row| row.name == name).unwrap();
@@ -138,7 +138,7 @@ fn the_offsets_topic_is_made_with_its_own_settings() {
     let config = BrokerConfig::default();
     let topics = [CONSUMER_OFFSETS, "t"]
         .map(|name| NewTopic { replication_factor: 1, ..NewTopic::auto(name, &config) });
-    let made = lab.ask(CreateTopics { topics: topics.to_vec(), validate_only: false });
+    let made = lab.ask(CreateTopicsParams { topics: topics.to_vec(), validate_only: false });
     assert!(made.iter().all(|made| made.outcome.is_ok()), "{made:?}");
     let topic = lab.image().topic(CONSUMER_OFFSETS).unwrap();
     assert_eq!((topic.partition_count(), topic.is_internal()), (50, true));

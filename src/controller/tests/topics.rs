@@ -78,9 +78,9 @@ fn create_topics_judges_each_topic_as_kafka_does() {
     let mut lab = Lab::new(1);
     lab.create("old_topic", 1, 1);
     let before = lab.image().clone();
-    let checked = lab.ask(CreateTopics { topics: topics.clone(), validate_only: true });
+    let checked = lab.ask(CreateTopicsParams { topics: topics.clone(), validate_only: true });
     assert_eq!(*lab.image(), before, "validate_only writes nothing");
-    let made = lab.ask(CreateTopics { topics, validate_only: false });
+    let made = lab.ask(CreateTopicsParams { topics, validate_only: false });
     for (((asked, code, text), made), checked) in table.iter().zip(&made).zip(&checked) {
         assert_eq!(made.name, asked.name);
         assert_eq!(told(&made.outcome), (*code, text.clone()), "{asked:?}");
@@ -99,7 +99,7 @@ fn create_topics_judges_each_topic_as_kafka_does() {
 fn a_topic_named_twice_is_refused_once_and_not_made() {
     let mut lab = Lab::new(1);
     let topics = ["twice", "once", "twice"].map(|name| topic(name, 1, 1)).to_vec();
-    let made = lab.ask(CreateTopics { topics, validate_only: false });
+    let made = lab.ask(CreateTopicsParams { topics, validate_only: false });
     let told: Vec<_> = made.iter().map(|it| (&*it.name, told(&it.outcome))).collect();
     let duplicate = (42, "Duplicate topic name.".to_owned());
     assert_eq!(told, [("twice", duplicate), ("once", (0, String::new()))]);
@@ -110,7 +110,7 @@ fn a_topic_named_twice_is_refused_once_and_not_made() {
 fn a_created_topic_says_what_it_got() {
     let mut lab = Lab::new(3);
     let topics = vec![NewTopic::named("default"), with("own", &[("retention.ms", Some("7"))])];
-    let (made, records) = lab.ask_with_records(CreateTopics { topics, validate_only: false });
+    let (made, records) = lab.ask_with_records(CreateTopicsParams { topics, validate_only: false });
     let first = made[0].outcome.as_ref().unwrap();
     assert_eq!((first.partitions, first.replication_factor), (4, 1));
     let second = made[1].outcome.as_ref().unwrap();
@@ -159,7 +159,7 @@ fn what_is_too_much_for_one_batch_is_refused_whole() {
     for (counts, text) in table {
         let mut lab = Lab::new(1);
         let topics = counts.iter().map(|count| topic(&format!("t{count}"), *count, 1)).collect();
-        let (made, records) = lab.ask_with_records(CreateTopics { topics, validate_only: false });
+        let (made, records) = lab.ask_with_records(CreateTopicsParams { topics, validate_only: false });
         let code = if text.is_empty() { 0 } else { 44 };
         for made in &made {
             assert_eq!(told(&made.outcome), (code, text.to_owned()), "{counts:?}");
@@ -168,7 +168,7 @@ fn what_is_too_much_for_one_batch_is_refused_whole() {
     }
     let mut lab = Lab::new(1);
     lab.batch_bytes_max = 1_000;
-    let made = lab.ask(CreateTopics { topics: vec![topic("t", 100, 1)], validate_only: false });
+    let made = lab.ask(CreateTopicsParams { topics: vec![topic("t", 100, 1)], validate_only: false });
     assert_eq!(told(&made[0].outcome).0, 44, "by bytes");
 }
 
@@ -285,7 +285,7 @@ fn delete_topics_by_name_and_id() {
 #[test]
 fn a_recreated_topic_is_new() {
     let mut lab = Lab::new(1);
-    lab.ask(CreateTopics {
+    lab.ask(CreateTopicsParams {
         topics: vec![with("t", &[("retention.ms", Some("1"))])],
         validate_only: false,
     });
@@ -320,7 +320,7 @@ fn fenced_brokers_hold_replicas_but_do_not_lead() {
     let all = assigned("all", &[(0, &[4, 2, 1])]);
     let only = assigned("only", &[(0, &[4])]);
     let uneven = assigned("uneven", &[(0, &[1]), (1, &[1, 2])]);
-    let made = lab.ask(CreateTopics { topics: vec![all, only, uneven], validate_only: false });
+    let made = lab.ask(CreateTopicsParams { topics: vec![all, only, uneven], validate_only: false });
     assert_eq!(lab.line("all", 0), "isr 21 elr  leader 2 epoch 0");
     let text = "All brokers specified in the manual partition assignment for partition 0 are \
                 fenced or in controlled shutdown.";
