@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::error::{Refusal, RequestFault, TooLarge};
 use super::machine::{Cx, Plan};
-use super::request::{DeleteTopicResult, DeleteTopics, TopicReference};
+use super::request::{DeleteTopicResult, DeleteTopicsParams, TopicReference};
 use crate::common::{TopicId, TopicName};
 use crate::metadata::Image;
 use crate::protocol::records::metadata::RemoveTopicRecord;
 
-pub(super) fn plan(image: &Image, ask: &DeleteTopics, cx: &Cx<'_>) -> Plan<Vec<DeleteTopicResult>> {
+pub(super) fn plan(image: &Image, ask: &DeleteTopicsParams, cx: &Cx<'_>) -> Plan<Vec<DeleteTopicResult>> {
     let counts = Counts::of(ask);
     let mut answered = BTreeSet::new();
     let mut plan = Plan::of(Vec::new());
@@ -43,7 +43,7 @@ struct Counts {
 }
 
 impl Counts {
-    fn of(ask: &DeleteTopics) -> Self {
+    fn of(ask: &DeleteTopicsParams) -> Self {
         let mut counts = Self { names: BTreeMap::new(), ids: BTreeMap::new() };
         for topic in &ask.topics {
             match &topic.name {

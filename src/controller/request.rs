@@ -11,7 +11,7 @@ use crate::metadata::{Endpoint, FeatureRange};
 #[derive(Debug, Clone)]
 pub enum Request {
     CreateTopics(CreateTopicsParams),
-    DeleteTopics(DeleteTopics),
+    DeleteTopics(DeleteTopicsParams),
     CreatePartitions(CreatePartitionsParams),
     AlterConfigs(AlterConfigsParams),
     ReplaceConfigs(ReplaceConfigs),
@@ -92,7 +92,7 @@ pub struct CreatedTopic {
 
 /// Topics to be removed. Source: DeleteTopics (key 20).
 #[derive(Debug, Clone, Default)]
-pub struct DeleteTopics {
+pub struct DeleteTopicsParams {
     pub topics: Vec<TopicReference>,
 }
 

@@ -6,7 +6,7 @@ use crate::broker::border;
 use crate::broker::mentions::has_single;
 use crate::broker::shape::{shared, text};
 use crate::common::TopicId;
-use crate::controller::{DeleteTopicResult, DeleteTopics, Refusal, TopicReference};
+use crate::controller::{DeleteTopicResult, DeleteTopicsParams, Refusal, TopicReference};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::delete_topics_response::DeletableTopicResult;
 use crate::protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
@@ -27,7 +27,7 @@ impl Handler for Api {
         let request = &call.request;
         let version = call.header.version;
         let topics = read(request, version);
-        let ask = DeleteTopics { topics: topics.clone() };
+        let ask = DeleteTopicsParams { topics: topics.clone() };
         let has_work = broker.config.load().topics.delete_topic_enable
             && has_single(topics.iter().filter(|topic| topic.is_well_formed()));
         let timeout_ms = broker.topics_timeout_ms(request.timeout_ms, has_work);

@@ -272,7 +272,7 @@ fn delete_topics_by_name_and_id() {
         (Some("a b"),   none,  3,   "This server does not host this topic-partition."),
         (Some("__cluster_metadata"), none, 3, "This server does not host this topic-partition."),
     ];
-    let results = lab.ask(DeleteTopics { topics: asked.to_vec() });
+    let results = lab.ask(DeleteTopicsParams { topics: asked.to_vec() });
     let told: Vec<_> =
         results.iter().map(|it| (it.name.as_deref(), it.id, told(&it.outcome))).collect();
     let expected: Vec<_> =
@@ -291,13 +291,13 @@ fn a_recreated_topic_is_new() {
     });
     let old = lab.image().topics().id("t");
     let name = TopicReference { name: Some("t".into()), id: TopicId::NONE };
-    lab.ask(DeleteTopics { topics: vec![name.clone()] });
+    lab.ask(DeleteTopicsParams { topics: vec![name.clone()] });
     lab.create("t", 5, 1);
     let topic = lab.image().topic("t").unwrap();
     assert_ne!(Some(topic.id), old);
     assert_eq!((topic.partition_count(), lab.image().topic_configs("t")), (5, None));
     lab.world.is_deletion_enabled = false;
-    let results = lab.ask(DeleteTopics { topics: vec![name] });
+    let results = lab.ask(DeleteTopicsParams { topics: vec![name] });
     assert_eq!(told(&results[0].outcome), (73, "Topic deletion is disabled.".into()));
 }
 
