@@ -6,7 +6,7 @@ use super::brokers::{CHANGES_MAX, check_epoch};
 use super::election::Election;
 use super::error::Refusal;
 use super::machine::{Cx, Plan};
-use super::request::FailDirectories;
+use super::request::FailDirectoriesParams;
 use crate::metadata::Image;
 use crate::protocol::records::metadata::{BrokerRegistrationChangeRecord, MetadataRecord};
 
@@ -14,7 +14,7 @@ use crate::protocol::records::metadata::{BrokerRegistrationChangeRecord, Metadat
 /// without any stops by itself.
 pub(super) fn plan(
     image: &Image,
-    ask: &FailDirectories,
+    ask: &FailDirectoriesParams,
     cx: &Cx<'_>,
 ) -> Plan<Result<bool, Refusal>> {
     if let Err(why) = check_epoch(image, ask.broker, ask.broker_epoch) {

@@ -20,7 +20,7 @@ pub enum Request {
     UnregisterBroker(UnregisterBroker),
     AllocateProducerIds(AllocateProducerIds),
     AssignDirectories(AssignDirectoriesParams),
-    FailDirectories(FailDirectories),
+    FailDirectories(FailDirectoriesParams),
     CordonDirectories(CordonDirectoriesParams),
     UpdateFeatures(UpdateFeatures),
     /// From [`due`](crate::machine::Machine::due): a session is over.
@@ -260,7 +260,7 @@ pub struct AssignDirectoriesParams {
 /// Log directories of a broker have failed. The answer says whether no partition names them any
 /// more; else it is to be asked again. Source: `OfflineLogDirs` of BrokerHeartbeat (key 63).
 #[derive(Debug, Clone)]
-pub struct FailDirectories {
+pub struct FailDirectoriesParams {
     pub broker: BrokerId,
     pub broker_epoch: i64,
     pub failed: Vec<Uuid>,

@@ -9,7 +9,7 @@ use super::error::NodeError;
 use super::{MemoryBudget, descriptors, import, missing, quorum};
 use crate::common::BrokerId;
 use crate::config::BrokerConfig;
-use crate::controller::{AssignDirectoriesParams, FailDirectories, Handle};
+use crate::controller::{AssignDirectoriesParams, FailDirectoriesParams, Handle};
 use crate::env::{Env, Files, Tasks};
 use crate::metadata::Image;
 use crate::protocol::records::metadata::MetadataRecord;
@@ -360,7 +360,7 @@ fn tell_failed(controller: Handle, broker: BrokerId) -> TellFailed {
             loop {
                 let Some(node) = controller.image().broker(broker).cloned() else { return false };
                 let failed = failed.clone();
-                let ask = FailDirectories { broker, broker_epoch: node.epoch, failed };
+                let ask = FailDirectoriesParams { broker, broker_epoch: node.epoch, failed };
                 match controller.ask(ask).await {
                     Ok(Ok(true)) => return true,
                     Ok(Ok(false)) => {}

@@ -325,7 +325,7 @@ fn what_is_in_a_failed_directory_is_led_elsewhere_or_by_nobody_until_it_is_back(
     let replicas = vec![(first, 0, dirs[0]), (second, 0, dirs[0]), (id(&lab, "three"), 0, dirs[1])];
     let broker_epoch = epoch_of(&lab, 1);
     assert_eq!(lab.ask(AssignDirectoriesParams { broker, broker_epoch, replicas }), Ok(3));
-    let fail = |lab: &Lab, failed: &[Uuid]| FailDirectories {
+    let fail = |lab: &Lab, failed: &[Uuid]| FailDirectoriesParams {
         broker,
         broker_epoch: epoch_of(lab, 1),
         failed: failed.to_vec(),
@@ -349,7 +349,7 @@ fn what_is_in_a_failed_directory_is_led_elsewhere_or_by_nobody_until_it_is_back(
     assert_eq!(lab.ask_with_records(ask), (Ok(true), vec![]), "told twice");
     let all = fail(&lab, &dirs);
     assert_eq!(lab.ask_with_records(all), (Ok(true), vec![]), "the last one ends the broker");
-    let stale = FailDirectories { broker_epoch: 0, ..fail(&lab, &dirs[1..]) };
+    let stale = FailDirectoriesParams { broker_epoch: 0, ..fail(&lab, &dirs[1..]) };
     assert_eq!(told(&lab.ask(stale)).0, 77);
     // Back without it, and then with it.
     lab.ask(with(1, 3, &dirs[1..])).unwrap();
@@ -373,7 +373,7 @@ fn a_replica_that_turns_up_in_another_directory_is_led_again() {
         |dir: Uuid| AssignDirectoriesParams { broker, broker_epoch, replicas: vec![(topic, 0, dir)] };
     assert_eq!(lab.ask(assign(dirs[0])), Ok(1));
     let failed = dirs[..1].to_vec();
-    assert_eq!(lab.ask(FailDirectories { broker, broker_epoch, failed }), Ok(true));
+    assert_eq!(lab.ask(FailDirectoriesParams { broker, broker_epoch, failed }), Ok(true));
     assert_eq!(lab.line("one", 0), "isr 1 elr  leader none epoch 1");
     assert_eq!(lab.ask(assign(dirs[1])), Ok(1));
     assert_eq!(lab.line("one", 0), "isr 1 elr  leader 1 epoch 2");
