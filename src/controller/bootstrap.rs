@@ -10,7 +10,7 @@ use crate::protocol::records::metadata::{ConfigRecord, FeatureLevelRecord, Metad
 
 /// A feature of Kafka 4.4 that this version runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Feature {
+pub struct SupportedFeature {
     pub name: &'static str,
     /// Levels that a broker supports.
     pub min: i16,
@@ -19,7 +19,7 @@ pub struct Feature {
     pub level: i16,
 }
 
-impl Feature {
+impl SupportedFeature {
     pub fn range(&self) -> FeatureRange {
         FeatureRange { name: self.name.into(), min: self.min, max: self.max }
     }
@@ -45,11 +45,11 @@ pub(super) fn min_isr_record(name: &str, value: Option<String>) -> MetadataRecor
 /// Said once: what brokers register with and what a fresh cluster finalizes. The metadata
 /// version stands first, since it says how to read the rest. Levels are those of a fresh
 /// Kafka 4.4.0; its other features (share, streams) follow with their coordinators.
-pub const FEATURES: &[Feature] = &[
-    Feature { name: METADATA_FEATURE, min: 7, max: 33, level: 33 },
-    Feature { name: ELR_FEATURE, min: 0, max: 1, level: 1 },
-    Feature { name: GROUP_FEATURE, min: 0, max: 1, level: 1 },
-    Feature { name: TXN_FEATURE, min: 0, max: 2, level: 2 },
+pub const FEATURES: &[SupportedFeature] = &[
+    SupportedFeature { name: METADATA_FEATURE, min: 7, max: 33, level: 33 },
+    SupportedFeature { name: ELR_FEATURE, min: 0, max: 1, level: 1 },
+    SupportedFeature { name: GROUP_FEATURE, min: 0, max: 1, level: 1 },
+    SupportedFeature { name: TXN_FEATURE, min: 0, max: 2, level: 2 },
 ];
 
 /// Finalized levels by the names of [`FEATURES`]; one that is not there is at level 0.
@@ -69,8 +69,8 @@ pub fn bootstrap(
     min_insync_replicas: i32,
     levels: &Levels,
 ) -> Vec<MetadataRecord> {
-    let level = |feature: &Feature| levels.get(feature.name).copied().filter(|level| *level > 0);
-    let record = |(feature, level): (&Feature, i16)| {
+    let level = |feature: &SupportedFeature| levels.get(feature.name).copied().filter(|level| *level > 0);
+    let record = |(feature, level): (&SupportedFeature, i16)| {
         FeatureLevelRecord { name: feature.name.into(), feature_level: level }.into()
     };
     let finalized = FEATURES.iter().filter_map(|feature| Some((feature, level(feature)?)));

@@ -11,7 +11,7 @@ use super::import::Imported;
 use crate::common::{BrokerId, Offset};
 use crate::config::BrokerConfig;
 use crate::controller::{
-    self, BrokerRequestError, Controller, FEATURES, Feature, Handle, RegisterBroker, World, batch_of,
+    self, BrokerRequestError, Controller, FEATURES, SupportedFeature, Handle, RegisterBroker, World, batch_of,
     bootstrap, fresh_levels,
 };
 use crate::env::{Env, FileLock, Files};
@@ -271,7 +271,7 @@ pub fn registration(
         id: BrokerId(config.node.node_id),
         incarnation,
         endpoints,
-        features: FEATURES.iter().map(Feature::range).collect(),
+        features: FEATURES.iter().map(SupportedFeature::range).collect(),
         rack: config.node.rack.clone(),
         log_dirs,
         previous_broker_epoch: -1,

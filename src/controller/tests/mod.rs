@@ -169,7 +169,7 @@ pub(super) fn registration(id: i32, incarnation: u128) -> RegisterBroker {
             port: 9092,
             security_protocol: 0,
         }],
-        features: FEATURES.iter().map(Feature::range).collect(),
+        features: FEATURES.iter().map(SupportedFeature::range).collect(),
         rack: None,
         log_dirs: vec![Uuid::from_u128(1_000 + id as u128)],
         previous_broker_epoch: -1,
