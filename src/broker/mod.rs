@@ -24,7 +24,7 @@ use arc_swap::ArcSwap;
 
 use crate::common::BrokerId;
 use crate::config::BrokerConfig;
-use crate::controller::{ControllerRequest, GROUP_FEATURE, Handle as ControllerHandle, ProducerIds};
+use crate::controller::{ControllerRequest, GROUP_FEATURE, ControllerHandle as ControllerHandle, ProducerIds};
 use crate::coordinator::group::GroupCoordinator;
 use crate::coordinator::txn::TxnCoordinator;
 use crate::env::{Clock, Env, Headroom};

@@ -15,7 +15,7 @@ use crate::metadata::{Image, Publisher};
 
 /// Cloning shares it.
 #[derive(Clone)]
-pub struct Handle {
+pub struct ControllerHandle {
     runtime: Arc<Runtime<Controller>>,
     publisher: Arc<Publisher>,
 }
@@ -80,7 +80,7 @@ pub fn runtime(
     Runtime::starting_from(Box::new(origin), journal, env, world, no_effects)
 }
 
-impl Handle {
+impl ControllerHandle {
     pub fn new(runtime: Arc<Runtime<Controller>>, publisher: Arc<Publisher>) -> Self {
         Self { runtime, publisher }
     }

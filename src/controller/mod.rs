@@ -41,7 +41,7 @@ pub use error::{
     AssignmentFault, BrokerRequestError, InvalidConfigError, FeatureFault, LevelFault, NameFault,
     PartitionsFault, PlacementFault, Refusal, RequestFault, TooLarge,
 };
-pub use handle::{ControllerRequest, Handle, runtime};
+pub use handle::{ControllerRequest, ControllerHandle, runtime};
 pub use machine::{Controller, Soft};
 pub use names::check as check_topic_name;
 pub use producer_ids::{ProducerIds, ProducerIdsError};

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::brokers::check_epoch;
 use super::error::{BrokerRequestError, Refusal};
-use super::handle::Handle;
+use super::handle::ControllerHandle;
 use super::machine::Plan;
 use super::request::{AllocateProducerIds, ProducerIdBlock};
 use crate::common::{BrokerId, ProducerId};
@@ -49,13 +49,13 @@ pub enum ProducerIdsError {
 /// Gives out this broker's producer ids, each once; asks the controller for a block when none is
 /// left. What is left of a block at the end of the process is never given out.
 pub struct ProducerIds {
-    handle: Handle,
+    handle: ControllerHandle,
     broker: BrokerId,
     block: tokio::sync::Mutex<Range<i64>>,
 }
 
 impl ProducerIds {
-    pub fn new(handle: Handle, broker: BrokerId) -> Self {
+    pub fn new(handle: ControllerHandle, broker: BrokerId) -> Self {
         Self { handle, broker, block: tokio::sync::Mutex::new(0..0) }
     }
 

@@ -9,7 +9,7 @@ use super::error::NodeError;
 use super::{MemoryBudget, descriptors, import, missing, quorum};
 use crate::common::BrokerId;
 use crate::config::BrokerConfig;
-use crate::controller::{AssignDirectoriesParams, FailDirectoriesParams, Handle};
+use crate::controller::{AssignDirectoriesParams, FailDirectoriesParams, ControllerHandle};
 use crate::env::{Env, Files, Tasks};
 use crate::metadata::Image;
 use crate::protocol::records::metadata::MetadataRecord;
@@ -322,7 +322,7 @@ fn end_without(tasks: &Tasks, dir: &Path, was_last: bool, metadata: &Path) {
 /// Moves replicas between directories and keeps the controller in the picture, until dropped.
 pub fn keep(
     replicas: Arc<Replicas>,
-    controller: &Handle,
+    controller: &ControllerHandle,
     broker: BrokerId,
 ) -> impl Future<Output = ()> + use<> {
     let tell_failed = tell_failed(controller.clone(), broker);
@@ -330,7 +330,7 @@ pub fn keep(
 }
 
 /// Tells the controller which directories this broker's replicas are in.
-fn assign(controller: Handle, broker: BrokerId) -> Assign {
+fn assign(controller: ControllerHandle, broker: BrokerId) -> Assign {
     Box::new(move |replicas| {
         let controller = controller.clone();
         Box::pin(async move {
@@ -353,7 +353,7 @@ fn assign(controller: Handle, broker: BrokerId) -> Assign {
 }
 
 /// Tells the controller which directories of this broker have failed.
-fn tell_failed(controller: Handle, broker: BrokerId) -> TellFailed {
+fn tell_failed(controller: ControllerHandle, broker: BrokerId) -> TellFailed {
     Box::new(move |failed| {
         let controller = controller.clone();
         Box::pin(async move {

@@ -11,7 +11,7 @@ use super::import::Imported;
 use crate::common::{BrokerId, Offset};
 use crate::config::BrokerConfig;
 use crate::controller::{
-    self, BrokerRequestError, Controller, FEATURES, SupportedFeature, Handle, RegisterBroker, World, batch_of,
+    self, BrokerRequestError, Controller, FEATURES, SupportedFeature, ControllerHandle, RegisterBroker, World, batch_of,
     bootstrap, fresh_levels,
 };
 use crate::env::{Env, FileLock, Files};
@@ -29,7 +29,7 @@ const FIRST_RECORDS: usize = 500;
 pub struct MetadataSide {
     pub quorum: Arc<Quorum>,
     pub controller: Arc<Runtime<Controller>>,
-    pub handle: Handle,
+    pub handle: ControllerHandle,
     pub publisher: Arc<Publisher>,
     /// Whether this start made the cluster.
     pub is_fresh: bool,
@@ -240,7 +240,7 @@ pub async fn start(
     env.tasks.spawn_control(controller.run());
     env.tasks.spawn_control(stop_when_unreadable(publisher.clone()));
     controller.until_leading().await?;
-    let handle = Handle::new(controller.clone(), publisher.clone());
+    let handle = ControllerHandle::new(controller.clone(), publisher.clone());
     let _beside = beside.and_then(TakenDir::hold);
     Ok(MetadataSide { quorum, controller, handle, publisher, is_fresh, _beside, _trial })
 }

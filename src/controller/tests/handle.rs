@@ -11,7 +11,7 @@ struct Node {
     journal: Arc<MemoryJournal>,
     publisher: Arc<Publisher>,
     runtime: Arc<Runtime<Controller>>,
-    handle: Handle,
+    handle: ControllerHandle,
 }
 
 async fn node() -> Node {
@@ -22,7 +22,7 @@ async fn node() -> Node {
     let runtime = Arc::new(runtime(journal.clone(), publisher.clone(), env.clone(), world));
     env.tasks.spawn_control(runtime.run());
     runtime.until_leading().await.unwrap();
-    let handle = Handle::new(runtime.clone(), publisher.clone());
+    let handle = ControllerHandle::new(runtime.clone(), publisher.clone());
     Node { journal, publisher, runtime, handle }
 }
 
