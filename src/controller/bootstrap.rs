@@ -53,10 +53,10 @@ pub const FEATURES: &[SupportedFeature] = &[
 ];
 
 /// Finalized levels by the names of [`FEATURES`]; one that is not there is at level 0.
-pub type Levels = BTreeMap<&'static str, i16>;
+pub type FeatureLevels = BTreeMap<&'static str, i16>;
 
 /// Those that a cluster begins with when nobody said others.
-pub fn fresh_levels() -> Levels {
+pub fn fresh_levels() -> FeatureLevels {
     FEATURES.iter().map(|feature| (feature.name, feature.level)).collect()
 }
 
@@ -67,7 +67,7 @@ pub fn fresh_levels() -> Levels {
 pub fn bootstrap(
     broker: &RegisterBroker,
     min_insync_replicas: i32,
-    levels: &Levels,
+    levels: &FeatureLevels,
 ) -> Vec<MetadataRecord> {
     let level = |feature: &SupportedFeature| levels.get(feature.name).copied().filter(|level| *level > 0);
     let record = |(feature, level): (&SupportedFeature, i16)| {

@@ -33,7 +33,7 @@ mod world;
 
 pub use alter_configs::{Operation, node_id};
 pub use bootstrap::{
-    FEATURES, SupportedFeature, GROUP_FEATURE, Levels, METADATA_FEATURE, batch_of, bootstrap, fresh_levels,
+    FEATURES, SupportedFeature, GROUP_FEATURE, FeatureLevels, METADATA_FEATURE, batch_of, bootstrap, fresh_levels,
 };
 pub use cordon::supports_cordons;
 pub use create_topics::PARTITIONS_MAX;

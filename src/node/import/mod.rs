@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 use super::error::NodeError;
 use crate::common::BrokerId;
-use crate::controller::Levels;
+use crate::controller::FeatureLevels;
 use crate::env::Files;
 use crate::protocol::records::metadata::MetadataRecord;
 use crate::storage::Inspected;
@@ -32,7 +32,7 @@ pub enum Imported {
     /// The metadata of a node that has served.
     Cluster(Vec<MetadataRecord>),
     /// Of a directory that was only formatted: finalized levels of features.
-    Formatted(Levels),
+    Formatted(FeatureLevels),
 }
 
 /// What to begin with where there is no metadata of ours, if the directories are Kafka's.

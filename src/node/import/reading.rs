@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::Imported;
 use super::others::Others;
 use crate::common::{BrokerId, Offset, varint};
-use crate::controller::{FEATURES, Levels, METADATA_FEATURE};
+use crate::controller::{FEATURES, FeatureLevels, METADATA_FEATURE};
 use crate::metadata::{ConfigKind, Image};
 use crate::protocol::batch::{self, BatchHeader, crc_of, records};
 use crate::protocol::records::control::{KRAFT_VOTERS, LEADER_CHANGE, control_type};
@@ -163,8 +163,8 @@ impl Reading {
     }
 
     /// Levels of the features that are served; the others are left out.
-    fn levels(&self) -> Result<Levels, String> {
-        let mut levels = Levels::new();
+    fn levels(&self) -> Result<FeatureLevels, String> {
+        let mut levels = FeatureLevels::new();
         for (name, level) in self.image.features() {
             match FEATURES.iter().find(|feature| *feature.name == **name) {
                 Some(feature) if (feature.min..=feature.max).contains(&level) => {
@@ -181,7 +181,7 @@ impl Reading {
     }
 
     /// Only a cluster that has run can have used them; formatting turns them on without being asked.
-    fn warn_of_other_features(&self, served: &Levels) {
+    fn warn_of_other_features(&self, served: &FeatureLevels) {
         let others = self.image.features().filter(|(name, _)| !served.contains_key(&name[..]));
         let left: Vec<_> = others.map(|(name, level)| format!("{name}={level}")).collect();
         if !left.is_empty() {

@@ -157,7 +157,7 @@ fn what_cannot_be_taken_over_is_named() {
 fn a_directory_that_was_only_formatted_says_the_levels_of_features() {
     let metadata = feature("metadata.version", 30);
     #[rustfmt::skip] // columns
-    let table: [(Vec<Vec<u8>>, Levels); 3] = [
+    let table: [(Vec<Vec<u8>>, FeatureLevels); 3] = [
         (vec![metadata.clone()],                                        [("metadata.version", 30)].into()),
         (vec![metadata.clone(), feature("group.version", 1)],           [("metadata.version", 30), ("group.version", 1)].into()),
         (vec![metadata, feature("a.feature.of.a.later.version", 1)],    [("metadata.version", 30)].into()),
@@ -174,7 +174,7 @@ type Left<'a> = &'a [(&'a str, &'a [u8])];
 #[test]
 fn what_the_format_of_any_version_left_is_found() {
     let content = batch(0, &[feature("metadata.version", 30)]);
-    let levels: Levels = [("metadata.version", 30)].into();
+    let levels: FeatureLevels = [("metadata.version", 30)].into();
     let parent = Path::new("/m");
     let first = "__cluster_metadata-0/00000000000000000000-0000000000.checkpoint";
     // `--standalone` before Kafka 4.4: this node votes, and the features are beside that.
