@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::Broker;
-use crate::controller::{MorePartitions, NewTopic, PARTITIONS_MAX, check_topic_name};
+use crate::controller::{NewPartitions, NewTopic, PARTITIONS_MAX, check_topic_name};
 use crate::protocol::error::ErrorCode;
 use crate::telemetry::RateLimit;
 
@@ -69,7 +69,7 @@ impl Broker {
     /// Those of `topics` that have [`Broker::added_partitions`] would not fit.
     pub fn reserve_partitions(
         &self,
-        topics: &[MorePartitions],
+        topics: &[NewPartitions],
     ) -> Result<Reservation<'_>, MemoryShortage> {
         self.reserve(topics.iter().filter_map(|topic| self.added_partitions(topic)).sum(), 0)
     }
@@ -87,7 +87,7 @@ impl Broker {
     }
 
     /// As [`Broker::new_partitions`], for a topic that is to grow.
-    pub(super) fn added_partitions(&self, topic: &MorePartitions) -> Option<u64> {
+    pub(super) fn added_partitions(&self, topic: &NewPartitions) -> Option<u64> {
         let present = self.image().topic(&topic.name)?.partition_count();
         valid_count(i64::from(topic.count) - i64::from(present))
     }

@@ -8,7 +8,7 @@ use super::error::{
 };
 use super::machine::{Cx, Plan};
 use super::placement;
-use super::request::{CreatePartitionsParams, MorePartitions, TopicResult};
+use super::request::{CreatePartitionsParams, NewPartitions, TopicResult};
 use crate::common::BrokerId;
 use crate::env::Random;
 use crate::metadata::{Image, Topic};
@@ -22,7 +22,7 @@ pub(super) fn plan(image: &Image, ask: &CreatePartitionsParams, cx: &Cx<'_>) -> 
             twice.insert(&topic.name);
         }
     }
-    let added = |topic: &MorePartitions| {
+    let added = |topic: &NewPartitions| {
         image.topic(&topic.name).map_or(0, |it| topic.count.saturating_sub(it.partition_count()))
     };
     let once = ask.topics.iter().filter(|topic| !twice.contains(&topic.name));
@@ -53,7 +53,7 @@ pub(super) fn plan(image: &Image, ask: &CreatePartitionsParams, cx: &Cx<'_>) -> 
 }
 
 fn refuse_all(ask: &CreatePartitionsParams, why: TooLarge) -> Vec<TopicResult> {
-    let refused = |topic: &MorePartitions| TopicResult {
+    let refused = |topic: &NewPartitions| TopicResult {
         name: topic.name.clone(),
         outcome: Err(why.clone().into()),
     };
@@ -62,7 +62,7 @@ fn refuse_all(ask: &CreatePartitionsParams, why: TooLarge) -> Vec<TopicResult> {
 
 fn grow(
     image: &Image,
-    ask: &MorePartitions,
+    ask: &NewPartitions,
     random: &Random,
 ) -> Result<Vec<MetadataRecord>, Refusal> {
     let topic = image.topic(&ask.name).ok_or(Refusal::UnknownTopic)?;

@@ -120,12 +120,12 @@ pub struct DeleteTopicResult {
 /// Topics that shall have more partitions. Source: CreatePartitions (key 37).
 #[derive(Debug, Clone, Default)]
 pub struct CreatePartitionsParams {
-    pub topics: Vec<MorePartitions>,
+    pub topics: Vec<NewPartitions>,
     pub validate_only: bool,
 }
 
 #[derive(Debug, Clone, Default)]
-pub struct MorePartitions {
+pub struct NewPartitions {
     pub name: TopicName,
     /// The new total.
     pub count: i32,

@@ -7,7 +7,7 @@ use crate::broker::memory::MemoryShortage;
 use crate::broker::mentions::has_single;
 use crate::broker::shape::{shared, text};
 use crate::common::BrokerId;
-use crate::controller::{CreatePartitionsParams, MorePartitions, Refusal, TopicResult};
+use crate::controller::{CreatePartitionsParams, NewPartitions, Refusal, TopicResult};
 use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use crate::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use crate::protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
@@ -35,7 +35,7 @@ impl Handler for Api {
         let reservation = broker.reserve_partitions(&ask.topics);
         let mut refusals = Vec::new();
         if let Err(shortage) = &reservation {
-            let grows = |topic: &mut MorePartitions| broker.added_partitions(topic).is_some();
+            let grows = |topic: &mut NewPartitions| broker.added_partitions(topic).is_some();
             refusals.extend(ask.topics.extract_if(.., grows).map(|topic| {
                 CreatePartitionsTopicResult::default()
                     .with_name(TopicName(text(&topic.name)))
@@ -60,12 +60,12 @@ impl Handler for Api {
     }
 }
 
-fn read(topic: &CreatePartitionsTopic) -> MorePartitions {
+fn read(topic: &CreatePartitionsTopic) -> NewPartitions {
     let assignments = topic.assignments.as_ref().map(|assignments| {
         let brokers = assignments.iter();
         brokers.map(|one| one.broker_ids.iter().map(|id| BrokerId(id.0)).collect()).collect()
     });
-    MorePartitions { name: shared(&topic.name), count: topic.count, assignments }
+    NewPartitions { name: shared(&topic.name), count: topic.count, assignments }
 }
 
 fn shape(result: &TopicResult) -> CreatePartitionsTopicResult {

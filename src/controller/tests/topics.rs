@@ -174,7 +174,7 @@ fn what_is_too_much_for_one_batch_is_refused_whole() {
 
 #[test]
 fn create_partitions_answers_each_topic() {
-    let more = |name: &str, count, assignments: Option<&[&[i32]]>| MorePartitions {
+    let more = |name: &str, count, assignments: Option<&[&[i32]]>| NewPartitions {
         name: name.into(),
         count,
         assignments: assignments
