@@ -6,7 +6,7 @@
 
 use crate::common::BrokerId;
 use crate::controller::{
-    ConfigEdits, InvalidConfigError, AlterConfigResult, Operation, Refusal, RequestFault, node_id,
+    ConfigEdits, InvalidConfigError, AlterConfigResult, ConfigOperation, Refusal, RequestFault, node_id,
 };
 use crate::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use crate::telemetry::loggers::{Level, Loggers, ROOT};
@@ -75,7 +75,7 @@ fn alter_one(
     let levels = loggers.map(Loggers::levels).unwrap_or_default();
     let mut changes = Vec::with_capacity(operations.len());
     for (edit, operation) in ask.edits.iter().zip(operations) {
-        if matches!(operation, Operation::Append | Operation::Subtract) {
+        if matches!(operation, ConfigOperation::Append | ConfigOperation::Subtract) {
             return Err(RequestFault::LoggerOperation(operation.name()).into());
         }
         let name = edit.key.as_str();
@@ -83,7 +83,7 @@ fn alter_one(
             return Err(InvalidConfigError::NoLogger(name.to_owned()).into());
         };
         let level = match (operation, &edit.value) {
-            (Operation::Set, Some(word)) => Some(level(name, word)?),
+            (ConfigOperation::Set, Some(word)) => Some(level(name, word)?),
             _ if name == ROOT => return Err(RequestFault::RootLogger.into()),
             _ => None,
         };

@@ -17,14 +17,14 @@ use crate::protocol::records::metadata::{ConfigRecord, MetadataRecord};
 
 /// What happens to one key. The wire's numbers are Kafka's `AlterConfigOp.OpType`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Operation {
+pub enum ConfigOperation {
     Set,
     Delete,
     Append,
     Subtract,
 }
 
-impl Operation {
+impl ConfigOperation {
     fn of(number: i8) -> Option<Self> {
         Some(match number {
             0 => Self::Set,
@@ -133,7 +133,7 @@ fn replacement(
     let own = image.configs(&resource).map(|own| (**own).clone()).unwrap_or_default();
     let mut change = Change::default();
     for edit in &ask.edits {
-        change.apply(&resource, edit, Operation::Set, cx)?;
+        change.apply(&resource, edit, ConfigOperation::Set, cx)?;
     }
     let gone = own.keys().filter(|key| !change.own.contains_key(*key)).cloned();
     change.deleted = gone.collect();
@@ -145,18 +145,18 @@ impl ConfigEdits {
     ///
     /// # Errors
     /// What makes no sense whatever the resource is: unknown operations, a key twice, null values.
-    pub fn operations(&self) -> Result<Vec<Operation>, RequestFault> {
+    pub fn operations(&self) -> Result<Vec<ConfigOperation>, RequestFault> {
         let mut operations = Vec::with_capacity(self.edits.len());
         let mut keys = BTreeSet::new();
         for edit in &self.edits {
             if !keys.insert(edit.key.as_str()) {
                 return Err(RequestFault::DuplicateKey);
             }
-            let operation = Operation::of(edit.operation);
+            let operation = ConfigOperation::of(edit.operation);
             operations.push(operation.ok_or(RequestFault::UnknownOperation(edit.operation))?);
         }
-        let is_null = |(edit, operation): &(&ConfigEdit, &Operation)| {
-            edit.value.is_none() && **operation != Operation::Delete
+        let is_null = |(edit, operation): &(&ConfigEdit, &ConfigOperation)| {
+            edit.value.is_none() && **operation != ConfigOperation::Delete
         };
         let nulls = self.edits.iter().zip(&operations).filter(is_null);
         let nulls: Vec<_> = nulls.map(|(edit, _)| edit.key.as_str()).collect();
@@ -208,18 +208,18 @@ impl Change {
         &mut self,
         resource: &ConfigResource,
         edit: &ConfigEdit,
-        operation: Operation,
+        operation: ConfigOperation,
         cx: &Cx<'_>,
     ) -> Result<(), Refusal> {
         let key = edit.key.clone();
-        let Some(given) = edit.value.as_deref().filter(|_| operation != Operation::Delete) else {
+        let Some(given) = edit.value.as_deref().filter(|_| operation != ConfigOperation::Delete) else {
             self.own.remove(&key);
             self.deleted.push(key);
             return Ok(());
         };
         let value = match operation {
-            Operation::Set | Operation::Delete => given.to_owned(),
-            Operation::Append | Operation::Subtract => {
+            ConfigOperation::Set | ConfigOperation::Delete => given.to_owned(),
+            ConfigOperation::Append | ConfigOperation::Subtract => {
                 let default = cx.world.rules.list_default(resource.kind, &key);
                 let default = default.ok_or_else(|| not_a_list(resource, edit, operation))?;
                 let now = self.own.get(&key).unwrap_or(&default);
@@ -294,10 +294,10 @@ impl Change {
     }
 }
 
-fn not_a_list(resource: &ConfigResource, edit: &ConfigEdit, operation: Operation) -> InvalidConfigError {
+fn not_a_list(resource: &ConfigResource, edit: &ConfigEdit, operation: ConfigOperation) -> InvalidConfigError {
     let (key, name) = (edit.key.clone(), operation.name());
     match (resource.kind, operation) {
-        (ConfigKind::Broker, Operation::Append) => {
+        (ConfigKind::Broker, ConfigOperation::Append) => {
             InvalidConfigError::NotABrokerList { operation: "append", key }
         }
         (ConfigKind::Broker, _) => InvalidConfigError::NotABrokerList { operation: "subtract", key },
@@ -307,13 +307,13 @@ fn not_a_list(resource: &ConfigResource, edit: &ConfigEdit, operation: Operation
 
 /// The list `now` with the entries of `given` added where missing, or taken away. Entries are
 /// compared as written, spaces included, and empty ones are lost, as in Kafka.
-fn edited(now: &str, given: &str, operation: Operation) -> String {
+fn edited(now: &str, given: &str, operation: ConfigOperation) -> String {
     let mut entries: Vec<_> = now.split(',').filter(|entry| !entry.is_empty()).collect();
     for entry in split(given) {
         match (operation, entries.iter().position(|it| *it == entry)) {
             // Of an entry that stands twice, Kafka takes away only the first.
-            (Operation::Subtract, Some(first)) => _ = entries.remove(first),
-            (Operation::Append, None) => entries.push(entry),
+            (ConfigOperation::Subtract, Some(first)) => _ = entries.remove(first),
+            (ConfigOperation::Append, None) => entries.push(entry),
             _ => {}
         }
     }

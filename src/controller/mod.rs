@@ -31,7 +31,7 @@ mod tests;
 mod update_features;
 mod world;
 
-pub use alter_configs::{Operation, node_id};
+pub use alter_configs::{ConfigOperation, node_id};
 pub use bootstrap::{
     FEATURES, SupportedFeature, GROUP_FEATURE, FeatureLevels, METADATA_FEATURE, batch_of, bootstrap, fresh_levels,
 };
