@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::create_topics::PARTITIONS_MAX;
 use super::error::{
-    AssignmentFault, PartitionsFault, PlacementFault, Refusal, RequestFault, TooLarge,
+    AssignmentFault, PartitionsFault, PlacementError, Refusal, RequestFault, TooLarge,
 };
 use super::machine::{Cx, Plan};
 use super::placement;
@@ -84,7 +84,7 @@ fn grow(
         let copies = replicas.len() as i32;
         match placement::new_partition(image, topic.id, index, replicas) {
             Some(record) => records.push(record),
-            None => return Err(PlacementFault::NoneActive(copies).into()),
+            None => return Err(PlacementError::NoneActive(copies).into()),
         }
     }
     Ok(records)

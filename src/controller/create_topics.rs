@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
-use super::error::{AssignmentFault, InvalidConfigError, PlacementFault, Refusal, RequestFault, TooLarge};
+use super::error::{AssignmentFault, InvalidConfigError, PlacementError, Refusal, RequestFault, TooLarge};
 use super::machine::{Cx, Plan};
 use super::request::{CreateTopicResult, CreateTopicsParams, CreatedTopic, NewTopic};
 use super::world::Proposed;
@@ -127,7 +127,7 @@ fn records(
         let copies = replicas.len() as i32;
         match placement::new_partition(image, id, index as i32, replicas) {
             Some(record) => records.push(record),
-            None => return Err(PlacementFault::NoneActive(copies).into()),
+            None => return Err(PlacementError::NoneActive(copies).into()),
         }
     }
     Ok(records)
@@ -162,7 +162,7 @@ fn placed(
     random: &Random,
 ) -> Result<Vec<Vec<BrokerId>>, Refusal> {
     if topic.replication_factor < -1 || topic.replication_factor == 0 {
-        return Err(PlacementFault::NotPositive.into());
+        return Err(PlacementError::NotPositive.into());
     }
     if topic.partitions < -1 || topic.partitions == 0 {
         return Err(PartitionsFault::NotPositive.into());

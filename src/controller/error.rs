@@ -29,7 +29,7 @@ pub enum Refusal {
     Partitions(#[from] PartitionsFault),
     /// INVALID_REPLICATION_FACTOR.
     #[error(transparent)]
-    ReplicationFactor(#[from] PlacementFault),
+    ReplicationFactor(#[from] PlacementError),
     /// INVALID_REPLICA_ASSIGNMENT.
     #[error(transparent)]
     Assignment(#[from] AssignmentFault),
@@ -82,7 +82,7 @@ pub enum PartitionsFault {
 
 /// Why replicas cannot be placed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum PlacementFault {
+pub enum PlacementError {
     #[error("Replication factor must be larger than 0, or -1 to use the default value.")]
     NotPositive,
     #[error(

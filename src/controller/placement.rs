@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::error::{AssignmentFault, PlacementFault};
+use super::error::{AssignmentFault, PlacementError};
 use crate::common::{BrokerId, LeaderEpoch, TopicId};
 use crate::env::Random;
 use crate::metadata::{Broker, Image, Partition};
@@ -21,18 +21,18 @@ pub(super) fn place(
     count: i32,
     replication_factor: i32,
     random: &Random,
-) -> Result<Vec<Vec<BrokerId>>, PlacementFault> {
+) -> Result<Vec<Vec<BrokerId>>, PlacementError> {
     let asked = replication_factor;
     let usable: Vec<_> = image.brokers().filter(|broker| !is_cordoned(broker)).collect();
     let copies = match usize::try_from(asked) {
         Ok(copies) if copies > 0 => copies,
-        _ => return Err(PlacementFault::NotPositive),
+        _ => return Err(PlacementError::NotPositive),
     };
     if copies > usable.len() {
-        return Err(PlacementFault::TooFewBrokers { asked, brokers: usable.len() });
+        return Err(PlacementError::TooFewBrokers { asked, brokers: usable.len() });
     }
     if usable.iter().all(|broker| broker.is_fenced) {
-        return Err(PlacementFault::AllFenced(asked));
+        return Err(PlacementError::AllFenced(asked));
     }
     let racks = Racks::of(&usable, random);
     Ok((start..start + count).map(|partition| racks.replicas(partition as usize, copies)).collect())

@@ -4,7 +4,7 @@ use super::error::NodeError;
 use crate::broker::Broker;
 use crate::cli::TopicSpec;
 use crate::config::{BrokerConfig, TopicConfig};
-use crate::controller::{CreateTopicsParams, NewTopic, PlacementFault, Refusal, check_topic_name};
+use crate::controller::{CreateTopicsParams, NewTopic, PlacementError, Refusal, check_topic_name};
 use crate::metadata::Image;
 
 fn refusal(name: &str, reason: impl ToString) -> NodeError {
@@ -19,8 +19,8 @@ pub fn check(config: &BrokerConfig, topics: &[TopicSpec], image: &Image) -> Resu
         let asked = topic.replicas.map_or(default, i32::from);
         let placed = match asked {
             1 => Ok(()),
-            2.. => Err(PlacementFault::TooFewBrokers { asked, brokers: 1 }),
-            _ => Err(PlacementFault::NotPositive),
+            2.. => Err(PlacementError::TooFewBrokers { asked, brokers: 1 }),
+            _ => Err(PlacementError::NotPositive),
         };
         let named = check_topic_name(&topic.name).map_err(Refusal::from);
         named.and(placed.map_err(Refusal::from)).map_err(|error| refusal(&topic.name, error))?;
