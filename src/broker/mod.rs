@@ -24,7 +24,7 @@ use arc_swap::ArcSwap;
 
 use crate::common::BrokerId;
 use crate::config::BrokerConfig;
-use crate::controller::{ControllerRequest, GROUP_FEATURE, ControllerHandle as ControllerHandle, ProducerIds};
+use crate::controller::{ControllerRequest, GROUP_FEATURE, ControllerHandle as ControllerHandle, ProducerIdAllocator};
 use crate::coordinator::group::GroupCoordinator;
 use crate::coordinator::txn::TxnCoordinator;
 use crate::env::{Clock, Env, Headroom};
@@ -67,7 +67,7 @@ pub struct Broker {
     pub quorum: Arc<dyn Journal>,
     /// Where this node is asked as a controller.
     pub controller_endpoints: Vec<Endpoint>,
-    pub producer_ids: Arc<ProducerIds>,
+    pub producer_ids: Arc<ProducerIdAllocator>,
     pub authorizer: Authorizer,
     pub requests: RequestCounters,
     pub headroom: Headroom,

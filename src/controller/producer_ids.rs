@@ -48,13 +48,13 @@ pub enum ProducerIdsError {
 
 /// Gives out this broker's producer ids, each once; asks the controller for a block when none is
 /// left. What is left of a block at the end of the process is never given out.
-pub struct ProducerIds {
+pub struct ProducerIdAllocator {
     handle: ControllerHandle,
     broker: BrokerId,
     block: tokio::sync::Mutex<Range<i64>>,
 }
 
-impl ProducerIds {
+impl ProducerIdAllocator {
     pub fn new(handle: ControllerHandle, broker: BrokerId) -> Self {
         Self { handle, broker, block: tokio::sync::Mutex::new(0..0) }
     }

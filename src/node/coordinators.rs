@@ -9,7 +9,7 @@ use super::reconfigure::{Part, Reconfiguration};
 use crate::broker::LocalMarkerWriter;
 use crate::common::BrokerId;
 use crate::config::{BrokerConfig, GroupKeys, TxnKeys};
-use crate::controller::ProducerIds;
+use crate::controller::ProducerIdAllocator;
 use crate::coordinator::Journals;
 use crate::coordinator::group::{GroupCoordinator, OnGroupEffect};
 use crate::coordinator::txn::{FreshIds, TxnCoordinator};
@@ -24,7 +24,7 @@ pub struct Coordinators {
     pub groups: Arc<GroupCoordinator>,
     pub txns: Arc<TxnCoordinator>,
     pub markers: LocalMarkerWriter,
-    pub producer_ids: Arc<ProducerIds>,
+    pub producer_ids: Arc<ProducerIdAllocator>,
     pub cells: Cells,
 }
 
@@ -76,7 +76,7 @@ impl Coordinators {
             replicas: replicas.clone(),
             groups: groups.clone(),
         };
-        let producer_ids = Arc::new(ProducerIds::new(metadata.handle.clone(), id));
+        let producer_ids = Arc::new(ProducerIdAllocator::new(metadata.handle.clone(), id));
         let txns = Arc::new(TxnCoordinator::new(
             env.clone(),
             id,
@@ -93,7 +93,7 @@ fn told(metrics: Arc<Metrics>) -> OnGroupEffect {
     Arc::new(move |effect| effect.tell(&metrics))
 }
 
-fn fresh(ids: Arc<ProducerIds>) -> FreshIds {
+fn fresh(ids: Arc<ProducerIdAllocator>) -> FreshIds {
     Arc::new(move || {
         let ids = ids.clone();
         Box::pin(async move { ids.next().await.ok() })

@@ -98,7 +98,7 @@ fn a_new_leadership_starts_from_the_committed_image() {
 fn producer_ids_are_given_out_once() {
     on_virtual_time(async {
         let node = node().await;
-        let ids = ProducerIds::new(node.handle.clone(), BrokerId(1));
+        let ids = ProducerIdAllocator::new(node.handle.clone(), BrokerId(1));
         assert!(matches!(ids.next().await, Err(ProducerIdsError::Refused(_))), "not registered");
         node.register().await;
         let mut given = Vec::new();
@@ -108,7 +108,7 @@ fn producer_ids_are_given_out_once() {
         }
         assert_eq!(given, (0..1_001).collect::<Vec<_>>());
         assert_eq!(node.handle.image().next_producer_id(), 2_000);
-        let other = ProducerIds::new(node.handle.clone(), BrokerId(1));
+        let other = ProducerIdAllocator::new(node.handle.clone(), BrokerId(1));
         let (id, ()) = tokio::join!(other.next(), async { node.publish() });
         assert_eq!(id.unwrap().0, 2_000, "the rest of a block is lost with its process");
     });
