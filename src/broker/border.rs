@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::shape::{text, text_option};
 use super::transactions::Joining;
 use super::{Broker, Unanswered};
-use crate::controller::{BrokerRequestError, ProducerIdsError, Refusal as ControllerRefusal};
+use crate::controller::{BrokerRequestError, ProducerIdError, Refusal as ControllerRefusal};
 use crate::coordinator::group::consumer::ConsumerFault;
 use crate::coordinator::group::{ClientFault as GroupFault, GroupError, NotNow as GroupNotNow};
 use crate::coordinator::txn::{NotNow as TxnNotNow, TxnError, TxnRefusal};
@@ -197,10 +197,10 @@ pub fn config_outcome(outcome: &Result<(), ControllerRefusal>) -> (ErrorCode, Op
 }
 
 /// No producer id can be given now; clients come back.
-pub fn producer_ids_code(error: &ProducerIdsError) -> ErrorCode {
+pub fn producer_ids_code(error: &ProducerIdError) -> ErrorCode {
     match error {
-        ProducerIdsError::NotNow(_) => ErrorCode::CoordinatorLoadInProgress,
-        ProducerIdsError::Refused(refusal) => match controller_code(refusal) {
+        ProducerIdError::NotNow(_) => ErrorCode::CoordinatorLoadInProgress,
+        ProducerIdError::Refused(refusal) => match controller_code(refusal) {
             ErrorCode::UnknownServerError => ErrorCode::UnknownServerError,
             _ => ErrorCode::CoordinatorLoadInProgress,
         },

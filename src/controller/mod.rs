@@ -44,7 +44,7 @@ pub use error::{
 pub use handle::{ControllerRequest, ControllerHandle, runtime};
 pub use machine::{Controller, Soft};
 pub use names::check as check_topic_name;
-pub use producer_ids::{ProducerIdAllocator, ProducerIdsError};
+pub use producer_ids::{ProducerIdAllocator, ProducerIdError};
 pub use request::*;
 pub use rules::KafkaRules;
 pub use world::{ConfigRules, Proposed, World};

@@ -37,7 +37,7 @@ pub(super) fn allocate(
 
 /// Why a broker has no producer id to give.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ProducerIdsError {
+pub enum ProducerIdError {
     /// The controller cannot be asked now; the client may try again.
     #[error("a block of producer ids: {0}")]
     NotNow(#[from] AskError),
@@ -61,7 +61,7 @@ impl ProducerIdAllocator {
 
     /// # Errors
     /// [`ProducerIdsError`]; nothing was given out.
-    pub async fn next(&self) -> Result<ProducerId, ProducerIdsError> {
+    pub async fn next(&self) -> Result<ProducerId, ProducerIdError> {
         let mut block = self.block.lock().await;
         if block.is_empty() {
             let registered = self.handle.image().broker(self.broker).map(|broker| broker.epoch);

@@ -99,7 +99,7 @@ fn producer_ids_are_given_out_once() {
     on_virtual_time(async {
         let node = node().await;
         let ids = ProducerIdAllocator::new(node.handle.clone(), BrokerId(1));
-        assert!(matches!(ids.next().await, Err(ProducerIdsError::Refused(_))), "not registered");
+        assert!(matches!(ids.next().await, Err(ProducerIdError::Refused(_))), "not registered");
         node.register().await;
         let mut given = Vec::new();
         for _ in 0..1_001 {
