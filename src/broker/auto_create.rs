@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::Broker;
 use super::border;
 use super::memory::MemoryShortage;
-use crate::controller::{CreateTopicsParams, NewTopic, Refusal, check_topic_name};
+use crate::controller::{CreateTopicsParams, NewTopic, ControllerError, check_topic_name};
 use crate::protocol::error::ErrorCode;
 
 /// What Metadata says of each name that has no topic, in order; missing topics are made first
@@ -54,7 +54,7 @@ async fn create(broker: &Broker, topics: Vec<NewTopic>) -> Vec<(Arc<str>, ErrorC
         return Vec::new();
     };
     let refused = results.into_iter().filter_map(|result| match result.outcome {
-        Ok(_) | Err(Refusal::TopicExists(_)) => None,
+        Ok(_) | Err(ControllerError::TopicExists(_)) => None,
         Err(refusal) => Some((result.name, border::controller_code(&refusal))),
     });
     refused.collect()

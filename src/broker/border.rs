@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::shape::{text, text_option};
 use super::transactions::Joining;
 use super::{Broker, Unanswered};
-use crate::controller::{BrokerRequestError, ProducerIdError, Refusal as ControllerRefusal};
+use crate::controller::{BrokerRequestError, ProducerIdError, ControllerError as ControllerRefusal};
 use crate::coordinator::group::consumer::ConsumerFault;
 use crate::coordinator::group::{ClientFault as GroupFault, GroupError, NotNow as GroupNotNow};
 use crate::coordinator::txn::{NotNow as TxnNotNow, TxnError, TxnRefusal};

@@ -6,7 +6,7 @@
 
 use crate::common::BrokerId;
 use crate::controller::{
-    ConfigEdits, InvalidConfigError, AlterConfigResult, ConfigOperation, Refusal, RequestFault, node_id,
+    ConfigEdits, InvalidConfigError, AlterConfigResult, ConfigOperation, ControllerError, RequestFault, node_id,
 };
 use crate::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use crate::telemetry::loggers::{Level, Loggers, ROOT};
@@ -66,7 +66,7 @@ fn alter_one(
     at: BrokerId,
     ask: &ConfigEdits,
     validate_only: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), ControllerError> {
     let operations = ask.operations()?;
     let received = node_id(&ask.name)?;
     if received != at.0 {

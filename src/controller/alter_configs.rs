@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::bootstrap::{ELR_FEATURE, MIN_ISR};
 use super::cordon::{self, CORDONED_LOG_DIRS, supports_cordons};
 use super::create_topics::CONFIG_VALUE_BYTES_MAX;
-use super::error::{InvalidConfigError, Refusal, RequestFault, TooLarge};
+use super::error::{InvalidConfigError, ControllerError, RequestFault, TooLarge};
 use super::machine::{Cx, Plan};
 use super::names;
 use super::request::{
@@ -74,7 +74,7 @@ pub(super) fn plan_replace(
 fn plan_each(
     resources: &[ConfigEdits],
     key: impl Fn(&ConfigEdits) -> (i8, String),
-    judge: impl Fn(&ConfigEdits) -> Result<Vec<MetadataRecord>, Refusal>,
+    judge: impl Fn(&ConfigEdits) -> Result<Vec<MetadataRecord>, ControllerError>,
     validate_only: bool,
     cx: &Cx<'_>,
 ) -> Plan<Vec<AlterConfigResult>> {
@@ -111,7 +111,7 @@ fn edits(
     ask: &ConfigEdits,
     at: Recipient,
     cx: &Cx<'_>,
-) -> Result<Vec<MetadataRecord>, Refusal> {
+) -> Result<Vec<MetadataRecord>, ControllerError> {
     let operations = ask.operations()?;
     let resource = resource(ask, at)?;
     let own = image.configs(&resource).map(|own| (**own).clone()).unwrap_or_default();
@@ -127,7 +127,7 @@ fn replacement(
     ask: &ConfigEdits,
     at: Recipient,
     cx: &Cx<'_>,
-) -> Result<Vec<MetadataRecord>, Refusal> {
+) -> Result<Vec<MetadataRecord>, ControllerError> {
     ask.operations()?;
     let resource = resource(ask, at)?;
     let own = image.configs(&resource).map(|own| (**own).clone()).unwrap_or_default();
@@ -168,7 +168,7 @@ impl ConfigEdits {
 }
 
 /// The resource named, where that name can be altered at all.
-fn resource(ask: &ConfigEdits, at: Recipient) -> Result<ConfigResource, Refusal> {
+fn resource(ask: &ConfigEdits, at: Recipient) -> Result<ConfigResource, ControllerError> {
     let (Recipient::Broker(at) | Recipient::Controller(at)) = at;
     let name = ask.name.as_str();
     let kind = ConfigKind::from_number(ask.kind).ok_or(RequestFault::UnknownResource(ask.kind))?;
@@ -210,7 +210,7 @@ impl Change {
         edit: &ConfigEdit,
         operation: ConfigOperation,
         cx: &Cx<'_>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ControllerError> {
         let key = edit.key.clone();
         let Some(given) = edit.value.as_deref().filter(|_| operation != ConfigOperation::Delete) else {
             self.own.remove(&key);
@@ -242,7 +242,7 @@ impl Change {
         before: &Configs,
         at: Recipient,
         cx: &Cx<'_>,
-    ) -> Result<Vec<MetadataRecord>, Refusal> {
+    ) -> Result<Vec<MetadataRecord>, ControllerError> {
         if resource.kind == ConfigKind::Topic {
             if resource.name.is_empty() {
                 return Err(RequestFault::DefaultResource("topic").into());
@@ -263,7 +263,7 @@ impl Change {
         cx.world.rules.check(resource, &proposed)?;
         self.check_min_isr(image, resource)?;
         if resource.kind == ConfigKind::Topic && image.topic(&resource.name).is_none() {
-            return Err(Refusal::NoTopicToConfigure(resource.name.clone()));
+            return Err(ControllerError::NoTopicToConfigure(resource.name.clone()));
         }
         let keys = self.set.iter().chain(&self.deleted);
         let changed = keys.filter(|key| self.own.get(*key) != before.get(*key));

@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use super::brokers::check_epoch;
 use super::election::Election;
-use super::error::Refusal;
+use super::error::ControllerError;
 use super::machine::{Cx, Plan};
 use super::request::AssignDirectoriesParams;
 use crate::metadata::{Image, Partition};
@@ -16,7 +16,7 @@ pub(super) fn plan(
     image: &Image,
     ask: &AssignDirectoriesParams,
     cx: &Cx<'_>,
-) -> Plan<Result<usize, Refusal>> {
+) -> Plan<Result<usize, ControllerError>> {
     if let Err(why) = check_epoch(image, ask.broker, ask.broker_epoch) {
         return Plan::of(Err(why.into()));
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::election::{Election, is_reserved_directory};
-use super::error::{BrokerRequestError, Refusal, RequestFault};
+use super::error::{BrokerRequestError, ControllerError, RequestFault};
 use super::machine::{Controller, Cx, Plan};
 use super::request::{BrokerState, Heartbeat, RegisterBroker, Registered, UnregisterBroker};
 use crate::common::BrokerId;
@@ -107,7 +107,7 @@ pub(super) fn register(
     soft: &mut Soft,
     ask: &RegisterBroker,
     cx: &Cx<'_>,
-) -> Plan<Result<Registered, Refusal>> {
+) -> Plan<Result<Registered, ControllerError>> {
     if let Err(why) = check_registration(image, soft, ask, cx) {
         return Plan::of(Err(why));
     }
@@ -147,7 +147,7 @@ fn check_registration(
     soft: &Soft,
     ask: &RegisterBroker,
     cx: &Cx<'_>,
-) -> Result<(), Refusal> {
+) -> Result<(), ControllerError> {
     if let Some(former) = image.broker(ask.id)
         && former.incarnation != ask.incarnation
         && !former.in_controlled_shutdown
@@ -182,7 +182,7 @@ pub(super) fn heartbeat(
     soft: &mut Soft,
     ask: &Heartbeat,
     cx: &Cx<'_>,
-) -> Plan<Result<BrokerState, Refusal>> {
+) -> Plan<Result<BrokerState, ControllerError>> {
     if let Err(why) = check_epoch(image, ask.id, ask.broker_epoch) {
         return Plan::of(Err(why.into()));
     }
@@ -291,7 +291,7 @@ pub(super) fn unregister(
     soft: &mut Soft,
     ask: &UnregisterBroker,
     cx: &Cx<'_>,
-) -> Plan<Result<(), Refusal>> {
+) -> Plan<Result<(), ControllerError>> {
     let Some(broker) = image.broker(ask.id) else {
         return Plan::of(Err(BrokerRequestError::NotRegistered(ask.id).into()));
     };

@@ -2,7 +2,7 @@
 
 use super::bootstrap::METADATA_FEATURE;
 use super::brokers::check_epoch;
-use super::error::{InvalidConfigError, Refusal};
+use super::error::{InvalidConfigError, ControllerError};
 use super::machine::Plan;
 use super::request::CordonDirectoriesParams;
 use crate::metadata::{Configs, Image};
@@ -15,7 +15,7 @@ pub fn supports_cordons(image: &Image) -> bool {
     image.feature(METADATA_FEATURE) >= 30
 }
 
-pub(super) fn plan(image: &Image, request: &CordonDirectoriesParams) -> Plan<Result<(), Refusal>> {
+pub(super) fn plan(image: &Image, request: &CordonDirectoriesParams) -> Plan<Result<(), ControllerError>> {
     if let Err(fault) = check_epoch(image, request.broker, request.broker_epoch) {
         return Plan::of(Err(fault.into()));
     }

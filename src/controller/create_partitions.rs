@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::create_topics::PARTITIONS_MAX;
 use super::error::{
-    AssignmentFault, PartitionsFault, PlacementError, Refusal, RequestFault, TooLarge,
+    AssignmentFault, PartitionsFault, PlacementError, ControllerError, RequestFault, TooLarge,
 };
 use super::machine::{Cx, Plan};
 use super::placement;
@@ -64,8 +64,8 @@ fn grow(
     image: &Image,
     ask: &NewPartitions,
     random: &Random,
-) -> Result<Vec<MetadataRecord>, Refusal> {
-    let topic = image.topic(&ask.name).ok_or(Refusal::UnknownTopic)?;
+) -> Result<Vec<MetadataRecord>, ControllerError> {
+    let topic = image.topic(&ask.name).ok_or(ControllerError::UnknownTopic)?;
     let now = topic.partition_count();
     if ask.count == now {
         return Err(PartitionsFault::Same(now).into());

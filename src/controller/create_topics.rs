@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
-use super::error::{AssignmentFault, InvalidConfigError, PlacementError, Refusal, RequestFault, TooLarge};
+use super::error::{AssignmentFault, InvalidConfigError, PlacementError, ControllerError, RequestFault, TooLarge};
 use super::machine::{Cx, Plan};
 use super::request::{CreateTopicResult, CreateTopicsParams, CreatedTopic, NewTopic};
 use super::world::Proposed;
@@ -80,14 +80,14 @@ fn create(
     topic: &NewTopic,
     cx: &Cx<'_>,
     random: &Random,
-) -> Result<Created, Refusal> {
+) -> Result<Created, ControllerError> {
     let name = &topic.name;
     if **name == *METADATA_TOPIC {
         return Err(RequestFault::MetadataTopic(name.clone()).into());
     }
     names::check(name)?;
     if image.topic(name).is_some() {
-        return Err(Refusal::TopicExists(name.clone()));
+        return Err(ControllerError::TopicExists(name.clone()));
     }
     names::check_collision(name, image.topics())?;
     let configs = settings(image, topic, cx)?;
@@ -112,7 +112,7 @@ fn records(
     id: TopicId,
     configs: Configs,
     partitions: Vec<Vec<BrokerId>>,
-) -> Result<Vec<MetadataRecord>, Refusal> {
+) -> Result<Vec<MetadataRecord>, ControllerError> {
     let mut records = Vec::with_capacity(1 + configs.len() + partitions.len());
     records.push(TopicRecord { name: name.clone(), topic_id: id.0 }.into());
     records.extend(configs.into_iter().map(|(key, value)| {
@@ -134,7 +134,7 @@ fn records(
 }
 
 /// The topic's own settings, where the last of two values for a key counts.
-fn settings(image: &Image, topic: &NewTopic, cx: &Cx<'_>) -> Result<Configs, Refusal> {
+fn settings(image: &Image, topic: &NewTopic, cx: &Cx<'_>) -> Result<Configs, ControllerError> {
     let nulls: Vec<_> =
         topic.configs.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| &**key).collect();
     let mut settings = Configs::new();
@@ -160,7 +160,7 @@ fn placed(
     topic: &NewTopic,
     cx: &Cx<'_>,
     random: &Random,
-) -> Result<Vec<Vec<BrokerId>>, Refusal> {
+) -> Result<Vec<Vec<BrokerId>>, ControllerError> {
     if topic.replication_factor < -1 || topic.replication_factor == 0 {
         return Err(PlacementError::NotPositive.into());
     }
@@ -174,7 +174,7 @@ fn placed(
     Ok(placement::place(image, 0, partitions, replication_factor, random)?)
 }
 
-fn assigned(image: &Image, topic: &NewTopic) -> Result<Vec<Vec<BrokerId>>, Refusal> {
+fn assigned(image: &Image, topic: &NewTopic) -> Result<Vec<Vec<BrokerId>>, ControllerError> {
     if topic.replication_factor != -1 {
         return Err(RequestFault::AssignmentAndReplication.into());
     }

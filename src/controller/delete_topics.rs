@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::error::{Refusal, RequestFault, TooLarge};
+use super::error::{ControllerError, RequestFault, TooLarge};
 use super::machine::{Cx, Plan};
 use super::request::{DeleteTopicResult, DeleteTopicsParams, TopicReference};
 use crate::common::{TopicId, TopicName};
@@ -16,7 +16,7 @@ pub(super) fn plan(image: &Image, ask: &DeleteTopicsParams, cx: &Cx<'_>) -> Plan
     for topic in &ask.topics {
         let key = (topic.name.clone(), topic.id);
         let result = if !cx.world.is_deletion_enabled {
-            result(topic, Err(Refusal::DeletionDisabled))
+            result(topic, Err(ControllerError::DeletionDisabled))
         } else if topic.is_well_formed() && !answered.insert(key) {
             continue; // a duplicate is answered once
         } else if let Some(result) = judge(image, topic, &counts) {
@@ -62,7 +62,7 @@ impl Counts {
 
 /// `None`: answered with the name that stands for the same topic.
 fn judge(image: &Image, topic: &TopicReference, counts: &Counts) -> Option<DeleteTopicResult> {
-    let refused = |why: Refusal| Some(result(topic, Err(why)));
+    let refused = |why: ControllerError| Some(result(topic, Err(why)));
     let by =
         |name: &TopicName, id| DeleteTopicResult { name: Some(name.clone()), id, outcome: Ok(()) };
     match &topic.name {
@@ -71,7 +71,7 @@ fn judge(image: &Image, topic: &TopicReference, counts: &Counts) -> Option<Delet
         Some(name) if counts.names[name] > 1 => refused(RequestFault::DuplicateTopic.into()),
         None if counts.ids[&topic.id] > 1 => refused(RequestFault::DuplicateTopicId.into()),
         Some(name) => match image.topics().id(name) {
-            None => refused(Refusal::UnknownTopic),
+            None => refused(ControllerError::UnknownTopic),
             Some(id) if counts.ids.contains_key(&id) => Some(DeleteTopicResult {
                 outcome: Err(RequestFault::NameAndItsId.into()),
                 ..by(name, id)
@@ -79,13 +79,13 @@ fn judge(image: &Image, topic: &TopicReference, counts: &Counts) -> Option<Delet
             Some(id) => Some(by(name, id)),
         },
         None => match image.topics().by_id(topic.id) {
-            None => refused(Refusal::UnknownTopicId),
+            None => refused(ControllerError::UnknownTopicId),
             Some(found) if counts.names.get(&found.name) == Some(&1) => None,
             Some(found) => Some(by(&found.name, topic.id)),
         },
     }
 }
 
-fn result(topic: &TopicReference, outcome: Result<(), Refusal>) -> DeleteTopicResult {
+fn result(topic: &TopicReference, outcome: Result<(), ControllerError>) -> DeleteTopicResult {
     DeleteTopicResult { name: topic.name.clone(), id: topic.id, outcome }
 }

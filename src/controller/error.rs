@@ -5,7 +5,7 @@ use crate::common::{BrokerId, TopicName};
 /// A refusal, one variant per kind that clients tell apart (per Kafka error code, named in the
 /// docs); what is inside says which rule. The client has to act unless the doc says otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum ControllerError {
     /// TOPIC_ALREADY_EXISTS.
     #[error("Topic '{0}' already exists.")]
     TopicExists(TopicName),

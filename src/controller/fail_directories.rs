@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use super::brokers::{CHANGES_MAX, check_epoch};
 use super::election::Election;
-use super::error::Refusal;
+use super::error::ControllerError;
 use super::machine::{Cx, Plan};
 use super::request::FailDirectoriesParams;
 use crate::metadata::Image;
@@ -16,7 +16,7 @@ pub(super) fn plan(
     image: &Image,
     ask: &FailDirectoriesParams,
     cx: &Cx<'_>,
-) -> Plan<Result<bool, Refusal>> {
+) -> Plan<Result<bool, ControllerError>> {
     if let Err(why) = check_epoch(image, ask.broker, ask.broker_epoch) {
         return Plan::of(Err(why.into()));
     }

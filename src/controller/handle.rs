@@ -53,14 +53,14 @@ asks! {
     CreatePartitions    => CreatePartitions(Vec<TopicResult>);
     AlterConfigs        => AlterConfigs(Vec<AlterConfigResult>);
     ReplaceConfigs      => AlterConfigs(Vec<AlterConfigResult>);
-    RegisterBroker      => RegisterBroker(Result<Registered, super::Refusal>);
-    Heartbeat           => Heartbeat(Result<BrokerState, super::Refusal>);
-    UnregisterBroker    => UnregisterBroker(Result<(), super::Refusal>);
-    AllocateProducerIds => AllocateProducerIds(Result<ProducerIdBlock, super::Refusal>);
-    AssignDirectories   => AssignDirectories(Result<usize, super::Refusal>);
-    FailDirectories     => FailDirectories(Result<bool, super::Refusal>);
-    CordonDirectories   => CordonDirectories(Result<(), super::Refusal>);
-    UpdateFeatures      => UpdateFeatures(Result<(), super::Refusal>);
+    RegisterBroker      => RegisterBroker(Result<Registered, super::ControllerError>);
+    Heartbeat           => Heartbeat(Result<BrokerState, super::ControllerError>);
+    UnregisterBroker    => UnregisterBroker(Result<(), super::ControllerError>);
+    AllocateProducerIds => AllocateProducerIds(Result<ProducerIdBlock, super::ControllerError>);
+    AssignDirectories   => AssignDirectories(Result<usize, super::ControllerError>);
+    FailDirectories     => FailDirectories(Result<bool, super::ControllerError>);
+    CordonDirectories   => CordonDirectories(Result<(), super::ControllerError>);
+    UpdateFeatures      => UpdateFeatures(Result<(), super::ControllerError>);
 }
 
 /// The controller's runtime over the metadata log; each time this node comes to lead, it starts

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::brokers::check_epoch;
-use super::error::{BrokerRequestError, Refusal};
+use super::error::{BrokerRequestError, ControllerError};
 use super::handle::ControllerHandle;
 use super::machine::Plan;
 use super::request::{AllocateProducerIds, ProducerIdBlock};
@@ -18,7 +18,7 @@ const BLOCK_IDS: i32 = 1_000;
 pub(super) fn allocate(
     image: &Image,
     ask: &AllocateProducerIds,
-) -> Plan<Result<ProducerIdBlock, Refusal>> {
+) -> Plan<Result<ProducerIdBlock, ControllerError>> {
     if let Err(why) = check_epoch(image, ask.broker, ask.broker_epoch) {
         return Plan::of(Err(why.into()));
     }
@@ -43,7 +43,7 @@ pub enum ProducerIdError {
     NotNow(#[from] AskError),
     /// The controller said no: this broker must register (again) first, or no ids are left.
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Refused(#[from] ControllerError),
 }
 
 /// Gives out this broker's producer ids, each once; asks the controller for a block when none is
@@ -68,7 +68,7 @@ impl ProducerIdAllocator {
             let ask = AllocateProducerIds {
                 broker: self.broker,
                 broker_epoch: registered
-                    .ok_or(Refusal::from(BrokerRequestError::NotRegistered(self.broker)))?,
+                    .ok_or(ControllerError::from(BrokerRequestError::NotRegistered(self.broker)))?,
             };
             let fresh = self.handle.ask(ask).await??;
             *block = fresh.first.0..fresh.first.0 + i64::from(fresh.count);

@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use super::error::Refusal;
+use super::error::ControllerError;
 use crate::common::{BrokerId, ProducerId, TopicId, TopicName};
 use crate::config::ConfigEntry;
 use crate::metadata::{Endpoint, FeatureRange};
@@ -34,14 +34,14 @@ pub enum Answer {
     DeleteTopics(Vec<DeleteTopicResult>),
     CreatePartitions(Vec<TopicResult>),
     AlterConfigs(Vec<AlterConfigResult>),
-    RegisterBroker(Result<Registered, Refusal>),
-    Heartbeat(Result<BrokerState, Refusal>),
-    UnregisterBroker(Result<(), Refusal>),
-    AllocateProducerIds(Result<ProducerIdBlock, Refusal>),
-    AssignDirectories(Result<usize, Refusal>),
-    FailDirectories(Result<bool, Refusal>),
-    CordonDirectories(Result<(), Refusal>),
-    UpdateFeatures(Result<(), Refusal>),
+    RegisterBroker(Result<Registered, ControllerError>),
+    Heartbeat(Result<BrokerState, ControllerError>),
+    UnregisterBroker(Result<(), ControllerError>),
+    AllocateProducerIds(Result<ProducerIdBlock, ControllerError>),
+    AssignDirectories(Result<usize, ControllerError>),
+    FailDirectories(Result<bool, ControllerError>),
+    CordonDirectories(Result<(), ControllerError>),
+    UpdateFeatures(Result<(), ControllerError>),
     /// Nobody waits for it.
     Fenced,
 }
@@ -77,7 +77,7 @@ impl NewTopic {
 #[derive(Debug, Clone, PartialEq)]
 pub struct CreateTopicResult {
     pub name: TopicName,
-    pub outcome: Result<CreatedTopic, Refusal>,
+    pub outcome: Result<CreatedTopic, ControllerError>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -114,7 +114,7 @@ impl TopicReference {
 pub struct DeleteTopicResult {
     pub name: Option<TopicName>,
     pub id: TopicId,
-    pub outcome: Result<(), Refusal>,
+    pub outcome: Result<(), ControllerError>,
 }
 
 /// Topics that shall have more partitions. Source: CreatePartitions (key 37).
@@ -137,7 +137,7 @@ pub struct NewPartitions {
 #[derive(Debug, Clone, PartialEq)]
 pub struct TopicResult {
     pub name: TopicName,
-    pub outcome: Result<(), Refusal>,
+    pub outcome: Result<(), ControllerError>,
 }
 
 /// Edits of named config keys; each resource is changed whole or not at all.
@@ -196,7 +196,7 @@ pub struct NewConfigs {
 pub struct AlterConfigResult {
     pub kind: i8,
     pub name: String,
-    pub outcome: Result<(), Refusal>,
+    pub outcome: Result<(), ControllerError>,
 }
 
 /// A broker's process says that it is there. Source: BrokerRegistration (key 62).

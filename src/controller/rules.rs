@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::error::{InvalidConfigError, Refusal, RequestFault};
+use super::error::{InvalidConfigError, ControllerError, RequestFault};
 use super::world::{ConfigRules, Proposed};
 use crate::common::BrokerId;
 use crate::config::{
@@ -107,7 +107,7 @@ impl ConfigRules for KafkaRules {
         (key.kind == ConfigType::List).then(|| value.unwrap_or_else(default))
     }
 
-    fn check(&self, resource: &ConfigResource, proposed: &Proposed<'_>) -> Result<(), Refusal> {
+    fn check(&self, resource: &ConfigResource, proposed: &Proposed<'_>) -> Result<(), ControllerError> {
         let first = proposed.set.first();
         // A row that another version wrote must not stand in the way of every change.
         let is_checked = |(name, value): &(&String, &String)| {

@@ -3,7 +3,7 @@
 use super::bootstrap::{
     ELR_FEATURE as ELR, FEATURES, METADATA_FEATURE as METADATA, MIN_ISR, min_isr_record,
 };
-use super::error::{FeatureFault, LevelFault, Refusal};
+use super::error::{FeatureFault, LevelFault, ControllerError};
 use super::machine::{Cx, Plan};
 use super::request::UpdateFeatures;
 use crate::metadata::{ConfigKind, Image};
@@ -38,7 +38,7 @@ impl Direction {
     }
 }
 
-pub(super) fn plan(image: &Image, ask: &UpdateFeatures, cx: &Cx<'_>) -> Plan<Result<(), Refusal>> {
+pub(super) fn plan(image: &Image, ask: &UpdateFeatures, cx: &Cx<'_>) -> Plan<Result<(), ControllerError>> {
     // Of entries with the same name the last counts, at the place of the first, as in a map.
     let mut updates: Vec<(&str, i16, i8)> = Vec::new();
     for update in &ask.updates {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::error::Refusal;
+use super::error::ControllerError;
 use super::rules::KafkaRules;
 use crate::common::BrokerId;
 use crate::config::{BrokerConfig, ConfigEntry};
@@ -54,7 +54,7 @@ pub trait ConfigRules: Send + Sync + 'static {
     /// The first rule broken, with Kafka's message and under Kafka's code: for a topic or a group
     /// [`ConfigFault::Value`](super::ConfigFault::Value), for a broker
     /// [`RequestFault::BrokerConfig`](super::RequestFault::BrokerConfig).
-    fn check(&self, resource: &ConfigResource, proposed: &Proposed<'_>) -> Result<(), Refusal>;
+    fn check(&self, resource: &ConfigResource, proposed: &Proposed<'_>) -> Result<(), ControllerError>;
 
     /// All configs of a topic with the settings `own`, ordered by name.
     fn describe_topic(&self, image: &Image, own: &Configs) -> Vec<ConfigEntry>;

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use crate::cli::Failure;
-use crate::controller::Refusal;
+use crate::controller::ControllerError;
 use crate::machine::AskError;
 use crate::metadata::PublishError;
 use crate::quorum::QuorumError;
@@ -45,7 +45,7 @@ pub enum NodeError {
     #[error("this version cannot read the cluster's metadata: {0}")]
     Metadata(#[from] PublishError),
     #[error("this broker cannot register: {0}")]
-    Register(Refusal),
+    Register(ControllerError),
     #[error("the controller does not answer: {0}")]
     Controller(#[from] AskError),
     #[error("cannot create topic `{name}`: {reason}")]

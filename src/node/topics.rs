@@ -4,7 +4,7 @@ use super::error::NodeError;
 use crate::broker::Broker;
 use crate::cli::TopicSpec;
 use crate::config::{BrokerConfig, TopicConfig};
-use crate::controller::{CreateTopicsParams, NewTopic, PlacementError, Refusal, check_topic_name};
+use crate::controller::{CreateTopicsParams, NewTopic, PlacementError, ControllerError, check_topic_name};
 use crate::metadata::Image;
 
 fn refusal(name: &str, reason: impl ToString) -> NodeError {
@@ -22,8 +22,8 @@ pub fn check(config: &BrokerConfig, topics: &[TopicSpec], image: &Image) -> Resu
             2.. => Err(PlacementError::TooFewBrokers { asked, brokers: 1 }),
             _ => Err(PlacementError::NotPositive),
         };
-        let named = check_topic_name(&topic.name).map_err(Refusal::from);
-        named.and(placed.map_err(Refusal::from)).map_err(|error| refusal(&topic.name, error))?;
+        let named = check_topic_name(&topic.name).map_err(ControllerError::from);
+        named.and(placed.map_err(ControllerError::from)).map_err(|error| refusal(&topic.name, error))?;
         TopicConfig::resolve(&config.topic_defaults, &topic.configs)
             .map_err(|error| refusal(&topic.name, error))?;
     }
@@ -39,7 +39,7 @@ pub async fn create(broker: &Broker, topics: Vec<TopicSpec>) -> Result<(), NodeE
         broker.reserve_topics(&topics).map_err(|shortage| refusal(&last.name, shortage))?;
     for result in broker.controller.ask(CreateTopicsParams { topics, validate_only: false }).await? {
         match result.outcome {
-            Ok(_) | Err(Refusal::TopicExists(_)) => {}
+            Ok(_) | Err(ControllerError::TopicExists(_)) => {}
             Err(error) => return Err(refusal(&result.name, error)),
         }
     }

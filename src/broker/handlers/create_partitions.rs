@@ -7,7 +7,7 @@ use crate::broker::memory::MemoryShortage;
 use crate::broker::mentions::has_single;
 use crate::broker::shape::{shared, text};
 use crate::common::BrokerId;
-use crate::controller::{CreatePartitionsParams, NewPartitions, Refusal, TopicResult};
+use crate::controller::{CreatePartitionsParams, NewPartitions, ControllerError, TopicResult};
 use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use crate::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use crate::protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
@@ -74,7 +74,7 @@ fn shape(result: &TopicResult) -> CreatePartitionsTopicResult {
         Ok(()) => shaped,
         Err(refusal) => {
             // Kafka has no words for this one here.
-            let message = (*refusal != Refusal::UnknownTopic).then(|| text(&refusal.to_string()));
+            let message = (*refusal != ControllerError::UnknownTopic).then(|| text(&refusal.to_string()));
             shaped
                 .with_error_code(border::controller_code(refusal) as i16)
                 .with_error_message(message)

@@ -6,7 +6,7 @@ use crate::broker::border;
 use crate::broker::mentions::has_single;
 use crate::broker::shape::{shared, text};
 use crate::common::TopicId;
-use crate::controller::{DeleteTopicResult, DeleteTopicsParams, Refusal, TopicReference};
+use crate::controller::{DeleteTopicResult, DeleteTopicsParams, ControllerError, TopicReference};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::delete_topics_response::DeletableTopicResult;
 use crate::protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
@@ -63,7 +63,7 @@ fn read(request: &DeleteTopicsRequest, version: i16) -> Vec<TopicReference> {
 }
 
 /// Clients know TOPIC_DELETION_DISABLED since v3.
-fn code(refusal: &Refusal, version: i16) -> ErrorCode {
+fn code(refusal: &ControllerError, version: i16) -> ErrorCode {
     match border::controller_code(refusal) {
         ErrorCode::TopicDeletionDisabled if version < 3 => ErrorCode::InvalidRequest,
         code => code,
@@ -88,9 +88,9 @@ mod tests {
 
     #[test]
     fn deletion_that_is_disabled_has_a_code_of_its_own_since_v3() {
-        let codes = [1, 2, 3, 6].map(|version| code(&Refusal::DeletionDisabled, version));
+        let codes = [1, 2, 3, 6].map(|version| code(&ControllerError::DeletionDisabled, version));
         let (old, new) = (ErrorCode::InvalidRequest, ErrorCode::TopicDeletionDisabled);
         assert_eq!(codes, [old, old, new, new]);
-        assert_eq!(code(&Refusal::UnknownTopic, 1), ErrorCode::UnknownTopicOrPartition);
+        assert_eq!(code(&ControllerError::UnknownTopic, 1), ErrorCode::UnknownTopicOrPartition);
     }
 }

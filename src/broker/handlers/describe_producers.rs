@@ -6,7 +6,7 @@ use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::text;
 use crate::common::NO_OFFSET;
-use crate::controller::{Refusal, check_topic_name};
+use crate::controller::{ControllerError, check_topic_name};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::describe_producers_response::{
     PartitionResponse, ProducerState, TopicResponse,
@@ -63,7 +63,7 @@ fn refusal(broker: &Broker, topic: &str) -> Option<(ErrorCode, String)> {
         return Some((ErrorCode::InvalidTopicException, fault.to_string()));
     }
     let is_unknown = broker.image().topic(topic).is_none();
-    is_unknown.then(|| (ErrorCode::UnknownTopicOrPartition, Refusal::UnknownTopic.to_string()))
+    is_unknown.then(|| (ErrorCode::UnknownTopicOrPartition, ControllerError::UnknownTopic.to_string()))
 }
 
 fn describe(broker: &Broker, topic: &str, response: PartitionResponse) -> PartitionResponse {

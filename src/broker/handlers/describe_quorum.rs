@@ -5,7 +5,7 @@ use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::text;
-use crate::controller::Refusal;
+use crate::controller::ControllerError;
 use crate::metadata::METADATA_TOPIC;
 use crate::protocol::messages::describe_quorum_request::TopicData as AskedTopic;
 use crate::protocol::messages::describe_quorum_response::{
@@ -53,7 +53,7 @@ fn asks_for_the_log(topics: &[AskedTopic]) -> bool {
 }
 
 fn refuse(partition_index: i32) -> PartitionData {
-    let unknown = Refusal::UnknownTopic;
+    let unknown = ControllerError::UnknownTopic;
     PartitionData::default()
         .with_partition_index(partition_index)
         .with_error_code(border::controller_code(&unknown) as i16)

@@ -178,25 +178,25 @@ pub(super) fn registration(id: i32, incarnation: u128) -> RegisterBroker {
 }
 
 /// Kafka's code and text of a refusal; the codes are written down a second time here on purpose.
-pub(super) fn told<T>(outcome: &Result<T, Refusal>) -> (i16, String) {
+pub(super) fn told<T>(outcome: &Result<T, ControllerError>) -> (i16, String) {
     let Err(refusal) = outcome else { return (0, String::new()) };
     let code = match refusal {
-        Refusal::TopicExists(_) => 36,
-        Refusal::TopicName(_) => 17,
-        Refusal::UnknownTopic | Refusal::NoTopicToConfigure(_) => 3,
-        Refusal::UnknownTopicId => 100,
-        Refusal::DeletionDisabled => 73,
-        Refusal::Partitions(_) => 37,
-        Refusal::ReplicationFactor(_) => 38,
-        Refusal::Assignment(_) => 39,
-        Refusal::Config(_) => 40,
-        Refusal::Request(_) => 42,
-        Refusal::TooLarge(_) => 44,
-        Refusal::Feature(_) => 95,
-        Refusal::Broker(BrokerRequestError::Duplicate) => 101,
-        Refusal::Broker(BrokerRequestError::Feature { .. }) => 35,
-        Refusal::Broker(BrokerRequestError::StaleEpoch { .. } | BrokerRequestError::NotRegistered(_)) => 77,
-        Refusal::Broker(BrokerRequestError::ProducerIdsExhausted) => -1,
+        ControllerError::TopicExists(_) => 36,
+        ControllerError::TopicName(_) => 17,
+        ControllerError::UnknownTopic | ControllerError::NoTopicToConfigure(_) => 3,
+        ControllerError::UnknownTopicId => 100,
+        ControllerError::DeletionDisabled => 73,
+        ControllerError::Partitions(_) => 37,
+        ControllerError::ReplicationFactor(_) => 38,
+        ControllerError::Assignment(_) => 39,
+        ControllerError::Config(_) => 40,
+        ControllerError::Request(_) => 42,
+        ControllerError::TooLarge(_) => 44,
+        ControllerError::Feature(_) => 95,
+        ControllerError::Broker(BrokerRequestError::Duplicate) => 101,
+        ControllerError::Broker(BrokerRequestError::Feature { .. }) => 35,
+        ControllerError::Broker(BrokerRequestError::StaleEpoch { .. } | BrokerRequestError::NotRegistered(_)) => 77,
+        ControllerError::Broker(BrokerRequestError::ProducerIdsExhausted) => -1,
     };
     (code, refusal.to_string())
 }
@@ -210,7 +210,7 @@ impl ConfigRules for FewKeys {
         key.ends_with("cleanup.policy").then(|| "delete".to_owned())
     }
 
-    fn check(&self, resource: &ConfigResource, proposed: &Proposed<'_>) -> Result<(), Refusal> {
+    fn check(&self, resource: &ConfigResource, proposed: &Proposed<'_>) -> Result<(), ControllerError> {
         for key in proposed.set {
             let value = &proposed.settings[key];
             let fault = match key.as_str() {
