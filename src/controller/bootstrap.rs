@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::request::RegisterBroker;
+use super::request::RegisterBrokerParams;
 use crate::common::Offset;
 use crate::machine::{Batch, Record, Write};
 use crate::metadata::{Broker, ConfigKind, FeatureRange, TXN_FEATURE};
@@ -65,7 +65,7 @@ pub fn fresh_levels() -> FeatureLevels {
 /// - `min_insync_replicas`: the static value; Kafka makes it the cluster's dynamic one where
 ///   eligible leader replicas count (KIP-966), since all brokers must agree on it then.
 pub fn bootstrap(
-    broker: &RegisterBroker,
+    broker: &RegisterBrokerParams,
     min_insync_replicas: i32,
     levels: &FeatureLevels,
 ) -> Vec<MetadataRecord> {

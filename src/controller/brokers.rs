@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::election::{Election, is_reserved_directory};
 use super::error::{BrokerRequestError, ControllerError, RequestFault};
 use super::machine::{Controller, Cx, Plan};
-use super::request::{BrokerState, Heartbeat, RegisterBroker, Registered, UnregisterBroker};
+use super::request::{BrokerState, Heartbeat, RegisterBrokerParams, Registered, UnregisterBroker};
 use crate::common::BrokerId;
 use crate::env::Instant;
 use crate::machine::Decision;
@@ -105,7 +105,7 @@ pub(super) fn check_epoch(
 pub(super) fn register(
     image: &Image,
     soft: &mut Soft,
-    ask: &RegisterBroker,
+    ask: &RegisterBrokerParams,
     cx: &Cx<'_>,
 ) -> Plan<Result<Registered, ControllerError>> {
     if let Err(why) = check_registration(image, soft, ask, cx) {
@@ -145,7 +145,7 @@ pub(super) fn register(
 fn check_registration(
     image: &Image,
     soft: &Soft,
-    ask: &RegisterBroker,
+    ask: &RegisterBrokerParams,
     cx: &Cx<'_>,
 ) -> Result<(), ControllerError> {
     if let Some(former) = image.broker(ask.id)

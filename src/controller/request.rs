@@ -15,7 +15,7 @@ pub enum Request {
     CreatePartitions(CreatePartitionsParams),
     AlterConfigs(AlterConfigsParams),
     ReplaceConfigs(ReplaceConfigs),
-    RegisterBroker(RegisterBroker),
+    RegisterBroker(RegisterBrokerParams),
     Heartbeat(Heartbeat),
     UnregisterBroker(UnregisterBroker),
     AllocateProducerIds(AllocateProducerIds),
@@ -201,7 +201,7 @@ pub struct AlterConfigResult {
 
 /// A broker's process says that it is there. Source: BrokerRegistration (key 62).
 #[derive(Debug, Clone)]
-pub struct RegisterBroker {
+pub struct RegisterBrokerParams {
     pub id: BrokerId,
     /// Fresh at each start of the process.
     pub incarnation: Uuid,

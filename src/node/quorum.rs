@@ -11,7 +11,7 @@ use super::import::Imported;
 use crate::common::{BrokerId, Offset};
 use crate::config::BrokerConfig;
 use crate::controller::{
-    self, BrokerRequestError, Controller, FEATURES, SupportedFeature, ControllerHandle, RegisterBroker, World, batch_of,
+    self, BrokerRequestError, Controller, FEATURES, SupportedFeature, ControllerHandle, RegisterBrokerParams, World, batch_of,
     bootstrap, fresh_levels,
 };
 use crate::env::{Env, FileLock, Files};
@@ -202,7 +202,7 @@ pub async fn start(
     config: &BrokerConfig,
     env: &Env,
     found: Found,
-    registration: &RegisterBroker,
+    registration: &RegisterBrokerParams,
     imported: Option<Imported>,
 ) -> Result<MetadataSide, NodeError> {
     let Found { dir, log, publisher, directory_id, beside, trial: _trial, .. } = found;
@@ -266,8 +266,8 @@ pub fn registration(
     endpoints: Vec<Endpoint>,
     log_dirs: Vec<Uuid>,
     incarnation: Uuid,
-) -> RegisterBroker {
-    RegisterBroker {
+) -> RegisterBrokerParams {
+    RegisterBrokerParams {
         id: BrokerId(config.node.node_id),
         incarnation,
         endpoints,

@@ -42,7 +42,7 @@ fn a_broker_epoch_is_the_offset_of_its_registration() {
     lab.world.session_timeout = None; // the only broker lives here
     let again = lab.ask(registration(1, 2)).unwrap();
     assert_eq!(again.broker_epoch, 2);
-    let amended = lab.ask(RegisterBroker { rack: Some("r".into()), ..registration(1, 2) }).unwrap();
+    let amended = lab.ask(RegisterBrokerParams { rack: Some("r".into()), ..registration(1, 2) }).unwrap();
     assert_eq!(amended.broker_epoch, 2, "the same process keeps its epoch");
     assert_eq!(lab.image().broker(BrokerId(1)).unwrap().rack.as_deref(), Some("r"));
 }
@@ -50,7 +50,7 @@ fn a_broker_epoch_is_the_offset_of_its_registration() {
 #[test]
 fn registrations_that_are_refused() {
     let good = registration(1, 9);
-    let dirs = |ids: &[u128]| RegisterBroker {
+    let dirs = |ids: &[u128]| RegisterBrokerParams {
         log_dirs: ids.iter().copied().map(Uuid::from_u128).collect(),
         ..registration(3, 9)
     };
@@ -61,7 +61,7 @@ fn registrations_that_are_refused() {
         (dirs(&[0]),              42, "Reserved directory ID in request"),
         (dirs(&[1 << 90, 99]),    42, "Reserved directory ID in request"),
         (dirs(&[1 << 90, 1 << 90]), 42, "Duplicate directory ID in request"),
-        (RegisterBroker { features: vec![], ..registration(3, 9) }, 35, "Unable to register because the broker does not support finalized version 1 of eligible.leader.replicas.version. The broker wants a version between 0 and 0, inclusive."),
+        (RegisterBrokerParams { features: vec![], ..registration(3, 9) }, 35, "Unable to register because the broker does not support finalized version 1 of eligible.leader.replicas.version. The broker wants a version between 0 and 0, inclusive."),
     ];
     let mut lab = Lab::with_elr(2);
     for (ask, code, text) in table {
@@ -76,7 +76,7 @@ fn registrations_that_are_refused() {
 fn a_broker_is_fenced_until_it_has_caught_up() {
     let mut lab = Lab::new(1);
     let epoch =
-        lab.ask(RegisterBroker { is_caught_up: false, ..registration(2, 1) }).unwrap().broker_epoch;
+        lab.ask(RegisterBrokerParams { is_caught_up: false, ..registration(2, 1) }).unwrap().broker_epoch;
     #[rustfmt::skip] // columns
     let table = [
         // heartbeat                                               caught up, fenced, stop
@@ -165,7 +165,7 @@ fn a_restart_after_an_unclean_stop() {
         lab.now = Instant(Duration::from_secs(20));
         keep_alive(&mut lab, &[2, 3]);
         let previous_broker_epoch = if is_clean { epoch_of(&lab, 1) } else { -1 };
-        let ask = RegisterBroker { is_caught_up, previous_broker_epoch, ..registration(1, 2) };
+        let ask = RegisterBrokerParams { is_caught_up, previous_broker_epoch, ..registration(1, 2) };
         lab.ask(ask).unwrap();
         let what = format!("caught up {is_caught_up}, clean {is_clean}");
         assert_eq!(lab.line("one", 0), one, "{what}");
@@ -308,7 +308,7 @@ fn a_formatted_cluster_begins_at_the_levels_it_was_given() {
 #[test]
 fn what_is_in_a_failed_directory_is_led_elsewhere_or_by_nobody_until_it_is_back() {
     let dirs = [1_u128 << 70, 1 << 71].map(Uuid::from_u128);
-    let with = |id: i32, incarnation: u128, log_dirs: &[Uuid]| RegisterBroker {
+    let with = |id: i32, incarnation: u128, log_dirs: &[Uuid]| RegisterBrokerParams {
         log_dirs: log_dirs.to_vec(),
         ..registration(id, incarnation)
     };
@@ -365,7 +365,7 @@ fn a_replica_that_turns_up_in_another_directory_is_led_again() {
     let dirs = [1_u128 << 70, 1 << 71].map(Uuid::from_u128);
     let mut lab = Lab::new(1);
     lab.world.session_timeout = None;
-    lab.ask(RegisterBroker { log_dirs: dirs.to_vec(), ..registration(1, 2) }).unwrap();
+    lab.ask(RegisterBrokerParams { log_dirs: dirs.to_vec(), ..registration(1, 2) }).unwrap();
     lab.create("one", 1, 1);
     let (broker, topic) = (BrokerId(1), lab.image().topic("one").unwrap().id);
     let broker_epoch = epoch_of(&lab, 1);

@@ -43,7 +43,7 @@ impl Lab {
         };
         for id in 1..=brokers {
             let rack = Some(format!("rack{id}"));
-            let registered = lab.ask(RegisterBroker { rack, ..registration(id, 1) });
+            let registered = lab.ask(RegisterBrokerParams { rack, ..registration(id, 1) });
             assert!(registered.is_ok(), "{registered:?}");
         }
         lab
@@ -159,8 +159,8 @@ pub(super) fn world() -> World {
     }
 }
 
-pub(super) fn registration(id: i32, incarnation: u128) -> RegisterBroker {
-    RegisterBroker {
+pub(super) fn registration(id: i32, incarnation: u128) -> RegisterBrokerParams {
+    RegisterBrokerParams {
         id: BrokerId(id),
         incarnation: Uuid::from_u128(incarnation << 64),
         endpoints: vec![Endpoint {

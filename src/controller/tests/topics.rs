@@ -316,7 +316,7 @@ fn topic_ids_are_no_options_for_a_shell() {
 #[test]
 fn fenced_brokers_hold_replicas_but_do_not_lead() {
     let mut lab = Lab::new(3);
-    lab.ask(RegisterBroker { is_caught_up: false, ..registration(4, 1) }).unwrap();
+    lab.ask(RegisterBrokerParams { is_caught_up: false, ..registration(4, 1) }).unwrap();
     let all = assigned("all", &[(0, &[4, 2, 1])]);
     let only = assigned("only", &[(0, &[4])]);
     let uneven = assigned("uneven", &[(0, &[1]), (1, &[1, 2])]);
@@ -346,7 +346,7 @@ proptest! {
     ) {
         let mut lab = Lab::new(0);
         for ((rack, is_fenced), id) in racks.iter().zip(1..) {
-            let ask = RegisterBroker {
+            let ask = RegisterBrokerParams {
                 rack: Some(rack.to_string()),
                 is_caught_up: !is_fenced,
                 ..registration(id, 1)
