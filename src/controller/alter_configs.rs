@@ -9,7 +9,7 @@ use super::error::{InvalidConfigError, ControllerError, RequestFault, TooLarge};
 use super::machine::{Cx, Plan};
 use super::names;
 use super::request::{
-    AlterConfigsParams, ConfigEdit, ConfigEdits, AlterConfigResult, Recipient, ReplaceConfigs,
+    AlterConfigsParams, ConfigEdit, ConfigEdits, AlterConfigResult, Recipient, ReplaceConfigsParams,
 };
 use super::world::Proposed;
 use crate::metadata::{ConfigKind, ConfigResource, Configs, Image};
@@ -53,7 +53,7 @@ pub(super) fn plan(image: &Image, ask: &AlterConfigsParams, cx: &Cx<'_>) -> Plan
 
 pub(super) fn plan_replace(
     image: &Image,
-    ask: &ReplaceConfigs,
+    ask: &ReplaceConfigsParams,
     cx: &Cx<'_>,
 ) -> Plan<Vec<AlterConfigResult>> {
     let edits_of = |resource: &super::request::NewConfigs| ConfigEdits {

@@ -14,7 +14,7 @@ pub enum Request {
     DeleteTopics(DeleteTopicsParams),
     CreatePartitions(CreatePartitionsParams),
     AlterConfigs(AlterConfigsParams),
-    ReplaceConfigs(ReplaceConfigs),
+    ReplaceConfigs(ReplaceConfigsParams),
     RegisterBroker(RegisterBrokerParams),
     Heartbeat(Heartbeat),
     UnregisterBroker(UnregisterBroker),
@@ -169,7 +169,7 @@ pub struct ConfigEdit {
 /// Complete settings of resources: keys not named fall back to their defaults.
 /// Source: AlterConfigs (key 33), kept for old clients.
 #[derive(Debug, Clone)]
-pub struct ReplaceConfigs {
+pub struct ReplaceConfigsParams {
     /// See [`AlterConfigs::at`].
     pub at: Recipient,
     pub resources: Vec<NewConfigs>,

@@ -4,7 +4,7 @@ use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{config_resource, text};
-use crate::controller::{AlterConfigResult, NewConfigs, ReplaceConfigs};
+use crate::controller::{AlterConfigResult, NewConfigs, ReplaceConfigsParams};
 use crate::protocol::messages::alter_configs_request::AlterConfigsResource;
 use crate::protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use crate::protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
@@ -23,7 +23,7 @@ impl Handler for Api {
 
     async fn handle(broker: &Broker, call: &Call<AlterConfigsRequest>) -> AlterConfigsResponse {
         let request = &call.request;
-        let ask = ReplaceConfigs {
+        let ask = ReplaceConfigsParams {
             at: call.recipient(broker),
             resources: request.resources.iter().map(read).collect(),
             validate_only: request.validate_only,

@@ -158,7 +158,7 @@ fn legacy_alter_replaces_all_settings() {
             name: name.to_owned(),
             configs: configs.iter().map(|(k, v)| ((*k).to_owned(), v.map(str::to_owned))).collect(),
         });
-        let ask = ReplaceConfigs {
+        let ask = ReplaceConfigsParams {
             at: Recipient::Broker(BrokerId(1)),
             resources: resources.collect(),
             validate_only,
