@@ -6,7 +6,7 @@
 
 use crate::common::BrokerId;
 use crate::controller::{
-    ConfigEdits, InvalidConfigError, AlterConfigResult, ConfigOperation, ControllerError, RequestFault, node_id,
+    ConfigEdits, InvalidConfigError, AlterConfigResult, ConfigOperation, ControllerError, InvalidRequestError, node_id,
 };
 use crate::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use crate::telemetry::loggers::{Level, Loggers, ROOT};
@@ -53,7 +53,7 @@ pub fn alter(
     let one = |ask: &ConfigEdits| {
         let is_double = resources.iter().filter(|other| other.name == ask.name).count() > 1;
         let outcome = match is_double {
-            true => Err(RequestFault::DuplicateResource.into()),
+            true => Err(InvalidRequestError::DuplicateResource.into()),
             false => alter_one(loggers, at, ask, validate_only),
         };
         AlterConfigResult { kind: ask.kind, name: ask.name.clone(), outcome }
@@ -70,13 +70,13 @@ fn alter_one(
     let operations = ask.operations()?;
     let received = node_id(&ask.name)?;
     if received != at.0 {
-        return Err(RequestFault::OtherNode { expected: at, received }.into());
+        return Err(InvalidRequestError::OtherNode { expected: at, received }.into());
     }
     let levels = loggers.map(Loggers::levels).unwrap_or_default();
     let mut changes = Vec::with_capacity(operations.len());
     for (edit, operation) in ask.edits.iter().zip(operations) {
         if matches!(operation, ConfigOperation::Append | ConfigOperation::Subtract) {
-            return Err(RequestFault::LoggerOperation(operation.name()).into());
+            return Err(InvalidRequestError::LoggerOperation(operation.name()).into());
         }
         let name = edit.key.as_str();
         let Some(module) = levels.keys().find(|module| is_name_of(name, module)) else {
@@ -84,7 +84,7 @@ fn alter_one(
         };
         let level = match (operation, &edit.value) {
             (ConfigOperation::Set, Some(word)) => Some(level(name, word)?),
-            _ if name == ROOT => return Err(RequestFault::RootLogger.into()),
+            _ if name == ROOT => return Err(InvalidRequestError::RootLogger.into()),
             _ => None,
         };
         changes.push((module.as_str(), level));

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::bootstrap::{ELR_FEATURE, MIN_ISR};
 use super::cordon::{self, CORDONED_LOG_DIRS, supports_cordons};
 use super::create_topics::CONFIG_VALUE_BYTES_MAX;
-use super::error::{InvalidConfigError, ControllerError, RequestFault, TooLarge};
+use super::error::{InvalidConfigError, ControllerError, InvalidRequestError, TooLarge};
 use super::machine::{Cx, Plan};
 use super::names;
 use super::request::{
@@ -90,7 +90,7 @@ fn plan_each(
     let mut plan = Plan::of(Vec::with_capacity(resources.len()));
     for resource in resources {
         let outcome = if counts[&key(resource)] > 1 {
-            Err(RequestFault::DuplicateResource.into())
+            Err(InvalidRequestError::DuplicateResource.into())
         } else {
             judge(resource).map(|records| plan.records.extend(records))
         };
@@ -145,15 +145,15 @@ impl ConfigEdits {
     ///
     /// # Errors
     /// What makes no sense whatever the resource is: unknown operations, a key twice, null values.
-    pub fn operations(&self) -> Result<Vec<ConfigOperation>, RequestFault> {
+    pub fn operations(&self) -> Result<Vec<ConfigOperation>, InvalidRequestError> {
         let mut operations = Vec::with_capacity(self.edits.len());
         let mut keys = BTreeSet::new();
         for edit in &self.edits {
             if !keys.insert(edit.key.as_str()) {
-                return Err(RequestFault::DuplicateKey);
+                return Err(InvalidRequestError::DuplicateKey);
             }
             let operation = ConfigOperation::of(edit.operation);
-            operations.push(operation.ok_or(RequestFault::UnknownOperation(edit.operation))?);
+            operations.push(operation.ok_or(InvalidRequestError::UnknownOperation(edit.operation))?);
         }
         let is_null = |(edit, operation): &(&ConfigEdit, &ConfigOperation)| {
             edit.value.is_none() && **operation != ConfigOperation::Delete
@@ -162,7 +162,7 @@ impl ConfigEdits {
         let nulls: Vec<_> = nulls.map(|(edit, _)| edit.key.as_str()).collect();
         match nulls.is_empty() {
             true => Ok(operations),
-            false => Err(RequestFault::NullValue(nulls.join(", "))),
+            false => Err(InvalidRequestError::NullValue(nulls.join(", "))),
         }
     }
 }
@@ -171,16 +171,16 @@ impl ConfigEdits {
 fn resource(ask: &ConfigEdits, at: Recipient) -> Result<ConfigResource, ControllerError> {
     let (Recipient::Broker(at) | Recipient::Controller(at)) = at;
     let name = ask.name.as_str();
-    let kind = ConfigKind::from_number(ask.kind).ok_or(RequestFault::UnknownResource(ask.kind))?;
+    let kind = ConfigKind::from_number(ask.kind).ok_or(InvalidRequestError::UnknownResource(ask.kind))?;
     match kind {
         ConfigKind::Broker if !name.is_empty() => match node_id(name)? {
             received if received == at.0 => Ok(ConfigResource::broker(at)),
-            received => Err(RequestFault::OtherBroker { expected: at, received }.into()),
+            received => Err(InvalidRequestError::OtherBroker { expected: at, received }.into()),
         },
         // The broker that took the request has them, and is the only one that can change them.
-        ConfigKind::BrokerLogger => Err(RequestFault::UnknownResource(ask.kind).into()),
-        ConfigKind::ClientMetrics if name.is_empty() => Err(RequestFault::EmptySubscription.into()),
-        ConfigKind::Group if name.is_empty() => Err(RequestFault::DefaultResource("group").into()),
+        ConfigKind::BrokerLogger => Err(InvalidRequestError::UnknownResource(ask.kind).into()),
+        ConfigKind::ClientMetrics if name.is_empty() => Err(InvalidRequestError::EmptySubscription.into()),
+        ConfigKind::Group if name.is_empty() => Err(InvalidRequestError::DefaultResource("group").into()),
         ConfigKind::Topic | ConfigKind::Broker | ConfigKind::ClientMetrics | ConfigKind::Group => {
             Ok(ConfigResource { kind, name: name.into() })
         }
@@ -191,8 +191,8 @@ fn resource(ask: &ConfigEdits, at: Recipient) -> Result<ConfigResource, Controll
 ///
 /// # Errors
 /// [`RequestFault::NodeIdNotANumber`].
-pub fn node_id(name: &str) -> Result<i32, RequestFault> {
-    name.parse().map_err(|_| RequestFault::NodeIdNotANumber(name.to_owned()))
+pub fn node_id(name: &str) -> Result<i32, InvalidRequestError> {
+    name.parse().map_err(|_| InvalidRequestError::NodeIdNotANumber(name.to_owned()))
 }
 
 /// A resource's settings while the edits are applied.
@@ -245,7 +245,7 @@ impl Change {
     ) -> Result<Vec<MetadataRecord>, ControllerError> {
         if resource.kind == ConfigKind::Topic {
             if resource.name.is_empty() {
-                return Err(RequestFault::DefaultResource("topic").into());
+                return Err(InvalidRequestError::DefaultResource("topic").into());
             }
             names::check(&resource.name)?;
         }

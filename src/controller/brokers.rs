@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::election::{Election, is_reserved_directory};
-use super::error::{BrokerRequestError, ControllerError, RequestFault};
+use super::error::{BrokerRequestError, ControllerError, InvalidRequestError};
 use super::machine::{Controller, Cx, Plan};
 use super::request::{BrokerState, Heartbeat, RegisterBrokerParams, Registered, UnregisterBroker};
 use crate::common::BrokerId;
@@ -156,14 +156,14 @@ fn check_registration(
         return Err(BrokerRequestError::Duplicate.into());
     }
     if ask.log_dirs.is_empty() {
-        return Err(RequestFault::NoDirectories.into());
+        return Err(InvalidRequestError::NoDirectories.into());
     }
     for (at, dir) in ask.log_dirs.iter().enumerate() {
         if is_reserved_directory(*dir) {
-            return Err(RequestFault::ReservedDirectory.into());
+            return Err(InvalidRequestError::ReservedDirectory.into());
         }
         if ask.log_dirs[..at].contains(dir) {
-            return Err(RequestFault::DuplicateDirectory.into());
+            return Err(InvalidRequestError::DuplicateDirectory.into());
         }
     }
     for (name, level) in image.features() {

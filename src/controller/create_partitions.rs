@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::create_topics::PARTITIONS_MAX;
 use super::error::{
-    AssignmentFault, PartitionsFault, PlacementError, ControllerError, RequestFault, TooLarge,
+    AssignmentFault, PartitionsFault, PlacementError, ControllerError, InvalidRequestError, TooLarge,
 };
 use super::machine::{Cx, Plan};
 use super::placement;
@@ -36,7 +36,7 @@ pub(super) fn plan(image: &Image, ask: &CreatePartitionsParams, cx: &Cx<'_>) -> 
             continue; // a duplicate is answered once
         }
         let outcome = if twice.contains(&topic.name) {
-            Err(RequestFault::DuplicateTopic.into())
+            Err(InvalidRequestError::DuplicateTopic.into())
         } else {
             grow(image, topic, &random)
         };

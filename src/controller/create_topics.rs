@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
-use super::error::{AssignmentFault, InvalidConfigError, PlacementError, ControllerError, RequestFault, TooLarge};
+use super::error::{AssignmentFault, InvalidConfigError, PlacementError, ControllerError, InvalidRequestError, TooLarge};
 use super::machine::{Cx, Plan};
 use super::request::{CreateTopicResult, CreateTopicsParams, CreatedTopic, NewTopic};
 use super::world::Proposed;
@@ -38,7 +38,7 @@ pub(super) fn plan(image: &Image, ask: &CreateTopicsParams, cx: &Cx<'_>) -> Plan
             continue; // a duplicate is answered once
         }
         let outcome = if twice.contains(&topic.name) {
-            Err(RequestFault::DuplicateTopic.into())
+            Err(InvalidRequestError::DuplicateTopic.into())
         } else {
             create(image, topic, cx, &random)
         };
@@ -83,7 +83,7 @@ fn create(
 ) -> Result<Created, ControllerError> {
     let name = &topic.name;
     if **name == *METADATA_TOPIC {
-        return Err(RequestFault::MetadataTopic(name.clone()).into());
+        return Err(InvalidRequestError::MetadataTopic(name.clone()).into());
     }
     names::check(name)?;
     if image.topic(name).is_some() {
@@ -176,10 +176,10 @@ fn placed(
 
 fn assigned(image: &Image, topic: &NewTopic) -> Result<Vec<Vec<BrokerId>>, ControllerError> {
     if topic.replication_factor != -1 {
-        return Err(RequestFault::AssignmentAndReplication.into());
+        return Err(InvalidRequestError::AssignmentAndReplication.into());
     }
     if topic.partitions != -1 {
-        return Err(RequestFault::AssignmentAndPartitions.into());
+        return Err(InvalidRequestError::AssignmentAndPartitions.into());
     }
     let mut partitions = BTreeMap::new();
     let mut expected = None;

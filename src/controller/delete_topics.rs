@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::error::{ControllerError, RequestFault, TooLarge};
+use super::error::{ControllerError, InvalidRequestError, TooLarge};
 use super::machine::{Cx, Plan};
 use super::request::{DeleteTopicResult, DeleteTopicsParams, TopicReference};
 use crate::common::{TopicId, TopicName};
@@ -66,14 +66,14 @@ fn judge(image: &Image, topic: &TopicReference, counts: &Counts) -> Option<Delet
     let by =
         |name: &TopicName, id| DeleteTopicResult { name: Some(name.clone()), id, outcome: Ok(()) };
     match &topic.name {
-        Some(_) if topic.id != TopicId::NONE => refused(RequestFault::BothNameAndId.into()),
-        None if topic.id == TopicId::NONE => refused(RequestFault::NeitherNameNorId.into()),
-        Some(name) if counts.names[name] > 1 => refused(RequestFault::DuplicateTopic.into()),
-        None if counts.ids[&topic.id] > 1 => refused(RequestFault::DuplicateTopicId.into()),
+        Some(_) if topic.id != TopicId::NONE => refused(InvalidRequestError::BothNameAndId.into()),
+        None if topic.id == TopicId::NONE => refused(InvalidRequestError::NeitherNameNorId.into()),
+        Some(name) if counts.names[name] > 1 => refused(InvalidRequestError::DuplicateTopic.into()),
+        None if counts.ids[&topic.id] > 1 => refused(InvalidRequestError::DuplicateTopicId.into()),
         Some(name) => match image.topics().id(name) {
             None => refused(ControllerError::UnknownTopic),
             Some(id) if counts.ids.contains_key(&id) => Some(DeleteTopicResult {
-                outcome: Err(RequestFault::NameAndItsId.into()),
+                outcome: Err(InvalidRequestError::NameAndItsId.into()),
                 ..by(name, id)
             }),
             Some(id) => Some(by(name, id)),

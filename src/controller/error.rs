@@ -38,7 +38,7 @@ pub enum ControllerError {
     Config(#[from] InvalidConfigError),
     /// INVALID_REQUEST.
     #[error(transparent)]
-    Request(#[from] RequestFault),
+    Request(#[from] InvalidRequestError),
     /// POLICY_VIOLATION.
     #[error(transparent)]
     TooLarge(#[from] TooLarge),
@@ -184,7 +184,7 @@ pub enum InvalidConfigError {
 
 /// What makes no sense as a request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum RequestFault {
+pub enum InvalidRequestError {
     #[error("Duplicate topic name.")]
     DuplicateTopic,
     #[error("Duplicate topic id.")]

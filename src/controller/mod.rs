@@ -39,7 +39,7 @@ pub use cordon::supports_cordons;
 pub use create_topics::PARTITIONS_MAX;
 pub use error::{
     AssignmentFault, BrokerRequestError, InvalidConfigError, FeatureFault, LevelFault, NameFault,
-    PartitionsFault, PlacementError, ControllerError, RequestFault, TooLarge,
+    PartitionsFault, PlacementError, ControllerError, InvalidRequestError, TooLarge,
 };
 pub use handle::{ControllerRequest, ControllerHandle, runtime};
 pub use machine::{Controller, Soft};

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::error::{InvalidConfigError, ControllerError, RequestFault};
+use super::error::{InvalidConfigError, ControllerError, InvalidRequestError};
 use super::world::{ConfigRules, Proposed};
 use crate::common::BrokerId;
 use crate::config::{
@@ -118,7 +118,7 @@ impl ConfigRules for KafkaRules {
             settings.map(|(name, value)| (name.clone(), value.clone())).collect();
         let broker = |level| {
             let checked = self.now(proposed.image).check_dynamic(level, &settings);
-            checked.map_err(|error| RequestFault::BrokerConfig(error.to_string()).into())
+            checked.map_err(|error| InvalidRequestError::BrokerConfig(error.to_string()).into())
         };
         match resource.kind {
             ConfigKind::Topic => self
@@ -128,7 +128,7 @@ impl ConfigRules for KafkaRules {
             // Nothing here reads them yet, so that no key is known.
             ConfigKind::ClientMetrics => first.map_or(Ok(()), |key| {
                 let text = format!("Unknown client metrics configuration: {key}");
-                Err(RequestFault::BrokerConfig(text).into())
+                Err(InvalidRequestError::BrokerConfig(text).into())
             }),
             ConfigKind::Group => self
                 .now(proposed.image)

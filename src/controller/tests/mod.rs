@@ -225,7 +225,7 @@ impl ConfigRules for FewKeys {
                 _ => format!("Unknown topic config name: {key}"),
             };
             return Err(match resource.kind {
-                ConfigKind::Broker => RequestFault::BrokerConfig(fault).into(),
+                ConfigKind::Broker => InvalidRequestError::BrokerConfig(fault).into(),
                 _ => InvalidConfigError::Value(fault).into(),
             });
         }
