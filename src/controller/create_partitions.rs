@@ -8,13 +8,13 @@ use super::error::{
 };
 use super::machine::{Cx, Plan};
 use super::placement;
-use super::request::{CreatePartitionsParams, NewPartitions, TopicResult};
+use super::request::{CreatePartitionsParams, NewPartitions, CreatePartitionsResult};
 use crate::common::BrokerId;
 use crate::env::Random;
 use crate::metadata::{Image, Topic};
 use crate::protocol::records::metadata::MetadataRecord;
 
-pub(super) fn plan(image: &Image, ask: &CreatePartitionsParams, cx: &Cx<'_>) -> Plan<Vec<TopicResult>> {
+pub(super) fn plan(image: &Image, ask: &CreatePartitionsParams, cx: &Cx<'_>) -> Plan<Vec<CreatePartitionsResult>> {
     let random = Random::seeded(cx.seed);
     let (mut seen, mut twice) = (BTreeSet::new(), BTreeSet::new());
     for topic in &ask.topics {
@@ -41,7 +41,7 @@ pub(super) fn plan(image: &Image, ask: &CreatePartitionsParams, cx: &Cx<'_>) -> 
             grow(image, topic, &random)
         };
         let outcome = outcome.map(|records| plan.records.extend(records));
-        plan.answer.push(TopicResult { name: topic.name.clone(), outcome });
+        plan.answer.push(CreatePartitionsResult { name: topic.name.clone(), outcome });
     }
     if !plan.fits(cx) {
         return Plan::of(refuse_all(ask, TooLarge::Batch));
@@ -52,8 +52,8 @@ pub(super) fn plan(image: &Image, ask: &CreatePartitionsParams, cx: &Cx<'_>) -> 
     plan
 }
 
-fn refuse_all(ask: &CreatePartitionsParams, why: TooLarge) -> Vec<TopicResult> {
-    let refused = |topic: &NewPartitions| TopicResult {
+fn refuse_all(ask: &CreatePartitionsParams, why: TooLarge) -> Vec<CreatePartitionsResult> {
+    let refused = |topic: &NewPartitions| CreatePartitionsResult {
         name: topic.name.clone(),
         outcome: Err(why.clone().into()),
     };

@@ -50,7 +50,7 @@ macro_rules! asks {
 asks! {
     CreateTopics        => CreateTopics(Vec<CreateTopicResult>);
     DeleteTopics        => DeleteTopics(Vec<DeleteTopicResult>);
-    CreatePartitions    => CreatePartitions(Vec<TopicResult>);
+    CreatePartitions    => CreatePartitions(Vec<CreatePartitionsResult>);
     AlterConfigs        => AlterConfigs(Vec<AlterConfigResult>);
     ReplaceConfigs      => AlterConfigs(Vec<AlterConfigResult>);
     RegisterBroker      => RegisterBroker(Result<Registered, super::ControllerError>);

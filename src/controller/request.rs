@@ -32,7 +32,7 @@ pub enum Request {
 pub enum Answer {
     CreateTopics(Vec<CreateTopicResult>),
     DeleteTopics(Vec<DeleteTopicResult>),
-    CreatePartitions(Vec<TopicResult>),
+    CreatePartitions(Vec<CreatePartitionsResult>),
     AlterConfigs(Vec<AlterConfigResult>),
     RegisterBroker(Result<Registered, ControllerError>),
     Heartbeat(Result<BrokerState, ControllerError>),
@@ -135,7 +135,7 @@ pub struct NewPartitions {
 
 /// One per distinct name, in the order of the request.
 #[derive(Debug, Clone, PartialEq)]
-pub struct TopicResult {
+pub struct CreatePartitionsResult {
     pub name: TopicName,
     pub outcome: Result<(), ControllerError>,
 }

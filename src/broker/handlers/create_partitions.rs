@@ -7,7 +7,7 @@ use crate::broker::memory::MemoryShortage;
 use crate::broker::mentions::has_single;
 use crate::broker::shape::{shared, text};
 use crate::common::BrokerId;
-use crate::controller::{CreatePartitionsParams, NewPartitions, ControllerError, TopicResult};
+use crate::controller::{CreatePartitionsParams, NewPartitions, ControllerError, CreatePartitionsResult};
 use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use crate::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use crate::protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
@@ -68,7 +68,7 @@ fn read(topic: &CreatePartitionsTopic) -> NewPartitions {
     NewPartitions { name: shared(&topic.name), count: topic.count, assignments }
 }
 
-fn shape(result: &TopicResult) -> CreatePartitionsTopicResult {
+fn shape(result: &CreatePartitionsResult) -> CreatePartitionsTopicResult {
     let shaped = CreatePartitionsTopicResult::default().with_name(TopicName(text(&result.name)));
     match &result.outcome {
         Ok(()) => shaped,
