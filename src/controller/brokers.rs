@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::election::{Election, is_reserved_directory};
 use super::error::{BrokerRequestError, ControllerError, InvalidRequestError};
 use super::machine::{Controller, Cx, Plan};
-use super::request::{BrokerState, Heartbeat, RegisterBrokerParams, Registered, UnregisterBroker};
+use super::request::{BrokerState, Heartbeat, RegisterBrokerParams, Registered, UnregisterBrokerParams};
 use crate::common::BrokerId;
 use crate::env::Instant;
 use crate::machine::Decision;
@@ -289,7 +289,7 @@ pub(super) fn fence_silent(image: &Image, soft: &mut Soft, id: BrokerId, cx: &Cx
 pub(super) fn unregister(
     image: &Image,
     soft: &mut Soft,
-    ask: &UnregisterBroker,
+    ask: &UnregisterBrokerParams,
     cx: &Cx<'_>,
 ) -> Plan<Result<(), ControllerError>> {
     let Some(broker) = image.broker(ask.id) else {

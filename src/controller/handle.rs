@@ -55,7 +55,7 @@ asks! {
     ReplaceConfigs      => AlterConfigs(Vec<AlterConfigResult>);
     RegisterBroker      => RegisterBroker(Result<Registered, super::ControllerError>);
     Heartbeat           => Heartbeat(Result<BrokerState, super::ControllerError>);
-    UnregisterBroker    => UnregisterBroker(Result<(), super::ControllerError>);
+    UnregisterBrokerParams    => UnregisterBroker(Result<(), super::ControllerError>);
     AllocateProducerIds => AllocateProducerIds(Result<ProducerIdBlock, super::ControllerError>);
     AssignDirectories   => AssignDirectories(Result<usize, super::ControllerError>);
     FailDirectories     => FailDirectories(Result<bool, super::ControllerError>);

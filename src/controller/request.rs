@@ -17,7 +17,7 @@ pub enum Request {
     ReplaceConfigs(ReplaceConfigsParams),
     RegisterBroker(RegisterBrokerParams),
     Heartbeat(Heartbeat),
-    UnregisterBroker(UnregisterBroker),
+    UnregisterBroker(UnregisterBrokerParams),
     AllocateProducerIds(AllocateProducerIds),
     AssignDirectories(AssignDirectoriesParams),
     FailDirectories(FailDirectoriesParams),
@@ -243,7 +243,7 @@ pub struct BrokerState {
 
 /// An operator takes a broker out for good. Source: UnregisterBroker (key 64).
 #[derive(Debug, Clone, Copy)]
-pub struct UnregisterBroker {
+pub struct UnregisterBrokerParams {
     pub id: BrokerId,
 }
 

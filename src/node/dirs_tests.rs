@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::super::Node;
 use crate::common::Offset;
-use crate::controller::UnregisterBroker;
+use crate::controller::UnregisterBrokerParams;
 use crate::env::FaultOn;
 use crate::machine::Record;
 use crate::node::testing::{Lab, NOW_MS, Settings, write};
@@ -266,7 +266,7 @@ fn a_first_start_on_kafkas_directories_that_was_killed_at_any_call_is_gone_on_wi
 fn a_broker_that_was_taken_out_of_the_cluster_keeps_all_and_registers_again() {
     let mut lab = Lab::of_kafka();
     let take_out = async |node: &Node| {
-        let ask = UnregisterBroker { id: node.broker.id };
+        let ask = UnregisterBrokerParams { id: node.broker.id };
         node.broker.controller.ask(ask).await.expect("answered").expect("taken out");
     };
     lab.start(&[("log.dirs", "/a,/b")], take_out, false).expect("it starts");

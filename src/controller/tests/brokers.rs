@@ -213,11 +213,11 @@ fn more_partitions_than_one_batch_holds_move_in_steps() {
 #[test]
 fn an_unregistered_broker_leaves_its_partitions() {
     let mut lab = cluster(Lab::new(3));
-    assert_eq!(lab.ask(UnregisterBroker { id: BrokerId(1) }), Ok(()));
+    assert_eq!(lab.ask(UnregisterBrokerParams { id: BrokerId(1) }), Ok(()));
     lab.run_due();
     assert!(lab.image().broker(BrokerId(1)).is_none());
     assert_eq!(lab.line("two", 0), "isr 2 elr  leader 2 epoch 1");
-    let again = lab.ask(UnregisterBroker { id: BrokerId(1) });
+    let again = lab.ask(UnregisterBrokerParams { id: BrokerId(1) });
     assert_eq!(told(&again).1, "No broker registration found for broker id 1");
 }
 
