@@ -60,7 +60,7 @@ asks! {
     AssignDirectories   => AssignDirectories(Result<usize, super::ControllerError>);
     FailDirectories     => FailDirectories(Result<bool, super::ControllerError>);
     CordonDirectories   => CordonDirectories(Result<(), super::ControllerError>);
-    UpdateFeatures      => UpdateFeatures(Result<(), super::ControllerError>);
+    UpdateFeaturesParams      => UpdateFeatures(Result<(), super::ControllerError>);
 }
 
 /// The controller's runtime over the metadata log; each time this node comes to lead, it starts

@@ -22,7 +22,7 @@ pub enum Request {
     AssignDirectories(AssignDirectoriesParams),
     FailDirectories(FailDirectoriesParams),
     CordonDirectories(CordonDirectoriesParams),
-    UpdateFeatures(UpdateFeatures),
+    UpdateFeatures(UpdateFeaturesParams),
     /// From [`due`](crate::machine::Machine::due): a session is over.
     FenceSilent(BrokerId),
 }
@@ -277,7 +277,7 @@ pub struct CordonDirectoriesParams {
 
 /// Finalized levels of features that shall change, all or none. Source: UpdateFeatures (key 57).
 #[derive(Debug, Clone, Default)]
-pub struct UpdateFeatures {
+pub struct UpdateFeaturesParams {
     pub updates: Vec<FeatureUpdate>,
     pub validate_only: bool,
 }

@@ -5,7 +5,7 @@ use super::bootstrap::{
 };
 use super::error::{FeatureFault, LevelFault, ControllerError};
 use super::machine::{Cx, Plan};
-use super::request::UpdateFeatures;
+use super::request::UpdateFeaturesParams;
 use crate::metadata::{ConfigKind, Image};
 use crate::protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
@@ -38,7 +38,7 @@ impl Direction {
     }
 }
 
-pub(super) fn plan(image: &Image, ask: &UpdateFeatures, cx: &Cx<'_>) -> Plan<Result<(), ControllerError>> {
+pub(super) fn plan(image: &Image, ask: &UpdateFeaturesParams, cx: &Cx<'_>) -> Plan<Result<(), ControllerError>> {
     // Of entries with the same name the last counts, at the place of the first, as in a map.
     let mut updates: Vec<(&str, i16, i8)> = Vec::new();
     for update in &ask.updates {

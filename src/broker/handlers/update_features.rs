@@ -5,7 +5,7 @@ use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::text;
-use crate::controller::{FeatureUpdate, UpdateFeatures};
+use crate::controller::{FeatureUpdate, UpdateFeaturesParams};
 use crate::protocol::messages::update_features_request::FeatureUpdateKey;
 use crate::protocol::messages::update_features_response::UpdatableFeatureResult;
 use crate::protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
@@ -22,7 +22,7 @@ impl Handler for Api {
 
     async fn handle(broker: &Broker, call: &Call<UpdateFeaturesRequest>) -> UpdateFeaturesResponse {
         let request = &call.request;
-        let ask = UpdateFeatures {
+        let ask = UpdateFeaturesParams {
             updates: request.feature_updates.iter().map(read).collect(),
             validate_only: request.validate_only,
         };

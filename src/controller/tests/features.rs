@@ -24,13 +24,13 @@ fn lab(metadata: i16, elr: i16) -> Lab {
     lab
 }
 
-fn ask(updates: &[Update], validate_only: bool) -> UpdateFeatures {
+fn ask(updates: &[Update], validate_only: bool) -> UpdateFeaturesParams {
     let update = |(feature, level, upgrade_type): &Update| FeatureUpdate {
         feature: (*feature).to_owned(),
         level: *level,
         upgrade_type: *upgrade_type,
     };
-    UpdateFeatures { updates: updates.iter().map(update).collect(), validate_only }
+    UpdateFeaturesParams { updates: updates.iter().map(update).collect(), validate_only }
 }
 
 #[test]
