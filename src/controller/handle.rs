@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 
 use super::machine::Controller;
 use super::request::*;
-use super::world::World;
+use super::world::ControllerConfig;
 use crate::env::Env;
 use crate::machine::{AskError, Journal, Runtime};
 use crate::metadata::{Image, Publisher};
@@ -69,7 +69,7 @@ pub fn runtime(
     journal: Arc<dyn Journal>,
     publisher: Arc<Publisher>,
     env: Env,
-    world: Arc<ArcSwap<World>>,
+    world: Arc<ArcSwap<ControllerConfig>>,
 ) -> Runtime<Controller> {
     let origin = move || {
         let image = publisher.image();

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 
 use super::bootstrap::batch_of;
 use super::request::{Answer, Request};
-use super::world::World;
+use super::world::ControllerConfig;
 use super::{
     alter_configs, assign_directories, brokers, create_partitions, create_topics, delete_topics,
     fail_directories, producer_ids, update_features,
@@ -33,7 +33,7 @@ impl Controller {
     }
 }
 
-pub(super) type Cx<'a> = Context<'a, World>;
+pub(super) type Cx<'a> = Context<'a, ControllerConfig>;
 
 /// What a request comes to: one atomic batch and an answer.
 #[derive(Debug)]
@@ -63,7 +63,7 @@ impl<A> Plan<A> {
 }
 
 impl Machine for Controller {
-    type World = World;
+    type World = ControllerConfig;
     type Request = Request;
     type Answer = Answer;
     type Record = MetadataRecord;

@@ -47,4 +47,4 @@ pub use names::check as check_topic_name;
 pub use producer_ids::{ProducerIdAllocator, ProducerIdError};
 pub use request::*;
 pub use rules::KafkaRules;
-pub use world::{ConfigRules, Proposed, World};
+pub use world::{ConfigRules, Proposed, ControllerConfig};

@@ -10,7 +10,7 @@ use crate::config::{BrokerConfig, ConfigEntry};
 use crate::metadata::{ConfigKind, ConfigResource, Configs, Image};
 
 /// The controller's configuration as its decisions see it.
-pub struct World {
+pub struct ControllerConfig {
     /// Of this node.
     pub node_id: BrokerId,
     /// `num.partitions`.
@@ -25,7 +25,7 @@ pub struct World {
     pub rules: Arc<dyn ConfigRules>,
 }
 
-impl World {
+impl ControllerConfig {
     /// - `config`: as read at the start, without dynamic values, which come from the image.
     /// - `is_alone`: this node is the whole cluster, so that nobody sends heartbeats.
     pub fn new(config: &BrokerConfig, is_alone: bool) -> Self {

@@ -11,7 +11,7 @@ use super::import::Imported;
 use crate::common::{BrokerId, Offset};
 use crate::config::BrokerConfig;
 use crate::controller::{
-    self, BrokerRequestError, Controller, FEATURES, SupportedFeature, ControllerHandle, RegisterBrokerParams, World, batch_of,
+    self, BrokerRequestError, Controller, FEATURES, SupportedFeature, ControllerHandle, RegisterBrokerParams, ControllerConfig, batch_of,
     bootstrap, fresh_levels,
 };
 use crate::env::{Env, FileLock, Files};
@@ -234,7 +234,7 @@ pub async fn start(
     let is_this_start = |node: &Arc<Broker>| node.incarnation == registration.incarnation;
     let is_fresh =
         image.end_offset == fresh_end && image.broker(registration.id).is_some_and(is_this_start);
-    let world = Arc::new(ArcSwap::from_pointee(World::new(config, true)));
+    let world = Arc::new(ArcSwap::from_pointee(ControllerConfig::new(config, true)));
     let runtime = controller::runtime(quorum.clone(), publisher.clone(), env.clone(), world);
     let controller = Arc::new(runtime);
     env.tasks.spawn_control(controller.run());

@@ -17,7 +17,7 @@ struct Node {
 async fn node() -> Node {
     let env = simulated_env(1);
     let (journal, publisher) = (MemoryJournal::new(), Arc::new(Publisher::new()));
-    let world = World { session_timeout: None, ..world() };
+    let world = ControllerConfig { session_timeout: None, ..world() };
     let world = Arc::new(ArcSwap::from_pointee(world));
     let runtime = Arc::new(runtime(journal.clone(), publisher.clone(), env.clone(), world));
     env.tasks.spawn_control(runtime.run());

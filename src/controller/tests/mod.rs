@@ -24,7 +24,7 @@ use crate::protocol::records::metadata::MetadataRecord;
 pub(super) struct Lab {
     pub controller: Controller,
     pub soft: Soft,
-    pub world: World,
+    pub world: ControllerConfig,
     pub now: Instant,
     pub seed: u64,
     pub batch_bytes_max: usize,
@@ -148,8 +148,8 @@ impl Lab {
     }
 }
 
-pub(super) fn world() -> World {
-    World {
+pub(super) fn world() -> ControllerConfig {
+    ControllerConfig {
         node_id: BrokerId(1),
         num_partitions: 4,
         default_replication_factor: 1,
