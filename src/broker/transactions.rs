@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::Broker;
 use crate::common::{VerificationGuard, TopicPartition, TransactionalId};
 use crate::coordinator::txn::{
-    AddPartitions, ClientVersion, Owner, TxnError, TxnRefusal, VerifyPartitions,
+    AddPartitionsParams, ClientVersion, Owner, TxnError, TxnRefusal, VerifyPartitions,
 };
 use crate::replica::{Partition, Verifying};
 
@@ -115,7 +115,7 @@ async fn add(
     partitions: Vec<TopicPartition>,
 ) -> Vec<Result<(), TxnRefusal>> {
     let count = partitions.len();
-    let added = broker.txns.add(AddPartitions {
+    let added = broker.txns.add(AddPartitionsParams {
         transactional_id: writer.transactional_id.clone(),
         owner: writer.owner,
         partitions: partitions.into_iter().collect(),

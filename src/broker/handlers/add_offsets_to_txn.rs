@@ -6,7 +6,7 @@ use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::shared;
 use crate::common::TopicPartition;
-use crate::coordinator::txn::{AddPartitions, ClientVersion, Owner};
+use crate::coordinator::txn::{AddPartitionsParams, ClientVersion, Owner};
 use crate::metadata::GROUP_TOPIC;
 use crate::protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use crate::security::{Access, Operation, Resource};
@@ -29,7 +29,7 @@ impl Handler for Api {
         let request = &call.request;
         let partition = broker.groups.coordinator_partition(&request.group_id);
         let partition = TopicPartition::new(shared(GROUP_TOPIC), partition);
-        let added = broker.txns.add(AddPartitions {
+        let added = broker.txns.add(AddPartitionsParams {
             transactional_id: shared(&request.transactional_id),
             owner: Owner::new(*request.producer_id, request.producer_epoch),
             partitions: [partition].into_iter().collect(),

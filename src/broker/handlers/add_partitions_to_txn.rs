@@ -9,7 +9,7 @@ use crate::broker::border;
 use crate::broker::mentions::last_by_partition;
 use crate::broker::shape::shared;
 use crate::common::TopicPartition;
-use crate::coordinator::txn::{AddPartitions, ClientVersion, Owner, TxnRefusal, VerifyPartitions};
+use crate::coordinator::txn::{AddPartitionsParams, ClientVersion, Owner, TxnRefusal, VerifyPartitions};
 use crate::metadata::is_internal;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::add_partitions_to_txn_request::{
@@ -109,7 +109,7 @@ async fn add(
     version: i16,
 ) -> Result<(), TxnRefusal> {
     let is_newest = version >= OF_BROKERS;
-    let ask = AddPartitions {
+    let ask = AddPartitionsParams {
         transactional_id: shared(&transaction.transactional_id),
         owner: Owner::new(*transaction.producer_id, transaction.producer_epoch),
         partitions: transaction.topics.iter().flat_map(named).collect(),

@@ -3,11 +3,11 @@
 use super::error::TxnError;
 use super::machine::Turn;
 use super::state::Txn;
-use super::types::{AddPartitions, TxnState, VerifyPartitions};
+use super::types::{AddPartitionsParams, TxnState, VerifyPartitions};
 use crate::common::TopicPartition;
 
 impl Turn<'_> {
-    pub fn add(&mut self, ask: AddPartitions) -> Result<(), TxnError> {
+    pub fn add(&mut self, ask: AddPartitionsParams) -> Result<(), TxnError> {
         self.check_complete(&ask.transactional_id)?;
         let txn = self.owned(&ask.transactional_id, ask.owner)?;
         let is_ongoing = txn.state == TxnState::Ongoing;

@@ -14,7 +14,7 @@ use super::machine::{TxnAnswer, TxnConfig, TxnEffect, TxnRequest, TxnWorld};
 use super::markers::{MarkerWriter, Owed};
 use super::state::Transactions;
 use super::types::{
-    AddPartitions, DescribedTxn, EndTxn, InitProducer, ListedTxn, Owner, TxnFilter,
+    AddPartitionsParams, DescribedTxn, EndTxn, InitProducer, ListedTxn, Owner, TxnFilter,
     VerifyPartitions,
 };
 use crate::common::{BrokerId, ProducerId, TopicPartition, TransactionalId};
@@ -107,7 +107,7 @@ impl TxnCoordinator {
     ///
     /// # Errors
     /// [`TxnRefusal`]; nothing has changed.
-    pub async fn add(&self, ask: AddPartitions) -> Result<(), TxnRefusal> {
+    pub async fn add(&self, ask: AddPartitionsParams) -> Result<(), TxnRefusal> {
         match self.ask(&ask.transactional_id.clone(), TxnRequest::Add(ask)).await? {
             TxnAnswer::Add(outcome) => Ok(outcome?),
             other => mismatched(&other),

@@ -11,7 +11,7 @@ use super::record::TxnRecord;
 use super::state::{Transactions, Txn};
 use super::sweep::{Sweep, SweepKind};
 use super::types::{
-    AddPartitions, ClientVersion, DescribedTxn, EndTxn, InitProducer, ListedTxn, Markers, Owner,
+    AddPartitionsParams, ClientVersion, DescribedTxn, EndTxn, InitProducer, ListedTxn, Markers, Owner,
     TxnFilter, VerifyPartitions,
 };
 use crate::common::{ProducerEpoch, TopicPartition, TransactionalId};
@@ -33,7 +33,7 @@ pub struct TxnWorld {
 #[derive(Debug, Clone)]
 pub enum TxnRequest {
     Init(InitProducer),
-    Add(AddPartitions),
+    Add(AddPartitionsParams),
     Verify(VerifyPartitions),
     End(EndTxn),
     /// All markers are written of the transaction whose preparation stands there.

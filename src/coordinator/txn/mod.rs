@@ -27,6 +27,6 @@ pub use markers::{MarkerWriter, MarkersLeft};
 pub use record::TxnRecord;
 pub use state::{Transactions, Txn};
 pub use types::{
-    AddPartitions, ClientVersion, DescribedTxn, EndTxn, InitProducer, ListedTxn, Markers, Owner,
+    AddPartitionsParams, ClientVersion, DescribedTxn, EndTxn, InitProducer, ListedTxn, Markers, Owner,
     TxnFilter, TxnState, VerifyPartitions, by_topic,
 };

@@ -131,7 +131,7 @@ pub struct InitProducer {
 
 /// AddPartitionsToTxn, AddOffsetsToTxn.
 #[derive(Debug, Clone)]
-pub struct AddPartitions {
+pub struct AddPartitionsParams {
     pub transactional_id: TransactionalId,
     pub owner: Owner,
     pub partitions: OrdSet<TopicPartition>,

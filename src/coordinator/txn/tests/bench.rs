@@ -124,7 +124,7 @@ impl Bench {
     pub fn add(&mut self, owner: Owner, client: i16, partition: i32) -> Result<(), TxnError> {
         let partitions = [TopicPartition::new("t", partition)].into_iter().collect();
         let client = ClientVersion(client);
-        let ask = AddPartitions { transactional_id: ID.into(), owner, partitions, client };
+        let ask = AddPartitionsParams { transactional_id: ID.into(), owner, partitions, client };
         match self.ask(TxnRequest::Add(ask)) {
             Some(TxnAnswer::Add(outcome)) => outcome,
             other => panic!("{other:?}"),

@@ -87,7 +87,7 @@ impl Cluster {
     async fn add(&self, owner: Owner, partitions: &[i32]) -> Result<(), TxnRefusal> {
         let partitions = partitions.iter().map(|index| TopicPartition::new("t", *index));
         let (partitions, client) = (partitions.collect(), ClientVersion::default());
-        let ask = AddPartitions { transactional_id: ID.into(), owner, partitions, client };
+        let ask = AddPartitionsParams { transactional_id: ID.into(), owner, partitions, client };
         self.txns.add(ask).await
     }
 

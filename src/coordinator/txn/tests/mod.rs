@@ -382,7 +382,7 @@ fn what_fits_no_record_is_refused_and_changes_nothing() {
     let id: TransactionalId = ID.into();
     let partitions = (0..100_000).map(|index| TopicPartition::new("t", index)).collect();
     let client = ClientVersion(2);
-    let ask = AddPartitions { transactional_id: id, owner: me, partitions, client };
+    let ask = AddPartitionsParams { transactional_id: id, owner: me, partitions, client };
     let answer = bench.ask(TxnRequest::Add(ask));
     assert!(matches!(answer, Some(TxnAnswer::Add(Err(TxnError::TooLarge { .. })))), "{answer:?}");
     bench.end(me, 2, true).unwrap();
