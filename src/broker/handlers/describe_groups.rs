@@ -6,7 +6,7 @@ use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{GROUP_OPERATIONS, operations, shared, text, text_option};
 use crate::coordinator::group::{
-    ClientFault, DescribedMember, Description, GroupError, GroupId, GroupState,
+    GroupClientError, DescribedMember, Description, GroupError, GroupId, GroupState,
 };
 use crate::protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use crate::protocol::messages::{self, DescribeGroupsRequest, DescribeGroupsResponse};
@@ -46,7 +46,7 @@ fn shape(id: &GroupId, outcome: Result<Description, GroupError>, version: i16) -
             .with_protocol_data(text(&description.protocol_data))
             .with_members(description.members.iter().map(member).collect()),
         Err(
-            error @ GroupError::Client(ClientFault::GroupNotFound(_) | ClientFault::NotClassic(_)),
+            error @ GroupError::Client(GroupClientError::GroupNotFound(_) | GroupClientError::NotClassic(_)),
         ) => {
             let group = group.with_group_state(text(GroupState::DEAD));
             if version < 6 {

@@ -5,7 +5,7 @@ use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{shared, shared_option, text_option};
-use crate::coordinator::group::{ClientFault, SyncGroup};
+use crate::coordinator::group::{GroupClientError, SyncGroup};
 use crate::protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use crate::security::{Access, Operation, Resource};
 
@@ -22,7 +22,7 @@ impl Handler for Api {
         let request = &call.request;
         let names = (&request.protocol_type, &request.protocol_name);
         if call.header.version >= 5 && matches!(names, (None, _) | (_, None)) {
-            let code = border::group_code(&ClientFault::InconsistentProtocol.into());
+            let code = border::group_code(&GroupClientError::InconsistentProtocol.into());
             return SyncGroupResponse::default().with_error_code(code as i16);
         }
         match broker.groups.sync_group(read(request)).await {

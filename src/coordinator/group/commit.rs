@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::error::{ClientFault, GroupError, NotNow};
+use super::error::{GroupClientError, GroupError, NotNow};
 use super::live::Live;
 use super::machine::{GroupAnswer, GroupEffect, LiveGroups, Turn, not_found};
 use super::record::{GroupRecord, NAME_BYTES_MAX};
@@ -24,7 +24,7 @@ impl Turn<'_> {
 
     fn commit(&mut self, groups: &LiveGroups, ask: &OffsetCommit) -> Outcomes {
         if ask.group_id.len() > NAME_BYTES_MAX {
-            return Err(ClientFault::NameTooLong.into());
+            return Err(GroupClientError::NameTooLong.into());
         }
         let consumer = self.state.consumer(&ask.group_id).cloned();
         let behind = match &consumer {
@@ -46,7 +46,7 @@ impl Turn<'_> {
             for sent in &topic.partitions {
                 let metadata = sent.metadata.as_deref().unwrap_or_default();
                 if self.is_too_long(metadata, expire_timestamp_ms.is_some()) {
-                    partitions.push((sent.partition, Err(ClientFault::MetadataTooLarge.into())));
+                    partitions.push((sent.partition, Err(GroupClientError::MetadataTooLarge.into())));
                     continue;
                 }
                 // One partition that the member has lost refuses the whole commit (KIP-1251).
@@ -90,11 +90,11 @@ impl Turn<'_> {
     fn check_without_members(&self, ask: &OffsetCommit) -> Result<(), GroupError> {
         match self.state.classic(&ask.group_id) {
             _ if ask.generation_id < 0 => Ok(()),
-            Some(_) => Err(ClientFault::UnknownMember.into()),
+            Some(_) => Err(GroupClientError::UnknownMember.into()),
             None if ask.knows_group_not_found => Err(not_found(&ask.group_id)),
             None => {
                 let sent = ask.generation_id;
-                Err(ClientFault::IllegalGeneration { sent, current: -1 }.into())
+                Err(GroupClientError::IllegalGeneration { sent, current: -1 }.into())
             }
         }
     }
@@ -116,7 +116,7 @@ impl Turn<'_> {
             return Ok(());
         }
         if is_unmanaged && ask.is_nameless() {
-            return Err(ClientFault::UnknownMember.into());
+            return Err(GroupClientError::UnknownMember.into());
         }
         group.check_member(&ask.member_id, ask.group_instance_id.as_ref())?;
         group.check_generation(ask.generation_id)?;
@@ -159,7 +159,7 @@ impl Turn<'_> {
             let mut results = Vec::with_capacity(partitions.len());
             for partition in partitions {
                 if is_subscribed {
-                    results.push((partition, Err(ClientFault::SubscribedToTopic.into())));
+                    results.push((partition, Err(GroupClientError::SubscribedToTopic.into())));
                     continue;
                 }
                 results.push((partition, Ok(())));
@@ -178,10 +178,10 @@ impl Turn<'_> {
 }
 
 /// While it has members only a consumers' group can say which topics are not in use.
-fn check_delete_offsets(group: Option<&Live>) -> Result<(), ClientFault> {
+fn check_delete_offsets(group: Option<&Live>) -> Result<(), GroupClientError> {
     match group {
         Some(group) if group.state != GroupState::Empty && !group.has_consumers() => {
-            Err(ClientFault::GroupNotEmpty)
+            Err(GroupClientError::GroupNotEmpty)
         }
         _ => Ok(()),
     }

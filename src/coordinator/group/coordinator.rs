@@ -10,7 +10,7 @@ use indexmap::IndexSet;
 use super::census::Census;
 use super::consumer::{self, ConsumerHeartbeat, DescribedConsumerGroup, HeartbeatAnswer};
 use super::describe::ListFilter;
-use super::error::{ClientFault, GroupError, NotNow};
+use super::error::{GroupClientError, GroupError, NotNow};
 use super::machine::{GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupWorld, Progress};
 use super::state::Groups;
 use super::types::{
@@ -142,14 +142,14 @@ impl GroupCoordinator {
         }
     }
 
-    fn check_join(&self, ask: &JoinGroup) -> Result<(), ClientFault> {
+    fn check_join(&self, ask: &JoinGroup) -> Result<(), GroupClientError> {
         check_group_id(&ask.group_id)?;
         let (config, sent_ms) = (self.shared.config.load(), ask.session_timeout_ms);
         let (min_ms, max_ms) = (config.min_session_timeout_ms, config.max_session_timeout_ms);
         if (min_ms..=max_ms).contains(&sent_ms) {
             Ok(())
         } else {
-            Err(ClientFault::InvalidSessionTimeout { sent_ms, min_ms, max_ms })
+            Err(GroupClientError::InvalidSessionTimeout { sent_ms, min_ms, max_ms })
         }
     }
 
@@ -376,8 +376,8 @@ async fn forget_topics(shards: Arc<ByPartition<Groups>>, topics: Vec<TopicName>)
     }
 }
 
-pub(super) fn check_group_id(group_id: &str) -> Result<(), ClientFault> {
-    if group_id.is_empty() { Err(ClientFault::InvalidGroupId) } else { Ok(()) }
+pub(super) fn check_group_id(group_id: &str) -> Result<(), GroupClientError> {
+    if group_id.is_empty() { Err(GroupClientError::InvalidGroupId) } else { Ok(()) }
 }
 
 /// What it means that a machine gave no answer. Kafka sends the client to another broker where

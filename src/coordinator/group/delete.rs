@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::consumer::{ConsumerGroup, tombstones};
-use super::error::{ClientFault, GroupError, NotNow};
+use super::error::{GroupClientError, GroupError, NotNow};
 use super::live::Live;
 use super::machine::{GroupAnswer, GroupEffect, LiveGroups, Progress, Turn, not_found};
 use super::record::GroupRecord;
@@ -32,10 +32,10 @@ impl Turn<'_> {
         }
         let consumer = self.state.consumer(group_id).cloned();
         if consumer.as_ref().is_some_and(|group| !group.members.is_empty()) {
-            return Err(ClientFault::GroupNotEmpty.into());
+            return Err(GroupClientError::GroupNotEmpty.into());
         }
         if groups.get(group_id).is_some_and(|group| group.state != GroupState::Empty) {
-            return Err(ClientFault::GroupNotEmpty.into());
+            return Err(GroupClientError::GroupNotEmpty.into());
         }
         let committed = self.state.offsets_of(group_id).map(|(key, _)| key);
         let keys: BTreeSet<&OffsetKey> = committed.chain(self.state.pending_of(group_id)).collect();

@@ -1,6 +1,6 @@
 //! DescribeGroups and ListGroups.
 
-use super::error::ClientFault;
+use super::error::GroupClientError;
 use super::live::{Live, Member};
 use super::machine::{GroupAnswer, LiveGroups, Turn, not_found};
 use super::state::{GroupMetadata, Kept};
@@ -42,7 +42,7 @@ impl Turn<'_> {
             (Some(group), _) => Ok(describe_live(group)),
             (None, Some(metadata)) => Ok(describe_empty(metadata)),
             (None, None) if self.state.has_group(id) => {
-                Err(ClientFault::NotClassic(id.to_string()).into())
+                Err(GroupClientError::NotClassic(id.to_string()).into())
             }
             (None, None) => Err(not_found(id)),
         };

@@ -10,7 +10,7 @@ use crate::machine::ProducerFault;
 pub enum GroupError {
     /// The client did wrong, or knows too little; the same request will fail again.
     #[error(transparent)]
-    Client(#[from] ClientFault),
+    Client(#[from] GroupClientError),
     /// Nobody did wrong; the same request can succeed later, or elsewhere.
     #[error(transparent)]
     NotNow(#[from] NotNow),
@@ -30,7 +30,7 @@ pub enum GroupError {
 
 /// What the client must change.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ClientFault {
+pub enum GroupClientError {
     #[error("the group id must not be empty")]
     InvalidGroupId,
     #[error("session timeout {sent_ms} ms is outside {min_ms}..={max_ms} ms")]

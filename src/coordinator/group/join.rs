@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use super::error::{ClientFault, GroupError, NotNow};
+use super::error::{GroupClientError, GroupError, NotNow};
 use super::events::Reason;
 use super::live::{Live, Member};
 use super::machine::{GroupAnswer, LiveGroups, Turn};
@@ -18,11 +18,11 @@ impl Turn<'_> {
     pub fn decide_join(&mut self, groups: &mut LiveGroups, ask: JoinGroup) {
         let id = ask.group_id.clone();
         if !names_fit(&ask) {
-            return self.refuse_join(ask.member_id, ClientFault::NameTooLong);
+            return self.refuse_join(ask.member_id, GroupClientError::NameTooLong);
         }
         if let Some(group) = self.state.other(&id) {
             if !group.makes_room() {
-                return self.refuse_join(MemberId::default(), ClientFault::InconsistentProtocol);
+                return self.refuse_join(MemberId::default(), GroupClientError::InconsistentProtocol);
             }
             if ask.member_id.is_empty()
                 && let Err(error) = self.write(group.tombstones(&id).collect())
@@ -44,7 +44,7 @@ impl Turn<'_> {
         let written = self.decision.records.len();
         if is_new_group {
             if !ask.member_id.is_empty() {
-                return self.refuse_join(ask.member_id, ClientFault::UnknownMember);
+                return self.refuse_join(ask.member_id, GroupClientError::UnknownMember);
             }
             let group = Live::new(id.clone(), self.cx.now_ms);
             groups.insert(id.clone(), Box::new(group));
@@ -54,7 +54,7 @@ impl Turn<'_> {
             group.remove(&ask.member_id);
             self.cancel_session(group, &ask.member_id);
             let size_max = self.size_max();
-            self.refuse_join(MemberId::default(), ClientFault::GroupFull { size_max });
+            self.refuse_join(MemberId::default(), GroupClientError::GroupFull { size_max });
         } else if ask.member_id.is_empty() {
             self.join_new(group, ask);
         } else {
@@ -92,7 +92,7 @@ impl Turn<'_> {
 
     fn join_new(&mut self, group: &mut Live, ask: JoinGroup) {
         if !group.supports(&ask.protocol_type, &ask.protocols) {
-            return self.refuse_join(MemberId::default(), ClientFault::InconsistentProtocol);
+            return self.refuse_join(MemberId::default(), GroupClientError::InconsistentProtocol);
         }
         let prefix = ask.group_instance_id.as_ref().unwrap_or(&ask.client_id);
         let uuid: Uuid = Random::seeded(self.cx.seed).uuid();
@@ -139,11 +139,11 @@ impl Turn<'_> {
     fn join_known(&mut self, group: &mut Live, ask: JoinGroup) {
         let member_id = ask.member_id.clone();
         if !group.supports(&ask.protocol_type, &ask.protocols) {
-            return self.refuse_join(member_id, ClientFault::InconsistentProtocol);
+            return self.refuse_join(member_id, GroupClientError::InconsistentProtocol);
         }
         if group.pending_join.contains(&member_id) {
             if ask.group_instance_id.is_some() {
-                return self.refuse_join(member_id, ClientFault::PendingMemberWithInstance);
+                return self.refuse_join(member_id, GroupClientError::PendingMemberWithInstance);
             }
             return self.add_member(group, ask, member_id);
         }
@@ -158,7 +158,7 @@ impl Turn<'_> {
             // The leader rejoins when it has seen something that only it can see, such as new
             // partitions.
             GroupState::Stable => is_changed || group.is_leader(&member_id),
-            GroupState::Empty => return self.refuse_join(member_id, ClientFault::UnknownMember),
+            GroupState::Empty => return self.refuse_join(member_id, GroupClientError::UnknownMember),
         };
         if rejoins {
             let reason = if is_changed { Reason::Subscription } else { Reason::LeaderRejoin };
@@ -232,7 +232,7 @@ impl Turn<'_> {
 
     /// Gives a static member a new id; whoever still waits with the old one is fenced.
     fn rename(&mut self, group: &mut Live, instance: &InstanceId, old: &MemberId, new: MemberId) {
-        let fenced = || GroupError::from(ClientFault::FencedInstance);
+        let fenced = || GroupError::from(GroupClientError::FencedInstance);
         if let Some(ticket) = group.take_join(old) {
             let refused = JoinRefused { member_id: old.clone(), error: fenced() };
             self.decision.answers.push((ticket, GroupAnswer::Join(Err(refused))));

@@ -1,6 +1,6 @@
 //! LeaveGroup: members go by themselves, or an administrator removes static ones.
 
-use super::error::{ClientFault, GroupError};
+use super::error::{GroupClientError, GroupError};
 use super::events::Reason;
 use super::live::Live;
 use super::machine::{GroupAnswer, LiveGroups, Turn};
@@ -14,7 +14,7 @@ impl Turn<'_> {
         let Some(group) = groups.get_mut(&ask.group_id) else {
             let left = ask.members.into_iter().map(|member| LeftMember {
                 member,
-                outcome: Err(ClientFault::UnknownMember.into()),
+                outcome: Err(GroupClientError::UnknownMember.into()),
             });
             return self.answer(GroupAnswer::Leave(left.collect()));
         };
@@ -45,7 +45,7 @@ impl Turn<'_> {
         let member_id = if leaving.member_id.is_empty() {
             let instance = leaving.group_instance_id.as_ref();
             let found = instance.and_then(|instance| group.instances.get(instance));
-            found.cloned().ok_or(ClientFault::UnknownMember)?
+            found.cloned().ok_or(GroupClientError::UnknownMember)?
         } else {
             leaving.member_id.clone()
         };

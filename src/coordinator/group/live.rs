@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::error::ClientFault;
+use super::error::GroupClientError;
 use super::state::{GroupMetadata, MemberMetadata};
 use super::subscription;
 use super::types::{GroupId, GroupState, InstanceId, JoinedMember, MemberId, Protocol};
@@ -244,19 +244,19 @@ impl Live {
         &self,
         member_id: &str,
         group_instance_id: Option<&InstanceId>,
-    ) -> Result<(), ClientFault> {
+    ) -> Result<(), GroupClientError> {
         if let Some(instance) = group_instance_id {
-            let current = self.instances.get(instance).ok_or(ClientFault::UnknownMember)?;
+            let current = self.instances.get(instance).ok_or(GroupClientError::UnknownMember)?;
             if **current != *member_id {
-                return Err(ClientFault::FencedInstance);
+                return Err(GroupClientError::FencedInstance);
             }
         }
-        if self.members.contains_key(member_id) { Ok(()) } else { Err(ClientFault::UnknownMember) }
+        if self.members.contains_key(member_id) { Ok(()) } else { Err(GroupClientError::UnknownMember) }
     }
 
-    pub fn check_generation(&self, sent: i32) -> Result<(), ClientFault> {
+    pub fn check_generation(&self, sent: i32) -> Result<(), GroupClientError> {
         let current = self.generation_id;
-        if sent == current { Ok(()) } else { Err(ClientFault::IllegalGeneration { sent, current }) }
+        if sent == current { Ok(()) } else { Err(GroupClientError::IllegalGeneration { sent, current }) }
     }
 
     /// Keeps the leader if it has joined, else takes another one that has.

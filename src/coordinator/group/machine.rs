@@ -11,7 +11,7 @@ use super::consumer::{
     ConsumerHeartbeat, DescribedConsumerGroup, HeartbeatAnswer, ResolvedRegex, Watches,
 };
 use super::describe::ListFilter;
-use super::error::{ClientFault, GroupError};
+use super::error::{GroupClientError, GroupError};
 use super::events::{Reason, Rebalance};
 use super::live::Live;
 use super::record::GroupRecord;
@@ -332,5 +332,5 @@ impl<'a> Turn<'a> {
 }
 
 pub(super) fn not_found(group_id: &GroupId) -> GroupError {
-    ClientFault::GroupNotFound(group_id.to_string()).into()
+    GroupClientError::GroupNotFound(group_id.to_string()).into()
 }

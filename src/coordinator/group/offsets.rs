@@ -6,7 +6,7 @@ use std::future::ready;
 use indexmap::map::{Entry, IndexMap};
 
 use super::coordinator::{GroupCoordinator, check_group_id, unanswered};
-use super::error::{ClientFault, GroupError, NotNow};
+use super::error::{GroupClientError, GroupError, NotNow};
 use super::machine::{GroupAnswer, GroupRequest};
 use super::state::{Groups, OffsetKey};
 use super::types::{
@@ -154,7 +154,7 @@ impl GroupCoordinator {
             let is_there = |index: &i32| topic.is_some_and(|t| t.partition(*index).is_some());
             let (there, missing): (Vec<i32>, Vec<i32>) = partitions.into_iter().partition(is_there);
             if !missing.is_empty() {
-                let error = ClientFault::UnknownTopicOrPartition.into();
+                let error = GroupClientError::UnknownTopicOrPartition.into();
                 outcomes.push(refused(TopicId::NONE, name.clone(), missing, &error));
             }
             if !there.is_empty() {
@@ -193,9 +193,9 @@ fn split_commit(
 ) -> Result<(CommitTopic, Option<TopicOutcome>), TopicOutcome> {
     let (id, _, all) = named(&topic);
     let Some(name) = resolve(image, id, &topic.name, by_id) else {
-        return Err(refused(id, topic.name, all, &ClientFault::UnknownTopicId(id).into()));
+        return Err(refused(id, topic.name, all, &GroupClientError::UnknownTopicId(id).into()));
     };
-    let error = ClientFault::UnknownTopicOrPartition.into();
+    let error = GroupClientError::UnknownTopicOrPartition.into();
     let Some(found) = image.topic(&name) else { return Err(refused(id, name, all, &error)) };
     let (there, missing): (Vec<_>, Vec<_>) =
         topic.partitions.into_iter().partition(|sent| found.partition(sent.partition).is_some());
@@ -217,7 +217,7 @@ fn refused(id: TopicId, name: TopicName, partitions: Vec<i32>, error: &GroupErro
 
 fn unknown_fetch(topic: FetchTopic) -> FetchedTopic {
     let partitions = topic.partitions.iter().map(|partition| FetchedPartition {
-        outcome: Err(ClientFault::UnknownTopicId(topic.id).into()),
+        outcome: Err(GroupClientError::UnknownTopicId(topic.id).into()),
         ..FetchedPartition::of(*partition, None)
     });
     FetchedTopic { id: topic.id, partitions: partitions.collect(), name: topic.name }

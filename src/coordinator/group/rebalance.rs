@@ -1,6 +1,6 @@
 //! The rebalance itself: from "members are to join again" to "everybody knows the generation".
 
-use super::error::{ClientFault, GroupError, NotNow};
+use super::error::{GroupClientError, GroupError, NotNow};
 use super::events::{Cause, Reason, Rebalance};
 use super::live::{InitialDelay, Live, Member};
 use super::machine::{GroupAnswer, GroupEffect, LiveGroups, Turn};
@@ -196,12 +196,12 @@ impl Turn<'_> {
         let Some(member) = group.remove(member_id) else { return };
         self.cancel_session(group, member_id);
         if let Some(ticket) = member.awaiting_join {
-            let error = ClientFault::UnknownMember.into();
+            let error = GroupClientError::UnknownMember.into();
             let refused = JoinRefused { member_id: MemberId::default(), error };
             self.decision.answers.push((ticket, GroupAnswer::Join(Err(refused))));
         }
         if let Some(ticket) = member.awaiting_sync {
-            let error = Err(ClientFault::UnknownMember.into());
+            let error = Err(GroupClientError::UnknownMember.into());
             self.decision.answers.push((ticket, GroupAnswer::Sync(error)));
         }
     }

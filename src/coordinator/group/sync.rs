@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::error::{ClientFault, GroupError, NotNow};
+use super::error::{GroupClientError, GroupError, NotNow};
 use super::events::Reason;
 use super::live::Live;
 use super::machine::{GroupAnswer, GroupEffect, LiveGroups, Turn};
@@ -21,14 +21,14 @@ impl Turn<'_> {
         }
         // Who is not in memory has no members.
         let Some(group) = groups.get_mut(&ask.group_id) else {
-            return self.answer(GroupAnswer::Sync(Err(ClientFault::UnknownMember.into())));
+            return self.answer(GroupAnswer::Sync(Err(GroupClientError::UnknownMember.into())));
         };
         if let Err(fault) = check_sync(group, &ask) {
             return self.answer(GroupAnswer::Sync(Err(fault.into())));
         }
         match group.state {
             GroupState::Empty => {
-                self.answer(GroupAnswer::Sync(Err(ClientFault::UnknownMember.into())));
+                self.answer(GroupAnswer::Sync(Err(GroupClientError::UnknownMember.into())));
             }
             GroupState::PreparingRebalance => {
                 self.answer(GroupAnswer::Sync(Err(NotNow::RebalanceInProgress.into())));
@@ -94,7 +94,7 @@ impl Turn<'_> {
         {
             (Some(group), _) => self.heartbeat_consumer(&group, ask),
             (None, Some(group)) => self.heartbeat(group, ask),
-            (None, None) => Err(ClientFault::UnknownMember.into()),
+            (None, None) => Err(GroupClientError::UnknownMember.into()),
         };
         self.answer(GroupAnswer::Heartbeat(outcome));
     }
@@ -110,7 +110,7 @@ impl Turn<'_> {
     }
 }
 
-fn check_sync(group: &Live, ask: &SyncGroup) -> Result<(), ClientFault> {
+fn check_sync(group: &Live, ask: &SyncGroup) -> Result<(), GroupClientError> {
     group.check_member(&ask.member_id, ask.group_instance_id.as_ref())?;
     group.check_generation(ask.generation_id)?;
     let differs = |sent: &Option<Arc<str>>, current: &Option<Arc<str>>| {
@@ -119,7 +119,7 @@ fn check_sync(group: &Live, ask: &SyncGroup) -> Result<(), ClientFault> {
     if differs(&ask.protocol_type, &group.protocol_type)
         || differs(&ask.protocol_name, &group.protocol_name)
     {
-        return Err(ClientFault::InconsistentProtocol);
+        return Err(GroupClientError::InconsistentProtocol);
     }
     Ok(())
 }

@@ -15,7 +15,7 @@ use super::step::Work;
 use super::types::ConsumerFault;
 use crate::common::format_uuid;
 use crate::config::MigrationPolicy;
-use crate::coordinator::group::error::{ClientFault, GroupError, NotNow};
+use crate::coordinator::group::error::{GroupClientError, GroupError, NotNow};
 use crate::coordinator::group::events::Reason;
 use crate::coordinator::group::machine::{GroupAnswer, LiveGroups, Turn};
 use crate::coordinator::group::subscription::CONSUMER;
@@ -58,19 +58,19 @@ impl Turn<'_> {
         member_id: &MemberId,
     ) -> Result<Joined, GroupError> {
         if self.config.consumer_migration_policy == MigrationPolicy::Disabled {
-            return Err(ClientFault::InconsistentProtocol.into());
+            return Err(GroupClientError::InconsistentProtocol.into());
         }
         let instance = ask.group_instance_id.as_ref();
         self.check_room(group, member_id, instance)?;
         if !supports(group, &ask) {
-            return Err(ClientFault::InconsistentProtocol.into());
+            return Err(GroupClientError::InconsistentProtocol.into());
         }
         if ask.requires_member_id && ask.member_id.is_empty() && instance.is_none() {
             return Err(NotNow::MemberIdRequired.into());
         }
-        let first = ask.protocols.first().ok_or(ClientFault::InconsistentProtocol)?.clone();
+        let first = ask.protocols.first().ok_or(GroupClientError::InconsistentProtocol)?.clone();
         let (wanted, _) = ConsumerProtocolSubscription::parse(&first.metadata)
-            .map_err(|_| ClientFault::InconsistentProtocol)?;
+            .map_err(|_| GroupClientError::InconsistentProtocol)?;
         let replaced = instance.and_then(|instance| group.static_member(instance));
         let downgrades =
             replaced.is_some_and(|(_, member)| self.may_downgrade_without(group, member));
@@ -110,10 +110,10 @@ impl Turn<'_> {
         let instance = ask.group_instance_id.as_ref();
         let (member, classic) =
             classic_member(group, &ask.group_id, &ask.member_id, instance, ask.generation_id)?;
-        let first = classic.protocols.first().ok_or(ClientFault::InconsistentProtocol)?;
+        let first = classic.protocols.first().ok_or(GroupClientError::InconsistentProtocol)?;
         let fits_type = ask.protocol_type.as_deref().is_none_or(|sent| sent == CONSUMER);
         if !fits_type || ask.protocol_name.as_ref().is_some_and(|sent| *sent != first.name) {
-            return Err(ClientFault::InconsistentProtocol.into());
+            return Err(GroupClientError::InconsistentProtocol.into());
         }
         let is_behind = group.target_epoch.epoch > member.current.epoch;
         if is_behind && member.current.state != MemberState::Unrevoked {
@@ -202,9 +202,9 @@ fn leaving(
         None => Err(unknown(id, group_id).into()),
         Some(instance) => {
             let found = group.static_member(instance);
-            let (owner, _) = found.ok_or(ClientFault::UnknownMember)?;
+            let (owner, _) = found.ok_or(GroupClientError::UnknownMember)?;
             if !id.is_empty() && owner != id {
-                return Err(ClientFault::FencedInstance.into());
+                return Err(GroupClientError::FencedInstance.into());
             }
             Ok(owner.clone())
         }
@@ -287,15 +287,15 @@ fn classic_member<'g>(
     let member = match instance {
         None => group.members.get(id).ok_or_else(|| unknown(id, group_id))?,
         Some(instance) => {
-            let found = group.static_member(instance).ok_or(ClientFault::UnknownMember)?;
+            let found = group.static_member(instance).ok_or(GroupClientError::UnknownMember)?;
             check_instance(id, instance, found.0)?;
             found.1
         }
     };
-    let classic = member.about.classic.as_ref().ok_or(ClientFault::UnknownMember)?;
+    let classic = member.about.classic.as_ref().ok_or(GroupClientError::UnknownMember)?;
     let current = member.current.epoch;
     if generation_id != current {
-        return Err(ClientFault::IllegalGeneration { sent: generation_id, current }.into());
+        return Err(GroupClientError::IllegalGeneration { sent: generation_id, current }.into());
     }
     Ok((member, classic))
 }
@@ -335,6 +335,6 @@ pub fn to_bytes(
     let assigned_partitions = topics.collect();
     let assignment = ConsumerProtocolAssignment { assigned_partitions, user_data: None };
     let (_, version) = ConsumerProtocolSubscription::parse(metadata)
-        .map_err(|_| ClientFault::InconsistentProtocol)?;
-    assignment.to_bytes(version).map_err(|_| ClientFault::NameTooLong.into())
+        .map_err(|_| GroupClientError::InconsistentProtocol)?;
+    assignment.to_bytes(version).map_err(|_| GroupClientError::NameTooLong.into())
 }

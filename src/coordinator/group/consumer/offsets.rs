@@ -4,7 +4,7 @@ use super::heartbeat::unknown;
 use super::state::{ConsumerGroup, ConsumerMember};
 use super::types::ConsumerFault;
 use crate::common::TopicId;
-use crate::coordinator::group::error::{ClientFault, GroupError};
+use crate::coordinator::group::error::{GroupClientError, GroupError};
 use crate::coordinator::group::types::{GroupId, MemberId, OffsetCommit};
 
 /// The member that commits with an older epoch than its current one: partition by partition it
@@ -80,7 +80,7 @@ impl ConsumerMember {
     fn stale_commit(&self, ask: &OffsetCommit) -> GroupError {
         let (sent, current) = (ask.generation_id, self.current.epoch);
         match ask.transaction.is_some() && !ask.knows_group_not_found {
-            true => ClientFault::IllegalGeneration { sent, current }.into(),
+            true => GroupClientError::IllegalGeneration { sent, current }.into(),
             false => self.stale(sent),
         }
     }
@@ -88,7 +88,7 @@ impl ConsumerMember {
     fn stale(&self, sent: i32) -> GroupError {
         let current = self.current.epoch;
         match self.about.classic {
-            Some(_) => ClientFault::IllegalGeneration { sent, current }.into(),
+            Some(_) => GroupClientError::IllegalGeneration { sent, current }.into(),
             None => ConsumerFault::StaleEpoch(sent).into(),
         }
     }

@@ -417,7 +417,7 @@ fn a_classic_member_that_does_not_fit_is_refused_without_an_id() {
     let refused = bench.join_refused(ticket);
     assert_eq!(
         (&*refused.member_id, refused.error),
-        ("", ClientFault::InconsistentProtocol.into())
+        ("", GroupClientError::InconsistentProtocol.into())
     );
 }
 

@@ -173,13 +173,13 @@ fn what_is_wrong_with_the_request_itself_is_refused_before_the_group_is_looked_f
         let cluster = Cluster::start().await;
         let join = |ask: JoinGroup| cluster.coordinator.join_group(ask);
         let refused =
-            |error: ClientFault| Err(JoinRefused { member_id: "m".into(), error: error.into() });
+            |error: GroupClientError| Err(JoinRefused { member_id: "m".into(), error: error.into() });
         let no_group = JoinGroup { group_id: "".into(), session_timeout_ms: 1, ..consumer("m") };
-        assert_eq!(join(no_group).await, refused(ClientFault::InvalidGroupId));
+        assert_eq!(join(no_group).await, refused(GroupClientError::InvalidGroupId));
         for sent_ms in [5_999, 1_800_001] {
             let ask = JoinGroup { session_timeout_ms: sent_ms, ..consumer("m") };
             let (min_ms, max_ms) = (6_000, 1_800_000);
-            let error = ClientFault::InvalidSessionTimeout { sent_ms, min_ms, max_ms };
+            let error = GroupClientError::InvalidSessionTimeout { sent_ms, min_ms, max_ms };
             assert_eq!(join(ask).await, refused(error));
         }
         // For old clients' sake offsets may be committed and described for the empty group id.

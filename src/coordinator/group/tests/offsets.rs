@@ -177,7 +177,7 @@ fn a_pending_id_does_not_keep_an_empty_group() {
     bench.pass_ms(600_000);
     assert_eq!(bench.state(), "Dead");
     let ticket = bench.join(consumer(&member_id));
-    assert_eq!(bench.join_refused(ticket).error, ClientFault::UnknownMember.into());
+    assert_eq!(bench.join_refused(ticket).error, GroupClientError::UnknownMember.into());
 }
 
 #[test]
@@ -262,7 +262,7 @@ fn metadata_is_described_while_the_group_is_stable_and_assignments_as_long_as_th
     bench.join_with_id(consumer(""));
     assert_eq!(show(&mut bench).2.0, 0);
     assert_eq!(bench.describe("g").map(|g| g.state), Ok(GroupState::PreparingRebalance));
-    assert_eq!(bench.describe("h"), Err(ClientFault::GroupNotFound("h".to_owned()).into()));
+    assert_eq!(bench.describe("h"), Err(GroupClientError::GroupNotFound("h".to_owned()).into()));
 }
 
 /// C054: other programs read these records.

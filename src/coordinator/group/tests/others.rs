@@ -43,7 +43,7 @@ fn a_group_that_is_not_served_is_listed_and_keeps_its_offsets() {
 fn only_a_streams_group_makes_room_for_classic_members() {
     let mut share = bench(SHARE.0, SHARE.1);
     let ticket = share.join(consumer(""));
-    assert_eq!(share.join_refused(ticket).error, ClientFault::InconsistentProtocol.into());
+    assert_eq!(share.join_refused(ticket).error, GroupClientError::InconsistentProtocol.into());
     let mut streams = bench(STREAMS.0, STREAMS.1);
     streams.join_with_id(consumer(""));
     streams.fail_over();

@@ -201,7 +201,7 @@ fn an_id_that_never_comes_back_is_forgotten_and_holds_nobody_up() {
     bench.pass_ms(10_000);
     assert_eq!(bench.joined(ticket).generation_id, 2);
     let late = bench.join(consumer(&pending));
-    assert_eq!(bench.join_refused(late).error, ClientFault::UnknownMember.into());
+    assert_eq!(bench.join_refused(late).error, GroupClientError::UnknownMember.into());
 }
 
 #[test]
@@ -221,7 +221,7 @@ fn a_new_member_that_waits_forever_is_dropped_after_five_minutes() {
     bench.pass_ms(299_999);
     assert_eq!(bench.take(waiting), None);
     bench.pass_ms(1);
-    assert_eq!(bench.join_refused(waiting).error, ClientFault::UnknownMember.into());
+    assert_eq!(bench.join_refused(waiting).error, GroupClientError::UnknownMember.into());
 }
 
 #[test]
@@ -294,7 +294,7 @@ fn members_vote_for_a_protocol_that_all_have() {
 
 #[test]
 fn a_full_group_takes_nobody_else_and_those_who_wait_first_stay() {
-    let full = ClientFault::GroupFull { size_max: 2 };
+    let full = GroupClientError::GroupFull { size_max: 2 };
     let config = GroupConfig { max_size: 2, ..config() };
     let mut bench = Bench::with(config);
     let (_, first) = bench.join_with_id(consumer(""));
@@ -323,7 +323,7 @@ fn a_group_above_a_lowered_limit_rebalances_when_it_is_loaded() {
     let tickets: Vec<Ticket> =
         members.iter().map(|member| bench.join(consumer(&member.member_id))).collect();
     let error = bench.join_refused(tickets[2]).error;
-    assert_eq!(error, ClientFault::GroupFull { size_max: 2 }.into());
+    assert_eq!(error, GroupClientError::GroupFull { size_max: 2 }.into());
     bench.pass_ms(60_000);
     assert_eq!(bench.joined(tickets[0]).generation_id, 2);
     bench.joined(tickets[1]);
@@ -353,7 +353,7 @@ fn a_rebalance_under_way_is_lost_with_its_coordinator() {
     assert_eq!(bench.take(ticket), None, "the runtime tells who waited");
     assert_eq!(bench.heartbeat(&members[0].member_id, 1), "ok");
     let again = bench.join(consumer(&newcomer));
-    assert_eq!(bench.join_refused(again).error, ClientFault::UnknownMember.into());
+    assert_eq!(bench.join_refused(again).error, GroupClientError::UnknownMember.into());
     // A first rebalance leaves an empty group behind.
     let mut bench = Bench::new();
     bench.join_with_id(consumer(""));
@@ -446,7 +446,7 @@ impl Client {
                 GroupError::Client(_) => *self = Self::default(),
                 _ => {}
             },
-            GroupAnswer::Sync(Err(GroupError::Client(ClientFault::UnknownMember))) => {
+            GroupAnswer::Sync(Err(GroupError::Client(GroupClientError::UnknownMember))) => {
                 *self = Self::default();
             }
             _ => {}

@@ -97,7 +97,7 @@ fn a_member_replaced_while_it_waits_is_fenced() {
     let first = bench.join(instance("", "i"));
     let second = bench.join(instance("", "i"));
     let refused = bench.join_refused(first);
-    assert_eq!(refused.error, ClientFault::FencedInstance.into());
+    assert_eq!(refused.error, GroupClientError::FencedInstance.into());
     assert!(refused.member_id.starts_with("i-"));
     bench.pass_ms(10_000);
     assert_eq!(bench.joined(second).members.len(), 1);

@@ -40,7 +40,7 @@ impl Member {
                     GroupError::NotNow(_) => self.pause_below(300).await,
                     // A join whose answer it did not hear has its instance id.
                     GroupError::Client(
-                        ClientFault::FencedInstance | ClientFault::UnknownMember,
+                        GroupClientError::FencedInstance | GroupClientError::UnknownMember,
                     )
                     | GroupError::Consumer(ConsumerFault::UnknownInstance(_)) => {
                         member_id = "".into();
@@ -81,10 +81,10 @@ impl Member {
         let synced = match outcome {
             Ok(synced) => synced,
             Err(GroupError::NotNow(_)) => return After::Rejoins,
-            Err(GroupError::Client(ClientFault::IllegalGeneration { .. })) => {
+            Err(GroupError::Client(GroupClientError::IllegalGeneration { .. })) => {
                 return After::Rejoins;
             }
-            Err(GroupError::Client(ClientFault::UnknownMember)) => return After::Forgotten,
+            Err(GroupError::Client(GroupClientError::UnknownMember)) => return After::Forgotten,
             Err(error) => panic!("sync of {} in {}: {error:?}", self.id, self.group_id),
         };
         let partitions = partitions_of(&synced.assignment);
@@ -145,7 +145,7 @@ impl Member {
                 }
                 Some(Err(GroupError::NotNow(_))) => {}
                 // A group that changes its kind may be ahead of its members.
-                Some(Err(GroupError::Client(ClientFault::IllegalGeneration { .. })))
+                Some(Err(GroupError::Client(GroupClientError::IllegalGeneration { .. })))
                     if self.plan == Plan::Mixed =>
                 {
                     return After::Rejoins;
