@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::Broker;
 use crate::common::{VerificationGuard, TopicPartition, TransactionalId};
 use crate::coordinator::txn::{
-    AddPartitionsParams, ClientVersion, Owner, TxnError, TxnRefusal, VerifyPartitions,
+    AddPartitionsParams, TransactionVersion, Owner, TxnError, TxnRefusal, VerifyPartitions,
 };
 use crate::replica::{Partition, Verifying};
 
@@ -119,7 +119,7 @@ async fn add(
         transactional_id: writer.transactional_id.clone(),
         owner: writer.owner,
         partitions: partitions.into_iter().collect(),
-        client: ClientVersion::NEWEST,
+        client: TransactionVersion::NEWEST,
     });
     vec![added.await; count]
 }

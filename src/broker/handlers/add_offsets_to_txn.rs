@@ -6,7 +6,7 @@ use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::shared;
 use crate::common::TopicPartition;
-use crate::coordinator::txn::{AddPartitionsParams, ClientVersion, Owner};
+use crate::coordinator::txn::{AddPartitionsParams, TransactionVersion, Owner};
 use crate::metadata::GROUP_TOPIC;
 use crate::protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use crate::security::{Access, Operation, Resource};
@@ -33,7 +33,7 @@ impl Handler for Api {
             transactional_id: shared(&request.transactional_id),
             owner: Owner::new(*request.producer_id, request.producer_epoch),
             partitions: [partition].into_iter().collect(),
-            client: ClientVersion::default(),
+            client: TransactionVersion::default(),
         });
         let response = AddOffsetsToTxnResponse::default();
         match added.await {

@@ -9,7 +9,7 @@ use crate::broker::border;
 use crate::broker::mentions::last_by_partition;
 use crate::broker::shape::shared;
 use crate::common::TopicPartition;
-use crate::coordinator::txn::{AddPartitionsParams, ClientVersion, Owner, TxnRefusal, VerifyPartitions};
+use crate::coordinator::txn::{AddPartitionsParams, TransactionVersion, Owner, TxnRefusal, VerifyPartitions};
 use crate::metadata::is_internal;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::add_partitions_to_txn_request::{
@@ -113,7 +113,7 @@ async fn add(
         transactional_id: shared(&transaction.transactional_id),
         owner: Owner::new(*transaction.producer_id, transaction.producer_epoch),
         partitions: transaction.topics.iter().flat_map(named).collect(),
-        client: if is_newest { ClientVersion::NEWEST } else { ClientVersion::default() },
+        client: if is_newest { TransactionVersion::NEWEST } else { TransactionVersion::default() },
     };
     broker.txns.add(ask).await
 }

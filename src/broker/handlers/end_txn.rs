@@ -5,7 +5,7 @@ use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::shared;
-use crate::coordinator::txn::{ClientVersion, EndTxn, Owner};
+use crate::coordinator::txn::{TransactionVersion, EndTxn, Owner};
 use crate::protocol::messages::{self, EndTxnRequest, EndTxnResponse};
 use crate::security::{Access, Operation, Resource};
 
@@ -24,7 +24,7 @@ impl Handler for Api {
             transactional_id: shared(&request.transactional_id),
             owner: Owner::new(*request.producer_id, request.producer_epoch),
             commit: request.committed,
-            client: if version >= 5 { ClientVersion::NEWEST } else { ClientVersion::default() },
+            client: if version >= 5 { TransactionVersion::NEWEST } else { TransactionVersion::default() },
             fresh: None,
         });
         let response = EndTxnResponse::default();

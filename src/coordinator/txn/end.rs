@@ -5,7 +5,7 @@ use imbl::OrdSet;
 use super::error::TxnError;
 use super::machine::{Turn, TxnAnswer};
 use super::state::Txn;
-use super::types::{ClientVersion, EndTxn, Owner, TxnState};
+use super::types::{TransactionVersion, EndTxn, Owner, TxnState};
 use crate::common::{ProducerEpoch, ProducerId, TransactionalId};
 use crate::machine::Position;
 
@@ -37,7 +37,7 @@ impl Turn<'_> {
         match txn.state {
             TxnState::Ongoing => {
                 let none = ProducerId::NONE;
-                self.prepare(ask, &txn, ClientVersion::default(), none, txn.start_ms).map(drop)
+                self.prepare(ask, &txn, TransactionVersion::default(), none, txn.start_ms).map(drop)
             }
             state if state == TxnState::complete(ask.commit) => Ok(()),
             _ => self.check_complete(&ask.transactional_id).and(Err(TxnError::InvalidTxnState)),
@@ -68,7 +68,7 @@ impl Turn<'_> {
         &mut self,
         ask: &EndTxn,
         txn: &Txn,
-        client: ClientVersion,
+        client: TransactionVersion,
         next_producer_id: ProducerId,
         start_ms: i64,
     ) -> Result<Txn, TxnError> {

@@ -11,7 +11,7 @@ use super::record::TxnRecord;
 use super::state::{Transactions, Txn};
 use super::sweep::{Sweep, SweepKind};
 use super::types::{
-    AddPartitionsParams, ClientVersion, DescribedTxn, EndTxn, InitProducer, ListedTxn, Markers, Owner,
+    AddPartitionsParams, TransactionVersion, DescribedTxn, EndTxn, InitProducer, ListedTxn, Markers, Owner,
     TxnFilter, VerifyPartitions,
 };
 use crate::common::{ProducerEpoch, TopicPartition, TransactionalId};
@@ -178,8 +178,8 @@ impl<'a> Turn<'a> {
     }
 
     /// The level of `transaction.version` that the coordinator goes by itself.
-    pub fn version(&self) -> ClientVersion {
-        ClientVersion(self.cx.world.version.load(Ordering::Relaxed))
+    pub fn version(&self) -> TransactionVersion {
+        TransactionVersion(self.cx.world.version.load(Ordering::Relaxed))
     }
 
     /// The transaction of an id and a producer that must be the current one.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use imbl::OrdSet;
 
 use super::state::Txn;
-use super::types::{ClientVersion, Owner, TxnState, by_topic};
+use super::types::{TransactionVersion, Owner, TxnState, by_topic};
 use crate::common::{ProducerId, TopicPartition, TransactionalId};
 use crate::coordinator::decided;
 use crate::machine::{JournalRecord, Record};
@@ -96,7 +96,7 @@ impl TryFrom<stored::TransactionLogValue> for Txn {
             partitions,
             start_ms: value.transaction_start_timestamp_ms,
             last_update_ms: value.transaction_last_update_timestamp_ms,
-            client: ClientVersion(value.client_transaction_version),
+            client: TransactionVersion(value.client_transaction_version),
         })
     }
 }

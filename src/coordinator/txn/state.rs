@@ -5,7 +5,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use super::record::TxnRecord;
-use super::types::{ClientVersion, Owner, TxnState};
+use super::types::{TransactionVersion, Owner, TxnState};
 use crate::common::{NO_TIMESTAMP, ProducerEpoch, ProducerId, TopicPartition, TransactionalId};
 use crate::machine::Position;
 
@@ -30,7 +30,7 @@ pub struct Txn {
     /// -1: none has begun.
     pub start_ms: i64,
     pub last_update_ms: i64,
-    pub client: ClientVersion,
+    pub client: TransactionVersion,
 }
 
 impl Txn {
@@ -45,7 +45,7 @@ impl Txn {
             partitions: OrdSet::new(),
             start_ms: NO_TIMESTAMP,
             last_update_ms: NO_TIMESTAMP,
-            client: ClientVersion::default(),
+            client: TransactionVersion::default(),
         }
     }
 

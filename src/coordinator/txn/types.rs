@@ -106,9 +106,9 @@ impl TxnState {
 
 /// The level of `transaction.version` that a client speaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub struct ClientVersion(pub i16);
+pub struct TransactionVersion(pub i16);
 
-impl ClientVersion {
+impl TransactionVersion {
     /// Of those that end transactions with a new epoch.
     pub const NEWEST: Self = Self(2);
 
@@ -135,7 +135,7 @@ pub struct AddPartitionsParams {
     pub transactional_id: TransactionalId,
     pub owner: Owner,
     pub partitions: OrdSet<TopicPartition>,
-    pub client: ClientVersion,
+    pub client: TransactionVersion,
 }
 
 /// AddPartitionsToTxn of a broker that is about to append (KIP-890).
@@ -152,7 +152,7 @@ pub struct EndTxn {
     pub transactional_id: TransactionalId,
     pub owner: Owner,
     pub commit: bool,
-    pub client: ClientVersion,
+    pub client: TransactionVersion,
     /// As in [`InitProducer`].
     pub fresh: Option<ProducerId>,
 }
@@ -168,7 +168,7 @@ pub struct Markers {
     pub partitions: OrdSet<TopicPartition>,
     /// Epoch of the leader that owes them.
     pub coordinator_epoch: i32,
-    pub client: ClientVersion,
+    pub client: TransactionVersion,
 }
 
 /// Which transactions ListTransactions wants.

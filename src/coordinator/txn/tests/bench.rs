@@ -123,7 +123,7 @@ impl Bench {
 
     pub fn add(&mut self, owner: Owner, client: i16, partition: i32) -> Result<(), TxnError> {
         let partitions = [TopicPartition::new("t", partition)].into_iter().collect();
-        let client = ClientVersion(client);
+        let client = TransactionVersion(client);
         let ask = AddPartitionsParams { transactional_id: ID.into(), owner, partitions, client };
         match self.ask(TxnRequest::Add(ask)) {
             Some(TxnAnswer::Add(outcome)) => outcome,
@@ -137,7 +137,7 @@ impl Bench {
         client: i16,
         commit: bool,
     ) -> Result<Option<Owner>, TxnError> {
-        let (transactional_id, client) = (ID.into(), ClientVersion(client));
+        let (transactional_id, client) = (ID.into(), TransactionVersion(client));
         let mut ask = EndTxn { transactional_id, owner, commit, client, fresh: None };
         let mut answer = self.ask(TxnRequest::End(ask.clone()));
         if answer == Some(TxnAnswer::NeedsProducerId) {

@@ -86,13 +86,13 @@ impl Cluster {
 
     async fn add(&self, owner: Owner, partitions: &[i32]) -> Result<(), TxnRefusal> {
         let partitions = partitions.iter().map(|index| TopicPartition::new("t", *index));
-        let (partitions, client) = (partitions.collect(), ClientVersion::default());
+        let (partitions, client) = (partitions.collect(), TransactionVersion::default());
         let ask = AddPartitionsParams { transactional_id: ID.into(), owner, partitions, client };
         self.txns.add(ask).await
     }
 
     async fn commit(&self, owner: Owner) -> Result<Option<Owner>, TxnRefusal> {
-        let (transactional_id, client) = (ID.into(), ClientVersion::default());
+        let (transactional_id, client) = (ID.into(), TransactionVersion::default());
         let ask = EndTxn { transactional_id, owner, commit: true, client, fresh: None };
         self.txns.end(ask).await
     }

@@ -381,7 +381,7 @@ fn what_fits_no_record_is_refused_and_changes_nothing() {
     bench.add(me, 2, 0).unwrap();
     let id: TransactionalId = ID.into();
     let partitions = (0..100_000).map(|index| TopicPartition::new("t", index)).collect();
-    let client = ClientVersion(2);
+    let client = TransactionVersion(2);
     let ask = AddPartitionsParams { transactional_id: id, owner: me, partitions, client };
     let answer = bench.ask(TxnRequest::Add(ask));
     assert!(matches!(answer, Some(TxnAnswer::Add(Err(TxnError::TooLarge { .. })))), "{answer:?}");
