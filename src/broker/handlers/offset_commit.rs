@@ -6,7 +6,7 @@ use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{shared, shared_option, text};
 use crate::common::TopicId;
-use crate::coordinator::group::{CommitPartition, CommitTopic, OffsetCommit, TopicOutcome};
+use crate::coordinator::group::{OffsetCommitPartition, CommitTopic, OffsetCommit, TopicOutcome};
 use crate::protocol::messages::offsets::{
     OffsetCommitRequestTopic, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
@@ -41,7 +41,7 @@ impl Handler for Api {
 }
 
 fn topic(topic: &OffsetCommitRequestTopic) -> CommitTopic {
-    let partitions = topic.partitions.iter().map(|partition| CommitPartition {
+    let partitions = topic.partitions.iter().map(|partition| OffsetCommitPartition {
         partition: partition.partition_index,
         offset: partition.committed_offset,
         leader_epoch: partition.committed_leader_epoch,

@@ -9,7 +9,7 @@ use crate::broker::shape::{shared, shared_option, text};
 use crate::broker::transactions::{Joining, Target, Writer, admit};
 use crate::common::{ProducerEpoch, ProducerId, TopicId};
 use crate::coordinator::group::{
-    CommitPartition, CommitTopic, OffsetCommit, OffsetTransaction, TopicOutcome,
+    OffsetCommitPartition, CommitTopic, OffsetCommit, OffsetTransaction, TopicOutcome,
 };
 use crate::coordinator::txn::{NotNow, Owner, TxnRefusal};
 use crate::metadata::GROUP_TOPIC;
@@ -77,7 +77,7 @@ async fn admitted(
 }
 
 fn topic(topic: &TxnOffsetCommitRequestTopic) -> CommitTopic {
-    let partitions = topic.partitions.iter().map(|partition| CommitPartition {
+    let partitions = topic.partitions.iter().map(|partition| OffsetCommitPartition {
         partition: partition.partition_index,
         offset: partition.committed_offset,
         leader_epoch: partition.committed_leader_epoch,

@@ -8,7 +8,7 @@ use super::machine::{GroupAnswer, GroupEffect, LiveGroups, Turn, not_found};
 use super::record::{GroupRecord, NAME_BYTES_MAX};
 use super::state::{CommittedOffset, OffsetKey};
 use super::types::{
-    CommitPartition, CommitTopic, GroupState, OffsetCommit, OffsetDelete, OffsetTransaction,
+    OffsetCommitPartition, CommitTopic, GroupState, OffsetCommit, OffsetDelete, OffsetTransaction,
     TopicOutcome,
 };
 use crate::common::{TopicId, TxnEnd};
@@ -190,7 +190,7 @@ fn check_delete_offsets(group: Option<&Live>) -> Result<(), GroupClientError> {
 fn to_keep(
     group_id: &Arc<str>,
     topic: &CommitTopic,
-    sent: &CommitPartition,
+    sent: &OffsetCommitPartition,
     now_ms: i64,
 ) -> (OffsetKey, CommittedOffset) {
     let key = OffsetKey::new(group_id.clone(), topic.name.clone(), sent.partition);

@@ -168,12 +168,12 @@ pub struct OffsetTransaction {
 pub struct CommitTopic {
     pub id: TopicId,
     pub name: TopicName,
-    pub partitions: Vec<CommitPartition>,
+    pub partitions: Vec<OffsetCommitPartition>,
 }
 
 /// One offset to keep.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CommitPartition {
+pub struct OffsetCommitPartition {
     pub partition: i32,
     pub offset: Offset,
     /// -1: unknown.

@@ -297,7 +297,7 @@ pub fn protocol(name: &str) -> Protocol {
 /// Commits `offset` for `t-0`.
 pub fn commit_as(member_id: &str, generation_id: i32, offset: i64) -> OffsetCommit {
     let partition =
-        CommitPartition { partition: 0, offset, leader_epoch: -1, metadata: Some("m".into()) };
+        OffsetCommitPartition { partition: 0, offset, leader_epoch: -1, metadata: Some("m".into()) };
     OffsetCommit {
         group_id: "g".into(),
         generation_id,

@@ -328,7 +328,7 @@ fn a_commit_with_an_older_epoch_is_written_whole_or_not_at_all() {
     let commit = |epoch: i32, partitions: &[i32]| {
         let mut ask = commit_as("a", epoch, 5);
         let sent = &ask.topics[0].partitions[0];
-        let of = |&partition: &i32| CommitPartition { partition, ..sent.clone() };
+        let of = |&partition: &i32| OffsetCommitPartition { partition, ..sent.clone() };
         let partitions = partitions.iter().map(of).collect();
         ask.topics = vec![CommitTopic { id: topic_id(1), name: "t1".into(), partitions }];
         ask

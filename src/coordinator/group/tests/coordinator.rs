@@ -18,7 +18,7 @@ impl Cluster {
 }
 
 fn topic(id: TopicId, name: &str, partitions: &[i32]) -> CommitTopic {
-    let one = |partition: &i32| CommitPartition {
+    let one = |partition: &i32| OffsetCommitPartition {
         partition: *partition,
         offset: 5,
         leader_epoch: -1,

@@ -186,7 +186,7 @@ fn a_group_with_more_offsets_than_fit_a_batch_is_deleted_in_steps() {
     let mut ask = commit_as("", -1, 1);
     let one = ask.topics[0].partitions[0].clone();
     ask.topics[0].partitions =
-        (0..100).map(|partition| CommitPartition { partition, ..one.clone() }).collect();
+        (0..100).map(|partition| OffsetCommitPartition { partition, ..one.clone() }).collect();
     bench.commit(ask.clone());
     bench.batch_bytes_max = 2_000;
     assert_eq!(bench.commit(ask), "too large");
