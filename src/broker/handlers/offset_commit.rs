@@ -6,7 +6,7 @@ use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{shared, shared_option, text};
 use crate::common::TopicId;
-use crate::coordinator::group::{OffsetCommitPartition, CommitTopic, OffsetCommit, TopicOutcome};
+use crate::coordinator::group::{OffsetCommitPartition, OffsetCommitTopic, OffsetCommit, TopicOutcome};
 use crate::protocol::messages::offsets::{
     OffsetCommitRequestTopic, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
@@ -40,7 +40,7 @@ impl Handler for Api {
     }
 }
 
-fn topic(topic: &OffsetCommitRequestTopic) -> CommitTopic {
+fn topic(topic: &OffsetCommitRequestTopic) -> OffsetCommitTopic {
     let partitions = topic.partitions.iter().map(|partition| OffsetCommitPartition {
         partition: partition.partition_index,
         offset: partition.committed_offset,
@@ -48,7 +48,7 @@ fn topic(topic: &OffsetCommitRequestTopic) -> CommitTopic {
         metadata: shared_option(partition.committed_metadata.as_ref()),
     });
     let (id, name) = (TopicId(topic.topic_id), shared(&topic.name));
-    CommitTopic { id, name, partitions: partitions.collect() }
+    OffsetCommitTopic { id, name, partitions: partitions.collect() }
 }
 
 fn shape(topic: &TopicOutcome) -> OffsetCommitResponseTopic {

@@ -9,7 +9,7 @@ use crate::broker::shape::{shared, shared_option, text};
 use crate::broker::transactions::{Joining, Target, Writer, admit};
 use crate::common::{ProducerEpoch, ProducerId, TopicId};
 use crate::coordinator::group::{
-    OffsetCommitPartition, CommitTopic, OffsetCommit, OffsetTransaction, TopicOutcome,
+    OffsetCommitPartition, OffsetCommitTopic, OffsetCommit, OffsetTransaction, TopicOutcome,
 };
 use crate::coordinator::txn::{NotNow, Owner, TxnRefusal};
 use crate::metadata::GROUP_TOPIC;
@@ -76,7 +76,7 @@ async fn admitted(
     Ok(OffsetTransaction { producer_id, producer_epoch, proof })
 }
 
-fn topic(topic: &TxnOffsetCommitRequestTopic) -> CommitTopic {
+fn topic(topic: &TxnOffsetCommitRequestTopic) -> OffsetCommitTopic {
     let partitions = topic.partitions.iter().map(|partition| OffsetCommitPartition {
         partition: partition.partition_index,
         offset: partition.committed_offset,
@@ -84,7 +84,7 @@ fn topic(topic: &TxnOffsetCommitRequestTopic) -> CommitTopic {
         metadata: shared_option(partition.committed_metadata.as_ref()),
     });
     let (id, name) = (TopicId(topic.topic_id), shared(&topic.name));
-    CommitTopic { id, name, partitions: partitions.collect() }
+    OffsetCommitTopic { id, name, partitions: partitions.collect() }
 }
 
 fn shape(topic: &TopicOutcome, version: i16) -> TxnOffsetCommitResponseTopic {

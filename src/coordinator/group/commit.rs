@@ -8,7 +8,7 @@ use super::machine::{GroupAnswer, GroupEffect, LiveGroups, Turn, not_found};
 use super::record::{GroupRecord, NAME_BYTES_MAX};
 use super::state::{CommittedOffset, OffsetKey};
 use super::types::{
-    OffsetCommitPartition, CommitTopic, GroupState, OffsetCommit, OffsetDelete, OffsetTransaction,
+    OffsetCommitPartition, OffsetCommitTopic, GroupState, OffsetCommit, OffsetDelete, OffsetTransaction,
     TopicOutcome,
 };
 use crate::common::{TopicId, TxnEnd};
@@ -189,7 +189,7 @@ fn check_delete_offsets(group: Option<&Live>) -> Result<(), GroupClientError> {
 
 fn to_keep(
     group_id: &Arc<str>,
-    topic: &CommitTopic,
+    topic: &OffsetCommitTopic,
     sent: &OffsetCommitPartition,
     now_ms: i64,
 ) -> (OffsetKey, CommittedOffset) {

@@ -10,7 +10,7 @@ use super::error::{GroupClientError, GroupError, NotNow};
 use super::machine::{GroupAnswer, GroupRequest};
 use super::state::{Groups, OffsetKey};
 use super::types::{
-    CommitTopic, FetchTopic, FetchedPartition, FetchedTopic, OffsetCommit, OffsetDelete,
+    OffsetCommitTopic, FetchTopic, FetchedPartition, FetchedTopic, OffsetCommit, OffsetDelete,
     OffsetFetch, OffsetTransaction, TopicOutcome,
 };
 use crate::common::{TopicId, TopicName, TxnEnd};
@@ -188,9 +188,9 @@ fn resolve(image: &Image, id: TopicId, name: &TopicName, by_id: bool) -> Option<
 /// Parts the partitions that are there from those that are not. An error: none is.
 fn split_commit(
     image: &Image,
-    topic: CommitTopic,
+    topic: OffsetCommitTopic,
     by_id: bool,
-) -> Result<(CommitTopic, Option<TopicOutcome>), TopicOutcome> {
+) -> Result<(OffsetCommitTopic, Option<TopicOutcome>), TopicOutcome> {
     let (id, _, all) = named(&topic);
     let Some(name) = resolve(image, id, &topic.name, by_id) else {
         return Err(refused(id, topic.name, all, &GroupClientError::UnknownTopicId(id).into()));
@@ -202,10 +202,10 @@ fn split_commit(
     let missing: Vec<i32> = missing.iter().map(|sent| sent.partition).collect();
     let unknown = (!missing.is_empty()).then(|| refused(id, name.clone(), missing, &error));
     // Kafka 4.4 keeps the id with an offset that is committed by name, too.
-    Ok((CommitTopic { id: found.id, name, partitions: there }, unknown))
+    Ok((OffsetCommitTopic { id: found.id, name, partitions: there }, unknown))
 }
 
-fn named(topic: &CommitTopic) -> (TopicId, TopicName, Vec<i32>) {
+fn named(topic: &OffsetCommitTopic) -> (TopicId, TopicName, Vec<i32>) {
     let partitions = topic.partitions.iter().map(|sent| sent.partition).collect();
     (topic.id, topic.name.clone(), partitions)
 }

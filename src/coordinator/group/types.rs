@@ -143,7 +143,7 @@ pub struct OffsetCommit {
     pub knows_group_not_found: bool,
     /// Version 10 and later (6 of TxnOffsetCommit): topics come by id.
     pub by_topic_id: bool,
-    pub topics: Vec<CommitTopic>,
+    pub topics: Vec<OffsetCommitTopic>,
     /// Of which the offsets become valid with its end.
     pub transaction: Option<OffsetTransaction>,
 }
@@ -165,7 +165,7 @@ pub struct OffsetTransaction {
 
 /// Offsets of one topic, named by id or by name.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CommitTopic {
+pub struct OffsetCommitTopic {
     pub id: TopicId,
     pub name: TopicName,
     pub partitions: Vec<OffsetCommitPartition>,

@@ -307,7 +307,7 @@ pub fn commit_as(member_id: &str, generation_id: i32, offset: i64) -> OffsetComm
         knows_group_not_found: true,
         by_topic_id: false,
         transaction: None,
-        topics: vec![CommitTopic {
+        topics: vec![OffsetCommitTopic {
             id: crate::common::TopicId::NONE,
             name: "t".into(),
             partitions: vec![partition],

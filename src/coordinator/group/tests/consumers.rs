@@ -330,7 +330,7 @@ fn a_commit_with_an_older_epoch_is_written_whole_or_not_at_all() {
         let sent = &ask.topics[0].partitions[0];
         let of = |&partition: &i32| OffsetCommitPartition { partition, ..sent.clone() };
         let partitions = partitions.iter().map(of).collect();
-        ask.topics = vec![CommitTopic { id: topic_id(1), name: "t1".into(), partitions }];
+        ask.topics = vec![OffsetCommitTopic { id: topic_id(1), name: "t1".into(), partitions }];
         ask
     };
     let before_v6 = |ask| OffsetCommit { knows_group_not_found: false, ..in_transaction(ask) };

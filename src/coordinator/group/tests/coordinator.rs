@@ -17,14 +17,14 @@ impl Cluster {
     }
 }
 
-fn topic(id: TopicId, name: &str, partitions: &[i32]) -> CommitTopic {
+fn topic(id: TopicId, name: &str, partitions: &[i32]) -> OffsetCommitTopic {
     let one = |partition: &i32| OffsetCommitPartition {
         partition: *partition,
         offset: 5,
         leader_epoch: -1,
         metadata: None,
     };
-    CommitTopic { id, name: name.into(), partitions: partitions.iter().map(one).collect() }
+    OffsetCommitTopic { id, name: name.into(), partitions: partitions.iter().map(one).collect() }
 }
 
 /// Classic groups and committed offsets.
@@ -96,7 +96,7 @@ fn topics_are_looked_up_before_the_group_is_asked() {
         let (none, t, other) =
             (TopicId::NONE, TopicId(uuid::Uuid::from_u128(2)), TopicId(uuid::Uuid::from_u128(9)));
         #[rustfmt::skip]
-        let table: [(bool, Vec<CommitTopic>, &[&str]); 5] = [
+        let table: [(bool, Vec<OffsetCommitTopic>, &[&str]); 5] = [
             (false, vec![topic(none, "t", &[0, 9]), topic(none, "ghost", &[0])],  &["t: no topic ok", "ghost: no topic"]),
             (false, vec![topic(none, "ghost", &[0]), topic(none, "t", &[0])],     &["ghost: no topic", "t: ok"]),
             (true,  vec![topic(t, "", &[0]), topic(other, "", &[0, 1])],          &[": no topic id no topic id", "t: ok"]),

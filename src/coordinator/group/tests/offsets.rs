@@ -93,7 +93,7 @@ fn retention_counts_from_what_the_group_was_last_used_for() {
     // Offsets are committed on day 0 for t (subscribed) and u (not); members leave on day 3.
     let commit_both = |bench: &mut Bench, member_id: &str, generation_id| {
         let mut ask = commit_as(member_id, generation_id, 1);
-        let other = CommitTopic { name: "u".into(), ..ask.topics[0].clone() };
+        let other = OffsetCommitTopic { name: "u".into(), ..ask.topics[0].clone() };
         ask.topics.push(other);
         assert_eq!(bench.commit(ask), "ok ok");
     };
