@@ -7,7 +7,7 @@ use super::shape::{text, text_option};
 use super::transactions::Joining;
 use super::{Broker, Unanswered};
 use crate::controller::{BrokerRequestError, ProducerIdError, ControllerError as ControllerRefusal};
-use crate::coordinator::group::consumer::ConsumerFault;
+use crate::coordinator::group::consumer::ConsumerGroupError;
 use crate::coordinator::group::{GroupClientError as GroupFault, GroupError, NotNow as GroupNotNow};
 use crate::coordinator::txn::{NotNow as TxnNotNow, TxnError, TxnRefusal};
 use crate::machine::{AskError, ProducerFault};
@@ -104,22 +104,22 @@ fn producer_code(fault: ProducerFault) -> ErrorCode {
     }
 }
 
-fn consumer_fault_code(fault: &ConsumerFault) -> ErrorCode {
+fn consumer_fault_code(fault: &ConsumerGroupError) -> ErrorCode {
     match fault {
-        ConsumerFault::InvalidRequest(_) => ErrorCode::InvalidRequest,
-        ConsumerFault::UnsupportedAssignor { .. } => ErrorCode::UnsupportedAssignor,
-        ConsumerFault::InvalidRegex { .. } => ErrorCode::InvalidRegularExpression,
-        ConsumerFault::GroupNotFound(_) => ErrorCode::GroupIdNotFound,
-        ConsumerFault::UnknownMember { .. } | ConsumerFault::UnknownInstance(_) => {
+        ConsumerGroupError::InvalidRequest(_) => ErrorCode::InvalidRequest,
+        ConsumerGroupError::UnsupportedAssignor { .. } => ErrorCode::UnsupportedAssignor,
+        ConsumerGroupError::InvalidRegex { .. } => ErrorCode::InvalidRegularExpression,
+        ConsumerGroupError::GroupNotFound(_) => ErrorCode::GroupIdNotFound,
+        ConsumerGroupError::UnknownMember { .. } | ConsumerGroupError::UnknownInstance(_) => {
             ErrorCode::UnknownMemberId
         }
-        ConsumerFault::Fenced { .. } | ConsumerFault::UnknownState => ErrorCode::FencedMemberEpoch,
-        ConsumerFault::GroupFull(_) => ErrorCode::GroupMaxSizeReached,
-        ConsumerFault::InstanceUnreleased { .. } => ErrorCode::UnreleasedInstanceId,
-        ConsumerFault::InstanceFenced { .. } => ErrorCode::FencedInstanceId,
-        ConsumerFault::StaleEpoch(_) => ErrorCode::StaleMemberEpoch,
-        ConsumerFault::CommitTooOld => ErrorCode::UnsupportedVersion,
-        ConsumerFault::Assignor(_) => ErrorCode::UnknownServerError,
+        ConsumerGroupError::Fenced { .. } | ConsumerGroupError::UnknownState => ErrorCode::FencedMemberEpoch,
+        ConsumerGroupError::GroupFull(_) => ErrorCode::GroupMaxSizeReached,
+        ConsumerGroupError::InstanceUnreleased { .. } => ErrorCode::UnreleasedInstanceId,
+        ConsumerGroupError::InstanceFenced { .. } => ErrorCode::FencedInstanceId,
+        ConsumerGroupError::StaleEpoch(_) => ErrorCode::StaleMemberEpoch,
+        ConsumerGroupError::CommitTooOld => ErrorCode::UnsupportedVersion,
+        ConsumerGroupError::Assignor(_) => ErrorCode::UnknownServerError,
     }
 }
 

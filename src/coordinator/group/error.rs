@@ -1,6 +1,6 @@
 //! Why the group coordinator said no, by who has to act.
 
-use super::consumer::ConsumerFault;
+use super::consumer::ConsumerGroupError;
 use crate::common::TopicId;
 use crate::coordinator::txn::TxnRefusal;
 use crate::machine::ProducerFault;
@@ -16,7 +16,7 @@ pub enum GroupError {
     NotNow(#[from] NotNow),
     /// A consumer group refused its member.
     #[error(transparent)]
-    Consumer(#[from] ConsumerFault),
+    Consumer(#[from] ConsumerGroupError),
     /// The offsets' log takes nothing of the producer that commits in a transaction.
     #[error(transparent)]
     Producer(#[from] ProducerFault),

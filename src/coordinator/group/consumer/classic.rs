@@ -12,7 +12,7 @@ use super::state::{
     Assignment, ClassicSide, ConsumerGroup, ConsumerMember, MemberState, Subscription,
 };
 use super::step::Work;
-use super::types::ConsumerFault;
+use super::types::ConsumerGroupError;
 use crate::common::format_uuid;
 use crate::config::MigrationPolicy;
 use crate::coordinator::group::error::{GroupClientError, GroupError, NotNow};
@@ -242,7 +242,7 @@ fn enter(work: &mut Work, ask: &JoinGroup, id: &MemberId) -> Result<ConsumerMemb
     let found = work.group.static_member(instance).map(|(id, member)| (id.clone(), member.clone()));
     match found {
         None if ask.member_id.is_empty() => Ok(known),
-        None => Err(ConsumerFault::UnknownInstance(instance.clone()).into()),
+        None => Err(ConsumerGroupError::UnknownInstance(instance.clone()).into()),
         Some((owner, member)) if ask.member_id.is_empty() => Ok(replace(work, &owner, &member, id)),
         Some((owner, member)) => {
             check_instance(id, instance, &owner)?;

@@ -8,7 +8,7 @@ use super::hash;
 use super::heartbeat::{find, unknown};
 use super::state::{ConsumerGroup, ConsumerMember, Current, MemberState, TargetEpoch};
 use super::step::Work;
-use super::types::{ConsumerFault, ConsumerHeartbeat, HeartbeatAnswer, LEAVES_FOR_A_WHILE};
+use super::types::{ConsumerGroupError, ConsumerHeartbeat, HeartbeatAnswer, LEAVES_FOR_A_WHILE};
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::events::{Cause, Reason};
 use crate::coordinator::group::machine::{LiveGroups, Turn};
@@ -131,14 +131,14 @@ impl Turn<'_> {
 fn leaving<'g>(
     group: &'g ConsumerGroup,
     ask: &ConsumerHeartbeat,
-) -> Result<&'g ConsumerMember, ConsumerFault> {
+) -> Result<&'g ConsumerMember, ConsumerGroupError> {
     let Some(instance) = &ask.instance_id else {
         let member = group.members.get(&ask.member_id);
         return member.ok_or_else(|| unknown(&ask.member_id, &ask.group_id));
     };
     let (owner, member) = group
         .static_member(instance)
-        .ok_or_else(|| ConsumerFault::UnknownInstance(instance.clone()))?;
+        .ok_or_else(|| ConsumerGroupError::UnknownInstance(instance.clone()))?;
     check_instance(&ask.member_id, instance, owner)?;
     Ok(member)
 }
@@ -149,10 +149,10 @@ pub fn check_instance(
     member: &MemberId,
     instance: &InstanceId,
     owner: &MemberId,
-) -> Result<(), ConsumerFault> {
+) -> Result<(), ConsumerGroupError> {
     if owner == member {
         return Ok(());
     }
     let (member, instance, owner) = (member.clone(), instance.clone(), owner.clone());
-    Err(ConsumerFault::InstanceFenced { member, instance, owner })
+    Err(ConsumerGroupError::InstanceFenced { member, instance, owner })
 }

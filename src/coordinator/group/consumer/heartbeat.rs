@@ -7,7 +7,7 @@ use super::fence::check_instance;
 use super::state::{Assignment, ConsumerGroup, ConsumerMember, Current, MemberState, Subscription};
 use super::step::Work;
 use super::types::{
-    ConsumerFault, ConsumerHeartbeat, HeartbeatAnswer, JOINS, LEAVES, LEAVES_FOR_A_WHILE,
+    ConsumerGroupError, ConsumerHeartbeat, HeartbeatAnswer, JOINS, LEAVES, LEAVES_FOR_A_WHILE,
 };
 use super::{assignor::Assignor, regex};
 use crate::common::format_uuid;
@@ -36,10 +36,10 @@ pub struct Changed {
 ///
 /// # Errors
 /// [`ConsumerFault::InvalidRequest`], [`ConsumerFault::UnsupportedAssignor`].
-pub fn check(ask: &ConsumerHeartbeat, config: &GroupConfig) -> Result<(), ConsumerFault> {
+pub fn check(ask: &ConsumerHeartbeat, config: &GroupConfig) -> Result<(), ConsumerGroupError> {
     let is_blank = |text: &str| text.trim().is_empty();
     let is_blank_option = |text: &Option<Arc<str>>| text.as_deref().is_some_and(is_blank);
-    let invalid = |why| Err(ConsumerFault::InvalidRequest(why));
+    let invalid = |why| Err(ConsumerGroupError::InvalidRequest(why));
     let needs_id = ask.brings_member_id || ask.member_epoch > JOINS || ask.member_epoch == LEAVES;
     if needs_id && is_blank(&ask.member_id) {
         return invalid("MemberId can't be empty.");
@@ -81,7 +81,7 @@ pub fn check(ask: &ConsumerHeartbeat, config: &GroupConfig) -> Result<(), Consum
         return Ok(());
     }
     let supported = supported.join(", ");
-    Err(ConsumerFault::UnsupportedAssignor { sent: sent.clone(), supported })
+    Err(ConsumerGroupError::UnsupportedAssignor { sent: sent.clone(), supported })
 }
 
 impl Turn<'_> {
@@ -187,14 +187,14 @@ impl Turn<'_> {
         group: &ConsumerGroup,
         member_id: &MemberId,
         instance: Option<&InstanceId>,
-    ) -> Result<(), ConsumerFault> {
+    ) -> Result<(), ConsumerGroupError> {
         let size_max = self.config.consumer_max_size;
         let is_static_member = instance.is_some_and(|i| group.static_member(i).is_some());
         let has_room = group.members.len() < usize::try_from(size_max).unwrap_or(0);
         if has_room || is_static_member || group.members.contains_key(member_id) {
             return Ok(());
         }
-        Err(ConsumerFault::GroupFull(size_max))
+        Err(ConsumerGroupError::GroupFull(size_max))
     }
 
     /// Takes in what a member now says of itself.
@@ -228,7 +228,7 @@ impl Turn<'_> {
         work: &mut Work,
         old: &Arc<str>,
         new: &Arc<str>,
-    ) -> Result<bool, ConsumerFault> {
+    ) -> Result<bool, ConsumerGroupError> {
         let (mut is_resolved, mut is_due) = (false, false);
         if old != new {
             if !old.is_empty() && work.group.subscribers(old) == 0 {
@@ -293,7 +293,7 @@ impl Turn<'_> {
 }
 
 pub fn not_found(text: String) -> GroupError {
-    ConsumerFault::GroupNotFound(text).into()
+    ConsumerGroupError::GroupNotFound(text).into()
 }
 
 /// # Errors
@@ -314,7 +314,7 @@ fn enter(
     work: &mut Work,
     ask: &ConsumerHeartbeat,
     id: &MemberId,
-) -> Result<ConsumerMember, ConsumerFault> {
+) -> Result<ConsumerMember, ConsumerGroupError> {
     let joins = ask.member_epoch == JOINS;
     let Some(instance) = &ask.instance_id else {
         let Some(member) = work.group.members.get(id) else {
@@ -326,14 +326,14 @@ fn enter(
     let known = work.group.static_member(instance).map(|(id, member)| (id.clone(), member.clone()));
     let Some((owner, member)) = known else {
         if !joins {
-            return Err(ConsumerFault::UnknownInstance(instance.clone()));
+            return Err(ConsumerGroupError::UnknownInstance(instance.clone()));
         }
         return Ok(work.group.members.get(id).cloned().unwrap_or_default());
     };
     if joins {
         if member.about.classic.is_none() && member.current.epoch != LEAVES_FOR_A_WHILE {
             let (member, instance) = (id.clone(), instance.clone());
-            return Err(ConsumerFault::InstanceUnreleased { member, instance, owner });
+            return Err(ConsumerGroupError::InstanceUnreleased { member, instance, owner });
         }
         return Ok(replace(work, &owner, &member, id));
     }
@@ -359,13 +359,13 @@ pub fn replace(
     ConsumerMember { about: member.about.clone(), current }
 }
 
-pub fn unknown(member: &MemberId, group: &GroupId) -> ConsumerFault {
-    ConsumerFault::UnknownMember { member: member.clone(), group: group.clone() }
+pub fn unknown(member: &MemberId, group: &GroupId) -> ConsumerGroupError {
+    ConsumerGroupError::UnknownMember { member: member.clone(), group: group.clone() }
 }
 
 /// The epoch before the current one will do if the answer with the current one may have been
 /// lost: the member owns nothing that it was not given.
-fn check_epoch(current: &Current, ask: &ConsumerHeartbeat) -> Result<(), ConsumerFault> {
+fn check_epoch(current: &Current, ask: &ConsumerHeartbeat) -> Result<(), ConsumerGroupError> {
     let sent = ask.member_epoch;
     let is_subset = |owned: &Assignment| {
         owned.iter().all(|(topic, partitions)| {
@@ -377,7 +377,7 @@ fn check_epoch(current: &Current, ask: &ConsumerHeartbeat) -> Result<(), Consume
     if sent == JOINS || sent == current.epoch || sent < current.epoch && is_retry() {
         return Ok(());
     }
-    Err(ConsumerFault::Fenced { sent, current: current.epoch })
+    Err(ConsumerGroupError::Fenced { sent, current: current.epoch })
 }
 
 /// What the member has told by now.

@@ -2,7 +2,7 @@
 
 use super::heartbeat::unknown;
 use super::state::{ConsumerGroup, ConsumerMember};
-use super::types::ConsumerFault;
+use super::types::ConsumerGroupError;
 use crate::common::TopicId;
 use crate::coordinator::group::error::{GroupClientError, GroupError};
 use crate::coordinator::group::types::{GroupId, MemberId, OffsetCommit};
@@ -28,7 +28,7 @@ impl ConsumerGroup {
         let member = found.ok_or_else(|| unknown(&ask.member_id, &ask.group_id))?;
         let is_old = ask.transaction.is_none() && !ask.knows_group_not_found;
         if is_old && member.about.classic.is_none() {
-            return Err(ConsumerFault::CommitTooOld.into());
+            return Err(ConsumerGroupError::CommitTooOld.into());
         }
         let current = member.current.epoch;
         if epoch > current {
@@ -89,7 +89,7 @@ impl ConsumerMember {
         let current = self.current.epoch;
         match self.about.classic {
             Some(_) => GroupClientError::IllegalGeneration { sent, current }.into(),
-            None => ConsumerFault::StaleEpoch(sent).into(),
+            None => ConsumerGroupError::StaleEpoch(sent).into(),
         }
     }
 }

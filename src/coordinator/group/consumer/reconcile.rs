@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::state::{Assignment, Current, MemberState, Owned};
-use super::types::ConsumerFault;
+use super::types::ConsumerGroupError;
 use crate::common::TopicId;
 
 /// What one step depends on beside the member.
@@ -26,7 +26,7 @@ impl Step<'_> {
     ///
     /// # Errors
     /// [`ConsumerFault::Fenced`]: a member in a state that is not known must start anew.
-    pub fn from(&self, member: &Current) -> Result<Current, ConsumerFault> {
+    pub fn from(&self, member: &Current) -> Result<Current, ConsumerGroupError> {
         Ok(match member.state {
             MemberState::Stable if member.epoch != self.target_epoch => {
                 self.next(member, member.epoch)
@@ -41,7 +41,7 @@ impl Step<'_> {
             }
             MemberState::Unrevoked | MemberState::Unreleased => self.next(member, member.epoch),
             MemberState::Unknown if self.owned.is_none_or(|owned| !owned.is_empty()) => {
-                return Err(ConsumerFault::UnknownState);
+                return Err(ConsumerGroupError::UnknownState);
             }
             MemberState::Unknown => self.next(member, self.target_epoch),
         })

@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::state::ResolvedRegex;
-use super::types::ConsumerFault;
+use super::types::ConsumerGroupError;
 use crate::common::TopicName;
 use crate::coordinator::pattern::{Alphabet, compile};
 use crate::metadata::Image;
 
 /// # Errors
 /// [`ConsumerFault::InvalidRegex`].
-pub fn check(regex: &str) -> Result<(), ConsumerFault> {
-    let invalid = |why| ConsumerFault::InvalidRegex { regex: regex.to_owned(), why };
+pub fn check(regex: &str) -> Result<(), ConsumerGroupError> {
+    let invalid = |why| ConsumerGroupError::InvalidRegex { regex: regex.to_owned(), why };
     compile(regex, Alphabet::Ascii).map(drop).map_err(invalid)
 }
 

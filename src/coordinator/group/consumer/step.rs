@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::change::ConsumerChange;
 use super::state::{Assignment, ConsumerGroup, GroupEpoch, Subscription, TargetEpoch};
-use super::types::ConsumerFault;
+use super::types::ConsumerGroupError;
 use super::{assignor, hash, reconcile};
 use crate::common::{Offset, TopicId};
 use crate::coordinator::group::error::GroupError;
@@ -154,10 +154,10 @@ impl Turn<'_> {
     }
 
     /// The assignor that most members want, else the broker's first.
-    fn assignor_of(&self, group: &ConsumerGroup) -> Result<assignor::Assignor, ConsumerFault> {
+    fn assignor_of(&self, group: &ConsumerGroup) -> Result<assignor::Assignor, ConsumerGroupError> {
         let name = self.assignor_name(group);
         assignor::Assignor::named(&name)
-            .ok_or_else(|| ConsumerFault::Assignor(format!("there is no assignor {name}")))
+            .ok_or_else(|| ConsumerGroupError::Assignor(format!("there is no assignor {name}")))
     }
 
     /// By the name that clients know.

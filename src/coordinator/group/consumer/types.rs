@@ -48,7 +48,7 @@ pub struct HeartbeatAnswer {
 
 /// Why a consumer group refused. The texts are Kafka's: clients show them.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ConsumerFault {
+pub enum ConsumerGroupError {
     #[error("{0}")]
     InvalidRequest(&'static str),
     #[error("ServerAssignor {sent} is not supported. Supported assignors: {supported}.")]

@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 
 use bytes::Bytes;
 
-use super::super::consumer::ConsumerFault;
+use super::super::consumer::ConsumerGroupError;
 use super::super::*;
 use crate::config::BrokerConfig;
 use crate::env::Instant;
@@ -373,20 +373,20 @@ fn word(outcome: &Result<(), GroupError>) -> String {
             NotNow::NotAvailable => "not available",
         },
         Err(GroupError::Consumer(fault)) => match fault {
-            ConsumerFault::GroupNotFound(_) => "no group",
-            ConsumerFault::UnknownMember { .. } | ConsumerFault::UnknownInstance(_) => {
+            ConsumerGroupError::GroupNotFound(_) => "no group",
+            ConsumerGroupError::UnknownMember { .. } | ConsumerGroupError::UnknownInstance(_) => {
                 "unknown member"
             }
-            ConsumerFault::Fenced { .. } | ConsumerFault::UnknownState => "fenced epoch",
-            ConsumerFault::InstanceFenced { .. } => "fenced",
-            ConsumerFault::InstanceUnreleased { .. } => "unreleased",
-            ConsumerFault::StaleEpoch(_) => "stale epoch",
-            ConsumerFault::CommitTooOld => "too old",
-            ConsumerFault::GroupFull(_) => "full",
-            ConsumerFault::InvalidRegex { .. } => "regex",
-            ConsumerFault::InvalidRequest(_)
-            | ConsumerFault::UnsupportedAssignor { .. }
-            | ConsumerFault::Assignor(_) => "invalid",
+            ConsumerGroupError::Fenced { .. } | ConsumerGroupError::UnknownState => "fenced epoch",
+            ConsumerGroupError::InstanceFenced { .. } => "fenced",
+            ConsumerGroupError::InstanceUnreleased { .. } => "unreleased",
+            ConsumerGroupError::StaleEpoch(_) => "stale epoch",
+            ConsumerGroupError::CommitTooOld => "too old",
+            ConsumerGroupError::GroupFull(_) => "full",
+            ConsumerGroupError::InvalidRegex { .. } => "regex",
+            ConsumerGroupError::InvalidRequest(_)
+            | ConsumerGroupError::UnsupportedAssignor { .. }
+            | ConsumerGroupError::Assignor(_) => "invalid",
         },
         Err(GroupError::Client(fault)) => match fault {
             GroupClientError::NotClassic(_) => "not classic",

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::super::super::consumer::ConsumerFault;
+use super::super::super::consumer::ConsumerGroupError;
 use super::super::super::*;
 use super::super::bench::{consumer, leaving, sync_as};
 use super::member::{Member, Plan};
@@ -42,7 +42,7 @@ impl Member {
                     GroupError::Client(
                         GroupClientError::FencedInstance | GroupClientError::UnknownMember,
                     )
-                    | GroupError::Consumer(ConsumerFault::UnknownInstance(_)) => {
+                    | GroupError::Consumer(ConsumerGroupError::UnknownInstance(_)) => {
                         member_id = "".into();
                     }
                     error => panic!("join of {} in {}: {error:?}", self.id, self.group_id),

@@ -1,7 +1,7 @@
 //! A member that speaks the consumer protocol (KIP-848).
 
 use super::super::super::consumer::{
-    Assignment, ConsumerFault, ConsumerHeartbeat, HeartbeatAnswer, LEAVES, LEAVES_FOR_A_WHILE,
+    Assignment, ConsumerGroupError, ConsumerHeartbeat, HeartbeatAnswer, LEAVES, LEAVES_FOR_A_WHILE,
 };
 use super::super::super::*;
 use super::REBALANCE_MS;
@@ -98,7 +98,7 @@ impl Member {
 
     /// Whether a refused member may.
     fn begins_anew(&self, known: &mut Known, error: &GroupError) -> bool {
-        use ConsumerFault::*;
+        use ConsumerGroupError::*;
         let GroupError::Consumer(fault) = error else {
             panic!("{} of {}: {error:?}", self.id, self.group_id);
         };
