@@ -7,7 +7,7 @@ use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{shared, shared_option, text};
 use crate::common::TopicId;
-use crate::coordinator::group::consumer::{Assignment, ConsumerHeartbeat, HeartbeatAnswer};
+use crate::coordinator::group::consumer::{Assignment, ConsumerHeartbeatParams, HeartbeatAnswer};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
@@ -41,7 +41,7 @@ impl Handler for Api {
     }
 }
 
-fn read(call: &Call<ConsumerGroupHeartbeatRequest>) -> ConsumerHeartbeat {
+fn read(call: &Call<ConsumerGroupHeartbeatRequest>) -> ConsumerHeartbeatParams {
     let request = &call.request;
     let owned = request.topic_partitions.as_ref().map(|topics| {
         let mut owned = Assignment::new();
@@ -52,7 +52,7 @@ fn read(call: &Call<ConsumerGroupHeartbeatRequest>) -> ConsumerHeartbeat {
         owned
     });
     let topics = request.subscribed_topic_names.as_ref();
-    ConsumerHeartbeat {
+    ConsumerHeartbeatParams {
         group_id: shared(&request.group_id),
         member_id: shared(&request.member_id),
         member_epoch: request.member_epoch,

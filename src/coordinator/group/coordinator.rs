@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 use indexmap::IndexSet;
 
 use super::census::Census;
-use super::consumer::{self, ConsumerHeartbeat, DescribedConsumerGroup, HeartbeatAnswer};
+use super::consumer::{self, ConsumerHeartbeatParams, DescribedConsumerGroup, HeartbeatAnswer};
 use super::describe::ListFilter;
 use super::error::{GroupClientError, GroupError, NotNow};
 use super::machine::{GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupWorld, Progress};
@@ -179,7 +179,7 @@ impl GroupCoordinator {
     /// Kafka's codes and sentences; a member that is fenced or unknown joins anew with epoch 0.
     pub async fn consumer_heartbeat(
         &self,
-        ask: ConsumerHeartbeat,
+        ask: ConsumerHeartbeatParams,
     ) -> Result<HeartbeatAnswer, GroupError> {
         consumer::check(&ask, &self.shared.config.load())?;
         self.check_memory(&ask.group_id, |groups| {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 
 use super::consumer::{
-    ConsumerHeartbeat, DescribedConsumerGroup, HeartbeatAnswer, ResolvedRegex, Watches,
+    ConsumerHeartbeatParams, DescribedConsumerGroup, HeartbeatAnswer, ResolvedRegex, Watches,
 };
 use super::describe::ListFilter;
 use super::error::{GroupClientError, GroupError};
@@ -54,7 +54,7 @@ pub enum GroupRequest {
     Join(JoinGroup),
     Sync(SyncGroup),
     Heartbeat(Heartbeat),
-    ConsumerHeartbeat(ConsumerHeartbeat),
+    ConsumerHeartbeat(ConsumerHeartbeatParams),
     /// What [`GroupEffect::ResolveRegexes`] came to; nobody waits for an answer.
     RegexesResolved(GroupId, Vec<(Arc<str>, Arc<ResolvedRegex>)>),
     Leave(LeaveGroup),

@@ -8,7 +8,7 @@ use super::hash;
 use super::heartbeat::{find, unknown};
 use super::state::{ConsumerGroup, ConsumerMember, Current, MemberState, TargetEpoch};
 use super::step::Work;
-use super::types::{ConsumerGroupError, ConsumerHeartbeat, HeartbeatAnswer, LEAVES_FOR_A_WHILE};
+use super::types::{ConsumerGroupError, ConsumerHeartbeatParams, HeartbeatAnswer, LEAVES_FOR_A_WHILE};
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::events::{Cause, Reason};
 use crate::coordinator::group::machine::{LiveGroups, Turn};
@@ -20,7 +20,7 @@ impl Turn<'_> {
     pub fn leave_consumer(
         &mut self,
         groups: &mut LiveGroups,
-        ask: &ConsumerHeartbeat,
+        ask: &ConsumerHeartbeatParams,
     ) -> Result<HeartbeatAnswer, GroupError> {
         let id = &ask.group_id;
         let group = find(self.state, id)?;
@@ -130,7 +130,7 @@ impl Turn<'_> {
 
 fn leaving<'g>(
     group: &'g ConsumerGroup,
-    ask: &ConsumerHeartbeat,
+    ask: &ConsumerHeartbeatParams,
 ) -> Result<&'g ConsumerMember, ConsumerGroupError> {
     let Some(instance) = &ask.instance_id else {
         let member = group.members.get(&ask.member_id);

@@ -7,7 +7,7 @@ use super::fence::check_instance;
 use super::state::{Assignment, ConsumerGroup, ConsumerMember, Current, MemberState, Subscription};
 use super::step::Work;
 use super::types::{
-    ConsumerGroupError, ConsumerHeartbeat, HeartbeatAnswer, JOINS, LEAVES, LEAVES_FOR_A_WHILE,
+    ConsumerGroupError, ConsumerHeartbeatParams, HeartbeatAnswer, JOINS, LEAVES, LEAVES_FOR_A_WHILE,
 };
 use super::{assignor::Assignor, regex};
 use crate::common::format_uuid;
@@ -36,7 +36,7 @@ pub struct Changed {
 ///
 /// # Errors
 /// [`ConsumerFault::InvalidRequest`], [`ConsumerFault::UnsupportedAssignor`].
-pub fn check(ask: &ConsumerHeartbeat, config: &GroupConfig) -> Result<(), ConsumerGroupError> {
+pub fn check(ask: &ConsumerHeartbeatParams, config: &GroupConfig) -> Result<(), ConsumerGroupError> {
     let is_blank = |text: &str| text.trim().is_empty();
     let is_blank_option = |text: &Option<Arc<str>>| text.as_deref().is_some_and(is_blank);
     let invalid = |why| Err(ConsumerGroupError::InvalidRequest(why));
@@ -85,7 +85,7 @@ pub fn check(ask: &ConsumerHeartbeat, config: &GroupConfig) -> Result<(), Consum
 }
 
 impl Turn<'_> {
-    pub fn decide_consumer_heartbeat(&mut self, groups: &mut LiveGroups, ask: &ConsumerHeartbeat) {
+    pub fn decide_consumer_heartbeat(&mut self, groups: &mut LiveGroups, ask: &ConsumerHeartbeatParams) {
         let outcome = match ask.member_epoch {
             LEAVES | LEAVES_FOR_A_WHILE => self.leave_consumer(groups, ask),
             _ => self.beat(groups, ask),
@@ -102,7 +102,7 @@ impl Turn<'_> {
     fn beat(
         &mut self,
         groups: &mut LiveGroups,
-        ask: &ConsumerHeartbeat,
+        ask: &ConsumerHeartbeatParams,
     ) -> Result<HeartbeatAnswer, GroupError> {
         let mut work = self.open(groups, &ask.group_id, ask.member_epoch == JOINS)?;
         self.check_room(&work.group, &ask.member_id, ask.instance_id.as_ref())?;
@@ -312,7 +312,7 @@ pub fn find<'g>(groups: &'g Groups, id: &GroupId) -> Result<&'g ConsumerGroup, G
 /// the place of the one that left under its instance id.
 fn enter(
     work: &mut Work,
-    ask: &ConsumerHeartbeat,
+    ask: &ConsumerHeartbeatParams,
     id: &MemberId,
 ) -> Result<ConsumerMember, ConsumerGroupError> {
     let joins = ask.member_epoch == JOINS;
@@ -365,7 +365,7 @@ pub fn unknown(member: &MemberId, group: &GroupId) -> ConsumerGroupError {
 
 /// The epoch before the current one will do if the answer with the current one may have been
 /// lost: the member owns nothing that it was not given.
-fn check_epoch(current: &Current, ask: &ConsumerHeartbeat) -> Result<(), ConsumerGroupError> {
+fn check_epoch(current: &Current, ask: &ConsumerHeartbeatParams) -> Result<(), ConsumerGroupError> {
     let sent = ask.member_epoch;
     let is_subset = |owned: &Assignment| {
         owned.iter().all(|(topic, partitions)| {
@@ -381,7 +381,7 @@ fn check_epoch(current: &Current, ask: &ConsumerHeartbeat) -> Result<(), Consume
 }
 
 /// What the member has told by now.
-fn told(before: &Subscription, ask: &ConsumerHeartbeat) -> Subscription {
+fn told(before: &Subscription, ask: &ConsumerHeartbeatParams) -> Subscription {
     let or_before =
         |new: &Option<Arc<str>>, before: &Option<Arc<str>>| new.clone().or_else(|| before.clone());
     let rebalance_timeout_ms = match ask.rebalance_timeout_ms {

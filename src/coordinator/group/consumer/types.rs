@@ -14,7 +14,7 @@ pub const LEAVES_FOR_A_WHILE: i32 = -2;
 
 /// ConsumerGroupHeartbeat (key 68); `None` is "as before".
 #[derive(Debug, Clone)]
-pub struct ConsumerHeartbeat {
+pub struct ConsumerHeartbeatParams {
     pub group_id: GroupId,
     /// Empty in version 0 of a member that has no id yet.
     pub member_id: MemberId,

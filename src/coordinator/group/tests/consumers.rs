@@ -38,8 +38,8 @@ pub fn bench(partitions: &[i32]) -> Bench {
 }
 
 /// The first heartbeat of a member that reads `topics`.
-pub fn joining(id: &str, topics: &[&str]) -> ConsumerHeartbeat {
-    ConsumerHeartbeat {
+pub fn joining(id: &str, topics: &[&str]) -> ConsumerHeartbeatParams {
+    ConsumerHeartbeatParams {
         group_id: "g".into(),
         member_id: id.into(),
         member_epoch: 0,
@@ -57,8 +57,8 @@ pub fn joining(id: &str, topics: &[&str]) -> ConsumerHeartbeat {
 }
 
 /// A heartbeat that says nothing new.
-pub fn beating(id: &str, epoch: i32) -> ConsumerHeartbeat {
-    ConsumerHeartbeat {
+pub fn beating(id: &str, epoch: i32) -> ConsumerHeartbeatParams {
+    ConsumerHeartbeatParams {
         member_epoch: epoch,
         rebalance_timeout_ms: -1,
         topics: None,
@@ -67,11 +67,11 @@ pub fn beating(id: &str, epoch: i32) -> ConsumerHeartbeat {
     }
 }
 
-fn owning(id: &str, epoch: i32, owned: &[(u128, &[i32])]) -> ConsumerHeartbeat {
+fn owning(id: &str, epoch: i32, owned: &[(u128, &[i32])]) -> ConsumerHeartbeatParams {
     let topic = |(n, partitions): &(u128, &[i32])| {
         (topic_id(*n), partitions.iter().copied().collect::<BTreeSet<i32>>())
     };
-    ConsumerHeartbeat { owned: Some(owned.iter().map(topic).collect()), ..beating(id, epoch) }
+    ConsumerHeartbeatParams { owned: Some(owned.iter().map(topic).collect()), ..beating(id, epoch) }
 }
 
 fn shown(assignment: &Assignment) -> String {
@@ -83,7 +83,7 @@ fn shown(assignment: &Assignment) -> String {
 }
 
 /// Epoch and assignment in a word, or the refusal.
-pub fn beat(bench: &mut Bench, ask: ConsumerHeartbeat) -> String {
+pub fn beat(bench: &mut Bench, ask: ConsumerHeartbeatParams) -> String {
     match bench.now(GroupRequest::ConsumerHeartbeat(ask)) {
         GroupAnswer::ConsumerHeartbeat(Ok(told)) => match &told.assignment {
             Some(assignment) => format!("{} [{}]", told.member_epoch, shown(assignment)),
@@ -156,7 +156,7 @@ fn epochs_that_are_not_the_member_s_are_fenced() {
         let shown = format!("{ask:?}");
         assert_eq!(beat(&mut bench, ask), expected, "{shown}");
     }
-    let other = ConsumerHeartbeat { group_id: "h".into(), ..beating("a", 1) };
+    let other = ConsumerHeartbeatParams { group_id: "h".into(), ..beating("a", 1) };
     assert_eq!(beat(&mut bench, other), "no group");
 }
 
@@ -175,7 +175,7 @@ fn new_partitions_and_deleted_topics_are_assigned_at_the_next_heartbeat() {
 fn a_change_of_topics_takes_what_is_no_longer_wanted_at_once() {
     let mut bench = bench(&[2, 2]);
     beat(&mut bench, joining("a", &["t1", "t2"]));
-    let fewer = ConsumerHeartbeat { topics: Some(vec!["t1".into()]), ..beating("a", 2) };
+    let fewer = ConsumerHeartbeatParams { topics: Some(vec!["t1".into()]), ..beating("a", 2) };
     assert_eq!(beat(&mut bench, fewer), "2 [t1:0,1]");
     assert_eq!(beat(&mut bench, owning("a", 2, &[(1, &[0, 1])])), "3");
 }
@@ -196,7 +196,7 @@ fn assignments_come_at_most_once_in_an_interval() {
 #[test]
 fn the_assignor_that_most_members_ask_for_is_taken() {
     let mut bench = bench(&[2, 2]);
-    let asks = |id: &str, assignor: &str| ConsumerHeartbeat {
+    let asks = |id: &str, assignor: &str| ConsumerHeartbeatParams {
         assignor: Some(assignor.into()),
         ..joining(id, &["t1", "t2"])
     };
@@ -208,7 +208,7 @@ fn the_assignor_that_most_members_ask_for_is_taken() {
         bench.groups.consumer("g").unwrap().targets.values().map(|t| shown(t)).collect();
     assert_eq!(targets, ["t1:0 t2:0", "t1:1 t2:1"]);
     let checked =
-        |ask: &ConsumerHeartbeat| check(ask, &config()).map_err(|fault| fault.to_string());
+        |ask: &ConsumerHeartbeatParams| check(ask, &config()).map_err(|fault| fault.to_string());
     assert_eq!(
         checked(&asks("a", "sticky")).unwrap_err(),
         "ServerAssignor sticky is not supported. Supported assignors: uniform, range."
@@ -220,34 +220,34 @@ fn requests_that_can_never_be_right_are_refused_with_kafka_s_words() {
     let join = || joining("a", &["t1"]);
     #[rustfmt::skip]
     let table = [
-        (ConsumerHeartbeat { member_id: "".into(), ..join() },                 "MemberId can't be empty."),
-        (ConsumerHeartbeat { group_id: " ".into(), ..join() },                 "GroupId can't be empty."),
-        (ConsumerHeartbeat { instance_id: Some("".into()), ..join() },         "InstanceId can't be empty."),
-        (ConsumerHeartbeat { rack_id: Some("".into()), ..join() },             "RackId can't be empty."),
-        (ConsumerHeartbeat { rebalance_timeout_ms: -1, ..join() },             "RebalanceTimeoutMs must be provided in first request."),
-        (ConsumerHeartbeat { owned: None, ..join() },                          "TopicPartitions must be empty when (re-)joining."),
-        (ConsumerHeartbeat { topics: None, ..join() },                         "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining."),
-        (ConsumerHeartbeat { member_epoch: -2, ..join() },                     "InstanceId can't be null."),
-        (ConsumerHeartbeat { member_epoch: -3, ..join() },                     "MemberEpoch is invalid."),
+        (ConsumerHeartbeatParams { member_id: "".into(), ..join() },                 "MemberId can't be empty."),
+        (ConsumerHeartbeatParams { group_id: " ".into(), ..join() },                 "GroupId can't be empty."),
+        (ConsumerHeartbeatParams { instance_id: Some("".into()), ..join() },         "InstanceId can't be empty."),
+        (ConsumerHeartbeatParams { rack_id: Some("".into()), ..join() },             "RackId can't be empty."),
+        (ConsumerHeartbeatParams { rebalance_timeout_ms: -1, ..join() },             "RebalanceTimeoutMs must be provided in first request."),
+        (ConsumerHeartbeatParams { owned: None, ..join() },                          "TopicPartitions must be empty when (re-)joining."),
+        (ConsumerHeartbeatParams { topics: None, ..join() },                         "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining."),
+        (ConsumerHeartbeatParams { member_epoch: -2, ..join() },                     "InstanceId can't be null."),
+        (ConsumerHeartbeatParams { member_epoch: -3, ..join() },                     "MemberEpoch is invalid."),
     ];
     for (ask, expected) in table {
         assert_eq!(check(&ask, &config()).unwrap_err().to_string(), expected);
     }
-    let old = ConsumerHeartbeat { member_id: "".into(), brings_member_id: false, ..join() };
+    let old = ConsumerHeartbeatParams { member_id: "".into(), brings_member_id: false, ..join() };
     assert_eq!(check(&old, &config()), Ok(()), "version 0 is given an id");
 }
 
 #[test]
 fn a_static_member_that_comes_back_takes_its_place_and_its_partitions() {
     let mut bench = bench(&[2]);
-    let instance = |ask| ConsumerHeartbeat { instance_id: Some("i".into()), ..ask };
+    let instance = |ask| ConsumerHeartbeatParams { instance_id: Some("i".into()), ..ask };
     assert_eq!(beat(&mut bench, instance(joining("a", &["t1"]))), "2 [t1:0,1]");
     assert_eq!(beat(&mut bench, instance(joining("b", &["t1"]))), "unreleased");
     assert_eq!(beat(&mut bench, instance(beating("b", 2))), "fenced");
     assert_eq!(beat(&mut bench, instance(beating("a", -2))), "-2");
     assert_eq!(beat(&mut bench, instance(joining("b", &["t1"]))), "2 [t1:0,1]", "no rebalance");
     assert_eq!(beat(&mut bench, instance(beating("a", 2))), "fenced");
-    let stranger = ConsumerHeartbeat { instance_id: Some("j".into()), ..beating("a", 2) };
+    let stranger = ConsumerHeartbeatParams { instance_id: Some("j".into()), ..beating("a", 2) };
     assert_eq!(beat(&mut bench, stranger), "unknown member");
     assert_eq!(describe(&mut bench).members.len(), 1);
 }
@@ -258,7 +258,7 @@ fn a_regular_expression_is_resolved_aside_and_again_when_topics_come() {
     // The first assignment does not wait for it.
     bench.config.consumer_assignment_interval_ms = 1_000;
     let by =
-        |regex: &str, ask| ConsumerHeartbeat { regex: Some(regex.into()), topics: None, ..ask };
+        |regex: &str, ask| ConsumerHeartbeatParams { regex: Some(regex.into()), topics: None, ..ask };
     assert_eq!(beat(&mut bench, by("t[", joining("a", &[]))), "regex");
     assert_eq!(beat(&mut bench, by("t.*", joining("a", &[]))), "1 []");
     let asked = bench.effects.pop();
@@ -270,7 +270,7 @@ fn a_regular_expression_is_resolved_aside_and_again_when_topics_come() {
     assert_eq!(beat(&mut bench, beating("a", 1)), "2 [t1:0 t2:0]");
     bench.pass_ms(1_000);
     let none =
-        ConsumerHeartbeat { regex: Some("".into()), topics: Some(vec![]), ..beating("a", 2) };
+        ConsumerHeartbeatParams { regex: Some("".into()), topics: Some(vec![]), ..beating("a", 2) };
     assert_eq!(beat(&mut bench, none), "2 []");
     assert!(bench.groups.consumer("g").unwrap().regexes.is_empty());
 }
@@ -355,7 +355,7 @@ fn a_commit_with_an_older_epoch_is_written_whole_or_not_at_all() {
 fn a_member_that_meets_a_group_in_its_first_rebalance_is_not_told_the_epoch_of_joining() {
     let mut bench = bench(&[2]);
     let (_, waits) = bench.join_with_id(classic(""));
-    let by_regex = ConsumerHeartbeat { regex: Some("t.*".into()), ..joining("new", &[]) };
+    let by_regex = ConsumerHeartbeatParams { regex: Some("t.*".into()), ..joining("new", &[]) };
     assert_eq!(beat(&mut bench, by_regex), "1 []");
     assert!(bench.take(waits).is_some(), "the classic member joins anew");
 }

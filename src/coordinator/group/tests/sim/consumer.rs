@@ -1,7 +1,7 @@
 //! A member that speaks the consumer protocol (KIP-848).
 
 use super::super::super::consumer::{
-    Assignment, ConsumerGroupError, ConsumerHeartbeat, HeartbeatAnswer, LEAVES, LEAVES_FOR_A_WHILE,
+    Assignment, ConsumerGroupError, ConsumerHeartbeatParams, HeartbeatAnswer, LEAVES, LEAVES_FOR_A_WHILE,
 };
 use super::super::super::*;
 use super::REBALANCE_MS;
@@ -57,14 +57,14 @@ impl Member {
         self.leave_or_vanish(&known).await;
     }
 
-    fn heartbeat(&self, known: &Known, by_regex: bool) -> ConsumerHeartbeat {
+    fn heartbeat(&self, known: &Known, by_regex: bool) -> ConsumerHeartbeatParams {
         let Known { says_all, .. } = *known;
         let owned: Assignment = match known.owned.is_empty() {
             true => Assignment::new(),
             false => [(topic_t(), known.owned.iter().copied().collect())].into(),
         };
         let topics = if by_regex { Vec::new() } else { vec!["t".into()] };
-        ConsumerHeartbeat {
+        ConsumerHeartbeatParams {
             group_id: self.group_id.clone(),
             member_id: known.member_id.clone(),
             member_epoch: known.epoch,
@@ -125,7 +125,7 @@ impl Member {
             1 if self.instance_id.is_some() => LEAVES_FOR_A_WHILE,
             _ => LEAVES,
         };
-        let ask = ConsumerHeartbeat { member_epoch, ..self.heartbeat(known, false) };
+        let ask = ConsumerHeartbeatParams { member_epoch, ..self.heartbeat(known, false) };
         let coordinator = self.lab.coordinator();
         let left = self.answer("a leave", coordinator.consumer_heartbeat(ask)).await;
         self.note(&format!("leave {left:?}"));
