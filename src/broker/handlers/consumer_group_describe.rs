@@ -7,7 +7,7 @@ use crate::broker::border;
 use crate::broker::shape::{GROUP_OPERATIONS, operations, shared, text, text_option};
 use crate::coordinator::group::GroupError;
 use crate::coordinator::group::consumer::{
-    DescribedConsumer, DescribedConsumerGroup, TopicPartitions,
+    ConsumerMemberDescription, DescribedConsumerGroup, TopicPartitions,
 };
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::consumer_group_describe_response::{self as answer, DescribedGroup};
@@ -81,7 +81,7 @@ fn shape(
     }
 }
 
-fn member(described: &DescribedConsumer) -> answer::Member {
+fn member(described: &ConsumerMemberDescription) -> answer::Member {
     let (about, current) = (&described.member.about, &described.member.current);
     let topics = about.topics.iter().map(|name| messages::TopicName(text(name)));
     answer::Member::default()

@@ -18,12 +18,12 @@ pub struct DescribedConsumerGroup {
     pub epoch: i32,
     pub target_epoch: i32,
     pub assignor: Arc<str>,
-    pub members: Vec<DescribedConsumer>,
+    pub members: Vec<ConsumerMemberDescription>,
 }
 
 /// A member of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DescribedConsumer {
+pub struct ConsumerMemberDescription {
     pub id: MemberId,
     pub member: ConsumerMember,
     /// What it is yet to give back included.
@@ -51,7 +51,7 @@ impl Turn<'_> {
             for (topic, partitions) in partitions_of(&member.current.revoking) {
                 assigned.entry(topic).or_default().extend(partitions);
             }
-            DescribedConsumer {
+            ConsumerMemberDescription {
                 id: id.clone(),
                 member: member.clone(),
                 assigned: named(&assigned, &self.image),
