@@ -7,7 +7,7 @@ use crate::broker::border;
 use crate::broker::shape::{GROUP_OPERATIONS, operations, shared, text, text_option};
 use crate::coordinator::group::GroupError;
 use crate::coordinator::group::consumer::{
-    ConsumerMemberDescription, DescribedConsumerGroup, TopicPartitions,
+    ConsumerMemberDescription, ConsumerGroupDescription, TopicPartitions,
 };
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::consumer_group_describe_response::{self as answer, DescribedGroup};
@@ -60,7 +60,7 @@ impl Handler for Api {
 
 fn shape(
     group: DescribedGroup,
-    outcome: &Result<DescribedConsumerGroup, GroupError>,
+    outcome: &Result<ConsumerGroupDescription, GroupError>,
     operations: i32,
 ) -> DescribedGroup {
     match outcome {

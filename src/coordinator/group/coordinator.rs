@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 use indexmap::IndexSet;
 
 use super::census::Census;
-use super::consumer::{self, ConsumerHeartbeatParams, DescribedConsumerGroup, HeartbeatAnswer};
+use super::consumer::{self, ConsumerHeartbeatParams, ConsumerGroupDescription, HeartbeatAnswer};
 use super::describe::ListFilter;
 use super::error::{GroupClientError, GroupError, NotNow};
 use super::machine::{GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupWorld, Progress};
@@ -197,7 +197,7 @@ impl GroupCoordinator {
     pub async fn describe_consumer_groups(
         &self,
         ids: Vec<GroupId>,
-    ) -> Vec<(GroupId, Result<DescribedConsumerGroup, GroupError>)> {
+    ) -> Vec<(GroupId, Result<ConsumerGroupDescription, GroupError>)> {
         let mut described = Vec::with_capacity(ids.len());
         for id in ids {
             let outcome = match check_group_id(&id) {

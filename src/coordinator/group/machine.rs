@@ -8,7 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 
 use super::consumer::{
-    ConsumerHeartbeatParams, DescribedConsumerGroup, HeartbeatAnswer, ResolvedRegex, Watches,
+    ConsumerHeartbeatParams, ConsumerGroupDescription, HeartbeatAnswer, ResolvedRegex, Watches,
 };
 use super::describe::ListFilter;
 use super::error::{GroupClientError, GroupError};
@@ -93,7 +93,7 @@ pub enum GroupAnswer {
     Delete(Result<Progress, GroupError>),
     TopicsDeleted(Progress),
     Describe(Result<Description, GroupError>),
-    DescribeConsumer(Result<DescribedConsumerGroup, GroupError>),
+    DescribeConsumer(Result<ConsumerGroupDescription, GroupError>),
     List(Vec<ListedGroup>),
 }
 

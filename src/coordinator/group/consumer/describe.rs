@@ -13,7 +13,7 @@ use crate::metadata::Image;
 
 /// A group as ConsumerGroupDescribe (key 69) shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DescribedConsumerGroup {
+pub struct ConsumerGroupDescription {
     pub state: &'static str,
     pub epoch: i32,
     pub target_epoch: i32,
@@ -45,7 +45,7 @@ impl Turn<'_> {
         self.answer(GroupAnswer::DescribeConsumer(outcome));
     }
 
-    fn describe_consumer(&self, group: &ConsumerGroup) -> DescribedConsumerGroup {
+    fn describe_consumer(&self, group: &ConsumerGroup) -> ConsumerGroupDescription {
         let members = group.members.iter().map(|(id, member)| {
             let mut assigned = partitions_of(&member.current.assigned);
             for (topic, partitions) in partitions_of(&member.current.revoking) {
@@ -58,7 +58,7 @@ impl Turn<'_> {
                 target: named(&group.target_of(id), &self.image),
             }
         });
-        DescribedConsumerGroup {
+        ConsumerGroupDescription {
             state: group.state(),
             epoch: group.epoch.epoch,
             target_epoch: group.target_epoch.epoch,

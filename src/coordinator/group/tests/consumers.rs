@@ -93,7 +93,7 @@ pub fn beat(bench: &mut Bench, ask: ConsumerHeartbeatParams) -> String {
     }
 }
 
-fn describe(bench: &mut Bench) -> DescribedConsumerGroup {
+fn describe(bench: &mut Bench) -> ConsumerGroupDescription {
     match bench.now(GroupRequest::DescribeConsumer("g".into())) {
         GroupAnswer::DescribeConsumer(Ok(group)) => group,
         other => panic!("{other:?}"),
