@@ -6,7 +6,7 @@ use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{GROUP_OPERATIONS, operations, shared, text, text_option};
 use crate::coordinator::group::{
-    GroupClientError, DescribedMember, Description, GroupError, GroupId, GroupState,
+    GroupClientError, ClassicMemberDescription, Description, GroupError, GroupId, GroupState,
 };
 use crate::protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use crate::protocol::messages::{self, DescribeGroupsRequest, DescribeGroupsResponse};
@@ -60,7 +60,7 @@ fn shape(id: &GroupId, outcome: Result<Description, GroupError>, version: i16) -
     }
 }
 
-fn member(member: &DescribedMember) -> DescribedGroupMember {
+fn member(member: &ClassicMemberDescription) -> DescribedGroupMember {
     DescribedGroupMember::default()
         .with_member_id(text(&member.member_id))
         .with_group_instance_id(text_option(member.group_instance_id.as_ref()))

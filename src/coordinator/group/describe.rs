@@ -6,7 +6,7 @@ use super::machine::{GroupAnswer, LiveGroups, Turn, not_found};
 use super::state::{GroupMetadata, Kept};
 use super::subscription;
 use super::types::{
-    CLASSIC_TYPE, CONSUMER_TYPE, DescribedMember, Description, GroupId, GroupState, ListGroups,
+    CLASSIC_TYPE, CONSUMER_TYPE, ClassicMemberDescription, Description, GroupId, GroupState, ListGroups,
     ListedGroup,
 };
 
@@ -89,7 +89,7 @@ fn describe_live(group: &Live) -> Description {
         GroupState::Stable => group.protocol_name.clone(),
         _ => None,
     };
-    let describe = |member: &Member| DescribedMember {
+    let describe = |member: &Member| ClassicMemberDescription {
         member_id: member.id.clone(),
         group_instance_id: member.group_instance_id.clone(),
         client_id: member.client_id.clone(),

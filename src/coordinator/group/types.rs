@@ -238,12 +238,12 @@ pub struct Description {
     pub protocol_type: Arc<str>,
     /// The protocol's name; empty unless the group is stable.
     pub protocol_data: Arc<str>,
-    pub members: Vec<DescribedMember>,
+    pub members: Vec<ClassicMemberDescription>,
 }
 
 /// A member as DescribeGroups shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DescribedMember {
+pub struct ClassicMemberDescription {
     pub member_id: MemberId,
     pub group_instance_id: Option<InstanceId>,
     pub client_id: Arc<str>,
