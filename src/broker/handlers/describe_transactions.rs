@@ -4,7 +4,7 @@ use super::{Call, Described, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{shared, text};
-use crate::coordinator::txn::{DescribedTxn, by_topic};
+use crate::coordinator::txn::{TxnDescription, by_topic};
 use crate::protocol::messages::describe_transactions_response::{TopicData, TransactionState};
 use crate::protocol::messages::{
     self, DescribeTransactionsRequest, DescribeTransactionsResponse, TransactionalId,
@@ -42,7 +42,7 @@ impl Handler for Api {
     }
 }
 
-fn shape(id: &TransactionalId, txn: &DescribedTxn) -> TransactionState {
+fn shape(id: &TransactionalId, txn: &TxnDescription) -> TransactionState {
     let topics = by_topic(&txn.partitions).into_iter().map(|(name, partitions)| {
         TopicData::default().with_topic(messages::TopicName(text(name))).with_partitions(partitions)
     });

@@ -14,7 +14,7 @@ use super::machine::{TxnAnswer, TxnConfig, TxnEffect, TxnRequest, TxnWorld};
 use super::markers::{MarkerWriter, Owed};
 use super::state::Transactions;
 use super::types::{
-    AddPartitionsParams, DescribedTxn, EndTxn, InitProducer, ListedTxn, Owner, TxnFilter,
+    AddPartitionsParams, TxnDescription, EndTxn, InitProducer, ListedTxn, Owner, TxnFilter,
     VerifyPartitions,
 };
 use crate::common::{BrokerId, ProducerId, TopicPartition, TransactionalId};
@@ -147,7 +147,7 @@ impl TxnCoordinator {
     ///
     /// # Errors
     /// [`TxnRefusal`].
-    pub async fn describe(&self, id: &TransactionalId) -> Result<DescribedTxn, TxnRefusal> {
+    pub async fn describe(&self, id: &TransactionalId) -> Result<TxnDescription, TxnRefusal> {
         match self.ask(id, TxnRequest::Describe(id.clone())).await? {
             TxnAnswer::Describe(outcome) => Ok(outcome?),
             other => mismatched(&other),

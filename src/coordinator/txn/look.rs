@@ -3,13 +3,13 @@
 use super::error::TxnError;
 use super::machine::Turn;
 use super::state::Txn;
-use super::types::{DescribedTxn, ListedTxn, TxnFilter};
+use super::types::{TxnDescription, ListedTxn, TxnFilter};
 use crate::common::TransactionalId;
 
 impl Turn<'_> {
-    pub fn describe(&self, id: &TransactionalId) -> Result<DescribedTxn, TxnError> {
+    pub fn describe(&self, id: &TransactionalId) -> Result<TxnDescription, TxnError> {
         let txn = self.state.get(id).ok_or(TxnError::TransactionalIdNotFound)?;
-        Ok(DescribedTxn {
+        Ok(TxnDescription {
             owner: txn.owner,
             state: txn.state,
             timeout_ms: txn.timeout_ms,

@@ -11,7 +11,7 @@ use super::record::TxnRecord;
 use super::state::{Transactions, Txn};
 use super::sweep::{Sweep, SweepKind};
 use super::types::{
-    AddPartitionsParams, TransactionVersion, DescribedTxn, EndTxn, InitProducer, ListedTxn, Markers, Owner,
+    AddPartitionsParams, TransactionVersion, TxnDescription, EndTxn, InitProducer, ListedTxn, Markers, Owner,
     TxnFilter, VerifyPartitions,
 };
 use crate::common::{ProducerEpoch, TopicPartition, TransactionalId};
@@ -79,7 +79,7 @@ pub enum TxnAnswer {
     /// Who the client is from now on; `None`: whoever it was.
     End(Result<Option<Owner>, TxnError>),
     Written,
-    Describe(Result<DescribedTxn, TxnError>),
+    Describe(Result<TxnDescription, TxnError>),
     List(Vec<ListedTxn>),
 }
 

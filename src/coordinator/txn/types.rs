@@ -209,7 +209,7 @@ pub struct ListedTxn {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DescribedTxn {
+pub struct TxnDescription {
     pub owner: Owner,
     pub state: TxnState,
     pub timeout_ms: i32,
