@@ -6,7 +6,7 @@ use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{GROUP_OPERATIONS, operations, shared, text, text_option};
 use crate::coordinator::group::{
-    GroupClientError, ClassicMemberDescription, Description, GroupError, GroupId, GroupState,
+    GroupClientError, ClassicMemberDescription, ClassicGroupDescription, GroupError, GroupId, GroupState,
 };
 use crate::protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use crate::protocol::messages::{self, DescribeGroupsRequest, DescribeGroupsResponse};
@@ -37,7 +37,7 @@ impl Handler for Api {
     }
 }
 
-fn shape(id: &GroupId, outcome: Result<Description, GroupError>, version: i16) -> DescribedGroup {
+fn shape(id: &GroupId, outcome: Result<ClassicGroupDescription, GroupError>, version: i16) -> DescribedGroup {
     let group = DescribedGroup::default().with_group_id(messages::GroupId(text(id)));
     match outcome {
         Ok(description) => group

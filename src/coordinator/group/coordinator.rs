@@ -14,7 +14,7 @@ use super::error::{GroupClientError, GroupError, NotNow};
 use super::machine::{GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupWorld, Progress};
 use super::state::Groups;
 use super::types::{
-    Description, GroupId, Heartbeat, JoinGroup, JoinRefused, Joined, LeaveGroup, LeftMember,
+    ClassicGroupDescription, GroupId, Heartbeat, JoinGroup, JoinRefused, Joined, LeaveGroup, LeftMember,
     ListGroups, ListedGroup, SyncGroup, Synced, TopicOutcome,
 };
 use crate::common::{BrokerId, TopicName};
@@ -227,7 +227,7 @@ impl GroupCoordinator {
     pub async fn describe_groups(
         &self,
         ids: Vec<GroupId>,
-    ) -> Vec<(GroupId, Result<Description, GroupError>)> {
+    ) -> Vec<(GroupId, Result<ClassicGroupDescription, GroupError>)> {
         let ask = |id: GroupId| (self.ask(&id, GroupRequest::Describe(id.clone())), id);
         let asked: Vec<_> = ids.into_iter().map(ask).collect();
         let mut described = Vec::with_capacity(asked.len());

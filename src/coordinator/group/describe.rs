@@ -6,7 +6,7 @@ use super::machine::{GroupAnswer, LiveGroups, Turn, not_found};
 use super::state::{GroupMetadata, Kept};
 use super::subscription;
 use super::types::{
-    CLASSIC_TYPE, CONSUMER_TYPE, ClassicMemberDescription, Description, GroupId, GroupState, ListGroups,
+    CLASSIC_TYPE, CONSUMER_TYPE, ClassicMemberDescription, ClassicGroupDescription, GroupId, GroupState, ListGroups,
     ListedGroup,
 };
 
@@ -74,8 +74,8 @@ impl Turn<'_> {
     }
 }
 
-fn describe_empty(metadata: &GroupMetadata) -> Description {
-    Description {
+fn describe_empty(metadata: &GroupMetadata) -> ClassicGroupDescription {
+    ClassicGroupDescription {
         state: GroupState::Empty,
         protocol_type: metadata.protocol_type.clone().unwrap_or_default(),
         protocol_data: "".into(),
@@ -84,7 +84,7 @@ fn describe_empty(metadata: &GroupMetadata) -> Description {
 }
 
 /// The protocol and the members' metadata are only settled while the group is stable.
-fn describe_live(group: &Live) -> Description {
+fn describe_live(group: &Live) -> ClassicGroupDescription {
     let protocol = match group.state {
         GroupState::Stable => group.protocol_name.clone(),
         _ => None,
@@ -97,7 +97,7 @@ fn describe_live(group: &Live) -> Description {
         metadata: protocol.as_deref().map(|name| member.metadata(name)).unwrap_or_default(),
         assignment: member.assignment.clone(),
     };
-    Description {
+    ClassicGroupDescription {
         state: group.state,
         protocol_type: group.protocol_type.clone().unwrap_or_default(),
         members: group.members.values().map(describe).collect(),

@@ -18,7 +18,7 @@ use super::record::GroupRecord;
 use super::state::{Groups, Kept};
 use super::timers::{Timer, Timers};
 use super::types::{
-    Description, GroupId, Heartbeat, JoinGroup, JoinRefused, Joined, LeaveGroup, LeftMember,
+    ClassicGroupDescription, GroupId, Heartbeat, JoinGroup, JoinRefused, Joined, LeaveGroup, LeftMember,
     ListedGroup, OffsetCommit, OffsetDelete, SyncGroup, Synced, TopicOutcome,
 };
 use crate::common::{Offset, TopicName, TxnEnd};
@@ -92,7 +92,7 @@ pub enum GroupAnswer {
     DeleteOffsets(Result<Vec<TopicOutcome>, GroupError>),
     Delete(Result<Progress, GroupError>),
     TopicsDeleted(Progress),
-    Describe(Result<Description, GroupError>),
+    Describe(Result<ClassicGroupDescription, GroupError>),
     DescribeConsumer(Result<ConsumerGroupDescription, GroupError>),
     List(Vec<ListedGroup>),
 }

@@ -43,7 +43,7 @@ pub use machine::{
 pub use record::GroupRecord;
 pub use state::{CommittedOffset, GroupMetadata, Groups, Kept, MemberMetadata, OffsetKey};
 pub use types::{
-    CLASSIC_TYPE, CONSUMER_TYPE, OffsetCommitPartition, OffsetCommitTopic, ClassicMemberDescription, Description,
+    CLASSIC_TYPE, CONSUMER_TYPE, OffsetCommitPartition, OffsetCommitTopic, ClassicMemberDescription, ClassicGroupDescription,
     FetchTopic, FetchedPartition, FetchedTopic, GroupId, GroupState, Heartbeat, InstanceId,
     JoinGroup, JoinRefused, Joined, JoinedMember, LeaveGroup, LeavingMember, LeftMember,
     ListGroups, ListedGroup, MemberId, OffsetCommit, OffsetDelete, OffsetFetch, OffsetTransaction,

@@ -233,7 +233,7 @@ pub struct FetchedPartition {
 
 /// A group as DescribeGroups (key 15) shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Description {
+pub struct ClassicGroupDescription {
     pub state: GroupState,
     pub protocol_type: Arc<str>,
     /// The protocol's name; empty unless the group is stable.

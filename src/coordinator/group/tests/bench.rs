@@ -212,7 +212,7 @@ impl Bench {
         short(&self.now(GroupRequest::Heartbeat(ask)))
     }
 
-    pub fn describe(&mut self, group_id: &str) -> Result<Description, GroupError> {
+    pub fn describe(&mut self, group_id: &str) -> Result<ClassicGroupDescription, GroupError> {
         match self.now(GroupRequest::Describe(group_id.into())) {
             GroupAnswer::Describe(outcome) => outcome,
             other => panic!("{other:?}"),
