@@ -14,7 +14,7 @@ use super::machine::{TxnAnswer, TxnConfig, TxnEffect, TxnRequest, TxnWorld};
 use super::markers::{MarkerWriter, Owed};
 use super::state::Transactions;
 use super::types::{
-    AddPartitionsParams, TxnDescription, EndTxn, InitProducer, ListedTxn, Owner, TxnFilter,
+    AddPartitionsParams, TxnDescription, EndTxnParams, InitProducer, ListedTxn, Owner, TxnFilter,
     VerifyPartitions,
 };
 use crate::common::{BrokerId, ProducerId, TopicPartition, TransactionalId};
@@ -133,7 +133,7 @@ impl TxnCoordinator {
     ///
     /// # Errors
     /// [`TxnRefusal`]; nothing has changed.
-    pub async fn end(&self, mut ask: EndTxn) -> Result<Option<Owner>, TxnRefusal> {
+    pub async fn end(&self, mut ask: EndTxnParams) -> Result<Option<Owner>, TxnRefusal> {
         loop {
             match self.ask(&ask.transactional_id, TxnRequest::End(ask.clone())).await? {
                 TxnAnswer::End(outcome) => return Ok(outcome?),

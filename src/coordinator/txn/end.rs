@@ -5,7 +5,7 @@ use imbl::OrdSet;
 use super::error::TxnError;
 use super::machine::{Turn, TxnAnswer};
 use super::state::Txn;
-use super::types::{TransactionVersion, EndTxn, Owner, TxnState};
+use super::types::{TransactionVersion, EndTxnParams, Owner, TxnState};
 use crate::common::{ProducerEpoch, ProducerId, TransactionalId};
 use crate::machine::Position;
 
@@ -19,7 +19,7 @@ enum End {
 }
 
 impl Turn<'_> {
-    pub fn decide_end(&mut self, ask: &EndTxn) -> TxnAnswer {
+    pub fn decide_end(&mut self, ask: &EndTxnParams) -> TxnAnswer {
         let outcome = match ask.client.bumps_epoch() {
             true => self.end_and_bump(ask).map(|owner| owner.map(Some)),
             false => self.end_as_before(ask).map(|()| Some(None)),
@@ -32,7 +32,7 @@ impl Turn<'_> {
     }
 
     /// Of clients that keep their epoch.
-    fn end_as_before(&mut self, ask: &EndTxn) -> Result<(), TxnError> {
+    fn end_as_before(&mut self, ask: &EndTxnParams) -> Result<(), TxnError> {
         let txn = self.owned(&ask.transactional_id, ask.owner)?.clone();
         match txn.state {
             TxnState::Ongoing => {
@@ -45,7 +45,7 @@ impl Turn<'_> {
     }
 
     /// Of clients that get a new epoch with each end; `None`: a fresh producer id is needed.
-    fn end_and_bump(&mut self, ask: &EndTxn) -> Result<Option<Owner>, TxnError> {
+    fn end_and_bump(&mut self, ask: &EndTxnParams) -> Result<Option<Owner>, TxnError> {
         self.check_complete(&ask.transactional_id)?;
         let txn = self.state.get(&ask.transactional_id);
         let txn = txn.ok_or(TxnError::InvalidProducerIdMapping)?.clone();
@@ -66,7 +66,7 @@ impl Turn<'_> {
 
     fn prepare(
         &mut self,
-        ask: &EndTxn,
+        ask: &EndTxnParams,
         txn: &Txn,
         client: TransactionVersion,
         next_producer_id: ProducerId,
@@ -90,7 +90,7 @@ impl Turn<'_> {
         let client = Some(self.version()).filter(|version| version.bumps_epoch());
         let client = client.unwrap_or_default();
         let (owner, commit, fresh) = (txn.owner, false, None);
-        let ask = EndTxn { transactional_id: id.clone(), owner, commit, client, fresh };
+        let ask = EndTxnParams { transactional_id: id.clone(), owner, commit, client, fresh };
         let (none, start_ms) = (ProducerId::NONE, txn.start_ms);
         if client.bumps_epoch() {
             return self.prepare(&ask, txn, client, none, start_ms).map(drop);
@@ -126,7 +126,7 @@ fn owner_after(txn: &Txn) -> Owner {
 
 /// An epoch alone does not tell a retry from the next end, so the state decides as well. To be asked
 /// once the transaction before is complete.
-fn check_end(txn: &Txn, ask: &EndTxn) -> Result<End, TxnError> {
+fn check_end(txn: &Txn, ask: &EndTxnParams) -> Result<End, TxnError> {
     let is_after_exchange = ask.owner.id == txn.previous_producer_id
         && ask.owner.is_last()
         && txn.owner.epoch == ProducerEpoch(0);

@@ -11,7 +11,7 @@ use super::record::TxnRecord;
 use super::state::{Transactions, Txn};
 use super::sweep::{Sweep, SweepKind};
 use super::types::{
-    AddPartitionsParams, TransactionVersion, TxnDescription, EndTxn, InitProducer, ListedTxn, Markers, Owner,
+    AddPartitionsParams, TransactionVersion, TxnDescription, EndTxnParams, InitProducer, ListedTxn, Markers, Owner,
     TxnFilter, VerifyPartitions,
 };
 use crate::common::{ProducerEpoch, TopicPartition, TransactionalId};
@@ -35,7 +35,7 @@ pub enum TxnRequest {
     Init(InitProducer),
     Add(AddPartitionsParams),
     Verify(VerifyPartitions),
-    End(EndTxn),
+    End(EndTxnParams),
     /// All markers are written of the transaction whose preparation stands there.
     Written(TransactionalId, Position),
     Describe(TransactionalId),

@@ -148,7 +148,7 @@ pub struct VerifyPartitions {
 
 /// EndTxn.
 #[derive(Debug, Clone)]
-pub struct EndTxn {
+pub struct EndTxnParams {
     pub transactional_id: TransactionalId,
     pub owner: Owner,
     pub commit: bool,

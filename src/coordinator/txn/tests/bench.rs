@@ -138,7 +138,7 @@ impl Bench {
         commit: bool,
     ) -> Result<Option<Owner>, TxnError> {
         let (transactional_id, client) = (ID.into(), TransactionVersion(client));
-        let mut ask = EndTxn { transactional_id, owner, commit, client, fresh: None };
+        let mut ask = EndTxnParams { transactional_id, owner, commit, client, fresh: None };
         let mut answer = self.ask(TxnRequest::End(ask.clone()));
         if answer == Some(TxnAnswer::NeedsProducerId) {
             ask.fresh = Some(self.fresh());

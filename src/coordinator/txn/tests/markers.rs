@@ -93,7 +93,7 @@ impl Cluster {
 
     async fn commit(&self, owner: Owner) -> Result<Option<Owner>, TxnRefusal> {
         let (transactional_id, client) = (ID.into(), TransactionVersion::default());
-        let ask = EndTxn { transactional_id, owner, commit: true, client, fresh: None };
+        let ask = EndTxnParams { transactional_id, owner, commit: true, client, fresh: None };
         self.txns.end(ask).await
     }
 }
