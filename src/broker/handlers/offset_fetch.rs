@@ -7,7 +7,7 @@ use crate::broker::border;
 use crate::broker::shape::{shared, shared_option, text};
 use crate::common::TopicId;
 use crate::coordinator::group::{
-    FetchTopic, FetchedPartition, FetchedTopic, GroupError, OffsetFetch,
+    OffsetFetchTopic, FetchedPartition, FetchedTopic, GroupError, OffsetFetch,
 };
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::offsets::{
@@ -63,7 +63,7 @@ impl Handler for Api {
 
 fn read_one(request: &OffsetFetchRequest) -> OffsetFetch {
     let topics = request.topics.as_ref().map(|topics| {
-        let topics = topics.iter().map(|topic| FetchTopic {
+        let topics = topics.iter().map(|topic| OffsetFetchTopic {
             id: TopicId::NONE,
             name: shared(&topic.name),
             partitions: topic.partition_indexes.clone(),
@@ -130,7 +130,7 @@ fn partition_of_one(partition: &FetchedPartition) -> OffsetFetchResponsePartitio
 
 fn read(group: &OffsetFetchRequestGroup, require_stable: bool, version: i16) -> OffsetFetch {
     let topics = group.topics.as_ref().map(|topics| {
-        let topics = topics.iter().map(|topic| FetchTopic {
+        let topics = topics.iter().map(|topic| OffsetFetchTopic {
             id: TopicId(topic.topic_id),
             name: shared(&topic.name),
             partitions: topic.partition_indexes.clone(),

@@ -10,7 +10,7 @@ use super::error::{GroupClientError, GroupError, NotNow};
 use super::machine::{GroupAnswer, GroupRequest};
 use super::state::{Groups, OffsetKey};
 use super::types::{
-    OffsetCommitTopic, FetchTopic, FetchedPartition, FetchedTopic, OffsetCommit, OffsetDelete,
+    OffsetCommitTopic, OffsetFetchTopic, FetchedPartition, FetchedTopic, OffsetCommit, OffsetDelete,
     OffsetFetch, OffsetTransaction, TopicOutcome,
 };
 use crate::common::{TopicId, TopicName, TxnEnd};
@@ -110,7 +110,7 @@ impl GroupCoordinator {
             let mut known = Vec::with_capacity(topics.len());
             for topic in topics {
                 match resolve(&image, topic.id, &topic.name, ask.by_topic_id) {
-                    Some(name) => known.push(FetchTopic { name, ..topic }),
+                    Some(name) => known.push(OffsetFetchTopic { name, ..topic }),
                     None => unknown.push(unknown_fetch(topic)),
                 }
             }
@@ -215,7 +215,7 @@ fn refused(id: TopicId, name: TopicName, partitions: Vec<i32>, error: &GroupErro
     TopicOutcome { id, name, partitions: partitions.into_iter().map(refuse).collect() }
 }
 
-fn unknown_fetch(topic: FetchTopic) -> FetchedTopic {
+fn unknown_fetch(topic: OffsetFetchTopic) -> FetchedTopic {
     let partitions = topic.partitions.iter().map(|partition| FetchedPartition {
         outcome: Err(GroupClientError::UnknownTopicId(topic.id).into()),
         ..FetchedPartition::of(*partition, None)

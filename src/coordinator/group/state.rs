@@ -10,7 +10,7 @@ use super::error::NotNow;
 use super::other::OtherGroup;
 use super::record::GroupRecord;
 use super::types::{
-    FetchTopic, FetchedPartition, FetchedTopic, GroupId, GroupState, InstanceId, MemberId,
+    OffsetFetchTopic, FetchedPartition, FetchedTopic, GroupId, GroupState, InstanceId, MemberId,
 };
 use crate::common::{NO_OFFSET, Offset, ProducerId, TopicId, TopicName};
 use crate::machine::{Entry, EntryKind, Position};
@@ -278,7 +278,7 @@ impl Groups {
     pub fn fetch(
         &self,
         group_id: &GroupId,
-        topics: Option<&[FetchTopic]>,
+        topics: Option<&[OffsetFetchTopic]>,
         require_stable: bool,
     ) -> Vec<FetchedTopic> {
         // Offsets of a group that is gone may linger in the log; nobody sees them.
@@ -286,7 +286,7 @@ impl Groups {
         let Some(topics) = topics else {
             return if exists { self.fetch_all(group_id, require_stable) } else { Vec::new() };
         };
-        let fetch = |topic: &FetchTopic| FetchedTopic {
+        let fetch = |topic: &OffsetFetchTopic| FetchedTopic {
             id: topic.id,
             name: topic.name.clone(),
             partitions: topic

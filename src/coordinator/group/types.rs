@@ -195,7 +195,7 @@ pub struct TopicOutcome {
 pub struct OffsetFetch {
     pub group_id: GroupId,
     /// `None`: all that the group has committed.
-    pub topics: Option<Vec<FetchTopic>>,
+    pub topics: Option<Vec<OffsetFetchTopic>>,
     /// Version 9 and later: who asks; `None` with epoch -1: an administrator.
     pub member_id: Option<MemberId>,
     pub member_epoch: i32,
@@ -207,7 +207,7 @@ pub struct OffsetFetch {
 
 /// Partitions of a topic, named by id or by name.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FetchTopic {
+pub struct OffsetFetchTopic {
     pub id: TopicId,
     pub name: TopicName,
     pub partitions: Vec<i32>,

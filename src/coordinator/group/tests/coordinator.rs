@@ -136,7 +136,7 @@ fn offsets_are_fetched_by_name_and_by_id() {
         let group_id = cluster.group_in(0);
         cluster.commit(OffsetCommit { group_id: group_id.clone(), ..commit_as("", -1, 5) }).await;
         let (t, other) = (TopicId(uuid::Uuid::from_u128(2)), TopicId(uuid::Uuid::from_u128(9)));
-        let asked = |id, name: &str| FetchTopic { id, name: name.into(), partitions: vec![0] };
+        let asked = |id, name: &str| OffsetFetchTopic { id, name: name.into(), partitions: vec![0] };
         let by_id = vec![asked(other, ""), asked(t, "")];
         let by_name = vec![asked(TopicId::NONE, "ghost"), asked(TopicId::NONE, "t")];
         #[rustfmt::skip]

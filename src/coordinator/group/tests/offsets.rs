@@ -6,8 +6,8 @@ use crate::common::TopicId;
 
 const DAY_MS: u64 = 86_400_000;
 
-fn topic(name: &str, partitions: &[i32]) -> FetchTopic {
-    FetchTopic { id: TopicId::NONE, name: name.into(), partitions: partitions.to_vec() }
+fn topic(name: &str, partitions: &[i32]) -> OffsetFetchTopic {
+    OffsetFetchTopic { id: TopicId::NONE, name: name.into(), partitions: partitions.to_vec() }
 }
 
 /// (partition, offset, metadata, outcome is ok) of each topic.
@@ -82,7 +82,7 @@ fn an_offset_of_another_topic_of_the_same_name_is_not_given() {
         let mut ask = commit_as("", -1, 1);
         ask.topics[0].id = committed;
         bench.commit(ask);
-        let topics = [FetchTopic { id: asked, ..topic("t", &[0]) }];
+        let topics = [OffsetFetchTopic { id: asked, ..topic("t", &[0]) }];
         let got = bench.groups.fetch(&"g".into(), Some(&topics), false);
         assert_eq!(got[0].partitions[0].offset, offset, "{committed} {asked}");
     }

@@ -32,7 +32,7 @@ fn offsets_of_a_transaction_count_from_its_commit_on() {
         bench.commit(commit_as("", -1, 1));
         assert_eq!(bench.commit(in_transaction(commit_as("", -1, 2))), "ok");
         let partitions = vec![0, 1];
-        let asked = [FetchTopic { id: TopicId::NONE, name: "t".into(), partitions }];
+        let asked = [OffsetFetchTopic { id: TopicId::NONE, name: "t".into(), partitions }];
         let stable = bench.groups.fetch(&"g".into(), Some(&asked), true);
         let outcomes: Vec<_> = stable[0].partitions.iter().map(|p| p.outcome.clone()).collect();
         assert_eq!(outcomes, [Err(NotNow::UnstableOffset.into()), Ok(())]);

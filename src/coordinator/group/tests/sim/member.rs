@@ -136,7 +136,7 @@ impl Member {
         let promised = self.lab.model().promised(&self.group_id, partition);
         let ask = OffsetFetch {
             group_id: self.group_id.clone(),
-            topics: Some(vec![FetchTopic {
+            topics: Some(vec![OffsetFetchTopic {
                 id: TopicId::NONE,
                 name: "t".into(),
                 partitions: vec![partition],
