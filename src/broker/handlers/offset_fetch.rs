@@ -7,7 +7,7 @@ use crate::broker::border;
 use crate::broker::shape::{shared, shared_option, text};
 use crate::common::TopicId;
 use crate::coordinator::group::{
-    OffsetFetchTopic, FetchedPartition, FetchedTopic, GroupError, OffsetFetch,
+    OffsetFetchTopic, FetchedOffset, FetchedTopic, GroupError, OffsetFetch,
 };
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::offsets::{
@@ -118,7 +118,7 @@ fn refused(partition_index: i32, error_code: i16) -> OffsetFetchResponsePartitio
     }
 }
 
-fn partition_of_one(partition: &FetchedPartition) -> OffsetFetchResponsePartition {
+fn partition_of_one(partition: &FetchedOffset) -> OffsetFetchResponsePartition {
     OffsetFetchResponsePartition {
         partition_index: partition.partition,
         committed_offset: partition.offset,

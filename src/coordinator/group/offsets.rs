@@ -10,7 +10,7 @@ use super::error::{GroupClientError, GroupError, NotNow};
 use super::machine::{GroupAnswer, GroupRequest};
 use super::state::{Groups, OffsetKey};
 use super::types::{
-    OffsetCommitTopic, OffsetFetchTopic, FetchedPartition, FetchedTopic, OffsetCommit, OffsetDelete,
+    OffsetCommitTopic, OffsetFetchTopic, FetchedOffset, FetchedTopic, OffsetCommit, OffsetDelete,
     OffsetFetch, OffsetTransaction, TopicOutcome,
 };
 use crate::common::{TopicId, TopicName, TxnEnd};
@@ -216,9 +216,9 @@ fn refused(id: TopicId, name: TopicName, partitions: Vec<i32>, error: &GroupErro
 }
 
 fn unknown_fetch(topic: OffsetFetchTopic) -> FetchedTopic {
-    let partitions = topic.partitions.iter().map(|partition| FetchedPartition {
+    let partitions = topic.partitions.iter().map(|partition| FetchedOffset {
         outcome: Err(GroupClientError::UnknownTopicId(topic.id).into()),
-        ..FetchedPartition::of(*partition, None)
+        ..FetchedOffset::of(*partition, None)
     });
     FetchedTopic { id: topic.id, partitions: partitions.collect(), name: topic.name }
 }

@@ -10,7 +10,7 @@ use super::error::NotNow;
 use super::other::OtherGroup;
 use super::record::GroupRecord;
 use super::types::{
-    OffsetFetchTopic, FetchedPartition, FetchedTopic, GroupId, GroupState, InstanceId, MemberId,
+    OffsetFetchTopic, FetchedOffset, FetchedTopic, GroupId, GroupState, InstanceId, MemberId,
 };
 use crate::common::{NO_OFFSET, Offset, ProducerId, TopicId, TopicName};
 use crate::machine::{Entry, EntryKind, Position};
@@ -295,10 +295,10 @@ impl Groups {
                 .map(|partition| {
                     let key = OffsetKey::new(group_id.clone(), topic.name.clone(), *partition);
                     if require_stable && exists && self.is_pending(&key) {
-                        return FetchedPartition::unstable(*partition);
+                        return FetchedOffset::unstable(*partition);
                     }
                     let committed = self.committed(&key).filter(|c| exists && c.fits(topic.id));
-                    FetchedPartition::of(*partition, committed)
+                    FetchedOffset::of(*partition, committed)
                 })
                 .collect(),
         };
@@ -309,9 +309,9 @@ impl Groups {
         let mut topics: Vec<FetchedTopic> = Vec::new();
         for (key, committed) in self.offsets_of(group_id) {
             let partition = if require_stable && self.is_pending(key) {
-                FetchedPartition::unstable(key.partition)
+                FetchedOffset::unstable(key.partition)
             } else {
-                FetchedPartition::of(key.partition, Some(committed))
+                FetchedOffset::of(key.partition, Some(committed))
             };
             match topics.last_mut() {
                 Some(topic) if topic.name == key.topic => topic.partitions.push(partition),
@@ -363,7 +363,7 @@ impl CommittedOffset {
     }
 }
 
-impl FetchedPartition {
+impl FetchedOffset {
     pub(super) fn of(partition: i32, committed: Option<&CommittedOffset>) -> Self {
         let (offset, leader_epoch, metadata) = match committed {
             Some(c) => (c.offset, c.leader_epoch, c.metadata.clone()),

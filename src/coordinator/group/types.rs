@@ -218,12 +218,12 @@ pub struct OffsetFetchTopic {
 pub struct FetchedTopic {
     pub id: TopicId,
     pub name: TopicName,
-    pub partitions: Vec<FetchedPartition>,
+    pub partitions: Vec<FetchedOffset>,
 }
 
 /// One committed offset; -1 with epoch -1 and empty metadata when there is none.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FetchedPartition {
+pub struct FetchedOffset {
     pub partition: i32,
     pub offset: Offset,
     pub leader_epoch: i32,
