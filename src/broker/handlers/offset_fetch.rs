@@ -7,7 +7,7 @@ use crate::broker::border;
 use crate::broker::shape::{shared, shared_option, text};
 use crate::common::TopicId;
 use crate::coordinator::group::{
-    OffsetFetchTopic, FetchedOffset, FetchedTopic, GroupError, OffsetFetch,
+    OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, GroupError, OffsetFetch,
 };
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::offsets::{
@@ -78,7 +78,7 @@ fn read_one(request: &OffsetFetchRequest) -> OffsetFetch {
 /// Version 1 has no error of its own: every partition that was asked for carries it.
 fn shape_one(
     request: &OffsetFetchRequest,
-    outcome: Result<Vec<FetchedTopic>, GroupError>,
+    outcome: Result<Vec<FetchedTopicOffsets>, GroupError>,
     version: i16,
 ) -> OffsetFetchResponse {
     let response = OffsetFetchResponse::default();
@@ -150,7 +150,7 @@ fn read(group: &OffsetFetchRequestGroup, require_stable: bool, version: i16) -> 
 
 fn shape(
     group: &OffsetFetchRequestGroup,
-    outcome: Result<Vec<FetchedTopic>, GroupError>,
+    outcome: Result<Vec<FetchedTopicOffsets>, GroupError>,
 ) -> OffsetFetchResponseGroup {
     let group_id = group.group_id.clone();
     match outcome {
@@ -167,7 +167,7 @@ fn shape(
     }
 }
 
-fn topic(topic: &FetchedTopic) -> OffsetFetchResponseTopics {
+fn topic(topic: &FetchedTopicOffsets) -> OffsetFetchResponseTopics {
     let partitions = topic.partitions.iter().map(|partition| OffsetFetchResponsePartitions {
         partition_index: partition.partition,
         committed_offset: partition.offset,

@@ -10,7 +10,7 @@ use super::error::{GroupClientError, GroupError, NotNow};
 use super::machine::{GroupAnswer, GroupRequest};
 use super::state::{Groups, OffsetKey};
 use super::types::{
-    OffsetCommitTopic, OffsetFetchTopic, FetchedOffset, FetchedTopic, OffsetCommit, OffsetDelete,
+    OffsetCommitTopic, OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, OffsetCommit, OffsetDelete,
     OffsetFetch, OffsetTransaction, TopicOutcome,
 };
 use crate::common::{TopicId, TopicName, TxnEnd};
@@ -103,7 +103,7 @@ impl GroupCoordinator {
     }
 
     /// OffsetFetch for one group: an entry for each partition asked for, unknown topic ids last.
-    pub async fn fetch_offsets(&self, ask: OffsetFetch) -> Result<Vec<FetchedTopic>, GroupError> {
+    pub async fn fetch_offsets(&self, ask: OffsetFetch) -> Result<Vec<FetchedTopicOffsets>, GroupError> {
         let image = self.image();
         let (mut asked, mut unknown) = (None, Vec::new());
         if let Some(topics) = ask.topics {
@@ -215,12 +215,12 @@ fn refused(id: TopicId, name: TopicName, partitions: Vec<i32>, error: &GroupErro
     TopicOutcome { id, name, partitions: partitions.into_iter().map(refuse).collect() }
 }
 
-fn unknown_fetch(topic: OffsetFetchTopic) -> FetchedTopic {
+fn unknown_fetch(topic: OffsetFetchTopic) -> FetchedTopicOffsets {
     let partitions = topic.partitions.iter().map(|partition| FetchedOffset {
         outcome: Err(GroupClientError::UnknownTopicId(topic.id).into()),
         ..FetchedOffset::of(*partition, None)
     });
-    FetchedTopic { id: topic.id, partitions: partitions.collect(), name: topic.name }
+    FetchedTopicOffsets { id: topic.id, partitions: partitions.collect(), name: topic.name }
 }
 
 /// One entry for each topic, with its refused partitions first. Where none was refused Kafka leaves

@@ -10,7 +10,7 @@ use super::error::NotNow;
 use super::other::OtherGroup;
 use super::record::GroupRecord;
 use super::types::{
-    OffsetFetchTopic, FetchedOffset, FetchedTopic, GroupId, GroupState, InstanceId, MemberId,
+    OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, GroupId, GroupState, InstanceId, MemberId,
 };
 use crate::common::{NO_OFFSET, Offset, ProducerId, TopicId, TopicName};
 use crate::machine::{Entry, EntryKind, Position};
@@ -280,13 +280,13 @@ impl Groups {
         group_id: &GroupId,
         topics: Option<&[OffsetFetchTopic]>,
         require_stable: bool,
-    ) -> Vec<FetchedTopic> {
+    ) -> Vec<FetchedTopicOffsets> {
         // Offsets of a group that is gone may linger in the log; nobody sees them.
         let exists = self.groups.contains_key(group_id);
         let Some(topics) = topics else {
             return if exists { self.fetch_all(group_id, require_stable) } else { Vec::new() };
         };
-        let fetch = |topic: &OffsetFetchTopic| FetchedTopic {
+        let fetch = |topic: &OffsetFetchTopic| FetchedTopicOffsets {
             id: topic.id,
             name: topic.name.clone(),
             partitions: topic
@@ -305,8 +305,8 @@ impl Groups {
         topics.iter().map(fetch).collect()
     }
 
-    fn fetch_all(&self, group_id: &GroupId, require_stable: bool) -> Vec<FetchedTopic> {
-        let mut topics: Vec<FetchedTopic> = Vec::new();
+    fn fetch_all(&self, group_id: &GroupId, require_stable: bool) -> Vec<FetchedTopicOffsets> {
+        let mut topics: Vec<FetchedTopicOffsets> = Vec::new();
         for (key, committed) in self.offsets_of(group_id) {
             let partition = if require_stable && self.is_pending(key) {
                 FetchedOffset::unstable(key.partition)
@@ -315,7 +315,7 @@ impl Groups {
             };
             match topics.last_mut() {
                 Some(topic) if topic.name == key.topic => topic.partitions.push(partition),
-                _ => topics.push(FetchedTopic {
+                _ => topics.push(FetchedTopicOffsets {
                     id: TopicId::NONE,
                     name: key.topic.clone(),
                     partitions: vec![partition],

@@ -215,7 +215,7 @@ pub struct OffsetFetchTopic {
 
 /// Committed offsets of one topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FetchedTopic {
+pub struct FetchedTopicOffsets {
     pub id: TopicId,
     pub name: TopicName,
     pub partitions: Vec<FetchedOffset>,

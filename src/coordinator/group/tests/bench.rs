@@ -230,7 +230,7 @@ impl Bench {
     /// Committed offsets of `g`, as `topic-partition=offset`.
     pub fn offsets(&self) -> Vec<String> {
         let all = self.groups.fetch(&"g".into(), None, false);
-        let one = |topic: &FetchedTopic| {
+        let one = |topic: &FetchedTopicOffsets| {
             let name = topic.name.clone();
             let all = topic.partitions.iter();
             all.map(|p| format!("{name}-{}={}", p.partition, p.offset)).collect::<Vec<_>>()

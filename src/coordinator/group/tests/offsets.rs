@@ -11,8 +11,8 @@ fn topic(name: &str, partitions: &[i32]) -> OffsetFetchTopic {
 }
 
 /// (partition, offset, metadata, outcome is ok) of each topic.
-fn fetched(topics: &[FetchedTopic]) -> Vec<(String, i32, i64, String, bool)> {
-    let one = |topic: &FetchedTopic| {
+fn fetched(topics: &[FetchedTopicOffsets]) -> Vec<(String, i32, i64, String, bool)> {
+    let one = |topic: &FetchedTopicOffsets| {
         let name = topic.name.to_string();
         let all = topic.partitions.iter();
         all.map(|p| {
