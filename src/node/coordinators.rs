@@ -12,7 +12,7 @@ use crate::config::{BrokerConfig, GroupKeys, TxnKeys};
 use crate::controller::ProducerIdAllocator;
 use crate::coordinator::Journals;
 use crate::coordinator::group::{GroupCoordinator, OnGroupEffect};
-use crate::coordinator::txn::{FreshIds, TxnCoordinator};
+use crate::coordinator::txn::{ProducerIdSource, TxnCoordinator};
 use crate::env::{Env, Headroom};
 use crate::machine::Journal;
 use crate::metadata::{GROUP_TOPIC, TXN_TOPIC};
@@ -93,7 +93,7 @@ fn told(metrics: Arc<Metrics>) -> OnGroupEffect {
     Arc::new(move |effect| effect.tell(&metrics))
 }
 
-fn fresh(ids: Arc<ProducerIdAllocator>) -> FreshIds {
+fn fresh(ids: Arc<ProducerIdAllocator>) -> ProducerIdSource {
     Arc::new(move || {
         let ids = ids.clone();
         Box::pin(async move { ids.next().await.ok() })

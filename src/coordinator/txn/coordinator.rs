@@ -26,7 +26,7 @@ use crate::machine::{AskError, Journal, NotReady, Runtime};
 use crate::metadata::{Delta, Image, Subscriber, TXN_FEATURE, TXN_TOPIC};
 
 /// Gives a producer id that nobody has; `None`: none can be had now.
-pub type FreshIds =
+pub type ProducerIdSource =
     Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Option<ProducerId>> + Send>> + Send + Sync>;
 
 /// The transaction coordinator of one broker. Cloning shares it.
@@ -39,7 +39,7 @@ pub(super) struct Shared {
     pub env: Env,
     world: Arc<ArcSwap<TxnWorld>>,
     image: ArcSwap<Image>,
-    fresh: FreshIds,
+    fresh: ProducerIdSource,
     pub owed: Arc<Owed>,
     shards: Shards<Transactions>,
 }
@@ -51,7 +51,7 @@ impl TxnCoordinator {
         broker_id: BrokerId,
         config: Arc<ArcSwap<TxnConfig>>,
         journals: Journals,
-        fresh: FreshIds,
+        fresh: ProducerIdSource,
         writer: Arc<dyn MarkerWriter>,
     ) -> Self {
         let world = TxnWorld { config, version: AtomicI16::new(0) };

@@ -20,7 +20,7 @@ mod sweep;
 mod tests;
 mod types;
 
-pub use coordinator::{FreshIds, TxnCoordinator};
+pub use coordinator::{ProducerIdSource, TxnCoordinator};
 pub use error::{NotNow, TxnError, TxnRefusal};
 pub use machine::{TxnAnswer, TxnConfig, TxnEffect, TxnRequest, TxnWorld};
 pub use markers::{MarkerWriter, MarkersLeft};

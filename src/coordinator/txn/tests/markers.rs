@@ -51,7 +51,7 @@ impl Cluster {
         let (partitions, of_txns) = (Arc::<Partitions>::default(), journal.clone());
         let config = Arc::new(ArcSwap::from_pointee(config()));
         let journals = Box::new(move |_| Some(of_txns.clone() as Arc<dyn Journal>));
-        let fresh: FreshIds = Arc::new(|| Box::pin(async { Some(ProducerId(1_001)) }));
+        let fresh: ProducerIdSource = Arc::new(|| Box::pin(async { Some(ProducerId(1_001)) }));
         let writer = partitions.clone();
         let txns = TxnCoordinator::new(env.clone(), BrokerId(1), config, journals, fresh, writer);
         let topic_id = uuid::Uuid::from_u128(1);
