@@ -6,7 +6,7 @@ use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{GROUP_OPERATIONS, operations, shared, text, text_option};
 use crate::coordinator::group::{
-    GroupClientError, ClassicMemberDescription, ClassicGroupDescription, GroupError, GroupId, GroupState,
+    GroupClientError, ClassicMemberDescription, ClassicGroupDescription, GroupError, GroupId, ClassicGroupState,
 };
 use crate::protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use crate::protocol::messages::{self, DescribeGroupsRequest, DescribeGroupsResponse};
@@ -48,7 +48,7 @@ fn shape(id: &GroupId, outcome: Result<ClassicGroupDescription, GroupError>, ver
         Err(
             error @ GroupError::Client(GroupClientError::GroupNotFound(_) | GroupClientError::NotClassic(_)),
         ) => {
-            let group = group.with_group_state(text(GroupState::DEAD));
+            let group = group.with_group_state(text(ClassicGroupState::DEAD));
             if version < 6 {
                 return group;
             }

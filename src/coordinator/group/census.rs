@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::machine::Soft;
 use super::state::{Groups, Kept};
-use super::types::{CLASSIC_TYPE, CONSUMER_TYPE, GroupId, GroupState};
+use super::types::{CLASSIC_TYPE, CONSUMER_TYPE, GroupId, ClassicGroupState};
 use crate::machine::{AskError, NotReady, Runtime};
 use crate::telemetry::{Page, Reading};
 
@@ -40,7 +40,7 @@ impl Census {
         for (id, kept) in groups.groups_from(GroupId::default()) {
             let count = match kept {
                 Kept::Classic(_) => {
-                    let state = soft.groups.get(id).map_or(GroupState::Empty, |live| live.state);
+                    let state = soft.groups.get(id).map_or(ClassicGroupState::Empty, |live| live.state);
                     self.classic.entry(state.name())
                 }
                 Kept::Consumer(group) => self.consumer.entry(group.state()),

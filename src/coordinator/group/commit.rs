@@ -8,7 +8,7 @@ use super::machine::{GroupAnswer, GroupEffect, LiveGroups, Turn, not_found};
 use super::record::{GroupRecord, NAME_BYTES_MAX};
 use super::state::{CommittedOffset, OffsetKey};
 use super::types::{
-    OffsetCommitPartition, OffsetCommitTopic, GroupState, OffsetCommit, OffsetDelete, OffsetTransaction,
+    OffsetCommitPartition, OffsetCommitTopic, ClassicGroupState, OffsetCommit, OffsetDelete, OffsetTransaction,
     TopicOutcome,
 };
 use crate::common::{TopicId, TxnEnd};
@@ -79,7 +79,7 @@ impl Turn<'_> {
         let Some(group) = groups.get(&ask.group_id) else {
             return self.check_without_members(ask);
         };
-        if is_unmanaged && (ask.is_nameless() || group.state == GroupState::Empty) {
+        if is_unmanaged && (ask.is_nameless() || group.state == ClassicGroupState::Empty) {
             return Ok(());
         }
         group.check_member(&ask.member_id, ask.group_instance_id.as_ref())?;
@@ -112,7 +112,7 @@ impl Turn<'_> {
         let Some(group) = groups.get(&ask.group_id) else {
             return self.check_without_members(ask);
         };
-        if is_unmanaged && group.state == GroupState::Empty {
+        if is_unmanaged && group.state == ClassicGroupState::Empty {
             return Ok(());
         }
         if is_unmanaged && ask.is_nameless() {
@@ -122,12 +122,12 @@ impl Turn<'_> {
         group.check_generation(ask.generation_id)?;
         match group.state {
             // It has heard of the generation, but not of its assignment.
-            GroupState::CompletingRebalance => Err(NotNow::RebalanceInProgress.into()),
-            GroupState::Stable | GroupState::PreparingRebalance => {
+            ClassicGroupState::CompletingRebalance => Err(NotNow::RebalanceInProgress.into()),
+            ClassicGroupState::Stable | ClassicGroupState::PreparingRebalance => {
                 self.arm_session(group, &ask.member_id);
                 Ok(())
             }
-            GroupState::Empty => Ok(()),
+            ClassicGroupState::Empty => Ok(()),
         }
     }
 
@@ -180,7 +180,7 @@ impl Turn<'_> {
 /// While it has members only a consumers' group can say which topics are not in use.
 fn check_delete_offsets(group: Option<&Live>) -> Result<(), GroupClientError> {
     match group {
-        Some(group) if group.state != GroupState::Empty && !group.has_consumers() => {
+        Some(group) if group.state != ClassicGroupState::Empty && !group.has_consumers() => {
             Err(GroupClientError::GroupNotEmpty)
         }
         _ => Ok(()),

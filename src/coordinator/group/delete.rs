@@ -9,7 +9,7 @@ use super::machine::{GroupAnswer, GroupEffect, LiveGroups, Progress, Turn, not_f
 use super::record::GroupRecord;
 use super::state::{CommittedOffset, GroupMetadata, Kept, OffsetKey};
 use super::timers::Timer;
-use super::types::{GroupId, GroupState};
+use super::types::{GroupId, ClassicGroupState};
 use crate::common::TopicName;
 
 /// Groups looked at in one decision of the search for expired offsets.
@@ -34,7 +34,7 @@ impl Turn<'_> {
         if consumer.as_ref().is_some_and(|group| !group.members.is_empty()) {
             return Err(GroupClientError::GroupNotEmpty.into());
         }
-        if groups.get(group_id).is_some_and(|group| group.state != GroupState::Empty) {
+        if groups.get(group_id).is_some_and(|group| group.state != ClassicGroupState::Empty) {
             return Err(GroupClientError::GroupNotEmpty.into());
         }
         let committed = self.state.offsets_of(group_id).map(|(key, _)| key);
@@ -131,7 +131,7 @@ impl Turn<'_> {
             // Its members cannot commit here, so that age says nothing.
             Kept::Other(_) => return Progress::Done,
         };
-        let is_empty = live.is_none_or(|group| group.state == GroupState::Empty)
+        let is_empty = live.is_none_or(|group| group.state == ClassicGroupState::Empty)
             && consumer.is_none_or(|group| group.members.is_empty());
         let (mut records, mut all_expired) = (Vec::new(), true);
         for (key, committed) in self.state.offsets_of(group_id) {
@@ -187,7 +187,7 @@ fn base_of_empty(metadata: &GroupMetadata, committed: &CommittedOffset) -> i64 {
 /// With members only a stable consumers' group is sure of which topics it does not use; their
 /// offsets age from their commit.
 fn base_of_live(group: &Live, key: &OffsetKey, committed: &CommittedOffset) -> Option<i64> {
-    let knows_topics = group.state == GroupState::Stable && group.subscribed.is_some();
+    let knows_topics = group.state == ClassicGroupState::Stable && group.subscribed.is_some();
     let may_expire = knows_topics && !group.is_subscribed(&key.topic);
     may_expire.then_some(committed.commit_timestamp_ms)
 }

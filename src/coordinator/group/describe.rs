@@ -6,7 +6,7 @@ use super::machine::{GroupAnswer, LiveGroups, Turn, not_found};
 use super::state::{GroupMetadata, Kept};
 use super::subscription;
 use super::types::{
-    CLASSIC_TYPE, CONSUMER_TYPE, ClassicMemberDescription, ClassicGroupDescription, GroupId, GroupState, ListGroups,
+    CLASSIC_TYPE, CONSUMER_TYPE, ClassicMemberDescription, ClassicGroupDescription, GroupId, ClassicGroupState, ListGroups,
     ListedGroup,
 };
 
@@ -59,11 +59,11 @@ impl Turn<'_> {
                 (_, Kept::Other(group)) => {
                     // Its members are gone: nobody here hears of them.
                     let name = group.type_name();
-                    (Some(name.into()), GroupState::Empty.name(), name)
+                    (Some(name.into()), ClassicGroupState::Empty.name(), name)
                 }
                 (Some(group), _) => (group.protocol_type.clone(), group.state.name(), CLASSIC_TYPE),
                 (None, Kept::Classic(metadata)) => {
-                    (metadata.protocol_type.clone(), GroupState::Empty.name(), CLASSIC_TYPE)
+                    (metadata.protocol_type.clone(), ClassicGroupState::Empty.name(), CLASSIC_TYPE)
                 }
             };
             let (group_id, protocol_type) = (id.clone(), protocol_type.unwrap_or_default());
@@ -76,7 +76,7 @@ impl Turn<'_> {
 
 fn describe_empty(metadata: &GroupMetadata) -> ClassicGroupDescription {
     ClassicGroupDescription {
-        state: GroupState::Empty,
+        state: ClassicGroupState::Empty,
         protocol_type: metadata.protocol_type.clone().unwrap_or_default(),
         protocol_data: "".into(),
         members: Vec::new(),
@@ -86,7 +86,7 @@ fn describe_empty(metadata: &GroupMetadata) -> ClassicGroupDescription {
 /// The protocol and the members' metadata are only settled while the group is stable.
 fn describe_live(group: &Live) -> ClassicGroupDescription {
     let protocol = match group.state {
-        GroupState::Stable => group.protocol_name.clone(),
+        ClassicGroupState::Stable => group.protocol_name.clone(),
         _ => None,
     };
     let describe = |member: &Member| ClassicMemberDescription {

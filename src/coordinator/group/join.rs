@@ -7,7 +7,7 @@ use super::events::Reason;
 use super::live::{Live, Member};
 use super::machine::{GroupAnswer, LiveGroups, Turn};
 use super::record::{GroupRecord, NAME_BYTES_MAX};
-use super::types::{GroupState, InstanceId, JoinGroup, JoinRefused, Joined, MemberId};
+use super::types::{ClassicGroupState, InstanceId, JoinGroup, JoinRefused, Joined, MemberId};
 use crate::env::Random;
 
 /// How long a new member waits in its first rebalance: it has no id yet to send heartbeats with,
@@ -79,12 +79,12 @@ impl Turn<'_> {
         let size_max = self.size_max();
         let member = group.members.get(member_id);
         match group.state {
-            GroupState::Empty => true,
-            GroupState::PreparingRebalance => {
+            ClassicGroupState::Empty => true,
+            ClassicGroupState::PreparingRebalance => {
                 let waits = member.is_some_and(|member| member.awaiting_join.is_some());
                 waits || group.awaiting_join() < size_max
             }
-            GroupState::CompletingRebalance | GroupState::Stable => {
+            ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => {
                 member.is_some() || group.members.len() < size_max
             }
         }
@@ -153,12 +153,12 @@ impl Turn<'_> {
         let is_changed =
             group.members.get(&member_id).is_none_or(|member| member.protocols != ask.protocols);
         let rejoins = match group.state {
-            GroupState::PreparingRebalance => true,
-            GroupState::CompletingRebalance => is_changed,
+            ClassicGroupState::PreparingRebalance => true,
+            ClassicGroupState::CompletingRebalance => is_changed,
             // The leader rejoins when it has seen something that only it can see, such as new
             // partitions.
-            GroupState::Stable => is_changed || group.is_leader(&member_id),
-            GroupState::Empty => return self.refuse_join(member_id, GroupClientError::UnknownMember),
+            ClassicGroupState::Stable => is_changed || group.is_leader(&member_id),
+            ClassicGroupState::Empty => return self.refuse_join(member_id, GroupClientError::UnknownMember),
         };
         if rejoins {
             let reason = if is_changed { Reason::Subscription } else { Reason::LeaderRejoin };
@@ -197,14 +197,14 @@ impl Turn<'_> {
         self.arm_session(group, &member_id);
         self.rejoin(group, ask, &member_id);
         match group.state {
-            GroupState::PreparingRebalance => self.complete_if_all_joined(group),
+            ClassicGroupState::PreparingRebalance => self.complete_if_all_joined(group),
             // The leader may already assign to the id that is gone.
-            GroupState::CompletingRebalance => self.prepare_rebalance(group, cause),
-            GroupState::Empty => {}
-            GroupState::Stable if group.select_protocol() != group.protocol_name => {
+            ClassicGroupState::CompletingRebalance => self.prepare_rebalance(group, cause),
+            ClassicGroupState::Empty => {}
+            ClassicGroupState::Stable if group.select_protocol() != group.protocol_name => {
                 self.prepare_rebalance(group, cause);
             }
-            GroupState::Stable => {
+            ClassicGroupState::Stable => {
                 let record = GroupRecord::group(group.id.clone(), group.metadata());
                 if let Err(error) = self.write(vec![record]) {
                     *group = before;

@@ -4,7 +4,7 @@ use super::error::{GroupClientError, GroupError};
 use super::events::Reason;
 use super::live::Live;
 use super::machine::{GroupAnswer, LiveGroups, Turn};
-use super::types::{GroupState, LeaveGroup, LeavingMember, LeftMember, MemberId};
+use super::types::{ClassicGroupState, LeaveGroup, LeavingMember, LeftMember, MemberId};
 
 impl Turn<'_> {
     pub fn decide_leave(&mut self, groups: &mut LiveGroups, ask: LeaveGroup) {
@@ -29,7 +29,7 @@ impl Turn<'_> {
             left.push(LeftMember { member, outcome });
         }
         if let Some(cause) = cause
-            && group.state != GroupState::Empty
+            && group.state != ClassicGroupState::Empty
         {
             self.rebalance_or_complete(group, cause);
         }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::error::GroupClientError;
 use super::state::{GroupMetadata, MemberMetadata};
 use super::subscription;
-use super::types::{GroupId, GroupState, InstanceId, JoinedMember, MemberId, Protocol};
+use super::types::{GroupId, ClassicGroupState, InstanceId, JoinedMember, MemberId, Protocol};
 use crate::common::TopicName;
 use crate::coordinator::hash::java_bucket;
 use crate::machine::Ticket;
@@ -48,7 +48,7 @@ pub struct InitialDelay {
 #[derive(Debug, Clone)]
 pub struct Live {
     pub id: GroupId,
-    pub state: GroupState,
+    pub state: ClassicGroupState,
     pub generation_id: i32,
     pub protocol_type: Option<Arc<str>>,
     pub protocol_name: Option<Arc<str>>,
@@ -130,10 +130,10 @@ impl Live {
 
     /// Nothing that its record does not say: it need not be kept in memory.
     pub fn is_idle(&self) -> bool {
-        self.state == GroupState::Empty && self.pending_join.is_empty()
+        self.state == ClassicGroupState::Empty && self.pending_join.is_empty()
     }
 
-    pub fn enter(&mut self, state: GroupState, now_ms: i64) {
+    pub fn enter(&mut self, state: ClassicGroupState, now_ms: i64) {
         self.state = state;
         self.state_timestamp_ms = Some(now_ms);
     }
@@ -228,7 +228,7 @@ impl Live {
     /// Whether a joining member can be served: it speaks the group's protocol type, and at least
     /// one protocol that every member has.
     pub fn supports(&self, protocol_type: &str, protocols: &[Protocol]) -> bool {
-        if self.state == GroupState::Empty {
+        if self.state == ClassicGroupState::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();
         }
         self.protocol_type.as_deref() == Some(protocol_type)
@@ -299,7 +299,7 @@ impl Live {
         let is_empty = self.members.is_empty();
         self.protocol_name = if is_empty { None } else { self.select_protocol() };
         self.subscribed = self.find_subscribed();
-        let state = if is_empty { GroupState::Empty } else { GroupState::CompletingRebalance };
+        let state = if is_empty { ClassicGroupState::Empty } else { ClassicGroupState::CompletingRebalance };
         self.enter(state, now_ms);
         self.initial = None;
         self.pending_sync.clear();

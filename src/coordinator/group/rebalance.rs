@@ -6,13 +6,13 @@ use super::live::{InitialDelay, Live, Member};
 use super::machine::{GroupAnswer, GroupEffect, LiveGroups, Turn};
 use super::record::GroupRecord;
 use super::timers::{Timer, millis};
-use super::types::{CLASSIC_TYPE, GroupState, JoinRefused, Joined, MemberId, Synced};
+use super::types::{CLASSIC_TYPE, ClassicGroupState, JoinRefused, Joined, MemberId, Synced};
 use crate::machine::Ticket;
 
 impl Turn<'_> {
     /// Starts a rebalance where one can start, else looks whether the running one is complete.
     pub fn rebalance_or_complete(&mut self, group: &mut Live, cause: Cause) {
-        if group.state == GroupState::PreparingRebalance {
+        if group.state == ClassicGroupState::PreparingRebalance {
             self.complete_if_all_joined(group);
         } else {
             self.prepare_rebalance(group, cause);
@@ -21,7 +21,7 @@ impl Turn<'_> {
 
     /// The first rebalance of an empty group only ends by its delay.
     pub fn complete_if_all_joined(&mut self, group: &mut Live) {
-        let is_preparing = group.state == GroupState::PreparingRebalance;
+        let is_preparing = group.state == ClassicGroupState::PreparingRebalance;
         if is_preparing && group.initial.is_none() && group.all_have_joined() {
             self.complete_join(group);
         }
@@ -32,13 +32,13 @@ impl Turn<'_> {
         let (group_id, epoch) = (group.id.clone(), group.generation_id.wrapping_add(1));
         let rebalance = Rebalance { group_id, protocol: CLASSIC_TYPE, epoch, cause };
         self.decision.effects.push(GroupEffect::Rebalance(rebalance));
-        if group.state == GroupState::CompletingRebalance {
+        if group.state == ClassicGroupState::CompletingRebalance {
             self.drop_assignments(group, &NotNow::RebalanceInProgress.into());
         }
         group.pending_sync.clear();
         self.timers.cancel(&Timer::Sync(group.id.clone()));
-        let was_empty = group.state == GroupState::Empty;
-        group.enter(GroupState::PreparingRebalance, self.cx.now_ms);
+        let was_empty = group.state == ClassicGroupState::Empty;
+        group.enter(ClassicGroupState::PreparingRebalance, self.cx.now_ms);
         if was_empty {
             let delay_ms = self.config.initial_rebalance_delay_ms;
             let remaining_ms = group.rebalance_timeout_ms().saturating_sub(delay_ms).max(0);
@@ -83,7 +83,7 @@ impl Turn<'_> {
             return;
         }
         group.next_generation(self.cx.now_ms);
-        if group.state == GroupState::Empty {
+        if group.state == ClassicGroupState::Empty {
             let record = GroupRecord::group(group.id.clone(), group.metadata());
             self.push(record);
             return;
@@ -180,13 +180,13 @@ impl Turn<'_> {
             group.remove(member_id);
         } else if group.members.get(member_id).is_some_and(|member| !member.is_excused()) {
             self.remove_member(group, member_id);
-            if group.state != GroupState::PreparingRebalance {
+            if group.state != ClassicGroupState::PreparingRebalance {
                 return self.prepare_rebalance(group, Reason::SessionTimeout.of(member_id));
             }
         } else {
             return;
         }
-        if group.state == GroupState::PreparingRebalance && group.all_have_joined() {
+        if group.state == ClassicGroupState::PreparingRebalance && group.all_have_joined() {
             self.complete_join(group);
         }
     }

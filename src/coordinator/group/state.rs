@@ -10,7 +10,7 @@ use super::error::NotNow;
 use super::other::OtherGroup;
 use super::record::GroupRecord;
 use super::types::{
-    OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, GroupId, GroupState, InstanceId, MemberId,
+    OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, GroupId, ClassicGroupState, InstanceId, MemberId,
 };
 use crate::common::{NO_OFFSET, Offset, ProducerId, TopicId, TopicName};
 use crate::machine::{Entry, EntryKind, Position};
@@ -337,8 +337,8 @@ impl Groups {
 
 impl GroupMetadata {
     /// The state that a group is in when all that is known of it is its last record.
-    pub fn state(&self) -> GroupState {
-        if self.members.is_empty() { GroupState::Empty } else { GroupState::Stable }
+    pub fn state(&self) -> ClassicGroupState {
+        if self.members.is_empty() { ClassicGroupState::Empty } else { ClassicGroupState::Stable }
     }
 }
 

@@ -11,7 +11,7 @@ use super::live::Live;
 use super::machine::{GroupAnswer, GroupEffect, LiveGroups, Turn};
 use super::record::GroupRecord;
 use super::timers::Timer;
-use super::types::{GroupState, Heartbeat, MemberId, SyncGroup, Synced};
+use super::types::{ClassicGroupState, Heartbeat, MemberId, SyncGroup, Synced};
 
 impl Turn<'_> {
     pub fn decide_sync(&mut self, groups: &mut LiveGroups, ask: SyncGroup) {
@@ -27,14 +27,14 @@ impl Turn<'_> {
             return self.answer(GroupAnswer::Sync(Err(fault.into())));
         }
         match group.state {
-            GroupState::Empty => {
+            ClassicGroupState::Empty => {
                 self.answer(GroupAnswer::Sync(Err(GroupClientError::UnknownMember.into())));
             }
-            GroupState::PreparingRebalance => {
+            ClassicGroupState::PreparingRebalance => {
                 self.answer(GroupAnswer::Sync(Err(NotNow::RebalanceInProgress.into())));
             }
-            GroupState::CompletingRebalance => self.sync_completing(group, ask),
-            GroupState::Stable => {
+            ClassicGroupState::CompletingRebalance => self.sync_completing(group, ask),
+            ClassicGroupState::Stable => {
                 self.has_synced(group, &ask.member_id);
                 // It has been heard of, perhaps for the first time since the rebalance ended.
                 self.arm_session(group, &ask.member_id);
@@ -70,7 +70,7 @@ impl Turn<'_> {
         let record = GroupRecord::group(group.id.clone(), group.metadata());
         match self.write(vec![record]) {
             Ok(()) => {
-                group.enter(GroupState::Stable, self.cx.now_ms);
+                group.enter(ClassicGroupState::Stable, self.cx.now_ms);
                 self.answer_syncs(group, None);
                 self.decision.effects.push(GroupEffect::RebalanceCompleted);
             }
@@ -104,8 +104,8 @@ impl Turn<'_> {
         group.check_generation(ask.generation_id)?;
         self.arm_session(group, &ask.member_id);
         match group.state {
-            GroupState::PreparingRebalance => Err(NotNow::RebalanceInProgress.into()),
-            GroupState::Empty | GroupState::CompletingRebalance | GroupState::Stable => Ok(()),
+            ClassicGroupState::PreparingRebalance => Err(NotNow::RebalanceInProgress.into()),
+            ClassicGroupState::Empty | ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => Ok(()),
         }
     }
 }

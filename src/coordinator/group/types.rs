@@ -234,7 +234,7 @@ pub struct FetchedOffset {
 /// A group as DescribeGroups (key 15) shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClassicGroupDescription {
-    pub state: GroupState,
+    pub state: ClassicGroupState,
     pub protocol_type: Arc<str>,
     /// The protocol's name; empty unless the group is stable.
     pub protocol_data: Arc<str>,
@@ -285,7 +285,7 @@ pub const CONSUMER_TYPE: &str = "consumer";
 
 /// Where a classic group stands. Kafka's `Dead` is a group that is not there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum GroupState {
+pub enum ClassicGroupState {
     /// No members; offsets may be there.
     Empty,
     /// Waiting for members to join.
@@ -296,7 +296,7 @@ pub enum GroupState {
     Stable,
 }
 
-impl GroupState {
+impl ClassicGroupState {
     /// What DescribeGroups says of a group that is not there.
     pub const DEAD: &str = "Dead";
 

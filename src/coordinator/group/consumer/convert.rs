@@ -21,7 +21,7 @@ use crate::coordinator::group::live::{Live, Member};
 use crate::coordinator::group::machine::{GroupEffect, LiveGroups, Turn};
 use crate::coordinator::group::record::GroupRecord;
 use crate::coordinator::group::subscription::CONSUMER;
-use crate::coordinator::group::types::{GroupId, GroupState, MemberId};
+use crate::coordinator::group::types::{GroupId, ClassicGroupState, MemberId};
 use crate::protocol::records::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription,
 };
@@ -149,7 +149,7 @@ impl Turn<'_> {
         rebalance: Option<Cause>,
     ) -> Result<(), GroupError> {
         let mut live = Live::new(work.id.clone(), self.cx.now_ms);
-        live.state = GroupState::Stable;
+        live.state = ClassicGroupState::Stable;
         live.generation_id = work.group.epoch.epoch;
         live.protocol_type = Some(CONSUMER.into());
         for (id, member) in work.group.members.iter().filter(|(id, _)| !leaving.contains(*id)) {

@@ -17,7 +17,7 @@ use crate::coordinator::group::events::Reason;
 use crate::coordinator::group::machine::{GroupAnswer, GroupConfig, GroupEffect, LiveGroups, Turn};
 use crate::coordinator::group::state::Groups;
 use crate::coordinator::group::timers::Timer;
-use crate::coordinator::group::types::{GroupId, GroupState, InstanceId, MemberId};
+use crate::coordinator::group::types::{GroupId, ClassicGroupState, InstanceId, MemberId};
 use crate::env::Random;
 use crate::metadata::ConfigResource;
 
@@ -175,7 +175,7 @@ impl Turn<'_> {
         if !joins || self.state.other(id).is_some() {
             return Err(not_found(format!("Group {id} is not a consumer group.")));
         }
-        match groups.get(id).is_some_and(|group| group.state != GroupState::Empty) {
+        match groups.get(id).is_some_and(|group| group.state != ClassicGroupState::Empty) {
             true => self.upgrade(groups, id),
             false => Ok(Work::instead_of_classic(id)),
         }

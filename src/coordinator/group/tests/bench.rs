@@ -220,7 +220,7 @@ impl Bench {
     }
 
     pub fn state(&mut self) -> &'static str {
-        self.describe("g").map_or(GroupState::DEAD, |group| group.state.name())
+        self.describe("g").map_or(ClassicGroupState::DEAD, |group| group.state.name())
     }
 
     pub fn commit(&mut self, ask: OffsetCommit) -> String {

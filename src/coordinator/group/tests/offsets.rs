@@ -261,7 +261,7 @@ fn metadata_is_described_while_the_group_is_stable_and_assignments_as_long_as_th
     assert_eq!(show(&mut bench), ("Stable", "range".to_owned(), (17, 3)));
     bench.join_with_id(consumer(""));
     assert_eq!(show(&mut bench).2.0, 0);
-    assert_eq!(bench.describe("g").map(|g| g.state), Ok(GroupState::PreparingRebalance));
+    assert_eq!(bench.describe("g").map(|g| g.state), Ok(ClassicGroupState::PreparingRebalance));
     assert_eq!(bench.describe("h"), Err(GroupClientError::GroupNotFound("h".to_owned()).into()));
 }
 
