@@ -4,7 +4,7 @@ use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{shared, shared_option};
-use crate::coordinator::group::Heartbeat;
+use crate::coordinator::group::HeartbeatParams;
 use crate::protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 use crate::security::{Access, Operation, Resource};
 
@@ -19,7 +19,7 @@ impl Handler for Api {
 
     async fn handle(broker: &Broker, call: &Call<HeartbeatRequest>) -> HeartbeatResponse {
         let request = &call.request;
-        let outcome = broker.groups.heartbeat(Heartbeat {
+        let outcome = broker.groups.heartbeat(HeartbeatParams {
             group_id: shared(&request.group_id),
             generation_id: request.generation_id,
             member_id: shared(&request.member_id),

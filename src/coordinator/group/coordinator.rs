@@ -14,7 +14,7 @@ use super::error::{GroupClientError, GroupError, NotNow};
 use super::machine::{GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupWorld, Progress};
 use super::state::Groups;
 use super::types::{
-    ClassicGroupDescription, GroupId, Heartbeat, JoinGroup, JoinRefused, Joined, LeaveGroup, LeftMember,
+    ClassicGroupDescription, GroupId, HeartbeatParams, JoinGroup, JoinRefused, Joined, LeaveGroup, LeftMember,
     ListGroups, ListedGroup, SyncGroup, Synced, TopicOutcome,
 };
 use crate::common::{BrokerId, TopicName};
@@ -163,7 +163,7 @@ impl GroupCoordinator {
     }
 
     /// Heartbeat. While the groups are being loaded it is well: nobody has missed anything yet.
-    pub async fn heartbeat(&self, ask: Heartbeat) -> Result<(), GroupError> {
+    pub async fn heartbeat(&self, ask: HeartbeatParams) -> Result<(), GroupError> {
         check_group_id(&ask.group_id)?;
         match self.ask(&ask.group_id.clone(), GroupRequest::Heartbeat(ask)).await {
             Ok(GroupAnswer::Heartbeat(outcome)) => outcome,

@@ -18,7 +18,7 @@ use super::record::GroupRecord;
 use super::state::{Groups, Kept};
 use super::timers::{Timer, Timers};
 use super::types::{
-    ClassicGroupDescription, GroupId, Heartbeat, JoinGroup, JoinRefused, Joined, LeaveGroup, LeftMember,
+    ClassicGroupDescription, GroupId, HeartbeatParams, JoinGroup, JoinRefused, Joined, LeaveGroup, LeftMember,
     ListedGroup, OffsetCommit, OffsetDelete, SyncGroup, Synced, TopicOutcome,
 };
 use crate::common::{Offset, TopicName, TxnEnd};
@@ -53,7 +53,7 @@ impl GroupWorld {
 pub enum GroupRequest {
     Join(JoinGroup),
     Sync(SyncGroup),
-    Heartbeat(Heartbeat),
+    Heartbeat(HeartbeatParams),
     ConsumerHeartbeat(ConsumerHeartbeatParams),
     /// What [`GroupEffect::ResolveRegexes`] came to; nobody waits for an answer.
     RegexesResolved(GroupId, Vec<(Arc<str>, Arc<ResolvedRegex>)>),

@@ -44,7 +44,7 @@ pub use record::GroupRecord;
 pub use state::{CommittedOffset, GroupMetadata, Groups, Kept, MemberMetadata, OffsetKey};
 pub use types::{
     CLASSIC_TYPE, CONSUMER_TYPE, OffsetCommitPartition, OffsetCommitTopic, ClassicMemberDescription, ClassicGroupDescription,
-    OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, GroupId, ClassicGroupState, Heartbeat, InstanceId,
+    OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, GroupId, ClassicGroupState, HeartbeatParams, InstanceId,
     JoinGroup, JoinRefused, Joined, JoinedMember, LeaveGroup, LeavingMember, LeftMember,
     ListGroups, ListedGroup, MemberId, OffsetCommit, OffsetDelete, OffsetFetch, OffsetTransaction,
     Protocol, SyncGroup, Synced, TopicOutcome,

@@ -11,7 +11,7 @@ use super::live::Live;
 use super::machine::{GroupAnswer, GroupEffect, LiveGroups, Turn};
 use super::record::GroupRecord;
 use super::timers::Timer;
-use super::types::{ClassicGroupState, Heartbeat, MemberId, SyncGroup, Synced};
+use super::types::{ClassicGroupState, HeartbeatParams, MemberId, SyncGroup, Synced};
 
 impl Turn<'_> {
     pub fn decide_sync(&mut self, groups: &mut LiveGroups, ask: SyncGroup) {
@@ -89,7 +89,7 @@ impl Turn<'_> {
         }
     }
 
-    pub fn decide_heartbeat(&mut self, groups: &mut LiveGroups, ask: &Heartbeat) {
+    pub fn decide_heartbeat(&mut self, groups: &mut LiveGroups, ask: &HeartbeatParams) {
         let outcome = match (self.state.consumer(&ask.group_id).cloned(), groups.get(&ask.group_id))
         {
             (Some(group), _) => self.heartbeat_consumer(&group, ask),
@@ -99,7 +99,7 @@ impl Turn<'_> {
         self.answer(GroupAnswer::Heartbeat(outcome));
     }
 
-    fn heartbeat(&mut self, group: &Live, ask: &Heartbeat) -> Result<(), GroupError> {
+    fn heartbeat(&mut self, group: &Live, ask: &HeartbeatParams) -> Result<(), GroupError> {
         group.check_member(&ask.member_id, ask.group_instance_id.as_ref())?;
         group.check_generation(ask.generation_id)?;
         self.arm_session(group, &ask.member_id);

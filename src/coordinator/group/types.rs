@@ -98,7 +98,7 @@ pub struct Synced {
 
 /// Heartbeat (key 12).
 #[derive(Debug, Clone)]
-pub struct Heartbeat {
+pub struct HeartbeatParams {
     pub group_id: GroupId,
     pub generation_id: i32,
     pub member_id: MemberId,

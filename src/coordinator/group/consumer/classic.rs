@@ -21,7 +21,7 @@ use crate::coordinator::group::machine::{GroupAnswer, LiveGroups, Turn};
 use crate::coordinator::group::subscription::CONSUMER;
 use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::types::{
-    GroupId, Heartbeat, InstanceId, JoinGroup, JoinRefused, Joined, LeaveGroup, LeavingMember,
+    GroupId, HeartbeatParams, InstanceId, JoinGroup, JoinRefused, Joined, LeaveGroup, LeavingMember,
     LeftMember, MemberId, SyncGroup, Synced,
 };
 use crate::env::Random;
@@ -134,7 +134,7 @@ impl Turn<'_> {
     pub fn heartbeat_consumer(
         &mut self,
         group: &ConsumerGroup,
-        ask: &Heartbeat,
+        ask: &HeartbeatParams,
     ) -> Result<(), GroupError> {
         let instance = ask.group_instance_id.as_ref();
         let (member, classic) =

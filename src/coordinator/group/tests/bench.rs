@@ -203,7 +203,7 @@ impl Bench {
     }
 
     pub fn heartbeat(&mut self, member_id: &str, generation_id: i32) -> String {
-        let ask = Heartbeat {
+        let ask = HeartbeatParams {
             group_id: "g".into(),
             generation_id,
             member_id: member_id.into(),

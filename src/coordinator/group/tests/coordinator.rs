@@ -72,7 +72,7 @@ fn leadership_that_comes_and_goes_is_answered_by_the_code_that_sends_clients_on(
         // Loading starts when the leadership is seen; until then, and during it, "wait".
         journal.lead(3);
         assert_eq!(cluster.commit(commit()).await, ["t: loading"]);
-        let beat = Heartbeat {
+        let beat = HeartbeatParams {
             group_id: group_id.clone(),
             generation_id: 1,
             member_id: "m".into(),

@@ -47,9 +47,9 @@ fn every_state_answers_as_kafka_does() {
     fn other(_: &str, generation_id: i32) -> GroupRequest {
         GroupRequest::Heartbeat(beat("other", generation_id))
     }
-    fn beat(member_id: &str, generation_id: i32) -> Heartbeat {
+    fn beat(member_id: &str, generation_id: i32) -> HeartbeatParams {
         let (group_id, member_id) = ("g".into(), member_id.into());
-        Heartbeat { group_id, generation_id, member_id, group_instance_id: None }
+        HeartbeatParams { group_id, generation_id, member_id, group_instance_id: None }
     }
     fn old_clients_commit(member_id: &str, generation_id: i32) -> GroupRequest {
         let ask = commit_as(member_id, generation_id, 1);

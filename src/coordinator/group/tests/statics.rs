@@ -63,7 +63,7 @@ fn a_returning_static_member_takes_its_assignment_over_without_a_rebalance() {
         let ids: Vec<_> = bench.last_group().members.iter().map(|m| m.member_id.clone()).collect();
         assert!(ids.contains(&joined.member_id) && !ids.contains(&old.member_id));
         // The old one learns by its instance id that it is replaced, else that it is unknown.
-        let beat = Heartbeat {
+        let beat = HeartbeatParams {
             group_id: "g".into(),
             generation_id: 1,
             member_id: old.member_id.clone(),
@@ -181,7 +181,7 @@ fn an_instance_id_needs_its_own_member_id_everywhere() {
     let table = [(*name, "ok"), (wrong, "fenced"), (unknown, "unknown member")];
     for (name, expected) in table {
         let group_instance_id = Some(InstanceId::from(name));
-        let beat = Heartbeat {
+        let beat = HeartbeatParams {
             group_id: "g".into(),
             generation_id: 1,
             member_id: first.member_id.clone(),

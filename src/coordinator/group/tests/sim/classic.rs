@@ -127,7 +127,7 @@ impl Member {
                 is_in_time = false;
                 self.pause_below(15_000).await;
             }
-            let ask = Heartbeat {
+            let ask = HeartbeatParams {
                 group_id: self.group_id.clone(),
                 generation_id: joined.generation_id,
                 member_id: joined.member_id.clone(),
