@@ -7,7 +7,7 @@ use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{shared, shared_option, text};
 use crate::common::TopicId;
-use crate::coordinator::group::consumer::{Assignment, ConsumerHeartbeatParams, HeartbeatAnswer};
+use crate::coordinator::group::consumer::{Assignment, ConsumerHeartbeatParams, ConsumerHeartbeatResult};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
@@ -69,7 +69,7 @@ fn read(call: &Call<ConsumerGroupHeartbeatRequest>) -> ConsumerHeartbeatParams {
     }
 }
 
-fn shape(told: &HeartbeatAnswer) -> ConsumerGroupHeartbeatResponse {
+fn shape(told: &ConsumerHeartbeatResult) -> ConsumerGroupHeartbeatResponse {
     let assignment = told.assignment.as_ref().map(|assignment| {
         let topics = assignment.iter().map(|(topic, partitions)| {
             answer::TopicPartitions::default()

@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 use indexmap::IndexSet;
 
 use super::census::Census;
-use super::consumer::{self, ConsumerHeartbeatParams, ConsumerGroupDescription, HeartbeatAnswer};
+use super::consumer::{self, ConsumerHeartbeatParams, ConsumerGroupDescription, ConsumerHeartbeatResult};
 use super::describe::ListFilter;
 use super::error::{GroupClientError, GroupError, NotNow};
 use super::machine::{GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupWorld, Progress};
@@ -180,7 +180,7 @@ impl GroupCoordinator {
     pub async fn consumer_heartbeat(
         &self,
         ask: ConsumerHeartbeatParams,
-    ) -> Result<HeartbeatAnswer, GroupError> {
+    ) -> Result<ConsumerHeartbeatResult, GroupError> {
         consumer::check(&ask, &self.shared.config.load())?;
         self.check_memory(&ask.group_id, |groups| {
             let group = groups.consumer(&ask.group_id);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 
 use super::consumer::{
-    ConsumerHeartbeatParams, ConsumerGroupDescription, HeartbeatAnswer, ResolvedRegex, Watches,
+    ConsumerHeartbeatParams, ConsumerGroupDescription, ConsumerHeartbeatResult, ResolvedRegex, Watches,
 };
 use super::describe::ListFilter;
 use super::error::{GroupClientError, GroupError};
@@ -85,7 +85,7 @@ pub enum GroupAnswer {
     Join(Result<Joined, JoinRefused>),
     Sync(Result<Synced, GroupError>),
     Heartbeat(Result<(), GroupError>),
-    ConsumerHeartbeat(Result<HeartbeatAnswer, GroupError>),
+    ConsumerHeartbeat(Result<ConsumerHeartbeatResult, GroupError>),
     Leave(Vec<LeftMember>),
     Commit(Result<Vec<TopicOutcome>, GroupError>),
     EndTransaction,

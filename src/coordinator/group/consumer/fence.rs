@@ -8,7 +8,7 @@ use super::hash;
 use super::heartbeat::{find, unknown};
 use super::state::{ConsumerGroup, ConsumerMember, Current, MemberState, TargetEpoch};
 use super::step::Work;
-use super::types::{ConsumerGroupError, ConsumerHeartbeatParams, HeartbeatAnswer, LEAVES_FOR_A_WHILE};
+use super::types::{ConsumerGroupError, ConsumerHeartbeatParams, ConsumerHeartbeatResult, LEAVES_FOR_A_WHILE};
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::events::{Cause, Reason};
 use crate::coordinator::group::machine::{LiveGroups, Turn};
@@ -21,7 +21,7 @@ impl Turn<'_> {
         &mut self,
         groups: &mut LiveGroups,
         ask: &ConsumerHeartbeatParams,
-    ) -> Result<HeartbeatAnswer, GroupError> {
+    ) -> Result<ConsumerHeartbeatResult, GroupError> {
         let id = &ask.group_id;
         let group = find(self.state, id)?;
         let member = leaving(group, ask)?;
@@ -38,7 +38,7 @@ impl Turn<'_> {
             let cause = Reason::Leave.of(&ask.member_id);
             self.fence(groups, work, &BTreeSet::from([ask.member_id.clone()]), cause)?;
         }
-        Ok(HeartbeatAnswer {
+        Ok(ConsumerHeartbeatResult {
             member_id: ask.member_id.clone(),
             member_epoch: ask.member_epoch,
             heartbeat_interval_ms: 0,

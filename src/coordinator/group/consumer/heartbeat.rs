@@ -7,7 +7,7 @@ use super::fence::check_instance;
 use super::state::{Assignment, ConsumerGroup, ConsumerMember, Current, MemberState, Subscription};
 use super::step::Work;
 use super::types::{
-    ConsumerGroupError, ConsumerHeartbeatParams, HeartbeatAnswer, JOINS, LEAVES, LEAVES_FOR_A_WHILE,
+    ConsumerGroupError, ConsumerHeartbeatParams, ConsumerHeartbeatResult, JOINS, LEAVES, LEAVES_FOR_A_WHILE,
 };
 use super::{assignor::Assignor, regex};
 use crate::common::format_uuid;
@@ -103,7 +103,7 @@ impl Turn<'_> {
         &mut self,
         groups: &mut LiveGroups,
         ask: &ConsumerHeartbeatParams,
-    ) -> Result<HeartbeatAnswer, GroupError> {
+    ) -> Result<ConsumerHeartbeatResult, GroupError> {
         let mut work = self.open(groups, &ask.group_id, ask.member_epoch == JOINS)?;
         self.check_room(&work.group, &ask.member_id, ask.instance_id.as_ref())?;
         let member_id = match ask.member_id.is_empty() {
@@ -128,7 +128,7 @@ impl Turn<'_> {
         let is_told = ask.member_epoch == JOINS
             || is_full
             || before.current.assigned != member.current.assigned;
-        Ok(HeartbeatAnswer {
+        Ok(ConsumerHeartbeatResult {
             member_id,
             member_epoch: member.current.epoch,
             heartbeat_interval_ms: settings.heartbeat_interval_ms,

@@ -31,5 +31,5 @@ pub use state::{
 };
 pub use step::Watches;
 pub use types::{
-    ConsumerGroupError, ConsumerHeartbeatParams, HeartbeatAnswer, JOINS, LEAVES, LEAVES_FOR_A_WHILE,
+    ConsumerGroupError, ConsumerHeartbeatParams, ConsumerHeartbeatResult, JOINS, LEAVES, LEAVES_FOR_A_WHILE,
 };

@@ -38,7 +38,7 @@ pub struct ConsumerHeartbeatParams {
 
 /// What a member is told.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct HeartbeatAnswer {
+pub struct ConsumerHeartbeatResult {
     pub member_id: MemberId,
     pub member_epoch: i32,
     pub heartbeat_interval_ms: i32,

@@ -1,7 +1,7 @@
 //! A member that speaks the consumer protocol (KIP-848).
 
 use super::super::super::consumer::{
-    Assignment, ConsumerGroupError, ConsumerHeartbeatParams, HeartbeatAnswer, LEAVES, LEAVES_FOR_A_WHILE,
+    Assignment, ConsumerGroupError, ConsumerHeartbeatParams, ConsumerHeartbeatResult, LEAVES, LEAVES_FOR_A_WHILE,
 };
 use super::super::super::*;
 use super::REBALANCE_MS;
@@ -81,7 +81,7 @@ impl Member {
         }
     }
 
-    fn follow(&self, known: &mut Known, told: HeartbeatAnswer) {
+    fn follow(&self, known: &mut Known, told: ConsumerHeartbeatResult) {
         let (before, epoch) = (known.epoch, told.member_epoch);
         assert!(epoch >= before, "{}: its epoch goes from {before} to {epoch}", self.id);
         known.epoch = epoch;
