@@ -6,7 +6,7 @@ use crate::broker::Broker;
 use crate::broker::auto_create;
 use crate::broker::border;
 use crate::broker::shape::shared;
-use crate::coordinator::txn::{InitProducer, Owner};
+use crate::coordinator::txn::{InitProducerIdParams, Owner};
 use crate::metadata::TXN_TOPIC;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
@@ -38,7 +38,7 @@ impl Handler for Api {
             (Some(id), is_new, _) => {
                 // A client that knows of one broker only may not have asked for a coordinator (D2).
                 auto_create::internal(broker, TXN_TOPIC).await;
-                let owner = broker.txns.init(InitProducer {
+                let owner = broker.txns.init(InitProducerIdParams {
                     transactional_id: shared(id),
                     timeout_ms: request.transaction_timeout_ms,
                     expected: (!is_new).then_some(sent),

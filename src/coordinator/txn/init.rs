@@ -7,11 +7,11 @@ use imbl::OrdSet;
 use super::error::TxnError;
 use super::machine::{Turn, TxnAnswer};
 use super::state::Txn;
-use super::types::{InitProducer, Owner, TxnState};
+use super::types::{InitProducerIdParams, Owner, TxnState};
 use crate::common::{NO_TIMESTAMP, ProducerEpoch};
 
 impl Turn<'_> {
-    pub fn decide_init(&mut self, ask: &InitProducer) -> TxnAnswer {
+    pub fn decide_init(&mut self, ask: &InitProducerIdParams) -> TxnAnswer {
         match self.init(ask) {
             Ok(None) => TxnAnswer::NeedsProducerId,
             Ok(Some(owner)) => TxnAnswer::Init(Ok(owner)),
@@ -20,7 +20,7 @@ impl Turn<'_> {
     }
 
     /// `None`: a fresh producer id is needed.
-    fn init(&mut self, ask: &InitProducer) -> Result<Option<Owner>, TxnError> {
+    fn init(&mut self, ask: &InitProducerIdParams) -> Result<Option<Owner>, TxnError> {
         let id = &ask.transactional_id;
         self.check_complete(id)?;
         let txn = match (self.state.get(id), ask.fresh) {
@@ -39,7 +39,7 @@ impl Turn<'_> {
         self.take_over(ask, &txn)
     }
 
-    fn take_over(&mut self, ask: &InitProducer, txn: &Txn) -> Result<Option<Owner>, TxnError> {
+    fn take_over(&mut self, ask: &InitProducerIdParams, txn: &Txn) -> Result<Option<Owner>, TxnError> {
         let id = &ask.transactional_id;
         let (next, last) = self.next_incarnation(ask, txn)?;
         let owner = match (next, ask.fresh) {
@@ -63,7 +63,7 @@ impl Turn<'_> {
     /// value is `None` where no epoch is left: then it gets another producer id.
     fn next_incarnation(
         &self,
-        ask: &InitProducer,
+        ask: &InitProducerIdParams,
         txn: &Txn,
     ) -> Result<(Option<Owner>, Option<ProducerEpoch>), TxnError> {
         let bumped = (!txn.owner.is_exhausted()).then(|| txn.owner.bumped());
@@ -81,7 +81,7 @@ impl Turn<'_> {
         }
     }
 
-    fn remember_epoch(&mut self, ask: &InitProducer, last: Option<ProducerEpoch>) {
+    fn remember_epoch(&mut self, ask: &InitProducerIdParams, last: Option<ProducerEpoch>) {
         let id = &ask.transactional_id;
         match last.filter(|epoch| *epoch != ProducerEpoch::NONE) {
             Some(epoch) => self.soft.last_epochs.insert(id.clone(), epoch),

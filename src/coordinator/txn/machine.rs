@@ -11,7 +11,7 @@ use super::record::TxnRecord;
 use super::state::{Transactions, Txn};
 use super::sweep::{Sweep, SweepKind};
 use super::types::{
-    AddPartitionsParams, TransactionVersion, TxnDescription, EndTxnParams, InitProducer, ListedTxn, Markers, Owner,
+    AddPartitionsParams, TransactionVersion, TxnDescription, EndTxnParams, InitProducerIdParams, ListedTxn, Markers, Owner,
     TxnFilter, VerifyPartitions,
 };
 use crate::common::{ProducerEpoch, TopicPartition, TransactionalId};
@@ -32,7 +32,7 @@ pub struct TxnWorld {
 /// What one partition's machine is asked.
 #[derive(Debug, Clone)]
 pub enum TxnRequest {
-    Init(InitProducer),
+    Init(InitProducerIdParams),
     Add(AddPartitionsParams),
     Verify(VerifyPartitions),
     End(EndTxnParams),

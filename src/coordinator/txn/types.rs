@@ -120,7 +120,7 @@ impl TransactionVersion {
 
 /// InitProducerId with a transactional id.
 #[derive(Debug, Clone)]
-pub struct InitProducer {
+pub struct InitProducerIdParams {
     pub transactional_id: TransactionalId,
     pub timeout_ms: i32,
     /// Who the client has been so far (KIP-360).

@@ -104,7 +104,7 @@ impl Bench {
 
     pub fn init_as(&mut self, expected: Option<Owner>, timeout_ms: i32) -> Result<Owner, TxnError> {
         let mut ask =
-            InitProducer { transactional_id: ID.into(), timeout_ms, expected, fresh: None };
+            InitProducerIdParams { transactional_id: ID.into(), timeout_ms, expected, fresh: None };
         let mut answer = self.ask(TxnRequest::Init(ask.clone()));
         if answer == Some(TxnAnswer::NeedsProducerId) {
             ask.fresh = Some(self.fresh());

@@ -80,7 +80,7 @@ impl Cluster {
 
     async fn init(&self, id: &str) -> Result<Owner, TxnRefusal> {
         let (transactional_id, timeout_ms) = (id.into(), 60_000);
-        let ask = InitProducer { transactional_id, timeout_ms, expected: None, fresh: None };
+        let ask = InitProducerIdParams { transactional_id, timeout_ms, expected: None, fresh: None };
         self.txns.init(ask).await
     }
 

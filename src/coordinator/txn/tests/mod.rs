@@ -360,7 +360,7 @@ fn some_requests_are_wrong_whoever_is_asked() {
     let config = bench::config();
     let init = |id: &str, timeout_ms| {
         let (transactional_id, expected, fresh) = (id.into(), None, None);
-        TxnRequest::Init(InitProducer { transactional_id, timeout_ms, expected, fresh })
+        TxnRequest::Init(InitProducerIdParams { transactional_id, timeout_ms, expected, fresh })
     };
     for (timeout_ms, outcome) in [
         (0, Err(InvalidTransactionTimeout)),
