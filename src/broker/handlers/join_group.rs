@@ -6,7 +6,7 @@ use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{shared, shared_option, text, text_option};
-use crate::coordinator::group::{JoinGroup, JoinRefused, Joined, Protocol};
+use crate::coordinator::group::{JoinParams, JoinRefused, Joined, Protocol};
 use crate::protocol::messages::join_group_response::JoinGroupResponseMember;
 use crate::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use crate::security::{Access, Operation, Resource};
@@ -30,7 +30,7 @@ impl Handler for Api {
     }
 }
 
-fn read(call: &Call<JoinGroupRequest>) -> JoinGroup {
+fn read(call: &Call<JoinGroupRequest>) -> JoinParams {
     let (request, version) = (&call.request, call.header.version);
     let protocols = request.protocols.iter();
     let protocols = protocols
@@ -39,7 +39,7 @@ fn read(call: &Call<JoinGroupRequest>) -> JoinGroup {
             metadata: protocol.metadata.clone(),
         })
         .collect();
-    JoinGroup {
+    JoinParams {
         group_id: shared(&request.group_id),
         member_id: shared(&request.member_id),
         group_instance_id: shared_option(request.group_instance_id.as_ref()),

@@ -14,7 +14,7 @@ use super::error::{GroupClientError, GroupError, NotNow};
 use super::machine::{GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupWorld, Progress};
 use super::state::Groups;
 use super::types::{
-    ClassicGroupDescription, GroupId, HeartbeatParams, JoinGroup, JoinRefused, Joined, LeaveGroup, LeftMember,
+    ClassicGroupDescription, GroupId, HeartbeatParams, JoinParams, JoinRefused, Joined, LeaveGroup, LeftMember,
     ListGroups, ListedGroup, SyncGroup, Synced, TopicOutcome,
 };
 use crate::common::{BrokerId, TopicName};
@@ -129,7 +129,7 @@ impl GroupCoordinator {
     }
 
     /// JoinGroup: waits until the group has a new generation, or for the refusal.
-    pub async fn join_group(&self, ask: JoinGroup) -> Result<Joined, JoinRefused> {
+    pub async fn join_group(&self, ask: JoinParams) -> Result<Joined, JoinRefused> {
         let (group_id, member_id) = (ask.group_id.clone(), ask.member_id.clone());
         let refused = |error| JoinRefused { member_id: member_id.clone(), error };
         self.check_join(&ask).map_err(|fault| refused(fault.into()))?;
@@ -142,7 +142,7 @@ impl GroupCoordinator {
         }
     }
 
-    fn check_join(&self, ask: &JoinGroup) -> Result<(), GroupClientError> {
+    fn check_join(&self, ask: &JoinParams) -> Result<(), GroupClientError> {
         check_group_id(&ask.group_id)?;
         let (config, sent_ms) = (self.shared.config.load(), ask.session_timeout_ms);
         let (min_ms, max_ms) = (config.min_session_timeout_ms, config.max_session_timeout_ms);

@@ -7,7 +7,7 @@ use super::events::Reason;
 use super::live::{Live, Member};
 use super::machine::{GroupAnswer, LiveGroups, Turn};
 use super::record::{GroupRecord, NAME_BYTES_MAX};
-use super::types::{ClassicGroupState, InstanceId, JoinGroup, JoinRefused, Joined, MemberId};
+use super::types::{ClassicGroupState, InstanceId, JoinParams, JoinRefused, Joined, MemberId};
 use crate::env::Random;
 
 /// How long a new member waits in its first rebalance: it has no id yet to send heartbeats with,
@@ -15,7 +15,7 @@ use crate::env::Random;
 const NEW_MEMBER_TIMEOUT_MS: i32 = 5 * 60 * 1000;
 
 impl Turn<'_> {
-    pub fn decide_join(&mut self, groups: &mut LiveGroups, ask: JoinGroup) {
+    pub fn decide_join(&mut self, groups: &mut LiveGroups, ask: JoinParams) {
         let id = ask.group_id.clone();
         if !names_fit(&ask) {
             return self.refuse_join(ask.member_id, GroupClientError::NameTooLong);
@@ -90,7 +90,7 @@ impl Turn<'_> {
         }
     }
 
-    fn join_new(&mut self, group: &mut Live, ask: JoinGroup) {
+    fn join_new(&mut self, group: &mut Live, ask: JoinParams) {
         if !group.supports(&ask.protocol_type, &ask.protocols) {
             return self.refuse_join(MemberId::default(), GroupClientError::InconsistentProtocol);
         }
@@ -111,7 +111,7 @@ impl Turn<'_> {
         }
     }
 
-    fn add_member(&mut self, group: &mut Live, ask: JoinGroup, member_id: MemberId) {
+    fn add_member(&mut self, group: &mut Live, ask: JoinParams, member_id: MemberId) {
         if let Some(initial) = &mut group.initial {
             initial.is_extended = true;
         }
@@ -136,7 +136,7 @@ impl Turn<'_> {
         self.rebalance_or_complete(group, cause);
     }
 
-    fn join_known(&mut self, group: &mut Live, ask: JoinGroup) {
+    fn join_known(&mut self, group: &mut Live, ask: JoinParams) {
         let member_id = ask.member_id.clone();
         if !group.supports(&ask.protocol_type, &ask.protocols) {
             return self.refuse_join(member_id, GroupClientError::InconsistentProtocol);
@@ -174,7 +174,7 @@ impl Turn<'_> {
     }
 
     /// The member waits again, with what it now says of itself.
-    fn rejoin(&mut self, group: &mut Live, ask: JoinGroup, member_id: &MemberId) {
+    fn rejoin(&mut self, group: &mut Live, ask: JoinParams, member_id: &MemberId) {
         let timeouts_ms = (ask.session_timeout_ms, ask.rebalance_timeout_ms);
         let before = group.rejoin(member_id, ask.protocols, timeouts_ms, self.cx.ticket);
         self.refuse_old_join(before, member_id);
@@ -185,7 +185,7 @@ impl Turn<'_> {
     fn replace_static(
         &mut self,
         group: &mut Live,
-        ask: JoinGroup,
+        ask: JoinParams,
         replaced: &MemberId,
         member_id: MemberId,
     ) {
@@ -255,7 +255,7 @@ impl Turn<'_> {
 
 /// Whether all that goes into the group's records can be written; ids made of the client's get
 /// a dash and a UUID.
-fn names_fit(ask: &JoinGroup) -> bool {
+fn names_fit(ask: &JoinParams) -> bool {
     const ADDED: usize = 37;
     let instance = ask.group_instance_id.as_deref().unwrap_or_default();
     let protocols = ask.protocols.iter().map(|protocol| protocol.name.len());

@@ -18,7 +18,7 @@ use super::record::GroupRecord;
 use super::state::{Groups, Kept};
 use super::timers::{Timer, Timers};
 use super::types::{
-    ClassicGroupDescription, GroupId, HeartbeatParams, JoinGroup, JoinRefused, Joined, LeaveGroup, LeftMember,
+    ClassicGroupDescription, GroupId, HeartbeatParams, JoinParams, JoinRefused, Joined, LeaveGroup, LeftMember,
     ListedGroup, OffsetCommit, OffsetDelete, SyncGroup, Synced, TopicOutcome,
 };
 use crate::common::{Offset, TopicName, TxnEnd};
@@ -51,7 +51,7 @@ impl GroupWorld {
 /// What one partition's machine is asked.
 #[derive(Debug, Clone)]
 pub enum GroupRequest {
-    Join(JoinGroup),
+    Join(JoinParams),
     Sync(SyncGroup),
     Heartbeat(HeartbeatParams),
     ConsumerHeartbeat(ConsumerHeartbeatParams),

@@ -23,7 +23,7 @@ pub struct Protocol {
 
 /// JoinGroup (key 11).
 #[derive(Debug, Clone)]
-pub struct JoinGroup {
+pub struct JoinParams {
     pub group_id: GroupId,
     pub member_id: MemberId,
     pub group_instance_id: Option<InstanceId>,

@@ -21,7 +21,7 @@ use crate::coordinator::group::machine::{GroupAnswer, LiveGroups, Turn};
 use crate::coordinator::group::subscription::CONSUMER;
 use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::types::{
-    GroupId, HeartbeatParams, InstanceId, JoinGroup, JoinRefused, Joined, LeaveGroup, LeavingMember,
+    GroupId, HeartbeatParams, InstanceId, JoinParams, JoinRefused, Joined, LeaveGroup, LeavingMember,
     LeftMember, MemberId, SyncGroup, Synced,
 };
 use crate::env::Random;
@@ -36,7 +36,7 @@ impl Turn<'_> {
         &mut self,
         groups: &mut LiveGroups,
         group: &ConsumerGroup,
-        ask: JoinGroup,
+        ask: JoinParams,
     ) {
         let member_id = match ask.member_id.is_empty() {
             true => format_uuid(Random::seeded(self.cx.seed).uuid()).into(),
@@ -54,7 +54,7 @@ impl Turn<'_> {
         &mut self,
         groups: &mut LiveGroups,
         group: &ConsumerGroup,
-        ask: JoinGroup,
+        ask: JoinParams,
         member_id: &MemberId,
     ) -> Result<Joined, GroupError> {
         if self.config.consumer_migration_policy == MigrationPolicy::Disabled {
@@ -229,14 +229,14 @@ fn joined(member_id: &MemberId, generation_id: i32, protocol: &std::sync::Arc<st
 }
 
 /// Whether it speaks the consumer protocol, with an assignor that all classic members have.
-fn supports(group: &ConsumerGroup, ask: &JoinGroup) -> bool {
+fn supports(group: &ConsumerGroup, ask: &JoinParams) -> bool {
     let classic = || group.members.values().filter_map(|member| member.about.classic.as_ref());
     let all_have = |name| classic().all(|side| side.protocols.iter().any(|p| p.name == name));
     *ask.protocol_type == *CONSUMER
         && ask.protocols.iter().any(|protocol| all_have(protocol.name.clone()))
 }
 
-fn enter(work: &mut Work, ask: &JoinGroup, id: &MemberId) -> Result<ConsumerMember, GroupError> {
+fn enter(work: &mut Work, ask: &JoinParams, id: &MemberId) -> Result<ConsumerMember, GroupError> {
     let known = work.group.members.get(id).cloned().unwrap_or_default();
     let Some(instance) = &ask.group_instance_id else { return Ok(known) };
     let found = work.group.static_member(instance).map(|(id, member)| (id.clone(), member.clone()));
@@ -253,7 +253,7 @@ fn enter(work: &mut Work, ask: &JoinGroup, id: &MemberId) -> Result<ConsumerMemb
 
 fn told(
     before: &Subscription,
-    ask: JoinGroup,
+    ask: JoinParams,
     wanted: ConsumerProtocolSubscription,
 ) -> Subscription {
     let rack_id = wanted.rack_id.filter(|rack| !rack.is_empty());

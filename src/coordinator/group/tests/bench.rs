@@ -145,7 +145,7 @@ impl Bench {
         self.soft = soft;
     }
 
-    pub fn join(&mut self, ask: JoinGroup) -> Ticket {
+    pub fn join(&mut self, ask: JoinParams) -> Ticket {
         self.ask(GroupRequest::Join(ask))
     }
 
@@ -164,12 +164,12 @@ impl Bench {
     }
 
     /// A member of version 4 and later: gets its id, then waits with it.
-    pub fn join_with_id(&mut self, ask: JoinGroup) -> (MemberId, Ticket) {
+    pub fn join_with_id(&mut self, ask: JoinParams) -> (MemberId, Ticket) {
         let ticket = self.join(ask.clone());
         let refused = self.join_refused(ticket);
         assert_eq!(refused.error, NotNow::MemberIdRequired.into());
         let member_id = refused.member_id;
-        let ticket = self.join(JoinGroup { member_id: member_id.clone(), ..ask });
+        let ticket = self.join(JoinParams { member_id: member_id.clone(), ..ask });
         (member_id, ticket)
     }
 
@@ -254,8 +254,8 @@ pub fn config() -> GroupConfig {
 }
 
 /// A dynamic consumer of topic `t`, as JoinGroup 9 sends it.
-pub fn consumer(member_id: &str) -> JoinGroup {
-    JoinGroup {
+pub fn consumer(member_id: &str) -> JoinParams {
+    JoinParams {
         group_id: "g".into(),
         member_id: member_id.into(),
         group_instance_id: None,
@@ -272,8 +272,8 @@ pub fn consumer(member_id: &str) -> JoinGroup {
 }
 
 /// A static consumer.
-pub fn instance(member_id: &str, instance: &str) -> JoinGroup {
-    JoinGroup { group_instance_id: Some(instance.into()), ..consumer(member_id) }
+pub fn instance(member_id: &str, instance: &str) -> JoinParams {
+    JoinParams { group_instance_id: Some(instance.into()), ..consumer(member_id) }
 }
 
 pub fn sync_as(member_id: &str, generation_id: i32) -> SyncGroup {

@@ -361,10 +361,10 @@ fn a_member_that_meets_a_group_in_its_first_rebalance_is_not_told_the_epoch_of_j
 }
 
 /// A classic consumer of topic `t1`.
-pub fn classic(id: &str) -> JoinGroup {
+pub fn classic(id: &str) -> JoinParams {
     let metadata = b"\0\x01\0\0\0\x01\0\x02t1\xff\xff\xff\xff\0\0\0\0";
     let metadata = bytes::Bytes::from_static(metadata);
-    JoinGroup { protocols: vec![Protocol { name: "range".into(), metadata }], ..consumer(id) }
+    JoinParams { protocols: vec![Protocol { name: "range".into(), metadata }], ..consumer(id) }
 }
 
 #[test]
@@ -383,7 +383,7 @@ fn a_classic_group_is_converted_when_a_consumer_joins_and_back_when_it_leaves() 
     assert_eq!(beat(&mut bench, joining("new", &["t1"])), "2 []");
     assert_eq!(bench.heartbeat(&member, 1), "rebalance");
     // It joins with what it has, then without what it is to give back.
-    let rejoin = |owned: &'static [u8]| JoinGroup {
+    let rejoin = |owned: &'static [u8]| JoinParams {
         protocols: vec![Protocol {
             name: "range".into(),
             metadata: bytes::Bytes::from_static(owned),
@@ -412,7 +412,7 @@ fn a_classic_group_is_converted_when_a_consumer_joins_and_back_when_it_leaves() 
 fn a_classic_member_that_does_not_fit_is_refused_without_an_id() {
     let mut bench = bench(&[1]);
     beat(&mut bench, joining("a", &["t1"]));
-    let stranger = JoinGroup { protocol_type: "connect".into(), ..consumer("m") };
+    let stranger = JoinParams { protocol_type: "connect".into(), ..consumer("m") };
     let ticket = bench.join(stranger);
     let refused = bench.join_refused(ticket);
     assert_eq!(

@@ -57,7 +57,7 @@ fn leadership_that_comes_and_goes_is_answered_by_the_code_that_sends_clients_on(
         let commit = || OffsetCommit { group_id: group_id.clone(), ..commit_as("", -1, 1) };
         assert_eq!(cluster.commit(commit()).await, ["t: ok"]);
         let join =
-            JoinGroup { group_id: group_id.clone(), requires_member_id: false, ..consumer("") };
+            JoinParams { group_id: group_id.clone(), requires_member_id: false, ..consumer("") };
         let coordinator = cluster.coordinator.clone();
         let waiting = cluster.env.tasks.spawn_data(async move {
             let joined = coordinator.join_group(join).await;
@@ -171,13 +171,13 @@ fn offsets_are_fetched_by_name_and_by_id() {
 fn what_is_wrong_with_the_request_itself_is_refused_before_the_group_is_looked_for() {
     on_virtual_time(async {
         let cluster = Cluster::start().await;
-        let join = |ask: JoinGroup| cluster.coordinator.join_group(ask);
+        let join = |ask: JoinParams| cluster.coordinator.join_group(ask);
         let refused =
             |error: GroupClientError| Err(JoinRefused { member_id: "m".into(), error: error.into() });
-        let no_group = JoinGroup { group_id: "".into(), session_timeout_ms: 1, ..consumer("m") };
+        let no_group = JoinParams { group_id: "".into(), session_timeout_ms: 1, ..consumer("m") };
         assert_eq!(join(no_group).await, refused(GroupClientError::InvalidGroupId));
         for sent_ms in [5_999, 1_800_001] {
-            let ask = JoinGroup { session_timeout_ms: sent_ms, ..consumer("m") };
+            let ask = JoinParams { session_timeout_ms: sent_ms, ..consumer("m") };
             let (min_ms, max_ms) = (6_000, 1_800_000);
             let error = GroupClientError::InvalidSessionTimeout { sent_ms, min_ms, max_ms };
             assert_eq!(join(ask).await, refused(error));

@@ -124,7 +124,7 @@ fn retention_counts_from_what_the_group_was_last_used_for() {
 #[test]
 fn groups_of_other_protocols_keep_all_offsets_while_they_have_members() {
     let mut bench = Bench::new();
-    let connect = JoinGroup {
+    let connect = JoinParams {
         protocol_type: "connect".into(),
         session_timeout_ms: 1_800_000,
         ..consumer("")
@@ -171,7 +171,7 @@ fn expiry_goes_on_in_bounded_steps_until_all_is_seen() {
 #[test]
 fn a_pending_id_does_not_keep_an_empty_group() {
     let mut bench = Bench::new();
-    let ask = JoinGroup { session_timeout_ms: 1_800_000, ..consumer("") };
+    let ask = JoinParams { session_timeout_ms: 1_800_000, ..consumer("") };
     let ticket = bench.join(ask);
     let member_id = bench.join_refused(ticket).member_id;
     bench.pass_ms(600_000);

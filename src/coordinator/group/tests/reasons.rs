@@ -25,10 +25,10 @@ fn told(bench: &mut Bench) -> Vec<String> {
 fn a_classic_group_tells_what_began_each_rebalance() {
     type Step = fn(&mut Bench, &str);
     let rejoin: Step = |bench, id| {
-        bench.join(JoinGroup { reason: Some("asked to".into()), ..consumer(id) });
+        bench.join(JoinParams { reason: Some("asked to".into()), ..consumer(id) });
     };
     let change: Step = |bench, id| {
-        bench.join(JoinGroup { protocols: vec![protocol("x"), protocol("range")], ..consumer(id) });
+        bench.join(JoinParams { protocols: vec![protocol("x"), protocol("range")], ..consumer(id) });
     };
     let go: Step = |bench, id| {
         let member = LeavingMember { reason: Some("closing".into()), ..leaving(id, None) };
@@ -65,7 +65,7 @@ fn a_classic_group_tells_why_a_rebalance_has_to_begin_again() {
         [(silence, "SyncTimeout"), (restart, "StaticRejoin"), (overflow, "AssignmentTooLarge")];
     for (step, reason) in table {
         let mut bench = Bench::new();
-        let ticket = bench.join(JoinGroup { rebalance_timeout_ms: 20_000, ..instance("", "i") });
+        let ticket = bench.join(JoinParams { rebalance_timeout_ms: 20_000, ..instance("", "i") });
         bench.pass_ms(10_000);
         let leader = bench.joined(ticket);
         step(&mut bench, &leader);
@@ -86,7 +86,7 @@ fn a_group_above_a_lowered_limit_tells_so() {
 
 #[test]
 fn a_consumer_group_tells_which_deadline_a_member_missed() {
-    let hasty = || JoinGroup { rebalance_timeout_ms: 5_000, ..classic("old") };
+    let hasty = || JoinParams { rebalance_timeout_ms: 5_000, ..classic("old") };
     let keeps_partitions = |bench: &mut Bench| {
         beat(bench, joining("b", &["t1"]));
         for _ in 0..2 {

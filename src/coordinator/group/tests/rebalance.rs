@@ -32,7 +32,7 @@ fn the_first_rebalance_waits_for_latecomers_up_to_the_rebalance_timeout() {
         for time in times.iter().filter(|time| **time < starts) {
             bench.pass_ms(time - now);
             now = *time;
-            let ask = JoinGroup { rebalance_timeout_ms: 10_000, ..consumer("") };
+            let ask = JoinParams { rebalance_timeout_ms: 10_000, ..consumer("") };
             tickets.push(bench.join_with_id(ask).1);
         }
         bench.pass_ms(starts - 1 - now);
@@ -57,7 +57,7 @@ fn without_an_initial_delay_the_first_member_starts_at_once() {
 #[test]
 fn join_v0_uses_its_session_timeout_for_the_rebalance_too() {
     let mut bench = Bench::new();
-    let v0 = |member_id: &str| JoinGroup {
+    let v0 = |member_id: &str| JoinParams {
         session_timeout_ms: 6_000,
         rebalance_timeout_ms: 6_000,
         requires_member_id: false,
@@ -194,7 +194,7 @@ fn the_last_member_s_end_empties_the_group_and_writes_it() {
 fn an_id_that_never_comes_back_is_forgotten_and_holds_nobody_up() {
     let mut bench = Bench::new();
     let member = bench.stable(1).remove(0);
-    let pending = bench.join(JoinGroup { session_timeout_ms: 10_000, ..consumer("") });
+    let pending = bench.join(JoinParams { session_timeout_ms: 10_000, ..consumer("") });
     let pending = bench.join_refused(pending).member_id;
     let ticket = bench.join(consumer(&member.member_id));
     assert_eq!(bench.take(ticket), None, "the pending one is waited for");
@@ -207,7 +207,7 @@ fn an_id_that_never_comes_back_is_forgotten_and_holds_nobody_up() {
 #[test]
 fn a_new_member_that_waits_forever_is_dropped_after_five_minutes() {
     let mut bench = Bench::new();
-    let long = |member_id: &str| JoinGroup {
+    let long = |member_id: &str| JoinParams {
         session_timeout_ms: 1_800_000,
         rebalance_timeout_ms: 1_800_000,
         ..consumer(member_id)
@@ -226,7 +226,7 @@ fn a_new_member_that_waits_forever_is_dropped_after_five_minutes() {
 
 #[test]
 fn rejoining_only_disturbs_the_group_if_something_changed_or_the_leader_asks() {
-    let other = || JoinGroup { protocols: vec![protocol("range"), protocol("x")], ..consumer("") };
+    let other = || JoinParams { protocols: vec![protocol("range"), protocol("x")], ..consumer("") };
     #[rustfmt::skip]
     let table = [
         // who,  what,       state after
@@ -238,7 +238,7 @@ fn rejoining_only_disturbs_the_group_if_something_changed_or_the_leader_asks() {
         let mut bench = Bench::new();
         let members = if who == 0 { bench.stable(1) } else { bench.stable(2) };
         let member_id = members[who].member_id.clone();
-        let ticket = bench.join(JoinGroup { member_id, ..ask });
+        let ticket = bench.join(JoinParams { member_id, ..ask });
         assert_eq!(bench.state(), state);
         if state == "Stable" {
             let joined = bench.joined(ticket);
@@ -283,7 +283,7 @@ fn members_vote_for_a_protocol_that_all_have() {
         let mut tickets = Vec::new();
         for names in members {
             let protocols = names.iter().map(|name| protocol(name)).collect();
-            tickets.push(bench.join_with_id(JoinGroup { protocols, ..consumer("") }).1);
+            tickets.push(bench.join_with_id(JoinParams { protocols, ..consumer("") }).1);
         }
         bench.pass_ms(10_000);
         for ticket in tickets {
@@ -382,10 +382,10 @@ fn an_assignment_that_fits_no_batch_fails_the_sync_and_the_group_goes_on() {
 fn names_that_no_record_holds_are_refused() {
     let long: std::sync::Arc<str> = "x".repeat(32_768).into();
     let asks = [
-        JoinGroup { group_id: long.clone(), ..consumer("") },
-        JoinGroup { client_id: long.clone(), ..consumer("") },
-        JoinGroup { protocol_type: long.clone(), ..consumer("") },
-        JoinGroup { protocols: vec![protocol(&long)], ..consumer("") },
+        JoinParams { group_id: long.clone(), ..consumer("") },
+        JoinParams { client_id: long.clone(), ..consumer("") },
+        JoinParams { protocol_type: long.clone(), ..consumer("") },
+        JoinParams { protocols: vec![protocol(&long)], ..consumer("") },
         instance("", &long),
     ];
     let mut bench = Bench::new();
@@ -525,7 +525,7 @@ fn a_protocol_that_a_member_names_twice_is_chosen_like_any_other() {
     for names in [&["range", "range"][..], &["range", "sticky", "range"]] {
         let mut bench = Bench::new();
         let protocols = names.iter().map(|name| protocol(name)).collect();
-        let (_, ticket) = bench.join_with_id(JoinGroup { protocols, ..consumer("") });
+        let (_, ticket) = bench.join_with_id(JoinParams { protocols, ..consumer("") });
         bench.pass_ms(10_000);
         assert_eq!(bench.joined(ticket).protocol_name.as_deref(), Some("range"), "{names:?}");
     }

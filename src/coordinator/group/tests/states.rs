@@ -95,10 +95,10 @@ fn every_state_answers_as_kafka_does() {
 
 #[test]
 fn another_protocol_type_or_none_in_common_is_refused_wherever_there_are_members() {
-    let other_type = || JoinGroup { protocol_type: "connect".into(), ..consumer("") };
-    let other_name = || JoinGroup { protocols: vec![protocol("sticky")], ..consumer("") };
-    let no_type = || JoinGroup { protocol_type: "".into(), ..consumer("") };
-    let no_protocol = || JoinGroup { protocols: Vec::new(), ..consumer("") };
+    let other_type = || JoinParams { protocol_type: "connect".into(), ..consumer("") };
+    let other_name = || JoinParams { protocols: vec![protocol("sticky")], ..consumer("") };
+    let no_type = || JoinParams { protocol_type: "".into(), ..consumer("") };
+    let no_protocol = || JoinParams { protocols: Vec::new(), ..consumer("") };
     for state in STATES {
         let is_empty = ["Dead", "Empty", "Pending"].contains(&state);
         let expected = if is_empty { "id required" } else { "protocol" };
@@ -124,7 +124,7 @@ fn refusals_write_nothing_but_the_record_of_a_group_first_heard_of() {
         bench.now(GroupRequest::Join(consumer("other")));
         bench.now(leave(vec![leaving("other", None)]));
         assert_eq!(bench.log.len(), before, "{state}");
-        let nothing = JoinGroup { protocols: Vec::new(), ..consumer("") };
+        let nothing = JoinParams { protocols: Vec::new(), ..consumer("") };
         bench.now(GroupRequest::Join(nothing));
         let is_first = usize::from(state == "Dead");
         assert_eq!(bench.log.len(), before + is_first, "{state}");

@@ -47,7 +47,7 @@ fn a_returning_static_member_takes_its_assignment_over_without_a_rebalance() {
         let mut bench = Bench::new();
         let members = two_stable(&mut bench);
         let (old, name) = &members[usize::from(!leads)];
-        let ask = JoinGroup { can_skip_assignment, ..instance("", name) };
+        let ask = JoinParams { can_skip_assignment, ..instance("", name) };
         let ticket = bench.join(ask);
         let joined = bench.joined(ticket);
         assert_eq!((joined.generation_id, bench.state()), (1, "Stable"));
@@ -77,7 +77,7 @@ fn a_returning_static_member_takes_its_assignment_over_without_a_rebalance() {
 #[test]
 fn a_static_member_that_changes_the_chosen_protocol_starts_a_rebalance() {
     let mut bench = Bench::new();
-    let both = |id: &str, name: &str| JoinGroup {
+    let both = |id: &str, name: &str| JoinParams {
         protocols: vec![protocol("range"), protocol("sticky")],
         ..instance(id, name)
     };
@@ -87,7 +87,7 @@ fn a_static_member_that_changes_the_chosen_protocol_starts_a_rebalance() {
     let leader = members.iter().find(|m| m.member_id == m.leader).expect("a leader").clone();
     let ticket = bench.sync(&leader, &[]);
     bench.synced(ticket);
-    let ticket = bench.join(JoinGroup { protocols: vec![protocol("sticky")], ..instance("", "i") });
+    let ticket = bench.join(JoinParams { protocols: vec![protocol("sticky")], ..instance("", "i") });
     assert_eq!((bench.take(ticket), bench.state()), (None, "PreparingRebalance"));
 }
 
@@ -127,7 +127,7 @@ fn static_members_are_kept_through_a_rebalance_until_their_session_ends() {
     let members = two_stable(&mut bench);
     let (leader, name) = &members[0];
     let ticket =
-        bench.join(JoinGroup { rebalance_timeout_ms: 20_000, ..instance(&leader.member_id, name) });
+        bench.join(JoinParams { rebalance_timeout_ms: 20_000, ..instance(&leader.member_id, name) });
     bench.pass_ms(30_000);
     assert_eq!(bench.heartbeat(&members[1].0.member_id, 1), "rebalance");
     assert_eq!(bench.take(ticket), None, "the rebalance timeout is the longest of the members'");
@@ -139,7 +139,7 @@ fn static_members_are_kept_through_a_rebalance_until_their_session_ends() {
 #[test]
 fn when_no_static_member_is_back_in_time_the_sessions_decide() {
     let mut bench = Bench::new();
-    let ticket = bench.join(JoinGroup { session_timeout_ms: 200_000, ..instance("", "i") });
+    let ticket = bench.join(JoinParams { session_timeout_ms: 200_000, ..instance("", "i") });
     let dynamic = bench.join_with_id(consumer("")).1;
     bench.pass_ms(10_000);
     let (fixed, dynamic) = (bench.joined(ticket), bench.joined(dynamic));

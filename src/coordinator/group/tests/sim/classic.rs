@@ -55,8 +55,8 @@ impl Member {
         }
     }
 
-    fn join(&self, member_id: &MemberId) -> JoinGroup {
-        JoinGroup {
+    fn join(&self, member_id: &MemberId) -> JoinParams {
+        JoinParams {
             group_id: self.group_id.clone(),
             group_instance_id: self.instance_id.clone(),
             session_timeout_ms: SESSION_MS,
