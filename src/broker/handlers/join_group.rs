@@ -6,7 +6,7 @@ use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{shared, shared_option, text, text_option};
-use crate::coordinator::group::{JoinParams, JoinRefused, Joined, Protocol};
+use crate::coordinator::group::{JoinParams, JoinGroupError, Joined, Protocol};
 use crate::protocol::messages::join_group_response::JoinGroupResponseMember;
 use crate::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use crate::security::{Access, Operation, Resource};
@@ -81,7 +81,7 @@ fn shape(joined: &Joined, version: i16) -> JoinGroupResponse {
         .with_members(members.collect())
 }
 
-fn refuse(refused: &JoinRefused, version: i16) -> JoinGroupResponse {
+fn refuse(refused: &JoinGroupError, version: i16) -> JoinGroupResponse {
     JoinGroupResponse::default()
         .with_error_code(border::group_code(&refused.error) as i16)
         .with_generation_id(-1)

@@ -14,7 +14,7 @@ use super::error::{GroupClientError, GroupError, NotNow};
 use super::machine::{GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupWorld, Progress};
 use super::state::Groups;
 use super::types::{
-    ClassicGroupDescription, GroupId, HeartbeatParams, JoinParams, JoinRefused, Joined, LeaveGroup, LeftMember,
+    ClassicGroupDescription, GroupId, HeartbeatParams, JoinParams, JoinGroupError, Joined, LeaveGroup, LeftMember,
     ListGroups, ListedGroup, SyncGroup, Synced, TopicOutcome,
 };
 use crate::common::{BrokerId, TopicName};
@@ -129,16 +129,16 @@ impl GroupCoordinator {
     }
 
     /// JoinGroup: waits until the group has a new generation, or for the refusal.
-    pub async fn join_group(&self, ask: JoinParams) -> Result<Joined, JoinRefused> {
+    pub async fn join_group(&self, ask: JoinParams) -> Result<Joined, JoinGroupError> {
         let (group_id, member_id) = (ask.group_id.clone(), ask.member_id.clone());
-        let refused = |error| JoinRefused { member_id: member_id.clone(), error };
+        let refused = |error| JoinGroupError { member_id: member_id.clone(), error };
         self.check_join(&ask).map_err(|fault| refused(fault.into()))?;
         self.check_memory(&group_id, |_| member_id.is_empty()).map_err(refused)?;
         match self.ask(&group_id, GroupRequest::Join(ask)).await {
             Ok(GroupAnswer::Join(outcome)) => outcome,
             Ok(other) => mismatched(&other),
             // Kafka leaves the member id out where the coordinator itself did not answer.
-            Err(error) => Err(JoinRefused { member_id: "".into(), error }),
+            Err(error) => Err(JoinGroupError { member_id: "".into(), error }),
         }
     }
 

@@ -7,7 +7,7 @@ use super::events::Reason;
 use super::live::{Live, Member};
 use super::machine::{GroupAnswer, LiveGroups, Turn};
 use super::record::{GroupRecord, NAME_BYTES_MAX};
-use super::types::{ClassicGroupState, InstanceId, JoinParams, JoinRefused, Joined, MemberId};
+use super::types::{ClassicGroupState, InstanceId, JoinParams, JoinGroupError, Joined, MemberId};
 use crate::env::Random;
 
 /// How long a new member waits in its first rebalance: it has no id yet to send heartbeats with,
@@ -69,7 +69,7 @@ impl Turn<'_> {
     }
 
     fn refuse_join(&mut self, member_id: MemberId, error: impl Into<GroupError>) {
-        let refused = JoinRefused { member_id, error: error.into() };
+        let refused = JoinGroupError { member_id, error: error.into() };
         self.answer(GroupAnswer::Join(Err(refused)));
     }
 
@@ -234,7 +234,7 @@ impl Turn<'_> {
     fn rename(&mut self, group: &mut Live, instance: &InstanceId, old: &MemberId, new: MemberId) {
         let fenced = || GroupError::from(GroupClientError::FencedInstance);
         if let Some(ticket) = group.take_join(old) {
-            let refused = JoinRefused { member_id: old.clone(), error: fenced() };
+            let refused = JoinGroupError { member_id: old.clone(), error: fenced() };
             self.decision.answers.push((ticket, GroupAnswer::Join(Err(refused))));
         }
         let leads = group.is_leader(old);

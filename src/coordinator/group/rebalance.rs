@@ -6,7 +6,7 @@ use super::live::{InitialDelay, Live, Member};
 use super::machine::{GroupAnswer, GroupEffect, LiveGroups, Turn};
 use super::record::GroupRecord;
 use super::timers::{Timer, millis};
-use super::types::{CLASSIC_TYPE, ClassicGroupState, JoinRefused, Joined, MemberId, Synced};
+use super::types::{CLASSIC_TYPE, ClassicGroupState, JoinGroupError, Joined, MemberId, Synced};
 use crate::machine::Ticket;
 
 impl Turn<'_> {
@@ -197,7 +197,7 @@ impl Turn<'_> {
         self.cancel_session(group, member_id);
         if let Some(ticket) = member.awaiting_join {
             let error = GroupClientError::UnknownMember.into();
-            let refused = JoinRefused { member_id: MemberId::default(), error };
+            let refused = JoinGroupError { member_id: MemberId::default(), error };
             self.decision.answers.push((ticket, GroupAnswer::Join(Err(refused))));
         }
         if let Some(ticket) = member.awaiting_sync {
@@ -210,7 +210,7 @@ impl Turn<'_> {
     pub fn refuse_old_join(&mut self, ticket: Option<Ticket>, member_id: &MemberId) {
         if let Some(ticket) = ticket {
             let error = NotNow::RebalanceInProgress.into();
-            let refused = JoinRefused { member_id: member_id.clone(), error };
+            let refused = JoinGroupError { member_id: member_id.clone(), error };
             self.decision.answers.push((ticket, GroupAnswer::Join(Err(refused))));
         }
     }

@@ -68,7 +68,7 @@ pub struct JoinedMember {
 /// A join that failed; the wire carries a member id with the code.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{error}")]
-pub struct JoinRefused {
+pub struct JoinGroupError {
     pub member_id: MemberId,
     pub error: GroupError,
 }

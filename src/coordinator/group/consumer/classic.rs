@@ -21,7 +21,7 @@ use crate::coordinator::group::machine::{GroupAnswer, LiveGroups, Turn};
 use crate::coordinator::group::subscription::CONSUMER;
 use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::types::{
-    GroupId, HeartbeatParams, InstanceId, JoinParams, JoinRefused, Joined, LeaveGroup, LeavingMember,
+    GroupId, HeartbeatParams, InstanceId, JoinParams, JoinGroupError, Joined, LeaveGroup, LeavingMember,
     LeftMember, MemberId, SyncGroup, Synced,
 };
 use crate::env::Random;
@@ -45,7 +45,7 @@ impl Turn<'_> {
         let outcome = self.join_consumer(groups, group, ask, &member_id).map_err(|error| {
             // As Kafka has it: no id with another refusal, not even the one that came.
             let needs_id = error == NotNow::MemberIdRequired.into();
-            JoinRefused { member_id: if needs_id { member_id } else { "".into() }, error }
+            JoinGroupError { member_id: if needs_id { member_id } else { "".into() }, error }
         });
         self.answer(GroupAnswer::Join(outcome));
     }

@@ -156,7 +156,7 @@ impl Bench {
         }
     }
 
-    pub fn join_refused(&mut self, ticket: Ticket) -> JoinRefused {
+    pub fn join_refused(&mut self, ticket: Ticket) -> JoinGroupError {
         match self.take(ticket) {
             Some(GroupAnswer::Join(Err(refused))) => refused,
             other => panic!("not refused: {other:?}"),

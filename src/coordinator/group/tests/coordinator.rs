@@ -173,7 +173,7 @@ fn what_is_wrong_with_the_request_itself_is_refused_before_the_group_is_looked_f
         let cluster = Cluster::start().await;
         let join = |ask: JoinParams| cluster.coordinator.join_group(ask);
         let refused =
-            |error: GroupClientError| Err(JoinRefused { member_id: "m".into(), error: error.into() });
+            |error: GroupClientError| Err(JoinGroupError { member_id: "m".into(), error: error.into() });
         let no_group = JoinParams { group_id: "".into(), session_timeout_ms: 1, ..consumer("m") };
         assert_eq!(join(no_group).await, refused(GroupClientError::InvalidGroupId));
         for sent_ms in [5_999, 1_800_001] {

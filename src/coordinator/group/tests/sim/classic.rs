@@ -35,7 +35,7 @@ impl Member {
                         After::Vanishes => return,
                     }
                 }
-                Err(JoinRefused { member_id: given, error }) => match error {
+                Err(JoinGroupError { member_id: given, error }) => match error {
                     GroupError::NotNow(NotNow::MemberIdRequired) => member_id = given,
                     GroupError::NotNow(_) => self.pause_below(300).await,
                     // A join whose answer it did not hear has its instance id.
