@@ -6,7 +6,7 @@ use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{shared, shared_option, text, text_option};
-use crate::coordinator::group::{JoinParams, JoinGroupError, Joined, Protocol};
+use crate::coordinator::group::{JoinParams, JoinGroupError, JoinResult, Protocol};
 use crate::protocol::messages::join_group_response::JoinGroupResponseMember;
 use crate::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use crate::security::{Access, Operation, Resource};
@@ -63,7 +63,7 @@ fn rebalance_timeout_ms(request: &JoinGroupRequest, version: i16) -> i32 {
     }
 }
 
-fn shape(joined: &Joined, version: i16) -> JoinGroupResponse {
+fn shape(joined: &JoinResult, version: i16) -> JoinGroupResponse {
     let members = joined.members.iter().map(|member| {
         JoinGroupResponseMember::default()
             .with_member_id(text(&member.member_id))

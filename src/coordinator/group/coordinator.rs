@@ -14,7 +14,7 @@ use super::error::{GroupClientError, GroupError, NotNow};
 use super::machine::{GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupWorld, Progress};
 use super::state::Groups;
 use super::types::{
-    ClassicGroupDescription, GroupId, HeartbeatParams, JoinParams, JoinGroupError, Joined, LeaveGroup, LeftMember,
+    ClassicGroupDescription, GroupId, HeartbeatParams, JoinParams, JoinGroupError, JoinResult, LeaveGroup, LeftMember,
     ListGroups, ListedGroup, SyncGroup, Synced, TopicOutcome,
 };
 use crate::common::{BrokerId, TopicName};
@@ -129,7 +129,7 @@ impl GroupCoordinator {
     }
 
     /// JoinGroup: waits until the group has a new generation, or for the refusal.
-    pub async fn join_group(&self, ask: JoinParams) -> Result<Joined, JoinGroupError> {
+    pub async fn join_group(&self, ask: JoinParams) -> Result<JoinResult, JoinGroupError> {
         let (group_id, member_id) = (ask.group_id.clone(), ask.member_id.clone());
         let refused = |error| JoinGroupError { member_id: member_id.clone(), error };
         self.check_join(&ask).map_err(|fault| refused(fault.into()))?;

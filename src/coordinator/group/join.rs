@@ -7,7 +7,7 @@ use super::events::Reason;
 use super::live::{Live, Member};
 use super::machine::{GroupAnswer, LiveGroups, Turn};
 use super::record::{GroupRecord, NAME_BYTES_MAX};
-use super::types::{ClassicGroupState, InstanceId, JoinParams, JoinGroupError, Joined, MemberId};
+use super::types::{ClassicGroupState, InstanceId, JoinParams, JoinGroupError, JoinResult, MemberId};
 use crate::env::Random;
 
 /// How long a new member waits in its first rebalance: it has no id yet to send heartbeats with,
@@ -220,13 +220,13 @@ impl Turn<'_> {
 
     /// Without a rebalance a leader must not assign: it is told so, or (before version 9) told
     /// that somebody else leads, by the id that it had before.
-    fn rejoined(group: &Live, member_id: &MemberId, before: &Live, can_skip: bool) -> Joined {
+    fn rejoined(group: &Live, member_id: &MemberId, before: &Live, can_skip: bool) -> JoinResult {
         let joined = Self::joined(group, member_id);
         if can_skip {
-            Joined { skip_assignment: group.is_leader(member_id), ..joined }
+            JoinResult { skip_assignment: group.is_leader(member_id), ..joined }
         } else {
             let leader = before.leader.clone().unwrap_or_default();
-            Joined { leader, members: Vec::new(), ..joined }
+            JoinResult { leader, members: Vec::new(), ..joined }
         }
     }
 

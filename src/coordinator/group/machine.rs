@@ -18,7 +18,7 @@ use super::record::GroupRecord;
 use super::state::{Groups, Kept};
 use super::timers::{Timer, Timers};
 use super::types::{
-    ClassicGroupDescription, GroupId, HeartbeatParams, JoinParams, JoinGroupError, Joined, LeaveGroup, LeftMember,
+    ClassicGroupDescription, GroupId, HeartbeatParams, JoinParams, JoinGroupError, JoinResult, LeaveGroup, LeftMember,
     ListedGroup, OffsetCommit, OffsetDelete, SyncGroup, Synced, TopicOutcome,
 };
 use crate::common::{Offset, TopicName, TxnEnd};
@@ -82,7 +82,7 @@ pub enum Progress {
 /// What one partition's machine answers, variant by variant as it is asked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GroupAnswer {
-    Join(Result<Joined, JoinGroupError>),
+    Join(Result<JoinResult, JoinGroupError>),
     Sync(Result<Synced, GroupError>),
     Heartbeat(Result<(), GroupError>),
     ConsumerHeartbeat(Result<ConsumerHeartbeatResult, GroupError>),

@@ -6,7 +6,7 @@ use super::live::{InitialDelay, Live, Member};
 use super::machine::{GroupAnswer, GroupEffect, LiveGroups, Turn};
 use super::record::GroupRecord;
 use super::timers::{Timer, millis};
-use super::types::{CLASSIC_TYPE, ClassicGroupState, JoinGroupError, Joined, MemberId, Synced};
+use super::types::{CLASSIC_TYPE, ClassicGroupState, JoinGroupError, JoinResult, MemberId, Synced};
 use crate::machine::Ticket;
 
 impl Turn<'_> {
@@ -104,8 +104,8 @@ impl Turn<'_> {
     }
 
     /// What a member is told of the current generation; the leader gets everybody's metadata.
-    pub fn joined(group: &Live, member_id: &MemberId) -> Joined {
-        Joined {
+    pub fn joined(group: &Live, member_id: &MemberId) -> JoinResult {
+        JoinResult {
             member_id: member_id.clone(),
             generation_id: group.generation_id,
             protocol_type: group.protocol_type.clone(),

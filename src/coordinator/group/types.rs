@@ -46,7 +46,7 @@ pub struct JoinParams {
 
 /// A member has a generation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Joined {
+pub struct JoinResult {
     pub member_id: MemberId,
     pub generation_id: i32,
     pub protocol_type: Option<Arc<str>>,

@@ -21,7 +21,7 @@ use crate::coordinator::group::machine::{GroupAnswer, LiveGroups, Turn};
 use crate::coordinator::group::subscription::CONSUMER;
 use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::types::{
-    GroupId, HeartbeatParams, InstanceId, JoinParams, JoinGroupError, Joined, LeaveGroup, LeavingMember,
+    GroupId, HeartbeatParams, InstanceId, JoinParams, JoinGroupError, JoinResult, LeaveGroup, LeavingMember,
     LeftMember, MemberId, SyncGroup, Synced,
 };
 use crate::env::Random;
@@ -56,7 +56,7 @@ impl Turn<'_> {
         group: &ConsumerGroup,
         ask: JoinParams,
         member_id: &MemberId,
-    ) -> Result<Joined, GroupError> {
+    ) -> Result<JoinResult, GroupError> {
         if self.config.consumer_migration_policy == MigrationPolicy::Disabled {
             return Err(GroupClientError::InconsistentProtocol.into());
         }
@@ -216,8 +216,8 @@ fn epoch_of(group: &ConsumerGroup, id: &MemberId) -> i32 {
     group.members.get(id).map_or(0, |member| member.current.epoch)
 }
 
-fn joined(member_id: &MemberId, generation_id: i32, protocol: &std::sync::Arc<str>) -> Joined {
-    Joined {
+fn joined(member_id: &MemberId, generation_id: i32, protocol: &std::sync::Arc<str>) -> JoinResult {
+    JoinResult {
         member_id: member_id.clone(),
         generation_id,
         protocol_type: Some(CONSUMER.into()),

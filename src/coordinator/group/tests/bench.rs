@@ -149,7 +149,7 @@ impl Bench {
         self.ask(GroupRequest::Join(ask))
     }
 
-    pub fn joined(&mut self, ticket: Ticket) -> Joined {
+    pub fn joined(&mut self, ticket: Ticket) -> JoinResult {
         match self.take(ticket) {
             Some(GroupAnswer::Join(Ok(joined))) => joined,
             other => panic!("not joined: {other:?}"),
@@ -173,7 +173,7 @@ impl Bench {
         (member_id, ticket)
     }
 
-    pub fn sync(&mut self, joined: &Joined, assignments: &[(&MemberId, &'static [u8])]) -> Ticket {
+    pub fn sync(&mut self, joined: &JoinResult, assignments: &[(&MemberId, &'static [u8])]) -> Ticket {
         let own = |(id, bytes): &(&MemberId, &'static [u8])| {
             (MemberId::clone(id), Bytes::from_static(bytes))
         };
@@ -191,11 +191,11 @@ impl Bench {
     }
 
     /// `members` dynamic members of group `g`, stable; the leader first.
-    pub fn stable(&mut self, members: usize) -> Vec<Joined> {
+    pub fn stable(&mut self, members: usize) -> Vec<JoinResult> {
         let tickets: Vec<Ticket> =
             (0..members).map(|_| self.join_with_id(consumer("")).1).collect();
         self.pass_ms(10_000);
-        let mut joined: Vec<Joined> = tickets.into_iter().map(|t| self.joined(t)).collect();
+        let mut joined: Vec<JoinResult> = tickets.into_iter().map(|t| self.joined(t)).collect();
         joined.sort_by_key(|member| member.member_id != member.leader);
         let synced: Vec<Ticket> = joined.iter().map(|member| self.sync(member, &[])).collect();
         synced.into_iter().for_each(|ticket| drop(self.synced(ticket)));

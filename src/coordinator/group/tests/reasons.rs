@@ -52,7 +52,7 @@ fn a_classic_group_tells_what_began_each_rebalance() {
 
 #[test]
 fn a_classic_group_tells_why_a_rebalance_has_to_begin_again() {
-    type Step = fn(&mut Bench, &Joined);
+    type Step = fn(&mut Bench, &JoinResult);
     let silence: Step = |bench, _| bench.pass_ms(20_000);
     let restart: Step = |bench, _| {
         bench.join(instance("", "i"));

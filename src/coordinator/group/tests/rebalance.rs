@@ -9,7 +9,7 @@ use super::bench::*;
 use crate::machine::Ticket;
 
 /// Refreshes every member's session.
-fn beat(bench: &mut Bench, members: &[Joined]) {
+fn beat(bench: &mut Bench, members: &[JoinResult]) {
     for member in members {
         bench.heartbeat(&member.member_id, member.generation_id);
     }
@@ -94,7 +94,7 @@ fn assignments_reach_their_members_byte_for_byte() {
     let mut bench = Bench::new();
     let tickets: Vec<Ticket> = (0..3).map(|_| bench.join_with_id(consumer("")).1).collect();
     bench.pass_ms(10_000);
-    let joined: Vec<Joined> = tickets.into_iter().map(|ticket| bench.joined(ticket)).collect();
+    let joined: Vec<JoinResult> = tickets.into_iter().map(|ticket| bench.joined(ticket)).collect();
     let (leaders, followers): (Vec<_>, Vec<_>) =
         joined.iter().partition(|member| member.member_id == member.leader);
     let leader = leaders[0];
@@ -141,7 +141,7 @@ fn who_has_joined_but_does_not_sync_is_out_after_the_rebalance_timeout() {
     let mut bench = Bench::new();
     let tickets: Vec<Ticket> = (0..2).map(|_| bench.join_with_id(consumer("")).1).collect();
     bench.pass_ms(10_000);
-    let members: Vec<Joined> = tickets.into_iter().map(|ticket| bench.joined(ticket)).collect();
+    let members: Vec<JoinResult> = tickets.into_iter().map(|ticket| bench.joined(ticket)).collect();
     let leader = members.iter().find(|m| m.member_id == m.leader).expect("a leader").clone();
     let ticket = bench.sync(&leader, &[]);
     bench.synced(ticket);

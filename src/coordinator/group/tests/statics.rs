@@ -7,11 +7,11 @@ use super::bench::*;
 use crate::machine::Ticket;
 
 /// Static members `i` and `j`, stable, the leader first, with assignments of their own.
-fn two_stable(bench: &mut Bench) -> Vec<(Joined, &'static str)> {
+fn two_stable(bench: &mut Bench) -> Vec<(JoinResult, &'static str)> {
     let tickets = [bench.join(instance("", "i")), bench.join(instance("", "j"))];
     bench.pass_ms(10_000);
     let names = ["i", "j"].into_iter();
-    let mut members: Vec<(Joined, &str)> =
+    let mut members: Vec<(JoinResult, &str)> =
         tickets.into_iter().map(|ticket| bench.joined(ticket)).zip(names).collect();
     members.sort_by_key(|(member, _)| member.member_id != member.leader);
     let ids = [&members[0].0.member_id, &members[1].0.member_id];
@@ -83,7 +83,7 @@ fn a_static_member_that_changes_the_chosen_protocol_starts_a_rebalance() {
     };
     let tickets = [bench.join(both("", "i")), bench.join(both("", "j"))];
     bench.pass_ms(10_000);
-    let members: Vec<Joined> = tickets.into_iter().map(|ticket| bench.joined(ticket)).collect();
+    let members: Vec<JoinResult> = tickets.into_iter().map(|ticket| bench.joined(ticket)).collect();
     let leader = members.iter().find(|m| m.member_id == m.leader).expect("a leader").clone();
     let ticket = bench.sync(&leader, &[]);
     bench.synced(ticket);
@@ -108,7 +108,7 @@ fn a_member_replaced_while_the_leader_assigns_starts_a_rebalance() {
     let mut bench = Bench::new();
     let tickets = [bench.join(instance("", "i")), bench.join(instance("", "j"))];
     bench.pass_ms(10_000);
-    let members: Vec<Joined> = tickets.into_iter().map(|ticket| bench.joined(ticket)).collect();
+    let members: Vec<JoinResult> = tickets.into_iter().map(|ticket| bench.joined(ticket)).collect();
     let at = usize::from(members[0].member_id == members[0].leader);
     let (follower, leader) = (&members[at], &members[1 - at]);
     let syncs = bench.ask(GroupRequest::Sync(SyncGroup {

@@ -65,7 +65,7 @@ impl Member {
         }
     }
 
-    async fn live_generation(&self, joined: &Joined) -> After {
+    async fn live_generation(&self, joined: &JoinResult) -> After {
         match self.random.below(12) {
             0 => {
                 self.pause_below(15_000).await;
@@ -92,7 +92,7 @@ impl Member {
         self.read(joined, &partitions).await
     }
 
-    async fn sync_wrongly(&self, joined: &Joined) {
+    async fn sync_wrongly(&self, joined: &JoinResult) {
         let ask = self.sync(joined, joined.generation_id + 1);
         let coordinator = self.lab.coordinator();
         let Some(outcome) = self.answer("a wrong sync", coordinator.sync_group(ask)).await else {
@@ -101,7 +101,7 @@ impl Member {
         assert!(outcome.is_err(), "a sync of a generation to come: {outcome:?}");
     }
 
-    fn sync(&self, joined: &Joined, generation_id: i32) -> SyncGroup {
+    fn sync(&self, joined: &JoinResult, generation_id: i32) -> SyncGroup {
         let all: Vec<i32> = (0..PARTITIONS as i32).collect();
         let count = joined.members.len();
         let share = |at: usize| all.iter().copied().skip(at).step_by(count).collect::<Vec<_>>();
@@ -118,7 +118,7 @@ impl Member {
     }
 
     /// Reads its partitions, with a heartbeat now and then.
-    async fn read(&self, joined: &Joined, partitions: &[i32]) -> After {
+    async fn read(&self, joined: &JoinResult, partitions: &[i32]) -> After {
         let mut is_in_time = true;
         for _ in 0..self.random.below(25) {
             self.lab.sleep_ms(300 + self.random.below(1_000)).await;
