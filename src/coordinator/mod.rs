@@ -15,7 +15,7 @@ pub use hash::{java_hash, partition_for};
 pub use pattern::check_subscription_pattern;
 #[cfg(any(test, feature = "internals"))]
 pub(crate) use pattern::fuzz as fuzz_patterns;
-pub use shards::Journals;
+pub use shards::JournalProvider;
 
 /// A decided record on its way into a journal. What fits no record was refused before the decision.
 fn decided(encoded: Result<(Bytes, Option<Bytes>), EncodeError>) -> JournalRecord {

@@ -11,7 +11,7 @@ use crate::machine::{Journal, Machine, Runtime};
 use crate::metadata::Delta;
 
 /// Gives the journal of a partition of the coordinator's topic that this broker has a replica of.
-pub type Journals = Box<dyn Fn(i32) -> Option<Arc<dyn Journal>> + Send + Sync>;
+pub type JournalProvider = Box<dyn Fn(i32) -> Option<Arc<dyn Journal>> + Send + Sync>;
 
 /// The machines by partition.
 pub(super) type ByPartition<M> = BTreeMap<i32, Arc<Runtime<M>>>;
@@ -19,14 +19,14 @@ pub(super) type ByPartition<M> = BTreeMap<i32, Arc<Runtime<M>>>;
 pub(super) struct Shards<M: Machine> {
     topic: &'static str,
     broker_id: BrokerId,
-    journals: Journals,
+    journals: JournalProvider,
     by_partition: ArcSwap<ByPartition<M>>,
     /// Held while `by_partition` is replaced.
     changing: Mutex<()>,
 }
 
 impl<M: Machine> Shards<M> {
-    pub fn new(topic: &'static str, broker_id: BrokerId, journals: Journals) -> Self {
+    pub fn new(topic: &'static str, broker_id: BrokerId, journals: JournalProvider) -> Self {
         let (by_partition, changing) = (ArcSwap::default(), Mutex::default());
         Self { topic, broker_id, journals, by_partition, changing }
     }

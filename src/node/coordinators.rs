@@ -10,7 +10,7 @@ use crate::broker::LocalMarkerWriter;
 use crate::common::BrokerId;
 use crate::config::{BrokerConfig, GroupKeys, TxnKeys};
 use crate::controller::ProducerIdAllocator;
-use crate::coordinator::Journals;
+use crate::coordinator::JournalProvider;
 use crate::coordinator::group::{GroupCoordinator, OnGroupEffect};
 use crate::coordinator::txn::{ProducerIdSource, TxnCoordinator};
 use crate::env::{Env, Headroom};
@@ -101,7 +101,7 @@ fn fresh(ids: Arc<ProducerIdAllocator>) -> ProducerIdSource {
 }
 
 /// The partitions of a coordinator's topic, as its machines write to them.
-fn journals(replicas: &Arc<Replicas>, topic: &'static str, compression: Compression) -> Journals {
+fn journals(replicas: &Arc<Replicas>, topic: &'static str, compression: Compression) -> JournalProvider {
     let replicas = replicas.clone();
     Box::new(move |index| {
         let partition = replicas.partition(topic, index)?;

@@ -21,7 +21,7 @@ use crate::common::{BrokerId, TopicName};
 use crate::config::{IgnoredSetting, left_out_of_group};
 use crate::coordinator::hash::partition_for;
 use crate::coordinator::mismatched;
-use crate::coordinator::shards::{ByPartition, Journals, Shards};
+use crate::coordinator::shards::{ByPartition, JournalProvider, Shards};
 use crate::env::{Env, Headroom};
 use crate::machine::{AskError, Journal, NotReady, Runtime};
 use crate::metadata::{ConfigKind, Delta, GROUP_TOPIC, Image, Subscriber};
@@ -50,7 +50,7 @@ impl GroupCoordinator {
         env: Env,
         broker_id: BrokerId,
         config: Arc<ArcSwap<GroupConfig>>,
-        journals: Journals,
+        journals: JournalProvider,
         on_effect: OnGroupEffect,
         headroom: Headroom,
     ) -> Self {

@@ -20,7 +20,7 @@ use super::types::{
 use crate::common::{BrokerId, ProducerId, TopicPartition, TransactionalId};
 use crate::coordinator::hash::partition_for;
 use crate::coordinator::mismatched;
-use crate::coordinator::shards::{Journals, Shards};
+use crate::coordinator::shards::{JournalProvider, Shards};
 use crate::env::Env;
 use crate::machine::{AskError, Journal, NotReady, Runtime};
 use crate::metadata::{Delta, Image, Subscriber, TXN_FEATURE, TXN_TOPIC};
@@ -50,7 +50,7 @@ impl TxnCoordinator {
         env: Env,
         broker_id: BrokerId,
         config: Arc<ArcSwap<TxnConfig>>,
-        journals: Journals,
+        journals: JournalProvider,
         fresh: ProducerIdSource,
         writer: Arc<dyn MarkerWriter>,
     ) -> Self {
