@@ -5,7 +5,7 @@ use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{shared, shared_option, text, text_option};
-use crate::coordinator::group::{LeaveGroup, LeavingMember, LeftMember};
+use crate::coordinator::group::{LeaveParams, LeavingMember, LeftMember};
 use crate::protocol::messages::leave_group_response::MemberResponse;
 use crate::protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 use crate::security::{Access, Operation, Resource};
@@ -34,7 +34,7 @@ impl Handler for Api {
     }
 }
 
-fn read(request: &LeaveGroupRequest, version: i16) -> LeaveGroup {
+fn read(request: &LeaveGroupRequest, version: i16) -> LeaveParams {
     let members = if version < 3 {
         let member_id = shared(&request.member_id);
         vec![LeavingMember { member_id, group_instance_id: None, reason: None }]
@@ -47,7 +47,7 @@ fn read(request: &LeaveGroupRequest, version: i16) -> LeaveGroup {
         });
         read.collect()
     };
-    LeaveGroup { group_id: shared(&request.group_id), members }
+    LeaveParams { group_id: shared(&request.group_id), members }
 }
 
 fn shape(left: &LeftMember) -> MemberResponse {

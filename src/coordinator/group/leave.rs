@@ -4,10 +4,10 @@ use super::error::{GroupClientError, GroupError};
 use super::events::Reason;
 use super::live::Live;
 use super::machine::{GroupAnswer, LiveGroups, Turn};
-use super::types::{ClassicGroupState, LeaveGroup, LeavingMember, LeftMember, MemberId};
+use super::types::{ClassicGroupState, LeaveParams, LeavingMember, LeftMember, MemberId};
 
 impl Turn<'_> {
-    pub fn decide_leave(&mut self, groups: &mut LiveGroups, ask: LeaveGroup) {
+    pub fn decide_leave(&mut self, groups: &mut LiveGroups, ask: LeaveParams) {
         if let Some(group) = self.state.consumer(&ask.group_id).cloned() {
             return self.leave_as_classic(groups, &group, ask);
         }

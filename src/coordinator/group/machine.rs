@@ -18,7 +18,7 @@ use super::record::GroupRecord;
 use super::state::{Groups, Kept};
 use super::timers::{Timer, Timers};
 use super::types::{
-    ClassicGroupDescription, GroupId, HeartbeatParams, JoinParams, JoinGroupError, JoinResult, LeaveGroup, LeftMember,
+    ClassicGroupDescription, GroupId, HeartbeatParams, JoinParams, JoinGroupError, JoinResult, LeaveParams, LeftMember,
     ListedGroup, OffsetCommit, OffsetDelete, SyncGroup, Synced, TopicOutcome,
 };
 use crate::common::{Offset, TopicName, TxnEnd};
@@ -57,7 +57,7 @@ pub enum GroupRequest {
     ConsumerHeartbeat(ConsumerHeartbeatParams),
     /// What [`GroupEffect::ResolveRegexes`] came to; nobody waits for an answer.
     RegexesResolved(GroupId, Vec<(Arc<str>, Arc<ResolvedRegex>)>),
-    Leave(LeaveGroup),
+    Leave(LeaveParams),
     Commit(OffsetCommit),
     EndTransaction(TxnEnd),
     DeleteOffsets(OffsetDelete),

@@ -107,7 +107,7 @@ pub struct HeartbeatParams {
 
 /// LeaveGroup (key 13); before version 3 with one member.
 #[derive(Debug, Clone)]
-pub struct LeaveGroup {
+pub struct LeaveParams {
     pub group_id: GroupId,
     pub members: Vec<LeavingMember>,
 }

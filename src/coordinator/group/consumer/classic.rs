@@ -21,7 +21,7 @@ use crate::coordinator::group::machine::{GroupAnswer, LiveGroups, Turn};
 use crate::coordinator::group::subscription::CONSUMER;
 use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::types::{
-    GroupId, HeartbeatParams, InstanceId, JoinParams, JoinGroupError, JoinResult, LeaveGroup, LeavingMember,
+    GroupId, HeartbeatParams, InstanceId, JoinParams, JoinGroupError, JoinResult, LeaveParams, LeavingMember,
     LeftMember, MemberId, SyncGroup, Synced,
 };
 use crate::env::Random;
@@ -164,7 +164,7 @@ impl Turn<'_> {
         &mut self,
         groups: &mut LiveGroups,
         group: &ConsumerGroup,
-        ask: LeaveGroup,
+        ask: LeaveParams,
     ) {
         let (mut gone, mut cause) = (BTreeSet::new(), None);
         let mut left = Vec::with_capacity(ask.members.len());

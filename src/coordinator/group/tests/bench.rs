@@ -324,7 +324,7 @@ pub fn leaving(member_id: &str, instance: Option<&str>) -> LeavingMember {
 }
 
 pub fn leave(members: Vec<LeavingMember>) -> GroupRequest {
-    GroupRequest::Leave(LeaveGroup { group_id: "g".into(), members })
+    GroupRequest::Leave(LeaveParams { group_id: "g".into(), members })
 }
 
 /// An answer in a word.

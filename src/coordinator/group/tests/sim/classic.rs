@@ -162,7 +162,7 @@ impl Member {
 
     async fn leave(&self, member_id: &MemberId) {
         let member = leaving(member_id, self.instance_id.as_deref());
-        let ask = LeaveGroup { group_id: self.group_id.clone(), members: vec![member] };
+        let ask = LeaveParams { group_id: self.group_id.clone(), members: vec![member] };
         let coordinator = self.lab.coordinator();
         let left = self.answer("a leave", coordinator.leave_group(ask)).await;
         self.note(&format!("leave {left:?}"));
