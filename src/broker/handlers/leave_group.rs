@@ -5,7 +5,7 @@ use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{shared, shared_option, text, text_option};
-use crate::coordinator::group::{LeaveParams, LeavingMember, LeftMember};
+use crate::coordinator::group::{LeaveParams, LeavingMember, MemberLeaveResult};
 use crate::protocol::messages::leave_group_response::MemberResponse;
 use crate::protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 use crate::security::{Access, Operation, Resource};
@@ -50,7 +50,7 @@ fn read(request: &LeaveGroupRequest, version: i16) -> LeaveParams {
     LeaveParams { group_id: shared(&request.group_id), members }
 }
 
-fn shape(left: &LeftMember) -> MemberResponse {
+fn shape(left: &MemberLeaveResult) -> MemberResponse {
     MemberResponse::default()
         .with_member_id(text(&left.member.member_id))
         .with_group_instance_id(text_option(left.member.group_instance_id.as_ref()))

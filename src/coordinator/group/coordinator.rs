@@ -14,7 +14,7 @@ use super::error::{GroupClientError, GroupError, NotNow};
 use super::machine::{GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupWorld, Progress};
 use super::state::Groups;
 use super::types::{
-    ClassicGroupDescription, GroupId, HeartbeatParams, JoinParams, JoinGroupError, JoinResult, LeaveParams, LeftMember,
+    ClassicGroupDescription, GroupId, HeartbeatParams, JoinParams, JoinGroupError, JoinResult, LeaveParams, MemberLeaveResult,
     ListGroups, ListedGroup, SyncGroup, Synced, TopicOutcome,
 };
 use crate::common::{BrokerId, TopicName};
@@ -214,7 +214,7 @@ impl GroupCoordinator {
     }
 
     /// LeaveGroup: an outcome for each member, in the order asked for.
-    pub async fn leave_group(&self, ask: LeaveParams) -> Result<Vec<LeftMember>, GroupError> {
+    pub async fn leave_group(&self, ask: LeaveParams) -> Result<Vec<MemberLeaveResult>, GroupError> {
         check_group_id(&ask.group_id)?;
         match self.ask(&ask.group_id.clone(), GroupRequest::Leave(ask)).await? {
             GroupAnswer::Leave(left) => Ok(left),

@@ -4,7 +4,7 @@ use super::error::{GroupClientError, GroupError};
 use super::events::Reason;
 use super::live::Live;
 use super::machine::{GroupAnswer, LiveGroups, Turn};
-use super::types::{ClassicGroupState, LeaveParams, LeavingMember, LeftMember, MemberId};
+use super::types::{ClassicGroupState, LeaveParams, LeavingMember, MemberLeaveResult, MemberId};
 
 impl Turn<'_> {
     pub fn decide_leave(&mut self, groups: &mut LiveGroups, ask: LeaveParams) {
@@ -12,7 +12,7 @@ impl Turn<'_> {
             return self.leave_as_classic(groups, &group, ask);
         }
         let Some(group) = groups.get_mut(&ask.group_id) else {
-            let left = ask.members.into_iter().map(|member| LeftMember {
+            let left = ask.members.into_iter().map(|member| MemberLeaveResult {
                 member,
                 outcome: Err(GroupClientError::UnknownMember.into()),
             });
@@ -26,7 +26,7 @@ impl Turn<'_> {
                     Reason::Leave.of(&id).with_client_reason(member.reason.as_ref())
                 });
             });
-            left.push(LeftMember { member, outcome });
+            left.push(MemberLeaveResult { member, outcome });
         }
         if let Some(cause) = cause
             && group.state != ClassicGroupState::Empty

@@ -18,7 +18,7 @@ use super::record::GroupRecord;
 use super::state::{Groups, Kept};
 use super::timers::{Timer, Timers};
 use super::types::{
-    ClassicGroupDescription, GroupId, HeartbeatParams, JoinParams, JoinGroupError, JoinResult, LeaveParams, LeftMember,
+    ClassicGroupDescription, GroupId, HeartbeatParams, JoinParams, JoinGroupError, JoinResult, LeaveParams, MemberLeaveResult,
     ListedGroup, OffsetCommit, OffsetDelete, SyncGroup, Synced, TopicOutcome,
 };
 use crate::common::{Offset, TopicName, TxnEnd};
@@ -86,7 +86,7 @@ pub enum GroupAnswer {
     Sync(Result<Synced, GroupError>),
     Heartbeat(Result<(), GroupError>),
     ConsumerHeartbeat(Result<ConsumerHeartbeatResult, GroupError>),
-    Leave(Vec<LeftMember>),
+    Leave(Vec<MemberLeaveResult>),
     Commit(Result<Vec<TopicOutcome>, GroupError>),
     EndTransaction,
     DeleteOffsets(Result<Vec<TopicOutcome>, GroupError>),

@@ -45,7 +45,7 @@ pub use state::{CommittedOffset, GroupMetadata, Groups, Kept, MemberMetadata, Of
 pub use types::{
     CLASSIC_TYPE, CONSUMER_TYPE, OffsetCommitPartition, OffsetCommitTopic, ClassicMemberDescription, ClassicGroupDescription,
     OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, GroupId, ClassicGroupState, HeartbeatParams, InstanceId,
-    JoinParams, JoinGroupError, JoinResult, JoinedMember, LeaveParams, LeavingMember, LeftMember,
+    JoinParams, JoinGroupError, JoinResult, JoinedMember, LeaveParams, LeavingMember, MemberLeaveResult,
     ListGroups, ListedGroup, MemberId, OffsetCommit, OffsetDelete, OffsetFetch, OffsetTransaction,
     Protocol, SyncGroup, Synced, TopicOutcome,
 };

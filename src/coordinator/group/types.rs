@@ -123,7 +123,7 @@ pub struct LeavingMember {
 
 /// What became of a [`LeavingMember`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LeftMember {
+pub struct MemberLeaveResult {
     pub member: LeavingMember,
     pub outcome: Result<(), GroupError>,
 }

@@ -22,7 +22,7 @@ use crate::coordinator::group::subscription::CONSUMER;
 use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::types::{
     GroupId, HeartbeatParams, InstanceId, JoinParams, JoinGroupError, JoinResult, LeaveParams, LeavingMember,
-    LeftMember, MemberId, SyncGroup, Synced,
+    MemberLeaveResult, MemberId, SyncGroup, Synced,
 };
 use crate::env::Random;
 use crate::metadata::Image;
@@ -179,7 +179,7 @@ impl Turn<'_> {
                 }
                 Err(error) => Err(error),
             };
-            left.push(LeftMember { member, outcome });
+            left.push(MemberLeaveResult { member, outcome });
         }
         if let Some(cause) = cause
             && let Err(error) = self.fence(groups, Work::on(&ask.group_id, group), &gone, cause)
