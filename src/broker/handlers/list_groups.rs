@@ -5,7 +5,7 @@ use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::text;
-use crate::coordinator::group::ListGroups;
+use crate::coordinator::group::ListGroupsParams;
 use crate::protocol::messages::list_groups_response::ListedGroup;
 use crate::protocol::messages::{GroupId, ListGroupsRequest, ListGroupsResponse};
 use crate::security::{Access, Operation, Resource};
@@ -25,7 +25,7 @@ impl Handler for Api {
         };
         let (states, types) =
             (names(&call.request.states_filter), names(&call.request.types_filter));
-        match broker.groups.list_groups(&ListGroups { states, types }).await {
+        match broker.groups.list_groups(&ListGroupsParams { states, types }).await {
             Ok(groups) => {
                 let groups = groups.iter().map(|group| {
                     ListedGroup::default()

@@ -15,7 +15,7 @@ use super::machine::{GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupW
 use super::state::Groups;
 use super::types::{
     ClassicGroupDescription, GroupId, HeartbeatParams, JoinParams, JoinGroupError, JoinResult, LeaveParams, MemberLeaveResult,
-    ListGroups, ListedGroup, SyncGroup, Synced, TopicOutcome,
+    ListGroupsParams, ListedGroup, SyncGroup, Synced, TopicOutcome,
 };
 use crate::common::{BrokerId, TopicName};
 use crate::config::{IgnoredSetting, left_out_of_group};
@@ -242,7 +242,7 @@ impl GroupCoordinator {
     }
 
     /// ListGroups: the groups that this broker coordinates.
-    pub async fn list_groups(&self, ask: &ListGroups) -> Result<Vec<ListedGroup>, GroupError> {
+    pub async fn list_groups(&self, ask: &ListGroupsParams) -> Result<Vec<ListedGroup>, GroupError> {
         let filter = ListFilter::from(ask);
         let asked: Vec<_> = {
             let shards = self.shared.shards.all();

@@ -6,7 +6,7 @@ use super::machine::{GroupAnswer, LiveGroups, Turn, not_found};
 use super::state::{GroupMetadata, Kept};
 use super::subscription;
 use super::types::{
-    CLASSIC_TYPE, CONSUMER_TYPE, ClassicMemberDescription, ClassicGroupDescription, GroupId, ClassicGroupState, ListGroups,
+    CLASSIC_TYPE, CONSUMER_TYPE, ClassicMemberDescription, ClassicGroupDescription, GroupId, ClassicGroupState, ListGroupsParams,
     ListedGroup,
 };
 
@@ -19,8 +19,8 @@ pub struct ListFilter {
     types: Vec<String>,
 }
 
-impl From<&ListGroups> for ListFilter {
-    fn from(ask: &ListGroups) -> Self {
+impl From<&ListGroupsParams> for ListFilter {
+    fn from(ask: &ListGroupsParams) -> Self {
         let states = ask.states.iter().map(|state| state.trim().to_lowercase()).collect();
         let types = ask.types.iter().map(|name| name.to_lowercase()).collect();
         Self { states, types }

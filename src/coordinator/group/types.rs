@@ -255,7 +255,7 @@ pub struct ClassicMemberDescription {
 
 /// Which groups ListGroups (key 16) shows; an empty list lets all pass.
 #[derive(Debug, Clone, Default)]
-pub struct ListGroups {
+pub struct ListGroupsParams {
     /// Names of states, in any case.
     pub states: Vec<String>,
     /// Names of group types, in any case.

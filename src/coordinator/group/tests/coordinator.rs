@@ -43,7 +43,7 @@ fn groups_of_partitions_elsewhere_are_not_coordinated_here() {
             assert_eq!(cluster.commit(ask).await, [format!("t: {outcome}")]);
         }
         assert_eq!(counts(&cluster.coordinator), (2, 2));
-        let listed = cluster.coordinator.list_groups(&ListGroups::default()).await;
+        let listed = cluster.coordinator.list_groups(&ListGroupsParams::default()).await;
         assert_eq!(listed.map(|groups| groups.len()), Ok(2));
         cluster.coordinator.stop();
     });

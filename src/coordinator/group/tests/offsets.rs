@@ -231,7 +231,7 @@ fn groups_are_listed_by_state_and_type() {
     ];
     for (states, types, expected) in table {
         let own = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-        let ask = ListGroups { states: own(states), types: own(types) };
+        let ask = ListGroupsParams { states: own(states), types: own(types) };
         let GroupAnswer::List(listed) = bench.now(GroupRequest::List((&ask).into())) else {
             panic!("a list is expected");
         };

@@ -142,7 +142,7 @@ fn settings(random: &Random) -> GroupConfig {
 
 /// All members are gone, so all groups are empty.
 async fn look_at_the_end(lab: &Lab) {
-    let listed = lab.coordinator().list_groups(&ListGroups::default()).await;
+    let listed = lab.coordinator().list_groups(&ListGroupsParams::default()).await;
     for group in listed.expect("the groups") {
         assert_eq!(group.state, "Empty", "{}: its members are long gone", group.group_id);
     }
