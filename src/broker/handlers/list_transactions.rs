@@ -8,7 +8,7 @@ use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::text;
 use crate::common::ProducerId;
-use crate::coordinator::txn::{ListedTxn, TxnFilter, TxnState};
+use crate::coordinator::txn::{TxnListing, TxnFilter, TxnState};
 use crate::protocol::StrBytes;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::list_transactions_response::TransactionState;
@@ -70,7 +70,7 @@ fn is_known(name: &StrBytes) -> bool {
     state(name).is_some() || UNSEEN.contains(&&**name)
 }
 
-fn shape(txn: &ListedTxn) -> TransactionState {
+fn shape(txn: &TxnListing) -> TransactionState {
     TransactionState::default()
         .with_transactional_id(TransactionalId(text(&txn.transactional_id)))
         .with_producer_id(messages::ProducerId(txn.producer_id.0))

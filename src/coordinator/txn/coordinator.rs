@@ -14,7 +14,7 @@ use super::machine::{TxnAnswer, TxnConfig, TxnEffect, TxnRequest, TxnWorld};
 use super::markers::{MarkerWriter, Owed};
 use super::state::Transactions;
 use super::types::{
-    AddPartitionsParams, TxnDescription, EndTxnParams, InitProducerIdParams, ListedTxn, Owner, TxnFilter,
+    AddPartitionsParams, TxnDescription, EndTxnParams, InitProducerIdParams, TxnListing, Owner, TxnFilter,
     VerifyPartitions,
 };
 use crate::common::{BrokerId, ProducerId, TopicPartition, TransactionalId};
@@ -158,7 +158,7 @@ impl TxnCoordinator {
     ///
     /// # Errors
     /// [`NotNow`]: a partition is still being loaded.
-    pub async fn list(&self, filter: TxnFilter) -> Result<Vec<ListedTxn>, TxnRefusal> {
+    pub async fn list(&self, filter: TxnFilter) -> Result<Vec<TxnListing>, TxnRefusal> {
         let (filter, mut listed) = (Arc::new(filter), Vec::new());
         for shard in self.shared.shards.all().values() {
             match shard.ask(TxnRequest::List(filter.clone())).await {

@@ -3,7 +3,7 @@
 use super::error::TxnError;
 use super::machine::Turn;
 use super::state::Txn;
-use super::types::{TxnDescription, ListedTxn, TxnFilter};
+use super::types::{TxnDescription, TxnListing, TxnFilter};
 use crate::common::TransactionalId;
 
 impl Turn<'_> {
@@ -18,9 +18,9 @@ impl Turn<'_> {
         })
     }
 
-    pub fn list(&self, filter: &TxnFilter) -> Vec<ListedTxn> {
+    pub fn list(&self, filter: &TxnFilter) -> Vec<TxnListing> {
         let wanted = self.state.iter().filter(|(id, (txn, _))| self.is_wanted(id, txn, filter));
-        let listed = wanted.map(|(id, (txn, _))| ListedTxn {
+        let listed = wanted.map(|(id, (txn, _))| TxnListing {
             transactional_id: id.clone(),
             producer_id: txn.owner.id,
             state: txn.state,

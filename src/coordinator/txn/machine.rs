@@ -11,7 +11,7 @@ use super::record::TxnRecord;
 use super::state::{Transactions, Txn};
 use super::sweep::{Sweep, SweepKind};
 use super::types::{
-    AddPartitionsParams, TransactionVersion, TxnDescription, EndTxnParams, InitProducerIdParams, ListedTxn, Markers, Owner,
+    AddPartitionsParams, TransactionVersion, TxnDescription, EndTxnParams, InitProducerIdParams, TxnListing, Markers, Owner,
     TxnFilter, VerifyPartitions,
 };
 use crate::common::{ProducerEpoch, TopicPartition, TransactionalId};
@@ -80,7 +80,7 @@ pub enum TxnAnswer {
     End(Result<Option<Owner>, TxnError>),
     Written,
     Describe(Result<TxnDescription, TxnError>),
-    List(Vec<ListedTxn>),
+    List(Vec<TxnListing>),
 }
 
 /// What is to be done once a decision is committed.

@@ -202,7 +202,7 @@ pub fn by_topic(partitions: &OrdSet<TopicPartition>) -> BTreeMap<&TopicName, Vec
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ListedTxn {
+pub struct TxnListing {
     pub transactional_id: TransactionalId,
     pub producer_id: ProducerId,
     pub state: TxnState,
