@@ -12,7 +12,7 @@ use super::border;
 use crate::common::{TopicPartition, TxnEnd};
 use crate::config::BrokerConfig;
 use crate::coordinator::group::{GroupCoordinator, GroupError, NotNow as GroupNotNow};
-use crate::coordinator::txn::{MarkerWriter, Markers, MarkersLeft};
+use crate::coordinator::txn::{MarkerWriter, TxnMarkers, MarkersLeft};
 use crate::env::Env;
 use crate::metadata::{GROUP_TOPIC, Publisher};
 use crate::protocol::error::ErrorCode;
@@ -96,7 +96,7 @@ impl LocalMarkerWriter {
 }
 
 impl MarkerWriter for LocalMarkerWriter {
-    fn write(&self, markers: Arc<[Markers]>) -> Pin<Box<dyn Future<Output = MarkersLeft> + Send>> {
+    fn write(&self, markers: Arc<[TxnMarkers]>) -> Pin<Box<dyn Future<Output = MarkersLeft> + Send>> {
         let this = self.clone();
         Box::pin(async move {
             let ends = markers.iter().flat_map(|one| {
@@ -114,7 +114,7 @@ impl MarkerWriter for LocalMarkerWriter {
     }
 }
 
-fn end_of(markers: &Markers) -> TxnEnd {
+fn end_of(markers: &TxnMarkers) -> TxnEnd {
     TxnEnd {
         producer_id: markers.owner.id,
         producer_epoch: markers.owner.epoch,

@@ -11,7 +11,7 @@ use super::record::TxnRecord;
 use super::state::{Transactions, Txn};
 use super::sweep::{Sweep, SweepKind};
 use super::types::{
-    AddPartitionsParams, TransactionVersion, TxnDescription, EndTxnParams, InitProducerIdParams, TxnListing, Markers, Owner,
+    AddPartitionsParams, TransactionVersion, TxnDescription, EndTxnParams, InitProducerIdParams, TxnListing, TxnMarkers, Owner,
     TxnFilter, VerifyPartitions,
 };
 use crate::common::{ProducerEpoch, TopicPartition, TransactionalId};
@@ -87,7 +87,7 @@ pub enum TxnAnswer {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TxnEffect {
     /// To be answered with [`TxnRequest::Written`].
-    WriteMarkers(Markers),
+    WriteMarkers(TxnMarkers),
 }
 
 /// What a failover loses.
@@ -216,7 +216,7 @@ impl<'a> Turn<'a> {
     /// Tells who writes markers what a prepared transaction owes; others owe nothing.
     pub fn owe_markers(&mut self, id: &TransactionalId, txn: &Txn, at: Position) {
         let Some(commit) = txn.state.prepared() else { return };
-        self.decision.effects.push(TxnEffect::WriteMarkers(Markers {
+        self.decision.effects.push(TxnEffect::WriteMarkers(TxnMarkers {
             transactional_id: id.clone(),
             at,
             owner: txn.owner,

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 
 use super::coordinator::{Shared, TxnCoordinator};
 use super::machine::TxnRequest;
-use super::types::Markers;
+use super::types::TxnMarkers;
 use crate::common::{TopicPartition, TransactionalId};
 use crate::machine::{Position, RuntimeState};
 
@@ -28,7 +28,7 @@ pub type MarkersLeft = Vec<OrdSet<TopicPartition>>;
 pub trait MarkerWriter: Send + Sync + 'static {
     /// The partitions of each that are to be tried again, in order. A partition that is gone, or
     /// whose producer has gone on, is done.
-    fn write(&self, markers: Arc<[Markers]>) -> Pin<Box<dyn Future<Output = MarkersLeft> + Send>>;
+    fn write(&self, markers: Arc<[TxnMarkers]>) -> Pin<Box<dyn Future<Output = MarkersLeft> + Send>>;
 }
 
 /// Markers on their way. A machine that is rebuilt owes again what is being sent already; sent twice,
@@ -42,7 +42,7 @@ pub struct Owed {
 #[derive(Default)]
 struct OnTheirWay {
     /// Nobody sends them yet.
-    waiting: Vec<Markers>,
+    waiting: Vec<TxnMarkers>,
     /// These and those that a task sends.
     all: BTreeSet<Debt>,
 }
@@ -50,14 +50,14 @@ struct OnTheirWay {
 /// What one leader owes for one transaction.
 type Debt = (TransactionalId, Position, i32);
 
-impl Markers {
+impl TxnMarkers {
     fn debt(&self) -> Debt {
         (self.transactional_id.clone(), self.at, self.coordinator_epoch)
     }
 }
 
 impl Owed {
-    pub fn push(&self, markers: Markers) {
+    pub fn push(&self, markers: TxnMarkers) {
         let mut on_their_way = self.lock();
         if on_their_way.all.insert(markers.debt()) {
             on_their_way.waiting.push(markers);
@@ -65,17 +65,17 @@ impl Owed {
         }
     }
 
-    fn take(&self) -> Vec<Markers> {
+    fn take(&self) -> Vec<TxnMarkers> {
         std::mem::take(&mut self.lock().waiting)
     }
 
     /// Whoever sends them does so no more.
-    fn leave(&self, markers: &Markers) {
+    fn leave(&self, markers: &TxnMarkers) {
         self.lock().all.remove(&markers.debt());
     }
 
     /// `false`: another one sends them by now.
-    fn resume(&self, markers: &Markers) -> bool {
+    fn resume(&self, markers: &TxnMarkers) -> bool {
         self.lock().all.insert(markers.debt())
     }
 
@@ -106,19 +106,19 @@ impl Drop for Shared {
 
 async fn send(
     coordinator: TxnCoordinator,
-    mut markers: Vec<Markers>,
+    mut markers: Vec<TxnMarkers>,
     writer: Arc<dyn MarkerWriter>,
 ) {
     let mut pause = RETRY_AFTER;
     loop {
-        let batch: Arc<[Markers]> = markers.into();
+        let batch: Arc<[TxnMarkers]> = markers.into();
         let left = writer.write(batch.clone()).await;
         markers = Vec::new();
         for (sent, left) in batch.iter().zip(left) {
             if left.is_empty() && coordinator.is_written(sent).await {
                 coordinator.shared.owed.leave(sent);
             } else {
-                markers.push(Markers { partitions: left, ..sent.clone() });
+                markers.push(TxnMarkers { partitions: left, ..sent.clone() });
             }
         }
         if markers.is_empty() {
@@ -132,7 +132,7 @@ async fn send(
 
 impl TxnCoordinator {
     /// Completes the transaction; says whether that could be written.
-    async fn is_written(&self, markers: &Markers) -> bool {
+    async fn is_written(&self, markers: &TxnMarkers) -> bool {
         let id = &markers.transactional_id;
         let Some(shard) = self.shard(id) else { return false };
         shard.ask(TxnRequest::Written(id.clone(), markers.at)).await.is_ok()
@@ -140,13 +140,13 @@ impl TxnCoordinator {
 
     /// Whether who has sent the markers is to send them again. In this order: a leader that begins in
     /// between finds that nobody sends them, or is seen here.
-    fn goes_on(&self, markers: &Markers) -> bool {
+    fn goes_on(&self, markers: &TxnMarkers) -> bool {
         self.shared.owed.leave(markers);
         self.still_owes(markers) && self.shared.owed.resume(markers)
     }
 
     /// Whether the leader that owed the markers is still the leader: another one sends its own.
-    fn still_owes(&self, markers: &Markers) -> bool {
+    fn still_owes(&self, markers: &TxnMarkers) -> bool {
         let Some(shard) = self.shard(&markers.transactional_id) else { return false };
         *shard.state().borrow() == RuntimeState::Leading { epoch: markers.coordinator_epoch }
     }

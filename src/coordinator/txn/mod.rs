@@ -27,6 +27,6 @@ pub use markers::{MarkerWriter, MarkersLeft};
 pub use record::TxnRecord;
 pub use state::{Transactions, Txn};
 pub use types::{
-    AddPartitionsParams, TransactionVersion, TxnDescription, EndTxnParams, InitProducerIdParams, TxnListing, Markers, Owner,
+    AddPartitionsParams, TransactionVersion, TxnDescription, EndTxnParams, InitProducerIdParams, TxnListing, TxnMarkers, Owner,
     TxnFilter, TxnState, VerifyPartitions, by_topic,
 };

@@ -159,7 +159,7 @@ pub struct EndTxnParams {
 
 /// Markers that are owed to the partitions of a prepared transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Markers {
+pub struct TxnMarkers {
     pub transactional_id: TransactionalId,
     /// Where the record stands that prepared it: no other transaction has that one.
     pub at: Position,

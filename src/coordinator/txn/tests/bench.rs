@@ -26,7 +26,7 @@ pub struct Bench {
     pub txns: Transactions,
     soft: Soft,
     pub log: Vec<TxnRecord>,
-    pub owed: Vec<Markers>,
+    pub owed: Vec<TxnMarkers>,
     pub batch_bytes_max: usize,
     world: TxnWorld,
     pub epoch: i32,
@@ -151,7 +151,7 @@ impl Bench {
     }
 
     /// Writes the oldest markers that are owed, and says so.
-    pub fn write_markers(&mut self) -> Markers {
+    pub fn write_markers(&mut self) -> TxnMarkers {
         let markers = self.owed.remove(0);
         let written = TxnRequest::Written(markers.transactional_id.clone(), markers.at);
         assert_eq!(self.ask(written), Some(TxnAnswer::Written));

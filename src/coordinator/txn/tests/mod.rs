@@ -276,8 +276,8 @@ fn a_new_leader_owes_the_markers_of_all_that_is_prepared() {
         bench.end(me, client, true).unwrap();
         let before = bench.owed.clone();
         bench.fail_over();
-        let again: Vec<Markers> =
-            before.into_iter().map(|owed| Markers { coordinator_epoch: 5, ..owed }).collect();
+        let again: Vec<TxnMarkers> =
+            before.into_iter().map(|owed| TxnMarkers { coordinator_epoch: 5, ..owed }).collect();
         assert_eq!(bench.owed, again);
         let written = bench.write_markers();
         bench.fail_over();
