@@ -12,7 +12,7 @@ use super::border;
 use crate::common::{TopicPartition, TxnEnd};
 use crate::config::BrokerConfig;
 use crate::coordinator::group::{GroupCoordinator, GroupError, NotNow as GroupNotNow};
-use crate::coordinator::txn::{MarkerWriter, TxnMarkers, MarkersLeft};
+use crate::coordinator::txn::{MarkerWriter, TxnMarkers, PartitionsToRetry};
 use crate::env::Env;
 use crate::metadata::{GROUP_TOPIC, Publisher};
 use crate::protocol::error::ErrorCode;
@@ -96,7 +96,7 @@ impl LocalMarkerWriter {
 }
 
 impl MarkerWriter for LocalMarkerWriter {
-    fn write(&self, markers: Arc<[TxnMarkers]>) -> Pin<Box<dyn Future<Output = MarkersLeft> + Send>> {
+    fn write(&self, markers: Arc<[TxnMarkers]>) -> Pin<Box<dyn Future<Output = PartitionsToRetry> + Send>> {
         let this = self.clone();
         Box::pin(async move {
             let ends = markers.iter().flat_map(|one| {

@@ -22,13 +22,13 @@ const RETRY_AFTER: Duration = Duration::from_millis(10);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
 
 /// What is left of each of the markers that were to be written.
-pub type MarkersLeft = Vec<OrdSet<TopicPartition>>;
+pub type PartitionsToRetry = Vec<OrdSet<TopicPartition>>;
 
 /// Writes markers into partitions, wherever they are led.
 pub trait MarkerWriter: Send + Sync + 'static {
     /// The partitions of each that are to be tried again, in order. A partition that is gone, or
     /// whose producer has gone on, is done.
-    fn write(&self, markers: Arc<[TxnMarkers]>) -> Pin<Box<dyn Future<Output = MarkersLeft> + Send>>;
+    fn write(&self, markers: Arc<[TxnMarkers]>) -> Pin<Box<dyn Future<Output = PartitionsToRetry> + Send>>;
 }
 
 /// Markers on their way. A machine that is rebuilt owes again what is being sent already; sent twice,

@@ -23,7 +23,7 @@ mod types;
 pub use coordinator::{ProducerIdSource, TxnCoordinator};
 pub use error::{NotNow, TxnError, TxnRefusal};
 pub use machine::{TxnAnswer, TxnConfig, TxnEffect, TxnRequest, TxnWorld};
-pub use markers::{MarkerWriter, MarkersLeft};
+pub use markers::{MarkerWriter, PartitionsToRetry};
 pub use record::TxnRecord;
 pub use state::{Transactions, Txn};
 pub use types::{

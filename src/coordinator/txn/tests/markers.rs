@@ -24,7 +24,7 @@ struct Partitions {
 }
 
 impl MarkerWriter for Partitions {
-    fn write(&self, markers: Arc<[TxnMarkers]>) -> Pin<Box<dyn Future<Output = MarkersLeft> + Send>> {
+    fn write(&self, markers: Arc<[TxnMarkers]>) -> Pin<Box<dyn Future<Output = PartitionsToRetry> + Send>> {
         let refuse = self.refuse.lock().unwrap();
         let left = markers.iter().map(|one| {
             let (left, written): (Vec<_>, Vec<_>) =
