@@ -8,7 +8,7 @@ use super::transactions::Joining;
 use super::{Broker, Unanswered};
 use crate::controller::{BrokerRequestError, ProducerIdError, ControllerError as ControllerRefusal};
 use crate::coordinator::group::consumer::ConsumerGroupError;
-use crate::coordinator::group::{GroupClientError as GroupFault, GroupError, NotNow as GroupNotNow};
+use crate::coordinator::group::{GroupClientError as GroupFault, GroupError, RetriableGroupError as GroupNotNow};
 use crate::coordinator::txn::{NotNow as TxnNotNow, TxnError, TxnRefusal};
 use crate::machine::{AskError, ProducerFault};
 use crate::net::ListenerInfo;

@@ -11,7 +11,7 @@ use imbl::OrdSet;
 use super::border;
 use crate::common::{TopicPartition, TxnEnd};
 use crate::config::BrokerConfig;
-use crate::coordinator::group::{GroupCoordinator, GroupError, NotNow as GroupNotNow};
+use crate::coordinator::group::{GroupCoordinator, GroupError, RetriableGroupError as GroupNotNow};
 use crate::coordinator::txn::{MarkerWriter, TxnMarkers, PartitionsToRetry};
 use crate::env::Env;
 use crate::metadata::{GROUP_TOPIC, Publisher};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::error::{GroupClientError, GroupError, NotNow};
+use super::error::{GroupClientError, GroupError, RetriableGroupError};
 use super::live::Live;
 use super::machine::{GroupAnswer, GroupEffect, LiveGroups, Turn, not_found};
 use super::record::{GroupRecord, NAME_BYTES_MAX};
@@ -122,7 +122,7 @@ impl Turn<'_> {
         group.check_generation(ask.generation_id)?;
         match group.state {
             // It has heard of the generation, but not of its assignment.
-            ClassicGroupState::CompletingRebalance => Err(NotNow::RebalanceInProgress.into()),
+            ClassicGroupState::CompletingRebalance => Err(RetriableGroupError::RebalanceInProgress.into()),
             ClassicGroupState::Stable | ClassicGroupState::PreparingRebalance => {
                 self.arm_session(group, &ask.member_id);
                 Ok(())

@@ -10,7 +10,7 @@ use indexmap::IndexSet;
 use super::census::Census;
 use super::consumer::{self, ConsumerHeartbeatParams, ConsumerGroupDescription, ConsumerHeartbeatResult};
 use super::describe::ListFilter;
-use super::error::{GroupClientError, GroupError, NotNow};
+use super::error::{GroupClientError, GroupError, RetriableGroupError};
 use super::machine::{GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupWorld, Progress};
 use super::state::Groups;
 use super::types::{
@@ -80,7 +80,7 @@ impl GroupCoordinator {
 
     fn shard_at(&self, partition: i32) -> Result<Arc<Runtime<Groups>>, GroupError> {
         let shard = self.shared.shards.get(partition);
-        shard.ok_or_else(|| NotNow::NotCoordinator.into())
+        shard.ok_or_else(|| RetriableGroupError::NotCoordinator.into())
     }
 
     /// Decides before this returns; the future is the answer. Dropping it gives a parked join or
@@ -123,7 +123,7 @@ impl GroupCoordinator {
             .shard(group_id)?
             .peek(|groups, _| !groups.has_group(group_id) || is_critical && adds(groups));
         match is_refused {
-            Ok(true) => Err(NotNow::NotAvailable.into()),
+            Ok(true) => Err(RetriableGroupError::NotAvailable.into()),
             _ => Ok(()),
         }
     }
@@ -168,7 +168,7 @@ impl GroupCoordinator {
         match self.ask(&ask.group_id.clone(), GroupRequest::Heartbeat(ask)).await {
             Ok(GroupAnswer::Heartbeat(outcome)) => outcome,
             Ok(other) => mismatched(&other),
-            Err(GroupError::NotNow(NotNow::Loading)) => Ok(()),
+            Err(GroupError::NotNow(RetriableGroupError::Loading)) => Ok(()),
             Err(error) => Err(error),
         }
     }
@@ -254,7 +254,7 @@ impl GroupCoordinator {
                 Ok((GroupAnswer::List(groups), _)) => listed.extend(groups),
                 Ok((other, _)) => mismatched(&other),
                 Err(error) => match unanswered(&error) {
-                    GroupError::NotNow(NotNow::NotCoordinator) => {}
+                    GroupError::NotNow(RetriableGroupError::NotCoordinator) => {}
                     error => return Err(error),
                 },
             }
@@ -384,11 +384,11 @@ pub(super) fn check_group_id(group_id: &str) -> Result<(), GroupClientError> {
 /// this one's storage failed or its leadership ended.
 pub(super) fn unanswered(error: &AskError) -> GroupError {
     let not_now = match error {
-        AskError::NotReady(NotReady::TooFewReplicas) => NotNow::NotAvailable,
+        AskError::NotReady(NotReady::TooFewReplicas) => RetriableGroupError::NotAvailable,
         AskError::NotReady(NotReady::NotLeader | NotReady::Storage) | AskError::Lost => {
-            NotNow::NotCoordinator
+            RetriableGroupError::NotCoordinator
         }
-        AskError::Loading => NotNow::Loading,
+        AskError::Loading => RetriableGroupError::Loading,
         AskError::Refused(fault) => return (*fault).into(),
     };
     not_now.into()

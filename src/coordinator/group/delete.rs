@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::consumer::{ConsumerGroup, tombstones};
-use super::error::{GroupClientError, GroupError, NotNow};
+use super::error::{GroupClientError, GroupError, RetriableGroupError};
 use super::live::Live;
 use super::machine::{GroupAnswer, GroupEffect, LiveGroups, Progress, Turn, not_found};
 use super::record::GroupRecord;
@@ -75,7 +75,7 @@ impl Turn<'_> {
             let ticket = group.take_join(&member_id);
             self.refuse_old_join(ticket, &member_id);
         }
-        self.answer_syncs(&mut group, Some(&NotNow::RebalanceInProgress.into()));
+        self.answer_syncs(&mut group, Some(&RetriableGroupError::RebalanceInProgress.into()));
         for member_id in group.pending_join.iter().chain(group.members.keys()) {
             self.cancel_session(&group, member_id);
         }

@@ -13,7 +13,7 @@ pub enum GroupError {
     Client(#[from] GroupClientError),
     /// Nobody did wrong; the same request can succeed later, or elsewhere.
     #[error(transparent)]
-    NotNow(#[from] NotNow),
+    NotNow(#[from] RetriableGroupError),
     /// A consumer group refused its member.
     #[error(transparent)]
     Consumer(#[from] ConsumerGroupError),
@@ -72,7 +72,7 @@ pub enum GroupClientError {
 
 /// What to wait for, or where to go.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum NotNow {
+pub enum RetriableGroupError {
     /// Join again with the member id that the refusal carries (KIP-394).
     #[error("join again with the member id given")]
     MemberIdRequired,

@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use super::error::{GroupClientError, GroupError, NotNow};
+use super::error::{GroupClientError, GroupError, RetriableGroupError};
 use super::events::Reason;
 use super::live::{Live, Member};
 use super::machine::{GroupAnswer, LiveGroups, Turn};
@@ -105,7 +105,7 @@ impl Turn<'_> {
             None if ask.requires_member_id => {
                 group.pending_join.insert(member_id.clone());
                 self.arm_session_for(group, &member_id, ask.session_timeout_ms);
-                self.refuse_join(member_id, NotNow::MemberIdRequired);
+                self.refuse_join(member_id, RetriableGroupError::MemberIdRequired);
             }
             None => self.add_member(group, ask, member_id),
         }

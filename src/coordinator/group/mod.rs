@@ -36,7 +36,7 @@ mod types;
 
 pub use coordinator::{GroupCoordinator, OnGroupEffect};
 pub use describe::ListFilter;
-pub use error::{GroupClientError, GroupError, NotNow};
+pub use error::{GroupClientError, GroupError, RetriableGroupError};
 pub use machine::{
     GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupWorld, Progress, Soft,
 };

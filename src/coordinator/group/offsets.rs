@@ -6,7 +6,7 @@ use std::future::ready;
 use indexmap::map::{Entry, IndexMap};
 
 use super::coordinator::{GroupCoordinator, check_group_id, unanswered};
-use super::error::{GroupClientError, GroupError, NotNow};
+use super::error::{GroupClientError, GroupError, RetriableGroupError};
 use super::machine::{GroupAnswer, GroupRequest};
 use super::state::{Groups, OffsetKey};
 use super::types::{
@@ -126,7 +126,7 @@ impl GroupCoordinator {
         let fetched: Result<_, GroupError> =
             fetch.await.map_err(|error| match unanswered(&error) {
                 // Consumers before 3.9 do not know the other code here and would give up.
-                GroupError::NotNow(NotNow::NotAvailable) => NotNow::NotCoordinator.into(),
+                GroupError::NotNow(RetriableGroupError::NotAvailable) => RetriableGroupError::NotCoordinator.into(),
                 error => error,
             })?;
         let mut fetched = fetched?;

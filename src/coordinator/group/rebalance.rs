@@ -1,6 +1,6 @@
 //! The rebalance itself: from "members are to join again" to "everybody knows the generation".
 
-use super::error::{GroupClientError, GroupError, NotNow};
+use super::error::{GroupClientError, GroupError, RetriableGroupError};
 use super::events::{Cause, Reason, Rebalance};
 use super::live::{InitialDelay, Live, Member};
 use super::machine::{GroupAnswer, GroupEffect, LiveGroups, Turn};
@@ -33,7 +33,7 @@ impl Turn<'_> {
         let rebalance = Rebalance { group_id, protocol: CLASSIC_TYPE, epoch, cause };
         self.decision.effects.push(GroupEffect::Rebalance(rebalance));
         if group.state == ClassicGroupState::CompletingRebalance {
-            self.drop_assignments(group, &NotNow::RebalanceInProgress.into());
+            self.drop_assignments(group, &RetriableGroupError::RebalanceInProgress.into());
         }
         group.pending_sync.clear();
         self.timers.cancel(&Timer::Sync(group.id.clone()));
@@ -209,7 +209,7 @@ impl Turn<'_> {
     /// An earlier join of the same member, from a connection that it has given up.
     pub fn refuse_old_join(&mut self, ticket: Option<Ticket>, member_id: &MemberId) {
         if let Some(ticket) = ticket {
-            let error = NotNow::RebalanceInProgress.into();
+            let error = RetriableGroupError::RebalanceInProgress.into();
             let refused = JoinGroupError { member_id: member_id.clone(), error };
             self.decision.answers.push((ticket, GroupAnswer::Join(Err(refused))));
         }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 
 use super::consumer::{ConsumerChange, ConsumerGroup};
-use super::error::NotNow;
+use super::error::RetriableGroupError;
 use super::other::OtherGroup;
 use super::record::GroupRecord;
 use super::types::{
@@ -373,6 +373,6 @@ impl FetchedOffset {
     }
 
     fn unstable(partition: i32) -> Self {
-        Self { outcome: Err(NotNow::UnstableOffset.into()), ..Self::of(partition, None) }
+        Self { outcome: Err(RetriableGroupError::UnstableOffset.into()), ..Self::of(partition, None) }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::error::{GroupClientError, GroupError, NotNow};
+use super::error::{GroupClientError, GroupError, RetriableGroupError};
 use super::events::Reason;
 use super::live::Live;
 use super::machine::{GroupAnswer, GroupEffect, LiveGroups, Turn};
@@ -31,7 +31,7 @@ impl Turn<'_> {
                 self.answer(GroupAnswer::Sync(Err(GroupClientError::UnknownMember.into())));
             }
             ClassicGroupState::PreparingRebalance => {
-                self.answer(GroupAnswer::Sync(Err(NotNow::RebalanceInProgress.into())));
+                self.answer(GroupAnswer::Sync(Err(RetriableGroupError::RebalanceInProgress.into())));
             }
             ClassicGroupState::CompletingRebalance => self.sync_completing(group, ask),
             ClassicGroupState::Stable => {
@@ -55,7 +55,7 @@ impl Turn<'_> {
             let before = member.awaiting_sync.replace(self.cx.ticket);
             if let Some(ticket) = before {
                 // From a connection that the member has given up.
-                let error = Err(NotNow::RebalanceInProgress.into());
+                let error = Err(RetriableGroupError::RebalanceInProgress.into());
                 self.decision.answers.push((ticket, GroupAnswer::Sync(error)));
             }
         }
@@ -104,7 +104,7 @@ impl Turn<'_> {
         group.check_generation(ask.generation_id)?;
         self.arm_session(group, &ask.member_id);
         match group.state {
-            ClassicGroupState::PreparingRebalance => Err(NotNow::RebalanceInProgress.into()),
+            ClassicGroupState::PreparingRebalance => Err(RetriableGroupError::RebalanceInProgress.into()),
             ClassicGroupState::Empty | ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => Ok(()),
         }
     }

@@ -15,7 +15,7 @@ use super::step::Work;
 use super::types::ConsumerGroupError;
 use crate::common::format_uuid;
 use crate::config::MigrationPolicy;
-use crate::coordinator::group::error::{GroupClientError, GroupError, NotNow};
+use crate::coordinator::group::error::{GroupClientError, GroupError, RetriableGroupError};
 use crate::coordinator::group::events::Reason;
 use crate::coordinator::group::machine::{GroupAnswer, LiveGroups, Turn};
 use crate::coordinator::group::subscription::CONSUMER;
@@ -44,7 +44,7 @@ impl Turn<'_> {
         };
         let outcome = self.join_consumer(groups, group, ask, &member_id).map_err(|error| {
             // As Kafka has it: no id with another refusal, not even the one that came.
-            let needs_id = error == NotNow::MemberIdRequired.into();
+            let needs_id = error == RetriableGroupError::MemberIdRequired.into();
             JoinGroupError { member_id: if needs_id { member_id } else { "".into() }, error }
         });
         self.answer(GroupAnswer::Join(outcome));
@@ -66,7 +66,7 @@ impl Turn<'_> {
             return Err(GroupClientError::InconsistentProtocol.into());
         }
         if ask.requires_member_id && ask.member_id.is_empty() && instance.is_none() {
-            return Err(NotNow::MemberIdRequired.into());
+            return Err(RetriableGroupError::MemberIdRequired.into());
         }
         let first = ask.protocols.first().ok_or(GroupClientError::InconsistentProtocol)?.clone();
         let (wanted, _) = ConsumerProtocolSubscription::parse(&first.metadata)
@@ -118,7 +118,7 @@ impl Turn<'_> {
         let is_behind = group.target_epoch.epoch > member.current.epoch;
         if is_behind && member.current.state != MemberState::Unrevoked {
             self.ask_to_join(&ask.group_id, &ask.member_id, member);
-            return Err(NotNow::RebalanceInProgress.into());
+            return Err(RetriableGroupError::RebalanceInProgress.into());
         }
         self.timers.cancel(&Timer::ClassicSync(ask.group_id.clone(), ask.member_id.clone()));
         self.arm_member(Timer::Session, &ask.group_id, &ask.member_id, classic.session_timeout_ms);
@@ -147,7 +147,7 @@ impl Turn<'_> {
         };
         if can_move || member.current.epoch < group.target_epoch.epoch {
             self.ask_to_join(&ask.group_id, &ask.member_id, member);
-            return Err(NotNow::RebalanceInProgress.into());
+            return Err(RetriableGroupError::RebalanceInProgress.into());
         }
         Ok(())
     }

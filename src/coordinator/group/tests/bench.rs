@@ -167,7 +167,7 @@ impl Bench {
     pub fn join_with_id(&mut self, ask: JoinParams) -> (MemberId, Ticket) {
         let ticket = self.join(ask.clone());
         let refused = self.join_refused(ticket);
-        assert_eq!(refused.error, NotNow::MemberIdRequired.into());
+        assert_eq!(refused.error, RetriableGroupError::MemberIdRequired.into());
         let member_id = refused.member_id;
         let ticket = self.join(JoinParams { member_id: member_id.clone(), ..ask });
         (member_id, ticket)
@@ -365,12 +365,12 @@ fn word(outcome: &Result<(), GroupError>) -> String {
         Err(GroupError::Producer(_)) => "producer",
         Err(GroupError::Transaction(_)) => "transaction",
         Err(GroupError::NotNow(not_now)) => match not_now {
-            NotNow::MemberIdRequired => "id required",
-            NotNow::RebalanceInProgress => "rebalance",
-            NotNow::UnstableOffset => "unstable",
-            NotNow::Loading => "loading",
-            NotNow::NotCoordinator => "not coordinator",
-            NotNow::NotAvailable => "not available",
+            RetriableGroupError::MemberIdRequired => "id required",
+            RetriableGroupError::RebalanceInProgress => "rebalance",
+            RetriableGroupError::UnstableOffset => "unstable",
+            RetriableGroupError::Loading => "loading",
+            RetriableGroupError::NotCoordinator => "not coordinator",
+            RetriableGroupError::NotAvailable => "not available",
         },
         Err(GroupError::Consumer(fault)) => match fault {
             ConsumerGroupError::GroupNotFound(_) => "no group",

@@ -68,7 +68,7 @@ fn leadership_that_comes_and_goes_is_answered_by_the_code_that_sends_clients_on(
         journal.resign(2);
         cluster.settle().await;
         assert_eq!(cluster.commit(commit()).await, ["t: not coordinator"]);
-        assert_eq!(waiting.await.ok(), Some(Err(NotNow::NotCoordinator.into())));
+        assert_eq!(waiting.await.ok(), Some(Err(RetriableGroupError::NotCoordinator.into())));
         // Loading starts when the leadership is seen; until then, and during it, "wait".
         journal.lead(3);
         assert_eq!(cluster.commit(commit()).await, ["t: loading"]);

@@ -262,7 +262,7 @@ fn a_second_join_of_one_member_sends_the_first_away() {
     let mut bench = Bench::new();
     let (member_id, first) = bench.join_with_id(consumer(""));
     let second = bench.join(consumer(&member_id));
-    assert_eq!(bench.join_refused(first).error, NotNow::RebalanceInProgress.into());
+    assert_eq!(bench.join_refused(first).error, RetriableGroupError::RebalanceInProgress.into());
     bench.pass_ms(10_000);
     assert_eq!(bench.joined(second).generation_id, 1);
 }
@@ -442,7 +442,7 @@ impl Client {
                 (self.member_id, self.generation_id) = (joined.member_id, joined.generation_id);
             }
             GroupAnswer::Join(Err(refused)) => match refused.error {
-                GroupError::NotNow(NotNow::MemberIdRequired) => self.member_id = refused.member_id,
+                GroupError::NotNow(RetriableGroupError::MemberIdRequired) => self.member_id = refused.member_id,
                 GroupError::Client(_) => *self = Self::default(),
                 _ => {}
             },

@@ -35,7 +35,7 @@ fn offsets_of_a_transaction_count_from_its_commit_on() {
         let asked = [OffsetFetchTopic { id: TopicId::NONE, name: "t".into(), partitions }];
         let stable = bench.groups.fetch(&"g".into(), Some(&asked), true);
         let outcomes: Vec<_> = stable[0].partitions.iter().map(|p| p.outcome.clone()).collect();
-        assert_eq!(outcomes, [Err(NotNow::UnstableOffset.into()), Ok(())]);
+        assert_eq!(outcomes, [Err(RetriableGroupError::UnstableOffset.into()), Ok(())]);
         assert!(bench.groups.fetch(&"g".into(), None, true)[0].partitions[0].outcome.is_err());
         assert_eq!(bench.offsets(), ["t-0=1"]);
         assert_eq!(bench.now(end(commits)), GroupAnswer::EndTransaction);

@@ -36,7 +36,7 @@ impl Member {
                     }
                 }
                 Err(JoinGroupError { member_id: given, error }) => match error {
-                    GroupError::NotNow(NotNow::MemberIdRequired) => member_id = given,
+                    GroupError::NotNow(RetriableGroupError::MemberIdRequired) => member_id = given,
                     GroupError::NotNow(_) => self.pause_below(300).await,
                     // A join whose answer it did not hear has its instance id.
                     GroupError::Client(
@@ -140,7 +140,7 @@ impl Member {
                 Some(Ok(())) => {}
                 // It may have been told to join again.
                 None => is_in_time = false,
-                Some(Err(GroupError::NotNow(NotNow::RebalanceInProgress))) => {
+                Some(Err(GroupError::NotNow(RetriableGroupError::RebalanceInProgress))) => {
                     return After::Rejoins;
                 }
                 Some(Err(GroupError::NotNow(_))) => {}
