@@ -9,7 +9,7 @@ use super::{Broker, Unanswered};
 use crate::controller::{BrokerRequestError, ProducerIdError, ControllerError as ControllerRefusal};
 use crate::coordinator::group::consumer::ConsumerGroupError;
 use crate::coordinator::group::{GroupClientError as GroupFault, GroupError, RetriableGroupError as GroupNotNow};
-use crate::coordinator::txn::{NotNow as TxnNotNow, TxnError, TxnRefusal};
+use crate::coordinator::txn::{RetriableTxnError as TxnNotNow, TxnError, TxnRefusal};
 use crate::machine::{AskError, ProducerFault};
 use crate::net::ListenerInfo;
 use crate::protocol::StrBytes;

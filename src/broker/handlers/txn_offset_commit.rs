@@ -11,7 +11,7 @@ use crate::common::{ProducerEpoch, ProducerId, TopicId};
 use crate::coordinator::group::{
     OffsetCommitPartition, OffsetCommitTopic, OffsetCommit, OffsetTransaction, TopicOutcome,
 };
-use crate::coordinator::txn::{NotNow, Owner, TxnRefusal};
+use crate::coordinator::txn::{RetriableTxnError, Owner, TxnRefusal};
 use crate::metadata::GROUP_TOPIC;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::transactions::{
@@ -63,7 +63,7 @@ async fn admitted(
     version: i16,
 ) -> Result<OffsetTransaction, TxnRefusal> {
     let index = broker.groups.coordinator_partition(&request.group_id);
-    let partition = broker.replicas.partition(GROUP_TOPIC, index).ok_or(NotNow::NotCoordinator)?;
+    let partition = broker.replicas.partition(GROUP_TOPIC, index).ok_or(RetriableTxnError::NotCoordinator)?;
     let (producer_id, producer_epoch) =
         (ProducerId(request.producer_id), ProducerEpoch(request.producer_epoch));
     let writer = Writer {
@@ -72,7 +72,7 @@ async fn admitted(
         joining: Joining::of_offset_commit(version),
     };
     let admitted = admit(broker, &writer, &[Target { partition, base_sequence: -1 }]).await;
-    let proof = admitted.into_iter().next().unwrap_or(Err(NotNow::NotCoordinator.into()))?;
+    let proof = admitted.into_iter().next().unwrap_or(Err(RetriableTxnError::NotCoordinator.into()))?;
     Ok(OffsetTransaction { producer_id, producer_epoch, proof })
 }
 

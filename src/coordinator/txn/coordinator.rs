@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicI16, Ordering};
 
 use arc_swap::ArcSwap;
 
-use super::error::{NotNow, TxnRefusal};
+use super::error::{RetriableTxnError, TxnRefusal};
 use super::machine::{TxnAnswer, TxnConfig, TxnEffect, TxnRequest, TxnWorld};
 use super::markers::{MarkerWriter, Owed};
 use super::state::Transactions;
@@ -85,7 +85,7 @@ impl TxnCoordinator {
         request: TxnRequest,
     ) -> Result<TxnAnswer, TxnRefusal> {
         request.check(&self.shared.world.load().config.load())?;
-        let shard = self.shard(id).ok_or(NotNow::NotCoordinator)?;
+        let shard = self.shard(id).ok_or(RetriableTxnError::NotCoordinator)?;
         shard.ask(request).await.map(|(answer, _)| answer).map_err(|error| unanswered(&error))
     }
 
@@ -165,7 +165,7 @@ impl TxnCoordinator {
                 Ok((TxnAnswer::List(found), _)) => listed.extend(found),
                 Ok((other, _)) => mismatched(&other),
                 Err(error) => match unanswered(&error) {
-                    TxnRefusal::NotNow(NotNow::NotCoordinator) => {}
+                    TxnRefusal::NotNow(RetriableTxnError::NotCoordinator) => {}
                     error => return Err(error),
                 },
             }
@@ -174,7 +174,7 @@ impl TxnCoordinator {
     }
 
     async fn fresh(&self) -> Result<ProducerId, TxnRefusal> {
-        Ok((self.shared.fresh)().await.ok_or(NotNow::Loading)?)
+        Ok((self.shared.fresh)().await.ok_or(RetriableTxnError::Loading)?)
     }
 
     /// No decision after this.
@@ -206,12 +206,12 @@ impl Shared {
 /// What it means that a machine gave no answer; as for groups.
 fn unanswered(error: &AskError) -> TxnRefusal {
     let not_now = match error {
-        AskError::NotReady(NotReady::TooFewReplicas) => NotNow::NotAvailable,
+        AskError::NotReady(NotReady::TooFewReplicas) => RetriableTxnError::NotAvailable,
         AskError::NotReady(NotReady::NotLeader | NotReady::Storage)
         | AskError::Lost
         // Nothing is written for a producer here.
-        | AskError::Refused(_) => NotNow::NotCoordinator,
-        AskError::Loading => NotNow::Loading,
+        | AskError::Refused(_) => RetriableTxnError::NotCoordinator,
+        AskError::Loading => RetriableTxnError::Loading,
     };
     not_now.into()
 }

@@ -7,12 +7,12 @@ pub enum TxnRefusal {
     Txn(#[from] TxnError),
     /// Nobody did wrong; the same request can succeed later, or elsewhere.
     #[error(transparent)]
-    NotNow(#[from] NotNow),
+    NotNow(#[from] RetriableTxnError),
 }
 
 /// What to wait for, or where to go.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum NotNow {
+pub enum RetriableTxnError {
     #[error("the coordinator is reading its partition, or waits for producer ids")]
     Loading,
     #[error("another broker coordinates this transactional id")]

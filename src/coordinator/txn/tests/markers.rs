@@ -110,7 +110,7 @@ fn a_machine_that_is_rebuilt_has_no_marker_written_twice() {
         cluster.commit(me).await.unwrap();
         cluster.pass(50).await;
         cluster.journal.fail_next_append(JournalError::Storage("full".into()));
-        assert_eq!(cluster.init("other").await, Err(NotNow::NotCoordinator.into()));
+        assert_eq!(cluster.init("other").await, Err(RetriableTxnError::NotCoordinator.into()));
         cluster.pass(120).await;
         cluster.partitions.refuse.lock().unwrap().clear();
         while cluster.add(me, &[1]).await.is_err() {
