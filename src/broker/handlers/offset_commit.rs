@@ -6,7 +6,7 @@ use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{shared, shared_option, text};
 use crate::common::TopicId;
-use crate::coordinator::group::{OffsetCommitPartition, OffsetCommitTopic, OffsetCommit, TopicOutcome};
+use crate::coordinator::group::{OffsetCommitPartition, OffsetCommitTopic, OffsetCommitParams, TopicOutcome};
 use crate::protocol::messages::offsets::{
     OffsetCommitRequestTopic, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
@@ -24,7 +24,7 @@ impl Handler for Api {
 
     async fn handle(broker: &Broker, call: &Call<OffsetCommitRequest>) -> OffsetCommitResponse {
         let (request, version) = (&call.request, call.header.version);
-        let outcomes = broker.groups.commit_offsets(OffsetCommit {
+        let outcomes = broker.groups.commit_offsets(OffsetCommitParams {
             group_id: shared(&request.group_id),
             generation_id: request.generation_id_or_member_epoch,
             member_id: shared(&request.member_id),

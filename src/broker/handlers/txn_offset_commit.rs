@@ -9,7 +9,7 @@ use crate::broker::shape::{shared, shared_option, text};
 use crate::broker::transactions::{Joining, Target, Writer, admit};
 use crate::common::{ProducerEpoch, ProducerId, TopicId};
 use crate::coordinator::group::{
-    OffsetCommitPartition, OffsetCommitTopic, OffsetCommit, OffsetTransaction, TopicOutcome,
+    OffsetCommitPartition, OffsetCommitTopic, OffsetCommitParams, OffsetTransaction, TopicOutcome,
 };
 use crate::coordinator::txn::{RetriableTxnError, Owner, TxnRefusal};
 use crate::metadata::GROUP_TOPIC;
@@ -38,7 +38,7 @@ impl Handler for Api {
         call: &Call<TxnOffsetCommitRequest>,
     ) -> TxnOffsetCommitResponse {
         let (request, version) = (&call.request, call.header.version);
-        let ask = OffsetCommit {
+        let ask = OffsetCommitParams {
             group_id: shared(&request.group_id),
             generation_id: request.generation_id_or_member_epoch,
             member_id: shared(&request.member_id),

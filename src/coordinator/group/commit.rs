@@ -8,7 +8,7 @@ use super::machine::{GroupAnswer, GroupEffect, LiveGroups, Turn, not_found};
 use super::record::{GroupRecord, NAME_BYTES_MAX};
 use super::state::{CommittedOffset, OffsetKey};
 use super::types::{
-    OffsetCommitPartition, OffsetCommitTopic, ClassicGroupState, OffsetCommit, OffsetDelete, OffsetTransaction,
+    OffsetCommitPartition, OffsetCommitTopic, ClassicGroupState, OffsetCommitParams, OffsetDelete, OffsetTransaction,
     TopicOutcome,
 };
 use crate::common::{TopicId, TxnEnd};
@@ -17,12 +17,12 @@ use crate::machine::Write;
 type Outcomes = Result<Vec<TopicOutcome>, GroupError>;
 
 impl Turn<'_> {
-    pub fn decide_commit(&mut self, groups: &LiveGroups, ask: OffsetCommit) {
+    pub fn decide_commit(&mut self, groups: &LiveGroups, ask: OffsetCommitParams) {
         let outcomes = self.commit(groups, &ask);
         self.answer(GroupAnswer::Commit(outcomes));
     }
 
-    fn commit(&mut self, groups: &LiveGroups, ask: &OffsetCommit) -> Outcomes {
+    fn commit(&mut self, groups: &LiveGroups, ask: &OffsetCommitParams) -> Outcomes {
         if ask.group_id.len() > NAME_BYTES_MAX {
             return Err(GroupClientError::NameTooLong.into());
         }
@@ -73,7 +73,7 @@ impl Turn<'_> {
     fn check_transactional(
         &self,
         groups: &LiveGroups,
-        ask: &OffsetCommit,
+        ask: &OffsetCommitParams,
     ) -> Result<(), GroupError> {
         let is_unmanaged = ask.generation_id < 0;
         let Some(group) = groups.get(&ask.group_id) else {
@@ -87,7 +87,7 @@ impl Turn<'_> {
     }
 
     /// Who may commit to a group that has no members, or is not there yet: the commit makes it.
-    fn check_without_members(&self, ask: &OffsetCommit) -> Result<(), GroupError> {
+    fn check_without_members(&self, ask: &OffsetCommitParams) -> Result<(), GroupError> {
         match self.state.classic(&ask.group_id) {
             _ if ask.generation_id < 0 => Ok(()),
             Some(_) => Err(GroupClientError::UnknownMember.into()),
@@ -107,7 +107,7 @@ impl Turn<'_> {
     }
 
     /// Who may commit: a member of the current generation, and anybody while the group is empty.
-    fn check_commit(&mut self, groups: &LiveGroups, ask: &OffsetCommit) -> Result<(), GroupError> {
+    fn check_commit(&mut self, groups: &LiveGroups, ask: &OffsetCommitParams) -> Result<(), GroupError> {
         let is_unmanaged = ask.generation_id < 0;
         let Some(group) = groups.get(&ask.group_id) else {
             return self.check_without_members(ask);

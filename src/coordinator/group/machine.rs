@@ -19,7 +19,7 @@ use super::state::{Groups, Kept};
 use super::timers::{Timer, Timers};
 use super::types::{
     ClassicGroupDescription, GroupId, HeartbeatParams, JoinParams, JoinGroupError, JoinResult, LeaveParams, MemberLeaveResult,
-    ListedGroup, OffsetCommit, OffsetDelete, SyncGroup, Synced, TopicOutcome,
+    ListedGroup, OffsetCommitParams, OffsetDelete, SyncGroup, Synced, TopicOutcome,
 };
 use crate::common::{Offset, TopicName, TxnEnd};
 use crate::env::Instant;
@@ -58,7 +58,7 @@ pub enum GroupRequest {
     /// What [`GroupEffect::ResolveRegexes`] came to; nobody waits for an answer.
     RegexesResolved(GroupId, Vec<(Arc<str>, Arc<ResolvedRegex>)>),
     Leave(LeaveParams),
-    Commit(OffsetCommit),
+    Commit(OffsetCommitParams),
     EndTransaction(TxnEnd),
     DeleteOffsets(OffsetDelete),
     /// To be asked again until it is answered with [`Progress::Done`].

@@ -10,7 +10,7 @@ use super::error::{GroupClientError, GroupError, RetriableGroupError};
 use super::machine::{GroupAnswer, GroupRequest};
 use super::state::{Groups, OffsetKey};
 use super::types::{
-    OffsetCommitTopic, OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, OffsetCommit, OffsetDelete,
+    OffsetCommitTopic, OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, OffsetCommitParams, OffsetDelete,
     OffsetFetch, OffsetTransaction, TopicOutcome,
 };
 use crate::common::{TopicId, TopicName, TxnEnd};
@@ -21,7 +21,7 @@ use crate::metadata::Image;
 impl GroupCoordinator {
     /// OffsetCommit: an outcome for each partition; topics that are not there come first, as Kafka
     /// has it. What the group itself refuses, it refuses for every partition that is there.
-    pub async fn commit_offsets(&self, ask: OffsetCommit) -> Vec<TopicOutcome> {
+    pub async fn commit_offsets(&self, ask: OffsetCommitParams) -> Vec<TopicOutcome> {
         self.counted(self.commit(ask, ready(Ok(None))).await)
     }
 
@@ -30,7 +30,7 @@ impl GroupCoordinator {
     /// - `admitted`: awaited unless no partition is there.
     pub async fn commit_in_transaction(
         &self,
-        ask: OffsetCommit,
+        ask: OffsetCommitParams,
         admitted: impl Future<Output = Result<OffsetTransaction, TxnRefusal>> + Send,
     ) -> Vec<TopicOutcome> {
         let group_id = ask.group_id.clone();
@@ -43,7 +43,7 @@ impl GroupCoordinator {
 
     async fn commit(
         &self,
-        mut ask: OffsetCommit,
+        mut ask: OffsetCommitParams,
         transaction: impl Future<Output = Result<Option<OffsetTransaction>, GroupError>> + Send,
     ) -> Vec<TopicOutcome> {
         let image = self.image();
@@ -65,7 +65,7 @@ impl GroupCoordinator {
         ask.topics = known;
         let sent: Vec<(TopicId, TopicName, Vec<i32>)> = ask.topics.iter().map(named).collect();
         let committed = match transaction.await {
-            Ok(transaction) => self.commit_known(OffsetCommit { transaction, ..ask }).await,
+            Ok(transaction) => self.commit_known(OffsetCommitParams { transaction, ..ask }).await,
             Err(error) => Err(error),
         };
         let committed = committed.unwrap_or_else(|error| {
@@ -75,7 +75,7 @@ impl GroupCoordinator {
         merge(outcomes, committed)
     }
 
-    async fn commit_known(&self, ask: OffsetCommit) -> Result<Vec<TopicOutcome>, GroupError> {
+    async fn commit_known(&self, ask: OffsetCommitParams) -> Result<Vec<TopicOutcome>, GroupError> {
         self.check_memory(&ask.group_id, |groups| adds_offsets(groups, &ask))?;
         match self.ask(&ask.group_id.clone(), GroupRequest::Commit(ask)).await? {
             GroupAnswer::Commit(outcome) => outcome,
@@ -170,7 +170,7 @@ impl GroupCoordinator {
 }
 
 /// Whether the commit names a partition for which its group has no offset yet.
-fn adds_offsets(groups: &Groups, ask: &OffsetCommit) -> bool {
+fn adds_offsets(groups: &Groups, ask: &OffsetCommitParams) -> bool {
     ask.topics.iter().any(|topic| {
         let key = |partition| OffsetKey::new(ask.group_id.clone(), topic.name.clone(), partition);
         topic.partitions.iter().any(|sent| groups.committed(&key(sent.partition)).is_none())

@@ -130,7 +130,7 @@ pub struct MemberLeaveResult {
 
 /// OffsetCommit (key 8), TxnOffsetCommit (key 28).
 #[derive(Debug, Clone)]
-pub struct OffsetCommit {
+pub struct OffsetCommitParams {
     pub group_id: GroupId,
     /// -1: a consumer without group management, or an administrator.
     pub generation_id: i32,
@@ -148,7 +148,7 @@ pub struct OffsetCommit {
     pub transaction: Option<OffsetTransaction>,
 }
 
-impl OffsetCommit {
+impl OffsetCommitParams {
     /// It names neither a member nor an instance.
     pub fn is_nameless(&self) -> bool {
         self.member_id.is_empty() && self.group_instance_id.is_none()

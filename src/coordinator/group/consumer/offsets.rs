@@ -5,7 +5,7 @@ use super::state::{ConsumerGroup, ConsumerMember};
 use super::types::ConsumerGroupError;
 use crate::common::TopicId;
 use crate::coordinator::group::error::{GroupClientError, GroupError};
-use crate::coordinator::group::types::{GroupId, MemberId, OffsetCommit};
+use crate::coordinator::group::types::{GroupId, MemberId, OffsetCommitParams};
 
 /// The member that commits with an older epoch than its current one: partition by partition it
 /// must have had them since then.
@@ -16,7 +16,7 @@ impl ConsumerGroup {
     ///
     /// # Errors
     /// Not a member, or not with this epoch.
-    pub fn committer(&self, ask: &OffsetCommit) -> Result<Committer<'_>, GroupError> {
+    pub fn committer(&self, ask: &OffsetCommitParams) -> Result<Committer<'_>, GroupError> {
         let epoch = ask.generation_id;
         if epoch < 0 && self.members.is_empty() {
             return Ok(None);
@@ -62,7 +62,7 @@ impl ConsumerMember {
     /// The member did not have the partition in `epoch`.
     pub fn check_commit(
         &self,
-        ask: &OffsetCommit,
+        ask: &OffsetCommitParams,
         topic: TopicId,
         partition: i32,
     ) -> Result<(), GroupError> {
@@ -77,7 +77,7 @@ impl ConsumerMember {
     }
 
     /// TxnOffsetCommit before version 6 knows generations only, as it does not know groups.
-    fn stale_commit(&self, ask: &OffsetCommit) -> GroupError {
+    fn stale_commit(&self, ask: &OffsetCommitParams) -> GroupError {
         let (sent, current) = (ask.generation_id, self.current.epoch);
         match ask.transaction.is_some() && !ask.knows_group_not_found {
             true => GroupClientError::IllegalGeneration { sent, current }.into(),

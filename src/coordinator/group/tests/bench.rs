@@ -223,7 +223,7 @@ impl Bench {
         self.describe("g").map_or(ClassicGroupState::DEAD, |group| group.state.name())
     }
 
-    pub fn commit(&mut self, ask: OffsetCommit) -> String {
+    pub fn commit(&mut self, ask: OffsetCommitParams) -> String {
         short(&self.now(GroupRequest::Commit(ask)))
     }
 
@@ -295,10 +295,10 @@ pub fn protocol(name: &str) -> Protocol {
 }
 
 /// Commits `offset` for `t-0`.
-pub fn commit_as(member_id: &str, generation_id: i32, offset: i64) -> OffsetCommit {
+pub fn commit_as(member_id: &str, generation_id: i32, offset: i64) -> OffsetCommitParams {
     let partition =
         OffsetCommitPartition { partition: 0, offset, leader_epoch: -1, metadata: Some("m".into()) };
-    OffsetCommit {
+    OffsetCommitParams {
         group_id: "g".into(),
         generation_id,
         member_id: member_id.into(),

@@ -293,7 +293,7 @@ fn offsets_are_committed_and_read_with_the_member_s_epoch() {
     for (member, epoch, expected) in table {
         assert_eq!(bench.commit(commit(member, epoch)), expected, "{member} {epoch}");
     }
-    let old = OffsetCommit { knows_group_not_found: false, ..commit("a", 2) };
+    let old = OffsetCommitParams { knows_group_not_found: false, ..commit("a", 2) };
     assert_eq!(bench.commit(old), "too old", "before version 9");
     #[rustfmt::skip]
     let table = [
@@ -301,7 +301,7 @@ fn offsets_are_committed_and_read_with_the_member_s_epoch() {
         ("a", 1, true, "stale epoch"), ("a", 1, false, "generation"), ("b", 2, true, "unknown member"),
     ];
     for (member, epoch, knows_group_not_found, expected) in table {
-        let ask = OffsetCommit { knows_group_not_found, ..commit(member, epoch) };
+        let ask = OffsetCommitParams { knows_group_not_found, ..commit(member, epoch) };
         assert_eq!(bench.commit(in_transaction(ask)), expected, "{member} {epoch}");
     }
     beat(&mut bench, joining("b", &["t1"]));
@@ -333,7 +333,7 @@ fn a_commit_with_an_older_epoch_is_written_whole_or_not_at_all() {
         ask.topics = vec![OffsetCommitTopic { id: topic_id(1), name: "t1".into(), partitions }];
         ask
     };
-    let before_v6 = |ask| OffsetCommit { knows_group_not_found: false, ..in_transaction(ask) };
+    let before_v6 = |ask| OffsetCommitParams { knows_group_not_found: false, ..in_transaction(ask) };
     // It has kept partition 0 and given up 1.
     #[rustfmt::skip]
     let table = [

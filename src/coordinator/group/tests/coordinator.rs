@@ -10,7 +10,7 @@ use crate::protocol::records::metadata as records;
 use records::MetadataRecord;
 
 impl Cluster {
-    async fn commit(&self, ask: OffsetCommit) -> Vec<String> {
+    async fn commit(&self, ask: OffsetCommitParams) -> Vec<String> {
         let outcomes = self.coordinator.commit_offsets(ask).await;
         let one = |topic: &TopicOutcome| short(&GroupAnswer::Commit(Ok(vec![topic.clone()])));
         outcomes.iter().map(|topic| format!("{}: {}", topic.name, one(topic))).collect()
@@ -39,7 +39,7 @@ fn groups_of_partitions_elsewhere_are_not_coordinated_here() {
         let cluster = Cluster::start().await;
         for (partition, outcome) in [(0, "ok"), (1, "ok"), (2, "not coordinator")] {
             let group_id = cluster.group_in(partition);
-            let ask = OffsetCommit { group_id, ..commit_as("", -1, 1) };
+            let ask = OffsetCommitParams { group_id, ..commit_as("", -1, 1) };
             assert_eq!(cluster.commit(ask).await, [format!("t: {outcome}")]);
         }
         assert_eq!(counts(&cluster.coordinator), (2, 2));
@@ -54,7 +54,7 @@ fn leadership_that_comes_and_goes_is_answered_by_the_code_that_sends_clients_on(
     on_virtual_time(async {
         let cluster = Cluster::start().await;
         let group_id = cluster.group_in(0);
-        let commit = || OffsetCommit { group_id: group_id.clone(), ..commit_as("", -1, 1) };
+        let commit = || OffsetCommitParams { group_id: group_id.clone(), ..commit_as("", -1, 1) };
         assert_eq!(cluster.commit(commit()).await, ["t: ok"]);
         let join =
             JoinParams { group_id: group_id.clone(), requires_member_id: false, ..consumer("") };
@@ -104,7 +104,7 @@ fn topics_are_looked_up_before_the_group_is_asked() {
             (false, vec![topic(none, "t", &[9])],                                 &["t: no topic"]),
         ];
         for (by_topic_id, topics, expected) in table {
-            let ask = OffsetCommit {
+            let ask = OffsetCommitParams {
                 group_id: group_id.clone(),
                 by_topic_id,
                 topics,
@@ -119,7 +119,7 @@ fn topics_are_looked_up_before_the_group_is_asked() {
         };
         assert_eq!(value.topic_id, t, "kept with the offset, whether it came by name or by id");
         // What the group refuses, it refuses for what is there only.
-        let ask = OffsetCommit {
+        let ask = OffsetCommitParams {
             group_id: group_id.clone(),
             topics: vec![topic(none, "t", &[0, 9]), topic(none, "ghost", &[0])],
             ..commit_as("stranger", 1, 1)
@@ -134,7 +134,7 @@ fn offsets_are_fetched_by_name_and_by_id() {
     on_virtual_time(async {
         let cluster = Cluster::start().await;
         let group_id = cluster.group_in(0);
-        cluster.commit(OffsetCommit { group_id: group_id.clone(), ..commit_as("", -1, 5) }).await;
+        cluster.commit(OffsetCommitParams { group_id: group_id.clone(), ..commit_as("", -1, 5) }).await;
         let (t, other) = (TopicId(uuid::Uuid::from_u128(2)), TopicId(uuid::Uuid::from_u128(9)));
         let asked = |id, name: &str| OffsetFetchTopic { id, name: name.into(), partitions: vec![0] };
         let by_id = vec![asked(other, ""), asked(t, "")];
@@ -195,7 +195,7 @@ fn offsets_of_a_topic_that_is_deleted_are_forgotten_and_a_group_is_deleted_whole
         let mut cluster = Cluster::start().await;
         cluster.add("u", 3, &[1]);
         for partition in [0, 1] {
-            let ask = OffsetCommit {
+            let ask = OffsetCommitParams {
                 group_id: cluster.group_in(partition),
                 topics: vec![topic(TopicId::NONE, "t", &[0]), topic(TopicId::NONE, "u", &[0])],
                 ..commit_as("", -1, 1)
@@ -232,7 +232,7 @@ fn the_number_of_partitions_is_the_topic_s_or_as_long_as_there_is_none_the_plann
         let topic_id = uuid::Uuid::from_u128(1);
         cluster.publish(&[MetadataRecord::RemoveTopic(records::RemoveTopicRecord { topic_id })]);
         assert_eq!(cluster.coordinator.coordinator_partition("my-group"), 12);
-        let ask = OffsetCommit { group_id: "my-group".into(), ..commit_as("", -1, 1) };
+        let ask = OffsetCommitParams { group_id: "my-group".into(), ..commit_as("", -1, 1) };
         assert_eq!(cluster.commit(ask).await, ["t: not coordinator"]);
     });
 }

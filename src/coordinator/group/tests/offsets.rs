@@ -147,7 +147,7 @@ fn groups_of_other_protocols_keep_all_offsets_while_they_have_members() {
 #[test]
 fn a_retention_of_the_client_s_own_goes_before_the_broker_s() {
     let mut bench = Bench::new();
-    let ask = OffsetCommit { retention_ms: Some(60_000), ..commit_as("", -1, 1) };
+    let ask = OffsetCommitParams { retention_ms: Some(60_000), ..commit_as("", -1, 1) };
     bench.commit(ask);
     bench.pass_ms(599_000);
     assert_eq!(bench.offsets().len(), 1, "looked for every ten minutes");
@@ -161,7 +161,7 @@ fn expiry_goes_on_in_bounded_steps_until_all_is_seen() {
     let mut bench = Bench::with(config);
     for group in 0..2_500 {
         let group_id = format!("g{group}").into();
-        bench.commit(OffsetCommit { group_id, ..commit_as("", -1, 1) });
+        bench.commit(OffsetCommitParams { group_id, ..commit_as("", -1, 1) });
     }
     bench.batch_bytes_max = 10_000;
     bench.pass_ms(600_000);
@@ -202,7 +202,7 @@ fn a_group_with_more_offsets_than_fit_a_batch_is_deleted_in_steps() {
 fn offsets_of_a_deleted_topic_go_and_the_others_stay() {
     let mut bench = Bench::new();
     for (group, name) in [("g", "t"), ("g", "u"), ("h", "t")] {
-        let mut ask = OffsetCommit { group_id: group.into(), ..commit_as("", -1, 1) };
+        let mut ask = OffsetCommitParams { group_id: group.into(), ..commit_as("", -1, 1) };
         ask.topics[0].name = name.into();
         bench.commit(ask);
     }
@@ -217,7 +217,7 @@ fn offsets_of_a_deleted_topic_go_and_the_others_stay() {
 fn groups_are_listed_by_state_and_type() {
     let mut bench = Bench::new();
     bench.stable(1);
-    bench.commit(OffsetCommit { group_id: "simple".into(), ..commit_as("", -1, 1) });
+    bench.commit(OffsetCommitParams { group_id: "simple".into(), ..commit_as("", -1, 1) });
     #[rustfmt::skip]
     let table: [(&[&str], &[&str], &[&str]); 8] = [
         (&[],                  &[],                     &["g consumer Stable", "simple  Empty"]),

@@ -392,7 +392,7 @@ fn names_that_no_record_holds_are_refused() {
     for ask in asks {
         assert_eq!(short(&bench.now(GroupRequest::Join(ask))), "name");
     }
-    let commit = OffsetCommit { group_id: long, ..commit_as("", -1, 1) };
+    let commit = OffsetCommitParams { group_id: long, ..commit_as("", -1, 1) };
     assert_eq!(bench.commit(commit), "name");
     assert!(bench.log.is_empty());
 }

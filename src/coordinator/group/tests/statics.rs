@@ -191,7 +191,7 @@ fn an_instance_id_needs_its_own_member_id_everywhere() {
             group_instance_id: group_instance_id.clone(),
             ..sync_as(&first.member_id, 1)
         };
-        let commit = OffsetCommit { group_instance_id, ..commit_as(&first.member_id, 1, 5) };
+        let commit = OffsetCommitParams { group_instance_id, ..commit_as(&first.member_id, 1, 5) };
         assert_eq!(short(&bench.now(GroupRequest::Heartbeat(beat))), expected);
         assert_eq!(short(&bench.now(GroupRequest::Sync(sync))), expected);
         assert_eq!(bench.commit(commit), expected);

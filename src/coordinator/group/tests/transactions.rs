@@ -6,11 +6,11 @@ use crate::common::{ProducerEpoch, ProducerId, VerificationGuard, TopicId, TxnEn
 
 const PRODUCER: (ProducerId, ProducerEpoch) = (ProducerId(9), ProducerEpoch(0));
 
-pub fn in_transaction(ask: OffsetCommit) -> OffsetCommit {
+pub fn in_transaction(ask: OffsetCommitParams) -> OffsetCommitParams {
     let (producer_id, producer_epoch) = PRODUCER;
     let proof = VerificationGuard::Guard(None);
     let transaction = Some(OffsetTransaction { producer_id, producer_epoch, proof });
-    OffsetCommit { transaction, ..ask }
+    OffsetCommitParams { transaction, ..ask }
 }
 
 fn end(commit: bool) -> GroupRequest {
@@ -101,7 +101,7 @@ fn a_group_that_is_not_there_is_made_by_a_commit_without_a_generation() {
     for (knows, expected) in [(true, "no group"), (false, "generation")] {
         let mut bench = Bench::new();
         let ask = in_transaction(commit_as("a", 1, 1));
-        let ask = OffsetCommit { knows_group_not_found: knows, ..ask };
+        let ask = OffsetCommitParams { knows_group_not_found: knows, ..ask };
         assert_eq!(bench.commit(ask), expected);
         assert_eq!(bench.commit(in_transaction(commit_as("a", -1, 1))), "ok");
         bench.now(end(true));

@@ -122,10 +122,10 @@ impl Member {
         epoch: i32,
         partition: i32,
         offset: Offset,
-    ) -> OffsetCommit {
+    ) -> OffsetCommitParams {
         let mut ask = commit_as(member_id, epoch, offset);
         ask.topics[0].partitions[0].partition = partition;
-        OffsetCommit {
+        OffsetCommitParams {
             group_id: self.group_id.clone(),
             group_instance_id: self.instance_id.clone(),
             ..ask
