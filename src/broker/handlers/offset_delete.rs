@@ -4,7 +4,7 @@ use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{shared, text};
-use crate::coordinator::group::{OffsetDelete, TopicOutcome};
+use crate::coordinator::group::{OffsetDeleteParams, TopicOutcome};
 use crate::protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
@@ -26,7 +26,7 @@ impl Handler for Api {
             (shared(&topic.name), partitions.collect())
         });
         let ask =
-            OffsetDelete { group_id: shared(&call.request.group_id), topics: topics.collect() };
+            OffsetDeleteParams { group_id: shared(&call.request.group_id), topics: topics.collect() };
         match broker.groups.delete_offsets(ask).await {
             Ok(topics) => {
                 OffsetDeleteResponse::default().with_topics(topics.iter().map(shape).collect())

@@ -8,7 +8,7 @@ use super::machine::{GroupAnswer, GroupEffect, LiveGroups, Turn, not_found};
 use super::record::{GroupRecord, NAME_BYTES_MAX};
 use super::state::{CommittedOffset, OffsetKey};
 use super::types::{
-    OffsetCommitPartition, OffsetCommitTopic, ClassicGroupState, OffsetCommitParams, OffsetDelete, OffsetTransaction,
+    OffsetCommitPartition, OffsetCommitTopic, ClassicGroupState, OffsetCommitParams, OffsetDeleteParams, OffsetTransaction,
     TopicOutcome,
 };
 use crate::common::{TopicId, TxnEnd};
@@ -139,7 +139,7 @@ impl Turn<'_> {
         is_over || expires && metadata.len() > NAME_BYTES_MAX
     }
 
-    pub fn decide_delete_offsets(&mut self, groups: &LiveGroups, ask: OffsetDelete) {
+    pub fn decide_delete_offsets(&mut self, groups: &LiveGroups, ask: OffsetDeleteParams) {
         let live = groups.get(&ask.group_id).map(|group| &**group);
         let outcomes = match check_delete_offsets(live) {
             _ if !self.state.has_group(&ask.group_id) => Err(not_found(&ask.group_id)),
@@ -149,7 +149,7 @@ impl Turn<'_> {
         self.answer(GroupAnswer::DeleteOffsets(outcomes));
     }
 
-    fn delete_offsets(&mut self, group: Option<&Live>, ask: OffsetDelete) -> Outcomes {
+    fn delete_offsets(&mut self, group: Option<&Live>, ask: OffsetDeleteParams) -> Outcomes {
         let mut records = Vec::new();
         let mut outcomes = Vec::with_capacity(ask.topics.len());
         let consumer = self.state.consumer(&ask.group_id);

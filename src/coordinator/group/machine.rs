@@ -19,7 +19,7 @@ use super::state::{Groups, Kept};
 use super::timers::{Timer, Timers};
 use super::types::{
     ClassicGroupDescription, GroupId, HeartbeatParams, JoinParams, JoinGroupError, JoinResult, LeaveParams, MemberLeaveResult,
-    ListedGroup, OffsetCommitParams, OffsetDelete, SyncGroup, Synced, TopicOutcome,
+    ListedGroup, OffsetCommitParams, OffsetDeleteParams, SyncGroup, Synced, TopicOutcome,
 };
 use crate::common::{Offset, TopicName, TxnEnd};
 use crate::env::Instant;
@@ -60,7 +60,7 @@ pub enum GroupRequest {
     Leave(LeaveParams),
     Commit(OffsetCommitParams),
     EndTransaction(TxnEnd),
-    DeleteOffsets(OffsetDelete),
+    DeleteOffsets(OffsetDeleteParams),
     /// To be asked again until it is answered with [`Progress::Done`].
     Delete(GroupId),
     /// Topics that are gone; to be asked again until it is answered with [`Progress::Done`].

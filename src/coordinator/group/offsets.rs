@@ -10,7 +10,7 @@ use super::error::{GroupClientError, GroupError, RetriableGroupError};
 use super::machine::{GroupAnswer, GroupRequest};
 use super::state::{Groups, OffsetKey};
 use super::types::{
-    OffsetCommitTopic, OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, OffsetCommitParams, OffsetDelete,
+    OffsetCommitTopic, OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, OffsetCommitParams, OffsetDeleteParams,
     OffsetFetch, OffsetTransaction, TopicOutcome,
 };
 use crate::common::{TopicId, TopicName, TxnEnd};
@@ -144,7 +144,7 @@ impl GroupCoordinator {
     /// OffsetDelete: an outcome for each partition; those that are not there come first.
     pub async fn delete_offsets(
         &self,
-        mut ask: OffsetDelete,
+        mut ask: OffsetDeleteParams,
     ) -> Result<Vec<TopicOutcome>, GroupError> {
         check_group_id(&ask.group_id)?;
         let image = self.image();

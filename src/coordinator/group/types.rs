@@ -274,7 +274,7 @@ pub struct ListedGroup {
 
 /// OffsetDelete (key 47).
 #[derive(Debug, Clone)]
-pub struct OffsetDelete {
+pub struct OffsetDeleteParams {
     pub group_id: GroupId,
     pub topics: Vec<(TopicName, Vec<i32>)>,
 }

@@ -207,7 +207,7 @@ fn offsets_of_a_topic_that_is_deleted_are_forgotten_and_a_group_is_deleted_whole
         cluster.publish(&[MetadataRecord::RemoveTopic(records::RemoveTopicRecord { topic_id })]);
         cluster.settle().await;
         assert_eq!(counts(&cluster.coordinator), (2, 2));
-        let delete = OffsetDelete {
+        let delete = OffsetDeleteParams {
             group_id: cluster.group_in(1),
             topics: vec![("u".into(), vec![0]), ("t".into(), vec![0, 4]), ("u".into(), vec![1])],
         };

@@ -140,7 +140,7 @@ fn groups_of_other_protocols_keep_all_offsets_while_they_have_members() {
         bench.heartbeat(&member.member_id, 1);
     }
     assert_eq!(bench.offsets(), ["t-0=1"]);
-    let delete = OffsetDelete { group_id: "g".into(), topics: vec![("t".into(), vec![0])] };
+    let delete = OffsetDeleteParams { group_id: "g".into(), topics: vec![("t".into(), vec![0])] };
     assert_eq!(short(&bench.now(GroupRequest::DeleteOffsets(delete))), "not empty");
 }
 

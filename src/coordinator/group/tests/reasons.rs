@@ -123,7 +123,7 @@ fn only_offsets_that_were_there_count_as_deleted() {
     bench.commit(commit_as("", -1, 1));
     for _ in 0..2 {
         let topics = vec![("t".into(), vec![0, 7])];
-        bench.now(GroupRequest::DeleteOffsets(OffsetDelete { group_id: "g".into(), topics }));
+        bench.now(GroupRequest::DeleteOffsets(OffsetDeleteParams { group_id: "g".into(), topics }));
         bench.effects.drain(..).for_each(|effect| effect.tell(&metrics));
         assert_eq!(metrics.offset_deletions.get(), 1);
     }

@@ -57,7 +57,7 @@ fn every_state_answers_as_kafka_does() {
     }
     fn delete_offset(topic: &str) -> GroupRequest {
         let topics = vec![(topic.into(), vec![0])];
-        GroupRequest::DeleteOffsets(OffsetDelete { group_id: "g".into(), topics })
+        GroupRequest::DeleteOffsets(OffsetDeleteParams { group_id: "g".into(), topics })
     }
     #[rustfmt::skip] // columns
     let table: [(&str, Ask, [&str; 6]); 19] = [
