@@ -7,7 +7,7 @@ use crate::broker::border;
 use crate::broker::shape::{shared, shared_option, text};
 use crate::common::TopicId;
 use crate::coordinator::group::{
-    OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, GroupError, OffsetFetch,
+    OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, GroupError, OffsetFetchParams,
 };
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::offsets::{
@@ -61,7 +61,7 @@ impl Handler for Api {
     }
 }
 
-fn read_one(request: &OffsetFetchRequest) -> OffsetFetch {
+fn read_one(request: &OffsetFetchRequest) -> OffsetFetchParams {
     let topics = request.topics.as_ref().map(|topics| {
         let topics = topics.iter().map(|topic| OffsetFetchTopic {
             id: TopicId::NONE,
@@ -72,7 +72,7 @@ fn read_one(request: &OffsetFetchRequest) -> OffsetFetch {
     });
     let (group_id, require_stable) = (shared(&request.group_id), request.require_stable);
     let (member_id, member_epoch, by_topic_id) = (None, -1, false);
-    OffsetFetch { group_id, topics, member_id, member_epoch, require_stable, by_topic_id }
+    OffsetFetchParams { group_id, topics, member_id, member_epoch, require_stable, by_topic_id }
 }
 
 /// Version 1 has no error of its own: every partition that was asked for carries it.
@@ -128,7 +128,7 @@ fn partition_of_one(partition: &FetchedOffset) -> OffsetFetchResponsePartition {
     }
 }
 
-fn read(group: &OffsetFetchRequestGroup, require_stable: bool, version: i16) -> OffsetFetch {
+fn read(group: &OffsetFetchRequestGroup, require_stable: bool, version: i16) -> OffsetFetchParams {
     let topics = group.topics.as_ref().map(|topics| {
         let topics = topics.iter().map(|topic| OffsetFetchTopic {
             id: TopicId(topic.topic_id),
@@ -138,7 +138,7 @@ fn read(group: &OffsetFetchRequestGroup, require_stable: bool, version: i16) -> 
         topics.collect()
     });
     let group_id = shared(&group.group_id);
-    OffsetFetch {
+    OffsetFetchParams {
         group_id,
         topics,
         member_id: shared_option(group.member_id.as_ref()),

@@ -46,6 +46,6 @@ pub use types::{
     CLASSIC_TYPE, CONSUMER_TYPE, OffsetCommitPartition, OffsetCommitTopic, ClassicMemberDescription, ClassicGroupDescription,
     OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, GroupId, ClassicGroupState, HeartbeatParams, InstanceId,
     JoinParams, JoinGroupError, JoinResult, JoinedMember, LeaveParams, LeavingMember, MemberLeaveResult,
-    ListGroupsParams, ListedGroup, MemberId, OffsetCommitParams, OffsetDeleteParams, OffsetFetch, OffsetTransaction,
+    ListGroupsParams, ListedGroup, MemberId, OffsetCommitParams, OffsetDeleteParams, OffsetFetchParams, OffsetTransaction,
     Protocol, SyncGroup, Synced, TopicOutcome,
 };

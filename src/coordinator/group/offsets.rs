@@ -11,7 +11,7 @@ use super::machine::{GroupAnswer, GroupRequest};
 use super::state::{Groups, OffsetKey};
 use super::types::{
     OffsetCommitTopic, OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, OffsetCommitParams, OffsetDeleteParams,
-    OffsetFetch, OffsetTransaction, TopicOutcome,
+    OffsetFetchParams, OffsetTransaction, TopicOutcome,
 };
 use crate::common::{TopicId, TopicName, TxnEnd};
 use crate::coordinator::mismatched;
@@ -103,7 +103,7 @@ impl GroupCoordinator {
     }
 
     /// OffsetFetch for one group: an entry for each partition asked for, unknown topic ids last.
-    pub async fn fetch_offsets(&self, ask: OffsetFetch) -> Result<Vec<FetchedTopicOffsets>, GroupError> {
+    pub async fn fetch_offsets(&self, ask: OffsetFetchParams) -> Result<Vec<FetchedTopicOffsets>, GroupError> {
         let image = self.image();
         let (mut asked, mut unknown) = (None, Vec::new());
         if let Some(topics) = ask.topics {

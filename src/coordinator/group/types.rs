@@ -192,7 +192,7 @@ pub struct TopicOutcome {
 
 /// OffsetFetch (key 9) for one group.
 #[derive(Debug, Clone)]
-pub struct OffsetFetch {
+pub struct OffsetFetchParams {
     pub group_id: GroupId,
     /// `None`: all that the group has committed.
     pub topics: Option<Vec<OffsetFetchTopic>>,

@@ -148,7 +148,7 @@ fn offsets_are_fetched_by_name_and_by_id() {
             (false, None,          vec![(TopicId::NONE, "t", 5, true)]),
         ];
         for (by_topic_id, topics, expected) in table {
-            let ask = OffsetFetch {
+            let ask = OffsetFetchParams {
                 group_id: group_id.clone(),
                 topics,
                 member_id: None,

@@ -134,7 +134,7 @@ impl Member {
 
     async fn look_at_committed(&self, partition: i32) {
         let promised = self.lab.model().promised(&self.group_id, partition);
-        let ask = OffsetFetch {
+        let ask = OffsetFetchParams {
             group_id: self.group_id.clone(),
             topics: Some(vec![OffsetFetchTopic {
                 id: TopicId::NONE,
