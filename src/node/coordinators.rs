@@ -11,7 +11,7 @@ use crate::common::BrokerId;
 use crate::config::{BrokerConfig, GroupKeys, TxnKeys};
 use crate::controller::ProducerIdAllocator;
 use crate::coordinator::JournalProvider;
-use crate::coordinator::group::{GroupCoordinator, OnGroupEffect};
+use crate::coordinator::group::{GroupCoordinator, GroupEffectHandler};
 use crate::coordinator::txn::{ProducerIdSource, TxnCoordinator};
 use crate::env::{Env, Headroom};
 use crate::machine::Journal;
@@ -89,7 +89,7 @@ impl Coordinators {
     }
 }
 
-fn told(metrics: Arc<Metrics>) -> OnGroupEffect {
+fn told(metrics: Arc<Metrics>) -> GroupEffectHandler {
     Arc::new(move |effect| effect.tell(&metrics))
 }
 

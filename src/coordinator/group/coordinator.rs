@@ -27,7 +27,7 @@ use crate::machine::{AskError, Journal, NotReady, Runtime};
 use crate::metadata::{ConfigKind, Delta, GROUP_TOPIC, Image, Subscriber};
 
 /// Told what has happened in groups, after it is committed.
-pub type OnGroupEffect = Arc<dyn Fn(GroupEffect) + Send + Sync>;
+pub type GroupEffectHandler = Arc<dyn Fn(GroupEffect) + Send + Sync>;
 
 /// The group coordinator of one broker. Cloning shares it.
 #[derive(Clone)]
@@ -39,7 +39,7 @@ pub(super) struct Shared {
     env: Env,
     config: Arc<ArcSwap<GroupConfig>>,
     world: Arc<ArcSwap<GroupWorld>>,
-    on_effect: OnGroupEffect,
+    on_effect: GroupEffectHandler,
     shards: Shards<Groups>,
     headroom: Headroom,
 }
@@ -51,7 +51,7 @@ impl GroupCoordinator {
         broker_id: BrokerId,
         config: Arc<ArcSwap<GroupConfig>>,
         journals: JournalProvider,
-        on_effect: OnGroupEffect,
+        on_effect: GroupEffectHandler,
         headroom: Headroom,
     ) -> Self {
         let world = Arc::new(ArcSwap::from_pointee(GroupWorld::new(config.clone())));

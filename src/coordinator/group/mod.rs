@@ -34,7 +34,7 @@ mod tests;
 mod timers;
 mod types;
 
-pub use coordinator::{GroupCoordinator, OnGroupEffect};
+pub use coordinator::{GroupCoordinator, GroupEffectHandler};
 pub use describe::ListFilter;
 pub use error::{GroupClientError, GroupError, RetriableGroupError};
 pub use machine::{
