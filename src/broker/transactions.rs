@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::Broker;
 use crate::common::{VerificationGuard, TopicPartition, TransactionalId};
 use crate::coordinator::txn::{
-    AddPartitionsParams, TransactionVersion, Owner, TxnError, TxnRefusal, VerifyPartitions,
+    AddPartitionsParams, TransactionVersion, ProducerIdAndEpoch, TxnError, TxnRefusal, VerifyPartitions,
 };
 use crate::replica::{Partition, Verifying};
 
@@ -37,7 +37,7 @@ impl Joining {
 #[derive(Debug, Clone)]
 pub struct Writer {
     pub transactional_id: TransactionalId,
-    pub owner: Owner,
+    pub owner: ProducerIdAndEpoch,
     pub joining: Joining,
 }
 

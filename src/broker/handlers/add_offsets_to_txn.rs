@@ -6,7 +6,7 @@ use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::shared;
 use crate::common::TopicPartition;
-use crate::coordinator::txn::{AddPartitionsParams, TransactionVersion, Owner};
+use crate::coordinator::txn::{AddPartitionsParams, TransactionVersion, ProducerIdAndEpoch};
 use crate::metadata::GROUP_TOPIC;
 use crate::protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use crate::security::{Access, Operation, Resource};
@@ -31,7 +31,7 @@ impl Handler for Api {
         let partition = TopicPartition::new(shared(GROUP_TOPIC), partition);
         let added = broker.txns.add(AddPartitionsParams {
             transactional_id: shared(&request.transactional_id),
-            owner: Owner::new(*request.producer_id, request.producer_epoch),
+            owner: ProducerIdAndEpoch::new(*request.producer_id, request.producer_epoch),
             partitions: [partition].into_iter().collect(),
             client: TransactionVersion::default(),
         });

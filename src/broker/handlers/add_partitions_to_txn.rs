@@ -9,7 +9,7 @@ use crate::broker::border;
 use crate::broker::mentions::last_by_partition;
 use crate::broker::shape::shared;
 use crate::common::TopicPartition;
-use crate::coordinator::txn::{AddPartitionsParams, TransactionVersion, Owner, TxnRefusal, VerifyPartitions};
+use crate::coordinator::txn::{AddPartitionsParams, TransactionVersion, ProducerIdAndEpoch, TxnRefusal, VerifyPartitions};
 use crate::metadata::is_internal;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::add_partitions_to_txn_request::{
@@ -111,7 +111,7 @@ async fn add(
     let is_newest = version >= OF_BROKERS;
     let ask = AddPartitionsParams {
         transactional_id: shared(&transaction.transactional_id),
-        owner: Owner::new(*transaction.producer_id, transaction.producer_epoch),
+        owner: ProducerIdAndEpoch::new(*transaction.producer_id, transaction.producer_epoch),
         partitions: transaction.topics.iter().flat_map(named).collect(),
         client: if is_newest { TransactionVersion::NEWEST } else { TransactionVersion::default() },
     };
@@ -125,7 +125,7 @@ async fn verify(
 ) -> Result<BTreeSet<TopicPartition>, TxnRefusal> {
     let ask = VerifyPartitions {
         transactional_id: shared(&transaction.transactional_id),
-        owner: Owner::new(*transaction.producer_id, transaction.producer_epoch),
+        owner: ProducerIdAndEpoch::new(*transaction.producer_id, transaction.producer_epoch),
         partitions: transaction.topics.iter().flat_map(named).collect(),
     };
     let verified = broker.txns.verify(ask).await?.into_iter();

@@ -5,7 +5,7 @@ use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::shared;
-use crate::coordinator::txn::{TransactionVersion, EndTxnParams, Owner};
+use crate::coordinator::txn::{TransactionVersion, EndTxnParams, ProducerIdAndEpoch};
 use crate::protocol::messages::{self, EndTxnRequest, EndTxnResponse};
 use crate::security::{Access, Operation, Resource};
 
@@ -22,7 +22,7 @@ impl Handler for Api {
         let (request, version) = (&call.request, call.header.version);
         let ended = broker.txns.end(EndTxnParams {
             transactional_id: shared(&request.transactional_id),
-            owner: Owner::new(*request.producer_id, request.producer_epoch),
+            owner: ProducerIdAndEpoch::new(*request.producer_id, request.producer_epoch),
             commit: request.committed,
             client: if version >= 5 { TransactionVersion::NEWEST } else { TransactionVersion::default() },
             fresh: None,

@@ -6,7 +6,7 @@ use crate::broker::Broker;
 use crate::broker::auto_create;
 use crate::broker::border;
 use crate::broker::shape::shared;
-use crate::coordinator::txn::{InitProducerIdParams, Owner};
+use crate::coordinator::txn::{InitProducerIdParams, ProducerIdAndEpoch};
 use crate::metadata::TXN_TOPIC;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
@@ -26,13 +26,13 @@ impl Handler for Api {
 
     async fn handle(broker: &Broker, call: &Call<InitProducerIdRequest>) -> InitProducerIdResponse {
         let request = &call.request;
-        let sent = Owner::new(*request.producer_id, request.producer_epoch);
+        let sent = ProducerIdAndEpoch::new(*request.producer_id, request.producer_epoch);
         let outcome = match (&request.transactional_id, sent.id.0 == -1, sent.epoch.0 == -1) {
             (_, true, false) | (_, false, true) => Err(ErrorCode::InvalidRequest),
             _ if lacks_memory(broker, request).await => Err(ErrorCode::CoordinatorLoadInProgress),
             (None, ..) => {
                 let fresh = broker.producer_ids.next().await;
-                let fresh = fresh.map(|id| Owner::new(id.0, 0));
+                let fresh = fresh.map(|id| ProducerIdAndEpoch::new(id.0, 0));
                 fresh.map_err(|error| border::producer_ids_code(&error))
             }
             (Some(id), is_new, _) => {
@@ -49,9 +49,9 @@ impl Handler for Api {
             }
         };
         let response = InitProducerIdResponse::default();
-        let (response, Owner { id, epoch }) = match outcome {
+        let (response, ProducerIdAndEpoch { id, epoch }) = match outcome {
             Ok(owner) => (response, owner),
-            Err(code) => (response.with_error_code(code as i16), Owner::new(-1, -1)),
+            Err(code) => (response.with_error_code(code as i16), ProducerIdAndEpoch::new(-1, -1)),
         };
         response.with_producer_id(ProducerId(id.0)).with_producer_epoch(epoch.0)
     }

@@ -16,7 +16,7 @@ use crate::broker::dispatch::{answer, decode};
 use crate::broker::shape::{shared, text};
 use crate::broker::transactions::{Joining, Target, Writer, admit};
 use crate::common::{NO_OFFSET, VerificationGuard, TopicId};
-use crate::coordinator::txn::Owner;
+use crate::coordinator::txn::ProducerIdAndEpoch;
 use crate::net::{CloseReason, Incoming, Progress, Reply};
 use crate::protocol::StrBytes;
 use crate::protocol::batch::BatchHeader;
@@ -83,7 +83,7 @@ async fn admitted(
             admitted.push(Ok(VerificationGuard::Unneeded));
             let header = part.records.as_ref().and_then(transactional);
             let Some(header) = header.filter(BatchHeader::has_producer_id) else { continue };
-            let owner = Owner { id: header.producer_id, epoch: header.producer_epoch };
+            let owner = ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch };
             if *producer.get_or_insert(owner) != owner {
                 let why = "Transactional records contained more than one producer ID";
                 return Err((ErrorCode::InvalidProducerIdMapping, why));

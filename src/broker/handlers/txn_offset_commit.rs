@@ -11,7 +11,7 @@ use crate::common::{ProducerEpoch, ProducerId, TopicId};
 use crate::coordinator::group::{
     OffsetCommitPartition, OffsetCommitTopic, OffsetCommitParams, OffsetTransaction, TopicOutcome,
 };
-use crate::coordinator::txn::{RetriableTxnError, Owner, TxnRefusal};
+use crate::coordinator::txn::{RetriableTxnError, ProducerIdAndEpoch, TxnRefusal};
 use crate::metadata::GROUP_TOPIC;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::transactions::{
@@ -68,7 +68,7 @@ async fn admitted(
         (ProducerId(request.producer_id), ProducerEpoch(request.producer_epoch));
     let writer = Writer {
         transactional_id: shared(&request.transactional_id),
-        owner: Owner { id: producer_id, epoch: producer_epoch },
+        owner: ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch },
         joining: Joining::of_offset_commit(version),
     };
     let admitted = admit(broker, &writer, &[Target { partition, base_sequence: -1 }]).await;

@@ -14,7 +14,7 @@ use super::machine::{TxnAnswer, TxnConfig, TxnEffect, TxnRequest, TxnWorld};
 use super::markers::{MarkerWriter, Owed};
 use super::state::Transactions;
 use super::types::{
-    AddPartitionsParams, TxnDescription, EndTxnParams, InitProducerIdParams, TxnListing, Owner, TxnFilter,
+    AddPartitionsParams, TxnDescription, EndTxnParams, InitProducerIdParams, TxnListing, ProducerIdAndEpoch, TxnFilter,
     VerifyPartitions,
 };
 use crate::common::{BrokerId, ProducerId, TopicPartition, TransactionalId};
@@ -93,7 +93,7 @@ impl TxnCoordinator {
     ///
     /// # Errors
     /// [`TxnRefusal`]; nothing has changed, but that a transaction before may now be aborted.
-    pub async fn init(&self, mut ask: InitProducerIdParams) -> Result<Owner, TxnRefusal> {
+    pub async fn init(&self, mut ask: InitProducerIdParams) -> Result<ProducerIdAndEpoch, TxnRefusal> {
         loop {
             match self.ask(&ask.transactional_id, TxnRequest::Init(ask.clone())).await? {
                 TxnAnswer::Init(outcome) => return Ok(outcome?),
@@ -133,7 +133,7 @@ impl TxnCoordinator {
     ///
     /// # Errors
     /// [`TxnRefusal`]; nothing has changed.
-    pub async fn end(&self, mut ask: EndTxnParams) -> Result<Option<Owner>, TxnRefusal> {
+    pub async fn end(&self, mut ask: EndTxnParams) -> Result<Option<ProducerIdAndEpoch>, TxnRefusal> {
         loop {
             match self.ask(&ask.transactional_id, TxnRequest::End(ask.clone())).await? {
                 TxnAnswer::End(outcome) => return Ok(outcome?),

@@ -5,7 +5,7 @@ use imbl::OrdSet;
 use super::error::TxnError;
 use super::machine::{Turn, TxnAnswer};
 use super::state::Txn;
-use super::types::{TransactionVersion, EndTxnParams, Owner, TxnState};
+use super::types::{TransactionVersion, EndTxnParams, ProducerIdAndEpoch, TxnState};
 use crate::common::{ProducerEpoch, ProducerId, TransactionalId};
 use crate::machine::Position;
 
@@ -45,7 +45,7 @@ impl Turn<'_> {
     }
 
     /// Of clients that get a new epoch with each end; `None`: a fresh producer id is needed.
-    fn end_and_bump(&mut self, ask: &EndTxnParams) -> Result<Option<Owner>, TxnError> {
+    fn end_and_bump(&mut self, ask: &EndTxnParams) -> Result<Option<ProducerIdAndEpoch>, TxnError> {
         self.check_complete(&ask.transactional_id)?;
         let txn = self.state.get(&ask.transactional_id);
         let txn = txn.ok_or(TxnError::InvalidProducerIdMapping)?.clone();
@@ -117,11 +117,11 @@ impl Turn<'_> {
 }
 
 /// Who the producer of a prepared transaction is once it is complete.
-fn owner_after(txn: &Txn) -> Owner {
+fn owner_after(txn: &Txn) -> ProducerIdAndEpoch {
     if txn.next_producer_id == ProducerId::NONE {
         return txn.owner;
     }
-    Owner { id: txn.next_producer_id, epoch: ProducerEpoch(0) }
+    ProducerIdAndEpoch { id: txn.next_producer_id, epoch: ProducerEpoch(0) }
 }
 
 /// An epoch alone does not tell a retry from the next end, so the state decides as well. To be asked

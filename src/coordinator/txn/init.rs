@@ -7,7 +7,7 @@ use imbl::OrdSet;
 use super::error::TxnError;
 use super::machine::{Turn, TxnAnswer};
 use super::state::Txn;
-use super::types::{InitProducerIdParams, Owner, TxnState};
+use super::types::{InitProducerIdParams, ProducerIdAndEpoch, TxnState};
 use crate::common::{NO_TIMESTAMP, ProducerEpoch};
 
 impl Turn<'_> {
@@ -20,7 +20,7 @@ impl Turn<'_> {
     }
 
     /// `None`: a fresh producer id is needed.
-    fn init(&mut self, ask: &InitProducerIdParams) -> Result<Option<Owner>, TxnError> {
+    fn init(&mut self, ask: &InitProducerIdParams) -> Result<Option<ProducerIdAndEpoch>, TxnError> {
         let id = &ask.transactional_id;
         self.check_complete(id)?;
         let txn = match (self.state.get(id), ask.fresh) {
@@ -39,12 +39,12 @@ impl Turn<'_> {
         self.take_over(ask, &txn)
     }
 
-    fn take_over(&mut self, ask: &InitProducerIdParams, txn: &Txn) -> Result<Option<Owner>, TxnError> {
+    fn take_over(&mut self, ask: &InitProducerIdParams, txn: &Txn) -> Result<Option<ProducerIdAndEpoch>, TxnError> {
         let id = &ask.transactional_id;
         let (next, last) = self.next_incarnation(ask, txn)?;
         let owner = match (next, ask.fresh) {
             (Some(owner), _) => owner,
-            (None, Some(fresh)) => Owner { id: fresh, epoch: ProducerEpoch(0) },
+            (None, Some(fresh)) => ProducerIdAndEpoch { id: fresh, epoch: ProducerEpoch(0) },
             (None, None) => return Ok(None),
         };
         let record = Txn {
@@ -65,7 +65,7 @@ impl Turn<'_> {
         &self,
         ask: &InitProducerIdParams,
         txn: &Txn,
-    ) -> Result<(Option<Owner>, Option<ProducerEpoch>), TxnError> {
+    ) -> Result<(Option<ProducerIdAndEpoch>, Option<ProducerEpoch>), TxnError> {
         let bumped = (!txn.owner.is_exhausted()).then(|| txn.owner.bumped());
         let Some(expected) = ask.expected.map(|owner| owner.epoch) else {
             return Ok((bumped, None));
@@ -92,7 +92,7 @@ impl Turn<'_> {
 
 /// Whether the producer can be the one that has the id: it has, or it had it until its epochs were
 /// used up and did not get the answer.
-fn may_be(txn: &Txn, expected: Owner) -> bool {
+fn may_be(txn: &Txn, expected: ProducerIdAndEpoch) -> bool {
     txn.owner.epoch == ProducerEpoch::NONE
         || expected.id == txn.owner.id
         || (expected.id == txn.previous_producer_id && expected.is_exhausted())

@@ -11,7 +11,7 @@ use super::record::TxnRecord;
 use super::state::{Transactions, Txn};
 use super::sweep::{Sweep, SweepKind};
 use super::types::{
-    AddPartitionsParams, TransactionVersion, TxnDescription, EndTxnParams, InitProducerIdParams, TxnListing, TxnMarkers, Owner,
+    AddPartitionsParams, TransactionVersion, TxnDescription, EndTxnParams, InitProducerIdParams, TxnListing, TxnMarkers, ProducerIdAndEpoch,
     TxnFilter, VerifyPartitions,
 };
 use crate::common::{ProducerEpoch, TopicPartition, TransactionalId};
@@ -73,11 +73,11 @@ impl TxnRequest {
 pub enum TxnAnswer {
     /// To be asked again with a producer id that nobody has.
     NeedsProducerId,
-    Init(Result<Owner, TxnError>),
+    Init(Result<ProducerIdAndEpoch, TxnError>),
     Add(Result<(), TxnError>),
     Verify(Result<Vec<(TopicPartition, bool)>, TxnError>),
     /// Who the client is from now on; `None`: whoever it was.
-    End(Result<Option<Owner>, TxnError>),
+    End(Result<Option<ProducerIdAndEpoch>, TxnError>),
     Written,
     Describe(Result<TxnDescription, TxnError>),
     List(Vec<TxnListing>),
@@ -183,7 +183,7 @@ impl<'a> Turn<'a> {
     }
 
     /// The transaction of an id and a producer that must be the current one.
-    pub fn owned(&self, id: &TransactionalId, owner: Owner) -> Result<&'a Arc<Txn>, TxnError> {
+    pub fn owned(&self, id: &TransactionalId, owner: ProducerIdAndEpoch) -> Result<&'a Arc<Txn>, TxnError> {
         let txn = self.state.get(id).filter(|txn| txn.owner.id == owner.id);
         let txn = txn.ok_or(TxnError::InvalidProducerIdMapping)?;
         if txn.owner == owner { Ok(txn) } else { Err(TxnError::ProducerFenced) }

@@ -27,6 +27,6 @@ pub use markers::{MarkerWriter, PartitionsToRetry};
 pub use record::TxnRecord;
 pub use state::{Transactions, Txn};
 pub use types::{
-    AddPartitionsParams, TransactionVersion, TxnDescription, EndTxnParams, InitProducerIdParams, TxnListing, TxnMarkers, Owner,
+    AddPartitionsParams, TransactionVersion, TxnDescription, EndTxnParams, InitProducerIdParams, TxnListing, TxnMarkers, ProducerIdAndEpoch,
     TxnFilter, TxnState, VerifyPartitions, by_topic,
 };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use imbl::OrdSet;
 
 use super::state::Txn;
-use super::types::{TransactionVersion, Owner, TxnState, by_topic};
+use super::types::{TransactionVersion, ProducerIdAndEpoch, TxnState, by_topic};
 use crate::common::{ProducerId, TopicPartition, TransactionalId};
 use crate::coordinator::decided;
 use crate::machine::{JournalRecord, Record};
@@ -88,7 +88,7 @@ impl TryFrom<stored::TransactionLogValue> for Txn {
             partitions.extend(all.map(|index| TopicPartition::new(name.clone(), index)));
         }
         Ok(Self {
-            owner: Owner::new(value.producer_id, value.producer_epoch),
+            owner: ProducerIdAndEpoch::new(value.producer_id, value.producer_epoch),
             previous_producer_id: ProducerId(value.previous_producer_id),
             next_producer_id: ProducerId(value.next_producer_id),
             timeout_ms: value.transaction_timeout_ms,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use super::record::TxnRecord;
-use super::types::{TransactionVersion, Owner, TxnState};
+use super::types::{TransactionVersion, ProducerIdAndEpoch, TxnState};
 use crate::common::{NO_TIMESTAMP, ProducerEpoch, ProducerId, TopicPartition, TransactionalId};
 use crate::machine::Position;
 
@@ -19,7 +19,7 @@ pub struct Transactions {
 /// A transactional id's last record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Txn {
-    pub owner: Owner,
+    pub owner: ProducerIdAndEpoch,
     /// The producer id in the record before.
     pub previous_producer_id: ProducerId,
     /// What the client goes on with once a prepared transaction is complete, its epochs being used up.
@@ -37,7 +37,7 @@ impl Txn {
     /// Of an id that was never seen.
     pub fn new(producer_id: ProducerId) -> Self {
         Self {
-            owner: Owner { id: producer_id, epoch: ProducerEpoch::NONE },
+            owner: ProducerIdAndEpoch { id: producer_id, epoch: ProducerEpoch::NONE },
             previous_producer_id: ProducerId::NONE,
             next_producer_id: ProducerId::NONE,
             timeout_ms: 0,

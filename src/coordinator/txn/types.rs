@@ -11,12 +11,12 @@ use crate::machine::Position;
 
 /// A producer in one of its incarnations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Owner {
+pub struct ProducerIdAndEpoch {
     pub id: ProducerId,
     pub epoch: ProducerEpoch,
 }
 
-impl Owner {
+impl ProducerIdAndEpoch {
     pub const fn new(id: i64, epoch: i16) -> Self {
         Self { id: ProducerId(id), epoch: ProducerEpoch(epoch) }
     }
@@ -124,7 +124,7 @@ pub struct InitProducerIdParams {
     pub transactional_id: TransactionalId,
     pub timeout_ms: i32,
     /// Who the client has been so far (KIP-360).
-    pub expected: Option<Owner>,
+    pub expected: Option<ProducerIdAndEpoch>,
     /// A producer id that nobody has, if the last answer was [`super::TxnAnswer::NeedsProducerId`].
     pub fresh: Option<ProducerId>,
 }
@@ -133,7 +133,7 @@ pub struct InitProducerIdParams {
 #[derive(Debug, Clone)]
 pub struct AddPartitionsParams {
     pub transactional_id: TransactionalId,
-    pub owner: Owner,
+    pub owner: ProducerIdAndEpoch,
     pub partitions: OrdSet<TopicPartition>,
     pub client: TransactionVersion,
 }
@@ -142,7 +142,7 @@ pub struct AddPartitionsParams {
 #[derive(Debug, Clone)]
 pub struct VerifyPartitions {
     pub transactional_id: TransactionalId,
-    pub owner: Owner,
+    pub owner: ProducerIdAndEpoch,
     pub partitions: Vec<TopicPartition>,
 }
 
@@ -150,7 +150,7 @@ pub struct VerifyPartitions {
 #[derive(Debug, Clone)]
 pub struct EndTxnParams {
     pub transactional_id: TransactionalId,
-    pub owner: Owner,
+    pub owner: ProducerIdAndEpoch,
     pub commit: bool,
     pub client: TransactionVersion,
     /// As in [`InitProducer`].
@@ -163,7 +163,7 @@ pub struct TxnMarkers {
     pub transactional_id: TransactionalId,
     /// Where the record stands that prepared it: no other transaction has that one.
     pub at: Position,
-    pub owner: Owner,
+    pub owner: ProducerIdAndEpoch,
     pub commit: bool,
     pub partitions: OrdSet<TopicPartition>,
     /// Epoch of the leader that owes them.
@@ -210,7 +210,7 @@ pub struct TxnListing {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TxnDescription {
-    pub owner: Owner,
+    pub owner: ProducerIdAndEpoch,
     pub state: TxnState,
     pub timeout_ms: i32,
     /// -1: none has begun.

@@ -98,11 +98,11 @@ impl Bench {
         self.now = end;
     }
 
-    pub fn init(&mut self) -> Result<Owner, TxnError> {
+    pub fn init(&mut self) -> Result<ProducerIdAndEpoch, TxnError> {
         self.init_as(None, 60_000)
     }
 
-    pub fn init_as(&mut self, expected: Option<Owner>, timeout_ms: i32) -> Result<Owner, TxnError> {
+    pub fn init_as(&mut self, expected: Option<ProducerIdAndEpoch>, timeout_ms: i32) -> Result<ProducerIdAndEpoch, TxnError> {
         let mut ask =
             InitProducerIdParams { transactional_id: ID.into(), timeout_ms, expected, fresh: None };
         let mut answer = self.ask(TxnRequest::Init(ask.clone()));
@@ -121,7 +121,7 @@ impl Bench {
         ProducerId(self.next_producer_id)
     }
 
-    pub fn add(&mut self, owner: Owner, client: i16, partition: i32) -> Result<(), TxnError> {
+    pub fn add(&mut self, owner: ProducerIdAndEpoch, client: i16, partition: i32) -> Result<(), TxnError> {
         let partitions = [TopicPartition::new("t", partition)].into_iter().collect();
         let client = TransactionVersion(client);
         let ask = AddPartitionsParams { transactional_id: ID.into(), owner, partitions, client };
@@ -133,10 +133,10 @@ impl Bench {
 
     pub fn end(
         &mut self,
-        owner: Owner,
+        owner: ProducerIdAndEpoch,
         client: i16,
         commit: bool,
-    ) -> Result<Option<Owner>, TxnError> {
+    ) -> Result<Option<ProducerIdAndEpoch>, TxnError> {
         let (transactional_id, client) = (ID.into(), TransactionVersion(client));
         let mut ask = EndTxnParams { transactional_id, owner, commit, client, fresh: None };
         let mut answer = self.ask(TxnRequest::End(ask.clone()));
@@ -158,7 +158,7 @@ impl Bench {
         markers
     }
 
-    pub fn owner(&self) -> Owner {
+    pub fn owner(&self) -> ProducerIdAndEpoch {
         self.txns.get(ID).expect("is known").owner
     }
 
@@ -167,7 +167,7 @@ impl Bench {
     }
 
     /// Puts an epoch into the newest record, as if it had taken that many transactions.
-    pub fn age_to(&mut self, epoch: i16) -> Owner {
+    pub fn age_to(&mut self, epoch: i16) -> ProducerIdAndEpoch {
         let mut txn = Txn::clone(self.txns.get(ID).expect("is known"));
         txn.owner.epoch.0 = epoch;
         let owner = txn.owner;

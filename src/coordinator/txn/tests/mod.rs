@@ -17,8 +17,8 @@ use bench::{Bench, ID};
 
 const LAST_EPOCH: i16 = i16::MAX - 1;
 
-fn owner(id: i64, epoch: i16) -> Owner {
-    Owner::new(id, epoch)
+fn owner(id: i64, epoch: i16) -> ProducerIdAndEpoch {
+    ProducerIdAndEpoch::new(id, epoch)
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn a_client_of_version_2_may_abort_what_has_not_begun() {
 /// State, who asks, what, and what is answered; `me` is (1001, 5).
 #[test]
 fn an_end_is_answered_by_state_and_epoch() {
-    type Begin = fn(&mut Bench, Owner);
+    type Begin = fn(&mut Bench, ProducerIdAndEpoch);
     let begin: [(&str, Begin); 4] = [
         ("empty", |_, _| {}),
         ("ongoing", |bench, me| bench.add(me, 0, 0).unwrap()),
@@ -193,7 +193,7 @@ fn a_producer_with_another_id_waits_until_the_transaction_before_is_complete() {
 /// The epoch above the last one is for fencing: who had it could not be fenced any more.
 #[test]
 fn a_producer_that_was_fenced_in_its_last_epoch_goes_on_under_another_id() {
-    let ways: [fn(&mut Bench, Owner) -> Owner; 2] = [
+    let ways: [fn(&mut Bench, ProducerIdAndEpoch) -> ProducerIdAndEpoch; 2] = [
         |bench, me| bench.init_as(Some(me), 15_000).unwrap(),
         |bench, me| bench.end(me, 2, false).unwrap().unwrap(),
     ];

@@ -11,10 +11,10 @@ use crate::machine::Position;
 const STEPS: usize = 120;
 
 struct Client {
-    owner: Option<Owner>,
+    owner: Option<ProducerIdAndEpoch>,
     version: i16,
     /// Whom its ends were sent by, to be sent again.
-    ended: Vec<(Owner, bool)>,
+    ended: Vec<(ProducerIdAndEpoch, bool)>,
 }
 
 struct Lab {
@@ -119,7 +119,7 @@ impl Lab {
     }
 }
 
-fn fenceable(owner: Owner) -> Owner {
+fn fenceable(owner: ProducerIdAndEpoch) -> ProducerIdAndEpoch {
     assert!(owner.epoch.0 < i16::MAX, "no epoch is left to fence {owner:?}");
     owner
 }
