@@ -6,7 +6,7 @@ use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{shared, shared_option, text, text_option};
-use crate::coordinator::group::{JoinParams, JoinGroupError, JoinResult, Protocol};
+use crate::coordinator::group::{JoinParams, JoinGroupError, JoinResult, JoinProtocol};
 use crate::protocol::messages::join_group_response::JoinGroupResponseMember;
 use crate::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use crate::security::{Access, Operation, Resource};
@@ -34,7 +34,7 @@ fn read(call: &Call<JoinGroupRequest>) -> JoinParams {
     let (request, version) = (&call.request, call.header.version);
     let protocols = request.protocols.iter();
     let protocols = protocols
-        .map(|protocol| Protocol {
+        .map(|protocol| JoinProtocol {
             name: shared(&protocol.name),
             metadata: protocol.metadata.clone(),
         })

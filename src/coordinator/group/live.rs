@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::error::GroupClientError;
 use super::state::{GroupMetadata, MemberMetadata};
 use super::subscription;
-use super::types::{GroupId, ClassicGroupState, InstanceId, JoinedMember, MemberId, Protocol};
+use super::types::{GroupId, ClassicGroupState, InstanceId, JoinedMember, MemberId, JoinProtocol};
 use crate::common::TopicName;
 use crate::coordinator::hash::java_bucket;
 use crate::machine::Ticket;
@@ -24,7 +24,7 @@ pub struct Member {
     pub rebalance_timeout_ms: i32,
     pub session_timeout_ms: i32,
     /// In order of preference.
-    pub protocols: Vec<Protocol>,
+    pub protocols: Vec<JoinProtocol>,
     pub assignment: Bytes,
     pub awaiting_join: Option<Ticket>,
     pub awaiting_sync: Option<Ticket>,
@@ -173,7 +173,7 @@ impl Live {
         removed
     }
 
-    fn count_protocols(&mut self, protocols: &[Protocol], change: isize) {
+    fn count_protocols(&mut self, protocols: &[JoinProtocol], change: isize) {
         // Members are counted, so one that names a protocol twice counts once.
         let mut names = BTreeSet::new();
         for protocol in protocols.iter().filter(|protocol| names.insert(&protocol.name)) {
@@ -190,7 +190,7 @@ impl Live {
     pub fn rejoin(
         &mut self,
         member_id: &str,
-        protocols: Vec<Protocol>,
+        protocols: Vec<JoinProtocol>,
         timeouts_ms: (i32, i32),
         ticket: Ticket,
     ) -> Option<Ticket> {
@@ -227,7 +227,7 @@ impl Live {
 
     /// Whether a joining member can be served: it speaks the group's protocol type, and at least
     /// one protocol that every member has.
-    pub fn supports(&self, protocol_type: &str, protocols: &[Protocol]) -> bool {
+    pub fn supports(&self, protocol_type: &str, protocols: &[JoinProtocol]) -> bool {
         if self.state == ClassicGroupState::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();
         }
@@ -363,7 +363,7 @@ impl Member {
             client_host: from.client_host.clone(),
             rebalance_timeout_ms: from.rebalance_timeout_ms,
             session_timeout_ms: from.session_timeout_ms,
-            protocols: vec![Protocol { name: protocol, metadata: from.subscription.clone() }],
+            protocols: vec![JoinProtocol { name: protocol, metadata: from.subscription.clone() }],
             assignment: from.assignment.clone(),
             awaiting_join: None,
             awaiting_sync: None,

@@ -47,5 +47,5 @@ pub use types::{
     OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, GroupId, ClassicGroupState, HeartbeatParams, InstanceId,
     JoinParams, JoinGroupError, JoinResult, JoinedMember, LeaveParams, LeavingMember, MemberLeaveResult,
     ListGroupsParams, ListedGroup, MemberId, OffsetCommitParams, OffsetDeleteParams, OffsetFetchParams, OffsetTransaction,
-    Protocol, SyncGroup, Synced, TopicOutcome,
+    JoinProtocol, SyncGroup, Synced, TopicOutcome,
 };

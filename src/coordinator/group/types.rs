@@ -16,7 +16,7 @@ pub type InstanceId = Arc<str>;
 
 /// One way of assigning partitions that a member can follow, with what it tells the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Protocol {
+pub struct JoinProtocol {
     pub name: Arc<str>,
     pub metadata: Bytes,
 }
@@ -35,7 +35,7 @@ pub struct JoinParams {
     pub rebalance_timeout_ms: i32,
     pub protocol_type: Arc<str>,
     /// In the member's order of preference.
-    pub protocols: Vec<Protocol>,
+    pub protocols: Vec<JoinProtocol>,
     /// Version 4 and later: a new dynamic member is sent back with its id first (KIP-394).
     pub requires_member_id: bool,
     /// Version 9 and later: a returning static leader is told to skip the assignment (KIP-814).

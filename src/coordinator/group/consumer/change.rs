@@ -8,7 +8,7 @@ use super::state::{
     TargetEpoch,
 };
 use crate::common::TopicId;
-use crate::coordinator::group::types::{GroupId, MemberId, Protocol};
+use crate::coordinator::group::types::{GroupId, MemberId, JoinProtocol};
 use crate::protocol::records::consumer_group::{self as stored, ConsumerGroupRecord as Stored};
 
 /// One record of a consumer group; `None` removes. Without its epoch there is no group.
@@ -183,7 +183,7 @@ impl ConsumerChange {
 impl From<&Subscription> for stored::ConsumerGroupMemberMetadataValue {
     fn from(about: &Subscription) -> Self {
         let classic = about.classic.as_ref().map(|classic| {
-            let protocol = |p: &Protocol| stored::ClassicProtocol {
+            let protocol = |p: &JoinProtocol| stored::ClassicProtocol {
                 name: p.name.clone(),
                 metadata: p.metadata.clone(),
             };
@@ -210,7 +210,7 @@ impl From<stored::ConsumerGroupMemberMetadataValue> for Subscription {
     fn from(value: stored::ConsumerGroupMemberMetadataValue) -> Self {
         let classic = value.classic_member_metadata.map(|classic| {
             let protocols = classic.supported_protocols.into_iter();
-            let protocols = protocols.map(|p| Protocol { name: p.name, metadata: p.metadata });
+            let protocols = protocols.map(|p| JoinProtocol { name: p.name, metadata: p.metadata });
             let session_timeout_ms = classic.session_timeout_ms;
             ClassicSide { session_timeout_ms, protocols: protocols.collect() }
         });

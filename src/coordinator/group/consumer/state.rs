@@ -7,7 +7,7 @@ use imbl::OrdMap;
 
 use super::change::ConsumerChange;
 use crate::common::{TopicId, TopicName};
-use crate::coordinator::group::types::{InstanceId, MemberId, Protocol};
+use crate::coordinator::group::types::{InstanceId, MemberId, JoinProtocol};
 
 /// Partitions by topic.
 pub type Assignment = BTreeMap<TopicId, BTreeSet<i32>>;
@@ -34,7 +34,7 @@ pub struct Subscription {
 pub struct ClassicSide {
     pub session_timeout_ms: i32,
     /// In order of preference.
-    pub protocols: Vec<Protocol>,
+    pub protocols: Vec<JoinProtocol>,
 }
 
 /// How far a member is on its way to its target assignment; the numbers are Kafka's.

@@ -289,9 +289,9 @@ pub fn sync_as(member_id: &str, generation_id: i32) -> SyncGroup {
 }
 
 /// Subscribed to topic `t`.
-pub fn protocol(name: &str) -> Protocol {
+pub fn protocol(name: &str) -> JoinProtocol {
     let metadata = b"\0\x01\0\0\0\x01\0\x01t\xff\xff\xff\xff\0\0\0\0";
-    Protocol { name: name.into(), metadata: Bytes::from_static(metadata) }
+    JoinProtocol { name: name.into(), metadata: Bytes::from_static(metadata) }
 }
 
 /// Commits `offset` for `t-0`.

@@ -364,7 +364,7 @@ fn a_member_that_meets_a_group_in_its_first_rebalance_is_not_told_the_epoch_of_j
 pub fn classic(id: &str) -> JoinParams {
     let metadata = b"\0\x01\0\0\0\x01\0\x02t1\xff\xff\xff\xff\0\0\0\0";
     let metadata = bytes::Bytes::from_static(metadata);
-    JoinParams { protocols: vec![Protocol { name: "range".into(), metadata }], ..consumer(id) }
+    JoinParams { protocols: vec![JoinProtocol { name: "range".into(), metadata }], ..consumer(id) }
 }
 
 #[test]
@@ -384,7 +384,7 @@ fn a_classic_group_is_converted_when_a_consumer_joins_and_back_when_it_leaves() 
     assert_eq!(bench.heartbeat(&member, 1), "rebalance");
     // It joins with what it has, then without what it is to give back.
     let rejoin = |owned: &'static [u8]| JoinParams {
-        protocols: vec![Protocol {
+        protocols: vec![JoinProtocol {
             name: "range".into(),
             metadata: bytes::Bytes::from_static(owned),
         }],
