@@ -5,7 +5,7 @@ use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{shared, shared_option, text_option};
-use crate::coordinator::group::{GroupClientError, SyncGroup};
+use crate::coordinator::group::{GroupClientError, SyncParams};
 use crate::protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use crate::security::{Access, Operation, Resource};
 
@@ -37,9 +37,9 @@ impl Handler for Api {
     }
 }
 
-fn read(request: &SyncGroupRequest) -> SyncGroup {
+fn read(request: &SyncGroupRequest) -> SyncParams {
     let assignments = request.assignments.iter();
-    SyncGroup {
+    SyncParams {
         group_id: shared(&request.group_id),
         generation_id: request.generation_id,
         member_id: shared(&request.member_id),

@@ -15,7 +15,7 @@ use super::machine::{GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupW
 use super::state::Groups;
 use super::types::{
     ClassicGroupDescription, GroupId, HeartbeatParams, JoinParams, JoinGroupError, JoinResult, LeaveParams, MemberLeaveResult,
-    ListGroupsParams, ListedGroup, SyncGroup, Synced, TopicOutcome,
+    ListGroupsParams, ListedGroup, SyncParams, Synced, TopicOutcome,
 };
 use crate::common::{BrokerId, TopicName};
 use crate::config::{IgnoredSetting, left_out_of_group};
@@ -154,7 +154,7 @@ impl GroupCoordinator {
     }
 
     /// SyncGroup: a follower waits for its leader's assignment.
-    pub async fn sync_group(&self, ask: SyncGroup) -> Result<Synced, GroupError> {
+    pub async fn sync_group(&self, ask: SyncParams) -> Result<Synced, GroupError> {
         check_group_id(&ask.group_id)?;
         match self.ask(&ask.group_id.clone(), GroupRequest::Sync(ask)).await? {
             GroupAnswer::Sync(outcome) => outcome,

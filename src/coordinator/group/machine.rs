@@ -19,7 +19,7 @@ use super::state::{Groups, Kept};
 use super::timers::{Timer, Timers};
 use super::types::{
     ClassicGroupDescription, GroupId, HeartbeatParams, JoinParams, JoinGroupError, JoinResult, LeaveParams, MemberLeaveResult,
-    ListedGroup, OffsetCommitParams, OffsetDeleteParams, SyncGroup, Synced, TopicOutcome,
+    ListedGroup, OffsetCommitParams, OffsetDeleteParams, SyncParams, Synced, TopicOutcome,
 };
 use crate::common::{Offset, TopicName, TxnEnd};
 use crate::env::Instant;
@@ -52,7 +52,7 @@ impl GroupWorld {
 #[derive(Debug, Clone)]
 pub enum GroupRequest {
     Join(JoinParams),
-    Sync(SyncGroup),
+    Sync(SyncParams),
     Heartbeat(HeartbeatParams),
     ConsumerHeartbeat(ConsumerHeartbeatParams),
     /// What [`GroupEffect::ResolveRegexes`] came to; nobody waits for an answer.

@@ -11,10 +11,10 @@ use super::live::Live;
 use super::machine::{GroupAnswer, GroupEffect, LiveGroups, Turn};
 use super::record::GroupRecord;
 use super::timers::Timer;
-use super::types::{ClassicGroupState, HeartbeatParams, MemberId, SyncGroup, Synced};
+use super::types::{ClassicGroupState, HeartbeatParams, MemberId, SyncParams, Synced};
 
 impl Turn<'_> {
-    pub fn decide_sync(&mut self, groups: &mut LiveGroups, ask: SyncGroup) {
+    pub fn decide_sync(&mut self, groups: &mut LiveGroups, ask: SyncParams) {
         if let Some(group) = self.state.consumer(&ask.group_id).cloned() {
             let outcome = self.sync_consumer(&group, ask);
             return self.answer(GroupAnswer::Sync(outcome));
@@ -50,7 +50,7 @@ impl Turn<'_> {
     }
 
     /// A follower waits for the leader; the leader's assignment makes the group stable.
-    fn sync_completing(&mut self, group: &mut Live, ask: SyncGroup) {
+    fn sync_completing(&mut self, group: &mut Live, ask: SyncParams) {
         if let Some(member) = group.members.get_mut(&ask.member_id) {
             let before = member.awaiting_sync.replace(self.cx.ticket);
             if let Some(ticket) = before {
@@ -110,7 +110,7 @@ impl Turn<'_> {
     }
 }
 
-fn check_sync(group: &Live, ask: &SyncGroup) -> Result<(), GroupClientError> {
+fn check_sync(group: &Live, ask: &SyncParams) -> Result<(), GroupClientError> {
     group.check_member(&ask.member_id, ask.group_instance_id.as_ref())?;
     group.check_generation(ask.generation_id)?;
     let differs = |sent: &Option<Arc<str>>, current: &Option<Arc<str>>| {

@@ -75,7 +75,7 @@ pub struct JoinGroupError {
 
 /// SyncGroup (key 14).
 #[derive(Debug, Clone)]
-pub struct SyncGroup {
+pub struct SyncParams {
     pub group_id: GroupId,
     pub generation_id: i32,
     pub member_id: MemberId,

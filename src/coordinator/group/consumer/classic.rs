@@ -22,7 +22,7 @@ use crate::coordinator::group::subscription::CONSUMER;
 use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::types::{
     GroupId, HeartbeatParams, InstanceId, JoinParams, JoinGroupError, JoinResult, LeaveParams, LeavingMember,
-    MemberLeaveResult, MemberId, SyncGroup, Synced,
+    MemberLeaveResult, MemberId, SyncParams, Synced,
 };
 use crate::env::Random;
 use crate::metadata::Image;
@@ -105,7 +105,7 @@ impl Turn<'_> {
     pub fn sync_consumer(
         &mut self,
         group: &ConsumerGroup,
-        ask: SyncGroup,
+        ask: SyncParams,
     ) -> Result<Synced, GroupError> {
         let instance = ask.group_instance_id.as_ref();
         let (member, classic) =

@@ -177,7 +177,7 @@ impl Bench {
         let own = |(id, bytes): &(&MemberId, &'static [u8])| {
             (MemberId::clone(id), Bytes::from_static(bytes))
         };
-        self.ask(GroupRequest::Sync(SyncGroup {
+        self.ask(GroupRequest::Sync(SyncParams {
             assignments: assignments.iter().map(own).collect(),
             ..sync_as(&joined.member_id, joined.generation_id)
         }))
@@ -276,8 +276,8 @@ pub fn instance(member_id: &str, instance: &str) -> JoinParams {
     JoinParams { group_instance_id: Some(instance.into()), ..consumer(member_id) }
 }
 
-pub fn sync_as(member_id: &str, generation_id: i32) -> SyncGroup {
-    SyncGroup {
+pub fn sync_as(member_id: &str, generation_id: i32) -> SyncParams {
+    SyncParams {
         group_id: "g".into(),
         generation_id,
         member_id: member_id.into(),

@@ -142,7 +142,7 @@ fn sync_may_name_the_protocol_and_then_it_must_be_the_group_s() {
     ];
     for (protocol_type, name, expected) in table {
         let (mut bench, member_id, generation_id) = group_in("Stable");
-        let answer = bench.now(GroupRequest::Sync(SyncGroup {
+        let answer = bench.now(GroupRequest::Sync(SyncParams {
             protocol_type: protocol_type.map(Into::into),
             protocol_name: name.map(Into::into),
             ..sync_as(&member_id, generation_id)

@@ -111,7 +111,7 @@ fn a_member_replaced_while_the_leader_assigns_starts_a_rebalance() {
     let members: Vec<JoinResult> = tickets.into_iter().map(|ticket| bench.joined(ticket)).collect();
     let at = usize::from(members[0].member_id == members[0].leader);
     let (follower, leader) = (&members[at], &members[1 - at]);
-    let syncs = bench.ask(GroupRequest::Sync(SyncGroup {
+    let syncs = bench.ask(GroupRequest::Sync(SyncParams {
         group_instance_id: Some(["i", "j"][at].into()),
         ..sync_as(&follower.member_id, 1)
     }));
@@ -187,7 +187,7 @@ fn an_instance_id_needs_its_own_member_id_everywhere() {
             member_id: first.member_id.clone(),
             group_instance_id: group_instance_id.clone(),
         };
-        let sync = SyncGroup {
+        let sync = SyncParams {
             group_instance_id: group_instance_id.clone(),
             ..sync_as(&first.member_id, 1)
         };

@@ -101,13 +101,13 @@ impl Member {
         assert!(outcome.is_err(), "a sync of a generation to come: {outcome:?}");
     }
 
-    fn sync(&self, joined: &JoinResult, generation_id: i32) -> SyncGroup {
+    fn sync(&self, joined: &JoinResult, generation_id: i32) -> SyncParams {
         let all: Vec<i32> = (0..PARTITIONS as i32).collect();
         let count = joined.members.len();
         let share = |at: usize| all.iter().copied().skip(at).step_by(count).collect::<Vec<_>>();
         let is_asked = !joined.skip_assignment;
         let members = joined.members.iter().enumerate().filter(|_| is_asked);
-        SyncGroup {
+        SyncParams {
             group_id: self.group_id.clone(),
             group_instance_id: self.instance_id.clone(),
             assignments: members
