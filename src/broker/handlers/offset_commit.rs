@@ -6,7 +6,7 @@ use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{shared, shared_option, text};
 use crate::common::TopicId;
-use crate::coordinator::group::{OffsetCommitPartition, OffsetCommitTopic, OffsetCommitParams, TopicOutcome};
+use crate::coordinator::group::{OffsetCommitPartition, OffsetCommitTopic, OffsetCommitParams, OffsetTopicResult};
 use crate::protocol::messages::offsets::{
     OffsetCommitRequestTopic, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
@@ -51,7 +51,7 @@ fn topic(topic: &OffsetCommitRequestTopic) -> OffsetCommitTopic {
     OffsetCommitTopic { id, name, partitions: partitions.collect() }
 }
 
-fn shape(topic: &TopicOutcome) -> OffsetCommitResponseTopic {
+fn shape(topic: &OffsetTopicResult) -> OffsetCommitResponseTopic {
     let partitions = topic.partitions.iter().map(|(partition_index, outcome)| {
         let error_code = border::group_outcome(outcome);
         OffsetCommitResponsePartition { partition_index: *partition_index, error_code }

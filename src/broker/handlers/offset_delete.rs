@@ -4,7 +4,7 @@ use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{shared, text};
-use crate::coordinator::group::{OffsetDeleteParams, TopicOutcome};
+use crate::coordinator::group::{OffsetDeleteParams, OffsetTopicResult};
 use crate::protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
@@ -38,7 +38,7 @@ impl Handler for Api {
     }
 }
 
-fn shape(topic: &TopicOutcome) -> OffsetDeleteResponseTopic {
+fn shape(topic: &OffsetTopicResult) -> OffsetDeleteResponseTopic {
     let partitions = topic.partitions.iter().map(|(index, outcome)| {
         OffsetDeleteResponsePartition::default()
             .with_partition_index(*index)

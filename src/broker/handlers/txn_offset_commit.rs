@@ -9,7 +9,7 @@ use crate::broker::shape::{shared, shared_option, text};
 use crate::broker::transactions::{Joining, Target, Writer, admit};
 use crate::common::{ProducerEpoch, ProducerId, TopicId};
 use crate::coordinator::group::{
-    OffsetCommitPartition, OffsetCommitTopic, OffsetCommitParams, OffsetTransaction, TopicOutcome,
+    OffsetCommitPartition, OffsetCommitTopic, OffsetCommitParams, OffsetTransaction, OffsetTopicResult,
 };
 use crate::coordinator::txn::{RetriableTxnError, ProducerIdAndEpoch, TxnRefusal};
 use crate::metadata::GROUP_TOPIC;
@@ -87,7 +87,7 @@ fn topic(topic: &TxnOffsetCommitRequestTopic) -> OffsetCommitTopic {
     OffsetCommitTopic { id, name, partitions: partitions.collect() }
 }
 
-fn shape(topic: &TopicOutcome, version: i16) -> TxnOffsetCommitResponseTopic {
+fn shape(topic: &OffsetTopicResult, version: i16) -> TxnOffsetCommitResponseTopic {
     let partitions = topic.partitions.iter().map(|(partition_index, outcome)| {
         let mut error_code = border::group_outcome(outcome);
         // Clients before 2.0 crash on the other code (KAFKA-7296).

@@ -9,12 +9,12 @@ use super::record::{GroupRecord, NAME_BYTES_MAX};
 use super::state::{CommittedOffset, OffsetKey};
 use super::types::{
     OffsetCommitPartition, OffsetCommitTopic, ClassicGroupState, OffsetCommitParams, OffsetDeleteParams, OffsetTransaction,
-    TopicOutcome,
+    OffsetTopicResult,
 };
 use crate::common::{TopicId, TxnEnd};
 use crate::machine::Write;
 
-type Outcomes = Result<Vec<TopicOutcome>, GroupError>;
+type Outcomes = Result<Vec<OffsetTopicResult>, GroupError>;
 
 impl Turn<'_> {
     pub fn decide_commit(&mut self, groups: &LiveGroups, ask: OffsetCommitParams) {
@@ -58,7 +58,7 @@ impl Turn<'_> {
                 let value = CommittedOffset { expire_timestamp_ms, ..value };
                 records.push(GroupRecord::Offset { key, value: Some(value) });
             }
-            outcomes.push(TopicOutcome { id: topic.id, name: topic.name.clone(), partitions });
+            outcomes.push(OffsetTopicResult { id: topic.id, name: topic.name.clone(), partitions });
         }
         self.write(records)?;
         if let Some(transaction) = ask.transaction {
@@ -168,7 +168,7 @@ impl Turn<'_> {
                     records.push(GroupRecord::Offset { key, value: None });
                 }
             }
-            outcomes.push(TopicOutcome { id: TopicId::NONE, name, partitions: results });
+            outcomes.push(OffsetTopicResult { id: TopicId::NONE, name, partitions: results });
         }
         let count = records.len();
         self.write(records)?;

@@ -15,7 +15,7 @@ use super::machine::{GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupW
 use super::state::Groups;
 use super::types::{
     ClassicGroupDescription, GroupId, HeartbeatParams, JoinParams, JoinGroupError, JoinResult, LeaveParams, MemberLeaveResult,
-    ListGroupsParams, ListedGroup, SyncParams, Synced, TopicOutcome,
+    ListGroupsParams, ListedGroup, SyncParams, Synced, OffsetTopicResult,
 };
 use crate::common::{BrokerId, TopicName};
 use crate::config::{IgnoredSetting, left_out_of_group};
@@ -287,7 +287,7 @@ impl GroupCoordinator {
     }
 
     /// Commits are counted from their answers: an effect would wake the machine's task for each.
-    pub(super) fn counted(&self, commits: Vec<TopicOutcome>) -> Vec<TopicOutcome> {
+    pub(super) fn counted(&self, commits: Vec<OffsetTopicResult>) -> Vec<OffsetTopicResult> {
         let partitions = commits.iter().flat_map(|topic| &topic.partitions);
         let count = partitions.filter(|(_, outcome)| outcome.is_ok()).count();
         (self.shared.on_effect)(GroupEffect::OffsetsCommitted { count });

@@ -19,7 +19,7 @@ use super::state::{Groups, Kept};
 use super::timers::{Timer, Timers};
 use super::types::{
     ClassicGroupDescription, GroupId, HeartbeatParams, JoinParams, JoinGroupError, JoinResult, LeaveParams, MemberLeaveResult,
-    ListedGroup, OffsetCommitParams, OffsetDeleteParams, SyncParams, Synced, TopicOutcome,
+    ListedGroup, OffsetCommitParams, OffsetDeleteParams, SyncParams, Synced, OffsetTopicResult,
 };
 use crate::common::{Offset, TopicName, TxnEnd};
 use crate::env::Instant;
@@ -87,9 +87,9 @@ pub enum GroupAnswer {
     Heartbeat(Result<(), GroupError>),
     ConsumerHeartbeat(Result<ConsumerHeartbeatResult, GroupError>),
     Leave(Vec<MemberLeaveResult>),
-    Commit(Result<Vec<TopicOutcome>, GroupError>),
+    Commit(Result<Vec<OffsetTopicResult>, GroupError>),
     EndTransaction,
-    DeleteOffsets(Result<Vec<TopicOutcome>, GroupError>),
+    DeleteOffsets(Result<Vec<OffsetTopicResult>, GroupError>),
     Delete(Result<Progress, GroupError>),
     TopicsDeleted(Progress),
     Describe(Result<ClassicGroupDescription, GroupError>),

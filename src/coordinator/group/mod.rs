@@ -47,5 +47,5 @@ pub use types::{
     OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, GroupId, ClassicGroupState, HeartbeatParams, InstanceId,
     JoinParams, JoinGroupError, JoinResult, JoinedMember, LeaveParams, LeavingMember, MemberLeaveResult,
     ListGroupsParams, ListedGroup, MemberId, OffsetCommitParams, OffsetDeleteParams, OffsetFetchParams, OffsetTransaction,
-    JoinProtocol, SyncParams, Synced, TopicOutcome,
+    JoinProtocol, SyncParams, Synced, OffsetTopicResult,
 };

@@ -11,7 +11,7 @@ use super::machine::{GroupAnswer, GroupRequest};
 use super::state::{Groups, OffsetKey};
 use super::types::{
     OffsetCommitTopic, OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, OffsetCommitParams, OffsetDeleteParams,
-    OffsetFetchParams, OffsetTransaction, TopicOutcome,
+    OffsetFetchParams, OffsetTransaction, OffsetTopicResult,
 };
 use crate::common::{TopicId, TopicName, TxnEnd};
 use crate::coordinator::mismatched;
@@ -21,7 +21,7 @@ use crate::metadata::Image;
 impl GroupCoordinator {
     /// OffsetCommit: an outcome for each partition; topics that are not there come first, as Kafka
     /// has it. What the group itself refuses, it refuses for every partition that is there.
-    pub async fn commit_offsets(&self, ask: OffsetCommitParams) -> Vec<TopicOutcome> {
+    pub async fn commit_offsets(&self, ask: OffsetCommitParams) -> Vec<OffsetTopicResult> {
         self.counted(self.commit(ask, ready(Ok(None))).await)
     }
 
@@ -32,7 +32,7 @@ impl GroupCoordinator {
         &self,
         ask: OffsetCommitParams,
         admitted: impl Future<Output = Result<OffsetTransaction, TxnRefusal>> + Send,
-    ) -> Vec<TopicOutcome> {
+    ) -> Vec<OffsetTopicResult> {
         let group_id = ask.group_id.clone();
         let admitted = async move {
             check_group_id(&group_id)?;
@@ -45,7 +45,7 @@ impl GroupCoordinator {
         &self,
         mut ask: OffsetCommitParams,
         transaction: impl Future<Output = Result<Option<OffsetTransaction>, GroupError>> + Send,
-    ) -> Vec<TopicOutcome> {
+    ) -> Vec<OffsetTopicResult> {
         let image = self.image();
         let mut outcomes = Vec::new();
         let mut known = Vec::with_capacity(ask.topics.len());
@@ -75,7 +75,7 @@ impl GroupCoordinator {
         merge(outcomes, committed)
     }
 
-    async fn commit_known(&self, ask: OffsetCommitParams) -> Result<Vec<TopicOutcome>, GroupError> {
+    async fn commit_known(&self, ask: OffsetCommitParams) -> Result<Vec<OffsetTopicResult>, GroupError> {
         self.check_memory(&ask.group_id, |groups| adds_offsets(groups, &ask))?;
         match self.ask(&ask.group_id.clone(), GroupRequest::Commit(ask)).await? {
             GroupAnswer::Commit(outcome) => outcome,
@@ -145,7 +145,7 @@ impl GroupCoordinator {
     pub async fn delete_offsets(
         &self,
         mut ask: OffsetDeleteParams,
-    ) -> Result<Vec<TopicOutcome>, GroupError> {
+    ) -> Result<Vec<OffsetTopicResult>, GroupError> {
         check_group_id(&ask.group_id)?;
         let image = self.image();
         let (mut outcomes, mut known) = (Vec::new(), Vec::new());
@@ -190,7 +190,7 @@ fn split_commit(
     image: &Image,
     topic: OffsetCommitTopic,
     by_id: bool,
-) -> Result<(OffsetCommitTopic, Option<TopicOutcome>), TopicOutcome> {
+) -> Result<(OffsetCommitTopic, Option<OffsetTopicResult>), OffsetTopicResult> {
     let (id, _, all) = named(&topic);
     let Some(name) = resolve(image, id, &topic.name, by_id) else {
         return Err(refused(id, topic.name, all, &GroupClientError::UnknownTopicId(id).into()));
@@ -210,9 +210,9 @@ fn named(topic: &OffsetCommitTopic) -> (TopicId, TopicName, Vec<i32>) {
     (topic.id, topic.name.clone(), partitions)
 }
 
-fn refused(id: TopicId, name: TopicName, partitions: Vec<i32>, error: &GroupError) -> TopicOutcome {
+fn refused(id: TopicId, name: TopicName, partitions: Vec<i32>, error: &GroupError) -> OffsetTopicResult {
     let refuse = |partition| (partition, Err(error.clone()));
-    TopicOutcome { id, name, partitions: partitions.into_iter().map(refuse).collect() }
+    OffsetTopicResult { id, name, partitions: partitions.into_iter().map(refuse).collect() }
 }
 
 fn unknown_fetch(topic: OffsetFetchTopic) -> FetchedTopicOffsets {
@@ -225,11 +225,11 @@ fn unknown_fetch(topic: OffsetFetchTopic) -> FetchedTopicOffsets {
 
 /// One entry for each topic, with its refused partitions first. Where none was refused Kafka leaves
 /// the entries as they were asked for, even two of the same topic.
-fn merge(refused: Vec<TopicOutcome>, decided: Vec<TopicOutcome>) -> Vec<TopicOutcome> {
+fn merge(refused: Vec<OffsetTopicResult>, decided: Vec<OffsetTopicResult>) -> Vec<OffsetTopicResult> {
     if refused.is_empty() {
         return decided;
     }
-    let mut merged: IndexMap<_, TopicOutcome> = IndexMap::new();
+    let mut merged: IndexMap<_, OffsetTopicResult> = IndexMap::new();
     for outcome in refused.into_iter().chain(decided) {
         // An id that no topic has comes without a name.
         match merged.entry((outcome.name.clone(), outcome.name.is_empty().then_some(outcome.id))) {

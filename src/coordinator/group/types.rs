@@ -184,7 +184,7 @@ pub struct OffsetCommitPartition {
 
 /// Outcomes by partition of one topic; of OffsetCommit and OffsetDelete.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TopicOutcome {
+pub struct OffsetTopicResult {
     pub id: TopicId,
     pub name: TopicName,
     pub partitions: Vec<(i32, Result<(), GroupError>)>,

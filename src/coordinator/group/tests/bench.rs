@@ -329,7 +329,7 @@ pub fn leave(members: Vec<LeavingMember>) -> GroupRequest {
 
 /// An answer in a word.
 pub fn short(answer: &GroupAnswer) -> String {
-    let all = |outcomes: &[TopicOutcome]| {
+    let all = |outcomes: &[OffsetTopicResult]| {
         let each = outcomes.iter().flat_map(|topic| &topic.partitions);
         each.map(|(_, outcome)| word(outcome)).collect::<Vec<_>>().join(" ")
     };

@@ -12,7 +12,7 @@ use records::MetadataRecord;
 impl Cluster {
     async fn commit(&self, ask: OffsetCommitParams) -> Vec<String> {
         let outcomes = self.coordinator.commit_offsets(ask).await;
-        let one = |topic: &TopicOutcome| short(&GroupAnswer::Commit(Ok(vec![topic.clone()])));
+        let one = |topic: &OffsetTopicResult| short(&GroupAnswer::Commit(Ok(vec![topic.clone()])));
         outcomes.iter().map(|topic| format!("{}: {}", topic.name, one(topic))).collect()
     }
 }
