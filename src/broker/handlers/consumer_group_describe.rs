@@ -7,7 +7,7 @@ use crate::broker::border;
 use crate::broker::shape::{GROUP_OPERATIONS, operations, shared, text, text_option};
 use crate::coordinator::group::GroupError;
 use crate::coordinator::group::consumer::{
-    ConsumerMemberDescription, ConsumerGroupDescription, TopicPartitions,
+    ConsumerMemberDescription, ConsumerGroupDescription, AssignedTopic,
 };
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::consumer_group_describe_response::{self as answer, DescribedGroup};
@@ -98,7 +98,7 @@ fn member(described: &ConsumerMemberDescription) -> answer::Member {
         .with_member_type(if about.classic.is_some() { CLASSIC } else { CONSUMER })
 }
 
-fn assignment(topics: &[TopicPartitions]) -> answer::Assignment {
+fn assignment(topics: &[AssignedTopic]) -> answer::Assignment {
     let topics = topics.iter().map(|topic| {
         answer::TopicPartitions::default()
             .with_topic_id(topic.id.0)

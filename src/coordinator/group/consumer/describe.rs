@@ -27,13 +27,13 @@ pub struct ConsumerMemberDescription {
     pub id: MemberId,
     pub member: ConsumerMember,
     /// What it is yet to give back included.
-    pub assigned: Vec<TopicPartitions>,
-    pub target: Vec<TopicPartitions>,
+    pub assigned: Vec<AssignedTopic>,
+    pub target: Vec<AssignedTopic>,
 }
 
 /// Partitions of a topic that is there.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TopicPartitions {
+pub struct AssignedTopic {
     pub id: TopicId,
     pub name: TopicName,
     pub partitions: Vec<i32>,
@@ -68,15 +68,15 @@ impl Turn<'_> {
     }
 }
 
-fn named(assignment: &Assignment, image: &Image) -> Vec<TopicPartitions> {
+fn named(assignment: &Assignment, image: &Image) -> Vec<AssignedTopic> {
     let topics = assignment.iter().filter_map(|(id, partitions)| {
         let topic = image.topics().by_id(*id)?;
         let partitions = partitions.iter().copied().collect();
         Some((
             topic.name.clone(),
-            TopicPartitions { id: *id, name: topic.name.clone(), partitions },
+            AssignedTopic { id: *id, name: topic.name.clone(), partitions },
         ))
     });
-    let by_name: BTreeMap<TopicName, TopicPartitions> = topics.collect();
+    let by_name: BTreeMap<TopicName, AssignedTopic> = topics.collect();
     by_name.into_values().collect()
 }

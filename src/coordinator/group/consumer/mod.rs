@@ -22,7 +22,7 @@ mod types;
 
 pub use change::ConsumerChange;
 pub use convert::tombstones;
-pub use describe::{ConsumerMemberDescription, ConsumerGroupDescription, TopicPartitions};
+pub use describe::{ConsumerMemberDescription, ConsumerGroupDescription, AssignedTopic};
 pub use heartbeat::check;
 pub use regex::resolve;
 pub use state::{
