@@ -9,7 +9,7 @@ use super::{Broker, Unanswered};
 use crate::controller::{BrokerRequestError, ProducerIdError, ControllerError as ControllerRefusal};
 use crate::coordinator::group::consumer::ConsumerGroupError;
 use crate::coordinator::group::{GroupClientError as GroupFault, GroupError, RetriableGroupError as GroupNotNow};
-use crate::coordinator::txn::{RetriableTxnError as TxnNotNow, TxnError, TxnRefusal};
+use crate::coordinator::txn::{RetriableTxnError as TxnNotNow, TxnError, TxnCoordinatorError};
 use crate::machine::{AskError, ProducerFault};
 use crate::net::ListenerInfo;
 use crate::protocol::StrBytes;
@@ -38,12 +38,12 @@ pub fn group_code(error: &GroupError) -> ErrorCode {
 }
 
 /// What a request to the transaction coordinator is answered with.
-pub fn txn_code(refusal: &TxnRefusal) -> ErrorCode {
+pub fn txn_code(refusal: &TxnCoordinatorError) -> ErrorCode {
     match refusal {
-        TxnRefusal::NotNow(TxnNotNow::Loading) => ErrorCode::CoordinatorLoadInProgress,
-        TxnRefusal::NotNow(TxnNotNow::NotCoordinator) => ErrorCode::NotCoordinator,
-        TxnRefusal::NotNow(TxnNotNow::NotAvailable) => ErrorCode::CoordinatorNotAvailable,
-        TxnRefusal::Txn(error) => match error {
+        TxnCoordinatorError::NotNow(TxnNotNow::Loading) => ErrorCode::CoordinatorLoadInProgress,
+        TxnCoordinatorError::NotNow(TxnNotNow::NotCoordinator) => ErrorCode::NotCoordinator,
+        TxnCoordinatorError::NotNow(TxnNotNow::NotAvailable) => ErrorCode::CoordinatorNotAvailable,
+        TxnCoordinatorError::Txn(error) => match error {
             TxnError::InvalidRequest => ErrorCode::InvalidRequest,
             TxnError::InvalidTransactionTimeout => ErrorCode::InvalidTransactionTimeout,
             TxnError::InvalidProducerIdMapping => ErrorCode::InvalidProducerIdMapping,
@@ -58,12 +58,12 @@ pub fn txn_code(refusal: &TxnRefusal) -> ErrorCode {
 }
 
 /// As [`txn_code`], for versions that know PRODUCER_FENCED from `knows_fenced` on.
-pub fn txn_code_before(refusal: &TxnRefusal, version: i16, knows_fenced: i16) -> ErrorCode {
+pub fn txn_code_before(refusal: &TxnCoordinatorError, version: i16, knows_fenced: i16) -> ErrorCode {
     if version < knows_fenced { admission_code(refusal) } else { txn_code(refusal) }
 }
 
 /// What a transactional write is refused with: whoever writes is told of its epoch.
-fn admission_code(refusal: &TxnRefusal) -> ErrorCode {
+fn admission_code(refusal: &TxnCoordinatorError) -> ErrorCode {
     match txn_code(refusal) {
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
         code => code,
@@ -72,7 +72,7 @@ fn admission_code(refusal: &TxnRefusal) -> ErrorCode {
 
 /// What Produce says of a partition that is not part of the transaction, or of which nobody can
 /// say it: clients try that again after NOT_ENOUGH_REPLICAS. The texts are Kafka's.
-pub fn unadmitted(refusal: &TxnRefusal, joining: Joining) -> ProduceRefusal {
+pub fn unadmitted(refusal: &TxnCoordinatorError, joining: Joining) -> ProduceRefusal {
     let underlying = admission_code(refusal);
     let (code, message) = match underlying {
         ErrorCode::InvalidTxnState => {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::Broker;
 use crate::common::{VerificationGuard, TopicPartition, TransactionalId};
 use crate::coordinator::txn::{
-    AddPartitionsParams, TransactionVersion, ProducerIdAndEpoch, TxnError, TxnRefusal, VerifyPartitions,
+    AddPartitionsParams, TransactionVersion, ProducerIdAndEpoch, TxnError, TxnCoordinatorError, VerifyPartitions,
 };
 use crate::replica::{Partition, Verifying};
 
@@ -48,7 +48,7 @@ pub struct Target {
 }
 
 /// What each target is written with, or why it may not be.
-pub type Admitted = Vec<Result<VerificationGuard, TxnRefusal>>;
+pub type Admitted = Vec<Result<VerificationGuard, TxnCoordinatorError>>;
 
 /// Asks the coordinator for all targets at once, again for a while where the transaction before is
 /// not complete yet; clients that add partitions themselves have waited for that. A partition whose
@@ -113,7 +113,7 @@ async fn add(
     broker: &Broker,
     writer: &Writer,
     partitions: Vec<TopicPartition>,
-) -> Vec<Result<(), TxnRefusal>> {
+) -> Vec<Result<(), TxnCoordinatorError>> {
     let count = partitions.len();
     let added = broker.txns.add(AddPartitionsParams {
         transactional_id: writer.transactional_id.clone(),
@@ -129,7 +129,7 @@ async fn verify(
     writer: &Writer,
     partitions: Vec<TopicPartition>,
     knows_abortable: bool,
-) -> Vec<Result<(), TxnRefusal>> {
+) -> Vec<Result<(), TxnCoordinatorError>> {
     let count = partitions.len();
     let ask = VerifyPartitions {
         transactional_id: writer.transactional_id.clone(),

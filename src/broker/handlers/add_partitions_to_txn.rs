@@ -9,7 +9,7 @@ use crate::broker::border;
 use crate::broker::mentions::last_by_partition;
 use crate::broker::shape::shared;
 use crate::common::TopicPartition;
-use crate::coordinator::txn::{AddPartitionsParams, TransactionVersion, ProducerIdAndEpoch, TxnRefusal, VerifyPartitions};
+use crate::coordinator::txn::{AddPartitionsParams, TransactionVersion, ProducerIdAndEpoch, TxnCoordinatorError, VerifyPartitions};
 use crate::metadata::is_internal;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::add_partitions_to_txn_request::{
@@ -107,7 +107,7 @@ async fn add(
     broker: &Broker,
     transaction: &AddPartitionsToTxnTransaction,
     version: i16,
-) -> Result<(), TxnRefusal> {
+) -> Result<(), TxnCoordinatorError> {
     let is_newest = version >= OF_BROKERS;
     let ask = AddPartitionsParams {
         transactional_id: shared(&transaction.transactional_id),
@@ -122,7 +122,7 @@ async fn add(
 async fn verify(
     broker: &Broker,
     transaction: &AddPartitionsToTxnTransaction,
-) -> Result<BTreeSet<TopicPartition>, TxnRefusal> {
+) -> Result<BTreeSet<TopicPartition>, TxnCoordinatorError> {
     let ask = VerifyPartitions {
         transactional_id: shared(&transaction.transactional_id),
         owner: ProducerIdAndEpoch::new(*transaction.producer_id, transaction.producer_epoch),

@@ -11,7 +11,7 @@ use crate::common::{ProducerEpoch, ProducerId, TopicId};
 use crate::coordinator::group::{
     OffsetCommitPartition, OffsetCommitTopic, OffsetCommitParams, OffsetTransaction, OffsetTopicResult,
 };
-use crate::coordinator::txn::{RetriableTxnError, ProducerIdAndEpoch, TxnRefusal};
+use crate::coordinator::txn::{RetriableTxnError, ProducerIdAndEpoch, TxnCoordinatorError};
 use crate::metadata::GROUP_TOPIC;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::transactions::{
@@ -61,7 +61,7 @@ async fn admitted(
     broker: &Broker,
     request: &TxnOffsetCommitRequest,
     version: i16,
-) -> Result<OffsetTransaction, TxnRefusal> {
+) -> Result<OffsetTransaction, TxnCoordinatorError> {
     let index = broker.groups.coordinator_partition(&request.group_id);
     let partition = broker.replicas.partition(GROUP_TOPIC, index).ok_or(RetriableTxnError::NotCoordinator)?;
     let (producer_id, producer_epoch) =

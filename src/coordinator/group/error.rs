@@ -2,7 +2,7 @@
 
 use super::consumer::ConsumerGroupError;
 use crate::common::TopicId;
-use crate::coordinator::txn::TxnRefusal;
+use crate::coordinator::txn::TxnCoordinatorError;
 use crate::machine::ProducerFault;
 
 /// The answer to a request that was refused.
@@ -22,7 +22,7 @@ pub enum GroupError {
     Producer(#[from] ProducerFault),
     /// The transaction coordinator does not let offsets into the transaction.
     #[error(transparent)]
-    Transaction(#[from] TxnRefusal),
+    Transaction(#[from] TxnCoordinatorError),
     /// We cannot store what was asked for; nobody can help that but the operator.
     #[error("{bytes} bytes of records do not fit a batch of __consumer_offsets ({bytes_max})")]
     TooLarge { bytes: usize, bytes_max: usize },

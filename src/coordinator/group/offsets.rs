@@ -15,7 +15,7 @@ use super::types::{
 };
 use crate::common::{TopicId, TopicName, TxnEnd};
 use crate::coordinator::mismatched;
-use crate::coordinator::txn::TxnRefusal;
+use crate::coordinator::txn::TxnCoordinatorError;
 use crate::metadata::Image;
 
 impl GroupCoordinator {
@@ -31,7 +31,7 @@ impl GroupCoordinator {
     pub async fn commit_in_transaction(
         &self,
         ask: OffsetCommitParams,
-        admitted: impl Future<Output = Result<OffsetTransaction, TxnRefusal>> + Send,
+        admitted: impl Future<Output = Result<OffsetTransaction, TxnCoordinatorError>> + Send,
     ) -> Vec<OffsetTopicResult> {
         let group_id = ask.group_id.clone();
         let admitted = async move {

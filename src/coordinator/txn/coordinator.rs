@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicI16, Ordering};
 
 use arc_swap::ArcSwap;
 
-use super::error::{RetriableTxnError, TxnRefusal};
+use super::error::{RetriableTxnError, TxnCoordinatorError};
 use super::machine::{TxnAnswer, TxnConfig, TxnEffect, TxnRequest, TxnWorld};
 use super::markers::{MarkerWriter, Owed};
 use super::state::Transactions;
@@ -83,7 +83,7 @@ impl TxnCoordinator {
         &self,
         id: &TransactionalId,
         request: TxnRequest,
-    ) -> Result<TxnAnswer, TxnRefusal> {
+    ) -> Result<TxnAnswer, TxnCoordinatorError> {
         request.check(&self.shared.world.load().config.load())?;
         let shard = self.shard(id).ok_or(RetriableTxnError::NotCoordinator)?;
         shard.ask(request).await.map(|(answer, _)| answer).map_err(|error| unanswered(&error))
@@ -93,7 +93,7 @@ impl TxnCoordinator {
     ///
     /// # Errors
     /// [`TxnRefusal`]; nothing has changed, but that a transaction before may now be aborted.
-    pub async fn init(&self, mut ask: InitProducerIdParams) -> Result<ProducerIdAndEpoch, TxnRefusal> {
+    pub async fn init(&self, mut ask: InitProducerIdParams) -> Result<ProducerIdAndEpoch, TxnCoordinatorError> {
         loop {
             match self.ask(&ask.transactional_id, TxnRequest::Init(ask.clone())).await? {
                 TxnAnswer::Init(outcome) => return Ok(outcome?),
@@ -107,7 +107,7 @@ impl TxnCoordinator {
     ///
     /// # Errors
     /// [`TxnRefusal`]; nothing has changed.
-    pub async fn add(&self, ask: AddPartitionsParams) -> Result<(), TxnRefusal> {
+    pub async fn add(&self, ask: AddPartitionsParams) -> Result<(), TxnCoordinatorError> {
         match self.ask(&ask.transactional_id.clone(), TxnRequest::Add(ask)).await? {
             TxnAnswer::Add(outcome) => Ok(outcome?),
             other => mismatched(&other),
@@ -121,7 +121,7 @@ impl TxnCoordinator {
     pub async fn verify(
         &self,
         ask: VerifyPartitions,
-    ) -> Result<Vec<(TopicPartition, bool)>, TxnRefusal> {
+    ) -> Result<Vec<(TopicPartition, bool)>, TxnCoordinatorError> {
         match self.ask(&ask.transactional_id.clone(), TxnRequest::Verify(ask)).await? {
             TxnAnswer::Verify(outcome) => Ok(outcome?),
             other => mismatched(&other),
@@ -133,7 +133,7 @@ impl TxnCoordinator {
     ///
     /// # Errors
     /// [`TxnRefusal`]; nothing has changed.
-    pub async fn end(&self, mut ask: EndTxnParams) -> Result<Option<ProducerIdAndEpoch>, TxnRefusal> {
+    pub async fn end(&self, mut ask: EndTxnParams) -> Result<Option<ProducerIdAndEpoch>, TxnCoordinatorError> {
         loop {
             match self.ask(&ask.transactional_id, TxnRequest::End(ask.clone())).await? {
                 TxnAnswer::End(outcome) => return Ok(outcome?),
@@ -147,7 +147,7 @@ impl TxnCoordinator {
     ///
     /// # Errors
     /// [`TxnRefusal`].
-    pub async fn describe(&self, id: &TransactionalId) -> Result<TxnDescription, TxnRefusal> {
+    pub async fn describe(&self, id: &TransactionalId) -> Result<TxnDescription, TxnCoordinatorError> {
         match self.ask(id, TxnRequest::Describe(id.clone())).await? {
             TxnAnswer::Describe(outcome) => Ok(outcome?),
             other => mismatched(&other),
@@ -158,14 +158,14 @@ impl TxnCoordinator {
     ///
     /// # Errors
     /// [`NotNow`]: a partition is still being loaded.
-    pub async fn list(&self, filter: TxnFilter) -> Result<Vec<TxnListing>, TxnRefusal> {
+    pub async fn list(&self, filter: TxnFilter) -> Result<Vec<TxnListing>, TxnCoordinatorError> {
         let (filter, mut listed) = (Arc::new(filter), Vec::new());
         for shard in self.shared.shards.all().values() {
             match shard.ask(TxnRequest::List(filter.clone())).await {
                 Ok((TxnAnswer::List(found), _)) => listed.extend(found),
                 Ok((other, _)) => mismatched(&other),
                 Err(error) => match unanswered(&error) {
-                    TxnRefusal::NotNow(RetriableTxnError::NotCoordinator) => {}
+                    TxnCoordinatorError::NotNow(RetriableTxnError::NotCoordinator) => {}
                     error => return Err(error),
                 },
             }
@@ -173,7 +173,7 @@ impl TxnCoordinator {
         Ok(listed)
     }
 
-    async fn fresh(&self) -> Result<ProducerId, TxnRefusal> {
+    async fn fresh(&self) -> Result<ProducerId, TxnCoordinatorError> {
         Ok((self.shared.fresh)().await.ok_or(RetriableTxnError::Loading)?)
     }
 
@@ -204,7 +204,7 @@ impl Shared {
 }
 
 /// What it means that a machine gave no answer; as for groups.
-fn unanswered(error: &AskError) -> TxnRefusal {
+fn unanswered(error: &AskError) -> TxnCoordinatorError {
     let not_now = match error {
         AskError::NotReady(NotReady::TooFewReplicas) => RetriableTxnError::NotAvailable,
         AskError::NotReady(NotReady::NotLeader | NotReady::Storage)

@@ -2,7 +2,7 @@
 
 /// The answer to a request that was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum TxnRefusal {
+pub enum TxnCoordinatorError {
     #[error(transparent)]
     Txn(#[from] TxnError),
     /// Nobody did wrong; the same request can succeed later, or elsewhere.

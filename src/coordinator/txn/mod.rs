@@ -21,7 +21,7 @@ mod tests;
 mod types;
 
 pub use coordinator::{ProducerIdSource, TxnCoordinator};
-pub use error::{RetriableTxnError, TxnError, TxnRefusal};
+pub use error::{RetriableTxnError, TxnError, TxnCoordinatorError};
 pub use machine::{TxnAnswer, TxnConfig, TxnEffect, TxnRequest, TxnWorld};
 pub use markers::{MarkerWriter, PartitionsToRetry};
 pub use record::TxnRecord;

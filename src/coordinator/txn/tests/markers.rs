@@ -78,20 +78,20 @@ impl Cluster {
         self.env.clock.sleep(Duration::from_millis(ms)).await;
     }
 
-    async fn init(&self, id: &str) -> Result<ProducerIdAndEpoch, TxnRefusal> {
+    async fn init(&self, id: &str) -> Result<ProducerIdAndEpoch, TxnCoordinatorError> {
         let (transactional_id, timeout_ms) = (id.into(), 60_000);
         let ask = InitProducerIdParams { transactional_id, timeout_ms, expected: None, fresh: None };
         self.txns.init(ask).await
     }
 
-    async fn add(&self, owner: ProducerIdAndEpoch, partitions: &[i32]) -> Result<(), TxnRefusal> {
+    async fn add(&self, owner: ProducerIdAndEpoch, partitions: &[i32]) -> Result<(), TxnCoordinatorError> {
         let partitions = partitions.iter().map(|index| TopicPartition::new("t", *index));
         let (partitions, client) = (partitions.collect(), TransactionVersion::default());
         let ask = AddPartitionsParams { transactional_id: ID.into(), owner, partitions, client };
         self.txns.add(ask).await
     }
 
-    async fn commit(&self, owner: ProducerIdAndEpoch) -> Result<Option<ProducerIdAndEpoch>, TxnRefusal> {
+    async fn commit(&self, owner: ProducerIdAndEpoch) -> Result<Option<ProducerIdAndEpoch>, TxnCoordinatorError> {
         let (transactional_id, client) = (ID.into(), TransactionVersion::default());
         let ask = EndTxnParams { transactional_id, owner, commit: true, client, fresh: None };
         self.txns.end(ask).await
