@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::Broker;
 use crate::common::{VerificationGuard, TopicPartition, TransactionalId};
 use crate::coordinator::txn::{
-    AddPartitionsParams, TransactionVersion, ProducerIdAndEpoch, TxnError, TxnCoordinatorError, VerifyPartitions,
+    AddPartitionsParams, TransactionVersion, ProducerIdAndEpoch, TxnError, TxnCoordinatorError, VerifyPartitionsParams,
 };
 use crate::replica::{Partition, Verifying};
 
@@ -131,7 +131,7 @@ async fn verify(
     knows_abortable: bool,
 ) -> Vec<Result<(), TxnCoordinatorError>> {
     let count = partitions.len();
-    let ask = VerifyPartitions {
+    let ask = VerifyPartitionsParams {
         transactional_id: writer.transactional_id.clone(),
         owner: writer.owner,
         partitions,

@@ -9,7 +9,7 @@ use crate::broker::border;
 use crate::broker::mentions::last_by_partition;
 use crate::broker::shape::shared;
 use crate::common::TopicPartition;
-use crate::coordinator::txn::{AddPartitionsParams, TransactionVersion, ProducerIdAndEpoch, TxnCoordinatorError, VerifyPartitions};
+use crate::coordinator::txn::{AddPartitionsParams, TransactionVersion, ProducerIdAndEpoch, TxnCoordinatorError, VerifyPartitionsParams};
 use crate::metadata::is_internal;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::add_partitions_to_txn_request::{
@@ -123,7 +123,7 @@ async fn verify(
     broker: &Broker,
     transaction: &AddPartitionsToTxnTransaction,
 ) -> Result<BTreeSet<TopicPartition>, TxnCoordinatorError> {
-    let ask = VerifyPartitions {
+    let ask = VerifyPartitionsParams {
         transactional_id: shared(&transaction.transactional_id),
         owner: ProducerIdAndEpoch::new(*transaction.producer_id, transaction.producer_epoch),
         partitions: transaction.topics.iter().flat_map(named).collect(),

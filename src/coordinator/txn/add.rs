@@ -3,7 +3,7 @@
 use super::error::TxnError;
 use super::machine::Turn;
 use super::state::Txn;
-use super::types::{AddPartitionsParams, TxnState, VerifyPartitions};
+use super::types::{AddPartitionsParams, TxnState, VerifyPartitionsParams};
 use crate::common::TopicPartition;
 
 impl Turn<'_> {
@@ -25,7 +25,7 @@ impl Turn<'_> {
     }
 
     /// Whether each partition is part of the producer's open transaction.
-    pub fn verify(&self, ask: VerifyPartitions) -> Result<Vec<(TopicPartition, bool)>, TxnError> {
+    pub fn verify(&self, ask: VerifyPartitionsParams) -> Result<Vec<(TopicPartition, bool)>, TxnError> {
         let txn = self.owned(&ask.transactional_id, ask.owner)?;
         if txn.state.prepared().is_some() {
             return Err(TxnError::ConcurrentTransactions);

@@ -15,7 +15,7 @@ use super::markers::{MarkerWriter, Owed};
 use super::state::Transactions;
 use super::types::{
     AddPartitionsParams, TxnDescription, EndTxnParams, InitProducerIdParams, TxnListing, ProducerIdAndEpoch, TxnFilter,
-    VerifyPartitions,
+    VerifyPartitionsParams,
 };
 use crate::common::{BrokerId, ProducerId, TopicPartition, TransactionalId};
 use crate::coordinator::hash::partition_for;
@@ -120,7 +120,7 @@ impl TxnCoordinator {
     /// [`TxnRefusal`].
     pub async fn verify(
         &self,
-        ask: VerifyPartitions,
+        ask: VerifyPartitionsParams,
     ) -> Result<Vec<(TopicPartition, bool)>, TxnCoordinatorError> {
         match self.ask(&ask.transactional_id.clone(), TxnRequest::Verify(ask)).await? {
             TxnAnswer::Verify(outcome) => Ok(outcome?),

@@ -12,7 +12,7 @@ use super::state::{Transactions, Txn};
 use super::sweep::{Sweep, SweepKind};
 use super::types::{
     AddPartitionsParams, TransactionVersion, TxnDescription, EndTxnParams, InitProducerIdParams, TxnListing, TxnMarkers, ProducerIdAndEpoch,
-    TxnFilter, VerifyPartitions,
+    TxnFilter, VerifyPartitionsParams,
 };
 use crate::common::{ProducerEpoch, TopicPartition, TransactionalId};
 use crate::env::Instant;
@@ -34,7 +34,7 @@ pub struct TxnWorld {
 pub enum TxnRequest {
     Init(InitProducerIdParams),
     Add(AddPartitionsParams),
-    Verify(VerifyPartitions),
+    Verify(VerifyPartitionsParams),
     End(EndTxnParams),
     /// All markers are written of the transaction whose preparation stands there.
     Written(TransactionalId, Position),

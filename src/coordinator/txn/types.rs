@@ -140,7 +140,7 @@ pub struct AddPartitionsParams {
 
 /// AddPartitionsToTxn of a broker that is about to append (KIP-890).
 #[derive(Debug, Clone)]
-pub struct VerifyPartitions {
+pub struct VerifyPartitionsParams {
     pub transactional_id: TransactionalId,
     pub owner: ProducerIdAndEpoch,
     pub partitions: Vec<TopicPartition>,

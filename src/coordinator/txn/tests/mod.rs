@@ -293,7 +293,7 @@ fn brokers_are_told_whether_a_partition_is_in_the_open_transaction() {
     let me = bench.init().unwrap();
     let verify = |bench: &mut Bench, owner| {
         let partitions = vec![TopicPartition::new("t", 0), TopicPartition::new("t", 9)];
-        let ask = VerifyPartitions { transactional_id: ID.into(), owner, partitions };
+        let ask = VerifyPartitionsParams { transactional_id: ID.into(), owner, partitions };
         match bench.ask(TxnRequest::Verify(ask)) {
             Some(TxnAnswer::Verify(found)) => {
                 found.map(|found| found.into_iter().map(|(_, is_in)| is_in).collect::<Vec<_>>())
