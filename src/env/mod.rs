@@ -37,7 +37,7 @@ pub use files::{DirEntry, File, Files, OpenMode, Space};
 pub use files_sim::{SimCounts, SimFiles};
 pub use headroom::Headroom;
 pub use lock::FileLock;
-pub use net::{Bound, Listener, Net, Stream};
+pub use net::{BoundSocket, Listener, Net, Stream};
 pub use net_sim::SimNet;
 pub use outlet::Outlet;
 pub use random::Random;

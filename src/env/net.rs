@@ -34,7 +34,7 @@ impl Default for Net {
 }
 
 /// An address that is taken but does not accept yet: the port is known, clients are refused.
-pub enum Bound {
+pub enum BoundSocket {
     Real { socket: Socket, backlog: u32 },
     Sim(SimBound),
 }
@@ -44,10 +44,10 @@ impl Net {
     ///
     /// # Errors
     /// What the system says, `AddrInUse` above all.
-    pub fn bind(&self, address: SocketAddr) -> io::Result<Bound> {
+    pub fn bind(&self, address: SocketAddr) -> io::Result<BoundSocket> {
         let backlog = match self {
             Self::Real { backlog } => *backlog,
-            Self::Sim(sim) => return sim.bind(address).map(Bound::Sim),
+            Self::Sim(sim) => return sim.bind(address).map(BoundSocket::Sim),
         };
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
         socket.set_reuse_address(true)?;
@@ -59,7 +59,7 @@ impl Net {
         }
         socket.bind(&address.into())?;
         socket.set_nonblocking(true)?;
-        Ok(Bound::Real { socket, backlog })
+        Ok(BoundSocket::Real { socket, backlog })
     }
 
     /// Connects to the first address of `host:port` that answers.
@@ -95,7 +95,7 @@ impl Net {
     }
 }
 
-impl Bound {
+impl BoundSocket {
     /// # Errors
     /// What the system says.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {

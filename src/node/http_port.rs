@@ -9,13 +9,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::error::NodeError;
 use super::listeners;
 use crate::config::BrokerConfig;
-use crate::env::{Bound, Env, Listener};
+use crate::env::{BoundSocket, Env, Listener};
 use crate::http;
 use crate::telemetry::Metrics;
 
 /// The HTTP port, taken but not open.
 pub struct HttpPort {
-    bound: Bound,
+    bound: BoundSocket,
     address: SocketAddr,
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::error::NodeError;
 use crate::config::{BrokerConfig, EndPoint};
-use crate::env::{Bound, Env};
+use crate::env::{BoundSocket, Env};
 use crate::metadata::Endpoint;
 use crate::net::{AdvertisedHost, ListenerInfo};
 
@@ -14,7 +14,7 @@ use crate::net::{AdvertisedHost, ListenerInfo};
 pub struct Taken {
     pub info: Arc<ListenerInfo>,
     /// One per address of the host's name: some clients try IPv6 first.
-    pub bound: Vec<Bound>,
+    pub bound: Vec<BoundSocket>,
     pub address: SocketAddr,
     pub endpoint: EndPoint,
 }
@@ -46,7 +46,7 @@ pub fn take_one(endpoint: &EndPoint, config: &BrokerConfig, env: &Env) -> Result
 
 /// Takes `host:port` with one socket at least. As in Java, `0.0.0.0` and the empty host are every
 /// address of the machine, those of IPv6 too where it has any. Port 0 is a free one.
-pub fn bind(host: &str, port: u16, env: &Env) -> Result<(Vec<Bound>, SocketAddr), NodeError> {
+pub fn bind(host: &str, port: u16, env: &Env) -> Result<(Vec<BoundSocket>, SocketAddr), NodeError> {
     if matches!(host, "" | "0.0.0.0")
         && let Ok(bound) = env.net.bind((Ipv6Addr::UNSPECIFIED, port).into())
         && let Ok(address) = bound.local_addr()
@@ -61,7 +61,7 @@ fn bind_each_address(
     host: &str,
     port: u16,
     env: &Env,
-) -> Result<(Vec<Bound>, SocketAddr), NodeError> {
+) -> Result<(Vec<BoundSocket>, SocketAddr), NodeError> {
     let shown = format!("{}:{port}", if host.is_empty() { "0.0.0.0" } else { host });
     let wrong = |source| NodeError::Bind { address: shown.clone(), source };
     let (mut taken, mut first, mut failed) = (Vec::new(), None::<SocketAddr>, None);
