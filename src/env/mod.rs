@@ -42,7 +42,7 @@ pub use net_sim::SimNet;
 pub use outlet::Outlet;
 pub use random::Random;
 pub use shortage::{is_shortage, no_descriptors};
-pub use signals::{EndSignal, Signals};
+pub use signals::{TerminationSignal, Signals};
 pub use tasks::{Tasks, on_each};
 pub use trace::Trace;
 

@@ -10,20 +10,20 @@ use super::Files;
 
 /// One of them. Its text is the name that `kill` knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum EndSignal {
+pub enum TerminationSignal {
     HangUp = 1,
     Interrupt = 2,
     Terminate = 15,
 }
 
-impl EndSignal {
+impl TerminationSignal {
     /// What a shell, and a JVM, say of a process that a signal has ended.
     pub fn exit_code(self) -> u8 {
         128 + self as u8
     }
 }
 
-impl fmt::Display for EndSignal {
+impl fmt::Display for TerminationSignal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::HangUp => "SIGHUP",
@@ -41,7 +41,7 @@ pub enum Signals {
         /// `None`: it is ignored.
         hang_up: Option<Signal>,
     },
-    Simulated(mpsc::UnboundedReceiver<EndSignal>),
+    Simulated(mpsc::UnboundedReceiver<TerminationSignal>),
 }
 
 impl Signals {
@@ -53,7 +53,7 @@ impl Signals {
     pub fn watch(files: &Files) -> io::Result<Self> {
         // Started with `nohup` the process outlives its terminal, as a JVM does.
         let status = files.read("/proc/self/status".as_ref()).unwrap_or_default();
-        let stays = is_ignored(&String::from_utf8_lossy(&status), EndSignal::HangUp);
+        let stays = is_ignored(&String::from_utf8_lossy(&status), TerminationSignal::HangUp);
         outlive_quit()?;
         Ok(Self::Real {
             terminate: signal(SignalKind::terminate())?,
@@ -63,13 +63,13 @@ impl Signals {
     }
 
     /// Those that a test sends.
-    pub fn simulated() -> (mpsc::UnboundedSender<EndSignal>, Self) {
+    pub fn simulated() -> (mpsc::UnboundedSender<TerminationSignal>, Self) {
         let (send, signals) = mpsc::unbounded_channel();
         (send, Self::Simulated(signals))
     }
 
     /// The next one; several of a kind that come at once are one.
-    pub async fn next(&mut self) -> EndSignal {
+    pub async fn next(&mut self) -> TerminationSignal {
         let next = match self {
             Self::Real { terminate, interrupt, hang_up } => {
                 let hung_up = async {
@@ -79,9 +79,9 @@ impl Signals {
                     }
                 };
                 tokio::select! {
-                    Some(()) = terminate.recv() => Some(EndSignal::Terminate),
-                    Some(()) = interrupt.recv() => Some(EndSignal::Interrupt),
-                    Some(()) = hung_up => Some(EndSignal::HangUp),
+                    Some(()) = terminate.recv() => Some(TerminationSignal::Terminate),
+                    Some(()) = interrupt.recv() => Some(TerminationSignal::Interrupt),
+                    Some(()) = hung_up => Some(TerminationSignal::HangUp),
                     else => None,
                 }
             }
@@ -103,7 +103,7 @@ fn outlive_quit() -> io::Result<()> {
 }
 
 /// - `status`: the text of `/proc/self/status`; without one nothing is ignored.
-fn is_ignored(status: &str, signal: EndSignal) -> bool {
+fn is_ignored(status: &str, signal: TerminationSignal) -> bool {
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
     mask.is_some_and(|mask| mask >> (signal as u8 - 1) & 1 == 1)
@@ -133,8 +133,8 @@ mod tests {
             ("",                                                    false, false),
         ];
         for (status, hang_up, terminate) in table {
-            assert_eq!(is_ignored(status, EndSignal::HangUp), hang_up, "{status}");
-            assert_eq!(is_ignored(status, EndSignal::Terminate), terminate, "{status}");
+            assert_eq!(is_ignored(status, TerminationSignal::HangUp), hang_up, "{status}");
+            assert_eq!(is_ignored(status, TerminationSignal::Terminate), terminate, "{status}");
         }
     }
 }

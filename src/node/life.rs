@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::env::{Clock, EndSignal, Signals};
+use crate::env::{Clock, TerminationSignal, Signals};
 
 /// One wish to end may come as several signals: a terminal that closes and its shell both send one,
 /// and so do programs that pass on what the whole group has got.
@@ -28,9 +28,9 @@ pub enum End<T> {
     /// The node has ended by itself or in order.
     Ended(T),
     /// A start was to end; what it has on disk is as after a crash.
-    CutStart(EndSignal),
+    CutStart(TerminationSignal),
     /// The stop was to end, too. What was not yet flushed is as after a crash.
-    CutStop(EndSignal),
+    CutStop(TerminationSignal),
 }
 
 impl Default for Life {
@@ -96,7 +96,7 @@ mod tests {
     use tokio::sync::oneshot;
 
     use super::*;
-    use crate::env::EndSignal::{HangUp, Interrupt, Terminate};
+    use crate::env::TerminationSignal::{HangUp, Interrupt, Terminate};
 
     const NOW_MS: i64 = 1_700_000_000_000;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use crate::env::{EndSignal, Files, Signals};
+use crate::env::{TerminationSignal, Files, Signals};
 use crate::tools::{ToolError, ToolResult};
 
 /// `timeout` and some shells send one signal twice: to the process, and to its group.
@@ -13,7 +13,7 @@ const ECHO_TIME: Duration = Duration::from_millis(500);
 /// A tool whose output nobody takes, or whose broker is gone, must end all the same.
 const GRACE: Duration = Duration::from_secs(8);
 
-pub struct Shutdown(Arc<OnceLock<EndSignal>>);
+pub struct Shutdown(Arc<OnceLock<TerminationSignal>>);
 
 impl Shutdown {
     /// From now on the first signal is a request, and a second one ends the process.
@@ -34,7 +34,7 @@ impl Shutdown {
     }
 }
 
-async fn await_signals(mut signals: Signals, request: &OnceLock<EndSignal>) {
+async fn await_signals(mut signals: Signals, request: &OnceLock<TerminationSignal>) {
     let signal = signals.next().await;
     let _ = request.set(signal);
     let _ = timeout(ECHO_TIME, signals.next()).await;
