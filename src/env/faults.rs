@@ -4,7 +4,7 @@ use std::io;
 
 /// What a fault meets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FaultOn {
+pub enum FileOp {
     Write,
     /// fsync of a file or a directory.
     Sync,
@@ -16,14 +16,14 @@ pub enum FaultOn {
     Open,
 }
 
-impl FaultOn {
+impl FileOp {
     fn meets(self, call: Self) -> bool {
         self == call || (self == Self::Sync && call == Self::Data)
     }
 }
 
 struct Fault {
-    on: FaultOn,
+    on: FileOp,
     /// Calls that still succeed before this one fails, once.
     spare: u64,
     errno: i32,
@@ -38,7 +38,7 @@ pub(super) struct Faults {
 }
 
 impl Faults {
-    pub fn add(&mut self, on: FaultOn, spare: u64, errno: i32) {
+    pub fn add(&mut self, on: FileOp, spare: u64, errno: i32) {
         self.coming.push(Fault { on, spare, errno });
     }
 
@@ -46,7 +46,7 @@ impl Faults {
     ///
     /// # Errors
     /// It fails.
-    pub fn meet(&mut self, call: FaultOn) -> io::Result<()> {
+    pub fn meet(&mut self, call: FileOp) -> io::Result<()> {
         let mut hit = None;
         for (at, fault) in self.coming.iter_mut().enumerate().filter(|(_, f)| f.on.meets(call)) {
             match fault.spare.checked_sub(1) {

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::watch;
 
-use super::faults::{FaultOn, Faults};
+use super::faults::{FileOp, Faults};
 use super::files::{DirEntry, OpenMode};
 use super::random::Random;
 use super::shortage::not_synced;
@@ -201,7 +201,7 @@ impl SimFiles {
 
     /// The call of this kind after `spare` more fails once with `errno` (EIO 5, ENOSPC 28, EMFILE
     /// 24). A failed write leaves half its bytes; a failed fsync drops what it should have saved.
-    pub fn fail(&self, on: FaultOn, spare: u64, errno: i32) {
+    pub fn fail(&self, on: FileOp, spare: u64, errno: i32) {
         self.state().faults.add(on, spare, errno);
     }
 
@@ -240,7 +240,7 @@ impl State {
         if *self.dead.borrow() { Err(stale()) } else { Ok(()) }
     }
 
-    fn check(&mut self, on: FaultOn, needs_room: bool) -> io::Result<()> {
+    fn check(&mut self, on: FileOp, needs_room: bool) -> io::Result<()> {
         self.alive()?;
         match self.power_for {
             None => {}
@@ -256,10 +256,10 @@ impl State {
             return Err(io::Error::from_raw_os_error(ENOSPC));
         }
         match on {
-            FaultOn::Write => self.counts.writes += 1,
-            FaultOn::Sync | FaultOn::Data => self.counts.syncs += 1,
-            FaultOn::Name => self.counts.names += 1,
-            FaultOn::Open => {}
+            FileOp::Write => self.counts.writes += 1,
+            FileOp::Sync | FileOp::Data => self.counts.syncs += 1,
+            FileOp::Name => self.counts.names += 1,
+            FileOp::Open => {}
         }
         self.faults.meet(on)
     }
@@ -267,7 +267,7 @@ impl State {
     /// For what is opened. It changes nothing, so that the power does not go here.
     fn take_descriptor(&mut self) -> io::Result<()> {
         self.alive()?;
-        self.faults.meet(FaultOn::Open)
+        self.faults.meet(FileOp::Open)
     }
 
     fn find(&self, path: &Path) -> io::Result<usize> {
@@ -295,7 +295,7 @@ impl State {
         }
         // A rename needs none, and a removal gives some.
         let needs_room = matches!(change.as_slice(), [(_, Some(_))]);
-        self.check(FaultOn::Name, needs_room)?;
+        self.check(FileOp::Name, needs_room)?;
         let Inode::Dir { names, pending, .. } = &mut self.inodes[dir] else {
             return Err(io::Error::from(io::ErrorKind::NotADirectory));
         };
@@ -315,8 +315,8 @@ impl State {
     fn sync(&mut self, inode: usize) -> io::Result<()> {
         self.trace.note(&inode.to_be_bytes());
         let on = match self.inodes[inode] {
-            Inode::Dir { .. } => FaultOn::Sync,
-            Inode::File { .. } => FaultOn::Data,
+            Inode::Dir { .. } => FileOp::Sync,
+            Inode::File { .. } => FileOp::Data,
         };
         let failed = self.check(on, false);
         if self.alive().is_err() {
@@ -349,7 +349,7 @@ impl State {
             Change::SetLen(size) => self.trace.note(&size.to_be_bytes()),
         }
         let needs_room = matches!(change, Change::Write { .. });
-        let failed = self.check(FaultOn::Write, needs_room);
+        let failed = self.check(FileOp::Write, needs_room);
         if failed.is_err() {
             match &mut change {
                 Change::Write { bytes, .. } => bytes.truncate(bytes.len() / 2),

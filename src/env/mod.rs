@@ -31,7 +31,7 @@ mod tasks;
 mod trace;
 
 pub use clock::{Clock, Instant};
-pub use faults::FaultOn;
+pub use faults::FileOp;
 pub use file_cache::{DiskReaders, FileSlice};
 pub use files::{DirEntry, File, Files, OpenMode, Space};
 pub use files_sim::{SimCounts, SimFiles};

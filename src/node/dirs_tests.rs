@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::super::Node;
 use crate::common::Offset;
 use crate::controller::UnregisterBrokerParams;
-use crate::env::FaultOn;
+use crate::env::FileOp;
 use crate::machine::Record;
 use crate::node::testing::{Lab, NOW_MS, Settings, write};
 use crate::protocol::batch::BatchBuilder;
@@ -278,7 +278,7 @@ fn a_broker_that_was_taken_out_of_the_cluster_keeps_all_and_registers_again() {
 fn a_first_start_that_fails_leaves_directories_that_kafka_starts_from() {
     const FULL: i32 = 28;
     let kafkas = Lab::of_kafka();
-    for (on, most) in [(FaultOn::Write, 40), (FaultOn::Name, 40), (FaultOn::Open, 200)] {
+    for (on, most) in [(FileOp::Write, 40), (FileOp::Name, 40), (FileOp::Open, 200)] {
         let mut refused = 0;
         for calls in 0..most {
             let mut lab = kafkas.copy();
@@ -338,7 +338,7 @@ fn a_shortage_at_any_call_of_a_start_leaves_no_directory_offline() {
     for calls in 0.. {
         let mut lab = used.copy();
         let disk = lab.disk.clone();
-        disk.fail(FaultOn::Open, calls, EMFILE);
+        disk.fail(FileOp::Open, calls, EMFILE);
         let live = async |node: &Node| ([end(node, 0), end(node, 1)], disk.faults_hit());
         let Ok((ends, hit)) = lab.start(&[("log.dirs", "/a,/b")], live, true) else { continue };
         assert_eq!(ends, [Some(3); 2], "call {calls}");

@@ -10,7 +10,7 @@ use proptest::test_runner::RngSeed;
 use super::node::{Found, Quorum, QuorumConfig};
 use super::tests::{Book, append_all, batch, config, numbered, with_first};
 use super::{QuorumError, Writes};
-use crate::env::{Env, FaultOn, Files, SimFiles};
+use crate::env::{Env, FileOp, Files, SimFiles};
 use crate::machine::testing::{on_virtual_time, simulated_env};
 use crate::machine::{Journal, NotReady};
 
@@ -67,7 +67,7 @@ fn starts_cost_the_fsyncs_that_they_must() {
 
 #[test]
 fn a_failed_fsync_is_told_once_and_ends_all_answers() {
-    for (on, spare) in [(FaultOn::Sync, 0), (FaultOn::Write, 0)] {
+    for (on, spare) in [(FileOp::Sync, 0), (FileOp::Write, 0)] {
         let (disk, told) = (disk(), Arc::new(AtomicUsize::new(0)));
         on_virtual_time(async {
             let teller = told.clone();
@@ -104,7 +104,7 @@ fn what_only_the_page_cache_had_is_made_durable_before_it_is_believed() {
     on_virtual_time(async {
         let config = QuorumConfig { on_fatal: Arc::new(|_| {}), ..config(Path::new(DIR)) };
         let (quorum, _) = open(&disk, config).await;
-        disk.fail(FaultOn::Sync, 0, EIO);
+        disk.fail(FileOp::Sync, 0, EIO);
         let mut leadership = quorum.leadership();
         quorum.append(1, 2, batch(&numbered(0..1))).expect("taken in");
         leadership.wait_for(|now| !now.leads).await.expect("told");
@@ -155,7 +155,7 @@ fn a_full_disk_delays_and_loses_nothing() {
     runtime.expect("a runtime").block_on(async {
         let config = QuorumConfig { writes: Writes::OnThread, ..config(Path::new(DIR)) };
         let (quorum, book) = open(&disk, config).await;
-        disk.fail(FaultOn::Write, 0, ENOSPC);
+        disk.fail(FileOp::Write, 0, ENOSPC);
         append_all(&quorum, &numbered(0..3)).await;
         assert_eq!(book.values(), with_first(&numbered(0..3)));
         assert_eq!(quorum.ready(), Ok(()));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::Writes;
 use super::node::{Found, Quorum, QuorumConfig};
 use super::tests::{Book, append_all, config, numbered, with_first};
-use crate::env::{Clock, Env, FaultOn, Files, SimFiles};
+use crate::env::{Clock, Env, FileOp, Files, SimFiles};
 use crate::machine::testing::{on_virtual_time, simulated_env};
 
 const DIR: &str = "/data/__ottla_metadata";
@@ -37,7 +37,7 @@ async fn day(disk: &SimFiles, writes: Writes, faults: impl Fn()) {
 fn a_shortage_at_any_call_ends_nothing_and_loses_nothing() {
     let mut hit = 0;
     // EMFILE, ENOMEM, EINTR.
-    for (on, errno) in [(FaultOn::Open, 24), (FaultOn::Write, 12), (FaultOn::Write, 4)] {
+    for (on, errno) in [(FileOp::Open, 24), (FileOp::Write, 12), (FileOp::Write, 4)] {
         for (writes, spare) in [0, 1, 2, 3, 4, 5, 9, 15].map(|spare| (Writes::Inline, spare)) {
             let disk = SimFiles::default();
             on_virtual_time(day(&disk, writes, || disk.fail(on, spare, errno)));
@@ -55,7 +55,7 @@ fn a_lasting_shortage_is_waited_out() {
     let disk = SimFiles::default();
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().build().expect("a runtime");
-    let faults = || (0..5).for_each(|_| disk.fail(FaultOn::Write, 1, 12));
+    let faults = || (0..5).for_each(|_| disk.fail(FileOp::Write, 1, 12));
     let lived = runtime.block_on(async {
         let clock = Clock::real();
         let deadline = clock.deadline_in(Duration::from_secs(60));

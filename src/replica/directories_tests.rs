@@ -1,7 +1,7 @@
 //! Several log directories: where logs go, moves between them, a stop at every step of one.
 
 use super::*;
-use crate::env::{FaultOn, Files, SimFiles};
+use crate::env::{FileOp, Files, SimFiles};
 use crate::protocol::records::metadata::{ConfigRecord, MetadataRecord, PartitionChangeRecord};
 use crate::replica::Partition;
 use crate::replica::moves::Step;
@@ -189,7 +189,7 @@ async fn a_move_survives_a_stop_at_every_step() {
         });
         flush(&node);
         node.replicas.write_checkpoints();
-        sim.fail(FaultOn::Name, step, 5);
+        sim.fail(FileOp::Name, step, 5);
         let _ = node.replicas.move_replica(&name(0), "/b");
         let partition = node.partition(0);
         for _ in 0..4 {

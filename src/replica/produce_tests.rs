@@ -204,7 +204,7 @@ async fn a_flush_that_a_full_disk_stops_waits_and_takes_nothing_offline() {
     let ask = node.produce_ask(-1, vec![(0, batch(&["a"]))]);
     let Produced::Waiting(wait) = node.replicas.produce(ask).await else { panic!("waits") };
     let crate::env::Files::Sim(disk) = &node.env.files else { panic!("simulated") };
-    disk.fail(crate::env::FaultOn::Write, 0, 28);
+    disk.fail(crate::env::FileOp::Write, 0, 28);
     for high_watermark in [0, 1] {
         flusher.run_once(&node.env.files, &node.replicas.on_failure());
         assert_eq!(node.partition(0).offsets().unwrap().high_watermark, high_watermark);

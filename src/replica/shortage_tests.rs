@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::flusher::{Flusher, Until};
 use super::produce::Produced;
 use super::testing::*;
-use crate::env::{FaultOn, Files, SimFiles};
+use crate::env::{FileOp, Files, SimFiles};
 use crate::machine::{Batch, Journal, JournalRecord, Write};
 
 const EMFILE: i32 = 24;
@@ -34,13 +34,13 @@ fn disk_of(node: &Node) -> SimFiles {
     disk.clone()
 }
 
-fn fail_in_a_row(disk: &SimFiles, on: FaultOn, spare: u64, errno: i32) {
+fn fail_in_a_row(disk: &SimFiles, on: FileOp, spare: u64, errno: i32) {
     (0..IN_A_ROW).for_each(|_| disk.fail(on, spare, errno));
 }
 
 #[tokio::test(start_paused = true)]
 async fn producers_and_readers_are_told_to_come_back_and_nothing_goes_offline() {
-    for (on, errno) in [(FaultOn::Open, EMFILE), (FaultOn::Write, ENOMEM)] {
+    for (on, errno) in [(FileOp::Open, EMFILE), (FileOp::Write, ENOMEM)] {
         let node = settled(&[]).await;
         fail_in_a_row(&disk_of(&node), on, 0, errno);
         let mut tries = 0;
@@ -56,7 +56,7 @@ async fn producers_and_readers_are_told_to_come_back_and_nothing_goes_offline() 
     let mut node = Node::on(node.stop().await);
     node.create("t", 1, 2, &[]);
     settle(&node).await;
-    fail_in_a_row(&disk_of(&node), FaultOn::Open, 0, EMFILE);
+    fail_in_a_row(&disk_of(&node), FileOp::Open, 0, EMFILE);
     let mut told = Vec::new();
     for _ in 0..IN_A_ROW {
         let mut answer = node.replicas.fetch(node.fetch_ask(&[(0, 0, 1_000)])).await;
@@ -84,7 +84,7 @@ async fn a_flush_is_put_off_at_any_call_and_acknowledged_later() {
             let Produced::Waiting(wait) = node.replicas.produce(ask).await else { panic!("waits") };
             waits.push(wait);
         }
-        fail_in_a_row(&disk_of(&node), FaultOn::Open, spare, EMFILE);
+        fail_in_a_row(&disk_of(&node), FileOp::Open, spare, EMFILE);
         while node.partition(0).offsets().unwrap().high_watermark < 5 {
             flusher.run_once(&node.env.files, &node.replicas.on_failure());
             put_off += 1;
@@ -108,7 +108,7 @@ async fn what_a_failed_fsync_dropped_is_never_acknowledged() {
         let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::by_hand);
         let ask = node.produce_ask(-1, vec![(0, batch(&["a"]))]);
         let Produced::Waiting(wait) = node.replicas.produce(ask).await else { panic!("waits") };
-        disk_of(&node).fail(FaultOn::Data, 0, errno);
+        disk_of(&node).fail(FileOp::Data, 0, errno);
         // The second fsync succeeds, and knows nothing of what the first one dropped.
         for _ in 0..2 {
             flusher.flush(&node.partition(0), Until::End);
@@ -121,7 +121,7 @@ async fn what_a_failed_fsync_dropped_is_never_acknowledged() {
 
 #[tokio::test(start_paused = true)]
 async fn housekeeping_goes_on_after_a_shortage_at_any_call() {
-    for (on, errno) in [(FaultOn::Open, EMFILE), (FaultOn::Write, ENOMEM), (FaultOn::Name, ENOMEM)]
+    for (on, errno) in [(FileOp::Open, EMFILE), (FileOp::Write, ENOMEM), (FileOp::Name, ENOMEM)]
     {
         for spare in 0..12 {
             let configs = [("internal.segment.bytes", "1200"), ("retention.bytes", "1500")];
@@ -143,7 +143,7 @@ async fn housekeeping_goes_on_after_a_shortage_at_any_call() {
             disk_of(&node).kill();
             let left = node.env.files.list("/data/t-0".as_ref()).unwrap();
             let deleted: Vec<_> = left.iter().filter(|e| e.name.ends_with(".deleted")).collect();
-            assert!(on == FaultOn::Name || deleted.is_empty(), "{what}: {deleted:?}");
+            assert!(on == FileOp::Name || deleted.is_empty(), "{what}: {deleted:?}");
         }
     }
 }
@@ -152,7 +152,7 @@ async fn housekeeping_goes_on_after_a_shortage_at_any_call() {
 async fn a_coordinators_journal_takes_its_batch_after_a_shortage() {
     let node = settled(&[]).await;
     let journal = super::PartitionJournal::new(node.replicas.clone(), node.partition(0));
-    fail_in_a_row(&disk_of(&node), FaultOn::Open, 0, EMFILE);
+    fail_in_a_row(&disk_of(&node), FileOp::Open, 0, EMFILE);
     let batch = || Batch {
         write: Write::Plain,
         records: vec![JournalRecord { key: Some("k".into()), value: Some("v".into()) }],
@@ -168,7 +168,7 @@ async fn a_coordinators_journal_takes_its_batch_after_a_shortage() {
 async fn a_long_shortage_at_any_call_of_making_a_topic_takes_nothing_offline() {
     for spare in 0..12 {
         let mut node = Node::new();
-        (0..20).for_each(|_| disk_of(&node).fail(FaultOn::Open, spare, EMFILE));
+        (0..20).for_each(|_| disk_of(&node).fail(FileOp::Open, spare, EMFILE));
         node.create("t", 1, 1, &[]);
         settle(&node).await;
         (0..20).for_each(|_| node.replicas.make_missing_logs());
@@ -182,7 +182,7 @@ async fn records_of_a_topic_whose_deletion_was_put_off_are_not_in_the_next_of_it
     for errno in [28, ENOMEM] {
         let mut node = settled(&[]).await;
         node.put(batch(&["deleted"])).await;
-        disk_of(&node).fail(FaultOn::Name, 0, errno);
+        disk_of(&node).fail(FileOp::Name, 0, errno);
         node.delete(1);
         node.create("t", 2, 1, &[]);
         assert_eq!(node.put(batch(&["new"])).await, 0, "{errno}");
@@ -196,7 +196,7 @@ async fn a_directory_that_is_full_at_a_stop_keeps_no_other_from_being_closed() {
         node.create("t", 1, 2, &[]);
         node.produce(vec![(0, batch(&["a"])), (1, batch(&["b"]))]).await;
         settle(&node).await;
-        disk_of(&node).fail(FaultOn::Write, spare, 28);
+        disk_of(&node).fail(FileOp::Write, spare, 28);
         assert!(node.replicas.close(7).unwrap_err().is_full(), "call {spare}");
         let marks = ["/a/.kafka_cleanshutdown", "/b/.kafka_cleanshutdown"];
         let [a, b] = marks.map(|mark| node.env.files.exists(mark.as_ref()));

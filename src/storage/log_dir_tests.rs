@@ -11,7 +11,7 @@ use super::{
     CheckpointRow, Identity, LogConfig, LogDir, LogDirOptions, OperatorFault, StorageError,
 };
 use crate::common::{BrokerId, VerificationGuard, TopicPartition};
-use crate::env::{FaultOn, Random};
+use crate::env::{FileOp, Random};
 
 fn refusal(disk: &Disk, cluster: &str, node: i32) -> OperatorFault {
     let cluster_id = Some(cluster.to_owned());
@@ -581,7 +581,7 @@ fn what_a_failed_fsync_left_in_the_page_cache_is_on_the_disk_after_the_next_star
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     fill(&mut log, 20);
-    disk.sim.fail(FaultOn::Data, 2, 5);
+    disk.sim.fail(FileOp::Data, 2, 5);
     log.flush().unwrap_err();
     dir.note_failure();
     drop((dir, log));

@@ -8,7 +8,7 @@ use super::testing::{
 };
 use super::{ClientFault, Log, LogConfig, LogDir, StorageError};
 use crate::common::{LeaderEpoch, ProducerEpoch, ProducerId, VerificationGuard};
-use crate::env::FaultOn;
+use crate::env::FileOp;
 use crate::protocol::batch::BatchHeader;
 
 #[test]
@@ -319,7 +319,7 @@ fn a_failed_write_leaves_nothing_and_the_next_one_succeeds() {
     let mut log = disk.create(&dir);
     append(&mut log, &by_producer(1, 0, 0, 1, false)).unwrap();
     for (errno, full) in [(28, true), (5, false)] {
-        disk.sim.fail(FaultOn::Write, 0, errno);
+        disk.sim.fail(FileOp::Write, 0, errno);
         match append(&mut log, &by_producer(1, 0, 1, 1, false)) {
             Err(StorageError::Disk(error)) => assert_eq!(error.is_full(), full, "{error}"),
             other => panic!("{other:?}"),
@@ -336,14 +336,14 @@ fn a_failed_write_leaves_nothing_and_the_next_one_succeeds() {
 fn a_failed_roll_leaves_the_log_as_it_was() {
     // Each file operation of a roll fails once.
     for (on, spare) in [
-        (FaultOn::Write, 0),
-        (FaultOn::Write, 1),
-        (FaultOn::Write, 2),
-        (FaultOn::Write, 3),
-        (FaultOn::Name, 0),
-        (FaultOn::Name, 1),
-        (FaultOn::Name, 2),
-        (FaultOn::Name, 3),
+        (FileOp::Write, 0),
+        (FileOp::Write, 1),
+        (FileOp::Write, 2),
+        (FileOp::Write, 3),
+        (FileOp::Name, 0),
+        (FileOp::Name, 1),
+        (FileOp::Name, 2),
+        (FileOp::Name, 3),
     ] {
         let disk = Disk::new(small());
         let dir = disk.open().unwrap();
@@ -518,7 +518,7 @@ fn a_failed_fsync_is_told_with_its_file_and_moves_nothing() {
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         fill(&mut log, 20);
-        disk.sim.fail(FaultOn::Sync, spare, 5);
+        disk.sim.fail(FileOp::Sync, spare, 5);
         let error = log.flush().unwrap_err();
         assert!(error.path.starts_with("/data/orders-0") && !error.is_full(), "{error}");
         assert_eq!((log.durable_until(), log.recovery_point()), (0, 0));

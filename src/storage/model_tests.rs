@@ -9,7 +9,7 @@ use proptest::test_runner::RngSeed;
 use super::testing::{Disk, EPOCH, NOW, append, batch, by_producer, contents, row, small};
 use super::{Log, LogDir};
 use crate::common::{LeaderEpoch, Offset, VerificationGuard};
-use crate::env::FaultOn;
+use crate::env::FileOp;
 
 #[derive(Debug, Clone)]
 enum Step {
@@ -154,7 +154,7 @@ impl World {
                 }
             }
             Step::FailedWrite(spare) => {
-                self.disk.sim.fail(FaultOn::Write, u64::from(*spare), 28);
+                self.disk.sim.fail(FileOp::Write, u64::from(*spare), 28);
                 for _ in 0..=*spare {
                     let value = format!("at {}", self.model.end());
                     if append(self.log(), &batch(&[(NOW, &value)])).is_ok() {

@@ -5,7 +5,7 @@ use super::error::DiskError;
 use super::testing::*;
 use super::{Log, StorageError};
 use crate::common::{LeaderEpoch, Offset, VerificationGuard};
-use crate::env::FaultOn;
+use crate::env::FileOp;
 
 const ENOSPC: i32 = 28;
 /// EINTR, EAGAIN, ENOMEM, ENFILE, EMFILE.
@@ -107,7 +107,7 @@ fn offsets(log: &Log) -> Vec<Offset> {
 #[test]
 fn a_shortage_at_any_call_delays_and_loses_nothing() {
     let mut put_off = 0;
-    for (on, calls, errno) in [(FaultOn::Open, 200, 24), (FaultOn::Write, 90, 12)] {
+    for (on, calls, errno) in [(FileOp::Open, 200, 24), (FileOp::Write, 90, 12)] {
         for spare in 0..calls {
             // One is often gone with the second try; many in a row come through to who asked.
             for in_a_row in [1, 6] {

@@ -20,7 +20,7 @@ use std::time::Duration;
 use super::Node;
 use crate::cli::NodeOptions;
 use crate::config::{self, StartupSources};
-use crate::env::{Clock, Env, FaultOn, Files, Net, Random, SimFiles, SimNet, Tasks, Trace};
+use crate::env::{Clock, Env, FileOp, Files, Net, Random, SimFiles, SimNet, Tasks, Trace};
 use client::Client;
 use model::{Kept, Model};
 use txns::{WRITERS, Writer};
@@ -92,11 +92,11 @@ enum Fate {
     /// At a call that changes the disk; what was not synced is torn or lost.
     PowerLossAt(u64),
     /// One call fails with EIO.
-    Broken { on: FaultOn, spare: u64, power: bool },
+    Broken { on: FileOp, spare: u64, power: bool },
     /// The disk is full for a while.
     Full { from_ms: u64, for_ms: u64 },
     /// The process is short of descriptors or memory: calls in a row fail, and nothing else.
-    Short { on: FaultOn, spare: u64, in_a_row: u64, errno: i32 },
+    Short { on: FileOp, spare: u64, in_a_row: u64, errno: i32 },
 }
 
 /// What befalls the lives of a run.
@@ -185,14 +185,14 @@ impl World {
             2..=3 => Fate::KillAt(call()),
             4..=6 => Fate::PowerLossAt(call()),
             7 | 8 => {
-                let on = [FaultOn::Write, FaultOn::Sync, FaultOn::Name][random.below(3) as usize];
-                let spare = random.below(if on == FaultOn::Write { 300 } else { 60 });
+                let on = [FileOp::Write, FileOp::Sync, FileOp::Name][random.below(3) as usize];
+                let spare = random.below(if on == FileOp::Write { 300 } else { 60 });
                 // A directory that cannot be synced ends a file system until the next boot.
                 let on = match on {
-                    FaultOn::Sync if random.below(2) == 0 => FaultOn::Data,
+                    FileOp::Sync if random.below(2) == 0 => FileOp::Data,
                     on => on,
                 };
-                let power = on == FaultOn::Sync || random.below(2) == 0;
+                let power = on == FileOp::Sync || random.below(2) == 0;
                 Fate::Broken { on, spare, power }
             }
             _ => Fate::Full { from_ms: random.below(1_000), for_ms: 1 + random.below(2_000) },
@@ -201,7 +201,7 @@ impl World {
 
     fn shortage(&self) -> Fate {
         let random = &self.random;
-        let on = [FaultOn::Open, FaultOn::Write][random.below(2) as usize];
+        let on = [FileOp::Open, FileOp::Write][random.below(2) as usize];
         // EINTR, EAGAIN, ENOMEM, ENFILE, EMFILE.
         let errno = [4, 11, 12, 23, 24][random.below(5) as usize];
         Fate::Short { on, spare: random.below(300), in_a_row: 1 + random.below(5), errno }
