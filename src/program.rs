@@ -12,7 +12,7 @@ use tracing::Level;
 
 use crate::cli::{self, Command, Failure, NodeOptions, ProcessContext};
 use crate::env::{
-    Clock, Env, Files, Net, Outlet, Random, Signals, Tasks, descriptors, heap, process,
+    Clock, Env, Files, Net, BackgroundWriter, Random, Signals, Tasks, descriptors, heap, process,
 };
 use crate::node::{End, Life, MemoryBudget, Node, NodeError, Runtimes, SHUTDOWN_GRACE};
 use crate::telemetry::init_logging;
@@ -22,15 +22,15 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Writers that keep the broker serving, and let it exit, even if nothing reads its output.
 struct StandardStreams {
-    stdout: Outlet,
-    stderr: Outlet,
+    stdout: BackgroundWriter,
+    stderr: BackgroundWriter,
 }
 
 impl StandardStreams {
     fn open() -> io::Result<Self> {
         let on_loss = |lines| tracing::error!(lines, "log lines were lost, nobody took them");
-        let stdout = Outlet::new("ottla-stdout", io::stdout(), |_| {})?;
-        Ok(Self { stdout, stderr: Outlet::new("ottla-stderr", io::stderr(), on_loss)? })
+        let stdout = BackgroundWriter::new("ottla-stdout", io::stdout(), |_| {})?;
+        Ok(Self { stdout, stderr: BackgroundWriter::new("ottla-stderr", io::stderr(), on_loss)? })
     }
 }
 
@@ -113,7 +113,7 @@ fn run_until_signal(options: NodeOptions, streams: &StandardStreams) -> Result<E
     }
 }
 
-fn set_up_process(options: &NodeOptions, stderr: &Outlet) -> Result<Runtimes, Failure> {
+fn set_up_process(options: &NodeOptions, stderr: &BackgroundWriter) -> Result<Runtimes, Failure> {
     let log_output = stderr.clone();
     // An error may be the last line before an abort, so it must not stay in the queue.
     let write_line = move |level, line: &[u8]| match level {
@@ -138,7 +138,7 @@ async fn run_node(
     options: NodeOptions,
     env: Env,
     lifecycle: Arc<Life>,
-    stdout: Outlet,
+    stdout: BackgroundWriter,
 ) -> Result<(), NodeError> {
     options.notices.tell();
     let is_image = options.is_image;
@@ -161,7 +161,7 @@ async fn run_node(
     node.shut_down(SHUTDOWN_GRACE).await
 }
 
-fn run_healthcheck(bootstrap: &str, stdout: &Outlet) -> Result<(), Failure> {
+fn run_healthcheck(bootstrap: &str, stdout: &BackgroundWriter) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(runtime_failure)?.block_on(async {
         let env = Env::real(Net::default(), Tasks::current());
@@ -174,7 +174,7 @@ fn run_healthcheck(bootstrap: &str, stdout: &Outlet) -> Result<(), Failure> {
 /// Tokio panics when the system refuses one of its first threads. Unwinding would wait forever for
 /// the threads that did start, so the process exits here. No file has been opened yet.
 #[expect(clippy::disallowed_methods, reason = "a panic hook cannot return to main")]
-fn exit_for_lack_of_threads(panic: &PanicHookInfo<'_>, stderr: &Outlet) {
+fn exit_for_lack_of_threads(panic: &PanicHookInfo<'_>, stderr: &BackgroundWriter) {
     let reason = panic.payload().downcast_ref::<String>().map_or("no thread", String::as_str);
     let failure = runtime_failure(io::Error::new(io::ErrorKind::WouldBlock, reason));
     stderr.write(format!("{failure}\n").as_bytes());

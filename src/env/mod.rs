@@ -39,7 +39,7 @@ pub use headroom::Headroom;
 pub use lock::FileLock;
 pub use net::{BoundSocket, Listener, Net, Stream};
 pub use net_sim::SimNet;
-pub use outlet::Outlet;
+pub use outlet::BackgroundWriter;
 pub use random::Random;
 pub use shortage::{is_shortage, no_descriptors};
 pub use signals::{TerminationSignal, Signals};

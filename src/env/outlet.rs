@@ -25,7 +25,7 @@ const PATIENCE: Duration = Duration::from_millis(50);
 
 /// A stream of lines that holds nobody up. Cloning shares it.
 #[derive(Clone)]
-pub struct Outlet(Arc<Shared>);
+pub struct BackgroundWriter(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
@@ -59,7 +59,7 @@ impl Queue {
     }
 }
 
-impl Outlet {
+impl BackgroundWriter {
     /// - `tell_lost`: called with the number of lines that found no room, once there is some; what it
     ///   writes here comes after the lines before the gap.
     ///

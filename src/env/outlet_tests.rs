@@ -8,15 +8,15 @@ use super::*;
 /// Longer than any wait here takes, unless it lasts for ever.
 const FOR_EVER: Duration = Duration::from_secs(60);
 
-fn outlet() -> (Outlet, PipeReader) {
+fn outlet() -> (BackgroundWriter, PipeReader) {
     let (reader, writer) = pipe().unwrap();
     (to(writer), reader)
 }
 
 /// As in the process: the loss is told in a line of the same stream, as an error.
-fn to(stream: impl AsFd + Send + 'static) -> Outlet {
-    let (tell, me) = mpsc::channel::<Outlet>();
-    let outlet = Outlet::new("outlet", stream, move |lost| {
+fn to(stream: impl AsFd + Send + 'static) -> BackgroundWriter {
+    let (tell, me) = mpsc::channel::<BackgroundWriter>();
+    let outlet = BackgroundWriter::new("outlet", stream, move |lost| {
         let me = me.recv().unwrap();
         me.write_through(format!("lost {lost}\n").as_bytes());
     });
