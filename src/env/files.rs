@@ -49,7 +49,7 @@ pub struct DirEntry {
 
 /// The size of a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Space {
+pub struct DiskSpace {
     pub total_bytes: u64,
     pub usable_bytes: u64,
 }
@@ -208,13 +208,13 @@ impl Files {
     ///
     /// # Errors
     /// What the system says.
-    pub fn space(&self, path: &Path) -> io::Result<Space> {
+    pub fn space(&self, path: &Path) -> io::Result<DiskSpace> {
         if let Self::Sim(sim) = self {
-            return sim.list(path).map(|_| Space { total_bytes: 1 << 40, usable_bytes: 1 << 39 });
+            return sim.list(path).map(|_| DiskSpace { total_bytes: 1 << 40, usable_bytes: 1 << 39 });
         }
         let found = rustix::fs::statvfs(path)?;
         let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
-        Ok(Space { total_bytes: bytes(found.f_blocks), usable_bytes: bytes(found.f_bavail) })
+        Ok(DiskSpace { total_bytes: bytes(found.f_blocks), usable_bytes: bytes(found.f_bavail) })
     }
 
     pub fn exists(&self, path: &Path) -> bool {

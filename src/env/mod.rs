@@ -33,7 +33,7 @@ mod trace;
 pub use clock::{Clock, Instant};
 pub use faults::FileOp;
 pub use file_cache::{DiskReaders, FileSlice};
-pub use files::{DirEntry, File, Files, OpenMode, Space};
+pub use files::{DirEntry, File, Files, OpenMode, DiskSpace};
 pub use files_sim::{SimCounts, SimFiles};
 pub use headroom::Headroom;
 pub use lock::FileLock;

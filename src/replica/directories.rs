@@ -14,7 +14,7 @@ use super::replicas::{Dir, OwnedLog, Replicas, ReplicasConfig, lock};
 use super::topics::Topic;
 use crate::common::{BrokerId, Offset, TopicId, TopicPartition, format_uuid};
 use crate::config::TopicConfig;
-use crate::env::{Env, Space};
+use crate::env::{Env, DiskSpace};
 use crate::metadata::Image;
 use crate::protocol::batch::BatchHeader;
 use crate::storage::{DiskError, LoadedLog, Loading, Log, LogConfig, LogDir, StorageError};
@@ -180,7 +180,7 @@ pub struct DirDescription {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OnlineDir {
-    pub space: Space,
+    pub space: DiskSpace,
     pub is_cordoned: bool,
     /// By partition.
     pub logs: Vec<LogDescription>,
