@@ -14,7 +14,7 @@ use super::faults::{FileOp, Faults};
 use super::files::{DirEntry, OpenMode};
 use super::random::Random;
 use super::shortage::not_synced;
-use super::trace::Trace;
+use super::trace::TraceHash;
 
 /// A crash tears a write at these borders, as a disk does.
 const SECTOR_BYTES: usize = 512;
@@ -48,7 +48,7 @@ struct State {
     /// The power has gone: every call fails until [`SimFiles::crash`] or [`SimFiles::kill`].
     dead: watch::Sender<bool>,
     is_full: bool,
-    trace: Trace,
+    trace: TraceHash,
 }
 
 enum Inode {
@@ -132,7 +132,7 @@ impl Default for SimFiles {
             power_for: None,
             dead: watch::Sender::new(false),
             is_full: false,
-            trace: Trace::default(),
+            trace: TraceHash::default(),
         })))
     }
 }

@@ -44,7 +44,7 @@ pub use random::Random;
 pub use shortage::{is_shortage, no_descriptors};
 pub use signals::{TerminationSignal, Signals};
 pub use tasks::{Tasks, on_each};
-pub use trace::Trace;
+pub use trace::TraceHash;
 
 /// All doors of one node. Cloning shares them.
 #[derive(Clone)]

@@ -2,15 +2,15 @@
 
 /// A running hash (FNV-1a) of what happened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Trace(u64);
+pub struct TraceHash(u64);
 
-impl Default for Trace {
+impl Default for TraceHash {
     fn default() -> Self {
         Self(0xcbf2_9ce4_8422_2325)
     }
 }
 
-impl Trace {
+impl TraceHash {
     pub fn note(&mut self, what: &[u8]) {
         for byte in what {
             self.0 = (self.0 ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);

@@ -20,7 +20,7 @@ use std::time::Duration;
 use super::Node;
 use crate::cli::NodeOptions;
 use crate::config::{self, StartupSources};
-use crate::env::{Clock, Env, FileOp, Files, Net, Random, SimFiles, SimNet, Tasks, Trace};
+use crate::env::{Clock, Env, FileOp, Files, Net, Random, SimFiles, SimNet, Tasks, TraceHash};
 use client::Client;
 use model::{Kept, Model};
 use txns::{WRITERS, Writer};
@@ -44,7 +44,7 @@ struct Lab {
     disk: SimFiles,
     model: Arc<Mutex<Model>>,
     /// Of all answers.
-    answers: Arc<Mutex<Trace>>,
+    answers: Arc<Mutex<TraceHash>>,
     /// A power loss has taken something away in an earlier life.
     lost: bool,
 }
@@ -124,7 +124,7 @@ struct World {
     random: Random,
     disk: SimFiles,
     model: Arc<Mutex<Model>>,
-    answers: Arc<Mutex<Trace>>,
+    answers: Arc<Mutex<TraceHash>>,
     clients: [Client; 3],
     writers: [Writer; WRITERS],
     lost: bool,

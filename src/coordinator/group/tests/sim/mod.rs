@@ -16,7 +16,7 @@ use super::super::*;
 use super::bench::config;
 use super::cluster::Cluster;
 use crate::common::Offset;
-use crate::env::{Env, Random, Tasks, Trace};
+use crate::env::{Env, Random, Tasks, TraceHash};
 use crate::machine::testing::{MemoryJournal, on_virtual_time, simulated_env};
 use crate::machine::{Entry, Journal, Machine, Record};
 use member::{Member, Plan};
@@ -81,7 +81,7 @@ struct Outcome {
     commits: u64,
     failovers: u64,
     /// Of all answers and failovers.
-    trace: Trace,
+    trace: TraceHash,
 }
 
 /// Runs one seed; panics where the coordinator broke a promise.
