@@ -43,7 +43,7 @@ struct Shared {
 }
 
 /// A running HTTP server.
-pub struct Server {
+pub struct HttpServer {
     stop: oneshot::Sender<Infallible>,
     task: JoinHandle<()>,
     env: Env,
@@ -53,7 +53,7 @@ pub struct Server {
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Serves on the control runtime until [`Server::close`].
-pub fn serve(listener: Listener, env: &Env, metrics: Arc<Metrics>, probe: Probe) -> Server {
+pub fn serve(listener: Listener, env: &Env, metrics: Arc<Metrics>, probe: Probe) -> HttpServer {
     let (stop, stopped) = oneshot::channel::<Infallible>();
     let scrapes = Arc::new(Scrapes::new(metrics, env.tasks.clone()));
     let router = router(Shared { scrapes, probe });
@@ -67,10 +67,10 @@ pub fn serve(listener: Listener, env: &Env, metrics: Arc<Metrics>, probe: Probe)
             tracing::error!(%error, "HTTP server ended");
         }
     });
-    Server { stop, task, env: env.clone() }
+    HttpServer { stop, task, env: env.clone() }
 }
 
-impl Server {
+impl HttpServer {
     /// Takes no more connections, finishes answers for at most `grace`, then lets go.
     pub async fn close(mut self, grace: Duration) {
         drop(self.stop);

@@ -33,7 +33,7 @@ impl HttpPort {
         (config, env): (&BrokerConfig, &Env),
         metrics: &Arc<Metrics>,
         draining: &Arc<AtomicBool>,
-    ) -> Result<(http::Server, SocketAddr), NodeError> {
+    ) -> Result<(http::HttpServer, SocketAddr), NodeError> {
         // Two nodes that start together can both take a port; only one of them can open it.
         let (listener, address) =
             self.listen().or_else(|error| Self::replace(error, config, env)?.listen())?;

@@ -70,7 +70,7 @@ pub struct Node {
     broker: Arc<Broker>,
     metadata: quorum::MetadataSide,
     ports: Arc<Ports>,
-    http: Option<http::Server>,
+    http: Option<http::HttpServer>,
     draining: Arc<AtomicBool>,
     address: SocketAddr,
     ready_line: String,
