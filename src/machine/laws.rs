@@ -97,7 +97,7 @@ impl Record for Added {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Ask {
+pub(crate) enum AdderRequest {
     Add(i64),
     /// Says what the sum is; writes nothing.
     Look,
@@ -118,7 +118,7 @@ pub(crate) struct Waiting {
 
 impl Machine for Tally {
     type World = i64;
-    type Request = Ask;
+    type Request = AdderRequest;
     type Answer = i64;
     type Record = Added;
     type Effect = i64;
@@ -129,32 +129,32 @@ impl Machine for Tally {
         (Waiting::default(), Decision { effects, ..Decision::default() })
     }
 
-    fn decide(&self, soft: &mut Waiting, ask: Ask, cx: &Context<'_, i64>) -> Decision<Self> {
+    fn decide(&self, soft: &mut Waiting, ask: AdderRequest, cx: &Context<'_, i64>) -> Decision<Self> {
         match ask {
-            Ask::Add(n) => {
+            AdderRequest::Add(n) => {
                 let n = n * *cx.world;
                 Decision::done(vec![Added(n)], cx.ticket, self.sum + n)
             }
-            Ask::Look => Decision::answer(cx.ticket, self.sum),
-            Ask::Park => {
+            AdderRequest::Look => Decision::answer(cx.ticket, self.sum),
+            AdderRequest::Park => {
                 soft.parked.push(cx.ticket);
                 Decision::park()
             }
-            Ask::Free => {
+            AdderRequest::Free => {
                 let mut decision = Decision::done(vec![Added(1)], cx.ticket, 0);
                 let parked = soft.parked.drain(..).map(|ticket| (ticket, self.sum + 1));
                 decision.answers.extend(parked);
                 decision
             }
-            Ask::Later(wait_ms) => {
+            AdderRequest::Later(wait_ms) => {
                 soft.alarms.push(cx.now + Duration::from_millis(wait_ms));
                 Decision::answer(cx.ticket, 0)
             }
-            Ask::Tick => {
+            AdderRequest::Tick => {
                 let effects = vec![self.sum + 1];
                 Decision { records: vec![Added(1)], effects, ..Decision::default() }
             }
-            Ask::Panic => panic!("a mistake in decide"),
+            AdderRequest::Panic => panic!("a mistake in decide"),
         }
     }
 
@@ -165,10 +165,10 @@ impl Machine for Tally {
         }
     }
 
-    fn due(&self, soft: &mut Waiting, cx: &Context<'_, i64>) -> Vec<Ask> {
+    fn due(&self, soft: &mut Waiting, cx: &Context<'_, i64>) -> Vec<AdderRequest> {
         let due = soft.alarms.iter().filter(|alarm| **alarm <= cx.now).count();
         soft.alarms.retain(|alarm| *alarm > cx.now);
-        vec![Ask::Tick; due]
+        vec![AdderRequest::Tick; due]
     }
 
     fn next_due(&self, soft: &Waiting) -> Option<Instant> {
@@ -233,9 +233,9 @@ fn memory_journal_keeps_the_laws_of_journals() {
 fn what_is_committed_at_once_is_answered_without_a_task() {
     on_virtual_time(async {
         let stand = Stand::new().await;
-        assert_eq!(at_once(stand.runtime.ask(Ask::Add(2))), Some(Ok((2, 1))));
-        assert_eq!(at_once(stand.runtime.ask(Ask::Add(3))), Some(Ok((5, 2))));
-        assert_eq!(at_once(stand.runtime.ask(Ask::Look)), Some(Ok((5, 2))));
+        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Add(2))), Some(Ok((2, 1))));
+        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Add(3))), Some(Ok((5, 2))));
+        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Ok((5, 2))));
     });
 }
 
@@ -244,8 +244,8 @@ fn an_answer_without_records_waits_for_the_state_it_was_decided_on() {
     on_virtual_time(async {
         let stand = Stand::new().await;
         stand.journal.hold_commits();
-        let added = stand.runtime.ask(Ask::Add(2));
-        let mut looked = Box::pin(stand.runtime.ask(Ask::Look));
+        let added = stand.runtime.ask(AdderRequest::Add(2));
+        let mut looked = Box::pin(stand.runtime.ask(AdderRequest::Look));
         let mut read = Box::pin(stand.runtime.read(|tally| tally.sum));
         settle().await;
         let pending = Duration::from_secs(1);
@@ -264,9 +264,9 @@ fn an_answer_without_records_waits_for_the_state_it_was_decided_on() {
 fn a_later_decision_answers_parked_tickets() {
     on_virtual_time(async {
         let stand = Stand::new().await;
-        let (first, second) = (stand.runtime.ask(Ask::Park), stand.runtime.ask(Ask::Park));
+        let (first, second) = (stand.runtime.ask(AdderRequest::Park), stand.runtime.ask(AdderRequest::Park));
         settle().await;
-        assert_eq!(at_once(stand.runtime.ask(Ask::Free)), Some(Ok((0, 1))));
+        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Free)), Some(Ok((0, 1))));
         assert_eq!((first.await, second.await), (Ok((1, 1)), Ok((1, 1))));
     });
 }
@@ -275,15 +275,15 @@ fn a_later_decision_answers_parked_tickets() {
 fn a_dropped_asker_gives_its_ticket_up_and_its_decision_stands() {
     on_virtual_time(async {
         let stand = Stand::new().await;
-        let (gone, stays) = (stand.runtime.ask(Ask::Park), stand.runtime.ask(Ask::Park));
+        let (gone, stays) = (stand.runtime.ask(AdderRequest::Park), stand.runtime.ask(AdderRequest::Park));
         drop(gone);
         assert_eq!(stand.runtime.core.lock().waiters.len(), 1);
         stand.journal.hold_commits();
-        drop(stand.runtime.ask(Ask::Add(4)));
-        drop(stand.runtime.ask(Ask::Free));
+        drop(stand.runtime.ask(AdderRequest::Add(4)));
+        drop(stand.runtime.ask(AdderRequest::Free));
         stand.journal.commit_to(2);
         assert_eq!(stays.await, Ok((5, 2)));
-        assert_eq!(at_once(stand.runtime.ask(Ask::Look)), Some(Ok((5, 2))));
+        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Ok((5, 2))));
         assert!(stand.runtime.core.lock().waiters.is_empty());
     });
 }
@@ -294,11 +294,11 @@ fn a_journal_that_is_not_ready_refuses_and_nothing_changes() {
         let stand = Stand::new().await;
         for refusal in [NotReady::TooFewReplicas, NotReady::Storage] {
             stand.journal.refuse(Some(refusal.clone()));
-            let outcome = at_once(stand.runtime.ask(Ask::Add(1)));
+            let outcome = at_once(stand.runtime.ask(AdderRequest::Add(1)));
             assert_eq!(outcome, Some(Err(AskError::NotReady(refusal))));
         }
         stand.journal.refuse(None);
-        assert_eq!(at_once(stand.runtime.ask(Ask::Look)), Some(Ok((0, 0))));
+        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Ok((0, 0))));
     });
 }
 
@@ -306,11 +306,11 @@ fn a_journal_that_is_not_ready_refuses_and_nothing_changes() {
 fn lost_leadership_drops_the_tickets_and_a_new_one_loads_the_journal() {
     on_virtual_time(async {
         let stand = Stand::new().await;
-        let done = stand.runtime.ask(Ask::Add(1));
+        let done = stand.runtime.ask(AdderRequest::Add(1));
         stand.journal.hold_commits();
-        let (unknown, parked) = (stand.runtime.ask(Ask::Add(2)), stand.runtime.ask(Ask::Park));
+        let (unknown, parked) = (stand.runtime.ask(AdderRequest::Add(2)), stand.runtime.ask(AdderRequest::Park));
         stand.journal.resign(2);
-        let refused = at_once(stand.runtime.ask(Ask::Look));
+        let refused = at_once(stand.runtime.ask(AdderRequest::Look));
         assert_eq!(refused, Some(Err(AskError::NotReady(NotReady::NotLeader))));
         assert_eq!(done.await, Ok((1, 1)));
         assert_eq!((unknown.await, parked.await), (Err(AskError::Lost), Err(AskError::Lost)));
@@ -318,9 +318,9 @@ fn lost_leadership_drops_the_tickets_and_a_new_one_loads_the_journal() {
 
         stand.journal.truncate_to(1);
         stand.journal.lead(3);
-        assert_eq!(at_once(stand.runtime.ask(Ask::Look)), Some(Err(AskError::Loading)));
+        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Err(AskError::Loading)));
         assert_eq!(stand.runtime.until_leading().await, Ok(3));
-        assert_eq!(at_once(stand.runtime.ask(Ask::Look)), Some(Ok((1, 1))));
+        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Ok((1, 1))));
         settle().await;
         assert_eq!(stand.effects(), [(0, 1), (-1, 3)], "the effect owed is issued again");
     });
@@ -331,14 +331,14 @@ fn a_leadership_renewed_unseen_loads_again() {
     on_virtual_time(async {
         let stand = Stand::new().await;
         stand.journal.hold_commits();
-        let unknown = stand.runtime.ask(Ask::Add(2));
+        let unknown = stand.runtime.ask(AdderRequest::Add(2));
         settle().await;
         stand.journal.truncate_to(0);
         stand.journal.resign(1);
         stand.journal.lead(1);
         assert_eq!(unknown.await, Err(AskError::Lost));
         stand.runtime.until_leading().await.expect("leads again");
-        assert_eq!(at_once(stand.runtime.ask(Ask::Look)), Some(Ok((0, 0))));
+        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Ok((0, 0))));
     });
 }
 
@@ -346,14 +346,14 @@ fn a_leadership_renewed_unseen_loads_again() {
 fn a_failure_after_the_decision_rebuilds_the_machine() {
     on_virtual_time(async {
         let stand = Stand::new().await;
-        let parked = stand.runtime.ask(Ask::Park);
-        assert_eq!(at_once(stand.runtime.ask(Ask::Add(7))), Some(Ok((7, 1))));
+        let parked = stand.runtime.ask(AdderRequest::Park);
+        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Add(7))), Some(Ok((7, 1))));
         stand.journal.fail_next_append(JournalError::Storage("no space".into()));
-        assert_eq!(at_once(stand.runtime.ask(Ask::Add(1))), Some(Err(AskError::Lost)));
-        assert_eq!(at_once(stand.runtime.ask(Ask::Look)), Some(Err(AskError::Loading)));
+        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Add(1))), Some(Err(AskError::Lost)));
+        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Err(AskError::Loading)));
         assert_eq!(parked.await, Err(AskError::Lost));
         stand.runtime.until_leading().await.expect("leads again");
-        assert_eq!(at_once(stand.runtime.ask(Ask::Look)), Some(Ok((7, 1))));
+        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Ok((7, 1))));
     });
 }
 
@@ -361,10 +361,10 @@ fn a_failure_after_the_decision_rebuilds_the_machine() {
 fn a_panic_in_a_decision_rebuilds_the_machine() {
     on_virtual_time(async {
         let stand = Stand::new().await;
-        let parked = stand.runtime.ask(Ask::Park);
-        let asking = std::panic::AssertUnwindSafe(|| drop(stand.runtime.ask(Ask::Panic)));
+        let parked = stand.runtime.ask(AdderRequest::Park);
+        let asking = std::panic::AssertUnwindSafe(|| drop(stand.runtime.ask(AdderRequest::Panic)));
         std::panic::catch_unwind(asking).expect_err("the panic is the asker's");
-        assert_eq!(at_once(stand.runtime.ask(Ask::Look)), Some(Err(AskError::Loading)));
+        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Err(AskError::Loading)));
         assert_eq!(parked.await, Err(AskError::Lost));
         stand.runtime.until_leading().await.expect("leads again");
     });
@@ -375,12 +375,12 @@ fn what_falls_due_is_decided_and_its_effect_follows_the_commit() {
     on_virtual_time(async {
         let stand = Stand::new().await;
         let clock = simulated_env(1).clock;
-        assert_eq!(at_once(stand.runtime.ask(Ask::Later(500))), Some(Ok((0, 0))));
-        assert_eq!(at_once(stand.runtime.ask(Ask::Later(300))), Some(Ok((0, 0))));
+        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Later(500))), Some(Ok((0, 0))));
+        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Later(300))), Some(Ok((0, 0))));
         clock.sleep(Duration::from_millis(299)).await;
-        assert_eq!(at_once(stand.runtime.ask(Ask::Look)), Some(Ok((0, 0))));
+        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Ok((0, 0))));
         clock.sleep(Duration::from_millis(2)).await;
-        assert_eq!(at_once(stand.runtime.ask(Ask::Look)), Some(Ok((1, 1))));
+        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Ok((1, 1))));
         settle().await;
         assert_eq!(stand.effects(), [(0, 1), (1, 1)]);
         stand.journal.hold_commits();
@@ -408,7 +408,7 @@ fn markers_are_replayed_and_unknown_record_types_skipped() {
         let stand = Stand::over(journal);
         stand.runtime.until_leading().await.expect("leads");
         assert_eq!(stand.runtime.read(|tally| (tally.sum, tally.markers)).await, Ok((5, 1)));
-        assert_eq!(at_once(stand.runtime.ask(Ask::Look)), Some(Ok((5, 3))));
+        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Ok((5, 3))));
     });
 }
 
@@ -426,7 +426,7 @@ fn a_load_starts_from_the_state_that_the_origin_has() {
             Runtime::starting_from(origin, journal, env.clone(), world, Box::new(|_, _| {}));
         env.tasks.spawn_control(runtime.run());
         runtime.until_leading().await.expect("leads");
-        assert_eq!(runtime.ask(Ask::Look).await, Ok((103, 3)));
+        assert_eq!(runtime.ask(AdderRequest::Look).await, Ok((103, 3)));
     });
 }
 
@@ -438,7 +438,7 @@ fn a_record_that_must_be_known_and_is_not_breaks_the_runtime() {
         let stand = Stand::over(journal);
         let refused = AskError::NotReady(NotReady::Storage);
         assert_eq!(stand.runtime.until_leading().await, Err(refused.clone()));
-        assert_eq!(stand.runtime.ask(Ask::Look).await, Err(refused));
+        assert_eq!(stand.runtime.ask(AdderRequest::Look).await, Err(refused));
     });
 }
 
@@ -446,10 +446,10 @@ fn a_record_that_must_be_known_and_is_not_breaks_the_runtime() {
 fn a_stopped_runtime_decides_nothing_and_its_task_ends() {
     on_virtual_time(async {
         let stand = Stand::new().await;
-        let parked = stand.runtime.ask(Ask::Park);
+        let parked = stand.runtime.ask(AdderRequest::Park);
         stand.runtime.stop();
         assert_eq!(parked.await, Err(AskError::Lost));
-        assert_eq!(stand.runtime.ask(Ask::Add(1)).await, Err(AskError::Lost));
+        assert_eq!(stand.runtime.ask(AdderRequest::Add(1)).await, Err(AskError::Lost));
         settle().await;
         assert_eq!(stand.runtime.core.env.tasks.running(), 0);
         assert!(stand.journal.entries().is_empty());

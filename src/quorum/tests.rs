@@ -17,7 +17,7 @@ use super::wal::FILE_NAME;
 use super::{QuorumError, Writes};
 use crate::common::{BrokerId, Offset};
 use crate::env::Files;
-use crate::machine::laws::{Ask, Tally, journal_keeps_its_laws};
+use crate::machine::laws::{AdderRequest, Tally, journal_keeps_its_laws};
 use crate::machine::testing::{on_virtual_time, simulated_env};
 use crate::machine::{
     Batch, CommitSink, Journal, JournalError, JournalRecord, NotReady, ReadEntry, Runtime, Write,
@@ -416,7 +416,7 @@ fn a_machine_over_the_quorum_survives_the_process() {
             env.tasks.spawn_control(runtime.run());
             runtime.until_leading().await.expect("leads");
             assert_eq!(runtime.read(|tally| tally.sum).await, Ok(start));
-            let (first, second) = (runtime.ask(Ask::Add(10)), runtime.ask(Ask::Add(20)));
+            let (first, second) = (runtime.ask(AdderRequest::Add(10)), runtime.ask(AdderRequest::Add(20)));
             assert_eq!(second.await.map(|(sum, _)| sum), Ok(start + 30));
             assert_eq!(first.await.map(|(sum, _)| sum), Ok(start + 10));
         });
