@@ -10,7 +10,7 @@ use crate::controller::{BrokerRequestError, ProducerIdError, ControllerError as 
 use crate::coordinator::group::consumer::ConsumerGroupError;
 use crate::coordinator::group::{GroupClientError as GroupFault, GroupError, RetriableGroupError as GroupNotNow};
 use crate::coordinator::txn::{RetriableTxnError as TxnNotNow, TxnError, TxnCoordinatorError};
-use crate::machine::{AskError, ProducerFault};
+use crate::machine::{SubmitError, ProducerFault};
 use crate::net::ListenerInfo;
 use crate::protocol::StrBytes;
 use crate::protocol::batch::BatchError;
@@ -152,11 +152,11 @@ pub fn group_outcome<T>(outcome: &Result<T, GroupError>) -> i16 {
 /// The controller was not asked, or its answer was lost.
 pub fn ask_code(error: &Unanswered) -> ErrorCode {
     match error {
-        Unanswered::Controller(AskError::NotReady(_) | AskError::Loading | AskError::Lost) => {
+        Unanswered::Controller(SubmitError::NotReady(_) | SubmitError::Loading | SubmitError::Lost) => {
             ErrorCode::NotController
         }
         // The controller writes for no producer.
-        Unanswered::Controller(AskError::Refused(fault)) => producer_code(*fault),
+        Unanswered::Controller(SubmitError::Refused(fault)) => producer_code(*fault),
         Unanswered::TimedOut => ErrorCode::RequestTimedOut,
     }
 }

@@ -28,7 +28,7 @@ use crate::controller::{ControllerRequest, GROUP_FEATURE, ControllerHandle as Co
 use crate::coordinator::group::GroupCoordinator;
 use crate::coordinator::txn::TxnCoordinator;
 use crate::env::{Clock, Env, Headroom};
-use crate::machine::{AskError, Journal};
+use crate::machine::{SubmitError, Journal};
 use crate::metadata::{Endpoint, Image, Publisher};
 use crate::net::{AdvertisedHost, ListenerInfo};
 use crate::replica::Replicas;
@@ -45,7 +45,7 @@ pub use txn_markers::LocalMarkerWriter;
 #[derive(Debug, thiserror::Error)]
 pub enum Unanswered {
     #[error(transparent)]
-    Controller(#[from] AskError),
+    Controller(#[from] SubmitError),
     #[error("the controller did not answer in time")]
     TimedOut,
 }

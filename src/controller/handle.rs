@@ -10,7 +10,7 @@ use super::machine::Controller;
 use super::request::*;
 use super::world::ControllerConfig;
 use crate::env::Env;
-use crate::machine::{AskError, Journal, Runtime};
+use crate::machine::{SubmitError, Journal, Runtime};
 use crate::metadata::{Image, Publisher};
 
 /// Cloning shares it.
@@ -91,11 +91,11 @@ impl ControllerHandle {
     /// # Errors
     /// [`AskError`]: all can be tried again; after [`AskError::Lost`] the change may have
     /// happened.
-    pub async fn ask<Q: ControllerRequest>(&self, request: Q) -> Result<Q::Answer, AskError> {
+    pub async fn ask<Q: ControllerRequest>(&self, request: Q) -> Result<Q::Answer, SubmitError> {
         let (answer, end_offset) = self.runtime.ask(request.into()).await?;
         let mut applied = self.publisher.applied();
         let reached = applied.wait_for(|offset| *offset >= end_offset).await;
-        reached.map_err(|_| AskError::Lost)?;
+        reached.map_err(|_| SubmitError::Lost)?;
         match Q::answer(answer) {
             Some(answer) => Ok(answer),
             None => crate::common::broken_invariant(

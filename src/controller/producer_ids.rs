@@ -8,7 +8,7 @@ use super::handle::ControllerHandle;
 use super::machine::Plan;
 use super::request::{AllocateProducerIds, ProducerIdBlock};
 use crate::common::{BrokerId, ProducerId};
-use crate::machine::AskError;
+use crate::machine::SubmitError;
 use crate::metadata::Image;
 use crate::protocol::records::metadata::ProducerIdsRecord;
 
@@ -40,7 +40,7 @@ pub(super) fn allocate(
 pub enum ProducerIdError {
     /// The controller cannot be asked now; the client may try again.
     #[error("a block of producer ids: {0}")]
-    NotNow(#[from] AskError),
+    NotNow(#[from] SubmitError),
     /// The controller said no: this broker must register (again) first, or no ids are left.
     #[error(transparent)]
     Refused(#[from] ControllerError),

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::testing::{MemoryJournal, on_virtual_time, simulated_env};
 use super::{
-    AskError, Batch, Context, Decision, Entry, EntryKind, Journal, JournalError, JournalRecord,
+    SubmitError, Batch, Context, Decision, Entry, EntryKind, Journal, JournalError, JournalRecord,
     Machine, NotReady, Position, Record, Runtime, RuntimeState, Ticket, Write,
 };
 use crate::env::Instant;
@@ -214,7 +214,7 @@ async fn settle() {
 }
 
 /// The answer if it is there without another task having run.
-fn at_once<M: Machine>(asked: super::Asked<M>) -> Option<Result<(M::Answer, i64), AskError>> {
+fn at_once<M: Machine>(asked: super::Asked<M>) -> Option<Result<(M::Answer, i64), SubmitError>> {
     use std::future::Future;
     let mut asked = std::pin::pin!(asked);
     let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
@@ -295,7 +295,7 @@ fn a_journal_that_is_not_ready_refuses_and_nothing_changes() {
         for refusal in [NotReady::TooFewReplicas, NotReady::Storage] {
             stand.journal.refuse(Some(refusal.clone()));
             let outcome = at_once(stand.runtime.ask(AdderRequest::Add(1)));
-            assert_eq!(outcome, Some(Err(AskError::NotReady(refusal))));
+            assert_eq!(outcome, Some(Err(SubmitError::NotReady(refusal))));
         }
         stand.journal.refuse(None);
         assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Ok((0, 0))));
@@ -311,14 +311,14 @@ fn lost_leadership_drops_the_tickets_and_a_new_one_loads_the_journal() {
         let (unknown, parked) = (stand.runtime.ask(AdderRequest::Add(2)), stand.runtime.ask(AdderRequest::Park));
         stand.journal.resign(2);
         let refused = at_once(stand.runtime.ask(AdderRequest::Look));
-        assert_eq!(refused, Some(Err(AskError::NotReady(NotReady::NotLeader))));
+        assert_eq!(refused, Some(Err(SubmitError::NotReady(NotReady::NotLeader))));
         assert_eq!(done.await, Ok((1, 1)));
-        assert_eq!((unknown.await, parked.await), (Err(AskError::Lost), Err(AskError::Lost)));
+        assert_eq!((unknown.await, parked.await), (Err(SubmitError::Lost), Err(SubmitError::Lost)));
         assert_eq!(*stand.runtime.state().borrow(), RuntimeState::Idle);
 
         stand.journal.truncate_to(1);
         stand.journal.lead(3);
-        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Err(AskError::Loading)));
+        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Err(SubmitError::Loading)));
         assert_eq!(stand.runtime.until_leading().await, Ok(3));
         assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Ok((1, 1))));
         settle().await;
@@ -336,7 +336,7 @@ fn a_leadership_renewed_unseen_loads_again() {
         stand.journal.truncate_to(0);
         stand.journal.resign(1);
         stand.journal.lead(1);
-        assert_eq!(unknown.await, Err(AskError::Lost));
+        assert_eq!(unknown.await, Err(SubmitError::Lost));
         stand.runtime.until_leading().await.expect("leads again");
         assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Ok((0, 0))));
     });
@@ -349,9 +349,9 @@ fn a_failure_after_the_decision_rebuilds_the_machine() {
         let parked = stand.runtime.ask(AdderRequest::Park);
         assert_eq!(at_once(stand.runtime.ask(AdderRequest::Add(7))), Some(Ok((7, 1))));
         stand.journal.fail_next_append(JournalError::Storage("no space".into()));
-        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Add(1))), Some(Err(AskError::Lost)));
-        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Err(AskError::Loading)));
-        assert_eq!(parked.await, Err(AskError::Lost));
+        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Add(1))), Some(Err(SubmitError::Lost)));
+        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Err(SubmitError::Loading)));
+        assert_eq!(parked.await, Err(SubmitError::Lost));
         stand.runtime.until_leading().await.expect("leads again");
         assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Ok((7, 1))));
     });
@@ -364,8 +364,8 @@ fn a_panic_in_a_decision_rebuilds_the_machine() {
         let parked = stand.runtime.ask(AdderRequest::Park);
         let asking = std::panic::AssertUnwindSafe(|| drop(stand.runtime.ask(AdderRequest::Panic)));
         std::panic::catch_unwind(asking).expect_err("the panic is the asker's");
-        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Err(AskError::Loading)));
-        assert_eq!(parked.await, Err(AskError::Lost));
+        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Err(SubmitError::Loading)));
+        assert_eq!(parked.await, Err(SubmitError::Lost));
         stand.runtime.until_leading().await.expect("leads again");
     });
 }
@@ -436,7 +436,7 @@ fn a_record_that_must_be_known_and_is_not_breaks_the_runtime() {
         let journal = MemoryJournal::new();
         journal.put(EntryKind::Plain, Some(JournalRecord::default()));
         let stand = Stand::over(journal);
-        let refused = AskError::NotReady(NotReady::Storage);
+        let refused = SubmitError::NotReady(NotReady::Storage);
         assert_eq!(stand.runtime.until_leading().await, Err(refused.clone()));
         assert_eq!(stand.runtime.ask(AdderRequest::Look).await, Err(refused));
     });
@@ -448,8 +448,8 @@ fn a_stopped_runtime_decides_nothing_and_its_task_ends() {
         let stand = Stand::new().await;
         let parked = stand.runtime.ask(AdderRequest::Park);
         stand.runtime.stop();
-        assert_eq!(parked.await, Err(AskError::Lost));
-        assert_eq!(stand.runtime.ask(AdderRequest::Add(1)).await, Err(AskError::Lost));
+        assert_eq!(parked.await, Err(SubmitError::Lost));
+        assert_eq!(stand.runtime.ask(AdderRequest::Add(1)).await, Err(SubmitError::Lost));
         settle().await;
         assert_eq!(stand.runtime.core.env.tasks.running(), 0);
         assert!(stand.journal.entries().is_empty());

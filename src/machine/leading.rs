@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use tokio::sync::oneshot;
 
-use super::runtime::{AskError, Core, RuntimeState};
+use super::runtime::{SubmitError, Core, RuntimeState};
 use super::{
     Batch, Context, Decision, Entry, JournalError, Machine, Position, ProducerFault, Record,
     Ticket, Write,
@@ -12,7 +12,7 @@ use super::{
 use crate::common::Offset;
 use crate::env::{Instant, Random};
 
-pub(super) type Outcome<M> = Result<(<M as Machine>::Answer, Offset), AskError>;
+pub(super) type Outcome<M> = Result<(<M as Machine>::Answer, Offset), SubmitError>;
 
 pub(super) enum Phase<M: Machine> {
     Idle,
@@ -160,7 +160,7 @@ impl<M: Machine> Inner<M> {
         self.armed = None;
         let mut released = Released::nothing();
         let waiters = std::mem::take(&mut self.waiters).into_values();
-        released.answers.extend(waiters.map(|sender| (sender, Err(AskError::Lost))));
+        released.answers.extend(waiters.map(|sender| (sender, Err(SubmitError::Lost))));
         released
     }
 }

@@ -20,7 +20,7 @@ pub use journal::{
     Batch, CommitSink, Entry, EntryKind, Journal, JournalError, JournalRecord, Leadership,
     NotReady, Position, ProducerFault, ReadEntry, Write,
 };
-pub use runtime::{AskError, Asked, OnEffect, Origin, Runtime, RuntimeState};
+pub use runtime::{SubmitError, Asked, OnEffect, Origin, Runtime, RuntimeState};
 
 use crate::env::Instant;
 

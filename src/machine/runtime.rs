@@ -16,7 +16,7 @@ use crate::env::{Env, Random};
 
 /// Why a request got no answer from its machine. All but [`AskError::Refused`] can be tried again.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum AskError {
+pub enum SubmitError {
     /// Nothing was decided.
     #[error(transparent)]
     NotReady(#[from] NotReady),
@@ -151,7 +151,7 @@ impl<M: Machine> Runtime<M> {
                 inner.waiters.insert(ticket, sender);
                 Asked { state: AskedState::Waiting { ticket, answer, core: core.clone() } }
             }
-            None => Asked::done(Err(AskError::Lost)),
+            None => Asked::done(Err(SubmitError::Lost)),
         };
         let wake = inner.task_must_look();
         drop(inner);
@@ -166,11 +166,11 @@ impl<M: Machine> Runtime<M> {
     ///
     /// # Errors
     /// As for [`Runtime::ask`].
-    pub async fn read<R>(&self, look: impl FnOnce(&M) -> R) -> Result<R, AskError> {
+    pub async fn read<R>(&self, look: impl FnOnce(&M) -> R) -> Result<R, SubmitError> {
         let (found, committed) = self.look(look)?;
         match committed {
             None => Ok(found),
-            Some(committed) => committed.await.map(|()| found).map_err(|_| AskError::Lost),
+            Some(committed) => committed.await.map(|()| found).map_err(|_| SubmitError::Lost),
         }
     }
 
@@ -178,10 +178,10 @@ impl<M: Machine> Runtime<M> {
     ///
     /// # Errors
     /// As for [`Runtime::ask`].
-    pub fn peek<R>(&self, look: impl FnOnce(&M, &M::Soft) -> R) -> Result<R, AskError> {
+    pub fn peek<R>(&self, look: impl FnOnce(&M, &M::Soft) -> R) -> Result<R, SubmitError> {
         let inner = self.core.lock();
         self.core.is_current(&inner)?;
-        let Phase::Leading(leading) = &inner.phase else { return Err(AskError::Loading) };
+        let Phase::Leading(leading) = &inner.phase else { return Err(SubmitError::Loading) };
         Ok(look(&leading.machine, &leading.soft))
     }
 
@@ -189,11 +189,11 @@ impl<M: Machine> Runtime<M> {
     fn look<R>(
         &self,
         look: impl FnOnce(&M) -> R,
-    ) -> Result<(R, Option<oneshot::Receiver<()>>), AskError> {
+    ) -> Result<(R, Option<oneshot::Receiver<()>>), SubmitError> {
         let core = &self.core;
         let mut inner = core.lock();
         core.is_current(&inner)?;
-        let Phase::Leading(leading) = &inner.phase else { return Err(AskError::Loading) };
+        let Phase::Leading(leading) = &inner.phase else { return Err(SubmitError::Loading) };
         let (found, end) = (look(&leading.machine), leading.end);
         if end <= *core.committed.borrow() {
             return Ok((found, None));
@@ -212,16 +212,16 @@ impl<M: Machine> Runtime<M> {
     ///
     /// # Errors
     /// [`AskError`] when the runtime broke or was stopped.
-    pub async fn until_leading(&self) -> Result<i32, AskError> {
+    pub async fn until_leading(&self) -> Result<i32, SubmitError> {
         let mut state = self.state();
         loop {
             match *state.borrow_and_update() {
                 RuntimeState::Leading { epoch } => return Ok(epoch),
                 RuntimeState::Broken => return Err(NotReady::Storage.into()),
-                RuntimeState::Stopped => return Err(AskError::Lost),
+                RuntimeState::Stopped => return Err(SubmitError::Lost),
                 RuntimeState::Idle | RuntimeState::Loading { .. } => {}
             }
-            state.changed().await.map_err(|_| AskError::Lost)?;
+            state.changed().await.map_err(|_| SubmitError::Lost)?;
         }
     }
 
@@ -255,20 +255,20 @@ impl<M: Machine> Core<M> {
     }
 
     /// Whether the loaded state is that of the current leadership.
-    fn is_current(&self, inner: &Inner<M>) -> Result<(), AskError> {
+    fn is_current(&self, inner: &Inner<M>) -> Result<(), SubmitError> {
         let leadership = *self.leadership.borrow();
         match &inner.phase {
-            Phase::Stopped => Err(AskError::Lost),
+            Phase::Stopped => Err(SubmitError::Lost),
             Phase::Broken => Err(NotReady::Storage.into()),
             _ if !leadership.leads => Err(NotReady::NotLeader.into()),
             Phase::Leading(leading) if leading.epoch == leadership.epoch => Ok(()),
             Phase::Leading(_) | Phase::Idle | Phase::Loading | Phase::Failed => {
-                Err(AskError::Loading)
+                Err(SubmitError::Loading)
             }
         }
     }
 
-    fn may_decide(&self, inner: &Inner<M>) -> Result<(), AskError> {
+    fn may_decide(&self, inner: &Inner<M>) -> Result<(), SubmitError> {
         self.is_current(inner)?;
         Ok(self.journal.ready()?)
     }
@@ -312,9 +312,9 @@ impl<M: Machine> Future for Asked<M> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut PollContext<'_>) -> Poll<Self::Output> {
         match &mut self.state {
-            AskedState::Done(outcome) => Poll::Ready(outcome.take().unwrap_or(Err(AskError::Lost))),
+            AskedState::Done(outcome) => Poll::Ready(outcome.take().unwrap_or(Err(SubmitError::Lost))),
             AskedState::Waiting { answer, .. } => {
-                Pin::new(answer).poll(cx).map(|got| got.unwrap_or(Err(AskError::Lost)))
+                Pin::new(answer).poll(cx).map(|got| got.unwrap_or(Err(SubmitError::Lost)))
             }
         }
     }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use crate::cli::Failure;
 use crate::controller::ControllerError;
-use crate::machine::AskError;
+use crate::machine::SubmitError;
 use crate::metadata::PublishError;
 use crate::quorum::QuorumError;
 use crate::storage::{OperatorFault, StorageError};
@@ -47,7 +47,7 @@ pub enum NodeError {
     #[error("this broker cannot register: {0}")]
     Register(ControllerError),
     #[error("the controller does not answer: {0}")]
-    Controller(#[from] AskError),
+    Controller(#[from] SubmitError),
     #[error("cannot create topic `{name}`: {reason}")]
     Topic { name: String, reason: String },
 }

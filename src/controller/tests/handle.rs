@@ -4,7 +4,7 @@ use arc_swap::ArcSwap;
 
 use super::*;
 use crate::machine::testing::{MemoryJournal, on_virtual_time, simulated_env};
-use crate::machine::{AskError, CommitSink, Journal, Runtime};
+use crate::machine::{SubmitError, CommitSink, Journal, Runtime};
 use crate::metadata::Publisher;
 
 struct Node {
@@ -82,7 +82,7 @@ fn a_new_leadership_starts_from_the_committed_image() {
         }
         node.journal.truncate_to(1);
         node.journal.lead(2);
-        assert_eq!(lost.await, Err(AskError::Lost));
+        assert_eq!(lost.await, Err(SubmitError::Lost));
         let mut state = node.runtime.state();
         let leads = |state: &crate::machine::RuntimeState| {
             *state == crate::machine::RuntimeState::Leading { epoch: 2 }

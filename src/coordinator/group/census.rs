@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::machine::Soft;
 use super::state::{Groups, Kept};
 use super::types::{CLASSIC_TYPE, CONSUMER_TYPE, GroupId, ClassicGroupState};
-use crate::machine::{AskError, NotReady, Runtime};
+use crate::machine::{SubmitError, NotReady, Runtime};
 use crate::telemetry::{Page, Reading};
 
 const CLASSIC_STATES: [&str; 5] =
@@ -28,8 +28,8 @@ impl Census {
     pub(super) fn add(&mut self, shard: &Runtime<Groups>) {
         let state = match shard.peek(|groups, soft| self.add_groups(groups, soft)) {
             Ok(()) => "active",
-            Err(AskError::Loading) => "loading",
-            Err(AskError::NotReady(NotReady::Storage)) => "failed",
+            Err(SubmitError::Loading) => "loading",
+            Err(SubmitError::NotReady(NotReady::Storage)) => "failed",
             Err(_) => return,
         };
         *self.partitions.entry(state).or_default() += 1;

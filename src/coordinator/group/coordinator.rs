@@ -23,7 +23,7 @@ use crate::coordinator::hash::partition_for;
 use crate::coordinator::mismatched;
 use crate::coordinator::shards::{ByPartition, JournalProvider, Shards};
 use crate::env::{Env, Headroom};
-use crate::machine::{AskError, Journal, NotReady, Runtime};
+use crate::machine::{SubmitError, Journal, NotReady, Runtime};
 use crate::metadata::{ConfigKind, Delta, GROUP_TOPIC, Image, Subscriber};
 
 /// Told what has happened in groups, after it is committed.
@@ -382,14 +382,14 @@ pub(super) fn check_group_id(group_id: &str) -> Result<(), GroupClientError> {
 
 /// What it means that a machine gave no answer. Kafka sends the client to another broker where
 /// this one's storage failed or its leadership ended.
-pub(super) fn unanswered(error: &AskError) -> GroupError {
+pub(super) fn unanswered(error: &SubmitError) -> GroupError {
     let not_now = match error {
-        AskError::NotReady(NotReady::TooFewReplicas) => RetriableGroupError::NotAvailable,
-        AskError::NotReady(NotReady::NotLeader | NotReady::Storage) | AskError::Lost => {
+        SubmitError::NotReady(NotReady::TooFewReplicas) => RetriableGroupError::NotAvailable,
+        SubmitError::NotReady(NotReady::NotLeader | NotReady::Storage) | SubmitError::Lost => {
             RetriableGroupError::NotCoordinator
         }
-        AskError::Loading => RetriableGroupError::Loading,
-        AskError::Refused(fault) => return (*fault).into(),
+        SubmitError::Loading => RetriableGroupError::Loading,
+        SubmitError::Refused(fault) => return (*fault).into(),
     };
     not_now.into()
 }

@@ -22,7 +22,7 @@ use crate::coordinator::hash::partition_for;
 use crate::coordinator::mismatched;
 use crate::coordinator::shards::{JournalProvider, Shards};
 use crate::env::Env;
-use crate::machine::{AskError, Journal, NotReady, Runtime};
+use crate::machine::{SubmitError, Journal, NotReady, Runtime};
 use crate::metadata::{Delta, Image, Subscriber, TXN_FEATURE, TXN_TOPIC};
 
 /// Gives a producer id that nobody has; `None`: none can be had now.
@@ -204,14 +204,14 @@ impl Shared {
 }
 
 /// What it means that a machine gave no answer; as for groups.
-fn unanswered(error: &AskError) -> TxnCoordinatorError {
+fn unanswered(error: &SubmitError) -> TxnCoordinatorError {
     let not_now = match error {
-        AskError::NotReady(NotReady::TooFewReplicas) => RetriableTxnError::NotAvailable,
-        AskError::NotReady(NotReady::NotLeader | NotReady::Storage)
-        | AskError::Lost
+        SubmitError::NotReady(NotReady::TooFewReplicas) => RetriableTxnError::NotAvailable,
+        SubmitError::NotReady(NotReady::NotLeader | NotReady::Storage)
+        | SubmitError::Lost
         // Nothing is written for a producer here.
-        | AskError::Refused(_) => RetriableTxnError::NotCoordinator,
-        AskError::Loading => RetriableTxnError::Loading,
+        | SubmitError::Refused(_) => RetriableTxnError::NotCoordinator,
+        SubmitError::Loading => RetriableTxnError::Loading,
     };
     not_now.into()
 }
