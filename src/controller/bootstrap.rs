@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::request::RegisterBrokerParams;
 use crate::common::Offset;
-use crate::machine::{Batch, Record, Write};
+use crate::machine::{JournalBatch, Record, Write};
 use crate::metadata::{Broker, ConfigKind, FeatureRange, TXN_FEATURE};
 use crate::protocol::records::metadata::{ConfigRecord, FeatureLevelRecord, MetadataRecord};
 
@@ -96,8 +96,8 @@ pub fn bootstrap(
 
 /// `records` as one batch of the metadata log.
 /// - `now_ms`: wall time, in milliseconds since the Unix epoch.
-pub fn batch_of(records: &[MetadataRecord], now_ms: i64) -> Batch {
-    Batch {
+pub fn batch_of(records: &[MetadataRecord], now_ms: i64) -> JournalBatch {
+    JournalBatch {
         write: Write::Plain,
         records: records.iter().map(Record::encode).collect(),
         timestamp_ms: now_ms,

@@ -99,14 +99,14 @@ impl<R> Entry<R> {
 
 /// One atomic append.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Batch {
+pub struct JournalBatch {
     pub write: Write,
     pub records: Vec<JournalRecord>,
     /// CreateTime of every record, in milliseconds since the Unix epoch.
     pub timestamp_ms: i64,
 }
 
-impl Batch {
+impl JournalBatch {
     /// What a batch takes beside its records.
     pub const HEADER_BYTES: usize = 61;
 
@@ -179,7 +179,7 @@ pub trait Journal: Send + Sync + 'static {
         &self,
         epoch: i32,
         expected_base: Offset,
-        batch: Batch,
+        batch: JournalBatch,
     ) -> Result<Offset, JournalError>;
 
     /// The first offset that is not committed.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::testing::{MemoryJournal, on_virtual_time, simulated_env};
 use super::{
-    SubmitError, Batch, Context, Decision, Entry, EntryKind, Journal, JournalError, JournalRecord,
+    SubmitError, JournalBatch, Context, Decision, Entry, EntryKind, Journal, JournalError, JournalRecord,
     Machine, NotReady, Position, Record, Runtime, RuntimeState, Ticket, Write,
 };
 use crate::env::Instant;
@@ -47,12 +47,12 @@ pub(crate) async fn journal_keeps_its_laws(journal: Arc<dyn Journal>) {
     committed.wait_for(|committed| *committed == end).await.expect("committed in time");
 }
 
-fn batch(values: &[&str]) -> Batch {
+fn batch(values: &[&str]) -> JournalBatch {
     let record = |value: &&str| JournalRecord {
         key: None,
         value: Some(Bytes::copy_from_slice(value.as_bytes())),
     };
-    Batch {
+    JournalBatch {
         write: Write::Plain,
         records: values.iter().map(record).collect(),
         timestamp_ms: 1_700_000_000_000,

@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 
 use super::runtime::{SubmitError, Core, RuntimeState};
 use super::{
-    Batch, Context, Decision, Entry, JournalError, Machine, Position, ProducerFault, Record,
+    JournalBatch, Context, Decision, Entry, JournalError, Machine, Position, ProducerFault, Record,
     Ticket, Write,
 };
 use crate::common::Offset;
@@ -245,7 +245,7 @@ impl<M: Machine> Core<M> {
             return Err(JournalError::TooManyRecords { found, most });
         }
         let encoded = records.iter().map(Record::encode).collect();
-        let batch = Batch { write, records: encoded, timestamp_ms };
+        let batch = JournalBatch { write, records: encoded, timestamp_ms };
         let end = self.journal.append(leading.epoch, leading.end, batch)?;
         let mut at = leading.end;
         let kind = write.kind();

@@ -17,7 +17,7 @@ use std::fmt::Debug;
 
 pub use decision::{Decision, Draft, Ticket};
 pub use journal::{
-    Batch, CommitSink, Entry, EntryKind, Journal, JournalError, JournalRecord, Leadership,
+    JournalBatch, CommitSink, Entry, EntryKind, Journal, JournalError, JournalRecord, Leadership,
     NotReady, Position, ProducerFault, ReadEntry, Write,
 };
 pub use runtime::{SubmitError, Asked, OnEffect, Origin, Runtime, RuntimeState};

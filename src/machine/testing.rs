@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
 
 use super::{
-    Batch, EntryKind, Journal, JournalError, JournalRecord, Leadership, NotReady, Position,
+    JournalBatch, EntryKind, Journal, JournalError, JournalRecord, Leadership, NotReady, Position,
     ReadEntry, Record, Write,
 };
 use crate::common::Offset;
@@ -127,7 +127,7 @@ impl Journal for MemoryJournal {
         &self,
         epoch: i32,
         expected_base: Offset,
-        batch: Batch,
+        batch: JournalBatch,
     ) -> Result<Offset, JournalError> {
         let mut inner = self.lock();
         if let Some(error) = inner.failure.take() {

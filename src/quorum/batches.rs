@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 
 use crate::common::{LeaderEpoch, Offset};
-use crate::machine::{Batch, EntryKind, JournalRecord, Position, ReadEntry};
+use crate::machine::{JournalBatch, EntryKind, JournalRecord, Position, ReadEntry};
 use crate::protocol::batch::{self, BatchBuilder, BatchError, BatchHeader};
 
 /// `records` as one batch from `base` on, decided under `epoch`.
@@ -21,7 +21,7 @@ pub(super) fn encode(
 }
 
 /// The batches one after the other from offset 0 on, as the first payload of a fresh log.
-pub(super) fn encode_all(batches: &[Batch], epoch: i32) -> Bytes {
+pub(super) fn encode_all(batches: &[JournalBatch], epoch: i32) -> Bytes {
     let (mut out, mut base) = (BytesMut::new(), 0);
     for batch in batches {
         out.extend_from_slice(&encode(&batch.records, batch.timestamp_ms, epoch, base));

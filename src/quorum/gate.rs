@@ -10,7 +10,7 @@ use tokio::sync::{Notify, watch};
 use super::batches;
 use super::types::{Payload, Raft};
 use crate::common::Offset;
-use crate::machine::{Batch, JournalError, Leadership, NotReady, Write};
+use crate::machine::{JournalBatch, JournalError, Leadership, NotReady, Write};
 
 /// Largest batch: 10 000 records of 800 bytes.
 pub(super) const BATCH_BYTES_MAX: usize = 8 << 20;
@@ -87,7 +87,7 @@ impl Gate {
         &self,
         epoch: i32,
         expected: Offset,
-        batch: &Batch,
+        batch: &JournalBatch,
     ) -> Result<Offset, JournalError> {
         crate::invariant!(batch.write == Write::Plain, "a {:?} batch of metadata", batch.write);
         let (size_bytes, most_bytes) = (batch.size_bytes(), BATCH_BYTES_MAX);

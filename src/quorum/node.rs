@@ -23,7 +23,7 @@ use super::watch::{ELECTION_TIMEOUT_MIN, LEASE, Watch};
 use super::writer::{Full, LogFile, Writer, Writes};
 use crate::common::{BrokerId, Offset};
 use crate::env::{Clock, Env, FileLock, Files};
-use crate::machine::{Batch, CommitSink, Journal, JournalError, Leadership, NotReady, ReadEntry};
+use crate::machine::{JournalBatch, CommitSink, Journal, JournalError, Leadership, NotReady, ReadEntry};
 
 /// Told once, by name, when the quorum cannot go on; see [`super::end_process`].
 pub type OnFatal = Arc<dyn Fn(&QuorumError) + Send + Sync>;
@@ -44,7 +44,7 @@ pub struct QuorumConfig {
     /// Where other members would reach this one, `host:port`; kept in the membership.
     pub address: String,
     /// What a fresh log begins with, from offset 0 on. Not looked at when there is a log.
-    pub first: Vec<Batch>,
+    pub first: Vec<JournalBatch>,
     pub writes: Writes,
     pub on_fatal: OnFatal,
 }
@@ -320,7 +320,7 @@ impl Journal for Quorum {
         &self,
         epoch: i32,
         expected_base: Offset,
-        batch: Batch,
+        batch: JournalBatch,
     ) -> Result<Offset, JournalError> {
         self.gate.append(epoch, expected_base, &batch)
     }

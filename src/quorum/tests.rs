@@ -20,7 +20,7 @@ use crate::env::Files;
 use crate::machine::laws::{AdderRequest, Tally, journal_keeps_its_laws};
 use crate::machine::testing::{on_virtual_time, simulated_env};
 use crate::machine::{
-    Batch, CommitSink, Journal, JournalError, JournalRecord, NotReady, ReadEntry, Runtime, Write,
+    JournalBatch, CommitSink, Journal, JournalError, JournalRecord, NotReady, ReadEntry, Runtime, Write,
 };
 
 /// A sink that keeps what it was told: values in order, and how it got them.
@@ -68,9 +68,9 @@ fn record(value: &str) -> JournalRecord {
     JournalRecord { key: None, value: Some(Bytes::copy_from_slice(value.as_bytes())) }
 }
 
-pub(super) fn batch(values: &[String]) -> Batch {
+pub(super) fn batch(values: &[String]) -> JournalBatch {
     let records = values.iter().map(|value| record(value)).collect();
-    Batch { write: Write::Plain, records, timestamp_ms: 1_700_000_000_000 }
+    JournalBatch { write: Write::Plain, records, timestamp_ms: 1_700_000_000_000 }
 }
 
 pub(super) fn fail_the_test() -> OnFatal {

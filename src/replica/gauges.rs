@@ -128,7 +128,7 @@ mod tests {
     use std::time::Duration;
 
     use crate::common::{ProducerEpoch, ProducerId, VerificationGuard};
-    use crate::machine::{Batch, Journal, JournalRecord, Write};
+    use crate::machine::{JournalBatch, Journal, JournalRecord, Write};
     use crate::replica::PartitionJournal;
     use crate::replica::testing::*;
 
@@ -161,7 +161,7 @@ mod tests {
         let write = Write::Transactional { producer_id, producer_epoch, proof: VerificationGuard::Unneeded };
         let records = vec![JournalRecord { key: None, value: None }; 2];
         let journal = PartitionJournal::new(node.replicas.clone(), node.partition(0));
-        journal.append(0, 0, Batch { write, records, timestamp_ms: NOW_MS }).unwrap();
+        journal.append(0, 0, JournalBatch { write, records, timestamp_ms: NOW_MS }).unwrap();
         let lag = r#"laststableoffsetlag{partition="0",topic="t"} 2"#;
         assert_shown(&node, &[lag, "messagesin_total 2", "totalproducerequests_total 1"]);
         for (seconds, late) in [(359, 0), (2, 1)] {

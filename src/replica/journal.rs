@@ -10,7 +10,7 @@ use super::error::ReplicaError;
 use super::partition::{Partition, disk_failed};
 use crate::common::{LeaderEpoch, Offset, VerificationGuard, TopicPartition};
 use crate::machine::{
-    Batch, EntryKind, Journal, JournalError, JournalRecord, Leadership, NotReady, Position,
+    JournalBatch, EntryKind, Journal, JournalError, JournalRecord, Leadership, NotReady, Position,
     ProducerFault, ReadEntry, Write,
 };
 use crate::protocol::batch::{
@@ -66,7 +66,7 @@ impl Journal for PartitionJournal {
         &self,
         epoch: i32,
         expected_base: Offset,
-        batch: Batch,
+        batch: JournalBatch,
     ) -> Result<Offset, JournalError> {
         let now_ms = self.replicas.env().clock.wall_ms();
         let (batch, write) = (encode(expected_base, &batch, self.compression), batch.write);
@@ -191,7 +191,7 @@ fn producer_fault(error: &StorageError) -> Option<ProducerFault> {
     }
 }
 
-fn encode(base_offset: Offset, batch: &Batch, compression: Compression) -> CheckedBatch {
+fn encode(base_offset: Offset, batch: &JournalBatch, compression: Compression) -> CheckedBatch {
     let mut builder = BatchBuilder::new(base_offset).codec(Codec::of(compression));
     let timestamp = batch.timestamp_ms;
     match batch.write {

@@ -9,9 +9,9 @@ fn record(value: &str) -> JournalRecord {
     JournalRecord { key: Some(Bytes::from_static(b"key")), value }
 }
 
-fn plain(values: &[&str]) -> Batch {
+fn plain(values: &[&str]) -> JournalBatch {
     let records = values.iter().map(|value| record(value)).collect();
-    Batch { write: Write::Plain, records, timestamp_ms: NOW_MS }
+    JournalBatch { write: Write::Plain, records, timestamp_ms: NOW_MS }
 }
 
 #[tokio::test(start_paused = true)]
@@ -30,9 +30,9 @@ async fn batches_of_every_kind_are_read_back_in_place() {
         transaction_version,
     });
     assert_eq!(journal.append(0, 0, plain(&["a", ""])), Ok(2));
-    let open = Batch { write: transactional, records: vec![record("b")], timestamp_ms: NOW_MS };
+    let open = JournalBatch { write: transactional, records: vec![record("b")], timestamp_ms: NOW_MS };
     assert_eq!(journal.append(0, 2, open), Ok(3));
-    let end = Batch { write: marker, records: Vec::new(), timestamp_ms: NOW_MS };
+    let end = JournalBatch { write: marker, records: Vec::new(), timestamp_ms: NOW_MS };
     assert_eq!(journal.append(0, 3, end), Ok(4));
     assert_eq!(*journal.committed().borrow(), 4);
     let entry = |at, kind, record| ReadEntry { position: Position(at), kind, record };
@@ -88,7 +88,7 @@ async fn a_journal_waits_for_its_followers_and_needs_enough_of_them() {
 async fn what_a_producer_may_not_write_leaves_the_journal_as_it_was() {
     let node = Node::with_topic(&[]);
     let journal = PartitionJournal::new(node.replicas.clone(), node.partition(0));
-    let write = |epoch: i16, proof| Batch {
+    let write = |epoch: i16, proof| JournalBatch {
         write: Write::Transactional {
             producer_id: ProducerId(5),
             producer_epoch: ProducerEpoch(epoch),
@@ -97,7 +97,7 @@ async fn what_a_producer_may_not_write_leaves_the_journal_as_it_was() {
         records: vec![record("a")],
         timestamp_ms: NOW_MS,
     };
-    let end = |epoch: i16, coordinator_epoch| Batch {
+    let end = |epoch: i16, coordinator_epoch| JournalBatch {
         write: Write::Marker(TxnEnd {
             producer_id: ProducerId(5),
             producer_epoch: ProducerEpoch(epoch),

@@ -8,7 +8,7 @@ use super::flusher::{Flusher, Until};
 use super::produce::Produced;
 use super::testing::*;
 use crate::env::{FileOp, Files, SimFiles};
-use crate::machine::{Batch, Journal, JournalRecord, Write};
+use crate::machine::{JournalBatch, Journal, JournalRecord, Write};
 
 const EMFILE: i32 = 24;
 const ENOMEM: i32 = 12;
@@ -153,7 +153,7 @@ async fn a_coordinators_journal_takes_its_batch_after_a_shortage() {
     let node = settled(&[]).await;
     let journal = super::PartitionJournal::new(node.replicas.clone(), node.partition(0));
     fail_in_a_row(&disk_of(&node), FileOp::Open, 0, EMFILE);
-    let batch = || Batch {
+    let batch = || JournalBatch {
         write: Write::Plain,
         records: vec![JournalRecord { key: Some("k".into()), value: Some("v".into()) }],
         timestamp_ms: NOW_MS,

@@ -23,7 +23,7 @@ use super::types::{
 };
 use crate::common::{Offset, TopicName, TxnEnd};
 use crate::env::Instant;
-use crate::machine::{Batch, Context, Decision, Entry, Machine, Position};
+use crate::machine::{JournalBatch, Context, Decision, Entry, Machine, Position};
 use crate::metadata::Image;
 
 /// Due timers that one look handles; the rest follow at once.
@@ -249,7 +249,7 @@ impl<'a> Turn<'a> {
             topics_made_at: cx.world.topics_made_at.load(Ordering::Relaxed),
             cx,
             decision: Decision::default(),
-            batch_bytes: Batch::HEADER_BYTES,
+            batch_bytes: JournalBatch::HEADER_BYTES,
         }
     }
 
