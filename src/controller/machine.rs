@@ -10,7 +10,7 @@ use super::{
     fail_directories, producer_ids, update_features,
 };
 use crate::env::Instant;
-use crate::machine::{Context, Decision, Entry, Machine, Position};
+use crate::machine::{Context, Decision, ReplayEntry, Machine, Position};
 use crate::metadata::Image;
 use crate::protocol::records::metadata::MetadataRecord;
 
@@ -120,7 +120,7 @@ impl Machine for Controller {
         }
     }
 
-    fn replay(&mut self, entry: Entry<&MetadataRecord>, at: Position) {
+    fn replay(&mut self, entry: ReplayEntry<&MetadataRecord>, at: Position) {
         self.image.apply(entry.plain(), at);
     }
 

@@ -1,6 +1,6 @@
 //! What a machine decided: records, answers, effects.
 
-use super::{Context, Entry, Machine, Position, Write};
+use super::{Context, ReplayEntry, Machine, Position, Write};
 
 /// Names one asked request for as long as it waits for its answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -67,7 +67,7 @@ impl<M: Machine> Draft<M> {
     }
 
     pub fn push(&mut self, record: M::Record) {
-        self.state.replay(Entry::plain_of(&record), self.next);
+        self.state.replay(ReplayEntry::plain_of(&record), self.next);
         self.next = Position(self.next.0 + 1);
         self.decision.records.push(record);
     }

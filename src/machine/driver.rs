@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use super::leading::{Inner, Leading, Phase};
 use super::runtime::{Core, RuntimeState};
-use super::{Entry, JournalError, Leadership, Machine, NotReady, Position, ReadEntry, Record};
+use super::{ReplayEntry, JournalError, Leadership, Machine, NotReady, Position, ReadEntry, Record};
 use crate::common::Offset;
 use crate::env::Instant;
 
@@ -233,13 +233,13 @@ impl<M: Machine> Core<M> {
 fn replay_read<M: Machine>(machine: &mut M, entry: &ReadEntry) -> Result<bool, NotLoaded> {
     let at = entry.position;
     let Some(record) = &entry.record else {
-        machine.replay(Entry { kind: entry.kind, record: None }, at);
+        machine.replay(ReplayEntry { kind: entry.kind, record: None }, at);
         return Ok(true);
     };
     let decoded = M::Record::decode(record);
     match decoded.map_err(|reason| NotLoaded::Broken { at: at.0, reason })? {
         Some(record) => {
-            machine.replay(Entry { kind: entry.kind, record: Some(&record) }, Position(at.0));
+            machine.replay(ReplayEntry { kind: entry.kind, record: Some(&record) }, Position(at.0));
             Ok(true)
         }
         None => Ok(false),

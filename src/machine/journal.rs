@@ -74,12 +74,12 @@ pub enum ProducerFault {
 
 /// A record on its way into a machine, with the kind of its batch; a marker has no record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Entry<R> {
+pub struct ReplayEntry<R> {
     pub kind: EntryKind,
     pub record: Option<R>,
 }
 
-impl<R> Entry<R> {
+impl<R> ReplayEntry<R> {
     pub fn plain_of(record: R) -> Self {
         Self { kind: EntryKind::Plain, record: Some(record) }
     }

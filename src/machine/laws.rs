@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::testing::{MemoryJournal, on_virtual_time, simulated_env};
 use super::{
-    SubmitError, JournalBatch, Context, Decision, Entry, EntryKind, Journal, JournalError, JournalRecord,
+    SubmitError, JournalBatch, Context, Decision, ReplayEntry, EntryKind, Journal, JournalError, JournalRecord,
     Machine, NotReady, Position, Record, Runtime, RuntimeState, Ticket, Write,
 };
 use crate::env::Instant;
@@ -158,7 +158,7 @@ impl Machine for Tally {
         }
     }
 
-    fn replay(&mut self, entry: Entry<&Added>, _: Position) {
+    fn replay(&mut self, entry: ReplayEntry<&Added>, _: Position) {
         match entry.record {
             Some(added) => self.sum += added.0,
             None => self.markers += 1,

@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 
 use super::runtime::{SubmitError, Core, RuntimeState};
 use super::{
-    JournalBatch, Context, Decision, Entry, JournalError, Machine, Position, ProducerFault, Record,
+    JournalBatch, Context, Decision, ReplayEntry, JournalError, Machine, Position, ProducerFault, Record,
     Ticket, Write,
 };
 use crate::common::Offset;
@@ -251,7 +251,7 @@ impl<M: Machine> Core<M> {
         let kind = write.kind();
         let marker = is_marker.then_some(None);
         for record in records.iter().map(Some).chain(marker) {
-            leading.machine.replay(Entry { kind, record }, Position(at));
+            leading.machine.replay(ReplayEntry { kind, record }, Position(at));
             at += 1;
         }
         crate::invariant!(at == end, "the journal ends at {end} after an append up to {at}");

@@ -17,7 +17,7 @@ use std::fmt::Debug;
 
 pub use decision::{Decision, Draft, Ticket};
 pub use journal::{
-    JournalBatch, CommitSink, Entry, EntryKind, Journal, JournalError, JournalRecord, Leadership,
+    JournalBatch, CommitSink, ReplayEntry, EntryKind, Journal, JournalError, JournalRecord, Leadership,
     NotReady, Position, ProducerFault, ReadEntry, Write,
 };
 pub use runtime::{SubmitError, Asked, OnEffect, Origin, Runtime, RuntimeState};
@@ -50,7 +50,7 @@ pub trait Machine: Clone + Send + Sync + 'static {
     ) -> Decision<Self>;
 
     /// Applies one appended entry: the only place where the replicated state changes.
-    fn replay(&mut self, entry: Entry<&Self::Record>, at: Position);
+    fn replay(&mut self, entry: ReplayEntry<&Self::Record>, at: Position);
 
     /// A bounded number of requests that fall due; the runtime decides each in turn.
     fn due(&self, soft: &mut Self::Soft, cx: &Context<'_, Self::World>) -> Vec<Self::Request>;

@@ -16,7 +16,7 @@ use super::*;
 use crate::common::{BrokerId, Offset};
 use crate::config::{ConfigEntry, ConfigSource};
 use crate::env::Instant;
-use crate::machine::{Context, Entry, Machine, Position, Ticket};
+use crate::machine::{Context, ReplayEntry, Machine, Position, Ticket};
 use crate::metadata::{ConfigKind, ConfigResource, Configs, Endpoint, Image};
 use crate::protocol::records::metadata::MetadataRecord;
 
@@ -119,7 +119,7 @@ impl Lab {
     pub fn replay(&mut self, records: &[MetadataRecord]) {
         for record in records {
             let at = Position(self.image().end_offset);
-            self.controller.replay(Entry::plain_of(record), at);
+            self.controller.replay(ReplayEntry::plain_of(record), at);
         }
     }
 

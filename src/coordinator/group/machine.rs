@@ -23,7 +23,7 @@ use super::types::{
 };
 use crate::common::{Offset, TopicName, TxnEnd};
 use crate::env::Instant;
-use crate::machine::{JournalBatch, Context, Decision, Entry, Machine, Position};
+use crate::machine::{JournalBatch, Context, Decision, ReplayEntry, Machine, Position};
 use crate::metadata::Image;
 
 /// Due timers that one look handles; the rest follow at once.
@@ -202,7 +202,7 @@ impl Machine for Groups {
         turn.decision
     }
 
-    fn replay(&mut self, entry: Entry<&GroupRecord>, at: Position) {
+    fn replay(&mut self, entry: ReplayEntry<&GroupRecord>, at: Position) {
         self.apply(entry, at);
     }
 

@@ -13,7 +13,7 @@ use super::types::{
     OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, GroupId, ClassicGroupState, InstanceId, MemberId,
 };
 use crate::common::{NO_OFFSET, Offset, ProducerId, TopicId, TopicName};
-use crate::machine::{Entry, EntryKind, Position};
+use crate::machine::{ReplayEntry, EntryKind, Position};
 use crate::protocol::records::group::OtherGroupRecord;
 
 /// The groups of one partition of `__consumer_offsets`, as far as they are durable: offsets, and
@@ -94,7 +94,7 @@ pub struct Committed {
 }
 
 impl Groups {
-    pub(super) fn apply(&mut self, entry: Entry<&GroupRecord>, at: Position) {
+    pub(super) fn apply(&mut self, entry: ReplayEntry<&GroupRecord>, at: Position) {
         match (entry.kind, entry.record) {
             (EntryKind::Marker { producer_id, commit, .. }, _) => self.end(producer_id, commit),
             (_, None) => {}

@@ -16,7 +16,7 @@ use super::types::{
 };
 use crate::common::{ProducerEpoch, TopicPartition, TransactionalId};
 use crate::env::Instant;
-use crate::machine::{JournalBatch, Context, Decision, Entry, Machine, Position};
+use crate::machine::{JournalBatch, Context, Decision, ReplayEntry, Machine, Position};
 
 /// The broker's settings for transactions.
 pub use crate::config::TxnKeys as TxnConfig;
@@ -145,7 +145,7 @@ impl Machine for Transactions {
         turn.decision
     }
 
-    fn replay(&mut self, entry: Entry<&TxnRecord>, at: Position) {
+    fn replay(&mut self, entry: ReplayEntry<&TxnRecord>, at: Position) {
         self.apply(entry.plain(), at);
     }
 

@@ -13,7 +13,7 @@ use super::super::*;
 use crate::config::BrokerConfig;
 use crate::env::Instant;
 use crate::machine::testing::through_the_log;
-use crate::machine::{Context, Decision, Entry, EntryKind, Machine, Position, Ticket, Write};
+use crate::machine::{Context, Decision, ReplayEntry, EntryKind, Machine, Position, Ticket, Write};
 use crate::metadata::Image;
 
 pub const START_MS: i64 = 1_700_000_000_000;
@@ -99,7 +99,7 @@ impl Bench {
     /// One entry of the log, as a coordinator meets it that loads or appends.
     pub fn replay(&mut self, kind: EntryKind, record: Option<GroupRecord>) {
         let at = Position(self.log.len() as i64);
-        self.groups.replay(Entry { kind, record: record.as_ref() }, at);
+        self.groups.replay(ReplayEntry { kind, record: record.as_ref() }, at);
         self.log.extend(record);
     }
 

@@ -12,7 +12,7 @@ use crate::common::{ProducerId, TopicPartition};
 use crate::config::BrokerConfig;
 use crate::env::Instant;
 use crate::machine::testing::through_the_log;
-use crate::machine::{Context, Decision, Entry, Machine, Position, Ticket};
+use crate::machine::{Context, Decision, ReplayEntry, Machine, Position, Ticket};
 
 pub const START_MS: i64 = 1_700_000_000_000;
 pub const ID: &str = "payments";
@@ -51,7 +51,7 @@ impl Bench {
         for record in decision.records {
             bytes += through_the_log(&record, record.bytes_at_most());
             let at = Position(self.log.len() as i64);
-            self.txns.replay(Entry::plain_of(&record), at);
+            self.txns.replay(ReplayEntry::plain_of(&record), at);
             self.log.push(record);
         }
         assert!(bytes <= self.batch_bytes_max, "{bytes} bytes in a batch");
@@ -72,7 +72,7 @@ impl Bench {
     pub fn fail_over(&mut self) {
         let mut txns = Transactions::default();
         for (at, record) in self.log.iter().enumerate() {
-            txns.replay(Entry::plain_of(record), Position(at as i64));
+            txns.replay(ReplayEntry::plain_of(record), Position(at as i64));
         }
         let all = |txns: &Transactions| {
             txns.iter().map(|(id, txn)| (id.clone(), txn.clone())).collect::<Vec<_>>()
@@ -172,7 +172,7 @@ impl Bench {
         txn.owner.epoch.0 = epoch;
         let owner = txn.owner;
         let record = TxnRecord { transactional_id: ID.into(), value: Some(Arc::new(txn)) };
-        self.txns.replay(Entry::plain_of(&record), Position(self.log.len() as i64));
+        self.txns.replay(ReplayEntry::plain_of(&record), Position(self.log.len() as i64));
         self.log.push(record);
         owner
     }

@@ -18,7 +18,7 @@ use super::cluster::Cluster;
 use crate::common::Offset;
 use crate::env::{Env, Random, Tasks, TraceHash};
 use crate::machine::testing::{MemoryJournal, on_virtual_time, simulated_env};
-use crate::machine::{Entry, Journal, Machine, Record};
+use crate::machine::{ReplayEntry, Journal, Machine, Record};
 use member::{Member, Plan};
 use model::Model;
 
@@ -227,7 +227,7 @@ fn replayed(journal: &MemoryJournal) -> Groups {
     for entry in journal.entries() {
         let decode = |record| GroupRecord::decode(record).expect("a record").expect("a known one");
         let record = entry.record.as_ref().map(decode);
-        groups.replay(Entry { kind: entry.kind, record: record.as_ref() }, entry.position);
+        groups.replay(ReplayEntry { kind: entry.kind, record: record.as_ref() }, entry.position);
     }
     groups
 }
