@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use super::leading::{Inner, Leading, Phase};
 use super::runtime::{Core, RuntimeState};
-use super::{ReplayEntry, JournalError, Leadership, Machine, NotReady, Position, ReadEntry, Record};
+use super::{ReplayEntry, JournalError, Leadership, Machine, NotReadyError, Position, ReadEntry, Record};
 use crate::common::Offset;
 use crate::env::Instant;
 
@@ -45,8 +45,8 @@ impl From<JournalError> for NotLoaded {
     }
 }
 
-impl From<NotReady> for NotLoaded {
-    fn from(error: NotReady) -> Self {
+impl From<NotReadyError> for NotLoaded {
+    fn from(error: NotReadyError) -> Self {
         Self::Later(error.to_string())
     }
 }

@@ -134,7 +134,7 @@ pub struct Leadership {
 
 /// Why nothing may be decided now. Nothing has changed; the asker may try again.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum NotReady {
+pub enum NotReadyError {
     #[error("this node does not lead the journal")]
     NotLeader,
     #[error("fewer in-sync replicas than min.insync.replicas")]
@@ -168,7 +168,7 @@ pub trait Journal: Send + Sync + 'static {
 
     /// # Errors
     /// [`NotReady`]: a retriable refusal.
-    fn ready(&self) -> Result<(), NotReady>;
+    fn ready(&self) -> Result<(), NotReadyError>;
 
     /// Appends one batch whose first record gets offset `expected_base`; returns the new end.
     /// Appended is not committed: wait for [`Journal::committed`] to reach the end.

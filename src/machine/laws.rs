@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::testing::{MemoryJournal, on_virtual_time, simulated_env};
 use super::{
     SubmitError, JournalBatch, Context, Decision, ReplayEntry, EntryKind, Journal, JournalError, JournalRecord,
-    Machine, NotReady, Position, Record, Runtime, RuntimeState, Ticket, Write,
+    Machine, NotReadyError, Position, Record, Runtime, RuntimeState, Ticket, Write,
 };
 use crate::env::Instant;
 
@@ -292,7 +292,7 @@ fn a_dropped_asker_gives_its_ticket_up_and_its_decision_stands() {
 fn a_journal_that_is_not_ready_refuses_and_nothing_changes() {
     on_virtual_time(async {
         let stand = Stand::new().await;
-        for refusal in [NotReady::TooFewReplicas, NotReady::Storage] {
+        for refusal in [NotReadyError::TooFewReplicas, NotReadyError::Storage] {
             stand.journal.refuse(Some(refusal.clone()));
             let outcome = at_once(stand.runtime.ask(AdderRequest::Add(1)));
             assert_eq!(outcome, Some(Err(SubmitError::NotReady(refusal))));
@@ -311,7 +311,7 @@ fn lost_leadership_drops_the_tickets_and_a_new_one_loads_the_journal() {
         let (unknown, parked) = (stand.runtime.ask(AdderRequest::Add(2)), stand.runtime.ask(AdderRequest::Park));
         stand.journal.resign(2);
         let refused = at_once(stand.runtime.ask(AdderRequest::Look));
-        assert_eq!(refused, Some(Err(SubmitError::NotReady(NotReady::NotLeader))));
+        assert_eq!(refused, Some(Err(SubmitError::NotReady(NotReadyError::NotLeader))));
         assert_eq!(done.await, Ok((1, 1)));
         assert_eq!((unknown.await, parked.await), (Err(SubmitError::Lost), Err(SubmitError::Lost)));
         assert_eq!(*stand.runtime.state().borrow(), RuntimeState::Idle);
@@ -436,7 +436,7 @@ fn a_record_that_must_be_known_and_is_not_breaks_the_runtime() {
         let journal = MemoryJournal::new();
         journal.put(EntryKind::Plain, Some(JournalRecord::default()));
         let stand = Stand::over(journal);
-        let refused = SubmitError::NotReady(NotReady::Storage);
+        let refused = SubmitError::NotReady(NotReadyError::Storage);
         assert_eq!(stand.runtime.until_leading().await, Err(refused.clone()));
         assert_eq!(stand.runtime.ask(AdderRequest::Look).await, Err(refused));
     });

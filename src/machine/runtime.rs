@@ -10,7 +10,7 @@ use arc_swap::ArcSwap;
 use tokio::sync::{Notify, oneshot, watch};
 
 use super::leading::{Inner, Outcome, Phase, Released};
-use super::{Journal, Machine, NotReady, ProducerFault, Ticket};
+use super::{Journal, Machine, NotReadyError, ProducerFault, Ticket};
 use crate::common::Offset;
 use crate::env::{Env, Random};
 
@@ -19,7 +19,7 @@ use crate::env::{Env, Random};
 pub enum SubmitError {
     /// Nothing was decided.
     #[error(transparent)]
-    NotReady(#[from] NotReady),
+    NotReady(#[from] NotReadyError),
     /// Nothing was decided: the machine is being rebuilt from its journal.
     #[error("the journal is being loaded")]
     Loading,
@@ -217,7 +217,7 @@ impl<M: Machine> Runtime<M> {
         loop {
             match *state.borrow_and_update() {
                 RuntimeState::Leading { epoch } => return Ok(epoch),
-                RuntimeState::Broken => return Err(NotReady::Storage.into()),
+                RuntimeState::Broken => return Err(NotReadyError::Storage.into()),
                 RuntimeState::Stopped => return Err(SubmitError::Lost),
                 RuntimeState::Idle | RuntimeState::Loading { .. } => {}
             }
@@ -259,8 +259,8 @@ impl<M: Machine> Core<M> {
         let leadership = *self.leadership.borrow();
         match &inner.phase {
             Phase::Stopped => Err(SubmitError::Lost),
-            Phase::Broken => Err(NotReady::Storage.into()),
-            _ if !leadership.leads => Err(NotReady::NotLeader.into()),
+            Phase::Broken => Err(NotReadyError::Storage.into()),
+            _ if !leadership.leads => Err(NotReadyError::NotLeader.into()),
             Phase::Leading(leading) if leading.epoch == leadership.epoch => Ok(()),
             Phase::Leading(_) | Phase::Idle | Phase::Loading | Phase::Failed => {
                 Err(SubmitError::Loading)

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
 
 use super::{
-    JournalBatch, EntryKind, Journal, JournalError, JournalRecord, Leadership, NotReady, Position,
+    JournalBatch, EntryKind, Journal, JournalError, JournalRecord, Leadership, NotReadyError, Position,
     ReadEntry, Record, Write,
 };
 use crate::common::Offset;
@@ -33,7 +33,7 @@ struct Inner {
     entries: Vec<ReadEntry>,
     end: Offset,
     commits_at_once: bool,
-    refusal: Option<NotReady>,
+    refusal: Option<NotReadyError>,
     failure: Option<JournalError>,
     batch_bytes_max: usize,
 }
@@ -80,7 +80,7 @@ impl MemoryJournal {
     }
 
     /// What [`Journal::ready`] says from now on.
-    pub fn refuse(&self, refusal: Option<NotReady>) {
+    pub fn refuse(&self, refusal: Option<NotReadyError>) {
         self.lock().refusal = refusal;
     }
 
@@ -116,9 +116,9 @@ impl Journal for MemoryJournal {
         self.leadership.subscribe()
     }
 
-    fn ready(&self) -> Result<(), NotReady> {
+    fn ready(&self) -> Result<(), NotReadyError> {
         if !self.leadership.borrow().leads {
-            return Err(NotReady::NotLeader);
+            return Err(NotReadyError::NotLeader);
         }
         self.lock().refusal.clone().map_or(Ok(()), Err)
     }

@@ -12,7 +12,7 @@ use super::tests::{Book, append_all, batch, config, numbered, with_first};
 use super::{QuorumError, Writes};
 use crate::env::{Env, FileOp, Files, SimFiles};
 use crate::machine::testing::{on_virtual_time, simulated_env};
-use crate::machine::{Journal, NotReady};
+use crate::machine::{Journal, NotReadyError};
 
 const DIR: &str = "/data/__ottla_metadata";
 const EIO: i32 = 5;
@@ -82,7 +82,7 @@ fn a_failed_fsync_is_told_once_and_ends_all_answers() {
             let mut leadership = quorum.leadership();
             quorum.append(1, 2, batch(&numbered(0..1))).expect("taken in");
             leadership.wait_for(|now| !now.leads).await.expect("told");
-            assert_eq!(quorum.ready(), Err(NotReady::NotLeader));
+            assert_eq!(quorum.ready(), Err(NotReadyError::NotLeader));
             assert_eq!(book.values(), with_first(&[]), "never acknowledged");
         });
         assert_eq!(told.load(Ordering::Relaxed), 1, "{on:?}");

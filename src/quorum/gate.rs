@@ -10,7 +10,7 @@ use tokio::sync::{Notify, watch};
 use super::batches;
 use super::types::{Payload, Raft};
 use crate::common::Offset;
-use crate::machine::{JournalBatch, JournalError, Leadership, NotReady, Write};
+use crate::machine::{JournalBatch, JournalError, Leadership, NotReadyError, Write};
 
 /// Largest batch: 10 000 records of 800 bytes.
 pub(super) const BATCH_BYTES_MAX: usize = 8 << 20;
@@ -64,12 +64,12 @@ impl Gate {
         self.lock().leadership.epoch
     }
 
-    pub fn ready(&self) -> Result<(), NotReady> {
+    pub fn ready(&self) -> Result<(), NotReadyError> {
         let inner = self.lock();
         if !inner.leadership.leads {
-            Err(NotReady::NotLeader)
+            Err(NotReadyError::NotLeader)
         } else if inner.queued_bytes > QUEUED_BYTES_MAX || self.is_full.load(Ordering::Relaxed) {
-            Err(NotReady::Storage)
+            Err(NotReadyError::Storage)
         } else {
             Ok(())
         }

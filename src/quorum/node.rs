@@ -23,7 +23,7 @@ use super::watch::{ELECTION_TIMEOUT_MIN, LEASE, Watch};
 use super::writer::{Full, LogFile, Writer, Writes};
 use crate::common::{BrokerId, Offset};
 use crate::env::{Clock, Env, FileLock, Files};
-use crate::machine::{JournalBatch, CommitSink, Journal, JournalError, Leadership, NotReady, ReadEntry};
+use crate::machine::{JournalBatch, CommitSink, Journal, JournalError, Leadership, NotReadyError, ReadEntry};
 
 /// Told once, by name, when the quorum cannot go on; see [`super::end_process`].
 pub type OnFatal = Arc<dyn Fn(&QuorumError) + Send + Sync>;
@@ -312,7 +312,7 @@ impl Journal for Quorum {
         self.gate.leadership()
     }
 
-    fn ready(&self) -> Result<(), NotReady> {
+    fn ready(&self) -> Result<(), NotReadyError> {
         self.gate.ready()
     }
 

@@ -20,7 +20,7 @@ use crate::env::Files;
 use crate::machine::laws::{AdderRequest, Tally, journal_keeps_its_laws};
 use crate::machine::testing::{on_virtual_time, simulated_env};
 use crate::machine::{
-    JournalBatch, CommitSink, Journal, JournalError, JournalRecord, NotReady, ReadEntry, Runtime, Write,
+    JournalBatch, CommitSink, Journal, JournalError, JournalRecord, NotReadyError, ReadEntry, Runtime, Write,
 };
 
 /// A sink that keeps what it was told: values in order, and how it got them.
@@ -174,7 +174,7 @@ fn a_restart_keeps_all_that_was_committed() {
             let closed = round % 2 == 0;
             if closed {
                 quorum.shutdown().await.expect("closed");
-                assert_eq!(quorum.ready(), Err(NotReady::NotLeader));
+                assert_eq!(quorum.ready(), Err(NotReadyError::NotLeader));
             }
         });
     }

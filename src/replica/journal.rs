@@ -10,7 +10,7 @@ use super::error::ReplicaError;
 use super::partition::{Partition, disk_failed};
 use crate::common::{LeaderEpoch, Offset, VerificationGuard, TopicPartition};
 use crate::machine::{
-    JournalBatch, EntryKind, Journal, JournalError, JournalRecord, Leadership, NotReady, Position,
+    JournalBatch, EntryKind, Journal, JournalError, JournalRecord, Leadership, NotReadyError, Position,
     ProducerFault, ReadEntry, Write,
 };
 use crate::protocol::batch::{
@@ -47,16 +47,16 @@ impl Journal for PartitionJournal {
         self.partition.followed().leadership.subscribe()
     }
 
-    fn ready(&self) -> Result<(), NotReady> {
+    fn ready(&self) -> Result<(), NotReadyError> {
         let config = self.partition.config.load();
         self.partition.locked(|state, _| {
             match state.leader_log() {
                 Ok(_) => {}
-                Err(ReplicaError::Offline) => return Err(NotReady::Storage),
-                Err(_) => return Err(NotReady::NotLeader),
+                Err(ReplicaError::Offline) => return Err(NotReadyError::Storage),
+                Err(_) => return Err(NotReadyError::NotLeader),
             }
             match state.role.isr.len() < state.in_sync_needed(&config) {
-                true => Err(NotReady::TooFewReplicas),
+                true => Err(NotReadyError::TooFewReplicas),
                 false => Ok(()),
             }
         })

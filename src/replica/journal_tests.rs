@@ -66,7 +66,7 @@ async fn only_the_current_leader_appends_and_only_at_the_end() {
     assert_eq!(journal.append(1, 1, plain(&["b"])), Ok(2));
     node.delete(1);
     assert_eq!(*leadership.borrow(), Leadership { epoch: 1, leads: false });
-    assert_eq!(journal.ready(), Err(NotReady::NotLeader));
+    assert_eq!(journal.ready(), Err(NotReadyError::NotLeader));
 }
 
 #[tokio::test(start_paused = true)]
@@ -78,7 +78,7 @@ async fn a_journal_waits_for_its_followers_and_needs_enough_of_them() {
     assert_eq!(journal.append(0, 0, plain(&["a"])), Ok(1));
     assert_eq!((*journal.committed().borrow(), journal.end_offset()), (0, 1));
     node.apply([change(1, 2, -2, Some(&[1]))]);
-    assert_eq!(journal.ready(), Err(NotReady::TooFewReplicas));
+    assert_eq!(journal.ready(), Err(NotReadyError::TooFewReplicas));
     node.apply([config("t", "min.insync.replicas", Some("1"))]);
     assert_eq!(journal.ready(), Ok(()));
     assert_eq!(*journal.committed().borrow(), 1, "the config freed the high watermark");

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::machine::Soft;
 use super::state::{Groups, Kept};
 use super::types::{CLASSIC_TYPE, CONSUMER_TYPE, GroupId, ClassicGroupState};
-use crate::machine::{SubmitError, NotReady, Runtime};
+use crate::machine::{SubmitError, NotReadyError, Runtime};
 use crate::telemetry::{Page, Reading};
 
 const CLASSIC_STATES: [&str; 5] =
@@ -29,7 +29,7 @@ impl Census {
         let state = match shard.peek(|groups, soft| self.add_groups(groups, soft)) {
             Ok(()) => "active",
             Err(SubmitError::Loading) => "loading",
-            Err(SubmitError::NotReady(NotReady::Storage)) => "failed",
+            Err(SubmitError::NotReady(NotReadyError::Storage)) => "failed",
             Err(_) => return,
         };
         *self.partitions.entry(state).or_default() += 1;

@@ -23,7 +23,7 @@ use crate::coordinator::hash::partition_for;
 use crate::coordinator::mismatched;
 use crate::coordinator::shards::{ByPartition, JournalProvider, Shards};
 use crate::env::{Env, Headroom};
-use crate::machine::{SubmitError, Journal, NotReady, Runtime};
+use crate::machine::{SubmitError, Journal, NotReadyError, Runtime};
 use crate::metadata::{ConfigKind, Delta, GROUP_TOPIC, Image, Subscriber};
 
 /// Told what has happened in groups, after it is committed.
@@ -384,8 +384,8 @@ pub(super) fn check_group_id(group_id: &str) -> Result<(), GroupClientError> {
 /// this one's storage failed or its leadership ended.
 pub(super) fn unanswered(error: &SubmitError) -> GroupError {
     let not_now = match error {
-        SubmitError::NotReady(NotReady::TooFewReplicas) => RetriableGroupError::NotAvailable,
-        SubmitError::NotReady(NotReady::NotLeader | NotReady::Storage) | SubmitError::Lost => {
+        SubmitError::NotReady(NotReadyError::TooFewReplicas) => RetriableGroupError::NotAvailable,
+        SubmitError::NotReady(NotReadyError::NotLeader | NotReadyError::Storage) | SubmitError::Lost => {
             RetriableGroupError::NotCoordinator
         }
         SubmitError::Loading => RetriableGroupError::Loading,

@@ -22,7 +22,7 @@ use crate::coordinator::hash::partition_for;
 use crate::coordinator::mismatched;
 use crate::coordinator::shards::{JournalProvider, Shards};
 use crate::env::Env;
-use crate::machine::{SubmitError, Journal, NotReady, Runtime};
+use crate::machine::{SubmitError, Journal, NotReadyError, Runtime};
 use crate::metadata::{Delta, Image, Subscriber, TXN_FEATURE, TXN_TOPIC};
 
 /// Gives a producer id that nobody has; `None`: none can be had now.
@@ -206,8 +206,8 @@ impl Shared {
 /// What it means that a machine gave no answer; as for groups.
 fn unanswered(error: &SubmitError) -> TxnCoordinatorError {
     let not_now = match error {
-        SubmitError::NotReady(NotReady::TooFewReplicas) => RetriableTxnError::NotAvailable,
-        SubmitError::NotReady(NotReady::NotLeader | NotReady::Storage)
+        SubmitError::NotReady(NotReadyError::TooFewReplicas) => RetriableTxnError::NotAvailable,
+        SubmitError::NotReady(NotReadyError::NotLeader | NotReadyError::Storage)
         | SubmitError::Lost
         // Nothing is written for a producer here.
         | SubmitError::Refused(_) => RetriableTxnError::NotCoordinator,

@@ -5,7 +5,7 @@ use super::bench::*;
 use super::cluster::Cluster;
 use crate::common::TopicId;
 use crate::machine::testing::on_virtual_time;
-use crate::machine::{NotReady, Record};
+use crate::machine::{NotReadyError, Record};
 use crate::protocol::records::metadata as records;
 use records::MetadataRecord;
 
@@ -81,7 +81,7 @@ fn leadership_that_comes_and_goes_is_answered_by_the_code_that_sends_clients_on(
         assert_eq!(cluster.coordinator.heartbeat(beat).await, Ok(()));
         cluster.settle().await;
         assert_eq!(cluster.commit(commit()).await, ["t: ok"]);
-        journal.refuse(Some(NotReady::TooFewReplicas));
+        journal.refuse(Some(NotReadyError::TooFewReplicas));
         assert_eq!(cluster.commit(commit()).await, ["t: not available"]);
         cluster.coordinator.stop();
     });
