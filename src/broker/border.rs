@@ -10,7 +10,7 @@ use crate::controller::{BrokerRequestError, ProducerIdError, ControllerError as 
 use crate::coordinator::group::consumer::ConsumerGroupError;
 use crate::coordinator::group::{GroupClientError as GroupFault, GroupError, RetriableGroupError as GroupNotNow};
 use crate::coordinator::txn::{RetriableTxnError as TxnNotNow, TxnError, TxnCoordinatorError};
-use crate::machine::{SubmitError, ProducerFault};
+use crate::machine::{SubmitError, JournalProducerError};
 use crate::net::ListenerInfo;
 use crate::protocol::StrBytes;
 use crate::protocol::batch::BatchError;
@@ -96,11 +96,11 @@ pub fn unadmitted(refusal: &TxnCoordinatorError, joining: Joining) -> ProduceRef
 }
 
 /// A log takes nothing of a producer.
-fn producer_code(fault: ProducerFault) -> ErrorCode {
+fn producer_code(fault: JournalProducerError) -> ErrorCode {
     match fault {
-        ProducerFault::StaleEpoch => ErrorCode::InvalidProducerEpoch,
-        ProducerFault::StaleCoordinator => ErrorCode::TransactionCoordinatorFenced,
-        ProducerFault::NoTransaction => ErrorCode::InvalidTxnState,
+        JournalProducerError::StaleEpoch => ErrorCode::InvalidProducerEpoch,
+        JournalProducerError::StaleCoordinator => ErrorCode::TransactionCoordinatorFenced,
+        JournalProducerError::NoTransaction => ErrorCode::InvalidTxnState,
     }
 }
 

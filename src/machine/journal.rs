@@ -63,7 +63,7 @@ impl Write {
 
 /// Why a log takes no batch of a producer; nothing was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum ProducerFault {
+pub enum JournalProducerError {
     #[error("the producer epoch is below the current one")]
     StaleEpoch,
     #[error("the transaction coordinator's epoch is below the current one")]
@@ -159,7 +159,7 @@ pub enum JournalError {
     Storage(String),
     /// The machine stays: the decision is undone, who asked is told.
     #[error(transparent)]
-    Refused(#[from] ProducerFault),
+    Refused(#[from] JournalProducerError),
 }
 
 /// An ordered, replicated log of records with one writer, its `Runtime`.

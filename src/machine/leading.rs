@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 
 use super::runtime::{SubmitError, Core, RuntimeState};
 use super::{
-    JournalBatch, Context, Decision, ReplayEntry, JournalError, Machine, Position, ProducerFault, Record,
+    JournalBatch, Context, Decision, ReplayEntry, JournalError, Machine, Position, JournalProducerError, Record,
     Ticket, Write,
 };
 use crate::common::Offset;
@@ -187,7 +187,7 @@ impl<M: Machine> Core<M> {
         world: &M::World,
         ticket: Ticket,
         decide: impl FnOnce(&M, &mut M::Soft, &Context<'_, M::World>) -> Decision<M>,
-    ) -> Result<(), ProducerFault> {
+    ) -> Result<(), JournalProducerError> {
         let seed = inner.seed();
         let Phase::Leading(leading) = &mut inner.phase else { return Ok(()) };
         let cx = self.context(world, leading.epoch, leading.end, ticket, seed);

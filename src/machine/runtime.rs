@@ -10,7 +10,7 @@ use arc_swap::ArcSwap;
 use tokio::sync::{Notify, oneshot, watch};
 
 use super::leading::{Inner, Outcome, Phase, Released};
-use super::{Journal, Machine, NotReadyError, ProducerFault, Ticket};
+use super::{Journal, Machine, NotReadyError, JournalProducerError, Ticket};
 use crate::common::Offset;
 use crate::env::{Env, Random};
 
@@ -28,7 +28,7 @@ pub enum SubmitError {
     Lost,
     /// The journal takes nothing of this producer; nothing has changed.
     #[error(transparent)]
-    Refused(#[from] ProducerFault),
+    Refused(#[from] JournalProducerError),
 }
 
 /// What a runtime does now.

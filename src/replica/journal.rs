@@ -11,7 +11,7 @@ use super::partition::{Partition, disk_failed};
 use crate::common::{LeaderEpoch, Offset, VerificationGuard, TopicPartition};
 use crate::machine::{
     JournalBatch, EntryKind, Journal, JournalError, JournalRecord, Leadership, NotReadyError, Position,
-    ProducerFault, ReadEntry, Write,
+    JournalProducerError, ReadEntry, Write,
 };
 use crate::protocol::batch::{
     BatchBuilder, BatchError, BatchHeader, CheckedBatch, Codec, Compression, EndTxnMarker,
@@ -177,13 +177,13 @@ fn append(
     }
 }
 
-fn producer_fault(error: &StorageError) -> Option<ProducerFault> {
+fn producer_fault(error: &StorageError) -> Option<JournalProducerError> {
     let StorageError::Client(fault) = error else { return None };
     match fault {
-        ClientFault::StaleEpoch { .. } => Some(ProducerFault::StaleEpoch),
-        ClientFault::StaleCoordinator { .. } => Some(ProducerFault::StaleCoordinator),
+        ClientFault::StaleEpoch { .. } => Some(JournalProducerError::StaleEpoch),
+        ClientFault::StaleCoordinator { .. } => Some(JournalProducerError::StaleCoordinator),
         ClientFault::NoTransaction { .. } | ClientFault::InsideTransaction { .. } => {
-            Some(ProducerFault::NoTransaction)
+            Some(JournalProducerError::NoTransaction)
         }
         ClientFault::OutOfRange { .. }
         | ClientFault::OverSegment { .. }

@@ -110,14 +110,14 @@ async fn what_a_producer_may_not_write_leaves_the_journal_as_it_was() {
     };
     let refused = |fault| Err(JournalError::Refused(fault));
     let nobody_asked = write(1, VerificationGuard::Guard(Some(1)));
-    assert_eq!(journal.append(0, 0, nobody_asked), refused(ProducerFault::NoTransaction));
+    assert_eq!(journal.append(0, 0, nobody_asked), refused(JournalProducerError::NoTransaction));
     assert_eq!(journal.append(0, 0, write(1, VerificationGuard::Unneeded)), Ok(1));
     assert_eq!(journal.append(0, 1, write(1, VerificationGuard::Guard(None))), Ok(2), "it is open");
-    assert_eq!(journal.append(0, 2, end(1, 0)), refused(ProducerFault::StaleEpoch), "late");
+    assert_eq!(journal.append(0, 2, end(1, 0)), refused(JournalProducerError::StaleEpoch), "late");
     assert_eq!(journal.append(0, 2, end(2, 4)), Ok(3));
     assert_eq!(journal.append(0, 3, end(2, 4)), Ok(4), "said twice");
-    assert_eq!(journal.append(0, 4, end(3, 3)), refused(ProducerFault::StaleCoordinator));
-    assert_eq!(journal.append(0, 4, write(1, VerificationGuard::Unneeded)), refused(ProducerFault::StaleEpoch));
+    assert_eq!(journal.append(0, 4, end(3, 3)), refused(JournalProducerError::StaleCoordinator));
+    assert_eq!(journal.append(0, 4, write(1, VerificationGuard::Unneeded)), refused(JournalProducerError::StaleEpoch));
     assert_eq!(journal.end_offset(), 4);
 }
 

@@ -3,7 +3,7 @@
 use super::consumer::ConsumerGroupError;
 use crate::common::TopicId;
 use crate::coordinator::txn::TxnCoordinatorError;
-use crate::machine::ProducerFault;
+use crate::machine::JournalProducerError;
 
 /// The answer to a request that was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -19,7 +19,7 @@ pub enum GroupError {
     Consumer(#[from] ConsumerGroupError),
     /// The offsets' log takes nothing of the producer that commits in a transaction.
     #[error(transparent)]
-    Producer(#[from] ProducerFault),
+    Producer(#[from] JournalProducerError),
     /// The transaction coordinator does not let offsets into the transaction.
     #[error(transparent)]
     Transaction(#[from] TxnCoordinatorError),
