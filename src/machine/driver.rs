@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use super::leading::{Inner, Leading, Phase};
 use super::runtime::{Core, RuntimeState};
-use super::{ReplayEntry, JournalError, Leadership, Machine, NotReadyError, Position, ReadEntry, Record};
+use super::{ReplayEntry, JournalError, Leadership, Machine, NotReadyError, Position, JournalEntry, Record};
 use crate::common::Offset;
 use crate::env::Instant;
 
@@ -230,7 +230,7 @@ impl<M: Machine> Core<M> {
 }
 
 /// Whether the entry was of a known type.
-fn replay_read<M: Machine>(machine: &mut M, entry: &ReadEntry) -> Result<bool, NotLoaded> {
+fn replay_read<M: Machine>(machine: &mut M, entry: &JournalEntry) -> Result<bool, NotLoaded> {
     let at = entry.position;
     let Some(record) = &entry.record else {
         machine.replay(ReplayEntry { kind: entry.kind, record: None }, at);

@@ -119,7 +119,7 @@ impl JournalBatch {
 
 /// A record read back, with its place.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ReadEntry {
+pub struct JournalEntry {
     pub position: Position,
     pub kind: EntryKind,
     pub record: Option<JournalRecord>,
@@ -199,14 +199,14 @@ pub trait Journal: Send + Sync + 'static {
     ///
     /// # Errors
     /// [`JournalError::Storage`].
-    fn read(&self, from: Offset, bytes_max: usize) -> Result<Vec<ReadEntry>, JournalError>;
+    fn read(&self, from: Offset, bytes_max: usize) -> Result<Vec<JournalEntry>, JournalError>;
 }
 
 /// Receives what the metadata quorum commits, on every node that is a member of it. Called by one
 /// task, in order, and never beside itself; must not block.
 pub trait CommitSink: Send + Sync + 'static {
     /// The next committed entries; told before [`Journal::committed`] passes them.
-    fn committed(&self, entries: &[ReadEntry]);
+    fn committed(&self, entries: &[JournalEntry]);
 
     /// The whole state after the last entry told, as records that make it from nothing.
     fn snapshot(&self) -> Vec<JournalRecord>;

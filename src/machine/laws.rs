@@ -65,7 +65,7 @@ fn owned((at, value): (i64, &str)) -> (i64, String) {
 
 fn read_values(journal: &dyn Journal, from: i64, bytes_max: usize) -> Vec<(i64, String)> {
     let entries = journal.read(from, bytes_max).expect("read");
-    let value = |entry: super::ReadEntry| {
+    let value = |entry: super::JournalEntry| {
         let value = entry.record.and_then(|record| record.value).unwrap_or_default();
         (entry.position.0, String::from_utf8_lossy(&value).into_owned())
     };

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use super::{
     JournalBatch, EntryKind, Journal, JournalError, JournalRecord, Leadership, NotReadyError, Position,
-    ReadEntry, Record, Write,
+    JournalEntry, Record, Write,
 };
 use crate::common::Offset;
 use crate::env::{Clock, Env, Files, Net, Random, Tasks};
@@ -30,7 +30,7 @@ pub(crate) struct MemoryJournal {
 }
 
 struct Inner {
-    entries: Vec<ReadEntry>,
+    entries: Vec<JournalEntry>,
     end: Offset,
     commits_at_once: bool,
     refusal: Option<NotReadyError>,
@@ -101,12 +101,12 @@ impl MemoryJournal {
     pub fn put(&self, kind: EntryKind, record: Option<JournalRecord>) {
         let mut inner = self.lock();
         let position = Position(inner.end);
-        inner.entries.push(ReadEntry { position, kind, record });
+        inner.entries.push(JournalEntry { position, kind, record });
         inner.end += 1;
         self.committed.send_replace(inner.end);
     }
 
-    pub fn entries(&self) -> Vec<ReadEntry> {
+    pub fn entries(&self) -> Vec<JournalEntry> {
         self.lock().entries.clone()
     }
 }
@@ -147,7 +147,7 @@ impl Journal for MemoryJournal {
         let marker = matches!(batch.write, Write::Marker(_)).then_some(None);
         for record in batch.records.into_iter().map(Some).chain(marker) {
             let position = Position(inner.end);
-            inner.entries.push(ReadEntry { position, kind, record });
+            inner.entries.push(JournalEntry { position, kind, record });
             inner.end += 1;
         }
         if inner.commits_at_once {
@@ -172,7 +172,7 @@ impl Journal for MemoryJournal {
         self.lock().batch_bytes_max
     }
 
-    fn read(&self, from: Offset, bytes_max: usize) -> Result<Vec<ReadEntry>, JournalError> {
+    fn read(&self, from: Offset, bytes_max: usize) -> Result<Vec<JournalEntry>, JournalError> {
         let inner = self.lock();
         let (mut taken, mut bytes) = (Vec::new(), 0);
         for entry in inner.entries.iter().filter(|entry| entry.position.0 >= from) {

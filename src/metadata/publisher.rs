@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use super::delta::Delta;
 use super::image::Image;
 use crate::common::Offset;
-use crate::machine::{CommitSink, JournalRecord, ReadEntry, Record};
+use crate::machine::{CommitSink, JournalRecord, JournalEntry, Record};
 use crate::protocol::records::metadata::MetadataRecord;
 
 /// Lives by the metadata; called under the publisher's lock, so it must not wait for long and
@@ -75,7 +75,7 @@ impl Publisher {
     ///
     /// # Errors
     /// [`PublishError`]; nothing is published then.
-    pub fn publish(&self, entries: &[ReadEntry]) -> Result<(), PublishError> {
+    pub fn publish(&self, entries: &[JournalEntry]) -> Result<(), PublishError> {
         let subscribers = self.subscribers.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.image.load_full();
         let mut after = (*before).clone();
@@ -164,7 +164,7 @@ impl Publisher {
 }
 
 impl CommitSink for Publisher {
-    fn committed(&self, entries: &[ReadEntry]) {
+    fn committed(&self, entries: &[JournalEntry]) {
         self.unless_failed(|| self.publish(entries));
     }
 

@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::publisher::image_of;
 use super::*;
 use crate::common::{BrokerId, LeaderEpoch, TopicId};
-use crate::machine::{CommitSink, EntryKind, JournalRecord, Position, ReadEntry, Record};
+use crate::machine::{CommitSink, EntryKind, JournalRecord, Position, JournalEntry, Record};
 use crate::protocol::records::metadata as records;
 use records::MetadataRecord;
 
@@ -267,8 +267,8 @@ fn a_record_for_an_unknown_topic_is_a_broken_log() {
     image_of(&[partition(1, 0, &[1])]);
 }
 
-fn entries(from: i64, records: &[MetadataRecord]) -> Vec<ReadEntry> {
-    let entry = |(at, record): (usize, &MetadataRecord)| ReadEntry {
+fn entries(from: i64, records: &[MetadataRecord]) -> Vec<JournalEntry> {
+    let entry = |(at, record): (usize, &MetadataRecord)| JournalEntry {
         position: Position(from + at as i64),
         kind: EntryKind::Plain,
         record: Some(Record::encode(record)),

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 
 use crate::common::{LeaderEpoch, Offset};
-use crate::machine::{JournalBatch, EntryKind, JournalRecord, Position, ReadEntry};
+use crate::machine::{JournalBatch, EntryKind, JournalRecord, Position, JournalEntry};
 use crate::protocol::batch::{self, BatchBuilder, BatchError, BatchHeader};
 
 /// `records` as one batch from `base` on, decided under `epoch`.
@@ -34,12 +34,12 @@ pub(super) fn encode_all(batches: &[JournalBatch], epoch: i32) -> Bytes {
 ///
 /// # Errors
 /// [`BatchError`]: our own log holds a batch that is none.
-pub(super) fn decode(batch: &Bytes, into: &mut Vec<ReadEntry>) -> Result<(), BatchError> {
+pub(super) fn decode(batch: &Bytes, into: &mut Vec<JournalEntry>) -> Result<(), BatchError> {
     for record in batch::records(batch) {
         let record = record?;
         let position = Position(record.offset);
         let record = JournalRecord { key: record.key, value: record.value };
-        into.push(ReadEntry { position, kind: EntryKind::Plain, record: Some(record) });
+        into.push(JournalEntry { position, kind: EntryKind::Plain, record: Some(record) });
     }
     Ok(())
 }

@@ -23,7 +23,7 @@ use super::watch::{ELECTION_TIMEOUT_MIN, LEASE, Watch};
 use super::writer::{Full, LogFile, Writer, Writes};
 use crate::common::{BrokerId, Offset};
 use crate::env::{Clock, Env, FileLock, Files};
-use crate::machine::{JournalBatch, CommitSink, Journal, JournalError, Leadership, NotReadyError, ReadEntry};
+use crate::machine::{JournalBatch, CommitSink, Journal, JournalError, Leadership, NotReadyError, JournalEntry};
 
 /// Told once, by name, when the quorum cannot go on; see [`super::end_process`].
 pub type OnFatal = Arc<dyn Fn(&QuorumError) + Send + Sync>;
@@ -341,7 +341,7 @@ impl Journal for Quorum {
         BATCH_BYTES_MAX
     }
 
-    fn read(&self, from: Offset, bytes_max: usize) -> Result<Vec<ReadEntry>, JournalError> {
+    fn read(&self, from: Offset, bytes_max: usize) -> Result<Vec<JournalEntry>, JournalError> {
         self.state.read(from, bytes_max)
     }
 }

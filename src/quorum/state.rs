@@ -11,7 +11,7 @@ use super::batches;
 use super::checkpoint::CheckpointId;
 use super::types::{Applied, LogId, Payload, RaftEntry, StoredMembership};
 use crate::common::Offset;
-use crate::machine::{CommitSink, JournalError, JournalRecord, ReadEntry};
+use crate::machine::{CommitSink, JournalError, JournalRecord, JournalEntry};
 use crate::protocol::batch::{BatchError, BatchHeader};
 
 /// The sink is told of so many records at a time.
@@ -126,7 +126,7 @@ impl State {
         &self,
         entry: &RaftEntry,
         payload: &Payload,
-        news: &mut Vec<ReadEntry>,
+        news: &mut Vec<JournalEntry>,
     ) -> Result<bool, BatchError> {
         let mut all_fit = true;
         for (header, bytes) in batches::split(&payload.0)? {
@@ -146,7 +146,7 @@ impl State {
     }
 
     /// The sink first, then everybody who waits for the commit.
-    fn tell(&self, news: &mut Vec<ReadEntry>) {
+    fn tell(&self, news: &mut Vec<JournalEntry>) {
         if let Some(last) = news.last() {
             let end = last.position.0 + 1;
             self.sink.committed(news);
@@ -200,7 +200,7 @@ impl State {
     ///
     /// # Errors
     /// [`JournalError::Storage`] where `from` has left the log.
-    pub fn read(&self, from: Offset, bytes_max: usize) -> Result<Vec<ReadEntry>, JournalError> {
+    pub fn read(&self, from: Offset, bytes_max: usize) -> Result<Vec<JournalEntry>, JournalError> {
         let taken: Vec<Bytes> = {
             let inner = self.lock();
             if from < inner.start {

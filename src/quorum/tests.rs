@@ -20,7 +20,7 @@ use crate::env::Files;
 use crate::machine::laws::{AdderRequest, Tally, journal_keeps_its_laws};
 use crate::machine::testing::{on_virtual_time, simulated_env};
 use crate::machine::{
-    JournalBatch, CommitSink, Journal, JournalError, JournalRecord, NotReadyError, ReadEntry, Runtime, Write,
+    JournalBatch, CommitSink, Journal, JournalError, JournalRecord, NotReadyError, JournalEntry, Runtime, Write,
 };
 
 /// A sink that keeps what it was told: values in order, and how it got them.
@@ -37,7 +37,7 @@ impl Book {
 }
 
 impl CommitSink for Book {
-    fn committed(&self, entries: &[ReadEntry]) {
+    fn committed(&self, entries: &[JournalEntry]) {
         let mut values = self.values.lock().expect("values");
         for entry in entries {
             let record = entry.record.clone().expect("plain records");

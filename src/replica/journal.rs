@@ -11,7 +11,7 @@ use super::partition::{Partition, disk_failed};
 use crate::common::{LeaderEpoch, Offset, VerificationGuard, TopicPartition};
 use crate::machine::{
     JournalBatch, EntryKind, Journal, JournalError, JournalRecord, Leadership, NotReadyError, Position,
-    JournalProducerError, ReadEntry, Write,
+    JournalProducerError, JournalEntry, Write,
 };
 use crate::protocol::batch::{
     BatchBuilder, BatchError, BatchHeader, CheckedBatch, Codec, Compression, EndTxnMarker,
@@ -122,7 +122,7 @@ impl Journal for PartitionJournal {
         usize::try_from(config.max_message_bytes).unwrap_or(0)
     }
 
-    fn read(&self, from: Offset, bytes_max: usize) -> Result<Vec<ReadEntry>, JournalError> {
+    fn read(&self, from: Offset, bytes_max: usize) -> Result<Vec<JournalEntry>, JournalError> {
         let bytes_max = bytes_max.min(self.replicas.config.memory.journal_read_bytes);
         let mut from = from;
         loop {
@@ -142,7 +142,7 @@ impl PartitionJournal {
         &self,
         from: Offset,
         bytes_max: usize,
-    ) -> Result<(Vec<ReadEntry>, Offset), JournalError> {
+    ) -> Result<(Vec<JournalEntry>, Offset), JournalError> {
         let storage = |error: StorageError| JournalError::Storage(error.to_string());
         let plan = self.partition.locked(|state, _| {
             let offline = |_| JournalError::Storage("offline".to_owned());
@@ -210,7 +210,7 @@ fn encode(base_offset: Offset, batch: &JournalBatch, compression: Compression) -
 
 /// The records of whole batches in `bytes` from offset `from` on, and the offset after the last
 /// batch; one cut short is left out.
-fn entries(bytes: &Bytes, from: Offset) -> Result<(Vec<ReadEntry>, Offset), BatchError> {
+fn entries(bytes: &Bytes, from: Offset) -> Result<(Vec<JournalEntry>, Offset), BatchError> {
     let (mut entries, mut next) = (Vec::new(), from);
     for batch in batches(bytes) {
         let (header, batch) = batch?;
@@ -221,7 +221,7 @@ fn entries(bytes: &Bytes, from: Offset) -> Result<(Vec<ReadEntry>, Offset), Batc
                 continue;
             };
             let record = (!header.is_control()).then_some(JournalRecord { key, value });
-            entries.push(ReadEntry { position: Position(offset), kind, record });
+            entries.push(JournalEntry { position: Position(offset), kind, record });
         }
     }
     Ok((entries, next))
