@@ -74,7 +74,7 @@ fn read_values(journal: &dyn Journal, from: i64, bytes_max: usize) -> Vec<(i64, 
 
 /// A sum, and people who wait for it to reach something.
 #[derive(Clone, Default)]
-pub(crate) struct Tally {
+pub(crate) struct Adder {
     pub sum: i64,
     markers: usize,
 }
@@ -116,7 +116,7 @@ pub(crate) struct Waiting {
     alarms: Vec<Instant>,
 }
 
-impl Machine for Tally {
+impl Machine for Adder {
     type World = i64;
     type Request = AdderRequest;
     type Answer = i64;
@@ -179,7 +179,7 @@ impl Machine for Tally {
 /// A runtime whose task runs, once it leads.
 struct Stand {
     journal: Arc<MemoryJournal>,
-    runtime: Runtime<Tally>,
+    runtime: Runtime<Adder>,
     effects: Arc<Mutex<Vec<(i64, i32)>>>,
 }
 
@@ -196,7 +196,7 @@ impl Stand {
         let on_effect = move |effect, epoch| told.lock().expect("effects").push((effect, epoch));
         let tasks = env.tasks.clone();
         let runtime =
-            Runtime::new(Tally::default(), journal.clone(), env, world, Box::new(on_effect));
+            Runtime::new(Adder::default(), journal.clone(), env, world, Box::new(on_effect));
         tasks.spawn_control(runtime.run());
         Self { journal, runtime, effects }
     }
@@ -421,7 +421,7 @@ fn a_load_starts_from_the_state_that_the_origin_has() {
             journal.put(EntryKind::Plain, Some(JournalRecord { key: None, value }));
         }
         let (env, world) = (simulated_env(1), Arc::new(ArcSwap::from_pointee(1)));
-        let origin = Box::new(|| (Tally { sum: 100, markers: 0 }, 2));
+        let origin = Box::new(|| (Adder { sum: 100, markers: 0 }, 2));
         let runtime =
             Runtime::starting_from(origin, journal, env.clone(), world, Box::new(|_, _| {}));
         env.tasks.spawn_control(runtime.run());

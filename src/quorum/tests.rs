@@ -17,7 +17,7 @@ use super::wal::FILE_NAME;
 use super::{QuorumError, Writes};
 use crate::common::{BrokerId, Offset};
 use crate::env::Files;
-use crate::machine::laws::{AdderRequest, Tally, journal_keeps_its_laws};
+use crate::machine::laws::{AdderRequest, Adder, journal_keeps_its_laws};
 use crate::machine::testing::{on_virtual_time, simulated_env};
 use crate::machine::{
     JournalBatch, CommitSink, Journal, JournalError, JournalRecord, NotReadyError, JournalEntry, Runtime, Write,
@@ -412,7 +412,7 @@ fn a_machine_over_the_quorum_survives_the_process() {
             let (env, world) = (simulated_env(1), Arc::new(ArcSwap::from_pointee(1)));
             let ignore = Box::new(|_, _| {});
             let runtime =
-                Runtime::new(Tally::default(), quorum.clone(), env.clone(), world, ignore);
+                Runtime::new(Adder::default(), quorum.clone(), env.clone(), world, ignore);
             env.tasks.spawn_control(runtime.run());
             runtime.until_leading().await.expect("leads");
             assert_eq!(runtime.read(|tally| tally.sum).await, Ok(start));
