@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::request::RegisterBrokerParams;
 use crate::common::Offset;
-use crate::machine::{JournalBatch, Record, Write};
+use crate::machine::{JournalBatch, Record, AppendMode};
 use crate::metadata::{Broker, ConfigKind, FeatureRange, TXN_FEATURE};
 use crate::protocol::records::metadata::{ConfigRecord, FeatureLevelRecord, MetadataRecord};
 
@@ -98,7 +98,7 @@ pub fn bootstrap(
 /// - `now_ms`: wall time, in milliseconds since the Unix epoch.
 pub fn batch_of(records: &[MetadataRecord], now_ms: i64) -> JournalBatch {
     JournalBatch {
-        write: Write::Plain,
+        write: AppendMode::Plain,
         records: records.iter().map(Record::encode).collect(),
         timestamp_ms: now_ms,
     }

@@ -1,6 +1,6 @@
 //! What a machine decided: records, answers, effects.
 
-use super::{Context, ReplayEntry, Machine, Position, Write};
+use super::{Context, ReplayEntry, Machine, Position, AppendMode};
 
 /// Names one asked request for as long as it waits for its answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -12,7 +12,7 @@ pub struct Ticket(pub u64);
 #[derive(Debug)]
 pub struct Decision<M: Machine> {
     /// What kind of batch the records make.
-    pub write: Write,
+    pub write: AppendMode,
     pub records: Vec<M::Record>,
     pub answers: Vec<(Ticket, M::Answer)>,
     pub effects: Vec<M::Effect>,
@@ -20,7 +20,7 @@ pub struct Decision<M: Machine> {
 
 impl<M: Machine> Default for Decision<M> {
     fn default() -> Self {
-        Self { write: Write::Plain, records: Vec::new(), answers: Vec::new(), effects: Vec::new() }
+        Self { write: AppendMode::Plain, records: Vec::new(), answers: Vec::new(), effects: Vec::new() }
     }
 }
 

@@ -35,7 +35,7 @@ pub enum EntryKind {
 
 /// The kind of a batch that is to be written, with what the journal judges it by.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Write {
+pub enum AppendMode {
     #[default]
     Plain,
     Transactional {
@@ -47,7 +47,7 @@ pub enum Write {
     Marker(TxnEnd),
 }
 
-impl Write {
+impl AppendMode {
     pub fn kind(self) -> EntryKind {
         match self {
             Self::Plain => EntryKind::Plain,
@@ -100,7 +100,7 @@ impl<R> ReplayEntry<R> {
 /// One atomic append.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JournalBatch {
-    pub write: Write,
+    pub write: AppendMode,
     pub records: Vec<JournalRecord>,
     /// CreateTime of every record, in milliseconds since the Unix epoch.
     pub timestamp_ms: i64,

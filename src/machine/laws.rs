@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::testing::{MemoryJournal, on_virtual_time, simulated_env};
 use super::{
     SubmitError, JournalBatch, Context, Decision, ReplayEntry, EntryKind, Journal, JournalError, JournalRecord,
-    Machine, NotReadyError, Position, Record, Runtime, RuntimeState, Ticket, Write,
+    Machine, NotReadyError, Position, Record, Runtime, RuntimeState, Ticket, AppendMode,
 };
 use crate::env::Instant;
 
@@ -53,7 +53,7 @@ fn batch(values: &[&str]) -> JournalBatch {
         value: Some(Bytes::copy_from_slice(value.as_bytes())),
     };
     JournalBatch {
-        write: Write::Plain,
+        write: AppendMode::Plain,
         records: values.iter().map(record).collect(),
         timestamp_ms: 1_700_000_000_000,
     }

@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 use super::runtime::{SubmitError, Core, RuntimeState};
 use super::{
     JournalBatch, Context, Decision, ReplayEntry, JournalError, Machine, Position, JournalProducerError, Record,
-    Ticket, Write,
+    Ticket, AppendMode,
 };
 use crate::common::Offset;
 use crate::env::{Instant, Random};
@@ -232,11 +232,11 @@ impl<M: Machine> Core<M> {
     fn write(
         &self,
         leading: &mut Leading<M>,
-        write: Write,
+        write: AppendMode,
         records: &[M::Record],
         timestamp_ms: i64,
     ) -> Result<(), JournalError> {
-        let is_marker = matches!(write, Write::Marker(_));
+        let is_marker = matches!(write, AppendMode::Marker(_));
         if records.is_empty() && !is_marker {
             return Ok(());
         }

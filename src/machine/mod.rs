@@ -18,7 +18,7 @@ use std::fmt::Debug;
 pub use decision::{Decision, Draft, Ticket};
 pub use journal::{
     JournalBatch, CommitSink, ReplayEntry, EntryKind, Journal, JournalError, JournalRecord, Leadership,
-    NotReadyError, Position, JournalProducerError, JournalEntry, Write,
+    NotReadyError, Position, JournalProducerError, JournalEntry, AppendMode,
 };
 pub use runtime::{SubmitError, Asked, OnEffect, Origin, Runtime, RuntimeState};
 

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use super::{
     JournalBatch, EntryKind, Journal, JournalError, JournalRecord, Leadership, NotReadyError, Position,
-    JournalEntry, Record, Write,
+    JournalEntry, Record, AppendMode,
 };
 use crate::common::Offset;
 use crate::env::{Clock, Env, Files, Net, Random, Tasks};
@@ -144,7 +144,7 @@ impl Journal for MemoryJournal {
             return Err(JournalError::TooLarge { size_bytes, most_bytes: inner.batch_bytes_max });
         }
         let kind = batch.write.kind();
-        let marker = matches!(batch.write, Write::Marker(_)).then_some(None);
+        let marker = matches!(batch.write, AppendMode::Marker(_)).then_some(None);
         for record in batch.records.into_iter().map(Some).chain(marker) {
             let position = Position(inner.end);
             inner.entries.push(JournalEntry { position, kind, record });

@@ -20,7 +20,7 @@ use crate::env::Files;
 use crate::machine::laws::{AdderRequest, Adder, journal_keeps_its_laws};
 use crate::machine::testing::{on_virtual_time, simulated_env};
 use crate::machine::{
-    JournalBatch, CommitSink, Journal, JournalError, JournalRecord, NotReadyError, JournalEntry, Runtime, Write,
+    JournalBatch, CommitSink, Journal, JournalError, JournalRecord, NotReadyError, JournalEntry, Runtime, AppendMode,
 };
 
 /// A sink that keeps what it was told: values in order, and how it got them.
@@ -70,7 +70,7 @@ fn record(value: &str) -> JournalRecord {
 
 pub(super) fn batch(values: &[String]) -> JournalBatch {
     let records = values.iter().map(|value| record(value)).collect();
-    JournalBatch { write: Write::Plain, records, timestamp_ms: 1_700_000_000_000 }
+    JournalBatch { write: AppendMode::Plain, records, timestamp_ms: 1_700_000_000_000 }
 }
 
 pub(super) fn fail_the_test() -> OnFatal {

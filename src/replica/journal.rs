@@ -11,7 +11,7 @@ use super::partition::{Partition, disk_failed};
 use crate::common::{LeaderEpoch, Offset, VerificationGuard, TopicPartition};
 use crate::machine::{
     JournalBatch, EntryKind, Journal, JournalError, JournalRecord, Leadership, NotReadyError, Position,
-    JournalProducerError, JournalEntry, Write,
+    JournalProducerError, JournalEntry, AppendMode,
 };
 use crate::protocol::batch::{
     BatchBuilder, BatchError, BatchHeader, CheckedBatch, Codec, Compression, EndTxnMarker,
@@ -164,14 +164,14 @@ impl PartitionJournal {
 fn append(
     log: &mut Log,
     batch: &CheckedBatch,
-    (write, base): (Write, Offset),
+    (write, base): (AppendMode, Offset),
     epoch: LeaderEpoch,
     now_ms: i64,
 ) -> Result<Appended, StorageError> {
     match write {
-        Write::Plain => log.append_journal(batch, base, VerificationGuard::Unneeded, epoch, now_ms),
-        Write::Transactional { proof, .. } => log.append_journal(batch, base, proof, epoch, now_ms),
-        Write::Marker(end) => {
+        AppendMode::Plain => log.append_journal(batch, base, VerificationGuard::Unneeded, epoch, now_ms),
+        AppendMode::Transactional { proof, .. } => log.append_journal(batch, base, proof, epoch, now_ms),
+        AppendMode::Marker(end) => {
             log.append_marker(batch, Some(base), end.transaction_version, epoch, now_ms)
         }
     }
@@ -195,12 +195,12 @@ fn encode(base_offset: Offset, batch: &JournalBatch, compression: Compression) -
     let mut builder = BatchBuilder::new(base_offset).codec(Codec::of(compression));
     let timestamp = batch.timestamp_ms;
     match batch.write {
-        Write::Plain => {}
-        Write::Transactional { producer_id: id, producer_epoch: epoch, .. } => {
+        AppendMode::Plain => {}
+        AppendMode::Transactional { producer_id: id, producer_epoch: epoch, .. } => {
             let producer = Producer { id, epoch, base_sequence: -1, transactional: true };
             builder = builder.producer(producer);
         }
-        Write::Marker(end) => builder = BatchBuilder::marker(base_offset, &end, timestamp),
+        AppendMode::Marker(end) => builder = BatchBuilder::marker(base_offset, &end, timestamp),
     }
     for record in &batch.records {
         builder.push(timestamp, record.key.as_deref(), record.value.as_deref(), &[]);

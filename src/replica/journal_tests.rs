@@ -11,7 +11,7 @@ fn record(value: &str) -> JournalRecord {
 
 fn plain(values: &[&str]) -> JournalBatch {
     let records = values.iter().map(|value| record(value)).collect();
-    JournalBatch { write: Write::Plain, records, timestamp_ms: NOW_MS }
+    JournalBatch { write: AppendMode::Plain, records, timestamp_ms: NOW_MS }
 }
 
 #[tokio::test(start_paused = true)]
@@ -20,9 +20,9 @@ async fn batches_of_every_kind_are_read_back_in_place() {
     let journal = PartitionJournal::new(node.replicas.clone(), node.partition(0));
     let (producer_id, producer_epoch) = (ProducerId(5), ProducerEpoch(0));
     let proof = VerificationGuard::Unneeded;
-    let transactional = Write::Transactional { producer_id, producer_epoch, proof };
+    let transactional = AppendMode::Transactional { producer_id, producer_epoch, proof };
     let (commit, coordinator_epoch, transaction_version) = (true, 3, 0);
-    let marker = Write::Marker(TxnEnd {
+    let marker = AppendMode::Marker(TxnEnd {
         producer_id,
         producer_epoch,
         commit,
@@ -89,7 +89,7 @@ async fn what_a_producer_may_not_write_leaves_the_journal_as_it_was() {
     let node = Node::with_topic(&[]);
     let journal = PartitionJournal::new(node.replicas.clone(), node.partition(0));
     let write = |epoch: i16, proof| JournalBatch {
-        write: Write::Transactional {
+        write: AppendMode::Transactional {
             producer_id: ProducerId(5),
             producer_epoch: ProducerEpoch(epoch),
             proof,
@@ -98,7 +98,7 @@ async fn what_a_producer_may_not_write_leaves_the_journal_as_it_was() {
         timestamp_ms: NOW_MS,
     };
     let end = |epoch: i16, coordinator_epoch| JournalBatch {
-        write: Write::Marker(TxnEnd {
+        write: AppendMode::Marker(TxnEnd {
             producer_id: ProducerId(5),
             producer_epoch: ProducerEpoch(epoch),
             commit: true,

@@ -8,7 +8,7 @@ use super::flusher::{Flusher, Until};
 use super::produce::Produced;
 use super::testing::*;
 use crate::env::{FileOp, Files, SimFiles};
-use crate::machine::{JournalBatch, Journal, JournalRecord, Write};
+use crate::machine::{JournalBatch, Journal, JournalRecord, AppendMode};
 
 const EMFILE: i32 = 24;
 const ENOMEM: i32 = 12;
@@ -154,7 +154,7 @@ async fn a_coordinators_journal_takes_its_batch_after_a_shortage() {
     let journal = super::PartitionJournal::new(node.replicas.clone(), node.partition(0));
     fail_in_a_row(&disk_of(&node), FileOp::Open, 0, EMFILE);
     let batch = || JournalBatch {
-        write: Write::Plain,
+        write: AppendMode::Plain,
         records: vec![JournalRecord { key: Some("k".into()), value: Some("v".into()) }],
         timestamp_ms: NOW_MS,
     };

@@ -12,7 +12,7 @@ use super::types::{
     OffsetTopicResult,
 };
 use crate::common::{TopicId, TxnEnd};
-use crate::machine::Write;
+use crate::machine::AppendMode;
 
 type Outcomes = Result<Vec<OffsetTopicResult>, GroupError>;
 
@@ -63,7 +63,7 @@ impl Turn<'_> {
         self.write(records)?;
         if let Some(transaction) = ask.transaction {
             let OffsetTransaction { producer_id, producer_epoch, proof } = transaction;
-            self.decision.write = Write::Transactional { producer_id, producer_epoch, proof };
+            self.decision.write = AppendMode::Transactional { producer_id, producer_epoch, proof };
         }
         Ok(outcomes)
     }
@@ -102,7 +102,7 @@ impl Turn<'_> {
     /// Writes the end of a producer's transaction: what was committed in it counts from here on,
     /// or is gone.
     pub fn decide_end_transaction(&mut self, end: TxnEnd) {
-        self.decision.write = Write::Marker(end);
+        self.decision.write = AppendMode::Marker(end);
         self.answer(GroupAnswer::EndTransaction);
     }
 

@@ -13,7 +13,7 @@ use super::super::*;
 use crate::config::BrokerConfig;
 use crate::env::Instant;
 use crate::machine::testing::through_the_log;
-use crate::machine::{Context, Decision, ReplayEntry, EntryKind, Machine, Position, Ticket, Write};
+use crate::machine::{Context, Decision, ReplayEntry, EntryKind, Machine, Position, Ticket, AppendMode};
 use crate::metadata::Image;
 
 pub const START_MS: i64 = 1_700_000_000_000;
@@ -84,7 +84,7 @@ impl Bench {
             bytes += through_the_log(&record, record.bytes_at_most());
             self.replay(kind, Some(record));
         }
-        if let Write::Marker(_) = decision.write {
+        if let AppendMode::Marker(_) = decision.write {
             self.replay(kind, None);
         }
         assert!(bytes <= self.batch_bytes_max, "{bytes} bytes in a batch");
