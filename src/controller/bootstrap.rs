@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::request::RegisterBrokerParams;
 use crate::common::Offset;
 use crate::machine::{JournalBatch, Record, AppendMode};
-use crate::metadata::{Broker, ConfigKind, FeatureRange, TXN_FEATURE};
+use crate::metadata::{BrokerRegistration, ConfigKind, FeatureRange, TXN_FEATURE};
 use crate::protocol::records::metadata::{ConfigRecord, FeatureLevelRecord, MetadataRecord};
 
 /// A feature of Kafka 4.4 that this version runs.
@@ -78,7 +78,7 @@ pub fn bootstrap(
     if levels.get(ELR_FEATURE).is_some_and(|level| *level > 0) {
         records.push(min_isr_record("", Some(min_insync_replicas.to_string())));
     }
-    let registration = Broker {
+    let registration = BrokerRegistration {
         id: broker.id,
         epoch: records.len() as Offset,
         incarnation: broker.incarnation,

@@ -10,7 +10,7 @@ use super::request::{BrokerState, Heartbeat, RegisterBrokerParams, Registered, U
 use crate::common::BrokerId;
 use crate::env::Instant;
 use crate::machine::Decision;
-use crate::metadata::{Broker, Image};
+use crate::metadata::{BrokerRegistration, Image};
 use crate::protocol::records::metadata::{
     BrokerRegistrationChangeRecord, FenceBrokerRecord, MetadataRecord, UnfenceBrokerRecord,
     UnregisterBrokerRecord,
@@ -61,7 +61,7 @@ impl Soft {
         session
     }
 
-    fn is_valid(&self, broker: &Broker, cx: &Cx<'_>) -> bool {
+    fn is_valid(&self, broker: &BrokerRegistration, cx: &Cx<'_>) -> bool {
         let session = self.sessions.get(&broker.id);
         cx.world.session_timeout.is_some()
             && session.is_some_and(|it| it.broker_epoch == broker.epoch && cx.now < it.deadline)
@@ -113,7 +113,7 @@ pub(super) fn register(
     }
     let former = image.broker(ask.id);
     let same = former.filter(|it| it.incarnation == ask.incarnation);
-    let broker = Broker {
+    let broker = BrokerRegistration {
         id: ask.id,
         epoch: same.map_or(cx.position.0, |it| it.epoch),
         incarnation: ask.incarnation,
@@ -230,7 +230,7 @@ fn session_of(soft: &mut Soft, id: BrokerId) -> &mut Session {
     }
 }
 
-fn begin_shutdown(election: &Election<'_>, broker: &Broker) -> Vec<MetadataRecord> {
+fn begin_shutdown(election: &Election<'_>, broker: &BrokerRegistration) -> Vec<MetadataRecord> {
     let begin = BrokerRegistrationChangeRecord {
         broker_id: broker.id.0,
         broker_epoch: broker.epoch,
@@ -253,7 +253,7 @@ fn others_know(image: &Image, soft: &Soft, id: BrokerId) -> bool {
 
 /// Fences a broker that serves, after the last of its partitions was handed over: with more
 /// partitions than one batch holds the next decisions go on.
-fn fence(election: &Election<'_>, soft: &mut Soft, broker: &Broker) -> Vec<MetadataRecord> {
+fn fence(election: &Election<'_>, soft: &mut Soft, broker: &BrokerRegistration) -> Vec<MetadataRecord> {
     let mut changes = election.leaves(broker.id, false).map(MetadataRecord::from);
     let mut records: Vec<_> = changes.by_ref().take(CHANGES_MAX).collect();
     if changes.next().is_some() {

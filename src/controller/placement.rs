@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::error::{AssignmentFault, PlacementError};
 use crate::common::{BrokerId, LeaderEpoch, TopicId};
 use crate::env::Random;
-use crate::metadata::{Broker, Image, Partition};
+use crate::metadata::{BrokerRegistration, Image, Partition};
 use crate::protocol::records::metadata::MetadataRecord;
 
 /// Spreads replicas over racks first, then over the brokers of each rack. Leaders (the first
@@ -51,7 +51,7 @@ struct Rack {
 }
 
 impl Racks {
-    fn of(brokers: &[&Arc<Broker>], random: &Random) -> Self {
+    fn of(brokers: &[&Arc<BrokerRegistration>], random: &Random) -> Self {
         let mut by_name: BTreeMap<Option<&str>, Rack> = BTreeMap::new();
         for broker in brokers {
             let rack = by_name.entry(broker.rack.as_deref()).or_default();
@@ -158,7 +158,7 @@ pub(super) fn is_active(image: &Image, id: BrokerId) -> bool {
     image.broker(id).is_some_and(|broker| !broker.is_fenced && !broker.in_controlled_shutdown)
 }
 
-fn is_cordoned(broker: &Broker) -> bool {
+fn is_cordoned(broker: &BrokerRegistration) -> bool {
     let cordoned = broker.cordoned_log_dirs.as_deref().unwrap_or_default();
     !broker.log_dirs.is_empty() && broker.log_dirs.iter().all(|dir| cordoned.contains(dir))
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::image::{
-    Broker, ConfigKind, ConfigResource, Endpoint, FeatureRange, Image, Partition, ProducerIdBlock,
+    BrokerRegistration, ConfigKind, ConfigResource, Endpoint, FeatureRange, Image, Partition, ProducerIdBlock,
     Topic,
 };
 use crate::common::{BrokerId, LeaderEpoch, TopicId};
@@ -87,7 +87,7 @@ impl Image {
             min: it.min_supported_version,
             max: it.max_supported_version,
         };
-        let broker = Broker {
+        let broker = BrokerRegistration {
             id,
             epoch: record.broker_epoch,
             incarnation: record.incarnation_id,
@@ -179,7 +179,7 @@ impl Image {
         }
     }
 
-    fn broker_of(&mut self, id: i32, epoch: i64) -> &mut Broker {
+    fn broker_of(&mut self, id: i32, epoch: i64) -> &mut BrokerRegistration {
         match self.brokers.get_mut(&BrokerId(id)) {
             Some(broker) if broker.epoch == epoch => Arc::make_mut(broker),
             found => crate::common::broken_invariant(

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use imbl::ordmap::DiffItem;
 
-use super::image::{Broker, ConfigResource, Image, Partition, Topic};
+use super::image::{BrokerRegistration, ConfigResource, Image, Partition, Topic};
 use crate::common::BrokerId;
 
 /// A step from one image to a later one.
@@ -71,7 +71,7 @@ impl Delta {
     /// Brokers that registered, left or differ: (id, before, after).
     pub fn brokers(
         &self,
-    ) -> impl Iterator<Item = (BrokerId, Option<&Arc<Broker>>, Option<&Arc<Broker>>)> {
+    ) -> impl Iterator<Item = (BrokerId, Option<&Arc<BrokerRegistration>>, Option<&Arc<BrokerRegistration>>)> {
         self.before.brokers.diff(&self.after.brokers).map(|item| match item {
             DiffItem::Add(id, after) => (*id, None, Some(after)),
             DiffItem::Remove(id, before) => (*id, Some(before), None),

@@ -16,7 +16,7 @@ pub type Configs = crate::config::ConfigMap;
 pub struct Image {
     /// The first offset of the metadata log that is not in here.
     pub end_offset: Offset,
-    pub(super) brokers: OrdMap<BrokerId, Arc<Broker>>,
+    pub(super) brokers: OrdMap<BrokerId, Arc<BrokerRegistration>>,
     pub(super) topics: Topics,
     pub(super) configs: OrdMap<ConfigResource, Arc<Configs>>,
     pub(super) features: OrdMap<Arc<str>, i16>,
@@ -40,7 +40,7 @@ pub struct Topics {
 
 /// A registered broker (`RegisterBrokerRecord` and what changed it since).
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Broker {
+pub struct BrokerRegistration {
     pub id: BrokerId,
     /// Offset of its registration record.
     pub epoch: i64,
@@ -172,11 +172,11 @@ impl ConfigResource {
 
 impl Image {
     /// Registered brokers, fenced ones included, by ascending id.
-    pub fn brokers(&self) -> impl Iterator<Item = &Arc<Broker>> {
+    pub fn brokers(&self) -> impl Iterator<Item = &Arc<BrokerRegistration>> {
         self.brokers.values()
     }
 
-    pub fn broker(&self, id: BrokerId) -> Option<&Arc<Broker>> {
+    pub fn broker(&self, id: BrokerId) -> Option<&Arc<BrokerRegistration>> {
         self.brokers.get(&id)
     }
 
@@ -187,7 +187,7 @@ impl Image {
     }
 
     /// Brokers that clients are told of: registered, not fenced; by ascending id.
-    pub fn alive_brokers(&self) -> impl Iterator<Item = &Arc<Broker>> {
+    pub fn alive_brokers(&self) -> impl Iterator<Item = &Arc<BrokerRegistration>> {
         self.brokers.values().filter(|broker| !broker.is_fenced)
     }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::apply::NO_LEADER;
-use super::image::{Broker, Endpoint, FeatureRange, Image, Partition, Topic};
+use super::image::{BrokerRegistration, Endpoint, FeatureRange, Image, Partition, Topic};
 use crate::common::BrokerId;
 use crate::machine::{JournalRecord, Record};
 use crate::protocol::records::metadata as records;
@@ -47,7 +47,7 @@ impl Image {
     }
 }
 
-impl Broker {
+impl BrokerRegistration {
     /// Its registration with all changes since.
     pub fn to_record(&self) -> records::RegisterBrokerRecord {
         let endpoint = |it: &Endpoint| records::BrokerEndpoint {

@@ -16,7 +16,7 @@ use crate::controller::{
 };
 use crate::env::{Env, FileLock, Files};
 use crate::machine::Runtime;
-use crate::metadata::{Broker, Endpoint, Image, Publisher};
+use crate::metadata::{BrokerRegistration, Endpoint, Image, Publisher};
 use crate::quorum::{Quorum, QuorumConfig, QuorumError, Writes, end_process};
 use crate::storage::{Identity, OperatorFault, StorageError, TakenDir};
 
@@ -60,7 +60,7 @@ struct Trial {
 impl Drop for Trial {
     fn drop(&mut self) {
         let image = self.publisher.image();
-        let is_kafkas = |node: &Arc<Broker>| node.incarnation == self.incarnation;
+        let is_kafkas = |node: &Arc<BrokerRegistration>| node.incarnation == self.incarnation;
         // Who has registered may have been taken out of the cluster since.
         if image.end_offset > 0 && !image.broker(self.node).is_some_and(is_kafkas) {
             return;
@@ -147,7 +147,7 @@ impl Found {
     ///
     /// # Errors
     /// [`NodeError::Directory`].
-    pub fn make_dir(&mut self, env: &Env, kafkas: Option<&Broker>) -> Result<(), NodeError> {
+    pub fn make_dir(&mut self, env: &Env, kafkas: Option<&BrokerRegistration>) -> Result<(), NodeError> {
         let dir = || self.dir.display().to_string();
         if kafkas.is_some() {
             // Said beforehand, since a signal ends a start at once and no `Trial` is dropped then.
@@ -231,7 +231,7 @@ pub async fn start(
         return Err(error.into());
     }
     let image = publisher.image();
-    let is_this_start = |node: &Arc<Broker>| node.incarnation == registration.incarnation;
+    let is_this_start = |node: &Arc<BrokerRegistration>| node.incarnation == registration.incarnation;
     let is_fresh =
         image.end_offset == fresh_end && image.broker(registration.id).is_some_and(is_this_start);
     let world = Arc::new(ArcSwap::from_pointee(ControllerConfig::new(config, true)));

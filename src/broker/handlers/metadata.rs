@@ -183,7 +183,7 @@ fn shape_partition(
         .with_offline_replicas(offline.map(|id| BrokerId(id.0)).collect())
 }
 
-fn endpoint<'a>(node: &'a metadata::Broker, listener: &str) -> Option<&'a metadata::Endpoint> {
+fn endpoint<'a>(node: &'a metadata::BrokerRegistration, listener: &str) -> Option<&'a metadata::Endpoint> {
     node.endpoints.iter().find(|endpoint| *endpoint.name == *listener)
 }
 
