@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::common::LeaderEpoch;
-use crate::metadata::ConfigKind;
+use crate::metadata::ConfigResourceType;
 use crate::protocol::StrBytes;
 use crate::protocol::text::fitting;
 use crate::security::Resource;
@@ -41,10 +41,10 @@ pub fn current_epoch(sent: i32) -> Option<LeaderEpoch> {
 
 /// Whose rights a config request needs: a topic's, a group's, or the cluster's.
 pub fn config_resource(kind: i8, name: &str) -> Resource<'_> {
-    match ConfigKind::from_number(kind) {
-        Some(ConfigKind::Topic) => Resource::Topic(name),
-        Some(ConfigKind::Group) => Resource::Group(name),
-        Some(ConfigKind::Broker | ConfigKind::BrokerLogger | ConfigKind::ClientMetrics) | None => {
+    match ConfigResourceType::from_number(kind) {
+        Some(ConfigResourceType::Topic) => Resource::Topic(name),
+        Some(ConfigResourceType::Group) => Resource::Group(name),
+        Some(ConfigResourceType::Broker | ConfigResourceType::BrokerLogger | ConfigResourceType::ClientMetrics) | None => {
             Resource::Cluster
         }
     }

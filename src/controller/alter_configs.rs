@@ -12,7 +12,7 @@ use super::request::{
     AlterConfigsParams, ConfigEdit, ConfigEdits, AlterConfigResult, Recipient, ReplaceConfigsParams,
 };
 use super::world::Proposed;
-use crate::metadata::{ConfigKind, ConfigResource, Configs, Image};
+use crate::metadata::{ConfigResourceType, ConfigResource, Configs, Image};
 use crate::protocol::records::metadata::{ConfigRecord, MetadataRecord};
 
 /// What happens to one key. The wire's numbers are Kafka's `AlterConfigOp.OpType`.
@@ -171,17 +171,17 @@ impl ConfigEdits {
 fn resource(ask: &ConfigEdits, at: Recipient) -> Result<ConfigResource, ControllerError> {
     let (Recipient::Broker(at) | Recipient::Controller(at)) = at;
     let name = ask.name.as_str();
-    let kind = ConfigKind::from_number(ask.kind).ok_or(InvalidRequestError::UnknownResource(ask.kind))?;
+    let kind = ConfigResourceType::from_number(ask.kind).ok_or(InvalidRequestError::UnknownResource(ask.kind))?;
     match kind {
-        ConfigKind::Broker if !name.is_empty() => match node_id(name)? {
+        ConfigResourceType::Broker if !name.is_empty() => match node_id(name)? {
             received if received == at.0 => Ok(ConfigResource::broker(at)),
             received => Err(InvalidRequestError::OtherBroker { expected: at, received }.into()),
         },
         // The broker that took the request has them, and is the only one that can change them.
-        ConfigKind::BrokerLogger => Err(InvalidRequestError::UnknownResource(ask.kind).into()),
-        ConfigKind::ClientMetrics if name.is_empty() => Err(InvalidRequestError::EmptySubscription.into()),
-        ConfigKind::Group if name.is_empty() => Err(InvalidRequestError::DefaultResource("group").into()),
-        ConfigKind::Topic | ConfigKind::Broker | ConfigKind::ClientMetrics | ConfigKind::Group => {
+        ConfigResourceType::BrokerLogger => Err(InvalidRequestError::UnknownResource(ask.kind).into()),
+        ConfigResourceType::ClientMetrics if name.is_empty() => Err(InvalidRequestError::EmptySubscription.into()),
+        ConfigResourceType::Group if name.is_empty() => Err(InvalidRequestError::DefaultResource("group").into()),
+        ConfigResourceType::Topic | ConfigResourceType::Broker | ConfigResourceType::ClientMetrics | ConfigResourceType::Group => {
             Ok(ConfigResource { kind, name: name.into() })
         }
     }
@@ -243,14 +243,14 @@ impl Change {
         at: Recipient,
         cx: &Cx<'_>,
     ) -> Result<Vec<MetadataRecord>, ControllerError> {
-        if resource.kind == ConfigKind::Topic {
+        if resource.kind == ConfigResourceType::Topic {
             if resource.name.is_empty() {
                 return Err(InvalidRequestError::DefaultResource("topic").into());
             }
             names::check(&resource.name)?;
         }
         let mut names = self.set.iter().chain(&self.deleted);
-        if resource.kind == ConfigKind::Broker && names.any(|name| name == CORDONED_LOG_DIRS) {
+        if resource.kind == ConfigResourceType::Broker && names.any(|name| name == CORDONED_LOG_DIRS) {
             if !supports_cordons(image) {
                 return Err(InvalidConfigError::CordonUnsupported.into());
             }
@@ -262,7 +262,7 @@ impl Change {
             Proposed { settings: &self.own, set: &self.set, deleted: &self.deleted, image };
         cx.world.rules.check(resource, &proposed)?;
         self.check_min_isr(image, resource)?;
-        if resource.kind == ConfigKind::Topic && image.topic(&resource.name).is_none() {
+        if resource.kind == ConfigResourceType::Topic && image.topic(&resource.name).is_none() {
             return Err(ControllerError::NoTopicToConfigure(resource.name.clone()));
         }
         let keys = self.set.iter().chain(&self.deleted);
@@ -281,7 +281,7 @@ impl Change {
     /// While eligible leader replicas count, all brokers must agree on min.insync.replicas.
     fn check_min_isr(&self, image: &Image, resource: &ConfigResource) -> Result<(), InvalidConfigError> {
         let names = |keys: &[String]| keys.iter().any(|key| key == MIN_ISR);
-        if resource.kind != ConfigKind::Broker || image.feature(ELR_FEATURE) == 0 {
+        if resource.kind != ConfigResourceType::Broker || image.feature(ELR_FEATURE) == 0 {
             return Ok(());
         }
         match resource.name.is_empty() {
@@ -297,10 +297,10 @@ impl Change {
 fn not_a_list(resource: &ConfigResource, edit: &ConfigEdit, operation: ConfigOperation) -> InvalidConfigError {
     let (key, name) = (edit.key.clone(), operation.name());
     match (resource.kind, operation) {
-        (ConfigKind::Broker, ConfigOperation::Append) => {
+        (ConfigResourceType::Broker, ConfigOperation::Append) => {
             InvalidConfigError::NotABrokerList { operation: "append", key }
         }
-        (ConfigKind::Broker, _) => InvalidConfigError::NotABrokerList { operation: "subtract", key },
+        (ConfigResourceType::Broker, _) => InvalidConfigError::NotABrokerList { operation: "subtract", key },
         _ => InvalidConfigError::NotAList { operation: name, key },
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::request::RegisterBrokerParams;
 use crate::common::Offset;
 use crate::machine::{JournalBatch, Record, AppendMode};
-use crate::metadata::{BrokerRegistration, ConfigKind, FeatureRange, TXN_FEATURE};
+use crate::metadata::{BrokerRegistration, ConfigResourceType, FeatureRange, TXN_FEATURE};
 use crate::protocol::records::metadata::{ConfigRecord, FeatureLevelRecord, MetadataRecord};
 
 /// A feature of Kafka 4.4 that this version runs.
@@ -34,7 +34,7 @@ pub(super) const MIN_ISR: &str = "min.insync.replicas";
 /// `min.insync.replicas` of all brokers (an empty name) or of one; `None` removes it.
 pub(super) fn min_isr_record(name: &str, value: Option<String>) -> MetadataRecord {
     let config = ConfigRecord {
-        resource_type: ConfigKind::Broker as i8,
+        resource_type: ConfigResourceType::Broker as i8,
         resource_name: name.into(),
         name: MIN_ISR.into(),
         value: value.map(Into::into),

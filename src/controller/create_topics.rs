@@ -11,7 +11,7 @@ use super::world::Proposed;
 use super::{PartitionsFault, names, placement};
 use crate::common::{BrokerId, TopicId, TopicName, format_uuid};
 use crate::env::Random;
-use crate::metadata::{ConfigKind, ConfigResource, Configs, Image, METADATA_TOPIC};
+use crate::metadata::{ConfigResourceType, ConfigResource, Configs, Image, METADATA_TOPIC};
 use crate::protocol::records::metadata::{ConfigRecord, MetadataRecord, TopicRecord};
 
 /// Most partitions that one request may add.
@@ -117,7 +117,7 @@ fn records(
     records.push(TopicRecord { name: name.clone(), topic_id: id.0 }.into());
     records.extend(configs.into_iter().map(|(key, value)| {
         MetadataRecord::from(ConfigRecord {
-            resource_type: ConfigKind::Topic as i8,
+            resource_type: ConfigResourceType::Topic as i8,
             resource_name: name.clone(),
             name: key.into(),
             value: Some(value.into()),

@@ -9,7 +9,7 @@ use crate::config::{
     BrokerConfig, ConfigError, ConfigEntry, ConfigType, DynamicScope, TopicConfig, ConfigMap, broker_key, topic,
     validate_of_group,
 };
-use crate::metadata::{ConfigKind, ConfigResource, Configs, Image};
+use crate::metadata::{ConfigResourceType, ConfigResource, Configs, Image};
 
 /// Judges by the configuration of this node, as Kafka's controller does by its own.
 pub struct KafkaRules {
@@ -42,10 +42,10 @@ fn level_of(broker: &ConfigResource) -> DynamicScope {
 /// Whether a stored setting is right by itself.
 fn is_readable(resource: &ConfigResource, name: &str, value: &str) -> bool {
     match resource.kind {
-        ConfigKind::Topic => TopicConfig::default().with([(name, value)]).is_ok(),
-        ConfigKind::Broker => level_of(resource).check_one(name, value).is_ok(),
-        ConfigKind::Group => validate_of_group(name, value).is_ok(),
-        ConfigKind::ClientMetrics | ConfigKind::BrokerLogger => true,
+        ConfigResourceType::Topic => TopicConfig::default().with([(name, value)]).is_ok(),
+        ConfigResourceType::Broker => level_of(resource).check_one(name, value).is_ok(),
+        ConfigResourceType::Group => validate_of_group(name, value).is_ok(),
+        ConfigResourceType::ClientMetrics | ConfigResourceType::BrokerLogger => true,
     }
 }
 
@@ -92,13 +92,13 @@ impl KafkaRules {
 }
 
 impl ConfigRules for KafkaRules {
-    fn list_default(&self, kind: ConfigKind, name: &str) -> Option<String> {
+    fn list_default(&self, kind: ConfigResourceType, name: &str) -> Option<String> {
         let (key, rows) = match kind {
-            ConfigKind::Topic => {
+            ConfigResourceType::Topic => {
                 (topic::key(name)?, self.config.describe_topic(&ConfigMap::new(), &[name]))
             }
-            ConfigKind::Broker => (broker_key(name)?, self.config.describe_broker(&[name])),
-            ConfigKind::BrokerLogger | ConfigKind::ClientMetrics | ConfigKind::Group => {
+            ConfigResourceType::Broker => (broker_key(name)?, self.config.describe_broker(&[name])),
+            ConfigResourceType::BrokerLogger | ConfigResourceType::ClientMetrics | ConfigResourceType::Group => {
                 return None;
             }
         };
@@ -121,21 +121,21 @@ impl ConfigRules for KafkaRules {
             checked.map_err(|error| InvalidRequestError::BrokerConfig(error.to_string()).into())
         };
         match resource.kind {
-            ConfigKind::Topic => self
+            ConfigResourceType::Topic => self
                 .check_topic(proposed.image, &settings)
                 .map_err(|error| InvalidConfigError::Value(error.to_string()).into()),
-            ConfigKind::Broker => broker(level_of(resource)),
+            ConfigResourceType::Broker => broker(level_of(resource)),
             // Nothing here reads them yet, so that no key is known.
-            ConfigKind::ClientMetrics => first.map_or(Ok(()), |key| {
+            ConfigResourceType::ClientMetrics => first.map_or(Ok(()), |key| {
                 let text = format!("Unknown client metrics configuration: {key}");
                 Err(InvalidRequestError::BrokerConfig(text).into())
             }),
-            ConfigKind::Group => self
+            ConfigResourceType::Group => self
                 .now(proposed.image)
                 .check_group(&settings)
                 .map_err(|error| InvalidConfigError::Value(error.to_string()).into()),
             // Refused before: there are no loggers of Kafka's names.
-            ConfigKind::BrokerLogger => Ok(()),
+            ConfigResourceType::BrokerLogger => Ok(()),
         }
     }
 

@@ -6,7 +6,7 @@ use super::bootstrap::{
 use super::error::{FeatureFault, LevelFault, ControllerError};
 use super::machine::{Cx, Plan};
 use super::request::UpdateFeaturesParams;
-use crate::metadata::{ConfigKind, Image};
+use crate::metadata::{ConfigResourceType, Image};
 use crate::protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
 /// Features of Kafka 4.4 beside those served here: their level is 0, and may be set to it.
@@ -140,7 +140,7 @@ fn invalid(feature: &str, level: i16, why: LevelFault) -> FeatureFault {
 fn agreement_on_min_isr(image: &Image, cx: &Cx<'_>) -> Vec<MetadataRecord> {
     let sets_it = image
         .configured()
-        .filter(|(resource, own)| resource.kind == ConfigKind::Broker && own.contains_key(MIN_ISR));
+        .filter(|(resource, own)| resource.kind == ConfigResourceType::Broker && own.contains_key(MIN_ISR));
     let (cluster, brokers): (Vec<_>, Vec<_>) =
         sets_it.map(|(resource, _)| &*resource.name).partition(|name| name.is_empty());
     let mut records = Vec::new();

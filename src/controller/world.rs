@@ -7,7 +7,7 @@ use super::error::ControllerError;
 use super::rules::KafkaRules;
 use crate::common::BrokerId;
 use crate::config::{BrokerConfig, ConfigEntry};
-use crate::metadata::{ConfigKind, ConfigResource, Configs, Image};
+use crate::metadata::{ConfigResourceType, ConfigResource, Configs, Image};
 
 /// The controller's configuration as its decisions see it.
 pub struct ControllerConfig {
@@ -46,7 +46,7 @@ pub trait ConfigRules: Send + Sync + 'static {
     /// For a key of type LIST: the static value that holds where the resource sets none; `None`
     /// when the key has another type or is unknown. Kafka takes its built-in default instead, by
     /// which an APPEND can turn deletion on for a topic that was only compacted.
-    fn list_default(&self, kind: ConfigKind, key: &str) -> Option<String>;
+    fn list_default(&self, kind: ConfigResourceType, key: &str) -> Option<String>;
 
     /// Judges the settings that `resource` would have.
     ///

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::image::{
-    BrokerRegistration, ConfigKind, ConfigResource, Endpoint, FeatureRange, Image, Partition, ProducerIdBlock,
+    BrokerRegistration, ConfigResourceType, ConfigResource, Endpoint, FeatureRange, Image, Partition, ProducerIdBlock,
     Topic,
 };
 use crate::common::{BrokerId, LeaderEpoch, TopicId};
@@ -140,7 +140,7 @@ impl Image {
     }
 
     fn configure(&mut self, record: &records::ConfigRecord) {
-        let kind = ConfigKind::from_number(record.resource_type);
+        let kind = ConfigResourceType::from_number(record.resource_type);
         crate::invariant!(kind.is_some(), "{record:?} is for an unknown kind of resource");
         let Some(kind) = kind else { return };
         let resource = ConfigResource { kind, name: record.resource_name.clone() };

@@ -121,7 +121,7 @@ impl Partition {
 
 /// What kind of thing a config belongs to. The numbers are Kafka's `ConfigResource.Type`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum ConfigKind {
+pub enum ConfigResourceType {
     Topic = 2,
     Broker = 4,
     BrokerLogger = 8,
@@ -129,7 +129,7 @@ pub enum ConfigKind {
     Group = 32,
 }
 
-impl ConfigKind {
+impl ConfigResourceType {
     /// `None` for a number that stands for no kind.
     pub fn from_number(number: i8) -> Option<Self> {
         Some(match number {
@@ -147,26 +147,26 @@ impl ConfigKind {
 /// holds for all brokers.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConfigResource {
-    pub kind: ConfigKind,
+    pub kind: ConfigResourceType,
     pub name: Arc<str>,
 }
 
 impl ConfigResource {
     pub fn topic(name: impl Into<Arc<str>>) -> Self {
-        Self { kind: ConfigKind::Topic, name: name.into() }
+        Self { kind: ConfigResourceType::Topic, name: name.into() }
     }
 
     pub fn broker(id: BrokerId) -> Self {
-        Self { kind: ConfigKind::Broker, name: id.to_string().into() }
+        Self { kind: ConfigResourceType::Broker, name: id.to_string().into() }
     }
 
     /// The dynamic default of all brokers.
     pub fn all_brokers() -> Self {
-        Self { kind: ConfigKind::Broker, name: "".into() }
+        Self { kind: ConfigResourceType::Broker, name: "".into() }
     }
 
     pub fn group(id: impl Into<Arc<str>>) -> Self {
-        Self { kind: ConfigKind::Group, name: id.into() }
+        Self { kind: ConfigResourceType::Group, name: id.into() }
     }
 }
 

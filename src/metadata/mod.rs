@@ -16,7 +16,7 @@ mod tests;
 
 pub use delta::{Delta, PartitionChange};
 pub use image::{
-    BrokerRegistration, ConfigKind, ConfigResource, Configs, Endpoint, FeatureRange, GROUP_TOPIC, Image,
+    BrokerRegistration, ConfigResourceType, ConfigResource, Configs, Endpoint, FeatureRange, GROUP_TOPIC, Image,
     METADATA_TOPIC, Partition, TXN_FEATURE, TXN_TOPIC, Topic, Topics, is_internal,
 };
 pub use publisher::{PublishError, Publisher, Subscriber};

@@ -60,7 +60,7 @@ fn change(topic: u128, index: i32) -> records::PartitionChangeRecord {
 }
 
 pub(crate) fn config(
-    kind: ConfigKind,
+    kind: ConfigResourceType,
     name: &str,
     key: &str,
     value: Option<&str>,
@@ -139,7 +139,7 @@ fn records_of(image: &Image, step: &Step) -> Vec<MetadataRecord> {
         }
         Step::Config(name, key, set) => {
             let (name, key) = (format!("topic-{name}"), format!("key-{key}"));
-            vec![config(ConfigKind::Topic, &name, &key, set.then_some("value"))]
+            vec![config(ConfigResourceType::Topic, &name, &key, set.then_some("value"))]
         }
         Step::Feature(name, level) => {
             let name = ["metadata.version", "group.version", "a.version"][*name].into();
@@ -252,8 +252,8 @@ fn a_removed_topic_takes_its_configs_along() {
     let image = image_of(&[
         topic("t", 1),
         partition(1, 0, &[1]),
-        config(ConfigKind::Topic, "t", "retention.ms", Some("1")),
-        config(ConfigKind::Topic, "other", "retention.ms", Some("1")),
+        config(ConfigResourceType::Topic, "t", "retention.ms", Some("1")),
+        config(ConfigResourceType::Topic, "other", "retention.ms", Some("1")),
         MetadataRecord::RemoveTopic(records::RemoveTopicRecord { topic_id: Uuid::from_u128(1) }),
     ]);
     assert!(image.topics().is_empty() && image.topic("t").is_none());

@@ -9,7 +9,7 @@ use super::testing::{Lab, Settings, write};
 use crate::common::TopicPartition;
 use crate::controller::{AlterConfigsParams, ConfigEdit, ConfigEdits, Recipient};
 use crate::env::Stream;
-use crate::metadata::ConfigKind;
+use crate::metadata::ConfigResourceType;
 
 const DIRS: (&str, &str) = ("log.dirs", "/a,/b");
 const ADVERTISED: (&str, &str) = ("advertised.listeners", "PLAINTEXT://127.0.0.1:9092");
@@ -28,7 +28,7 @@ async fn pause(node: &Node, seconds: u64) {
 
 async fn set_at(node: &Node, at: Recipient, key: &str, value: &str) -> Result<(), String> {
     let edits = vec![ConfigEdit { key: key.into(), operation: 0, value: Some(value.into()) }];
-    let resources = vec![ConfigEdits { kind: ConfigKind::Broker as i8, name: "1".into(), edits }];
+    let resources = vec![ConfigEdits { kind: ConfigResourceType::Broker as i8, name: "1".into(), edits }];
     let results = node.broker.controller.ask(AlterConfigsParams { at, resources, validate_only: false });
     let outcome = results.await.unwrap().remove(0).outcome;
     pause(node, 1).await;

@@ -14,7 +14,7 @@ use super::replicas::{OwnedLog, Replicas, Topics};
 use super::topics::{Slot, Topic, TopicCounters};
 use crate::common::{TopicId, TopicPartition};
 use crate::config::{IgnoredSetting, TopicConfig};
-use crate::metadata::{self, ConfigKind, Delta, Image, PartitionChange};
+use crate::metadata::{self, ConfigResourceType, Delta, Image, PartitionChange};
 use crate::storage::{DeletedLog, Log, LogConfig};
 
 impl Replicas {
@@ -46,7 +46,7 @@ impl Replicas {
             }
         }
         self.topics.store(Arc::new(topics));
-        for resource in delta.configs().filter(|resource| resource.kind == ConfigKind::Topic) {
+        for resource in delta.configs().filter(|resource| resource.kind == ConfigResourceType::Topic) {
             if let Some(topic) = self.topic(&resource.name) {
                 self.configure(&topic, &delta.after);
             }

@@ -5,7 +5,7 @@ use super::{Call, Described, Handler};
 use crate::broker::shape::{config_resource, text};
 use crate::broker::{Broker, loggers};
 use crate::config::{self, ConfigEntry};
-use crate::metadata::{ConfigKind, ConfigResource, Configs};
+use crate::metadata::{ConfigResourceType, ConfigResource, Configs};
 use crate::protocol::StrBytes;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::DescribeConfigsRequest;
@@ -65,24 +65,24 @@ fn describe(
     let keys: Vec<&str> = resource.configuration_keys.iter().flatten().map(|key| &**key).collect();
     let name: &str = &resource.resource_name;
     let shape = |rows: Vec<ConfigEntry>| rows.iter().map(|row| shape(row, request)).collect();
-    match ConfigKind::from_number(resource.resource_type) {
-        Some(ConfigKind::Topic) => topic(broker, name, &keys).map(shape),
-        Some(ConfigKind::Broker) => node(broker, name, &keys).map(shape),
-        Some(ConfigKind::BrokerLogger) if name.is_empty() => {
+    match ConfigResourceType::from_number(resource.resource_type) {
+        Some(ConfigResourceType::Topic) => topic(broker, name, &keys).map(shape),
+        Some(ConfigResourceType::Broker) => node(broker, name, &keys).map(shape),
+        Some(ConfigResourceType::BrokerLogger) if name.is_empty() => {
             Err((ErrorCode::InvalidRequest, "Broker id must not be empty".to_owned()))
         }
-        Some(ConfigKind::BrokerLogger) => {
+        Some(ConfigResourceType::BrokerLogger) => {
             is_this_node(broker, name, "").map(|()| loggers::describe(of_process(), &keys))
         }
-        Some(ConfigKind::ClientMetrics) if name.is_empty() => {
+        Some(ConfigResourceType::ClientMetrics) if name.is_empty() => {
             let message = "Client metrics subscription name must not be empty";
             Err((ErrorCode::InvalidRequest, message.to_owned()))
         }
-        Some(ConfigKind::ClientMetrics) => Ok(client_metrics(broker, name, &keys)),
-        Some(ConfigKind::Group) if name.is_empty() => {
+        Some(ConfigResourceType::ClientMetrics) => Ok(client_metrics(broker, name, &keys)),
+        Some(ConfigResourceType::Group) if name.is_empty() => {
             Err((ErrorCode::InvalidRequest, "Group name must not be empty".to_owned()))
         }
-        Some(ConfigKind::Group) => {
+        Some(ConfigResourceType::Group) => {
             let own = broker.image().configs(&ConfigResource::group(name)).map(values);
             let rows = broker.config.load().describe_group(&own.unwrap_or_default(), &keys);
             Ok(shape(rows))
@@ -140,7 +140,7 @@ fn client_metrics(
     keys: &[&str],
 ) -> Vec<DescribeConfigsResourceResult> {
     let image = broker.image();
-    let resource = ConfigResource { kind: ConfigKind::ClientMetrics, name: name.into() };
+    let resource = ConfigResource { kind: ConfigResourceType::ClientMetrics, name: name.into() };
     let configs = image.configs(&resource).map(values);
     let configs = configs.unwrap_or_default();
     let asked = configs.iter().filter(|(key, _)| keys.is_empty() || keys.contains(&key.as_str()));

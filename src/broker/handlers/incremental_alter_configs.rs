@@ -6,7 +6,7 @@ use super::{Call, Handler};
 use crate::broker::shape::{config_resource, text};
 use crate::broker::{Broker, border, loggers};
 use crate::controller::{AlterConfigsParams, ConfigEdit, ConfigEdits, AlterConfigResult};
-use crate::metadata::ConfigKind;
+use crate::metadata::ConfigResourceType;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use crate::protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
@@ -57,7 +57,7 @@ impl Handler for Api {
 }
 
 fn is_logger(resource: &ConfigEdits) -> bool {
-    resource.kind == ConfigKind::BrokerLogger as i8
+    resource.kind == ConfigResourceType::BrokerLogger as i8
 }
 
 /// Kafka refuses the whole request for one operation that it does not know.

@@ -4,19 +4,19 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::shape::text;
-use crate::metadata::{ConfigKind, Image};
+use crate::metadata::{ConfigResourceType, Image};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::list_config_resources_response::ConfigResource;
 use crate::protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 use crate::security::{Access, Operation, Resource};
 
 /// In the order of Kafka's answer.
-const KINDS: &[ConfigKind] = &[
-    ConfigKind::Group,
-    ConfigKind::ClientMetrics,
-    ConfigKind::BrokerLogger,
-    ConfigKind::Broker,
-    ConfigKind::Topic,
+const KINDS: &[ConfigResourceType] = &[
+    ConfigResourceType::Group,
+    ConfigResourceType::ClientMetrics,
+    ConfigResourceType::BrokerLogger,
+    ConfigResourceType::Broker,
+    ConfigResourceType::Topic,
 ];
 
 pub struct Api;
@@ -32,8 +32,8 @@ impl Handler for Api {
         broker: &Broker,
         call: &Call<ListConfigResourcesRequest>,
     ) -> ListConfigResourcesResponse {
-        let known: &[ConfigKind] = match call.header.version {
-            0 => &[ConfigKind::ClientMetrics],
+        let known: &[ConfigResourceType] = match call.header.version {
+            0 => &[ConfigResourceType::ClientMetrics],
             _ => KINDS,
         };
         let asked = &call.request.resource_types;
@@ -42,7 +42,7 @@ impl Handler for Api {
                 .with_error_code(ErrorCode::UnsupportedVersion as i16);
         }
         let image = broker.image();
-        let wanted = |kind: &&ConfigKind| asked.is_empty() || asked.contains(&(**kind as i8));
+        let wanted = |kind: &&ConfigResourceType| asked.is_empty() || asked.contains(&(**kind as i8));
         let resources = known.iter().filter(wanted).flat_map(|kind| {
             let kind = *kind;
             names(&image, kind, &call.listener.name).into_iter().map(move |name| {
@@ -56,16 +56,16 @@ impl Handler for Api {
 }
 
 /// Brokers and topics have configs as soon as they are there, the others once one is set.
-fn names(image: &Image, kind: ConfigKind, listener: &str) -> Vec<String> {
+fn names(image: &Image, kind: ConfigResourceType, listener: &str) -> Vec<String> {
     match kind {
-        ConfigKind::Topic => image.topics().names().map(ToString::to_string).collect(),
-        ConfigKind::Broker | ConfigKind::BrokerLogger => {
+        ConfigResourceType::Topic => image.topics().names().map(ToString::to_string).collect(),
+        ConfigResourceType::Broker | ConfigResourceType::BrokerLogger => {
             let reachable = image
                 .alive_brokers()
                 .filter(|broker| broker.endpoints.iter().any(|it| *it.name == *listener));
             reachable.map(|broker| broker.id.to_string()).collect()
         }
-        ConfigKind::Group | ConfigKind::ClientMetrics => {
+        ConfigResourceType::Group | ConfigResourceType::ClientMetrics => {
             let own = image.configured().filter(|(resource, _)| resource.kind == kind);
             own.map(|(resource, _)| resource.name.to_string()).collect()
         }

@@ -17,7 +17,7 @@ use crate::common::{BrokerId, Offset};
 use crate::config::{ConfigEntry, ConfigSource};
 use crate::env::Instant;
 use crate::machine::{Context, ReplayEntry, Machine, Position, Ticket};
-use crate::metadata::{ConfigKind, ConfigResource, Configs, Endpoint, Image};
+use crate::metadata::{ConfigResourceType, ConfigResource, Configs, Endpoint, Image};
 use crate::protocol::records::metadata::MetadataRecord;
 
 /// A controller, what it forgets at failover, and hands to move its time.
@@ -206,7 +206,7 @@ pub(super) fn told<T>(outcome: &Result<T, ControllerError>) -> (i16, String) {
 struct FewKeys;
 
 impl ConfigRules for FewKeys {
-    fn list_default(&self, _: ConfigKind, key: &str) -> Option<String> {
+    fn list_default(&self, _: ConfigResourceType, key: &str) -> Option<String> {
         key.ends_with("cleanup.policy").then(|| "delete".to_owned())
     }
 
@@ -225,7 +225,7 @@ impl ConfigRules for FewKeys {
                 _ => format!("Unknown topic config name: {key}"),
             };
             return Err(match resource.kind {
-                ConfigKind::Broker => InvalidRequestError::BrokerConfig(fault).into(),
+                ConfigResourceType::Broker => InvalidRequestError::BrokerConfig(fault).into(),
                 _ => InvalidConfigError::Value(fault).into(),
             });
         }

@@ -6,7 +6,7 @@ use super::Imported;
 use super::others::Others;
 use crate::common::{BrokerId, Offset, varint};
 use crate::controller::{FEATURES, FeatureLevels, METADATA_FEATURE};
-use crate::metadata::{ConfigKind, Image};
+use crate::metadata::{ConfigResourceType, Image};
 use crate::protocol::batch::{self, BatchHeader, crc_of, records};
 use crate::protocol::records::control::{KRAFT_VOTERS, LEADER_CHANGE, control_type};
 use crate::protocol::records::metadata::{KafkaRecord, MetadataRecord};
@@ -148,12 +148,12 @@ impl Reading {
     fn check_configs(&self) -> Result<(), String> {
         for (resource, own) in self.image.configured() {
             let name = &resource.name;
-            if resource.kind == ConfigKind::ClientMetrics {
+            if resource.kind == ConfigResourceType::ClientMetrics {
                 return Err(format!("it has client metrics `{name}`, unknown to this version"));
             }
             let is_remote =
                 own.get(REMOTE).is_some_and(|on| on.trim().eq_ignore_ascii_case("true"));
-            if resource.kind == ConfigKind::Topic && is_remote {
+            if resource.kind == ConfigResourceType::Topic && is_remote {
                 return Err(format!(
                     "topic `{name}` has `{REMOTE}`, and this version reads no remote storage"
                 ));
