@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 
 use crate::common::BrokerId;
 use crate::machine::{Journal, Machine, Runtime};
-use crate::metadata::Delta;
+use crate::metadata::MetadataDelta;
 
 /// Gives the journal of a partition of the coordinator's topic that this broker has a replica of.
 pub type JournalProvider = Box<dyn Fn(i32) -> Option<Arc<dyn Journal>> + Send + Sync>;
@@ -40,7 +40,7 @@ impl<M: Machine> Shards<M> {
     }
 
     /// Starts a machine for each partition that came to this broker, stops those that left.
-    pub fn follow(&self, delta: &Delta, start: impl Fn(Arc<dyn Journal>) -> Runtime<M>) {
+    pub fn follow(&self, delta: &MetadataDelta, start: impl Fn(Arc<dyn Journal>) -> Runtime<M>) {
         let _changing = self.lock();
         let mut shards = ByPartition::clone(&self.by_partition.load());
         let mut is_changed = false;

@@ -11,7 +11,7 @@ use crate::common::BrokerId;
 
 /// A step from one image to a later one.
 #[derive(Debug, Clone)]
-pub struct Delta {
+pub struct MetadataDelta {
     pub before: Arc<Image>,
     pub after: Arc<Image>,
 }
@@ -27,7 +27,7 @@ pub struct PartitionChange<'a> {
     pub after: &'a Arc<Partition>,
 }
 
-impl Delta {
+impl MetadataDelta {
     pub fn between(before: Arc<Image>, after: Arc<Image>) -> Self {
         Self { before, after }
     }

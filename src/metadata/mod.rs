@@ -14,7 +14,7 @@ mod record;
 #[cfg(test)]
 mod tests;
 
-pub use delta::{Delta, PartitionChange};
+pub use delta::{MetadataDelta, PartitionChange};
 pub use image::{
     BrokerRegistration, ConfigResourceType, ConfigResource, Configs, Endpoint, FeatureRange, GROUP_TOPIC, Image,
     METADATA_TOPIC, Partition, TXN_FEATURE, TXN_TOPIC, Topic, Topics, is_internal,

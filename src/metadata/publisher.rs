@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use arc_swap::{ArcSwap, Guard};
 use tokio::sync::watch;
 
-use super::delta::Delta;
+use super::delta::MetadataDelta;
 use super::image::Image;
 use crate::common::Offset;
 use crate::machine::{CommitSink, JournalRecord, JournalEntry, Record};
@@ -16,11 +16,11 @@ use crate::protocol::records::metadata::MetadataRecord;
 /// must not publish. What needs time it starts and leaves to a task of its own.
 pub trait Subscriber: Send + Sync + 'static {
     /// One step. Readers of [`Publisher::image`] see `delta.after` when all subscribers have.
-    fn publish(&self, delta: &Delta);
+    fn publish(&self, delta: &MetadataDelta);
 }
 
-impl<F: Fn(&Delta) + Send + Sync + 'static> Subscriber for F {
-    fn publish(&self, delta: &Delta) {
+impl<F: Fn(&MetadataDelta) + Send + Sync + 'static> Subscriber for F {
+    fn publish(&self, delta: &MetadataDelta) {
         self(delta);
     }
 }
@@ -65,7 +65,7 @@ impl Publisher {
         let mut subscribers = self.subscribers.lock().unwrap_or_else(PoisonError::into_inner);
         let now = self.image.load_full();
         if now.end_offset > 0 {
-            subscriber.publish(&Delta::between(Arc::default(), now));
+            subscriber.publish(&MetadataDelta::between(Arc::default(), now));
         }
         subscribers.push(Box::new(subscriber));
     }
@@ -155,7 +155,7 @@ impl Publisher {
         if before.end_offset == after.end_offset {
             return;
         }
-        let delta = Delta::between(before, Arc::new(after));
+        let delta = MetadataDelta::between(before, Arc::new(after));
         subscribers.iter().for_each(|subscriber| subscriber.publish(&delta));
         let end_offset = delta.after.end_offset;
         self.image.store(delta.after);

@@ -204,7 +204,7 @@ proptest! {
         let mut after = before.clone();
         run(&mut after, &then);
         let (old, new) = (flat(&before), flat(&after));
-        let delta = Delta::between(Arc::new(before), Arc::new(after));
+        let delta = MetadataDelta::between(Arc::new(before), Arc::new(after));
         let gone: BTreeSet<_> = delta.deleted().map(|topic| topic.id).collect();
         let named: Flat = delta.partitions()
             .map(|change| (change.topic.id, change.index, format!("{:?}", change.after)))
@@ -282,7 +282,7 @@ fn subscribers_are_told_in_order_before_readers_see_it() {
     let told = Arc::new(Mutex::new(Vec::new()));
     for name in ["first", "second"] {
         let (told, publisher) = (told.clone(), Arc::downgrade(&publisher));
-        publisher.upgrade().unwrap().subscribe(move |delta: &Delta| {
+        publisher.upgrade().unwrap().subscribe(move |delta: &MetadataDelta| {
             let shown = publisher.upgrade().unwrap().image().end_offset;
             let created = delta.created().map(|topic| topic.name.to_string()).collect::<Vec<_>>();
             told.lock().unwrap().push((name, created, delta.after.end_offset, shown));
@@ -308,7 +308,7 @@ fn a_snapshot_is_told_as_the_difference_and_a_late_subscriber_gets_all() {
     publisher.publish(&entries(0, &[topic("a", 1), topic("b", 2)])).unwrap();
     let told = Arc::new(Mutex::new(Vec::new()));
     let sink = told.clone();
-    publisher.subscribe(move |delta: &Delta| {
+    publisher.subscribe(move |delta: &MetadataDelta| {
         let names =
             |topics: Vec<&Arc<Topic>>| topics.iter().map(|it| it.name.to_string()).collect();
         let names: (Vec<_>, Vec<String>) =

@@ -43,7 +43,7 @@ use crate::common::BrokerId;
 use crate::config::BrokerConfig;
 use crate::env::Env;
 use crate::http;
-use crate::metadata::Delta;
+use crate::metadata::MetadataDelta;
 use crate::replica::{Cleaner, Intervals, Replicas};
 use crate::security::Authorizer;
 use crate::storage::LogDir;
@@ -240,7 +240,7 @@ fn subscribe(
     reconfiguration.subscribe(Part::Ports, move |_| ports.notify_one());
     reconfiguration.begin(&metadata.publisher);
     let following = replicas.clone();
-    metadata.publisher.subscribe(move |delta: &Delta| following.publish(delta));
+    metadata.publisher.subscribe(move |delta: &MetadataDelta| following.publish(delta));
     metadata.publisher.subscribe((*coordinators.groups).clone());
     metadata.publisher.subscribe((*coordinators.txns).clone());
     port_changes

@@ -10,7 +10,7 @@ use arc_swap::ArcSwap;
 
 use super::settings;
 use crate::config::BrokerConfig;
-use crate::metadata::{Delta, Image, Publisher};
+use crate::metadata::{MetadataDelta, Image, Publisher};
 
 /// What somebody holds a copy of, or has made something of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,7 +87,7 @@ impl Reconfiguration {
             let is_taken_up = self.subscribers.iter().any(|(of, _)| of == part);
             crate::invariant!(is_taken_up, "nobody takes up {part:?}");
         }
-        publisher.subscribe(move |delta: &Delta| {
+        publisher.subscribe(move |delta: &MetadataDelta| {
             if settings::changes_brokers(delta) {
                 self.take_up(&delta.after);
             }

@@ -8,7 +8,7 @@ use super::{MemoryBudget, descriptors};
 use crate::common::{BrokerId, Quota};
 use crate::config::{BrokerConfig, ConfigMap};
 use crate::env::Net;
-use crate::metadata::{ConfigResource, Delta, Image};
+use crate::metadata::{ConfigResource, MetadataDelta, Image};
 use crate::net::{ConnectionLimit, ConnectionLimits, Limits};
 use crate::replica::DirectorySettings;
 
@@ -95,6 +95,6 @@ pub fn with_dynamic(config: &BrokerConfig, image: &Image) -> BrokerConfig {
 }
 
 /// Whether the step changes a config of brokers.
-pub fn changes_brokers(delta: &Delta) -> bool {
+pub fn changes_brokers(delta: &MetadataDelta) -> bool {
     delta.configs().any(|resource| resource.kind == crate::metadata::ConfigResourceType::Broker)
 }

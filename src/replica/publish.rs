@@ -14,12 +14,12 @@ use super::replicas::{OwnedLog, Replicas, Topics};
 use super::topics::{Slot, Topic, TopicCounters};
 use crate::common::{TopicId, TopicPartition};
 use crate::config::{IgnoredSetting, TopicConfig};
-use crate::metadata::{self, ConfigResourceType, Delta, Image, PartitionChange};
+use crate::metadata::{self, ConfigResourceType, MetadataDelta, Image, PartitionChange};
 use crate::storage::{DeletedLog, Log, LogConfig};
 
 impl Replicas {
     /// One step of the image. Not to be called from two threads at once.
-    pub fn publish(self: &Arc<Self>, delta: &Delta) {
+    pub fn publish(self: &Arc<Self>, delta: &MetadataDelta) {
         let mut unclaimed = self.publishing();
         let mut topics = Topics::clone(&self.topics.load());
         for deleted in delta.deleted() {

@@ -12,7 +12,7 @@ use crate::common::{BrokerId, Offset, ProducerEpoch, ProducerId, TopicId};
 use crate::config::TopicConfig;
 use crate::env::{Clock, Env, Files, Net, Random, Tasks};
 use crate::machine::Position;
-use crate::metadata::{Delta, Image};
+use crate::metadata::{MetadataDelta, Image};
 use crate::protocol::batch::{BatchBuilder, Producer};
 use crate::protocol::records::metadata::{
     ConfigRecord, MetadataRecord, PartitionChangeRecord, PartitionRecord, RemoveTopicRecord,
@@ -113,7 +113,7 @@ impl Node {
         for record in records {
             after.apply(&record, Position(after.end_offset));
         }
-        let delta = Delta::between(self.image.clone(), Arc::new(after));
+        let delta = MetadataDelta::between(self.image.clone(), Arc::new(after));
         self.replicas.publish(&delta);
         self.image = delta.after;
     }

@@ -24,7 +24,7 @@ use crate::coordinator::mismatched;
 use crate::coordinator::shards::{ByPartition, JournalProvider, Shards};
 use crate::env::{Env, Headroom};
 use crate::machine::{SubmitError, Journal, NotReadyError, Runtime};
-use crate::metadata::{ConfigResourceType, Delta, GROUP_TOPIC, Image, Subscriber};
+use crate::metadata::{ConfigResourceType, MetadataDelta, GROUP_TOPIC, Image, Subscriber};
 
 /// Told what has happened in groups, after it is committed.
 pub type GroupEffectHandler = Arc<dyn Fn(GroupEffect) + Send + Sync>;
@@ -301,7 +301,7 @@ impl GroupCoordinator {
 }
 
 impl Subscriber for GroupCoordinator {
-    fn publish(&self, delta: &Delta) {
+    fn publish(&self, delta: &MetadataDelta) {
         let world = self.shared.world.load();
         world.image.store(delta.after.clone());
         if delta.created().next().is_some() {
@@ -320,7 +320,7 @@ impl Subscriber for GroupCoordinator {
 }
 
 /// Settings of groups that another version wrote: each is told when it comes or changes.
-fn tell_left_out(delta: &Delta) {
+fn tell_left_out(delta: &MetadataDelta) {
     for resource in delta.configs().filter(|resource| resource.kind == ConfigResourceType::Group) {
         let left_out = |image: &Image| {
             image.configs(resource).map(|own| left_out_of_group(own)).unwrap_or_default()

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::broker::Broker;
 use crate::common::BrokerId;
-use crate::metadata::{Delta, Image, Partition};
+use crate::metadata::{MetadataDelta, Image, Partition};
 use crate::net::RequestMemory;
 use crate::telemetry::{Metrics, Page, Reading};
 
@@ -19,7 +19,7 @@ const STOPPING: i64 = 7;
 
 pub fn register(broker: &Arc<Broker>, frames: RequestMemory, draining: Arc<AtomicBool>) {
     let (metrics, id, clock) = (broker.metrics.clone(), broker.id, &broker.env.clock);
-    broker.publisher.subscribe(move |delta: &Delta| {
+    broker.publisher.subscribe(move |delta: &MetadataDelta| {
         // A subscriber is first told all that is there, which holds no change to count.
         if delta.before.end_offset > 0 {
             let changes = delta.partitions().filter_map(|one| Some((one.before?, one.after)));

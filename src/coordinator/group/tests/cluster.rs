@@ -11,7 +11,7 @@ use crate::common::BrokerId;
 use crate::env::Env;
 use crate::machine::testing::{MemoryJournal, simulated_env};
 use crate::machine::{Journal, Position};
-use crate::metadata::{Delta, GROUP_TOPIC, Image, Subscriber};
+use crate::metadata::{MetadataDelta, GROUP_TOPIC, Image, Subscriber};
 use crate::protocol::records::metadata as records;
 use records::MetadataRecord;
 
@@ -48,7 +48,7 @@ impl Cluster {
     pub fn restart(&mut self) {
         self.coordinator.stop();
         self.coordinator = coordinator(&self.env, &self.config, &self.journals);
-        self.coordinator.publish(&Delta::between(Arc::default(), self.image.clone()));
+        self.coordinator.publish(&MetadataDelta::between(Arc::default(), self.image.clone()));
     }
 
     /// Lets every task come to rest.
@@ -63,7 +63,7 @@ impl Cluster {
             after.apply(record, at);
         }
         let after = Arc::new(after);
-        self.coordinator.publish(&Delta::between(self.image.clone(), after.clone()));
+        self.coordinator.publish(&MetadataDelta::between(self.image.clone(), after.clone()));
         self.image = after;
     }
 

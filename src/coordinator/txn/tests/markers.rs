@@ -13,7 +13,7 @@ use crate::common::{BrokerId, ProducerId, TopicPartition};
 use crate::env::Env;
 use crate::machine::testing::{MemoryJournal, on_virtual_time, simulated_env};
 use crate::machine::{Journal, JournalError, Position};
-use crate::metadata::{Delta, Image, Subscriber, TXN_TOPIC};
+use crate::metadata::{MetadataDelta, Image, Subscriber, TXN_TOPIC};
 use crate::protocol::records::metadata::{PartitionRecord, TopicRecord};
 
 /// Partitions that take markers, or do not.
@@ -68,7 +68,7 @@ impl Cluster {
         let mut image = Image::default();
         image.apply(&topic.into(), Position(0));
         image.apply(&partition.into(), Position(1));
-        txns.publish(&Delta::between(Arc::default(), Arc::new(image)));
+        txns.publish(&MetadataDelta::between(Arc::default(), Arc::new(image)));
         let cluster = Self { env, txns, journal, partitions };
         cluster.pass(1).await;
         cluster
