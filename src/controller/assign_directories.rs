@@ -7,7 +7,7 @@ use super::election::Election;
 use super::error::ControllerError;
 use super::machine::{Cx, Plan};
 use super::request::AssignDirectoriesParams;
-use crate::metadata::{Image, Partition};
+use crate::metadata::{Image, PartitionRegistration};
 use crate::protocol::records::metadata::PartitionChangeRecord;
 
 /// A replica that is gone, or a directory that the broker did not register, is left out.
@@ -29,7 +29,7 @@ pub(super) fn plan(
         let Some(partition) = partition else { continue };
         let Some(at) = partition.replicas.iter().position(|id| *id == ask.broker) else { continue };
         known += 1;
-        let mut after = Partition::clone(partition);
+        let mut after = PartitionRegistration::clone(partition);
         after.directories.resize(after.replicas.len(), Uuid::nil());
         after.directories[at] = *directory;
         if after.directories != partition.directories {

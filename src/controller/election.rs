@@ -6,7 +6,7 @@ use super::bootstrap::ELR_FEATURE;
 use super::placement::is_active;
 use super::world::ConfigRules;
 use crate::common::{BrokerId, TopicId};
-use crate::metadata::{Image, Partition, Topic};
+use crate::metadata::{Image, PartitionRegistration, Topic};
 use crate::protocol::records::metadata::PartitionChangeRecord;
 
 /// `PartitionChangeRecord.Leader`: the leader stays.
@@ -30,7 +30,7 @@ struct Target {
 }
 
 impl Target {
-    fn of(partition: &Partition) -> Self {
+    fn of(partition: &PartitionRegistration) -> Self {
         Self {
             isr: partition.isr.clone(),
             elr: partition.elr.clone(),
@@ -51,7 +51,7 @@ impl Target {
     }
 
     /// `None` when nothing differs.
-    fn record(self, topic: TopicId, index: i32, now: &Partition) -> Option<PartitionChangeRecord> {
+    fn record(self, topic: TopicId, index: i32, now: &PartitionRegistration) -> Option<PartitionChangeRecord> {
         let changed = |new: &Vec<BrokerId>, old: &Vec<BrokerId>| {
             (new != old).then(|| new.iter().map(|id| id.0).collect::<Vec<_>>())
         };
@@ -113,7 +113,7 @@ impl Election<'_> {
 
     fn without(
         &self,
-        (topic, index, partition): (&Topic, i32, &Partition),
+        (topic, index, partition): (&Topic, i32, &PartitionRegistration),
         broker: BrokerId,
         is_unclean: bool,
     ) -> Option<PartitionChangeRecord> {
@@ -135,7 +135,7 @@ impl Election<'_> {
     /// A leader for a partition that has none, of those that have it in an online directory now.
     pub fn finds_leader(
         &self,
-        (topic, index, partition): (&Topic, i32, &Partition),
+        (topic, index, partition): (&Topic, i32, &PartitionRegistration),
     ) -> PartitionChangeRecord {
         let mut target = Target::of(partition);
         if target.leader.is_none() {
@@ -146,7 +146,7 @@ impl Election<'_> {
         found.unwrap_or_else(|| unchanged(topic.id, index))
     }
 
-    fn may_lead(&self, partition: &Partition, broker: BrokerId) -> bool {
+    fn may_lead(&self, partition: &PartitionRegistration, broker: BrokerId) -> bool {
         is_active(self.image, broker) && self.image.has_online_replica(partition, broker)
     }
 
@@ -203,7 +203,7 @@ impl Election<'_> {
         self.partitions().any(|(_, _, partition)| partition.leader == Some(broker))
     }
 
-    fn partitions(&self) -> impl Iterator<Item = (&Topic, i32, &Partition)> {
+    fn partitions(&self) -> impl Iterator<Item = (&Topic, i32, &PartitionRegistration)> {
         self.image
             .topics()
             .iter()
@@ -218,7 +218,7 @@ impl Election<'_> {
         &self,
         target: &mut Target,
         topic: &Topic,
-        now: &Partition,
+        now: &PartitionRegistration,
         broker: BrokerId,
         is_unclean: bool,
     ) {
@@ -256,7 +256,7 @@ impl Election<'_> {
         &self,
         target: &mut Target,
         topic: &Topic,
-        now: &Partition,
+        now: &PartitionRegistration,
         serves: impl Fn(&BrokerId) -> bool,
     ) {
         let first =

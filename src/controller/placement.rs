@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::error::{AssignmentFault, PlacementError};
 use crate::common::{BrokerId, LeaderEpoch, TopicId};
 use crate::env::Random;
-use crate::metadata::{BrokerRegistration, Image, Partition};
+use crate::metadata::{BrokerRegistration, Image, PartitionRegistration};
 use crate::protocol::records::metadata::MetadataRecord;
 
 /// Spreads replicas over racks first, then over the brokers of each rack. Leaders (the first
@@ -142,13 +142,13 @@ pub(super) fn new_partition(
 ) -> Option<MetadataRecord> {
     let isr: Vec<_> = replicas.iter().copied().filter(|id| is_active(image, *id)).collect();
     let leader = *isr.first()?;
-    let partition = Partition {
+    let partition = PartitionRegistration {
         directories: replicas.iter().map(|id| directory_of(image, *id)).collect(),
         replicas,
         isr,
         leader: Some(leader),
         leader_epoch: LeaderEpoch(0),
-        ..Partition::default()
+        ..PartitionRegistration::default()
     };
     Some(MetadataRecord::Partition(partition.to_record(topic.0, index)))
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::image::{
-    BrokerRegistration, ConfigResourceType, ConfigResource, Endpoint, FeatureRange, Image, Partition, ProducerIdBlock,
+    BrokerRegistration, ConfigResourceType, ConfigResource, Endpoint, FeatureRange, Image, PartitionRegistration, ProducerIdBlock,
     Topic,
 };
 use crate::common::{BrokerId, LeaderEpoch, TopicId};
@@ -163,7 +163,7 @@ impl Image {
             "" => self.topics.ids.values().copied().collect(),
             name => self.topics.ids.get(name).copied().into_iter().collect(),
         };
-        let has_elr = |(index, it): (&i32, &Arc<Partition>)| {
+        let has_elr = |(index, it): (&i32, &Arc<PartitionRegistration>)| {
             (!it.elr.is_empty() || !it.last_known_elr.is_empty()).then_some(*index)
         };
         for id in named {
@@ -202,8 +202,8 @@ impl Image {
     }
 }
 
-fn partition_of(record: &records::PartitionRecord) -> Partition {
-    let mut partition = Partition {
+fn partition_of(record: &records::PartitionRecord) -> PartitionRegistration {
+    let mut partition = PartitionRegistration {
         replicas: ids(&record.replicas),
         isr: ids(&record.isr),
         removing_replicas: ids(&record.removing_replicas),
@@ -223,7 +223,7 @@ fn partition_of(record: &records::PartitionRecord) -> Partition {
 
 /// Every change counts the partition epoch; one that names a leader, the same one included,
 /// counts the leader epoch too.
-fn change(partition: &mut Partition, record: &records::PartitionChangeRecord) {
+fn change(partition: &mut PartitionRegistration, record: &records::PartitionChangeRecord) {
     let set = |field: &mut Vec<BrokerId>, new: &Option<Vec<i32>>| {
         if let Some(new) = new {
             *field = ids(new);

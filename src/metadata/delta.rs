@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use imbl::ordmap::DiffItem;
 
-use super::image::{BrokerRegistration, ConfigResource, Image, Partition, Topic};
+use super::image::{BrokerRegistration, ConfigResource, Image, PartitionRegistration, Topic};
 use crate::common::BrokerId;
 
 /// A step from one image to a later one.
@@ -23,8 +23,8 @@ pub struct PartitionChange<'a> {
     pub topic: &'a Arc<Topic>,
     pub index: i32,
     /// `None`: it is new.
-    pub before: Option<&'a Arc<Partition>>,
-    pub after: &'a Arc<Partition>,
+    pub before: Option<&'a Arc<PartitionRegistration>>,
+    pub after: &'a Arc<PartitionRegistration>,
 }
 
 impl MetadataDelta {
@@ -94,7 +94,7 @@ impl MetadataDelta {
 type TopicDiff<'a> = DiffItem<'a, 'a, crate::common::TopicId, Arc<Topic>>;
 
 fn changes<'a>(before: Option<&'a Arc<Topic>>, topic: &'a Arc<Topic>) -> Vec<PartitionChange<'a>> {
-    let all = |(index, after): (&i32, &'a Arc<Partition>)| PartitionChange {
+    let all = |(index, after): (&i32, &'a Arc<PartitionRegistration>)| PartitionChange {
         topic,
         index: *index,
         before: None,

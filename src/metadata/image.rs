@@ -81,12 +81,12 @@ pub struct FeatureRange {
 pub struct Topic {
     pub name: TopicName,
     pub id: TopicId,
-    pub partitions: OrdMap<i32, Arc<Partition>>,
+    pub partitions: OrdMap<i32, Arc<PartitionRegistration>>,
 }
 
 /// Who holds a partition (`PartitionRecord` and the changes since).
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Partition {
+pub struct PartitionRegistration {
     /// In order of preference.
     pub replicas: Vec<BrokerId>,
     pub isr: Vec<BrokerId>,
@@ -105,7 +105,7 @@ pub struct Partition {
     pub last_known_elr: Vec<BrokerId>,
 }
 
-impl Partition {
+impl PartitionRegistration {
     /// The log directory of `broker`'s replica; nil: not assigned yet, or there is none.
     pub fn directory_of(&self, broker: BrokerId) -> Uuid {
         let at = self.replicas.iter().position(|id| *id == broker);
@@ -181,7 +181,7 @@ impl Image {
     }
 
     /// Whether `broker` serves and the directory of its replica of `partition` is online.
-    pub fn has_online_replica(&self, partition: &Partition, broker: BrokerId) -> bool {
+    pub fn has_online_replica(&self, partition: &PartitionRegistration, broker: BrokerId) -> bool {
         let node = self.broker(broker).filter(|node| !node.is_fenced);
         node.is_some_and(|node| partition.is_in(broker, &node.log_dirs))
     }
@@ -264,7 +264,7 @@ impl Topics {
 }
 
 impl Topic {
-    pub fn partition(&self, index: i32) -> Option<&Arc<Partition>> {
+    pub fn partition(&self, index: i32) -> Option<&Arc<PartitionRegistration>> {
         self.partitions.get(&index)
     }
 

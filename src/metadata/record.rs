@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::apply::NO_LEADER;
-use super::image::{BrokerRegistration, Endpoint, FeatureRange, Image, Partition, Topic};
+use super::image::{BrokerRegistration, Endpoint, FeatureRange, Image, PartitionRegistration, Topic};
 use crate::common::BrokerId;
 use crate::machine::{JournalRecord, Record};
 use crate::protocol::records::metadata as records;
@@ -81,14 +81,14 @@ impl Topic {
     /// The topic, then its partitions by index.
     pub fn to_records(&self) -> impl Iterator<Item = MetadataRecord> {
         let topic = records::TopicRecord { name: self.name.clone(), topic_id: self.id.0 };
-        let partition = |(index, it): (&i32, &std::sync::Arc<Partition>)| {
+        let partition = |(index, it): (&i32, &std::sync::Arc<PartitionRegistration>)| {
             MetadataRecord::Partition(it.to_record(self.id.0, *index))
         };
         std::iter::once(MetadataRecord::Topic(topic)).chain(self.partitions.iter().map(partition))
     }
 }
 
-impl Partition {
+impl PartitionRegistration {
     /// Its record as partition `index` of the topic with `topic_id`.
     pub fn to_record(&self, topic_id: uuid::Uuid, index: i32) -> records::PartitionRecord {
         let some = |ids: &[BrokerId]| (!ids.is_empty()).then(|| numbers(ids));

@@ -35,7 +35,7 @@ pub(super) struct Role {
 }
 
 impl Role {
-    pub fn of(partition: &metadata::Partition, node: BrokerId) -> Self {
+    pub fn of(partition: &metadata::PartitionRegistration, node: BrokerId) -> Self {
         let at = partition.replicas.iter().position(|replica| *replica == node);
         let directory = at.and_then(|at| partition.directories.get(at)).copied();
         Self {

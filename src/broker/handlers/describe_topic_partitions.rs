@@ -7,7 +7,7 @@ use crate::broker::Broker;
 use crate::broker::shape::{TOPIC_OPERATIONS, text};
 use crate::common;
 use crate::controller::check_topic_name;
-use crate::metadata::{self, Image, Partition};
+use crate::metadata::{self, Image, PartitionRegistration};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::describe_topic_partitions_request::{
     Cursor as AskedCursor, TopicRequest,
@@ -149,7 +149,7 @@ impl Page<'_> {
     fn partition(
         &self,
         index: i32,
-        partition: &Partition,
+        partition: &PartitionRegistration,
     ) -> DescribeTopicPartitionsResponsePartition {
         let is_here = |id: &common::BrokerId| {
             self.image.broker(*id).is_some_and(|node| {

@@ -13,7 +13,7 @@ use crate::broker::shape::{
 };
 use crate::broker::{Broker, auto_create};
 use crate::common::TopicId;
-use crate::metadata::{self, Image, Partition, Topic};
+use crate::metadata::{self, Image, PartitionRegistration, Topic};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::metadata_request::MetadataRequestTopic;
 use crate::protocol::messages::metadata_response::{
@@ -141,7 +141,7 @@ fn shape(topic: &Topic, image: &Image, asked: &Asked<'_>) -> MetadataResponseTop
 
 fn shape_partition(
     index: i32,
-    partition: &Partition,
+    partition: &PartitionRegistration,
     image: &Image,
     asked: &Asked<'_>,
 ) -> MetadataResponsePartition {

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::broker::Broker;
 use crate::common::BrokerId;
-use crate::metadata::{MetadataDelta, Image, Partition};
+use crate::metadata::{MetadataDelta, Image, PartitionRegistration};
 use crate::net::RequestMemory;
 use crate::telemetry::{Metrics, Page, Reading};
 
@@ -48,7 +48,7 @@ pub fn register(broker: &Arc<Broker>, frames: RequestMemory, draining: Arc<Atomi
     });
 }
 
-fn count_change(metrics: &Metrics, id: BrokerId, before: &Partition, after: &Partition) {
+fn count_change(metrics: &Metrics, id: BrokerId, before: &PartitionRegistration, after: &PartitionRegistration) {
     if before.leader == Some(id) && after.leader == Some(id) {
         let exceeds =
             |one: &[BrokerId], other: &[BrokerId]| one.iter().any(|id| !other.contains(id));
@@ -66,7 +66,7 @@ fn measure_cluster(page: &mut Page, image: &Image, id: BrokerId) {
     page.put(Reading::ActiveBrokers, alive);
     page.put(Reading::FencedBrokers, all - alive);
     page.put(Reading::Topics, image.topics().len());
-    let count = |holds: &dyn Fn(&Partition) -> bool| {
+    let count = |holds: &dyn Fn(&PartitionRegistration) -> bool| {
         let partitions = image.topics().iter().flat_map(|topic| topic.partitions.values());
         partitions.filter(|partition| holds(partition)).count()
     };
@@ -74,7 +74,7 @@ fn measure_cluster(page: &mut Page, image: &Image, id: BrokerId) {
     page.put(Reading::OfflinePartitions, count(&|one| one.leader.is_none()));
     let imbalance = count(&|one| one.leader.as_ref() != one.replicas.first());
     page.put(Reading::PreferredReplicaImbalance, imbalance);
-    let moves = |one: &Partition| one.adding_replicas.len() + one.removing_replicas.len() > 0;
+    let moves = |one: &PartitionRegistration| one.adding_replicas.len() + one.removing_replicas.len() > 0;
     page.put(Reading::Reassigning, count(&|one| one.leader == Some(id) && moves(one)));
     page.put(Reading::MetadataAppliedOffset, image.end_offset - 1);
     page.put(Reading::MetadataVersion, image.feature("metadata.version"));
@@ -142,11 +142,11 @@ mod tests {
 
     #[test]
     fn changes_of_in_sync_replicas_and_unclean_elections_are_counted() {
-        let led = |leader, isr: &[i32]| Partition {
+        let led = |leader, isr: &[i32]| PartitionRegistration {
             leader: Some(BrokerId(leader)),
             isr: isr.iter().copied().map(BrokerId).collect(),
             elr: vec![BrokerId(4)],
-            ..Partition::default()
+            ..PartitionRegistration::default()
         };
         for (after, expected) in [
             (led(1, &[2, 1]), [0, 0, 0]),
