@@ -19,4 +19,4 @@ pub use image::{
     BrokerRegistration, ConfigResourceType, ConfigResource, Configs, Endpoint, FeatureRange, GROUP_TOPIC, Image,
     METADATA_TOPIC, PartitionRegistration, TXN_FEATURE, TXN_TOPIC, Topic, Topics, is_internal,
 };
-pub use publisher::{PublishError, Publisher, Subscriber};
+pub use publisher::{PublishError, Publisher, MetadataSubscriber};

@@ -14,12 +14,12 @@ use crate::protocol::records::metadata::MetadataRecord;
 
 /// Lives by the metadata; called under the publisher's lock, so it must not wait for long and
 /// must not publish. What needs time it starts and leaves to a task of its own.
-pub trait Subscriber: Send + Sync + 'static {
+pub trait MetadataSubscriber: Send + Sync + 'static {
     /// One step. Readers of [`Publisher::image`] see `delta.after` when all subscribers have.
     fn publish(&self, delta: &MetadataDelta);
 }
 
-impl<F: Fn(&MetadataDelta) + Send + Sync + 'static> Subscriber for F {
+impl<F: Fn(&MetadataDelta) + Send + Sync + 'static> MetadataSubscriber for F {
     fn publish(&self, delta: &MetadataDelta) {
         self(delta);
     }
@@ -39,7 +39,7 @@ pub struct Publisher {
     image: ArcSwap<Image>,
     applied: watch::Sender<Offset>,
     failure: watch::Sender<Option<PublishError>>,
-    subscribers: Mutex<Vec<Box<dyn Subscriber>>>,
+    subscribers: Mutex<Vec<Box<dyn MetadataSubscriber>>>,
 }
 
 impl Default for Publisher {
@@ -61,7 +61,7 @@ impl Publisher {
 
     /// Adds `subscriber` behind the ones already there. It is called at once with the way from
     /// an empty image to the present one, so that nobody depends on when it came.
-    pub fn subscribe(&self, subscriber: impl Subscriber) {
+    pub fn subscribe(&self, subscriber: impl MetadataSubscriber) {
         let mut subscribers = self.subscribers.lock().unwrap_or_else(PoisonError::into_inner);
         let now = self.image.load_full();
         if now.end_offset > 0 {
@@ -151,7 +151,7 @@ impl Publisher {
         }
     }
 
-    fn show(&self, subscribers: &[Box<dyn Subscriber>], before: Arc<Image>, after: Image) {
+    fn show(&self, subscribers: &[Box<dyn MetadataSubscriber>], before: Arc<Image>, after: Image) {
         if before.end_offset == after.end_offset {
             return;
         }

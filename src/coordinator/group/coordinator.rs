@@ -24,7 +24,7 @@ use crate::coordinator::mismatched;
 use crate::coordinator::shards::{ByPartition, JournalProvider, Shards};
 use crate::env::{Env, Headroom};
 use crate::machine::{SubmitError, Journal, NotReadyError, Runtime};
-use crate::metadata::{ConfigResourceType, MetadataDelta, GROUP_TOPIC, Image, Subscriber};
+use crate::metadata::{ConfigResourceType, MetadataDelta, GROUP_TOPIC, Image, MetadataSubscriber};
 
 /// Told what has happened in groups, after it is committed.
 pub type GroupEffectHandler = Arc<dyn Fn(GroupEffect) + Send + Sync>;
@@ -300,7 +300,7 @@ impl GroupCoordinator {
     }
 }
 
-impl Subscriber for GroupCoordinator {
+impl MetadataSubscriber for GroupCoordinator {
     fn publish(&self, delta: &MetadataDelta) {
         let world = self.shared.world.load();
         world.image.store(delta.after.clone());

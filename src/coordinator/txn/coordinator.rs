@@ -23,7 +23,7 @@ use crate::coordinator::mismatched;
 use crate::coordinator::shards::{JournalProvider, Shards};
 use crate::env::Env;
 use crate::machine::{SubmitError, Journal, NotReadyError, Runtime};
-use crate::metadata::{MetadataDelta, Image, Subscriber, TXN_FEATURE, TXN_TOPIC};
+use crate::metadata::{MetadataDelta, Image, MetadataSubscriber, TXN_FEATURE, TXN_TOPIC};
 
 /// Gives a producer id that nobody has; `None`: none can be had now.
 pub type ProducerIdSource =
@@ -183,7 +183,7 @@ impl TxnCoordinator {
     }
 }
 
-impl Subscriber for TxnCoordinator {
+impl MetadataSubscriber for TxnCoordinator {
     fn publish(&self, delta: &MetadataDelta) {
         let level = delta.after.feature(TXN_FEATURE);
         self.shared.world.load().version.store(level, Ordering::Relaxed);

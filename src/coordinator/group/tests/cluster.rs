@@ -11,7 +11,7 @@ use crate::common::BrokerId;
 use crate::env::Env;
 use crate::machine::testing::{MemoryJournal, simulated_env};
 use crate::machine::{Journal, Position};
-use crate::metadata::{MetadataDelta, GROUP_TOPIC, Image, Subscriber};
+use crate::metadata::{MetadataDelta, GROUP_TOPIC, Image, MetadataSubscriber};
 use crate::protocol::records::metadata as records;
 use records::MetadataRecord;
 

@@ -13,7 +13,7 @@ use crate::common::{BrokerId, ProducerId, TopicPartition};
 use crate::env::Env;
 use crate::machine::testing::{MemoryJournal, on_virtual_time, simulated_env};
 use crate::machine::{Journal, JournalError, Position};
-use crate::metadata::{MetadataDelta, Image, Subscriber, TXN_TOPIC};
+use crate::metadata::{MetadataDelta, Image, MetadataSubscriber, TXN_TOPIC};
 use crate::protocol::records::metadata::{PartitionRecord, TopicRecord};
 
 /// Partitions that take markers, or do not.
