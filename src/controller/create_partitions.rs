@@ -11,7 +11,7 @@ use super::placement;
 use super::request::{CreatePartitionsParams, NewPartitions, CreatePartitionsResult};
 use crate::common::BrokerId;
 use crate::env::Random;
-use crate::metadata::{Image, Topic};
+use crate::metadata::{Image, TopicImage};
 use crate::protocol::records::metadata::MetadataRecord;
 
 pub(super) fn plan(image: &Image, ask: &CreatePartitionsParams, cx: &Cx<'_>) -> Plan<Vec<CreatePartitionsResult>> {
@@ -92,7 +92,7 @@ fn grow(
 
 fn assigned(
     image: &Image,
-    topic: &Topic,
+    topic: &TopicImage,
     added: i32,
     assignments: &[Vec<BrokerId>],
 ) -> Result<Vec<Vec<BrokerId>>, AssignmentFault> {

@@ -6,7 +6,7 @@ use super::bootstrap::ELR_FEATURE;
 use super::placement::is_active;
 use super::world::ConfigRules;
 use crate::common::{BrokerId, TopicId};
-use crate::metadata::{Image, PartitionRegistration, Topic};
+use crate::metadata::{Image, PartitionRegistration, TopicImage};
 use crate::protocol::records::metadata::PartitionChangeRecord;
 
 /// `PartitionChangeRecord.Leader`: the leader stays.
@@ -113,7 +113,7 @@ impl Election<'_> {
 
     fn without(
         &self,
-        (topic, index, partition): (&Topic, i32, &PartitionRegistration),
+        (topic, index, partition): (&TopicImage, i32, &PartitionRegistration),
         broker: BrokerId,
         is_unclean: bool,
     ) -> Option<PartitionChangeRecord> {
@@ -135,7 +135,7 @@ impl Election<'_> {
     /// A leader for a partition that has none, of those that have it in an online directory now.
     pub fn finds_leader(
         &self,
-        (topic, index, partition): (&Topic, i32, &PartitionRegistration),
+        (topic, index, partition): (&TopicImage, i32, &PartitionRegistration),
     ) -> PartitionChangeRecord {
         let mut target = Target::of(partition);
         if target.leader.is_none() {
@@ -203,7 +203,7 @@ impl Election<'_> {
         self.partitions().any(|(_, _, partition)| partition.leader == Some(broker))
     }
 
-    fn partitions(&self) -> impl Iterator<Item = (&Topic, i32, &PartitionRegistration)> {
+    fn partitions(&self) -> impl Iterator<Item = (&TopicImage, i32, &PartitionRegistration)> {
         self.image
             .topics()
             .iter()
@@ -217,7 +217,7 @@ impl Election<'_> {
     fn shrink(
         &self,
         target: &mut Target,
-        topic: &Topic,
+        topic: &TopicImage,
         now: &PartitionRegistration,
         broker: BrokerId,
         is_unclean: bool,
@@ -255,7 +255,7 @@ impl Election<'_> {
     fn elect(
         &self,
         target: &mut Target,
-        topic: &Topic,
+        topic: &TopicImage,
         now: &PartitionRegistration,
         serves: impl Fn(&BrokerId) -> bool,
     ) {

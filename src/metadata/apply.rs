@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::image::{
     BrokerRegistration, ConfigResourceType, ConfigResource, Endpoint, FeatureRange, Image, PartitionRegistration, ProducerIdBlock,
-    Topic,
+    TopicImage,
 };
 use crate::common::{BrokerId, LeaderEpoch, TopicId};
 use crate::machine::Position;
@@ -124,7 +124,7 @@ impl Image {
         let name: Arc<str> = record.name.clone();
         crate::invariant!(!self.topics.ids.contains_key(&name), "topic {name} is created twice");
         crate::invariant!(!self.topics.by_id.contains_key(&id), "topic id {id} is given twice");
-        let topic = Topic { name: name.clone(), id, partitions: Default::default() };
+        let topic = TopicImage { name: name.clone(), id, partitions: Default::default() };
         self.topics.ids.insert(name, id);
         self.topics.by_id.insert(id, Arc::new(topic));
     }
@@ -190,7 +190,7 @@ impl Image {
         }
     }
 
-    fn topic_of(&mut self, id: Uuid, partition: i32) -> &mut Topic {
+    fn topic_of(&mut self, id: Uuid, partition: i32) -> &mut TopicImage {
         match self.topics.by_id.get_mut(&TopicId(id)) {
             Some(topic) => Arc::make_mut(topic),
             None => crate::common::broken_invariant(

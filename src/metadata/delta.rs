@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use imbl::ordmap::DiffItem;
 
-use super::image::{BrokerRegistration, ConfigResource, Image, PartitionRegistration, Topic};
+use super::image::{BrokerRegistration, ConfigResource, Image, PartitionRegistration, TopicImage};
 use crate::common::BrokerId;
 
 /// A step from one image to a later one.
@@ -20,7 +20,7 @@ pub struct MetadataDelta {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PartitionChange<'a> {
     /// As it is after the step.
-    pub topic: &'a Arc<Topic>,
+    pub topic: &'a Arc<TopicImage>,
     pub index: i32,
     /// `None`: it is new.
     pub before: Option<&'a Arc<PartitionRegistration>>,
@@ -34,7 +34,7 @@ impl MetadataDelta {
 
     /// Topics that are there only after the step, by id. A topic deleted and created again under
     /// its old name is both created and deleted, under two ids.
-    pub fn created(&self) -> impl Iterator<Item = &Arc<Topic>> {
+    pub fn created(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.topics().filter_map(|item| match item {
             DiffItem::Add(_, topic) => Some(topic),
             DiffItem::Update { .. } | DiffItem::Remove(..) => None,
@@ -42,7 +42,7 @@ impl MetadataDelta {
     }
 
     /// Topics that were there only before the step, as they were.
-    pub fn deleted(&self) -> impl Iterator<Item = &Arc<Topic>> {
+    pub fn deleted(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.topics().filter_map(|item| match item {
             DiffItem::Remove(_, topic) => Some(topic),
             DiffItem::Update { .. } | DiffItem::Add(..) => None,
@@ -91,9 +91,9 @@ impl MetadataDelta {
     }
 }
 
-type TopicDiff<'a> = DiffItem<'a, 'a, crate::common::TopicId, Arc<Topic>>;
+type TopicDiff<'a> = DiffItem<'a, 'a, crate::common::TopicId, Arc<TopicImage>>;
 
-fn changes<'a>(before: Option<&'a Arc<Topic>>, topic: &'a Arc<Topic>) -> Vec<PartitionChange<'a>> {
+fn changes<'a>(before: Option<&'a Arc<TopicImage>>, topic: &'a Arc<TopicImage>) -> Vec<PartitionChange<'a>> {
     let all = |(index, after): (&i32, &'a Arc<PartitionRegistration>)| PartitionChange {
         topic,
         index: *index,

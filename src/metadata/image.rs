@@ -34,7 +34,7 @@ pub(super) struct ProducerIdBlock {
 /// Topics by id and by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Topics {
-    pub(super) by_id: OrdMap<TopicId, Arc<Topic>>,
+    pub(super) by_id: OrdMap<TopicId, Arc<TopicImage>>,
     pub(super) ids: OrdMap<TopicName, TopicId>,
 }
 
@@ -78,7 +78,7 @@ pub struct FeatureRange {
 
 /// A topic and its partitions, which are numbered from 0 without gaps.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Topic {
+pub struct TopicImage {
     pub name: TopicName,
     pub id: TopicId,
     pub partitions: OrdMap<i32, Arc<PartitionRegistration>>,
@@ -196,7 +196,7 @@ impl Image {
     }
 
     /// Shorthand for [`Topics::named`].
-    pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
+    pub fn topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
         self.topics.named(name)
     }
 
@@ -232,7 +232,7 @@ impl Image {
 }
 
 impl Topics {
-    pub fn named(&self, name: &str) -> Option<&Arc<Topic>> {
+    pub fn named(&self, name: &str) -> Option<&Arc<TopicImage>> {
         self.by_id.get(self.ids.get(name)?)
     }
 
@@ -240,12 +240,12 @@ impl Topics {
         self.ids.get(name).copied()
     }
 
-    pub fn by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
+    pub fn by_id(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
         self.by_id.get(&id)
     }
 
     /// By name, ascending.
-    pub fn iter(&self) -> impl Iterator<Item = &Arc<Topic>> {
+    pub fn iter(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.ids.values().filter_map(|id| self.by_id.get(id))
     }
 
@@ -263,7 +263,7 @@ impl Topics {
     }
 }
 
-impl Topic {
+impl TopicImage {
     pub fn partition(&self, index: i32) -> Option<&Arc<PartitionRegistration>> {
         self.partitions.get(&index)
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::apply::NO_LEADER;
-use super::image::{BrokerRegistration, Endpoint, FeatureRange, Image, PartitionRegistration, Topic};
+use super::image::{BrokerRegistration, Endpoint, FeatureRange, Image, PartitionRegistration, TopicImage};
 use crate::common::BrokerId;
 use crate::machine::{JournalRecord, Record};
 use crate::protocol::records::metadata as records;
@@ -77,7 +77,7 @@ impl BrokerRegistration {
     }
 }
 
-impl Topic {
+impl TopicImage {
     /// The topic, then its partitions by index.
     pub fn to_records(&self) -> impl Iterator<Item = MetadataRecord> {
         let topic = records::TopicRecord { name: self.name.clone(), topic_id: self.id.0 };

@@ -167,7 +167,7 @@ fn run(image: &mut Image, steps: &[Step]) {
 type Flat = BTreeSet<(TopicId, i32, String)>;
 
 fn flat(image: &Image) -> Flat {
-    let partitions = |topic: &Arc<Topic>| {
+    let partitions = |topic: &Arc<TopicImage>| {
         let (id, partitions) = (topic.id, topic.partitions.clone());
         partitions.into_iter().map(move |(index, it)| (id, index, format!("{it:?}")))
     };
@@ -310,7 +310,7 @@ fn a_snapshot_is_told_as_the_difference_and_a_late_subscriber_gets_all() {
     let sink = told.clone();
     publisher.subscribe(move |delta: &MetadataDelta| {
         let names =
-            |topics: Vec<&Arc<Topic>>| topics.iter().map(|it| it.name.to_string()).collect();
+            |topics: Vec<&Arc<TopicImage>>| topics.iter().map(|it| it.name.to_string()).collect();
         let names: (Vec<_>, Vec<String>) =
             (names(delta.created().collect()), names(delta.deleted().collect()));
         sink.lock().unwrap().push(names);

@@ -70,7 +70,7 @@ impl Replicas {
         }
     }
 
-    fn add_topic(&self, topics: &mut Topics, topic: &metadata::Topic, image: &Image) -> Arc<Topic> {
+    fn add_topic(&self, topics: &mut Topics, topic: &metadata::TopicImage, image: &Image) -> Arc<Topic> {
         let config = self.resolved(&topic.name, image, &[]);
         let counters = TopicCounters::new(self.metrics(), &topic.name);
         let topic = Arc::new(Topic::new(topic.name.clone(), topic.id, config, counters));

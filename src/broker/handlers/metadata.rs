@@ -13,7 +13,7 @@ use crate::broker::shape::{
 };
 use crate::broker::{Broker, auto_create};
 use crate::common::TopicId;
-use crate::metadata::{self, Image, PartitionRegistration, Topic};
+use crate::metadata::{self, Image, PartitionRegistration, TopicImage};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::metadata_request::MetadataRequestTopic;
 use crate::protocol::messages::metadata_response::{
@@ -127,7 +127,7 @@ fn unknown(
         .with_topic_authorized_operations(OPERATIONS_NOT_ASKED)
 }
 
-fn shape(topic: &Topic, image: &Image, asked: &Asked<'_>) -> MetadataResponseTopic {
+fn shape(topic: &TopicImage, image: &Image, asked: &Asked<'_>) -> MetadataResponseTopic {
     let partitions = topic.partitions.iter();
     let partitions =
         partitions.map(|(index, partition)| shape_partition(*index, partition, image, asked));

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::common::TopicName;
-use crate::metadata::{Image, Topic};
+use crate::metadata::{Image, TopicImage};
 
 /// Of the topics that are there; 0 without any.
 pub fn of_topics(topics: &BTreeSet<TopicName>, image: &Image) -> i64 {
@@ -20,7 +20,7 @@ pub fn of_topics(topics: &BTreeSet<TopicName>, image: &Image) -> i64 {
     if is_empty { 0 } else { hasher.digest() as i64 }
 }
 
-fn of_topic(topic: &Topic, image: &Image) -> u64 {
+fn of_topic(topic: &TopicImage, image: &Image) -> u64 {
     const MAGIC: u8 = 0;
     let mut hasher = Xxh3::new();
     let (high, low) = topic.id.0.as_u64_pair();
