@@ -1,7 +1,7 @@
 //! Kafka's rules for topic names.
 
 use super::error::NameFault;
-use crate::metadata::Topics;
+use crate::metadata::TopicsImage;
 
 /// Longest name: with "-" and a partition number it must be a file name of 255 bytes.
 const NAME_BYTES_MAX: usize = 249;
@@ -23,7 +23,7 @@ pub fn check(name: &str) -> Result<(), NameFault> {
 
 /// Whether a topic is there whose name differs only in '.' and '_' (`name` itself not counted).
 /// Cost: a look-up per spelling that is stored, found by a scan of the names.
-pub(super) fn check_collision(name: &str, topics: &Topics) -> Result<(), NameFault> {
+pub(super) fn check_collision(name: &str, topics: &TopicsImage) -> Result<(), NameFault> {
     if !name.contains(['.', '_']) {
         return Ok(());
     }

@@ -17,7 +17,7 @@ pub struct Image {
     /// The first offset of the metadata log that is not in here.
     pub end_offset: Offset,
     pub(super) brokers: OrdMap<BrokerId, Arc<BrokerRegistration>>,
-    pub(super) topics: Topics,
+    pub(super) topics: TopicsImage,
     pub(super) configs: OrdMap<ConfigResource, Arc<Configs>>,
     pub(super) features: OrdMap<Arc<str>, i16>,
     pub(super) producer_ids: Option<ProducerIdBlock>,
@@ -33,7 +33,7 @@ pub(super) struct ProducerIdBlock {
 
 /// Topics by id and by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Topics {
+pub struct TopicsImage {
     pub(super) by_id: OrdMap<TopicId, Arc<TopicImage>>,
     pub(super) ids: OrdMap<TopicName, TopicId>,
 }
@@ -191,7 +191,7 @@ impl Image {
         self.brokers.values().filter(|broker| !broker.is_fenced)
     }
 
-    pub fn topics(&self) -> &Topics {
+    pub fn topics(&self) -> &TopicsImage {
         &self.topics
     }
 
@@ -231,7 +231,7 @@ impl Image {
     }
 }
 
-impl Topics {
+impl TopicsImage {
     pub fn named(&self, name: &str) -> Option<&Arc<TopicImage>> {
         self.by_id.get(self.ids.get(name)?)
     }
