@@ -13,7 +13,7 @@ use bytes::Bytes;
 use ottla::internals::broker::Dispatcher;
 use ottla::internals::cli::{self, ProcessContext};
 use ottla::internals::env::{Clock, Env, Files, Net, Random, Tasks};
-use ottla::internals::net::{Incoming, ListenerInfo, Progress, Reply, Service};
+use ottla::internals::net::{IncomingRequest, ListenerInfo, Progress, Reply, Service};
 use ottla::internals::node::Node;
 use ottla::internals::protocol::batch::{Codec, Compression};
 use ottla::internals::security::Session;
@@ -128,7 +128,7 @@ async fn start(dir: &str) -> Result<Node, String> {
 async fn serve(dispatch: &Dispatcher, frame: Bytes) -> Result<(), String> {
     let (header, body) = admit(frame);
     let name: Arc<str> = "PLAINTEXT".into();
-    let incoming = Incoming {
+    let incoming = IncomingRequest {
         header,
         body,
         version_known: true,

@@ -12,7 +12,7 @@ use tracing::error;
 use super::counters::{Measurement, Sample};
 use super::handlers::{self, Call, Described, Handler};
 use super::{Broker, handlers::api_versions};
-use crate::net::{CloseReason, Incoming, Progress, Reply, Service};
+use crate::net::{CloseReason, IncomingRequest, Progress, Reply, Service};
 use crate::protocol::header::{RequestHeader, response_header};
 use crate::protocol::wire::{Out as _, Pieces, WireRequest, WireResponse};
 use crate::security::Allowed;
@@ -32,7 +32,7 @@ impl Dispatcher {
 }
 
 impl Service for Dispatcher {
-    async fn call(&self, incoming: Incoming) -> Progress {
+    async fn call(&self, incoming: IncomingRequest) -> Progress {
         let (broker, header) = (&self.broker, &incoming.header);
         if !incoming.version_known {
             let response = api_versions::unknown_version();
@@ -47,7 +47,7 @@ impl Service for Dispatcher {
 }
 
 /// Serves a request and records its times once it has its answer.
-async fn timed(broker: &Arc<Broker>, incoming: Incoming, sample: Sample) -> Progress {
+async fn timed(broker: &Arc<Broker>, incoming: IncomingRequest, sample: Sample) -> Progress {
     let (key, body_bytes) = (incoming.header.key, incoming.body.len());
     let mut serving = pin!(handlers::route(broker, incoming));
     let mut first_poll_end = None;
@@ -71,7 +71,7 @@ async fn timed(broker: &Arc<Broker>, incoming: Incoming, sample: Sample) -> Prog
 }
 
 /// Decodes, asks the handler, encodes.
-pub async fn serve<H: Handler>(broker: &Broker, incoming: Incoming) -> Progress {
+pub async fn serve<H: Handler>(broker: &Broker, incoming: IncomingRequest) -> Progress {
     let mut call = match decode::<H::Request>(incoming) {
         Ok(call) => call,
         Err(reply) => return Progress::Done(reply),
@@ -100,8 +100,8 @@ fn named_too_often<'a>(
 
 /// # Errors
 /// The reply that closes the connection, when the body is no request of its key and version.
-pub fn decode<R: WireRequest>(incoming: Incoming) -> Result<Call<R>, Reply> {
-    let Incoming { header, mut body, peer, listener, session, .. } = incoming;
+pub fn decode<R: WireRequest>(incoming: IncomingRequest) -> Result<Call<R>, Reply> {
+    let IncomingRequest { header, mut body, peer, listener, session, .. } = incoming;
     match R::decode(&mut body, header.version) {
         Ok(request) => Ok(Call { header, request, peer, listener, session, allowed: Allowed::All }),
         Err(error) => {

@@ -19,7 +19,7 @@ use super::limits::Limits;
 use super::memory::{Charge, RequestMemory, SMALL_BYTES};
 use super::outbound::Outbound;
 use super::panics::catch_panic;
-use super::{CloseReason, Incoming, ListenerInfo, Progress, Reply, Service, Stop};
+use super::{CloseReason, IncomingRequest, ListenerInfo, Progress, Reply, Service, Stop};
 use crate::env::{Env, Instant, Stream};
 use crate::protocol::api::ApiKey;
 use crate::protocol::wire::Piece;
@@ -247,7 +247,7 @@ impl<S: Service> Connection<S> {
             self.finish_acks().await?;
         }
         let decoded = self.charge_decoded(admitted.decoded_bytes).await?;
-        let incoming = Incoming {
+        let incoming = IncomingRequest {
             header: admitted.header,
             body: admitted.body,
             version_known: admitted.version_known,
@@ -301,7 +301,7 @@ impl<S: Service> Connection<S> {
     /// - `charges`: for the request's memory; given back early where it waits for others.
     async fn call(
         &mut self,
-        incoming: Incoming,
+        incoming: IncomingRequest,
         charges: &mut Option<(Charge, Charge)>,
     ) -> Result<Result<Progress, String>, End> {
         let waits_for_others = waits_for_others(incoming.header.key);

@@ -35,7 +35,7 @@ struct Fake {
 }
 
 impl Fake {
-    fn answer(&self, incoming: &Incoming) -> Reply {
+    fn answer(&self, incoming: &IncomingRequest) -> Reply {
         let mut reply = answer_of(incoming.header.correlation_id);
         if let Reply::Frame { rest, .. } = &mut reply
             && incoming.header.key == ApiKey::Metadata
@@ -63,7 +63,7 @@ fn answer_of(id: i32) -> Reply {
 }
 
 impl Service for Fake {
-    async fn call(&self, incoming: Incoming) -> Progress {
+    async fn call(&self, incoming: IncomingRequest) -> Progress {
         let id = incoming.header.correlation_id;
         self.events.lock().expect("events").push(format!("started {id}"));
         assert!(id != BREAKING, "the service is asked to break");

@@ -46,7 +46,7 @@ pub struct ListenerInfo {
 }
 
 /// One admitted request.
-pub struct Incoming {
+pub struct IncomingRequest {
     pub header: RequestHeader,
     /// The bytes after the header; slices of the frame, not copies.
     pub body: Bytes,
@@ -90,5 +90,5 @@ pub enum CloseReason {
 /// Serves admitted requests: `broker::Dispatch` for clients.
 pub trait Service: Send + Sync + 'static {
     /// Runs one request; dropped when its connection closes.
-    fn call(&self, incoming: Incoming) -> impl Future<Output = Progress> + Send;
+    fn call(&self, incoming: IncomingRequest) -> impl Future<Output = Progress> + Send;
 }

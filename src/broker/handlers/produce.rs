@@ -17,7 +17,7 @@ use crate::broker::shape::{shared, text};
 use crate::broker::transactions::{Joining, Target, Writer, admit};
 use crate::common::{NO_OFFSET, VerificationGuard, TopicId};
 use crate::coordinator::txn::ProducerIdAndEpoch;
-use crate::net::{CloseReason, Incoming, Progress, Reply};
+use crate::net::{CloseReason, IncomingRequest, Progress, Reply};
 use crate::protocol::StrBytes;
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::error::ErrorCode;
@@ -32,7 +32,7 @@ use crate::replica::{NotNow, Outcome, ProduceAsk, Produced, Refusal, ReplicaErro
 const ADMIN_CLIENT: &str = "__admin_client";
 
 /// Runs one Produce up to its appends.
-pub async fn serve(broker: &Arc<Broker>, incoming: Incoming) -> Progress {
+pub async fn serve(broker: &Arc<Broker>, incoming: IncomingRequest) -> Progress {
     let mut call = match decode::<ProduceRequest>(incoming) {
         Ok(call) => call,
         Err(reply) => return Progress::Done(reply),
