@@ -15,7 +15,7 @@ use std::time::Duration;
 use super::admission::{Admitted, Refused, admit};
 use super::events::{ConnectionClosed, FrameRefused, HandlerPanicked, WarnLimits};
 use super::frames::FrameBuffer;
-use super::limits::Limits;
+use super::limits::ConnectionSettings;
 use super::memory::{Charge, RequestMemory, SMALL_BYTES};
 use super::outbound::Outbound;
 use super::panics::catch_panic;
@@ -47,7 +47,7 @@ struct Due {
 /// What the connections of a node share.
 pub struct Shared {
     pub env: Env,
-    pub limits: Limits,
+    pub limits: ConnectionSettings,
     /// Frames that arrive or are served (`queued.max.request.bytes`).
     pub frames: RequestMemory,
     /// What decoded requests may take together while they are worked on.

@@ -112,7 +112,7 @@ fn shared() -> Arc<Shared> {
     };
     Arc::new(Shared {
         env,
-        limits: Limits {
+        limits: ConnectionSettings {
             crowd: None,
             sendfile_connections: None,
             frame_bytes_max: 100 << 20,

@@ -16,7 +16,7 @@ const LOCAL_RESERVE: usize = 8;
 
 /// Settings of one connection.
 #[derive(Debug, Clone, Copy)]
-pub struct Limits {
+pub struct ConnectionSettings {
     /// `socket.request.max.bytes`, or less under a memory ceiling.
     pub frame_bytes_max: i32,
     /// What one request may take once it is decoded.

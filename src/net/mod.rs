@@ -31,7 +31,7 @@ use crate::security::Session;
 pub use advertising::AdvertisedHost;
 pub use connection::Shared;
 pub use events::WarnLimits;
-pub use limits::{ConnectionLimit, ConnectionLimits, ConnectionQuotas, Limits};
+pub use limits::{ConnectionLimit, ConnectionLimits, ConnectionQuotas, ConnectionSettings};
 pub use listener::{Stop, serve};
 pub use memory::{Charge, RequestMemory};
 

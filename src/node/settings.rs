@@ -9,14 +9,14 @@ use crate::common::{BrokerId, Quota};
 use crate::config::{BrokerConfig, ConfigMap};
 use crate::env::Net;
 use crate::metadata::{ConfigResource, MetadataDelta, Image};
-use crate::net::{ConnectionLimit, ConnectionLimits, Limits};
+use crate::net::{ConnectionLimit, ConnectionLimits, ConnectionSettings};
 use crate::replica::DirectorySettings;
 
 /// Longer than any connection lives.
 const NEVER: Duration = Duration::from_secs(i32::MAX as u64);
 
-pub fn connection(config: &BrokerConfig, budget: MemoryBudget) -> Limits {
-    Limits {
+pub fn connection(config: &BrokerConfig, budget: MemoryBudget) -> ConnectionSettings {
+    ConnectionSettings {
         frame_bytes_max: budget.frame_bytes(config),
         sendfile_connections: budget.sendfile_connections(),
         crowd: budget.crowd(),
