@@ -13,7 +13,7 @@ use bytes::Bytes;
 use ottla::internals::broker::Dispatcher;
 use ottla::internals::cli::{self, ProcessContext};
 use ottla::internals::env::{Clock, Env, Files, Net, Random, Tasks};
-use ottla::internals::net::{IncomingRequest, ListenerInfo, Progress, Reply, Service};
+use ottla::internals::net::{IncomingRequest, ListenerInfo, RequestProgress, Reply, Service};
 use ottla::internals::node::Node;
 use ottla::internals::protocol::batch::{Codec, Compression};
 use ottla::internals::security::Session;
@@ -141,7 +141,7 @@ async fn serve(dispatch: &Dispatcher, frame: Bytes) -> Result<(), String> {
         session: Session::anonymous(name),
     };
     match dispatch.call(incoming).await {
-        Progress::Done(Reply::Frame { .. }) => Ok(()),
+        RequestProgress::Done(Reply::Frame { .. }) => Ok(()),
         _ => Err("the request was not answered at once".to_owned()),
     }
 }

@@ -26,7 +26,7 @@ pub mod fuzz {
 }
 
 pub mod net {
-    pub use crate::net::{IncomingRequest, ListenerInfo, Progress, Reply, Service};
+    pub use crate::net::{IncomingRequest, ListenerInfo, RequestProgress, Reply, Service};
 }
 
 pub mod node {

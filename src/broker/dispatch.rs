@@ -12,7 +12,7 @@ use tracing::error;
 use super::counters::{Measurement, Sample};
 use super::handlers::{self, Call, Described, Handler};
 use super::{Broker, handlers::api_versions};
-use crate::net::{CloseReason, IncomingRequest, Progress, Reply, Service};
+use crate::net::{CloseReason, IncomingRequest, RequestProgress, Reply, Service};
 use crate::protocol::header::{RequestHeader, response_header};
 use crate::protocol::wire::{Out as _, Pieces, WireRequest, WireResponse};
 use crate::security::Allowed;
@@ -32,12 +32,12 @@ impl Dispatcher {
 }
 
 impl Service for Dispatcher {
-    async fn call(&self, incoming: IncomingRequest) -> Progress {
+    async fn call(&self, incoming: IncomingRequest) -> RequestProgress {
         let (broker, header) = (&self.broker, &incoming.header);
         if !incoming.version_known {
             let response = api_versions::unknown_version();
             let asked = RequestHeader { version: 0, ..header.clone() };
-            return Progress::Done(answer(broker, &asked, &response));
+            return RequestProgress::Done(answer(broker, &asked, &response));
         }
         match broker.requests.count(header.key, header.version, &broker.env.clock) {
             None => handlers::route(broker, incoming).await,
@@ -47,7 +47,7 @@ impl Service for Dispatcher {
 }
 
 /// Serves a request and records its times once it has its answer.
-async fn timed(broker: &Arc<Broker>, incoming: IncomingRequest, sample: Sample) -> Progress {
+async fn timed(broker: &Arc<Broker>, incoming: IncomingRequest, sample: Sample) -> RequestProgress {
     let (key, body_bytes) = (incoming.header.key, incoming.body.len());
     let mut serving = pin!(handlers::route(broker, incoming));
     let mut first_poll_end = None;
@@ -58,12 +58,12 @@ async fn timed(broker: &Arc<Broker>, incoming: IncomingRequest, sample: Sample) 
         progress.map(|progress| (progress, Measurement { body_bytes, local_end, end: now }))
     });
     let (progress, seen) = served.await;
-    let Progress::Acks(reply) = progress else {
+    let RequestProgress::Acks(reply) = progress else {
         broker.requests.record(key, sample, &seen);
         return progress;
     };
     let broker = broker.clone();
-    Progress::Acks(Box::pin(async move {
+    RequestProgress::Acks(Box::pin(async move {
         let reply = reply.await;
         broker.requests.record(key, sample, &Measurement { end: broker.env.clock.now(), ..seen });
         reply
@@ -71,19 +71,19 @@ async fn timed(broker: &Arc<Broker>, incoming: IncomingRequest, sample: Sample) 
 }
 
 /// Decodes, asks the handler, encodes.
-pub async fn serve<H: Handler>(broker: &Broker, incoming: IncomingRequest) -> Progress {
+pub async fn serve<H: Handler>(broker: &Broker, incoming: IncomingRequest) -> RequestProgress {
     let mut call = match decode::<H::Request>(incoming) {
         Ok(call) => call,
-        Err(reply) => return Progress::Done(reply),
+        Err(reply) => return RequestProgress::Done(reply),
     };
     if let Some((name, ..)) = named_too_often(H::described(&call.request)) {
         let (RequestHeader { key, version, .. }, name) = (&call.header, name.escape_ascii());
         let reason = format!("{key} v{version}: names `{name}` more than {MENTIONS_MAX} times");
-        return Progress::Done(Reply::Close(CloseReason::BadRequest(reason)));
+        return RequestProgress::Done(Reply::Close(CloseReason::BadRequest(reason)));
     }
     call.allowed = broker.authorizer.judge(&call.session, || H::access(&call.request));
     let response = H::handle(broker, &call).await;
-    Progress::Done(answer(broker, &call.header, &response))
+    RequestProgress::Done(answer(broker, &call.header, &response))
 }
 
 /// Clients name a thing once; who names it a thousand times wants our memory, not an answer.

@@ -19,7 +19,7 @@ use super::limits::ConnectionSettings;
 use super::memory::{Charge, RequestMemory, SMALL_BYTES};
 use super::outbound::Outbound;
 use super::panics::catch_panic;
-use super::{CloseReason, IncomingRequest, ListenerInfo, Progress, Reply, Service, Stop};
+use super::{CloseReason, IncomingRequest, ListenerInfo, RequestProgress, Reply, Service, Stop};
 use crate::env::{Env, Instant, Stream};
 use crate::protocol::api::ApiKey;
 use crate::protocol::wire::Piece;
@@ -259,13 +259,13 @@ impl<S: Service> Connection<S> {
         let progress = self.call(incoming, &mut charges).await?;
         let frame = charges.map(|(frame, _)| frame);
         match progress {
-            Ok(Progress::Done(reply)) if self.acks.is_empty() => self.take_reply(reply),
-            Ok(Progress::Done(reply)) => {
+            Ok(RequestProgress::Done(reply)) if self.acks.is_empty() => self.take_reply(reply),
+            Ok(RequestProgress::Done(reply)) => {
                 let reply = Box::pin(std::future::ready(reply));
                 self.acks.push_back(Due { reply, _frame: None });
                 Ok(())
             }
-            Ok(Progress::Acks(reply)) => {
+            Ok(RequestProgress::Acks(reply)) => {
                 self.acks.push_back(Due { reply, _frame: frame });
                 Ok(())
             }
@@ -303,7 +303,7 @@ impl<S: Service> Connection<S> {
         &mut self,
         incoming: IncomingRequest,
         charges: &mut Option<(Charge, Charge)>,
-    ) -> Result<Result<Progress, String>, End> {
+    ) -> Result<Result<RequestProgress, String>, End> {
         let waits_for_others = waits_for_others(incoming.header.key);
         let service = self.service.clone();
         let mut call = pin!(service.call(incoming));
@@ -326,7 +326,7 @@ impl<S: Service> Connection<S> {
                 Event::Called(progress) => return Ok(progress),
                 Event::GivenUp => {
                     self.is_mute = true;
-                    return Ok(Ok(Progress::Done(Reply::Silent)));
+                    return Ok(Ok(RequestProgress::Done(Reply::Silent)));
                 }
                 event => self.handle_at_work(event)?,
             }

@@ -63,7 +63,7 @@ fn answer_of(id: i32) -> Reply {
 }
 
 impl Service for Fake {
-    async fn call(&self, incoming: IncomingRequest) -> Progress {
+    async fn call(&self, incoming: IncomingRequest) -> RequestProgress {
         let id = incoming.header.correlation_id;
         self.events.lock().expect("events").push(format!("started {id}"));
         assert!(id != BREAKING, "the service is asked to break");
@@ -78,12 +78,12 @@ impl Service for Fake {
         let wants_no_answer =
             incoming.header.key == ApiKey::Produce && incoming.body[2..4] == [0; 2];
         if wants_no_answer {
-            return Progress::Done(Reply::Silent);
+            return RequestProgress::Done(Reply::Silent);
         }
-        let Some(held) = held else { return Progress::Done(self.answer(&incoming)) };
+        let Some(held) = held else { return RequestProgress::Done(self.answer(&incoming)) };
         let dropped = Dropped(self.events.clone(), id);
         if incoming.header.key == ApiKey::Produce {
-            return Progress::Acks(Box::pin(async move {
+            return RequestProgress::Acks(Box::pin(async move {
                 let _ = held.await;
                 std::mem::forget(dropped);
                 answer_of(id)
@@ -91,7 +91,7 @@ impl Service for Fake {
         }
         let _ = held.await;
         std::mem::forget(dropped);
-        Progress::Done(self.answer(&incoming))
+        RequestProgress::Done(self.answer(&incoming))
     }
 }
 

@@ -58,7 +58,7 @@ pub struct IncomingRequest {
 }
 
 /// How far a request is when its turn is over.
-pub enum Progress {
+pub enum RequestProgress {
     /// Answered.
     Done(Reply),
     /// A Produce that is appended and awaits its acknowledgement: the next Produce may start.
@@ -90,5 +90,5 @@ pub enum CloseReason {
 /// Serves admitted requests: `broker::Dispatch` for clients.
 pub trait Service: Send + Sync + 'static {
     /// Runs one request; dropped when its connection closes.
-    fn call(&self, incoming: IncomingRequest) -> impl Future<Output = Progress> + Send;
+    fn call(&self, incoming: IncomingRequest) -> impl Future<Output = RequestProgress> + Send;
 }

@@ -49,7 +49,7 @@ use std::sync::Arc;
 
 use super::{Broker, dispatch};
 use crate::controller::Recipient;
-use crate::net::{CloseReason, IncomingRequest, ListenerInfo, Progress, Reply};
+use crate::net::{CloseReason, IncomingRequest, ListenerInfo, RequestProgress, Reply};
 use crate::protocol::api::ApiKey;
 use crate::protocol::header::RequestHeader;
 use crate::protocol::wire::WireRequest;
@@ -101,7 +101,7 @@ macro_rules! handlers {
     ($($name:ident)*) => {
         /// Runs the handler of the request's key. Cold futures are boxed, so that a connection
         /// does not carry room for the largest of them.
-        pub async fn route(broker: &Arc<Broker>, incoming: IncomingRequest) -> Progress {
+        pub async fn route(broker: &Arc<Broker>, incoming: IncomingRequest) -> RequestProgress {
             match incoming.header.key {
                 ApiKey::Produce => produce::serve(broker, incoming).await,
                 $(<$name::Api as Handler>::KEY => {
@@ -109,7 +109,7 @@ macro_rules! handlers {
                 })*
                 key => {
                     let reason = format!("{key} has no handler");
-                    Progress::Done(Reply::Close(CloseReason::BadRequest(reason)))
+                    RequestProgress::Done(Reply::Close(CloseReason::BadRequest(reason)))
                 }
             }
         }

@@ -17,7 +17,7 @@ use crate::broker::shape::{shared, text};
 use crate::broker::transactions::{Joining, Target, Writer, admit};
 use crate::common::{NO_OFFSET, VerificationGuard, TopicId};
 use crate::coordinator::txn::ProducerIdAndEpoch;
-use crate::net::{CloseReason, IncomingRequest, Progress, Reply};
+use crate::net::{CloseReason, IncomingRequest, RequestProgress, Reply};
 use crate::protocol::StrBytes;
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::error::ErrorCode;
@@ -32,30 +32,30 @@ use crate::replica::{NotNow, Outcome, ProduceAsk, Produced, Refusal, ReplicaErro
 const ADMIN_CLIENT: &str = "__admin_client";
 
 /// Runs one Produce up to its appends.
-pub async fn serve(broker: &Arc<Broker>, incoming: IncomingRequest) -> Progress {
+pub async fn serve(broker: &Arc<Broker>, incoming: IncomingRequest) -> RequestProgress {
     let mut call = match decode::<ProduceRequest>(incoming) {
         Ok(call) => call,
-        Err(reply) => return Progress::Done(reply),
+        Err(reply) => return RequestProgress::Done(reply),
     };
     keep_last_mentions(&mut call.request);
     let admitted = match &call.request.transactional_id {
         None if any_transactional(&call.request) => {
             let code = ErrorCode::TransactionalIdAuthorizationFailed;
-            return Progress::Done(refuse_all(broker, &call, code, None));
+            return RequestProgress::Done(refuse_all(broker, &call, code, None));
         }
         None => Vec::new(),
         Some(id) => match Box::pin(admitted(broker, id, &call)).await {
             Ok(admitted) => admitted,
             Err((code, message)) => {
-                return Progress::Done(refuse_all(broker, &call, code, Some(message)));
+                return RequestProgress::Done(refuse_all(broker, &call, code, Some(message)));
             }
         },
     };
     match broker.replicas.produce(read(broker, &call, &admitted)).await {
-        Produced::Done(outcomes) => Progress::Done(reply(broker, &call, &admitted, outcomes)),
+        Produced::Done(outcomes) => RequestProgress::Done(reply(broker, &call, &admitted, outcomes)),
         Produced::Waiting(acks) => {
             let broker = broker.clone();
-            Progress::Acks(Box::pin(async move {
+            RequestProgress::Acks(Box::pin(async move {
                 let outcomes = acks.done().await;
                 reply(&broker, &call, &admitted, outcomes)
             }))

@@ -12,7 +12,7 @@ use crate::net::admission::Refused;
 use crate::net::frames::FrameBuffer;
 use crate::net::memory::Charge;
 use crate::net::outbound::Outbound;
-use crate::net::{Progress, Reply, Service};
+use crate::net::{RequestProgress, Reply, Service};
 
 /// Taken at the end of what has arrived but was not read yet; the system holds less by default.
 const ARRIVED_BYTES_MAX: usize = 8 << 20;
@@ -34,7 +34,7 @@ pub fn timer_at(shared: &Shared, at: Instant) -> BoxedTimer {
 
 /// What happened while the connection waited.
 pub enum Event {
-    Called(Result<Progress, String>),
+    Called(Result<RequestProgress, String>),
     /// Nobody needs the answer any more.
     GivenUp,
     Acked(Reply),
