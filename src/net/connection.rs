@@ -16,7 +16,7 @@ use super::admission::{Admitted, Refused, admit};
 use super::events::{ConnectionClosed, FrameRefused, HandlerPanicked, WarnLimits};
 use super::frames::FrameBuffer;
 use super::limits::ConnectionSettings;
-use super::memory::{Charge, RequestMemory, SMALL_BYTES};
+use super::memory::{Charge, MemoryPool, SMALL_BYTES};
 use super::outbound::Outbound;
 use super::panics::catch_panic;
 use super::{CloseReason, IncomingRequest, ListenerInfo, RequestProgress, Reply, Service, Stop};
@@ -49,11 +49,11 @@ pub struct Shared {
     pub env: Env,
     pub limits: ConnectionSettings,
     /// Frames that arrive or are served (`queued.max.request.bytes`).
-    pub frames: RequestMemory,
+    pub frames: MemoryPool,
     /// What decoded requests may take together while they are worked on.
-    pub decoded: RequestMemory,
+    pub decoded: MemoryPool,
     /// Answers that peers have not taken yet; when it is full, who has not taken one gets no other.
-    pub answers: RequestMemory,
+    pub answers: MemoryPool,
     pub metrics: Arc<Metrics>,
     pub warn_limits: WarnLimits,
     pub stop: Stop,

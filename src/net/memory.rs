@@ -16,7 +16,7 @@ const USUAL_BYTES: usize = 2 << 20;
 
 /// One account of a node. Cloning shares it.
 #[derive(Clone)]
-pub struct RequestMemory {
+pub struct MemoryPool {
     shared: Arc<Shared>,
 }
 
@@ -36,7 +36,7 @@ struct Queue {
     freed: Notify,
 }
 
-impl RequestMemory {
+impl MemoryPool {
     pub fn new(max_bytes: usize) -> Self {
         let shared =
             Shared { used_bytes: AtomicUsize::new(0), max_bytes, queues: Default::default() };
@@ -163,7 +163,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_full_account_makes_the_large_wait_and_never_the_small() {
-        let memory = RequestMemory::new(10 * MB);
+        let memory = MemoryPool::new(10 * MB);
         let held = memory.take(15 * MB);
         assert!(memory.is_full() && !memory.is_short());
         let mut large = memory.clone().charged(SMALL_BYTES + 1);
@@ -178,7 +178,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_giant_gets_its_turn_before_those_that_came_later() {
-        let memory = RequestMemory::new(10 * MB);
+        let memory = MemoryPool::new(10 * MB);
         let (first, second) = (memory.charge(4 * MB).await, memory.charge(4 * MB).await);
         let mut giant = memory.clone().charged(1000 * MB);
         assert!(!is_ready(giant.as_mut()));
@@ -194,7 +194,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_producers_usually_send_does_not_wait_for_giants() {
-        let memory = RequestMemory::new(100 * MB);
+        let memory = MemoryPool::new(100 * MB);
         let held = memory.charge(100 * MB).await;
         let mut giant = memory.clone().charged(50 * MB);
         assert!(!is_ready(giant.as_mut()));
@@ -221,7 +221,7 @@ mod tests {
 
     #[tokio::test]
     async fn who_gives_up_waiting_leaves_the_turn_to_the_next() {
-        let memory = RequestMemory::new(MB);
+        let memory = MemoryPool::new(MB);
         let held = memory.take(2 * MB);
         let (mut first, mut second) = (memory.clone().charged(MB), memory.clone().charged(MB));
         assert!(!is_ready(first.as_mut()) && !is_ready(second.as_mut()));

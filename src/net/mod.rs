@@ -33,7 +33,7 @@ pub use connection::Shared;
 pub use events::WarnLimits;
 pub use limits::{ConnectionLimit, ConnectionLimits, ConnectionQuotas, ConnectionSettings};
 pub use listener::{Stop, serve};
-pub use memory::{Charge, RequestMemory};
+pub use memory::{Charge, MemoryPool};
 
 /// The listener that a request came in by; its name picks the endpoints that answers name.
 #[derive(Debug, Clone, PartialEq, Eq)]

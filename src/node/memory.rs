@@ -4,7 +4,7 @@
 use crate::broker::{FetchQuota, PartitionQuota};
 use crate::config::{BrokerConfig, CleanerKeys, MEMORY_BYTES_MIN};
 use crate::env::{Env, Files, Headroom, container, heap};
-use crate::net::RequestMemory;
+use crate::net::MemoryPool;
 use crate::replica::MemoryLimits;
 
 /// The size of the account of frames where `queued.max.request.bytes` is not set.
@@ -60,23 +60,23 @@ impl MemoryBudget {
     }
 
     /// The account of frames that arrive or are served.
-    pub(super) fn frames(self, config: &BrokerConfig) -> RequestMemory {
+    pub(super) fn frames(self, config: &BrokerConfig) -> MemoryPool {
         let setting = u64::try_from(config.network.queued_max_request_bytes).ok();
         self.account(8, setting.filter(|bytes| *bytes > 0).unwrap_or(FRAMES_BYTES_MAX))
     }
 
     /// The account of decoded requests.
-    pub(super) fn decoded(self) -> RequestMemory {
+    pub(super) fn decoded(self) -> MemoryPool {
         self.account(16, DECODED_BYTES_MAX)
     }
 
     /// The account of answers that their clients have not taken yet.
-    pub(super) fn answers(self) -> RequestMemory {
+    pub(super) fn answers(self) -> MemoryPool {
         self.account(32, ANSWERS_BYTES_MAX)
     }
 
-    fn account(self, parts: u64, most: u64) -> RequestMemory {
-        RequestMemory::new(self.share(parts, most) as usize)
+    fn account(self, parts: u64, most: u64) -> MemoryPool {
+        MemoryPool::new(self.share(parts, most) as usize)
     }
 
     pub(super) fn replicas(self) -> MemoryLimits {
@@ -126,7 +126,7 @@ impl MemoryBudget {
         CleanerKeys { dedupe_buffer_size, ..config.cleaner.clone() }
     }
 
-    pub(super) fn headroom(self, env: &Env, frames: &RequestMemory) -> Headroom {
+    pub(super) fn headroom(self, env: &Env, frames: &MemoryPool) -> Headroom {
         let frames = frames.clone();
         self.ceiling_bytes.map_or_else(Headroom::default, |ceiling| {
             Headroom::new(env.clone(), ceiling / 2, move || frames.used_bytes())

@@ -10,7 +10,7 @@ use super::listeners::{self, Taken};
 use super::{MemoryBudget, descriptors, settings};
 use crate::broker::{Broker, Dispatcher};
 use crate::config::{BrokerConfig, EndPoint};
-use crate::net::{self, ConnectionQuotas, RequestMemory, Stop, WarnLimits};
+use crate::net::{self, ConnectionQuotas, MemoryPool, Stop, WarnLimits};
 
 /// The listeners that are open, and what their connections share.
 pub struct Ports {
@@ -18,9 +18,9 @@ pub struct Ports {
     dispatch: Arc<Dispatcher>,
     quotas: Arc<ConnectionQuotas>,
     budget: MemoryBudget,
-    frames: RequestMemory,
-    decoded: RequestMemory,
-    answers: RequestMemory,
+    frames: MemoryPool,
+    decoded: MemoryPool,
+    answers: MemoryPool,
     /// Counts the connections of all listeners.
     stop: Stop,
     /// `None` once the node stops.
@@ -41,7 +41,7 @@ impl Ports {
         taken: Vec<Taken>,
         broker: &Arc<Broker>,
         budget: MemoryBudget,
-        frames: RequestMemory,
+        frames: MemoryPool,
     ) -> Result<Arc<Self>, NodeError> {
         let config = broker.config.load_full();
         let ports = Arc::new(Self {

@@ -60,7 +60,7 @@ fn a_client_that_does_not_read_has_two_answers_made_for_it() {
 fn all_clients_that_do_not_read_have_one_answer_each_above_the_account() {
     simulated(async {
         let mut shared = shared();
-        Arc::get_mut(&mut shared).expect("not shared yet").answers = RequestMemory::new(16 * MB);
+        Arc::get_mut(&mut shared).expect("not shared yet").answers = MemoryPool::new(16 * MB);
         let mut clients: Vec<Client> = (0..100).map(|_| connect_to(&shared)).collect();
         for client in &mut clients {
             for id in 0..10 {

@@ -10,14 +10,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use crate::broker::Broker;
 use crate::common::BrokerId;
 use crate::metadata::{MetadataDelta, Image, PartitionRegistration};
-use crate::net::RequestMemory;
+use crate::net::MemoryPool;
 use crate::telemetry::{Metrics, Page, Reading};
 
 /// Kafka's numbers for a broker that serves and for one that stops.
 const RUNNING: i64 = 3;
 const STOPPING: i64 = 7;
 
-pub fn register(broker: &Arc<Broker>, frames: RequestMemory, draining: Arc<AtomicBool>) {
+pub fn register(broker: &Arc<Broker>, frames: MemoryPool, draining: Arc<AtomicBool>) {
     let (metrics, id, clock) = (broker.metrics.clone(), broker.id, &broker.env.clock);
     broker.publisher.subscribe(move |delta: &MetadataDelta| {
         // A subscriber is first told all that is there, which holds no change to count.
