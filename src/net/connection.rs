@@ -45,7 +45,7 @@ struct Due {
 }
 
 /// What the connections of a node share.
-pub struct Shared {
+pub struct NetworkContext {
     pub env: Env,
     pub limits: ConnectionSettings,
     /// Frames that arrive or are served (`queued.max.request.bytes`).
@@ -89,7 +89,7 @@ pub struct Connection<S> {
     listener: Arc<ListenerInfo>,
     session: Session,
     service: Arc<S>,
-    shared: Arc<Shared>,
+    shared: Arc<NetworkContext>,
     inbound: FrameBuffer,
     input: Input,
     outbound: Outbound,
@@ -115,7 +115,7 @@ impl<S: Service> Connection<S> {
         peer: SocketAddr,
         listener: Arc<ListenerInfo>,
         service: Arc<S>,
-        shared: Arc<Shared>,
+        shared: Arc<NetworkContext>,
     ) -> Self {
         let now = shared.env.clock.now();
         let stop = shared.stop.clone();

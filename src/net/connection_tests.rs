@@ -102,7 +102,7 @@ struct Client {
     connection: JoinHandle<()>,
 }
 
-fn shared() -> Arc<Shared> {
+fn shared() -> Arc<NetworkContext> {
     let env = Env {
         clock: Clock::simulated(0),
         random: Random::seeded(1),
@@ -110,7 +110,7 @@ fn shared() -> Arc<Shared> {
         net: Net::default(),
         tasks: Tasks::current(),
     };
-    Arc::new(Shared {
+    Arc::new(NetworkContext {
         env,
         limits: ConnectionSettings {
             crowd: None,
@@ -132,12 +132,12 @@ fn connect() -> Client {
     connect_to(&shared())
 }
 
-fn connect_to(shared: &Arc<Shared>) -> Client {
+fn connect_to(shared: &Arc<NetworkContext>) -> Client {
     connect_by(Stream::pair(1 << 16), shared)
 }
 
 /// - `streams`: the client's end, then the broker's.
-fn connect_by((ours, theirs): (Stream, Stream), shared: &Arc<Shared>) -> Client {
+fn connect_by((ours, theirs): (Stream, Stream), shared: &Arc<NetworkContext>) -> Client {
     let (events, held) = (Events::default(), Held::default());
     let info = Arc::new(ListenerInfo {
         name: "PLAINTEXT".into(),

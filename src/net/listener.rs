@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::advertising::{AdvertisedHost, host_for};
-use super::connection::{Connection, Shared};
+use super::connection::{Connection, NetworkContext};
 use super::events::{AcceptFailed, ConnectionAccepted, ConnectionRefused};
 use super::limits::ConnectionQuotas;
 use super::{ListenerInfo, Service};
@@ -77,7 +77,7 @@ pub async fn serve<S: Service>(
     listener: Listener,
     info: Arc<ListenerInfo>,
     service: Arc<S>,
-    shared: Arc<Shared>,
+    shared: Arc<NetworkContext>,
     quotas: Arc<ConnectionQuotas>,
 ) {
     let begun = shared.stop.clone();

@@ -29,7 +29,7 @@ use crate::protocol::wire::Piece;
 use crate::security::Session;
 
 pub use advertising::AdvertisedHost;
-pub use connection::Shared;
+pub use connection::NetworkContext;
 pub use events::WarnLimits;
 pub use limits::{ConnectionLimit, ConnectionLimits, ConnectionQuotas, ConnectionSettings};
 pub use listener::{Stop, serve};

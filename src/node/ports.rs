@@ -164,7 +164,7 @@ impl Ports {
         let sockets =
             sockets.map_err(|source| NodeError::Bind { address: address.to_string(), source })?;
         let stop = self.stop.for_listener();
-        let shared = Arc::new(net::Shared {
+        let shared = Arc::new(net::NetworkContext {
             env: self.broker.env.clone(),
             limits: settings::connection(config, self.budget),
             frames: self.frames.clone(),

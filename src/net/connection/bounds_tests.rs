@@ -135,7 +135,7 @@ fn a_large_frame_that_is_whole_keeps_its_turn_while_others_wait_for_memory() {
 }
 
 /// What a client would not wait for much longer.
-async fn in_time<T>(shared: &Shared, work: impl Future<Output = T>) -> T {
+async fn in_time<T>(shared: &NetworkContext, work: impl Future<Output = T>) -> T {
     let clock = &shared.env.clock;
     clock.until(clock.deadline_in(Duration::from_secs(5)), work).await.expect("in time")
 }

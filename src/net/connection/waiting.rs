@@ -6,7 +6,7 @@ use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use super::{Connection, End, Input, Shared};
+use super::{Connection, End, Input, NetworkContext};
 use crate::env::Instant;
 use crate::net::admission::Refused;
 use crate::net::frames::FrameBuffer;
@@ -27,7 +27,7 @@ const ARRIVAL_CHECK: Duration = Duration::from_secs(1);
 
 pub type BoxedTimer = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-pub fn timer_at(shared: &Shared, at: Instant) -> BoxedTimer {
+pub fn timer_at(shared: &NetworkContext, at: Instant) -> BoxedTimer {
     let clock = shared.env.clock.clone();
     Box::pin(async move { clock.sleep_until(at).await })
 }
