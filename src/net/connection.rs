@@ -19,7 +19,7 @@ use super::limits::ConnectionSettings;
 use super::memory::{Charge, MemoryPool, SMALL_BYTES};
 use super::outbound::Outbound;
 use super::panics::catch_panic;
-use super::{CloseReason, IncomingRequest, ListenerInfo, RequestProgress, Reply, Service, Stop};
+use super::{CloseReason, IncomingRequest, ListenerInfo, RequestProgress, Reply, Service, ShutdownSignal};
 use crate::env::{Env, Instant, Stream};
 use crate::protocol::api::ApiKey;
 use crate::protocol::wire::Piece;
@@ -56,7 +56,7 @@ pub struct NetworkContext {
     pub answers: MemoryPool,
     pub metrics: Arc<Metrics>,
     pub warn_limits: WarnLimits,
-    pub stop: Stop,
+    pub stop: ShutdownSignal,
 }
 
 /// Why a connection ended.

@@ -124,7 +124,7 @@ fn shared() -> Arc<NetworkContext> {
         answers: MemoryPool::new(256 << 20),
         metrics: Arc::new(Metrics::new()),
         warn_limits: WarnLimits::default(),
-        stop: Stop::default(),
+        stop: ShutdownSignal::default(),
     })
 }
 

@@ -20,18 +20,18 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(20);
 
 /// Tells connections to end, and tells when they have.
 #[derive(Clone)]
-pub struct Stop {
+pub struct ShutdownSignal {
     phase: watch::Sender<bool>,
     open: watch::Sender<usize>,
 }
 
-impl Default for Stop {
+impl Default for ShutdownSignal {
     fn default() -> Self {
         Self { phase: watch::Sender::new(false), open: watch::Sender::new(0) }
     }
 }
 
-impl Stop {
+impl ShutdownSignal {
     /// A stop for one listener alone, whose connections are counted in this one.
     #[must_use]
     pub fn for_listener(&self) -> Self {

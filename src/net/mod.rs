@@ -32,7 +32,7 @@ pub use advertising::AdvertisedHost;
 pub use connection::NetworkContext;
 pub use events::WarnLimits;
 pub use limits::{ConnectionLimit, ConnectionLimits, ConnectionQuotas, ConnectionSettings};
-pub use listener::{Stop, serve};
+pub use listener::{ShutdownSignal, serve};
 pub use memory::{Charge, MemoryPool};
 
 /// The listener that a request came in by; its name picks the endpoints that answers name.

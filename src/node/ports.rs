@@ -10,7 +10,7 @@ use super::listeners::{self, Taken};
 use super::{MemoryBudget, descriptors, settings};
 use crate::broker::{Broker, Dispatcher};
 use crate::config::{BrokerConfig, EndPoint};
-use crate::net::{self, ConnectionQuotas, MemoryPool, Stop, WarnLimits};
+use crate::net::{self, ConnectionQuotas, MemoryPool, ShutdownSignal, WarnLimits};
 
 /// The listeners that are open, and what their connections share.
 pub struct Ports {
@@ -22,7 +22,7 @@ pub struct Ports {
     decoded: MemoryPool,
     answers: MemoryPool,
     /// Counts the connections of all listeners.
-    stop: Stop,
+    stop: ShutdownSignal,
     /// `None` once the node stops.
     open: Mutex<Option<Vec<OpenListener>>>,
 }
@@ -30,7 +30,7 @@ pub struct Ports {
 struct OpenListener {
     endpoint: EndPoint,
     is_controller: bool,
-    stop: Stop,
+    stop: ShutdownSignal,
     acceptors: Vec<JoinHandle<()>>,
 }
 
@@ -52,7 +52,7 @@ impl Ports {
             frames,
             decoded: budget.decoded(),
             answers: budget.answers(),
-            stop: Stop::default(),
+            stop: ShutdownSignal::default(),
             open: Mutex::new(Some(Vec::new())),
         });
         for listener in taken {
@@ -72,7 +72,7 @@ impl Ports {
     }
 
     /// Ends all listeners. The result tells when their connections have ended too.
-    pub fn close(&self) -> &Stop {
+    pub fn close(&self) -> &ShutdownSignal {
         self.stop.begin();
         self.listeners().take().into_iter().flatten().for_each(|listener| listener.stop.begin());
         &self.stop
