@@ -13,7 +13,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use super::admission::{Admitted, Refused, admit};
-use super::events::{ConnectionClosed, FrameRefused, HandlerPanicked, WarnLimits};
+use super::events::{ConnectionClosed, FrameRefused, HandlerPanicked, WarningRateLimits};
 use super::frames::FrameBuffer;
 use super::limits::ConnectionSettings;
 use super::memory::{Charge, MemoryPool, SMALL_BYTES};
@@ -55,7 +55,7 @@ pub struct NetworkContext {
     /// Answers that peers have not taken yet; when it is full, who has not taken one gets no other.
     pub answers: MemoryPool,
     pub metrics: Arc<Metrics>,
-    pub warn_limits: WarnLimits,
+    pub warn_limits: WarningRateLimits,
     pub stop: ShutdownSignal,
 }
 

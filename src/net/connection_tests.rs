@@ -123,7 +123,7 @@ fn shared() -> Arc<NetworkContext> {
         decoded: MemoryPool::new(256 << 20),
         answers: MemoryPool::new(256 << 20),
         metrics: Arc::new(Metrics::new()),
-        warn_limits: WarnLimits::default(),
+        warn_limits: WarningRateLimits::default(),
         stop: ShutdownSignal::default(),
     })
 }

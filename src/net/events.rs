@@ -14,13 +14,13 @@ use crate::telemetry::{Event, Metrics, RateLimit};
 const WARN_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The limits on this room's warnings; one set per node.
-pub struct WarnLimits {
+pub struct WarningRateLimits {
     pub frames: RateLimit,
     pub accepts: RateLimit,
     pub connections: RateLimit,
 }
 
-impl Default for WarnLimits {
+impl Default for WarningRateLimits {
     fn default() -> Self {
         let limit = || RateLimit::per(WARN_INTERVAL);
         Self { frames: limit(), accepts: limit(), connections: limit() }
@@ -30,7 +30,7 @@ impl Default for WarnLimits {
 pub struct AcceptFailed<'a> {
     pub listener: &'a str,
     pub error: &'a io::Error,
-    pub limits: &'a WarnLimits,
+    pub limits: &'a WarningRateLimits,
     pub now: Instant,
 }
 
@@ -47,7 +47,7 @@ pub struct ConnectionRefused<'a> {
     pub limit: &'a str,
     pub listener: &'a str,
     pub peer: SocketAddr,
-    pub limits: &'a WarnLimits,
+    pub limits: &'a WarningRateLimits,
     pub now: Instant,
 }
 
@@ -99,7 +99,7 @@ pub struct FrameRefused<'a> {
     pub api_key: Option<i16>,
     pub version: Option<i16>,
     pub reason: &'a str,
-    pub limits: &'a WarnLimits,
+    pub limits: &'a WarningRateLimits,
     pub now: Instant,
 }
 

@@ -30,7 +30,7 @@ use crate::security::Session;
 
 pub use advertising::AdvertisedHost;
 pub use connection::NetworkContext;
-pub use events::WarnLimits;
+pub use events::WarningRateLimits;
 pub use limits::{ConnectionLimit, ConnectionLimits, ConnectionQuotas, ConnectionSettings};
 pub use listener::{ShutdownSignal, serve};
 pub use memory::{Charge, MemoryPool};

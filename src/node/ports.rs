@@ -10,7 +10,7 @@ use super::listeners::{self, Taken};
 use super::{MemoryBudget, descriptors, settings};
 use crate::broker::{Broker, Dispatcher};
 use crate::config::{BrokerConfig, EndPoint};
-use crate::net::{self, ConnectionQuotas, MemoryPool, ShutdownSignal, WarnLimits};
+use crate::net::{self, ConnectionQuotas, MemoryPool, ShutdownSignal, WarningRateLimits};
 
 /// The listeners that are open, and what their connections share.
 pub struct Ports {
@@ -171,7 +171,7 @@ impl Ports {
             decoded: self.decoded.clone(),
             answers: self.answers.clone(),
             metrics: self.broker.metrics.clone(),
-            warn_limits: WarnLimits::default(),
+            warn_limits: WarningRateLimits::default(),
             stop: stop.clone(),
         });
         let mut open = self.listeners();
