@@ -14,7 +14,7 @@ use crate::cli::{self, Command, Failure, NodeOptions, ProcessContext};
 use crate::env::{
     Clock, Env, Files, Net, BackgroundWriter, Random, Signals, Tasks, descriptors, heap, process,
 };
-use crate::node::{End, Life, MemoryBudget, Node, NodeError, Runtimes, SHUTDOWN_GRACE};
+use crate::node::{ExitReason, Life, MemoryBudget, Node, NodeError, Runtimes, SHUTDOWN_GRACE};
 use crate::telemetry::init_logging;
 
 /// How long the exiting process waits for its remaining output to be read.
@@ -92,21 +92,21 @@ fn run_until_signal(options: NodeOptions, streams: &StandardStreams) -> Result<E
         .map_err(runtime_failure)?;
     let clock = Clock::real();
     let exit = data.block_on(lifecycle.until_end(signals, &clock, result, may_interrupt_startup));
-    if matches!(exit, End::Ended(_)) {
+    if matches!(exit, ExitReason::Ended(_)) {
         data.shutdown_background();
     } else {
         // The node is still running and would mistake the loss of its runtime for a failure.
         std::mem::forget(data);
     }
     match exit {
-        End::Ended(Ok(Ok(()))) => Ok(ExitCode::SUCCESS),
-        End::Ended(Ok(Err(error))) => Err(error.into_failure()),
-        End::Ended(Err(_)) => Err(Failure::failed("the node has panicked, see the log")),
-        End::CutStart(signal) => {
+        ExitReason::Ended(Ok(Ok(()))) => Ok(ExitCode::SUCCESS),
+        ExitReason::Ended(Ok(Err(error))) => Err(error.into_failure()),
+        ExitReason::Ended(Err(_)) => Err(Failure::failed("the node has panicked, see the log")),
+        ExitReason::CutStart(signal) => {
             tracing::info!("{signal} during the start: ended, the next start goes on from there");
             Ok(ExitCode::SUCCESS)
         }
-        End::CutStop(signal) => {
+        ExitReason::CutStop(signal) => {
             tracing::warn!("{signal} during the stop: ended at once, the next start recovers");
             Ok(ExitCode::from(signal.exit_code()))
         }

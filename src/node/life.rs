@@ -24,7 +24,7 @@ pub struct Life(watch::Sender<Phase>);
 
 /// How it came to the end.
 #[derive(Debug, PartialEq, Eq)]
-pub enum End<T> {
+pub enum ExitReason<T> {
     /// The node has ended by itself or in order.
     Ended(T),
     /// A start was to end; what it has on disk is as after a crash.
@@ -66,24 +66,24 @@ impl Life {
         clock: &Clock,
         ended: impl Future<Output = T>,
         may_cut_start: bool,
-    ) -> End<T> {
+    ) -> ExitReason<T> {
         tokio::pin!(ended);
         let signal = tokio::select! {
             biased;
-            outcome = &mut ended => return End::Ended(outcome),
+            outcome = &mut ended => return ExitReason::Ended(outcome),
             signal = signals.next() => signal,
         };
         let asked_at = clock.now();
         if self.0.send_replace(Phase::Ends) == Phase::Starts && may_cut_start {
-            return End::CutStart(signal);
+            return ExitReason::CutStart(signal);
         }
         loop {
             tokio::select! {
                 biased;
-                outcome = &mut ended => return End::Ended(outcome),
+                outcome = &mut ended => return ExitReason::Ended(outcome),
                 signal = signals.next() => {
                     if clock.now() - asked_at >= ONE_WISH {
-                        return End::CutStop(signal);
+                        return ExitReason::CutStop(signal);
                     }
                 }
             }
@@ -107,14 +107,14 @@ mod tests {
         #[rustfmt::skip]
         let table = [
             // serves  may cut  signals, at ms                   stop takes  comes to
-            (false,    true,    vec![(5, Terminate)],              HANGS,      End::CutStart(Terminate)),
-            (false,    true,    vec![(5, HangUp)],                 0,          End::CutStart(HangUp)),
-            (false,    false,   vec![(5, Terminate)],              10,         End::Ended(())),
-            (false,    false,   vec![(5, Interrupt), (900, Interrupt)], HANGS, End::CutStop(Interrupt)),
-            (true,     true,    vec![(5, Interrupt)],              4_000,      End::Ended(())),
-            (true,     true,    vec![(5, HangUp), (6, Terminate), (300, HangUp)], 4_000, End::Ended(())),
-            (true,     true,    vec![(5, Terminate), (400, Interrupt)], 4_000, End::CutStop(Interrupt)),
-            (true,     true,    vec![(5, Terminate), (20, Terminate), (9_000, Terminate)], HANGS, End::CutStop(Terminate)),
+            (false,    true,    vec![(5, Terminate)],              HANGS,      ExitReason::CutStart(Terminate)),
+            (false,    true,    vec![(5, HangUp)],                 0,          ExitReason::CutStart(HangUp)),
+            (false,    false,   vec![(5, Terminate)],              10,         ExitReason::Ended(())),
+            (false,    false,   vec![(5, Interrupt), (900, Interrupt)], HANGS, ExitReason::CutStop(Interrupt)),
+            (true,     true,    vec![(5, Interrupt)],              4_000,      ExitReason::Ended(())),
+            (true,     true,    vec![(5, HangUp), (6, Terminate), (300, HangUp)], 4_000, ExitReason::Ended(())),
+            (true,     true,    vec![(5, Terminate), (400, Interrupt)], 4_000, ExitReason::CutStop(Interrupt)),
+            (true,     true,    vec![(5, Terminate), (20, Terminate), (9_000, Terminate)], HANGS, ExitReason::CutStop(Terminate)),
         ];
         for (serves, may_cut, sent, stop_ms, comes_to) in table {
             let (clock, life) = (Clock::simulated(NOW_MS), Life::default());
@@ -149,6 +149,6 @@ mod tests {
         let (tell, ended) = oneshot::channel();
         tell.send("the start failed").unwrap();
         let end = Life::default().until_end(signals, &Clock::real(), ended, true).await;
-        assert_eq!(end, End::Ended(Ok("the start failed")));
+        assert_eq!(end, ExitReason::Ended(Ok("the start failed")));
     }
 }
