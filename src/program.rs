@@ -14,7 +14,7 @@ use crate::cli::{self, Command, Failure, NodeOptions, ProcessContext};
 use crate::env::{
     Clock, Env, Files, Net, BackgroundWriter, Random, Signals, Tasks, descriptors, heap, process,
 };
-use crate::node::{ExitReason, Life, MemoryBudget, Node, NodeError, Runtimes, SHUTDOWN_GRACE};
+use crate::node::{ExitReason, Lifecycle, MemoryBudget, Node, NodeError, Runtimes, SHUTDOWN_GRACE};
 use crate::telemetry::init_logging;
 
 /// How long the exiting process waits for its remaining output to be read.
@@ -81,7 +81,7 @@ fn run_until_signal(options: NodeOptions, streams: &StandardStreams) -> Result<E
     let signals = data
         .block_on(async { Signals::watch(&Files::Real) })
         .map_err(|error| Failure::failed(format!("cannot watch for signals: {error}")))?;
-    let lifecycle = Arc::new(Life::default());
+    let lifecycle = Arc::new(Lifecycle::default());
     // Only an orderly shutdown removes an ephemeral directory.
     let may_interrupt_startup = !options.is_ephemeral;
     let (result_sender, result) = oneshot::channel();
@@ -137,7 +137,7 @@ fn set_up_process(options: &NodeOptions, stderr: &BackgroundWriter) -> Result<Ru
 async fn run_node(
     options: NodeOptions,
     env: Env,
-    lifecycle: Arc<Life>,
+    lifecycle: Arc<Lifecycle>,
     stdout: BackgroundWriter,
 ) -> Result<(), NodeError> {
     options.notices.tell();

@@ -20,7 +20,7 @@ enum Phase {
 
 /// Known to the node, which works through it, and to the main thread, which waits for signals and is
 /// never held up by the node.
-pub struct Life(watch::Sender<Phase>);
+pub struct Lifecycle(watch::Sender<Phase>);
 
 /// How it came to the end.
 #[derive(Debug, PartialEq, Eq)]
@@ -33,13 +33,13 @@ pub enum ExitReason<T> {
     CutStop(TerminationSignal),
 }
 
-impl Default for Life {
+impl Default for Lifecycle {
     fn default() -> Self {
         Self(watch::Sender::new(Phase::Starts))
     }
 }
 
-impl Life {
+impl Lifecycle {
     /// The start is over. False: the node is to stop and does not serve any more.
     pub fn serves(&self) -> bool {
         self.0.send_if_modified(|phase| {
@@ -117,7 +117,7 @@ mod tests {
             (true,     true,    vec![(5, Terminate), (20, Terminate), (9_000, Terminate)], HANGS, ExitReason::CutStop(Terminate)),
         ];
         for (serves, may_cut, sent, stop_ms, comes_to) in table {
-            let (clock, life) = (Clock::simulated(NOW_MS), Life::default());
+            let (clock, life) = (Clock::simulated(NOW_MS), Lifecycle::default());
             if serves {
                 assert!(life.serves());
             }
@@ -148,7 +148,7 @@ mod tests {
         let (_send, signals) = Signals::simulated();
         let (tell, ended) = oneshot::channel();
         tell.send("the start failed").unwrap();
-        let end = Life::default().until_end(signals, &Clock::real(), ended, true).await;
+        let end = Lifecycle::default().until_end(signals, &Clock::real(), ended, true).await;
         assert_eq!(end, ExitReason::Ended(Ok("the start failed")));
     }
 }

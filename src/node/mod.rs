@@ -55,7 +55,7 @@ use ports::Ports;
 use reconfigure::{Part, Reconfiguration};
 
 pub use error::NodeError;
-pub use life::{ExitReason, Life};
+pub use life::{ExitReason, Lifecycle};
 pub use memory::MemoryBudget;
 pub use runtimes::Runtimes;
 
