@@ -16,7 +16,7 @@ use super::waiters::{Wakes, Wants};
 use crate::common::{NO_OFFSET, NO_TIMESTAMP, Offset, VerificationGuard};
 use crate::config::{CompressionType, TimestampType, TopicConfig};
 use crate::protocol::batch::{
-    self, Allowance, BatchError, CheckedBatch, Codec, Compression, Invalid, Rules, check_within,
+    self, CheckBudget, BatchError, CheckedBatch, Codec, Compression, Invalid, Rules, check_within,
     shape,
 };
 
@@ -90,7 +90,7 @@ impl Replicas {
             let refused = |_: &ToProduce| Outcome::refused(error.clone(), NO_OFFSET);
             return Produced::Done(ask.parts.iter().map(refused).collect());
         }
-        let (now_ms, allowance) = (self.env().clock.wall_ms(), Allowance::REQUEST);
+        let (now_ms, allowance) = (self.env().clock.wall_ms(), CheckBudget::REQUEST);
         let mut run = Run { replicas: self, ask: &ask, now_ms, allowance, acks: Acks::default() };
         let mut outcomes = Vec::with_capacity(ask.parts.len());
         for (at, part) in ask.parts.iter().enumerate() {
@@ -118,7 +118,7 @@ struct Run<'a> {
     replicas: &'a Replicas,
     ask: &'a ProduceAsk,
     now_ms: i64,
-    allowance: Allowance,
+    allowance: CheckBudget,
     acks: Acks,
 }
 

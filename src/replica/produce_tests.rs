@@ -247,7 +247,7 @@ async fn internal_topics_are_closed_to_producers() {
 async fn a_batch_that_decompresses_to_much_waits_for_another_thread_and_is_stored_as_sent() {
     let node = Node::with_topic(&[]);
     let mut builder = batch::BatchBuilder::new(0).codec(Codec::of(Compression::Zstd));
-    builder.push(NOW_MS, None, Some(&vec![0; Allowance::REQUEST.work_bytes]), &[]);
+    builder.push(NOW_MS, None, Some(&vec![0; CheckBudget::REQUEST.work_bytes]), &[]);
     let sent = builder.build();
     let turns = &node.replicas.heavy_checks;
     let taken = turns.try_acquire_many(turns.available_permits() as u32).unwrap();

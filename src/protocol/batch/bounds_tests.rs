@@ -49,7 +49,7 @@ fn large_records_are_scanned_compacted_and_recompressed_in_little_memory() {
 fn the_batches_of_a_request_share_an_allowance_of_work() {
     for compression in Compression::ALL {
         let (sent, rules) = (zeros(compression, 600_000, 0), Rules::defaults(NOW_MS));
-        let fresh = || Allowance { work_bytes: 1 << 20, ..Allowance::REQUEST };
+        let fresh = || CheckBudget { work_bytes: 1 << 20, ..CheckBudget::REQUEST };
         let mut allowance = fresh();
         let errors = [(); 2].map(|()| check_within(&sent, &rules, &mut allowance).err());
         let second = (compression != Compression::None).then_some(BatchError::Heavy);
@@ -66,7 +66,7 @@ fn all_refused_records_are_counted_and_only_so_many_of_a_request_are_named() {
     (0..9).for_each(|_| builder.push(NOW_MS, None, None, &[]));
     builder.push(2 * NOW_MS, Some(b"k"), None, &[]);
     let (sent, rules) = (builder.build(), Rules { compacted: true, ..Rules::defaults(NOW_MS) });
-    let mut allowance = Allowance { named_faults: 15, ..Allowance::REQUEST };
+    let mut allowance = CheckBudget { named_faults: 15, ..CheckBudget::REQUEST };
     for named in [10, 5, 3] {
         let refused = check_within(&sent, &rules, &mut allowance);
         let Err(BatchError::Records(faults)) = refused else { panic!("{refused:?}") };

@@ -134,14 +134,14 @@ const SLOW_BYTE_WORK: usize = 8;
 /// What the batches of one request may still cost. Their sizes do not tell: a kilobyte of zstd can
 /// hold a million records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Allowance {
+pub struct CheckBudget {
     /// Work of the codecs, in decompressed bytes.
     pub work_bytes: usize,
     /// Refused records that the answer may name, besides the first three of each batch.
     pub named_faults: usize,
 }
 
-impl Allowance {
+impl CheckBudget {
     /// For a request on its connection's thread, where others would notice more.
     pub const REQUEST: Self = Self { work_bytes: 16 << 20, named_faults: 20_000 };
 
@@ -162,7 +162,7 @@ impl Allowance {
 /// # Errors
 /// The same, but for `Heavy`.
 pub fn check(batch: &Bytes, rules: &Rules) -> Result<CheckedBatch, BatchError> {
-    check_within(batch, rules, &mut Allowance::REQUEST.unhurried())
+    check_within(batch, rules, &mut CheckBudget::REQUEST.unhurried())
 }
 
 /// Checks the batch that [`shape`] cut out, by all of Kafka's rules and in its order.
@@ -174,7 +174,7 @@ pub fn check(batch: &Bytes, rules: &Rules) -> Result<CheckedBatch, BatchError> {
 pub fn check_within(
     batch: &Bytes,
     rules: &Rules,
-    allowance: &mut Allowance,
+    allowance: &mut CheckBudget,
 ) -> Result<CheckedBatch, BatchError> {
     let header = BatchHeader::parse(batch)?;
     if header.base_offset != 0 {
