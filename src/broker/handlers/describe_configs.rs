@@ -9,7 +9,7 @@ use crate::metadata::{ConfigResourceType, ConfigResource, Configs};
 use crate::protocol::StrBytes;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::DescribeConfigsRequest;
-use crate::protocol::messages::describe_configs::{ConfigsAnswer, ConfigsQuery};
+use crate::protocol::messages::describe_configs::{StreamedDescribeConfigsResponse, ConfigsQuery};
 use crate::protocol::messages::describe_configs_request::DescribeConfigsResource;
 use crate::protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
@@ -40,7 +40,7 @@ impl Handler for Api {
         })
     }
 
-    async fn handle(broker: &Broker, call: &Call<ConfigsQuery>) -> ConfigsAnswer {
+    async fn handle(broker: &Broker, call: &Call<ConfigsQuery>) -> StreamedDescribeConfigsResponse {
         let ConfigsQuery(request) = &call.request;
         let results = request.resources.iter().map(|resource| {
             let result = DescribeConfigsResult::default()
@@ -53,7 +53,7 @@ impl Handler for Api {
                 }
             }
         });
-        ConfigsAnswer::new(results, call.header.version)
+        StreamedDescribeConfigsResponse::new(results, call.header.version)
     }
 }
 

@@ -18,7 +18,7 @@ pub struct ConfigsQuery(pub DescribeConfigsRequest);
 
 impl WireRequest for ConfigsQuery {
     const KEY: ApiKey = ApiKey::DescribeConfigs;
-    type Response = ConfigsAnswer;
+    type Response = StreamedDescribeConfigsResponse;
 
     fn decode(body: &mut Bytes, version: i16) -> Result<Self, DecodeError> {
         DescribeConfigsRequest::decode(body, version).map(Self)
@@ -26,12 +26,12 @@ impl WireRequest for ConfigsQuery {
 }
 
 /// A `DescribeConfigsResponse` in one version.
-pub struct ConfigsAnswer {
+pub struct StreamedDescribeConfigsResponse {
     error_codes: Vec<i16>,
     results: Result<Bytes, String>,
 }
 
-impl ConfigsAnswer {
+impl StreamedDescribeConfigsResponse {
     pub fn new(mut results: impl Iterator<Item = DescribeConfigsResult>, version: i16) -> Self {
         let (mut error_codes, mut bytes) = (Vec::new(), BytesMut::new());
         let outcome = results.try_for_each(|result| {
@@ -57,13 +57,13 @@ impl ConfigsAnswer {
     }
 }
 
-impl ErrorCodes for ConfigsAnswer {
+impl ErrorCodes for StreamedDescribeConfigsResponse {
     fn error_codes(&self, _: i16, found: &mut impl FnMut(i16)) {
         self.error_codes.iter().copied().for_each(found);
     }
 }
 
-impl WireResponse for ConfigsAnswer {
+impl WireResponse for StreamedDescribeConfigsResponse {
     fn encode(&self, out: &mut BytesMut, version: i16) -> Result<(), EncodeError> {
         self.write(out, version)
     }
@@ -85,7 +85,7 @@ mod tests {
         for version in 1..=4 {
             let (mut expected, mut bytes) = (BytesMut::new(), BytesMut::new());
             Encodable::encode(&whole, &mut expected, version).unwrap();
-            let answer = ConfigsAnswer::new(results.iter().cloned(), version);
+            let answer = StreamedDescribeConfigsResponse::new(results.iter().cloned(), version);
             answer.encode(&mut bytes, version).unwrap();
             assert_eq!(bytes, expected, "v{version}");
         }
