@@ -9,7 +9,7 @@ use crate::metadata::{ConfigResourceType, ConfigResource, Configs};
 use crate::protocol::StrBytes;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::DescribeConfigsRequest;
-use crate::protocol::messages::describe_configs::{StreamedDescribeConfigsResponse, ConfigsQuery};
+use crate::protocol::messages::describe_configs::{StreamedDescribeConfigsResponse, StreamedDescribeConfigsRequest};
 use crate::protocol::messages::describe_configs_request::DescribeConfigsResource;
 use crate::protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
@@ -25,23 +25,23 @@ pub struct Api;
 type Refusal = (ErrorCode, String);
 
 impl Handler for Api {
-    type Request = ConfigsQuery;
+    type Request = StreamedDescribeConfigsRequest;
 
-    fn access(ConfigsQuery(request): &ConfigsQuery) -> Access<'_> {
+    fn access(StreamedDescribeConfigsRequest(request): &StreamedDescribeConfigsRequest) -> Access<'_> {
         let resources = request.resources.iter();
         let resources = resources.map(|r| config_resource(r.resource_type, &r.resource_name));
         Access::each(resources, Operation::DescribeConfigs)
     }
 
-    fn described(ConfigsQuery(request): &ConfigsQuery) -> impl Iterator<Item = Described<'_>> {
+    fn described(StreamedDescribeConfigsRequest(request): &StreamedDescribeConfigsRequest) -> impl Iterator<Item = Described<'_>> {
         let resources = request.resources.iter();
         resources.map(|resource| {
             (resource.resource_name.as_bytes(), [].as_slice(), resource.resource_type.into())
         })
     }
 
-    async fn handle(broker: &Broker, call: &Call<ConfigsQuery>) -> StreamedDescribeConfigsResponse {
-        let ConfigsQuery(request) = &call.request;
+    async fn handle(broker: &Broker, call: &Call<StreamedDescribeConfigsRequest>) -> StreamedDescribeConfigsResponse {
+        let StreamedDescribeConfigsRequest(request) = &call.request;
         let results = request.resources.iter().map(|resource| {
             let result = DescribeConfigsResult::default()
                 .with_resource_type(resource.resource_type)

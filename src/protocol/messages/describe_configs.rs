@@ -14,9 +14,9 @@ use crate::protocol::wire::{DecodeError, EncodeError, Out, Pieces, WireRequest, 
 const FIRST_FLEXIBLE_VERSION: i16 = 4;
 
 /// A request that is answered with [`ConfigsAnswer`].
-pub struct ConfigsQuery(pub DescribeConfigsRequest);
+pub struct StreamedDescribeConfigsRequest(pub DescribeConfigsRequest);
 
-impl WireRequest for ConfigsQuery {
+impl WireRequest for StreamedDescribeConfigsRequest {
     const KEY: ApiKey = ApiKey::DescribeConfigs;
     type Response = StreamedDescribeConfigsResponse;
 
