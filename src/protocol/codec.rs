@@ -8,7 +8,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
 use super::StrBytes;
-use super::schema::{DescribedMessage, Field};
+use super::schema::{HasMessageSchema, Field};
 use super::text::lossy;
 use super::wire::{DecodeError, EncodeError, Fault, Out, Stored};
 use crate::common::varint::{self, VarintError};
@@ -157,7 +157,7 @@ pub(crate) fn write_nullable_struct<T: Wire, O: Out>(
 }
 
 /// Reads a message of a version that it has.
-pub(crate) fn decode_whole<T: Wire + DescribedMessage>(
+pub(crate) fn decode_whole<T: Wire + HasMessageSchema>(
     bytes: &mut Bytes,
     version: i16,
 ) -> Result<T, DecodeError> {
@@ -169,7 +169,7 @@ pub(crate) fn decode_whole<T: Wire + DescribedMessage>(
 }
 
 /// Writes a message in a version that it has.
-pub(crate) fn encode_whole<T: Wire + DescribedMessage, O: Out>(
+pub(crate) fn encode_whole<T: Wire + HasMessageSchema, O: Out>(
     value: &T,
     out: &mut O,
     version: i16,

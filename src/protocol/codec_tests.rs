@@ -10,7 +10,7 @@ use super::StrBytes;
 use super::api::{self, ApiKey};
 use super::messages::*;
 use super::sample::sample;
-use super::schema::{self, DescribedMessage, Message, Versions};
+use super::schema::{self, HasMessageSchema, Message, Versions};
 use super::wire::{DecodeError, EncodeError, Fault, Piece, Pieces, Stored, WireResponse};
 use crate::env::{FileSlice, Files, OpenMode};
 
@@ -71,7 +71,7 @@ fn joined(pieces: &[Piece]) -> Vec<u8> {
 /// Reads and writes every sample of every version; also as pieces.
 macro_rules! unchanged {
     ($($message:ty),* $(,)?) => {$({
-        let message = &<$message as DescribedMessage>::MESSAGE;
+        let message = &<$message as HasMessageSchema>::MESSAGE;
         let Versions { first, last } = message.versions;
         for (version, seed) in (first..=last).flat_map(|v| (0..20).map(move |s| (v, s))) {
             let body = Bytes::from(sample(message, version, seed, 3).bytes);

@@ -182,7 +182,7 @@ macro_rules! describe {
         $crate::protocol::dsl::describe! { @struct $name $fields true }
     };
     (message $name:ident $versions:literal $flexible:literal) => {
-        impl $crate::protocol::schema::DescribedMessage for $name {
+        impl $crate::protocol::schema::HasMessageSchema for $name {
             const MESSAGE: $crate::protocol::schema::Message = $crate::protocol::schema::Message {
                 schema: &<$name as $crate::protocol::schema::Described>::SCHEMA,
                 versions: $crate::protocol::schema::Versions::parse($versions),

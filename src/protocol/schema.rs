@@ -178,7 +178,7 @@ pub trait Described {
 }
 
 /// A request, response or record that the table describes.
-pub trait DescribedMessage: Described {
+pub trait HasMessageSchema: Described {
     const MESSAGE: Message;
 }
 

@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::{Decodable, Encodable};
 
 use super::api::ApiKey;
-use super::schema::{DescribedMessage, Message};
+use super::schema::{HasMessageSchema, Message};
 use super::text::LossyBody;
 use super::wire::{DecodeError, EncodeError, Pieces, WireRequest, WireResponse};
 
@@ -35,7 +35,7 @@ macro_rules! messages_of {
         /// The schema of the requests of `key`; none when it is not served.
         pub(crate) const fn request_message(key: ApiKey) -> Option<&'static Message> {
             match key {
-                $(ApiKey::$key => Some(&<$request as DescribedMessage>::MESSAGE),)*
+                $(ApiKey::$key => Some(&<$request as HasMessageSchema>::MESSAGE),)*
                 _ => None,
             }
         }
@@ -55,8 +55,8 @@ macro_rules! messages_of {
 
         /// The schemas of all served messages.
         pub(crate) const MESSAGES: &[&Message] = &[$(
-            &<$request as DescribedMessage>::MESSAGE,
-            &<$response as DescribedMessage>::MESSAGE,
+            &<$request as HasMessageSchema>::MESSAGE,
+            &<$response as HasMessageSchema>::MESSAGE,
         )*];
     };
     (@own $key:ident, $request:ident in $module:ident, $response:ident in $_:ident) => {
@@ -90,7 +90,7 @@ macro_rules! messages_of {
             type Response = $response;
 
             fn decode(body: &mut Bytes, version: i16) -> Result<Self, DecodeError> {
-                let body = &mut LossyBody::new(body, &<Self as DescribedMessage>::MESSAGE, version);
+                let body = &mut LossyBody::new(body, &<Self as HasMessageSchema>::MESSAGE, version);
                 <Self as Decodable>::decode(body, version).map_err(|error| DecodeError::Crate {
                     message: stringify!($request),
                     reason: error.to_string(),

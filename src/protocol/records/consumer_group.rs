@@ -7,7 +7,7 @@ use super::group::{with_prefix, without_prefix};
 use crate::common::varint;
 use crate::protocol::codec::{self, At, Wire};
 use crate::protocol::dsl::{describe, messages};
-use crate::protocol::schema::{DescribedMessage, Message};
+use crate::protocol::schema::{HasMessageSchema, Message};
 use crate::protocol::wire::{DecodeError, EncodeError, Out};
 
 /// Declares the kinds of records: number, name, key and value. All are in version 0.

@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use super::group::{with_prefix, without_prefix};
 use crate::protocol::dsl::messages;
-use crate::protocol::schema::{DescribedMessage, Message};
+use crate::protocol::schema::{HasMessageSchema, Message};
 use crate::protocol::wire::{DecodeError, EncodeError};
 
 const NEWEST: i16 = 3;

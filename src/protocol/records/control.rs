@@ -2,7 +2,7 @@
 //! record's type, two bytes each; a value begins with its version.
 
 use crate::protocol::dsl::messages;
-use crate::protocol::schema::{DescribedMessage, Message};
+use crate::protocol::schema::{HasMessageSchema, Message};
 
 pub const LEADER_CHANGE: i16 = 2;
 pub const SNAPSHOT_HEADER: i16 = 3;

@@ -9,7 +9,7 @@ use super::RecordSchemas;
 use super::consumer_group::{self, ConsumerGroupRecord};
 use crate::protocol::codec::{At, Wire};
 use crate::protocol::dsl::messages;
-use crate::protocol::schema::{DescribedMessage, Message};
+use crate::protocol::schema::{HasMessageSchema, Message};
 use crate::protocol::wire::{DecodeError, EncodeError};
 
 /// Key types.

@@ -12,7 +12,7 @@ use super::group::without_prefix;
 use super::metadata;
 use crate::common::format_uuid;
 use crate::protocol::codec::{self, At, Wire};
-use crate::protocol::schema::{DescribedMessage, Field, Kind, Message, Schema};
+use crate::protocol::schema::{HasMessageSchema, Field, Kind, Message, Schema};
 use crate::protocol::wire::{DecodeError, Fault};
 
 type Json = Result<String, DecodeError>;

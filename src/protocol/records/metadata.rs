@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use crate::common::varint;
 use crate::protocol::codec;
 use crate::protocol::dsl::messages;
-use crate::protocol::schema::{DescribedMessage, Message};
+use crate::protocol::schema::{HasMessageSchema, Message};
 use crate::protocol::wire::{DecodeError, EncodeError};
 
 /// The only form of the three leading varints so far.

@@ -11,7 +11,7 @@ mod kafka_tests;
 pub mod metadata;
 pub mod txn;
 
-use super::schema::{DescribedMessage, Message};
+use super::schema::{HasMessageSchema, Message};
 
 /// The schemas of one type of a coordinator's records.
 pub struct RecordSchemas {
@@ -20,7 +20,7 @@ pub struct RecordSchemas {
 }
 
 impl RecordSchemas {
-    fn of<Key: DescribedMessage, Value: DescribedMessage>() -> Self {
+    fn of<Key: HasMessageSchema, Value: HasMessageSchema>() -> Self {
         Self { key: Key::MESSAGE, value: Value::MESSAGE }
     }
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::RecordSchemas;
 use super::group::{with_prefix, without_prefix};
 use crate::protocol::dsl::messages;
-use crate::protocol::schema::{DescribedMessage, Message};
+use crate::protocol::schema::{HasMessageSchema, Message};
 use crate::protocol::wire::{DecodeError, EncodeError};
 
 /// The key type.

@@ -5,7 +5,7 @@ use bytes::{Buf, Bytes};
 use crate::coordinator::txn::TxnState;
 use crate::protocol::batch::{EndTxnMarker, Record};
 use crate::protocol::records::{RecordSchemas, control, group, json, txn};
-use crate::protocol::schema::DescribedMessage;
+use crate::protocol::schema::HasMessageSchema;
 use crate::protocol::wire::{DecodeError, Fault};
 use crate::tools::options::Options;
 use crate::tools::{ToolError, ToolResult};
