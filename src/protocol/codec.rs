@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::StrBytes;
 use super::schema::{HasMessageSchema, Field};
 use super::text::lossy;
-use super::wire::{DecodeError, EncodeError, Fault, Out, Stored};
+use super::wire::{DecodeError, EncodeError, FieldError, Out, Stored};
 use crate::common::varint::{self, VarintError};
 
 /// Elements that an array may have; Kafka 4.4 refuses more.
@@ -75,7 +75,7 @@ pub(crate) fn read_field<T: Wire>(
 ) -> Result<T, DecodeError> {
     let value = T::read(bytes, at).map_err(|error| error.at(field.name))?;
     if value.is_null() && !field.nullable.contains(at.version) {
-        return Err(DecodeError::Field { field: field.name, fault: Fault::Null });
+        return Err(DecodeError::Field { field: field.name, fault: FieldError::Null });
     }
     Ok(value)
 }
@@ -190,7 +190,7 @@ pub(crate) fn read_tagged(
 ) -> Result<(), DecodeError> {
     let count = read_varint(bytes)?;
     if count > TAGGED_FIELDS_MAX {
-        return Err(Fault::TooManyTags.into());
+        return Err(FieldError::TooManyTags.into());
     }
     for _ in 0..count {
         let tag = read_varint(bytes)?;
@@ -201,7 +201,7 @@ pub(crate) fn read_tagged(
     Ok(())
 }
 
-pub(crate) fn read_varint(bytes: &mut Bytes) -> Result<u32, Fault> {
+pub(crate) fn read_varint(bytes: &mut Bytes) -> Result<u32, FieldError> {
     let mut rest = &bytes[..];
     let value = varint::read_u32(&mut rest)?;
     let read = bytes.len() - rest.len();
@@ -209,7 +209,7 @@ pub(crate) fn read_varint(bytes: &mut Bytes) -> Result<u32, Fault> {
     Ok(value)
 }
 
-impl From<VarintError> for Fault {
+impl From<VarintError> for FieldError {
     fn from(error: VarintError) -> Self {
         match error {
             VarintError::Cut => Self::Cut,
@@ -218,9 +218,9 @@ impl From<VarintError> for Fault {
     }
 }
 
-fn take(bytes: &mut Bytes, size: usize) -> Result<Bytes, Fault> {
+fn take(bytes: &mut Bytes, size: usize) -> Result<Bytes, FieldError> {
     if size > bytes.len() {
-        return Err(Fault::Length);
+        return Err(FieldError::Length);
     }
     Ok(bytes.split_to(size))
 }
@@ -229,7 +229,7 @@ macro_rules! fixed_size {
     ($($type:ty: $get:ident $put:ident;)*) => {$(
         impl Wire for $type {
             fn read(bytes: &mut Bytes, _: At) -> Result<Self, DecodeError> {
-                bytes.$get().map_err(|_| Fault::Cut.into())
+                bytes.$get().map_err(|_| FieldError::Cut.into())
             }
 
             fn write<O: Out>(&self, out: &mut O, _: At) -> Result<(), EncodeError> {
@@ -262,7 +262,7 @@ impl Wire for bool {
 
 impl Wire for Uuid {
     fn read(bytes: &mut Bytes, _: At) -> Result<Self, DecodeError> {
-        let value = bytes.try_get_u128().map_err(|_| Fault::Cut)?;
+        let value = bytes.try_get_u128().map_err(|_| FieldError::Cut)?;
         Ok(Self::from_u128(value))
     }
 
@@ -297,7 +297,7 @@ fn write_length<O: Out>(length: Option<usize>, out: &mut O, at: At) -> Result<()
 
 impl Wire for Bytes {
     fn read(bytes: &mut Bytes, at: At) -> Result<Self, DecodeError> {
-        Self::read_nullable(bytes, at)?.ok_or(Fault::Null.into())
+        Self::read_nullable(bytes, at)?.ok_or(FieldError::Null.into())
     }
 
     fn write<O: Out>(&self, out: &mut O, at: At) -> Result<(), EncodeError> {
@@ -361,7 +361,7 @@ fn read_text(bytes: &mut Bytes, at: At) -> Result<Option<StrBytes>, DecodeError>
     };
     let Some(length) = length else { return Ok(None) };
     if length > STRING_BYTES_MAX {
-        return Err(Fault::Length.into());
+        return Err(FieldError::Length.into());
     }
     let text = take(bytes, length)?;
     let replaced = |_| StrBytes::from_string(lossy(&text).into_owned());
@@ -386,7 +386,7 @@ macro_rules! string {
     ($($type:ty: $from:expr;)*) => {$(
         impl Wire for $type {
             fn read(bytes: &mut Bytes, at: At) -> Result<Self, DecodeError> {
-                Self::read_nullable(bytes, at)?.ok_or(Fault::Null.into())
+                Self::read_nullable(bytes, at)?.ok_or(FieldError::Null.into())
             }
 
             fn write<O: Out>(&self, out: &mut O, at: At) -> Result<(), EncodeError> {
@@ -415,7 +415,7 @@ string! {
 
 impl<T: Wire> Wire for Vec<T> {
     fn read(bytes: &mut Bytes, at: At) -> Result<Self, DecodeError> {
-        Self::read_nullable(bytes, at)?.ok_or(Fault::Null.into())
+        Self::read_nullable(bytes, at)?.ok_or(FieldError::Null.into())
     }
 
     fn write<O: Out>(&self, out: &mut O, at: At) -> Result<(), EncodeError> {
@@ -425,11 +425,11 @@ impl<T: Wire> Wire for Vec<T> {
     fn read_nullable(bytes: &mut Bytes, at: At) -> Result<Option<Self>, DecodeError> {
         let Some(length) = read_length(bytes, at)? else { return Ok(None) };
         if length > ARRAY_ELEMENTS_MAX {
-            return Err(Fault::TooManyElements.into());
+            return Err(FieldError::TooManyElements.into());
         }
         // An element takes one byte at least, so that this reserves what can really follow.
         if length > bytes.len() {
-            return Err(Fault::Length.into());
+            return Err(FieldError::Length.into());
         }
         let mut elements = Self::with_capacity(length);
         for _ in 0..length {

@@ -11,7 +11,7 @@ use super::api::{self, ApiKey};
 use super::messages::*;
 use super::sample::sample;
 use super::schema::{self, HasMessageSchema, Message, Versions};
-use super::wire::{DecodeError, EncodeError, Fault, Piece, Pieces, Stored, WireResponse};
+use super::wire::{DecodeError, EncodeError, FieldError, Piece, Pieces, Stored, WireResponse};
 use crate::env::{FileSlice, Files, OpenMode};
 
 /// Newest version that the crate has, where it lags: (request, response).
@@ -174,11 +174,11 @@ fn records_of_a_fetch_are_passed_on_not_copied() {
 fn a_body_that_is_not_the_message_is_refused_by_the_name_of_the_field() {
     #[rustfmt::skip]
     let table: [(&[u8], i16, _, _); 5] = [
-        (b"",                            8, "transactional_id", Fault::Cut),
-        (b"\xff\xff\0\x01\0\0",          8, "timeout_ms",       Fault::Cut),
-        (b"\0\x09t",                     8, "transactional_id", Fault::Length),
-        (b"\xff\xff\0\x01\0\0\0\0\xff\xff\xff\xff", 8, "topic_data", Fault::Null),
-        (b"\x00\0\x01\0\0\0\0\xff\xff\xff\x7f",     9, "topic_data", Fault::TooManyElements),
+        (b"",                            8, "transactional_id", FieldError::Cut),
+        (b"\xff\xff\0\x01\0\0",          8, "timeout_ms",       FieldError::Cut),
+        (b"\0\x09t",                     8, "transactional_id", FieldError::Length),
+        (b"\xff\xff\0\x01\0\0\0\0\xff\xff\xff\xff", 8, "topic_data", FieldError::Null),
+        (b"\x00\0\x01\0\0\0\0\xff\xff\xff\x7f",     9, "topic_data", FieldError::TooManyElements),
     ];
     for (body, version, field, fault) in table {
         let error = ProduceRequest::decode(&mut Bytes::from_static(body), version).unwrap_err();

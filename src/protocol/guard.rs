@@ -14,14 +14,14 @@ use super::codec::{ARRAY_ELEMENTS_MAX, STRING_BYTES_MAX, TAGGED_FIELDS_MAX};
 use super::messages;
 use super::schema::{Field, Kind, Message, Schema};
 use super::text::replaced_bytes_max;
-use super::wire::Fault;
+use super::wire::FieldError;
 use crate::common::varint;
 
 /// Why a body is not decoded; the connection is closed with one warning.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum GuardError {
     #[error("`{field}`: {fault}")]
-    Malformed { field: &'static str, fault: Fault },
+    Malformed { field: &'static str, fault: FieldError },
     #[error("decoding takes more than {charge_max} bytes")]
     TooCostly { charge_max: usize },
     #[error("{key} is not served in version {version}")]
@@ -117,18 +117,18 @@ impl<'a> Walk<'a> {
         let malformed = |fault| GuardError::Malformed { field: schema.name, fault };
         let count = self.varint().map_err(malformed)?;
         if count > TAGGED_FIELDS_MAX {
-            return Err(malformed(Fault::TooManyTags));
+            return Err(malformed(FieldError::TooManyTags));
         }
         let mut unknown = 0;
         for _ in 0..count {
             let tag = self.varint().map_err(malformed)?;
             let size = self.varint().map_err(malformed)? as usize;
-            let Some(after) = self.rest.get(size..) else { return Err(malformed(Fault::Length)) };
+            let Some(after) = self.rest.get(size..) else { return Err(malformed(FieldError::Length)) };
             let known = schema.fields.iter().find(|field| field.is_tagged_as(tag, self.version));
             if let Some(field) = known {
                 self.field(field, schema)?;
                 if self.rest.len() != after.len() {
-                    return Err(GuardError::Malformed { field: field.name, fault: Fault::TagSize });
+                    return Err(GuardError::Malformed { field: field.name, fault: FieldError::TagSize });
                 }
             } else {
                 self.rest = after;
@@ -165,7 +165,7 @@ impl<'a> Walk<'a> {
         if present || field.nullable.contains(self.version) {
             Ok(())
         } else {
-            Err(malformed(Fault::Null))
+            Err(malformed(FieldError::Null))
         }
     }
 
@@ -189,7 +189,7 @@ impl<'a> Walk<'a> {
                 kind => self.scalar(kind, field, of)?,
             };
             if !present {
-                return Err(malformed(Fault::Null));
+                return Err(malformed(FieldError::Null));
             }
         }
         Ok(())
@@ -222,62 +222,62 @@ impl<'a> Walk<'a> {
 
     /// Whether a struct that may be null follows. To Kafka any number from 0 on says yes, to
     /// kafka-protocol 1 only.
-    fn presence(&mut self, of: &Schema) -> Result<bool, Fault> {
+    fn presence(&mut self, of: &Schema) -> Result<bool, FieldError> {
         match i8::from_be_bytes(self.number()?) {
-            marker if of.foreign && !matches!(marker, -1 | 1) => Err(Fault::Presence),
+            marker if of.foreign && !matches!(marker, -1 | 1) => Err(FieldError::Presence),
             marker => Ok(marker >= 0),
         }
     }
 
-    fn skip(&mut self, bytes: usize) -> Result<(), Fault> {
-        self.rest = self.rest.get(bytes..).ok_or(Fault::Cut)?;
+    fn skip(&mut self, bytes: usize) -> Result<(), FieldError> {
+        self.rest = self.rest.get(bytes..).ok_or(FieldError::Cut)?;
         Ok(())
     }
 
-    fn varint(&mut self) -> Result<u32, Fault> {
+    fn varint(&mut self) -> Result<u32, FieldError> {
         Ok(varint::read_u32(&mut self.rest)?)
     }
 
-    fn number<const N: usize>(&mut self) -> Result<[u8; N], Fault> {
-        let (number, rest) = self.rest.split_first_chunk().ok_or(Fault::Cut)?;
+    fn number<const N: usize>(&mut self) -> Result<[u8; N], FieldError> {
+        let (number, rest) = self.rest.split_first_chunk().ok_or(FieldError::Cut)?;
         self.rest = rest;
         Ok(*number)
     }
 
     /// The length of bytes or of an array; `None` is null.
-    fn length(&mut self, of: &Schema) -> Result<Option<usize>, Fault> {
+    fn length(&mut self, of: &Schema) -> Result<Option<usize>, FieldError> {
         if self.flexible {
             return Ok((self.varint()? as usize).checked_sub(1));
         }
         or_null(i32::from_be_bytes(self.number()?), of)
     }
 
-    fn text_length(&mut self, of: &Schema) -> Result<Option<usize>, Fault> {
+    fn text_length(&mut self, of: &Schema) -> Result<Option<usize>, FieldError> {
         let length = if self.flexible {
             (self.varint()? as usize).checked_sub(1)
         } else {
             or_null(i16::from_be_bytes(self.number()?).into(), of)?
         };
         match length {
-            Some(length) if length > STRING_BYTES_MAX => Err(Fault::Length),
+            Some(length) if length > STRING_BYTES_MAX => Err(FieldError::Length),
             length => Ok(length),
         }
     }
 
     /// The number of elements, none of which takes less than a byte.
-    fn array_length(&mut self, of: &Schema) -> Result<Option<usize>, Fault> {
+    fn array_length(&mut self, of: &Schema) -> Result<Option<usize>, FieldError> {
         match self.length(of)? {
-            Some(count) if count > self.rest.len() => Err(Fault::Length),
-            Some(count) if count > ARRAY_ELEMENTS_MAX => Err(Fault::TooManyElements),
+            Some(count) if count > self.rest.len() => Err(FieldError::Length),
+            Some(count) if count > ARRAY_ELEMENTS_MAX => Err(FieldError::TooManyElements),
             length => Ok(length),
         }
     }
 }
 
 /// A length that is not compact; any negative one is null, for kafka-protocol only -1.
-fn or_null(length: i32, of: &Schema) -> Result<Option<usize>, Fault> {
+fn or_null(length: i32, of: &Schema) -> Result<Option<usize>, FieldError> {
     if of.foreign && length < -1 {
-        return Err(Fault::Length);
+        return Err(FieldError::Length);
     }
     Ok(usize::try_from(length).ok())
 }

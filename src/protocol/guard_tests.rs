@@ -10,7 +10,7 @@ use super::api::{self, ApiKey};
 use super::guard::{GuardError, charge_max, check};
 use super::messages::{decode_any, request_message};
 use super::sample::{Sample, Spot, sample};
-use super::wire::Fault;
+use super::wire::FieldError;
 
 /// What the count of a frame's sharers takes, whatever the body.
 const SLACK_BYTES: u64 = 64;
@@ -89,7 +89,7 @@ fn text_that_is_not_utf8_is_decoded_at_every_place() {
 
 #[test]
 fn a_metadata_body_of_four_bytes_is_refused_before_anything_is_reserved() {
-    let refused = Err(GuardError::Malformed { field: "topics", fault: Fault::Length });
+    let refused = Err(GuardError::Malformed { field: "topics", fault: FieldError::Length });
     assert_eq!(guarded(ApiKey::Metadata, 1, &[0x7f, 0xff, 0xff, 0xff]), refused);
     assert_eq!(guarded(ApiKey::Metadata, 9, &[0xff, 0xff, 0xff, 0xff, 0x0f]), refused);
 }
@@ -135,7 +135,7 @@ fn an_array_of_more_than_a_million_elements_is_refused_though_the_bytes_are_ther
         let body = spoilt(&sample.bytes, at, &hostile, 1_100_000);
         let answer = guarded(key, version, &body);
         let too_many =
-            matches!(answer, Err(GuardError::Malformed { fault: Fault::TooManyElements, .. }));
+            matches!(answer, Err(GuardError::Malformed { fault: FieldError::TooManyElements, .. }));
         assert!(too_many, "{key} {version} {answer:?}");
     }
 }
@@ -148,7 +148,7 @@ fn varints_longer_than_their_type_are_refused_at_every_place() {
             for overlong in [&[0xff, 0xff, 0xff, 0xff, 0x1f][..], &[0x80; 5], &[0xff; 11]] {
                 let answer = guarded(key, version, &spoilt(&sample.bytes, at, overlong, 100));
                 let refused =
-                    matches!(answer, Err(GuardError::Malformed { fault: Fault::Varint, .. }));
+                    matches!(answer, Err(GuardError::Malformed { fault: FieldError::Varint, .. }));
                 assert!(refused, "{key} {version} at {at}: {answer:?}");
             }
         }
@@ -171,7 +171,7 @@ fn tag_floods_are_refused_or_stay_in_the_budget_at_every_place() {
             };
             let answer = guarded(key, version, &flood(10_001));
             let too_many =
-                matches!(answer, Err(GuardError::Malformed { fault: Fault::TooManyTags, .. }));
+                matches!(answer, Err(GuardError::Malformed { fault: FieldError::TooManyTags, .. }));
             assert!(too_many, "{key} {version} at {at}: {answer:?}");
             for count in [1, 5, 6, 7, 11, 12, 40, 100, 1000, 10_000] {
                 let _ = guarded(key, version, &flood(count));
@@ -196,7 +196,7 @@ fn one_unknown_tag_in_each_of_many_structs_is_refused_by_its_cost() {
 fn a_tagged_field_must_fill_the_size_that_it_names() {
     let with = |size| guarded(ApiKey::Fetch, 12, &fetch_v12_with_cluster_id(size));
     assert!(with(2).is_ok());
-    let refused = GuardError::Malformed { field: "cluster_id", fault: Fault::TagSize };
+    let refused = GuardError::Malformed { field: "cluster_id", fault: FieldError::TagSize };
     assert_eq!(with(1), Err(refused));
 }
 

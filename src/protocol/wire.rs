@@ -9,7 +9,7 @@ use crate::env::FileSlice;
 
 /// What is wrong with bytes that a peer sent.
 #[derive(Debug, Clone, Copy, thiserror::Error, PartialEq, Eq)]
-pub enum Fault {
+pub enum FieldError {
     #[error("the bytes end inside it")]
     Cut,
     #[error("its length is negative or longer than what follows")]
@@ -32,7 +32,7 @@ pub enum Fault {
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum DecodeError {
     #[error("`{field}`: {fault}")]
-    Field { field: &'static str, fault: Fault },
+    Field { field: &'static str, fault: FieldError },
     #[error("{message} has no version {version}")]
     Version { message: &'static str, version: i16 },
     #[error("{what} {id} is not known")]
@@ -42,8 +42,8 @@ pub enum DecodeError {
     Crate { message: &'static str, reason: String },
 }
 
-impl From<Fault> for DecodeError {
-    fn from(fault: Fault) -> Self {
+impl From<FieldError> for DecodeError {
+    fn from(fault: FieldError) -> Self {
         Self::Field { field: "", fault }
     }
 }

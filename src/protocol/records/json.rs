@@ -13,7 +13,7 @@ use super::metadata;
 use crate::common::format_uuid;
 use crate::protocol::codec::{self, At, Wire};
 use crate::protocol::schema::{HasMessageSchema, Field, Kind, Message, Schema};
-use crate::protocol::wire::{DecodeError, Fault};
+use crate::protocol::wire::{DecodeError, FieldError};
 
 type Json = Result<String, DecodeError>;
 
@@ -109,14 +109,14 @@ impl Converter {
             }
             Kind::Array(element) => match codec::read_length(bytes, at)? {
                 None => None,
-                Some(count) if count > bytes.len() => return Err(Fault::Length.into()),
+                Some(count) if count > bytes.len() => return Err(FieldError::Length.into()),
                 Some(count) => {
                     let elements = (0..count).map(|_| self.value(field, element, bytes));
                     Some(format!("[{}]", elements.collect::<Result<Vec<_>, _>>()?.join(",")))
                 }
             },
         };
-        value.or_else(|| is_nullable.then(|| "null".to_owned())).ok_or(Fault::Null.into())
+        value.or_else(|| is_nullable.then(|| "null".to_owned())).ok_or(FieldError::Null.into())
     }
 
     fn consumer_protocol(&self, field: &Field, content: &[u8]) -> Option<String> {

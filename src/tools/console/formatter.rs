@@ -8,7 +8,7 @@ use rdkafka::message::{BorrowedMessage, Header, Headers, Message, Timestamp};
 use super::deserializer::{self, Deserializer, serialization_exception};
 use super::{unknown_class, warn_of_unknown_keys};
 use crate::protocol::records::{RecordSchemas, group, json, txn};
-use crate::protocol::wire::{DecodeError, Fault};
+use crate::protocol::wire::{DecodeError, FieldError};
 use crate::tools::client::properties::ClientProperties;
 use crate::tools::{Output, ToolError, ToolResult};
 
@@ -71,13 +71,13 @@ fn coordinator_json(
     record: &BorrowedMessage<'_>,
 ) -> Result<String, DecodeError> {
     let Some(mut key) = record.key().map(Bytes::copy_from_slice) else { return Ok(String::new()) };
-    let kind = key.try_get_i16().map_err(|_| Fault::Cut)?;
+    let kind = key.try_get_i16().map_err(|_| FieldError::Cut)?;
     let Some(schemas) = table(kind) else { return Ok(String::new()) };
     let key = json::of_message(&schemas.key, 0, key)?;
     let value = match record.payload().map(Bytes::copy_from_slice) {
         None => "null".to_owned(),
         Some(mut value) => {
-            let version = value.try_get_i16().map_err(|_| Fault::Cut)?;
+            let version = value.try_get_i16().map_err(|_| FieldError::Cut)?;
             let data = json::of_message(&schemas.value, version, value)?;
             format!(r#"{{"version":{version},"data":{data}}}"#)
         }

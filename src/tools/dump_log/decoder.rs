@@ -6,7 +6,7 @@ use crate::coordinator::txn::TxnState;
 use crate::protocol::batch::{EndTxnMarker, Record};
 use crate::protocol::records::{RecordSchemas, control, group, json, txn};
 use crate::protocol::schema::HasMessageSchema;
-use crate::protocol::wire::{DecodeError, Fault};
+use crate::protocol::wire::{DecodeError, FieldError};
 use crate::tools::options::Options;
 use crate::tools::{ToolError, ToolResult};
 
@@ -114,7 +114,7 @@ impl Class {
 }
 
 fn coordinator_record(table: SchemaTable, record: &Record) -> Result<Texts, DecodeError> {
-    let prefix = |bytes: &mut Bytes| bytes.try_get_i16().map_err(|_| Fault::Cut);
+    let prefix = |bytes: &mut Bytes| bytes.try_get_i16().map_err(|_| FieldError::Cut);
     let mut key = record.key.clone().unwrap_or_default();
     let kind = prefix(&mut key)?;
     let Some(schemas) = table(kind) else {
