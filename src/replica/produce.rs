@@ -16,7 +16,7 @@ use super::waiters::{Wakes, Wants};
 use crate::common::{NO_OFFSET, NO_TIMESTAMP, Offset, VerificationGuard};
 use crate::config::{CompressionType, TimestampType, TopicConfig};
 use crate::protocol::batch::{
-    self, CheckBudget, BatchError, CheckedBatch, Codec, Compression, Invalid, Rules, check_within,
+    self, CheckBudget, BatchError, CheckedBatch, Codec, Compression, InvalidBatchError, Rules, check_within,
     shape,
 };
 
@@ -245,15 +245,15 @@ impl Run<'_> {
             BatchError::Records(faults) => {
                 metrics.no_key_compacted.inc_by(faults.keyless.into());
             }
-            BatchError::Invalid(Invalid::Magic(_)) | BatchError::Unreadable(_) => {
+            BatchError::Invalid(InvalidBatchError::Magic(_)) | BatchError::Unreadable(_) => {
                 metrics.invalid_magic.inc();
             }
             BatchError::Invalid(
-                Invalid::OffsetRange(_)
-                | Invalid::Count(_)
-                | Invalid::OffsetsAndCount { .. }
-                | Invalid::Control
-                | Invalid::Sequence(_),
+                InvalidBatchError::OffsetRange(_)
+                | InvalidBatchError::Count(_)
+                | InvalidBatchError::OffsetsAndCount { .. }
+                | InvalidBatchError::Control
+                | InvalidBatchError::Sequence(_),
             ) => metrics.invalid_sequence.inc(),
             BatchError::Invalid(_)
             | BatchError::ZstdTooEarly { .. }

@@ -6,7 +6,7 @@ use super::error::Unreadable;
 use super::rebuild::recompressed;
 use super::walk::{Seen, walk};
 use super::{
-    BatchError, BatchHeader, Codec, Compression, HEADER_BYTES, Invalid, LOG_OVERHEAD_BYTES,
+    BatchError, BatchHeader, Codec, Compression, HEADER_BYTES, InvalidBatchError, LOG_OVERHEAD_BYTES,
     RecordFault, RecordFaultKind, RecordFaults, TimestampType, crc_of,
 };
 use crate::common::{LeaderEpoch, NO_TIMESTAMP, Offset};
@@ -89,10 +89,10 @@ impl Rules {
 /// [`BatchError::UnknownCodec`];
 /// [`BatchError::Corrupt`] for a batch too small for its header.
 pub fn shape(bytes: &Bytes, produce_version: i16) -> Result<Bytes, BatchError> {
-    let size_bytes = first_size(bytes)?.ok_or(Invalid::NoBatch)?;
+    let size_bytes = first_size(bytes)?.ok_or(InvalidBatchError::NoBatch)?;
     let magic = bytes[UP_TO_MAGIC_BYTES - 1] as i8;
     if magic != 2 {
-        return Err(Invalid::Magic(magic).into());
+        return Err(InvalidBatchError::Magic(magic).into());
     }
     let header = BatchHeader::parse(&bytes[..size_bytes])?;
     if produce_version < ZSTD_SINCE && header.compression()? == Compression::Zstd {
@@ -100,7 +100,7 @@ pub fn shape(bytes: &Bytes, produce_version: i16) -> Result<Bytes, BatchError> {
     }
     match first_size(&bytes[size_bytes..]) {
         Ok(None) => Ok(bytes.slice(..size_bytes)),
-        Ok(Some(_)) => Err(Invalid::ManyBatches.into()),
+        Ok(Some(_)) => Err(InvalidBatchError::ManyBatches.into()),
         Err(_) => Err(BatchError::Corrupt { size_bytes, crc: header.crc }),
     }
 }
@@ -178,7 +178,7 @@ pub fn check_within(
 ) -> Result<CheckedBatch, BatchError> {
     let header = BatchHeader::parse(batch)?;
     if header.base_offset != 0 {
-        return Err(Invalid::BaseOffset(header.base_offset).into());
+        return Err(InvalidBatchError::BaseOffset(header.base_offset).into());
     }
     let (size_bytes, max_bytes) = (header.size_bytes(), rules.max_bytes);
     if size_bytes > max_bytes {
@@ -220,22 +220,22 @@ pub fn check_within(
     })
 }
 
-fn check_header(header: &BatchHeader) -> Result<(), Invalid> {
+fn check_header(header: &BatchHeader) -> Result<(), InvalidBatchError> {
     let (last_offset_delta, count) = (header.last_offset_delta, header.records_count);
     if last_offset_delta < 0 {
-        return Err(Invalid::OffsetRange(last_offset_delta));
+        return Err(InvalidBatchError::OffsetRange(last_offset_delta));
     }
     if count <= 0 {
-        return Err(Invalid::Count(count));
+        return Err(InvalidBatchError::Count(count));
     }
     if count != last_offset_delta.wrapping_add(1) {
-        return Err(Invalid::OffsetsAndCount { last_offset_delta, count });
+        return Err(InvalidBatchError::OffsetsAndCount { last_offset_delta, count });
     }
     if header.is_control() {
-        return Err(Invalid::Control);
+        return Err(InvalidBatchError::Control);
     }
     if header.has_producer_id() && header.base_sequence < 0 {
-        return Err(Invalid::Sequence(header.base_sequence));
+        return Err(InvalidBatchError::Sequence(header.base_sequence));
     }
     Ok(())
 }

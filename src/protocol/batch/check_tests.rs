@@ -65,12 +65,12 @@ fn header_rules_of_c103() {
     let crc = BatchHeader::parse(&good).expect("good").crc;
     #[rustfmt::skip]
     let table = [
-        ("base offset",     patched(&good, 0, &5_i64.to_be_bytes()),   Invalid::BaseOffset(5)),
-        ("negative delta",  patched(&good, 23, &(-1_i32).to_be_bytes()), Invalid::OffsetRange(-1)),
-        ("no records",      patched(&good, 57, &0_i32.to_be_bytes()),  Invalid::Count(0)),
-        ("wrong delta",     patched(&good, 23, &5_i32.to_be_bytes()),  Invalid::OffsetsAndCount { last_offset_delta: 5, count: 3 }),
-        ("control",         control,                                   Invalid::Control),
-        ("no sequence",     with_id(-1),                               Invalid::Sequence(-1)),
+        ("base offset",     patched(&good, 0, &5_i64.to_be_bytes()),   InvalidBatchError::BaseOffset(5)),
+        ("negative delta",  patched(&good, 23, &(-1_i32).to_be_bytes()), InvalidBatchError::OffsetRange(-1)),
+        ("no records",      patched(&good, 57, &0_i32.to_be_bytes()),  InvalidBatchError::Count(0)),
+        ("wrong delta",     patched(&good, 23, &5_i32.to_be_bytes()),  InvalidBatchError::OffsetsAndCount { last_offset_delta: 5, count: 3 }),
+        ("control",         control,                                   InvalidBatchError::Control),
+        ("no sequence",     with_id(-1),                               InvalidBatchError::Sequence(-1)),
     ];
     for (name, batch, invalid) in table {
         assert_eq!(check(&batch, &rules()), Err(invalid.into()), "{name}");
@@ -94,8 +94,8 @@ fn record_count_and_bytes_must_agree_in_every_codec() {
             let batch = patched(&good, 57, &i32::to_be_bytes(count));
             let batch = patched(&batch, 23, &(count - 1).to_be_bytes());
             match check(&batch, &rules()) {
-                Err(BatchError::Invalid(Invalid::Trailing)) => assert!(left_over, "{codec:?}"),
-                Err(BatchError::Invalid(Invalid::Record { index: 3, .. })) => assert!(!left_over),
+                Err(BatchError::Invalid(InvalidBatchError::Trailing)) => assert!(left_over, "{codec:?}"),
+                Err(BatchError::Invalid(InvalidBatchError::Record { index: 3, .. })) => assert!(!left_over),
                 other => panic!("{codec:?}, {count} records: {other:?}"),
             }
         }
@@ -111,12 +111,12 @@ fn shape_of_a_partition_in_a_request() {
     let corrupt = |error: &BatchError| matches!(error, BatchError::Corrupt { .. });
     #[rustfmt::skip]
     let table = [
-        ("nothing",            Bytes::new(),                       9, Err(Invalid::NoBatch.into())),
-        ("cut short",          good.slice(..good.len() - 1),       9, Err(Invalid::NoBatch.into())),
-        ("magic 1",            patched(&good, 16, &[1]),           9, Err(Invalid::Magic(1).into())),
+        ("nothing",            Bytes::new(),                       9, Err(InvalidBatchError::NoBatch.into())),
+        ("cut short",          good.slice(..good.len() - 1),       9, Err(InvalidBatchError::NoBatch.into())),
+        ("magic 1",            patched(&good, 16, &[1]),           9, Err(InvalidBatchError::Magic(1).into())),
         ("magic 3",            patched(&good, 16, &[3]),           9, Err(No(Unreadable::Magic(3)))),
         ("size 13",            patched(&good, 8, &[0, 0, 0, 13]),  9, Err(No(Unreadable::Size(13)))),
-        ("two",                join(&[&good, &good]),              9, Err(Invalid::ManyBatches.into())),
+        ("two",                join(&[&good, &good]),              9, Err(InvalidBatchError::ManyBatches.into())),
         ("one and a bit",      join(&[&good, &good[..40]]),        9, Ok(good.clone())),
         ("zstd in v6",         zstd.clone(),                       6, Err(ZstdTooEarly { version: 6 })),
         ("zstd in v7",         zstd.clone(),                       7, Ok(zstd)),

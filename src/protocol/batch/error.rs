@@ -20,7 +20,7 @@ pub enum BatchError {
     ZstdTooEarly { version: i16 },
     /// Against the format's rules; will fail again.
     #[error("invalid record batch: {0}")]
-    Invalid(#[from] Invalid),
+    Invalid(#[from] InvalidBatchError),
     /// Single records are against the topic's rules; named for the producer (KIP-467).
     #[error("{} records rejected, the first is number {}", .0.count, .0.named[0].batch_index)]
     Records(RecordFaults),
@@ -48,7 +48,7 @@ pub enum Unreadable {
 
 /// Which rule of the format a batch breaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Invalid {
+pub enum InvalidBatchError {
     #[error("no batch")]
     NoBatch,
     #[error("more than one batch")]

@@ -21,7 +21,7 @@ mod walk;
 pub use builder::{BatchBuilder, EndTxnMarker, Producer};
 pub use check::{CheckBudget, CheckedBatch, Rules, check, check_within, shape, unreadable};
 pub use codec::{Codec, Compression};
-pub use error::{BatchError, Invalid, RecordFault, RecordFaultKind, RecordFaults, Unreadable};
+pub use error::{BatchError, InvalidBatchError, RecordFault, RecordFaultKind, RecordFaults, Unreadable};
 pub use header::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, TimestampType, crc_of};
 pub use rebuild::{emptied, rebuilt};
 pub use records::{Header, Record, Records, batches, records, records_within};

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::walk::Stream;
-use super::{BatchError, BatchHeader, Compression, HEADER_BYTES, Invalid, TimestampType};
+use super::{BatchError, BatchHeader, Compression, HEADER_BYTES, InvalidBatchError, TimestampType};
 use crate::common::{Offset, varint};
 
 /// A record as a consumer sees it. Null and empty differ, for key, value and header values.
@@ -108,7 +108,7 @@ impl Open {
     fn next(&mut self) -> Result<Record, BatchError> {
         let index = self.index;
         self.index += 1;
-        let cut = || BatchError::Invalid(Invalid::Record { index, what: "bytes end inside it" });
+        let cut = || BatchError::Invalid(InvalidBatchError::Record { index, what: "bytes end inside it" });
         let body = match &mut self.from {
             From::Slice(rest) => {
                 let mut front = &rest[..];
@@ -124,7 +124,7 @@ impl Open {
             }
             From::Stream(stream) => stream.record_body(index, self.bytes_max)?.into(),
         };
-        parse(&body, &self.header, self.bytes_max).ok_or(BatchError::Invalid(Invalid::Record {
+        parse(&body, &self.header, self.bytes_max).ok_or(BatchError::Invalid(InvalidBatchError::Record {
             index,
             what: "its fields do not fit its size",
         }))

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::decompress::Decompressed;
-use super::{BatchError, BatchHeader, Compression, HEADER_BYTES, Invalid, TimestampType};
+use super::{BatchError, BatchHeader, Compression, HEADER_BYTES, InvalidBatchError, TimestampType};
 
 /// What the pass tells of each record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,7 +49,7 @@ pub(super) fn walk(
             stream.failure.map_or(Ok(has_more), Err)?
         }
     };
-    if has_more { Err(Invalid::Trailing.into()) } else { Ok(()) }
+    if has_more { Err(InvalidBatchError::Trailing.into()) } else { Ok(()) }
 }
 
 struct Walk<'a, V> {
@@ -142,7 +142,7 @@ impl Flaw {
             Self::HeaderKey => "header without a key",
             Self::Size => "size does not match its fields",
         };
-        Invalid::Record { index, what }.into()
+        InvalidBatchError::Record { index, what }.into()
     }
 }
 
@@ -208,7 +208,7 @@ impl Stream {
         let mut body = Vec::new();
         let size = length(self).and_then(|size| size.ok_or(Flaw::Cut));
         if size.as_ref().is_ok_and(|size| *size > bytes_max) {
-            return Err(Invalid::Record { index, what: "it is too large to be read" }.into());
+            return Err(InvalidBatchError::Record { index, what: "it is too large to be read" }.into());
         }
         let read = size.and_then(|size| self.take(size, |bytes| body.extend_from_slice(bytes)));
         read.map(|()| body).map_err(|flaw| self.error(flaw, index))
