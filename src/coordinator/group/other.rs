@@ -6,7 +6,7 @@ use imbl::OrdSet;
 
 use super::record::GroupRecord;
 use super::types::GroupId;
-use crate::protocol::records::group::{OtherGroupRecord, OtherKind};
+use crate::protocol::records::group::{UnsupportedGroupRecord, OtherKind};
 
 /// A group by the keys of its records.
 #[derive(Debug, Clone)]
@@ -21,7 +21,7 @@ impl OtherGroup {
     }
 
     /// Takes in one of its records; says whether the group is still there.
-    pub fn apply(&mut self, record: &OtherGroupRecord) -> bool {
+    pub fn apply(&mut self, record: &UnsupportedGroupRecord) -> bool {
         match record.value {
             Some(_) => self.keys.insert(record.key.clone()),
             None => self.keys.remove(&record.key),
@@ -48,7 +48,7 @@ impl OtherGroup {
         let (kind, group_id) = (self.kind, group_id.clone());
         let tombstone = move |key: Bytes| {
             let group_id = group_id.clone();
-            GroupRecord::Other(OtherGroupRecord { kind, group_id, key, value: None })
+            GroupRecord::Other(UnsupportedGroupRecord { kind, group_id, key, value: None })
         };
         self.keys.clone().into_iter().map(tombstone)
     }

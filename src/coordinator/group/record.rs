@@ -26,7 +26,7 @@ pub enum GroupRecord {
         value: Option<CommittedOffset>,
     },
     /// Of a group that is kept, but not served.
-    Other(stored::OtherGroupRecord),
+    Other(stored::UnsupportedGroupRecord),
 }
 
 /// Longest name that a record can hold, in bytes (two bytes of length).

@@ -14,7 +14,7 @@ use super::types::{
 };
 use crate::common::{NO_OFFSET, Offset, ProducerId, TopicId, TopicName};
 use crate::machine::{ReplayEntry, EntryKind, Position};
-use crate::protocol::records::group::OtherGroupRecord;
+use crate::protocol::records::group::UnsupportedGroupRecord;
 
 /// The groups of one partition of `__consumer_offsets`, as far as they are durable: offsets, and
 /// each group's last finished generation. A rebalance under way is soft, as in Kafka.
@@ -145,7 +145,7 @@ impl Groups {
     }
 
     /// Takes the place of a classic group that only kept offsets.
-    fn apply_other(&mut self, record: &OtherGroupRecord) {
+    fn apply_other(&mut self, record: &UnsupportedGroupRecord) {
         let mut group = match self.groups.get(&record.group_id) {
             Some(Kept::Other(group)) => group.clone(),
             _ if record.value.is_none() => return,

@@ -29,7 +29,7 @@ pub enum GroupRecord {
     OffsetCommit(OffsetCommitKey, Option<OffsetCommitValue>),
     GroupMetadata(GroupMetadataKey, Option<GroupMetadataValue>),
     Consumer(ConsumerGroupRecord),
-    Other(OtherGroupRecord),
+    Other(UnsupportedGroupRecord),
     /// Of a kind that Kafka 4.4 does not know; who replays skips it.
     Unknown {
         kind: i16,
@@ -38,7 +38,7 @@ pub enum GroupRecord {
 
 /// A record of a group that is kept, but not served: as it stands in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OtherGroupRecord {
+pub struct UnsupportedGroupRecord {
     pub kind: OtherKind,
     pub group_id: Arc<str>,
     pub key: Bytes,
@@ -64,7 +64,7 @@ impl OtherKind {
     }
 }
 
-impl OtherGroupRecord {
+impl UnsupportedGroupRecord {
     /// All its keys begin with the type and the group's id.
     fn decode(key: &[u8], value: Option<&[u8]>) -> Option<Self> {
         let (mut rest, kind) = without_prefix(key).ok()?;
@@ -109,7 +109,7 @@ impl GroupRecord {
     /// # Errors
     /// [`DecodeError`]: the record is damaged, or its value has a version above Kafka 4.4's.
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, DecodeError> {
-        if let Some(record) = OtherGroupRecord::decode(key, value) {
+        if let Some(record) = UnsupportedGroupRecord::decode(key, value) {
             return Ok(Self::Other(record));
         }
         let (mut key, kind) = without_prefix(key)?;
