@@ -6,17 +6,17 @@ use imbl::OrdSet;
 
 use super::record::GroupRecord;
 use super::types::GroupId;
-use crate::protocol::records::group::{UnsupportedGroupRecord, OtherKind};
+use crate::protocol::records::group::{UnsupportedGroupRecord, UnsupportedGroupType};
 
 /// A group by the keys of its records.
 #[derive(Debug, Clone)]
 pub struct OtherGroup {
-    kind: OtherKind,
+    kind: UnsupportedGroupType,
     keys: OrdSet<Bytes>,
 }
 
 impl OtherGroup {
-    pub fn new(kind: OtherKind) -> Self {
+    pub fn new(kind: UnsupportedGroupType) -> Self {
         Self { kind, keys: OrdSet::new() }
     }
 
@@ -32,15 +32,15 @@ impl OtherGroup {
     /// Kafka's name of the kind.
     pub fn type_name(&self) -> &'static str {
         match self.kind {
-            OtherKind::Share => "share",
-            OtherKind::Streams => "streams",
+            UnsupportedGroupType::Share => "share",
+            UnsupportedGroupType::Streams => "streams",
         }
     }
 
     /// Whether a classic member may take the group over, with its offsets: as in Kafka, where a
     /// streams group has no members.
     pub fn makes_room(&self) -> bool {
-        self.kind == OtherKind::Streams
+        self.kind == UnsupportedGroupType::Streams
     }
 
     /// What ends the group.

@@ -39,7 +39,7 @@ pub enum GroupRecord {
 /// A record of a group that is kept, but not served: as it stands in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnsupportedGroupRecord {
-    pub kind: OtherKind,
+    pub kind: UnsupportedGroupType,
     pub group_id: Arc<str>,
     pub key: Bytes,
     pub value: Option<Bytes>,
@@ -47,14 +47,14 @@ pub struct UnsupportedGroupRecord {
 
 /// Kinds of groups that are not served yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum OtherKind {
+pub enum UnsupportedGroupType {
     /// KIP-932.
     Share,
     /// KIP-1071.
     Streams,
 }
 
-impl OtherKind {
+impl UnsupportedGroupType {
     fn of_key_type(kind: i16) -> Option<Self> {
         match kind {
             10..=15 => Some(Self::Share),
@@ -68,7 +68,7 @@ impl UnsupportedGroupRecord {
     /// All its keys begin with the type and the group's id.
     fn decode(key: &[u8], value: Option<&[u8]>) -> Option<Self> {
         let (mut rest, kind) = without_prefix(key).ok()?;
-        let kind = OtherKind::of_key_type(kind)?;
+        let kind = UnsupportedGroupType::of_key_type(kind)?;
         let group_id = Arc::<str>::read(&mut rest, At { version: 0, flexible: false }).ok()?;
         let (key, value) = (Bytes::copy_from_slice(key), value.map(Bytes::copy_from_slice));
         Some(Self { kind, group_id, key, value })
@@ -329,7 +329,7 @@ mod tests {
 
     #[test]
     fn records_of_groups_that_are_not_served_are_kept_as_they_are() {
-        let table = [(10, OtherKind::Share), (15, OtherKind::Share), (23, OtherKind::Streams)];
+        let table = [(10, UnsupportedGroupType::Share), (15, UnsupportedGroupType::Share), (23, UnsupportedGroupType::Streams)];
         for (kind, expected) in table {
             let key = [&[0, kind][..], b"\0\x01g\0\x06member"].concat();
             for value in [None, Some(&b"\0\x09of a later version"[..])] {
