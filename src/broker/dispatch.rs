@@ -14,7 +14,7 @@ use super::handlers::{self, Call, Described, Handler};
 use super::{Broker, handlers::api_versions};
 use crate::net::{CloseReason, IncomingRequest, RequestProgress, Reply, Service};
 use crate::protocol::header::{RequestHeader, response_header};
-use crate::protocol::wire::{Out as _, Pieces, WireRequest, WireResponse};
+use crate::protocol::wire::{WireOutput as _, Pieces, WireRequest, WireResponse};
 use crate::security::Allowed;
 
 /// Of one thing in a request to describe it.

@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::StrBytes;
 use super::schema::{HasMessageSchema, Field};
 use super::text::lossy;
-use super::wire::{DecodeError, EncodeError, FieldError, Out, Stored};
+use super::wire::{DecodeError, EncodeError, FieldError, WireOutput, Stored};
 use crate::common::varint::{self, VarintError};
 
 /// Elements that an array may have; Kafka 4.4 refuses more.
@@ -31,7 +31,7 @@ pub(crate) struct At {
 /// A value that can be read from and written to the wire.
 pub(crate) trait Wire: Sized {
     fn read(bytes: &mut Bytes, at: At) -> Result<Self, DecodeError>;
-    fn write<O: Out>(&self, out: &mut O, at: At) -> Result<(), EncodeError>;
+    fn write<O: WireOutput>(&self, out: &mut O, at: At) -> Result<(), EncodeError>;
 
     /// Reads a value that may be null in some version.
     fn read_nullable(bytes: &mut Bytes, at: At) -> Result<Option<Self>, DecodeError> {
@@ -39,7 +39,7 @@ pub(crate) trait Wire: Sized {
     }
 
     /// Writes a value that may be null in some version.
-    fn write_nullable<O: Out>(
+    fn write_nullable<O: WireOutput>(
         value: Option<&Self>,
         out: &mut O,
         at: At,
@@ -57,7 +57,7 @@ impl<T: Wire> Wire for Option<T> {
         T::read_nullable(bytes, at)
     }
 
-    fn write<O: Out>(&self, out: &mut O, at: At) -> Result<(), EncodeError> {
+    fn write<O: WireOutput>(&self, out: &mut O, at: At) -> Result<(), EncodeError> {
         T::write_nullable(self.as_ref(), out, at)
     }
 
@@ -82,7 +82,7 @@ pub(crate) fn read_field<T: Wire>(
 
 /// Writes the value of `field`.
 #[inline]
-pub(crate) fn write_field<T: Wire, O: Out>(
+pub(crate) fn write_field<T: Wire, O: WireOutput>(
     value: &T,
     out: &mut O,
     at: At,
@@ -122,12 +122,12 @@ impl Tagged {
     }
 
     #[inline]
-    pub fn finish<O: Out>(self, out: &mut O) {
+    pub fn finish<O: WireOutput>(self, out: &mut O) {
         if self.fields.is_empty() { out.open().put_u8(0) } else { self.write_fields(out) }
     }
 
     #[cold]
-    fn write_fields<O: Out>(self, out: &mut O) {
+    fn write_fields<O: WireOutput>(self, out: &mut O) {
         varint::write_u64(out.open(), self.fields.len() as u64);
         for (tag, body) in self.fields {
             varint::write_u32(out.open(), tag);
@@ -146,7 +146,7 @@ pub(crate) fn read_nullable_struct<T: Wire>(
 }
 
 /// Writes a struct that may be null.
-pub(crate) fn write_nullable_struct<T: Wire, O: Out>(
+pub(crate) fn write_nullable_struct<T: Wire, O: WireOutput>(
     value: Option<&T>,
     out: &mut O,
     at: At,
@@ -169,7 +169,7 @@ pub(crate) fn decode_whole<T: Wire + HasMessageSchema>(
 }
 
 /// Writes a message in a version that it has.
-pub(crate) fn encode_whole<T: Wire + HasMessageSchema, O: Out>(
+pub(crate) fn encode_whole<T: Wire + HasMessageSchema, O: WireOutput>(
     value: &T,
     out: &mut O,
     version: i16,
@@ -232,7 +232,7 @@ macro_rules! fixed_size {
                 bytes.$get().map_err(|_| FieldError::Cut.into())
             }
 
-            fn write<O: Out>(&self, out: &mut O, _: At) -> Result<(), EncodeError> {
+            fn write<O: WireOutput>(&self, out: &mut O, _: At) -> Result<(), EncodeError> {
                 out.open().$put(*self);
                 Ok(())
             }
@@ -255,7 +255,7 @@ impl Wire for bool {
         i8::read(bytes, at).map(|byte| byte != 0)
     }
 
-    fn write<O: Out>(&self, out: &mut O, at: At) -> Result<(), EncodeError> {
+    fn write<O: WireOutput>(&self, out: &mut O, at: At) -> Result<(), EncodeError> {
         i8::from(*self).write(out, at)
     }
 }
@@ -266,7 +266,7 @@ impl Wire for Uuid {
         Ok(Self::from_u128(value))
     }
 
-    fn write<O: Out>(&self, out: &mut O, _: At) -> Result<(), EncodeError> {
+    fn write<O: WireOutput>(&self, out: &mut O, _: At) -> Result<(), EncodeError> {
         out.open().put_slice(self.as_bytes());
         Ok(())
     }
@@ -281,7 +281,7 @@ pub(super) fn read_length(bytes: &mut Bytes, at: At) -> Result<Option<usize>, De
     Ok(usize::try_from(i32::read(bytes, at)?).ok())
 }
 
-fn write_length<O: Out>(length: Option<usize>, out: &mut O, at: At) -> Result<(), EncodeError> {
+fn write_length<O: WireOutput>(length: Option<usize>, out: &mut O, at: At) -> Result<(), EncodeError> {
     if at.flexible {
         varint::write_u64(out.open(), length.map_or(0, |length| length as u64 + 1));
         return Ok(());
@@ -300,7 +300,7 @@ impl Wire for Bytes {
         Self::read_nullable(bytes, at)?.ok_or(FieldError::Null.into())
     }
 
-    fn write<O: Out>(&self, out: &mut O, at: At) -> Result<(), EncodeError> {
+    fn write<O: WireOutput>(&self, out: &mut O, at: At) -> Result<(), EncodeError> {
         Self::write_nullable(Some(self), out, at)
     }
 
@@ -309,7 +309,7 @@ impl Wire for Bytes {
         Ok(Some(take(bytes, length)?))
     }
 
-    fn write_nullable<O: Out>(
+    fn write_nullable<O: WireOutput>(
         value: Option<&Self>,
         out: &mut O,
         at: At,
@@ -327,7 +327,7 @@ impl Wire for Stored {
         Bytes::read(bytes, at).map(Self::Read)
     }
 
-    fn write<O: Out>(&self, out: &mut O, at: At) -> Result<(), EncodeError> {
+    fn write<O: WireOutput>(&self, out: &mut O, at: At) -> Result<(), EncodeError> {
         Self::write_nullable(Some(self), out, at)
     }
 
@@ -335,7 +335,7 @@ impl Wire for Stored {
         Ok(Bytes::read_nullable(bytes, at)?.map(Self::Read))
     }
 
-    fn write_nullable<O: Out>(
+    fn write_nullable<O: WireOutput>(
         value: Option<&Self>,
         out: &mut O,
         at: At,
@@ -368,7 +368,7 @@ fn read_text(bytes: &mut Bytes, at: At) -> Result<Option<StrBytes>, DecodeError>
     Ok(Some(StrBytes::from_utf8(text.clone()).unwrap_or_else(replaced)))
 }
 
-fn write_text<O: Out>(text: Option<&str>, out: &mut O, at: At) -> Result<(), EncodeError> {
+fn write_text<O: WireOutput>(text: Option<&str>, out: &mut O, at: At) -> Result<(), EncodeError> {
     let length = text.map(str::len);
     if let Some(length) = length.filter(|length| *length > STRING_BYTES_MAX) {
         return Err(EncodeError::TooLong { field: "", length });
@@ -389,7 +389,7 @@ macro_rules! string {
                 Self::read_nullable(bytes, at)?.ok_or(FieldError::Null.into())
             }
 
-            fn write<O: Out>(&self, out: &mut O, at: At) -> Result<(), EncodeError> {
+            fn write<O: WireOutput>(&self, out: &mut O, at: At) -> Result<(), EncodeError> {
                 write_text(Some(self), out, at)
             }
 
@@ -397,7 +397,7 @@ macro_rules! string {
                 Ok(read_text(bytes, at)?.map($from))
             }
 
-            fn write_nullable<O: Out>(
+            fn write_nullable<O: WireOutput>(
                 value: Option<&Self>,
                 out: &mut O,
                 at: At,
@@ -418,7 +418,7 @@ impl<T: Wire> Wire for Vec<T> {
         Self::read_nullable(bytes, at)?.ok_or(FieldError::Null.into())
     }
 
-    fn write<O: Out>(&self, out: &mut O, at: At) -> Result<(), EncodeError> {
+    fn write<O: WireOutput>(&self, out: &mut O, at: At) -> Result<(), EncodeError> {
         Self::write_nullable(Some(self), out, at)
     }
 
@@ -438,7 +438,7 @@ impl<T: Wire> Wire for Vec<T> {
         Ok(Some(elements))
     }
 
-    fn write_nullable<O: Out>(
+    fn write_nullable<O: WireOutput>(
         value: Option<&Self>,
         out: &mut O,
         at: At,

@@ -99,7 +99,7 @@ macro_rules! structure {
                 Ok(this)
             }
 
-            fn write<O: $crate::protocol::wire::Out>(
+            fn write<O: $crate::protocol::wire::WireOutput>(
                 &self,
                 out: &mut O,
                 at: $crate::protocol::codec::At,
@@ -132,7 +132,7 @@ macro_rules! structure {
                 $crate::protocol::codec::read_nullable_struct(bytes, at)
             }
 
-            fn write_nullable<O: $crate::protocol::wire::Out>(
+            fn write_nullable<O: $crate::protocol::wire::WireOutput>(
                 value: Option<&Self>,
                 out: &mut O,
                 at: $crate::protocol::codec::At,
@@ -162,7 +162,7 @@ macro_rules! whole {
             ///
             /// # Errors
             /// [`EncodeError`](crate::protocol::wire::EncodeError): `out` then holds a part of it.
-            pub fn encode<O: $crate::protocol::wire::Out>(
+            pub fn encode<O: $crate::protocol::wire::WireOutput>(
                 &self,
                 out: &mut O,
                 version: i16,

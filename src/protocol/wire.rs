@@ -114,7 +114,7 @@ pub trait WireResponse: ErrorCodes + Sized {
 }
 
 /// Where encoded bytes go.
-pub trait Out {
+pub trait WireOutput {
     /// The buffer that small values are appended to.
     fn open(&mut self) -> &mut BytesMut;
 
@@ -132,7 +132,7 @@ pub trait Out {
     }
 }
 
-impl Out for BytesMut {
+impl WireOutput for BytesMut {
     fn open(&mut self) -> &mut BytesMut {
         self
     }
@@ -221,7 +221,7 @@ impl Pieces {
     }
 }
 
-impl Out for Pieces {
+impl WireOutput for Pieces {
     fn open(&mut self) -> &mut BytesMut {
         &mut self.open
     }

@@ -9,7 +9,7 @@ use super::describe_configs_response::DescribeConfigsResult;
 use crate::common::varint;
 use crate::protocol::api::ApiKey;
 use crate::protocol::error_codes::ErrorCodes;
-use crate::protocol::wire::{DecodeError, EncodeError, Out, Pieces, WireRequest, WireResponse};
+use crate::protocol::wire::{DecodeError, EncodeError, WireOutput, Pieces, WireRequest, WireResponse};
 
 const FIRST_FLEXIBLE_VERSION: i16 = 4;
 
@@ -41,7 +41,7 @@ impl StreamedDescribeConfigsResponse {
         Self { error_codes, results: outcome.map(|()| bytes.freeze()) }
     }
 
-    fn write(&self, out: &mut impl Out, version: i16) -> Result<(), EncodeError> {
+    fn write(&self, out: &mut impl WireOutput, version: i16) -> Result<(), EncodeError> {
         let failure = |reason| EncodeError::Crate { message: "DescribeConfigsResponse", reason };
         let (results, count) = (self.results.clone().map_err(failure)?, self.error_codes.len());
         out.open().put_i32(0); // throttle_time_ms

@@ -8,7 +8,7 @@ use crate::common::varint;
 use crate::protocol::codec::{self, At, Wire};
 use crate::protocol::dsl::{describe, messages};
 use crate::protocol::schema::{HasMessageSchema, Message};
-use crate::protocol::wire::{DecodeError, EncodeError, Out};
+use crate::protocol::wire::{DecodeError, EncodeError, WireOutput};
 
 /// Declares the kinds of records: number, name, key and value. All are in version 0.
 macro_rules! kinds {
@@ -118,7 +118,7 @@ impl Wire for ClassicMemberMetadata {
         Ok(Self { session_timeout_ms, supported_protocols })
     }
 
-    fn write<O: Out>(&self, out: &mut O, at: At) -> Result<(), EncodeError> {
+    fn write<O: WireOutput>(&self, out: &mut O, at: At) -> Result<(), EncodeError> {
         self.session_timeout_ms.write(out, at)?;
         self.supported_protocols.write(out, at)?;
         codec::Tagged::new().finish(out);
@@ -132,7 +132,7 @@ impl Wire for ClassicMemberMetadata {
         }
     }
 
-    fn write_nullable<O: Out>(
+    fn write_nullable<O: WireOutput>(
         value: Option<&Self>,
         out: &mut O,
         at: At,
