@@ -30,7 +30,7 @@ fn large_records_are_scanned_compacted_and_recompressed_in_little_memory() {
         in_little_memory(|| {
             let mut scan = Scan::new(&sent).unwrap();
             for (offset, key, is_tombstone) in [(0, None, true), (1, Some(&b"k"[..]), false)] {
-                assert_eq!(scan.next_outline(), Ok(Some(Outline { offset, key, is_tombstone })));
+                assert_eq!(scan.next_outline(), Ok(Some(RecordSummary { offset, key, is_tombstone })));
             }
             assert_eq!(scan.next_outline(), Ok(None));
         });

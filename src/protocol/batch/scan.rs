@@ -17,7 +17,7 @@ pub struct Stamp {
 
 /// What compaction needs to know of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Outline<'a> {
+pub struct RecordSummary<'a> {
     pub offset: Offset,
     pub key: Option<&'a [u8]>,
     pub is_tombstone: bool,
@@ -63,11 +63,11 @@ impl Scan {
     ///
     /// # Errors
     /// As [`Scan::next_stamp`].
-    pub fn next_outline(&mut self) -> Result<Option<Outline<'_>>, BatchError> {
+    pub fn next_outline(&mut self) -> Result<Option<RecordSummary<'_>>, BatchError> {
         let Some(Stamp { offset, .. }) = self.next_stamp()? else { return Ok(None) };
         let has_key = self.read_key().map_err(|flaw| self.error(flaw))?;
         let is_tombstone = length(&mut self.stream).map_err(|flaw| self.error(flaw))?.is_none();
-        Ok(Some(Outline { offset, key: has_key.then_some(&self.key[..]), is_tombstone }))
+        Ok(Some(RecordSummary { offset, key: has_key.then_some(&self.key[..]), is_tombstone }))
     }
 
     /// How much of the current record is still to be read.

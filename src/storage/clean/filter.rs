@@ -7,7 +7,7 @@ use super::transactions::{CleanedTxns, Marker};
 use super::view::LastRecords;
 use crate::common::Offset;
 use crate::protocol::batch::{
-    BatchError, BatchHeader, EndTxnMarker, Outline, Record, Scan, emptied, rebuilt, records,
+    BatchError, BatchHeader, EndTxnMarker, RecordSummary, Record, Scan, emptied, rebuilt, records,
 };
 use crate::storage::txn_index::AbortedTxn;
 
@@ -109,7 +109,7 @@ impl Filter<'_> {
     }
 
     /// - `is_over`: the batch's delete horizon has passed.
-    fn stays(&mut self, record: &Outline<'_>, is_over: bool) -> bool {
+    fn stays(&mut self, record: &RecordSummary<'_>, is_over: bool) -> bool {
         if record.offset > self.map.latest() {
             return true;
         }
