@@ -22,7 +22,7 @@ use super::panics::catch_panic;
 use super::{CloseReason, IncomingRequest, ListenerInfo, RequestProgress, Reply, Service, ShutdownSignal};
 use crate::env::{Env, Instant, Stream};
 use crate::protocol::api::ApiKey;
-use crate::protocol::wire::Piece;
+use crate::protocol::wire::ResponseChunk;
 use crate::security::Session;
 use crate::telemetry::{Event as _, Metrics};
 use waiting::{Arriving, BoxedTimer, Event, timer_at};
@@ -338,9 +338,9 @@ impl<S: Service> Connection<S> {
             Reply::Frame { .. } if self.is_mute => Ok(()),
             Reply::Frame { head, rest, throttle } => {
                 let mut in_memory = head.len();
-                self.outbound.push(Piece::Bytes(head));
+                self.outbound.push(ResponseChunk::Bytes(head));
                 for piece in rest {
-                    if let Piece::Bytes(bytes) = &piece {
+                    if let ResponseChunk::Bytes(bytes) = &piece {
                         in_memory += bytes.len();
                     } else if let Some(most) = self.shared.limits.sendfile_connections
                         && self.shared.stop.connections() > most

@@ -40,7 +40,7 @@ impl Fake {
         if let Reply::Frame { rest, .. } = &mut reply
             && incoming.header.key == ApiKey::Metadata
         {
-            rest.push(Piece::Bytes(self.metadata.clone()));
+            rest.push(ResponseChunk::Bytes(self.metadata.clone()));
         }
         reply
     }

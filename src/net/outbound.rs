@@ -10,7 +10,7 @@ use bytes::Buf;
 use tokio::io::AsyncWrite;
 
 use crate::env::{FileSlice, Stream};
-use crate::protocol::wire::Piece;
+use crate::protocol::wire::ResponseChunk;
 
 /// Slices given to one vectored write (well below the system's limit of 1 024).
 const SLICES_MAX: usize = 64;
@@ -31,7 +31,7 @@ type Loading = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
 /// page cache, and what may have to come from a disk is brought there just before, by others.
 #[derive(Default)]
 pub struct Outbound {
-    pieces: VecDeque<Piece>,
+    pieces: VecDeque<ResponseChunk>,
     bytes: usize,
     /// Bytes of the next files that are in the page cache.
     cached_bytes: usize,
@@ -53,7 +53,7 @@ impl Outbound {
         }
     }
 
-    pub fn push(&mut self, piece: Piece) {
+    pub fn push(&mut self, piece: ResponseChunk) {
         self.bytes += piece.size_bytes();
         self.pieces.push_back(piece);
     }
@@ -79,8 +79,8 @@ impl Outbound {
     ) -> Poll<io::Result<()>> {
         let written = match self.pieces.front() {
             None => return Poll::Ready(Ok(())),
-            Some(Piece::File(_)) => ready!(self.poll_send_file(stream, cx))?,
-            Some(Piece::Bytes(_)) => ready!(self.poll_write_bytes(stream, cx))?,
+            Some(ResponseChunk::File(_)) => ready!(self.poll_send_file(stream, cx))?,
+            Some(ResponseChunk::Bytes(_)) => ready!(self.poll_write_bytes(stream, cx))?,
         };
         if written == 0 {
             return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
@@ -95,7 +95,7 @@ impl Outbound {
         stream: &mut Stream,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
-        if let (1, Some(Piece::Bytes(only))) = (self.pieces.len(), self.pieces.front()) {
+        if let (1, Some(ResponseChunk::Bytes(only))) = (self.pieces.len(), self.pieces.front()) {
             // This is `send`, whose way through the kernel is shorter than that of `writev`.
             return Pin::new(stream).poll_write(cx, only);
         }
@@ -103,7 +103,7 @@ impl Outbound {
         let mut count = 0;
         let mut file_follows = false;
         for (slice, piece) in slices.iter_mut().zip(&self.pieces) {
-            let Piece::Bytes(bytes) = piece else {
+            let ResponseChunk::Bytes(bytes) = piece else {
                 file_follows = true;
                 break;
             };
@@ -124,7 +124,7 @@ impl Outbound {
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
         let count = ready!(self.poll_cached(stream, cx))?;
-        let Some(Piece::File(slice)) = self.pieces.front() else { return Poll::Ready(Ok(0)) };
+        let Some(ResponseChunk::File(slice)) = self.pieces.front() else { return Poll::Ready(Ok(0)) };
         let sent = match self.copies_files {
             true => stream.poll_copy_file(cx, slice, count),
             false => stream.poll_send_file(cx, slice, count),
@@ -144,7 +144,7 @@ impl Outbound {
             self.loading = None;
             loaded?;
         }
-        let Some(Piece::File(front)) = self.pieces.front() else { return Poll::Ready(Ok(0)) };
+        let Some(ResponseChunk::File(front)) = self.pieces.front() else { return Poll::Ready(Ok(0)) };
         let Some(readers) = front.readers.as_ref().filter(|_| front.is_cold || self.has_waited)
         else {
             return Poll::Ready(Ok(front.size_bytes));
@@ -171,8 +171,8 @@ impl Outbound {
     fn next_slices(&self, bytes_max: usize) -> Vec<FileSlice> {
         let mut left = bytes_max;
         let slices = self.pieces.iter().filter_map(|piece| match piece {
-            Piece::File(slice) => Some(slice),
-            Piece::Bytes(_) => None,
+            ResponseChunk::File(slice) => Some(slice),
+            ResponseChunk::Bytes(_) => None,
         });
         let next = slices.map_while(|slice| {
             let size_bytes = slice.size_bytes.min(left);
@@ -187,8 +187,8 @@ impl Outbound {
         while let Some(front) = self.pieces.front_mut() {
             if written < front.size_bytes() {
                 match front {
-                    Piece::Bytes(bytes) => bytes.advance(written),
-                    Piece::File(slice) => slice.advance(written),
+                    ResponseChunk::Bytes(bytes) => bytes.advance(written),
+                    ResponseChunk::File(slice) => slice.advance(written),
                 }
                 return;
             }
@@ -232,10 +232,10 @@ mod tests {
         Arc::new(files.open(Path::new(path), OpenMode::Read).unwrap())
     }
 
-    fn cold(file: &Arc<File>, position: u64, size_bytes: usize) -> Piece {
+    fn cold(file: &Arc<File>, position: u64, size_bytes: usize) -> ResponseChunk {
         let readers = Some(DiskReaders::new(Tasks::current(), 16 << 20));
         let slice = FileSlice::new(file.clone(), position, size_bytes);
-        Piece::File(FileSlice { is_cold: true, readers, ..slice })
+        ResponseChunk::File(FileSlice { is_cold: true, readers, ..slice })
     }
 
     #[tokio::test]
@@ -249,9 +249,9 @@ mod tests {
         for n in 0..200u8 {
             let (position, size_bytes) = (u64::from(n), n as usize % 7 + 1);
             match n % 3 {
-                0 => outbound.push(Piece::File(FileSlice::new(file.clone(), position, size_bytes))),
+                0 => outbound.push(ResponseChunk::File(FileSlice::new(file.clone(), position, size_bytes))),
                 1 => outbound.push(cold(&file, position, size_bytes)),
-                _ => outbound.push(Piece::Bytes(Bytes::from(vec![n; size_bytes]))),
+                _ => outbound.push(ResponseChunk::Bytes(Bytes::from(vec![n; size_bytes]))),
             }
             match n % 3 {
                 2 => expected.extend(vec![n; size_bytes]),
@@ -276,7 +276,7 @@ mod tests {
         file.write_all_at(&[b"a"], 0).unwrap();
         let mut outbound = Outbound::default();
         outbound.copy_files(&ours);
-        outbound.push(Piece::File(FileSlice::new(file.clone(), 0, 1)));
+        outbound.push(ResponseChunk::File(FileSlice::new(file.clone(), 0, 1)));
         std::future::poll_fn(|cx| outbound.poll_write(&mut ours, cx)).await.unwrap();
         file.write_all_at(&[b"b"], 0).unwrap();
         assert_eq!(theirs.read_u8().await.unwrap(), b'a');
@@ -290,7 +290,7 @@ mod tests {
         let mut outbound = Outbound::default();
         for _ in 0..3 * CACHED_SLICES {
             outbound.push(cold(&file, 0, stored.len()));
-            outbound.push(Piece::Bytes(Bytes::from_static(b"|")));
+            outbound.push(ResponseChunk::Bytes(Bytes::from_static(b"|")));
         }
         let (mut ours, _theirs) = Stream::pair(1 << 20);
         let mut once =
@@ -317,7 +317,7 @@ mod tests {
                 let mut outbound = Outbound::default();
                 outbound.push(match is_cold {
                     true => cold(&file, 0, stored.len()),
-                    false => Piece::File(FileSlice::new(file.clone(), 0, stored.len())),
+                    false => ResponseChunk::File(FileSlice::new(file.clone(), 0, stored.len())),
                 });
                 // Some of it is out when it happens.
                 let (mut ours, theirs) = Stream::pair(70_000);

@@ -11,7 +11,7 @@ use super::api::{self, ApiKey};
 use super::messages::*;
 use super::sample::sample;
 use super::schema::{self, HasMessageSchema, Message, Versions};
-use super::wire::{DecodeError, EncodeError, FieldError, Piece, Pieces, Stored, WireResponse};
+use super::wire::{DecodeError, EncodeError, FieldError, ResponseChunk, Pieces, Stored, WireResponse};
 use crate::env::{FileSlice, Files, OpenMode};
 
 /// Newest version that the crate has, where it lags: (request, response).
@@ -60,10 +60,10 @@ fn the_crate_reads_and_writes_bodies_of_our_tables_unchanged() {
 }
 
 /// The bytes of pieces of which none is a file.
-fn joined(pieces: &[Piece]) -> Vec<u8> {
-    let bytes = |piece: &Piece| match piece {
-        Piece::Bytes(bytes) => bytes.clone(),
-        Piece::File(slice) => panic!("{slice:?}"),
+fn joined(pieces: &[ResponseChunk]) -> Vec<u8> {
+    let bytes = |piece: &ResponseChunk| match piece {
+        ResponseChunk::Bytes(bytes) => bytes.clone(),
+        ResponseChunk::File(slice) => panic!("{slice:?}"),
     };
     pieces.iter().map(bytes).collect::<Vec<Bytes>>().concat()
 }
@@ -163,9 +163,9 @@ fn records_of_a_fetch_are_passed_on_not_copied() {
     assert_eq!(pieces.size_bytes(), whole.len());
     let pieces = pieces.finish();
     assert_eq!(joined(&pieces), whole);
-    let is_shared = |piece: &Piece| match piece {
-        Piece::Bytes(bytes) => bytes.as_ptr() == records.as_ptr(),
-        Piece::File(_) => false,
+    let is_shared = |piece: &ResponseChunk| match piece {
+        ResponseChunk::Bytes(bytes) => bytes.as_ptr() == records.as_ptr(),
+        ResponseChunk::File(_) => false,
     };
     assert!(pieces.iter().any(is_shared));
 }
@@ -239,8 +239,8 @@ fn records_left_in_their_file_are_a_piece_of_their_own() {
         let (mut out, mut of_file) = (Vec::new(), 0);
         for piece in pieces.finish() {
             match piece {
-                Piece::Bytes(bytes) => out.extend_from_slice(&bytes),
-                Piece::File(sent) => {
+                ResponseChunk::Bytes(bytes) => out.extend_from_slice(&bytes),
+                ResponseChunk::File(sent) => {
                     assert_eq!(sent, slice);
                     of_file += 1;
                     out.extend_from_slice(&[7; 80]);

@@ -158,12 +158,12 @@ impl Default for Stored {
 
 /// A part of an answer.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Piece {
+pub enum ResponseChunk {
     Bytes(Bytes),
     File(FileSlice),
 }
 
-impl Piece {
+impl ResponseChunk {
     pub fn size_bytes(&self) -> usize {
         match self {
             Self::Bytes(bytes) => bytes.len(),
@@ -175,7 +175,7 @@ impl Piece {
 /// An answer as pieces for few writes; large records stay where they are.
 #[derive(Debug)]
 pub struct Pieces {
-    done: Vec<Piece>,
+    done: Vec<ResponseChunk>,
     open: BytesMut,
 }
 
@@ -192,23 +192,23 @@ impl Pieces {
 
     /// Bytes of all pieces.
     pub fn size_bytes(&self) -> usize {
-        self.done.iter().map(Piece::size_bytes).sum::<usize>() + self.open.len()
+        self.done.iter().map(ResponseChunk::size_bytes).sum::<usize>() + self.open.len()
     }
 
     /// The pieces in order; none is empty.
-    pub fn finish(mut self) -> Vec<Piece> {
+    pub fn finish(mut self) -> Vec<ResponseChunk> {
         self.close_open();
         self.done
     }
 
     /// The first piece, to be written to again, and those after it. Most answers are one piece, which
     /// is handed over without an allocation.
-    pub fn into_head_and_rest(self) -> (BytesMut, Vec<Piece>) {
+    pub fn into_head_and_rest(self) -> (BytesMut, Vec<ResponseChunk>) {
         if self.done.is_empty() {
             return (self.open, self.done);
         }
         let mut rest = self.finish();
-        let Some(Piece::Bytes(head)) = rest.first_mut() else { return (BytesMut::new(), rest) };
+        let Some(ResponseChunk::Bytes(head)) = rest.first_mut() else { return (BytesMut::new(), rest) };
         let head = BytesMut::from(std::mem::take(head));
         rest.remove(0);
         (head, rest)
@@ -216,7 +216,7 @@ impl Pieces {
 
     fn close_open(&mut self) {
         if !self.open.is_empty() {
-            self.done.push(Piece::Bytes(self.open.split().freeze()));
+            self.done.push(ResponseChunk::Bytes(self.open.split().freeze()));
         }
     }
 }
@@ -231,13 +231,13 @@ impl WireOutput for Pieces {
             self.open.extend_from_slice(bytes);
         } else {
             self.close_open();
-            self.done.push(Piece::Bytes(bytes.clone()));
+            self.done.push(ResponseChunk::Bytes(bytes.clone()));
         }
     }
 
     fn put_file(&mut self, slice: &FileSlice) -> Result<(), EncodeError> {
         self.close_open();
-        self.done.push(Piece::File(slice.clone()));
+        self.done.push(ResponseChunk::File(slice.clone()));
         Ok(())
     }
 }
