@@ -22,7 +22,7 @@ use ottla::internals::protocol::batch::{
 use ottla::internals::protocol::messages::{
     FetchResponse, ProduceRequest, ProduceResponse, fetch, produce,
 };
-use ottla::internals::protocol::wire::{Pieces, Stored, WireResponse};
+use ottla::internals::protocol::wire::{ResponseChunks, Stored, WireResponse};
 use ottla::internals::storage::{Identity, Log, LogConfig, LogDir, LogDirOptions};
 use support::{NOW_MS, TOPIC, batch, produce_frame};
 
@@ -140,7 +140,7 @@ fn answers(criterion: &mut Criterion) {
 }
 
 fn encoded(response: &impl WireResponse, version: i16) -> usize {
-    let mut pieces = Pieces::new();
+    let mut pieces = ResponseChunks::new();
     response.encode_pieces(&mut pieces, version).expect("a sound answer");
     black_box(pieces.finish()).len()
 }

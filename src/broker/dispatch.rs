@@ -14,7 +14,7 @@ use super::handlers::{self, Call, Described, Handler};
 use super::{Broker, handlers::api_versions};
 use crate::net::{CloseReason, IncomingRequest, RequestProgress, Reply, Service};
 use crate::protocol::header::{RequestHeader, response_header};
-use crate::protocol::wire::{WireOutput as _, Pieces, WireRequest, WireResponse};
+use crate::protocol::wire::{WireOutput as _, ResponseChunks, WireRequest, WireResponse};
 use crate::security::Allowed;
 
 /// Of one thing in a request to describe it.
@@ -114,7 +114,7 @@ pub fn decode<R: WireRequest>(incoming: IncomingRequest) -> Result<Call<R>, Repl
 /// The whole frame of an answer, whose error codes are counted.
 pub fn answer<R: WireResponse>(broker: &Broker, header: &RequestHeader, response: &R) -> Reply {
     broker.requests.count_errors(header.key, header.version, response);
-    let mut pieces = Pieces::new();
+    let mut pieces = ResponseChunks::new();
     pieces.open().put_i32(0); // the size, known at the end
     response_header(header.key, header.version, header.correlation_id, pieces.open());
     if let Err(error) = response.encode_pieces(&mut pieces, header.version) {

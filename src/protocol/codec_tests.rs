@@ -11,7 +11,7 @@ use super::api::{self, ApiKey};
 use super::messages::*;
 use super::sample::sample;
 use super::schema::{self, HasMessageSchema, Message, Versions};
-use super::wire::{DecodeError, EncodeError, FieldError, ResponseChunk, Pieces, Stored, WireResponse};
+use super::wire::{DecodeError, EncodeError, FieldError, ResponseChunk, ResponseChunks, Stored, WireResponse};
 use crate::env::{FileSlice, Files, OpenMode};
 
 /// Newest version that the crate has, where it lags: (request, response).
@@ -77,7 +77,7 @@ macro_rules! unchanged {
             let body = Bytes::from(sample(message, version, seed, 3).bytes);
             let mut rest = body.clone();
             let value = <$message>::decode(&mut rest, version).unwrap();
-            let (mut out, mut pieces) = (BytesMut::new(), Pieces::new());
+            let (mut out, mut pieces) = (BytesMut::new(), ResponseChunks::new());
             value.encode(&mut out, version).unwrap();
             value.encode(&mut pieces, version).unwrap();
             let name = stringify!($message);
@@ -157,7 +157,7 @@ fn records_of_a_fetch_are_passed_on_not_copied() {
     let partition = fetch::PartitionData { records: Some(stored), ..Default::default() };
     let topic = fetch::FetchableTopicResponse { partitions: vec![partition], ..Default::default() };
     let response = FetchResponse { responses: vec![topic], ..Default::default() };
-    let (mut whole, mut pieces) = (BytesMut::new(), Pieces::new());
+    let (mut whole, mut pieces) = (BytesMut::new(), ResponseChunks::new());
     WireResponse::encode(&response, &mut whole, 16).unwrap();
     response.encode_pieces(&mut pieces, 16).unwrap();
     assert_eq!(pieces.size_bytes(), whole.len());
@@ -230,7 +230,7 @@ fn records_left_in_their_file_are_a_piece_of_their_own() {
         FetchResponse { responses: vec![topic], ..Default::default() }
     };
     for version in [4, 11, 12, 18] {
-        let mut pieces = Pieces::new();
+        let mut pieces = ResponseChunks::new();
         answer(Stored::InFile(slice.clone())).encode_pieces(&mut pieces, version).unwrap();
         let mut read = BytesMut::new();
         let stored = Stored::Read(Bytes::from(vec![7; 80]));

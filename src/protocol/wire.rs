@@ -108,7 +108,7 @@ pub trait WireResponse: ErrorCodes + Sized {
     ///
     /// # Errors
     /// As [`WireResponse::encode`].
-    fn encode_pieces(&self, out: &mut Pieces, version: i16) -> Result<(), EncodeError> {
+    fn encode_pieces(&self, out: &mut ResponseChunks, version: i16) -> Result<(), EncodeError> {
         self.encode(out.open(), version)
     }
 }
@@ -174,18 +174,18 @@ impl ResponseChunk {
 
 /// An answer as pieces for few writes; large records stay where they are.
 #[derive(Debug)]
-pub struct Pieces {
+pub struct ResponseChunks {
     done: Vec<ResponseChunk>,
     open: BytesMut,
 }
 
-impl Default for Pieces {
+impl Default for ResponseChunks {
     fn default() -> Self {
         Self::new()
     }
 }
 
-impl Pieces {
+impl ResponseChunks {
     pub fn new() -> Self {
         Self { done: Vec::new(), open: BytesMut::with_capacity(FIRST_BYTES) }
     }
@@ -221,7 +221,7 @@ impl Pieces {
     }
 }
 
-impl WireOutput for Pieces {
+impl WireOutput for ResponseChunks {
     fn open(&mut self) -> &mut BytesMut {
         &mut self.open
     }

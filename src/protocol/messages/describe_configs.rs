@@ -9,7 +9,7 @@ use super::describe_configs_response::DescribeConfigsResult;
 use crate::common::varint;
 use crate::protocol::api::ApiKey;
 use crate::protocol::error_codes::ErrorCodes;
-use crate::protocol::wire::{DecodeError, EncodeError, WireOutput, Pieces, WireRequest, WireResponse};
+use crate::protocol::wire::{DecodeError, EncodeError, WireOutput, ResponseChunks, WireRequest, WireResponse};
 
 const FIRST_FLEXIBLE_VERSION: i16 = 4;
 
@@ -68,7 +68,7 @@ impl WireResponse for StreamedDescribeConfigsResponse {
         self.write(out, version)
     }
 
-    fn encode_pieces(&self, out: &mut Pieces, version: i16) -> Result<(), EncodeError> {
+    fn encode_pieces(&self, out: &mut ResponseChunks, version: i16) -> Result<(), EncodeError> {
         self.write(out, version)
     }
 }

@@ -12,7 +12,7 @@ use kafka_protocol::protocol::{Decodable, Encodable};
 use super::api::ApiKey;
 use super::schema::{HasMessageSchema, Message};
 use super::text::LossyBody;
-use super::wire::{DecodeError, EncodeError, Pieces, WireRequest, WireResponse};
+use super::wire::{DecodeError, EncodeError, ResponseChunks, WireRequest, WireResponse};
 
 pub mod api_versions;
 pub mod delete_groups;
@@ -76,7 +76,7 @@ macro_rules! messages_of {
                 self.encode(out, version)
             }
 
-            fn encode_pieces(&self, out: &mut Pieces, version: i16) -> Result<(), EncodeError> {
+            fn encode_pieces(&self, out: &mut ResponseChunks, version: i16) -> Result<(), EncodeError> {
                 self.encode(out, version)
             }
         }
