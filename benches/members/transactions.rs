@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use ottla::internals::common::{ProducerEpoch, ProducerId};
 use ottla::internals::env::Clock;
-use ottla::internals::protocol::batch::{BatchBuilder, Producer as Written};
+use ottla::internals::protocol::batch::{BatchBuilder, BatchProducer as Written};
 use ottla::internals::protocol::error::ErrorCode;
 use tokio::task::JoinSet;
 

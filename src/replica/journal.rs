@@ -15,7 +15,7 @@ use crate::machine::{
 };
 use crate::protocol::batch::{
     BatchBuilder, BatchError, BatchHeader, CheckedBatch, Codec, Compression, EndTxnMarker,
-    Producer, Record, batches, records,
+    BatchProducer, Record, batches, records,
 };
 use crate::storage::{Appended, ClientFault, Log, StorageError};
 
@@ -197,7 +197,7 @@ fn encode(base_offset: Offset, batch: &JournalBatch, compression: Compression) -
     match batch.write {
         AppendMode::Plain => {}
         AppendMode::Transactional { producer_id: id, producer_epoch: epoch, .. } => {
-            let producer = Producer { id, epoch, base_sequence: -1, transactional: true };
+            let producer = BatchProducer { id, epoch, base_sequence: -1, transactional: true };
             builder = builder.producer(producer);
         }
         AppendMode::Marker(end) => builder = BatchBuilder::marker(base_offset, &end, timestamp),

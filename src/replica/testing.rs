@@ -13,7 +13,7 @@ use crate::config::TopicConfig;
 use crate::env::{Clock, Env, Files, Net, Random, Tasks};
 use crate::machine::Position;
 use crate::metadata::{MetadataDelta, Image};
-use crate::protocol::batch::{BatchBuilder, Producer};
+use crate::protocol::batch::{BatchBuilder, BatchProducer};
 use crate::protocol::records::metadata::{
     ConfigRecord, MetadataRecord, PartitionChangeRecord, PartitionRecord, RemoveTopicRecord,
     TopicRecord,
@@ -233,7 +233,7 @@ pub fn stamped(records: &[(i64, &str)]) -> Bytes {
 
 /// `count` records of a producer.
 pub fn sequenced(id: i64, epoch: i16, base_sequence: i32, count: i32) -> Bytes {
-    let producer = Producer {
+    let producer = BatchProducer {
         id: ProducerId(id),
         epoch: ProducerEpoch(epoch),
         base_sequence,

@@ -1,7 +1,7 @@
 //! Behaviours of the producer state: KIP-98's rules as tables.
 
 use super::*;
-use crate::protocol::batch::{BatchBuilder, Producer as Writer};
+use crate::protocol::batch::{BatchBuilder, BatchProducer as Writer};
 use crate::storage::testing::end_of;
 
 const DAY_MS: i64 = 24 * 3_600_000;

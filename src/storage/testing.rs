@@ -15,7 +15,7 @@ use crate::common::{
 };
 use crate::env::{Files, Random, SimFiles};
 use crate::protocol::batch::{
-    BatchBuilder, CheckedBatch, EndTxnMarker, Producer, batches, records,
+    BatchBuilder, CheckedBatch, EndTxnMarker, BatchProducer, batches, records,
 };
 
 pub(super) const NOW: i64 = 1_700_000_000_000;
@@ -115,7 +115,7 @@ pub(super) fn by_producer(
     transactional: bool,
 ) -> CheckedBatch {
     let (id, epoch) = (ProducerId(id), ProducerEpoch(epoch));
-    let producer = Producer { id, epoch, base_sequence: sequence, transactional };
+    let producer = BatchProducer { id, epoch, base_sequence: sequence, transactional };
     let mut builder = BatchBuilder::new(0).producer(producer);
     (0..count).for_each(|_| builder.push(NOW, None, Some(b"v"), &[]));
     builder.build_checked()

@@ -16,7 +16,7 @@ use super::wire::Wire;
 use super::{Lab, groups, topics};
 use crate::common::{Offset, ProducerEpoch, ProducerId};
 use crate::env::Random;
-use crate::protocol::batch::{BatchBuilder, Codec, Compression, Producer, batches, records};
+use crate::protocol::batch::{BatchBuilder, Codec, Compression, BatchProducer, batches, records};
 
 /// A partition, and which topic of that name.
 type Place = (&'static str, i32, u64);
@@ -164,7 +164,7 @@ impl Client {
             let next = self.sequences.entry(place).or_default();
             let (id, epoch) = (ProducerId(id), ProducerEpoch(epoch));
             let (base_sequence, transactional) = (*next, false);
-            builder = builder.producer(Producer { id, epoch, base_sequence, transactional });
+            builder = builder.producer(BatchProducer { id, epoch, base_sequence, transactional });
             *next += count;
         }
         let now_ms = lab.env().clock.wall_ms();

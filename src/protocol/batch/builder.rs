@@ -9,7 +9,7 @@ use crate::common::{LeaderEpoch, NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId
 
 /// Who wrote a batch, where the writer is known (KIP-98).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Producer {
+pub struct BatchProducer {
     pub id: ProducerId,
     pub epoch: ProducerEpoch,
     /// Of the first record; -1 for control batches.
@@ -94,7 +94,7 @@ impl BatchBuilder {
     }
 
     #[must_use]
-    pub fn producer(mut self, producer: Producer) -> Self {
+    pub fn producer(mut self, producer: BatchProducer) -> Self {
         self.header.producer_id = producer.id;
         self.header.producer_epoch = producer.epoch;
         self.header.base_sequence = producer.base_sequence;
@@ -119,7 +119,7 @@ impl BatchBuilder {
     pub fn marker(base_offset: Offset, end: &TxnEnd, timestamp_ms: i64) -> Self {
         let marker = EndTxnMarker { commit: end.commit, coordinator_epoch: end.coordinator_epoch };
         let (id, epoch) = (end.producer_id, end.producer_epoch);
-        let producer = Producer { id, epoch, base_sequence: -1, transactional: true };
+        let producer = BatchProducer { id, epoch, base_sequence: -1, transactional: true };
         let mut builder = Self::new(base_offset).producer(producer).control();
         builder.push(timestamp_ms, Some(&marker.key()), Some(&marker.value()), &[]);
         builder

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::common::{ProducerEpoch, ProducerId};
-use crate::protocol::batch::{BatchBuilder, Header, Producer, records};
+use crate::protocol::batch::{BatchBuilder, Header, BatchProducer, records};
 use proptest::prelude::*;
 
 const NOW_MS: i64 = 1_700_000_000_000;
@@ -47,7 +47,7 @@ fn a_batch_by_the_rules_keeps_its_bytes_and_gets_its_real_max_timestamp() {
 fn header_rules_of_c103() {
     let good = three_records(Codec::NONE).build();
     let with_id = |sequence| {
-        let producer = Producer {
+        let producer = BatchProducer {
             id: ProducerId(7),
             epoch: ProducerEpoch(0),
             base_sequence: sequence,
@@ -311,7 +311,7 @@ fn what_the_java_client_compressed_is_read() {
 #[test]
 fn an_independent_decoder_reads_what_is_built() {
     use kafka_protocol::records::RecordBatchDecoder;
-    let mut builder = BatchBuilder::new(42).leader_epoch(LeaderEpoch(3)).producer(Producer {
+    let mut builder = BatchBuilder::new(42).leader_epoch(LeaderEpoch(3)).producer(BatchProducer {
         id: ProducerId(7),
         epoch: ProducerEpoch(1),
         base_sequence: 5,

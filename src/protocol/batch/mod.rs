@@ -18,7 +18,7 @@ mod records;
 mod scan;
 mod walk;
 
-pub use builder::{BatchBuilder, EndTxnMarker, Producer};
+pub use builder::{BatchBuilder, EndTxnMarker, BatchProducer};
 pub use check::{CheckBudget, CheckedBatch, Rules, check, check_within, shape, unreadable};
 pub use codec::{Codec, Compression};
 pub use error::{BatchError, InvalidBatchError, RecordFault, RecordFaultKind, RecordFaults, Unreadable};

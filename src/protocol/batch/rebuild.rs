@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn an_emptied_batch_keeps_its_producer_and_its_last_sequence() {
-        let producer = super::super::Producer {
+        let producer = super::super::BatchProducer {
             id: crate::common::ProducerId(7),
             epoch: crate::common::ProducerEpoch(2),
             base_sequence: 40,

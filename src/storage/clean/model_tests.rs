@@ -11,7 +11,7 @@ use proptest::test_runner::RngSeed;
 use super::tests::{DAY_MS, Sent, all_batches, config, kept, limits, pass_with, plain};
 use super::{CleanError, CleanLimits};
 use crate::common::{Offset, ProducerEpoch, ProducerId};
-use crate::protocol::batch::{Compression, Producer};
+use crate::protocol::batch::{Compression, BatchProducer};
 use crate::storage::testing::{Disk, EPOCH, NOW, append, marker, row};
 use crate::storage::{Log, LogDir};
 
@@ -101,7 +101,7 @@ impl World {
         }
     }
 
-    fn append(&mut self, keys: &[(u8, bool)], codec: usize, producer: Option<Producer>) -> Offset {
+    fn append(&mut self, keys: &[(u8, bool)], codec: usize, producer: Option<BatchProducer>) -> Offset {
         let end = self.log().end_offset();
         let values: Vec<String> = (0..keys.len()).map(|at| format!("value {end} {at}")).collect();
         let names: Vec<String> = keys.iter().map(|(key, _)| format!("k{key}")).collect();
@@ -117,9 +117,9 @@ impl World {
         base
     }
 
-    fn producer(id: i64, epoch: i16, base_sequence: i32, transactional: bool) -> Producer {
+    fn producer(id: i64, epoch: i16, base_sequence: i32, transactional: bool) -> BatchProducer {
         let (id, epoch) = (ProducerId(id), ProducerEpoch(epoch));
-        Producer { id, epoch, base_sequence, transactional }
+        BatchProducer { id, epoch, base_sequence, transactional }
     }
 
     fn step(&mut self, step: &Step) {

@@ -7,7 +7,7 @@ use super::*;
 use crate::common::{ProducerEpoch, ProducerId, VerificationGuard};
 use crate::env::FileOp;
 use crate::protocol::batch::{
-    BatchBuilder, BatchHeader, CheckedBatch, Codec, Compression, Producer, Record, batches, records,
+    BatchBuilder, BatchHeader, CheckedBatch, Codec, Compression, BatchProducer, Record, batches, records,
 };
 use crate::storage::testing::{Disk, EPOCH, NOW, aborted, append, contents, marker, row};
 use crate::storage::{DeletedSegments, Log, LogConfig, LogDir};
@@ -26,7 +26,7 @@ pub(super) fn config() -> LogConfig {
 
 pub(super) struct Sent<'a> {
     pub records: &'a [(&'a str, Option<&'a str>)],
-    pub producer: Option<Producer>,
+    pub producer: Option<BatchProducer>,
     pub codec: Compression,
 }
 
@@ -55,7 +55,7 @@ fn by(
     records: &[(&str, Option<&str>)],
 ) -> CheckedBatch {
     let (id, epoch) = (ProducerId(id), ProducerEpoch(0));
-    let producer = Producer { id, epoch, base_sequence: sequence, transactional };
+    let producer = BatchProducer { id, epoch, base_sequence: sequence, transactional };
     Sent { records, producer: Some(producer), codec: Compression::None }.batch()
 }
 

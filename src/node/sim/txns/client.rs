@@ -20,7 +20,7 @@ use super::read::read;
 use super::{LATER, OVER, PARTITIONS, TRIES, group_of, prepare, topic_of, transactional_id};
 use crate::common::{Offset, ProducerEpoch, ProducerId};
 use crate::env::Random;
-use crate::protocol::batch::{BatchBuilder, Producer};
+use crate::protocol::batch::{BatchBuilder, BatchProducer};
 
 type Owner = (i64, i16);
 
@@ -199,7 +199,7 @@ impl Writer {
             }
         }
         let base_sequence = *self.sequences.entry(part).or_default();
-        let producer = Producer {
+        let producer = BatchProducer {
             id: ProducerId(id),
             epoch: ProducerEpoch(epoch),
             base_sequence,
