@@ -17,7 +17,7 @@ use ottla::internals::common::{BrokerId, LeaderEpoch, VerificationGuard, TopicId
 use ottla::internals::env::{Files, Random};
 use ottla::internals::protocol::StrBytes;
 use ottla::internals::protocol::batch::{
-    BatchBuilder, CheckedBatch, Codec, Compression, Rules, check, crc_of,
+    BatchBuilder, CheckedBatch, Codec, Compression, BatchRules, check, crc_of,
 };
 use ottla::internals::protocol::messages::{
     FetchResponse, ProduceRequest, ProduceResponse, fetch, produce,
@@ -178,7 +178,7 @@ fn fetched(partitions: i32, records: &Bytes) -> FetchResponse {
 }
 
 fn checked(batch: &Bytes) -> CheckedBatch {
-    check(batch, &Rules::defaults(NOW_MS)).expect("a sound batch")
+    check(batch, &BatchRules::defaults(NOW_MS)).expect("a sound batch")
 }
 
 fn append(log: &mut Log, batch: &CheckedBatch) {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::api::{ApiKey, ApiRow, served};
-use super::batch::{BatchHeader, Codec, Compression, Rules, TimestampType, check, records};
+use super::batch::{BatchHeader, Codec, Compression, BatchRules, TimestampType, check, records};
 use super::header::RequestHeader;
 use super::records::{group::GroupRecord, metadata::MetadataRecord, txn::TransactionRecord};
 use super::{guard, messages};
@@ -40,7 +40,7 @@ pub fn batches(data: &[u8]) {
         bytes[17..21].copy_from_slice(&crc.to_be_bytes());
     }
     let into = [None, Some(Compression::None), Some(Compression::Lz4), Some(Compression::Zstd)];
-    let rules = Rules {
+    let rules = BatchRules {
         max_bytes: 1 << 20,
         max_record_bytes: 1 << 20,
         compacted: how & 2 != 0,

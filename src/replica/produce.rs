@@ -16,7 +16,7 @@ use super::waiters::{Wakes, Wants};
 use crate::common::{NO_OFFSET, NO_TIMESTAMP, Offset, VerificationGuard};
 use crate::config::{CompressionType, TimestampType, TopicConfig};
 use crate::protocol::batch::{
-    self, CheckBudget, BatchError, CheckedBatch, Codec, Compression, InvalidBatchError, Rules, check_within,
+    self, CheckBudget, BatchError, CheckedBatch, Codec, Compression, InvalidBatchError, BatchRules, check_within,
     shape,
 };
 
@@ -365,8 +365,8 @@ fn refused_batch(error: &BatchError, log_start_offset: Offset) -> Outcome {
 }
 
 /// What the topic asks of a batch.
-fn rules(config: &TopicConfig, memory: &MemoryLimits, now_ms: i64) -> Rules {
-    Rules {
+fn rules(config: &TopicConfig, memory: &MemoryLimits, now_ms: i64) -> BatchRules {
+    BatchRules {
         max_bytes: usize::try_from(config.max_message_bytes).unwrap_or(0),
         max_record_bytes: config.max_decompressed_message_bytes,
         compacted: config.cleanup_policy.compact,

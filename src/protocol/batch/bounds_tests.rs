@@ -37,7 +37,7 @@ fn large_records_are_scanned_compacted_and_recompressed_in_little_memory() {
         let (_, compacted) = in_little_memory(|| rebuilt(&sent, &[false, true], None)).unwrap();
         assert!(records(&compacted).eq(records(&sent).skip(1)), "{from:?}");
         let into = |codec| {
-            let rules = Rules { codec: Some(codec), max_bytes: 400_000, ..Rules::defaults(NOW_MS) };
+            let rules = BatchRules { codec: Some(codec), max_bytes: 400_000, ..BatchRules::defaults(NOW_MS) };
             in_little_memory(|| check(&sent, &rules))
         };
         assert!(records(&into(Codec::of(to)).unwrap().bytes).eq(records(&sent)), "{to:?}");
@@ -48,13 +48,13 @@ fn large_records_are_scanned_compacted_and_recompressed_in_little_memory() {
 #[test]
 fn the_batches_of_a_request_share_an_allowance_of_work() {
     for compression in Compression::ALL {
-        let (sent, rules) = (zeros(compression, 600_000, 0), Rules::defaults(NOW_MS));
+        let (sent, rules) = (zeros(compression, 600_000, 0), BatchRules::defaults(NOW_MS));
         let fresh = || CheckBudget { work_bytes: 1 << 20, ..CheckBudget::REQUEST };
         let mut allowance = fresh();
         let errors = [(); 2].map(|()| check_within(&sent, &rules, &mut allowance).err());
         let second = (compression != Compression::None).then_some(BatchError::Heavy);
         assert_eq!(errors, [None, second], "{compression:?}");
-        let rules = Rules { codec: Some(Codec::of(Lz4)), ..rules };
+        let rules = BatchRules { codec: Some(Codec::of(Lz4)), ..rules };
         let error = check_within(&sent, &rules, &mut fresh()).err();
         assert_eq!(error, (compression != Lz4).then_some(BatchError::Heavy), "{compression:?}");
     }
@@ -65,7 +65,7 @@ fn all_refused_records_are_counted_and_only_so_many_of_a_request_are_named() {
     let mut builder = BatchBuilder::new(0);
     (0..9).for_each(|_| builder.push(NOW_MS, None, None, &[]));
     builder.push(2 * NOW_MS, Some(b"k"), None, &[]);
-    let (sent, rules) = (builder.build(), Rules { compacted: true, ..Rules::defaults(NOW_MS) });
+    let (sent, rules) = (builder.build(), BatchRules { compacted: true, ..BatchRules::defaults(NOW_MS) });
     let mut allowance = CheckBudget { named_faults: 15, ..CheckBudget::REQUEST };
     for named in [10, 5, 3] {
         let refused = check_within(&sent, &rules, &mut allowance);

@@ -47,7 +47,7 @@ impl CheckedBatch {
 
 /// What a topic asks of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Rules {
+pub struct BatchRules {
     /// `max.message.bytes`
     pub max_bytes: usize,
     /// `max.decompressed.message.bytes`: of a record in a compressed batch.
@@ -65,7 +65,7 @@ pub struct Rules {
     pub codec: Option<Codec>,
 }
 
-impl Rules {
+impl BatchRules {
     /// A topic with all defaults.
     pub fn defaults(now_ms: i64) -> Self {
         Self {
@@ -161,7 +161,7 @@ impl CheckBudget {
 ///
 /// # Errors
 /// The same, but for `Heavy`.
-pub fn check(batch: &Bytes, rules: &Rules) -> Result<CheckedBatch, BatchError> {
+pub fn check(batch: &Bytes, rules: &BatchRules) -> Result<CheckedBatch, BatchError> {
     check_within(batch, rules, &mut CheckBudget::REQUEST.unhurried())
 }
 
@@ -173,7 +173,7 @@ pub fn check(batch: &Bytes, rules: &Rules) -> Result<CheckedBatch, BatchError> {
 /// Every [`BatchError`] but `Unreadable` and `ZstdTooEarly`.
 pub fn check_within(
     batch: &Bytes,
-    rules: &Rules,
+    rules: &BatchRules,
     allowance: &mut CheckBudget,
 ) -> Result<CheckedBatch, BatchError> {
     let header = BatchHeader::parse(batch)?;
@@ -242,7 +242,7 @@ fn check_header(header: &BatchHeader) -> Result<(), InvalidBatchError> {
 
 /// What the walk over the records gathers.
 struct Pass<'a> {
-    rules: &'a Rules,
+    rules: &'a BatchRules,
     append_time_set: bool,
     compressed: bool,
     faults: RecordFaults,
@@ -256,7 +256,7 @@ struct Pass<'a> {
 
 impl<'a> Pass<'a> {
     fn new(
-        rules: &'a Rules,
+        rules: &'a BatchRules,
         header: &BatchHeader,
         compression: Compression,
         named_max: usize,

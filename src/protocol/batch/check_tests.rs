@@ -24,8 +24,8 @@ fn patched(batch: &Bytes, position: usize, with: &[u8]) -> Bytes {
     bytes.into()
 }
 
-fn rules() -> Rules {
-    Rules::defaults(NOW_MS)
+fn rules() -> BatchRules {
+    BatchRules::defaults(NOW_MS)
 }
 
 fn all_codecs() -> [Codec; 5] {
@@ -79,7 +79,7 @@ fn header_rules_of_c103() {
     flipped[70] ^= 1;
     let corrupt = BatchError::Corrupt { size_bytes: good.len(), crc };
     assert_eq!(check(&flipped.into(), &rules()), Err(corrupt));
-    let small = Rules { max_bytes: 80, ..rules() };
+    let small = BatchRules { max_bytes: 80, ..rules() };
     let too_large = BatchError::TooLarge { size_bytes: good.len(), max_bytes: 80 };
     assert_eq!(check(&good, &small), Err(too_large));
     let unknown_codec = patched(&good, 21, &5_i16.to_be_bytes());
@@ -130,7 +130,7 @@ fn shape_of_a_partition_in_a_request() {
 
 #[test]
 fn refused_records_are_named_in_kafkas_words() {
-    let compacted = Rules { compacted: true, ..rules() };
+    let compacted = BatchRules { compacted: true, ..rules() };
     let error = check(&three_records(Codec::NONE).build(), &compacted).expect_err("null key");
     let BatchError::Records(faults) = &error else { panic!("{error:?}") };
     assert_eq!(faults.named, [RecordFault { batch_index: 1, kind: RecordFaultKind::NullKey }]);
@@ -142,7 +142,7 @@ fn refused_records_are_named_in_kafkas_words() {
              message='Compacted topic cannot accept message without key in topic partition t-0')]"
         )
     );
-    let strict = Rules { after_max_ms: 5, before_max_ms: 6, ..rules() };
+    let strict = BatchRules { after_max_ms: 5, before_max_ms: 6, ..rules() };
     for codec in all_codecs() {
         let error = check(&three_records(codec).build(), &strict).expect_err("time");
         let BatchError::Records(faults) = &error else { panic!("{error:?}") };
@@ -169,14 +169,14 @@ fn each_of_several_records_with_one_timestamp_is_judged() {
     {
         builder.push(timestamp, key, None, &[]);
     }
-    let refused = check(&builder.build(), &Rules { compacted: true, after_max_ms: 5, ..rules() });
+    let refused = check(&builder.build(), &BatchRules { compacted: true, after_max_ms: 5, ..rules() });
     let Err(BatchError::Records(faults)) = refused else { panic!("{refused:?}") };
     assert_eq!(faults.named.iter().map(|fault| fault.batch_index).collect::<Vec<_>>(), [1, 2, 3]);
 }
 
 #[test]
 fn a_topic_with_log_append_time_takes_any_timestamp() {
-    let append = Rules { timestamp_type: TimestampType::LogAppendTime, after_max_ms: 0, ..rules() };
+    let append = BatchRules { timestamp_type: TimestampType::LogAppendTime, after_max_ms: 0, ..rules() };
     assert!(check(&three_records(Codec::NONE).build(), &append).is_ok());
     let stamped = patched(&three_records(Codec::NONE).build(), 21, &8_i16.to_be_bytes());
     let error = check(&stamped, &append).expect_err("producer set the bit");
@@ -188,7 +188,7 @@ fn a_record_in_a_compressed_batch_may_not_be_larger_than_the_topic_allows() {
     for codec in all_codecs() {
         let mut builder = BatchBuilder::new(0).codec(codec);
         builder.push(NOW_MS, Some(b"k"), Some(&[0; 1000]), &[]);
-        let small = Rules { max_record_bytes: 900, ..rules() };
+        let small = BatchRules { max_record_bytes: 900, ..rules() };
         let passes = check(&builder.build(), &small).is_ok();
         assert_eq!(passes, codec == Codec::NONE, "{codec:?}");
     }
@@ -199,7 +199,7 @@ fn another_codec_of_the_topic_rewrites_the_batch() {
     for from in all_codecs() {
         for to in all_codecs() {
             let sent = three_records(from).build();
-            let rules = Rules { codec: Some(to), ..rules() };
+            let rules = BatchRules { codec: Some(to), ..rules() };
             let checked = check(&sent, &rules).expect("rewritten");
             assert_eq!(checked.header.compression(), Ok(to.compression));
             assert_eq!(checked.header.crc, crc_of(&checked.bytes));
@@ -298,7 +298,7 @@ fn from_hex(text: &str) -> Bytes {
 fn what_the_java_client_compressed_is_read() {
     for (codec, hex) in all_codecs().into_iter().zip(JAVA_CLIENT) {
         let sent = from_hex(hex);
-        let lenient = Rules { after_max_ms: i64::MAX, ..rules() };
+        let lenient = BatchRules { after_max_ms: i64::MAX, ..rules() };
         let checked = check(&sent, &lenient).expect("a good batch");
         assert_eq!(checked.header.compression(), Ok(codec.compression));
         let read: Vec<_> = records(&sent).map(|record| record.expect("readable")).collect();

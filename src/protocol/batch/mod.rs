@@ -19,7 +19,7 @@ mod scan;
 mod walk;
 
 pub use builder::{BatchBuilder, EndTxnMarker, BatchProducer};
-pub use check::{CheckBudget, CheckedBatch, Rules, check, check_within, shape, unreadable};
+pub use check::{CheckBudget, CheckedBatch, BatchRules, check, check_within, shape, unreadable};
 pub use codec::{Codec, Compression};
 pub use error::{BatchError, InvalidBatchError, RecordFault, RecordFaultKind, RecordFaults, Unreadable};
 pub use header::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, TimestampType, crc_of};
