@@ -17,7 +17,7 @@ use super::sound::Known;
 use super::walk::{Expected, Headers, Looked, Window, look_at, read_batch};
 use crate::common::{LeaderEpoch, Offset};
 use crate::env::{File, FileSlice};
-use crate::protocol::batch::{BatchHeader, Scan};
+use crate::protocol::batch::{BatchHeader, RecordScanner};
 
 /// Found for a reader who has to hold them in memory; more only if the first batch is.
 const COPIED_BYTES_MAX: usize = 64 << 10;
@@ -448,7 +448,7 @@ fn first_record(
     wanted: impl Fn(i64) -> bool,
 ) -> Result<Option<TimedOffset>, DiskError> {
     let damage = |error| DiskError::damaged(&file.path(Kind::Log), format!("{error}"));
-    let mut scan = Scan::new(&read_batch(file, position, header)?).map_err(damage)?;
+    let mut scan = RecordScanner::new(&read_batch(file, position, header)?).map_err(damage)?;
     while let Some(record) = scan.next_stamp().map_err(damage)? {
         if wanted(record.timestamp) && record.offset >= start_offset {
             let leader_epoch = header.leader_epoch;

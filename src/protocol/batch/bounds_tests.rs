@@ -28,7 +28,7 @@ fn large_records_are_scanned_compacted_and_recompressed_in_little_memory() {
     for (from, to) in [(Gzip, Snappy), (Snappy, Lz4), (Lz4, Zstd), (Zstd, Gzip)] {
         let sent = zeros(from, 3 << 20, 40_000);
         in_little_memory(|| {
-            let mut scan = Scan::new(&sent).unwrap();
+            let mut scan = RecordScanner::new(&sent).unwrap();
             for (offset, key, is_tombstone) in [(0, None, true), (1, Some(&b"k"[..]), false)] {
                 assert_eq!(scan.next_outline(), Ok(Some(RecordSummary { offset, key, is_tombstone })));
             }

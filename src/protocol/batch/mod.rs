@@ -25,4 +25,4 @@ pub use error::{BatchError, InvalidBatchError, RecordFault, RecordFaultKind, Rec
 pub use header::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, TimestampType, crc_of};
 pub use rebuild::{emptied, rebuilt};
 pub use records::{Header, Record, Records, batches, records, records_within};
-pub use scan::{RecordSummary, Scan, Stamp};
+pub use scan::{RecordSummary, RecordScanner, Stamp};

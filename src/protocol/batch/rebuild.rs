@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::builder::assemble;
 use super::codec::PIECE_BYTES;
 use super::header::DELETE_HORIZON;
-use super::{BatchError, BatchHeader, Codec, HEADER_BYTES, Scan, Stamp};
+use super::{BatchError, BatchHeader, Codec, HEADER_BYTES, RecordScanner, Stamp};
 use crate::common::{NO_TIMESTAMP, varint};
 
 /// The lowest bits of the attributes: the codec.
@@ -65,7 +65,7 @@ fn rewritten(
     max_bytes: usize,
     mut place: impl FnMut(Stamp) -> Option<i32>,
 ) -> Result<(BatchHeader, Bytes), BatchError> {
-    let mut scan = Scan::new(batch)?;
+    let mut scan = RecordScanner::new(batch)?;
     (header.records_count, header.max_timestamp) = (0, NO_TIMESTAMP);
     let payload = Payload { bytes: Vec::new(), size_bytes: HEADER_BYTES, max_bytes };
     let payload = codec.pack(payload, &mut |plain| {
@@ -94,7 +94,7 @@ fn rewritten(
 
 /// Writes the record whose stamp was just read, with new deltas.
 fn copy_record(
-    scan: &mut Scan,
+    scan: &mut RecordScanner,
     timestamp_delta: i64,
     offset_delta: i32,
     out: &mut impl Write,

@@ -24,7 +24,7 @@ pub struct RecordSummary<'a> {
 }
 
 /// A place among the records of a batch. The CRC is not checked.
-pub struct Scan {
+pub struct RecordScanner {
     header: BatchHeader,
     stream: Stream,
     /// How many records were begun, and where in the stream the last of them ends.
@@ -33,7 +33,7 @@ pub struct Scan {
     key: Vec<u8>,
 }
 
-impl Scan {
+impl RecordScanner {
     /// # Errors
     /// [`BatchError`]: `batch` does not begin with a whole batch of a known codec.
     pub fn new(batch: &Bytes) -> Result<Self, BatchError> {

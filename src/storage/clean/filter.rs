@@ -7,7 +7,7 @@ use super::transactions::{CleanedTxns, Marker};
 use super::view::LastRecords;
 use crate::common::Offset;
 use crate::protocol::batch::{
-    BatchError, BatchHeader, EndTxnMarker, RecordSummary, Record, Scan, emptied, rebuilt, records,
+    BatchError, BatchHeader, EndTxnMarker, RecordSummary, Record, RecordScanner, emptied, rebuilt, records,
 };
 use crate::storage::txn_index::AbortedTxn;
 
@@ -63,7 +63,7 @@ impl Filter<'_> {
         }
         let (mut verdicts, mut has_tombstones) = (Vec::new(), false);
         if !goes_whole {
-            let mut scan = Scan::new(bytes)?;
+            let mut scan = RecordScanner::new(bytes)?;
             while let Some(record) = scan.next_outline()? {
                 let stays = header.is_control() || self.stays(&record, is_over);
                 has_tombstones |= stays && record.is_tombstone;

@@ -23,7 +23,7 @@ use super::error::{At, DiskError};
 use super::names::Kind;
 use super::segment::SealedSegment;
 use crate::common::Offset;
-use crate::protocol::batch::Scan;
+use crate::protocol::batch::RecordScanner;
 use filter::{Control, Filter, control_of};
 use offset_map::OffsetMap;
 use segments::{Batches, CleanedSegment};
@@ -187,7 +187,7 @@ impl Pass<'_> {
                     txns.saw_marker(&header, Some(marker));
                 }
             } else if !txns.saw_data(&header) {
-                let mut scan = Scan::new(&bytes).map_err(damaged)?;
+                let mut scan = RecordScanner::new(&bytes).map_err(damaged)?;
                 while let Some(record) = scan.next_outline().map_err(damaged)? {
                     let Some(key) = record.key.filter(|_| record.offset >= first_dirty) else {
                         continue;
