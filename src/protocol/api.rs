@@ -7,7 +7,7 @@ use std::fmt;
 
 /// Where a key is served.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Scope {
+pub enum ListenerScope {
     /// On broker listeners only.
     Broker,
     /// On broker and controller listeners.
@@ -24,7 +24,7 @@ pub struct ApiRow {
     pub max: i16,
     /// First version with compact lengths and tagged fields; `i16::MAX` where none ever has.
     pub flexible_from: i16,
-    pub scope: Scope,
+    pub scope: ListenerScope,
     /// Whether a broker passes the request on to the active controller.
     pub forwarded: bool,
 }
@@ -105,8 +105,8 @@ macro_rules! api_keys {
     };
     (@flexible never) => { i16::MAX };
     (@flexible $from:literal) => { $from };
-    (@scope broker) => { Scope::Broker };
-    (@scope both) => { Scope::Both };
+    (@scope broker) => { ListenerScope::Broker };
+    (@scope both) => { ListenerScope::Both };
     (@forwarded here) => { false };
     (@forwarded forwarded) => { true };
 }

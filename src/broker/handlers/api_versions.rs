@@ -7,7 +7,7 @@ use crate::broker::Broker;
 use crate::broker::shape::text;
 use crate::controller::FEATURES;
 use crate::metadata::Image;
-use crate::protocol::api::{self, ApiKey, Scope};
+use crate::protocol::api::{self, ApiKey, ListenerScope};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::api_versions::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
@@ -30,7 +30,7 @@ impl Handler for Api {
             return ApiVersionsResponse { error_code: code as i16, ..Default::default() };
         }
         let on_controller = call.listener.is_controller;
-        let served = api::served().filter(|row| !on_controller || row.scope == Scope::Both);
+        let served = api::served().filter(|row| !on_controller || row.scope == ListenerScope::Both);
         let api_keys = served.map(|row| ApiVersion {
             api_key: row.key as i16,
             min_version: row.advertised_min(),
