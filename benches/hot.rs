@@ -22,7 +22,7 @@ use ottla::internals::protocol::batch::{
 use ottla::internals::protocol::messages::{
     FetchResponse, ProduceRequest, ProduceResponse, fetch, produce,
 };
-use ottla::internals::protocol::wire::{ResponseChunks, Stored, WireResponse};
+use ottla::internals::protocol::wire::{ResponseChunks, ResponseRecords, WireResponse};
 use ottla::internals::storage::{Identity, Log, LogConfig, LogDir, LogDirOptions};
 use support::{NOW_MS, TOPIC, batch, produce_frame};
 
@@ -166,7 +166,7 @@ fn fetched(partitions: i32, records: &Bytes) -> FetchResponse {
         high_watermark: 1_000_000,
         last_stable_offset: 1_000_000,
         log_start_offset: 0,
-        records: Some(Stored::Read(records.clone())),
+        records: Some(ResponseRecords::Read(records.clone())),
         ..Default::default()
     };
     let topic = fetch::FetchableTopicResponse {

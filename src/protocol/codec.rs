@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::StrBytes;
 use super::schema::{HasMessageSchema, Field};
 use super::text::lossy;
-use super::wire::{DecodeError, EncodeError, FieldError, WireOutput, Stored};
+use super::wire::{DecodeError, EncodeError, FieldError, WireOutput, ResponseRecords};
 use crate::common::varint::{self, VarintError};
 
 /// Elements that an array may have; Kafka 4.4 refuses more.
@@ -322,7 +322,7 @@ impl Wire for Bytes {
     }
 }
 
-impl Wire for Stored {
+impl Wire for ResponseRecords {
     fn read(bytes: &mut Bytes, at: At) -> Result<Self, DecodeError> {
         Bytes::read(bytes, at).map(Self::Read)
     }

@@ -11,7 +11,7 @@ use super::api::{self, ApiKey};
 use super::messages::*;
 use super::sample::sample;
 use super::schema::{self, HasMessageSchema, Message, Versions};
-use super::wire::{DecodeError, EncodeError, FieldError, ResponseChunk, ResponseChunks, Stored, WireResponse};
+use super::wire::{DecodeError, EncodeError, FieldError, ResponseChunk, ResponseChunks, ResponseRecords, WireResponse};
 use crate::env::{FileSlice, Files, OpenMode};
 
 /// Newest version that the crate has, where it lags: (request, response).
@@ -153,7 +153,7 @@ fn records_of_a_produce_are_slices_of_the_frame() {
 #[test]
 fn records_of_a_fetch_are_passed_on_not_copied() {
     let records = Bytes::from(vec![7; 5000]);
-    let stored = Stored::Read(records.clone());
+    let stored = ResponseRecords::Read(records.clone());
     let partition = fetch::PartitionData { records: Some(stored), ..Default::default() };
     let topic = fetch::FetchableTopicResponse { partitions: vec![partition], ..Default::default() };
     let response = FetchResponse { responses: vec![topic], ..Default::default() };
@@ -231,9 +231,9 @@ fn records_left_in_their_file_are_a_piece_of_their_own() {
     };
     for version in [4, 11, 12, 18] {
         let mut pieces = ResponseChunks::new();
-        answer(Stored::InFile(slice.clone())).encode_pieces(&mut pieces, version).unwrap();
+        answer(ResponseRecords::InFile(slice.clone())).encode_pieces(&mut pieces, version).unwrap();
         let mut read = BytesMut::new();
-        let stored = Stored::Read(Bytes::from(vec![7; 80]));
+        let stored = ResponseRecords::Read(Bytes::from(vec![7; 80]));
         WireResponse::encode(&answer(stored), &mut read, version).unwrap();
         assert_eq!(pieces.size_bytes(), read.len());
         let (mut out, mut of_file) = (Vec::new(), 0);

@@ -248,7 +248,7 @@ macro_rules! rust_type {
     (text) => { std::sync::Arc<str> };
     (bytes) => { bytes::Bytes };
     (records) => { bytes::Bytes };
-    (stored) => { $crate::protocol::wire::Stored };
+    (stored) => { $crate::protocol::wire::ResponseRecords };
     ([$element:ident]) => { Vec<$crate::protocol::dsl::rust_type!($element)> };
     ($name:ident) => { $name };
 }

@@ -145,12 +145,12 @@ const FIRST_BYTES: usize = 160;
 
 /// Records of an answer, read or left in the file that they are sent from.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Stored {
+pub enum ResponseRecords {
     Read(Bytes),
     InFile(FileSlice),
 }
 
-impl Default for Stored {
+impl Default for ResponseRecords {
     fn default() -> Self {
         Self::Read(Bytes::new())
     }

@@ -7,7 +7,7 @@ use super::error::{NotNow, ReplicaError};
 use super::fetch::{FetchAnswer, PartFetched, PartRead};
 use super::replicas::Replicas;
 use crate::env::{DiskReaders, FileSlice};
-use crate::protocol::wire::Stored;
+use crate::protocol::wire::ResponseRecords;
 use crate::storage::{DiskError, LogSlices};
 
 /// Fewer bytes are copied: one piece more to send costs more than that.
@@ -19,7 +19,7 @@ const LOOKED_AT_BYTES: usize = 1 << 20;
 
 impl Replicas {
     /// The records of each part, in order; a part whose records cannot be read is refused.
-    pub async fn records(&self, answer: &mut FetchAnswer) -> Vec<Stored> {
+    pub async fn records(&self, answer: &mut FetchAnswer) -> Vec<ResponseRecords> {
         if answer.parts.iter().filter_map(slices).any(LogSlices::is_unchecked) {
             self.look_at_new(answer).await;
         }
@@ -27,7 +27,7 @@ impl Replicas {
         let (mut all, mut has_any) = (Vec::with_capacity(answer.parts.len()), false);
         for part in &mut answer.parts {
             let Ok(PartRead { slices: Some(slices), is_cold, .. }) = &part.outcome else {
-                all.push(Stored::default());
+                all.push(ResponseRecords::default());
                 continue;
             };
             let stored = match slices.in_file() {
@@ -45,7 +45,7 @@ impl Replicas {
                 Ok(None) => part.outcome = Err(NotNow::Full.into()),
                 Err(error) => part.outcome = Err(self.failed_to_read(part, error)),
             }
-            all.push(Stored::default());
+            all.push(ResponseRecords::default());
         }
         all
     }
@@ -95,7 +95,7 @@ fn stored(
     slices: &LogSlices,
     (slice, is_cold): (FileSlice, bool),
     room: &mut usize,
-) -> Result<Stored, DiskError> {
+) -> Result<ResponseRecords, DiskError> {
     let size_bytes = slice.size_bytes;
     if size_bytes < SENT_FROM_FILE_MIN
         && size_bytes <= *room
@@ -103,9 +103,9 @@ fn stored(
         && let Some(kept) = readers.room(size_bytes)
     {
         *room -= size_bytes;
-        return Ok(Stored::Read(kept.keep(slices.read()?)));
+        return Ok(ResponseRecords::Read(kept.keep(slices.read()?)));
     }
-    Ok(Stored::InFile(FileSlice { is_cold, readers: Some(readers.clone()), ..slice }))
+    Ok(ResponseRecords::InFile(FileSlice { is_cold, readers: Some(readers.clone()), ..slice }))
 }
 
 /// Of a segment that cannot be held open until a slow client has taken it all; `None`: not now.
@@ -114,14 +114,14 @@ async fn copied(
     readers: &Arc<DiskReaders>,
     slices: LogSlices,
     room: &mut usize,
-) -> Result<Option<Stored>, DiskError> {
+) -> Result<Option<ResponseRecords>, DiskError> {
     let size_bytes = slices.size_bytes();
     let fits = size_bytes <= *room || *room == COPIED_BYTES_MAX;
     let Some(kept) = fits.then(|| readers.room(size_bytes)).flatten() else { return Ok(None) };
     *room = room.saturating_sub(size_bytes);
     match readers.run(move || slices.read()).await {
         Some(Err(error)) if !error.is_shortage() && !error.is_deleted() => Err(error),
-        Some(Ok(read)) => Ok(Some(Stored::Read(kept.keep(read)))),
+        Some(Ok(read)) => Ok(Some(ResponseRecords::Read(kept.keep(read)))),
         Some(Err(_)) | None => Ok(None),
     }
 }

@@ -14,7 +14,7 @@ use crate::storage::LogDirOptions;
 /// Of the whole node, however many answers wait.
 const HELD_BYTES_MAX: usize = 16 << 20;
 
-type Records = Vec<Result<Stored, &'static str>>;
+type Records = Vec<Result<ResponseRecords, &'static str>>;
 
 /// After a clean stop, so that nobody has looked at anything.
 async fn restarted(node: Node, configs: &[(&str, &str)]) -> Node {
@@ -28,7 +28,7 @@ async fn ask(node: &Node, parts: &[(i32, Offset, i32)]) -> Records {
     let mut answer =
         node.replicas.fetch(FetchAsk { max_bytes: 50 << 20, ..node.fetch_ask(parts) }).await;
     let records = node.replicas.records(&mut answer).await;
-    let told = |(part, stored): (PartFetched, Stored)| match part.outcome {
+    let told = |(part, stored): (PartFetched, ResponseRecords)| match part.outcome {
         Ok(_) => Ok(stored),
         Err(error) => Err(word(&error)),
     };
@@ -36,18 +36,18 @@ async fn ask(node: &Node, parts: &[(i32, Offset, i32)]) -> Records {
 }
 
 fn held(answers: &[Records]) -> usize {
-    let held = |stored: &Result<Stored, _>| match stored {
-        Ok(Stored::Read(bytes)) => bytes.len(),
+    let held = |stored: &Result<ResponseRecords, _>| match stored {
+        Ok(ResponseRecords::Read(bytes)) => bytes.len(),
         _ => 0,
     };
     answers.iter().flatten().map(held).sum()
 }
 
 /// As the client gets it.
-fn bytes(stored: &Stored) -> Vec<u8> {
+fn bytes(stored: &ResponseRecords) -> Vec<u8> {
     match stored {
-        Stored::Read(bytes) => bytes.to_vec(),
-        Stored::InFile(slice) => {
+        ResponseRecords::Read(bytes) => bytes.to_vec(),
+        ResponseRecords::InFile(slice) => {
             let mut bytes = vec![0; slice.size_bytes];
             slice.file.read_exact_at(&mut bytes, slice.position).unwrap();
             bytes
@@ -55,7 +55,7 @@ fn bytes(stored: &Stored) -> Vec<u8> {
     }
 }
 
-fn offsets(stored: &Stored) -> Vec<Offset> {
+fn offsets(stored: &ResponseRecords) -> Vec<Offset> {
     let bytes = bytes(stored).into();
     let batches = batches(&bytes).map_while(Result::ok);
     batches
@@ -136,7 +136,7 @@ async fn beside_readers_who_hold_all_segments_open_others_get_on_by_copies() {
         let outcome = node.produce(vec![(at % 2, batch(&[&"v".repeat(30_000)]))]).await.remove(0);
         outcome.result.unwrap();
     }
-    let in_file = |stored: &Stored| matches!(stored, Stored::InFile(_));
+    let in_file = |stored: &ResponseRecords| matches!(stored, ResponseRecords::InFile(_));
     let slow = ask(&node, &[(0, 0, 1 << 20)]).await;
     assert!(in_file(slow[0].as_ref().unwrap()));
     let mut next = 0;

@@ -14,7 +14,7 @@ use crate::protocol::messages::fetch::{
     NodeEndpoint, PartitionData,
 };
 use crate::protocol::messages::{FetchRequest, FetchResponse};
-use crate::protocol::wire::Stored;
+use crate::protocol::wire::ResponseRecords;
 use crate::replica::{
     Asked, FetchAnswer, FetchAsk, Isolation, NotNow, PartFetched, PartRead, SessionAsk, TopicRef,
 };
@@ -164,7 +164,7 @@ fn shape(
     broker: &Broker,
     call: &Call<FetchRequest>,
     answer: FetchAnswer,
-    records: Vec<Stored>,
+    records: Vec<ResponseRecords>,
     session_id: i32,
 ) -> FetchResponse {
     let mut leaders = Leaders::new(broker, &call.listener);
@@ -200,7 +200,7 @@ fn shape(
 
 fn partition(
     part: PartFetched,
-    records: Stored,
+    records: ResponseRecords,
     version: i16,
     leaders: &mut Leaders<'_>,
 ) -> PartitionData {
@@ -233,12 +233,12 @@ fn refused(
         error_code: code as i16,
         high_watermark: -1,
         aborted_transactions,
-        records: Some(Stored::default()),
+        records: Some(ResponseRecords::default()),
         ..PartitionData::default()
     }
 }
 
-fn data(partition_index: i32, read: PartRead, records: Stored) -> PartitionData {
+fn data(partition_index: i32, read: PartRead, records: ResponseRecords) -> PartitionData {
     let aborted = read.aborted.map(|aborted| {
         let named = aborted.iter().map(|txn| AbortedTransaction {
             producer_id: txn.producer_id.0,
