@@ -77,7 +77,7 @@ pub struct Found {
     parent: PathBuf,
     dir: PathBuf,
     is_begun: bool,
-    log: crate::quorum::Found,
+    log: crate::quorum::QuorumStorage,
     publisher: Arc<Publisher>,
     /// Of the disk that it is on, where that has one.
     directory_id: Option<Uuid>,
@@ -101,7 +101,7 @@ impl Found {
         let take = || TakenDir::take(&env.files, parent, identity);
         let beside = is_kafkas.then(take).transpose()?;
         let is_begun = beside.is_some() || env.files.exists(&dir);
-        let log = crate::quorum::Found::look(&env.files, &dir, publisher.clone())?;
+        let log = crate::quorum::QuorumStorage::look(&env.files, &dir, publisher.clone())?;
         if let Some(error) = publisher.failure().borrow().clone() {
             return Err(error.into());
         }

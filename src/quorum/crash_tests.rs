@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use super::node::{Found, Quorum, QuorumConfig};
+use super::node::{QuorumStorage, Quorum, QuorumConfig};
 use super::tests::{Book, append_all, batch, config, numbered, with_first};
 use super::{QuorumError, Writes};
 use crate::env::{Env, FileOp, Files, SimFiles};
@@ -35,7 +35,7 @@ fn env_on(disk: &SimFiles) -> Env {
 async fn open(disk: &SimFiles, config: QuorumConfig) -> (Arc<Quorum>, Arc<Book>) {
     let book = Arc::new(Book::default());
     let env = env_on(disk);
-    let found = Found::read(&env.files, &config.dir, book.clone()).expect("read");
+    let found = QuorumStorage::read(&env.files, &config.dir, book.clone()).expect("read");
     let quorum = Quorum::open(config, found, env).await.expect("opened");
     (quorum, book)
 }

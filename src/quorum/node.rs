@@ -61,14 +61,14 @@ pub struct Quorum {
 }
 
 /// The log of a directory, held and read; dropped, the directory is as it was.
-pub struct Found {
+pub struct QuorumStorage {
     /// `None`: there is no directory yet.
     lock: Option<FileLock>,
     read: Option<wal::Read>,
     state: Arc<State>,
 }
 
-impl Found {
+impl QuorumStorage {
     /// Reads the log in `dir` and tells `sink` all that it says. Whoever opens the log with it is
     /// told of the entries behind the snapshot once more.
     ///
@@ -119,7 +119,7 @@ impl Quorum {
     /// [`QuorumError`]; nothing runs then.
     pub async fn open(
         config: QuorumConfig,
-        found: Found,
+        found: QuorumStorage,
         env: Env,
     ) -> Result<Arc<Self>, QuorumError> {
         // openraft spawns where it is made.
@@ -129,12 +129,12 @@ impl Quorum {
 
     async fn open_here(
         config: QuorumConfig,
-        found: Found,
+        found: QuorumStorage,
         env: Env,
     ) -> Result<Arc<Self>, QuorumError> {
         let member = MemberId { node_id: config.node_id.0, directory_id: config.directory_id };
         let files = env.files.clone();
-        let (dir, Found { lock: held, read, state }) = (config.dir, found);
+        let (dir, QuorumStorage { lock: held, read, state }) = (config.dir, found);
         let lock = match held {
             Some(lock) => lock,
             None => {

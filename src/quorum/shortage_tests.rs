@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Writes;
-use super::node::{Found, Quorum, QuorumConfig};
+use super::node::{QuorumStorage, Quorum, QuorumConfig};
 use super::tests::{Book, append_all, config, numbered, with_first};
 use crate::env::{Clock, Env, FileOp, Files, SimFiles};
 use crate::machine::testing::{on_virtual_time, simulated_env};
@@ -16,7 +16,7 @@ async fn open(disk: &SimFiles, writes: Writes) -> (Arc<Quorum>, Arc<Book>) {
     let book = Arc::new(Book::default());
     let env = Env { files: Files::Sim(disk.clone()), ..simulated_env(1) };
     let config = QuorumConfig { writes, ..config(Path::new(DIR)) };
-    let found = Found::read(&env.files, &config.dir, book.clone()).expect("read");
+    let found = QuorumStorage::read(&env.files, &config.dir, book.clone()).expect("read");
     (Quorum::open(config, found, env).await.expect("opened"), book)
 }
 

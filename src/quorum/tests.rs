@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use uuid::Uuid;
 
 use super::batches;
-use super::node::{Found, OnFatal, Quorum, QuorumConfig};
+use super::node::{QuorumStorage, OnFatal, Quorum, QuorumConfig};
 use super::types::{MemberId, Vote};
 use super::wal::FILE_NAME;
 use super::{QuorumError, Writes};
@@ -92,7 +92,7 @@ pub(super) fn config(dir: &Path) -> QuorumConfig {
 pub(super) async fn open(config: QuorumConfig) -> Result<(Arc<Quorum>, Arc<Book>), QuorumError> {
     let book = Arc::new(Book::default());
     let env = simulated_env(1);
-    let found = Found::read(&env.files, &config.dir, book.clone())?;
+    let found = QuorumStorage::read(&env.files, &config.dir, book.clone())?;
     let quorum = Quorum::open(config, found, env).await?;
     Ok((quorum, book))
 }
