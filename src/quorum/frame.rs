@@ -285,7 +285,7 @@ fn take_membership(from: &mut Bytes) -> Option<Membership> {
 }
 
 /// What a frame means to somebody who reads the file for its record batches.
-pub struct FrameOutline {
+pub struct WalFrameSummary {
     /// The position of its batches, which reach to its end. Most kinds of frames have none.
     pub batches_start: u64,
     pub end: u64,
@@ -293,7 +293,7 @@ pub struct FrameOutline {
     pub truncation: Option<u64>,
 }
 
-impl FrameOutline {
+impl WalFrameSummary {
     /// The frame at the start of `range`; `None` if it is not whole or cannot be read.
     ///
     /// # Errors

@@ -34,7 +34,7 @@ mod tests;
 
 pub use checkpoint::BootstrapCheckpoint;
 pub use error::{QuorumError, end_process};
-pub use frame::FrameOutline;
+pub use frame::WalFrameSummary;
 pub use node::{QuorumStorage, OnFatal, Quorum, QuorumConfig};
 pub use wal::FILE_NAME as LOG_FILE_NAME;
 pub use writer::Writes;

@@ -6,7 +6,7 @@ use std::path::Path;
 use super::input::{Batch, Input};
 use super::{Dump, decoder, file_name, optional_long};
 use crate::protocol::batch::{self, BatchHeader, Record};
-use crate::quorum::FrameOutline;
+use crate::quorum::WalFrameSummary;
 use crate::tools::{ToolError, ToolResult, java};
 
 impl Dump<'_> {
@@ -21,7 +21,7 @@ impl Dump<'_> {
         writeln!(self.out, "Ottla metadata log")?;
         let input = self.open_log(path)?;
         let mut position = 0;
-        while let Some(frame) = FrameOutline::read(&input.file, position..input.size_bytes)
+        while let Some(frame) = WalFrameSummary::read(&input.file, position..input.size_bytes)
             .map_err(|error| ToolError::of_file(path, &error))?
         {
             if let Some(index) = frame.truncation {
