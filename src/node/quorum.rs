@@ -17,7 +17,7 @@ use crate::controller::{
 use crate::env::{Env, FileLock, Files};
 use crate::machine::Runtime;
 use crate::metadata::{BrokerRegistration, Endpoint, Image, Publisher};
-use crate::quorum::{Quorum, QuorumConfig, QuorumError, Writes, end_process};
+use crate::quorum::{Quorum, QuorumConfig, QuorumError, WalWriteMode, end_process};
 use crate::storage::{Identity, OperatorFault, StorageError, TakenDir};
 
 pub use crate::config::METADATA_DIR_NAME as DIR_NAME;
@@ -223,7 +223,7 @@ pub async fn start(
         directory_id: directory_id.unwrap_or_else(|| env.random.uuid()),
         address: address(config),
         first: records.chunks(FIRST_RECORDS).map(|part| batch_of(part, now_ms)).collect(),
-        writes: if env.tasks.has_threads() { Writes::OnThread } else { Writes::Inline },
+        writes: if env.tasks.has_threads() { WalWriteMode::OnThread } else { WalWriteMode::Inline },
         on_fatal: Arc::new(move |error: &QuorumError| end_process(error, &tasks)),
     };
     let quorum = Quorum::open(quorum, log, env.clone()).await?;

@@ -9,7 +9,7 @@ use proptest::test_runner::RngSeed;
 
 use super::node::{QuorumStorage, Quorum, QuorumConfig};
 use super::tests::{Book, append_all, batch, config, numbered, with_first};
-use super::{QuorumError, Writes};
+use super::{QuorumError, WalWriteMode};
 use crate::env::{Env, FileOp, Files, SimFiles};
 use crate::machine::testing::{on_virtual_time, simulated_env};
 use crate::machine::{Journal, NotReadyError};
@@ -153,7 +153,7 @@ fn a_full_disk_delays_and_loses_nothing() {
     let disk = disk();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {
-        let config = QuorumConfig { writes: Writes::OnThread, ..config(Path::new(DIR)) };
+        let config = QuorumConfig { writes: WalWriteMode::OnThread, ..config(Path::new(DIR)) };
         let (quorum, book) = open(&disk, config).await;
         disk.fail(FileOp::Write, 0, ENOSPC);
         append_all(&quorum, &numbered(0..3)).await;

@@ -37,4 +37,4 @@ pub use error::{QuorumError, end_process};
 pub use frame::WalFrameSummary;
 pub use node::{QuorumStorage, OnFatal, Quorum, QuorumConfig};
 pub use wal::FILE_NAME as LOG_FILE_NAME;
-pub use writer::Writes;
+pub use writer::WalWriteMode;

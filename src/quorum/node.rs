@@ -20,7 +20,7 @@ use super::state::State;
 use super::types::{MemberId, Raft};
 use super::wal;
 use super::watch::{ELECTION_TIMEOUT_MIN, LEASE, Watch};
-use super::writer::{Full, LogFile, Writer, Writes};
+use super::writer::{Full, LogFile, Writer, WalWriteMode};
 use crate::common::{BrokerId, Offset};
 use crate::env::{Clock, Env, FileLock, Files};
 use crate::machine::{JournalBatch, CommitSink, Journal, JournalError, Leadership, NotReadyError, JournalEntry};
@@ -45,7 +45,7 @@ pub struct QuorumConfig {
     pub address: String,
     /// What a fresh log begins with, from offset 0 on. Not looked at when there is a log.
     pub first: Vec<JournalBatch>,
-    pub writes: Writes,
+    pub writes: WalWriteMode,
     pub on_fatal: OnFatal,
 }
 

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Writes;
+use super::WalWriteMode;
 use super::node::{QuorumStorage, Quorum, QuorumConfig};
 use super::tests::{Book, append_all, config, numbered, with_first};
 use crate::env::{Clock, Env, FileOp, Files, SimFiles};
@@ -12,7 +12,7 @@ use crate::machine::testing::{on_virtual_time, simulated_env};
 
 const DIR: &str = "/data/__ottla_metadata";
 
-async fn open(disk: &SimFiles, writes: Writes) -> (Arc<Quorum>, Arc<Book>) {
+async fn open(disk: &SimFiles, writes: WalWriteMode) -> (Arc<Quorum>, Arc<Book>) {
     let book = Arc::new(Book::default());
     let env = Env { files: Files::Sim(disk.clone()), ..simulated_env(1) };
     let config = QuorumConfig { writes, ..config(Path::new(DIR)) };
@@ -21,7 +21,7 @@ async fn open(disk: &SimFiles, writes: Writes) -> (Arc<Quorum>, Arc<Book>) {
 }
 
 /// Records and a snapshot, whose file replaces the log before it.
-async fn day(disk: &SimFiles, writes: Writes, faults: impl Fn()) {
+async fn day(disk: &SimFiles, writes: WalWriteMode, faults: impl Fn()) {
     let (quorum, book) = open(disk, writes).await;
     faults();
     append_all(&quorum, &numbered(0..200)).await;
@@ -38,7 +38,7 @@ fn a_shortage_at_any_call_ends_nothing_and_loses_nothing() {
     let mut hit = 0;
     // EMFILE, ENOMEM, EINTR.
     for (on, errno) in [(FileOp::Open, 24), (FileOp::Write, 12), (FileOp::Write, 4)] {
-        for (writes, spare) in [0, 1, 2, 3, 4, 5, 9, 15].map(|spare| (Writes::Inline, spare)) {
+        for (writes, spare) in [0, 1, 2, 3, 4, 5, 9, 15].map(|spare| (WalWriteMode::Inline, spare)) {
             let disk = SimFiles::default();
             on_virtual_time(day(&disk, writes, || disk.fail(on, spare, errno)));
             hit += disk.faults_hit();
@@ -59,7 +59,7 @@ fn a_lasting_shortage_is_waited_out() {
     let lived = runtime.block_on(async {
         let clock = Clock::real();
         let deadline = clock.deadline_in(Duration::from_secs(60));
-        clock.until(deadline, day(&disk, Writes::OnThread, faults)).await
+        clock.until(deadline, day(&disk, WalWriteMode::OnThread, faults)).await
     });
     lived.expect("it went on");
     assert_eq!(disk.faults_hit(), 5);
@@ -70,7 +70,7 @@ fn a_stop_does_not_wait_for_room_that_never_comes() {
     let disk = SimFiles::default();
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_all().build().expect("a runtime").block_on(async {
-        let (quorum, _) = open(&disk, Writes::OnThread).await;
+        let (quorum, _) = open(&disk, WalWriteMode::OnThread).await;
         append_all(&quorum, &numbered(0..3)).await;
         disk.set_full(true);
         let clock = Clock::real();

@@ -12,7 +12,7 @@ use super::state::State;
 use super::tests::{Book, fail_the_test};
 use super::types::{MemberId, StorageError, Types};
 use super::wal::{Content, FILE_NAME};
-use super::writer::{Full, LogFile, Writer, Writes};
+use super::writer::{Full, LogFile, Writer, WalWriteMode};
 use crate::env::Files;
 use crate::machine::testing::simulated_env;
 
@@ -32,11 +32,11 @@ impl StoreBuilder<Types, LogStore, StateStore, TempDir> for OnDisk {
         Files::Real.write_atomic(&path, &content).expect("an empty log");
         let lock = Files::Real.lock(&dir.path().join(".lock")).expect("the lock");
         let known = (content.len() as u64, content.len() as u64);
-        let full = Full::new(Writes::Inline);
+        let full = Full::new(WalWriteMode::Inline);
         let file = LogFile::open(Files::Real, path, lock, known, full, fail_the_test());
         let file = file.expect("the log");
         let tasks = simulated_env(1).tasks;
-        let writer = Writer::start(file, Writes::Inline, &tasks).expect("a writer");
+        let writer = Writer::start(file, WalWriteMode::Inline, &tasks).expect("a writer");
         let (log, state) = (Log::default(), State::new(Arc::new(Book::default())));
         let (inner, own) = (state.clone(), writer.clone());
         let log_store = LogStore { member, log: log.clone(), state, writer, hinted: 0 };

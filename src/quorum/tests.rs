@@ -14,7 +14,7 @@ use super::batches;
 use super::node::{QuorumStorage, OnFatal, Quorum, QuorumConfig};
 use super::types::{MemberId, Vote};
 use super::wal::FILE_NAME;
-use super::{QuorumError, Writes};
+use super::{QuorumError, WalWriteMode};
 use crate::common::{BrokerId, Offset};
 use crate::env::Files;
 use crate::machine::laws::{AdderRequest, Adder, journal_keeps_its_laws};
@@ -84,7 +84,7 @@ pub(super) fn config(dir: &Path) -> QuorumConfig {
         directory_id: Uuid::from_u128(7),
         address: "localhost:9093".into(),
         first: vec![batch(&["first".into(), "second".into()])],
-        writes: Writes::Inline,
+        writes: WalWriteMode::Inline,
         on_fatal: fail_the_test(),
     }
 }
@@ -138,7 +138,7 @@ fn checkpoints(dir: &Path) -> Vec<String> {
 
 #[test]
 fn the_quorum_keeps_the_laws_of_journals() {
-    for writes in [Writes::Inline, Writes::OnThread] {
+    for writes in [WalWriteMode::Inline, WalWriteMode::OnThread] {
         let dir = tempfile::tempdir().expect("a directory");
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         runtime.expect("a runtime").block_on(async {

@@ -21,7 +21,7 @@ const INLINE_TRIES: u32 = 10;
 
 /// Where the log's bytes are written and synced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Writes {
+pub enum WalWriteMode {
     /// On a thread of their own: a slow disk delays proposals, never the tasks.
     OnThread,
     /// In the task that asks. For simulated files, and for virtual time, which would run away
@@ -56,8 +56,8 @@ pub(super) struct Full {
 }
 
 impl Full {
-    pub fn new(writes: Writes) -> Self {
-        Self { is_full: Arc::default(), waits: writes == Writes::OnThread }
+    pub fn new(writes: WalWriteMode) -> Self {
+        Self { is_full: Arc::default(), waits: writes == WalWriteMode::OnThread }
     }
 
     /// Returns once the writer has waited for room for longer than a stop does.
@@ -215,10 +215,10 @@ pub(super) enum Writer {
 impl Writer {
     /// # Errors
     /// What the system says when it cannot start a thread.
-    pub fn start(mut log: LogFile, writes: Writes, tasks: &Tasks) -> io::Result<Self> {
+    pub fn start(mut log: LogFile, writes: WalWriteMode, tasks: &Tasks) -> io::Result<Self> {
         match writes {
-            Writes::Inline => Ok(Self::Inline(Arc::new(Mutex::new(log)))),
-            Writes::OnThread => {
+            WalWriteMode::Inline => Ok(Self::Inline(Arc::new(Mutex::new(log)))),
+            WalWriteMode::OnThread => {
                 let (sender, work) = mpsc::channel::<Work>();
                 tasks.thread("quorum-log", move || {
                     while let Ok(work) = work.recv() {
