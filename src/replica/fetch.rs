@@ -44,12 +44,12 @@ pub struct FetchAsk {
     pub max_bytes: i32,
     /// Topics are named by id (v13 and later).
     pub by_topic_id: bool,
-    pub parts: Vec<Asked>,
+    pub parts: Vec<FetchPartition>,
 }
 
 /// One partition of it.
 #[derive(Debug, Clone)]
-pub struct Asked {
+pub struct FetchPartition {
     pub topic: TopicRef,
     pub partition: i32,
     pub fetch_offset: Offset,
@@ -60,7 +60,7 @@ pub struct Asked {
     pub last_fetched_epoch: Option<LeaderEpoch>,
 }
 
-impl Asked {
+impl FetchPartition {
     pub(super) fn is_same(&self, other: &Self) -> bool {
         self.partition == other.partition && self.topic.is_same(&other.topic)
     }
@@ -261,7 +261,7 @@ impl Replicas {
         &self,
         partition: &Arc<Partition>,
         ask: &FetchAsk,
-        part: &Asked,
+        part: &FetchPartition,
         limit: Limit,
         mut waiter: Option<&mut Waiter>,
     ) -> Result<(PartRead, Ahead), ReplicaError> {
@@ -272,7 +272,7 @@ impl Replicas {
         &self,
         partition: &Arc<Partition>,
         ask: &FetchAsk,
-        part: &Asked,
+        part: &FetchPartition,
         limit: Limit,
         waiter: Option<&mut Waiter>,
     ) -> Result<(PartRead, Ahead), ReplicaError> {
@@ -387,7 +387,7 @@ impl Plan {
 fn look(
     state: &mut State,
     isolation: Isolation,
-    part: &Asked,
+    part: &FetchPartition,
     limit: Limit,
 ) -> Result<(PartRead, Option<ReadPlan>), ReplicaError> {
     let (high_watermark, from) = (state.high_watermark, part.fetch_offset);

@@ -235,7 +235,7 @@ async fn a_sleeping_fetch_is_told_when_one_of_its_topics_goes() {
     node.create("u", 2, 1, &[]);
     let replicas = node.replicas.clone();
     let mut ask = FetchAsk { max_wait: Duration::from_secs(60), ..node.fetch_ask(&[(0, 0, 9999)]) };
-    ask.parts.push(Asked { topic: replicas.named("u"), ..ask.parts[0].clone() });
+    ask.parts.push(FetchPartition { topic: replicas.named("u"), ..ask.parts[0].clone() });
     let mut fetch = std::pin::pin!(replicas.fetch(ask));
     assert!(is_ready(fetch.as_mut()).await.is_none());
     node.delete(2);
@@ -278,7 +278,7 @@ async fn a_name_follows_the_topic_created_anew_and_an_id_does_not() {
     node.delete(1);
     node.create("t", 2, 1, &[]);
     let sent_anew = node.replicas.with_id(old[0].topic.id());
-    let anew = vec![Asked { topic: sent_anew, ..old[0].clone() }];
+    let anew = vec![FetchPartition { topic: sent_anew, ..old[0].clone() }];
     let ask = FetchAsk { by_topic_id: true, parts: anew, ..node.fetch_ask(&[]) };
     assert_eq!(told(&node.replicas.fetch(ask).await), [("unknown id", 0)]);
     for (by_topic_id, outcome) in [(false, "ok"), (true, "inconsistent id")] {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use hashbrown::HashMap;
 use prometheus::IntCounter;
 
-use super::fetch::{Asked, FetchAnswer, PartFetched};
+use super::fetch::{FetchPartition, FetchAnswer, PartFetched};
 use super::topics::TopicRef;
 use crate::common::{Offset, TopicId, TopicName};
 use crate::env::{Instant, Random};
@@ -43,14 +43,14 @@ pub struct SessionAsk {
     /// A follower's session may push out consumers'.
     pub privileged: bool,
     /// Added or changed partitions; all of them where no session exists.
-    pub parts: Vec<Asked>,
+    pub parts: Vec<FetchPartition>,
     pub forgotten: Vec<(TopicRef, i32)>,
 }
 
 /// The partitions to fetch now, and how to answer.
 pub struct Fetching {
     /// All partitions, in the order to serve them.
-    pub parts: Vec<Asked>,
+    pub parts: Vec<FetchPartition>,
     pub ticket: SessionTicket,
 }
 
@@ -101,13 +101,13 @@ struct Session {
 
 /// One partition of a session.
 struct Cached {
-    asked: Asked,
+    asked: FetchPartition,
     high_watermark: Offset,
     log_start_offset: Offset,
 }
 
 impl Session {
-    fn add(&mut self, asked: Asked, told: Option<&PartFetched>) {
+    fn add(&mut self, asked: FetchPartition, told: Option<&PartFetched>) {
         let key = key_of(&asked.topic, asked.partition, self.by_topic_id);
         if let Some(cached) = self.places.get(&key).and_then(|at| self.order.get_mut(at)) {
             cached.asked = asked;
@@ -267,7 +267,7 @@ impl Sessions {
         &self,
         ticket: SessionTicket,
         answer: &mut FetchAnswer,
-        asked: Vec<Asked>,
+        asked: Vec<FetchPartition>,
         now: Instant,
     ) -> Result<i32, SessionError> {
         match ticket.0 {
@@ -291,7 +291,7 @@ impl Sessions {
         &self,
         by_topic_id: bool,
         privileged: bool,
-        asked: Vec<Asked>,
+        asked: Vec<FetchPartition>,
         told: &[PartFetched],
         now: Instant,
     ) -> i32 {
@@ -331,13 +331,13 @@ impl Sessions {
 }
 
 /// Partitions named twice count once, in the first place and as asked last (as Kafka's map does).
-fn unique(parts: Vec<Asked>, by_topic_id: bool, hasher: &ahash::RandomState) -> Vec<Asked> {
+fn unique(parts: Vec<FetchPartition>, by_topic_id: bool, hasher: &ahash::RandomState) -> Vec<FetchPartition> {
     let repeats = |at: usize| parts[..at].iter().any(|earlier| earlier.is_same(&parts[at]));
     if parts.len() <= 8 && !(1..parts.len()).any(repeats) {
         return parts;
     }
     let mut seen = HashMap::with_capacity_and_hasher(parts.len(), hasher.clone());
-    let mut kept: Vec<Asked> = Vec::with_capacity(parts.len());
+    let mut kept: Vec<FetchPartition> = Vec::with_capacity(parts.len());
     for part in parts {
         let at =
             *seen.entry(key_of(&part.topic, part.partition, by_topic_id)).or_insert(kept.len());

@@ -13,8 +13,8 @@ fn at(seconds: u64) -> Instant {
     Instant(Duration::from_secs(seconds))
 }
 
-fn asked(partition: i32, fetch_offset: Offset) -> Asked {
-    Asked {
+fn asked(partition: i32, fetch_offset: Offset) -> FetchPartition {
+    FetchPartition {
         topic: TopicRef::Name("t".into()),
         partition,
         fetch_offset,
@@ -60,7 +60,7 @@ fn answer(
     tell: impl Fn(i32) -> Result<PartRead, ReplicaError>,
 ) -> Told {
     let Fetching { parts, ticket } = sessions.open(ask, now)?;
-    let fetched = |part: &Asked| PartFetched {
+    let fetched = |part: &FetchPartition| PartFetched {
         topic: part.topic.clone(),
         partition: part.partition,
         outcome: tell(part.partition),

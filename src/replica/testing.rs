@@ -164,7 +164,7 @@ impl Node {
     }
 
     pub fn fetch_ask(&self, parts: &[(i32, Offset, i32)]) -> FetchAsk {
-        let asked = |(partition, fetch_offset, bytes_max): &(i32, Offset, i32)| Asked {
+        let asked = |(partition, fetch_offset, bytes_max): &(i32, Offset, i32)| FetchPartition {
             topic: self.replicas.named("t"),
             partition: *partition,
             fetch_offset: *fetch_offset,

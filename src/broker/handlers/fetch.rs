@@ -16,7 +16,7 @@ use crate::protocol::messages::fetch::{
 use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::protocol::wire::ResponseRecords;
 use crate::replica::{
-    Asked, FetchAnswer, FetchAsk, Isolation, NotNow, PartFetched, PartRead, SessionAsk, TopicRef,
+    FetchPartition, FetchAnswer, FetchAsk, Isolation, NotNow, PartFetched, PartRead, SessionAsk, TopicRef,
 };
 use crate::security::{Access, Operation, Resource};
 
@@ -108,7 +108,7 @@ fn session_ask(broker: &Broker, request: &FetchRequest, version: i16) -> Session
     let mut parts = Vec::with_capacity(request.topics.len());
     for FetchTopic { topic: name, topic_id, partitions } in &request.topics {
         let topic: TopicRef = topic(name, *topic_id);
-        parts.extend(partitions.iter().map(|partition| Asked {
+        parts.extend(partitions.iter().map(|partition| FetchPartition {
             topic: topic.clone(),
             partition: partition.partition,
             fetch_offset: partition.fetch_offset,
@@ -148,7 +148,7 @@ fn fetch_ask(
     request: &FetchRequest,
     version: i16,
     isolation: Isolation,
-    parts: Vec<Asked>,
+    parts: Vec<FetchPartition>,
 ) -> FetchAsk {
     FetchAsk {
         isolation,
