@@ -13,7 +13,7 @@ use crate::controller::{AssignDirectoriesParams, FailDirectoriesParams, Controll
 use crate::env::{Env, Files, Tasks};
 use crate::metadata::Image;
 use crate::protocol::records::metadata::MetadataRecord;
-use crate::replica::{Assign, Replicas, ReplicasConfig, TellFailed};
+use crate::replica::{AssignDirsCallback, Replicas, ReplicasConfig, TellFailed};
 use crate::storage::{Identity, LogDir, LogDirOptions, StorageError, TakenDir};
 use crate::telemetry::Metrics;
 
@@ -330,7 +330,7 @@ pub fn keep(
 }
 
 /// Tells the controller which directories this broker's replicas are in.
-fn assign(controller: ControllerHandle, broker: BrokerId) -> Assign {
+fn assign(controller: ControllerHandle, broker: BrokerId) -> AssignDirsCallback {
     Box::new(move |replicas| {
         let controller = controller.clone();
         Box::pin(async move {

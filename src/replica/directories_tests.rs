@@ -129,7 +129,7 @@ async fn a_failed_directory_is_told_after_what_was_in_it_and_its_partitions_stay
     node.create("t", 1, 2, &[]);
     let told: Arc<Mutex<Vec<String>>> = Arc::default();
     let (assigned, failed) = (told.clone(), told.clone());
-    let assign: crate::replica::Assign = Box::new(move |replicas| {
+    let assign: crate::replica::AssignDirsCallback = Box::new(move |replicas| {
         assigned.lock().unwrap().push(format!("{} replicas", replicas.len()));
         Box::pin(std::future::ready(true))
     });

@@ -48,7 +48,7 @@ pub use fetch::{FetchPartition, FetchAnswer, FetchAsk, Isolation, PartFetched, P
 pub use housekeeping::Intervals;
 pub use journal::PartitionJournal;
 pub use memory::MemoryLimits;
-pub use moves::{Assign, Assignment, TellFailed};
+pub use moves::{AssignDirsCallback, Assignment, TellFailed};
 pub use offsets::{Found, Lookup, OffsetAsk};
 pub use partition::{Offsets, Partition};
 pub use produce::{Outcome, ProduceAsk, Produced, ToProduce};
