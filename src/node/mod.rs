@@ -44,7 +44,7 @@ use crate::config::BrokerConfig;
 use crate::env::Env;
 use crate::http;
 use crate::metadata::MetadataDelta;
-use crate::replica::{Cleaner, Intervals, Replicas};
+use crate::replica::{LogCleaner, Intervals, Replicas};
 use crate::security::Authorizer;
 use crate::storage::LogDir;
 use crate::telemetry::Metrics;
@@ -112,7 +112,7 @@ impl Node {
         drop(image);
         let coordinators =
             Coordinators::new(&env, &live, &headroom, &metadata, (&metrics, &replicas));
-        let cleaner = Cleaner::start(replicas.clone(), budget.cleaner(&config));
+        let cleaner = LogCleaner::start(replicas.clone(), budget.cleaner(&config));
         let port_changes = subscribe(&live, &metadata, (&replicas, cleaner), &coordinators, budget);
         if !metadata.is_fresh {
             registration.previous_broker_epoch =
@@ -218,7 +218,7 @@ async fn start_housekeeping(broker: &Arc<Broker>) {
 fn subscribe(
     live: &Arc<ArcSwap<BrokerConfig>>,
     metadata: &quorum::MetadataSide,
-    (replicas, cleaner): (&Arc<Replicas>, Arc<Cleaner>),
+    (replicas, cleaner): (&Arc<Replicas>, Arc<LogCleaner>),
     coordinators: &Coordinators,
     budget: MemoryBudget,
 ) -> Arc<Notify> {

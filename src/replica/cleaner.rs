@@ -21,7 +21,7 @@ use crate::telemetry::RateLimit;
 const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The cleaner of a node: as many workers as `log.cleaner.threads`, each on one log at a time.
-pub struct Cleaner {
+pub struct LogCleaner {
     pub(super) replicas: Arc<Replicas>,
     pub(super) keys: watch::Sender<CleanerKeys>,
     state: Mutex<State>,
@@ -64,7 +64,7 @@ pub(super) struct Pick {
     pub overdue_ms: i64,
 }
 
-impl Cleaner {
+impl LogCleaner {
     /// Starts the workers, unless `log.cleaner.enable` says no; all they do is in the background.
     pub fn start(replicas: Arc<Replicas>, keys: CleanerKeys) -> Arc<Self> {
         let cleaner = Self::by_hand(replicas, keys);

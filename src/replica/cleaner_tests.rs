@@ -57,7 +57,7 @@ fn offsets(node: &Node, partition: i32) -> Vec<Offset> {
 #[tokio::test(start_paused = true)]
 async fn the_filthiest_log_is_cleaned_first_and_what_is_done_is_written_down() {
     let node = filled(&[SMALL, ("cleanup.policy", "compact")]).await;
-    let cleaner = Cleaner::by_hand(node.replicas.clone(), keys());
+    let cleaner = LogCleaner::by_hand(node.replicas.clone(), keys());
     // Both are dirty as a whole: the ratio is 1.
     assert!(cleaner.clean_filthiest(0) && cleaner.clean_filthiest(0));
     assert!(!cleaner.clean_filthiest(0), "nothing is left to do");
@@ -66,7 +66,7 @@ async fn the_filthiest_log_is_cleaned_first_and_what_is_done_is_written_down() {
     let text = node.env.files.read(path).unwrap();
     assert_eq!(String::from_utf8(text).unwrap(), "0\n2\nt 0 4\nt 1 10\n");
     // A cleaner that starts anew goes on from there.
-    let again = Cleaner::by_hand(node.replicas.clone(), keys());
+    let again = LogCleaner::by_hand(node.replicas.clone(), keys());
     assert!(!again.clean_filthiest(0));
     drop(again);
     let text = node.metrics.text();
@@ -98,7 +98,7 @@ async fn the_ratio_the_lag_and_the_policy_say_whether_a_log_is_cleaned() {
         let configs: Vec<_> = std::iter::once(&SMALL).chain(configs).copied().collect();
         let node = filled(&configs).await;
         tokio::time::advance(Duration::from_secs(30)).await;
-        let cleaner = Cleaner::by_hand(node.replicas.clone(), keys());
+        let cleaner = LogCleaner::by_hand(node.replicas.clone(), keys());
         assert_eq!(cleaner.clean_filthiest(0), cleaned, "{name}");
     }
 }
@@ -110,7 +110,7 @@ async fn a_damaged_log_is_given_up_once_and_the_others_go_on() {
     let mut bytes = node.env.files.read(path).unwrap();
     bytes[700] ^= 1;
     node.env.files.write(path, &bytes).unwrap();
-    let cleaner = Cleaner::by_hand(node.replicas.clone(), keys());
+    let cleaner = LogCleaner::by_hand(node.replicas.clone(), keys());
     let cleaned = (0..4).filter(|_| cleaner.clean_filthiest(0)).count();
     assert_eq!(cleaned, 1, "partition 0");
     assert_eq!(offsets(&node, 0), [3, 4, 5]);
@@ -129,7 +129,7 @@ async fn a_damaged_log_is_given_up_once_and_the_others_go_on() {
 async fn a_full_disk_leaves_the_log_as_it_is_until_there_is_room_and_a_failed_one_goes_offline() {
     let node = filled(&[SMALL, ("cleanup.policy", "compact")]).await;
     let crate::env::Files::Sim(sim) = node.env.files.clone() else { panic!("simulated") };
-    let cleaner = Cleaner::by_hand(node.replicas.clone(), keys());
+    let cleaner = LogCleaner::by_hand(node.replicas.clone(), keys());
     node.replicas.write_checkpoints();
     let before = offsets(&node, 1);
     sim.fail(crate::env::FileOp::Write, 0, 28);
@@ -140,7 +140,7 @@ async fn a_full_disk_leaves_the_log_as_it_is_until_there_is_room_and_a_failed_on
     assert_eq!(offsets(&node, 1), [9, 10, 11]);
     let node = filled(&[SMALL, ("cleanup.policy", "compact")]).await;
     let crate::env::Files::Sim(sim) = node.env.files.clone() else { panic!("simulated") };
-    let cleaner = Cleaner::by_hand(node.replicas.clone(), keys());
+    let cleaner = LogCleaner::by_hand(node.replicas.clone(), keys());
     node.replicas.write_checkpoints();
     sim.fail(crate::env::FileOp::Sync, 0, 5);
     assert!(!cleaner.clean_filthiest(0));
@@ -151,7 +151,7 @@ async fn a_full_disk_leaves_the_log_as_it_is_until_there_is_room_and_a_failed_on
 async fn a_topic_made_anew_under_the_name_of_a_cleaned_one_is_dirty_from_its_start() {
     let configs = [SMALL, ("cleanup.policy", "compact")];
     let mut node = filled(&configs).await;
-    let cleaner = Cleaner::by_hand(node.replicas.clone(), keys());
+    let cleaner = LogCleaner::by_hand(node.replicas.clone(), keys());
     while cleaner.clean_filthiest(0) {}
     node.delete(1);
     node.create("t", 2, 2, &configs);
@@ -166,7 +166,7 @@ async fn a_topic_made_anew_under_the_name_of_a_cleaned_one_is_dirty_from_its_sta
 #[tokio::test(start_paused = true)]
 async fn workers_clean_in_the_background_and_follow_the_configuration() {
     let node = filled(&[SMALL, ("cleanup.policy", "compact")]).await;
-    let cleaner = Cleaner::start(node.replicas.clone(), keys());
+    let cleaner = LogCleaner::start(node.replicas.clone(), keys());
     let cleaned = || offsets(&node, 0).len() + offsets(&node, 1).len() == 6;
     node.env.clock.sleep(Duration::from_millis(14_900)).await;
     assert!(!cleaned(), "the pause comes first");
@@ -183,7 +183,7 @@ async fn workers_clean_in_the_background_and_follow_the_configuration() {
     node.env.clock.sleep(Duration::from_secs(1)).await;
     assert_eq!(cleaner.state().workers.values().filter(|worker| worker.runs).count(), 1);
     assert!(node.metrics.text().contains("kafka_log_logcleaner_deadthreadcount 0\n"));
-    let off = Cleaner::start(node.replicas.clone(), CleanerKeys { enable: false, ..keys() });
+    let off = LogCleaner::start(node.replicas.clone(), CleanerKeys { enable: false, ..keys() });
     node.env.clock.sleep(Duration::from_secs(60)).await;
     assert!(off.state().workers.is_empty(), "log.cleaner.enable=false");
 }
@@ -192,7 +192,7 @@ async fn workers_clean_in_the_background_and_follow_the_configuration() {
 async fn old_files_are_removed_after_their_delay() {
     let node =
         filled(&[SMALL, ("cleanup.policy", "compact"), ("file.delete.delay.ms", "5000")]).await;
-    let cleaner = Cleaner::by_hand(node.replicas.clone(), keys());
+    let cleaner = LogCleaner::by_hand(node.replicas.clone(), keys());
     assert!(cleaner.clean_filthiest(0) && cleaner.clean_filthiest(0));
     let aside = || {
         let list = node.env.files.list(std::path::Path::new("/data/t-1")).unwrap();
@@ -211,7 +211,7 @@ async fn old_files_are_removed_after_their_delay() {
 async fn nothing_is_compacted_away_while_a_setting_that_decides_it_cannot_be_read() {
     let configs = [SMALL, ("cleanup.policy", "compact"), ("delete.retention.ms", "a day")];
     let mut node = filled(&configs).await;
-    let cleaner = Cleaner::by_hand(node.replicas.clone(), keys());
+    let cleaner = LogCleaner::by_hand(node.replicas.clone(), keys());
     assert!(!cleaner.clean_filthiest(0));
     node.apply([config("t", "delete.retention.ms", Some("1"))]);
     assert!(cleaner.clean_filthiest(0), "it can be read now");

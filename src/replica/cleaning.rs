@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::cleaner::{Cleaner, Pick};
+use super::cleaner::{LogCleaner, Pick};
 use super::housekeeping::Deleted;
 use super::partition::{Partition, disk_failed};
 use super::replicas::lock;
@@ -15,7 +15,7 @@ use crate::storage::{
 /// pass that is called off ends.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(200));
 
-impl Cleaner {
+impl LogCleaner {
     /// Cleans the log; `None`: not, or not to the end.
     pub(super) fn clean_log(&self, pick: &Pick) -> Option<CleanStats> {
         let partition = &pick.partition;
@@ -97,7 +97,7 @@ impl Cleaner {
 
 /// The pass's way back to its partition.
 struct Owner<'a> {
-    cleaner: &'a Cleaner,
+    cleaner: &'a LogCleaner,
     partition: &'a Arc<Partition>,
 }
 

@@ -40,7 +40,7 @@ mod transactions;
 mod waiters;
 
 pub use acks::AcksWait;
-pub use cleaner::Cleaner;
+pub use cleaner::LogCleaner;
 pub use directories::{DirDescription, LogDescription, OnlineDir};
 pub use directory_settings::DirectorySettings;
 pub use error::{NotNow, Refusal, ReplicaError};

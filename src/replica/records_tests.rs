@@ -8,7 +8,7 @@ use crate::config::BrokerConfig;
 use crate::env::Files;
 use crate::protocol::batch::{batches, records};
 use crate::replica::testing::*;
-use crate::replica::{Cleaner, FetchAsk};
+use crate::replica::{LogCleaner, FetchAsk};
 use crate::storage::LogDirOptions;
 
 /// Of the whole node, however many answers wait.
@@ -173,7 +173,7 @@ async fn a_compacted_topic_is_answered_from_its_files_too() {
     for partition in node.replicas.partitions() {
         partition.locked(|state, _| state.log.as_mut().unwrap().flush().unwrap());
     }
-    let cleaner = Cleaner::by_hand(node.replicas.clone(), BrokerConfig::default().cleaner);
+    let cleaner = LogCleaner::by_hand(node.replicas.clone(), BrokerConfig::default().cleaner);
     assert!(cleaner.clean_filthiest(0));
     drop(cleaner);
     let node = restarted(node, &configs).await;
