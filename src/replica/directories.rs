@@ -171,7 +171,7 @@ fn opening_config(defaults: &TopicConfig, image: &Image, name: &TopicPartition) 
 
 /// What clients are told of one directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DirDescription {
+pub struct LogDirDescription {
     /// Absolute.
     pub path: String,
     /// `None`: offline.
@@ -208,7 +208,7 @@ impl Replicas {
 
     /// Sizes and lags of the logs of these partitions in all directories; `None`: of all.
     /// Looks at the file systems: blocks.
-    pub fn describe_dirs(&self, only: Option<&HashSet<TopicPartition>>) -> Vec<DirDescription> {
+    pub fn describe_dirs(&self, only: Option<&HashSet<TopicPartition>>) -> Vec<LogDirDescription> {
         let mut logs: Vec<Vec<LogDescription>> = vec![Vec::new(); self.dirs.len()];
         for partition in self.partitions() {
             let name = partition.name();
@@ -238,22 +238,22 @@ impl Replicas {
             logs.sort_by(|a, b| a.partition.cmp(&b.partition));
             let path = dir.path.clone();
             if self.is_offline(at) {
-                return DirDescription { path, online: None };
+                return LogDirDescription { path, online: None };
             }
             match self.env().files.space(dir.logs.path()) {
-                Ok(space) => DirDescription {
+                Ok(space) => LogDirDescription {
                     path,
                     online: Some(OnlineDir { space, is_cordoned: self.is_cordoned(at), logs }),
                 },
                 Err(source) => {
                     let error = DiskError { doing: "measure", path: path.clone().into(), source };
                     self.not_done(at, &error);
-                    DirDescription { path, online: None }
+                    LogDirDescription { path, online: None }
                 }
             }
         });
         let dead = self.config.dead_dirs.iter().cloned();
-        living.chain(dead.map(|path| DirDescription { path, online: None })).collect()
+        living.chain(dead.map(|path| LogDirDescription { path, online: None })).collect()
     }
 
     pub(super) fn is_offline(&self, dir: usize) -> bool {

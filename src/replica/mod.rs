@@ -41,7 +41,7 @@ mod waiters;
 
 pub use acks::AcksWait;
 pub use cleaner::LogCleaner;
-pub use directories::{DirDescription, LogDescription, OnlineDir};
+pub use directories::{LogDirDescription, LogDescription, OnlineDir};
 pub use directory_settings::DirectorySettings;
 pub use error::{NotNow, Refusal, ReplicaError};
 pub use fetch::{FetchPartition, FetchAnswer, FetchAsk, Isolation, PartFetched, PartRead};

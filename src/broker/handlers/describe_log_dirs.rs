@@ -13,7 +13,7 @@ use crate::protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use crate::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
-use crate::replica::{DirDescription, LogDescription};
+use crate::replica::{LogDirDescription, LogDescription};
 use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
@@ -49,7 +49,7 @@ impl Handler for Api {
     }
 }
 
-fn shape(dir: DirDescription, has_cordons: bool) -> DescribeLogDirsResult {
+fn shape(dir: LogDirDescription, has_cordons: bool) -> DescribeLogDirsResult {
     let result =
         DescribeLogDirsResult { log_dir: text(&dir.path), ..DescribeLogDirsResult::default() };
     let Some(online) = dir.online else {
