@@ -67,7 +67,7 @@ impl FetchPartition {
 }
 
 /// What to answer: one entry per asked partition, in order.
-pub struct FetchAnswer {
+pub struct FetchResult {
     pub parts: Vec<PartFetched>,
 }
 
@@ -102,7 +102,7 @@ impl PartRead {
     }
 }
 
-impl FetchAnswer {
+impl FetchResult {
     /// Bytes of records in it.
     pub fn size_bytes(&self) -> usize {
         let size = |part: &PartFetched| part.outcome.as_ref().map_or(0, PartRead::size_bytes);
@@ -118,7 +118,7 @@ const LOOKS_MAX: usize = 4;
 
 /// One look at all partitions.
 struct Plan {
-    answer: FetchAnswer,
+    answer: FetchResult,
     bytes: usize,
     /// A partition that exists says no, or the client's log left ours: it is told at once.
     tell_now: bool,
@@ -154,7 +154,7 @@ struct Waiter {
 impl Replicas {
     /// Answers when `min_bytes` are there, when a partition says no, or after `max_wait`. Dropping
     /// the future gives the waiting up.
-    pub async fn fetch(&self, mut ask: FetchAsk) -> FetchAnswer {
+    pub async fn fetch(&self, mut ask: FetchAsk) -> FetchResult {
         for part in &mut ask.parts {
             self.resolve(&mut part.topic, ask.by_topic_id);
         }
@@ -192,7 +192,7 @@ impl Replicas {
         }
     }
 
-    async fn wait(&self, ask: &FetchAsk, deadline: Instant) -> FetchAnswer {
+    async fn wait(&self, ask: &FetchAsk, deadline: Instant) -> FetchResult {
         let _counted = Counted::one(&self.waiting.fetch);
         let mut waiter = Waiter { notify: Arc::default(), places: Vec::new() };
         let mut plan = self.plan(ask, Some(&mut waiter)).await;
@@ -211,7 +211,7 @@ impl Replicas {
 
     async fn plan(&self, ask: &FetchAsk, mut waiter: Option<&mut Waiter>) -> Plan {
         let mut plan = Plan {
-            answer: FetchAnswer { parts: Vec::with_capacity(ask.parts.len()) },
+            answer: FetchResult { parts: Vec::with_capacity(ask.parts.len()) },
             bytes: 0,
             tell_now: false,
             known: 0,
@@ -336,7 +336,7 @@ impl Replicas {
         told
     }
 
-    fn count_fetched(&self, answer: &FetchAnswer) {
+    fn count_fetched(&self, answer: &FetchResult) {
         for part in &answer.parts {
             let TopicRef::Known(topic) = &part.topic else { continue };
             match &part.outcome {

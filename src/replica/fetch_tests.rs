@@ -5,7 +5,7 @@ use crate::replica::testing::*;
 use std::future::Future;
 
 /// Per partition: what was answered, and how many bytes.
-fn told(answer: &FetchAnswer) -> Vec<(&'static str, usize)> {
+fn told(answer: &FetchResult) -> Vec<(&'static str, usize)> {
     let told = |part: &PartFetched| match &part.outcome {
         Ok(read) => ("ok", read.size_bytes()),
         Err(error) => (word(error), 0),

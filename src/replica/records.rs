@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::error::{NotNow, ReplicaError};
-use super::fetch::{FetchAnswer, PartFetched, PartRead};
+use super::fetch::{FetchResult, PartFetched, PartRead};
 use super::replicas::Replicas;
 use crate::env::{DiskReaders, FileSlice};
 use crate::protocol::wire::ResponseRecords;
@@ -19,7 +19,7 @@ const LOOKED_AT_BYTES: usize = 1 << 20;
 
 impl Replicas {
     /// The records of each part, in order; a part whose records cannot be read is refused.
-    pub async fn records(&self, answer: &mut FetchAnswer) -> Vec<ResponseRecords> {
+    pub async fn records(&self, answer: &mut FetchResult) -> Vec<ResponseRecords> {
         if answer.parts.iter().filter_map(slices).any(LogSlices::is_unchecked) {
             self.look_at_new(answer).await;
         }
@@ -51,7 +51,7 @@ impl Replicas {
     }
 
     /// Has the batches looked at that nobody has seen since the start; what is damaged is left out.
-    async fn look_at_new(&self, answer: &mut FetchAnswer) {
+    async fn look_at_new(&self, answer: &mut FetchResult) {
         let new = |(at, part)| {
             let slices = slices(part).filter(|slices| slices.is_unchecked())?;
             Some((at, slices.clone()))

@@ -8,7 +8,7 @@ use std::time::Duration;
 use hashbrown::HashMap;
 use prometheus::IntCounter;
 
-use super::fetch::{FetchPartition, FetchAnswer, PartFetched};
+use super::fetch::{FetchPartition, FetchResult, PartFetched};
 use super::topics::TopicRef;
 use crate::common::{Offset, TopicId, TopicName};
 use crate::env::{Instant, Random};
@@ -266,7 +266,7 @@ impl Sessions {
     pub fn close(
         &self,
         ticket: SessionTicket,
-        answer: &mut FetchAnswer,
+        answer: &mut FetchResult,
         asked: Vec<FetchPartition>,
         now: Instant,
     ) -> Result<i32, SessionError> {

@@ -65,7 +65,7 @@ fn answer(
         partition: part.partition,
         outcome: tell(part.partition),
     };
-    let mut answer = FetchAnswer { parts: parts.iter().map(fetched).collect() };
+    let mut answer = FetchResult { parts: parts.iter().map(fetched).collect() };
     let id = sessions.close(ticket, &mut answer, parts, now)?;
     Ok((id, answer.parts.iter().map(|part| part.partition).collect()))
 }

@@ -16,7 +16,7 @@ use crate::protocol::messages::fetch::{
 use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::protocol::wire::ResponseRecords;
 use crate::replica::{
-    FetchPartition, FetchAnswer, FetchAsk, Isolation, NotNow, PartFetched, PartRead, SessionAsk, TopicRef,
+    FetchPartition, FetchResult, FetchAsk, Isolation, NotNow, PartFetched, PartRead, SessionAsk, TopicRef,
 };
 use crate::security::{Access, Operation, Resource};
 
@@ -92,7 +92,7 @@ fn is_follower(request: &FetchRequest) -> bool {
 }
 
 /// No partition has a follower in this version, so nobody may read as one.
-fn refuse_follower(broker: &Broker, answer: &mut FetchAnswer) {
+fn refuse_follower(broker: &Broker, answer: &mut FetchResult) {
     for part in answer.parts.iter_mut().filter(|part| part.outcome.is_ok()) {
         let partition = broker.replicas.partition(&part.topic.name(), part.partition);
         let epoch = partition.map_or(LeaderEpoch::NONE, |partition| partition.leader_epoch());
@@ -163,7 +163,7 @@ fn fetch_ask(
 fn shape(
     broker: &Broker,
     call: &Call<FetchRequest>,
-    answer: FetchAnswer,
+    answer: FetchResult,
     records: Vec<ResponseRecords>,
     session_id: i32,
 ) -> FetchResponse {
