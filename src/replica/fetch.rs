@@ -37,7 +37,7 @@ impl Isolation {
 }
 
 /// A Fetch, with the partitions of its session.
-pub struct FetchAsk {
+pub struct FetchParams {
     pub isolation: Isolation,
     pub max_wait: Duration,
     pub min_bytes: i32,
@@ -154,7 +154,7 @@ struct Waiter {
 impl Replicas {
     /// Answers when `min_bytes` are there, when a partition says no, or after `max_wait`. Dropping
     /// the future gives the waiting up.
-    pub async fn fetch(&self, mut ask: FetchAsk) -> FetchResult {
+    pub async fn fetch(&self, mut ask: FetchParams) -> FetchResult {
         for part in &mut ask.parts {
             self.resolve(&mut part.topic, ask.by_topic_id);
         }
@@ -192,7 +192,7 @@ impl Replicas {
         }
     }
 
-    async fn wait(&self, ask: &FetchAsk, deadline: Instant) -> FetchResult {
+    async fn wait(&self, ask: &FetchParams, deadline: Instant) -> FetchResult {
         let _counted = Counted::one(&self.waiting.fetch);
         let mut waiter = Waiter { notify: Arc::default(), places: Vec::new() };
         let mut plan = self.plan(ask, Some(&mut waiter)).await;
@@ -209,7 +209,7 @@ impl Replicas {
         plan.answer
     }
 
-    async fn plan(&self, ask: &FetchAsk, mut waiter: Option<&mut Waiter>) -> Plan {
+    async fn plan(&self, ask: &FetchParams, mut waiter: Option<&mut Waiter>) -> Plan {
         let mut plan = Plan {
             answer: FetchResult { parts: Vec::with_capacity(ask.parts.len()) },
             bytes: 0,
@@ -260,7 +260,7 @@ impl Replicas {
     fn read(
         &self,
         partition: &Arc<Partition>,
-        ask: &FetchAsk,
+        ask: &FetchParams,
         part: &FetchPartition,
         limit: Limit,
         mut waiter: Option<&mut Waiter>,
@@ -271,7 +271,7 @@ impl Replicas {
     fn read_once(
         &self,
         partition: &Arc<Partition>,
-        ask: &FetchAsk,
+        ask: &FetchParams,
         part: &FetchPartition,
         limit: Limit,
         waiter: Option<&mut Waiter>,
@@ -369,13 +369,13 @@ pub(super) fn look_again<T>(
 }
 
 impl Plan {
-    fn is_enough(&self, ask: &FetchAsk) -> bool {
+    fn is_enough(&self, ask: &FetchParams) -> bool {
         let wanted = usize::try_from(ask.min_bytes).unwrap_or(0);
         self.tell_now || self.known == 0 || self.bytes >= wanted
     }
 
     /// - `known`: partitions that were there when the wait began.
-    fn is_enough_for_waiter(&self, ask: &FetchAsk, known: usize) -> bool {
+    fn is_enough_for_waiter(&self, ask: &FetchParams, known: usize) -> bool {
         let wanted = usize::try_from(ask.min_bytes).unwrap_or(0);
         let Ahead { bytes, is_behind } = self.ahead;
         self.is_enough(ask) || self.known < known || is_behind || bytes >= wanted

@@ -43,7 +43,7 @@ async fn the_first_batch_is_whole_and_then_the_limits_hold() {
         ("no room at all",        vec![(0, 0, 0)],                   0,              vec![len]),
     ];
     for (name, asked, max_bytes, bytes) in table {
-        let ask = FetchAsk { max_bytes, ..node.fetch_ask(&asked) };
+        let ask = FetchParams { max_bytes, ..node.fetch_ask(&asked) };
         let expected: Vec<_> = bytes.into_iter().map(|bytes| ("ok", bytes)).collect();
         assert_eq!(told(&node.replicas.fetch(ask).await), expected, "{name}");
     }
@@ -63,7 +63,7 @@ async fn an_answer_without_data_still_tells_the_offsets() {
         let answer = node.replicas.fetch(node.fetch_ask(&[(0, offset, 1000)])).await;
         assert_eq!(told(&answer), [("out of range", 0)], "{offset}");
     }
-    let ask = FetchAsk { isolation: Isolation::ReadCommitted, ..node.fetch_ask(&[(0, 2, 1000)]) };
+    let ask = FetchParams { isolation: Isolation::ReadCommitted, ..node.fetch_ask(&[(0, 2, 1000)]) };
     let answer = node.replicas.fetch(ask).await;
     assert!(answer.parts[0].outcome.as_ref().unwrap().aborted.as_ref().unwrap().is_empty());
 }
@@ -161,7 +161,7 @@ async fn a_long_poll_ends_with_data_an_error_or_its_time() {
         ("nothing asked",          vec![],                        1,         false),
     ];
     for (name, asked, min_bytes, waits) in table {
-        let ask = FetchAsk { max_wait: second, min_bytes, ..node.fetch_ask(&asked) };
+        let ask = FetchParams { max_wait: second, min_bytes, ..node.fetch_ask(&asked) };
         let started = node.env.clock.now();
         let answer = node.replicas.fetch(ask).await;
         let waited = node.env.clock.now() - started;
@@ -176,7 +176,7 @@ async fn a_sleeping_fetch_wakes_when_its_partition_moves_and_leaves_nothing_when
     let node = Node::with_topic(&[]);
     let ask = || {
         let asked = node.fetch_ask(&[(0, 0, 9999), (1, 0, 9999)]);
-        FetchAsk { max_wait: Duration::from_secs(60), min_bytes: 150, ..asked }
+        FetchParams { max_wait: Duration::from_secs(60), min_bytes: 150, ..asked }
     };
     let mut fetch = std::pin::pin!(node.replicas.fetch(ask()));
     assert!(is_ready(fetch.as_mut()).await.is_none());
@@ -191,7 +191,7 @@ async fn a_sleeping_fetch_wakes_when_its_partition_moves_and_leaves_nothing_when
         assert!(node.partition(index).locked(|state, _| state.waiters.is_empty()));
     }
     {
-        let ask = FetchAsk { min_bytes: 99_999, ..ask() };
+        let ask = FetchParams { min_bytes: 99_999, ..ask() };
         let mut dropped = Box::pin(node.replicas.fetch(ask));
         assert!(is_ready(dropped.as_mut()).await.is_none());
         assert!(!node.partition(0).locked(|state, _| state.waiters.is_empty()));
@@ -222,7 +222,7 @@ async fn a_long_poll_does_not_wait_for_what_limits_hold_back_or_older_segments()
         (&old,  ("an older one, nothing fits",  vec![(0, 2, 9999), (0, 0, 1)],     99_999,    1 << 20,     false)),
     ];
     for (node, (name, asked, min_bytes, max_bytes, waits)) in table {
-        let ask = FetchAsk { max_wait: second, min_bytes, max_bytes, ..node.fetch_ask(&asked) };
+        let ask = FetchParams { max_wait: second, min_bytes, max_bytes, ..node.fetch_ask(&asked) };
         let started = node.env.clock.now();
         node.replicas.fetch(ask).await;
         assert_eq!(node.env.clock.now() - started >= second, waits, "{name}");
@@ -234,7 +234,7 @@ async fn a_sleeping_fetch_is_told_when_one_of_its_topics_goes() {
     let mut node = Node::with_topic(&[]);
     node.create("u", 2, 1, &[]);
     let replicas = node.replicas.clone();
-    let mut ask = FetchAsk { max_wait: Duration::from_secs(60), ..node.fetch_ask(&[(0, 0, 9999)]) };
+    let mut ask = FetchParams { max_wait: Duration::from_secs(60), ..node.fetch_ask(&[(0, 0, 9999)]) };
     ask.parts.push(FetchPartition { topic: replicas.named("u"), ..ask.parts[0].clone() });
     let mut fetch = std::pin::pin!(replicas.fetch(ask));
     assert!(is_ready(fetch.as_mut()).await.is_none());
@@ -249,7 +249,7 @@ async fn a_sleeping_fetch_is_told_when_its_topic_goes() {
     {
         let mut node = Node::with_topic(&[]);
         let (replicas, max_wait) = (node.replicas.clone(), Duration::from_secs(60));
-        let ask = FetchAsk { max_wait, by_topic_id, ..node.fetch_ask(&[(0, 0, 9999)]) };
+        let ask = FetchParams { max_wait, by_topic_id, ..node.fetch_ask(&[(0, 0, 9999)]) };
         let mut fetch = std::pin::pin!(replicas.fetch(ask));
         assert!(is_ready(fetch.as_mut()).await.is_none());
         node.delete(1);
@@ -266,7 +266,7 @@ async fn a_topic_in_the_middle_of_its_deletion_is_unknown() {
     let node = Node::with_topic(&[]);
     node.replicas.topic("t").unwrap().set_gone();
     for by_topic_id in [false, true] {
-        let ask = FetchAsk { by_topic_id, ..node.fetch_ask(&[(0, 0, 9999)]) };
+        let ask = FetchParams { by_topic_id, ..node.fetch_ask(&[(0, 0, 9999)]) };
         assert_eq!(told(&node.replicas.fetch(ask).await), [("unknown", 0)]);
     }
 }
@@ -279,10 +279,10 @@ async fn a_name_follows_the_topic_created_anew_and_an_id_does_not() {
     node.create("t", 2, 1, &[]);
     let sent_anew = node.replicas.with_id(old[0].topic.id());
     let anew = vec![FetchPartition { topic: sent_anew, ..old[0].clone() }];
-    let ask = FetchAsk { by_topic_id: true, parts: anew, ..node.fetch_ask(&[]) };
+    let ask = FetchParams { by_topic_id: true, parts: anew, ..node.fetch_ask(&[]) };
     assert_eq!(told(&node.replicas.fetch(ask).await), [("unknown id", 0)]);
     for (by_topic_id, outcome) in [(false, "ok"), (true, "inconsistent id")] {
-        let ask = FetchAsk { by_topic_id, parts: old.clone(), ..node.fetch_ask(&[]) };
+        let ask = FetchParams { by_topic_id, parts: old.clone(), ..node.fetch_ask(&[]) };
         assert_eq!(told(&node.replicas.fetch(ask).await), [(outcome, 0)]);
     }
 }

@@ -8,7 +8,7 @@ use crate::config::BrokerConfig;
 use crate::env::Files;
 use crate::protocol::batch::{batches, records};
 use crate::replica::testing::*;
-use crate::replica::{LogCleaner, FetchAsk};
+use crate::replica::{LogCleaner, FetchParams};
 use crate::storage::LogDirOptions;
 
 /// Of the whole node, however many answers wait.
@@ -26,7 +26,7 @@ async fn restarted(node: Node, configs: &[(&str, &str)]) -> Node {
 
 async fn ask(node: &Node, parts: &[(i32, Offset, i32)]) -> Records {
     let mut answer =
-        node.replicas.fetch(FetchAsk { max_bytes: 50 << 20, ..node.fetch_ask(parts) }).await;
+        node.replicas.fetch(FetchParams { max_bytes: 50 << 20, ..node.fetch_ask(parts) }).await;
     let records = node.replicas.records(&mut answer).await;
     let told = |(part, stored): (PartFetched, ResponseRecords)| match part.outcome {
         Ok(_) => Ok(stored),

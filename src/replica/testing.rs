@@ -163,7 +163,7 @@ impl Node {
         outcome.base_offset
     }
 
-    pub fn fetch_ask(&self, parts: &[(i32, Offset, i32)]) -> FetchAsk {
+    pub fn fetch_ask(&self, parts: &[(i32, Offset, i32)]) -> FetchParams {
         let asked = |(partition, fetch_offset, bytes_max): &(i32, Offset, i32)| FetchPartition {
             topic: self.replicas.named("t"),
             partition: *partition,
@@ -172,7 +172,7 @@ impl Node {
             current_leader_epoch: None,
             last_fetched_epoch: None,
         };
-        FetchAsk {
+        FetchParams {
             isolation: Isolation::ReadUncommitted,
             max_wait: Duration::ZERO,
             min_bytes: 1,

@@ -16,7 +16,7 @@ use crate::protocol::messages::fetch::{
 use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::protocol::wire::ResponseRecords;
 use crate::replica::{
-    FetchPartition, FetchResult, FetchAsk, Isolation, NotNow, PartFetched, PartRead, SessionAsk, TopicRef,
+    FetchPartition, FetchResult, FetchParams, Isolation, NotNow, PartFetched, PartRead, SessionAsk, TopicRef,
 };
 use crate::security::{Access, Operation, Resource};
 
@@ -149,8 +149,8 @@ fn fetch_ask(
     version: i16,
     isolation: Isolation,
     parts: Vec<FetchPartition>,
-) -> FetchAsk {
-    FetchAsk {
+) -> FetchParams {
+    FetchParams {
         isolation,
         max_wait: max_wait(request),
         min_bytes: request.min_bytes,
