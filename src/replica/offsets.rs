@@ -47,7 +47,7 @@ impl Lookup {
 
 /// Where a lookup led; -1 everywhere when nowhere.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Found {
+pub struct ListedOffset {
     pub offset: Offset,
     /// Of the record, for lookups by time.
     pub timestamp: i64,
@@ -55,14 +55,14 @@ pub struct Found {
     pub leader_epoch: LeaderEpoch,
 }
 
-impl Found {
+impl ListedOffset {
     pub const NOTHING: Self =
         Self { offset: NO_OFFSET, timestamp: NO_TIMESTAMP, leader_epoch: LeaderEpoch::NONE };
 }
 
 /// What a look under the lock gave: the answer, or a search to be done without it.
 enum Looked {
-    Here(Found),
+    Here(ListedOffset),
     /// Plan, the first offset that may not be told, whether the high watermark lags.
     Search(TimePlan, Offset, bool),
 }
@@ -79,7 +79,7 @@ impl Replicas {
     /// Answers ListOffsets: an outcome for each partition, in order. Lookups by time read files,
     /// the first one after a start the time index of every segment, so the disk readers do them.
     /// A request without any is answered at its first poll.
-    pub async fn list_offsets(&self, asks: Vec<OffsetAsk>) -> Vec<Result<Found, ReplicaError>> {
+    pub async fn list_offsets(&self, asks: Vec<OffsetAsk>) -> Vec<Result<ListedOffset, ReplicaError>> {
         let is_by_time =
             |ask: &OffsetAsk| matches!(ask.lookup, Lookup::MaxTimestamp | Lookup::AtOrAfter(_));
         let (count, reads_files) = (asks.len(), asks.iter().any(is_by_time));
@@ -106,7 +106,7 @@ impl Partition {
         lookup: Lookup,
         isolation: Isolation,
         current_leader_epoch: Option<LeaderEpoch>,
-    ) -> Result<Found, ReplicaError> {
+    ) -> Result<ListedOffset, ReplicaError> {
         look_again(|| self.look_up(lookup, isolation, current_leader_epoch))
     }
 
@@ -115,7 +115,7 @@ impl Partition {
         lookup: Lookup,
         isolation: Isolation,
         current_leader_epoch: Option<LeaderEpoch>,
-    ) -> Result<Found, ReplicaError> {
+    ) -> Result<ListedOffset, ReplicaError> {
         let looked = self.locked(|state, _| -> Result<Looked, ReplicaError> {
             let (high_watermark, epoch) = (state.high_watermark, state.role.epoch);
             let lagging = state.epoch_start > high_watermark;
@@ -125,7 +125,7 @@ impl Partition {
                 Isolation::ReadCommitted => last_stable(log, high_watermark),
             };
             let plain =
-                |offset, leader_epoch| Found { offset, timestamp: NO_TIMESTAMP, leader_epoch };
+                |offset, leader_epoch| ListedOffset { offset, timestamp: NO_TIMESTAMP, leader_epoch };
             Ok(Looked::Here(match lookup {
                 Lookup::Latest if lagging => return Err(NotNow::OffsetNotAvailable.into()),
                 Lookup::Latest => plain(until, epoch),
@@ -133,7 +133,7 @@ impl Partition {
                     let offset = log.start_offset();
                     plain(offset, log.epoch_of(offset).unwrap_or(LeaderEpoch::NONE))
                 }
-                Lookup::LatestTiered | Lookup::EarliestPendingUpload => Found::NOTHING,
+                Lookup::LatestTiered | Lookup::EarliestPendingUpload => ListedOffset::NOTHING,
                 Lookup::MaxTimestamp => {
                     return Ok(Looked::Search(log.plan_max_timestamp(), until, lagging));
                 }
@@ -152,10 +152,10 @@ impl Partition {
         };
         match found.map_err(|error| ReplicaError::of_read(&error))? {
             Some(TimedOffset { offset, timestamp, leader_epoch }) if offset < until => {
-                Ok(Found { offset, timestamp, leader_epoch })
+                Ok(ListedOffset { offset, timestamp, leader_epoch })
             }
             _ if lagging => Err(NotNow::OffsetNotAvailable.into()),
-            _ => Ok(Found::NOTHING),
+            _ => Ok(ListedOffset::NOTHING),
         }
     }
 

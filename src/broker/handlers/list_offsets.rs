@@ -13,7 +13,7 @@ use crate::protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use crate::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
-use crate::replica::{Found, Isolation, Lookup, NotNow, OffsetAsk};
+use crate::replica::{ListedOffset, Isolation, Lookup, NotNow, OffsetAsk};
 use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
@@ -45,7 +45,7 @@ impl Handler for Api {
                     Some(isolation) => read(broker, name, asked, isolation, version),
                 };
                 let outcome = outcome.map(|ask| asks.push(ask));
-                shape(asked.partition_index, outcome.map(|()| Found::NOTHING))
+                shape(asked.partition_index, outcome.map(|()| ListedOffset::NOTHING))
             });
             ListOffsetsTopicResponse { name: name.clone(), partitions: partitions.collect() }
         });
@@ -102,10 +102,10 @@ fn first_version(lookup: Lookup) -> i16 {
     }
 }
 
-fn shape(partition_index: i32, outcome: Result<Found, ErrorCode>) -> ListOffsetsPartitionResponse {
+fn shape(partition_index: i32, outcome: Result<ListedOffset, ErrorCode>) -> ListOffsetsPartitionResponse {
     let (code, found) = match outcome {
         Ok(found) => (ErrorCode::None, found),
-        Err(code) => (code, Found::NOTHING),
+        Err(code) => (code, ListedOffset::NOTHING),
     };
     ListOffsetsPartitionResponse {
         partition_index,
