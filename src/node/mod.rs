@@ -44,7 +44,7 @@ use crate::config::BrokerConfig;
 use crate::env::Env;
 use crate::http;
 use crate::metadata::MetadataDelta;
-use crate::replica::{LogCleaner, Intervals, Replicas};
+use crate::replica::{LogCleaner, HousekeepingIntervals, Replicas};
 use crate::security::Authorizer;
 use crate::storage::LogDir;
 use crate::telemetry::Metrics;
@@ -252,7 +252,7 @@ fn session_slots(config: &BrokerConfig) -> usize {
     usize::try_from(slots).unwrap_or(0) / 8 * 8
 }
 
-fn intervals(config: &BrokerConfig) -> Intervals {
+fn intervals(config: &BrokerConfig) -> HousekeepingIntervals {
     let millis = |ms: i64| Duration::from_millis(ms.max(1) as u64);
     let flush = config.log.flush_scheduler_interval_ms;
     // Kafka does not repeat a task whose interval is not positive. All three checkpoints are written
@@ -263,7 +263,7 @@ fn intervals(config: &BrokerConfig) -> Intervals {
         config.log.flush_start_offset_checkpoint_interval_ms.into(),
     ];
     let checkpoints = checkpoints.into_iter().filter(|ms| *ms > 0).min().unwrap_or(60_000);
-    Intervals {
+    HousekeepingIntervals {
         initial_delay: millis(config.log.initial_task_delay_ms),
         retention: millis(config.log.retention_check_interval_ms),
         checkpoints: millis(checkpoints),

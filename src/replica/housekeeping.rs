@@ -18,7 +18,7 @@ const REMOVE_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// How often each kind of work is due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Intervals {
+pub struct HousekeepingIntervals {
     /// `log.initial.task.delay.ms`: before the first retention and flush.
     pub initial_delay: Duration,
     /// `log.retention.check.interval.ms`
@@ -33,7 +33,7 @@ pub struct Intervals {
 
 /// When each kind of work is due next.
 struct Schedule {
-    every: Intervals,
+    every: HousekeepingIntervals,
     retention: Instant,
     checkpoints: Instant,
     producers: Instant,
@@ -42,7 +42,7 @@ struct Schedule {
 }
 
 impl Schedule {
-    fn new(every: Intervals, start: Instant) -> Self {
+    fn new(every: HousekeepingIntervals, start: Instant) -> Self {
         let after_delay = start + every.initial_delay;
         Self {
             every,
@@ -84,7 +84,7 @@ impl Schedule {
 
 impl Replicas {
     /// Runs until dropped.
-    pub async fn keep_house(self: Arc<Self>, every: Intervals) {
+    pub async fn keep_house(self: Arc<Self>, every: HousekeepingIntervals) {
         let clock = self.env().clock.clone();
         let mut schedule = Schedule::new(every, clock.now());
         loop {

@@ -45,7 +45,7 @@ pub use directories::{LogDirDescription, LogDescription, OnlineDir};
 pub use directory_settings::DirectorySettings;
 pub use error::{NotNow, Refusal, ReplicaError};
 pub use fetch::{FetchPartition, FetchResult, FetchParams, Isolation, PartFetched, PartRead};
-pub use housekeeping::Intervals;
+pub use housekeeping::HousekeepingIntervals;
 pub use journal::PartitionJournal;
 pub use memory::MemoryLimits;
 pub use moves::{AssignDirsCallback, Assignment, TellFailed};

@@ -3,7 +3,7 @@
 use super::*;
 use crate::common::NO_TIMESTAMP;
 use crate::replica::testing::*;
-use crate::replica::{Intervals, Produced};
+use crate::replica::{HousekeepingIntervals, Produced};
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -150,7 +150,7 @@ async fn housekeeping_begins_after_its_delay_and_removes_files_when_they_are_due
     for _ in 0..6 {
         node.put(batch(&[&"v".repeat(500)])).await;
     }
-    let every = Intervals {
+    let every = HousekeepingIntervals {
         initial_delay: Duration::from_secs(10),
         retention: Duration::from_secs(300),
         checkpoints: Duration::from_secs(60),
@@ -199,7 +199,7 @@ async fn segments_below_the_log_start_go_under_every_policy() {
 async fn housekeeping_writes_checkpoints_and_removes_deleted_logs_in_time() {
     let mut node = Node::with_topic(&[("file.delete.delay.ms", "60000")]);
     node.put(batch(&["a"])).await;
-    let every = Intervals {
+    let every = HousekeepingIntervals {
         initial_delay: Duration::from_secs(30),
         retention: Duration::from_secs(300),
         checkpoints: Duration::from_secs(5),
