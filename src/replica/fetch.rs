@@ -18,14 +18,14 @@ use crate::storage::{AbortedTxn, DiskError, LogSlices, ReadPlan};
 
 /// What a consumer may see.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Isolation {
+pub enum IsolationLevel {
     /// Up to the high watermark.
     ReadUncommitted,
     /// Up to the last stable offset, with the aborted transactions named.
     ReadCommitted,
 }
 
-impl Isolation {
+impl IsolationLevel {
     /// By the number of requests; `None`: Kafka knows no other either.
     pub fn from_number(number: i8) -> Option<Self> {
         match number {
@@ -38,7 +38,7 @@ impl Isolation {
 
 /// A Fetch, with the partitions of its session.
 pub struct FetchParams {
-    pub isolation: Isolation,
+    pub isolation: IsolationLevel,
     pub max_wait: Duration,
     pub min_bytes: i32,
     pub max_bytes: i32,
@@ -281,10 +281,10 @@ impl Replicas {
             if let Some(waiter) = waiter {
                 let above = |end: Offset| end.max(part.fetch_offset);
                 let wants = match ask.isolation {
-                    Isolation::ReadUncommitted => {
+                    IsolationLevel::ReadUncommitted => {
                         Wants::HighWatermark { above: above(looked.0.high_watermark) }
                     }
-                    Isolation::ReadCommitted => {
+                    IsolationLevel::ReadCommitted => {
                         Wants::LastStable { above: above(looked.0.last_stable_offset) }
                     }
                 };
@@ -386,7 +386,7 @@ impl Plan {
 /// to look for them.
 fn look(
     state: &mut State,
-    isolation: Isolation,
+    isolation: IsolationLevel,
     part: &FetchPartition,
     limit: Limit,
 ) -> Result<(PartRead, Option<ReadPlan>), ReplicaError> {
@@ -398,7 +398,7 @@ fn look(
         high_watermark,
         last_stable_offset,
         log_start_offset: start,
-        aborted: (isolation == Isolation::ReadCommitted).then(Vec::new),
+        aborted: (isolation == IsolationLevel::ReadCommitted).then(Vec::new),
         diverging: None,
         slices: None,
         is_cold: false,
@@ -418,16 +418,16 @@ fn look(
         return Err(outside().into());
     }
     let until = match isolation {
-        Isolation::ReadUncommitted => high_watermark,
-        Isolation::ReadCommitted => last_stable_offset,
+        IsolationLevel::ReadUncommitted => high_watermark,
+        IsolationLevel::ReadCommitted => last_stable_offset,
     };
     if from >= until {
         return Ok((read, None));
     }
     let max_bytes = limit.bytes.max(0) as usize;
     let plan = match isolation {
-        Isolation::ReadUncommitted => log.plan_read(from, until),
-        Isolation::ReadCommitted => log.plan_read_committed(from, until, max_bytes),
+        IsolationLevel::ReadUncommitted => log.plan_read(from, until),
+        IsolationLevel::ReadCommitted => log.plan_read_committed(from, until, max_bytes),
     };
     let plan = plan.map_err(ReplicaError::of_storage)?;
     Ok((read, Some(plan)))

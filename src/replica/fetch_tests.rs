@@ -63,7 +63,7 @@ async fn an_answer_without_data_still_tells_the_offsets() {
         let answer = node.replicas.fetch(node.fetch_ask(&[(0, offset, 1000)])).await;
         assert_eq!(told(&answer), [("out of range", 0)], "{offset}");
     }
-    let ask = FetchParams { isolation: Isolation::ReadCommitted, ..node.fetch_ask(&[(0, 2, 1000)]) };
+    let ask = FetchParams { isolation: IsolationLevel::ReadCommitted, ..node.fetch_ask(&[(0, 2, 1000)]) };
     let answer = node.replicas.fetch(ask).await;
     assert!(answer.parts[0].outcome.as_ref().unwrap().aborted.as_ref().unwrap().is_empty());
 }

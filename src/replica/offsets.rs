@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::error::{NotNow, Refusal, ReplicaError};
-use super::fetch::{Isolation, look_again};
+use super::fetch::{IsolationLevel, look_again};
 use super::partition::{Partition, last_stable};
 use super::replicas::Replicas;
 use crate::common::{LeaderEpoch, NO_OFFSET, NO_TIMESTAMP, Offset, ProducerId};
@@ -71,7 +71,7 @@ enum Looked {
 pub struct OffsetAsk {
     pub partition: Arc<Partition>,
     pub lookup: Lookup,
-    pub isolation: Isolation,
+    pub isolation: IsolationLevel,
     pub current_leader_epoch: Option<LeaderEpoch>,
 }
 
@@ -104,7 +104,7 @@ impl Partition {
     fn list_offset(
         &self,
         lookup: Lookup,
-        isolation: Isolation,
+        isolation: IsolationLevel,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<ListedOffset, ReplicaError> {
         look_again(|| self.look_up(lookup, isolation, current_leader_epoch))
@@ -113,7 +113,7 @@ impl Partition {
     fn look_up(
         &self,
         lookup: Lookup,
-        isolation: Isolation,
+        isolation: IsolationLevel,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<ListedOffset, ReplicaError> {
         let looked = self.locked(|state, _| -> Result<Looked, ReplicaError> {
@@ -121,8 +121,8 @@ impl Partition {
             let lagging = state.epoch_start > high_watermark;
             let log = state.fenced_log(current_leader_epoch)?;
             let until = match isolation {
-                Isolation::ReadUncommitted => high_watermark,
-                Isolation::ReadCommitted => last_stable(log, high_watermark),
+                IsolationLevel::ReadUncommitted => high_watermark,
+                IsolationLevel::ReadCommitted => last_stable(log, high_watermark),
             };
             let plain =
                 |offset, leader_epoch| ListedOffset { offset, timestamp: NO_TIMESTAMP, leader_epoch };

@@ -6,7 +6,7 @@ use crate::replica::testing::*;
 
 fn find(node: &Node, number: i64) -> (Offset, i64) {
     let lookup = Lookup::from_number(number).unwrap();
-    let found = node.partition(0).list_offset(lookup, Isolation::ReadUncommitted, None).unwrap();
+    let found = node.partition(0).list_offset(lookup, IsolationLevel::ReadUncommitted, None).unwrap();
     (found.offset, found.timestamp)
 }
 
@@ -65,7 +65,7 @@ async fn special_lookups_of_an_empty_a_full_and_a_trimmed_log() {
     let trimmed = [(-1, (10, 1)), (-2, (4, 0)), (-4, (4, 0)), (-5, (-1, -1)), (-6, (-1, -1)), (0, (4, 0))];
     for (number, (offset, epoch)) in trimmed {
         let lookup = Lookup::from_number(number).unwrap();
-        let isolation = Isolation::ReadCommitted;
+        let isolation = IsolationLevel::ReadCommitted;
         let found = node.partition(0).list_offset(lookup, isolation, None).unwrap();
         assert_eq!((found.offset, found.leader_epoch.0), (offset, epoch), "trimmed, {number}");
     }
@@ -82,7 +82,7 @@ async fn lookups_are_fenced_by_epoch_and_wait_for_a_new_leader_to_know() {
     let list = |partition: i32, lookup, epoch: Option<i32>| {
         let partition = node.partition(partition);
         let epoch = epoch.map(LeaderEpoch);
-        let found = partition.list_offset(lookup, Isolation::ReadUncommitted, epoch);
+        let found = partition.list_offset(lookup, IsolationLevel::ReadUncommitted, epoch);
         found.map_or_else(|error| word(&error), |_| "ok")
     };
     #[rustfmt::skip]
@@ -165,7 +165,7 @@ fn lookups_by_time_are_left_to_other_threads_and_the_others_answered_at_once() {
             let asks = numbers.iter().map(|number| OffsetAsk {
                 partition: node.partition(0),
                 lookup: Lookup::from_number(*number).unwrap(),
-                isolation: Isolation::ReadUncommitted,
+                isolation: IsolationLevel::ReadUncommitted,
                 current_leader_epoch: None,
             });
             let mut listing = std::pin::pin!(node.replicas.list_offsets(asks.collect()));

@@ -173,7 +173,7 @@ impl Node {
             last_fetched_epoch: None,
         };
         FetchParams {
-            isolation: Isolation::ReadUncommitted,
+            isolation: IsolationLevel::ReadUncommitted,
             max_wait: Duration::ZERO,
             min_bytes: 1,
             max_bytes: 1 << 20,

@@ -16,7 +16,7 @@ use crate::protocol::messages::fetch::{
 use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::protocol::wire::ResponseRecords;
 use crate::replica::{
-    FetchPartition, FetchResult, FetchParams, Isolation, NotNow, PartFetched, PartRead, SessionAsk, TopicRef,
+    FetchPartition, FetchResult, FetchParams, IsolationLevel, NotNow, PartFetched, PartRead, SessionAsk, TopicRef,
 };
 use crate::security::{Access, Operation, Resource};
 
@@ -32,7 +32,7 @@ impl Handler for Api {
 
     async fn handle(broker: &Broker, call: &Call<FetchRequest>) -> FetchResponse {
         let (request, version) = (&call.request, call.header.version);
-        let Some(isolation) = Isolation::from_number(request.isolation_level) else {
+        let Some(isolation) = IsolationLevel::from_number(request.isolation_level) else {
             return refuse_all(request, version);
         };
         let permit = match &broker.fetch_quota {
@@ -147,7 +147,7 @@ fn max_wait(request: &FetchRequest) -> Duration {
 fn fetch_ask(
     request: &FetchRequest,
     version: i16,
-    isolation: Isolation,
+    isolation: IsolationLevel,
     parts: Vec<FetchPartition>,
 ) -> FetchParams {
     FetchParams {

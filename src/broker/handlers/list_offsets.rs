@@ -13,7 +13,7 @@ use crate::protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use crate::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
-use crate::replica::{ListedOffset, Isolation, Lookup, NotNow, OffsetAsk};
+use crate::replica::{ListedOffset, IsolationLevel, Lookup, NotNow, OffsetAsk};
 use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
@@ -28,7 +28,7 @@ impl Handler for Api {
 
     async fn handle(broker: &Broker, call: &Call<ListOffsetsRequest>) -> ListOffsetsResponse {
         let (request, version) = (&call.request, call.header.version);
-        let isolation = Isolation::from_number(request.isolation_level);
+        let isolation = IsolationLevel::from_number(request.isolation_level);
         let twice = named_twice(request);
         let mut asks = Vec::new();
         let merged = last_by_partition(request.topics.iter().map(|topic| {
@@ -79,7 +79,7 @@ fn read(
     broker: &Broker,
     topic: &str,
     asked: &ListOffsetsPartition,
-    isolation: Isolation,
+    isolation: IsolationLevel,
     version: i16,
 ) -> Result<OffsetAsk, ErrorCode> {
     let lookup = Lookup::from_number(asked.timestamp)
