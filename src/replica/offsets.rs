@@ -11,7 +11,7 @@ use crate::storage::{Producer, TimePlan, TimedOffset};
 
 /// What ListOffsets asks for, by the number on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Lookup {
+pub enum OffsetSpec {
     /// -1
     Latest,
     /// -2
@@ -28,7 +28,7 @@ pub enum Lookup {
     AtOrAfter(i64),
 }
 
-impl Lookup {
+impl OffsetSpec {
     /// # Errors
     /// [`Refusal::Lookup`] for another number; which version knows which is not looked at.
     pub fn from_number(number: i64) -> Result<Self, ReplicaError> {
@@ -70,7 +70,7 @@ enum Looked {
 /// One partition of a ListOffsets.
 pub struct OffsetAsk {
     pub partition: Arc<Partition>,
-    pub lookup: Lookup,
+    pub lookup: OffsetSpec,
     pub isolation: IsolationLevel,
     pub current_leader_epoch: Option<LeaderEpoch>,
 }
@@ -81,7 +81,7 @@ impl Replicas {
     /// A request without any is answered at its first poll.
     pub async fn list_offsets(&self, asks: Vec<OffsetAsk>) -> Vec<Result<ListedOffset, ReplicaError>> {
         let is_by_time =
-            |ask: &OffsetAsk| matches!(ask.lookup, Lookup::MaxTimestamp | Lookup::AtOrAfter(_));
+            |ask: &OffsetAsk| matches!(ask.lookup, OffsetSpec::MaxTimestamp | OffsetSpec::AtOrAfter(_));
         let (count, reads_files) = (asks.len(), asks.iter().any(is_by_time));
         let one = |ask: OffsetAsk| {
             ask.partition.list_offset(ask.lookup, ask.isolation, ask.current_leader_epoch)
@@ -103,7 +103,7 @@ impl Partition {
     /// what is committed.
     fn list_offset(
         &self,
-        lookup: Lookup,
+        lookup: OffsetSpec,
         isolation: IsolationLevel,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<ListedOffset, ReplicaError> {
@@ -112,7 +112,7 @@ impl Partition {
 
     fn look_up(
         &self,
-        lookup: Lookup,
+        lookup: OffsetSpec,
         isolation: IsolationLevel,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<ListedOffset, ReplicaError> {
@@ -127,17 +127,17 @@ impl Partition {
             let plain =
                 |offset, leader_epoch| ListedOffset { offset, timestamp: NO_TIMESTAMP, leader_epoch };
             Ok(Looked::Here(match lookup {
-                Lookup::Latest if lagging => return Err(NotNow::OffsetNotAvailable.into()),
-                Lookup::Latest => plain(until, epoch),
-                Lookup::Earliest | Lookup::EarliestLocal => {
+                OffsetSpec::Latest if lagging => return Err(NotNow::OffsetNotAvailable.into()),
+                OffsetSpec::Latest => plain(until, epoch),
+                OffsetSpec::Earliest | OffsetSpec::EarliestLocal => {
                     let offset = log.start_offset();
                     plain(offset, log.epoch_of(offset).unwrap_or(LeaderEpoch::NONE))
                 }
-                Lookup::LatestTiered | Lookup::EarliestPendingUpload => ListedOffset::NOTHING,
-                Lookup::MaxTimestamp => {
+                OffsetSpec::LatestTiered | OffsetSpec::EarliestPendingUpload => ListedOffset::NOTHING,
+                OffsetSpec::MaxTimestamp => {
                     return Ok(Looked::Search(log.plan_max_timestamp(), until, lagging));
                 }
-                Lookup::AtOrAfter(timestamp) => {
+                OffsetSpec::AtOrAfter(timestamp) => {
                     return Ok(Looked::Search(log.plan_time(timestamp), until, lagging));
                 }
             }))
@@ -147,7 +147,7 @@ impl Partition {
             Looked::Search(plan, until, lagging) => (plan, until, lagging),
         };
         let found = match lookup {
-            Lookup::MaxTimestamp => plan.max(),
+            OffsetSpec::MaxTimestamp => plan.max(),
             _ => plan.first_at_or_after(),
         };
         match found.map_err(|error| ReplicaError::of_read(&error))? {

@@ -5,7 +5,7 @@ use crate::protocol::batch::{BatchBuilder, Codec, Compression};
 use crate::replica::testing::*;
 
 fn find(node: &Node, number: i64) -> (Offset, i64) {
-    let lookup = Lookup::from_number(number).unwrap();
+    let lookup = OffsetSpec::from_number(number).unwrap();
     let found = node.partition(0).list_offset(lookup, IsolationLevel::ReadUncommitted, None).unwrap();
     (found.offset, found.timestamp)
 }
@@ -64,12 +64,12 @@ async fn special_lookups_of_an_empty_a_full_and_a_trimmed_log() {
     #[rustfmt::skip]
     let trimmed = [(-1, (10, 1)), (-2, (4, 0)), (-4, (4, 0)), (-5, (-1, -1)), (-6, (-1, -1)), (0, (4, 0))];
     for (number, (offset, epoch)) in trimmed {
-        let lookup = Lookup::from_number(number).unwrap();
+        let lookup = OffsetSpec::from_number(number).unwrap();
         let isolation = IsolationLevel::ReadCommitted;
         let found = node.partition(0).list_offset(lookup, isolation, None).unwrap();
         assert_eq!((found.offset, found.leader_epoch.0), (offset, epoch), "trimmed, {number}");
     }
-    assert!(Lookup::from_number(-7).is_err());
+    assert!(OffsetSpec::from_number(-7).is_err());
 }
 
 #[tokio::test(start_paused = true)]
@@ -88,12 +88,12 @@ async fn lookups_are_fenced_by_epoch_and_wait_for_a_new_leader_to_know() {
     #[rustfmt::skip]
     let table = [
         // partition  lookup                   epoch    answer
-        (0,           Lookup::Latest,          Some(0), "ok"),
-        (0,           Lookup::Latest,          Some(1), "unknown epoch"),
-        (2,           Lookup::Latest,          Some(0), "fenced epoch"),
-        (2,           Lookup::Latest,          None,    "not available"),
-        (2,           Lookup::AtOrAfter(0),    None,    "not available"),
-        (2,           Lookup::Earliest,        None,    "ok"),
+        (0,           OffsetSpec::Latest,          Some(0), "ok"),
+        (0,           OffsetSpec::Latest,          Some(1), "unknown epoch"),
+        (2,           OffsetSpec::Latest,          Some(0), "fenced epoch"),
+        (2,           OffsetSpec::Latest,          None,    "not available"),
+        (2,           OffsetSpec::AtOrAfter(0),    None,    "not available"),
+        (2,           OffsetSpec::Earliest,        None,    "ok"),
     ];
     for (partition, lookup, epoch, answer) in table {
         assert_eq!(list(partition, lookup, epoch), answer, "{partition} {lookup:?} {epoch:?}");
@@ -164,7 +164,7 @@ fn lookups_by_time_are_left_to_other_threads_and_the_others_answered_at_once() {
             node.env.tasks.spawn_blocking(move || held.recv());
             let asks = numbers.iter().map(|number| OffsetAsk {
                 partition: node.partition(0),
-                lookup: Lookup::from_number(*number).unwrap(),
+                lookup: OffsetSpec::from_number(*number).unwrap(),
                 isolation: IsolationLevel::ReadUncommitted,
                 current_leader_epoch: None,
             });

@@ -13,7 +13,7 @@ use crate::protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use crate::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
-use crate::replica::{ListedOffset, IsolationLevel, Lookup, NotNow, OffsetAsk};
+use crate::replica::{ListedOffset, IsolationLevel, OffsetSpec, NotNow, OffsetAsk};
 use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
@@ -82,7 +82,7 @@ fn read(
     isolation: IsolationLevel,
     version: i16,
 ) -> Result<OffsetAsk, ErrorCode> {
-    let lookup = Lookup::from_number(asked.timestamp)
+    let lookup = OffsetSpec::from_number(asked.timestamp)
         .ok()
         .filter(|lookup| version >= first_version(*lookup))
         .ok_or(ErrorCode::UnsupportedVersion)?;
@@ -92,13 +92,13 @@ fn read(
     Ok(OffsetAsk { partition, lookup, isolation, current_leader_epoch: epoch })
 }
 
-fn first_version(lookup: Lookup) -> i16 {
+fn first_version(lookup: OffsetSpec) -> i16 {
     match lookup {
-        Lookup::Latest | Lookup::Earliest | Lookup::AtOrAfter(_) => 1,
-        Lookup::MaxTimestamp => 7,
-        Lookup::EarliestLocal => 8,
-        Lookup::LatestTiered => 9,
-        Lookup::EarliestPendingUpload => 11,
+        OffsetSpec::Latest | OffsetSpec::Earliest | OffsetSpec::AtOrAfter(_) => 1,
+        OffsetSpec::MaxTimestamp => 7,
+        OffsetSpec::EarliestLocal => 8,
+        OffsetSpec::LatestTiered => 9,
+        OffsetSpec::EarliestPendingUpload => 11,
     }
 }
 
