@@ -5,7 +5,7 @@ use crate::broker::{FetchQuota, PartitionQuota};
 use crate::config::{BrokerConfig, CleanerKeys, MEMORY_BYTES_MIN};
 use crate::env::{Env, Files, Headroom, container, heap};
 use crate::net::MemoryPool;
-use crate::replica::MemoryLimits;
+use crate::replica::ReplicaMemoryLimits;
 
 /// The size of the account of frames where `queued.max.request.bytes` is not set.
 const FRAMES_BYTES_MAX: u64 = 256 << 20;
@@ -79,10 +79,10 @@ impl MemoryBudget {
         MemoryPool::new(self.share(parts, most) as usize)
     }
 
-    pub(super) fn replicas(self) -> MemoryLimits {
-        let most = MemoryLimits::default();
+    pub(super) fn replicas(self) -> ReplicaMemoryLimits {
+        let most = ReplicaMemoryLimits::default();
         let Some(ceiling) = self.ceiling_bytes else { return most };
-        MemoryLimits {
+        ReplicaMemoryLimits {
             copied_bytes: self.share(32, most.copied_bytes as u64) as usize,
             session_partitions: Some((ceiling / 16 / SESSION_PARTITION_BYTES) as usize),
             heavy_checks: self.share(BYTES_PER_HEAVY_CHECK, most.heavy_checks as u64).max(1)

@@ -2,7 +2,7 @@
 
 /// The default is for a node without a ceiling.
 #[derive(Debug, Clone, Copy)]
-pub struct MemoryLimits {
+pub struct ReplicaMemoryLimits {
     /// What records that were copied for unsent answers may take together.
     pub copied_bytes: usize,
     /// The partitions of all fetch sessions.
@@ -16,7 +16,7 @@ pub struct MemoryLimits {
     pub journal_read_bytes: usize,
 }
 
-impl Default for MemoryLimits {
+impl Default for ReplicaMemoryLimits {
     fn default() -> Self {
         Self {
             copied_bytes: 16 << 20,

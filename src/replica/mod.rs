@@ -47,7 +47,7 @@ pub use error::{NotNow, Refusal, ReplicaError};
 pub use fetch::{FetchPartition, FetchResult, FetchParams, IsolationLevel, PartFetched, PartRead};
 pub use housekeeping::HousekeepingIntervals;
 pub use journal::PartitionJournal;
-pub use memory::MemoryLimits;
+pub use memory::ReplicaMemoryLimits;
 pub use moves::{AssignDirsCallback, Assignment, TellFailed};
 pub use offsets::{ListedOffset, OffsetSpec, OffsetAsk};
 pub use partition::{Offsets, Partition};

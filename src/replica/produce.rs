@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::acks::{Acks, AcksWait};
 use super::error::{NotNow, Refusal, ReplicaError};
 use super::flusher::Until;
-use super::memory::MemoryLimits;
+use super::memory::ReplicaMemoryLimits;
 use super::partition::{Partition, State, disk_failed, flushes_each};
 use super::replicas::Replicas;
 use super::topics::Topic;
@@ -365,7 +365,7 @@ fn refused_batch(error: &BatchError, log_start_offset: Offset) -> Outcome {
 }
 
 /// What the topic asks of a batch.
-fn rules(config: &TopicConfig, memory: &MemoryLimits, now_ms: i64) -> BatchRules {
+fn rules(config: &TopicConfig, memory: &ReplicaMemoryLimits, now_ms: i64) -> BatchRules {
     BatchRules {
         max_bytes: usize::try_from(config.max_message_bytes).unwrap_or(0),
         max_record_bytes: config.max_decompressed_message_bytes,
@@ -385,7 +385,7 @@ fn append_time(config: &TopicConfig, now_ms: i64) -> Option<i64> {
     (config.message_timestamp_type == TimestampType::LogAppendTime).then_some(now_ms)
 }
 
-fn codec(config: &TopicConfig, memory: &MemoryLimits) -> Option<Codec> {
+fn codec(config: &TopicConfig, memory: &ReplicaMemoryLimits) -> Option<Codec> {
     let (compression, level) = match config.compression_type {
         CompressionType::Producer => return None,
         CompressionType::Uncompressed => (Compression::None, 0),

@@ -14,7 +14,7 @@ use super::directories::{self, Opened, Unclaimed};
 use super::directory_settings::DirectorySettings;
 use super::flusher::{FlushTimer, Flusher, OnFailure, Until};
 use super::housekeeping::Deleted;
-use super::memory::MemoryLimits;
+use super::memory::ReplicaMemoryLimits;
 use super::partition::{FutureLog, Left, Partition};
 use super::session::Sessions;
 use super::topics::{Topic, TopicRef};
@@ -43,7 +43,7 @@ pub struct ReplicasConfig {
     pub fetch_bytes_max: i32,
     /// `max.incremental.fetch.session.cache.slots`
     pub session_slots: usize,
-    pub memory: MemoryLimits,
+    pub memory: ReplicaMemoryLimits,
     /// Those of the start; see [`Replicas::configure_directories`].
     pub directories: DirectorySettings,
     /// Log directories that could not be opened, as absolute paths.

@@ -69,7 +69,7 @@ impl Node {
         let failed_dirs: Arc<Mutex<Vec<bool>>> = Arc::default();
         let failed = failed_dirs.clone();
         let config = ReplicasConfig {
-            memory: MemoryLimits::default(),
+            memory: ReplicaMemoryLimits::default(),
             node: BrokerId(1),
             topic_defaults: TopicConfig::default(),
             recovery_threads: 1,
