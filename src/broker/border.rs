@@ -15,7 +15,7 @@ use crate::net::ListenerInfo;
 use crate::protocol::StrBytes;
 use crate::protocol::batch::BatchError;
 use crate::protocol::error::ErrorCode;
-use crate::replica::{NotNow, Refusal, ReplicaError, SessionError};
+use crate::replica::{RetriableReplicaError, Refusal, ReplicaError, SessionError};
 use crate::storage::ClientFault as LogFault;
 
 /// What a group request is answered with.
@@ -212,15 +212,15 @@ pub fn replica_code(error: &ReplicaError) -> ErrorCode {
     match error {
         ReplicaError::Client(refusal) => refusal_code(refusal),
         ReplicaError::NotNow(not_now) => match not_now {
-            NotNow::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
-            NotNow::NotLeader { .. } => ErrorCode::NotLeaderOrFollower,
-            NotNow::FencedLeaderEpoch { .. } => ErrorCode::FencedLeaderEpoch,
-            NotNow::UnknownLeaderEpoch { .. } => ErrorCode::UnknownLeaderEpoch,
-            NotNow::TooFewReplicas { .. } => ErrorCode::NotEnoughReplicas,
-            NotNow::TooFewReplicasAfter { .. } => ErrorCode::NotEnoughReplicasAfterAppend,
-            NotNow::TimedOut => ErrorCode::RequestTimedOut,
-            NotNow::OffsetNotAvailable => ErrorCode::OffsetNotAvailable,
-            NotNow::Full => ErrorCode::KafkaStorageError,
+            RetriableReplicaError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
+            RetriableReplicaError::NotLeader { .. } => ErrorCode::NotLeaderOrFollower,
+            RetriableReplicaError::FencedLeaderEpoch { .. } => ErrorCode::FencedLeaderEpoch,
+            RetriableReplicaError::UnknownLeaderEpoch { .. } => ErrorCode::UnknownLeaderEpoch,
+            RetriableReplicaError::TooFewReplicas { .. } => ErrorCode::NotEnoughReplicas,
+            RetriableReplicaError::TooFewReplicasAfter { .. } => ErrorCode::NotEnoughReplicasAfterAppend,
+            RetriableReplicaError::TimedOut => ErrorCode::RequestTimedOut,
+            RetriableReplicaError::OffsetNotAvailable => ErrorCode::OffsetNotAvailable,
+            RetriableReplicaError::Full => ErrorCode::KafkaStorageError,
         },
         ReplicaError::Offline => ErrorCode::KafkaStorageError,
         ReplicaError::Damaged => ErrorCode::CorruptMessage,
@@ -347,7 +347,7 @@ impl<'a> Leaders<'a> {
 
     /// The leader to go to and its epoch, when the refusal is that this broker is not it.
     pub fn of(&mut self, error: &ReplicaError) -> Option<(i32, i32)> {
-        let ReplicaError::NotNow(NotNow::NotLeader { leader, epoch }) = error else { return None };
+        let ReplicaError::NotNow(RetriableReplicaError::NotLeader { leader, epoch }) = error else { return None };
         let leader = leader.map_or(-1, |id| id.0);
         if leader >= 0 {
             self.named.insert(leader);

@@ -16,7 +16,7 @@ use crate::coordinator::txn::{MarkerWriter, TxnMarkers, PartitionsToRetry};
 use crate::env::Env;
 use crate::metadata::{GROUP_TOPIC, Publisher};
 use crate::protocol::error::ErrorCode;
-use crate::replica::{NotNow, Replicas};
+use crate::replica::{RetriableReplicaError, Replicas};
 
 /// The rooms that keep partitions.
 #[derive(Clone)]
@@ -45,7 +45,7 @@ impl LocalMarkerWriter {
             if *partition.topic == *GROUP_TOPIC && found.is_some() {
                 of_groups.push((at, self.end_offsets(partition.partition, end, timeout)));
             } else {
-                of_others.push((at, (found.ok_or(NotNow::UnknownPartition.into()), end)));
+                of_others.push((at, (found.ok_or(RetriableReplicaError::UnknownPartition.into()), end)));
             }
         }
         let (places, of_others): (Vec<usize>, Vec<_>) = of_others.into_iter().unzip();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::error::{NotNow, ReplicaError};
+use super::error::{RetriableReplicaError, ReplicaError};
 use super::partition::{Partition, State, Waiting};
 use super::produce::Outcome;
 use super::replicas::{Counted, Replicas};
@@ -106,7 +106,7 @@ impl AcksWait {
             }
         }
         for pending in &self.pending {
-            let result = pending.settled().unwrap_or_else(|| Err(NotNow::TimedOut.into()));
+            let result = pending.settled().unwrap_or_else(|| Err(RetriableReplicaError::TimedOut.into()));
             self.outcomes[pending.at].result = result;
         }
         self.outcomes
@@ -135,7 +135,7 @@ impl Pending {
             let (in_sync, needed) = (state.role.isr.len(), state.in_sync_needed(&config));
             let all = matches!(self.wants, Wants::HighWatermark { .. });
             Some(match all && in_sync < needed {
-                true => Err(NotNow::TooFewReplicasAfter { in_sync, needed }.into()),
+                true => Err(RetriableReplicaError::TooFewReplicasAfter { in_sync, needed }.into()),
                 false => Ok(()),
             })
         })

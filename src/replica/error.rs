@@ -12,7 +12,7 @@ pub enum ReplicaError {
     Client(#[from] Refusal),
     /// Nobody did wrong; the same request can succeed later, here or elsewhere.
     #[error(transparent)]
-    NotNow(#[from] NotNow),
+    NotNow(#[from] RetriableReplicaError),
     /// We failed: the log's directory does. Logged where it was taken offline.
     #[error("the partition's log is offline")]
     Offline,
@@ -60,7 +60,7 @@ pub enum Refusal {
 
 /// Why the partition cannot do it now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum NotNow {
+pub enum RetriableReplicaError {
     /// May exist soon: clients ask for metadata and come back.
     #[error("there is no such topic or partition")]
     UnknownPartition,
@@ -85,14 +85,14 @@ pub enum NotNow {
 
 impl ReplicaError {
     pub(super) fn unknown() -> Self {
-        NotNow::UnknownPartition.into()
+        RetriableReplicaError::UnknownPartition.into()
     }
 
     /// What a reader is told of a file that could not be read.
     pub fn of_read(error: &DiskError) -> Self {
         match error.is_deleted() {
             true => Refusal::Deleted.into(),
-            false if error.passes() => NotNow::Full.into(),
+            false if error.passes() => RetriableReplicaError::Full.into(),
             false if error.is_damage() => Self::Damaged,
             false => Self::Offline,
         }
@@ -105,7 +105,7 @@ impl ReplicaError {
                 Refusal::OutOfRange { offset: asked, start, end }.into()
             }
             StorageError::Client(fault) => Refusal::Log(fault).into(),
-            StorageError::Disk(error) if error.passes() => NotNow::Full.into(),
+            StorageError::Disk(error) if error.passes() => RetriableReplicaError::Full.into(),
             StorageError::Disk(error) if error.is_deleted() => Refusal::Deleted.into(),
             StorageError::Disk(_) | StorageError::Moved { .. } | StorageError::Operator(_) => {
                 Self::Offline

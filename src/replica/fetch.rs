@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::error::{NotNow, Refusal, ReplicaError};
+use super::error::{RetriableReplicaError, Refusal, ReplicaError};
 use super::partition::{Partition, State, Waiting, disk_failed, last_stable};
 use super::replicas::{Counted, Replicas};
 use super::topics::TopicRef;
@@ -246,7 +246,7 @@ impl Replicas {
                     plan.tell_now |= read.diverging.is_some();
                 }
                 // Kafka waits on beside a topic it does not know.
-                Err(ReplicaError::NotNow(NotNow::UnknownPartition))
+                Err(ReplicaError::NotNow(RetriableReplicaError::UnknownPartition))
                 | Err(ReplicaError::Client(Refusal::UnknownTopicId)) => {}
                 Err(_) => plan.tell_now = true,
             }
@@ -341,7 +341,7 @@ impl Replicas {
             let TopicRef::Known(topic) = &part.topic else { continue };
             match &part.outcome {
                 Ok(read) => topic.counters.bytes_out.inc_by(read.size_bytes() as u64),
-                Err(ReplicaError::NotNow(NotNow::UnknownPartition)) => continue,
+                Err(ReplicaError::NotNow(RetriableReplicaError::UnknownPartition)) => continue,
                 Err(ReplicaError::Client(Refusal::Size(_))) => {
                     topic.count_fault(&self.metrics().failed_fetch_requests, 1);
                 }

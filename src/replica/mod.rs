@@ -43,7 +43,7 @@ pub use acks::AcksWait;
 pub use cleaner::LogCleaner;
 pub use directories::{LogDirDescription, LogDescription, OnlineDir};
 pub use directory_settings::DirectorySettings;
-pub use error::{NotNow, Refusal, ReplicaError};
+pub use error::{RetriableReplicaError, Refusal, ReplicaError};
 pub use fetch::{FetchPartition, FetchResult, FetchParams, IsolationLevel, PartFetched, PartRead};
 pub use housekeeping::HousekeepingIntervals;
 pub use journal::PartitionJournal;

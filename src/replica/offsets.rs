@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::error::{NotNow, Refusal, ReplicaError};
+use super::error::{RetriableReplicaError, Refusal, ReplicaError};
 use super::fetch::{IsolationLevel, look_again};
 use super::partition::{Partition, last_stable};
 use super::replicas::Replicas;
@@ -127,7 +127,7 @@ impl Partition {
             let plain =
                 |offset, leader_epoch| ListedOffset { offset, timestamp: NO_TIMESTAMP, leader_epoch };
             Ok(Looked::Here(match lookup {
-                OffsetSpec::Latest if lagging => return Err(NotNow::OffsetNotAvailable.into()),
+                OffsetSpec::Latest if lagging => return Err(RetriableReplicaError::OffsetNotAvailable.into()),
                 OffsetSpec::Latest => plain(until, epoch),
                 OffsetSpec::Earliest | OffsetSpec::EarliestLocal => {
                     let offset = log.start_offset();
@@ -154,7 +154,7 @@ impl Partition {
             Some(TimedOffset { offset, timestamp, leader_epoch }) if offset < until => {
                 Ok(ListedOffset { offset, timestamp, leader_epoch })
             }
-            _ if lagging => Err(NotNow::OffsetNotAvailable.into()),
+            _ if lagging => Err(RetriableReplicaError::OffsetNotAvailable.into()),
             _ => Ok(ListedOffset::NOTHING),
         }
     }

@@ -11,7 +11,7 @@ use arc_swap::ArcSwap;
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use super::error::{NotNow, ReplicaError};
+use super::error::{RetriableReplicaError, ReplicaError};
 use super::replicas::OwnedLog;
 use super::waiters::{Ends, Waiters, Wakes, Wants};
 use crate::common::{BrokerId, LeaderEpoch, NO_OFFSET, Offset, TopicId, TopicName, TopicPartition};
@@ -389,7 +389,7 @@ impl State {
     pub fn leader_log(&mut self) -> Result<&mut Log, ReplicaError> {
         if !self.role.leads && !self.gone && !self.is_lost {
             let (leader, epoch) = (self.role.leader, self.role.epoch);
-            return Err(NotNow::NotLeader { leader, epoch }.into());
+            return Err(RetriableReplicaError::NotLeader { leader, epoch }.into());
         }
         self.log()
     }
@@ -402,10 +402,10 @@ impl State {
         let current = self.role.epoch;
         match asked.filter(|_| !self.gone && !self.is_lost) {
             Some(asked) if asked < current => {
-                Err(NotNow::FencedLeaderEpoch { asked, current }.into())
+                Err(RetriableReplicaError::FencedLeaderEpoch { asked, current }.into())
             }
             Some(asked) if asked > current => {
-                Err(NotNow::UnknownLeaderEpoch { asked, current }.into())
+                Err(RetriableReplicaError::UnknownLeaderEpoch { asked, current }.into())
             }
             _ => self.leader_log(),
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::acks::{Acks, AcksWait};
-use super::error::{NotNow, Refusal, ReplicaError};
+use super::error::{RetriableReplicaError, Refusal, ReplicaError};
 use super::flusher::Until;
 use super::memory::ReplicaMemoryLimits;
 use super::partition::{Partition, State, disk_failed, flushes_each};
@@ -172,8 +172,8 @@ impl Run<'_> {
         checked: Option<Result<CheckedBatch, BatchError>>,
     ) -> Outcome {
         let partition = topic.partition(part.partition);
-        if matches!(partition, Err(ReplicaError::NotNow(NotNow::UnknownPartition))) {
-            return Outcome::refused(NotNow::UnknownPartition, NO_OFFSET);
+        if matches!(partition, Err(ReplicaError::NotNow(RetriableReplicaError::UnknownPartition))) {
+            return Outcome::refused(RetriableReplicaError::UnknownPartition, NO_OFFSET);
         }
         let prepared = match (checked, shape(&part.records, self.ask.version)) {
             (Some(checked), _) => Prepared::Checked(checked),
@@ -280,7 +280,7 @@ impl Run<'_> {
         let log_start_offset = log.start_offset();
         let all = self.ask.acks == -1;
         if all && in_sync < needed {
-            let few = NotNow::TooFewReplicas { in_sync, needed };
+            let few = RetriableReplicaError::TooFewReplicas { in_sync, needed };
             return (Outcome::refused(few, log_start_offset), None);
         }
         let batch = match checked {
@@ -347,7 +347,7 @@ fn counts_as_failure(error: &ReplicaError) -> bool {
             !matches!(error, BatchError::TooLarge { .. } | BatchError::Corrupt { .. })
         }
         ReplicaError::Client(Refusal::Log(fault)) => !over_segment(fault),
-        other => matches!(other, ReplicaError::NotNow(NotNow::TooFewReplicas { .. })),
+        other => matches!(other, ReplicaError::NotNow(RetriableReplicaError::TooFewReplicas { .. })),
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::error::{NotNow, ReplicaError};
+use super::error::{RetriableReplicaError, ReplicaError};
 use super::fetch::{FetchResult, PartFetched, PartRead};
 use super::replicas::Replicas;
 use crate::env::{DiskReaders, FileSlice};
@@ -42,7 +42,7 @@ impl Replicas {
                 }
                 // Left out; in a session it comes first the next time.
                 Ok(None) if has_any => part.outcome.iter_mut().for_each(|read| read.slices = None),
-                Ok(None) => part.outcome = Err(NotNow::Full.into()),
+                Ok(None) => part.outcome = Err(RetriableReplicaError::Full.into()),
                 Err(error) => part.outcome = Err(self.failed_to_read(part, error)),
             }
             all.push(ResponseRecords::default());

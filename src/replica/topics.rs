@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
 
-use super::error::{NotNow, ReplicaError};
+use super::error::{RetriableReplicaError, ReplicaError};
 use super::partition::Partition;
 use crate::common::{BrokerId, LeaderEpoch, TopicId, TopicName};
 use crate::config::TopicConfig;
@@ -85,7 +85,7 @@ impl Topic {
         match usize::try_from(index).ok().and_then(|index| slots.get(index)) {
             Some(Slot::Here(partition)) => Ok(partition.clone()),
             Some(Slot::Elsewhere { leader, epoch }) => {
-                Err(NotNow::NotLeader { leader: *leader, epoch: *epoch }.into())
+                Err(RetriableReplicaError::NotLeader { leader: *leader, epoch: *epoch }.into())
             }
             None => Err(ReplicaError::unknown()),
         }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::acks::Acks;
-use super::error::{NotNow, ReplicaError};
+use super::error::{RetriableReplicaError, ReplicaError};
 use super::partition::{Partition, State, disk_failed};
 use super::produce::Outcome;
 use super::replicas::Replicas;
@@ -111,7 +111,7 @@ impl Replicas {
         let epoch = state.role.epoch;
         let log = match state.leader_log() {
             Ok(_) if in_sync < needed => {
-                let few = NotNow::TooFewReplicas { in_sync, needed };
+                let few = RetriableReplicaError::TooFewReplicas { in_sync, needed };
                 return (Outcome::refused(few, NO_OFFSET), None);
             }
             Ok(log) => log,

@@ -10,7 +10,7 @@ use crate::protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
 use crate::protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
-use crate::replica::{NotNow, ReplicaError};
+use crate::replica::{RetriableReplicaError, ReplicaError};
 use crate::security::{Access, Operation, Resource};
 
 /// What Kafka answers for a low watermark that is not known.
@@ -55,7 +55,7 @@ fn delete(broker: &Broker, topic: &str, partition: i32, before: i64) -> Result<i
         return Err(ErrorCode::InvalidTopicException);
     }
     let partition =
-        broker.replicas.partition(topic, partition).ok_or(NotNow::UnknownPartition.into());
+        broker.replicas.partition(topic, partition).ok_or(RetriableReplicaError::UnknownPartition.into());
     let deleted = partition.and_then(|partition| partition.delete_records(before));
     deleted.map_err(|error: ReplicaError| border::replica_code(&error))
 }

@@ -12,7 +12,7 @@ use crate::protocol::messages::describe_producers_response::{
     PartitionResponse, ProducerState, TopicResponse,
 };
 use crate::protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
-use crate::replica::NotNow;
+use crate::replica::RetriableReplicaError;
 use crate::security::{Access, Operation, Resource};
 use crate::storage::Producer;
 
@@ -68,7 +68,7 @@ fn refusal(broker: &Broker, topic: &str) -> Option<(ErrorCode, String)> {
 
 fn describe(broker: &Broker, topic: &str, response: PartitionResponse) -> PartitionResponse {
     let partition = broker.replicas.partition(topic, response.partition_index);
-    let partition = partition.ok_or(NotNow::UnknownPartition.into());
+    let partition = partition.ok_or(RetriableReplicaError::UnknownPartition.into());
     match partition.and_then(|partition| partition.active_producers()) {
         Ok(active) => {
             let rows = active.into_iter().map(|(id, producer)| row(id.0, &producer));

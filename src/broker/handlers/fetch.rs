@@ -16,7 +16,7 @@ use crate::protocol::messages::fetch::{
 use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::protocol::wire::ResponseRecords;
 use crate::replica::{
-    FetchPartition, FetchResult, FetchParams, IsolationLevel, NotNow, PartFetched, PartRead, SessionAsk, TopicRef,
+    FetchPartition, FetchResult, FetchParams, IsolationLevel, RetriableReplicaError, PartFetched, PartRead, SessionAsk, TopicRef,
 };
 use crate::security::{Access, Operation, Resource};
 
@@ -96,7 +96,7 @@ fn refuse_follower(broker: &Broker, answer: &mut FetchResult) {
     for part in answer.parts.iter_mut().filter(|part| part.outcome.is_ok()) {
         let partition = broker.replicas.partition(&part.topic.name(), part.partition);
         let epoch = partition.map_or(LeaderEpoch::NONE, |partition| partition.leader_epoch());
-        part.outcome = Err(NotNow::NotLeader { leader: Some(broker.id), epoch }.into());
+        part.outcome = Err(RetriableReplicaError::NotLeader { leader: Some(broker.id), epoch }.into());
     }
 }
 

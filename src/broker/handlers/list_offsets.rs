@@ -13,7 +13,7 @@ use crate::protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use crate::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
-use crate::replica::{ListedOffset, IsolationLevel, OffsetSpec, NotNow, OffsetAsk};
+use crate::replica::{ListedOffset, IsolationLevel, OffsetSpec, RetriableReplicaError, OffsetAsk};
 use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
@@ -87,7 +87,7 @@ fn read(
         .filter(|lookup| version >= first_version(*lookup))
         .ok_or(ErrorCode::UnsupportedVersion)?;
     let epoch = current_epoch(asked.current_leader_epoch);
-    let unknown = || border::list_offsets_code(&NotNow::UnknownPartition.into(), version);
+    let unknown = || border::list_offsets_code(&RetriableReplicaError::UnknownPartition.into(), version);
     let partition = broker.replicas.partition(topic, asked.partition_index).ok_or_else(unknown)?;
     Ok(OffsetAsk { partition, lookup, isolation, current_leader_epoch: epoch })
 }

@@ -12,7 +12,7 @@ use crate::protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderTopicResult,
 };
 use crate::protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
-use crate::replica::{NotNow, ReplicaError};
+use crate::replica::{RetriableReplicaError, ReplicaError};
 use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
@@ -42,7 +42,7 @@ impl Handler for Api {
 fn end(broker: &Broker, topic: &str, asked: &OffsetForLeaderPartition) -> EpochEndOffset {
     let current = current_epoch(asked.current_leader_epoch);
     let partition =
-        broker.replicas.partition(topic, asked.partition).ok_or(NotNow::UnknownPartition.into());
+        broker.replicas.partition(topic, asked.partition).ok_or(RetriableReplicaError::UnknownPartition.into());
     let found = partition.and_then(|partition| {
         partition.offset_for_leader_epoch(LeaderEpoch(asked.leader_epoch), current)
     });

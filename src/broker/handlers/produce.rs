@@ -26,7 +26,7 @@ use crate::protocol::messages::produce::{
     TopicProduceData, TopicProduceResponse,
 };
 use crate::protocol::messages::{ProduceRequest, ProduceResponse};
-use crate::replica::{NotNow, Outcome, ProduceAsk, Produced, Refusal, ReplicaError, ToProduce};
+use crate::replica::{RetriableReplicaError, Outcome, ProduceAsk, Produced, Refusal, ReplicaError, ToProduce};
 
 /// The one client id that may write internal topics, as in Kafka.
 const ADMIN_CLIENT: &str = "__admin_client";
@@ -151,7 +151,7 @@ fn find(
         let topic = broker.replicas.topic_by_id(TopicId(data.topic_id));
         topic.ok_or(Refusal::UnknownTopicId.into())
     } else {
-        broker.replicas.topic(&data.name).ok_or(NotNow::UnknownPartition.into())
+        broker.replicas.topic(&data.name).ok_or(RetriableReplicaError::UnknownPartition.into())
     }
 }
 
