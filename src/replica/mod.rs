@@ -49,7 +49,7 @@ pub use housekeeping::HousekeepingIntervals;
 pub use journal::PartitionJournal;
 pub use memory::ReplicaMemoryLimits;
 pub use moves::{AssignDirsCallback, Assignment, TellFailed};
-pub use offsets::{ListedOffset, OffsetSpec, OffsetAsk};
+pub use offsets::{ListedOffset, OffsetSpec, ListOffsetParams};
 pub use partition::{Offsets, Partition};
 pub use produce::{Outcome, ProduceAsk, Produced, ToProduce};
 pub use replicas::{OnDirFailed, Replicas, ReplicasConfig};

@@ -68,7 +68,7 @@ enum Looked {
 }
 
 /// One partition of a ListOffsets.
-pub struct OffsetAsk {
+pub struct ListOffsetParams {
     pub partition: Arc<Partition>,
     pub lookup: OffsetSpec,
     pub isolation: IsolationLevel,
@@ -79,11 +79,11 @@ impl Replicas {
     /// Answers ListOffsets: an outcome for each partition, in order. Lookups by time read files,
     /// the first one after a start the time index of every segment, so the disk readers do them.
     /// A request without any is answered at its first poll.
-    pub async fn list_offsets(&self, asks: Vec<OffsetAsk>) -> Vec<Result<ListedOffset, ReplicaError>> {
+    pub async fn list_offsets(&self, asks: Vec<ListOffsetParams>) -> Vec<Result<ListedOffset, ReplicaError>> {
         let is_by_time =
-            |ask: &OffsetAsk| matches!(ask.lookup, OffsetSpec::MaxTimestamp | OffsetSpec::AtOrAfter(_));
+            |ask: &ListOffsetParams| matches!(ask.lookup, OffsetSpec::MaxTimestamp | OffsetSpec::AtOrAfter(_));
         let (count, reads_files) = (asks.len(), asks.iter().any(is_by_time));
-        let one = |ask: OffsetAsk| {
+        let one = |ask: ListOffsetParams| {
             ask.partition.list_offset(ask.lookup, ask.isolation, ask.current_leader_epoch)
         };
         let all = move || asks.into_iter().map(one).collect();

@@ -162,7 +162,7 @@ fn lookups_by_time_are_left_to_other_threads_and_the_others_answered_at_once() {
             // The only other thread is kept busy, so that what is left to it cannot be done yet.
             let (release, held) = std::sync::mpsc::channel::<()>();
             node.env.tasks.spawn_blocking(move || held.recv());
-            let asks = numbers.iter().map(|number| OffsetAsk {
+            let asks = numbers.iter().map(|number| ListOffsetParams {
                 partition: node.partition(0),
                 lookup: OffsetSpec::from_number(*number).unwrap(),
                 isolation: IsolationLevel::ReadUncommitted,

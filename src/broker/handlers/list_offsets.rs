@@ -13,7 +13,7 @@ use crate::protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use crate::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
-use crate::replica::{ListedOffset, IsolationLevel, OffsetSpec, RetriableReplicaError, OffsetAsk};
+use crate::replica::{ListedOffset, IsolationLevel, OffsetSpec, RetriableReplicaError, ListOffsetParams};
 use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
@@ -81,7 +81,7 @@ fn read(
     asked: &ListOffsetsPartition,
     isolation: IsolationLevel,
     version: i16,
-) -> Result<OffsetAsk, ErrorCode> {
+) -> Result<ListOffsetParams, ErrorCode> {
     let lookup = OffsetSpec::from_number(asked.timestamp)
         .ok()
         .filter(|lookup| version >= first_version(*lookup))
@@ -89,7 +89,7 @@ fn read(
     let epoch = current_epoch(asked.current_leader_epoch);
     let unknown = || border::list_offsets_code(&RetriableReplicaError::UnknownPartition.into(), version);
     let partition = broker.replicas.partition(topic, asked.partition_index).ok_or_else(unknown)?;
-    Ok(OffsetAsk { partition, lookup, isolation, current_leader_epoch: epoch })
+    Ok(ListOffsetParams { partition, lookup, isolation, current_leader_epoch: epoch })
 }
 
 fn first_version(lookup: OffsetSpec) -> i16 {
