@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 
 use super::error::{RetriableReplicaError, ReplicaError};
 use super::partition::{Partition, State, Waiting};
-use super::produce::Outcome;
+use super::produce::PartitionAppendResult;
 use super::replicas::{Counted, Replicas};
 use super::waiters::Wants;
 use crate::config::TopicConfig;
@@ -59,9 +59,9 @@ impl Acks {
     pub fn wait(
         self,
         replicas: &Replicas,
-        outcomes: Vec<Outcome>,
+        outcomes: Vec<PartitionAppendResult>,
         timeout: Duration,
-    ) -> Result<AcksWait, Vec<Outcome>> {
+    ) -> Result<AcksWait, Vec<PartitionAppendResult>> {
         let Self { notify: Some(notify), pending } = self else { return Err(outcomes) };
         let clock = replicas.env().clock.clone();
         let deadline = clock.deadline_in(timeout);
@@ -73,7 +73,7 @@ impl Acks {
 
 /// Appended, not yet acknowledged. Dropping it gives the waiting up; the appends stand.
 pub struct AcksWait {
-    outcomes: Vec<Outcome>,
+    outcomes: Vec<PartitionAppendResult>,
     pending: Vec<Pending>,
     notify: Arc<Notify>,
     /// For replicas.
@@ -86,7 +86,7 @@ pub struct AcksWait {
 
 impl AcksWait {
     /// One outcome per asked partition, when all are acknowledged, refused, or out of time.
-    pub async fn done(mut self) -> Vec<Outcome> {
+    pub async fn done(mut self) -> Vec<PartitionAppendResult> {
         loop {
             let outcomes = &mut self.outcomes;
             self.pending.retain(|pending| match pending.settled() {

@@ -47,7 +47,7 @@ pub struct ToProduce {
 
 /// What one partition is answered.
 #[derive(Debug)]
-pub struct Outcome {
+pub struct PartitionAppendResult {
     pub result: Result<(), ReplicaError>,
     /// -1 where nothing was appended.
     pub base_offset: Offset,
@@ -57,7 +57,7 @@ pub struct Outcome {
     pub log_start_offset: Offset,
 }
 
-impl Outcome {
+impl PartitionAppendResult {
     pub(super) fn refused(error: impl Into<ReplicaError>, log_start_offset: Offset) -> Self {
         Self {
             result: Err(error.into()),
@@ -71,7 +71,7 @@ impl Outcome {
 /// A Produce whose appends are done.
 pub enum Produced {
     /// One outcome per asked partition, in order.
-    Done(Vec<Outcome>),
+    Done(Vec<PartitionAppendResult>),
     /// Some partitions are not acknowledged yet; the next request may start.
     Waiting(AcksWait),
 }
@@ -87,7 +87,7 @@ impl Replicas {
     /// so much to do that other connections would wait for it.
     pub async fn produce(&self, ask: ProduceAsk) -> Produced {
         if let Some(error) = ask.parts.iter().find_map(|part| batch::unreadable(&part.records)) {
-            let refused = |_: &ToProduce| Outcome::refused(error.clone(), NO_OFFSET);
+            let refused = |_: &ToProduce| PartitionAppendResult::refused(error.clone(), NO_OFFSET);
             return Produced::Done(ask.parts.iter().map(refused).collect());
         }
         let (now_ms, allowance) = (self.env().clock.wall_ms(), CheckBudget::REQUEST);
@@ -149,15 +149,15 @@ impl Run<'_> {
         checked
     }
 
-    fn one(&mut self, at: usize, part: &ToProduce) -> Outcome {
+    fn one(&mut self, at: usize, part: &ToProduce) -> PartitionAppendResult {
         let topic = match &part.topic {
             Ok(topic) => topic,
             Err(ReplicaError::Client(refusal)) => {
-                return Outcome::refused(refusal.clone(), NO_OFFSET);
+                return PartitionAppendResult::refused(refusal.clone(), NO_OFFSET);
             }
-            Err(ReplicaError::NotNow(not_now)) => return Outcome::refused(*not_now, NO_OFFSET),
+            Err(ReplicaError::NotNow(not_now)) => return PartitionAppendResult::refused(*not_now, NO_OFFSET),
             Err(ReplicaError::Offline | ReplicaError::Damaged) => {
-                return Outcome::refused(ReplicaError::Offline, NO_OFFSET);
+                return PartitionAppendResult::refused(ReplicaError::Offline, NO_OFFSET);
             }
         };
         self.known(at, topic, part, None)
@@ -170,29 +170,29 @@ impl Run<'_> {
         topic: &Arc<Topic>,
         part: &ToProduce,
         checked: Option<Result<CheckedBatch, BatchError>>,
-    ) -> Outcome {
+    ) -> PartitionAppendResult {
         let partition = topic.partition(part.partition);
         if matches!(partition, Err(ReplicaError::NotNow(RetriableReplicaError::UnknownPartition))) {
-            return Outcome::refused(RetriableReplicaError::UnknownPartition, NO_OFFSET);
+            return PartitionAppendResult::refused(RetriableReplicaError::UnknownPartition, NO_OFFSET);
         }
         let prepared = match (checked, shape(&part.records, self.ask.version)) {
             (Some(checked), _) => Prepared::Checked(checked),
             (None, Ok(bytes)) => Prepared::Shaped(bytes),
-            (None, Err(error)) => return Outcome::refused(error, NO_OFFSET),
+            (None, Err(error)) => return PartitionAppendResult::refused(error, NO_OFFSET),
         };
         if !(-1..=1).contains(&self.ask.acks) {
-            return Outcome::refused(Refusal::Acks(self.ask.acks), NO_OFFSET);
+            return PartitionAppendResult::refused(Refusal::Acks(self.ask.acks), NO_OFFSET);
         }
         // A heavy batch comes here a second time when it has been checked.
         if matches!(prepared, Prepared::Shaped(_)) {
             topic.counters.produce_requests.inc();
         }
         if topic.is_internal && !self.ask.internal_allowed {
-            return Outcome::refused(Refusal::InternalTopic, NO_OFFSET);
+            return PartitionAppendResult::refused(Refusal::InternalTopic, NO_OFFSET);
         }
         let partition = match partition {
             Ok(partition) => partition,
-            Err(error) => return Outcome::refused(error, NO_OFFSET),
+            Err(error) => return PartitionAppendResult::refused(error, NO_OFFSET),
         };
         let config = topic.config.load();
         let checked = match prepared {
@@ -203,7 +203,7 @@ impl Run<'_> {
             }
         };
         if matches!(checked, Err(BatchError::Heavy)) {
-            return Outcome::refused(BatchError::Heavy, NO_OFFSET);
+            return PartitionAppendResult::refused(BatchError::Heavy, NO_OFFSET);
         }
         let (outcome, flush, failure) = partition.locked(|state, wakes| {
             let (config, proof) = (&config, part.proof);
@@ -221,7 +221,7 @@ impl Run<'_> {
         topic: &Topic,
         sent_bytes: usize,
         checked: &Result<CheckedBatch, BatchError>,
-        outcome: &Outcome,
+        outcome: &PartitionAppendResult,
     ) {
         match checked {
             Ok(batch) if outcome.result.is_ok() => {
@@ -270,18 +270,18 @@ impl Run<'_> {
         state: &mut State,
         wakes: &mut Wakes,
         checked: &Result<CheckedBatch, BatchError>,
-    ) -> (Outcome, Option<String>) {
+    ) -> (PartitionAppendResult, Option<String>) {
         let (in_sync, needed) = (state.role.isr.len(), state.in_sync_needed(config));
         let epoch = state.role.epoch;
         let log = match state.leader_log() {
             Ok(log) => log,
-            Err(error) => return (Outcome::refused(error, NO_OFFSET), None),
+            Err(error) => return (PartitionAppendResult::refused(error, NO_OFFSET), None),
         };
         let log_start_offset = log.start_offset();
         let all = self.ask.acks == -1;
         if all && in_sync < needed {
             let few = RetriableReplicaError::TooFewReplicas { in_sync, needed };
-            return (Outcome::refused(few, log_start_offset), None);
+            return (PartitionAppendResult::refused(few, log_start_offset), None);
         }
         let batch = match checked {
             Ok(batch) => batch,
@@ -297,7 +297,7 @@ impl Run<'_> {
                     crate::storage::StorageError::Client(fault) if !over_segment(fault)
                 );
                 let told = if known { log_start_offset } else { NO_OFFSET };
-                return (Outcome::refused(ReplicaError::of_storage(error), told), failure);
+                return (PartitionAppendResult::refused(ReplicaError::of_storage(error), told), failure);
             }
         };
         let records = i64::from(batch.header.records_count);
@@ -312,7 +312,7 @@ impl Run<'_> {
         if let Some(wants) = wants {
             self.acks.expect(at, partition, state, wants, config);
         }
-        let outcome = Outcome {
+        let outcome = PartitionAppendResult {
             result: Ok(()),
             base_offset: appended.base_offset,
             log_append_time_ms: appended.log_append_time,
@@ -356,12 +356,12 @@ fn over_segment(fault: &crate::storage::ClientFault) -> bool {
 }
 
 /// Kafka tells the log start of some refusals only.
-fn refused_batch(error: &BatchError, log_start_offset: Offset) -> Outcome {
+fn refused_batch(error: &BatchError, log_start_offset: Offset) -> PartitionAppendResult {
     let told = match error {
         BatchError::TooLarge { .. } | BatchError::Corrupt { .. } => NO_OFFSET,
         _ => log_start_offset,
     };
-    Outcome::refused(error.clone(), told)
+    PartitionAppendResult::refused(error.clone(), told)
 }
 
 /// What the topic asks of a batch.

@@ -136,7 +136,7 @@ impl Node {
     }
 
     /// Produces to `t` with acks=all and waits for the outcomes.
-    pub async fn produce(&self, parts: Vec<(i32, Bytes)>) -> Vec<Outcome> {
+    pub async fn produce(&self, parts: Vec<(i32, Bytes)>) -> Vec<PartitionAppendResult> {
         match self.replicas.produce(self.produce_ask(-1, parts)).await {
             Produced::Done(outcomes) => outcomes,
             Produced::Waiting(wait) => wait.done().await,
@@ -247,7 +247,7 @@ pub fn sequenced(id: i64, epoch: i16, base_sequence: i32, count: i32) -> Bytes {
 }
 
 /// One word for an outcome, and the base offset where there is one.
-pub fn short(outcome: &Outcome) -> (&'static str, Offset) {
+pub fn short(outcome: &PartitionAppendResult) -> (&'static str, Offset) {
     (outcome.result.as_ref().map_or_else(word, |()| "ok"), outcome.base_offset)
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::acks::Acks;
 use super::error::{RetriableReplicaError, ReplicaError};
 use super::partition::{Partition, State, disk_failed};
-use super::produce::Outcome;
+use super::produce::PartitionAppendResult;
 use super::replicas::Replicas;
 use super::waiters::{Wakes, Wants};
 use crate::common::{NO_OFFSET, NO_TIMESTAMP, ProducerEpoch, ProducerId, VerificationGuard, TxnEnd};
@@ -68,12 +68,12 @@ impl Replicas {
         &self,
         markers: Vec<(Result<Arc<Partition>, ReplicaError>, TxnEnd)>,
         timeout: Duration,
-    ) -> Vec<Outcome> {
+    ) -> Vec<PartitionAppendResult> {
         let mut acks = Acks::default();
         let markers = markers.into_iter().enumerate();
         let outcomes = markers.map(|(at, (partition, end))| match partition {
             Ok(partition) => self.write_marker(at, &partition, end, &mut acks),
-            Err(error) => Outcome::refused(error, NO_OFFSET),
+            Err(error) => PartitionAppendResult::refused(error, NO_OFFSET),
         });
         let outcomes = outcomes.collect();
         match acks.wait(self, outcomes, timeout) {
@@ -88,7 +88,7 @@ impl Replicas {
         partition: &Arc<Partition>,
         end: TxnEnd,
         acks: &mut Acks,
-    ) -> Outcome {
+    ) -> PartitionAppendResult {
         let config = partition.config.load();
         let (outcome, flush, failure) = partition.locked(|state, wakes| {
             let target = Target { at, partition, config: &config };
@@ -106,16 +106,16 @@ impl Replicas {
         end: TxnEnd,
         (state, wakes): (&mut State, &mut Wakes),
         acks: &mut Acks,
-    ) -> (Outcome, Option<String>) {
+    ) -> (PartitionAppendResult, Option<String>) {
         let (in_sync, needed) = (state.role.isr.len(), state.in_sync_needed(config));
         let epoch = state.role.epoch;
         let log = match state.leader_log() {
             Ok(_) if in_sync < needed => {
                 let few = RetriableReplicaError::TooFewReplicas { in_sync, needed };
-                return (Outcome::refused(few, NO_OFFSET), None);
+                return (PartitionAppendResult::refused(few, NO_OFFSET), None);
             }
             Ok(log) => log,
-            Err(error) => return (Outcome::refused(error, NO_OFFSET), None),
+            Err(error) => return (PartitionAppendResult::refused(error, NO_OFFSET), None),
         };
         let now_ms = self.env().clock.wall_ms();
         let batch = BatchBuilder::marker(log.end_offset(), &end, now_ms).build_checked();
@@ -124,7 +124,7 @@ impl Replicas {
             Ok(appended) => appended,
             Err(error) => {
                 let failure = disk_failed(&error);
-                let refused = Outcome::refused(ReplicaError::of_storage(error), NO_OFFSET);
+                let refused = PartitionAppendResult::refused(ReplicaError::of_storage(error), NO_OFFSET);
                 return (refused, failure);
             }
         };
@@ -134,7 +134,7 @@ impl Replicas {
         partition.advance(state, wakes);
         let wants = Wants::HighWatermark { above: appended.last_offset };
         acks.expect(at, partition, state, wants, config);
-        let outcome = Outcome {
+        let outcome = PartitionAppendResult {
             result: Ok(()),
             base_offset: appended.base_offset,
             log_append_time_ms: NO_TIMESTAMP,

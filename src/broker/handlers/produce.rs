@@ -26,7 +26,7 @@ use crate::protocol::messages::produce::{
     TopicProduceData, TopicProduceResponse,
 };
 use crate::protocol::messages::{ProduceRequest, ProduceResponse};
-use crate::replica::{RetriableReplicaError, Outcome, ProduceAsk, Produced, Refusal, ReplicaError, ToProduce};
+use crate::replica::{RetriableReplicaError, PartitionAppendResult, ProduceAsk, Produced, Refusal, ReplicaError, ToProduce};
 
 /// The one client id that may write internal topics, as in Kafka.
 const ADMIN_CLIENT: &str = "__admin_client";
@@ -166,12 +166,12 @@ fn any_transactional(request: &ProduceRequest) -> bool {
 
 /// A partition's answer: of its append, or what it was refused with before.
 enum Answered<'a> {
-    Appended(Outcome),
+    Appended(PartitionAppendResult),
     Refused(&'a ProduceRefusal),
 }
 
 /// Both kinds of answers, in the request's order.
-fn answered(admitted: &Admissions, outcomes: Vec<Outcome>) -> impl Iterator<Item = Answered<'_>> {
+fn answered(admitted: &Admissions, outcomes: Vec<PartitionAppendResult>) -> impl Iterator<Item = Answered<'_>> {
     let mut admitted = admitted.iter();
     let mut outcomes = outcomes.into_iter();
     std::iter::from_fn(move || match admitted.next() {
@@ -184,7 +184,7 @@ fn reply(
     broker: &Broker,
     call: &Call<ProduceRequest>,
     admitted: &Admissions,
-    outcomes: Vec<Outcome>,
+    outcomes: Vec<PartitionAppendResult>,
 ) -> Reply {
     let mut failure = None;
     if call.request.acks == 0 {
@@ -258,7 +258,7 @@ fn name(broker: &Broker, topic: &TopicProduceData, version: i16) -> String {
 fn shape(
     topic: impl FnOnce() -> String,
     index: i32,
-    outcome: &Outcome,
+    outcome: &PartitionAppendResult,
     version: i16,
     leaders: &mut Leaders<'_>,
 ) -> PartitionProduceResponse {
