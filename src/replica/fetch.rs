@@ -68,11 +68,11 @@ impl FetchPartition {
 
 /// What to answer: one entry per asked partition, in order.
 pub struct FetchResult {
-    pub parts: Vec<PartFetched>,
+    pub parts: Vec<FetchedPartition>,
 }
 
 /// The answer of one partition.
-pub struct PartFetched {
+pub struct FetchedPartition {
     pub topic: TopicRef,
     pub partition: i32,
     pub outcome: Result<PartRead, ReplicaError>,
@@ -105,7 +105,7 @@ impl PartRead {
 impl FetchResult {
     /// Bytes of records in it.
     pub fn size_bytes(&self) -> usize {
-        let size = |part: &PartFetched| part.outcome.as_ref().map_or(0, PartRead::size_bytes);
+        let size = |part: &FetchedPartition| part.outcome.as_ref().map_or(0, PartRead::size_bytes);
         self.parts.iter().map(size).sum()
     }
 }
@@ -252,7 +252,7 @@ impl Replicas {
             }
             left = left.max(0);
             let (topic, partition) = (part.topic.clone(), part.partition);
-            plan.answer.parts.push(PartFetched { topic, partition, outcome });
+            plan.answer.parts.push(FetchedPartition { topic, partition, outcome });
         }
         plan
     }
@@ -312,7 +312,7 @@ impl Replicas {
     }
 
     /// The records that a plan found could not be read.
-    pub fn failed_to_read(&self, part: &PartFetched, error: DiskError) -> ReplicaError {
+    pub fn failed_to_read(&self, part: &FetchedPartition, error: DiskError) -> ReplicaError {
         // The files went with their topic. "Out of range" would make the consumer reset its position.
         if matches!(&part.topic, TopicRef::Known(topic) if topic.is_gone()) {
             return ReplicaError::unknown();

@@ -6,7 +6,7 @@ use std::future::Future;
 
 /// Per partition: what was answered, and how many bytes.
 fn told(answer: &FetchResult) -> Vec<(&'static str, usize)> {
-    let told = |part: &PartFetched| match &part.outcome {
+    let told = |part: &FetchedPartition| match &part.outcome {
         Ok(read) => ("ok", read.size_bytes()),
         Err(error) => (word(error), 0),
     };

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::error::{RetriableReplicaError, ReplicaError};
-use super::fetch::{FetchResult, PartFetched, PartRead};
+use super::fetch::{FetchResult, FetchedPartition, PartRead};
 use super::replicas::Replicas;
 use crate::env::{DiskReaders, FileSlice};
 use crate::protocol::wire::ResponseRecords;
@@ -85,7 +85,7 @@ impl Replicas {
     }
 }
 
-fn slices(part: &PartFetched) -> Option<&LogSlices> {
+fn slices(part: &FetchedPartition) -> Option<&LogSlices> {
     part.outcome.as_ref().ok()?.slices.as_ref()
 }
 

@@ -28,7 +28,7 @@ async fn ask(node: &Node, parts: &[(i32, Offset, i32)]) -> Records {
     let mut answer =
         node.replicas.fetch(FetchParams { max_bytes: 50 << 20, ..node.fetch_ask(parts) }).await;
     let records = node.replicas.records(&mut answer).await;
-    let told = |(part, stored): (PartFetched, ResponseRecords)| match part.outcome {
+    let told = |(part, stored): (FetchedPartition, ResponseRecords)| match part.outcome {
         Ok(_) => Ok(stored),
         Err(error) => Err(word(&error)),
     };
@@ -119,7 +119,7 @@ async fn one_answer_of_many_small_parts_copies_a_megabyte_at_most() {
     let read = part.outcome.unwrap();
     for _ in 0..500 {
         let outcome = Ok(PartRead { slices: read.slices.clone(), aborted: None, ..read });
-        answer.parts.push(PartFetched { topic: part.topic.clone(), partition: 0, outcome });
+        answer.parts.push(FetchedPartition { topic: part.topic.clone(), partition: 0, outcome });
     }
     let records = node.replicas.records(&mut answer).await;
     let held = held(&[records.into_iter().map(Ok).collect()]);
@@ -153,7 +153,7 @@ async fn beside_readers_who_hold_all_segments_open_others_get_on_by_copies() {
     let read = part.outcome.unwrap();
     for _ in 0..100 {
         let outcome = Ok(PartRead { slices: read.slices.clone(), aborted: None, ..read });
-        answer.parts.push(PartFetched { topic: part.topic.clone(), partition: 1, outcome });
+        answer.parts.push(FetchedPartition { topic: part.topic.clone(), partition: 1, outcome });
     }
     let records = node.replicas.records(&mut answer).await;
     let held = held(&[records.into_iter().map(Ok).collect()]);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use hashbrown::HashMap;
 use prometheus::IntCounter;
 
-use super::fetch::{FetchPartition, FetchResult, PartFetched};
+use super::fetch::{FetchPartition, FetchResult, FetchedPartition};
 use super::topics::TopicRef;
 use crate::common::{Offset, TopicId, TopicName};
 use crate::env::{Instant, Random};
@@ -107,7 +107,7 @@ struct Cached {
 }
 
 impl Session {
-    fn add(&mut self, asked: FetchPartition, told: Option<&PartFetched>) {
+    fn add(&mut self, asked: FetchPartition, told: Option<&FetchedPartition>) {
         let key = key_of(&asked.topic, asked.partition, self.by_topic_id);
         if let Some(cached) = self.places.get(&key).and_then(|at| self.order.get_mut(at)) {
             cached.asked = asked;
@@ -143,7 +143,7 @@ impl Session {
 
 impl Cached {
     /// Whether the client must be told, and takes down that it is.
-    fn must_tell(&mut self, now: &PartFetched) -> bool {
+    fn must_tell(&mut self, now: &FetchedPartition) -> bool {
         let Ok(read) = &now.outcome else {
             // When the error goes the partition is told again, changed or not.
             self.high_watermark = -1;
@@ -292,7 +292,7 @@ impl Sessions {
         by_topic_id: bool,
         privileged: bool,
         asked: Vec<FetchPartition>,
-        told: &[PartFetched],
+        told: &[FetchedPartition],
         now: Instant,
     ) -> i32 {
         let mut by_id = lock(&self.by_id);
@@ -351,7 +351,7 @@ fn unique(parts: Vec<FetchPartition>, by_topic_id: bool, hasher: &ahash::RandomS
 
 /// Keeps of `parts` (one per partition of the session, in its order) what the client must be
 /// told.
-fn tell_changes(session: &mut Session, parts: &mut Vec<PartFetched>) {
+fn tell_changes(session: &mut Session, parts: &mut Vec<FetchedPartition>) {
     let places: Vec<u64> = session.order.keys().copied().collect();
     let mut at = 0;
     let mut data = Vec::new();

@@ -60,7 +60,7 @@ fn answer(
     tell: impl Fn(i32) -> Result<PartRead, ReplicaError>,
 ) -> Told {
     let Fetching { parts, ticket } = sessions.open(ask, now)?;
-    let fetched = |part: &FetchPartition| PartFetched {
+    let fetched = |part: &FetchPartition| FetchedPartition {
         topic: part.topic.clone(),
         partition: part.partition,
         outcome: tell(part.partition),

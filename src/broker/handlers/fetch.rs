@@ -16,7 +16,7 @@ use crate::protocol::messages::fetch::{
 use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::protocol::wire::ResponseRecords;
 use crate::replica::{
-    FetchPartition, FetchResult, FetchParams, IsolationLevel, RetriableReplicaError, PartFetched, PartRead, SessionAsk, TopicRef,
+    FetchPartition, FetchResult, FetchParams, IsolationLevel, RetriableReplicaError, FetchedPartition, PartRead, SessionAsk, TopicRef,
 };
 use crate::security::{Access, Operation, Resource};
 
@@ -199,7 +199,7 @@ fn shape(
 }
 
 fn partition(
-    part: PartFetched,
+    part: FetchedPartition,
     records: ResponseRecords,
     version: i16,
     leaders: &mut Leaders<'_>,
