@@ -75,12 +75,12 @@ pub struct FetchResult {
 pub struct FetchedPartition {
     pub topic: TopicRef,
     pub partition: i32,
-    pub outcome: Result<PartRead, ReplicaError>,
+    pub outcome: Result<LogReadInfo, ReplicaError>,
 }
 
 /// What there is to read; nothing of it is in memory yet.
 #[derive(Debug)]
-pub struct PartRead {
+pub struct LogReadInfo {
     pub high_watermark: Offset,
     pub last_stable_offset: Offset,
     pub log_start_offset: Offset,
@@ -96,7 +96,7 @@ pub struct PartRead {
     pub is_cold: bool,
 }
 
-impl PartRead {
+impl LogReadInfo {
     pub fn size_bytes(&self) -> usize {
         self.slices.as_ref().map_or(0, LogSlices::size_bytes)
     }
@@ -105,7 +105,7 @@ impl PartRead {
 impl FetchResult {
     /// Bytes of records in it.
     pub fn size_bytes(&self) -> usize {
-        let size = |part: &FetchedPartition| part.outcome.as_ref().map_or(0, PartRead::size_bytes);
+        let size = |part: &FetchedPartition| part.outcome.as_ref().map_or(0, LogReadInfo::size_bytes);
         self.parts.iter().map(size).sum()
     }
 }
@@ -264,7 +264,7 @@ impl Replicas {
         part: &FetchPartition,
         limit: Limit,
         mut waiter: Option<&mut Waiter>,
-    ) -> Result<(PartRead, Ahead), ReplicaError> {
+    ) -> Result<(LogReadInfo, Ahead), ReplicaError> {
         look_again(|| self.read_once(partition, ask, part, limit, waiter.take()))
     }
 
@@ -275,7 +275,7 @@ impl Replicas {
         part: &FetchPartition,
         limit: Limit,
         waiter: Option<&mut Waiter>,
-    ) -> Result<(PartRead, Ahead), ReplicaError> {
+    ) -> Result<(LogReadInfo, Ahead), ReplicaError> {
         let (mut read, plan) = partition.locked(|state, _| {
             let looked = look(state, ask.isolation, part, limit)?;
             if let Some(waiter) = waiter {
@@ -389,12 +389,12 @@ fn look(
     isolation: IsolationLevel,
     part: &FetchPartition,
     limit: Limit,
-) -> Result<(PartRead, Option<ReadPlan>), ReplicaError> {
+) -> Result<(LogReadInfo, Option<ReadPlan>), ReplicaError> {
     let (high_watermark, from) = (state.high_watermark, part.fetch_offset);
     let log = state.fenced_log(part.current_leader_epoch)?;
     let (start, end) = (log.start_offset(), log.end_offset());
     let last_stable_offset = last_stable(log, high_watermark);
-    let mut read = PartRead {
+    let mut read = LogReadInfo {
         high_watermark,
         last_stable_offset,
         log_start_offset: start,

@@ -44,7 +44,7 @@ pub use cleaner::LogCleaner;
 pub use directories::{LogDirDescription, LogDescription, OnlineDir};
 pub use directory_settings::DirectorySettings;
 pub use error::{RetriableReplicaError, Refusal, ReplicaError};
-pub use fetch::{FetchPartition, FetchResult, FetchParams, IsolationLevel, FetchedPartition, PartRead};
+pub use fetch::{FetchPartition, FetchResult, FetchParams, IsolationLevel, FetchedPartition, LogReadInfo};
 pub use housekeeping::HousekeepingIntervals;
 pub use journal::PartitionJournal;
 pub use memory::ReplicaMemoryLimits;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::error::{RetriableReplicaError, ReplicaError};
-use super::fetch::{FetchResult, FetchedPartition, PartRead};
+use super::fetch::{FetchResult, FetchedPartition, LogReadInfo};
 use super::replicas::Replicas;
 use crate::env::{DiskReaders, FileSlice};
 use crate::protocol::wire::ResponseRecords;
@@ -26,7 +26,7 @@ impl Replicas {
         let (readers, mut room) = (&self.disk_readers, COPIED_BYTES_MAX);
         let (mut all, mut has_any) = (Vec::with_capacity(answer.parts.len()), false);
         for part in &mut answer.parts {
-            let Ok(PartRead { slices: Some(slices), is_cold, .. }) = &part.outcome else {
+            let Ok(LogReadInfo { slices: Some(slices), is_cold, .. }) = &part.outcome else {
                 all.push(ResponseRecords::default());
                 continue;
             };

@@ -118,7 +118,7 @@ async fn one_answer_of_many_small_parts_copies_a_megabyte_at_most() {
     let part = answer.parts.remove(0);
     let read = part.outcome.unwrap();
     for _ in 0..500 {
-        let outcome = Ok(PartRead { slices: read.slices.clone(), aborted: None, ..read });
+        let outcome = Ok(LogReadInfo { slices: read.slices.clone(), aborted: None, ..read });
         answer.parts.push(FetchedPartition { topic: part.topic.clone(), partition: 0, outcome });
     }
     let records = node.replicas.records(&mut answer).await;
@@ -152,7 +152,7 @@ async fn beside_readers_who_hold_all_segments_open_others_get_on_by_copies() {
     let part = answer.parts.remove(0);
     let read = part.outcome.unwrap();
     for _ in 0..100 {
-        let outcome = Ok(PartRead { slices: read.slices.clone(), aborted: None, ..read });
+        let outcome = Ok(LogReadInfo { slices: read.slices.clone(), aborted: None, ..read });
         answer.parts.push(FetchedPartition { topic: part.topic.clone(), partition: 1, outcome });
     }
     let records = node.replicas.records(&mut answer).await;

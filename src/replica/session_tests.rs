@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::replica::error::ReplicaError;
-use crate::replica::fetch::PartRead;
+use crate::replica::fetch::LogReadInfo;
 
 fn sessions(slots: usize) -> Sessions {
     let evicted = crate::telemetry::Metrics::new().fetch_sessions_evicted;
@@ -36,8 +36,8 @@ fn ask(id: i32, epoch: i32, parts: &[i32]) -> SessionAsk {
 }
 
 /// What a partition without data says.
-fn idle(high_watermark: Offset, log_start_offset: Offset) -> Result<PartRead, ReplicaError> {
-    Ok(PartRead {
+fn idle(high_watermark: Offset, log_start_offset: Offset) -> Result<LogReadInfo, ReplicaError> {
+    Ok(LogReadInfo {
         high_watermark,
         last_stable_offset: high_watermark,
         log_start_offset,
@@ -49,7 +49,7 @@ fn idle(high_watermark: Offset, log_start_offset: Offset) -> Result<PartRead, Re
 }
 
 /// What each partition says.
-type Tell<'a> = dyn Fn(i32) -> Result<PartRead, ReplicaError> + 'a;
+type Tell<'a> = dyn Fn(i32) -> Result<LogReadInfo, ReplicaError> + 'a;
 type Told = Result<(i32, Vec<i32>), SessionError>;
 
 /// Answers a request, each partition as `tell` says; gives the session id and who was told.
@@ -57,7 +57,7 @@ fn answer(
     sessions: &Sessions,
     ask: SessionAsk,
     now: Instant,
-    tell: impl Fn(i32) -> Result<PartRead, ReplicaError>,
+    tell: impl Fn(i32) -> Result<LogReadInfo, ReplicaError>,
 ) -> Told {
     let Fetching { parts, ticket } = sessions.open(ask, now)?;
     let fetched = |part: &FetchPartition| FetchedPartition {

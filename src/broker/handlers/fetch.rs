@@ -16,7 +16,7 @@ use crate::protocol::messages::fetch::{
 use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::protocol::wire::ResponseRecords;
 use crate::replica::{
-    FetchPartition, FetchResult, FetchParams, IsolationLevel, RetriableReplicaError, FetchedPartition, PartRead, SessionAsk, TopicRef,
+    FetchPartition, FetchResult, FetchParams, IsolationLevel, RetriableReplicaError, FetchedPartition, LogReadInfo, SessionAsk, TopicRef,
 };
 use crate::security::{Access, Operation, Resource};
 
@@ -238,7 +238,7 @@ fn refused(
     }
 }
 
-fn data(partition_index: i32, read: PartRead, records: ResponseRecords) -> PartitionData {
+fn data(partition_index: i32, read: LogReadInfo, records: ResponseRecords) -> PartitionData {
     let aborted = read.aborted.map(|aborted| {
         let named = aborted.iter().map(|txn| AbortedTransaction {
             producer_id: txn.producer_id.0,
