@@ -8,7 +8,7 @@ use crate::common::VerificationGuard;
 use crate::config::{self, StartupSources};
 use crate::env::{Clock, Env, Files, Net, Random, SimFiles, SimNet, Tasks};
 use crate::protocol::batch::BatchBuilder;
-use crate::replica::{ProduceAsk, Produced, ToProduce};
+use crate::replica::{ProduceParams, Produced, ToProduce};
 
 pub const NOW_MS: i64 = 1_700_000_000_000;
 
@@ -99,7 +99,7 @@ pub async fn write(node: &Node, partition: i32, count: usize) {
     (0..count).for_each(|_| batch.push(NOW_MS, None, Some(b"value"), &[]));
     let (topic, records) = (node.broker.replicas.topic("t").expect("there"), batch.build());
     let part = ToProduce { topic: Ok(topic), partition, records, proof: VerificationGuard::Unneeded };
-    let ask = ProduceAsk {
+    let ask = ProduceParams {
         acks: -1,
         timeout: Duration::from_secs(5),
         version: 9,

@@ -24,7 +24,7 @@ use crate::protocol::batch::{
 const STEP_WORK_BYTES: usize = 128 << 10;
 
 /// A Produce request.
-pub struct ProduceAsk {
+pub struct ProduceParams {
     /// As sent: -1 all in-sync replicas, 1 the leader, 0 nobody answers.
     pub acks: i16,
     pub timeout: Duration,
@@ -85,7 +85,7 @@ enum Prepared {
 impl Replicas {
     /// Appends to all partitions that take it. Resolves at its first poll, unless the codecs have
     /// so much to do that other connections would wait for it.
-    pub async fn produce(&self, ask: ProduceAsk) -> Produced {
+    pub async fn produce(&self, ask: ProduceParams) -> Produced {
         if let Some(error) = ask.parts.iter().find_map(|part| batch::unreadable(&part.records)) {
             let refused = |_: &ToProduce| PartitionAppendResult::refused(error.clone(), NO_OFFSET);
             return Produced::Done(ask.parts.iter().map(refused).collect());
@@ -116,7 +116,7 @@ impl Replicas {
 /// One request on its way through its partitions.
 struct Run<'a> {
     replicas: &'a Replicas,
-    ask: &'a ProduceAsk,
+    ask: &'a ProduceParams,
     now_ms: i64,
     allowance: CheckBudget,
     acks: Acks,

@@ -158,7 +158,7 @@ async fn the_timeout_of_a_producer_is_for_replicas_and_not_for_the_disk() {
     let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::by_hand);
     for acks in [1, -1] {
         let ask = node.produce_ask(acks, vec![(0, batch(&["a"]))]);
-        let ask = ProduceAsk { timeout: Duration::ZERO, ..ask };
+        let ask = ProduceParams { timeout: Duration::ZERO, ..ask };
         let Produced::Waiting(wait) = node.replicas.produce(ask).await else {
             panic!("acks={acks}: waits for the disk")
         };
@@ -237,7 +237,7 @@ async fn internal_topics_are_closed_to_producers() {
             records: batch(&["a"]),
             proof: crate::common::VerificationGuard::Unneeded,
         };
-        let ask = ProduceAsk { internal_allowed, parts: vec![part], ..node.produce_ask(1, vec![]) };
+        let ask = ProduceParams { internal_allowed, parts: vec![part], ..node.produce_ask(1, vec![]) };
         let Produced::Done(done) = node.replicas.produce(ask).await else { panic!("done") };
         assert_eq!(short(&done[0]).0, word);
     }

@@ -143,11 +143,11 @@ impl Node {
         }
     }
 
-    pub fn produce_ask(&self, acks: i16, parts: Vec<(i32, Bytes)>) -> ProduceAsk {
+    pub fn produce_ask(&self, acks: i16, parts: Vec<(i32, Bytes)>) -> ProduceParams {
         let topic = || self.replicas.topic("t").ok_or_else(ReplicaError::unknown);
         let proof = crate::common::VerificationGuard::Unneeded;
         let part = |(partition, records)| ToProduce { topic: topic(), partition, records, proof };
-        ProduceAsk {
+        ProduceParams {
             acks,
             timeout: Duration::from_secs(5),
             version: 9,

@@ -26,7 +26,7 @@ use crate::protocol::messages::produce::{
     TopicProduceData, TopicProduceResponse,
 };
 use crate::protocol::messages::{ProduceRequest, ProduceResponse};
-use crate::replica::{RetriableReplicaError, PartitionAppendResult, ProduceAsk, Produced, Refusal, ReplicaError, ToProduce};
+use crate::replica::{RetriableReplicaError, PartitionAppendResult, ProduceParams, Produced, Refusal, ReplicaError, ToProduce};
 
 /// The one client id that may write internal topics, as in Kafka.
 const ADMIN_CLIENT: &str = "__admin_client";
@@ -121,7 +121,7 @@ fn keep_last_mentions(request: &mut ProduceRequest) {
 }
 
 /// What is to be appended: all that was not refused before.
-fn read(broker: &Broker, call: &Call<ProduceRequest>, admitted: &Admissions) -> ProduceAsk {
+fn read(broker: &Broker, call: &Call<ProduceRequest>, admitted: &Admissions) -> ProduceParams {
     let (request, version) = (&call.request, call.header.version);
     let mut parts = Vec::with_capacity(request.topic_data.len());
     let mut admitted = admitted.iter();
@@ -133,7 +133,7 @@ fn read(broker: &Broker, call: &Call<ProduceRequest>, admitted: &Admissions) -> 
             parts.push(ToProduce { topic, partition: partition.index, records, proof: *proof });
         }
     }
-    ProduceAsk {
+    ProduceParams {
         acks: request.acks,
         timeout: Duration::from_millis(request.timeout_ms.max(0) as u64),
         version,
