@@ -8,7 +8,7 @@ use crate::common::VerificationGuard;
 use crate::config::{self, StartupSources};
 use crate::env::{Clock, Env, Files, Net, Random, SimFiles, SimNet, Tasks};
 use crate::protocol::batch::BatchBuilder;
-use crate::replica::{ProduceParams, Produced, ToProduce};
+use crate::replica::{ProduceParams, ProduceResult, ToProduce};
 
 pub const NOW_MS: i64 = 1_700_000_000_000;
 
@@ -107,8 +107,8 @@ pub async fn write(node: &Node, partition: i32, count: usize) {
         parts: vec![part],
     };
     let outcomes = match node.broker.replicas.produce(ask).await {
-        Produced::Done(outcomes) => outcomes,
-        Produced::Waiting(wait) => wait.done().await,
+        ProduceResult::Done(outcomes) => outcomes,
+        ProduceResult::Waiting(wait) => wait.done().await,
     };
     outcomes.into_iter().for_each(|outcome| outcome.result.expect("written"));
 }

@@ -69,7 +69,7 @@ impl PartitionAppendResult {
 }
 
 /// A Produce whose appends are done.
-pub enum Produced {
+pub enum ProduceResult {
     /// One outcome per asked partition, in order.
     Done(Vec<PartitionAppendResult>),
     /// Some partitions are not acknowledged yet; the next request may start.
@@ -85,10 +85,10 @@ enum Prepared {
 impl Replicas {
     /// Appends to all partitions that take it. Resolves at its first poll, unless the codecs have
     /// so much to do that other connections would wait for it.
-    pub async fn produce(&self, ask: ProduceParams) -> Produced {
+    pub async fn produce(&self, ask: ProduceParams) -> ProduceResult {
         if let Some(error) = ask.parts.iter().find_map(|part| batch::unreadable(&part.records)) {
             let refused = |_: &ToProduce| PartitionAppendResult::refused(error.clone(), NO_OFFSET);
-            return Produced::Done(ask.parts.iter().map(refused).collect());
+            return ProduceResult::Done(ask.parts.iter().map(refused).collect());
         }
         let (now_ms, allowance) = (self.env().clock.wall_ms(), CheckBudget::REQUEST);
         let mut run = Run { replicas: self, ask: &ask, now_ms, allowance, acks: Acks::default() };
@@ -107,8 +107,8 @@ impl Replicas {
             tokio::task::coop::consume_budget().await;
         }
         match run.acks.wait(self, outcomes, ask.timeout) {
-            Ok(wait) => Produced::Waiting(wait),
-            Err(outcomes) => Produced::Done(outcomes),
+            Ok(wait) => ProduceResult::Waiting(wait),
+            Err(outcomes) => ProduceResult::Done(outcomes),
         }
     }
 }

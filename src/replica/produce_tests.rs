@@ -34,7 +34,7 @@ async fn a_request_is_judged_partition_by_partition_in_kafkas_order() {
     ];
     for (name, partition, acks, records, outcome, base, log_start) in table {
         let ask = node.produce_ask(acks, vec![(partition, records)]);
-        let Produced::Done(outcomes) = node.replicas.produce(ask).await else { panic!("{name}") };
+        let ProduceResult::Done(outcomes) = node.replicas.produce(ask).await else { panic!("{name}") };
         let got = (short(&outcomes[0]), outcomes[0].log_start_offset);
         assert_eq!(got, ((outcome, base), log_start), "{name}");
     }
@@ -103,13 +103,13 @@ async fn min_insync_replicas_counts_what_there_is() {
     assert_eq!(node.put(batch(&["alone"])).await, 0, "one replica is all there is");
     node.apply([partition(1, 2, 1, &[1, 2])]);
     let ask = |acks| node.produce_ask(acks, vec![(2, batch(&["a"]))]);
-    let Produced::Waiting(wait) = node.replicas.produce(ask(-1)).await else { panic!("follower") };
+    let ProduceResult::Waiting(wait) = node.replicas.produce(ask(-1)).await else { panic!("follower") };
     assert_eq!(short(&wait.done().await[0]), ("timed out", 0));
-    let Produced::Done(done) = node.replicas.produce(ask(1)).await else { panic!("leader only") };
+    let ProduceResult::Done(done) = node.replicas.produce(ask(1)).await else { panic!("leader only") };
     assert_eq!(short(&done[0]), ("ok", 1));
-    let Produced::Waiting(wait) = node.replicas.produce(ask(-1)).await else { panic!("follower") };
+    let ProduceResult::Waiting(wait) = node.replicas.produce(ask(-1)).await else { panic!("follower") };
     node.apply([change(1, 2, -2, Some(&[1]))]);
-    let Produced::Done(few) =
+    let ProduceResult::Done(few) =
         node.replicas.produce(node.produce_ask(-1, vec![(2, batch(&["a"]))])).await
     else {
         panic!("refused at once")
@@ -123,7 +123,7 @@ async fn a_lost_leadership_ends_the_wait_for_acknowledgement() {
     let mut node = Node::with_topic(&[]);
     node.apply([partition(1, 2, 1, &[1, 2])]);
     let ask = node.produce_ask(-1, vec![(2, batch(&["a"])), (0, batch(&["b"]))]);
-    let Produced::Waiting(wait) = node.replicas.produce(ask).await else { panic!("waits") };
+    let ProduceResult::Waiting(wait) = node.replicas.produce(ask).await else { panic!("waits") };
     let started = node.env.clock.now();
     node.apply([change(1, 2, 2, None)]);
     let outcomes = wait.done().await;
@@ -140,7 +140,7 @@ async fn with_flush_messages_one_nothing_is_acknowledged_before_it_is_durable() 
     for acks in [1, -1] {
         let before = node.partition(0).offsets().unwrap();
         let ask = node.produce_ask(acks, vec![(0, batch(&["a"]))]);
-        let Produced::Waiting(wait) = node.replicas.produce(ask).await else {
+        let ProduceResult::Waiting(wait) = node.replicas.produce(ask).await else {
             panic!("acks={acks}: waits for the disk")
         };
         let high_watermark = node.partition(0).offsets().unwrap().high_watermark;
@@ -159,7 +159,7 @@ async fn the_timeout_of_a_producer_is_for_replicas_and_not_for_the_disk() {
     for acks in [1, -1] {
         let ask = node.produce_ask(acks, vec![(0, batch(&["a"]))]);
         let ask = ProduceParams { timeout: Duration::ZERO, ..ask };
-        let Produced::Waiting(wait) = node.replicas.produce(ask).await else {
+        let ProduceResult::Waiting(wait) = node.replicas.produce(ask).await else {
             panic!("acks={acks}: waits for the disk")
         };
         let flush = async {
@@ -202,7 +202,7 @@ async fn a_flush_that_a_full_disk_stops_waits_and_takes_nothing_offline() {
     let node = Node::with_topic(&[("flush.messages", "1")]);
     let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::by_hand);
     let ask = node.produce_ask(-1, vec![(0, batch(&["a"]))]);
-    let Produced::Waiting(wait) = node.replicas.produce(ask).await else { panic!("waits") };
+    let ProduceResult::Waiting(wait) = node.replicas.produce(ask).await else { panic!("waits") };
     let crate::env::Files::Sim(disk) = &node.env.files else { panic!("simulated") };
     disk.fail(crate::env::FileOp::Write, 0, 28);
     for high_watermark in [0, 1] {
@@ -238,7 +238,7 @@ async fn internal_topics_are_closed_to_producers() {
             proof: crate::common::VerificationGuard::Unneeded,
         };
         let ask = ProduceParams { internal_allowed, parts: vec![part], ..node.produce_ask(1, vec![]) };
-        let Produced::Done(done) = node.replicas.produce(ask).await else { panic!("done") };
+        let ProduceResult::Done(done) = node.replicas.produce(ask).await else { panic!("done") };
         assert_eq!(short(&done[0]).0, word);
     }
 }

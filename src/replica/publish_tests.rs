@@ -3,7 +3,7 @@
 use super::*;
 use crate::common::NO_TIMESTAMP;
 use crate::replica::testing::*;
-use crate::replica::{HousekeepingIntervals, Produced};
+use crate::replica::{HousekeepingIntervals, ProduceResult};
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -243,7 +243,7 @@ async fn futures_can_move_between_threads() {
     let node = Node::with_topic(&[]);
     let _ = is_send(node.replicas.fetch(node.fetch_ask(&[]))).await;
     let produced = is_send(node.replicas.produce(node.produce_ask(-1, vec![]))).await;
-    let Produced::Done(done) = is_send(produced) else { panic!("nothing to wait for") };
+    let ProduceResult::Done(done) = is_send(produced) else { panic!("nothing to wait for") };
     assert!(done.is_empty());
 }
 

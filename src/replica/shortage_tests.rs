@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::flusher::{Flusher, Until};
-use super::produce::Produced;
+use super::produce::ProduceResult;
 use super::testing::*;
 use crate::env::{FileOp, Files, SimFiles};
 use crate::machine::{JournalBatch, Journal, JournalRecord, AppendMode};
@@ -81,7 +81,7 @@ async fn a_flush_is_put_off_at_any_call_and_acknowledged_later() {
         let mut waits = Vec::new();
         for _ in 0..5 {
             let ask = node.produce_ask(-1, vec![(0, batch(&[&value]))]);
-            let Produced::Waiting(wait) = node.replicas.produce(ask).await else { panic!("waits") };
+            let ProduceResult::Waiting(wait) = node.replicas.produce(ask).await else { panic!("waits") };
             waits.push(wait);
         }
         fail_in_a_row(&disk_of(&node), FileOp::Open, spare, EMFILE);
@@ -107,7 +107,7 @@ async fn what_a_failed_fsync_dropped_is_never_acknowledged() {
         let node = settled(&[("flush.messages", "1")]).await;
         let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::by_hand);
         let ask = node.produce_ask(-1, vec![(0, batch(&["a"]))]);
-        let Produced::Waiting(wait) = node.replicas.produce(ask).await else { panic!("waits") };
+        let ProduceResult::Waiting(wait) = node.replicas.produce(ask).await else { panic!("waits") };
         disk_of(&node).fail(FileOp::Data, 0, errno);
         // The second fsync succeeds, and knows nothing of what the first one dropped.
         for _ in 0..2 {

@@ -138,8 +138,8 @@ impl Node {
     /// Produces to `t` with acks=all and waits for the outcomes.
     pub async fn produce(&self, parts: Vec<(i32, Bytes)>) -> Vec<PartitionAppendResult> {
         match self.replicas.produce(self.produce_ask(-1, parts)).await {
-            Produced::Done(outcomes) => outcomes,
-            Produced::Waiting(wait) => wait.done().await,
+            ProduceResult::Done(outcomes) => outcomes,
+            ProduceResult::Waiting(wait) => wait.done().await,
         }
     }
 

@@ -26,7 +26,7 @@ use crate::protocol::messages::produce::{
     TopicProduceData, TopicProduceResponse,
 };
 use crate::protocol::messages::{ProduceRequest, ProduceResponse};
-use crate::replica::{RetriableReplicaError, PartitionAppendResult, ProduceParams, Produced, Refusal, ReplicaError, ToProduce};
+use crate::replica::{RetriableReplicaError, PartitionAppendResult, ProduceParams, ProduceResult, Refusal, ReplicaError, ToProduce};
 
 /// The one client id that may write internal topics, as in Kafka.
 const ADMIN_CLIENT: &str = "__admin_client";
@@ -52,8 +52,8 @@ pub async fn serve(broker: &Arc<Broker>, incoming: IncomingRequest) -> RequestPr
         },
     };
     match broker.replicas.produce(read(broker, &call, &admitted)).await {
-        Produced::Done(outcomes) => RequestProgress::Done(reply(broker, &call, &admitted, outcomes)),
-        Produced::Waiting(acks) => {
+        ProduceResult::Done(outcomes) => RequestProgress::Done(reply(broker, &call, &admitted, outcomes)),
+        ProduceResult::Waiting(acks) => {
             let broker = broker.clone();
             RequestProgress::Acks(Box::pin(async move {
                 let outcomes = acks.done().await;
