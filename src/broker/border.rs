@@ -15,7 +15,7 @@ use crate::net::ListenerInfo;
 use crate::protocol::StrBytes;
 use crate::protocol::batch::BatchError;
 use crate::protocol::error::ErrorCode;
-use crate::replica::{RetriableReplicaError, Refusal, ReplicaError, SessionError};
+use crate::replica::{RetriableReplicaError, ReplicaClientError, ReplicaError, SessionError};
 use crate::storage::ClientFault as LogFault;
 
 /// What a group request is answered with.
@@ -227,22 +227,22 @@ pub fn replica_code(error: &ReplicaError) -> ErrorCode {
     }
 }
 
-fn refusal_code(refusal: &Refusal) -> ErrorCode {
+fn refusal_code(refusal: &ReplicaClientError) -> ErrorCode {
     match refusal {
-        Refusal::UnknownTopicId => ErrorCode::UnknownTopicId,
-        Refusal::InconsistentTopicId => ErrorCode::InconsistentTopicId,
-        Refusal::Acks(_) => ErrorCode::InvalidRequiredAcks,
-        Refusal::InternalTopic => ErrorCode::InvalidTopicException,
-        Refusal::Batch(error) => batch_code(error),
-        Refusal::Log(fault) => log_code(fault),
-        Refusal::OutOfRange { .. } | Refusal::Deleted => ErrorCode::OffsetOutOfRange,
-        Refusal::NotDeletable => ErrorCode::PolicyViolation,
-        Refusal::Lookup(_) => ErrorCode::UnsupportedVersion,
-        Refusal::Twice(_) => ErrorCode::InvalidRequest,
-        Refusal::Size(_) => ErrorCode::UnknownServerError,
-        Refusal::NameTooLong => ErrorCode::InvalidTopicException,
-        Refusal::Cordoned(_) => ErrorCode::InvalidReplicaAssignment,
-        Refusal::UnknownDirectory(_) => ErrorCode::LogDirNotFound,
+        ReplicaClientError::UnknownTopicId => ErrorCode::UnknownTopicId,
+        ReplicaClientError::InconsistentTopicId => ErrorCode::InconsistentTopicId,
+        ReplicaClientError::Acks(_) => ErrorCode::InvalidRequiredAcks,
+        ReplicaClientError::InternalTopic => ErrorCode::InvalidTopicException,
+        ReplicaClientError::Batch(error) => batch_code(error),
+        ReplicaClientError::Log(fault) => log_code(fault),
+        ReplicaClientError::OutOfRange { .. } | ReplicaClientError::Deleted => ErrorCode::OffsetOutOfRange,
+        ReplicaClientError::NotDeletable => ErrorCode::PolicyViolation,
+        ReplicaClientError::Lookup(_) => ErrorCode::UnsupportedVersion,
+        ReplicaClientError::Twice(_) => ErrorCode::InvalidRequest,
+        ReplicaClientError::Size(_) => ErrorCode::UnknownServerError,
+        ReplicaClientError::NameTooLong => ErrorCode::InvalidTopicException,
+        ReplicaClientError::Cordoned(_) => ErrorCode::InvalidReplicaAssignment,
+        ReplicaClientError::UnknownDirectory(_) => ErrorCode::LogDirNotFound,
     }
 }
 
@@ -310,7 +310,7 @@ pub struct ProduceRefusal {
 pub fn produce_refusal(error: &ReplicaError, partition: &dyn std::fmt::Display) -> ProduceRefusal {
     let code = replica_code(error);
     let (message, records) = match error {
-        ReplicaError::Client(Refusal::Batch(error)) => {
+        ReplicaError::Client(ReplicaClientError::Batch(error)) => {
             let records = match error {
                 BatchError::Records(faults) => {
                     let named = faults.named.iter();

@@ -9,7 +9,7 @@ use crate::storage::{ClientFault, DiskError, StorageError};
 pub enum ReplicaError {
     /// The client did wrong; the same request will fail again.
     #[error(transparent)]
-    Client(#[from] Refusal),
+    Client(#[from] ReplicaClientError),
     /// Nobody did wrong; the same request can succeed later, here or elsewhere.
     #[error(transparent)]
     NotNow(#[from] RetriableReplicaError),
@@ -23,7 +23,7 @@ pub enum ReplicaError {
 
 /// What a client asked that will not be done.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum ReplicaClientError {
     #[error("there is no topic with this id")]
     UnknownTopicId,
     #[error("acks={0} is none of -1, 0, 1")]
@@ -91,7 +91,7 @@ impl ReplicaError {
     /// What a reader is told of a file that could not be read.
     pub fn of_read(error: &DiskError) -> Self {
         match error.is_deleted() {
-            true => Refusal::Deleted.into(),
+            true => ReplicaClientError::Deleted.into(),
             false if error.passes() => RetriableReplicaError::Full.into(),
             false if error.is_damage() => Self::Damaged,
             false => Self::Offline,
@@ -102,11 +102,11 @@ impl ReplicaError {
     pub(super) fn of_storage(error: StorageError) -> Self {
         match error {
             StorageError::Client(ClientFault::OutOfRange { asked, start, end }) => {
-                Refusal::OutOfRange { offset: asked, start, end }.into()
+                ReplicaClientError::OutOfRange { offset: asked, start, end }.into()
             }
-            StorageError::Client(fault) => Refusal::Log(fault).into(),
+            StorageError::Client(fault) => ReplicaClientError::Log(fault).into(),
             StorageError::Disk(error) if error.passes() => RetriableReplicaError::Full.into(),
-            StorageError::Disk(error) if error.is_deleted() => Refusal::Deleted.into(),
+            StorageError::Disk(error) if error.is_deleted() => ReplicaClientError::Deleted.into(),
             StorageError::Disk(_) | StorageError::Moved { .. } | StorageError::Operator(_) => {
                 Self::Offline
             }
@@ -116,6 +116,6 @@ impl ReplicaError {
 
 impl From<BatchError> for ReplicaError {
     fn from(error: BatchError) -> Self {
-        Refusal::Batch(error).into()
+        ReplicaClientError::Batch(error).into()
     }
 }

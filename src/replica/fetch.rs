@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::error::{RetriableReplicaError, Refusal, ReplicaError};
+use super::error::{RetriableReplicaError, ReplicaClientError, ReplicaError};
 use super::partition::{Partition, State, Waiting, disk_failed, last_stable};
 use super::replicas::{Counted, Replicas};
 use super::topics::TopicRef;
@@ -186,7 +186,7 @@ impl Replicas {
                 // While it is being deleted, the name still leads to the topic itself.
                 && self.topic(&asked.name).is_some_and(|named| named.id != asked.id)
             {
-                part.outcome = Err(Refusal::InconsistentTopicId.into());
+                part.outcome = Err(ReplicaClientError::InconsistentTopicId.into());
                 plan.tell_now = true;
             }
         }
@@ -224,7 +224,7 @@ impl Replicas {
             let found = match &part.topic {
                 TopicRef::Known(topic) if !topic.is_gone() => topic.partition(part.partition),
                 TopicRef::Known(_) | TopicRef::Name(_) => Err(ReplicaError::unknown()),
-                TopicRef::Id(_) => Err(Refusal::UnknownTopicId.into()),
+                TopicRef::Id(_) => Err(ReplicaClientError::UnknownTopicId.into()),
             };
             let limit = Limit { bytes: part.bytes_max.min(left), at_least_one: plan.bytes == 0 };
             let outcome = match found {
@@ -247,7 +247,7 @@ impl Replicas {
                 }
                 // Kafka waits on beside a topic it does not know.
                 Err(ReplicaError::NotNow(RetriableReplicaError::UnknownPartition))
-                | Err(ReplicaError::Client(Refusal::UnknownTopicId)) => {}
+                | Err(ReplicaError::Client(ReplicaClientError::UnknownTopicId)) => {}
                 Err(_) => plan.tell_now = true,
             }
             left = left.max(0);
@@ -294,7 +294,7 @@ impl Replicas {
             Ok::<_, ReplicaError>(looked)
         })?;
         let Some(plan) = plan else { return Ok((read, Ahead::default())) };
-        let bytes = usize::try_from(limit.bytes).map_err(|_| Refusal::Size(limit.bytes))?;
+        let bytes = usize::try_from(limit.bytes).map_err(|_| ReplicaClientError::Size(limit.bytes))?;
         let located = plan.locate(bytes, limit.at_least_one);
         let failed = |error| self.read_failed(partition, error);
         let slices = located.map_err(failed)?;
@@ -342,7 +342,7 @@ impl Replicas {
             match &part.outcome {
                 Ok(read) => topic.counters.bytes_out.inc_by(read.size_bytes() as u64),
                 Err(ReplicaError::NotNow(RetriableReplicaError::UnknownPartition)) => continue,
-                Err(ReplicaError::Client(Refusal::Size(_))) => {
+                Err(ReplicaError::Client(ReplicaClientError::Size(_))) => {
                     topic.count_fault(&self.metrics().failed_fetch_requests, 1);
                 }
                 Err(_) => {}
@@ -360,7 +360,7 @@ pub(super) fn look_again<T>(
 ) -> Result<T, ReplicaError> {
     let mut found = look();
     for _ in 1..LOOKS_MAX {
-        if !matches!(found, Err(ReplicaError::Client(Refusal::Deleted))) {
+        if !matches!(found, Err(ReplicaError::Client(ReplicaClientError::Deleted))) {
             break;
         }
         found = look();
@@ -403,7 +403,7 @@ fn look(
         slices: None,
         is_cold: false,
     };
-    let outside = || Refusal::OutOfRange { offset: from, start, end };
+    let outside = || ReplicaClientError::OutOfRange { offset: from, start, end };
     if let Some(asked) = part.last_fetched_epoch {
         let (epoch, epoch_end) = log.epoch_end(asked).ok_or_else(outside)?;
         if from < start {

@@ -116,7 +116,7 @@ async fn a_reader_that_is_overtaken_looks_again_and_is_told_what_is_so_then() {
         let plan = partition.locked(|state, _| {
             let log = state.leader_log()?;
             let (start, end) = (log.start_offset(), log.end_offset());
-            let outside = Refusal::OutOfRange { offset: 0, start, end };
+            let outside = ReplicaClientError::OutOfRange { offset: 0, start, end };
             log.plan_read(0, 3).map_err(|_| ReplicaError::from(outside))
         })?;
         partition.locked(|state, _| {
@@ -132,7 +132,7 @@ async fn a_reader_that_is_overtaken_looks_again_and_is_told_what_is_so_then() {
     let mut looks = 0;
     let found: Result<(), _> = look_again(|| {
         looks += 1;
-        Err(Refusal::Deleted.into())
+        Err(ReplicaClientError::Deleted.into())
     });
     assert_eq!((found.map_err(|error| word(&error)), looks), (Err("deleted"), LOOKS_MAX));
 }

@@ -43,7 +43,7 @@ pub use acks::AcksWait;
 pub use cleaner::LogCleaner;
 pub use directories::{LogDirDescription, LogDescription, OnlineDir};
 pub use directory_settings::DirectorySettings;
-pub use error::{RetriableReplicaError, Refusal, ReplicaError};
+pub use error::{RetriableReplicaError, ReplicaClientError, ReplicaError};
 pub use fetch::{FetchPartition, FetchResult, FetchParams, IsolationLevel, FetchedPartition, LogReadInfo};
 pub use housekeeping::HousekeepingIntervals;
 pub use journal::PartitionJournal;

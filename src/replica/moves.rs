@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use super::error::{Refusal, ReplicaError};
+use super::error::{ReplicaClientError, ReplicaError};
 use super::partition::{FutureLog, Partition, State, disk_failed};
 use super::replicas::Replicas;
 use crate::common::{TopicId, TopicPartition};
@@ -73,17 +73,17 @@ impl Replicas {
     /// [`ReplicaError::Offline`], and `UnknownPartition` or `NotLeader` where it was only remembered.
     pub fn move_replica(&self, name: &TopicPartition, path: &str) -> Result<(), ReplicaError> {
         if !LogDir::has_room_for_future(name) {
-            return Err(Refusal::NameTooLong.into());
+            return Err(ReplicaClientError::NameTooLong.into());
         }
         let is_dead = self.config.dead_dirs.iter().any(|dead| dead == path);
         let dir = self.dirs.iter().position(|dir| dir.path == path);
         let dir = match dir {
             Some(dir) if !self.is_offline(dir) => dir,
-            None if !is_dead => return Err(Refusal::UnknownDirectory(path.to_owned()).into()),
+            None if !is_dead => return Err(ReplicaClientError::UnknownDirectory(path.to_owned()).into()),
             _ => return Err(ReplicaError::Offline),
         };
         if self.is_cordoned(dir) {
-            return Err(Refusal::Cordoned(path.to_owned()).into());
+            return Err(ReplicaClientError::Cordoned(path.to_owned()).into());
         }
         let mut unclaimed = self.publishing();
         let topic = self.topic(&name.topic);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::error::{RetriableReplicaError, Refusal, ReplicaError};
+use super::error::{RetriableReplicaError, ReplicaClientError, ReplicaError};
 use super::fetch::{IsolationLevel, look_again};
 use super::partition::{Partition, last_stable};
 use super::replicas::Replicas;
@@ -40,7 +40,7 @@ impl OffsetSpec {
             -5 => Self::LatestTiered,
             -6 => Self::EarliestPendingUpload,
             0.. => Self::AtOrAfter(number),
-            _ => return Err(Refusal::Lookup(number).into()),
+            _ => return Err(ReplicaClientError::Lookup(number).into()),
         })
     }
 }
@@ -170,12 +170,12 @@ impl Partition {
             let high_watermark = state.high_watermark;
             let log = state.leader_log()?;
             if config.cleanup_policy.compact && !config.cleanup_policy.delete {
-                return Err(Refusal::NotDeletable.into());
+                return Err(ReplicaClientError::NotDeletable.into());
             }
             let before = if before == NO_OFFSET { high_watermark } else { before };
             if before < 0 || before > high_watermark {
                 let (start, end) = (log.start_offset(), high_watermark);
-                return Err(Refusal::OutOfRange { offset: before, start, end }.into());
+                return Err(ReplicaClientError::OutOfRange { offset: before, start, end }.into());
             }
             log.advance_start(before).map_err(ReplicaError::of_storage)?;
             Ok(log.start_offset())

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::acks::{Acks, AcksWait};
-use super::error::{RetriableReplicaError, Refusal, ReplicaError};
+use super::error::{RetriableReplicaError, ReplicaClientError, ReplicaError};
 use super::flusher::Until;
 use super::memory::ReplicaMemoryLimits;
 use super::partition::{Partition, State, disk_failed, flushes_each};
@@ -95,7 +95,7 @@ impl Replicas {
         let mut outcomes = Vec::with_capacity(ask.parts.len());
         for (at, part) in ask.parts.iter().enumerate() {
             outcomes.push(run.one(at, part));
-            if let Err(ReplicaError::Client(Refusal::Batch(BatchError::Heavy))) =
+            if let Err(ReplicaError::Client(ReplicaClientError::Batch(BatchError::Heavy))) =
                 outcomes[at].result
                 && let Ok(topic) = &part.topic
             {
@@ -181,14 +181,14 @@ impl Run<'_> {
             (None, Err(error)) => return PartitionAppendResult::refused(error, NO_OFFSET),
         };
         if !(-1..=1).contains(&self.ask.acks) {
-            return PartitionAppendResult::refused(Refusal::Acks(self.ask.acks), NO_OFFSET);
+            return PartitionAppendResult::refused(ReplicaClientError::Acks(self.ask.acks), NO_OFFSET);
         }
         // A heavy batch comes here a second time when it has been checked.
         if matches!(prepared, Prepared::Shaped(_)) {
             topic.counters.produce_requests.inc();
         }
         if topic.is_internal && !self.ask.internal_allowed {
-            return PartitionAppendResult::refused(Refusal::InternalTopic, NO_OFFSET);
+            return PartitionAppendResult::refused(ReplicaClientError::InternalTopic, NO_OFFSET);
         }
         let partition = match partition {
             Ok(partition) => partition,
@@ -343,10 +343,10 @@ impl State {
 /// Alerts watch the count of failures, so Kafka leaves out what is usual or has a metric of its own.
 fn counts_as_failure(error: &ReplicaError) -> bool {
     match error {
-        ReplicaError::Client(Refusal::Batch(error)) => {
+        ReplicaError::Client(ReplicaClientError::Batch(error)) => {
             !matches!(error, BatchError::TooLarge { .. } | BatchError::Corrupt { .. })
         }
-        ReplicaError::Client(Refusal::Log(fault)) => !over_segment(fault),
+        ReplicaError::Client(ReplicaClientError::Log(fault)) => !over_segment(fault),
         other => matches!(other, ReplicaError::NotNow(RetriableReplicaError::TooFewReplicas { .. })),
     }
 }

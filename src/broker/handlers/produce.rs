@@ -26,7 +26,7 @@ use crate::protocol::messages::produce::{
     TopicProduceData, TopicProduceResponse,
 };
 use crate::protocol::messages::{ProduceRequest, ProduceResponse};
-use crate::replica::{RetriableReplicaError, PartitionAppendResult, ProduceParams, ProduceResult, Refusal, ReplicaError, ToProduce};
+use crate::replica::{RetriableReplicaError, PartitionAppendResult, ProduceParams, ProduceResult, ReplicaClientError, ReplicaError, ToProduce};
 
 /// The one client id that may write internal topics, as in Kafka.
 const ADMIN_CLIENT: &str = "__admin_client";
@@ -149,7 +149,7 @@ fn find(
 ) -> Result<Arc<crate::replica::Topic>, ReplicaError> {
     if version >= 13 {
         let topic = broker.replicas.topic_by_id(TopicId(data.topic_id));
-        topic.ok_or(Refusal::UnknownTopicId.into())
+        topic.ok_or(ReplicaClientError::UnknownTopicId.into())
     } else {
         broker.replicas.topic(&data.name).ok_or(RetriableReplicaError::UnknownPartition.into())
     }
