@@ -35,7 +35,7 @@ pub enum SessionError {
 }
 
 /// What a Fetch says of its session.
-pub struct SessionAsk {
+pub struct FetchSessionParams {
     pub id: i32,
     pub epoch: i32,
     /// v13 and later: the session is by topic id.
@@ -213,8 +213,8 @@ impl Sessions {
     /// # Errors
     /// [`SessionError`]: for the whole request; the session stays as it was, unless it has grown
     /// too large.
-    pub fn open(&self, ask: SessionAsk, now: Instant) -> Result<Fetching, SessionError> {
-        let SessionAsk { id, epoch, by_topic_id, privileged, parts, forgotten } = ask;
+    pub fn open(&self, ask: FetchSessionParams, now: Instant) -> Result<Fetching, SessionError> {
+        let FetchSessionParams { id, epoch, by_topic_id, privileged, parts, forgotten } = ask;
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
             lock(&self.by_id).remove(&id);
             let kind = match epoch {

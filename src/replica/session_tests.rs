@@ -24,8 +24,8 @@ fn asked(partition: i32, fetch_offset: Offset) -> FetchPartition {
     }
 }
 
-fn ask(id: i32, epoch: i32, parts: &[i32]) -> SessionAsk {
-    SessionAsk {
+fn ask(id: i32, epoch: i32, parts: &[i32]) -> FetchSessionParams {
+    FetchSessionParams {
         id,
         epoch,
         by_topic_id: false,
@@ -55,7 +55,7 @@ type Told = Result<(i32, Vec<i32>), SessionError>;
 /// Answers a request, each partition as `tell` says; gives the session id and who was told.
 fn answer(
     sessions: &Sessions,
-    ask: SessionAsk,
+    ask: FetchSessionParams,
     now: Instant,
     tell: impl Fn(i32) -> Result<LogReadInfo, ReplicaError>,
 ) -> Told {
@@ -127,7 +127,7 @@ fn a_session_is_closed_replaced_and_bound_to_its_way_of_naming() {
     let sessions = sessions(10);
     let tell = |_| idle(5, 0);
     let (id, _) = answer(&sessions, ask(0, 0, &[0]), at(0), tell).unwrap();
-    let by_id = SessionAsk { by_topic_id: true, ..ask(id, 1, &[]) };
+    let by_id = FetchSessionParams { by_topic_id: true, ..ask(id, 1, &[]) };
     assert_eq!(answer(&sessions, by_id, at(0), tell), Err(SessionError::TopicIds { id }));
     let (next, _) = answer(&sessions, ask(id, 0, &[0]), at(0), tell).unwrap();
     assert_ne!(next, id);
@@ -158,7 +158,7 @@ fn a_full_cache_gives_way_to_who_is_worth_more() {
         let (id, _) = answer(&sessions, ask(0, 0, &[0, 1]), at(0), tell).unwrap();
         answer(&sessions, ask(id, 1, &[]), at(used), tell).unwrap();
         let parts: Vec<i32> = (0..size).collect();
-        let newcomer = SessionAsk { privileged, ..ask(0, 0, &parts) };
+        let newcomer = FetchSessionParams { privileged, ..ask(0, 0, &parts) };
         let (new, _) = answer(&sessions, newcomer, at(now), tell).unwrap();
         assert_eq!(new != NO_SESSION, place, "at {now}, used {used}, {privileged}, {size}");
         let old_is_there = sessions.open(ask(id, 2, &[]), at(now)).is_ok();

@@ -16,7 +16,7 @@ use crate::protocol::messages::fetch::{
 use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::protocol::wire::ResponseRecords;
 use crate::replica::{
-    FetchPartition, FetchResult, FetchParams, IsolationLevel, RetriableReplicaError, FetchedPartition, LogReadInfo, SessionAsk, TopicRef,
+    FetchPartition, FetchResult, FetchParams, IsolationLevel, RetriableReplicaError, FetchedPartition, LogReadInfo, FetchSessionParams, TopicRef,
 };
 use crate::security::{Access, Operation, Resource};
 
@@ -100,7 +100,7 @@ fn refuse_follower(broker: &Broker, answer: &mut FetchResult) {
     }
 }
 
-fn session_ask(broker: &Broker, request: &FetchRequest, version: i16) -> SessionAsk {
+fn session_ask(broker: &Broker, request: &FetchRequest, version: i16) -> FetchSessionParams {
     let by_topic_id = version >= 13;
     let topic = |name: &str, id: uuid::Uuid| {
         if by_topic_id { broker.replicas.with_id(TopicId(id)) } else { broker.replicas.named(name) }
@@ -121,7 +121,7 @@ fn session_ask(broker: &Broker, request: &FetchRequest, version: i16) -> Session
         let topic = topic(&forgotten.topic, forgotten.topic_id);
         forgotten.partitions.iter().map(move |partition| (topic.clone(), *partition))
     });
-    SessionAsk {
+    FetchSessionParams {
         id: request.session_id,
         epoch: request.session_epoch,
         by_topic_id,
