@@ -15,7 +15,7 @@ use crate::net::ListenerInfo;
 use crate::protocol::StrBytes;
 use crate::protocol::batch::BatchError;
 use crate::protocol::error::ErrorCode;
-use crate::replica::{RetriableReplicaError, ReplicaClientError, ReplicaError, SessionError};
+use crate::replica::{RetriableReplicaError, ReplicaClientError, ReplicaError, FetchSessionError};
 use crate::storage::ClientFault as LogFault;
 
 /// What a group request is answered with.
@@ -290,11 +290,11 @@ pub fn list_offsets_code(error: &ReplicaError, version: i16) -> ErrorCode {
 }
 
 /// A Fetch is refused for its session.
-pub fn session_code(error: &SessionError) -> ErrorCode {
+pub fn session_code(error: &FetchSessionError) -> ErrorCode {
     match error {
-        SessionError::NotFound { .. } => ErrorCode::FetchSessionIdNotFound,
-        SessionError::Epoch { .. } => ErrorCode::InvalidFetchSessionEpoch,
-        SessionError::TopicIds { .. } => ErrorCode::FetchSessionTopicIdError,
+        FetchSessionError::NotFound { .. } => ErrorCode::FetchSessionIdNotFound,
+        FetchSessionError::Epoch { .. } => ErrorCode::InvalidFetchSessionEpoch,
+        FetchSessionError::TopicIds { .. } => ErrorCode::FetchSessionTopicIdError,
     }
 }
 

@@ -53,6 +53,6 @@ pub use offsets::{ListedOffset, OffsetSpec, ListOffsetParams};
 pub use partition::{Offsets, Partition};
 pub use produce::{PartitionAppendResult, ProduceParams, ProduceResult, ToProduce};
 pub use replicas::{OnDirFailed, Replicas, ReplicasConfig};
-pub use session::{Fetching, NO_SESSION, FetchSessionParams, SessionError, SessionTicket, Sessions};
+pub use session::{Fetching, NO_SESSION, FetchSessionParams, FetchSessionError, SessionTicket, Sessions};
 pub use topics::{Topic, TopicRef};
 pub use transactions::Verifying;

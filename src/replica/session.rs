@@ -25,7 +25,7 @@ const FINAL_EPOCH: i32 = -1;
 
 /// Why a whole Fetch is refused. The client fetches without the session and gets a new one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum SessionError {
+pub enum FetchSessionError {
     #[error("fetch session {id} is not known here")]
     NotFound { id: i32 },
     #[error("fetch session {id} is at epoch {expected}, not {asked}")]
@@ -213,7 +213,7 @@ impl Sessions {
     /// # Errors
     /// [`SessionError`]: for the whole request; the session stays as it was, unless it has grown
     /// too large.
-    pub fn open(&self, ask: FetchSessionParams, now: Instant) -> Result<Fetching, SessionError> {
+    pub fn open(&self, ask: FetchSessionParams, now: Instant) -> Result<Fetching, FetchSessionError> {
         let FetchSessionParams { id, epoch, by_topic_id, privileged, parts, forgotten } = ask;
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
             lock(&self.by_id).remove(&id);
@@ -225,13 +225,13 @@ impl Sessions {
             return Ok(Fetching { parts, ticket: SessionTicket(kind) });
         }
         let mut by_id = lock(&self.by_id);
-        let shared = by_id.get(&id).cloned().ok_or(SessionError::NotFound { id })?;
+        let shared = by_id.get(&id).cloned().ok_or(FetchSessionError::NotFound { id })?;
         let mut session = lock(&shared);
         if session.epoch != epoch {
-            return Err(SessionError::Epoch { id, asked: epoch, expected: session.epoch });
+            return Err(FetchSessionError::Epoch { id, asked: epoch, expected: session.epoch });
         }
         if session.by_topic_id != by_topic_id {
-            return Err(SessionError::TopicIds { id });
+            return Err(FetchSessionError::TopicIds { id });
         }
         let size_before = session.order.len();
         parts.iter().for_each(|part| session.add(part.clone(), None));
@@ -253,7 +253,7 @@ impl Sessions {
         if parts.len() > size_before && !self.make_room(&mut by_id, 0, now) {
             by_id.remove(&id);
             self.evicted.inc();
-            return Err(SessionError::NotFound { id });
+            return Err(FetchSessionError::NotFound { id });
         }
         let ticket = SessionTicket(Kind::Incremental { session: shared, epoch });
         Ok(Fetching { parts, ticket })
@@ -269,7 +269,7 @@ impl Sessions {
         answer: &mut FetchResult,
         asked: Vec<FetchPartition>,
         now: Instant,
-    ) -> Result<i32, SessionError> {
+    ) -> Result<i32, FetchSessionError> {
         match ticket.0 {
             Kind::Sessionless => Ok(NO_SESSION),
             Kind::Full { by_topic_id, privileged } => {
@@ -279,7 +279,7 @@ impl Sessions {
                 let mut session = lock(&session);
                 if session.epoch != epoch {
                     let (id, expected) = (session.id, session.epoch);
-                    return Err(SessionError::Epoch { id, asked: epoch, expected });
+                    return Err(FetchSessionError::Epoch { id, asked: epoch, expected });
                 }
                 tell_changes(&mut session, &mut answer.parts);
                 Ok(session.id)

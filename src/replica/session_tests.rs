@@ -50,7 +50,7 @@ fn idle(high_watermark: Offset, log_start_offset: Offset) -> Result<LogReadInfo,
 
 /// What each partition says.
 type Tell<'a> = dyn Fn(i32) -> Result<LogReadInfo, ReplicaError> + 'a;
-type Told = Result<(i32, Vec<i32>), SessionError>;
+type Told = Result<(i32, Vec<i32>), FetchSessionError>;
 
 /// Answers a request, each partition as `tell` says; gives the session id and who was told.
 fn answer(
@@ -87,7 +87,7 @@ fn a_session_tells_what_changed_and_refuses_wrong_epochs() {
     let moved = |partition: i32| idle(if partition == 1 { 6 } else { 5 }, 0);
     let failed = |partition: i32| if partition == 0 { unknown() } else { idle(6, 0) };
     let trimmed = |_| idle(6, 3);
-    let wrong = |asked, expected| Err(SessionError::Epoch { id, asked, expected });
+    let wrong = |asked, expected| Err(FetchSessionError::Epoch { id, asked, expected });
     #[rustfmt::skip]
     let table: [(&str, i32, &Tell<'_>, Told); 9] = [
         ("idle",                  1, &|_| idle(5, 0), Ok((id, vec![]))),
@@ -118,7 +118,7 @@ fn partitions_join_change_and_leave_a_session() {
     let mut all = ask(id, 3, &[5]);
     all.forgotten = vec![(TopicRef::Name("t".into()), 2), (TopicRef::Name("t".into()), 5)];
     assert_eq!(answer(&sessions, all, at(0), tell), Ok((NO_SESSION, vec![5])));
-    let gone = Err(SessionError::NotFound { id });
+    let gone = Err(FetchSessionError::NotFound { id });
     assert_eq!(answer(&sessions, ask(id, 4, &[]), at(0), tell), gone);
 }
 
@@ -128,14 +128,14 @@ fn a_session_is_closed_replaced_and_bound_to_its_way_of_naming() {
     let tell = |_| idle(5, 0);
     let (id, _) = answer(&sessions, ask(0, 0, &[0]), at(0), tell).unwrap();
     let by_id = FetchSessionParams { by_topic_id: true, ..ask(id, 1, &[]) };
-    assert_eq!(answer(&sessions, by_id, at(0), tell), Err(SessionError::TopicIds { id }));
+    assert_eq!(answer(&sessions, by_id, at(0), tell), Err(FetchSessionError::TopicIds { id }));
     let (next, _) = answer(&sessions, ask(id, 0, &[0]), at(0), tell).unwrap();
     assert_ne!(next, id);
-    let gone = Err(SessionError::NotFound { id });
+    let gone = Err(FetchSessionError::NotFound { id });
     assert_eq!(answer(&sessions, ask(id, 1, &[]), at(0), tell), gone);
     let closed = answer(&sessions, ask(next, -1, &[0]), at(0), tell);
     assert_eq!((closed, sessions.count()), (Ok((NO_SESSION, vec![0])), 0));
-    let never = Err(SessionError::NotFound { id: 0 });
+    let never = Err(FetchSessionError::NotFound { id: 0 });
     assert_eq!(answer(&sessions, ask(0, 5, &[]), at(0), tell), never);
 }
 
@@ -184,7 +184,7 @@ fn sessions_together_hold_no_more_partitions_than_their_limit() {
     assert_eq!(fetch(ask(0, 0, &[0, 1]), 0), Ok((NO_SESSION, vec![0, 1])));
     let (id, _) = fetch(ask(0, 0, &[0]), 0).unwrap();
     assert_eq!(fetch(ask(id, 1, &[0]), 0), Ok((id, vec![])));
-    assert_eq!(fetch(ask(id, 2, &[1]), 0), Err(SessionError::NotFound { id }));
+    assert_eq!(fetch(ask(id, 2, &[1]), 0), Err(FetchSessionError::NotFound { id }));
     assert_eq!(sessions.partitions(), 2);
     fetch(ask(0, 0, &[0, 1, 2]), 121).unwrap();
     assert_eq!(sessions.partitions(), 3, "the session that nobody used has made room");
