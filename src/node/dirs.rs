@@ -13,7 +13,7 @@ use crate::controller::{AssignDirectoriesParams, FailDirectoriesParams, Controll
 use crate::env::{Env, Files, Tasks};
 use crate::metadata::Image;
 use crate::protocol::records::metadata::MetadataRecord;
-use crate::replica::{AssignDirsCallback, Replicas, ReplicasConfig, TellFailed};
+use crate::replica::{AssignDirsCallback, Replicas, ReplicasConfig, ReportFailedDirsCallback};
 use crate::storage::{Identity, LogDir, LogDirOptions, StorageError, TakenDir};
 use crate::telemetry::Metrics;
 
@@ -353,7 +353,7 @@ fn assign(controller: ControllerHandle, broker: BrokerId) -> AssignDirsCallback 
 }
 
 /// Tells the controller which directories of this broker have failed.
-fn tell_failed(controller: ControllerHandle, broker: BrokerId) -> TellFailed {
+fn tell_failed(controller: ControllerHandle, broker: BrokerId) -> ReportFailedDirsCallback {
     Box::new(move |failed| {
         let controller = controller.clone();
         Box::pin(async move {

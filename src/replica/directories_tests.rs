@@ -133,7 +133,7 @@ async fn a_failed_directory_is_told_after_what_was_in_it_and_its_partitions_stay
         assigned.lock().unwrap().push(format!("{} replicas", replicas.len()));
         Box::pin(std::future::ready(true))
     });
-    let tell_failed: crate::replica::TellFailed = Box::new(move |dirs| {
+    let tell_failed: crate::replica::ReportFailedDirsCallback = Box::new(move |dirs| {
         let mut told = failed.lock().unwrap();
         told.push(format!("{} failed", dirs.len()));
         // The first time the controller has no time.

@@ -48,7 +48,7 @@ pub use fetch::{FetchPartition, FetchResult, FetchParams, IsolationLevel, Fetche
 pub use housekeeping::HousekeepingIntervals;
 pub use journal::PartitionJournal;
 pub use memory::ReplicaMemoryLimits;
-pub use moves::{AssignDirsCallback, Assignment, TellFailed};
+pub use moves::{AssignDirsCallback, Assignment, ReportFailedDirsCallback};
 pub use offsets::{ListedOffset, OffsetSpec, ListOffsetParams};
 pub use partition::{Offsets, Partition};
 pub use produce::{PartitionAppendResult, ProduceParams, ProduceResult, ToProduce};

@@ -27,7 +27,7 @@ pub type AssignDirsCallback =
     Box<dyn Fn(Vec<Assignment>) -> Pin<Box<dyn Future<Output = bool> + Send>> + Send + Sync>;
 
 /// Tells the controller which directories have failed; false: not now, it is to be told again.
-pub type TellFailed =
+pub type ReportFailedDirsCallback =
     Box<dyn Fn(Vec<Uuid>) -> Pin<Box<dyn Future<Output = bool> + Send>> + Send + Sync>;
 
 /// Copied under one hold of the partition's lock.
@@ -141,7 +141,7 @@ impl Replicas {
 
     /// Moves what is to be moved, tells the controller where replicas are and which directories have
     /// failed. Runs until dropped.
-    pub async fn keep_directories(self: Arc<Self>, assign: AssignDirsCallback, tell_failed: TellFailed) {
+    pub async fn keep_directories(self: Arc<Self>, assign: AssignDirsCallback, tell_failed: ReportFailedDirsCallback) {
         let mut known_failed = 0;
         loop {
             let unassigned = self.unassigned();
