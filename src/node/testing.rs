@@ -8,7 +8,7 @@ use crate::common::VerificationGuard;
 use crate::config::{self, StartupSources};
 use crate::env::{Clock, Env, Files, Net, Random, SimFiles, SimNet, Tasks};
 use crate::protocol::batch::BatchBuilder;
-use crate::replica::{ProduceParams, ProduceResult, ToProduce};
+use crate::replica::{ProduceParams, ProduceResult, PartitionAppend};
 
 pub const NOW_MS: i64 = 1_700_000_000_000;
 
@@ -98,7 +98,7 @@ pub async fn write(node: &Node, partition: i32, count: usize) {
     let mut batch = BatchBuilder::new(0);
     (0..count).for_each(|_| batch.push(NOW_MS, None, Some(b"value"), &[]));
     let (topic, records) = (node.broker.replicas.topic("t").expect("there"), batch.build());
-    let part = ToProduce { topic: Ok(topic), partition, records, proof: VerificationGuard::Unneeded };
+    let part = PartitionAppend { topic: Ok(topic), partition, records, proof: VerificationGuard::Unneeded };
     let ask = ProduceParams {
         acks: -1,
         timeout: Duration::from_secs(5),

@@ -51,7 +51,7 @@ pub use memory::ReplicaMemoryLimits;
 pub use moves::{AssignDirsCallback, Assignment, ReportFailedDirsCallback};
 pub use offsets::{ListedOffset, OffsetSpec, ListOffsetParams};
 pub use partition::{Offsets, Partition};
-pub use produce::{PartitionAppendResult, ProduceParams, ProduceResult, ToProduce};
+pub use produce::{PartitionAppendResult, ProduceParams, ProduceResult, PartitionAppend};
 pub use replicas::{OnDirFailed, Replicas, ReplicasConfig};
 pub use session::{Fetching, NO_SESSION, FetchSessionParams, FetchSessionError, SessionTicket, Sessions};
 pub use topics::{Topic, TopicRef};

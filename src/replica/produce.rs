@@ -31,11 +31,11 @@ pub struct ProduceParams {
     pub version: i16,
     /// The client may write to internal topics.
     pub internal_allowed: bool,
-    pub parts: Vec<ToProduce>,
+    pub parts: Vec<PartitionAppend>,
 }
 
 /// One partition of it.
-pub struct ToProduce {
+pub struct PartitionAppend {
     /// `Err`: answered as it is.
     pub topic: Result<Arc<Topic>, ReplicaError>,
     pub partition: i32,
@@ -87,7 +87,7 @@ impl Replicas {
     /// so much to do that other connections would wait for it.
     pub async fn produce(&self, ask: ProduceParams) -> ProduceResult {
         if let Some(error) = ask.parts.iter().find_map(|part| batch::unreadable(&part.records)) {
-            let refused = |_: &ToProduce| PartitionAppendResult::refused(error.clone(), NO_OFFSET);
+            let refused = |_: &PartitionAppend| PartitionAppendResult::refused(error.clone(), NO_OFFSET);
             return ProduceResult::Done(ask.parts.iter().map(refused).collect());
         }
         let (now_ms, allowance) = (self.env().clock.wall_ms(), CheckBudget::REQUEST);
@@ -136,7 +136,7 @@ impl Run<'_> {
     async fn check_heavy(
         &mut self,
         topic: &Topic,
-        part: &ToProduce,
+        part: &PartitionAppend,
     ) -> Result<CheckedBatch, BatchError> {
         let (env, bytes) = (self.replicas.env(), shape(&part.records, self.ask.version)?);
         let rules = rules(&topic.config.load(), &self.replicas.config.memory, self.now_ms);
@@ -149,7 +149,7 @@ impl Run<'_> {
         checked
     }
 
-    fn one(&mut self, at: usize, part: &ToProduce) -> PartitionAppendResult {
+    fn one(&mut self, at: usize, part: &PartitionAppend) -> PartitionAppendResult {
         let topic = match &part.topic {
             Ok(topic) => topic,
             Err(ReplicaError::Client(refusal)) => {
@@ -168,7 +168,7 @@ impl Run<'_> {
         &mut self,
         at: usize,
         topic: &Arc<Topic>,
-        part: &ToProduce,
+        part: &PartitionAppend,
         checked: Option<Result<CheckedBatch, BatchError>>,
     ) -> PartitionAppendResult {
         let partition = topic.partition(part.partition);

@@ -231,7 +231,7 @@ async fn internal_topics_are_closed_to_producers() {
     node.create("__consumer_offsets", 5, 1, &[]);
     let topic = node.replicas.topic("__consumer_offsets").unwrap();
     for (internal_allowed, word) in [(false, "internal"), (true, "ok")] {
-        let part = ToProduce {
+        let part = PartitionAppend {
             topic: Ok(topic.clone()),
             partition: 0,
             records: batch(&["a"]),

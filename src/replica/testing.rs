@@ -146,7 +146,7 @@ impl Node {
     pub fn produce_ask(&self, acks: i16, parts: Vec<(i32, Bytes)>) -> ProduceParams {
         let topic = || self.replicas.topic("t").ok_or_else(ReplicaError::unknown);
         let proof = crate::common::VerificationGuard::Unneeded;
-        let part = |(partition, records)| ToProduce { topic: topic(), partition, records, proof };
+        let part = |(partition, records)| PartitionAppend { topic: topic(), partition, records, proof };
         ProduceParams {
             acks,
             timeout: Duration::from_secs(5),

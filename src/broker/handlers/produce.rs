@@ -26,7 +26,7 @@ use crate::protocol::messages::produce::{
     TopicProduceData, TopicProduceResponse,
 };
 use crate::protocol::messages::{ProduceRequest, ProduceResponse};
-use crate::replica::{RetriableReplicaError, PartitionAppendResult, ProduceParams, ProduceResult, ReplicaClientError, ReplicaError, ToProduce};
+use crate::replica::{RetriableReplicaError, PartitionAppendResult, ProduceParams, ProduceResult, ReplicaClientError, ReplicaError, PartitionAppend};
 
 /// The one client id that may write internal topics, as in Kafka.
 const ADMIN_CLIENT: &str = "__admin_client";
@@ -130,7 +130,7 @@ fn read(broker: &Broker, call: &Call<ProduceRequest>, admitted: &Admissions) -> 
             let Ok(proof) = admitted.next().unwrap_or(&Ok(VerificationGuard::Unneeded)) else { continue };
             let records = partition.records.clone().unwrap_or_default();
             let topic = find(broker, data, version);
-            parts.push(ToProduce { topic, partition: partition.index, records, proof: *proof });
+            parts.push(PartitionAppend { topic, partition: partition.index, records, proof: *proof });
         }
     }
     ProduceParams {
