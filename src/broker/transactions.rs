@@ -10,7 +10,7 @@ use crate::common::{VerificationGuard, TopicPartition, TransactionalId};
 use crate::coordinator::txn::{
     AddPartitionsParams, TransactionVersion, ProducerIdAndEpoch, TxnError, TxnCoordinatorError, VerifyPartitionsParams,
 };
-use crate::replica::{Partition, Verifying};
+use crate::replica::{Partition, VerificationParams};
 
 /// How a client's partitions come into its transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,7 +99,7 @@ async fn admit_once(broker: &Broker, writer: &Writer, targets: &[Target]) -> Adm
 /// Where the partition is not led here the append will say so; should that change until then, it
 /// needs an open transaction.
 fn begin(broker: &Broker, writer: &Writer, target: &Target) -> VerificationGuard {
-    let batch = Verifying {
+    let batch = VerificationParams {
         producer_id: writer.owner.id,
         producer_epoch: writer.owner.epoch,
         base_sequence: target.base_sequence,

@@ -55,4 +55,4 @@ pub use produce::{PartitionAppendResult, ProduceParams, ProduceResult, Partition
 pub use replicas::{OnDirFailed, Replicas, ReplicasConfig};
 pub use session::{Fetching, NO_SESSION, FetchSessionParams, FetchSessionError, SessionTicket, Sessions};
 pub use topics::{Topic, TopicRef};
-pub use transactions::Verifying;
+pub use transactions::VerificationParams;

@@ -18,7 +18,7 @@ use crate::storage::Verification;
 
 /// A transactional batch that is about to be appended.
 #[derive(Debug, Clone, Copy)]
-pub struct Verifying {
+pub struct VerificationParams {
     pub producer_id: ProducerId,
     pub producer_epoch: ProducerEpoch,
     pub base_sequence: i32,
@@ -43,7 +43,7 @@ impl Replicas {
     pub fn begin_verification(
         &self,
         partition: &Partition,
-        batch: Verifying,
+        batch: VerificationParams,
     ) -> Result<VerificationGuard, ReplicaError> {
         let id = batch.producer_id;
         partition.locked(|state, _| {
