@@ -17,7 +17,7 @@ use crate::protocol::batch::{
     BatchBuilder, BatchError, BatchHeader, CheckedBatch, Codec, Compression, EndTxnMarker,
     BatchProducer, Record, batches, records,
 };
-use crate::storage::{Appended, ClientFault, Log, StorageError};
+use crate::storage::{LogAppendInfo, ClientFault, Log, StorageError};
 
 /// The journal of the machine that lives on one partition; its runtime is the only writer.
 pub struct PartitionJournal {
@@ -167,7 +167,7 @@ fn append(
     (write, base): (AppendMode, Offset),
     epoch: LeaderEpoch,
     now_ms: i64,
-) -> Result<Appended, StorageError> {
+) -> Result<LogAppendInfo, StorageError> {
     match write {
         AppendMode::Plain => log.append_journal(batch, base, VerificationGuard::Unneeded, epoch, now_ms),
         AppendMode::Transactional { proof, .. } => log.append_journal(batch, base, proof, epoch, now_ms),

@@ -70,7 +70,7 @@ pub(super) struct Shared {
 
 /// Where an appended batch stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Appended {
+pub struct LogAppendInfo {
     pub base_offset: Offset,
     pub last_offset: Offset,
     /// The broker's time where the topic has LogAppendTime, else -1.
@@ -211,10 +211,10 @@ impl Log {
         leader_epoch: LeaderEpoch,
         now_ms: i64,
         append_time: Option<i64>,
-    ) -> Result<Appended, StorageError> {
+    ) -> Result<LogAppendInfo, StorageError> {
         if batch.header.has_producer_id() {
             if let Some(seen) = self.producers.retry_of(&batch.header) {
-                return Ok(Appended {
+                return Ok(LogAppendInfo {
                     base_offset: seen.base_offset(),
                     last_offset: seen.last_offset,
                     log_append_time: seen.timestamp,
@@ -240,7 +240,7 @@ impl Log {
         proof: VerificationGuard,
         leader_epoch: LeaderEpoch,
         now_ms: i64,
-    ) -> Result<Appended, StorageError> {
+    ) -> Result<LogAppendInfo, StorageError> {
         self.check_end(expected_base)?;
         if batch.header.has_producer_id() {
             self.producers.check(&batch.header, Origin::Coordinator, proof)?;
@@ -261,7 +261,7 @@ impl Log {
         transaction_version: i16,
         leader_epoch: LeaderEpoch,
         now_ms: i64,
-    ) -> Result<Appended, StorageError> {
+    ) -> Result<LogAppendInfo, StorageError> {
         self.check_end(expected_base.unwrap_or(self.end_offset))?;
         let marker = marker_of(&batch.header, || batch.bytes.clone());
         if let Some(marker) = marker {
@@ -285,7 +285,7 @@ impl Log {
         leader_epoch: LeaderEpoch,
         now_ms: i64,
         append_time: Option<i64>,
-    ) -> Result<Appended, StorageError> {
+    ) -> Result<LogAppendInfo, StorageError> {
         let written = self.write_at_end(batch, marker, leader_epoch, now_ms, append_time);
         match &written {
             Ok(_) => self.shared.room.tell_room(),
@@ -302,7 +302,7 @@ impl Log {
         leader_epoch: LeaderEpoch,
         now_ms: i64,
         append_time: Option<i64>,
-    ) -> Result<Appended, StorageError> {
+    ) -> Result<LogAppendInfo, StorageError> {
         let base_offset = self.end_offset;
         let front = batch.patched_header(base_offset, leader_epoch, append_time);
         let max_timestamp = append_time.unwrap_or(batch.max_timestamp);
@@ -315,7 +315,7 @@ impl Log {
         }
         let body = &batch.bytes[HEADER_BYTES..];
         let rolled = self.put((&front, body), &header, marker, now_ms, &config)?;
-        Ok(Appended {
+        Ok(LogAppendInfo {
             base_offset,
             last_offset: header.last_offset(),
             log_append_time: append_time.unwrap_or(NO_TIMESTAMP),
