@@ -8,7 +8,7 @@ use super::housekeeping::Deleted;
 use super::partition::{Partition, disk_failed};
 use super::replicas::lock;
 use crate::storage::{
-    CleanError, CleanLimits, CleanOwner, CleanStats, Cleaned, DiskError, StorageError, clean,
+    CleanError, CleanLimits, CleanerHooks, CleanStats, Cleaned, DiskError, StorageError, clean,
 };
 
 /// Pauses for `log.cleaner.io.max.bytes.per.second` are no shorter, and none is longer, so that a
@@ -108,7 +108,7 @@ impl Owner<'_> {
     }
 }
 
-impl CleanOwner for Owner<'_> {
+impl CleanerHooks for Owner<'_> {
     fn goes_on(&mut self, bytes: u64) -> bool {
         let Some(mut owed) = self.cleaner.pay_for(bytes) else { return self.is_wanted() };
         // A pass runs on a thread of the blocking pool: there it may wait for the clock.

@@ -81,7 +81,7 @@ pub struct CleanStats {
 }
 
 /// The owner's side of a pass.
-pub trait CleanOwner {
+pub trait CleanerHooks {
     /// Told of bytes read or written; may wait. `false` calls the pass off.
     fn goes_on(&mut self, bytes: u64) -> bool;
 
@@ -103,7 +103,7 @@ pub fn clean(
     order: &CleanOrder,
     cleanable: &Cleanable,
     limits: &CleanLimits,
-    owner: &mut dyn CleanOwner,
+    owner: &mut dyn CleanerHooks,
 ) -> Result<CleanStats, CleanError> {
     let mut pass = Pass { view, order, cleanable, limits, owner, stats: CleanStats::default() };
     let map = pass.map_keys()?;
@@ -138,7 +138,7 @@ struct Pass<'a> {
     order: &'a CleanOrder,
     cleanable: &'a Cleanable,
     limits: &'a CleanLimits,
-    owner: &'a mut dyn CleanOwner,
+    owner: &'a mut dyn CleanerHooks,
     stats: CleanStats,
 }
 

@@ -67,7 +67,7 @@ pub(super) struct Owns<'a> {
     pub spare: u64,
 }
 
-impl CleanOwner for Owns<'_> {
+impl CleanerHooks for Owns<'_> {
     fn goes_on(&mut self, _: u64) -> bool {
         self.spare = self.spare.saturating_sub(1);
         self.spare > 0
@@ -517,7 +517,7 @@ struct Cut<'a> {
     steps: u64,
 }
 
-impl CleanOwner for Cut<'_> {
+impl CleanerHooks for Cut<'_> {
     fn goes_on(&mut self, _: u64) -> bool {
         true
     }
