@@ -14,7 +14,7 @@ use super::replicas::{Replicas, lock};
 use crate::common::{Offset, TopicId, TopicPartition};
 use crate::config::CleanerKeys;
 use crate::env::Instant;
-use crate::storage::{CleanBounds, CleanStats, CleanView, Cleanable, DiskError};
+use crate::storage::{CleanBounds, CleanStats, CleanView, CleanableRange, DiskError};
 use crate::telemetry::RateLimit;
 
 /// One line per interval for what each pass could say again.
@@ -60,7 +60,7 @@ struct Worker {
 /// A log to be cleaned, and by what.
 pub(super) struct Pick {
     pub partition: Arc<Partition>,
-    pub cleanable: Cleanable,
+    pub cleanable: CleanableRange,
     pub overdue_ms: i64,
 }
 
@@ -225,7 +225,7 @@ impl LogCleaner {
     }
 
     /// What there is to clean; `None`: nothing can be said now, or the log is given up.
-    fn cleanable(&self, partition: &Arc<Partition>, now_ms: i64) -> Option<Cleanable> {
+    fn cleanable(&self, partition: &Arc<Partition>, now_ms: i64) -> Option<CleanableRange> {
         let (view, measured) = self.measured(partition, now_ms)?;
         match measured {
             Ok(cleanable) => {
@@ -247,7 +247,7 @@ impl LogCleaner {
         &self,
         partition: &Partition,
         now_ms: i64,
-    ) -> Option<(CleanView, Result<Cleanable, DiskError>)> {
+    ) -> Option<(CleanView, Result<CleanableRange, DiskError>)> {
         let (view, last_stable_offset) = partition.locked(|state, _| {
             let high_watermark = state.high_watermark;
             let log = state.log.as_mut().filter(|_| state.future.is_none())?;

@@ -55,7 +55,7 @@ mod shortage_tests;
 mod testing;
 
 pub use clean::{
-    CleanBounds, CleanError, CleanLimits, CleanOrder, CleanerHooks, CleanStats, CleanView, Cleanable,
+    CleanBounds, CleanError, CleanLimits, CleanOrder, CleanerHooks, CleanStats, CleanView, CleanableRange,
     Cleaned, clean,
 };
 pub use dir_checkpoints::CheckpointRow;

@@ -30,7 +30,7 @@ use segments::{Batches, CleanedSegment};
 use transactions::CleanedTxns;
 
 pub use segments::CleanedSegment as Cleaned;
-pub use view::{CleanBounds, CleanOrder, CleanView, Cleanable};
+pub use view::{CleanBounds, CleanOrder, CleanView, CleanableRange};
 
 /// Why a pass ended early. The log is as it was, or cleaned in part.
 #[derive(Debug, thiserror::Error)]
@@ -101,7 +101,7 @@ pub trait CleanerHooks {
 pub fn clean(
     view: &CleanView,
     order: &CleanOrder,
-    cleanable: &Cleanable,
+    cleanable: &CleanableRange,
     limits: &CleanLimits,
     owner: &mut dyn CleanerHooks,
 ) -> Result<CleanStats, CleanError> {
@@ -136,7 +136,7 @@ pub fn clean(
 struct Pass<'a> {
     view: &'a CleanView,
     order: &'a CleanOrder,
-    cleanable: &'a Cleanable,
+    cleanable: &'a CleanableRange,
     limits: &'a CleanLimits,
     owner: &'a mut dyn CleanerHooks,
     stats: CleanStats,
@@ -148,7 +148,7 @@ impl Pass<'_> {
     }
 
     fn map_keys(&mut self) -> Result<OffsetMap, CleanError> {
-        let Cleanable { first_dirty, until, .. } = *self.cleanable;
+        let CleanableRange { first_dirty, until, .. } = *self.cleanable;
         let random = &self.view.shared.random;
         let secret = (random.next_u64(), random.next_u64());
         // What is not cleaned has no holes but those of gone transactions: offsets count records.

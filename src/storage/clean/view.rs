@@ -40,7 +40,7 @@ pub struct CleanBounds {
 
 /// What there is to clean in a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Cleanable {
+pub struct CleanableRange {
     pub first_dirty: Offset,
     /// A segment's base offset; what lies there and above is left alone.
     pub until: Offset,
@@ -54,7 +54,7 @@ pub struct Cleanable {
     pub awaits_flush: bool,
 }
 
-impl Cleanable {
+impl CleanableRange {
     /// The part of the log that is not cleaned yet; 0 for an empty log.
     pub fn dirty_ratio(&self) -> f64 {
         match self.clean_bytes + self.cleanable_bytes {
@@ -70,7 +70,7 @@ impl CleanView {
     ///
     /// # Errors
     /// [`DiskError`]; also when retention has removed a segment since.
-    pub fn measure(&self, bounds: &CleanBounds) -> Result<Cleanable, DiskError> {
+    pub fn measure(&self, bounds: &CleanBounds) -> Result<CleanableRange, DiskError> {
         let known = bounds.clean_until.unwrap_or(self.start_offset);
         let fits = (self.start_offset..=self.end_offset).contains(&known);
         let first_dirty = if fits { known } else { self.start_offset };
@@ -92,7 +92,7 @@ impl CleanView {
         };
         let clean = self.sealed.partition_point(|segment| segment.base_offset() < first_dirty);
         let cleanable = self.between(first_dirty, until);
-        Ok(Cleanable {
+        Ok(CleanableRange {
             first_dirty,
             until,
             clean_bytes: sizes(&self.sealed[..clean]),
