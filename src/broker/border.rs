@@ -16,7 +16,7 @@ use crate::protocol::StrBytes;
 use crate::protocol::batch::BatchError;
 use crate::protocol::error::ErrorCode;
 use crate::replica::{RetriableReplicaError, ReplicaClientError, ReplicaError, FetchSessionError};
-use crate::storage::ClientFault as LogFault;
+use crate::storage::LogClientError as LogFault;
 
 /// What a group request is answered with.
 pub fn group_code(error: &GroupError) -> ErrorCode {

@@ -2,7 +2,7 @@
 
 use crate::common::{BrokerId, LeaderEpoch, Offset};
 use crate::protocol::batch::BatchError;
-use crate::storage::{ClientFault, DiskError, StorageError};
+use crate::storage::{LogClientError, DiskError, StorageError};
 
 /// Why a partition, or a request for one, is refused.
 #[derive(Debug, thiserror::Error)]
@@ -34,7 +34,7 @@ pub enum ReplicaClientError {
     Batch(#[from] BatchError),
     /// Offsets out of range, sequences, producer epochs, segment size.
     #[error(transparent)]
-    Log(#[from] ClientFault),
+    Log(#[from] LogClientError),
     #[error("offset {offset} is outside {start}..={end}")]
     OutOfRange { offset: Offset, start: Offset, end: Offset },
     #[error("the topic of this name has another id now")]
@@ -101,7 +101,7 @@ impl ReplicaError {
     /// Splits what storage says into the client's fault and ours.
     pub(super) fn of_storage(error: StorageError) -> Self {
         match error {
-            StorageError::Client(ClientFault::OutOfRange { asked, start, end }) => {
+            StorageError::Client(LogClientError::OutOfRange { asked, start, end }) => {
                 ReplicaClientError::OutOfRange { offset: asked, start, end }.into()
             }
             StorageError::Client(fault) => ReplicaClientError::Log(fault).into(),

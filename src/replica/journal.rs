@@ -17,7 +17,7 @@ use crate::protocol::batch::{
     BatchBuilder, BatchError, BatchHeader, CheckedBatch, Codec, Compression, EndTxnMarker,
     BatchProducer, Record, batches, records,
 };
-use crate::storage::{LogAppendInfo, ClientFault, Log, StorageError};
+use crate::storage::{LogAppendInfo, LogClientError, Log, StorageError};
 
 /// The journal of the machine that lives on one partition; its runtime is the only writer.
 pub struct PartitionJournal {
@@ -180,14 +180,14 @@ fn append(
 fn producer_fault(error: &StorageError) -> Option<JournalProducerError> {
     let StorageError::Client(fault) = error else { return None };
     match fault {
-        ClientFault::StaleEpoch { .. } => Some(JournalProducerError::StaleEpoch),
-        ClientFault::StaleCoordinator { .. } => Some(JournalProducerError::StaleCoordinator),
-        ClientFault::NoTransaction { .. } | ClientFault::InsideTransaction { .. } => {
+        LogClientError::StaleEpoch { .. } => Some(JournalProducerError::StaleEpoch),
+        LogClientError::StaleCoordinator { .. } => Some(JournalProducerError::StaleCoordinator),
+        LogClientError::NoTransaction { .. } | LogClientError::InsideTransaction { .. } => {
             Some(JournalProducerError::NoTransaction)
         }
-        ClientFault::OutOfRange { .. }
-        | ClientFault::OverSegment { .. }
-        | ClientFault::OutOfOrderSequence { .. } => None,
+        LogClientError::OutOfRange { .. }
+        | LogClientError::OverSegment { .. }
+        | LogClientError::OutOfOrderSequence { .. } => None,
     }
 }
 

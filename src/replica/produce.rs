@@ -351,8 +351,8 @@ fn counts_as_failure(error: &ReplicaError) -> bool {
     }
 }
 
-fn over_segment(fault: &crate::storage::ClientFault) -> bool {
-    matches!(fault, crate::storage::ClientFault::OverSegment { .. })
+fn over_segment(fault: &crate::storage::LogClientError) -> bool {
+    matches!(fault, crate::storage::LogClientError::OverSegment { .. })
 }
 
 /// Kafka tells the log start of some refusals only.

@@ -253,7 +253,7 @@ pub fn short(outcome: &PartitionAppendResult) -> (&'static str, Offset) {
 
 pub fn word(error: &ReplicaError) -> &'static str {
     use crate::protocol::batch::BatchError;
-    use crate::storage::ClientFault;
+    use crate::storage::LogClientError;
     match error {
         ReplicaError::Offline => "offline",
         ReplicaError::Damaged => "damaged",
@@ -279,9 +279,9 @@ pub fn word(error: &ReplicaError) -> &'static str {
             ReplicaClientError::Batch(BatchError::Invalid(_)) => "invalid",
             ReplicaClientError::Batch(BatchError::Records(_)) => "records",
             ReplicaClientError::Batch(_) => "batch",
-            ReplicaClientError::Log(ClientFault::OverSegment { .. }) => "over segment",
-            ReplicaClientError::Log(ClientFault::OutOfOrderSequence { .. }) => "out of order",
-            ReplicaClientError::Log(ClientFault::StaleEpoch { .. }) => "stale epoch",
+            ReplicaClientError::Log(LogClientError::OverSegment { .. }) => "over segment",
+            ReplicaClientError::Log(LogClientError::OutOfOrderSequence { .. }) => "out of order",
+            ReplicaClientError::Log(LogClientError::StaleEpoch { .. }) => "stale epoch",
             ReplicaClientError::Log(_) => "log",
             ReplicaClientError::OutOfRange { .. } => "out of range",
             ReplicaClientError::NotDeletable => "not deletable",

@@ -11,7 +11,7 @@ use crate::env::is_shortage;
 pub enum StorageError {
     /// The client did wrong; the same request will fail again.
     #[error(transparent)]
-    Client(#[from] ClientFault),
+    Client(#[from] LogClientError),
     /// The writer decided on another end than the log's: it must read and decide again.
     #[error("the log ends at {found}, the batch was made for {expected}")]
     Moved { expected: Offset, found: Offset },
@@ -25,7 +25,7 @@ pub enum StorageError {
 
 /// What a client asked that this log cannot do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum ClientFault {
+pub enum LogClientError {
     #[error("offset {asked} is not within {start}..={end}")]
     OutOfRange { asked: Offset, start: Offset, end: Offset },
     #[error("a batch of {size_bytes} bytes is over the segment size of {segment_bytes}")]

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 
-use super::error::{At, ClientFault, DiskError, StorageError};
+use super::error::{At, LogClientError, DiskError, StorageError};
 use super::fd_cache::{FdCache, SegmentFile};
 use super::flush::FlushPlan;
 use super::leader_epochs::LeaderEpochs;
@@ -311,7 +311,7 @@ impl Log {
         let (size_bytes, config) = (batch.bytes.len(), self.config.load());
         let segment_bytes = config.segment_bytes as usize;
         if size_bytes > segment_bytes {
-            return Err(ClientFault::OverSegment { size_bytes, segment_bytes }.into());
+            return Err(LogClientError::OverSegment { size_bytes, segment_bytes }.into());
         }
         let body = &batch.bytes[HEADER_BYTES..];
         let rolled = self.put((&front, body), &header, marker, now_ms, &config)?;

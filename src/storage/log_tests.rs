@@ -6,7 +6,7 @@ use super::testing::{
     Disk, EPOCH, NOW, append, batch, by_producer, contents, fill, marker, partition, row, small,
     whole,
 };
-use super::{ClientFault, Log, LogConfig, LogDir, StorageError};
+use super::{LogClientError, Log, LogConfig, LogDir, StorageError};
 use crate::common::{LeaderEpoch, ProducerEpoch, ProducerId, VerificationGuard};
 use crate::env::FileOp;
 use crate::protocol::batch::BatchHeader;
@@ -58,7 +58,7 @@ fn a_read_is_bounded_as_kip_74_says() {
         assert_eq!(slices.read().unwrap().len(), read, "{row:?}");
     }
     for asked in [-1, 6] {
-        let fault = ClientFault::OutOfRange { asked, start: 0, end: 5 };
+        let fault = LogClientError::OutOfRange { asked, start: 0, end: 5 };
         assert!(matches!(log.read(asked, 5, 1, true), Err(StorageError::Client(f)) if f == fault));
     }
 }
@@ -152,7 +152,7 @@ fn a_batch_over_the_segment_size_is_refused() {
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     let error = append(&mut log, &batch(&[(NOW, "too long a value")])).unwrap_err();
-    assert!(matches!(error, StorageError::Client(ClientFault::OverSegment { .. })), "{error}");
+    assert!(matches!(error, StorageError::Client(LogClientError::OverSegment { .. })), "{error}");
     assert_eq!(log.end_offset(), 0);
 }
 
@@ -254,7 +254,7 @@ fn c001_a_retry_of_the_last_five_batches_gets_its_first_offset() {
     }
     for (sequence, count) in [(0, 1), (4, 2), (7, 1)] {
         let error = append(&mut log, &by_producer(9, 0, sequence, count, false)).unwrap_err();
-        let refused = matches!(error, StorageError::Client(ClientFault::OutOfOrderSequence { .. }));
+        let refused = matches!(error, StorageError::Client(LogClientError::OutOfOrderSequence { .. }));
         assert!(refused, "{sequence} × {count}: {error}");
     }
     assert_eq!(log.end_offset(), 6);
@@ -302,7 +302,7 @@ fn a_journal_append_fits_the_end_or_is_refused() {
     assert!(matches!(error, StorageError::Moved { expected: 0, found: 1 }), "{error}");
     append(&mut log, &by_producer(1, 3, 0, 1, true)).unwrap();
     let fenced = log.append_marker(&marker(1, 2, true, 0), Some(2), 0, EPOCH, NOW).unwrap_err();
-    let want = ClientFault::StaleEpoch {
+    let want = LogClientError::StaleEpoch {
         producer_id: ProducerId(1),
         sent: ProducerEpoch(2),
         current: ProducerEpoch(3),

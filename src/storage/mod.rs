@@ -59,7 +59,7 @@ pub use clean::{
     Cleaned, clean,
 };
 pub use dir_checkpoints::CheckpointRow;
-pub use error::{ClientFault, DiskError, OperatorFault, StorageError};
+pub use error::{LogClientError, DiskError, OperatorFault, StorageError};
 pub use fd_cache::SegmentFile;
 pub use flush::{FlushPlan, run_all};
 pub use inspect::{Inspected, LOCK, TakenDir};

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::error::ClientFault;
+use super::error::LogClientError;
 use crate::common::{NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, VerificationGuard};
 use crate::protocol::batch::{BatchHeader, EndTxnMarker};
 
@@ -188,21 +188,21 @@ impl Producers {
         header: &BatchHeader,
         origin: Origin,
         proof: VerificationGuard,
-    ) -> Result<(), ClientFault> {
+    ) -> Result<(), LogClientError> {
         let (producer_id, sent_epoch) = (header.producer_id, header.producer_epoch);
         let known = self.by_id.get(&producer_id);
         if let Some(current) = known.map(|producer| producer.epoch).filter(|e| sent_epoch < *e) {
-            return Err(ClientFault::StaleEpoch { producer_id, sent: sent_epoch, current });
+            return Err(LogClientError::StaleEpoch { producer_id, sent: sent_epoch, current });
         }
         if header.is_transactional() && !self.is_proven(producer_id, sent_epoch, proof) {
-            return Err(ClientFault::NoTransaction { producer_id });
+            return Err(LogClientError::NoTransaction { producer_id });
         }
         if origin == Origin::Client {
             self.check_sequence(header, known)?;
         }
         let inside = known.is_some_and(|producer| producer.txn_first_offset.is_some());
         if inside && !header.is_transactional() {
-            return Err(ClientFault::InsideTransaction { producer_id });
+            return Err(LogClientError::InsideTransaction { producer_id });
         }
         Ok(())
     }
@@ -229,10 +229,10 @@ impl Producers {
         &self,
         header: &BatchHeader,
         known: Option<&Producer>,
-    ) -> Result<(), ClientFault> {
+    ) -> Result<(), LogClientError> {
         let (producer_id, epoch) = (header.producer_id, header.producer_epoch);
         let sent = header.base_sequence;
-        let refuse = |last| Err(ClientFault::OutOfOrderSequence { producer_id, epoch, sent, last });
+        let refuse = |last| Err(LogClientError::OutOfOrderSequence { producer_id, epoch, sent, last });
         let verifying = self.verifying.get(&producer_id).filter(|v| v.epoch == epoch);
         if let Some(verifying) = verifying {
             let too_early = sent > verifying.lowest_sequence;
@@ -263,18 +263,18 @@ impl Producers {
         header: &BatchHeader,
         marker: EndTxnMarker,
         transaction_version: i16,
-    ) -> Result<(), ClientFault> {
+    ) -> Result<(), LogClientError> {
         let (producer_id, sent_epoch) = (header.producer_id, header.producer_epoch);
         let Some(known) = self.by_id.get(&producer_id) else { return Ok(()) };
         let has_next = known.txn_first_offset.is_some() && sent_epoch.0 < i16::MAX;
         let is_late = transaction_version >= 2 && sent_epoch == known.epoch && has_next;
         if sent_epoch < known.epoch || is_late {
             let (sent, current) = (sent_epoch, known.epoch);
-            return Err(ClientFault::StaleEpoch { producer_id, sent, current });
+            return Err(LogClientError::StaleEpoch { producer_id, sent, current });
         }
         let (sent, current) = (marker.coordinator_epoch, known.coordinator_epoch);
         if sent < current {
-            return Err(ClientFault::StaleCoordinator { producer_id, sent, current });
+            return Err(LogClientError::StaleCoordinator { producer_id, sent, current });
         }
         Ok(())
     }

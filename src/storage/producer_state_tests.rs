@@ -43,14 +43,14 @@ fn known(last: i32) -> Producers {
     producers
 }
 
-fn said(outcome: Result<(), ClientFault>) -> &'static str {
+fn said(outcome: Result<(), LogClientError>) -> &'static str {
     match outcome {
         Ok(()) => "ok",
-        Err(ClientFault::OutOfOrderSequence { .. }) => "order",
-        Err(ClientFault::StaleEpoch { .. }) => "epoch",
-        Err(ClientFault::InsideTransaction { .. }) => "inside",
-        Err(ClientFault::StaleCoordinator { .. }) => "coordinator",
-        Err(ClientFault::NoTransaction { .. }) => "no transaction",
+        Err(LogClientError::OutOfOrderSequence { .. }) => "order",
+        Err(LogClientError::StaleEpoch { .. }) => "epoch",
+        Err(LogClientError::InsideTransaction { .. }) => "inside",
+        Err(LogClientError::StaleCoordinator { .. }) => "coordinator",
+        Err(LogClientError::NoTransaction { .. }) => "no transaction",
         Err(_) => "other",
     }
 }

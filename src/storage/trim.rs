@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::error::{At, ClientFault, DiskError, StorageError};
+use super::error::{At, LogClientError, DiskError, StorageError};
 use super::fd_cache::SegmentFile;
 use super::load;
 use super::log::Log;
@@ -58,7 +58,7 @@ impl Log {
     pub fn advance_start(&mut self, offset: Offset) -> Result<bool, StorageError> {
         let (start, end) = (self.start_offset, self.end_offset);
         if offset > end {
-            return Err(ClientFault::OutOfRange { asked: offset, start, end }.into());
+            return Err(LogClientError::OutOfRange { asked: offset, start, end }.into());
         }
         if offset <= start {
             return Ok(false);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::aborted::ActiveAborted;
-use super::error::{At, ClientFault, DiskError, StorageError};
+use super::error::{At, LogClientError, DiskError, StorageError};
 use super::fd_cache::SegmentFile;
 use super::index::{TimeEntry, lookup};
 use super::log::Log;
@@ -468,7 +468,7 @@ impl Log {
     pub fn plan_read(&self, from: Offset, until: Offset) -> Result<ReadPlan, StorageError> {
         let (start, end) = (self.start_offset, self.end_offset);
         if from < start || from > end {
-            return Err(ClientFault::OutOfRange { asked: from, start, end }.into());
+            return Err(LogClientError::OutOfRange { asked: from, start, end }.into());
         }
         let until = until.min(end);
         Ok(ReadPlan {
