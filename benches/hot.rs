@@ -23,7 +23,7 @@ use ottla::internals::protocol::messages::{
     FetchResponse, ProduceRequest, ProduceResponse, fetch, produce,
 };
 use ottla::internals::protocol::wire::{ResponseChunks, ResponseRecords, WireResponse};
-use ottla::internals::storage::{Identity, Log, LogConfig, LogDir, LogDirOptions};
+use ottla::internals::storage::{LogDirOwner, Log, LogConfig, LogDir, LogDirOptions};
 use support::{NOW_MS, TOPIC, batch, produce_frame};
 
 /// As many records of 100 bytes as a Java producer's batch holds.
@@ -189,7 +189,7 @@ fn append(log: &mut Log, batch: &CheckedBatch) {
 }
 
 fn new_log(path: &std::path::Path, config: LogConfig) -> Log {
-    let identity = Identity { cluster_id: None, node_id: BrokerId(1) };
+    let identity = LogDirOwner { cluster_id: None, node_id: BrokerId(1) };
     let options = LogDirOptions::default();
     let dir = LogDir::open(&Files::Real, &Random::seeded(1), path, &identity, &options);
     let config = Arc::new(ArcSwap::from_pointee(config));

@@ -42,5 +42,5 @@ pub mod security {
 }
 
 pub mod storage {
-    pub use crate::storage::{Identity, Log, LogConfig, LogDir, LogDirOptions};
+    pub use crate::storage::{LogDirOwner, Log, LogConfig, LogDir, LogDirOptions};
 }

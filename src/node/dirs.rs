@@ -14,7 +14,7 @@ use crate::env::{Env, Files, Tasks};
 use crate::metadata::Image;
 use crate::protocol::records::metadata::MetadataRecord;
 use crate::replica::{AssignDirsCallback, Replicas, ReplicasConfig, ReportFailedDirsCallback};
-use crate::storage::{Identity, LogDir, LogDirOptions, StorageError, TakenDir};
+use crate::storage::{LogDirOwner, LogDir, LogDirOptions, StorageError, TakenDir};
 use crate::telemetry::Metrics;
 
 /// What the start found.
@@ -41,13 +41,13 @@ struct Taken {
     /// Those that the system would not let us use.
     dead: Vec<(PathBuf, StorageError)>,
     /// Who uses them.
-    identity: Identity,
+    identity: LogDirOwner,
 }
 
 impl Taken {
     fn take(config: &BrokerConfig, env: &Env, parent: &Path) -> Result<Self, NodeError> {
         let node_id = BrokerId(config.node.node_id);
-        let identity = Identity { cluster_id: config.ottla.cluster_id.clone(), node_id };
+        let identity = LogDirOwner { cluster_id: config.ottla.cluster_id.clone(), node_id };
         let mut taken = Self { dirs: Vec::new(), dead: Vec::new(), identity };
         for path in config.log.directories().iter().map(PathBuf::from) {
             if taken.dirs.iter().any(|dir| dir.path() == path) {

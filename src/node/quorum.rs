@@ -18,7 +18,7 @@ use crate::env::{Env, FileLock, Files};
 use crate::machine::Runtime;
 use crate::metadata::{BrokerRegistration, Endpoint, Image, Publisher};
 use crate::quorum::{Quorum, QuorumConfig, QuorumError, WalWriteMode, end_process};
-use crate::storage::{Identity, OperatorFault, StorageError, TakenDir};
+use crate::storage::{LogDirOwner, OperatorFault, StorageError, TakenDir};
 
 pub use crate::config::METADATA_DIR_NAME as DIR_NAME;
 
@@ -93,7 +93,7 @@ impl Found {
     pub fn look(
         env: &Env,
         parent: &Path,
-        identity: &Identity,
+        identity: &LogDirOwner,
         is_beside: bool,
     ) -> Result<Self, NodeError> {
         let (dir, publisher) = (parent.join(DIR_NAME), Arc::new(Publisher::new()));

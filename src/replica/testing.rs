@@ -18,7 +18,7 @@ use crate::protocol::records::metadata::{
     ConfigRecord, MetadataRecord, PartitionChangeRecord, PartitionRecord, RemoveTopicRecord,
     TopicRecord,
 };
-use crate::storage::{Identity, LogDir, LogDirOptions};
+use crate::storage::{LogDirOwner, LogDir, LogDirOptions};
 use crate::telemetry::Metrics;
 
 pub const NOW_MS: i64 = 1_700_000_000_000;
@@ -60,7 +60,7 @@ impl Node {
             net: Net::default(),
             tasks: Tasks::current(),
         };
-        let identity = Identity { cluster_id: Some("c".to_owned()), node_id: BrokerId(1) };
+        let identity = LogDirOwner { cluster_id: Some("c".to_owned()), node_id: BrokerId(1) };
         let open = |path: &&str| {
             let path = std::path::Path::new(path);
             LogDir::open(&env.files, &env.random, path, &identity, options).unwrap()

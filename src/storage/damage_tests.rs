@@ -7,7 +7,7 @@ use super::testing::{
     Disk, EPOCH, NOW, aborted, append, batch, by_producer, contents, fill, marker, partition, row,
     small, whole,
 };
-use super::{Identity, Loading, Log, LogConfig, LogDir, OperatorFault, StorageError};
+use super::{LogDirOwner, Loading, Log, LogConfig, LogDir, OperatorFault, StorageError};
 use crate::common::{BrokerId, LeaderEpoch, Offset, VerificationGuard, TopicPartition};
 
 /// All files of the directory, as one start left them.
@@ -221,7 +221,7 @@ fn a_log_start_that_was_never_committed_deletes_nothing() {
 #[test]
 fn below_the_reserve_only_clients_are_refused_and_not_for_longer_than_that() {
     let disk = Disk::new(LogConfig::default());
-    let identity = Identity { cluster_id: None, node_id: BrokerId(1) };
+    let identity = LogDirOwner { cluster_id: None, node_id: BrokerId(1) };
     let options = super::LogDirOptions { reserve_bytes: Some(10_000), ..Default::default() };
     let random = crate::env::Random::seeded(1);
     let dir = LogDir::open(&disk.files, &random, &disk.path, &identity, &options).unwrap();

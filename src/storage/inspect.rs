@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::error::{At, DiskError, OperatorFault, StorageError};
 use super::foreign;
 use super::load_dir::dirs_in;
-use super::log_dir::{Identity, META_PROPERTIES, check_identity, read};
+use super::log_dir::{LogDirOwner, META_PROPERTIES, check_identity, read};
 use super::meta_properties::MetaProperties;
 use super::names::DirName;
 use crate::common::TopicPartition;
@@ -48,7 +48,7 @@ impl TakenDir {
     ///
     /// # Errors
     /// [`OperatorFault`] when it is another's, in use, or no log directory; [`DiskError`].
-    pub fn take(files: &Files, path: &Path, identity: &Identity) -> Result<Self, StorageError> {
+    pub fn take(files: &Files, path: &Path, identity: &LogDirOwner) -> Result<Self, StorageError> {
         let (files, path) = (files.clone(), path.to_owned());
         let found = Inspected::default();
         match files.list(&path) {

@@ -31,7 +31,7 @@ pub const META_PROPERTIES: &str = "meta.properties";
 
 /// Who opens a directory.
 #[derive(Debug, Clone)]
-pub struct Identity {
+pub struct LogDirOwner {
     /// `None`: whatever the directory says, or a new one for a fresh directory.
     pub cluster_id: Option<String>,
     pub node_id: BrokerId,
@@ -86,7 +86,7 @@ impl LogDir {
         files: &Files,
         random: &Random,
         path: &Path,
-        identity: &Identity,
+        identity: &LogDirOwner,
         options: &LogDirOptions,
     ) -> Result<Self, StorageError> {
         TakenDir::take(files, path, identity)?.open(random, identity, options)
@@ -305,7 +305,7 @@ impl TakenDir {
     pub fn open(
         self,
         random: &Random,
-        identity: &Identity,
+        identity: &LogDirOwner,
         options: &LogDirOptions,
     ) -> Result<LogDir, StorageError> {
         let Self { files, path, lock, meta, .. } = self;
@@ -374,7 +374,7 @@ fn unreadable(path: &Path, error: Malformed) -> OperatorFault {
 pub(super) fn check_identity(
     dir: &Path,
     bytes: &[u8],
-    identity: &Identity,
+    identity: &LogDirOwner,
 ) -> Result<MetaProperties, OperatorFault> {
     let text = String::from_utf8_lossy(bytes);
     let path = dir.join(META_PROPERTIES);

@@ -8,14 +8,14 @@ use super::testing::{
     Disk, EPOCH, NOW, append, batch, by_producer, contents, fill, partition, row, small, topic_id,
 };
 use super::{
-    CheckpointRow, Identity, LogConfig, LogDir, LogDirOptions, OperatorFault, StorageError,
+    CheckpointRow, LogDirOwner, LogConfig, LogDir, LogDirOptions, OperatorFault, StorageError,
 };
 use crate::common::{BrokerId, VerificationGuard, TopicPartition};
 use crate::env::{FileOp, Random};
 
 fn refusal(disk: &Disk, cluster: &str, node: i32) -> OperatorFault {
     let cluster_id = Some(cluster.to_owned());
-    let identity = Identity { cluster_id, node_id: BrokerId(node) };
+    let identity = LogDirOwner { cluster_id, node_id: BrokerId(node) };
     let options = LogDirOptions::default();
     match LogDir::open(&disk.files, &Random::seeded(1), &disk.path, &identity, &options) {
         Err(StorageError::Operator(fault)) => fault,
@@ -65,7 +65,7 @@ fn a_directory_with_foreign_files_is_not_taken() {
 #[test]
 fn identity_survives_restarts() {
     let disk = Disk::new(small());
-    let fresh = Identity { cluster_id: None, node_id: BrokerId(1) };
+    let fresh = LogDirOwner { cluster_id: None, node_id: BrokerId(1) };
     let open = || {
         let random = Random::seeded(5);
         LogDir::open(&disk.files, &random, &disk.path, &fresh, &LogDirOptions::default()).unwrap()

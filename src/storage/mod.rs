@@ -66,7 +66,7 @@ pub use inspect::{Inspected, LOCK, TakenDir};
 pub use leader_epochs::LeaderEpochs;
 pub use load_dir::{Loaded, LoadedLog, Loading};
 pub use log::{LogAppendInfo, Log, LogConfig};
-pub use log_dir::{DeletedLog, Identity, LogDir, LogDirOptions, META_PROPERTIES};
+pub use log_dir::{DeletedLog, LogDirOwner, LogDir, LogDirOptions, META_PROPERTIES};
 pub use meta_properties::MetaProperties;
 pub use producer_state::{BatchSeen, Producer, Producers, Verification};
 pub use snapshot::decode as decode_producer_snapshot;

@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 
 use super::{
-    CheckpointRow, Identity, Loaded, Loading, Log, LogConfig, LogDir, LogDirOptions, StorageError,
+    CheckpointRow, LogDirOwner, Loaded, Loading, Log, LogConfig, LogDir, LogDirOptions, StorageError,
 };
 use crate::common::{
     BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition, TxnEnd,
@@ -42,7 +42,7 @@ impl Disk {
     }
 
     pub fn open(&self) -> Result<LogDir, StorageError> {
-        let identity = Identity { cluster_id: Some("cluster".to_owned()), node_id: BrokerId(1) };
+        let identity = LogDirOwner { cluster_id: Some("cluster".to_owned()), node_id: BrokerId(1) };
         let open_segments_max = self.open_segments_max;
         let options = LogDirOptions { open_segments_max, ..LogDirOptions::default() };
         LogDir::open(&self.files, &Random::seeded(1), &self.path, &identity, &options)
