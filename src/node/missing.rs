@@ -9,11 +9,11 @@ use uuid::Uuid;
 use crate::common::{BrokerId, TopicPartition};
 use crate::protocol::records::metadata::MetadataRecord;
 use crate::replica::Replicas;
-use crate::storage::Inspected;
+use crate::storage::LogDirSummary;
 
 /// Marks in `records` the partitions of `node` whose logs are in none of `dirs` and may be in another
 /// one.
-pub fn mark(records: &mut [MetadataRecord], node: BrokerId, dirs: &[(PathBuf, Inspected)]) {
+pub fn mark(records: &mut [MetadataRecord], node: BrokerId, dirs: &[(PathBuf, LogDirSummary)]) {
     let registered = records.iter().find_map(|record| match record {
         MetadataRecord::RegisterBroker(broker) if broker.broker_id == node.0 => {
             Some(broker.log_dirs.clone())
@@ -78,10 +78,10 @@ mod tests {
     /// Of a directory with the log of `t-0` only; of each partition what is known then.
     fn marked(log_dirs: &[u128], directory_id: Option<u128>) -> Vec<u128> {
         let mut records = records(log_dirs.iter().copied().map(Uuid::from_u128).collect());
-        let found = Inspected {
+        let found = LogDirSummary {
             directory_id: directory_id.map(Uuid::from_u128),
             logs: [TopicPartition::new("t", 0)].into(),
-            ..Inspected::default()
+            ..LogDirSummary::default()
         };
         mark(&mut records, BrokerId(1), &[("/a".into(), found)]);
         let directory = |record: &MetadataRecord| match record {

@@ -22,7 +22,7 @@ const HARMLESS: [&str; 4] =
 
 /// What a directory is.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Inspected {
+pub struct LogDirSummary {
     /// `None`: it has no `meta.properties`, or is not there.
     pub cluster_id: Option<String>,
     /// `None` too where Kafka before 3.7 made it.
@@ -40,7 +40,7 @@ pub struct TakenDir {
     /// `None`: there is no directory yet.
     pub(super) lock: Option<FileLock>,
     pub(super) meta: Option<MetaProperties>,
-    found: Inspected,
+    found: LogDirSummary,
 }
 
 impl TakenDir {
@@ -50,7 +50,7 @@ impl TakenDir {
     /// [`OperatorFault`] when it is another's, in use, or no log directory; [`DiskError`].
     pub fn take(files: &Files, path: &Path, identity: &LogDirOwner) -> Result<Self, StorageError> {
         let (files, path) = (files.clone(), path.to_owned());
-        let found = Inspected::default();
+        let found = LogDirSummary::default();
         match files.list(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 return Ok(Self { files, path, lock: None, meta: None, found });
@@ -91,7 +91,7 @@ impl TakenDir {
         &self.path
     }
 
-    pub fn found(&self) -> &Inspected {
+    pub fn found(&self) -> &LogDirSummary {
         &self.found
     }
 

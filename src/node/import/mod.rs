@@ -17,7 +17,7 @@ use crate::common::BrokerId;
 use crate::controller::FeatureLevels;
 use crate::env::Files;
 use crate::protocol::records::metadata::MetadataRecord;
-use crate::storage::Inspected;
+use crate::storage::LogDirSummary;
 
 use reading::Reading;
 
@@ -43,7 +43,7 @@ pub fn look(
     node: BrokerId,
     files: &Files,
     parent: &Path,
-    dirs: &[(PathBuf, Inspected)],
+    dirs: &[(PathBuf, LogDirSummary)],
 ) -> Result<Option<Imported>, NodeError> {
     let refuse = |dir: &Path, reason: String| {
         Err(NodeError::Import { dir: dir.display().to_string(), reason })

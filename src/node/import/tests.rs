@@ -192,7 +192,7 @@ fn what_the_format_of_any_version_left_is_found() {
             files.create_dir_all(path.parent().unwrap()).unwrap();
             files.write(&path, content).unwrap();
         }
-        let dirs = [(parent.to_owned(), Inspected::default())];
+        let dirs = [(parent.to_owned(), LogDirSummary::default())];
         let found = look(BrokerId(1), &files, parent, &dirs).unwrap();
         assert_eq!(found, is_found.then(|| Imported::Formatted(levels.clone())), "{}", all[0].0);
     }
