@@ -17,7 +17,7 @@ use crate::config::TopicConfig;
 use crate::env::{Env, DiskSpace};
 use crate::metadata::Image;
 use crate::protocol::batch::BatchHeader;
-use crate::storage::{DiskError, LoadedLog, Loading, Log, LogConfig, LogDir, StorageError};
+use crate::storage::{DiskError, LoadedLog, LoadLogsParams, Log, LogConfig, LogDir, StorageError};
 
 /// The directory of a replica whose log may lie in one that is offline since the start.
 pub(super) const NO_DIR: usize = usize::MAX;
@@ -82,7 +82,7 @@ pub(super) fn open(
         let path = absolute.as_deref().unwrap_or(logs.path()).display().to_string();
         let now_ms = env.clock.wall_ms();
         let threads = config.recovery_threads;
-        let loading = Loading { last_broker_epoch, now_ms, threads, config: &cell };
+        let loading = LoadLogsParams { last_broker_epoch, now_ms, threads, config: &cell };
         logs.set_producer_expiration(config.directories.producer_expiration_ms);
         let found = match logs.load(&loading) {
             Ok(found) => found,

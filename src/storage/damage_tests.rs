@@ -7,7 +7,7 @@ use super::testing::{
     Disk, EPOCH, NOW, aborted, append, batch, by_producer, contents, fill, marker, partition, row,
     small, whole,
 };
-use super::{LogDirOwner, Loading, Log, LogConfig, LogDir, OperatorFault, StorageError};
+use super::{LogDirOwner, LoadLogsParams, Log, LogConfig, LogDir, OperatorFault, StorageError};
 use crate::common::{BrokerId, LeaderEpoch, Offset, VerificationGuard, TopicPartition};
 
 /// All files of the directory, as one start left them.
@@ -145,7 +145,7 @@ impl Left {
         };
         let config = |_: &TopicPartition| disk.config.clone();
         let loading =
-            Loading { last_broker_epoch: last_epoch, now_ms: NOW, threads: 1, config: &config };
+            LoadLogsParams { last_broker_epoch: last_epoch, now_ms: NOW, threads: 1, config: &config };
         let loaded = dir.load(&loading).map_err(|error| format!("load: {error}"))?;
         let found = loaded.logs.first().ok_or("no log")?;
         if found.partition != partition() {

@@ -22,7 +22,7 @@ use crate::common::{Offset, TopicId, TopicPartition};
 use crate::env::{DirEntry, Files, on_each};
 
 /// What opening the logs of a directory needs to know.
-pub struct Loading<'a> {
+pub struct LoadLogsParams<'a> {
     /// The epoch that this broker registered with last: only a clean mark of that epoch is
     /// trusted, since the removal of an older one may have been lost in a crash.
     pub last_broker_epoch: Option<i64>,
@@ -59,7 +59,7 @@ impl LogDir {
     ///
     /// # Errors
     /// [`DiskError`]; what a clean stop left is still so then.
-    pub fn load(&self, loading: &Loading<'_>) -> Result<Loaded, StorageError> {
+    pub fn load(&self, loading: &LoadLogsParams<'_>) -> Result<Loaded, StorageError> {
         let clean = self.has_clean_mark(loading.last_broker_epoch)?;
         let loaded = self.load_all(loading, clean).and_then(|mut loaded| {
             self.see_to_failure(&mut loaded.logs)?;
@@ -95,7 +95,7 @@ impl LogDir {
         Ok(())
     }
 
-    fn load_all(&self, loading: &Loading<'_>, clean: bool) -> Result<Loaded, StorageError> {
+    fn load_all(&self, loading: &LoadLogsParams<'_>, clean: bool) -> Result<Loaded, StorageError> {
         // No checkpoint was due yet, and the cleaner has one written before it begins.
         let has = |name: &str| self.shared.files.exists(&self.path.join(name));
         let is_young = !has(RECOVERY_POINT) && !has(CLEANER);

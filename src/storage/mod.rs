@@ -64,7 +64,7 @@ pub use fd_cache::SegmentFile;
 pub use flush::{FlushPlan, run_all};
 pub use inspect::{LogDirSummary, LOCK, TakenDir};
 pub use leader_epochs::LeaderEpochs;
-pub use load_dir::{Loaded, LoadedLog, Loading};
+pub use load_dir::{Loaded, LoadedLog, LoadLogsParams};
 pub use log::{LogAppendInfo, Log, LogConfig};
 pub use log_dir::{DeletedLog, LogDirOwner, LogDir, LogDirOptions, META_PROPERTIES};
 pub use meta_properties::MetaProperties;

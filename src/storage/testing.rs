@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 
 use super::{
-    CheckpointRow, LogDirOwner, Loaded, Loading, Log, LogConfig, LogDir, LogDirOptions, StorageError,
+    CheckpointRow, LogDirOwner, Loaded, LoadLogsParams, Log, LogConfig, LogDir, LogDirOptions, StorageError,
 };
 use crate::common::{
     BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition, TxnEnd,
@@ -50,7 +50,7 @@ impl Disk {
 
     pub fn load(&self, dir: &LogDir, last_broker_epoch: Option<i64>) -> Loaded {
         let config = |_: &TopicPartition| self.config.clone();
-        let loading = Loading { last_broker_epoch, now_ms: NOW, threads: 1, config: &config };
+        let loading = LoadLogsParams { last_broker_epoch, now_ms: NOW, threads: 1, config: &config };
         dir.load(&loading).unwrap()
     }
 
