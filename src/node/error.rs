@@ -8,7 +8,7 @@ use crate::controller::ControllerError;
 use crate::machine::SubmitError;
 use crate::metadata::PublishError;
 use crate::quorum::QuorumError;
-use crate::storage::{OperatorFault, StorageError};
+use crate::storage::{LogDirError, StorageError};
 
 /// Nothing runs after one of these.
 #[derive(Debug, thiserror::Error)]
@@ -90,15 +90,15 @@ impl NodeError {
     }
 }
 
-fn way_out(fault: &OperatorFault) -> &'static str {
+fn way_out(fault: &LogDirError) -> &'static str {
     match fault {
-        OperatorFault::InUse { .. } => "stop the other process, or give another `--data-dir`",
-        OperatorFault::NotALogDirectory { .. } => "give an empty directory with `--data-dir`",
-        OperatorFault::OtherCluster { .. } => {
+        LogDirError::InUse { .. } => "stop the other process, or give another `--data-dir`",
+        LogDirError::NotALogDirectory { .. } => "give an empty directory with `--data-dir`",
+        LogDirError::OtherCluster { .. } => {
             "give another `--data-dir`, or drop `--set ottla.cluster.id` to start that cluster"
         }
-        OperatorFault::OtherNode { .. } => "give another `--data-dir`, or the node's own `node.id`",
-        OperatorFault::NameTooLong { .. } => "give the topic a shorter name",
-        OperatorFault::Unreadable { .. } => "restore the file, or give another `--data-dir`",
+        LogDirError::OtherNode { .. } => "give another `--data-dir`, or the node's own `node.id`",
+        LogDirError::NameTooLong { .. } => "give the topic a shorter name",
+        LogDirError::Unreadable { .. } => "restore the file, or give another `--data-dir`",
     }
 }

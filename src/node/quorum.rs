@@ -18,7 +18,7 @@ use crate::env::{Env, FileLock, Files};
 use crate::machine::Runtime;
 use crate::metadata::{BrokerRegistration, Endpoint, Image, Publisher};
 use crate::quorum::{Quorum, QuorumConfig, QuorumError, WalWriteMode, end_process};
-use crate::storage::{LogDirOwner, OperatorFault, StorageError, TakenDir};
+use crate::storage::{LogDirOwner, LogDirError, StorageError, TakenDir};
 
 pub use crate::config::METADATA_DIR_NAME as DIR_NAME;
 
@@ -109,7 +109,7 @@ impl Found {
             (log.owner().map_or(identity.node_id, |(node, _)| node), identity.node_id);
         if found != asked {
             let (found, asked) = (found.0, asked.0);
-            let fault = OperatorFault::OtherNode { dir, found, asked };
+            let fault = LogDirError::OtherNode { dir, found, asked };
             return Err(StorageError::from(fault).into());
         }
         check_features(&publisher.image())?;

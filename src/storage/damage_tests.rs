@@ -7,7 +7,7 @@ use super::testing::{
     Disk, EPOCH, NOW, aborted, append, batch, by_producer, contents, fill, marker, partition, row,
     small, whole,
 };
-use super::{LogDirOwner, LoadLogsParams, Log, LogConfig, LogDir, OperatorFault, StorageError};
+use super::{LogDirOwner, LoadLogsParams, Log, LogConfig, LogDir, LogDirError, StorageError};
 use crate::common::{BrokerId, LeaderEpoch, Offset, VerificationGuard, TopicPartition};
 
 /// All files of the directory, as one start left them.
@@ -135,7 +135,7 @@ impl Left {
     fn check(&self, disk: &Disk, last_epoch: Option<i64>, harmless: bool) -> Result<(), String> {
         let dir = match disk.open() {
             Ok(dir) => dir,
-            Err(StorageError::Operator(OperatorFault::Unreadable { file, .. }))
+            Err(StorageError::Operator(LogDirError::Unreadable { file, .. }))
                 if file.ends_with("meta.properties") =>
             {
                 return Ok(());

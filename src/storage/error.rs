@@ -17,7 +17,7 @@ pub enum StorageError {
     Moved { expected: Offset, found: Offset },
     /// The directory is not this node's to use; a person must choose.
     #[error(transparent)]
-    Operator(#[from] OperatorFault),
+    Operator(#[from] LogDirError),
     /// The disk failed. Nothing that was answered before is lost; what failed is not in the log.
     #[error(transparent)]
     Disk(#[from] DiskError),
@@ -50,7 +50,7 @@ pub enum LogClientError {
 
 /// Why a directory cannot be used as a log directory.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum OperatorFault {
+pub enum LogDirError {
     #[error("log directory `{}` is used by another process", dir.display())]
     InUse { dir: PathBuf },
     #[error(

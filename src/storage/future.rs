@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 
-use super::error::{At, DiskError, OperatorFault, StorageError};
+use super::error::{At, DiskError, LogDirError, StorageError};
 use super::log::{Log, LogConfig, marker_of};
 use super::log_dir::LogDir;
 use super::names::future_dir;
@@ -28,7 +28,7 @@ impl LogDir {
         now_ms: i64,
     ) -> Result<Log, StorageError> {
         let Some(name) = future_dir(partition, self.shared.random.uuid()) else {
-            return Err(OperatorFault::NameTooLong { partition: partition.clone() }.into());
+            return Err(LogDirError::NameTooLong { partition: partition.clone() }.into());
         };
         let dir = self.path().join(name);
         let mut log = self.create_in(dir, topic_id, config, (start_offset, now_ms))?;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use uuid::Uuid;
 
-use super::error::{At, DiskError, OperatorFault, StorageError};
+use super::error::{At, DiskError, LogDirError, StorageError};
 use super::foreign;
 use super::load_dir::dirs_in;
 use super::log_dir::{LogDirOwner, META_PROPERTIES, check_identity, read};
@@ -72,7 +72,7 @@ impl TakenDir {
             let is_foreign = |name: &str| !name.starts_with('.') && !HARMLESS.contains(&name);
             if let Some(found) = entries.into_iter().find(|entry| is_foreign(&entry.name)) {
                 let dir = self.path.clone();
-                return Err(OperatorFault::NotALogDirectory { dir, found: found.name }.into());
+                return Err(LogDirError::NotALogDirectory { dir, found: found.name }.into());
             }
             return Ok(());
         }
@@ -125,7 +125,7 @@ impl TakenDir {
 pub(super) fn lock(files: &Files, dir: &Path) -> Result<FileLock, StorageError> {
     let path = dir.join(LOCK);
     files.lock(&path).map_err(|source| match source.kind() {
-        ErrorKind::WouldBlock => OperatorFault::InUse { dir: dir.to_owned() }.into(),
+        ErrorKind::WouldBlock => LogDirError::InUse { dir: dir.to_owned() }.into(),
         _ => DiskError { doing: "lock", path, source }.into(),
     })
 }

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::checkpoint::Malformed;
 use super::dir_checkpoints::CheckpointRow;
-use super::error::{At, DiskError, OperatorFault, StorageError};
+use super::error::{At, DiskError, LogDirError, StorageError};
 use super::fd_cache::FdCache;
 use super::flush::{FlushPlan, run_all};
 use super::inspect::{self, TakenDir};
@@ -367,26 +367,26 @@ pub(super) fn read(files: &Files, path: &Path) -> Result<Option<Vec<u8>>, DiskEr
     }
 }
 
-fn unreadable(path: &Path, error: Malformed) -> OperatorFault {
-    OperatorFault::Unreadable { file: path.to_owned(), line: error.line, what: error.what }
+fn unreadable(path: &Path, error: Malformed) -> LogDirError {
+    LogDirError::Unreadable { file: path.to_owned(), line: error.line, what: error.what }
 }
 
 pub(super) fn check_identity(
     dir: &Path,
     bytes: &[u8],
     identity: &LogDirOwner,
-) -> Result<MetaProperties, OperatorFault> {
+) -> Result<MetaProperties, LogDirError> {
     let text = String::from_utf8_lossy(bytes);
     let path = dir.join(META_PROPERTIES);
     let meta = MetaProperties::decode(&text).map_err(|error| unreadable(&path, error))?;
     let dir = dir.to_owned();
     if let Some(asked) = identity.cluster_id.as_ref().filter(|asked| **asked != meta.cluster_id) {
         let (found, asked) = (meta.cluster_id, asked.clone());
-        return Err(OperatorFault::OtherCluster { dir, found, asked });
+        return Err(LogDirError::OtherCluster { dir, found, asked });
     }
     if meta.node_id != identity.node_id {
         let (found, asked) = (meta.node_id.0, identity.node_id.0);
-        return Err(OperatorFault::OtherNode { dir, found, asked });
+        return Err(LogDirError::OtherNode { dir, found, asked });
     }
     Ok(meta)
 }

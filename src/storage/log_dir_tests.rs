@@ -8,12 +8,12 @@ use super::testing::{
     Disk, EPOCH, NOW, append, batch, by_producer, contents, fill, partition, row, small, topic_id,
 };
 use super::{
-    CheckpointRow, LogDirOwner, LogConfig, LogDir, LogDirOptions, OperatorFault, StorageError,
+    CheckpointRow, LogDirOwner, LogConfig, LogDir, LogDirOptions, LogDirError, StorageError,
 };
 use crate::common::{BrokerId, VerificationGuard, TopicPartition};
 use crate::env::{FileOp, Random};
 
-fn refusal(disk: &Disk, cluster: &str, node: i32) -> OperatorFault {
+fn refusal(disk: &Disk, cluster: &str, node: i32) -> LogDirError {
     let cluster_id = Some(cluster.to_owned());
     let identity = LogDirOwner { cluster_id, node_id: BrokerId(node) };
     let options = LogDirOptions::default();
@@ -55,7 +55,7 @@ fn a_directory_with_foreign_files_is_not_taken() {
     let fault = refusal(&disk, "cluster", 1);
     assert_eq!(
         fault,
-        OperatorFault::NotALogDirectory { dir: disk.path.clone(), found: "thesis.tex".into() }
+        LogDirError::NotALogDirectory { dir: disk.path.clone(), found: "thesis.tex".into() }
     );
     disk.files.remove_file(&disk.path.join("thesis.tex")).unwrap();
     disk.files.create_dir_all(&disk.path.join("lost+found")).unwrap();

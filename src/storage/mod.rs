@@ -59,7 +59,7 @@ pub use clean::{
     Cleaned, clean,
 };
 pub use dir_checkpoints::CheckpointRow;
-pub use error::{LogClientError, DiskError, OperatorFault, StorageError};
+pub use error::{LogClientError, DiskError, LogDirError, StorageError};
 pub use fd_cache::SegmentFile;
 pub use flush::{FlushPlan, run_all};
 pub use inspect::{LogDirSummary, LOCK, TakenDir};
