@@ -7,7 +7,7 @@ use super::fetch::{IsolationLevel, look_again};
 use super::partition::{Partition, last_stable};
 use super::replicas::Replicas;
 use crate::common::{LeaderEpoch, NO_OFFSET, NO_TIMESTAMP, Offset, ProducerId};
-use crate::storage::{Producer, TimePlan, TimedOffset};
+use crate::storage::{ProducerEntry, TimePlan, TimedOffset};
 
 /// What ListOffsets asks for, by the number on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -199,7 +199,7 @@ impl Partition {
     ///
     /// # Errors
     /// The leader's refusals.
-    pub fn active_producers(&self) -> Result<Vec<(ProducerId, Producer)>, ReplicaError> {
+    pub fn active_producers(&self) -> Result<Vec<(ProducerId, ProducerEntry)>, ReplicaError> {
         self.locked(|state, _| {
             let all = state.leader_log()?.producers().iter();
             Ok(all.map(|(id, producer)| (id, producer.clone())).collect())

@@ -51,7 +51,7 @@ impl BatchSeen {
 
 /// One producer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Producer {
+pub struct ProducerEntry {
     pub epoch: ProducerEpoch,
     seen: [BatchSeen; BATCHES_KEPT],
     seen_count: u8,
@@ -63,7 +63,7 @@ pub struct Producer {
     pub txn_first_offset: Option<Offset>,
 }
 
-impl Producer {
+impl ProducerEntry {
     pub(super) fn new(epoch: ProducerEpoch) -> Self {
         Self {
             epoch,
@@ -141,7 +141,7 @@ pub struct Verification {
 /// The producers of one log.
 #[derive(Debug, Default)]
 pub struct Producers {
-    pub(super) by_id: BTreeMap<ProducerId, Producer>,
+    pub(super) by_id: BTreeMap<ProducerId, ProducerEntry>,
     /// First offset → producer, of open transactions.
     ongoing: BTreeMap<Offset, ProducerId>,
     /// First offset → transaction, of ended ones whose marker no high watermark has passed.
@@ -158,12 +158,12 @@ impl Producers {
         Self { end_offset, snapshot_offset: end_offset, ..Self::default() }
     }
 
-    pub fn get(&self, id: ProducerId) -> Option<&Producer> {
+    pub fn get(&self, id: ProducerId) -> Option<&ProducerEntry> {
         self.by_id.get(&id)
     }
 
     /// By producer id.
-    pub fn iter(&self) -> impl Iterator<Item = (ProducerId, &Producer)> {
+    pub fn iter(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
         self.by_id.iter().map(|(id, producer)| (*id, producer))
     }
 
@@ -228,7 +228,7 @@ impl Producers {
     fn check_sequence(
         &self,
         header: &BatchHeader,
-        known: Option<&Producer>,
+        known: Option<&ProducerEntry>,
     ) -> Result<(), LogClientError> {
         let (producer_id, epoch) = (header.producer_id, header.producer_epoch);
         let sent = header.base_sequence;
@@ -292,7 +292,7 @@ impl Producers {
         }
         let producer_id = header.producer_id;
         let epoch = header.producer_epoch;
-        let producer = self.by_id.entry(producer_id).or_insert_with(|| Producer::new(epoch));
+        let producer = self.by_id.entry(producer_id).or_insert_with(|| ProducerEntry::new(epoch));
         if let Some(marker) = marker {
             producer.enter(header.producer_epoch);
             producer.coordinator_epoch = marker.coordinator_epoch;
@@ -355,7 +355,7 @@ impl Producers {
     }
 
     /// Puts in what a snapshot holds.
-    pub(super) fn restore(&mut self, id: ProducerId, producer: Producer) {
+    pub(super) fn restore(&mut self, id: ProducerId, producer: ProducerEntry) {
         if let Some(first_offset) = producer.txn_first_offset {
             self.ongoing.insert(first_offset, id);
         }

@@ -5,7 +5,7 @@
 
 use bytes::{Buf, BufMut};
 
-use super::producer_state::{BatchSeen, Producer};
+use super::producer_state::{BatchSeen, ProducerEntry};
 use crate::common::{NO_OFFSET, Offset, ProducerEpoch, ProducerId};
 
 const VERSION: i16 = 1;
@@ -14,7 +14,7 @@ const ENTRY_BYTES: usize = 46;
 
 /// The file's bytes; of each producer only the last batch is kept, as in Kafka.
 pub(super) fn encode<'a>(
-    producers: impl ExactSizeIterator<Item = (ProducerId, &'a Producer)>,
+    producers: impl ExactSizeIterator<Item = (ProducerId, &'a ProducerEntry)>,
 ) -> Vec<u8> {
     let mut out = Vec::with_capacity(FRONT_BYTES + 4 + producers.len() * ENTRY_BYTES);
     out.put_i16(VERSION);
@@ -43,7 +43,7 @@ pub(super) fn encode<'a>(
 
 /// Reads what [`encode`] writes; `None` for another version, a wrong CRC or a wrong size: the
 /// caller then looks for an older snapshot.
-pub fn decode(mut bytes: &[u8]) -> Option<Vec<(ProducerId, Producer)>> {
+pub fn decode(mut bytes: &[u8]) -> Option<Vec<(ProducerId, ProducerEntry)>> {
     if bytes.len() < FRONT_BYTES + 4 || bytes.get_i16() != VERSION {
         return None;
     }
@@ -57,9 +57,9 @@ pub fn decode(mut bytes: &[u8]) -> Option<Vec<(ProducerId, Producer)>> {
     Some((0..count).map(|_| entry(&mut bytes)).collect())
 }
 
-fn entry(bytes: &mut &[u8]) -> (ProducerId, Producer) {
+fn entry(bytes: &mut &[u8]) -> (ProducerId, ProducerEntry) {
     let id = ProducerId(bytes.get_i64());
-    let mut producer = Producer::new(ProducerEpoch(bytes.get_i16()));
+    let mut producer = ProducerEntry::new(ProducerEpoch(bytes.get_i16()));
     let (last_sequence, last_offset): (i32, Offset) = (bytes.get_i32(), bytes.get_i64());
     let (offset_delta, timestamp) = (bytes.get_i32(), bytes.get_i64());
     if last_offset >= 0 {
@@ -78,7 +78,7 @@ mod tests {
 
     #[test]
     fn bytes_are_kafkas() {
-        let mut producer = Producer::new(ProducerEpoch(3));
+        let mut producer = ProducerEntry::new(ProducerEpoch(3));
         producer.remember(BatchSeen {
             last_sequence: 9,
             last_offset: 109,
@@ -111,14 +111,14 @@ mod tests {
             txn in proptest::option::of(0i64..1_000),
             (at, bit) in (0usize..1_000, 0u8..8),
         ) {
-            let mut producer = Producer::new(ProducerEpoch(epoch));
+            let mut producer = ProducerEntry::new(ProducerEpoch(epoch));
             if offset >= 0 {
                 producer.remember(BatchSeen { last_sequence: sequence, last_offset: offset, offset_delta: delta, timestamp });
             }
             producer.last_timestamp = timestamp;
             producer.coordinator_epoch = coordinator;
             producer.txn_first_offset = txn;
-            let all: Vec<(ProducerId, Producer)> = ids.into_iter().map(|id| (ProducerId(id), producer.clone())).collect();
+            let all: Vec<(ProducerId, ProducerEntry)> = ids.into_iter().map(|id| (ProducerId(id), producer.clone())).collect();
             let mut bytes = encode(all.iter().map(|(id, producer)| (*id, producer)));
             prop_assert_eq!(decode(&bytes), Some(all));
             let at = at % bytes.len();

@@ -14,7 +14,7 @@ use crate::protocol::messages::describe_producers_response::{
 use crate::protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 use crate::replica::RetriableReplicaError;
 use crate::security::{Access, Operation, Resource};
-use crate::storage::Producer;
+use crate::storage::ProducerEntry;
 
 pub struct Api;
 
@@ -78,7 +78,7 @@ fn describe(broker: &Broker, topic: &str, response: PartitionResponse) -> Partit
     }
 }
 
-fn row(producer_id: i64, producer: &Producer) -> ProducerState {
+fn row(producer_id: i64, producer: &ProducerEntry) -> ProducerState {
     ProducerState::default()
         .with_producer_id(producer_id.into())
         .with_producer_epoch(producer.epoch.0.into())

@@ -178,7 +178,7 @@ pub(super) struct LastRecords(BTreeMap<ProducerId, (ProducerEpoch, Option<Offset
 
 impl LastRecords {
     fn of(log: &Log) -> Self {
-        let last = |producer: &crate::storage::Producer| {
+        let last = |producer: &crate::storage::ProducerEntry| {
             let seen = producer.seen().last().map(|batch| batch.last_offset);
             (producer.epoch, seen)
         };
