@@ -14,7 +14,7 @@ use crate::env::{Env, Files, Tasks};
 use crate::metadata::Image;
 use crate::protocol::records::metadata::MetadataRecord;
 use crate::replica::{AssignDirsCallback, Replicas, ReplicasConfig, ReportFailedDirsCallback};
-use crate::storage::{LogDirOwner, LogDir, LogDirOptions, StorageError, TakenDir};
+use crate::storage::{LogDirOwner, LogDir, LogDirOptions, StorageError, LockedDir};
 use crate::telemetry::Metrics;
 
 /// What the start found.
@@ -37,7 +37,7 @@ fn metadata_parent(config: &BrokerConfig) -> PathBuf {
 /// The log directories, held and looked at; dropped, they are as they were.
 struct Taken {
     /// In the order of the configuration.
-    dirs: Vec<TakenDir>,
+    dirs: Vec<LockedDir>,
     /// Those that the system would not let us use.
     dead: Vec<(PathBuf, StorageError)>,
     /// Who uses them.
@@ -54,7 +54,7 @@ impl Taken {
                 // Once with a slash at its end, once without.
                 continue;
             }
-            match TakenDir::take(&env.files, &path, &taken.identity) {
+            match LockedDir::take(&env.files, &path, &taken.identity) {
                 Ok(dir) => taken.add(dir)?,
                 Err(error) if is_dead(&error) && path != parent => {
                     taken.dead.push((path, error));
@@ -71,12 +71,12 @@ impl Taken {
         }
     }
 
-    fn add(&mut self, dir: TakenDir) -> Result<(), NodeError> {
+    fn add(&mut self, dir: LockedDir) -> Result<(), NodeError> {
         let (cluster_id, id) = (&dir.found().cluster_id, dir.found().directory_id);
         if cluster_id.is_some() {
             self.identity.cluster_id.clone_from(cluster_id);
         }
-        let is_copy = |other: &&TakenDir| id.is_some() && other.found().directory_id == id;
+        let is_copy = |other: &&LockedDir| id.is_some() && other.found().directory_id == id;
         if let Some(other) = self.dirs.iter().find(is_copy) {
             let [one, other] = [other.path(), dir.path()].map(|path| path.display().to_string());
             return Err(NodeError::SameDirectory { one, other });
@@ -88,7 +88,7 @@ impl Taken {
     /// Where there is no metadata yet, these directories may not have been in use.
     /// - `is_begun`: its place was made ready for it.
     fn check_unused(&self, files: &Files, parent: &Path, is_begun: bool) -> Result<(), NodeError> {
-        let has_metadata = |dir: &&TakenDir| {
+        let has_metadata = |dir: &&LockedDir| {
             let names = files.list(&dir.path().join(quorum::DIR_NAME)).unwrap_or_default();
             // A killed start leaves the first file half written.
             let is_log = |name: &str| !name.starts_with('.') && !name.ends_with(".tmp");
@@ -111,7 +111,7 @@ impl Taken {
 
     /// What Kafka or its tool has left.
     fn import(&self, files: &Files, parent: &Path) -> Result<Option<import::Imported>, NodeError> {
-        let found = |dir: &TakenDir| (dir.path().to_owned(), dir.found().clone());
+        let found = |dir: &LockedDir| (dir.path().to_owned(), dir.found().clone());
         let found: Vec<_> = self.dirs.iter().map(found).collect();
         let mut imported = import::look(self.identity.node_id, files, parent, &found)?;
         if let Some(import::Imported::Cluster(records)) = &mut imported {
@@ -151,7 +151,7 @@ impl Taken {
         }
         // Beside a dead directory, a start that was killed may have made one and not registered it.
         let is_used =
-            |dir: &&TakenDir| dir.found().has_logs || (dir.is_formatted() && self.dead.is_empty());
+            |dir: &&LockedDir| dir.found().has_logs || (dir.is_formatted() && self.dead.is_empty());
         match self.dirs.iter().find(is_used) {
             Some(used) if !known.is_empty() && !known.iter().any(is_here) => {
                 let [dir, of] = [parent, used.path()].map(|path| path.display().to_string());
@@ -204,7 +204,7 @@ fn is_dead(error: &StorageError) -> bool {
     matches!(error, StorageError::Disk(error) if !error.is_shortage())
 }
 
-fn check_message_format(dir: &TakenDir) -> Result<(), NodeError> {
+fn check_message_format(dir: &LockedDir) -> Result<(), NodeError> {
     match dir.legacy_segment() {
         Ok(None) => Ok(()),
         Ok(Some(segment)) => Err(NodeError::Import {
@@ -233,7 +233,7 @@ pub fn open(
     let parent = metadata_parent(config);
     let taken = Taken::take(config, env, &parent)?;
     let home = taken.dirs.iter().find(|dir| dir.path() == parent);
-    let (is_beside, is_made) = (home.is_none(), home.is_some_and(TakenDir::is_formatted));
+    let (is_beside, is_made) = (home.is_none(), home.is_some_and(LockedDir::is_formatted));
     let mut metadata = quorum::Found::look(env, &parent, &taken.identity, is_beside)?;
     if metadata.is_fresh() {
         taken.check_unused(&env.files, &parent, is_made || metadata.is_begun())?;

@@ -18,7 +18,7 @@ use crate::env::{Env, FileLock, Files};
 use crate::machine::Runtime;
 use crate::metadata::{BrokerRegistration, Endpoint, Image, Publisher};
 use crate::quorum::{Quorum, QuorumConfig, QuorumError, WalWriteMode, end_process};
-use crate::storage::{LogDirOwner, LogDirError, StorageError, TakenDir};
+use crate::storage::{LogDirOwner, LogDirError, StorageError, LockedDir};
 
 pub use crate::config::METADATA_DIR_NAME as DIR_NAME;
 
@@ -82,7 +82,7 @@ pub struct Found {
     /// Of the disk that it is on, where that has one.
     directory_id: Option<Uuid>,
     /// The directory that holds it, where that is no log directory: a broker of Kafka's holds it too.
-    beside: Option<TakenDir>,
+    beside: Option<LockedDir>,
     trial: Option<Trial>,
 }
 
@@ -98,7 +98,7 @@ impl Found {
     ) -> Result<Self, NodeError> {
         let (dir, publisher) = (parent.join(DIR_NAME), Arc::new(Publisher::new()));
         let is_kafkas = is_beside && env.files.exists(&parent.join("meta.properties"));
-        let take = || TakenDir::take(&env.files, parent, identity);
+        let take = || LockedDir::take(&env.files, parent, identity);
         let beside = is_kafkas.then(take).transpose()?;
         let is_begun = beside.is_some() || env.files.exists(&dir);
         let log = crate::quorum::QuorumStorage::look(&env.files, &dir, publisher.clone())?;
@@ -241,7 +241,7 @@ pub async fn start(
     env.tasks.spawn_control(stop_when_unreadable(publisher.clone()));
     controller.until_leading().await?;
     let handle = ControllerHandle::new(controller.clone(), publisher.clone());
-    let _beside = beside.and_then(TakenDir::hold);
+    let _beside = beside.and_then(LockedDir::hold);
     Ok(MetadataSide { quorum, controller, handle, publisher, is_fresh, _beside, _trial })
 }
 

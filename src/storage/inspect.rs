@@ -34,7 +34,7 @@ pub struct LogDirSummary {
 }
 
 /// A log directory that this process holds, looked at and not changed: dropped, it is as it was.
-pub struct TakenDir {
+pub struct LockedDir {
     pub(super) files: Files,
     pub(super) path: PathBuf,
     /// `None`: there is no directory yet.
@@ -43,7 +43,7 @@ pub struct TakenDir {
     found: LogDirSummary,
 }
 
-impl TakenDir {
+impl LockedDir {
     /// Takes the directory, if there is one, and looks whose it is.
     ///
     /// # Errors

@@ -15,7 +15,7 @@ use super::dir_checkpoints::CheckpointRow;
 use super::error::{At, DiskError, LogDirError, StorageError};
 use super::fd_cache::FdCache;
 use super::flush::{FlushPlan, run_all};
-use super::inspect::{self, TakenDir};
+use super::inspect::{self, LockedDir};
 use super::load::Opening;
 use super::log::{Log, LogConfig, Shared};
 use super::meta_properties::MetaProperties;
@@ -89,7 +89,7 @@ impl LogDir {
         identity: &LogDirOwner,
         options: &LogDirOptions,
     ) -> Result<Self, StorageError> {
-        TakenDir::take(files, path, identity)?.open(random, identity, options)
+        LockedDir::take(files, path, identity)?.open(random, identity, options)
     }
 
     pub fn path(&self) -> &Path {
@@ -297,7 +297,7 @@ impl LogDir {
     }
 }
 
-impl TakenDir {
+impl LockedDir {
     /// Opens the directory, making it ours if it is nobody's. What it costs says [`LogDir::open`].
     ///
     /// # Errors

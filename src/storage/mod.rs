@@ -62,7 +62,7 @@ pub use dir_checkpoints::CheckpointRow;
 pub use error::{LogClientError, DiskError, LogDirError, StorageError};
 pub use fd_cache::SegmentFile;
 pub use flush::{FlushPlan, run_all};
-pub use inspect::{LogDirSummary, LOCK, TakenDir};
+pub use inspect::{LogDirSummary, LOCK, LockedDir};
 pub use leader_epochs::LeaderEpochs;
 pub use load_dir::{Loaded, LoadedLog, LoadLogsParams};
 pub use log::{LogAppendInfo, Log, LogConfig};
