@@ -7,7 +7,7 @@ use super::fetch::{IsolationLevel, look_again};
 use super::partition::{Partition, last_stable};
 use super::replicas::Replicas;
 use crate::common::{LeaderEpoch, NO_OFFSET, NO_TIMESTAMP, Offset, ProducerId};
-use crate::storage::{ProducerEntry, TimePlan, TimedOffset};
+use crate::storage::{ProducerEntry, TimestampSearch, TimedOffset};
 
 /// What ListOffsets asks for, by the number on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,7 +64,7 @@ impl ListedOffset {
 enum Looked {
     Here(ListedOffset),
     /// Plan, the first offset that may not be told, whether the high watermark lags.
-    Search(TimePlan, Offset, bool),
+    Search(TimestampSearch, Offset, bool),
 }
 
 /// One partition of a ListOffsets.

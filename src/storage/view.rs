@@ -338,7 +338,7 @@ pub struct TimedOffset {
 }
 
 /// A search by time that is planned but not done yet.
-pub struct TimePlan {
+pub struct TimestampSearch {
     view: View,
     start_offset: Offset,
     active_max: MaxTimestamp,
@@ -350,7 +350,7 @@ pub struct TimePlan {
     near_ms: Option<i64>,
 }
 
-impl TimePlan {
+impl TimestampSearch {
     /// The first record at or above the log start whose timestamp is ≥ the one asked for; single
     /// records are looked at, compressed ones too.
     ///
@@ -496,21 +496,21 @@ impl Log {
     }
 
     /// Plans [`TimePlan::first_at_or_after`] for `timestamp`.
-    pub fn plan_time(&self, timestamp: i64) -> TimePlan {
+    pub fn plan_time(&self, timestamp: i64) -> TimestampSearch {
         let base_offset = self.active.base_offset();
         let entry = self.active.times.lookup(timestamp);
         let relative = entry.map_or(0, |entry| entry.relative_offset);
         let near_ms = entry.map(|entry| entry.timestamp);
-        TimePlan { near_ms, ..self.time_plan(timestamp, base_offset + i64::from(relative)) }
+        TimestampSearch { near_ms, ..self.time_plan(timestamp, base_offset + i64::from(relative)) }
     }
 
     /// Plans [`TimePlan::max`].
-    pub fn plan_max_timestamp(&self) -> TimePlan {
+    pub fn plan_max_timestamp(&self) -> TimestampSearch {
         self.time_plan(i64::MAX, self.active.max_timestamp.offset)
     }
 
-    fn time_plan(&self, timestamp: i64, near: Offset) -> TimePlan {
-        TimePlan {
+    fn time_plan(&self, timestamp: i64, near: Offset) -> TimestampSearch {
+        TimestampSearch {
             view: View::of(self),
             start_offset: self.start_offset,
             active_max: self.active.max_timestamp,
