@@ -7,7 +7,7 @@ use super::fetch::{IsolationLevel, look_again};
 use super::partition::{Partition, last_stable};
 use super::replicas::Replicas;
 use crate::common::{LeaderEpoch, NO_OFFSET, NO_TIMESTAMP, Offset, ProducerId};
-use crate::storage::{ProducerEntry, TimestampSearch, TimedOffset};
+use crate::storage::{ProducerEntry, TimestampSearch, TimestampAndOffset};
 
 /// What ListOffsets asks for, by the number on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -151,7 +151,7 @@ impl Partition {
             _ => plan.first_at_or_after(),
         };
         match found.map_err(|error| ReplicaError::of_read(&error))? {
-            Some(TimedOffset { offset, timestamp, leader_epoch }) if offset < until => {
+            Some(TimestampAndOffset { offset, timestamp, leader_epoch }) if offset < until => {
                 Ok(ListedOffset { offset, timestamp, leader_epoch })
             }
             _ if lagging => Err(RetriableReplicaError::OffsetNotAvailable.into()),

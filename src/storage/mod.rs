@@ -74,4 +74,4 @@ pub use snapshot::decode as decode_producer_snapshot;
 pub(crate) use testing::legacy_message;
 pub use trim::{DeletedSegments, SegmentInfo};
 pub use txn_index::{AbortedTxn, ENTRY_BYTES as TXN_INDEX_ENTRY_BYTES};
-pub use view::{LogSlices, ReadPlan, TimestampSearch, TimedOffset};
+pub use view::{LogSlices, ReadPlan, TimestampSearch, TimestampAndOffset};

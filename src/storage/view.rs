@@ -331,7 +331,7 @@ impl LogSlices {
 
 /// A record found by its time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct TimedOffset {
+pub struct TimestampAndOffset {
     pub timestamp: i64,
     pub offset: Offset,
     pub leader_epoch: LeaderEpoch,
@@ -356,7 +356,7 @@ impl TimestampSearch {
     ///
     /// # Errors
     /// [`DiskError`].
-    pub fn first_at_or_after(&self) -> Result<Option<TimedOffset>, DiskError> {
+    pub fn first_at_or_after(&self) -> Result<Option<TimestampAndOffset>, DiskError> {
         for at in self.view.at(self.start_offset)..self.view.count() {
             let piece = self.view.piece(at);
             let max = match piece.sealed {
@@ -385,7 +385,7 @@ impl TimestampSearch {
         Ok(place.unwrap_or(0))
     }
 
-    fn search(&self, piece: Piece<'_>) -> Result<Option<TimedOffset>, DiskError> {
+    fn search(&self, piece: Piece<'_>) -> Result<Option<TimestampAndOffset>, DiskError> {
         let from = match piece.sealed {
             Some(sealed) => {
                 let entry = lookup::<TimeEntry>(&piece.file.time_index()?, self.timestamp);
@@ -414,7 +414,7 @@ impl TimestampSearch {
     ///
     /// # Errors
     /// [`DiskError`].
-    pub fn max(&self) -> Result<Option<TimedOffset>, DiskError> {
+    pub fn max(&self) -> Result<Option<TimestampAndOffset>, DiskError> {
         let mut best: Option<(MaxTimestamp, usize)> = None;
         for at in 0..self.view.count() {
             let max = match self.view.piece(at).sealed {
@@ -446,14 +446,14 @@ fn first_record(
     header: &BatchHeader,
     start_offset: Offset,
     wanted: impl Fn(i64) -> bool,
-) -> Result<Option<TimedOffset>, DiskError> {
+) -> Result<Option<TimestampAndOffset>, DiskError> {
     let damage = |error| DiskError::damaged(&file.path(Kind::Log), format!("{error}"));
     let mut scan = RecordScanner::new(&read_batch(file, position, header)?).map_err(damage)?;
     while let Some(record) = scan.next_stamp().map_err(damage)? {
         if wanted(record.timestamp) && record.offset >= start_offset {
             let leader_epoch = header.leader_epoch;
             let (timestamp, offset) = (record.timestamp, record.offset);
-            return Ok(Some(TimedOffset { timestamp, offset, leader_epoch }));
+            return Ok(Some(TimestampAndOffset { timestamp, offset, leader_epoch }));
         }
     }
     Ok(None)
@@ -529,7 +529,7 @@ impl Log {
         &self,
         timestamp: i64,
         until: Offset,
-    ) -> Result<Option<TimedOffset>, DiskError> {
+    ) -> Result<Option<TimestampAndOffset>, DiskError> {
         let found = self.plan_time(timestamp).first_at_or_after()?;
         Ok(found.filter(|found| found.offset < until))
     }
@@ -538,7 +538,7 @@ impl Log {
     ///
     /// # Errors
     /// [`DiskError`].
-    pub fn max_timestamp(&self) -> Result<Option<TimedOffset>, DiskError> {
+    pub fn max_timestamp(&self) -> Result<Option<TimestampAndOffset>, DiskError> {
         self.plan_max_timestamp().max()
     }
 }
