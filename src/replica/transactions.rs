@@ -14,7 +14,7 @@ use super::waiters::{Wakes, Wants};
 use crate::common::{NO_OFFSET, NO_TIMESTAMP, ProducerEpoch, ProducerId, VerificationGuard, TxnEnd};
 use crate::config::TopicConfig;
 use crate::protocol::batch::BatchBuilder;
-use crate::storage::Verification;
+use crate::storage::VerificationEntry;
 
 /// A transactional batch that is about to be appended.
 #[derive(Debug, Clone, Copy)]
@@ -51,7 +51,7 @@ impl Replicas {
             if producers.has_transaction(id, batch.producer_epoch) {
                 return Ok(VerificationGuard::Guard(None));
             }
-            let new = Verification {
+            let new = VerificationEntry {
                 guard: self.last_guard.fetch_add(1, Ordering::Relaxed) + 1,
                 epoch: batch.producer_epoch,
                 lowest_sequence: batch.base_sequence,

@@ -276,7 +276,7 @@ fn a_marker_takes_the_verification_of_its_own_transaction_only() {
     for (version, marked, outcome) in [(2, 1, true), (2, 2, false), (0, 1, false)] {
         let disk = Disk::new(small());
         let mut log = disk.create(&disk.open().unwrap());
-        let next = super::Verification {
+        let next = super::VerificationEntry {
             guard: 7,
             epoch: ProducerEpoch(1),
             lowest_sequence: 0,

@@ -68,7 +68,7 @@ pub use load_dir::{Loaded, LoadedLog, LoadLogsParams};
 pub use log::{LogAppendInfo, Log, LogConfig};
 pub use log_dir::{DeletedLog, LogDirOwner, LogDir, LogDirOptions, META_PROPERTIES};
 pub use meta_properties::MetaProperties;
-pub use producer_state::{BatchSeen, ProducerEntry, Producers, Verification};
+pub use producer_state::{BatchSeen, ProducerEntry, Producers, VerificationEntry};
 pub use snapshot::decode as decode_producer_snapshot;
 #[cfg(test)]
 pub(crate) use testing::legacy_message;

@@ -127,7 +127,7 @@ pub enum Origin {
 
 /// Proof that a transactional append was verified with its coordinator (KIP-890).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Verification {
+pub struct VerificationEntry {
     /// Distinguishes this verification from an earlier one of the same producer.
     pub guard: u64,
     pub epoch: ProducerEpoch,
@@ -146,7 +146,7 @@ pub struct Producers {
     ongoing: BTreeMap<Offset, ProducerId>,
     /// First offset → transaction, of ended ones whose marker no high watermark has passed.
     unreplicated: BTreeMap<Offset, EndedTxn>,
-    pub(super) verifying: BTreeMap<ProducerId, Verification>,
+    pub(super) verifying: BTreeMap<ProducerId, VerificationEntry>,
     /// The offset after the last batch that is counted in.
     pub(super) end_offset: Offset,
     /// Of the newest snapshot file.
@@ -334,7 +334,7 @@ impl Producers {
 
     /// Notes that a transactional append of this producer is being verified (KIP-890); a second
     /// one shares the guard, and one of an older epoch changes nothing.
-    pub fn verify(&mut self, id: ProducerId, new: Verification) -> u64 {
+    pub fn verify(&mut self, id: ProducerId, new: VerificationEntry) -> u64 {
         let held = self.verifying.entry(id).or_insert(new);
         if new.epoch > held.epoch {
             (held.epoch, held.lowest_sequence) = (new.epoch, new.lowest_sequence);
@@ -348,7 +348,7 @@ impl Producers {
     /// the marker has the epoch of the next transaction, whose first append may be under way.
     pub(super) fn void_verification(&mut self, marker: &BatchHeader, transaction_version: i16) {
         let of_next =
-            |held: &Verification| transaction_version >= 2 && held.epoch == marker.producer_epoch;
+            |held: &VerificationEntry| transaction_version >= 2 && held.epoch == marker.producer_epoch;
         if !self.verifying.get(&marker.producer_id).is_some_and(of_next) {
             self.verifying.remove(&marker.producer_id);
         }

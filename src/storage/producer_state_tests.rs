@@ -175,7 +175,7 @@ fn silent_producers_expire_unless_a_transaction_is_open() {
 #[test]
 fn a_verification_holds_until_the_transaction_begins() {
     let mut producers = Producers::default();
-    let new = |guard, sequence| Verification {
+    let new = |guard, sequence| VerificationEntry {
         guard,
         epoch: ProducerEpoch(0),
         lowest_sequence: sequence,
@@ -194,8 +194,8 @@ fn a_verification_holds_until_the_transaction_begins() {
     assert_eq!(producers.verifying.get(&ProducerId(1)), None);
 }
 
-fn verifying(guard: u64, epoch: i16, sequence: i32) -> Verification {
-    Verification {
+fn verifying(guard: u64, epoch: i16, sequence: i32) -> VerificationEntry {
+    VerificationEntry {
         guard,
         epoch: ProducerEpoch(epoch),
         lowest_sequence: sequence,
