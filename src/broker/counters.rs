@@ -10,7 +10,7 @@ use crate::env::{Clock, Instant};
 use crate::protocol::api::{self, ApiKey};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::error_codes::ErrorCodes;
-use crate::telemetry::{Distribution, Page, Reading};
+use crate::telemetry::{Distribution, MetricsPage, Reading};
 
 /// Requests of one key and version that are further apart than this are all sampled.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
@@ -116,7 +116,7 @@ impl RequestCounters {
         samples.bytes.record(seen.body_bytes as u64, requests, now);
     }
 
-    pub fn measure(&self, page: &mut Page) {
+    pub fn measure(&self, page: &mut MetricsPage) {
         for row in api::served() {
             let (counters, name) = (&self.0[row.key as usize], row.key.name());
             counters.measure_errors(page, name);
@@ -155,7 +155,7 @@ impl KeyCounters {
         *lock(&self.errors).entry(code).or_default() += 1;
     }
 
-    fn measure_errors(&self, page: &mut Page, request: &str) {
+    fn measure_errors(&self, page: &mut MetricsPage, request: &str) {
         let errors = lock(&self.errors).clone();
         for (code, count) in errors.into_iter().chain([(0, self.successes.load(Relaxed))]) {
             if let Ok(code) = ErrorCode::try_from(code) {
@@ -164,7 +164,7 @@ impl KeyCounters {
         }
     }
 
-    fn measure(&self, page: &mut Page, request: &str, first_version: i16) {
+    fn measure(&self, page: &mut MetricsPage, request: &str, first_version: i16) {
         let mut requests = 0;
         for (version, counters) in self.versions.iter().enumerate().skip(first_version as usize) {
             let count = counters.requests.load(Relaxed);

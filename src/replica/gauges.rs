@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::partition::{Partition, last_stable};
 use super::replicas::Replicas;
-use crate::telemetry::{Page, Reading};
+use crate::telemetry::{MetricsPage, Reading};
 
 /// How long after the longest timeout an open transaction counts as hanging (KIP-664).
 const LATE_AFTER_MS: i64 = 5 * 60 * 1_000;
@@ -65,7 +65,7 @@ impl Replicas {
         written.filter(|written_ms| late.contains(written_ms)).count()
     }
 
-    pub(super) fn measure(&self, page: &mut Page) {
+    pub(super) fn measure(&self, page: &mut MetricsPage) {
         self.measure_partitions(page);
         page.put(Reading::FetchSessions, self.sessions().count());
         page.put(Reading::FetchSessionPartitions, self.sessions().partitions());
@@ -74,7 +74,7 @@ impl Replicas {
         self.measure_directories(page);
     }
 
-    fn measure_directories(&self, page: &mut Page) {
+    fn measure_directories(&self, page: &mut MetricsPage) {
         let (settings, mut cordoned) = (self.directory_settings.load(), 0);
         let opened = self.dirs.iter().enumerate();
         let opened = opened.map(|(at, dir)| (dir.logs.path(), self.is_offline(at)));
@@ -89,7 +89,7 @@ impl Replicas {
         page.put(Reading::CordonedLogDirectories, cordoned);
     }
 
-    fn measure_partitions(&self, page: &mut Page) {
+    fn measure_partitions(&self, page: &mut MetricsPage) {
         let (partitions, mut leaders, mut offline, mut producers) = (self.partitions(), 0, 0, 0);
         let (mut under_replicated, mut under_min_isr, mut at_min_isr) = (0, 0, 0);
         for partition in &partitions {

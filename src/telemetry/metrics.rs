@@ -8,10 +8,10 @@ use prometheus::proto::MetricType;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts};
 
 use super::distribution::Distribution;
-use super::page::{Page, Section};
+use super::page::{MetricsPage, Section};
 use super::table::Metrics;
 
-pub(super) type Readers = Mutex<Vec<Box<dyn FnMut(&mut Page) + Send>>>;
+pub(super) type Readers = Mutex<Vec<Box<dyn FnMut(&mut MetricsPage) + Send>>>;
 
 impl Metrics {
     /// All handles of the table, at zero.
@@ -27,7 +27,7 @@ impl Metrics {
 
     /// `read` runs at each [`Metrics::text`]: for what is cheaper to ask for than to keep (sizes of
     /// logs, counts of groups).
-    pub fn on_scrape(&self, read: impl FnMut(&mut Page) + Send + 'static) {
+    pub fn on_scrape(&self, read: impl FnMut(&mut MetricsPage) + Send + 'static) {
         lock(&self.readers).push(Box::new(read));
     }
 
@@ -48,7 +48,7 @@ impl Metrics {
 
     /// The text form of Prometheus, version 0.0.4.
     pub fn text(&self) -> String {
-        let mut page = Page::new();
+        let mut page = MetricsPage::new();
         lock(&self.readers).iter_mut().for_each(|read| read(&mut page));
         self.sections().chain(page.0).map(Section::finish).collect()
     }

@@ -16,7 +16,7 @@ pub use distribution::Distribution;
 pub use limit::RateLimit;
 pub use logging::{LogFilterError, init_logging};
 pub use metrics::TopicCounter;
-pub use page::Page;
+pub use page::MetricsPage;
 pub use table::{Metrics, Reading};
 
 /// Something worth counting, logging, or both, told once by the room where it happened.

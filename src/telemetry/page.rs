@@ -86,9 +86,9 @@ impl Family {
 }
 
 /// Takes what is read at a scrape, in any order. Nothing of it is kept for the next one.
-pub struct Page(pub(super) Vec<Section>);
+pub struct MetricsPage(pub(super) Vec<Section>);
 
-impl Page {
+impl MetricsPage {
     pub(super) fn new() -> Self {
         Self(Reading::FAMILIES.iter().map(Section::new).collect())
     }

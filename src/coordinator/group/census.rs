@@ -6,7 +6,7 @@ use super::machine::Soft;
 use super::state::{Groups, Kept};
 use super::types::{CLASSIC_TYPE, CONSUMER_TYPE, GroupId, ClassicGroupState};
 use crate::machine::{SubmitError, NotReadyError, Runtime};
-use crate::telemetry::{Page, Reading};
+use crate::telemetry::{MetricsPage, Reading};
 
 const CLASSIC_STATES: [&str; 5] =
     ["Empty", "PreparingRebalance", "CompletingRebalance", "Stable", "Dead"];
@@ -50,7 +50,7 @@ impl Census {
         }
     }
 
-    pub fn show(&self, page: &mut Page) {
+    pub fn show(&self, page: &mut MetricsPage) {
         let mut by_state = |reading, counts: &ByState, states: &[&str]| {
             for state in states {
                 page.put_with(reading, &[state], counts.get(*state).unwrap_or(&0));

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use crate::telemetry::{Page, Reading};
+use crate::telemetry::{MetricsPage, Reading};
 
 /// The recent time is at least this long, as in Kafka, however many scrape.
 const WINDOW: Duration = Duration::from_secs(30);
@@ -25,7 +25,7 @@ struct Snapshot {
 
 impl Idleness {
     /// - `now`, `busy`: the time since the start, and how much of it each thread has worked.
-    pub fn measure(&mut self, page: &mut Page, now: Duration, busy: Vec<Duration>) {
+    pub fn measure(&mut self, page: &mut MetricsPage, now: Duration, busy: Vec<Duration>) {
         if now >= self.newer.at + WINDOW {
             let snapshot = Snapshot { at: now, busy: busy.clone() };
             self.older = std::mem::replace(&mut self.newer, snapshot);

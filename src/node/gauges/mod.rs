@@ -11,7 +11,7 @@ use crate::broker::Broker;
 use crate::common::BrokerId;
 use crate::metadata::{MetadataDelta, Image, PartitionRegistration};
 use crate::net::MemoryPool;
-use crate::telemetry::{Metrics, Page, Reading};
+use crate::telemetry::{Metrics, MetricsPage, Reading};
 
 /// Kafka's numbers for a broker that serves and for one that stops.
 const RUNNING: i64 = 3;
@@ -61,7 +61,7 @@ fn count_change(metrics: &Metrics, id: BrokerId, before: &PartitionRegistration,
     }
 }
 
-fn measure_cluster(page: &mut Page, image: &Image, id: BrokerId) {
+fn measure_cluster(page: &mut MetricsPage, image: &Image, id: BrokerId) {
     let (alive, all) = (image.alive_brokers().count(), image.brokers().count());
     page.put(Reading::ActiveBrokers, alive);
     page.put(Reading::FencedBrokers, all - alive);
@@ -81,7 +81,7 @@ fn measure_cluster(page: &mut Page, image: &Image, id: BrokerId) {
 }
 
 /// This node is the quorum's only voter: either it leads or nobody does.
-fn measure_quorum(page: &mut Page, broker: &Broker) {
+fn measure_quorum(page: &mut MetricsPage, broker: &Broker) {
     let leadership = *broker.quorum.leadership().borrow();
     let committed = *broker.quorum.committed().borrow();
     let (state, leader) =

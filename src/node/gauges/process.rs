@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use crate::env::{Files, descriptors};
-use crate::telemetry::{Page, Reading};
+use crate::telemetry::{MetricsPage, Reading};
 
 /// The unit of times in `/proc` (`USER_HZ`).
 const TICKS_PER_SECOND: f64 = 100.0;
 
-pub fn measure(page: &mut Page, files: &Files) {
+pub fn measure(page: &mut MetricsPage, files: &Files) {
     let own = Path::new("/proc/self");
     let [stat, status, io] = ["stat", "status", "io"].map(|name| {
         String::from_utf8_lossy(&files.read(&own.join(name)).unwrap_or_default()).into_owned()
