@@ -116,7 +116,7 @@ impl RequestCounters {
         samples.bytes.record(seen.body_bytes as u64, requests, now);
     }
 
-    pub fn measure(&self, page: &mut MetricsPage) {
+    pub fn report_metrics(&self, page: &mut MetricsPage) {
         for row in api::served() {
             let (counters, name) = (&self.0[row.key as usize], row.key.name());
             counters.measure_errors(page, name);
@@ -199,7 +199,7 @@ mod tests {
 
     fn assert_shown(counters: RequestCounters, lines: &[&str]) {
         let metrics = Metrics::new();
-        metrics.on_scrape(move |page| counters.measure(page));
+        metrics.on_scrape(move |page| counters.report_metrics(page));
         let text = metrics.text();
         for line in lines {
             assert!(text.contains(&format!("kafka_network_requestmetrics_{line}\n")), "{line}");

@@ -39,7 +39,7 @@ impl Service for Dispatcher {
             let asked = RequestHeader { version: 0, ..header.clone() };
             return RequestProgress::Done(answer(broker, &asked, &response));
         }
-        match broker.requests.count(header.key, header.version, &broker.env.clock) {
+        match broker.request_counters.count(header.key, header.version, &broker.env.clock) {
             None => handlers::route(broker, incoming).await,
             Some(sample) => Box::pin(timed(broker, incoming, sample)).await,
         }
@@ -59,13 +59,13 @@ async fn timed(broker: &Arc<Broker>, incoming: IncomingRequest, sample: Sample) 
     });
     let (progress, seen) = served.await;
     let RequestProgress::Acks(reply) = progress else {
-        broker.requests.record(key, sample, &seen);
+        broker.request_counters.record(key, sample, &seen);
         return progress;
     };
     let broker = broker.clone();
     RequestProgress::Acks(Box::pin(async move {
         let reply = reply.await;
-        broker.requests.record(key, sample, &Measurement { end: broker.env.clock.now(), ..seen });
+        broker.request_counters.record(key, sample, &Measurement { end: broker.env.clock.now(), ..seen });
         reply
     }))
 }
@@ -113,7 +113,7 @@ pub fn decode<R: WireRequest>(incoming: IncomingRequest) -> Result<Call<R>, Repl
 
 /// The whole frame of an answer, whose error codes are counted.
 pub fn answer<R: WireResponse>(broker: &Broker, header: &RequestHeader, response: &R) -> Reply {
-    broker.requests.count_errors(header.key, header.version, response);
+    broker.request_counters.count_errors(header.key, header.version, response);
     let mut pieces = ResponseChunks::new();
     pieces.open().put_i32(0); // the size, known at the end
     response_header(header.key, header.version, header.correlation_id, pieces.open());

@@ -69,7 +69,7 @@ pub struct Broker {
     pub controller_endpoints: Vec<Endpoint>,
     pub producer_ids: Arc<ProducerIdAllocator>,
     pub authorizer: Authorizer,
-    pub requests: RequestCounters,
+    pub request_counters: RequestCounters,
     pub headroom: Headroom,
     pub partition_quota: PartitionQuota,
     /// `None` without a memory ceiling.

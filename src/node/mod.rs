@@ -136,7 +136,7 @@ impl Node {
             quorum: metadata.quorum.clone(),
             controller_endpoints: told.of_controllers,
             authorizer: Authorizer::default(),
-            requests: RequestCounters::default(),
+            request_counters: RequestCounters::default(),
             headroom,
             partition_quota: budget.partition_quota(),
             fetch_quota: budget.fetch_quota(),

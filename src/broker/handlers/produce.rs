@@ -242,7 +242,7 @@ fn close(
     response: &ProduceResponse,
     failure: String,
 ) -> Reply {
-    broker.requests.count_errors(call.header.key, call.header.version, response);
+    broker.request_counters.count_errors(call.header.key, call.header.version, response);
     Reply::Close(CloseReason::FailedWithoutAcks(failure))
 }
 

@@ -41,7 +41,7 @@ pub fn register(broker: &Arc<Broker>, frames: MemoryPool, draining: Arc<AtomicBo
         page.put(Reading::LateTransactions, late);
         measure_cluster(page, &broker.publisher.image(), id);
         measure_quorum(page, &broker);
-        broker.requests.measure(page);
+        broker.request_counters.report_metrics(page);
         broker.groups.census().show(page);
         idleness.measure(page, broker.env.clock.now().0, broker.env.tasks.busy_times());
         process::measure(page, &broker.env.files);
