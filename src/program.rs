@@ -58,13 +58,13 @@ pub fn run_program() -> ExitCode {
 }
 
 fn run_command(streams: &StandardStreams) -> Result<ExitCode, Failure> {
-    let context = ProcessContext::of_process(Files::Real, &Random::Os);
+    let context = ProcessContext::current(Files::Real, &Random::Os);
     match cli::parse(std::env::args_os(), &context)? {
         Command::Run(options) => return run_until_signal(*options, streams),
         Command::Healthcheck { bootstrap } => run_healthcheck(&bootstrap, &streams.stdout)?,
         Command::Daemon { arguments, log } => {
             process::spawn_daemon(&arguments, &log).map_err(|error| {
-                Failure::failed(format!("cannot start in the background: {error}"))
+                Failure::runtime(format!("cannot start in the background: {error}"))
                     .at(log.display())
                     .hint("LOG_DIR names the directory of this file")
             })?;
@@ -80,7 +80,7 @@ fn run_until_signal(options: NodeOptions, streams: &StandardStreams) -> Result<E
     let Runtimes { data, control, env } = set_up_process(&options, &streams.stderr)?;
     let signals = data
         .block_on(async { Signals::watch(&Files::Real) })
-        .map_err(|error| Failure::failed(format!("cannot watch for signals: {error}")))?;
+        .map_err(|error| Failure::runtime(format!("cannot watch for signals: {error}")))?;
     let lifecycle = Arc::new(Lifecycle::default());
     // Only an orderly shutdown removes an ephemeral directory.
     let may_interrupt_startup = !options.is_ephemeral;
@@ -101,7 +101,7 @@ fn run_until_signal(options: NodeOptions, streams: &StandardStreams) -> Result<E
     match exit {
         ExitReason::Ended(Ok(Ok(()))) => Ok(ExitCode::SUCCESS),
         ExitReason::Ended(Ok(Err(error))) => Err(error.into_failure()),
-        ExitReason::Ended(Err(_)) => Err(Failure::failed("the node has panicked, see the log")),
+        ExitReason::Ended(Err(_)) => Err(Failure::runtime("the node has panicked, see the log")),
         ExitReason::CutStart(signal) => {
             tracing::info!("{signal} during the start: ended, the next start goes on from there");
             Ok(ExitCode::SUCCESS)
@@ -121,7 +121,7 @@ fn set_up_process(options: &NodeOptions, stderr: &BackgroundWriter) -> Result<Ru
         _ => log_output.write(line),
     };
     init_logging(&options.config.ottla.log_filter, io::stderr().is_terminal(), write_line)
-        .map_err(|error| Failure::wrong_use(error).at("ottla.log.filter"))?;
+        .map_err(|error| Failure::usage(error).at("ottla.log.filter"))?;
     descriptors::raise_limit();
     let budget = MemoryBudget::of(&options.config, &Files::Real);
     if let Some(ceiling_bytes) = budget.ceiling_bytes {
@@ -183,7 +183,7 @@ fn exit_for_lack_of_threads(panic: &PanicHookInfo<'_>, stderr: &BackgroundWriter
 }
 
 fn runtime_failure(error: io::Error) -> Failure {
-    let failure = Failure::failed(format!("cannot start the runtime: {error}"));
+    let failure = Failure::runtime(format!("cannot start the runtime: {error}"));
     match error.kind() {
         io::ErrorKind::WouldBlock => {
             failure.hint("raise the limit on processes (`ulimit -u`, `pids.max`) or on memory")

@@ -111,7 +111,7 @@ pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Ask
         }
         // Where the tools are built in, they have taken their command lines before this.
         Ok(Arguments { command: Some(Subcommand::Tools { .. }), .. }) => {
-            Err(Failure::wrong_use(match cfg!(feature = "tools") {
+            Err(Failure::usage(match cfg!(feature = "tools") {
                 true => "`tools` must be the first argument",
                 false => "this binary was built without the feature `tools`",
             }))
@@ -163,33 +163,33 @@ fn failure(error: &clap::Error) -> Failure {
         None => help.clone(),
     };
     match error.kind() {
-        ErrorKind::UnknownArgument => Failure::wrong_use(format!("unknown argument `{argument}`"))
+        ErrorKind::UnknownArgument => Failure::usage(format!("unknown argument `{argument}`"))
             .hint(did_you_mean(ContextKind::SuggestedArg)),
         ErrorKind::InvalidSubcommand => {
             let command = context(ContextKind::InvalidSubcommand).unwrap_or_default();
-            Failure::wrong_use(format!("unknown command `{command}`"))
+            Failure::usage(format!("unknown command `{command}`"))
                 .hint(did_you_mean(ContextKind::SuggestedSubcommand))
         }
         ErrorKind::InvalidValue if value.is_empty() => {
-            Failure::wrong_use(format!("`{argument}` needs a value")).hint(help)
+            Failure::usage(format!("`{argument}` needs a value")).hint(help)
         }
         ErrorKind::InvalidValue | ErrorKind::ValueValidation => {
             let source = std::error::Error::source(error).map(ToString::to_string);
-            Failure::wrong_use(format!("`{argument}` cannot be `{value}`"))
+            Failure::usage(format!("`{argument}` cannot be `{value}`"))
                 .hint(source.unwrap_or(help))
         }
         ErrorKind::ArgumentConflict => {
             let other = context(ContextKind::PriorArg).map(plain).unwrap_or_default();
             if other == argument || other.is_empty() {
-                return Failure::wrong_use(format!("`{argument}` is given twice")).hint(help);
+                return Failure::usage(format!("`{argument}` is given twice")).hint(help);
             }
-            Failure::wrong_use(format!("`{argument}` and `{other}` exclude each other"))
+            Failure::usage(format!("`{argument}` and `{other}` exclude each other"))
                 .hint("drop one of the two")
         }
         _ => {
             let text = error.render().to_string();
             let line = text.lines().next().unwrap_or_default();
-            Failure::wrong_use(line.trim_start_matches("error: ")).hint(help)
+            Failure::usage(line.trim_start_matches("error: ")).hint(help)
         }
     }
 }

@@ -16,13 +16,13 @@ pub struct Failure {
 
 impl Failure {
     /// The program was told something that it cannot do: exit code 2.
-    pub fn wrong_use(message: impl fmt::Display) -> Self {
+    pub fn usage(message: impl fmt::Display) -> Self {
         Self { exit_code: 2, message: message.to_string(), at: None, hint: None }
     }
 
     /// The program could not do what it was told: exit code 1.
-    pub fn failed(message: impl fmt::Display) -> Self {
-        Self { exit_code: 1, ..Self::wrong_use(message) }
+    pub fn runtime(message: impl fmt::Display) -> Self {
+        Self { exit_code: 1, ..Self::usage(message) }
     }
 
     /// Where: a file and line, an argument, an address.
@@ -55,12 +55,12 @@ impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {
         match error {
             ConfigError::At { error, origin } => Self::from(*error).at(origin),
-            ConfigError::Rule { reason, hint } => Self { hint, ..Self::wrong_use(reason) },
+            ConfigError::Rule { reason, hint } => Self { hint, ..Self::usage(reason) },
             ConfigError::Value { .. } => {
                 let hint = value_hint(&error);
-                Self { hint, ..Self::wrong_use(error) }
+                Self { hint, ..Self::usage(error) }
             }
-            other => Self::wrong_use(other),
+            other => Self::usage(other),
         }
     }
 }

@@ -29,10 +29,10 @@ pub async fn healthcheck(env: &Env, bootstrap: &str) -> Result<String, Failure> 
     };
     match env.clock.until(deadline, asked).await {
         Some(Ok(line)) => Ok(line),
-        Some(Err(error)) => Err(Failure::failed(format!("the broker does not serve: {error}"))
+        Some(Err(error)) => Err(Failure::runtime(format!("the broker does not serve: {error}"))
             .at(bootstrap)
             .hint("`--bootstrap` gives another address")),
-        None => Err(Failure::failed("the broker does not answer within 5 seconds").at(bootstrap)),
+        None => Err(Failure::runtime("the broker does not answer within 5 seconds").at(bootstrap)),
     }
 }
 

@@ -73,7 +73,7 @@ pub(super) fn check_volumes(config: &BrokerConfig, files: &Files) -> Result<(), 
             continue;
         };
         let ((user, group), shown) = (process::user_and_group(), volume.display());
-        let failure = Failure::failed(format!(
+        let failure = Failure::runtime(format!(
             "user {user} may not write to the data directory: `{shown}` belongs to user {owner}"
         ));
         let mounts = crate::env::container::mount_points(files);

@@ -66,7 +66,7 @@ pub struct ProcessContext {
 
 impl ProcessContext {
     /// The process's own.
-    pub fn of_process(files: Files, random: &Random) -> Self {
+    pub fn current(files: Files, random: &Random) -> Self {
         let variables = std::env::vars_os().collect();
         Self { variables, files, ephemeral_dir: ephemeral_dir(random) }
     }
@@ -156,7 +156,7 @@ fn add_arguments(
     if let Some(path) = arguments.config.clone().or_else(mounted) {
         let bytes =
             around.files.read_bounded(path.as_ref(), StartupSources::FILE_BYTES_MAX).map_err(|error| {
-                Failure::failed(format!("cannot read the configuration: {error}")).at(&path)
+                Failure::runtime(format!("cannot read the configuration: {error}")).at(&path)
             })?;
         sources.file = Some((path, bytes));
     }
@@ -171,7 +171,7 @@ fn add_arguments(
 fn initial_topics(sources: &StartupSources, arguments: Vec<TopicList>) -> Result<Vec<TopicSpec>, Failure> {
     let variable = sources.variable(TOPICS_VARIABLE).unwrap_or_default().parse::<TopicList>();
     let origin = ConfigOrigin::Variable(TOPICS_VARIABLE.to_owned());
-    let variable = variable.map_err(|reason| Failure::wrong_use(reason).at(origin))?;
+    let variable = variable.map_err(|reason| Failure::usage(reason).at(origin))?;
     let all = std::iter::once(variable).chain(arguments).flat_map(|list| list.0);
     let by_name: BTreeMap<_, _> = all.map(|topic| (topic.name.clone(), topic)).collect();
     Ok(by_name.into_values().collect())

@@ -39,7 +39,7 @@ fn translate(words: &[OsString]) -> Result<ServerStart, Failure> {
             arguments.extend(["--config".into(), file.clone()]);
             rest
         }
-        _ => return Err(Failure::failed("the file of settings is missing").hint(USAGE)),
+        _ => return Err(Failure::runtime("the file of settings is missing").hint(USAGE)),
     };
     arguments.extend_from_slice(rest);
     let command = ["tools", "server-start"].map(OsString::from);

@@ -60,7 +60,7 @@ impl NodeError {
 
     /// With the way out, where there is one.
     pub fn into_failure(self) -> Failure {
-        let failure = Failure::failed(&self);
+        let failure = Failure::runtime(&self);
         match &self {
             Self::Http(_) => failure.hint(
                 "give another `--http-port` (`ottla.http.port`), 0 for a free one or -1 for none; \
