@@ -117,7 +117,7 @@ fn searched_log(path: &std::path::Path) -> Log {
     while log.size_bytes() < SEARCHED_BYTES {
         let mut builder = BatchBuilder::new(0);
         builder.push(NOW_MS + log.end_offset(), None, Some(&[b'v'; 1000]), &[]);
-        log.append(&builder.build_checked(), VerificationGuard::Unneeded, LeaderEpoch(0), NOW_MS, None)
+        log.append(&builder.build_checked(), VerificationGuard::NotRequired, LeaderEpoch(0), NOW_MS, None)
             .expect("space");
     }
     log
@@ -185,7 +185,7 @@ fn append(log: &mut Log, batch: &CheckedBatch) {
     if log.size_bytes() > LOG_BYTES_MAX {
         log.truncate_fully(0, NOW_MS).expect("a file of ours");
     }
-    log.append(batch, VerificationGuard::Unneeded, LeaderEpoch(0), NOW_MS, None).expect("space on the disk");
+    log.append(batch, VerificationGuard::NotRequired, LeaderEpoch(0), NOW_MS, None).expect("space on the disk");
 }
 
 fn new_log(path: &std::path::Path, config: LogConfig) -> Log {

@@ -57,7 +57,7 @@ pub async fn admit(broker: &Broker, writer: &Writer, targets: &[Target]) -> Admi
     let config = broker.config.load_full();
     let config = &config.txn;
     if writer.joining != Joining::Added && !config.partition_verification_enable {
-        return targets.iter().map(|_| Ok(VerificationGuard::Unneeded)).collect();
+        return targets.iter().map(|_| Ok(VerificationGuard::NotRequired)).collect();
     }
     let millis = |ms: i32| Duration::from_millis(ms.max(0) as u64);
     let most_ms = config.add_retry_backoff_max_ms.min(broker.request_timeout_ms());
@@ -76,7 +76,7 @@ pub async fn admit(broker: &Broker, writer: &Writer, targets: &[Target]) -> Admi
 async fn admit_once(broker: &Broker, writer: &Writer, targets: &[Target]) -> Admitted {
     let mut admitted: Admitted =
         targets.iter().map(|target| Ok(begin(broker, writer, target))).collect();
-    let is_asked = |proof: &Result<VerificationGuard, _>| matches!(proof, Ok(VerificationGuard::Guard(Some(_))));
+    let is_asked = |proof: &Result<VerificationGuard, _>| matches!(proof, Ok(VerificationGuard::Required(Some(_))));
     let asked: Vec<usize> = (0..targets.len()).filter(|at| is_asked(&admitted[*at])).collect();
     if asked.is_empty() {
         return admitted;
@@ -106,7 +106,7 @@ fn begin(broker: &Broker, writer: &Writer, target: &Target) -> VerificationGuard
         bumps_epoch: writer.joining == Joining::Added,
     };
     let begun = broker.replicas.begin_verification(&target.partition, batch);
-    begun.unwrap_or(VerificationGuard::Guard(None))
+    begun.unwrap_or(VerificationGuard::Required(None))
 }
 
 async fn add(

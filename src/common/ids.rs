@@ -64,7 +64,7 @@ impl TopicId {
 
     /// Written as text, the two differ in one character at most. Ids are random, so that one is
     /// the other with a damaged bit.
-    pub fn is_nearly(self, other: Self) -> bool {
+    pub fn is_near_match(self, other: Self) -> bool {
         let (own, other) = (self.to_string(), other.to_string());
         own.bytes().zip(other.bytes()).filter(|(a, b)| a != b).count() <= 1
     }

@@ -2,8 +2,8 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum VerificationGuard {
     /// Nobody asks: the batch is not transactional, or verification is off.
-    Unneeded,
+    NotRequired,
     /// What was given out when the verification of the batch began; `None`: the log had the
     /// producer's transaction open then, and must still have it.
-    Guard(Option<u64>),
+    Required(Option<u64>),
 }

@@ -7,7 +7,7 @@ use bytes::BufMut;
 #[derive(Debug, Clone, Copy, thiserror::Error, PartialEq, Eq)]
 pub enum VarintError {
     #[error("the bytes end inside a varint")]
-    Cut,
+    Truncated,
     #[error("a varint is longer than its type allows")]
     TooLong,
 }
@@ -53,7 +53,7 @@ pub fn read_i64(bytes: &mut &[u8]) -> Result<i64, VarintError> {
 fn read(bytes: &mut &[u8], longest: usize) -> Result<u64, VarintError> {
     let mut value: u64 = 0;
     for at in 0..longest {
-        let byte = *bytes.get(at).ok_or(VarintError::Cut)?;
+        let byte = *bytes.get(at).ok_or(VarintError::Truncated)?;
         value |= u64::from(byte & 0x7f) << (7 * at);
         if byte & 0x80 == 0 {
             *bytes = &bytes[at + 1..];
@@ -111,8 +111,8 @@ mod tests {
     fn too_long_or_cut_varints_are_refused_and_nothing_is_consumed() {
         #[rustfmt::skip]
         let table: [(&[u8], VarintError); 4] = [
-            (&[],                               VarintError::Cut),
-            (&[0x80, 0x80],                     VarintError::Cut),
+            (&[],                               VarintError::Truncated),
+            (&[0x80, 0x80],                     VarintError::Truncated),
             (&[0x80, 0x80, 0x80, 0x80, 0x80],   VarintError::TooLong),
             (&[0xff, 0xff, 0xff, 0xff, 0x1f],   VarintError::TooLong),
         ];

@@ -98,7 +98,7 @@ pub async fn write(node: &Node, partition: i32, count: usize) {
     let mut batch = BatchBuilder::new(0);
     (0..count).for_each(|_| batch.push(NOW_MS, None, Some(b"value"), &[]));
     let (topic, records) = (node.broker.replicas.topic("t").expect("there"), batch.build());
-    let part = PartitionAppend { topic: Ok(topic), partition, records, proof: VerificationGuard::Unneeded };
+    let part = PartitionAppend { topic: Ok(topic), partition, records, proof: VerificationGuard::NotRequired };
     let ask = ProduceParams {
         acks: -1,
         timeout: Duration::from_secs(5),

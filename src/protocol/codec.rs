@@ -212,7 +212,7 @@ pub(crate) fn read_varint(bytes: &mut Bytes) -> Result<u32, FieldError> {
 impl From<VarintError> for FieldError {
     fn from(error: VarintError) -> Self {
         match error {
-            VarintError::Cut => Self::Cut,
+            VarintError::Truncated => Self::Cut,
             VarintError::TooLong => Self::Varint,
         }
     }

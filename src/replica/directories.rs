@@ -306,7 +306,7 @@ impl Replicas {
         let all = unclaimed.found.remove(name).unwrap_or_default();
         // Others are of a topic of this name that was deleted while this node was down.
         let is_this = |found: &Found| match found.topic_id {
-            Some(id) => id.is_nearly(topic.id),
+            Some(id) => id.is_near_match(topic.id),
             None => !is_new,
         };
         let (mine, others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_this);

@@ -158,7 +158,7 @@ mod tests {
     async fn a_coordinators_open_transaction_is_counted_and_in_the_end_late() {
         let node = Node::with_topic(&[]);
         let (producer_id, producer_epoch) = (ProducerId(5), ProducerEpoch(0));
-        let write = AppendMode::Transactional { producer_id, producer_epoch, proof: VerificationGuard::Unneeded };
+        let write = AppendMode::Transactional { producer_id, producer_epoch, proof: VerificationGuard::NotRequired };
         let records = vec![JournalRecord { key: None, value: None }; 2];
         let journal = PartitionJournal::new(node.replicas.clone(), node.partition(0));
         journal.append(0, 0, JournalBatch { write, records, timestamp_ms: NOW_MS }).unwrap();

@@ -169,7 +169,7 @@ fn append(
     now_ms: i64,
 ) -> Result<LogAppendInfo, StorageError> {
     match write {
-        AppendMode::Plain => log.append_journal(batch, base, VerificationGuard::Unneeded, epoch, now_ms),
+        AppendMode::Plain => log.append_journal(batch, base, VerificationGuard::NotRequired, epoch, now_ms),
         AppendMode::Transactional { proof, .. } => log.append_journal(batch, base, proof, epoch, now_ms),
         AppendMode::Marker(end) => {
             log.append_marker(batch, Some(base), end.transaction_version, epoch, now_ms)

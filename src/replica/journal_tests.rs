@@ -19,7 +19,7 @@ async fn batches_of_every_kind_are_read_back_in_place() {
     let node = Node::with_topic(&[]);
     let journal = PartitionJournal::new(node.replicas.clone(), node.partition(0));
     let (producer_id, producer_epoch) = (ProducerId(5), ProducerEpoch(0));
-    let proof = VerificationGuard::Unneeded;
+    let proof = VerificationGuard::NotRequired;
     let transactional = AppendMode::Transactional { producer_id, producer_epoch, proof };
     let (commit, coordinator_epoch, transaction_version) = (true, 3, 0);
     let marker = AppendMode::Marker(TxnEnd {
@@ -109,15 +109,15 @@ async fn what_a_producer_may_not_write_leaves_the_journal_as_it_was() {
         timestamp_ms: NOW_MS,
     };
     let refused = |fault| Err(JournalError::Refused(fault));
-    let nobody_asked = write(1, VerificationGuard::Guard(Some(1)));
+    let nobody_asked = write(1, VerificationGuard::Required(Some(1)));
     assert_eq!(journal.append(0, 0, nobody_asked), refused(JournalProducerError::NoTransaction));
-    assert_eq!(journal.append(0, 0, write(1, VerificationGuard::Unneeded)), Ok(1));
-    assert_eq!(journal.append(0, 1, write(1, VerificationGuard::Guard(None))), Ok(2), "it is open");
+    assert_eq!(journal.append(0, 0, write(1, VerificationGuard::NotRequired)), Ok(1));
+    assert_eq!(journal.append(0, 1, write(1, VerificationGuard::Required(None))), Ok(2), "it is open");
     assert_eq!(journal.append(0, 2, end(1, 0)), refused(JournalProducerError::StaleEpoch), "late");
     assert_eq!(journal.append(0, 2, end(2, 4)), Ok(3));
     assert_eq!(journal.append(0, 3, end(2, 4)), Ok(4), "said twice");
     assert_eq!(journal.append(0, 4, end(3, 3)), refused(JournalProducerError::StaleCoordinator));
-    assert_eq!(journal.append(0, 4, write(1, VerificationGuard::Unneeded)), refused(JournalProducerError::StaleEpoch));
+    assert_eq!(journal.append(0, 4, write(1, VerificationGuard::NotRequired)), refused(JournalProducerError::StaleEpoch));
     assert_eq!(journal.end_offset(), 4);
 }
 

@@ -235,7 +235,7 @@ async fn internal_topics_are_closed_to_producers() {
             topic: Ok(topic.clone()),
             partition: 0,
             records: batch(&["a"]),
-            proof: crate::common::VerificationGuard::Unneeded,
+            proof: crate::common::VerificationGuard::NotRequired,
         };
         let ask = ProduceParams { internal_allowed, parts: vec![part], ..node.produce_ask(1, vec![]) };
         let ProduceResult::Done(done) = node.replicas.produce(ask).await else { panic!("done") };

@@ -145,7 +145,7 @@ impl Node {
 
     pub fn produce_ask(&self, acks: i16, parts: Vec<(i32, Bytes)>) -> ProduceParams {
         let topic = || self.replicas.topic("t").ok_or_else(ReplicaError::unknown);
-        let proof = crate::common::VerificationGuard::Unneeded;
+        let proof = crate::common::VerificationGuard::NotRequired;
         let part = |(partition, records)| PartitionAppend { topic: topic(), partition, records, proof };
         ProduceParams {
             acks,

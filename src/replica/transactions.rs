@@ -49,7 +49,7 @@ impl Replicas {
         partition.locked(|state, _| {
             let producers = state.leader_log()?.producers_mut();
             if producers.has_transaction(id, batch.producer_epoch) {
-                return Ok(VerificationGuard::Guard(None));
+                return Ok(VerificationGuard::Required(None));
             }
             let new = VerificationEntry {
                 guard: self.last_guard.fetch_add(1, Ordering::Relaxed) + 1,
@@ -58,7 +58,7 @@ impl Replicas {
                 started_ms: self.env().clock.wall_ms(),
                 bumps_epoch: batch.bumps_epoch,
             };
-            Ok(VerificationGuard::Guard(Some(producers.verify(id, new))))
+            Ok(VerificationGuard::Required(Some(producers.verify(id, new))))
         })
     }
 

@@ -90,7 +90,7 @@ fn leave(clean: bool) -> Left {
         let value = format!("{at:>30}");
         append(&mut log, &batch(&[(NOW + at, &value)])).unwrap();
         if at == 9 {
-            log.append(&by_producer(1, 0, 0, 2, true), VerificationGuard::Unneeded, EPOCH, NOW, None).unwrap();
+            log.append(&by_producer(1, 0, 0, 2, true), VerificationGuard::NotRequired, EPOCH, NOW, None).unwrap();
             let end = log.end_offset();
             log.append_marker(&marker(1, 0, false, 0), Some(end), 0, EPOCH, NOW).unwrap();
             log.assign_epoch(LeaderEpoch(1));
@@ -243,7 +243,7 @@ fn below_the_reserve_only_clients_are_refused_and_not_for_longer_than_that() {
         if let Err(error) = outcome {
             assert!(matches!(&error, StorageError::Disk(disk) if disk.is_full()), "{error}");
             let end = log.end_offset();
-            log.append_journal(&one, end, VerificationGuard::Unneeded, EPOCH, NOW).unwrap();
+            log.append_journal(&one, end, VerificationGuard::NotRequired, EPOCH, NOW).unwrap();
         }
     }
     // What is free is asked again before half the reserve is written.

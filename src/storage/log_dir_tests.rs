@@ -156,7 +156,7 @@ fn a_clean_start_reads_the_tail_only_and_scans_nothing() {
     assert_eq!((log.end_offset(), log.durable_until()), (2_000, 2_000));
     // The producer came from the snapshot at the end.
     let retry =
-        log.append(&by_producer(1, 0, 1_999, 1, false), VerificationGuard::Unneeded, EPOCH, NOW, None).unwrap();
+        log.append(&by_producer(1, 0, 1_999, 1, false), VerificationGuard::NotRequired, EPOCH, NOW, None).unwrap();
     assert!(retry.duplicate && retry.base_offset == 1_999);
 }
 
@@ -175,7 +175,7 @@ fn a_retry_of_any_of_the_last_five_batches_is_known_after_a_restart() {
         let (_dir, mut log) = end(&disk, how, dir, log);
         for at in 35..40 {
             let retry = log
-                .append(&by_producer(1, 0, at, 1, false), VerificationGuard::Unneeded, EPOCH, NOW, None)
+                .append(&by_producer(1, 0, at, 1, false), VerificationGuard::NotRequired, EPOCH, NOW, None)
                 .unwrap();
             assert!(retry.duplicate && retry.base_offset == i64::from(at), "{how}: {at}");
         }

@@ -70,7 +70,7 @@ fn the_header_is_patched_and_the_crc_stays_right() {
     let mut log = disk.create(&dir);
     append(&mut log, &batch(&[(NOW, "a"), (NOW, "b")])).unwrap();
     let sent = batch(&[(5, "c")]);
-    let appended = log.append(&sent, VerificationGuard::Unneeded, LeaderEpoch(4), NOW, Some(NOW + 9)).unwrap();
+    let appended = log.append(&sent, VerificationGuard::NotRequired, LeaderEpoch(4), NOW, Some(NOW + 9)).unwrap();
     assert_eq!((appended.base_offset, appended.log_append_time), (2, NOW + 9));
     let bytes = log.read(2, 3, 1, true).unwrap().read().unwrap();
     let header = BatchHeader::parse(&bytes).unwrap();
@@ -214,7 +214,7 @@ fn c024_the_log_start_moves_and_survives_a_restart() {
     for at in 0..30 {
         log.append(
             &batch(&[(NOW, "0123456789")]),
-            VerificationGuard::Unneeded,
+            VerificationGuard::NotRequired,
             LeaderEpoch(at / 10),
             NOW,
             None,
@@ -248,7 +248,7 @@ fn c001_a_retry_of_the_last_five_batches_gets_its_first_offset() {
     }
     for sequence in [5, 3, 1] {
         let retry = by_producer(9, 0, sequence, 1, false);
-        let appended = log.append(&retry, VerificationGuard::Unneeded, EPOCH, NOW, None).unwrap();
+        let appended = log.append(&retry, VerificationGuard::NotRequired, EPOCH, NOW, None).unwrap();
         assert!(appended.duplicate);
         assert_eq!((appended.base_offset, log.end_offset()), (i64::from(sequence), 6));
     }
@@ -286,7 +286,7 @@ fn a_marker_takes_the_verification_of_its_own_transaction_only() {
         log.producers_mut().verify(ProducerId(1), next);
         log.append_marker(&marker(1, marked, true, 0), None, version, EPOCH, NOW).unwrap();
         let first = by_producer(1, 1, 0, 1, true);
-        let appended = log.append(&first, VerificationGuard::Guard(Some(7)), EPOCH, NOW, None);
+        let appended = log.append(&first, VerificationGuard::Required(Some(7)), EPOCH, NOW, None);
         assert_eq!(appended.is_ok(), outcome, "version {version}, epoch {marked}");
     }
 }
@@ -296,9 +296,9 @@ fn a_journal_append_fits_the_end_or_is_refused() {
     let disk = Disk::new(small());
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
-    log.append_journal(&batch(&[(NOW, "a")]), 0, VerificationGuard::Unneeded, EPOCH, NOW).unwrap();
+    log.append_journal(&batch(&[(NOW, "a")]), 0, VerificationGuard::NotRequired, EPOCH, NOW).unwrap();
     let error =
-        log.append_journal(&batch(&[(NOW, "b")]), 0, VerificationGuard::Unneeded, EPOCH, NOW).unwrap_err();
+        log.append_journal(&batch(&[(NOW, "b")]), 0, VerificationGuard::NotRequired, EPOCH, NOW).unwrap_err();
     assert!(matches!(error, StorageError::Moved { expected: 0, found: 1 }), "{error}");
     append(&mut log, &by_producer(1, 3, 0, 1, true)).unwrap();
     let fenced = log.append_marker(&marker(1, 2, true, 0), Some(2), 0, EPOCH, NOW).unwrap_err();
@@ -309,7 +309,7 @@ fn a_journal_append_fits_the_end_or_is_refused() {
     };
     assert!(matches!(fenced, StorageError::Client(fault) if fault == want), "{fenced}");
     // A coordinator writes for a producer without sequences.
-    log.append_journal(&by_producer(1, 3, -1, 1, true), 2, VerificationGuard::Unneeded, EPOCH, NOW).unwrap();
+    log.append_journal(&by_producer(1, 3, -1, 1, true), 2, VerificationGuard::NotRequired, EPOCH, NOW).unwrap();
 }
 
 #[test]
@@ -369,7 +369,7 @@ fn truncation_takes_batches_producers_and_epochs_back() {
         let mut log = disk.create(&dir);
         for at in 0..30 {
             let sent = by_producer(1, 0, at, 1, false);
-            log.append(&sent, VerificationGuard::Unneeded, LeaderEpoch(at / 10), NOW + i64::from(at), None)
+            log.append(&sent, VerificationGuard::NotRequired, LeaderEpoch(at / 10), NOW + i64::from(at), None)
                 .unwrap();
         }
         assert!(log.truncate_to(to, NOW).unwrap());
@@ -380,7 +380,7 @@ fn truncation_takes_batches_producers_and_epochs_back() {
         assert_eq!(latest, want, "to {to}");
         let next = log.append(
             &by_producer(1, 0, to as i32, 1, false),
-            VerificationGuard::Unneeded,
+            VerificationGuard::NotRequired,
             LeaderEpoch(9),
             NOW,
             None,

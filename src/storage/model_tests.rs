@@ -174,7 +174,7 @@ impl World {
         let records: Vec<(i64, &str)> = values.iter().map(|value| (NOW, value.as_str())).collect();
         let sent = batch(&records);
         let epoch = LeaderEpoch(self.model.epoch);
-        let appended = self.log().append(&sent, VerificationGuard::Unneeded, epoch, NOW, None).unwrap();
+        let appended = self.log().append(&sent, VerificationGuard::NotRequired, epoch, NOW, None).unwrap();
         assert_eq!(appended.base_offset, base as Offset);
         self.model.records.extend(values);
     }
@@ -195,7 +195,7 @@ impl World {
         let end = self.model.end();
         match self.log().append(
             &by_producer(1, 0, sequence, 1, false),
-            VerificationGuard::Unneeded,
+            VerificationGuard::NotRequired,
             EPOCH,
             NOW,
             None,

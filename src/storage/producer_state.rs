@@ -217,9 +217,9 @@ impl Producers {
     /// one that was verified, which no marker has ended since.
     fn is_proven(&self, id: ProducerId, epoch: ProducerEpoch, proof: VerificationGuard) -> bool {
         match proof {
-            VerificationGuard::Unneeded => true,
-            VerificationGuard::Guard(_) if self.has_transaction(id, epoch) => true,
-            VerificationGuard::Guard(guard) => {
+            VerificationGuard::NotRequired => true,
+            VerificationGuard::Required(_) if self.has_transaction(id, epoch) => true,
+            VerificationGuard::Required(guard) => {
                 guard.is_some() && guard == self.verifying.get(&id).map(|held| held.guard)
             }
         }

@@ -76,12 +76,12 @@ fn sequences_follow_and_epochs_begin_at_zero() {
         let sent = header(1, who, sequence, 1, false);
         let row = (last, who, sequence);
         assert_eq!(
-            said(producers.check(&sent, Origin::Client, VerificationGuard::Unneeded)),
+            said(producers.check(&sent, Origin::Client, VerificationGuard::NotRequired)),
             client,
             "{row:?}"
         );
         assert_eq!(
-            said(producers.check(&sent, Origin::Coordinator, VerificationGuard::Unneeded)),
+            said(producers.check(&sent, Origin::Coordinator, VerificationGuard::NotRequired)),
             coordinator,
             "{row:?}"
         );
@@ -120,7 +120,7 @@ fn a_retry_over_the_wrap_of_sequences_is_found() {
     producers.apply(&sent, None);
     assert!(producers.retry_of(&sent).is_some());
     assert_eq!(
-        said(producers.check(&header(4, (1, 0), 2, 1, false), Origin::Client, VerificationGuard::Unneeded)),
+        said(producers.check(&header(4, (1, 0), 2, 1, false), Origin::Client, VerificationGuard::NotRequired)),
         "ok"
     );
 }
@@ -132,7 +132,7 @@ fn a_transaction_is_open_until_its_marker_is_committed() {
     producers.apply(&header(2, (2, 0), 0, 1, true), None);
     producers.apply(&header(3, (1, 0), 2, 1, true), None);
     let plain = header(4, (1, 0), 3, 1, false);
-    assert_eq!(said(producers.check(&plain, Origin::Client, VerificationGuard::Unneeded)), "inside");
+    assert_eq!(said(producers.check(&plain, Origin::Client, VerificationGuard::NotRequired)), "inside");
     assert_eq!(producers.first_unstable_offset(4), Some(0));
     let (end, marker) = ends(4, (1, 0), false);
     let (ended, stable) = producers.apply(&end, marker).expect("one was open");
@@ -153,8 +153,8 @@ fn a_marker_with_a_newer_epoch_makes_sequences_begin_anew() {
     let (end, marker) = ends(1, (1, 6), true);
     producers.apply(&end, marker);
     let next = |sequence| header(2, (1, 6), sequence, 1, true);
-    assert_eq!(said(producers.check(&next(0), Origin::Client, VerificationGuard::Unneeded)), "ok");
-    assert_eq!(said(producers.check(&next(10), Origin::Client, VerificationGuard::Unneeded)), "order");
+    assert_eq!(said(producers.check(&next(0), Origin::Client, VerificationGuard::NotRequired)), "ok");
+    assert_eq!(said(producers.check(&next(10), Origin::Client, VerificationGuard::NotRequired)), "order");
     let (old, marker) = ends(2, (1, 5), true);
     assert_eq!(said(producers.check_marker(&old, marker.expect("one"), 0)), "epoch");
     let late = EndTxnMarker { commit: true, coordinator_epoch: 2 };
@@ -186,10 +186,10 @@ fn a_verification_holds_until_the_transaction_begins() {
     assert_eq!(producers.verify(ProducerId(1), new(12, 0)), 11, "the first guard is shared");
     let first = header(0, (1, 0), 0, 1, true);
     assert_eq!(
-        said(producers.check(&header(0, (1, 0), 1, 1, true), Origin::Client, VerificationGuard::Unneeded)),
+        said(producers.check(&header(0, (1, 0), 1, 1, true), Origin::Client, VerificationGuard::NotRequired)),
         "order"
     );
-    assert_eq!(said(producers.check(&first, Origin::Client, VerificationGuard::Unneeded)), "ok");
+    assert_eq!(said(producers.check(&first, Origin::Client, VerificationGuard::NotRequired)), "ok");
     producers.apply(&first, None);
     assert_eq!(producers.verifying.get(&ProducerId(1)), None);
 }
@@ -211,11 +211,11 @@ fn a_producer_that_is_not_the_current_one_does_not_disturb_its_verification() {
     assert_eq!(producers.verify(id, verifying(11, 6, 0)), 11);
     producers.verify(id, verifying(12, 5, 9));
     let first = header(0, (1, 6), 0, 1, true);
-    assert_eq!(said(producers.check(&first, Origin::Client, VerificationGuard::Guard(Some(11)))), "ok");
+    assert_eq!(said(producers.check(&first, Origin::Client, VerificationGuard::Required(Some(11)))), "ok");
     producers.verify(id, verifying(13, 7, 4));
-    assert_eq!(said(producers.check(&first, Origin::Client, VerificationGuard::Guard(Some(11)))), "ok");
+    assert_eq!(said(producers.check(&first, Origin::Client, VerificationGuard::Required(Some(11)))), "ok");
     let next = |sequence| header(0, (1, 7), sequence, 1, true);
-    let checked = producers.check(&next(5), Origin::Client, VerificationGuard::Guard(Some(11)));
+    let checked = producers.check(&next(5), Origin::Client, VerificationGuard::Required(Some(11)));
     assert_eq!(said(checked), "order", "the next one begins anew");
 }
 
@@ -228,7 +228,7 @@ fn a_stale_epoch_is_told_before_a_missing_transaction() {
     producers.apply(&end, marker);
     for (epoch, outcome) in [(5, "epoch"), (6, "no transaction")] {
         let sent = header(2, (1, epoch), 0, 1, true);
-        assert_eq!(said(producers.check(&sent, Origin::Client, VerificationGuard::Guard(None))), outcome);
+        assert_eq!(said(producers.check(&sent, Origin::Client, VerificationGuard::Required(None))), outcome);
     }
 }
 

@@ -50,7 +50,7 @@ fn day(disk: &Disk, faults: impl Fn()) -> u32 {
     let mut count = |times: u32| put_off += times;
     for at in 0..30 {
         let (batch, epoch) = (by_producer(1, 0, at, 1, false), LeaderEpoch(at / 7));
-        let append = || log.append(&batch, VerificationGuard::Unneeded, epoch, NOW, None);
+        let append = || log.append(&batch, VerificationGuard::NotRequired, epoch, NOW, None);
         count(until_done(append).1);
         if at % 5 == 3 {
             count(until_done(|| log.flush()).1);

@@ -138,7 +138,7 @@ pub(super) fn end_of((id, epoch): (i64, i16), marker: EndTxnMarker) -> TxnEnd {
 }
 
 pub(super) fn append(log: &mut Log, batch: &CheckedBatch) -> Result<Offset, StorageError> {
-    log.append(batch, crate::common::VerificationGuard::Unneeded, EPOCH, NOW, None)
+    log.append(batch, crate::common::VerificationGuard::NotRequired, EPOCH, NOW, None)
         .map(|appended| appended.base_offset)
 }
 

@@ -80,7 +80,7 @@ async fn admitted(
     for data in &call.request.topic_data {
         for part in &data.partition_data {
             let at = admitted.len();
-            admitted.push(Ok(VerificationGuard::Unneeded));
+            admitted.push(Ok(VerificationGuard::NotRequired));
             let header = part.records.as_ref().and_then(transactional);
             let Some(header) = header.filter(BatchHeader::has_producer_id) else { continue };
             let owner = ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch };
@@ -127,7 +127,7 @@ fn read(broker: &Broker, call: &Call<ProduceRequest>, admitted: &Admissions) -> 
     let mut admitted = admitted.iter();
     for data in &request.topic_data {
         for partition in &data.partition_data {
-            let Ok(proof) = admitted.next().unwrap_or(&Ok(VerificationGuard::Unneeded)) else { continue };
+            let Ok(proof) = admitted.next().unwrap_or(&Ok(VerificationGuard::NotRequired)) else { continue };
             let records = partition.records.clone().unwrap_or_default();
             let topic = find(broker, data, version);
             parts.push(PartitionAppend { topic, partition: partition.index, records, proof: *proof });

@@ -343,7 +343,7 @@ fn an_emptied_batch_keeps_the_last_sequence_so_that_a_retry_is_known_after_a_res
     disk.sim.kill();
     let (_dir, mut log) = disk.reopen(None);
     let retried = log
-        .append(&by(7, 2, false, &[("k", Some("v"))]), VerificationGuard::Unneeded, EPOCH, NOW, None)
+        .append(&by(7, 2, false, &[("k", Some("v"))]), VerificationGuard::NotRequired, EPOCH, NOW, None)
         .unwrap();
     assert_eq!((retried.duplicate, retried.base_offset), (true, 2));
     assert!(append(&mut log, &by(7, 4, false, &[("k", Some("v"))])).is_err(), "3 is next");

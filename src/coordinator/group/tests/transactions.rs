@@ -8,7 +8,7 @@ const PRODUCER: (ProducerId, ProducerEpoch) = (ProducerId(9), ProducerEpoch(0));
 
 pub fn in_transaction(ask: OffsetCommitParams) -> OffsetCommitParams {
     let (producer_id, producer_epoch) = PRODUCER;
-    let proof = VerificationGuard::Guard(None);
+    let proof = VerificationGuard::Required(None);
     let transaction = Some(OffsetTransaction { producer_id, producer_epoch, proof });
     OffsetCommitParams { transaction, ..ask }
 }
