@@ -155,7 +155,7 @@ fn run_node(
     let budget = MemoryBudget::of(&options.config, &Files::Real);
     let runtimes = Runtimes::new(&options.config, budget)
         .map_err(|error| Error(format!("cannot start the runtime: {error}")))?;
-    options.notices.tell();
+    options.notices.log();
     runtimes.control.block_on(async {
         let node = Node::start(options, runtimes.env.clone()).await.map_err(Error::new)?;
         // `Builder::start` holds the receiver until it gets this.

@@ -140,7 +140,7 @@ async fn run_node(
     lifecycle: Arc<Lifecycle>,
     stdout: BackgroundWriter,
 ) -> Result<(), NodeError> {
-    options.notices.tell();
+    options.notices.log();
     let is_image = options.is_image;
     let node_id = options.config.node.node_id;
     let node = Node::start(options, env.clone()).await?;

@@ -308,7 +308,7 @@ fn every_setting_that_is_honoured_has_a_reader_outside_config() {
         }
     }
     let mut problems = Vec::new();
-    for (key, field) in crate::config::fields().filter(|(key, _)| !WITHOUT_MEANING.contains(key)) {
+    for (key, field) in crate::config::key_fields().filter(|(key, _)| !WITHOUT_MEANING.contains(key)) {
         let name = READ_AS.iter().find(|(_, of)| of.contains(&key)).map_or(field, |(name, _)| name);
         if !words.contains(name) {
             problems.push(format!("{key}: nothing outside src/config/ reads `{name}`"));

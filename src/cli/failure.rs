@@ -54,9 +54,9 @@ impl fmt::Display for Failure {
 impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {
         match error {
-            ConfigError::At { error, origin } => Self::from(*error).at(origin),
+            ConfigError::WithOrigin { error, origin } => Self::from(*error).at(origin),
             ConfigError::Rule { reason, hint } => Self { hint, ..Self::usage(reason) },
-            ConfigError::Value { .. } => {
+            ConfigError::InvalidValue { .. } => {
                 let hint = value_hint(&error);
                 Self { hint, ..Self::usage(error) }
             }
@@ -67,7 +67,7 @@ impl From<ConfigError> for Failure {
 
 /// What the key is for, and what it is when nobody sets it.
 fn value_hint(error: &ConfigError) -> Option<String> {
-    let ConfigError::Value { name, .. } = error else { return None };
+    let ConfigError::InvalidValue { name, .. } = error else { return None };
     let key = broker_key(name)?;
     let doc = key.doc.trim().trim_end_matches('.').replace("\n ", " ");
     Some(match key.default_text().filter(|text| !text.is_empty()) {

@@ -96,7 +96,7 @@ pub fn parse(
         if script.arguments.iter().any(|word| word == "--help") {
             return Ok(Command::Show(format!("USAGE: {}\n", server_start::USAGE)));
         }
-        sources.is_kafkas_script = true;
+        sources.is_kafka_script = true;
         (words, daemon) = (script.arguments, script.daemon);
     }
     let arguments = match arguments::parse(words)? {
@@ -110,7 +110,7 @@ pub fn parse(
     };
     add_arguments(&mut sources, &arguments, around)?;
     let (config, notices) = config::load(&sources)?;
-    let notices = ConfigWarnings { unreadable, ..notices };
+    let notices = ConfigWarnings { non_utf8_variables: unreadable, ..notices };
     let (topics, is_image) = (initial_topics(&sources, arguments.topic)?, sources.is_image());
     if is_image {
         image::check_volumes(&config, &around.files)?;
@@ -125,7 +125,7 @@ pub fn parse(
 
 /// A start from these settings no longer sees the cause of the image's warnings, so they go along.
 fn printed_config(run: &NodeOptions) -> String {
-    let warnings = run.notices.of_image.iter().flat_map(|warning| warning.split(['\r', '\n']));
+    let warnings = run.notices.container.iter().flat_map(|warning| warning.split(['\r', '\n']));
     let comments: Vec<_> = warnings.map(|line| format!("# warning: {line}\n")).collect();
     comments.concat() + &run.config.static_properties()
 }
@@ -137,7 +137,7 @@ fn environment(around: &ProcessContext) -> (StartupSources, Vec<String>) {
         let name = name.to_string_lossy().into_owned();
         match value.to_str() {
             Some(value) => variables.push((name, value.to_owned())),
-            None if name == TOPICS_VARIABLE || config::property_of_variable(&name).is_some() => {
+            None if name == TOPICS_VARIABLE || config::key_for_variable(&name).is_some() => {
                 unreadable.push(name);
             }
             None => {}

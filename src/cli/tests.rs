@@ -175,7 +175,7 @@ fn a_variable_of_ours_that_is_not_utf8_is_named() {
     let variables = ["KAFKA_LOG_DIRS", "HOME"].map(latin1).to_vec();
     let command = parse_line("", &ProcessContext { variables, ..around(&[]) });
     let Ok(Command::Run(run)) = command else { panic!("it starts") };
-    assert_eq!(run.notices.unreadable, ["KAFKA_LOG_DIRS"]);
+    assert_eq!(run.notices.non_utf8_variables, ["KAFKA_LOG_DIRS"]);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use crate::config::{ConfigMap, topic, without_quotes};
+use crate::config::{ConfigMap, topic, strip_quotes};
 
 const FORM: &str = "write NAME[:PARTITIONS[:REPLICAS]][:KEY=VALUE]..., such as orders:3 or \
                     users:1:cleanup.policy=compact, with numbers from 1 on";
@@ -28,7 +28,7 @@ impl FromStr for TopicList {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let mut entries = Vec::new();
-        for line in without_quotes(text).split([';', '\n', '\r']) {
+        for line in strip_quotes(text).split([';', '\n', '\r']) {
             let before_settings = line.split('=').next().unwrap_or_default();
             entries.extend(line.splitn(before_settings.matches(',').count() + 1, ','));
         }

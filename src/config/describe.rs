@@ -36,7 +36,7 @@ pub struct ConfigEntry {
     pub value: Option<String>,
     pub source: ConfigSource,
     /// `None`: the key is unknown.
-    pub kind: Option<ConfigType>,
+    pub config_type: Option<ConfigType>,
     pub is_read_only: bool,
     pub is_sensitive: bool,
     /// Strongest first.
@@ -68,7 +68,7 @@ fn changeable_row(key: &ConfigKey, value: Option<String>, synonyms: Vec<ConfigSy
         name: key.name.to_owned(),
         value,
         source: synonyms.first().map_or(ConfigSource::Default, |synonym| synonym.source),
-        kind: Some(key.kind),
+        config_type: Some(key.config_type),
         is_read_only: false,
         is_sensitive: key.is_sensitive(),
         synonyms,
@@ -116,7 +116,7 @@ impl BrokerConfig {
     /// - `names`: those asked for; empty: all.
     pub fn describe_group(&self, own: &ConfigMap, names: &[&str]) -> Vec<ConfigEntry> {
         let is_set = |key: &ConfigKey| {
-            own.contains_key(key.name) || key.broker.is_some_and(|name| self.is_written(name))
+            own.contains_key(key.name) || key.broker.is_some_and(|name| self.is_explicit(name))
         };
         let shown = group::KEYS.iter().filter(|key| {
             let is_asked = names.is_empty() || names.contains(&key.name);
@@ -144,7 +144,7 @@ impl BrokerConfig {
         }
         let inherited = || match self.broker_value(key.broker?)? {
             // `streams.assignor.name`: the first of the broker's assignors.
-            Parsed::List(names) if key.kind == ConfigType::String => names.into_iter().next(),
+            Parsed::List(names) if key.config_type == ConfigType::String => names.into_iter().next(),
             value => Some(value.render()),
         };
         changeable_row(key, own.or_else(inherited).or(default), synonyms)
@@ -175,7 +175,7 @@ impl BrokerConfig {
             name: name.to_owned(),
             value: text.and_then(|text| shown(key, text)),
             source: synonyms.first().map_or(ConfigSource::Default, |synonym| synonym.source),
-            kind: key.map(|key| key.kind),
+            config_type: key.map(|key| key.config_type),
             is_read_only: key.is_none_or(|key| key.name != name || !key.is_dynamic()),
             is_sensitive: key.is_none_or(ConfigKey::is_sensitive),
             synonyms,
@@ -230,7 +230,7 @@ pub fn describe_cluster_default(cluster: &ConfigMap, names: &[&str]) -> Vec<Conf
                 name: name.clone(),
                 value: value.clone(),
                 source,
-                kind: key.map(|key| key.kind),
+                config_type: key.map(|key| key.config_type),
                 is_read_only: key.is_none_or(|key| key.name != name || !key.is_dynamic()),
                 is_sensitive: key.is_none_or(ConfigKey::is_sensitive),
                 synonyms: vec![ConfigSynonym { name: name.clone(), value, source }],

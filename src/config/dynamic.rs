@@ -75,7 +75,7 @@ fn is_per_broker(name: &str) -> bool {
         plain if plain != name => {
             !known::LISTENER_KEYS.contains(&plain) && plain != "num.network.threads"
         }
-        _ => known::broker_key(name).is_some_and(|key| key.dynamic == UpdateMode::PerBroker),
+        _ => known::broker_key(name).is_some_and(|key| key.update_mode == UpdateMode::PerBroker),
     }
 }
 
@@ -98,7 +98,7 @@ impl DynamicScope {
     ///
     /// # Errors
     /// [`ConfigError`] with Kafka's text.
-    pub fn check_one(self, name: &str, value: &str) -> Result<(), ConfigError> {
+    pub fn check_stored_value(self, name: &str, value: &str) -> Result<(), ConfigError> {
         // An earlier release stored such limits. Nobody could connect to take one back.
         if known::LISTENER_KEYS.contains(&known::without_listener(name))
             && value.trim().parse() == Ok(0)

@@ -7,7 +7,7 @@ use super::source::ConfigOrigin;
 pub enum ConfigError {
     /// The value is not one of its key; the text is Kafka's.
     #[error("Invalid value {value} for configuration {name}: {reason}")]
-    Value { name: String, value: String, reason: String },
+    InvalidValue { name: String, value: String, reason: String },
     /// No such key for this kind of resource; the text is Kafka's.
     #[error("Unknown {resource} config name: {name}")]
     UnknownName { resource: &'static str, name: String },
@@ -17,12 +17,12 @@ pub enum ConfigError {
     Rule { reason: String, hint: Option<String> },
     /// An error of the start-up configuration with the place that it comes from.
     #[error("{error}")]
-    At { error: Box<ConfigError>, origin: ConfigOrigin },
+    WithOrigin { error: Box<ConfigError>, origin: ConfigOrigin },
 }
 
 impl ConfigError {
     pub(crate) fn value(name: &str, value: &str, reason: impl Into<String>) -> Self {
-        Self::Value { name: name.to_owned(), value: value.to_owned(), reason: reason.into() }
+        Self::InvalidValue { name: name.to_owned(), value: value.to_owned(), reason: reason.into() }
     }
 
     pub(crate) fn rule(reason: impl Into<String>) -> Self {
@@ -35,8 +35,8 @@ impl ConfigError {
 
     pub fn at(self, origin: &ConfigOrigin) -> Self {
         match self {
-            Self::At { .. } => self,
-            error => Self::At { error: Box::new(error), origin: origin.clone() },
+            Self::WithOrigin { .. } => self,
+            error => Self::WithOrigin { error: Box::new(error), origin: origin.clone() },
         }
     }
 }

@@ -167,7 +167,7 @@ pub fn left_out(own: &ConfigMap) -> Vec<IgnoredSetting> {
             Some(_) => Instead::Value("the broker's setting for groups".to_owned()),
             None => Instead::Nothing,
         };
-        Some(IgnoredSetting { name: name.clone(), value: value.clone(), reason, instead })
+        Some(IgnoredSetting { name: name.clone(), value: value.clone(), reason, fallback: instead })
     };
     own.iter().filter_map(leave).collect()
 }
@@ -300,7 +300,7 @@ impl GroupSettings {
     /// The group's own values, moved into the bounds of the broker where these have changed since
     /// they were set; the broker's where it has none.
     /// - `own`: as the metadata image keeps them; `None`: the group sets nothing.
-    pub fn of(own: Option<&ConfigMap>, keys: &GroupKeys) -> Self {
+    pub fn resolve(own: Option<&ConfigMap>, keys: &GroupKeys) -> Self {
         let value = |name: &str, broker: i32, min: i32, max: i32| {
             let own = own.and_then(|own| own.get(name)?.trim().parse::<i32>().ok());
             // Kafka looks at the lower bound first: with bounds that cross, it wins.
@@ -358,7 +358,7 @@ mod tests {
         ];
         for (own, [session, heartbeat, assignment]) in table {
             let pairs = own.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-            let got = GroupSettings::of(Some(&pairs.collect()), &keys);
+            let got = GroupSettings::resolve(Some(&pairs.collect()), &keys);
             let expected = GroupSettings {
                 session_timeout_ms: *session,
                 heartbeat_interval_ms: *heartbeat,
@@ -366,7 +366,7 @@ mod tests {
             };
             assert_eq!(got, expected, "{own:?}");
         }
-        assert_eq!(GroupSettings::of(None, &keys).session_timeout_ms, 45_000);
+        assert_eq!(GroupSettings::resolve(None, &keys).session_timeout_ms, 45_000);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use super::load::StartupSources;
 use super::properties;
 use super::source::{ConfigOrigin, Statics};
 use super::table::Texts;
-use super::variables::{BITNAMI_PREFIX, without_quotes};
+use super::variables::{BITNAMI_PREFIX, strip_quotes};
 use crate::env::{Files, container};
 
 /// The image's declared volume, then where the other images keep their data by default.
@@ -42,7 +42,7 @@ pub(super) fn translate(statics: &mut Statics, sources: &StartupSources) -> Resu
     }
     let name = "KAFKA_LOG4J_ROOT_LOGLEVEL";
     if let Some(level) =
-        sources.variable(name).map(|level| without_quotes(level).trim().to_lowercase())
+        sources.variable(name).map(|level| strip_quotes(level).trim().to_lowercase())
         && ["off", "error", "warn", "info", "debug", "trace"].contains(&level.as_str())
     {
         statics.set_if_absent("ottla.log.filter", &level, ConfigOrigin::Variable(name.to_owned()));

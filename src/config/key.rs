@@ -110,10 +110,10 @@ pub enum Honour {
 #[derive(Debug, Clone, Copy)]
 pub struct ConfigKey {
     pub name: &'static str,
-    pub kind: ConfigType,
+    pub config_type: ConfigType,
     pub fallback: Fallback,
-    pub valid: Validator,
-    pub dynamic: UpdateMode,
+    pub validator: Validator,
+    pub update_mode: UpdateMode,
     pub honour: Honour,
     /// Known, but not shown by DescribeConfigs.
     pub internal: bool,
@@ -135,11 +135,11 @@ pub enum Parsed {
 
 impl ConfigKey {
     pub fn is_dynamic(&self) -> bool {
-        self.dynamic != UpdateMode::ReadOnly
+        self.update_mode != UpdateMode::ReadOnly
     }
 
     pub fn is_sensitive(&self) -> bool {
-        self.kind == ConfigType::Password
+        self.config_type == ConfigType::Password
     }
 
     /// The default as text; `None` where it is null or the key must be set.
@@ -162,10 +162,10 @@ impl ConfigKey {
         let parsed = self.typed(text.trim()).map_err(|reason| refuse(text, reason))?;
         match &parsed {
             Parsed::List(items) => self.check_list(items)?,
-            Parsed::Text(text) if self.valid == Validator::ShareOffsetReset => {
+            Parsed::Text(text) if self.validator == Validator::ShareOffsetReset => {
                 self.check_offset_reset(text)?;
             }
-            one => self.valid.check(one).map_err(|reason| refuse(&one.render(), reason))?,
+            one => self.validator.check(one).map_err(|reason| refuse(&one.render(), reason))?,
         }
         Ok(parsed)
     }
@@ -173,9 +173,9 @@ impl ConfigKey {
     fn typed(&self, text: &str) -> Result<Parsed, String> {
         let number = |lowest: i64, highest: i64| match text.parse::<i64>() {
             Ok(value) if (lowest..=highest).contains(&value) => Ok(Parsed::Int(value)),
-            _ => Err(format!("Not a number of type {}", self.kind.name())),
+            _ => Err(format!("Not a number of type {}", self.config_type.name())),
         };
-        match self.kind {
+        match self.config_type {
             ConfigType::Boolean if text.eq_ignore_ascii_case("true") => Ok(Parsed::Boolean(true)),
             ConfigType::Boolean if text.eq_ignore_ascii_case("false") => Ok(Parsed::Boolean(false)),
             ConfigType::Boolean => Err("Expected value to be either true or false".to_owned()),
@@ -191,7 +191,7 @@ impl ConfigKey {
             ConfigType::List => {
                 // Kafka takes an entry that is named twice for one, in all lists but this kind.
                 let (may_repeat, mut seen) =
-                    (self.valid == Validator::ThrottledReplicas, BTreeSet::new());
+                    (self.validator == Validator::ThrottledReplicas, BTreeSet::new());
                 let items =
                     text.split(',').map(str::trim).filter(|item| may_repeat || seen.insert(*item));
                 Ok(Parsed::List(items.map(str::to_owned).collect()))
@@ -201,12 +201,12 @@ impl ConfigKey {
 
     fn check_list(&self, items: &[String]) -> Result<(), ConfigError> {
         let name = self.name;
-        let words: &[&str] = match self.valid {
+        let words: &[&str] = match self.validator {
             Validator::ListOf(words) | Validator::SomeOf(words) => words,
             Validator::ThrottledReplicas => return self.check_throttled(items),
             _ => &[],
         };
-        if items.is_empty() && matches!(self.valid, Validator::SomeOf(_) | Validator::NotEmptyList) {
+        if items.is_empty() && matches!(self.validator, Validator::SomeOf(_) | Validator::NotEmptyList) {
             let those = match words {
                 [] => "any non-empty value".to_owned(),
                 words => format!("[{}]", words.join(", ")),

@@ -11,7 +11,7 @@ use super::load::StartupSources;
 use super::properties;
 use super::source::{ConfigOrigin, Statics};
 use super::table::Texts;
-use super::variables::{BITNAMI_PREFIX, OWN_PREFIX, property_of_variable};
+use super::variables::{BITNAMI_PREFIX, OWN_PREFIX, key_for_variable};
 
 /// Directory of the quorum's log, below the metadata directory.
 pub const METADATA_DIR_NAME: &str = "__ottla_metadata";
@@ -68,7 +68,7 @@ fn legacy_reading(sources: &StartupSources) -> Statics {
     }
     for (name, value) in &sources.variables {
         let was_known = !name.starts_with(BITNAMI_PREFIX) && !name.starts_with(OWN_PREFIX);
-        if let Some(key) = property_of_variable(name).filter(|_| was_known) {
+        if let Some(key) = key_for_variable(name).filter(|_| was_known) {
             statics.set(key, value, ConfigOrigin::Variable(name.clone()));
         }
     }

@@ -18,7 +18,7 @@ pub struct StartupSources {
     /// The environment; variables that are none of Ottla's are passed over.
     pub variables: Vec<(String, String)>,
     /// Kafka's scripts take no settings from `KAFKA_*`, so under their names only `OTTLA_*` counts.
-    pub is_kafkas_script: bool,
+    pub is_kafka_script: bool,
     /// Arguments in their order: as written (`--port 9093`), key, value.
     pub arguments: Vec<(String, String, String)>,
     /// `--port`: stands over the port of the only client listener, whoever wrote it.
@@ -34,7 +34,7 @@ impl Default for StartupSources {
         Self {
             file: None,
             variables: Vec::new(),
-            is_kafkas_script: false,
+            is_kafka_script: false,
             arguments: Vec::new(),
             port: None,
             files,
@@ -64,10 +64,10 @@ impl StartupSources {
                 statics.set(key.trim(), value, ConfigOrigin::File { path: path.clone(), line });
             }
         }
-        let counts = |name: &str| !self.is_kafkas_script || name.starts_with(variables::OWN_PREFIX);
+        let counts = |name: &str| !self.is_kafka_script || name.starts_with(variables::OWN_PREFIX);
         let is_image = self.is_image();
         let all = self.variables.iter().map(|(name, value)| match is_image {
-            true => (name.as_str(), variables::without_quotes(value)),
+            true => (name.as_str(), variables::strip_quotes(value)),
             false => (name.as_str(), value.as_str()),
         });
         variables::apply(&mut statics, all.filter(|(name, _)| counts(name)));
@@ -94,12 +94,12 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
         image::translate(&mut statics, sources)?;
         of_image.extend(image::find_data(&mut statics, &sources.files)?);
         of_image.extend(image::keep_cluster_id(&mut statics, &sources.files));
-    } else if !sources.is_kafkas_script {
+    } else if !sources.is_kafka_script {
         // The release that misread settings had neither the image nor the scripts.
         overruled = legacy::keep_identity(&mut statics, sources);
     }
     check_identity_is_resolved(&statics, &unresolved, sources)?;
-    let notices = ConfigWarnings { unresolved, overruled, of_image, ..judge(&statics, sources)? };
+    let notices = ConfigWarnings { unresolved, overruled, container: of_image, ..judge(&statics, sources)? };
     let keeps_port = sources.is_image() && image::keeps_default_port(&statics);
     if sources.port.is_none() && !keeps_port {
         variables::derive_listeners(&mut statics);
@@ -180,7 +180,7 @@ fn set_port(statics: &mut Statics, port: u16) -> Result<(), ConfigError> {
 /// The key that an error speaks of, where that is one which was set.
 fn culprit(error: &ConfigError, statics: &Statics) -> Option<String> {
     let reason = match error {
-        ConfigError::Value { name, .. } => return Some(name.clone()),
+        ConfigError::InvalidValue { name, .. } => return Some(name.clone()),
         ConfigError::Rule { reason, .. } => reason,
         _ => return None,
     };

@@ -34,7 +34,7 @@ mod value;
 mod variables;
 
 #[cfg(test)]
-pub(crate) use broker::fields;
+pub(crate) use broker::key_fields;
 pub use broker::{
     BrokerConfig, CleanerKeys, GroupKeys, LogKeys, NetworkKeys, NodeKeys, OttlaKeys, TopicKeys,
     TxnKeys, honoured_keys,
@@ -44,7 +44,7 @@ pub use duration::parse as parse_iso_duration;
 pub use dynamic::DynamicScope;
 pub use encoding::decode as decode_text;
 pub use error::ConfigError;
-pub use group::{GroupSettings, left_out as left_out_of_group, validate as validate_of_group};
+pub use group::{GroupSettings, left_out as ignored_group_settings, validate as validate_group_setting};
 pub use key::{UpdateMode, Fallback, Honour, ConfigKey, ConfigType, Parsed, Validator};
 pub use known::{broker_key, broker_keys, nearest_broker_key};
 pub use legacy::METADATA_DIR_NAME;
@@ -56,7 +56,7 @@ pub use source::{ConfigOrigin, Statics};
 pub use stored::{Instead, IgnoredSetting};
 pub use topic::TopicConfig;
 pub use value::{CleanupPolicy, CompressionType, MigrationPolicy, TimestampType};
-pub use variables::{property_of_variable, without_quotes};
+pub use variables::{key_for_variable, strip_quotes};
 
 /// Config values by name, as the metadata image keeps them for one resource.
 pub type ConfigMap = BTreeMap<String, String>;

@@ -13,13 +13,13 @@ pub struct ConfigWarnings {
     /// Keys that nobody knows, with the nearest known name.
     pub unknown: Vec<(String, Option<&'static str>)>,
     /// Environment variables whose value is not UTF-8.
-    pub unreadable: Vec<String>,
+    pub non_utf8_variables: Vec<String>,
     /// Keys with a variable that its provider does not have.
     pub unresolved: Vec<String>,
     /// Keys that are read as an earlier release read them, since the node's data is there.
     pub overruled: Vec<&'static str>,
     /// Warnings about the volumes that the container image has found.
-    pub of_image: Vec<String>,
+    pub container: Vec<String>,
 }
 
 impl ConfigWarnings {
@@ -44,8 +44,8 @@ impl ConfigWarnings {
     }
 
     /// Says each kind in one line of the log, or nothing.
-    pub fn tell(&self) {
-        self.of_image.iter().for_each(|warning| tracing::warn!(warning));
+    pub fn log(&self) {
+        self.container.iter().for_each(|warning| tracing::warn!(warning));
         if !self.without_effect.is_empty() {
             let groups = self.without_effect.iter();
             let groups = groups.map(|(reason, names)| format!("{reason}: {}", names.join(", ")));
@@ -60,8 +60,8 @@ impl ConfigWarnings {
             let names = names.collect::<Vec<_>>().join(", ");
             tracing::warn!(names, "unknown settings");
         }
-        if !self.unreadable.is_empty() {
-            let names = self.unreadable.join(", ");
+        if !self.non_utf8_variables.is_empty() {
+            let names = self.non_utf8_variables.join(", ");
             tracing::warn!(names, "environment variables that are not UTF-8 count as not set");
         }
         if !self.unresolved.is_empty() {

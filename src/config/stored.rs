@@ -16,7 +16,7 @@ pub struct IgnoredSetting {
     /// As stored, but for secrets.
     pub value: String,
     pub reason: String,
-    pub instead: Instead,
+    pub fallback: Instead,
 }
 
 /// What holds in the place of a setting that was left out.
@@ -44,7 +44,7 @@ impl fmt::Display for Instead {
 
 impl fmt::Display for IgnoredSetting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { name, value, reason, instead } = self;
+        let Self { name, value, reason, fallback: instead } = self;
         write!(f, "{name}={value}: {reason}; {instead}")
     }
 }
@@ -59,7 +59,7 @@ impl ConfigKey {
     /// have had a meaning of their own.
     fn nearest(&self, text: &str) -> Option<String> {
         let wanted = text.trim().parse::<i64>().ok().filter(|wanted| *wanted > 0)?;
-        let nearest = match self.valid {
+        let nearest = match self.validator {
             Validator::AtLeast(least) => wanted.max(least),
             Validator::Between(least, most) => wanted.clamp(least, most),
             _ => return None,
@@ -96,17 +96,17 @@ impl TopicConfig {
 
     pub(super) fn leave_out(&mut self, name: &str, text: &str, reason: String, instead: Instead) {
         let (name, value) = (name.to_owned(), text.to_owned());
-        self.left_out.push(IgnoredSetting { name, value, reason, instead });
+        self.left_out.push(IgnoredSetting { name, value, reason, fallback: instead });
     }
 
     /// Whether the cleaner may work on the topic's logs.
     pub fn is_compacted(&self) -> bool {
-        self.cleanup_policy.compact && !self.keeps_all()
+        self.cleanup_policy.compact && !self.retains_all_records()
     }
 
     /// Whether a setting that says which records may go cannot be read: then none may.
-    pub fn keeps_all(&self) -> bool {
-        self.left_out.iter().any(|left| left.instead == Instead::AllIsKept)
+    pub fn retains_all_records(&self) -> bool {
+        self.left_out.iter().any(|left| left.fallback == Instead::AllIsKept)
     }
 }
 
@@ -152,8 +152,8 @@ mod tests {
             let config = TopicConfig::default().with_stored(own);
             assert_eq!((config.preallocate, config.segment_ms), (true, 77), "{name}");
             let [left] = &config.left_out[..] else { panic!("{name}: {:?}", config.left_out) };
-            assert_eq!((&*left.name, &*left.value, &left.instead), (name, text, &instead));
-            assert_eq!(config.keeps_all(), instead == KEPT, "{name}");
+            assert_eq!((&*left.name, &*left.value, &left.fallback), (name, text, &instead));
+            assert_eq!(config.retains_all_records(), instead == KEPT, "{name}");
         }
     }
 
@@ -161,15 +161,15 @@ mod tests {
     fn what_can_be_read_holds_as_if_it_was_asked_for() {
         let own = [("retention.ms", "-1"), ("cleanup.policy", "compact"), ("segment.ms", " 5 ")];
         let default = TopicConfig::default();
-        assert_eq!(default.with_stored(own), default.with(own).unwrap());
+        assert_eq!(default.with_stored(own), default.with_overrides(own).unwrap());
     }
 
     #[test]
     fn a_topic_that_says_itself_what_may_go_does_not_ask_the_broker_s_setting() {
         let mut default = TopicConfig::default();
         default.leave_out("retention.ms", "x", String::new(), Instead::AllIsKept);
-        assert!(default.with_stored([("retention.bytes", "1")]).keeps_all());
-        assert!(!default.with_stored([("retention.ms", "1")]).keeps_all());
-        assert!(default.with_stored([("retention.ms", "y")]).keeps_all());
+        assert!(default.with_stored([("retention.bytes", "1")]).retains_all_records());
+        assert!(!default.with_stored([("retention.ms", "1")]).retains_all_records());
+        assert!(default.with_stored([("retention.ms", "y")]).retains_all_records());
     }
 }

@@ -80,10 +80,10 @@ macro_rules! row {
     ) => {
         $crate::config::ConfigKey {
             name: $name,
-            kind: <$type as $crate::config::value::Value>::KIND,
+            config_type: <$type as $crate::config::value::Value>::KIND,
             fallback: $crate::config::table::fallback!($default),
-            valid: { use $crate::config::key::Validator::*; $valid },
-            dynamic: $crate::config::key::Dynamic::$dynamic,
+            validator: { use $crate::config::key::Validator::*; $valid },
+            update_mode: $crate::config::key::Dynamic::$dynamic,
             honour: $crate::config::key::Honour::Yes,
             internal: $crate::config::table::is_internal!($($internal)?),
             broker: $broker,

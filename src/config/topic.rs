@@ -276,7 +276,7 @@ impl TopicConfig {
     ///
     /// # Errors
     /// [`ConfigError`] for an unknown name, a wrong value, or values that exclude each other.
-    pub fn with<'a>(
+    pub fn with_overrides<'a>(
         &self,
         overrides: impl IntoIterator<Item = (&'a str, &'a str)>,
     ) -> Result<Self, ConfigError> {
@@ -293,7 +293,7 @@ impl TopicConfig {
     /// # Errors
     /// See there.
     pub fn resolve(broker_default: &Self, overrides: &ConfigMap) -> Result<Self, ConfigError> {
-        broker_default.with(overrides.iter().map(|(name, value)| (name.as_str(), value.as_str())))
+        broker_default.with_overrides(overrides.iter().map(|(name, value)| (name.as_str(), value.as_str())))
     }
 
     /// The size at which a segment rolls.
@@ -342,7 +342,7 @@ mod tests {
         let default = TopicConfig::default();
         assert_eq!((default.retention_ms, default.segment_ms), (604_800_000, 604_800_000));
         assert_eq!((default.flush_ms, default.segment_jitter_ms), (i64::MAX, 0));
-        let own = default.with([("retention.ms", "-1"), ("cleanup.policy", "compact")]).unwrap();
+        let own = default.with_overrides([("retention.ms", "-1"), ("cleanup.policy", "compact")]).unwrap();
         assert_eq!(own.retention_ms, -1);
         assert_eq!(own.cleanup_policy, CleanupPolicy { delete: false, compact: true });
         assert_eq!(own.segment_bytes, default.segment_bytes);
@@ -364,7 +364,7 @@ mod tests {
                 ("segment.ms", segment_ms),
                 ("max.compaction.lag.ms", lag_ms),
             ];
-            let config = TopicConfig::default().with(own).unwrap();
+            let config = TopicConfig::default().with_overrides(own).unwrap();
             assert_eq!(config.segment_age_ms(), age_ms, "{own:?}");
         }
     }

@@ -32,7 +32,7 @@ const NEVER_EMPTY: &[&str] =
 
 /// The property that an environment variable sets: `KAFKA_` or `KAFKA_CFG_` taken off, lower case,
 /// `___` is `-`, `__` is `_`, `_` is `.`.
-pub fn property_of_variable(name: &str) -> Option<String> {
+pub fn key_for_variable(name: &str) -> Option<String> {
     if matches!(name, "CLUSTER_ID" | "KAFKA_CLUSTER_ID" | "KAFKA_CFG_CLUSTER_ID") {
         return Some("ottla.cluster.id".to_owned());
     }
@@ -51,7 +51,7 @@ pub fn property_of_variable(name: &str) -> Option<String> {
 }
 
 /// `--env-file` and the list form of compose's `environment` keep quotes as part of the value.
-pub fn without_quotes(text: &str) -> &str {
+pub fn strip_quotes(text: &str) -> &str {
     let inside = |quote: char| text.trim().strip_prefix(quote)?.strip_suffix(quote);
     inside('"').or(inside('\'')).unwrap_or(text)
 }
@@ -75,7 +75,7 @@ pub(super) fn apply<'a>(
     let (bitnami, plain): (Vec<_>, Vec<_>) =
         variables.partition(|(name, _)| name.starts_with(BITNAMI_PREFIX));
     for (name, value) in bitnami.into_iter().chain(plain) {
-        let Some(key) = property_of_variable(name) else { continue };
+        let Some(key) = key_for_variable(name) else { continue };
         if is_service_link(name, value) {
             continue;
         }

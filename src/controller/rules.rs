@@ -7,7 +7,7 @@ use super::world::{ConfigRules, Proposed};
 use crate::common::BrokerId;
 use crate::config::{
     BrokerConfig, ConfigError, ConfigEntry, ConfigType, DynamicScope, TopicConfig, ConfigMap, broker_key, topic,
-    validate_of_group,
+    validate_group_setting,
 };
 use crate::metadata::{ConfigResourceType, ConfigResource, Configs, Image};
 
@@ -42,9 +42,9 @@ fn level_of(broker: &ConfigResource) -> DynamicScope {
 /// Whether a stored setting is right by itself.
 fn is_readable(resource: &ConfigResource, name: &str, value: &str) -> bool {
     match resource.kind {
-        ConfigResourceType::Topic => TopicConfig::default().with([(name, value)]).is_ok(),
-        ConfigResourceType::Broker => level_of(resource).check_one(name, value).is_ok(),
-        ConfigResourceType::Group => validate_of_group(name, value).is_ok(),
+        ConfigResourceType::Topic => TopicConfig::default().with_overrides([(name, value)]).is_ok(),
+        ConfigResourceType::Broker => level_of(resource).check_stored_value(name, value).is_ok(),
+        ConfigResourceType::Group => validate_group_setting(name, value).is_ok(),
         ConfigResourceType::ClientMetrics | ConfigResourceType::BrokerLogger => true,
     }
 }
@@ -104,7 +104,7 @@ impl ConfigRules for KafkaRules {
         };
         let value = rows.into_iter().next().and_then(|row| row.value);
         let default = || key.default_text().unwrap_or_default().to_owned();
-        (key.kind == ConfigType::List).then(|| value.unwrap_or_else(default))
+        (key.config_type == ConfigType::List).then(|| value.unwrap_or_else(default))
     }
 
     fn check(&self, resource: &ConfigResource, proposed: &Proposed<'_>) -> Result<(), ControllerError> {

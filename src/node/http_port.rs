@@ -57,7 +57,7 @@ impl HttpPort {
 
     fn replace(error: NodeError, config: &BrokerConfig, env: &Env) -> Result<Self, NodeError> {
         let is_in_use = matches!(&error, NodeError::Bind { source, .. } if source.kind() == ErrorKind::AddrInUse);
-        if !is_in_use || config.is_written("ottla.http.port") {
+        if !is_in_use || config.is_explicit("ottla.http.port") {
             return Err(NodeError::Http(Box::new(error)));
         }
         let free = Self::bind(0, config, env)?;

@@ -115,7 +115,7 @@ mod tests {
     /// A value that is right, and not the one that holds.
     fn another(key: &ConfigKey) -> String {
         let now = key.default_text().unwrap_or("100000");
-        match (key.valid, key.kind) {
+        match (key.validator, key.config_type) {
             (Validator::OneOf(words), _) => {
                 words.iter().find(|word| **word != now).unwrap().to_string()
             }
@@ -153,7 +153,7 @@ mod tests {
     fn every_dynamic_setting_that_is_honoured_is_taken_up_by_somebody() {
         let before = BrokerConfig::default();
         let mut problems = Vec::new();
-        for key in honoured_keys().filter(|key| key.dynamic != UpdateMode::ReadOnly) {
+        for key in honoured_keys().filter(|key| key.update_mode != UpdateMode::ReadOnly) {
             // The first only says what the names of listeners mean. The second is for recoveries, so
             // the next start takes it up, as in Kafka.
             if matches!(

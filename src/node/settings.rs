@@ -90,7 +90,7 @@ pub fn with_dynamic(config: &BrokerConfig, image: &Image) -> BrokerConfig {
     for error in refused {
         tracing::warn!(%error, "dynamic config value left out");
     }
-    changed.notices_since(config).tell();
+    changed.warnings_since(config).log();
     changed
 }
 

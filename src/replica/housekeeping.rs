@@ -276,7 +276,7 @@ fn deletable_until(
     let below = segments.partition_point(|s| !s.is_active && s.next_base_offset <= until);
     let committed = |segment: &&SegmentInfo| segment.next_base_offset <= high_watermark;
     let mut left = segments[below..].iter().take_while(committed).peekable();
-    if !config.cleanup_policy.delete || config.keeps_all() {
+    if !config.cleanup_policy.delete || config.retains_all_records() {
         return Ok((until, false));
     }
     let mut active_too = false;

@@ -86,7 +86,7 @@ impl Replicas {
         let Some(own) = image.topic_configs(name) else { return TopicConfig::clone(&defaults) };
         let config = defaults.with_stored(own.iter().map(|(key, value)| (&**key, &**value)));
         let is_new = |left: &&IgnoredSetting| !told.contains(left) && !defaults.left_out.contains(left);
-        for IgnoredSetting { name: key, value, reason, instead } in config.left_out.iter().filter(is_new) {
+        for IgnoredSetting { name: key, value, reason, fallback: instead } in config.left_out.iter().filter(is_new) {
             tracing::warn!(topic = name, key, value, reason, %instead, "topic setting left out");
         }
         config
@@ -329,7 +329,7 @@ pub(super) fn log_config(config: &TopicConfig) -> LogConfig {
         segment_index_bytes: size(config.segment_index_bytes),
         index_interval_bytes: size(config.index_interval_bytes),
         // Where the policy is not known, holes in the offsets may be compaction's.
-        compacted: config.cleanup_policy.compact || config.keeps_all(),
+        compacted: config.cleanup_policy.compact || config.retains_all_records(),
         preallocate: config.preallocate,
     }
 }

@@ -172,6 +172,6 @@ fn shape(row: &ConfigEntry, request: &DescribeConfigsRequest) -> DescribeConfigs
         .with_config_source(row.source as i8)
         .with_is_sensitive(row.is_sensitive)
         .with_synonyms(synonyms.collect())
-        .with_config_type(row.kind.map_or(0, config::ConfigType::code))
+        .with_config_type(row.config_type.map_or(0, config::ConfigType::code))
         .with_documentation(doc)
 }

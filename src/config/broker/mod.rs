@@ -103,7 +103,7 @@ pub fn honoured_keys() -> impl Iterator<Item = &'static ConfigKey> {
 
 /// The field of each honoured key, those of topics included.
 #[cfg(test)]
-pub(crate) fn fields() -> impl Iterator<Item = (&'static str, &'static str)> {
+pub(crate) fn key_fields() -> impl Iterator<Item = (&'static str, &'static str)> {
     let families = [
         NodeKeys::FIELDS,
         NetworkKeys::FIELDS,
@@ -169,7 +169,7 @@ impl BrokerConfig {
         for (level, values) in levels {
             let mut usable = ConfigMap::new();
             for (name, value) in values {
-                match level.check_one(name, value) {
+                match level.check_stored_value(name, value) {
                     Ok(()) => drop(usable.insert(name.clone(), value.clone())),
                     Err(error) => refused.push((level, name, value, error)),
                 }
@@ -247,7 +247,7 @@ impl BrokerConfig {
                 Instead::Value(shown.to_owned())
             }
         };
-        IgnoredSetting { name: name.clone(), value: value.to_owned(), reason: error.to_string(), instead }
+        IgnoredSetting { name: name.clone(), value: value.to_owned(), reason: error.to_string(), fallback: instead }
     }
 
     /// What is set for a broker key.
@@ -270,7 +270,7 @@ impl BrokerConfig {
     }
 
     /// What is to be said of the dynamic values that are new since `before`.
-    pub fn notices_since(&self, before: &Self) -> ConfigWarnings {
+    pub fn warnings_since(&self, before: &Self) -> ConfigWarnings {
         let mut notices = ConfigWarnings::default();
         let names = self.layers.own.keys().chain(self.layers.cluster.keys());
         for name in names.filter(|name| self.text_of(name) != before.text_of(name)) {
@@ -280,7 +280,7 @@ impl BrokerConfig {
     }
 
     /// Whether someone, not Ottla, has set `name`.
-    pub fn is_written(&self, name: &str) -> bool {
+    pub fn is_explicit(&self, name: &str) -> bool {
         self.layers.is_written(name)
     }
 

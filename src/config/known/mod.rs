@@ -23,13 +23,13 @@ macro_rules! other_keys {
         pub(super) const $table: &[$crate::config::ConfigKey] = &[
             $($crate::config::ConfigKey {
                 name: $name,
-                kind: $crate::config::Kind::$kind,
+                config_type: $crate::config::Kind::$kind,
                 fallback: $crate::config::table::fallback!($default),
-                valid: {
+                validator: {
                     use $crate::config::key::Validator::*;
                     $valid
                 },
-                dynamic: $crate::config::Dynamic::$dynamic,
+                update_mode: $crate::config::Dynamic::$dynamic,
                 honour: $crate::config::known::honour!($honour $($flag $($reason)?)?),
                 internal: $crate::config::table::is_internal!($($flag)?),
                 broker: None,

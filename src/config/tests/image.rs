@@ -29,7 +29,7 @@ fn data_is_kept_where_it_is_or_else_where_a_volume_is_mounted() {
         let (config, notices) =
             start(&[], &[("/proc/self/mounts", &mounts), (&identity, "")]).unwrap();
         assert_eq!(config.log.directories(), [chosen], "{mount} {node}");
-        assert_eq!(notices.of_image.len(), warnings, "{mount} {node}");
+        assert_eq!(notices.container.len(), warnings, "{mount} {node}");
     }
 }
 
@@ -49,7 +49,7 @@ fn a_cluster_id_is_for_a_new_directory_only() {
     assert_eq!(start(&variables, &[]).unwrap().0.ottla.cluster_id.as_deref(), Some("new"));
     let formatted = [("/var/lib/kafka/data/meta.properties", "cluster.id=old")];
     let (config, notices) = start(&variables, &formatted).unwrap();
-    assert_eq!((config.ottla.cluster_id, notices.of_image.len()), (None, 1));
+    assert_eq!((config.ottla.cluster_id, notices.container.len()), (None, 1));
 }
 
 #[test]

@@ -17,7 +17,7 @@ fn table(text: &str) -> impl Iterator<Item = Vec<&str>> {
 
 /// Kafka's tables print a list as `[a, b]`, a missing default as `(none)`.
 fn default_of(key: &ConfigKey) -> String {
-    match (key.fallback, key.kind) {
+    match (key.fallback, key.config_type) {
         (Fallback::Required, _) => "(none)".to_owned(),
         (Fallback::Null, _) => "null".to_owned(),
         (Fallback::Is(text), ConfigType::List) => format!("[{}]", text.replace(',', ", ")),
@@ -26,13 +26,13 @@ fn default_of(key: &ConfigKey) -> String {
 }
 
 fn row_of(key: &ConfigKey) -> (String, String, String, bool) {
-    let kind = format!("{:?}", key.kind).to_uppercase();
+    let kind = format!("{:?}", key.config_type).to_uppercase();
     (key.name.to_owned(), kind, default_of(key), key.internal)
 }
 
 /// The values allowed, as Kafka's tables print them.
 fn valid_of(key: &ConfigKey) -> String {
-    match key.valid {
+    match key.validator {
         Validator::Any | Validator::ThrottledReplicas | Validator::ShareOffsetReset | Validator::NotEmptyList => {
             String::new()
         }
@@ -50,7 +50,7 @@ fn valid_of(key: &ConfigKey) -> String {
 
 #[test]
 fn broker_keys_are_those_of_kafka_with_type_default_dynamic_mode_and_values() {
-    let mode = |key: &ConfigKey| match key.dynamic {
+    let mode = |key: &ConfigKey| match key.update_mode {
         UpdateMode::ReadOnly => "",
         UpdateMode::PerBroker => "per-broker",
         UpdateMode::ClusterWide => "cluster-wide",
@@ -152,7 +152,7 @@ fn line_of(row: &ConfigEntry) -> String {
         .iter()
         .map(|one| format!("{}:{}={}", source(one.source), one.name, value(&one.value)))
         .collect();
-    let kind = row.kind.map_or("UNKNOWN".to_owned(), |kind| format!("{kind:?}").to_uppercase());
+    let kind = row.config_type.map_or("UNKNOWN".to_owned(), |kind| format!("{kind:?}").to_uppercase());
     [
         row.name.clone(),
         value(&row.value),

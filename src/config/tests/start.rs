@@ -26,7 +26,7 @@ fn variables_become_keys_by_the_rules_of_the_image() {
         ("PATH",                                   None),
     ];
     for (variable, key) in table {
-        assert_eq!(property_of_variable(variable).as_deref(), key, "{variable}");
+        assert_eq!(key_for_variable(variable).as_deref(), key, "{variable}");
     }
 }
 
@@ -178,7 +178,7 @@ fn listeners_are_judged_as_by_kafka() {
     for (text, answer) in table {
         let got = match load(&file(&text.replace("MAP", map))) {
             Ok(_) => "ok".to_owned(),
-            Err(ConfigError::At { error, .. }) => error.to_string(),
+            Err(ConfigError::WithOrigin { error, .. }) => error.to_string(),
             Err(error) => error.to_string(),
         };
         let (_, got) = got.rsplit_once("]': ").unwrap_or(("", &got));
@@ -199,7 +199,7 @@ fn an_error_names_the_line_that_it_comes_from() {
     ];
     for (text, line) in table {
         match load(&file(text)) {
-            Err(ConfigError::At { origin: ConfigOrigin::File { line: at, .. }, .. }) => {
+            Err(ConfigError::WithOrigin { origin: ConfigOrigin::File { line: at, .. }, .. }) => {
                 assert_eq!(at, line, "{text}");
             }
             other => panic!("{text}: {other:?}"),

@@ -79,7 +79,7 @@ fn topic_values_that_exclude_each_other_are_refused() {
         (&[("retention.bytes", "10"), ("local.retention.bytes", "100")], OK),
     ];
     for (values, answer) in table {
-        let result = TopicConfig::default().with(values.iter().copied());
+        let result = TopicConfig::default().with_overrides(values.iter().copied());
         assert_eq!(text(result.map(|_| ())), answer, "{values:?}");
     }
 }
@@ -283,7 +283,7 @@ fn a_stored_value_of_brokers_that_does_not_fit_costs_itself_alone() {
         let names: Vec<_> = left.iter().map(|left| left.name.as_str()).collect();
         assert_eq!(names, *expected, "{cluster:?} {own:?}");
         assert_eq!(config.topic_defaults.max_message_bytes, 5, "{own:?}");
-        assert_eq!(config.topic_defaults.keeps_all(), *keeps_all, "{cluster:?} {own:?}");
+        assert_eq!(config.topic_defaults.retains_all_records(), *keeps_all, "{cluster:?} {own:?}");
     }
 }
 

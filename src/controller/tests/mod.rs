@@ -237,7 +237,7 @@ impl ConfigRules for FewKeys {
             name: name.clone(),
             value: Some(value.clone()),
             source: ConfigSource::DynamicTopic,
-            kind: None,
+            config_type: None,
             is_read_only: false,
             is_sensitive: false,
             synonyms: Vec::new(),

@@ -18,7 +18,7 @@ use super::types::{
     ListGroupsParams, ListedGroup, SyncParams, Synced, OffsetTopicResult,
 };
 use crate::common::{BrokerId, TopicName};
-use crate::config::{IgnoredSetting, left_out_of_group};
+use crate::config::{IgnoredSetting, ignored_group_settings};
 use crate::coordinator::hash::partition_for;
 use crate::coordinator::mismatched;
 use crate::coordinator::shards::{ByPartition, JournalProvider, Shards};
@@ -323,12 +323,12 @@ impl MetadataSubscriber for GroupCoordinator {
 fn tell_left_out(delta: &MetadataDelta) {
     for resource in delta.configs().filter(|resource| resource.kind == ConfigResourceType::Group) {
         let left_out = |image: &Image| {
-            image.configs(resource).map(|own| left_out_of_group(own)).unwrap_or_default()
+            image.configs(resource).map(|own| ignored_group_settings(own)).unwrap_or_default()
         };
         let before = left_out(&delta.before);
         let is_new = |left: &IgnoredSetting| !before.contains(left);
         for left in left_out(&delta.after).into_iter().filter(is_new) {
-            let IgnoredSetting { name: key, value, reason, instead } = left;
+            let IgnoredSetting { name: key, value, reason, fallback: instead } = left;
             let group = &*resource.name;
             tracing::warn!(group, key, value, reason, %instead, "group setting left out");
         }

@@ -176,7 +176,7 @@ fn voters(options: &FormatOptions, config: &BrokerConfig) -> ToolResult<Vec<Vote
         });
         return Ok(vec![voter(config.node.node_id, random_uuid(), endpoint)]);
     }
-    let is_kafka_controller = listener.is_some() && config.is_written("process.roles");
+    let is_kafka_controller = listener.is_some() && config.is_explicit("process.roles");
     if is_kafka_controller && !is_static && !options.no_initial_controllers {
         return Err(ToolError::message(
             "Because controller.quorum.voters is not set on this controller, you must specify one \

@@ -83,7 +83,7 @@ fn load_config(path: &str) -> ToolResult<BrokerConfig> {
         file,
         variables,
         files,
-        is_kafkas_script: true,
+        is_kafka_script: true,
         ..StartupSources::default()
     }) {
         Ok((config, _notices)) => Ok(config),

@@ -96,7 +96,7 @@ impl Turn<'_> {
     /// The group's own settings, or the broker's.
     pub fn settings(&self, id: &GroupId) -> GroupSettings {
         let own = self.image.configs(&ConfigResource::group(id.clone()));
-        GroupSettings::of(own.map(|own| &**own), &self.config)
+        GroupSettings::resolve(own.map(|own| &**own), &self.config)
     }
 
     fn beat(
