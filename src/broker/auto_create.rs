@@ -45,7 +45,7 @@ pub async fn internal(broker: &Broker, name: &str) {
 }
 
 fn new_topic(broker: &Broker, name: &str) -> NewTopic {
-    NewTopic::auto(name, &broker.config.load())
+    NewTopic::for_auto_creation(name, &broker.config.load())
 }
 
 async fn create(broker: &Broker, topics: Vec<NewTopic>) -> Vec<(Arc<str>, ErrorCode)> {
@@ -53,7 +53,7 @@ async fn create(broker: &Broker, topics: Vec<NewTopic>) -> Vec<(Arc<str>, ErrorC
     let Ok(results) = broker.ask_controller(ask, broker.request_timeout_ms()).await else {
         return Vec::new();
     };
-    let refused = results.into_iter().filter_map(|result| match result.outcome {
+    let refused = results.into_iter().filter_map(|result| match result.result {
         Ok(_) | Err(ControllerError::TopicExists(_)) => None,
         Err(refusal) => Some((result.name, border::controller_code(&refusal))),
     });

@@ -179,8 +179,8 @@ pub fn controller_code(refusal: &ControllerRefusal) -> ErrorCode {
         ControllerRefusal::TooLarge(_) => ErrorCode::PolicyViolation,
         ControllerRefusal::Feature(_) => ErrorCode::InvalidUpdateVersion,
         ControllerRefusal::Broker(fault) => match fault {
-            BrokerRequestError::Duplicate => ErrorCode::DuplicateBrokerRegistration,
-            BrokerRequestError::Feature { .. } => ErrorCode::UnsupportedVersion,
+            BrokerRequestError::DuplicateRegistration => ErrorCode::DuplicateBrokerRegistration,
+            BrokerRequestError::UnsupportedFeature { .. } => ErrorCode::UnsupportedVersion,
             BrokerRequestError::StaleEpoch { .. } => ErrorCode::StaleBrokerEpoch,
             BrokerRequestError::NotRegistered(_) => ErrorCode::BrokerIdNotRegistered,
             BrokerRequestError::ProducerIdsExhausted => ErrorCode::UnknownServerError,
@@ -199,8 +199,8 @@ pub fn config_outcome(outcome: &Result<(), ControllerRefusal>) -> (ErrorCode, Op
 /// No producer id can be given now; clients come back.
 pub fn producer_ids_code(error: &ProducerIdError) -> ErrorCode {
     match error {
-        ProducerIdError::NotNow(_) => ErrorCode::CoordinatorLoadInProgress,
-        ProducerIdError::Refused(refusal) => match controller_code(refusal) {
+        ProducerIdError::Retriable(_) => ErrorCode::CoordinatorLoadInProgress,
+        ProducerIdError::Rejected(refusal) => match controller_code(refusal) {
             ErrorCode::UnknownServerError => ErrorCode::UnknownServerError,
             _ => ErrorCode::CoordinatorLoadInProgress,
         },

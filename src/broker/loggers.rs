@@ -6,7 +6,7 @@
 
 use crate::common::BrokerId;
 use crate::controller::{
-    ConfigEdits, InvalidConfigError, AlterConfigResult, ConfigOperation, ControllerError, InvalidRequestError, node_id,
+    ConfigEdits, InvalidConfigError, AlterConfigResult, ConfigOperation, ControllerError, InvalidRequestError, parse_node_id,
 };
 use crate::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use crate::telemetry::loggers::{Level, Loggers, ROOT};
@@ -56,7 +56,7 @@ pub fn alter(
             true => Err(InvalidRequestError::DuplicateResource.into()),
             false => alter_one(loggers, at, ask, validate_only),
         };
-        AlterConfigResult { kind: ask.kind, name: ask.name.clone(), outcome }
+        AlterConfigResult { kind: ask.kind, name: ask.name.clone(), result: outcome }
     };
     resources.iter().map(one).collect()
 }
@@ -67,10 +67,10 @@ fn alter_one(
     ask: &ConfigEdits,
     validate_only: bool,
 ) -> Result<(), ControllerError> {
-    let operations = ask.operations()?;
-    let received = node_id(&ask.name)?;
+    let operations = ask.parse_operations()?;
+    let received = parse_node_id(&ask.name)?;
     if received != at.0 {
-        return Err(InvalidRequestError::OtherNode { expected: at, received }.into());
+        return Err(InvalidRequestError::UnexpectedNodeId { expected: at, received }.into());
     }
     let levels = loggers.map(Loggers::levels).unwrap_or_default();
     let mut changes = Vec::with_capacity(operations.len());
@@ -80,7 +80,7 @@ fn alter_one(
         }
         let name = edit.key.as_str();
         let Some(module) = levels.keys().find(|module| is_name_of(name, module)) else {
-            return Err(InvalidConfigError::NoLogger(name.to_owned()).into());
+            return Err(InvalidConfigError::UnknownLogger(name.to_owned()).into());
         };
         let level = match (operation, &edit.value) {
             (ConfigOperation::Set, Some(word)) => Some(level(name, word)?),
@@ -151,7 +151,7 @@ mod tests {
         for (resource, refusal) in table {
             let what = format!("{resource:?}");
             let results = alter(Some(&loggers), BrokerId(1), &[resource], false);
-            let told = results[0].outcome.as_ref().err().map(ToString::to_string);
+            let told = results[0].result.as_ref().err().map(ToString::to_string);
             assert_eq!(told.unwrap_or_default(), refusal, "{what}");
         }
         let shown = describe(Some(&loggers), &["ottla::net", "ottla::broker", "nobody"]);
@@ -163,7 +163,7 @@ mod tests {
     fn what_is_only_validated_changes_nothing() {
         let loggers = Loggers::alone("info");
         let asked = [edits("1", &[("root", SET, Some("TRACE"))])];
-        assert!(alter(Some(&loggers), BrokerId(1), &asked, true)[0].outcome.is_ok());
+        assert!(alter(Some(&loggers), BrokerId(1), &asked, true)[0].result.is_ok());
         assert_eq!(loggers.levels()[ROOT], Level::INFO);
     }
 
@@ -174,7 +174,7 @@ mod tests {
             let name = row.name.as_str();
             assert!(name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c)), "{name}");
             let asked = [edits("1", &[(name, SET, Some("TRACE"))])];
-            assert!(alter(Some(&loggers), BrokerId(1), &asked, false)[0].outcome.is_ok());
+            assert!(alter(Some(&loggers), BrokerId(1), &asked, false)[0].result.is_ok());
             assert_eq!(loggers.levels()[&name.replace('.', "::")], Level::TRACE);
         }
     }

@@ -86,7 +86,7 @@ impl Broker {
         ask: Q,
         timeout_ms: i32,
     ) -> Result<Q::Answer, Unanswered> {
-        let answer = self.controller.ask(ask);
+        let answer = self.controller.submit(ask);
         Ok(in_time(&self.env.clock, timeout_ms, self.request_timeout_ms(), answer).await??)
     }
 

@@ -46,7 +46,7 @@ impl ConfigOperation {
 }
 
 pub(super) fn plan(image: &Image, ask: &AlterConfigsParams, cx: &Cx<'_>) -> Plan<Vec<AlterConfigResult>> {
-    let judge = |resource: &ConfigEdits| edits(image, resource, ask.at, cx);
+    let judge = |resource: &ConfigEdits| edits(image, resource, ask.recipient, cx);
     let key = |resource: &ConfigEdits| (resource.kind, resource.name.clone());
     plan_each(&ask.resources, key, judge, ask.validate_only, cx)
 }
@@ -66,7 +66,7 @@ pub(super) fn plan_replace(
             .collect(),
     };
     let resources: Vec<_> = ask.resources.iter().map(edits_of).collect();
-    let judge = |resource: &ConfigEdits| replacement(image, resource, ask.at, cx);
+    let judge = |resource: &ConfigEdits| replacement(image, resource, ask.recipient, cx);
     let key = |resource: &ConfigEdits| (resource.kind, resource.name.clone());
     plan_each(&resources, key, judge, ask.validate_only, cx)
 }
@@ -85,7 +85,7 @@ fn plan_each(
     let result = |resource: &ConfigEdits, outcome| AlterConfigResult {
         kind: resource.kind,
         name: resource.name.clone(),
-        outcome,
+        result: outcome,
     };
     let mut plan = Plan::of(Vec::with_capacity(resources.len()));
     for resource in resources {
@@ -112,7 +112,7 @@ fn edits(
     at: Recipient,
     cx: &Cx<'_>,
 ) -> Result<Vec<MetadataRecord>, ControllerError> {
-    let operations = ask.operations()?;
+    let operations = ask.parse_operations()?;
     let resource = resource(ask, at)?;
     let own = image.configs(&resource).map(|own| (**own).clone()).unwrap_or_default();
     let mut change = Change { own: own.clone(), ..Change::default() };
@@ -128,7 +128,7 @@ fn replacement(
     at: Recipient,
     cx: &Cx<'_>,
 ) -> Result<Vec<MetadataRecord>, ControllerError> {
-    ask.operations()?;
+    ask.parse_operations()?;
     let resource = resource(ask, at)?;
     let own = image.configs(&resource).map(|own| (**own).clone()).unwrap_or_default();
     let mut change = Change::default();
@@ -145,7 +145,7 @@ impl ConfigEdits {
     ///
     /// # Errors
     /// What makes no sense whatever the resource is: unknown operations, a key twice, null values.
-    pub fn operations(&self) -> Result<Vec<ConfigOperation>, InvalidRequestError> {
+    pub fn parse_operations(&self) -> Result<Vec<ConfigOperation>, InvalidRequestError> {
         let mut operations = Vec::with_capacity(self.edits.len());
         let mut keys = BTreeSet::new();
         for edit in &self.edits {
@@ -173,7 +173,7 @@ fn resource(ask: &ConfigEdits, at: Recipient) -> Result<ConfigResource, Controll
     let name = ask.name.as_str();
     let kind = ConfigResourceType::from_number(ask.kind).ok_or(InvalidRequestError::UnknownResource(ask.kind))?;
     match kind {
-        ConfigResourceType::Broker if !name.is_empty() => match node_id(name)? {
+        ConfigResourceType::Broker if !name.is_empty() => match parse_node_id(name)? {
             received if received == at.0 => Ok(ConfigResource::broker(at)),
             received => Err(InvalidRequestError::OtherBroker { expected: at, received }.into()),
         },
@@ -191,7 +191,7 @@ fn resource(ask: &ConfigEdits, at: Recipient) -> Result<ConfigResource, Controll
 ///
 /// # Errors
 /// [`RequestFault::NodeIdNotANumber`].
-pub fn node_id(name: &str) -> Result<i32, InvalidRequestError> {
+pub fn parse_node_id(name: &str) -> Result<i32, InvalidRequestError> {
     name.parse().map_err(|_| InvalidRequestError::NodeIdNotANumber(name.to_owned()))
 }
 

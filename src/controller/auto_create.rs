@@ -9,7 +9,7 @@ impl NewTopic {
     /// The topic `name` as the broker makes it by itself: one of Kafka's own with its settings,
     /// any other with the broker's defaults. Whoever comes second gets
     /// [`Refusal::TopicExists`](super::Refusal::TopicExists), which then means success.
-    pub fn auto(name: impl Into<TopicName>, config: &BrokerConfig) -> Self {
+    pub fn for_auto_creation(name: impl Into<TopicName>, config: &BrokerConfig) -> Self {
         let name = name.into();
         match &*name {
             GROUP_TOPIC => Self {
@@ -20,7 +20,7 @@ impl NewTopic {
                     ("cleanup.policy", "compact"),
                     ("segment.bytes", &config.group.offsets_topic_segment_bytes.to_string()),
                 ]),
-                ..Self::named(name)
+                ..Self::with_defaults(name)
             },
             TXN_TOPIC => Self {
                 partitions: config.txn.state_log_num_partitions,
@@ -32,9 +32,9 @@ impl NewTopic {
                     ("min.insync.replicas", &config.txn.state_log_min_isr.to_string()),
                     ("segment.bytes", &config.txn.state_log_segment_bytes.to_string()),
                 ]),
-                ..Self::named(name)
+                ..Self::with_defaults(name)
             },
-            _ => Self::named(name),
+            _ => Self::with_defaults(name),
         }
     }
 }

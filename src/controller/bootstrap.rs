@@ -56,7 +56,7 @@ pub const FEATURES: &[SupportedFeature] = &[
 pub type FeatureLevels = BTreeMap<&'static str, i16>;
 
 /// Those that a cluster begins with when nobody said others.
-pub fn fresh_levels() -> FeatureLevels {
+pub fn default_feature_levels() -> FeatureLevels {
     FEATURES.iter().map(|feature| (feature.name, feature.level)).collect()
 }
 
@@ -81,7 +81,7 @@ pub fn bootstrap(
     let registration = BrokerRegistration {
         id: broker.id,
         epoch: records.len() as Offset,
-        incarnation: broker.incarnation,
+        incarnation: broker.incarnation_id,
         endpoints: broker.endpoints.clone(),
         features: broker.features.clone(),
         rack: broker.rack.as_deref().map(Into::into),
@@ -96,7 +96,7 @@ pub fn bootstrap(
 
 /// `records` as one batch of the metadata log.
 /// - `now_ms`: wall time, in milliseconds since the Unix epoch.
-pub fn batch_of(records: &[MetadataRecord], now_ms: i64) -> JournalBatch {
+pub fn encode_metadata_batch(records: &[MetadataRecord], now_ms: i64) -> JournalBatch {
     JournalBatch {
         write: AppendMode::Plain,
         records: records.iter().map(Record::encode).collect(),

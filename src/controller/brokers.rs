@@ -112,11 +112,11 @@ pub(super) fn register(
         return Plan::of(Err(why));
     }
     let former = image.broker(ask.id);
-    let same = former.filter(|it| it.incarnation == ask.incarnation);
+    let same = former.filter(|it| it.incarnation == ask.incarnation_id);
     let broker = BrokerRegistration {
         id: ask.id,
         epoch: same.map_or(cx.position.0, |it| it.epoch),
-        incarnation: ask.incarnation,
+        incarnation: ask.incarnation_id,
         endpoints: ask.endpoints.clone(),
         features: ask.features.clone(),
         rack: ask.rack.as_deref().map(Into::into),
@@ -149,11 +149,11 @@ fn check_registration(
     cx: &Cx<'_>,
 ) -> Result<(), ControllerError> {
     if let Some(former) = image.broker(ask.id)
-        && former.incarnation != ask.incarnation
+        && former.incarnation != ask.incarnation_id
         && !former.in_controlled_shutdown
         && soft.is_valid(former, cx)
     {
-        return Err(BrokerRequestError::Duplicate.into());
+        return Err(BrokerRequestError::DuplicateRegistration.into());
     }
     if ask.log_dirs.is_empty() {
         return Err(InvalidRequestError::NoDirectories.into());
@@ -171,7 +171,7 @@ fn check_registration(
         let (min, max) = range.map_or((0, 0), |range| (range.min, range.max));
         if !(min..=max).contains(&level) {
             let feature = name.to_string();
-            return Err(BrokerRequestError::Feature { feature, level, min, max }.into());
+            return Err(BrokerRequestError::UnsupportedFeature { feature, level, min, max }.into());
         }
     }
     Ok(())

@@ -22,7 +22,7 @@ pub(super) fn plan(image: &Image, request: &CordonDirectoriesParams) -> Plan<Res
     let change = BrokerRegistrationChangeRecord {
         broker_id: request.broker.0,
         broker_epoch: request.broker_epoch,
-        cordoned_log_dirs: Some(request.cordoned.clone()),
+        cordoned_log_dirs: Some(request.cordoned_dirs.clone()),
         ..BrokerRegistrationChangeRecord::default()
     };
     Plan { records: vec![change.into()], answer: Ok(()) }

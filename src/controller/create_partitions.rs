@@ -41,7 +41,7 @@ pub(super) fn plan(image: &Image, ask: &CreatePartitionsParams, cx: &Cx<'_>) -> 
             grow(image, topic, &random)
         };
         let outcome = outcome.map(|records| plan.records.extend(records));
-        plan.answer.push(CreatePartitionsResult { name: topic.name.clone(), outcome });
+        plan.answer.push(CreatePartitionsResult { name: topic.name.clone(), result: outcome });
     }
     if !plan.fits(cx) {
         return Plan::of(refuse_all(ask, TooLarge::Batch));
@@ -55,7 +55,7 @@ pub(super) fn plan(image: &Image, ask: &CreatePartitionsParams, cx: &Cx<'_>) -> 
 fn refuse_all(ask: &CreatePartitionsParams, why: TooLarge) -> Vec<CreatePartitionsResult> {
     let refused = |topic: &NewPartitions| CreatePartitionsResult {
         name: topic.name.clone(),
-        outcome: Err(why.clone().into()),
+        result: Err(why.clone().into()),
     };
     ask.topics.iter().map(refused).collect()
 }

@@ -46,7 +46,7 @@ pub(super) fn plan(image: &Image, ask: &CreateTopicsParams, cx: &Cx<'_>) -> Plan
             plan.records.extend(records);
             created
         });
-        plan.answer.push(CreateTopicResult { name: topic.name.clone(), outcome });
+        plan.answer.push(CreateTopicResult { name: topic.name.clone(), result: outcome });
     }
     if !plan.fits(cx) {
         return Plan::of(refuse_all(ask, TooLarge::Batch));
@@ -60,7 +60,7 @@ pub(super) fn plan(image: &Image, ask: &CreateTopicsParams, cx: &Cx<'_>) -> Plan
 fn refuse_all(ask: &CreateTopicsParams, why: TooLarge) -> Vec<CreateTopicResult> {
     let refused = |topic: &NewTopic| CreateTopicResult {
         name: topic.name.clone(),
-        outcome: Err(why.clone().into()),
+        result: Err(why.clone().into()),
     };
     ask.topics.iter().map(refused).collect()
 }

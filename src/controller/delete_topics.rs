@@ -24,7 +24,7 @@ pub(super) fn plan(image: &Image, ask: &DeleteTopicsParams, cx: &Cx<'_>) -> Plan
         } else {
             continue;
         };
-        if result.outcome.is_ok() {
+        if result.result.is_ok() {
             plan.records.push(RemoveTopicRecord { topic_id: result.id.0 }.into());
         }
         plan.answer.push(result);
@@ -64,7 +64,7 @@ impl Counts {
 fn judge(image: &Image, topic: &TopicReference, counts: &Counts) -> Option<DeleteTopicResult> {
     let refused = |why: ControllerError| Some(result(topic, Err(why)));
     let by =
-        |name: &TopicName, id| DeleteTopicResult { name: Some(name.clone()), id, outcome: Ok(()) };
+        |name: &TopicName, id| DeleteTopicResult { name: Some(name.clone()), id, result: Ok(()) };
     match &topic.name {
         Some(_) if topic.id != TopicId::NONE => refused(InvalidRequestError::BothNameAndId.into()),
         None if topic.id == TopicId::NONE => refused(InvalidRequestError::NeitherNameNorId.into()),
@@ -73,7 +73,7 @@ fn judge(image: &Image, topic: &TopicReference, counts: &Counts) -> Option<Delet
         Some(name) => match image.topics().id(name) {
             None => refused(ControllerError::UnknownTopic),
             Some(id) if counts.ids.contains_key(&id) => Some(DeleteTopicResult {
-                outcome: Err(InvalidRequestError::NameAndItsId.into()),
+                result: Err(InvalidRequestError::NameAndItsId.into()),
                 ..by(name, id)
             }),
             Some(id) => Some(by(name, id)),
@@ -87,5 +87,5 @@ fn judge(image: &Image, topic: &TopicReference, counts: &Counts) -> Option<Delet
 }
 
 fn result(topic: &TopicReference, outcome: Result<(), ControllerError>) -> DeleteTopicResult {
-    DeleteTopicResult { name: topic.name.clone(), id: topic.id, outcome }
+    DeleteTopicResult { name: topic.name.clone(), id: topic.id, result: outcome }
 }

@@ -86,11 +86,11 @@ pub enum PlacementError {
     #[error("Replication factor must be larger than 0, or -1 to use the default value.")]
     NotPositive,
     #[error(
-        "Unable to replicate the partition {asked} time(s): The target replication factor of \
-         {asked} cannot be reached because only {brokers} broker(s) are registered or some \
+        "Unable to replicate the partition {requested} time(s): The target replication factor of \
+         {requested} cannot be reached because only {brokers} broker(s) are registered or some \
          brokers have all their log directories cordoned."
     )]
-    TooFewBrokers { asked: i32, brokers: usize },
+    TooFewBrokers { requested: i32, brokers: usize },
     /// An operator has to act: no broker is up.
     #[error(
         "Unable to replicate the partition {0} time(s): All brokers are currently fenced, or have \
@@ -174,7 +174,7 @@ pub enum InvalidConfigError {
     )]
     CordonByController,
     #[error("Logger {0} does not exist!")]
-    NoLogger(String),
+    UnknownLogger(String),
     #[error(
         "Cannot set the log level of {logger} to {level} as it is not a supported log level. Valid \
          log levels are DEBUG, ERROR, FATAL, INFO, TRACE, WARN"
@@ -222,7 +222,7 @@ pub enum InvalidRequestError {
     #[error("Unexpected broker id, expected {expected}, but received {received}")]
     OtherBroker { expected: BrokerId, received: i32 },
     #[error("Unexpected node id. Expected {expected}, but received {received}")]
-    OtherNode { expected: BrokerId, received: i32 },
+    UnexpectedNodeId { expected: BrokerId, received: i32 },
     #[error("{0} operation is not allowed for the BROKER_LOGGER resource")]
     LoggerOperation(&'static str),
     #[error("Removing the log level of the root logger is not allowed")]
@@ -303,13 +303,13 @@ pub enum BrokerRequestError {
         "Another broker is registered with that broker id. If the broker was recently restarted \
          this should self-resolve once the heartbeat manager expires the broker's session."
     )]
-    Duplicate,
+    DuplicateRegistration,
     /// UNSUPPORTED_VERSION: the operator must upgrade the broker.
     #[error(
         "Unable to register because the broker does not support finalized version {level} of \
          {feature}. The broker wants a version between {min} and {max}, inclusive."
     )]
-    Feature { feature: String, level: i16, min: i16, max: i16 },
+    UnsupportedFeature { feature: String, level: i16, min: i16, max: i16 },
     /// STALE_BROKER_EPOCH: the broker must register again.
     #[error("Expected broker epoch {expected}, but got broker epoch {found}")]
     StaleEpoch { expected: i64, found: i64 },

@@ -22,7 +22,7 @@ pub(super) fn plan(
     }
     let registered = image.broker(ask.broker).map_or(&[] as &[Uuid], |broker| &broker.log_dirs);
     let left: Vec<Uuid> =
-        registered.iter().filter(|dir| !ask.failed.contains(dir)).copied().collect();
+        registered.iter().filter(|dir| !ask.failed_dirs.contains(dir)).copied().collect();
     let mut records = Vec::new();
     if left.is_empty() {
         return Plan { records, answer: Ok(true) };
@@ -37,7 +37,7 @@ pub(super) fn plan(
         records.push(MetadataRecord::from(change));
     }
     let election = Election { image, rules: &*cx.world.rules };
-    let mut changes = election.loses(ask.broker, &ask.failed).map(MetadataRecord::from);
+    let mut changes = election.loses(ask.broker, &ask.failed_dirs).map(MetadataRecord::from);
     records.extend(changes.by_ref().take(CHANGES_MAX));
     Plan { records, answer: Ok(changes.next().is_none()) }
 }

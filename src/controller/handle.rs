@@ -65,7 +65,7 @@ asks! {
 
 /// The controller's runtime over the metadata log; each time this node comes to lead, it starts
 /// from the committed image. To be run ([`Runtime::run`]) on the control runtime.
-pub fn runtime(
+pub fn new_runtime(
     journal: Arc<dyn Journal>,
     publisher: Arc<Publisher>,
     env: Env,
@@ -91,7 +91,7 @@ impl ControllerHandle {
     /// # Errors
     /// [`AskError`]: all can be tried again; after [`AskError::Lost`] the change may have
     /// happened.
-    pub async fn ask<Q: ControllerRequest>(&self, request: Q) -> Result<Q::Answer, SubmitError> {
+    pub async fn submit<Q: ControllerRequest>(&self, request: Q) -> Result<Q::Answer, SubmitError> {
         let (answer, end_offset) = self.runtime.ask(request.into()).await?;
         let mut applied = self.publisher.applied();
         let reached = applied.wait_for(|offset| *offset >= end_offset).await;

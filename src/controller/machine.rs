@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 
-use super::bootstrap::batch_of;
+use super::bootstrap::encode_metadata_batch;
 use super::request::{Answer, Request};
 use super::world::ControllerConfig;
 use super::{
@@ -53,7 +53,7 @@ impl<A> Plan<A> {
         if self.records.len() > Decision::<Controller>::RECORDS_MAX {
             return false;
         }
-        let batch = batch_of(&self.records, cx.now_ms);
+        let batch = encode_metadata_batch(&self.records, cx.now_ms);
         batch.size_bytes() <= cx.batch_bytes_max
     }
 

@@ -31,9 +31,9 @@ mod tests;
 mod update_features;
 mod world;
 
-pub use alter_configs::{ConfigOperation, node_id};
+pub use alter_configs::{ConfigOperation, parse_node_id};
 pub use bootstrap::{
-    FEATURES, SupportedFeature, GROUP_FEATURE, FeatureLevels, METADATA_FEATURE, batch_of, bootstrap, fresh_levels,
+    FEATURES, SupportedFeature, GROUP_FEATURE, FeatureLevels, METADATA_FEATURE, encode_metadata_batch, bootstrap, default_feature_levels,
 };
 pub use cordon::supports_cordons;
 pub use create_topics::PARTITIONS_MAX;
@@ -41,7 +41,7 @@ pub use error::{
     AssignmentFault, BrokerRequestError, InvalidConfigError, FeatureFault, LevelFault, NameFault,
     PartitionsFault, PlacementError, ControllerError, InvalidRequestError, TooLarge,
 };
-pub use handle::{ControllerRequest, ControllerHandle, runtime};
+pub use handle::{ControllerRequest, ControllerHandle, new_runtime};
 pub use machine::{Controller, Soft};
 pub use names::check as check_topic_name;
 pub use producer_ids::{ProducerIdAllocator, ProducerIdError};

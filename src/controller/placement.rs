@@ -29,7 +29,7 @@ pub(super) fn place(
         _ => return Err(PlacementError::NotPositive),
     };
     if copies > usable.len() {
-        return Err(PlacementError::TooFewBrokers { asked, brokers: usable.len() });
+        return Err(PlacementError::TooFewBrokers { requested: asked, brokers: usable.len() });
     }
     if usable.iter().all(|broker| broker.is_fenced) {
         return Err(PlacementError::AllFenced(asked));

@@ -40,10 +40,10 @@ pub(super) fn allocate(
 pub enum ProducerIdError {
     /// The controller cannot be asked now; the client may try again.
     #[error("a block of producer ids: {0}")]
-    NotNow(#[from] SubmitError),
+    Retriable(#[from] SubmitError),
     /// The controller said no: this broker must register (again) first, or no ids are left.
     #[error(transparent)]
-    Refused(#[from] ControllerError),
+    Rejected(#[from] ControllerError),
 }
 
 /// Gives out this broker's producer ids, each once; asks the controller for a block when none is
@@ -61,7 +61,7 @@ impl ProducerIdAllocator {
 
     /// # Errors
     /// [`ProducerIdsError`]; nothing was given out.
-    pub async fn next(&self) -> Result<ProducerId, ProducerIdError> {
+    pub async fn allocate(&self) -> Result<ProducerId, ProducerIdError> {
         let mut block = self.block.lock().await;
         if block.is_empty() {
             let registered = self.handle.image().broker(self.broker).map(|broker| broker.epoch);
@@ -70,7 +70,7 @@ impl ProducerIdAllocator {
                 broker_epoch: registered
                     .ok_or(ControllerError::from(BrokerRequestError::NotRegistered(self.broker)))?,
             };
-            let fresh = self.handle.ask(ask).await??;
+            let fresh = self.handle.submit(ask).await??;
             *block = fresh.first.0..fresh.first.0 + i64::from(fresh.count);
         }
         let id = block.start;

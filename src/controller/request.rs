@@ -68,7 +68,7 @@ pub struct NewTopic {
 
 impl NewTopic {
     /// A topic with the broker's defaults.
-    pub fn named(name: impl Into<TopicName>) -> Self {
+    pub fn with_defaults(name: impl Into<TopicName>) -> Self {
         Self { name: name.into(), partitions: -1, replication_factor: -1, ..Self::default() }
     }
 }
@@ -77,7 +77,7 @@ impl NewTopic {
 #[derive(Debug, Clone, PartialEq)]
 pub struct CreateTopicResult {
     pub name: TopicName,
-    pub outcome: Result<CreatedTopic, ControllerError>,
+    pub result: Result<CreatedTopic, ControllerError>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -114,7 +114,7 @@ impl TopicReference {
 pub struct DeleteTopicResult {
     pub name: Option<TopicName>,
     pub id: TopicId,
-    pub outcome: Result<(), ControllerError>,
+    pub result: Result<(), ControllerError>,
 }
 
 /// Topics that shall have more partitions. Source: CreatePartitions (key 37).
@@ -137,7 +137,7 @@ pub struct NewPartitions {
 #[derive(Debug, Clone, PartialEq)]
 pub struct CreatePartitionsResult {
     pub name: TopicName,
-    pub outcome: Result<(), ControllerError>,
+    pub result: Result<(), ControllerError>,
 }
 
 /// Edits of named config keys; each resource is changed whole or not at all.
@@ -145,7 +145,7 @@ pub struct CreatePartitionsResult {
 #[derive(Debug, Clone)]
 pub struct AlterConfigsParams {
     /// The broker that took the request: configs of one broker are altered at that broker.
-    pub at: Recipient,
+    pub recipient: Recipient,
     pub resources: Vec<ConfigEdits>,
     pub validate_only: bool,
 }
@@ -171,7 +171,7 @@ pub struct ConfigEdit {
 #[derive(Debug, Clone)]
 pub struct ReplaceConfigsParams {
     /// See [`AlterConfigs::at`].
-    pub at: Recipient,
+    pub recipient: Recipient,
     pub resources: Vec<NewConfigs>,
     pub validate_only: bool,
 }
@@ -196,7 +196,7 @@ pub struct NewConfigs {
 pub struct AlterConfigResult {
     pub kind: i8,
     pub name: String,
-    pub outcome: Result<(), ControllerError>,
+    pub result: Result<(), ControllerError>,
 }
 
 /// A broker's process says that it is there. Source: BrokerRegistration (key 62).
@@ -204,7 +204,7 @@ pub struct AlterConfigResult {
 pub struct RegisterBrokerParams {
     pub id: BrokerId,
     /// Fresh at each start of the process.
-    pub incarnation: Uuid,
+    pub incarnation_id: Uuid,
     pub endpoints: Vec<Endpoint>,
     pub features: Vec<FeatureRange>,
     pub rack: Option<String>,
@@ -263,7 +263,7 @@ pub struct AssignDirectoriesParams {
 pub struct FailDirectoriesParams {
     pub broker: BrokerId,
     pub broker_epoch: i64,
-    pub failed: Vec<Uuid>,
+    pub failed_dirs: Vec<Uuid>,
 }
 
 /// All log directories of a broker that take no new replicas. Source: `CordonedLogDirs` of
@@ -272,7 +272,7 @@ pub struct FailDirectoriesParams {
 pub struct CordonDirectoriesParams {
     pub broker: BrokerId,
     pub broker_epoch: i64,
-    pub cordoned: Vec<Uuid>,
+    pub cordoned_dirs: Vec<Uuid>,
 }
 
 /// Finalized levels of features that shall change, all or none. Source: UpdateFeatures (key 57).

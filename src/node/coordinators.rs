@@ -96,7 +96,7 @@ fn told(metrics: Arc<Metrics>) -> GroupEffectHandler {
 fn fresh(ids: Arc<ProducerIdAllocator>) -> ProducerIdSource {
     Arc::new(move || {
         let ids = ids.clone();
-        Box::pin(async move { ids.next().await.ok() })
+        Box::pin(async move { ids.allocate().await.ok() })
     })
 }
 

@@ -28,8 +28,8 @@ async fn report(broker: &Broker) {
         return;
     }
     let request =
-        CordonDirectoriesParams { broker: broker.id, broker_epoch: registration.epoch, cordoned };
-    let error = match broker.controller.ask(request).await {
+        CordonDirectoriesParams { broker: broker.id, broker_epoch: registration.epoch, cordoned_dirs: cordoned };
+    let error = match broker.controller.submit(request).await {
         Ok(Ok(())) => return,
         Ok(Err(refusal)) => refusal.to_string(),
         Err(error) => error.to_string(),

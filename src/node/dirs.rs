@@ -337,7 +337,7 @@ fn assign(controller: ControllerHandle, broker: BrokerId) -> AssignDirsCallback 
             let Some(node) = controller.image().broker(broker).cloned() else { return false };
             let wanted = replicas.len();
             let ask = AssignDirectoriesParams { broker, broker_epoch: node.epoch, replicas };
-            match controller.ask(ask).await {
+            match controller.submit(ask).await {
                 Ok(Ok(known)) => known == wanted,
                 Ok(Err(error)) => {
                     tracing::warn!(%error, "replica directories were not taken by the controller");
@@ -360,8 +360,8 @@ fn tell_failed(controller: ControllerHandle, broker: BrokerId) -> ReportFailedDi
             loop {
                 let Some(node) = controller.image().broker(broker).cloned() else { return false };
                 let failed = failed.clone();
-                let ask = FailDirectoriesParams { broker, broker_epoch: node.epoch, failed };
-                match controller.ask(ask).await {
+                let ask = FailDirectoriesParams { broker, broker_epoch: node.epoch, failed_dirs: failed };
+                match controller.submit(ask).await {
                     Ok(Ok(true)) => return true,
                     Ok(Ok(false)) => {}
                     Ok(Err(error)) => {

@@ -267,7 +267,7 @@ fn a_broker_that_was_taken_out_of_the_cluster_keeps_all_and_registers_again() {
     let mut lab = Lab::of_kafka();
     let take_out = async |node: &Node| {
         let ask = UnregisterBrokerParams { id: node.broker.id };
-        node.broker.controller.ask(ask).await.expect("answered").expect("taken out");
+        node.broker.controller.submit(ask).await.expect("answered").expect("taken out");
     };
     lab.start(&[("log.dirs", "/a,/b")], take_out, false).expect("it starts");
     assert_eq!(lab.ends("/a,/b", 0), [Some(3); 4]);

@@ -76,7 +76,7 @@ fn only_the_new_topics_of_a_request_are_refused() {
 #[test]
 fn partitions_count_while_they_are_being_created() {
     with_node(async |node| {
-        let topics = [NewTopic { partitions: 1000, ..NewTopic::named("a") }];
+        let topics = [NewTopic { partitions: 1000, ..NewTopic::with_defaults("a") }];
         let first = node.broker.reserve_topics(&topics).unwrap();
         set_size(node, 1).await;
         assert!(node.broker.reserve_topics(&topics).is_err());

@@ -117,7 +117,7 @@ impl Node {
         if !metadata.is_fresh {
             registration.previous_broker_epoch =
                 last_epoch.filter(|_| replicas.was_clean()).unwrap_or(-1);
-            let registered = metadata.handle.ask(registration).await?;
+            let registered = metadata.handle.submit(registration).await?;
             registered.map_err(NodeError::Register)?;
         }
         let broker = Arc::new(Broker {

@@ -11,8 +11,8 @@ use super::import::Imported;
 use crate::common::{BrokerId, Offset};
 use crate::config::BrokerConfig;
 use crate::controller::{
-    self, BrokerRequestError, Controller, FEATURES, SupportedFeature, ControllerHandle, RegisterBrokerParams, ControllerConfig, batch_of,
-    bootstrap, fresh_levels,
+    self, BrokerRequestError, Controller, FEATURES, SupportedFeature, ControllerHandle, RegisterBrokerParams, ControllerConfig, encode_metadata_batch,
+    bootstrap, default_feature_levels,
 };
 use crate::env::{Env, FileLock, Files};
 use crate::machine::Runtime;
@@ -187,7 +187,7 @@ fn check_features(image: &Image) -> Result<(), NodeError> {
         let (min, max) = known.map_or((0, 0), |feature| (feature.min, feature.max));
         if !(min..=max).contains(&level) {
             let feature = name.to_string();
-            let fault = BrokerRequestError::Feature { feature, level, min, max };
+            let fault = BrokerRequestError::UnsupportedFeature { feature, level, min, max };
             return Err(NodeError::Register(fault.into()));
         }
     }
@@ -212,7 +212,7 @@ pub async fn start(
     let records = match imported {
         Some(Imported::Cluster(records)) => records,
         Some(Imported::Formatted(levels)) => bootstrap(registration, min_isr, &levels),
-        None => bootstrap(registration, min_isr, &fresh_levels()),
+        None => bootstrap(registration, min_isr, &default_feature_levels()),
     };
     let now_ms = env.clock.wall_ms();
     let fresh_end = records.len() as Offset;
@@ -222,7 +222,7 @@ pub async fn start(
         node_id: registration.id,
         directory_id: directory_id.unwrap_or_else(|| env.random.uuid()),
         address: address(config),
-        first: records.chunks(FIRST_RECORDS).map(|part| batch_of(part, now_ms)).collect(),
+        first: records.chunks(FIRST_RECORDS).map(|part| encode_metadata_batch(part, now_ms)).collect(),
         writes: if env.tasks.has_threads() { WalWriteMode::OnThread } else { WalWriteMode::Inline },
         on_fatal: Arc::new(move |error: &QuorumError| end_process(error, &tasks)),
     };
@@ -231,11 +231,11 @@ pub async fn start(
         return Err(error.into());
     }
     let image = publisher.image();
-    let is_this_start = |node: &Arc<BrokerRegistration>| node.incarnation == registration.incarnation;
+    let is_this_start = |node: &Arc<BrokerRegistration>| node.incarnation == registration.incarnation_id;
     let is_fresh =
         image.end_offset == fresh_end && image.broker(registration.id).is_some_and(is_this_start);
     let world = Arc::new(ArcSwap::from_pointee(ControllerConfig::new(config, true)));
-    let runtime = controller::runtime(quorum.clone(), publisher.clone(), env.clone(), world);
+    let runtime = controller::new_runtime(quorum.clone(), publisher.clone(), env.clone(), world);
     let controller = Arc::new(runtime);
     env.tasks.spawn_control(controller.run());
     env.tasks.spawn_control(stop_when_unreadable(publisher.clone()));
@@ -269,7 +269,7 @@ pub fn registration(
 ) -> RegisterBrokerParams {
     RegisterBrokerParams {
         id: BrokerId(config.node.node_id),
-        incarnation,
+        incarnation_id: incarnation,
         endpoints,
         features: FEATURES.iter().map(SupportedFeature::range).collect(),
         rack: config.node.rack.clone(),

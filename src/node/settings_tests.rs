@@ -29,8 +29,8 @@ async fn pause(node: &Node, seconds: u64) {
 async fn set_at(node: &Node, at: Recipient, key: &str, value: &str) -> Result<(), String> {
     let edits = vec![ConfigEdit { key: key.into(), operation: 0, value: Some(value.into()) }];
     let resources = vec![ConfigEdits { kind: ConfigResourceType::Broker as i8, name: "1".into(), edits }];
-    let results = node.broker.controller.ask(AlterConfigsParams { at, resources, validate_only: false });
-    let outcome = results.await.unwrap().remove(0).outcome;
+    let results = node.broker.controller.submit(AlterConfigsParams { recipient: at, resources, validate_only: false });
+    let outcome = results.await.unwrap().remove(0).result;
     pause(node, 1).await;
     outcome.map_err(|refusal| refusal.to_string())
 }

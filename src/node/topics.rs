@@ -19,7 +19,7 @@ pub fn check(config: &BrokerConfig, topics: &[TopicSpec], image: &Image) -> Resu
         let asked = topic.replicas.map_or(default, i32::from);
         let placed = match asked {
             1 => Ok(()),
-            2.. => Err(PlacementError::TooFewBrokers { asked, brokers: 1 }),
+            2.. => Err(PlacementError::TooFewBrokers { requested: asked, brokers: 1 }),
             _ => Err(PlacementError::NotPositive),
         };
         let named = check_topic_name(&topic.name).map_err(ControllerError::from);
@@ -37,8 +37,8 @@ pub async fn create(broker: &Broker, topics: Vec<TopicSpec>) -> Result<(), NodeE
     let Some(last) = topics.last() else { return Ok(()) };
     let _reservation =
         broker.reserve_topics(&topics).map_err(|shortage| refusal(&last.name, shortage))?;
-    for result in broker.controller.ask(CreateTopicsParams { topics, validate_only: false }).await? {
-        match result.outcome {
+    for result in broker.controller.submit(CreateTopicsParams { topics, validate_only: false }).await? {
+        match result.result {
             Ok(_) | Err(ControllerError::TopicExists(_)) => {}
             Err(error) => return Err(refusal(&result.name, error)),
         }
@@ -51,6 +51,6 @@ fn new_topic(topic: TopicSpec) -> NewTopic {
         partitions: topic.partitions.unwrap_or(-1),
         replication_factor: topic.replicas.unwrap_or(-1),
         configs: topic.configs.into_iter().map(|(key, value)| (key, Some(value))).collect(),
-        ..NewTopic::named(topic.name.as_str())
+        ..NewTopic::with_defaults(topic.name.as_str())
     }
 }

@@ -24,7 +24,7 @@ impl Handler for Api {
     async fn handle(broker: &Broker, call: &Call<AlterConfigsRequest>) -> AlterConfigsResponse {
         let request = &call.request;
         let ask = ReplaceConfigsParams {
-            at: call.recipient(broker),
+            recipient: call.recipient(broker),
             resources: request.resources.iter().map(read).collect(),
             validate_only: request.validate_only,
         };
@@ -58,7 +58,7 @@ fn read(resource: &AlterConfigsResource) -> NewConfigs {
 }
 
 fn shape(result: &AlterConfigResult) -> AlterConfigsResourceResponse {
-    let (code, message) = border::config_outcome(&result.outcome);
+    let (code, message) = border::config_outcome(&result.result);
     AlterConfigsResourceResponse::default()
         .with_error_code(code as i16)
         .with_error_message(message.map(|message| text(&message)))

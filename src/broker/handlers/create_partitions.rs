@@ -70,7 +70,7 @@ fn read(topic: &CreatePartitionsTopic) -> NewPartitions {
 
 fn shape(result: &CreatePartitionsResult) -> CreatePartitionsTopicResult {
     let shaped = CreatePartitionsTopicResult::default().with_name(TopicName(text(&result.name)));
-    match &result.outcome {
+    match &result.result {
         Ok(()) => shaped,
         Err(refusal) => {
             // Kafka has no words for this one here.

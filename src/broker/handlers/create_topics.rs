@@ -78,7 +78,7 @@ fn read(topic: &CreatableTopic) -> NewTopic {
 
 fn shape(result: CreateTopicResult) -> CreatableTopicResult {
     let name = TopicName(text(&result.name));
-    match result.outcome {
+    match result.result {
         Ok(created) => success(name, &created),
         Err(refusal) => {
             let code = border::controller_code(&refusal);

@@ -74,7 +74,7 @@ fn shape(result: &DeleteTopicResult, version: i16) -> DeletableTopicResult {
     let shaped = DeletableTopicResult::default()
         .with_name(result.name.as_deref().map(|name| TopicName(text(name))))
         .with_topic_id(result.id.0);
-    match &result.outcome {
+    match &result.result {
         Ok(()) => shaped,
         Err(refusal) => shaped
             .with_error_code(code(refusal, version) as i16)

@@ -39,7 +39,7 @@ impl Handler for Api {
         let mut results = Vec::new();
         if !others.is_empty() {
             let at = call.recipient(broker);
-            let ask = AlterConfigsParams { at, resources: others, validate_only };
+            let ask = AlterConfigsParams { recipient: at, resources: others, validate_only };
             match broker.ask_controller(ask, broker.request_timeout_ms()).await {
                 Ok(of_others) => results = of_others,
                 Err(error) => return refuse(request, border::ask_code(&error) as i16),
@@ -90,7 +90,7 @@ fn read(resource: &AlterConfigsResource) -> ConfigEdits {
 }
 
 fn shape(result: &AlterConfigResult) -> AlterConfigsResourceResponse {
-    let (code, message) = border::config_outcome(&result.outcome);
+    let (code, message) = border::config_outcome(&result.result);
     AlterConfigsResourceResponse::default()
         .with_error_code(code as i16)
         .with_error_message(message.map(|message| text(&message)))

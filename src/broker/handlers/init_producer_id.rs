@@ -31,7 +31,7 @@ impl Handler for Api {
             (_, true, false) | (_, false, true) => Err(ErrorCode::InvalidRequest),
             _ if lacks_memory(broker, request).await => Err(ErrorCode::CoordinatorLoadInProgress),
             (None, ..) => {
-                let fresh = broker.producer_ids.next().await;
+                let fresh = broker.producer_ids.allocate().await;
                 let fresh = fresh.map(|id| ProducerIdAndEpoch::new(id.0, 0));
                 fresh.map_err(|error| border::producer_ids_code(&error))
             }

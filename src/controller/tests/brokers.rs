@@ -21,7 +21,7 @@ fn epoch_of(lab: &Lab, id: i32) -> i64 {
 fn cluster(mut lab: Lab) -> Lab {
     let topic = |name: &str, ids: &[i32]| NewTopic {
         assignments: vec![(0, ids.iter().copied().map(BrokerId).collect())],
-        ..NewTopic::named(name)
+        ..NewTopic::with_defaults(name)
     };
     let topics = vec![topic("one", &[1]), topic("two", &[1, 2]), topic("three", &[1, 2, 3])];
     lab.ask(CreateTopicsParams { topics, validate_only: false });
@@ -136,7 +136,7 @@ fn below_min_isr_the_last_members_stay_eligible() {
     let key =
         ConfigEdit { key: "min.insync.replicas".into(), operation: 0, value: Some("2".into()) };
     let resources = vec![ConfigEdits { kind: 2, name: "two".into(), edits: vec![key] }];
-    lab.ask(AlterConfigsParams { at: Recipient::Broker(BrokerId(1)), resources, validate_only: false });
+    lab.ask(AlterConfigsParams { recipient: Recipient::Broker(BrokerId(1)), resources, validate_only: false });
     lab.now = Instant(Duration::from_secs(9));
     keep_alive(&mut lab, &[2, 3]);
     lab.run_due();
@@ -199,7 +199,7 @@ fn more_partitions_than_one_batch_holds_move_in_steps() {
     let mut lab = Lab::new(2);
     for at in 0..3 {
         let assignments = (0..9_000).map(|index| (index, vec![BrokerId(1), BrokerId(2)])).collect();
-        let topic = NewTopic { assignments, ..NewTopic::named(format!("t{at}")) };
+        let topic = NewTopic { assignments, ..NewTopic::with_defaults(format!("t{at}")) };
         lab.ask(CreateTopicsParams { topics: vec![topic], validate_only: false });
     }
     lab.now = Instant(Duration::from_secs(9));
@@ -271,7 +271,7 @@ fn a_new_leader_counts_sessions_from_its_election_on() {
 
 #[test]
 fn a_fresh_cluster_begins_as_kafkas_does() {
-    let records = bootstrap(&registration(1, 1), 1, &fresh_levels());
+    let records = bootstrap(&registration(1, 1), 1, &default_feature_levels());
     let mut lab = Lab::new(0);
     lab.replay(&records);
     let image = lab.image();
@@ -328,7 +328,7 @@ fn what_is_in_a_failed_directory_is_led_elsewhere_or_by_nobody_until_it_is_back(
     let fail = |lab: &Lab, failed: &[Uuid]| FailDirectoriesParams {
         broker,
         broker_epoch: epoch_of(lab, 1),
-        failed: failed.to_vec(),
+        failed_dirs: failed.to_vec(),
     };
     let before = lab.line("new", 0);
     let ask = fail(&lab, &dirs[..1]);
@@ -373,7 +373,7 @@ fn a_replica_that_turns_up_in_another_directory_is_led_again() {
         |dir: Uuid| AssignDirectoriesParams { broker, broker_epoch, replicas: vec![(topic, 0, dir)] };
     assert_eq!(lab.ask(assign(dirs[0])), Ok(1));
     let failed = dirs[..1].to_vec();
-    assert_eq!(lab.ask(FailDirectoriesParams { broker, broker_epoch, failed }), Ok(true));
+    assert_eq!(lab.ask(FailDirectoriesParams { broker, broker_epoch, failed_dirs: failed }), Ok(true));
     assert_eq!(lab.line("one", 0), "isr 1 elr  leader none epoch 1");
     assert_eq!(lab.ask(assign(dirs[1])), Ok(1));
     assert_eq!(lab.line("one", 0), "isr 1 elr  leader 1 epoch 2");

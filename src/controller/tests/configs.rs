@@ -22,8 +22,8 @@ fn edits(kind: i8, name: &str, edits: &[Edit]) -> ConfigEdits {
 
 fn alter(lab: &mut Lab, resources: Vec<ConfigEdits>, validate_only: bool) -> Vec<(i16, String)> {
     let results =
-        lab.ask(AlterConfigsParams { at: Recipient::Broker(BrokerId(1)), resources, validate_only });
-    results.iter().map(|result| told(&result.outcome)).collect()
+        lab.ask(AlterConfigsParams { recipient: Recipient::Broker(BrokerId(1)), resources, validate_only });
+    results.iter().map(|result| told(&result.result)).collect()
 }
 
 fn settings(lab: &Lab, resource: &ConfigResource) -> String {
@@ -159,11 +159,11 @@ fn legacy_alter_replaces_all_settings() {
             configs: configs.iter().map(|(k, v)| ((*k).to_owned(), v.map(str::to_owned))).collect(),
         });
         let ask = ReplaceConfigsParams {
-            at: Recipient::Broker(BrokerId(1)),
+            recipient: Recipient::Broker(BrokerId(1)),
             resources: resources.collect(),
             validate_only,
         };
-        lab.ask(ask).iter().map(|it| told(&it.outcome)).collect::<Vec<_>>()
+        lab.ask(ask).iter().map(|it| told(&it.result)).collect::<Vec<_>>()
     };
     let mut lab = Lab::with_elr(1);
     lab.create("t", 1, 1);

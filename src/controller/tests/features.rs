@@ -131,7 +131,7 @@ fn all_brokers_agree_on_min_isr_before_eligible_leader_replicas_count() {
         }],
     };
     let resources = vec![set("1")];
-    lab.ask(AlterConfigsParams { at: Recipient::Broker(BrokerId(1)), resources, validate_only: false });
+    lab.ask(AlterConfigsParams { recipient: Recipient::Broker(BrokerId(1)), resources, validate_only: false });
     let (_, written) = lab.ask_with_records(ask(&[(ELR, 1, UP)], false));
     assert_eq!(written.len(), 3, "{written:?}");
     let value = |lab: &Lab, resource: &ConfigResource| {
@@ -141,7 +141,7 @@ fn all_brokers_agree_on_min_isr_before_eligible_leader_replicas_count() {
     assert_eq!(value(&lab, &ConfigResource::broker(BrokerId(1))), None);
     // What the cluster has set stays.
     let resources = vec![set("")];
-    lab.ask(AlterConfigsParams { at: Recipient::Broker(BrokerId(1)), resources, validate_only: false });
+    lab.ask(AlterConfigsParams { recipient: Recipient::Broker(BrokerId(1)), resources, validate_only: false });
     let (_, written) = lab.ask_with_records(ask(&[(ELR, 1, UP)], false));
     assert_eq!(written.len(), 1, "{written:?}");
     assert_eq!(value(&lab, &ConfigResource::all_brokers()).as_deref(), Some("2"));

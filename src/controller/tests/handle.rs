@@ -19,7 +19,7 @@ async fn node() -> Node {
     let (journal, publisher) = (MemoryJournal::new(), Arc::new(Publisher::new()));
     let world = ControllerConfig { session_timeout: None, ..world() };
     let world = Arc::new(ArcSwap::from_pointee(world));
-    let runtime = Arc::new(runtime(journal.clone(), publisher.clone(), env.clone(), world));
+    let runtime = Arc::new(new_runtime(journal.clone(), publisher.clone(), env.clone(), world));
     env.tasks.spawn_control(runtime.run());
     runtime.until_leading().await.unwrap();
     let handle = ControllerHandle::new(runtime.clone(), publisher.clone());
@@ -37,12 +37,12 @@ impl Node {
 
     async fn register(&self) {
         let registered =
-            tokio::join!(self.handle.ask(registration(1, 1)), async { self.publish() });
+            tokio::join!(self.handle.submit(registration(1, 1)), async { self.publish() });
         registered.0.unwrap().unwrap();
     }
 
     fn create(&self, name: &str) -> CreateTopicsParams {
-        CreateTopicsParams { topics: vec![NewTopic::named(name)], validate_only: false }
+        CreateTopicsParams { topics: vec![NewTopic::with_defaults(name)], validate_only: false }
     }
 }
 
@@ -51,7 +51,7 @@ fn an_answer_waits_until_this_brokers_image_shows_it() {
     on_virtual_time(async {
         let node = node().await;
         node.register().await;
-        let mut asked = Box::pin(node.handle.ask(node.create("t")));
+        let mut asked = Box::pin(node.handle.submit(node.create("t")));
         tokio::select! {
             biased;
             _ = &mut asked => panic!("answered before it was applied"),
@@ -60,11 +60,11 @@ fn an_answer_waits_until_this_brokers_image_shows_it() {
         assert!(node.handle.image().topic("t").is_none(), "committed, but not applied here");
         node.publish();
         let made = asked.await.unwrap();
-        assert!(made[0].outcome.is_ok());
+        assert!(made[0].result.is_ok());
         assert!(node.handle.image().topic("t").is_some());
         // A refusal tells of the same state, and a check writes nothing.
-        let again = node.handle.ask(node.create("t")).await.unwrap();
-        assert_eq!(told(&again[0].outcome).0, 36);
+        let again = node.handle.submit(node.create("t")).await.unwrap();
+        assert_eq!(told(&again[0].result).0, 36);
     });
 }
 
@@ -74,7 +74,7 @@ fn a_new_leadership_starts_from_the_committed_image() {
         let node = node().await;
         node.register().await;
         node.journal.hold_commits();
-        let mut lost = Box::pin(node.handle.ask(node.create("lost")));
+        let mut lost = Box::pin(node.handle.submit(node.create("lost")));
         tokio::select! {
             biased;
             _ = &mut lost => panic!("answered before it was committed"),
@@ -89,8 +89,8 @@ fn a_new_leadership_starts_from_the_committed_image() {
         };
         state.wait_for(leads).await.unwrap();
         let check = CreateTopicsParams { validate_only: true, ..node.create("lost") };
-        let made = node.handle.ask(check).await.unwrap();
-        assert!(made[0].outcome.is_ok(), "{made:?}");
+        let made = node.handle.submit(check).await.unwrap();
+        assert!(made[0].result.is_ok(), "{made:?}");
     });
 }
 
@@ -99,17 +99,17 @@ fn producer_ids_are_given_out_once() {
     on_virtual_time(async {
         let node = node().await;
         let ids = ProducerIdAllocator::new(node.handle.clone(), BrokerId(1));
-        assert!(matches!(ids.next().await, Err(ProducerIdError::Refused(_))), "not registered");
+        assert!(matches!(ids.allocate().await, Err(ProducerIdError::Rejected(_))), "not registered");
         node.register().await;
         let mut given = Vec::new();
         for _ in 0..1_001 {
-            let (id, ()) = tokio::join!(ids.next(), async { node.publish() });
+            let (id, ()) = tokio::join!(ids.allocate(), async { node.publish() });
             given.push(id.unwrap().0);
         }
         assert_eq!(given, (0..1_001).collect::<Vec<_>>());
         assert_eq!(node.handle.image().next_producer_id(), 2_000);
         let other = ProducerIdAllocator::new(node.handle.clone(), BrokerId(1));
-        let (id, ()) = tokio::join!(other.next(), async { node.publish() });
+        let (id, ()) = tokio::join!(other.allocate(), async { node.publish() });
         assert_eq!(id.unwrap().0, 2_000, "the rest of a block is lost with its process");
     });
 }

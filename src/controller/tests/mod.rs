@@ -124,9 +124,9 @@ impl Lab {
     }
 
     pub fn create(&mut self, name: &str, partitions: i32, replication_factor: i16) {
-        let topic = NewTopic { partitions, replication_factor, ..NewTopic::named(name) };
+        let topic = NewTopic { partitions, replication_factor, ..NewTopic::with_defaults(name) };
         let made = self.ask(CreateTopicsParams { topics: vec![topic], validate_only: false });
-        assert!(made[0].outcome.is_ok(), "{made:?}");
+        assert!(made[0].result.is_ok(), "{made:?}");
     }
 
     /// Replicas, ISR, ELR, leader and leader epoch of a partition, as one line.
@@ -162,7 +162,7 @@ pub(super) fn world() -> ControllerConfig {
 pub(super) fn registration(id: i32, incarnation: u128) -> RegisterBrokerParams {
     RegisterBrokerParams {
         id: BrokerId(id),
-        incarnation: Uuid::from_u128(incarnation << 64),
+        incarnation_id: Uuid::from_u128(incarnation << 64),
         endpoints: vec![Endpoint {
             name: "PLAINTEXT".into(),
             host: "localhost".into(),
@@ -193,8 +193,8 @@ pub(super) fn told<T>(outcome: &Result<T, ControllerError>) -> (i16, String) {
         ControllerError::Request(_) => 42,
         ControllerError::TooLarge(_) => 44,
         ControllerError::Feature(_) => 95,
-        ControllerError::Broker(BrokerRequestError::Duplicate) => 101,
-        ControllerError::Broker(BrokerRequestError::Feature { .. }) => 35,
+        ControllerError::Broker(BrokerRequestError::DuplicateRegistration) => 101,
+        ControllerError::Broker(BrokerRequestError::UnsupportedFeature { .. }) => 35,
         ControllerError::Broker(BrokerRequestError::StaleEpoch { .. } | BrokerRequestError::NotRegistered(_)) => 77,
         ControllerError::Broker(BrokerRequestError::ProducerIdsExhausted) => -1,
     };

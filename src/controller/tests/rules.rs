@@ -9,7 +9,7 @@ const TAGS: &str = "streams.rack.aware.assignment.tags";
 fn lab() -> Lab {
     let mut lab = Lab::new(0);
     lab.world = ControllerConfig::new(&BrokerConfig::default(), true);
-    lab.replay(&bootstrap(&registration(lab.world_node(), 1), 1, &fresh_levels()));
+    lab.replay(&bootstrap(&registration(lab.world_node(), 1), 1, &default_feature_levels()));
     lab
 }
 
@@ -30,8 +30,8 @@ impl Lab {
         let resources = vec![ConfigEdits { kind, name: name.into(), edits: vec![edit] }];
         let at = BrokerId(self.world_node());
         let results =
-            self.ask(AlterConfigsParams { at: Recipient::Broker(at), resources, validate_only: false });
-        told(&results[0].outcome)
+            self.ask(AlterConfigsParams { recipient: Recipient::Broker(at), resources, validate_only: false });
+        told(&results[0].result)
     }
 }
 
@@ -65,9 +65,9 @@ fn values_are_judged_and_described_by_the_config_room() {
     let own = lab.image().topic_configs("t").unwrap();
     assert_eq!(own.get("cleanup.policy").map(String::as_str), Some("delete,compact"));
     let topic =
-        NewTopic { configs: vec![("segment.ms".into(), Some("7".into()))], ..NewTopic::named("u") };
+        NewTopic { configs: vec![("segment.ms".into(), Some("7".into()))], ..NewTopic::with_defaults("u") };
     let made = lab.ask(CreateTopicsParams { topics: vec![topic], validate_only: true });
-    let configs = &made[0].outcome.as_ref().unwrap().configs;
+    let configs = &made[0].result.as_ref().unwrap().configs;
     let row = |name: &str| {
         let row = configs.iter().find(|row| row.name == name).unwrap();
         (row.value.as_deref().unwrap(), row.source)
@@ -137,9 +137,9 @@ fn the_offsets_topic_is_made_with_its_own_settings() {
     let mut lab = lab();
     let config = BrokerConfig::default();
     let topics = [CONSUMER_OFFSETS, "t"]
-        .map(|name| NewTopic { replication_factor: 1, ..NewTopic::auto(name, &config) });
+        .map(|name| NewTopic { replication_factor: 1, ..NewTopic::for_auto_creation(name, &config) });
     let made = lab.ask(CreateTopicsParams { topics: topics.to_vec(), validate_only: false });
-    assert!(made.iter().all(|made| made.outcome.is_ok()), "{made:?}");
+    assert!(made.iter().all(|made| made.result.is_ok()), "{made:?}");
     let topic = lab.image().topic(CONSUMER_OFFSETS).unwrap();
     assert_eq!((topic.partition_count(), topic.is_internal()), (50, true));
     let own = lab.image().topic_configs(CONSUMER_OFFSETS).unwrap();

@@ -12,7 +12,7 @@ use crate::controller::placement;
 use crate::env::Random;
 
 fn topic(name: &str, partitions: i32, replication_factor: i16) -> NewTopic {
-    NewTopic { partitions, replication_factor, ..NewTopic::named(name) }
+    NewTopic { partitions, replication_factor, ..NewTopic::with_defaults(name) }
 }
 
 fn with(name: &str, configs: &[(&str, Option<&str>)]) -> NewTopic {
@@ -22,7 +22,7 @@ fn with(name: &str, configs: &[(&str, Option<&str>)]) -> NewTopic {
 
 fn assigned(name: &str, assignments: &[(i32, &[i32])]) -> NewTopic {
     let one = |(index, ids): &(i32, &[i32])| (*index, ids.iter().copied().map(BrokerId).collect());
-    NewTopic { assignments: assignments.iter().map(one).collect(), ..NewTopic::named(name) }
+    NewTopic { assignments: assignments.iter().map(one).collect(), ..NewTopic::with_defaults(name) }
 }
 
 const INVALID: &str = "Topic name is invalid: ";
@@ -83,10 +83,10 @@ fn create_topics_judges_each_topic_as_kafka_does() {
     let made = lab.ask(CreateTopicsParams { topics, validate_only: false });
     for (((asked, code, text), made), checked) in table.iter().zip(&made).zip(&checked) {
         assert_eq!(made.name, asked.name);
-        assert_eq!(told(&made.outcome), (*code, text.clone()), "{asked:?}");
-        assert_eq!(told(&checked.outcome), (*code, text.clone()), "validate_only: {asked:?}");
-        let made = made.outcome.as_ref().ok().map(|made| (made.partitions, made.configs.clone()));
-        let checked = checked.outcome.as_ref().ok().map(|it| (it.partitions, it.configs.clone()));
+        assert_eq!(told(&made.result), (*code, text.clone()), "{asked:?}");
+        assert_eq!(told(&checked.result), (*code, text.clone()), "validate_only: {asked:?}");
+        let made = made.result.as_ref().ok().map(|made| (made.partitions, made.configs.clone()));
+        let checked = checked.result.as_ref().ok().map(|it| (it.partitions, it.configs.clone()));
         assert_eq!(made, checked, "{asked:?}");
         let is_there = lab.image().topic(&asked.name).is_some();
         assert_eq!(is_there, *code == 0 || *code == 36, "{asked:?}");
@@ -100,7 +100,7 @@ fn a_topic_named_twice_is_refused_once_and_not_made() {
     let mut lab = Lab::new(1);
     let topics = ["twice", "once", "twice"].map(|name| topic(name, 1, 1)).to_vec();
     let made = lab.ask(CreateTopicsParams { topics, validate_only: false });
-    let told: Vec<_> = made.iter().map(|it| (&*it.name, told(&it.outcome))).collect();
+    let told: Vec<_> = made.iter().map(|it| (&*it.name, told(&it.result))).collect();
     let duplicate = (42, "Duplicate topic name.".to_owned());
     assert_eq!(told, [("twice", duplicate), ("once", (0, String::new()))]);
     assert!(lab.image().topic("twice").is_none());
@@ -109,11 +109,11 @@ fn a_topic_named_twice_is_refused_once_and_not_made() {
 #[test]
 fn a_created_topic_says_what_it_got() {
     let mut lab = Lab::new(3);
-    let topics = vec![NewTopic::named("default"), with("own", &[("retention.ms", Some("7"))])];
+    let topics = vec![NewTopic::with_defaults("default"), with("own", &[("retention.ms", Some("7"))])];
     let (made, records) = lab.ask_with_records(CreateTopicsParams { topics, validate_only: false });
-    let first = made[0].outcome.as_ref().unwrap();
+    let first = made[0].result.as_ref().unwrap();
     assert_eq!((first.partitions, first.replication_factor), (4, 1));
-    let second = made[1].outcome.as_ref().unwrap();
+    let second = made[1].result.as_ref().unwrap();
     assert_eq!(
         (second.configs[0].name.as_str(), second.configs[0].value.as_deref()),
         ("retention.ms", Some("7"))
@@ -162,14 +162,14 @@ fn what_is_too_much_for_one_batch_is_refused_whole() {
         let (made, records) = lab.ask_with_records(CreateTopicsParams { topics, validate_only: false });
         let code = if text.is_empty() { 0 } else { 44 };
         for made in &made {
-            assert_eq!(told(&made.outcome), (code, text.to_owned()), "{counts:?}");
+            assert_eq!(told(&made.result), (code, text.to_owned()), "{counts:?}");
         }
         assert_eq!(records.is_empty(), code != 0, "{counts:?}");
     }
     let mut lab = Lab::new(1);
     lab.batch_bytes_max = 1_000;
     let made = lab.ask(CreateTopicsParams { topics: vec![topic("t", 100, 1)], validate_only: false });
-    assert_eq!(told(&made[0].outcome).0, 44, "by bytes");
+    assert_eq!(told(&made[0].result).0, 44, "by bytes");
 }
 
 #[test]
@@ -218,18 +218,18 @@ fn create_partitions_answers_each_topic() {
         let results = lab.ask(CreatePartitionsParams { topics: topics.clone(), validate_only });
         assert_eq!(results.len(), table.len() + 1, "one per distinct name");
         for ((asked, code, text, now), result) in table.iter().zip(&results) {
-            assert_eq!(told(&result.outcome), (*code, text.clone()), "{asked:?}");
+            assert_eq!(told(&result.result), (*code, text.clone()), "{asked:?}");
             let found = lab.image().topic(&asked.name).map_or(0, |topic| topic.partition_count());
             let now = if validate_only && *now > 0 { 3 } else { *now };
             assert_eq!(found, now, "{asked:?}");
         }
-        assert_eq!(told(&results[table.len()].outcome), (42, "Duplicate topic name.".into()));
+        assert_eq!(told(&results[table.len()].result), (42, "Duplicate topic name.".into()));
         assert_eq!(*lab.image() == before, validate_only);
     }
     let topics = vec![more("a", 9_000, None), more("b", 9_000, None)];
     let results = lab.ask(CreatePartitionsParams { topics, validate_only: true });
     let text = "Excessively large number of additional partitions per request.";
-    assert_eq!(told(&results[1].outcome), (44, text.into()));
+    assert_eq!(told(&results[1].result), (44, text.into()));
 }
 
 #[test]
@@ -274,7 +274,7 @@ fn delete_topics_by_name_and_id() {
     ];
     let results = lab.ask(DeleteTopicsParams { topics: asked.to_vec() });
     let told: Vec<_> =
-        results.iter().map(|it| (it.name.as_deref(), it.id, told(&it.outcome))).collect();
+        results.iter().map(|it| (it.name.as_deref(), it.id, told(&it.result))).collect();
     let expected: Vec<_> =
         expected.map(|(name, id, code, text)| (name, id, (code, text.to_owned()))).into();
     assert_eq!(told, expected);
@@ -298,7 +298,7 @@ fn a_recreated_topic_is_new() {
     assert_eq!((topic.partition_count(), lab.image().topic_configs("t")), (5, None));
     lab.world.is_deletion_enabled = false;
     let results = lab.ask(DeleteTopicsParams { topics: vec![name] });
-    assert_eq!(told(&results[0].outcome), (73, "Topic deletion is disabled.".into()));
+    assert_eq!(told(&results[0].result), (73, "Topic deletion is disabled.".into()));
 }
 
 #[test]
@@ -324,12 +324,12 @@ fn fenced_brokers_hold_replicas_but_do_not_lead() {
     assert_eq!(lab.line("all", 0), "isr 21 elr  leader 2 epoch 0");
     let text = "All brokers specified in the manual partition assignment for partition 0 are \
                 fenced or in controlled shutdown.";
-    assert_eq!(told(&made[1].outcome), (39, text.into()));
+    assert_eq!(told(&made[1].result), (39, text.into()));
     let text = format!(
         "{MANUAL}a partition with 2 replica(s), but this is not consistent with \
                         previous partitions, which have 1 replica(s)."
     );
-    assert_eq!(told(&made[2].outcome), (39, text));
+    assert_eq!(told(&made[2].result), (39, text));
 }
 
 proptest! {
