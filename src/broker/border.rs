@@ -22,7 +22,7 @@ use crate::storage::LogClientError as LogFault;
 pub fn group_code(error: &GroupError) -> ErrorCode {
     match error {
         GroupError::Client(fault) => group_fault_code(fault),
-        GroupError::NotNow(not_now) => match not_now {
+        GroupError::Retriable(not_now) => match not_now {
             GroupNotNow::MemberIdRequired => ErrorCode::MemberIdRequired,
             GroupNotNow::RebalanceInProgress => ErrorCode::RebalanceInProgress,
             GroupNotNow::UnstableOffset => ErrorCode::UnstableOffsetCommit,
@@ -40,9 +40,9 @@ pub fn group_code(error: &GroupError) -> ErrorCode {
 /// What a request to the transaction coordinator is answered with.
 pub fn txn_code(refusal: &TxnCoordinatorError) -> ErrorCode {
     match refusal {
-        TxnCoordinatorError::NotNow(TxnNotNow::Loading) => ErrorCode::CoordinatorLoadInProgress,
-        TxnCoordinatorError::NotNow(TxnNotNow::NotCoordinator) => ErrorCode::NotCoordinator,
-        TxnCoordinatorError::NotNow(TxnNotNow::NotAvailable) => ErrorCode::CoordinatorNotAvailable,
+        TxnCoordinatorError::Retriable(TxnNotNow::Loading) => ErrorCode::CoordinatorLoadInProgress,
+        TxnCoordinatorError::Retriable(TxnNotNow::NotCoordinator) => ErrorCode::NotCoordinator,
+        TxnCoordinatorError::Retriable(TxnNotNow::NotAvailable) => ErrorCode::CoordinatorNotAvailable,
         TxnCoordinatorError::Txn(error) => match error {
             TxnError::InvalidRequest => ErrorCode::InvalidRequest,
             TxnError::InvalidTransactionTimeout => ErrorCode::InvalidTransactionTimeout,
@@ -118,7 +118,7 @@ fn consumer_fault_code(fault: &ConsumerGroupError) -> ErrorCode {
         ConsumerGroupError::InstanceUnreleased { .. } => ErrorCode::UnreleasedInstanceId,
         ConsumerGroupError::InstanceFenced { .. } => ErrorCode::FencedInstanceId,
         ConsumerGroupError::StaleEpoch(_) => ErrorCode::StaleMemberEpoch,
-        ConsumerGroupError::CommitTooOld => ErrorCode::UnsupportedVersion,
+        ConsumerGroupError::CommitVersionTooOld => ErrorCode::UnsupportedVersion,
         ConsumerGroupError::Assignor(_) => ErrorCode::UnknownServerError,
     }
 }

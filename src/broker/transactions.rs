@@ -115,11 +115,11 @@ async fn add(
     partitions: Vec<TopicPartition>,
 ) -> Vec<Result<(), TxnCoordinatorError>> {
     let count = partitions.len();
-    let added = broker.txns.add(AddPartitionsParams {
+    let added = broker.txns.add_partitions(AddPartitionsParams {
         transactional_id: writer.transactional_id.clone(),
-        owner: writer.owner,
+        producer: writer.owner,
         partitions: partitions.into_iter().collect(),
-        client: TransactionVersion::NEWEST,
+        client_version: TransactionVersion::V2,
     });
     vec![added.await; count]
 }
@@ -133,14 +133,14 @@ async fn verify(
     let count = partitions.len();
     let ask = VerifyPartitionsParams {
         transactional_id: writer.transactional_id.clone(),
-        owner: writer.owner,
+        producer: writer.owner,
         partitions,
     };
     let missing = match knows_abortable {
         true => TxnError::TransactionAbortable,
         false => TxnError::InvalidTxnState,
     };
-    match broker.txns.verify(ask).await {
+    match broker.txns.verify_partitions(ask).await {
         Ok(verified) => {
             let verdict = |(_, is_in): (_, bool)| if is_in { Ok(()) } else { Err(missing.into()) };
             verified.into_iter().map(verdict).collect()

@@ -72,7 +72,7 @@ impl LocalMarkerWriter {
                 None => ErrorCode::RequestTimedOut,
                 Some(Ok(())) => ErrorCode::None,
                 // Whoever owes markers looks for leaders, not for coordinators of groups.
-                Some(Err(GroupError::NotNow(
+                Some(Err(GroupError::Retriable(
                     GroupNotNow::NotCoordinator | GroupNotNow::NotAvailable | GroupNotNow::Loading,
                 ))) => ErrorCode::NotLeaderOrFollower,
                 Some(Err(error)) => border::group_code(&error),
@@ -116,10 +116,10 @@ impl MarkerWriter for LocalMarkerWriter {
 
 fn end_of(markers: &TxnMarkers) -> TxnEnd {
     TxnEnd {
-        producer_id: markers.owner.id,
-        producer_epoch: markers.owner.epoch,
+        producer_id: markers.producer.id,
+        producer_epoch: markers.producer.epoch,
         commit: markers.commit,
         coordinator_epoch: markers.coordinator_epoch,
-        transaction_version: markers.client.0,
+        transaction_version: markers.client_version.0,
     }
 }

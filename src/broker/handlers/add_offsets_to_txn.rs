@@ -29,11 +29,11 @@ impl Handler for Api {
         let request = &call.request;
         let partition = broker.groups.coordinator_partition(&request.group_id);
         let partition = TopicPartition::new(shared(GROUP_TOPIC), partition);
-        let added = broker.txns.add(AddPartitionsParams {
+        let added = broker.txns.add_partitions(AddPartitionsParams {
             transactional_id: shared(&request.transactional_id),
-            owner: ProducerIdAndEpoch::new(*request.producer_id, request.producer_epoch),
+            producer: ProducerIdAndEpoch::new(*request.producer_id, request.producer_epoch),
             partitions: [partition].into_iter().collect(),
-            client: TransactionVersion::default(),
+            client_version: TransactionVersion::default(),
         });
         let response = AddOffsetsToTxnResponse::default();
         match added.await {

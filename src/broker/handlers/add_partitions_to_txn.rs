@@ -111,11 +111,11 @@ async fn add(
     let is_newest = version >= OF_BROKERS;
     let ask = AddPartitionsParams {
         transactional_id: shared(&transaction.transactional_id),
-        owner: ProducerIdAndEpoch::new(*transaction.producer_id, transaction.producer_epoch),
+        producer: ProducerIdAndEpoch::new(*transaction.producer_id, transaction.producer_epoch),
         partitions: transaction.topics.iter().flat_map(named).collect(),
-        client: if is_newest { TransactionVersion::NEWEST } else { TransactionVersion::default() },
+        client_version: if is_newest { TransactionVersion::V2 } else { TransactionVersion::default() },
     };
-    broker.txns.add(ask).await
+    broker.txns.add_partitions(ask).await
 }
 
 /// The partitions that are not part of the transaction.
@@ -125,10 +125,10 @@ async fn verify(
 ) -> Result<BTreeSet<TopicPartition>, TxnCoordinatorError> {
     let ask = VerifyPartitionsParams {
         transactional_id: shared(&transaction.transactional_id),
-        owner: ProducerIdAndEpoch::new(*transaction.producer_id, transaction.producer_epoch),
+        producer: ProducerIdAndEpoch::new(*transaction.producer_id, transaction.producer_epoch),
         partitions: transaction.topics.iter().flat_map(named).collect(),
     };
-    let verified = broker.txns.verify(ask).await?.into_iter();
+    let verified = broker.txns.verify_partitions(ask).await?.into_iter();
     Ok(verified.filter(|(_, is_in)| !is_in).map(|(partition, _)| partition).collect())
 }
 

@@ -82,7 +82,7 @@ fn shape(
 }
 
 fn member(described: &ConsumerMemberDescription) -> answer::Member {
-    let (about, current) = (&described.member.about, &described.member.current);
+    let (about, current) = (&described.member.subscription, &described.member.current);
     let topics = about.topics.iter().map(|name| messages::TopicName(text(name)));
     answer::Member::default()
         .with_member_id(text(&described.id))

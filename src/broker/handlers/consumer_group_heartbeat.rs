@@ -65,7 +65,7 @@ fn read(call: &Call<ConsumerGroupHeartbeatRequest>) -> ConsumerHeartbeatParams {
         owned,
         client_id: shared(call.header.client_id.as_deref().unwrap_or_default()),
         client_host: format!("/{}", call.peer.ip()).into(),
-        brings_member_id: call.header.version >= 1,
+        requires_member_id: call.header.version >= 1,
     }
 }
 

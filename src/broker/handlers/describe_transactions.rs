@@ -4,7 +4,7 @@ use super::{Call, Described, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{shared, text};
-use crate::coordinator::txn::{TxnDescription, by_topic};
+use crate::coordinator::txn::{TxnDescription, partitions_by_topic};
 use crate::protocol::messages::describe_transactions_response::{TopicData, TransactionState};
 use crate::protocol::messages::{
     self, DescribeTransactionsRequest, DescribeTransactionsResponse, TransactionalId,
@@ -43,7 +43,7 @@ impl Handler for Api {
 }
 
 fn shape(id: &TransactionalId, txn: &TxnDescription) -> TransactionState {
-    let topics = by_topic(&txn.partitions).into_iter().map(|(name, partitions)| {
+    let topics = partitions_by_topic(&txn.partitions).into_iter().map(|(name, partitions)| {
         TopicData::default().with_topic(messages::TopicName(text(name))).with_partitions(partitions)
     });
     TransactionState::default()
@@ -51,7 +51,7 @@ fn shape(id: &TransactionalId, txn: &TxnDescription) -> TransactionState {
         .with_transaction_state(text(txn.state.name()))
         .with_transaction_timeout_ms(txn.timeout_ms)
         .with_transaction_start_time_ms(txn.start_ms)
-        .with_producer_id(messages::ProducerId(txn.owner.id.0))
-        .with_producer_epoch(txn.owner.epoch.0)
+        .with_producer_id(messages::ProducerId(txn.producer.id.0))
+        .with_producer_epoch(txn.producer.epoch.0)
         .with_topics(topics.collect())
 }

@@ -20,12 +20,12 @@ impl Handler for Api {
 
     async fn handle(broker: &Broker, call: &Call<EndTxnRequest>) -> EndTxnResponse {
         let (request, version) = (&call.request, call.header.version);
-        let ended = broker.txns.end(EndTxnParams {
+        let ended = broker.txns.end_txn(EndTxnParams {
             transactional_id: shared(&request.transactional_id),
-            owner: ProducerIdAndEpoch::new(*request.producer_id, request.producer_epoch),
+            producer: ProducerIdAndEpoch::new(*request.producer_id, request.producer_epoch),
             commit: request.committed,
-            client: if version >= 5 { TransactionVersion::NEWEST } else { TransactionVersion::default() },
-            fresh: None,
+            client_version: if version >= 5 { TransactionVersion::V2 } else { TransactionVersion::default() },
+            new_producer_id: None,
         });
         let response = EndTxnResponse::default();
         match ended.await {

@@ -38,11 +38,11 @@ impl Handler for Api {
             (Some(id), is_new, _) => {
                 // A client that knows of one broker only may not have asked for a coordinator (D2).
                 auto_create::internal(broker, TXN_TOPIC).await;
-                let owner = broker.txns.init(InitProducerIdParams {
+                let owner = broker.txns.init_producer_id(InitProducerIdParams {
                     transactional_id: shared(id),
                     timeout_ms: request.transaction_timeout_ms,
-                    expected: (!is_new).then_some(sent),
-                    fresh: None,
+                    expected_producer: (!is_new).then_some(sent),
+                    new_producer_id: None,
                 });
                 let version = call.header.version;
                 owner.await.map_err(|refusal| border::txn_code_before(&refusal, version, 4))

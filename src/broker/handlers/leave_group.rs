@@ -25,7 +25,7 @@ impl Handler for Api {
         let response = LeaveGroupResponse::default();
         match outcome {
             Ok(left) if version < 3 => {
-                let code = left.first().map_or(0, |one| border::group_outcome(&one.outcome));
+                let code = left.first().map_or(0, |one| border::group_outcome(&one.result));
                 response.with_error_code(code)
             }
             Ok(left) => response.with_members(left.iter().map(shape).collect()),
@@ -54,5 +54,5 @@ fn shape(left: &MemberLeaveResult) -> MemberResponse {
     MemberResponse::default()
         .with_member_id(text(&left.member.member_id))
         .with_group_instance_id(text_option(left.member.group_instance_id.as_ref()))
-        .with_error_code(border::group_outcome(&left.outcome))
+        .with_error_code(border::group_outcome(&left.result))
 }

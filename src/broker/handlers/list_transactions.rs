@@ -37,7 +37,7 @@ impl Handler for Api {
         let request = &call.request;
         let response = ListTransactionsResponse::default();
         let pattern = request.transactional_id_pattern.as_ref().filter(|text| !text.is_empty());
-        let pattern = match pattern.map(|text| TxnFilter::pattern(text)).transpose() {
+        let pattern = match pattern.map(|text| TxnFilter::compile_pattern(text)).transpose() {
             Ok(pattern) => pattern,
             Err(_) => {
                 return response.with_error_code(ErrorCode::InvalidRegularExpression as i16);

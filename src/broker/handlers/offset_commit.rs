@@ -30,7 +30,7 @@ impl Handler for Api {
             member_id: shared(&request.member_id),
             group_instance_id: shared_option(request.group_instance_id.as_ref()),
             retention_ms: Some(request.retention_time_ms).filter(|ms| *ms != -1),
-            knows_group_not_found: version >= 9,
+            supports_group_not_found: version >= 9,
             by_topic_id: version >= 10,
             topics: request.topics.iter().map(topic).collect(),
             transaction: None,

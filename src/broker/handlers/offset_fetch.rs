@@ -124,7 +124,7 @@ fn partition_of_one(partition: &FetchedOffset) -> OffsetFetchResponsePartition {
         committed_offset: partition.offset,
         committed_leader_epoch: partition.leader_epoch,
         metadata: Some(text(&partition.metadata)),
-        error_code: border::group_outcome(&partition.outcome),
+        error_code: border::group_outcome(&partition.result),
     }
 }
 
@@ -173,7 +173,7 @@ fn topic(topic: &FetchedTopicOffsets) -> OffsetFetchResponseTopics {
         committed_offset: partition.offset,
         committed_leader_epoch: partition.leader_epoch,
         metadata: Some(text(&partition.metadata)),
-        error_code: border::group_outcome(&partition.outcome),
+        error_code: border::group_outcome(&partition.result),
     });
     OffsetFetchResponseTopics {
         name: text(&topic.name),

@@ -44,7 +44,7 @@ impl Handler for Api {
             member_id: shared(&request.member_id),
             group_instance_id: shared_option(request.group_instance_id.as_ref()),
             retention_ms: None,
-            knows_group_not_found: version >= 6,
+            supports_group_not_found: version >= 6,
             by_topic_id: version >= 6,
             topics: request.topics.iter().map(topic).collect(),
             transaction: None,
@@ -73,7 +73,7 @@ async fn admitted(
     };
     let admitted = admit(broker, &writer, &[Target { partition, base_sequence: -1 }]).await;
     let proof = admitted.into_iter().next().unwrap_or(Err(RetriableTxnError::NotCoordinator.into()))?;
-    Ok(OffsetTransaction { producer_id, producer_epoch, proof })
+    Ok(OffsetTransaction { producer_id, producer_epoch, guard: proof })
 }
 
 fn topic(topic: &TxnOffsetCommitRequestTopic) -> OffsetCommitTopic {

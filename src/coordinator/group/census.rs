@@ -50,7 +50,7 @@ impl Census {
         }
     }
 
-    pub fn show(&self, page: &mut MetricsPage) {
+    pub fn write_metrics(&self, page: &mut MetricsPage) {
         let mut by_state = |reading, counts: &ByState, states: &[&str]| {
             for state in states {
                 page.put_with(reading, &[state], counts.get(*state).unwrap_or(&0));

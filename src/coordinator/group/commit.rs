@@ -62,7 +62,7 @@ impl Turn<'_> {
         }
         self.write(records)?;
         if let Some(transaction) = ask.transaction {
-            let OffsetTransaction { producer_id, producer_epoch, proof } = transaction;
+            let OffsetTransaction { producer_id, producer_epoch, guard: proof } = transaction;
             self.decision.write = AppendMode::Transactional { producer_id, producer_epoch, proof };
         }
         Ok(outcomes)
@@ -91,7 +91,7 @@ impl Turn<'_> {
         match self.state.classic(&ask.group_id) {
             _ if ask.generation_id < 0 => Ok(()),
             Some(_) => Err(GroupClientError::UnknownMember.into()),
-            None if ask.knows_group_not_found => Err(not_found(&ask.group_id)),
+            None if ask.supports_group_not_found => Err(not_found(&ask.group_id)),
             None => {
                 let sent = ask.generation_id;
                 Err(GroupClientError::IllegalGeneration { sent, current: -1 }.into())

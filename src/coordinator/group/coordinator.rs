@@ -168,7 +168,7 @@ impl GroupCoordinator {
         match self.ask(&ask.group_id.clone(), GroupRequest::Heartbeat(ask)).await {
             Ok(GroupAnswer::Heartbeat(outcome)) => outcome,
             Ok(other) => mismatched(&other),
-            Err(GroupError::NotNow(RetriableGroupError::Loading)) => Ok(()),
+            Err(GroupError::Retriable(RetriableGroupError::Loading)) => Ok(()),
             Err(error) => Err(error),
         }
     }
@@ -254,7 +254,7 @@ impl GroupCoordinator {
                 Ok((GroupAnswer::List(groups), _)) => listed.extend(groups),
                 Ok((other, _)) => mismatched(&other),
                 Err(error) => match unanswered(&error) {
-                    GroupError::NotNow(RetriableGroupError::NotCoordinator) => {}
+                    GroupError::Retriable(RetriableGroupError::NotCoordinator) => {}
                     error => return Err(error),
                 },
             }
@@ -280,7 +280,7 @@ impl GroupCoordinator {
     }
 
     /// Walks all groups, holding one partition's lock at a time.
-    pub fn census(&self) -> Census {
+    pub fn count_groups(&self) -> Census {
         let mut census = Census::default();
         self.shared.shards.all().values().for_each(|shard| census.add(shard));
         census

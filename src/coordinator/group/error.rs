@@ -13,7 +13,7 @@ pub enum GroupError {
     Client(#[from] GroupClientError),
     /// Nobody did wrong; the same request can succeed later, or elsewhere.
     #[error(transparent)]
-    NotNow(#[from] RetriableGroupError),
+    Retriable(#[from] RetriableGroupError),
     /// A consumer group refused its member.
     #[error(transparent)]
     Consumer(#[from] ConsumerGroupError),

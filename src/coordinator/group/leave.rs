@@ -14,7 +14,7 @@ impl Turn<'_> {
         let Some(group) = groups.get_mut(&ask.group_id) else {
             let left = ask.members.into_iter().map(|member| MemberLeaveResult {
                 member,
-                outcome: Err(GroupClientError::UnknownMember.into()),
+                result: Err(GroupClientError::UnknownMember.into()),
             });
             return self.answer(GroupAnswer::Leave(left.collect()));
         };
@@ -26,7 +26,7 @@ impl Turn<'_> {
                     Reason::Leave.of(&id).with_client_reason(member.reason.as_ref())
                 });
             });
-            left.push(MemberLeaveResult { member, outcome });
+            left.push(MemberLeaveResult { member, result: outcome });
         }
         if let Some(cause) = cause
             && group.state != ClassicGroupState::Empty

@@ -126,7 +126,7 @@ impl GroupCoordinator {
         let fetched: Result<_, GroupError> =
             fetch.await.map_err(|error| match unanswered(&error) {
                 // Consumers before 3.9 do not know the other code here and would give up.
-                GroupError::NotNow(RetriableGroupError::NotAvailable) => RetriableGroupError::NotCoordinator.into(),
+                GroupError::Retriable(RetriableGroupError::NotAvailable) => RetriableGroupError::NotCoordinator.into(),
                 error => error,
             })?;
         let mut fetched = fetched?;
@@ -217,7 +217,7 @@ fn refused(id: TopicId, name: TopicName, partitions: Vec<i32>, error: &GroupErro
 
 fn unknown_fetch(topic: OffsetFetchTopic) -> FetchedTopicOffsets {
     let partitions = topic.partitions.iter().map(|partition| FetchedOffset {
-        outcome: Err(GroupClientError::UnknownTopicId(topic.id).into()),
+        result: Err(GroupClientError::UnknownTopicId(topic.id).into()),
         ..FetchedOffset::of(*partition, None)
     });
     FetchedTopicOffsets { id: topic.id, partitions: partitions.collect(), name: topic.name }

@@ -369,10 +369,10 @@ impl FetchedOffset {
             Some(c) => (c.offset, c.leader_epoch, c.metadata.clone()),
             None => (NO_OFFSET, -1, "".into()),
         };
-        Self { partition, offset, leader_epoch, metadata, outcome: Ok(()) }
+        Self { partition, offset, leader_epoch, metadata, result: Ok(()) }
     }
 
     fn unstable(partition: i32) -> Self {
-        Self { outcome: Err(RetriableGroupError::UnstableOffset.into()), ..Self::of(partition, None) }
+        Self { result: Err(RetriableGroupError::UnstableOffset.into()), ..Self::of(partition, None) }
     }
 }

@@ -125,7 +125,7 @@ pub struct LeavingMember {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberLeaveResult {
     pub member: LeavingMember,
-    pub outcome: Result<(), GroupError>,
+    pub result: Result<(), GroupError>,
 }
 
 /// OffsetCommit (key 8), TxnOffsetCommit (key 28).
@@ -140,7 +140,7 @@ pub struct OffsetCommitParams {
     pub retention_ms: Option<i64>,
     /// Version 9 and later (6 of TxnOffsetCommit): an unknown group is called that, not an illegal
     /// generation.
-    pub knows_group_not_found: bool,
+    pub supports_group_not_found: bool,
     /// Version 10 and later (6 of TxnOffsetCommit): topics come by id.
     pub by_topic_id: bool,
     pub topics: Vec<OffsetCommitTopic>,
@@ -160,7 +160,7 @@ impl OffsetCommitParams {
 pub struct OffsetTransaction {
     pub producer_id: ProducerId,
     pub producer_epoch: ProducerEpoch,
-    pub proof: VerificationGuard,
+    pub guard: VerificationGuard,
 }
 
 /// Offsets of one topic, named by id or by name.
@@ -228,7 +228,7 @@ pub struct FetchedOffset {
     pub offset: Offset,
     pub leader_epoch: i32,
     pub metadata: Arc<str>,
-    pub outcome: Result<(), GroupError>,
+    pub result: Result<(), GroupError>,
 }
 
 /// A group as DescribeGroups (key 15) shows it.

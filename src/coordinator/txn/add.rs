@@ -9,7 +9,7 @@ use crate::common::TopicPartition;
 impl Turn<'_> {
     pub fn add(&mut self, ask: AddPartitionsParams) -> Result<(), TxnError> {
         self.check_complete(&ask.transactional_id)?;
-        let txn = self.owned(&ask.transactional_id, ask.owner)?;
+        let txn = self.owned(&ask.transactional_id, ask.producer)?;
         let is_ongoing = txn.state == TxnState::Ongoing;
         if is_ongoing && ask.partitions.is_subset(&txn.partitions) {
             return Ok(());
@@ -18,7 +18,7 @@ impl Turn<'_> {
         let record = Txn {
             partitions: txn.partitions.clone().union(ask.partitions),
             start_ms: if is_ongoing { txn.start_ms } else { now_ms },
-            client: ask.client,
+            client: ask.client_version,
             ..txn.to(TxnState::Ongoing, now_ms)
         };
         self.write(&ask.transactional_id, Some(record)).map(drop)
@@ -26,7 +26,7 @@ impl Turn<'_> {
 
     /// Whether each partition is part of the producer's open transaction.
     pub fn verify(&self, ask: VerifyPartitionsParams) -> Result<Vec<(TopicPartition, bool)>, TxnError> {
-        let txn = self.owned(&ask.transactional_id, ask.owner)?;
+        let txn = self.owned(&ask.transactional_id, ask.producer)?;
         if txn.state.prepared().is_some() {
             return Err(TxnError::ConcurrentTransactions);
         }

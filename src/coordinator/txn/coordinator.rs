@@ -93,11 +93,11 @@ impl TxnCoordinator {
     ///
     /// # Errors
     /// [`TxnRefusal`]; nothing has changed, but that a transaction before may now be aborted.
-    pub async fn init(&self, mut ask: InitProducerIdParams) -> Result<ProducerIdAndEpoch, TxnCoordinatorError> {
+    pub async fn init_producer_id(&self, mut ask: InitProducerIdParams) -> Result<ProducerIdAndEpoch, TxnCoordinatorError> {
         loop {
             match self.ask(&ask.transactional_id, TxnRequest::Init(ask.clone())).await? {
                 TxnAnswer::Init(outcome) => return Ok(outcome?),
-                TxnAnswer::NeedsProducerId => ask.fresh = Some(self.fresh().await?),
+                TxnAnswer::NeedsProducerId => ask.new_producer_id = Some(self.fresh().await?),
                 other => mismatched(&other),
             }
         }
@@ -107,7 +107,7 @@ impl TxnCoordinator {
     ///
     /// # Errors
     /// [`TxnRefusal`]; nothing has changed.
-    pub async fn add(&self, ask: AddPartitionsParams) -> Result<(), TxnCoordinatorError> {
+    pub async fn add_partitions(&self, ask: AddPartitionsParams) -> Result<(), TxnCoordinatorError> {
         match self.ask(&ask.transactional_id.clone(), TxnRequest::Add(ask)).await? {
             TxnAnswer::Add(outcome) => Ok(outcome?),
             other => mismatched(&other),
@@ -118,7 +118,7 @@ impl TxnCoordinator {
     ///
     /// # Errors
     /// [`TxnRefusal`].
-    pub async fn verify(
+    pub async fn verify_partitions(
         &self,
         ask: VerifyPartitionsParams,
     ) -> Result<Vec<(TopicPartition, bool)>, TxnCoordinatorError> {
@@ -133,11 +133,11 @@ impl TxnCoordinator {
     ///
     /// # Errors
     /// [`TxnRefusal`]; nothing has changed.
-    pub async fn end(&self, mut ask: EndTxnParams) -> Result<Option<ProducerIdAndEpoch>, TxnCoordinatorError> {
+    pub async fn end_txn(&self, mut ask: EndTxnParams) -> Result<Option<ProducerIdAndEpoch>, TxnCoordinatorError> {
         loop {
             match self.ask(&ask.transactional_id, TxnRequest::End(ask.clone())).await? {
                 TxnAnswer::End(outcome) => return Ok(outcome?),
-                TxnAnswer::NeedsProducerId => ask.fresh = Some(self.fresh().await?),
+                TxnAnswer::NeedsProducerId => ask.new_producer_id = Some(self.fresh().await?),
                 other => mismatched(&other),
             }
         }
@@ -165,7 +165,7 @@ impl TxnCoordinator {
                 Ok((TxnAnswer::List(found), _)) => listed.extend(found),
                 Ok((other, _)) => mismatched(&other),
                 Err(error) => match unanswered(&error) {
-                    TxnCoordinatorError::NotNow(RetriableTxnError::NotCoordinator) => {}
+                    TxnCoordinatorError::Retriable(RetriableTxnError::NotCoordinator) => {}
                     error => return Err(error),
                 },
             }

@@ -20,7 +20,7 @@ enum End {
 
 impl Turn<'_> {
     pub fn decide_end(&mut self, ask: &EndTxnParams) -> TxnAnswer {
-        let outcome = match ask.client.bumps_epoch() {
+        let outcome = match ask.client_version.bumps_epoch() {
             true => self.end_and_bump(ask).map(|owner| owner.map(Some)),
             false => self.end_as_before(ask).map(|()| Some(None)),
         };
@@ -33,7 +33,7 @@ impl Turn<'_> {
 
     /// Of clients that keep their epoch.
     fn end_as_before(&mut self, ask: &EndTxnParams) -> Result<(), TxnError> {
-        let txn = self.owned(&ask.transactional_id, ask.owner)?.clone();
+        let txn = self.owned(&ask.transactional_id, ask.producer)?.clone();
         match txn.state {
             TxnState::Ongoing => {
                 let none = ProducerId::NONE;
@@ -55,12 +55,12 @@ impl Turn<'_> {
             // What is done already has no epoch left that the client could be told.
             End::Done | End::AbortNothing => self.cx.now_ms,
         };
-        let next = match (txn.owner.is_exhausted(), ask.fresh) {
+        let next = match (txn.owner.is_exhausted(), ask.new_producer_id) {
             (true, None) => return Ok(None),
             (true, Some(fresh)) => fresh,
             (false, _) => ProducerId::NONE,
         };
-        let prepared = self.prepare(ask, &txn, ask.client, next, start_ms)?;
+        let prepared = self.prepare(ask, &txn, ask.client_version, next, start_ms)?;
         Ok(Some(owner_after(&prepared)))
     }
 
@@ -79,7 +79,7 @@ impl Turn<'_> {
         let at = self.write(id, Some(record.clone()))?;
         self.owe_markers(id, &record, at);
         if client.bumps_epoch() {
-            self.soft.last_epochs.insert(id.clone(), ask.owner.epoch);
+            self.soft.last_epochs.insert(id.clone(), ask.producer.epoch);
         }
         Ok(record)
     }
@@ -90,7 +90,7 @@ impl Turn<'_> {
         let client = Some(self.version()).filter(|version| version.bumps_epoch());
         let client = client.unwrap_or_default();
         let (owner, commit, fresh) = (txn.owner, false, None);
-        let ask = EndTxnParams { transactional_id: id.clone(), owner, commit, client, fresh };
+        let ask = EndTxnParams { transactional_id: id.clone(), producer: owner, commit, client_version: client, new_producer_id: fresh };
         let (none, start_ms) = (ProducerId::NONE, txn.start_ms);
         if client.bumps_epoch() {
             return self.prepare(&ask, txn, client, none, start_ms).map(drop);
@@ -127,15 +127,15 @@ fn owner_after(txn: &Txn) -> ProducerIdAndEpoch {
 /// An epoch alone does not tell a retry from the next end, so the state decides as well. To be asked
 /// once the transaction before is complete.
 fn check_end(txn: &Txn, ask: &EndTxnParams) -> Result<End, TxnError> {
-    let is_after_exchange = ask.owner.id == txn.previous_producer_id
-        && ask.owner.is_last()
+    let is_after_exchange = ask.producer.id == txn.previous_producer_id
+        && ask.producer.is_last()
         && txn.owner.epoch == ProducerEpoch(0);
-    if ask.owner.id != txn.owner.id && !is_after_exchange {
+    if ask.producer.id != txn.owner.id && !is_after_exchange {
         return Err(TxnError::InvalidProducerIdMapping);
     }
-    let is_retry = ask.owner.precedes(txn.owner) || is_after_exchange;
+    let is_retry = ask.producer.precedes(txn.owner) || is_after_exchange;
     let has_ended = matches!(txn.state, TxnState::CompleteCommit | TxnState::CompleteAbort);
-    if ask.owner.epoch != txn.owner.epoch && !(is_retry && has_ended) {
+    if ask.producer.epoch != txn.owner.epoch && !(is_retry && has_ended) {
         return Err(TxnError::ProducerFenced);
     }
     match (txn.state, is_retry) {

@@ -7,7 +7,7 @@ pub enum TxnCoordinatorError {
     Txn(#[from] TxnError),
     /// Nobody did wrong; the same request can succeed later, or elsewhere.
     #[error(transparent)]
-    NotNow(#[from] RetriableTxnError),
+    Retriable(#[from] RetriableTxnError),
 }
 
 /// What to wait for, or where to go.

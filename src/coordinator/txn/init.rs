@@ -23,12 +23,12 @@ impl Turn<'_> {
     fn init(&mut self, ask: &InitProducerIdParams) -> Result<Option<ProducerIdAndEpoch>, TxnError> {
         let id = &ask.transactional_id;
         self.check_complete(id)?;
-        let txn = match (self.state.get(id), ask.fresh) {
+        let txn = match (self.state.get(id), ask.new_producer_id) {
             (Some(txn), _) => txn.clone(),
             (None, Some(fresh)) => Arc::new(Txn::new(fresh)),
             (None, None) => return Ok(None),
         };
-        if ask.expected.is_some_and(|expected| !may_be(&txn, expected)) {
+        if ask.expected_producer.is_some_and(|expected| !may_be(&txn, expected)) {
             return Err(TxnError::ProducerFenced);
         }
         if txn.state == TxnState::Ongoing {
@@ -42,7 +42,7 @@ impl Turn<'_> {
     fn take_over(&mut self, ask: &InitProducerIdParams, txn: &Txn) -> Result<Option<ProducerIdAndEpoch>, TxnError> {
         let id = &ask.transactional_id;
         let (next, last) = self.next_incarnation(ask, txn)?;
-        let owner = match (next, ask.fresh) {
+        let owner = match (next, ask.new_producer_id) {
             (Some(owner), _) => owner,
             (None, Some(fresh)) => ProducerIdAndEpoch { id: fresh, epoch: ProducerEpoch(0) },
             (None, None) => return Ok(None),
@@ -67,7 +67,7 @@ impl Turn<'_> {
         txn: &Txn,
     ) -> Result<(Option<ProducerIdAndEpoch>, Option<ProducerEpoch>), TxnError> {
         let bumped = (!txn.owner.is_exhausted()).then(|| txn.owner.bumped());
-        let Some(expected) = ask.expected.map(|owner| owner.epoch) else {
+        let Some(expected) = ask.expected_producer.map(|owner| owner.epoch) else {
             return Ok((bumped, None));
         };
         let is_current = txn.owner.epoch == ProducerEpoch::NONE || expected == txn.owner.epoch;

@@ -10,7 +10,7 @@ impl Turn<'_> {
     pub fn describe(&self, id: &TransactionalId) -> Result<TxnDescription, TxnError> {
         let txn = self.state.get(id).ok_or(TxnError::TransactionalIdNotFound)?;
         Ok(TxnDescription {
-            owner: txn.owner,
+            producer: txn.owner,
             state: txn.state,
             timeout_ms: txn.timeout_ms,
             start_ms: txn.start_ms,

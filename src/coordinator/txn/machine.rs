@@ -219,11 +219,11 @@ impl<'a> Turn<'a> {
         self.decision.effects.push(TxnEffect::WriteMarkers(TxnMarkers {
             transactional_id: id.clone(),
             at,
-            owner: txn.owner,
+            producer: txn.owner,
             commit,
             partitions: txn.partitions.clone(),
             coordinator_epoch: self.cx.epoch,
-            client: txn.client,
+            client_version: txn.client,
         }));
     }
 }

@@ -28,5 +28,5 @@ pub use record::TxnRecord;
 pub use state::{Transactions, Txn};
 pub use types::{
     AddPartitionsParams, TransactionVersion, TxnDescription, EndTxnParams, InitProducerIdParams, TxnListing, TxnMarkers, ProducerIdAndEpoch,
-    TxnFilter, TxnState, VerifyPartitionsParams, by_topic,
+    TxnFilter, TxnState, VerifyPartitionsParams, partitions_by_topic,
 };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use imbl::OrdSet;
 
 use super::state::Txn;
-use super::types::{TransactionVersion, ProducerIdAndEpoch, TxnState, by_topic};
+use super::types::{TransactionVersion, ProducerIdAndEpoch, TxnState, partitions_by_topic};
 use crate::common::{ProducerId, TopicPartition, TransactionalId};
 use crate::coordinator::decided;
 use crate::machine::{JournalRecord, Record};
@@ -54,7 +54,7 @@ impl Record for TxnRecord {
 
 impl From<&Txn> for stored::TransactionLogValue {
     fn from(txn: &Txn) -> Self {
-        let topics = by_topic(&txn.partitions).into_iter().map(|(topic, partition_ids)| {
+        let topics = partitions_by_topic(&txn.partitions).into_iter().map(|(topic, partition_ids)| {
             stored::PartitionsSchema { topic: topic.clone(), partition_ids }
         });
         // Kafka has no list where no transaction can have partitions.

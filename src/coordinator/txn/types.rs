@@ -110,7 +110,7 @@ pub struct TransactionVersion(pub i16);
 
 impl TransactionVersion {
     /// Of those that end transactions with a new epoch.
-    pub const NEWEST: Self = Self(2);
+    pub const V2: Self = Self(2);
 
     /// Each end of a transaction gives the client a new epoch (KIP-890).
     pub fn bumps_epoch(self) -> bool {
@@ -124,25 +124,25 @@ pub struct InitProducerIdParams {
     pub transactional_id: TransactionalId,
     pub timeout_ms: i32,
     /// Who the client has been so far (KIP-360).
-    pub expected: Option<ProducerIdAndEpoch>,
+    pub expected_producer: Option<ProducerIdAndEpoch>,
     /// A producer id that nobody has, if the last answer was [`super::TxnAnswer::NeedsProducerId`].
-    pub fresh: Option<ProducerId>,
+    pub new_producer_id: Option<ProducerId>,
 }
 
 /// AddPartitionsToTxn, AddOffsetsToTxn.
 #[derive(Debug, Clone)]
 pub struct AddPartitionsParams {
     pub transactional_id: TransactionalId,
-    pub owner: ProducerIdAndEpoch,
+    pub producer: ProducerIdAndEpoch,
     pub partitions: OrdSet<TopicPartition>,
-    pub client: TransactionVersion,
+    pub client_version: TransactionVersion,
 }
 
 /// AddPartitionsToTxn of a broker that is about to append (KIP-890).
 #[derive(Debug, Clone)]
 pub struct VerifyPartitionsParams {
     pub transactional_id: TransactionalId,
-    pub owner: ProducerIdAndEpoch,
+    pub producer: ProducerIdAndEpoch,
     pub partitions: Vec<TopicPartition>,
 }
 
@@ -150,11 +150,11 @@ pub struct VerifyPartitionsParams {
 #[derive(Debug, Clone)]
 pub struct EndTxnParams {
     pub transactional_id: TransactionalId,
-    pub owner: ProducerIdAndEpoch,
+    pub producer: ProducerIdAndEpoch,
     pub commit: bool,
-    pub client: TransactionVersion,
+    pub client_version: TransactionVersion,
     /// As in [`InitProducer`].
-    pub fresh: Option<ProducerId>,
+    pub new_producer_id: Option<ProducerId>,
 }
 
 /// Markers that are owed to the partitions of a prepared transaction.
@@ -163,12 +163,12 @@ pub struct TxnMarkers {
     pub transactional_id: TransactionalId,
     /// Where the record stands that prepared it: no other transaction has that one.
     pub at: Position,
-    pub owner: ProducerIdAndEpoch,
+    pub producer: ProducerIdAndEpoch,
     pub commit: bool,
     pub partitions: OrdSet<TopicPartition>,
     /// Epoch of the leader that owes them.
     pub coordinator_epoch: i32,
-    pub client: TransactionVersion,
+    pub client_version: TransactionVersion,
 }
 
 /// Which transactions ListTransactions wants.
@@ -187,13 +187,13 @@ pub struct TxnFilter {
 impl TxnFilter {
     /// # Errors
     /// What is wrong with the expression.
-    pub fn pattern(text: &str) -> Result<Regex, PatternFault> {
+    pub fn compile_pattern(text: &str) -> Result<Regex, PatternFault> {
         compile(text, Alphabet::Unicode)
     }
 }
 
 /// Partitions under the names of their topics.
-pub fn by_topic(partitions: &OrdSet<TopicPartition>) -> BTreeMap<&TopicName, Vec<i32>> {
+pub fn partitions_by_topic(partitions: &OrdSet<TopicPartition>) -> BTreeMap<&TopicName, Vec<i32>> {
     let mut topics: BTreeMap<&TopicName, Vec<i32>> = BTreeMap::new();
     for one in partitions {
         topics.entry(&one.topic).or_default().push(one.partition);
@@ -210,7 +210,7 @@ pub struct TxnListing {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TxnDescription {
-    pub owner: ProducerIdAndEpoch,
+    pub producer: ProducerIdAndEpoch,
     pub state: TxnState,
     pub timeout_ms: i32,
     /// -1: none has begun.

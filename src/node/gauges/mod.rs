@@ -42,7 +42,7 @@ pub fn register(broker: &Arc<Broker>, frames: MemoryPool, draining: Arc<AtomicBo
         measure_cluster(page, &broker.publisher.image(), id);
         measure_quorum(page, &broker);
         broker.request_counters.report_metrics(page);
-        broker.groups.census().show(page);
+        broker.groups.count_groups().write_metrics(page);
         idleness.measure(page, broker.env.clock.now().0, broker.env.tasks.busy_times());
         process::measure(page, &broker.env.files);
     });

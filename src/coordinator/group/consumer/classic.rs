@@ -79,8 +79,8 @@ impl Turn<'_> {
         let before = enter(&mut work, &ask, member_id)?;
         let (session_ms, rebalance_ms) = (ask.session_timeout_ms, ask.rebalance_timeout_ms);
         let owned = by_id(&wanted.owned_partitions, &self.image);
-        let about = told(&before.about, ask, wanted);
-        let changed = self.subscribe(&mut work, member_id, &before.about, about)?;
+        let about = told(&before.subscription, ask, wanted);
+        let changed = self.subscribe(&mut work, member_id, &before.subscription, about)?;
         self.renew_epoch(&mut work, changed.subscription.then(|| cause.clone()));
         if downgrades {
             let is_stale = work.group.target_epoch.epoch < work.group.epoch.epoch;
@@ -155,7 +155,7 @@ impl Turn<'_> {
     /// From the first time that it is asked to, a member has its rebalance timeout to join.
     fn ask_to_join(&mut self, group: &GroupId, id: &MemberId, member: &ConsumerMember) {
         if !self.timers.has(&Timer::ClassicJoin(group.clone(), id.clone())) {
-            self.arm_member(Timer::ClassicJoin, group, id, member.about.rebalance_timeout_ms);
+            self.arm_member(Timer::ClassicJoin, group, id, member.subscription.rebalance_timeout_ms);
         }
     }
 
@@ -179,13 +179,13 @@ impl Turn<'_> {
                 }
                 Err(error) => Err(error),
             };
-            left.push(MemberLeaveResult { member, outcome });
+            left.push(MemberLeaveResult { member, result: outcome });
         }
         if let Some(cause) = cause
             && let Err(error) = self.fence(groups, Work::on(&ask.group_id, group), &gone, cause)
         {
-            let failed = left.iter_mut().filter(|member| member.outcome.is_ok());
-            failed.for_each(|member| member.outcome = Err(error.clone()));
+            let failed = left.iter_mut().filter(|member| member.result.is_ok());
+            failed.for_each(|member| member.result = Err(error.clone()));
         }
         self.answer(GroupAnswer::Leave(left));
     }
@@ -230,7 +230,7 @@ fn joined(member_id: &MemberId, generation_id: i32, protocol: &std::sync::Arc<st
 
 /// Whether it speaks the consumer protocol, with an assignor that all classic members have.
 fn supports(group: &ConsumerGroup, ask: &JoinParams) -> bool {
-    let classic = || group.members.values().filter_map(|member| member.about.classic.as_ref());
+    let classic = || group.members.values().filter_map(|member| member.subscription.classic.as_ref());
     let all_have = |name| classic().all(|side| side.protocols.iter().any(|p| p.name == name));
     *ask.protocol_type == *CONSUMER
         && ask.protocols.iter().any(|protocol| all_have(protocol.name.clone()))
@@ -292,7 +292,7 @@ fn classic_member<'g>(
             found.1
         }
     };
-    let classic = member.about.classic.as_ref().ok_or(GroupClientError::UnknownMember)?;
+    let classic = member.subscription.classic.as_ref().ok_or(GroupClientError::UnknownMember)?;
     let current = member.current.epoch;
     if generation_id != current {
         return Err(GroupClientError::IllegalGeneration { sent: generation_id, current }.into());

@@ -122,7 +122,7 @@ impl Turn<'_> {
         let stays = group.members.iter().filter(|(id, _)| !leaving.contains(*id));
         let mut count = 0;
         for (_, member) in stays {
-            if member.about.classic.is_none() {
+            if member.subscription.classic.is_none() {
                 return false;
             }
             count += 1;
@@ -133,7 +133,7 @@ impl Turn<'_> {
     /// The same for a static member that a classic one replaces.
     pub fn may_downgrade_without(&self, group: &ConsumerGroup, member: &ConsumerMember) -> bool {
         let (all, classic) = (group.members.len(), group.classic_members());
-        member.about.classic.is_none()
+        member.subscription.classic.is_none()
             && classic + 1 == all
             && self.may(MigrationPolicy::Downgrade)
             && all <= self.size_max()
@@ -205,7 +205,7 @@ impl NotConverted {
 }
 
 fn to_classic(id: &MemberId, member: &ConsumerMember) -> Member {
-    let about = &member.about;
+    let about = &member.subscription;
     let classic = about.classic.clone();
     let (session_timeout_ms, protocols) =
         classic.map_or((0, Vec::new()), |classic| (classic.session_timeout_ms, classic.protocols));

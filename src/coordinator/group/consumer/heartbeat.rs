@@ -40,7 +40,7 @@ pub fn check(ask: &ConsumerHeartbeatParams, config: &GroupConfig) -> Result<(), 
     let is_blank = |text: &str| text.trim().is_empty();
     let is_blank_option = |text: &Option<Arc<str>>| text.as_deref().is_some_and(is_blank);
     let invalid = |why| Err(ConsumerGroupError::InvalidRequest(why));
-    let needs_id = ask.brings_member_id || ask.member_epoch > JOINS || ask.member_epoch == LEAVES;
+    let needs_id = ask.requires_member_id || ask.member_epoch > JOINS || ask.member_epoch == LEAVES;
     if needs_id && is_blank(&ask.member_id) {
         return invalid("MemberId can't be empty.");
     }
@@ -112,8 +112,8 @@ impl Turn<'_> {
         };
         let cause = work.cause_by(&member_id);
         let before = enter(&mut work, ask, &member_id)?;
-        let about = told(&before.about, ask);
-        let changed = self.subscribe(&mut work, &member_id, &before.about, about)?;
+        let about = told(&before.subscription, ask);
+        let changed = self.subscribe(&mut work, &member_id, &before.subscription, about)?;
         self.renew_epoch(&mut work, changed.bumps.then_some(cause));
         self.renew_target(&mut work)?;
         self.reconcile(&mut work, &member_id, changed.subscription, ask.owned.as_ref())?;
@@ -144,11 +144,11 @@ impl Turn<'_> {
         before: &Current,
         member: &ConsumerMember,
     ) {
-        if *before == *member.current || member.about.classic.is_some() {
+        if *before == *member.current || member.subscription.classic.is_some() {
             return;
         }
         if member.current.state == MemberState::Unrevoked {
-            let timeout_ms = member.about.rebalance_timeout_ms;
+            let timeout_ms = member.subscription.rebalance_timeout_ms;
             self.arm_member(Timer::Revoke, group_id, member_id, timeout_ms);
         } else {
             self.timers.cancel(&Timer::Revoke(group_id.clone(), member_id.clone()));
@@ -331,7 +331,7 @@ fn enter(
         return Ok(work.group.members.get(id).cloned().unwrap_or_default());
     };
     if joins {
-        if member.about.classic.is_none() && member.current.epoch != LEAVES_FOR_A_WHILE {
+        if member.subscription.classic.is_none() && member.current.epoch != LEAVES_FOR_A_WHILE {
             let (member, instance) = (id.clone(), instance.clone());
             return Err(ConsumerGroupError::InstanceUnreleased { member, instance, owner });
         }
@@ -353,10 +353,10 @@ pub fn replace(
     work.remove_member(old);
     let current =
         Arc::new(Current { epoch: 0, previous_epoch: 0, ..Current::clone(&member.current) });
-    work.push(ConsumerChange::Member(new.clone(), Some(member.about.clone())));
+    work.push(ConsumerChange::Member(new.clone(), Some(member.subscription.clone())));
     work.push(ConsumerChange::Target(new.clone(), Some(target)));
     work.push(ConsumerChange::Current(new.clone(), Some(current.clone())));
-    ConsumerMember { about: member.about.clone(), current }
+    ConsumerMember { subscription: member.subscription.clone(), current }
 }
 
 pub fn unknown(member: &MemberId, group: &GroupId) -> ConsumerGroupError {

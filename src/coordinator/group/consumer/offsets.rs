@@ -26,9 +26,9 @@ impl ConsumerGroup {
         }
         let found = self.members.get(&ask.member_id);
         let member = found.ok_or_else(|| unknown(&ask.member_id, &ask.group_id))?;
-        let is_old = ask.transaction.is_none() && !ask.knows_group_not_found;
-        if is_old && member.about.classic.is_none() {
-            return Err(ConsumerGroupError::CommitTooOld.into());
+        let is_old = ask.transaction.is_none() && !ask.supports_group_not_found;
+        if is_old && member.subscription.classic.is_none() {
+            return Err(ConsumerGroupError::CommitVersionTooOld.into());
         }
         let current = member.current.epoch;
         if epoch > current {
@@ -79,7 +79,7 @@ impl ConsumerMember {
     /// TxnOffsetCommit before version 6 knows generations only, as it does not know groups.
     fn stale_commit(&self, ask: &OffsetCommitParams) -> GroupError {
         let (sent, current) = (ask.generation_id, self.current.epoch);
-        match ask.transaction.is_some() && !ask.knows_group_not_found {
+        match ask.transaction.is_some() && !ask.supports_group_not_found {
             true => GroupClientError::IllegalGeneration { sent, current }.into(),
             false => self.stale(sent),
         }
@@ -87,7 +87,7 @@ impl ConsumerMember {
 
     fn stale(&self, sent: i32) -> GroupError {
         let current = self.current.epoch;
-        match self.about.classic {
+        match self.subscription.classic {
             Some(_) => GroupClientError::IllegalGeneration { sent, current }.into(),
             None => ConsumerGroupError::StaleEpoch(sent).into(),
         }

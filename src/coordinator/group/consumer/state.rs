@@ -78,7 +78,7 @@ impl Current {
 /// A member: the last of its two records.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ConsumerMember {
-    pub about: Arc<Subscription>,
+    pub subscription: Arc<Subscription>,
     pub current: Arc<Current>,
 }
 
@@ -178,7 +178,7 @@ impl ConsumerGroup {
 
     fn set_about(&mut self, id: &MemberId, about: &Arc<Subscription>) {
         let member = self.members.entry(id.clone()).or_default();
-        let before = std::mem::replace(&mut member.about, about.clone());
+        let before = std::mem::replace(&mut member.subscription, about.clone());
         if let Some(instance) = &before.instance_id {
             self.instances.remove(instance);
         }
@@ -225,9 +225,9 @@ impl ConsumerGroup {
     fn remove(&mut self, id: &MemberId) {
         let Some(member) = self.members.remove(id) else { return };
         self.disown(&member.current);
-        self.unsubscribe(&member.about.regex);
+        self.unsubscribe(&member.subscription.regex);
         // Who replaced it may carry its instance id by now.
-        if let Some(instance) = &member.about.instance_id
+        if let Some(instance) = &member.subscription.instance_id
             && self.instances.get(instance) == Some(id)
         {
             self.instances.remove(instance);
@@ -260,13 +260,13 @@ impl ConsumerGroup {
 
     /// Topics of all members, those that their regular expressions stand for included.
     pub fn subscribed(&self) -> BTreeSet<TopicName> {
-        let named = self.members.values().flat_map(|member| &member.about.topics);
+        let named = self.members.values().flat_map(|member| &member.subscription.topics);
         let matched = self.regexes.values().flat_map(|resolved| &resolved.topics);
         named.chain(matched).cloned().collect()
     }
 
     pub fn is_subscribed(&self, topic: &str) -> bool {
-        self.members.values().any(|member| member.about.topics.contains(topic))
+        self.members.values().any(|member| member.subscription.topics.contains(topic))
             || self.regexes.values().any(|resolved| resolved.topics.contains(topic))
     }
 
@@ -290,7 +290,7 @@ impl ConsumerGroup {
     /// The assignor that most members ask for, if any asks for one.
     pub fn preferred_assignor(&self) -> Option<&Arc<str>> {
         let mut votes: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
-        for assignor in self.members.values().filter_map(|member| member.about.assignor.as_ref()) {
+        for assignor in self.members.values().filter_map(|member| member.subscription.assignor.as_ref()) {
             *votes.entry(assignor).or_default() += 1;
         }
         votes.into_iter().max_by_key(|(_, count)| *count).map(|(name, _)| name)
@@ -303,6 +303,6 @@ impl ConsumerGroup {
 
     /// How many members speak the classic protocol.
     pub fn classic_members(&self) -> usize {
-        self.members.values().filter(|member| member.about.classic.is_some()).count()
+        self.members.values().filter(|member| member.subscription.classic.is_some()).count()
     }
 }

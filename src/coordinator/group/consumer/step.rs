@@ -101,7 +101,7 @@ impl Turn<'_> {
         if work.was_classic {
             self.forget(groups, &work.id);
             for (id, member) in &work.group.members {
-                let Some(classic) = &member.about.classic else { continue };
+                let Some(classic) = &member.subscription.classic else { continue };
                 self.arm_member(Timer::Session, &work.id, id, classic.session_timeout_ms);
             }
         }
@@ -170,13 +170,13 @@ impl Turn<'_> {
     fn assignor_view(&self, group: &ConsumerGroup) -> assignor::Group {
         let mut partitions = BTreeMap::new();
         let members = group.members.iter().map(|(id, member)| {
-            let topics = self.topic_ids(group, &member.about);
+            let topics = self.topic_ids(group, &member.subscription);
             for topic in topics.iter().filter_map(|id| self.image.topics().by_id(*id)) {
                 partitions.insert(topic.id, topic.partition_count());
             }
             assignor::Member {
                 id: id.clone(),
-                instance_id: member.about.instance_id.clone(),
+                instance_id: member.subscription.instance_id.clone(),
                 topics,
                 target: group.target_of(id),
             }
@@ -210,7 +210,7 @@ impl Turn<'_> {
         let step = reconcile::Step {
             target_epoch,
             target: &work.group.target_of(id),
-            subscribed: &self.topic_ids(&work.group, &member.about),
+            subscribed: &self.topic_ids(&work.group, &member.subscription),
             subscription_changed,
             owned,
             has_owner: &|topic, partition| work.group.has_owner(topic, partition),

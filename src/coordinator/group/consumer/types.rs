@@ -33,7 +33,7 @@ pub struct ConsumerHeartbeatParams {
     /// As Kafka shows it: `/` and the address.
     pub client_host: Arc<str>,
     /// Version 1 and later: the member makes its own id (KIP-1082).
-    pub brings_member_id: bool,
+    pub requires_member_id: bool,
 }
 
 /// What a member is told.
@@ -85,7 +85,7 @@ pub enum ConsumerGroupError {
     #[error("member epoch {0} is not the current one")]
     StaleEpoch(i32),
     #[error("members of consumer groups commit with OffsetCommit 9 or later")]
-    CommitTooOld,
+    CommitVersionTooOld,
     #[error("{0}")]
     Assignor(String),
 }

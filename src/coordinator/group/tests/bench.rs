@@ -304,7 +304,7 @@ pub fn commit_as(member_id: &str, generation_id: i32, offset: i64) -> OffsetComm
         member_id: member_id.into(),
         group_instance_id: None,
         retention_ms: None,
-        knows_group_not_found: true,
+        supports_group_not_found: true,
         by_topic_id: false,
         transaction: None,
         topics: vec![OffsetCommitTopic {
@@ -340,7 +340,7 @@ pub fn short(answer: &GroupAnswer) -> String {
         GroupAnswer::Sync(outcome) => word(&outcome.as_ref().map(|_| ()).map_err(Clone::clone)),
         GroupAnswer::Heartbeat(outcome) => word(outcome),
         GroupAnswer::Leave(left) => {
-            left.iter().map(|member| word(&member.outcome)).collect::<Vec<_>>().join(" ")
+            left.iter().map(|member| word(&member.result)).collect::<Vec<_>>().join(" ")
         }
         GroupAnswer::Commit(outcome) | GroupAnswer::DeleteOffsets(outcome) => match outcome {
             Ok(outcomes) => all(outcomes),
@@ -364,7 +364,7 @@ fn word(outcome: &Result<(), GroupError>) -> String {
         Err(GroupError::TooLarge { .. }) => "too large",
         Err(GroupError::Producer(_)) => "producer",
         Err(GroupError::Transaction(_)) => "transaction",
-        Err(GroupError::NotNow(not_now)) => match not_now {
+        Err(GroupError::Retriable(not_now)) => match not_now {
             RetriableGroupError::MemberIdRequired => "id required",
             RetriableGroupError::RebalanceInProgress => "rebalance",
             RetriableGroupError::UnstableOffset => "unstable",
@@ -381,7 +381,7 @@ fn word(outcome: &Result<(), GroupError>) -> String {
             ConsumerGroupError::InstanceFenced { .. } => "fenced",
             ConsumerGroupError::InstanceUnreleased { .. } => "unreleased",
             ConsumerGroupError::StaleEpoch(_) => "stale epoch",
-            ConsumerGroupError::CommitTooOld => "too old",
+            ConsumerGroupError::CommitVersionTooOld => "too old",
             ConsumerGroupError::GroupFull(_) => "full",
             ConsumerGroupError::InvalidRegex { .. } => "regex",
             ConsumerGroupError::InvalidRequest(_)

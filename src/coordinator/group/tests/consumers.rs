@@ -52,7 +52,7 @@ pub fn joining(id: &str, topics: &[&str]) -> ConsumerHeartbeatParams {
         owned: Some(Assignment::new()),
         client_id: "c".into(),
         client_host: "/127.0.0.1".into(),
-        brings_member_id: true,
+        requires_member_id: true,
     }
 }
 
@@ -233,7 +233,7 @@ fn requests_that_can_never_be_right_are_refused_with_kafka_s_words() {
     for (ask, expected) in table {
         assert_eq!(check(&ask, &config()).unwrap_err().to_string(), expected);
     }
-    let old = ConsumerHeartbeatParams { member_id: "".into(), brings_member_id: false, ..join() };
+    let old = ConsumerHeartbeatParams { member_id: "".into(), requires_member_id: false, ..join() };
     assert_eq!(check(&old, &config()), Ok(()), "version 0 is given an id");
 }
 
@@ -293,7 +293,7 @@ fn offsets_are_committed_and_read_with_the_member_s_epoch() {
     for (member, epoch, expected) in table {
         assert_eq!(bench.commit(commit(member, epoch)), expected, "{member} {epoch}");
     }
-    let old = OffsetCommitParams { knows_group_not_found: false, ..commit("a", 2) };
+    let old = OffsetCommitParams { supports_group_not_found: false, ..commit("a", 2) };
     assert_eq!(bench.commit(old), "too old", "before version 9");
     #[rustfmt::skip]
     let table = [
@@ -301,7 +301,7 @@ fn offsets_are_committed_and_read_with_the_member_s_epoch() {
         ("a", 1, true, "stale epoch"), ("a", 1, false, "generation"), ("b", 2, true, "unknown member"),
     ];
     for (member, epoch, knows_group_not_found, expected) in table {
-        let ask = OffsetCommitParams { knows_group_not_found, ..commit(member, epoch) };
+        let ask = OffsetCommitParams { supports_group_not_found: knows_group_not_found, ..commit(member, epoch) };
         assert_eq!(bench.commit(in_transaction(ask)), expected, "{member} {epoch}");
     }
     beat(&mut bench, joining("b", &["t1"]));
@@ -333,7 +333,7 @@ fn a_commit_with_an_older_epoch_is_written_whole_or_not_at_all() {
         ask.topics = vec![OffsetCommitTopic { id: topic_id(1), name: "t1".into(), partitions }];
         ask
     };
-    let before_v6 = |ask| OffsetCommitParams { knows_group_not_found: false, ..in_transaction(ask) };
+    let before_v6 = |ask| OffsetCommitParams { supports_group_not_found: false, ..in_transaction(ask) };
     // It has kept partition 0 and given up 1.
     #[rustfmt::skip]
     let table = [

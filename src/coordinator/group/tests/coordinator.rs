@@ -29,7 +29,7 @@ fn topic(id: TopicId, name: &str, partitions: &[i32]) -> OffsetCommitTopic {
 
 /// Classic groups and committed offsets.
 fn counts(coordinator: &GroupCoordinator) -> (usize, usize) {
-    let census = coordinator.census();
+    let census = coordinator.count_groups();
     (census.classic.values().sum(), census.offsets)
 }
 
@@ -159,7 +159,7 @@ fn offsets_are_fetched_by_name_and_by_id() {
             let fetched = cluster.coordinator.fetch_offsets(ask).await.expect("offsets");
             let shown: Vec<_> = fetched
                 .iter()
-                .map(|t| (t.id, &*t.name, t.partitions[0].offset, t.partitions[0].outcome.is_ok()))
+                .map(|t| (t.id, &*t.name, t.partitions[0].offset, t.partitions[0].result.is_ok()))
                 .collect();
             assert_eq!(shown, expected, "by id: {by_topic_id}");
         }

@@ -16,7 +16,7 @@ fn fetched(topics: &[FetchedTopicOffsets]) -> Vec<(String, i32, i64, String, boo
         let name = topic.name.to_string();
         let all = topic.partitions.iter();
         all.map(|p| {
-            (name.clone(), p.partition, p.offset, p.metadata.to_string(), p.outcome.is_ok())
+            (name.clone(), p.partition, p.offset, p.metadata.to_string(), p.result.is_ok())
         })
         .collect::<Vec<_>>()
     };

@@ -442,7 +442,7 @@ impl Client {
                 (self.member_id, self.generation_id) = (joined.member_id, joined.generation_id);
             }
             GroupAnswer::Join(Err(refused)) => match refused.error {
-                GroupError::NotNow(RetriableGroupError::MemberIdRequired) => self.member_id = refused.member_id,
+                GroupError::Retriable(RetriableGroupError::MemberIdRequired) => self.member_id = refused.member_id,
                 GroupError::Client(_) => *self = Self::default(),
                 _ => {}
             },

@@ -53,7 +53,7 @@ fn every_state_answers_as_kafka_does() {
     }
     fn old_clients_commit(member_id: &str, generation_id: i32) -> GroupRequest {
         let ask = commit_as(member_id, generation_id, 1);
-        GroupRequest::Commit(OffsetCommitParams { knows_group_not_found: false, ..ask })
+        GroupRequest::Commit(OffsetCommitParams { supports_group_not_found: false, ..ask })
     }
     fn delete_offset(topic: &str) -> GroupRequest {
         let topics = vec![(topic.into(), vec![0])];

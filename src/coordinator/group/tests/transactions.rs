@@ -9,7 +9,7 @@ const PRODUCER: (ProducerId, ProducerEpoch) = (ProducerId(9), ProducerEpoch(0));
 pub fn in_transaction(ask: OffsetCommitParams) -> OffsetCommitParams {
     let (producer_id, producer_epoch) = PRODUCER;
     let proof = VerificationGuard::Required(None);
-    let transaction = Some(OffsetTransaction { producer_id, producer_epoch, proof });
+    let transaction = Some(OffsetTransaction { producer_id, producer_epoch, guard: proof });
     OffsetCommitParams { transaction, ..ask }
 }
 
@@ -34,13 +34,13 @@ fn offsets_of_a_transaction_count_from_its_commit_on() {
         let partitions = vec![0, 1];
         let asked = [OffsetFetchTopic { id: TopicId::NONE, name: "t".into(), partitions }];
         let stable = bench.groups.fetch(&"g".into(), Some(&asked), true);
-        let outcomes: Vec<_> = stable[0].partitions.iter().map(|p| p.outcome.clone()).collect();
+        let outcomes: Vec<_> = stable[0].partitions.iter().map(|p| p.result.clone()).collect();
         assert_eq!(outcomes, [Err(RetriableGroupError::UnstableOffset.into()), Ok(())]);
-        assert!(bench.groups.fetch(&"g".into(), None, true)[0].partitions[0].outcome.is_err());
+        assert!(bench.groups.fetch(&"g".into(), None, true)[0].partitions[0].result.is_err());
         assert_eq!(bench.offsets(), ["t-0=1"]);
         assert_eq!(bench.now(end(commits)), GroupAnswer::EndTransaction);
         assert_eq!(bench.offsets(), [if commits { "t-0=2" } else { "t-0=1" }]);
-        assert!(bench.groups.fetch(&"g".into(), None, true)[0].partitions[0].outcome.is_ok());
+        assert!(bench.groups.fetch(&"g".into(), None, true)[0].partitions[0].result.is_ok());
     }
 }
 
@@ -101,7 +101,7 @@ fn a_group_that_is_not_there_is_made_by_a_commit_without_a_generation() {
     for (knows, expected) in [(true, "no group"), (false, "generation")] {
         let mut bench = Bench::new();
         let ask = in_transaction(commit_as("a", 1, 1));
-        let ask = OffsetCommitParams { knows_group_not_found: knows, ..ask };
+        let ask = OffsetCommitParams { supports_group_not_found: knows, ..ask };
         assert_eq!(bench.commit(ask), expected);
         assert_eq!(bench.commit(in_transaction(commit_as("a", -1, 1))), "ok");
         bench.now(end(true));

@@ -104,10 +104,10 @@ impl Bench {
 
     pub fn init_as(&mut self, expected: Option<ProducerIdAndEpoch>, timeout_ms: i32) -> Result<ProducerIdAndEpoch, TxnError> {
         let mut ask =
-            InitProducerIdParams { transactional_id: ID.into(), timeout_ms, expected, fresh: None };
+            InitProducerIdParams { transactional_id: ID.into(), timeout_ms, expected_producer: expected, new_producer_id: None };
         let mut answer = self.ask(TxnRequest::Init(ask.clone()));
         if answer == Some(TxnAnswer::NeedsProducerId) {
-            ask.fresh = Some(self.fresh());
+            ask.new_producer_id = Some(self.fresh());
             answer = self.ask(TxnRequest::Init(ask));
         }
         match answer {
@@ -124,7 +124,7 @@ impl Bench {
     pub fn add(&mut self, owner: ProducerIdAndEpoch, client: i16, partition: i32) -> Result<(), TxnError> {
         let partitions = [TopicPartition::new("t", partition)].into_iter().collect();
         let client = TransactionVersion(client);
-        let ask = AddPartitionsParams { transactional_id: ID.into(), owner, partitions, client };
+        let ask = AddPartitionsParams { transactional_id: ID.into(), producer: owner, partitions, client_version: client };
         match self.ask(TxnRequest::Add(ask)) {
             Some(TxnAnswer::Add(outcome)) => outcome,
             other => panic!("{other:?}"),
@@ -138,10 +138,10 @@ impl Bench {
         commit: bool,
     ) -> Result<Option<ProducerIdAndEpoch>, TxnError> {
         let (transactional_id, client) = (ID.into(), TransactionVersion(client));
-        let mut ask = EndTxnParams { transactional_id, owner, commit, client, fresh: None };
+        let mut ask = EndTxnParams { transactional_id, producer: owner, commit, client_version: client, new_producer_id: None };
         let mut answer = self.ask(TxnRequest::End(ask.clone()));
         if answer == Some(TxnAnswer::NeedsProducerId) {
-            ask.fresh = Some(self.fresh());
+            ask.new_producer_id = Some(self.fresh());
             answer = self.ask(TxnRequest::End(ask));
         }
         match answer {

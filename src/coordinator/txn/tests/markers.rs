@@ -80,21 +80,21 @@ impl Cluster {
 
     async fn init(&self, id: &str) -> Result<ProducerIdAndEpoch, TxnCoordinatorError> {
         let (transactional_id, timeout_ms) = (id.into(), 60_000);
-        let ask = InitProducerIdParams { transactional_id, timeout_ms, expected: None, fresh: None };
-        self.txns.init(ask).await
+        let ask = InitProducerIdParams { transactional_id, timeout_ms, expected_producer: None, new_producer_id: None };
+        self.txns.init_producer_id(ask).await
     }
 
     async fn add(&self, owner: ProducerIdAndEpoch, partitions: &[i32]) -> Result<(), TxnCoordinatorError> {
         let partitions = partitions.iter().map(|index| TopicPartition::new("t", *index));
         let (partitions, client) = (partitions.collect(), TransactionVersion::default());
-        let ask = AddPartitionsParams { transactional_id: ID.into(), owner, partitions, client };
-        self.txns.add(ask).await
+        let ask = AddPartitionsParams { transactional_id: ID.into(), producer: owner, partitions, client_version: client };
+        self.txns.add_partitions(ask).await
     }
 
     async fn commit(&self, owner: ProducerIdAndEpoch) -> Result<Option<ProducerIdAndEpoch>, TxnCoordinatorError> {
         let (transactional_id, client) = (ID.into(), TransactionVersion::default());
-        let ask = EndTxnParams { transactional_id, owner, commit: true, client, fresh: None };
-        self.txns.end(ask).await
+        let ask = EndTxnParams { transactional_id, producer: owner, commit: true, client_version: client, new_producer_id: None };
+        self.txns.end_txn(ask).await
     }
 }
 

@@ -35,7 +35,7 @@ fn a_transaction_goes_from_init_to_commit_and_to_the_next() {
         assert_eq!(bench.add(me, client, 2), Err(ConcurrentTransactions));
         assert_eq!(bench.end(me, client, true), Err(ConcurrentTransactions), "asked again");
         let markers = bench.write_markers();
-        assert_eq!((markers.owner, markers.commit, markers.coordinator_epoch), (me, true, 1));
+        assert_eq!((markers.producer, markers.commit, markers.coordinator_epoch), (me, true, 1));
         let partitions = [TopicPartition::new("t", 0), TopicPartition::new("t", 1)];
         assert_eq!(markers.partitions, partitions.into_iter().collect());
         assert_eq!(bench.state(), CompleteCommit);
@@ -56,7 +56,7 @@ fn each_end_gives_a_client_of_version_2_a_new_epoch_that_its_markers_carry() {
     let next = bench.end(me, 2, true).unwrap().unwrap();
     assert_eq!(next, owner(me.id.0, 1));
     assert_eq!(bench.end(me, 2, true), Err(ConcurrentTransactions), "asked again");
-    assert_eq!(bench.write_markers().owner, next);
+    assert_eq!(bench.write_markers().producer, next);
     assert_eq!(bench.end(me, 2, true), Ok(Some(next)), "asked again, late");
     assert_eq!(bench.end(me, 2, false), Err(InvalidTxnState), "it was committed");
     assert_eq!(bench.add(me, 2, 1), Err(ProducerFenced), "the epoch of the transaction before");
@@ -132,7 +132,7 @@ fn who_takes_an_id_over_fences_the_other_and_its_open_transaction() {
         assert_eq!(bench.init(), Err(ConcurrentTransactions), "until its markers are written");
         assert_eq!(bench.end(old, version, true), Err(late));
         let markers = bench.write_markers();
-        assert_eq!((markers.commit, markers.owner.epoch.0), (false, 1));
+        assert_eq!((markers.commit, markers.producer.epoch.0), (false, 1));
         let new = bench.init().unwrap();
         assert_eq!(new, owner(old.id.0, 2));
         assert_eq!(bench.end(old, version, true), Err(ProducerFenced));
@@ -170,7 +170,7 @@ fn an_epoch_that_is_used_up_is_followed_by_another_producer_id() {
     bench.add(last, 2, 0).unwrap();
     let next = bench.end(last, 2, true).unwrap().unwrap();
     assert_eq!(next, owner(1002, 0));
-    assert_eq!(bench.write_markers().owner, owner(1001, i16::MAX), "the markers are the old one's");
+    assert_eq!(bench.write_markers().producer, owner(1001, i16::MAX), "the markers are the old one's");
     assert_eq!(bench.end(last, 2, true), Ok(Some(next)), "asked again, late");
     bench.add(next, 2, 0).unwrap();
 }
@@ -203,7 +203,7 @@ fn a_producer_that_was_fenced_in_its_last_epoch_goes_on_under_another_id() {
         let last = bench.age_to(LAST_EPOCH);
         bench.add(last, 2, 0).unwrap();
         bench.advance(Duration::from_secs(30));
-        assert_eq!(bench.write_markers().owner, owner(1001, i16::MAX));
+        assert_eq!(bench.write_markers().producer, owner(1001, i16::MAX));
         let new = go_on(&mut bench, last);
         assert_eq!(new, owner(1002, 0));
         while !bench.owed.is_empty() {
@@ -222,7 +222,7 @@ fn an_open_transaction_of_the_last_epoch_can_be_fenced() {
         let last = bench.age_to(LAST_EPOCH);
         bench.add(last, version, 0).unwrap();
         assert_eq!(bench.init(), Err(ConcurrentTransactions));
-        assert_eq!(bench.write_markers().owner, owner(1001, i16::MAX));
+        assert_eq!(bench.write_markers().producer, owner(1001, i16::MAX));
         assert_eq!(bench.init(), Ok(owner(1002, 0)));
     }
 }
@@ -293,7 +293,7 @@ fn brokers_are_told_whether_a_partition_is_in_the_open_transaction() {
     let me = bench.init().unwrap();
     let verify = |bench: &mut Bench, owner| {
         let partitions = vec![TopicPartition::new("t", 0), TopicPartition::new("t", 9)];
-        let ask = VerifyPartitionsParams { transactional_id: ID.into(), owner, partitions };
+        let ask = VerifyPartitionsParams { transactional_id: ID.into(), producer: owner, partitions };
         match bench.ask(TxnRequest::Verify(ask)) {
             Some(TxnAnswer::Verify(found)) => {
                 found.map(|found| found.into_iter().map(|(_, is_in)| is_in).collect::<Vec<_>>())
@@ -350,7 +350,7 @@ fn transactions_are_listed_by_state_producer_and_age() {
         other => panic!("{other:?}"),
     };
     let described = ask(&mut bench, ID).unwrap();
-    assert_eq!((described.owner, described.state, described.timeout_ms), (me, Ongoing, 60_000));
+    assert_eq!((described.producer, described.state, described.timeout_ms), (me, Ongoing, 60_000));
     assert_eq!((described.start_ms, described.partitions.len()), (bench::START_MS, 1));
     assert_eq!(ask(&mut bench, "other"), Err(TxnError::TransactionalIdNotFound));
 }
@@ -360,7 +360,7 @@ fn some_requests_are_wrong_whoever_is_asked() {
     let config = bench::config();
     let init = |id: &str, timeout_ms| {
         let (transactional_id, expected, fresh) = (id.into(), None, None);
-        TxnRequest::Init(InitProducerIdParams { transactional_id, timeout_ms, expected, fresh })
+        TxnRequest::Init(InitProducerIdParams { transactional_id, timeout_ms, expected_producer: expected, new_producer_id: fresh })
     };
     for (timeout_ms, outcome) in [
         (0, Err(InvalidTransactionTimeout)),
@@ -382,7 +382,7 @@ fn what_fits_no_record_is_refused_and_changes_nothing() {
     let id: TransactionalId = ID.into();
     let partitions = (0..100_000).map(|index| TopicPartition::new("t", index)).collect();
     let client = TransactionVersion(2);
-    let ask = AddPartitionsParams { transactional_id: id, owner: me, partitions, client };
+    let ask = AddPartitionsParams { transactional_id: id, producer: me, partitions, client_version: client };
     let answer = bench.ask(TxnRequest::Add(ask));
     assert!(matches!(answer, Some(TxnAnswer::Add(Err(TxnError::TooLarge { .. })))), "{answer:?}");
     bench.end(me, 2, true).unwrap();

@@ -36,8 +36,8 @@ impl Member {
                     }
                 }
                 Err(JoinGroupError { member_id: given, error }) => match error {
-                    GroupError::NotNow(RetriableGroupError::MemberIdRequired) => member_id = given,
-                    GroupError::NotNow(_) => self.pause_below(300).await,
+                    GroupError::Retriable(RetriableGroupError::MemberIdRequired) => member_id = given,
+                    GroupError::Retriable(_) => self.pause_below(300).await,
                     // A join whose answer it did not hear has its instance id.
                     GroupError::Client(
                         GroupClientError::FencedInstance | GroupClientError::UnknownMember,
@@ -80,7 +80,7 @@ impl Member {
         self.note(&format!("sync {outcome:?}"));
         let synced = match outcome {
             Ok(synced) => synced,
-            Err(GroupError::NotNow(_)) => return After::Rejoins,
+            Err(GroupError::Retriable(_)) => return After::Rejoins,
             Err(GroupError::Client(GroupClientError::IllegalGeneration { .. })) => {
                 return After::Rejoins;
             }
@@ -140,10 +140,10 @@ impl Member {
                 Some(Ok(())) => {}
                 // It may have been told to join again.
                 None => is_in_time = false,
-                Some(Err(GroupError::NotNow(RetriableGroupError::RebalanceInProgress))) => {
+                Some(Err(GroupError::Retriable(RetriableGroupError::RebalanceInProgress))) => {
                     return After::Rejoins;
                 }
-                Some(Err(GroupError::NotNow(_))) => {}
+                Some(Err(GroupError::Retriable(_))) => {}
                 // A group that changes its kind may be ahead of its members.
                 Some(Err(GroupError::Client(GroupClientError::IllegalGeneration { .. })))
                     if self.plan == Plan::Mixed =>

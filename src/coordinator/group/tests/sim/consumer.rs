@@ -36,7 +36,7 @@ impl Member {
             self.note(&format!("heartbeat {beat:?}"));
             match beat {
                 Some(Ok(told)) => self.follow(&mut known, told),
-                None | Some(Err(GroupError::NotNow(_))) => {
+                None | Some(Err(GroupError::Retriable(_))) => {
                     (known.says_all, known.is_late) = (true, true);
                 }
                 Some(Err(error)) => {
@@ -77,7 +77,7 @@ impl Member {
             owned: Some(owned),
             client_id: "c".into(),
             client_host: "/127.0.0.1".into(),
-            brings_member_id: true,
+            requires_member_id: true,
         }
     }
 
