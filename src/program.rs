@@ -36,7 +36,7 @@ impl StandardStreams {
 
 /// The binary's `main`. It is public only because the binary is a crate of its own.
 pub fn run_program() -> ExitCode {
-    heap::fit_address_space();
+    heap::tune_for_address_space_limit();
     #[cfg(feature = "tools")]
     if let Some(code) = crate::tools::dispatch(&std::env::args_os().collect::<Vec<_>>()) {
         return code;
@@ -79,7 +79,7 @@ fn run_command(streams: &StandardStreams) -> Result<ExitCode, Failure> {
 fn run_until_signal(options: NodeOptions, streams: &StandardStreams) -> Result<ExitCode, Failure> {
     let Runtimes { data, control, env } = set_up_process(&options, &streams.stderr)?;
     let signals = data
-        .block_on(async { Signals::watch(&Files::Real) })
+        .block_on(async { Signals::install(&Files::Real) })
         .map_err(|error| Failure::runtime(format!("cannot watch for signals: {error}")))?;
     let lifecycle = Arc::new(Lifecycle::default());
     // Only an orderly shutdown removes an ephemeral directory.
@@ -125,7 +125,7 @@ fn set_up_process(options: &NodeOptions, stderr: &BackgroundWriter) -> Result<Ru
     descriptors::raise_limit();
     let budget = MemoryBudget::of(&options.config, &Files::Real);
     if let Some(ceiling_bytes) = budget.ceiling_bytes {
-        heap::fit_ceiling(ceiling_bytes);
+        heap::tune_for_ceiling(ceiling_bytes);
     }
     let stderr = stderr.clone();
     std::panic::set_hook(Box::new(move |panic| exit_for_lack_of_threads(panic, &stderr)));
@@ -155,7 +155,7 @@ async fn run_node(
     }
     tokio::select! {
         () = lifecycle.is_to_end() => {}
-        () = heap::give_back(&env) => {}
+        () = heap::trim_periodically(&env) => {}
     }
     tracing::info!("stopping");
     node.shut_down(SHUTDOWN_GRACE).await

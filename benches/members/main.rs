@@ -135,7 +135,7 @@ where
 /// Lets tasks that never end run for `time`; the first of them that fails ends it.
 async fn run_for(tasks: &mut JoinSet<Outcome<()>>, time: Duration) -> Outcome<()> {
     let clock = Clock::real();
-    match clock.until(clock.deadline_in(time), tasks.join_next()).await {
+    match clock.timeout_at(clock.deadline_in(time), tasks.join_next()).await {
         None => Ok(()),
         Some(failed) => failed.unwrap_or(Ok(Ok(()))).map_err(said)?,
     }

@@ -154,7 +154,7 @@ async fn in_time<T>(
         return Err(Unanswered::TimedOut);
     }
     let wait = Duration::from_millis(timeout_ms.max(patience_ms) as u64);
-    clock.until(clock.deadline_in(wait), change).await.ok_or(Unanswered::TimedOut)
+    clock.timeout_at(clock.deadline_in(wait), change).await.ok_or(Unanswered::TimedOut)
 }
 
 #[cfg(test)]

@@ -68,7 +68,7 @@ impl LocalMarkerWriter {
         let (clock, ended) = (self.env.clock.clone(), self.groups.end_transaction(partition, end));
         let deadline = clock.deadline_in(timeout);
         async move {
-            match clock.until(deadline, ended).await {
+            match clock.timeout_at(deadline, ended).await {
                 None => ErrorCode::RequestTimedOut,
                 Some(Ok(())) => ErrorCode::None,
                 // Whoever owes markers looks for leaders, not for coordinators of groups.

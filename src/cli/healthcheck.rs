@@ -27,7 +27,7 @@ pub async fn healthcheck(env: &Env, bootstrap: &str) -> Result<String, Failure> 
         let mut stream = env.net.connect(bootstrap).await?;
         ask(&mut stream).await
     };
-    match env.clock.until(deadline, asked).await {
+    match env.clock.timeout_at(deadline, asked).await {
         Some(Ok(line)) => Ok(line),
         Some(Err(error)) => Err(Failure::runtime(format!("the broker does not serve: {error}"))
             .at(bootstrap)

@@ -188,7 +188,7 @@ fn a_topic_of_the_arguments_stands_over_that_of_the_environment() {
 
 #[test]
 fn kafkas_start_script_takes_its_file_and_overrides_but_not_kafkas_variables() {
-    let files = Files::holding(&[("/k/s.properties", "num.partitions=3\nnode.id=4")]);
+    let files = Files::with_contents(&[("/k/s.properties", "num.partitions=3\nnode.id=4")]);
     let variables = [("KAFKA_NUM_PARTITIONS", "9"), ("OTTLA_HTTP_PORT", "1"), ("LOG_DIR", "/l")];
     let around = ProcessContext { files, ..around(&variables) };
     let parse = |line: String| parse(line.split(' ').map(OsString::from), &around);

@@ -74,7 +74,7 @@ impl Clock {
     }
 
     /// Runs `work` until `deadline`; `None` when the deadline came first.
-    pub async fn until<F: Future>(&self, deadline: Instant, work: F) -> Option<F::Output> {
+    pub async fn timeout_at<F: Future>(&self, deadline: Instant, work: F) -> Option<F::Output> {
         tokio::time::timeout_at(self.base + deadline.0, work).await.ok()
     }
 }

@@ -9,16 +9,16 @@ pub enum FileOp {
     /// fsync of a file or a directory.
     Sync,
     /// fsync of a file.
-    Data,
+    SyncData,
     /// Making, renaming or removing a name.
-    Name,
+    DirChange,
     /// What needs a descriptor: opening a file, or a directory to list or sync it.
     Open,
 }
 
 impl FileOp {
     fn meets(self, call: Self) -> bool {
-        self == call || (self == Self::Sync && call == Self::Data)
+        self == call || (self == Self::Sync && call == Self::SyncData)
     }
 }
 

@@ -125,13 +125,13 @@ impl DiskReaders {
     ///
     /// # Errors
     /// What the system says of the first that cannot be read.
-    pub async fn load(self: Arc<Self>, slices: Vec<FileSlice>) -> io::Result<()> {
+    pub async fn prefetch(self: Arc<Self>, slices: Vec<FileSlice>) -> io::Result<()> {
         self.run(move || load(&slices)).await.unwrap_or(Ok(()))
     }
 
     /// Room for a copy of so many bytes, which an answer holds until it is sent; `None`: answers
     /// hold as much as they may.
-    pub fn room(self: &Arc<Self>, size_bytes: usize) -> Option<Room> {
+    pub fn try_reserve(self: &Arc<Self>, size_bytes: usize) -> Option<Room> {
         let fits =
             |held: usize| Some(held + size_bytes).filter(|held| *held <= self.copied_bytes_max);
         self.copied_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits).ok()?;
@@ -152,7 +152,7 @@ pub struct Room {
 
 impl Room {
     /// The same bytes; the room is taken until the last clone of them is dropped.
-    pub fn keep(self, bytes: Bytes) -> Bytes {
+    pub fn attach(self, bytes: Bytes) -> Bytes {
         Bytes::from_owner(Kept { bytes, _room: self })
     }
 }
@@ -230,12 +230,12 @@ mod tests {
     #[tokio::test]
     async fn copies_are_counted_until_their_last_clone_is_gone() {
         let readers = DiskReaders::new(Tasks::current(), COPIED_BYTES_MAX);
-        let kept = readers.room(COPIED_BYTES_MAX - 10).unwrap().keep(Bytes::from_static(b"kept"));
-        assert!(readers.room(11).is_none());
-        let (small, part) = (readers.room(10), kept.slice(1..2));
-        assert!(small.is_some() && readers.room(1).is_none());
+        let kept = readers.try_reserve(COPIED_BYTES_MAX - 10).unwrap().attach(Bytes::from_static(b"kept"));
+        assert!(readers.try_reserve(11).is_none());
+        let (small, part) = (readers.try_reserve(10), kept.slice(1..2));
+        assert!(small.is_some() && readers.try_reserve(1).is_none());
         drop(kept);
-        assert_eq!((&part[..], readers.room(1).is_none()), (&b"e"[..], true));
+        assert_eq!((&part[..], readers.try_reserve(1).is_none()), (&b"e"[..], true));
         drop((part, small));
         assert_eq!(readers.copied_bytes(), 0);
     }
@@ -252,6 +252,6 @@ mod tests {
         assert_eq!(open(Path::new("/proc/version")).is_cached(0, 10), None);
         // Shorter than it was when it was planned: found out by who sends it.
         let readers = DiskReaders::new(Tasks::current(), COPIED_BYTES_MAX);
-        readers.load(vec![FileSlice::new(written, 200_000, 200_000)]).await.unwrap();
+        readers.prefetch(vec![FileSlice::new(written, 200_000, 200_000)]).await.unwrap();
     }
 }

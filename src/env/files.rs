@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::files_sim::{SimFile, SimFiles};
-use super::shortage::{is_shortage, not_synced};
-use super::tasks::on_each;
+use super::shortage::{is_resource_shortage, not_synced};
+use super::tasks::try_map_parallel;
 
 /// Calls of fsync that run side by side in [`Files::sync_many`]: the file system then commits
 /// them together.
@@ -57,7 +57,7 @@ pub struct DiskSpace {
 impl Files {
     /// A simulated disk with these files, each a path and its text.
     #[cfg(test)]
-    pub fn holding(contents: &[(&str, &str)]) -> Self {
+    pub fn with_contents(contents: &[(&str, &str)]) -> Self {
         let files = Self::Sim(SimFiles::default());
         for (path, text) in contents {
             files.create_dir_all(Path::new(path).parent().unwrap()).unwrap();
@@ -208,7 +208,7 @@ impl Files {
     ///
     /// # Errors
     /// What the system says.
-    pub fn space(&self, path: &Path) -> io::Result<DiskSpace> {
+    pub fn disk_space(&self, path: &Path) -> io::Result<DiskSpace> {
         if let Self::Sim(sim) = self {
             return sim.list(path).map(|_| DiskSpace { total_bytes: 1 << 40, usable_bytes: 1 << 39 });
         }
@@ -238,7 +238,7 @@ impl Files {
         };
         for pause_ms in [1, 2, 4, 8, 16] {
             match try_once() {
-                Err(error) if is_shortage(&error) => {}
+                Err(error) if is_resource_shortage(&error) => {}
                 done => return done,
             }
             if matches!(self, Self::Real) {
@@ -250,7 +250,7 @@ impl Files {
 
     /// # Errors
     /// What the system says.
-    pub fn size_of(&self, path: &Path) -> io::Result<u64> {
+    pub fn file_size(&self, path: &Path) -> io::Result<u64> {
         match self {
             Self::Real => fs::metadata(path).map(|metadata| metadata.len()),
             Self::Sim(sim) => sim.size_of(path),
@@ -305,7 +305,7 @@ impl Files {
         let threads = if files.len() <= 2 { 1 } else { self.sync_threads() };
         let share = files.len().div_ceil(threads).max(1);
         let parts = files.chunks(share).enumerate().map(|(at, part)| (at * share, part)).collect();
-        let Ok(done) = on_each(threads, parts, in_turn);
+        let Ok(done) = try_map_parallel(threads, parts, in_turn);
         done.into_iter().flatten().next().map_or(Ok(()), Err)
     }
 }

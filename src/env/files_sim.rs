@@ -169,7 +169,7 @@ impl SimFiles {
 
     /// The power goes at the call after `spare` more that write, sync or change a name: that call
     /// fails with half of it done, and so does every one after it.
-    pub fn lose_power(&self, spare: u64) {
+    pub fn lose_power_after(&self, spare: u64) {
         self.state().power_for = Some(spare);
     }
 
@@ -201,7 +201,7 @@ impl SimFiles {
 
     /// The call of this kind after `spare` more fails once with `errno` (EIO 5, ENOSPC 28, EMFILE
     /// 24). A failed write leaves half its bytes; a failed fsync drops what it should have saved.
-    pub fn fail(&self, on: FileOp, spare: u64, errno: i32) {
+    pub fn inject_fault(&self, on: FileOp, spare: u64, errno: i32) {
         self.state().faults.add(on, spare, errno);
     }
 
@@ -257,8 +257,8 @@ impl State {
         }
         match on {
             FileOp::Write => self.counts.writes += 1,
-            FileOp::Sync | FileOp::Data => self.counts.syncs += 1,
-            FileOp::Name => self.counts.names += 1,
+            FileOp::Sync | FileOp::SyncData => self.counts.syncs += 1,
+            FileOp::DirChange => self.counts.names += 1,
             FileOp::Open => {}
         }
         self.faults.meet(on)
@@ -290,12 +290,12 @@ impl State {
 
     fn rename_in(&mut self, dir: usize, change: NameChange) -> io::Result<()> {
         for (name, target) in &change {
-            self.trace.note(name.as_bytes());
-            self.trace.note(&[u8::from(target.is_some())]);
+            self.trace.update(name.as_bytes());
+            self.trace.update(&[u8::from(target.is_some())]);
         }
         // A rename needs none, and a removal gives some.
         let needs_room = matches!(change.as_slice(), [(_, Some(_))]);
-        self.check(FileOp::Name, needs_room)?;
+        self.check(FileOp::DirChange, needs_room)?;
         let Inode::Dir { names, pending, .. } = &mut self.inodes[dir] else {
             return Err(io::Error::from(io::ErrorKind::NotADirectory));
         };
@@ -313,10 +313,10 @@ impl State {
     }
 
     fn sync(&mut self, inode: usize) -> io::Result<()> {
-        self.trace.note(&inode.to_be_bytes());
+        self.trace.update(&inode.to_be_bytes());
         let on = match self.inodes[inode] {
             Inode::Dir { .. } => FileOp::Sync,
-            Inode::File { .. } => FileOp::Data,
+            Inode::File { .. } => FileOp::SyncData,
         };
         let failed = self.check(on, false);
         if self.alive().is_err() {
@@ -340,13 +340,13 @@ impl State {
     }
 
     fn change(&mut self, inode: usize, mut change: Change) -> io::Result<()> {
-        self.trace.note(&inode.to_be_bytes());
+        self.trace.update(&inode.to_be_bytes());
         match &change {
             Change::Write { position, bytes } => {
-                self.trace.note(&position.to_be_bytes());
-                self.trace.note(bytes);
+                self.trace.update(&position.to_be_bytes());
+                self.trace.update(bytes);
             }
-            Change::SetLen(size) => self.trace.note(&size.to_be_bytes()),
+            Change::SetLen(size) => self.trace.update(&size.to_be_bytes()),
         }
         let needs_room = matches!(change, Change::Write { .. });
         let failed = self.check(FileOp::Write, needs_room);

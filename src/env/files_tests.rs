@@ -1,7 +1,7 @@
 //! Behaviours of the simulated files, and of both sides of the door.
 
 use super::*;
-use crate::env::{File, Files, is_shortage};
+use crate::env::{File, Files, is_resource_shortage};
 
 const DIR: &str = "/data";
 
@@ -71,7 +71,7 @@ fn atomic_replacement_leaves_old_or_new() {
     let seen = (0..64).map(|seed| {
         let (sim, files) = disk();
         files.write_atomic(&path("a"), b"old").unwrap();
-        sim.fail(FileOp::Sync, 1, 5); // the directory's fsync: the rename may be lost
+        sim.inject_fault(FileOp::Sync, 1, 5); // the directory's fsync: the rename may be lost
         assert!(files.write_atomic(&path("a"), b"new").is_err());
         sim.crash(seed);
         files.read(&path("a")).unwrap()
@@ -85,7 +85,7 @@ fn atomic_replacement_leaves_old_or_new() {
 fn faults_hit_the_nth_call_once_and_tear_writes() {
     let (sim, files) = disk();
     let file = make(&files, "a", b"");
-    sim.fail(FileOp::Write, 1, 28);
+    sim.inject_fault(FileOp::Write, 1, 28);
     file.write_all_at(&[b"ab", b"cd"], 0).unwrap();
     let error = file.write_all_at(&[b"efgh"], 4).unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::StorageFull);
@@ -99,7 +99,7 @@ fn a_failed_fsync_loses_what_it_should_have_saved() {
     let (sim, files) = disk();
     let file = make(&files, "a", b"lost");
     files.sync_dir(Path::new(DIR)).unwrap();
-    sim.fail(FileOp::Sync, 0, 5);
+    sim.inject_fault(FileOp::Sync, 0, 5);
     assert!(file.sync_data().is_err());
     file.sync_data().unwrap();
     sim.crash(0);
@@ -111,19 +111,19 @@ fn without_a_descriptor_nothing_happens_and_no_failed_fsync_passes_for_that() {
     let (sim, files) = disk();
     let file = make(&files, "a", b"whole");
     for errno in [24, 12, 4] {
-        sim.fail(FileOp::Open, 0, errno);
-        assert!(is_shortage(&files.open(&path("b"), OpenMode::Create).err().unwrap()));
+        sim.inject_fault(FileOp::Open, 0, errno);
+        assert!(is_resource_shortage(&files.open(&path("b"), OpenMode::Create).err().unwrap()));
         assert!(!files.exists(&path("b")));
         // It waits for a while, not for ever.
-        (0..7).for_each(|_| sim.fail(FileOp::Open, 0, errno));
-        assert!(is_shortage(&files.sync_dir(Path::new(DIR)).unwrap_err()));
+        (0..7).for_each(|_| sim.inject_fault(FileOp::Open, 0, errno));
+        assert!(is_resource_shortage(&files.sync_dir(Path::new(DIR)).unwrap_err()));
         files.sync_dir(Path::new(DIR)).unwrap();
-        sim.fail(FileOp::Data, 0, errno);
-        assert!(!is_shortage(&file.sync_data().unwrap_err()), "what it dropped is lost");
+        sim.inject_fault(FileOp::SyncData, 0, errno);
+        assert!(!is_resource_shortage(&file.sync_data().unwrap_err()), "what it dropped is lost");
     }
     // ENOSPC, EDQUOT: of a thin volume, or a server's disk.
     for errno in [28, 122] {
-        sim.fail(FileOp::Data, 0, errno);
+        sim.inject_fault(FileOp::SyncData, 0, errno);
         assert_eq!(file.sync_data().unwrap_err().kind(), io::ErrorKind::Other, "{errno}");
     }
 }
@@ -147,7 +147,7 @@ fn both_sides_of_the_door_do_the_same() {
         assert_eq!(file.read_at(&mut buffer, 8).unwrap(), 2);
         assert_eq!(&buffer, b"89\0\0");
         file.set_len(5).unwrap();
-        assert_eq!(files.size_of(&dir.join("b")).unwrap(), 5);
+        assert_eq!(files.file_size(&dir.join("b")).unwrap(), 5);
         files.sync_many(&[&file, &file, &file]).unwrap();
         files.create_dir_all(&dir.join("d/e")).unwrap();
         files.write(&dir.join("d/e/f"), b"x").unwrap();

@@ -28,7 +28,7 @@ unsafe extern "C" {
 
 /// glibc reserves 64 MiB of addresses for the heap of each thread, so that under `ulimit -v` a few
 /// threads leave none for anything else. To be called before a thread is started.
-pub fn fit_address_space() {
+pub fn tune_for_address_space_limit() {
     #[cfg(target_env = "gnu")]
     if let Some(limit) = rustix::process::getrlimit(rustix::process::Resource::As).current {
         const BYTES_PER_HEAP: u64 = 512 << 20;
@@ -39,7 +39,7 @@ pub fn fit_address_space() {
 /// Each thread's heap keeps up to 64 MiB that were freed, which a low memory ceiling cannot spare.
 /// Below one, threads share few heaps and large blocks go back at once. To be called before the
 /// runtimes start.
-pub fn fit_ceiling(ceiling_bytes: u64) {
+pub fn tune_for_ceiling(ceiling_bytes: u64) {
     if ceiling_bytes <= LOW_CEILING_BYTES {
         #[cfg(target_env = "gnu")]
         {
@@ -64,7 +64,7 @@ fn malloc_trim(_pad: usize) -> std::ffi::c_int {
 }
 
 /// Whether the system has so much memory at once. Who finds none when he has to ends the process.
-pub fn has_room(bytes: usize) -> bool {
+pub fn can_allocate(bytes: usize) -> bool {
     let mut room = Vec::<u8>::new();
     let found = room.try_reserve_exact(bytes);
     // Or the compiler leaves out what nobody uses.
@@ -73,7 +73,7 @@ pub fn has_room(bytes: usize) -> bool {
 }
 
 /// Gives back what was freed, from time to time; never returns.
-pub async fn give_back(env: &Env) {
+pub async fn trim_periodically(env: &Env) {
     let mut pause = PAUSE;
     loop {
         env.clock.sleep(pause).await;
@@ -139,14 +139,14 @@ mod tests {
             return;
         }
         setrlimit(Resource::As, Rlimit { current: Some(900 << 20), maximum: None }).unwrap();
-        fit_address_space();
+        tune_for_address_space_limit();
         let all = std::sync::Barrier::new(THREADS);
         std::thread::scope(|scope| {
             for _ in 0..THREADS {
-                scope.spawn(|| (has_room(100), all.wait()));
+                scope.spawn(|| (can_allocate(100), all.wait()));
             }
         });
-        assert!(has_room(300 << 20));
+        assert!(can_allocate(300 << 20));
     }
 
     #[test]
@@ -159,6 +159,6 @@ mod tests {
 
     #[test]
     fn there_is_room_for_a_little_and_none_for_more_than_there_can_be() {
-        assert!(has_room(1 << 20) && !has_room(1 << 60));
+        assert!(can_allocate(1 << 20) && !can_allocate(1 << 60));
     }
 }

@@ -32,7 +32,7 @@ enum Held {
 impl FileLock {
     /// The file stays from now on.
     #[must_use]
-    pub fn keep(mut self) -> Self {
+    pub fn keep_file(mut self) -> Self {
         self.is_trace = false;
         self
     }
@@ -133,7 +133,7 @@ mod tests {
             other.args(["--ignored", "--exact", "env::lock::tests::in_another_process"]);
             other.env(PATH, &path).output().unwrap().status.success()
         };
-        let lock = Files::Real.lock(&path).unwrap().keep();
+        let lock = Files::Real.lock(&path).unwrap().keep_file();
         assert!(!is_free());
         let again = Files::Real.lock(&path).err().map(|error| error.kind());
         assert_eq!(again, Some(io::ErrorKind::WouldBlock));

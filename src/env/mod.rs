@@ -41,9 +41,9 @@ pub use net::{BoundSocket, Listener, Net, Stream};
 pub use net_sim::SimNet;
 pub use outlet::BackgroundWriter;
 pub use random::Random;
-pub use shortage::{is_shortage, no_descriptors};
+pub use shortage::{is_resource_shortage, too_many_open_files};
 pub use signals::{TerminationSignal, Signals};
-pub use tasks::{Tasks, on_each};
+pub use tasks::{Tasks, try_map_parallel};
 pub use trace::TraceHash;
 
 /// All doors of one node. Cloning shares them.

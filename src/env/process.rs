@@ -14,7 +14,7 @@ pub fn user_and_group() -> (u32, u32) {
 }
 
 /// The owner of `path`, if that is another user and this one may not write to it.
-pub fn obstructing_owner(path: &Path) -> Option<u32> {
+pub fn foreign_owner_if_unwritable(path: &Path) -> Option<u32> {
     let is_denied = access(path, Access::WRITE_OK) == Err(Errno::ACCESS);
     let owner = stat(path).ok()?.st_uid;
     (is_denied && owner != user_and_group().0).then_some(owner)

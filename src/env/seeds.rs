@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::panic::{RefUnwindSafe, catch_unwind};
 
 /// What each of `seeds` came to; a failure names its seed.
-pub fn each<O>(
+pub fn run_each<O>(
     seeds: Range<u64>,
     run: impl Fn(u64) -> O + RefUnwindSafe,
 ) -> impl Iterator<Item = O> {
@@ -15,7 +15,7 @@ pub fn each<O>(
 }
 
 /// `OTTLA_SIM_SEEDS=FIRST..END`, for long runs.
-pub fn wanted() -> Range<u64> {
+pub fn from_env() -> Range<u64> {
     let wanted = std::env::var("OTTLA_SIM_SEEDS").unwrap_or("1000..11000".to_owned());
     let numbers = wanted
         .split_once("..")

@@ -9,7 +9,7 @@ use rustix::io::Errno;
 const PASSING: [Errno; 5] = [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::AGAIN, Errno::INTR];
 
 /// Whether the same call can succeed once others have given something back.
-pub fn is_shortage(error: &io::Error) -> bool {
+pub fn is_resource_shortage(error: &io::Error) -> bool {
     match error.raw_os_error() {
         Some(code) => PASSING.iter().any(|errno| errno.raw_os_error() == code),
         None => error.kind() == ErrorKind::OutOfMemory,
@@ -21,10 +21,10 @@ pub fn is_shortage(error: &io::Error) -> bool {
 /// thin volume or a server has no room for is dropped, and the next fsync knows nothing of it.
 pub(super) fn not_synced(error: io::Error) -> io::Error {
     let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
-    if is_full || is_shortage(&error) { io::Error::other(error.to_string()) } else { error }
+    if is_full || is_resource_shortage(&error) { io::Error::other(error.to_string()) } else { error }
 }
 
 /// As the system says it when the process has no descriptor left.
-pub fn no_descriptors() -> io::Error {
+pub fn too_many_open_files() -> io::Error {
     Errno::MFILE.into()
 }

@@ -50,7 +50,7 @@ impl Signals {
     ///
     /// # Errors
     /// What the system says when it refuses.
-    pub fn watch(files: &Files) -> io::Result<Self> {
+    pub fn install(files: &Files) -> io::Result<Self> {
         // Started with `nohup` the process outlives its terminal, as a JVM does.
         let status = files.read("/proc/self/status".as_ref()).unwrap_or_default();
         let stays = is_ignored(&String::from_utf8_lossy(&status), TerminationSignal::HangUp);

@@ -79,7 +79,7 @@ impl Tasks {
 
     /// Ends the process at once, as `kill -9` would. Simulated, it returns, and only the test
     /// knows that nothing of what follows ever happened.
-    pub fn end_process(&self) {
+    pub fn abort_process(&self) {
         match &self.process {
             Process::Real => std::process::abort(),
             Process::Simulated(ended, _) => _ = ended.send_replace(true),
@@ -87,7 +87,7 @@ impl Tasks {
     }
 
     /// Whether the simulated process has ended.
-    pub fn has_ended(&self) -> bool {
+    pub fn is_aborted(&self) -> bool {
         match &self.process {
             Process::Real => false,
             Process::Simulated(ended, _) => *ended.borrow(),
@@ -95,7 +95,7 @@ impl Tasks {
     }
 
     /// Resolves when the simulated process has ended.
-    pub async fn process_ended(&self) {
+    pub async fn wait_for_abort(&self) {
         match &self.process {
             Process::Real => std::future::pending().await,
             // The sender lives in `self`, so waiting cannot fail.
@@ -158,7 +158,7 @@ impl Tasks {
     ///
     /// # Errors
     /// What the system says when it cannot start one.
-    pub fn thread(&self, name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    pub fn spawn_thread(&self, name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
         let builder = std::thread::Builder::new().name(name.to_owned()).stack_size(256 << 10);
         builder.spawn(work).map(|_| ())
     }
@@ -172,12 +172,12 @@ impl Tasks {
     }
 
     /// Tasks spawned here that have not ended; work on threads is not counted.
-    pub fn running(&self) -> usize {
+    pub fn running_count(&self) -> usize {
         self.counts.running.load(Ordering::Relaxed)
     }
 
     /// Tasks spawned here that ended in a panic.
-    pub fn panicked(&self) -> usize {
+    pub fn panicked_count(&self) -> usize {
         self.counts.panicked.load(Ordering::Relaxed)
     }
 }
@@ -187,7 +187,7 @@ impl Tasks {
 ///
 /// # Errors
 /// The first that any thread met; the items that were not begun by then are left.
-pub fn on_each<T: Send, R: Send, E: Send>(
+pub fn try_map_parallel<T: Send, R: Send, E: Send>(
     threads: usize,
     items: Vec<T>,
     work: impl Fn(T) -> Result<R, E> + Sync,
@@ -227,16 +227,16 @@ pub fn on_each<T: Send, R: Send, E: Send>(
 
 #[cfg(test)]
 mod tests {
-    use super::on_each;
+    use super::try_map_parallel;
     use std::sync::Barrier;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     #[test]
     fn each_item_is_done_once_and_the_answers_keep_their_order() {
         for threads in [0, 1, 2, 7] {
-            let done = on_each(threads, (0..100).collect(), |n: i32| Ok::<_, ()>(n * 2));
+            let done = try_map_parallel(threads, (0..100).collect(), |n: i32| Ok::<_, ()>(n * 2));
             assert_eq!(done, Ok((0..100).map(|n| n * 2).collect()), "{threads} threads");
-            assert_eq!(on_each(threads, vec![], Ok::<i32, ()>), Ok(vec![]));
+            assert_eq!(try_map_parallel(threads, vec![], Ok::<i32, ()>), Ok(vec![]));
         }
     }
 
@@ -244,7 +244,7 @@ mod tests {
     fn as_many_threads_work_at_once_as_are_asked_for() {
         // Nobody goes on before three are there.
         let three = Barrier::new(3);
-        let done = on_each(3, vec![(); 3], |()| Ok::<_, ()>(three.wait().is_leader()));
+        let done = try_map_parallel(3, vec![(); 3], |()| Ok::<_, ()>(three.wait().is_leader()));
         assert_eq!(done.map(|all| all.iter().filter(|first| **first).count()), Ok(1));
     }
 
@@ -252,7 +252,7 @@ mod tests {
     fn the_first_error_ends_it() {
         for threads in [1, 2] {
             let begun = AtomicUsize::new(0);
-            let done = on_each(threads, (0..1000).collect(), |n: i32| {
+            let done = try_map_parallel(threads, (0..1000).collect(), |n: i32| {
                 begun.fetch_add(1, Ordering::Relaxed);
                 if n == 0 { Err("no") } else { Ok(n) }
             });

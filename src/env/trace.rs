@@ -11,7 +11,7 @@ impl Default for TraceHash {
 }
 
 impl TraceHash {
-    pub fn note(&mut self, what: &[u8]) {
+    pub fn update(&mut self, what: &[u8]) {
         for byte in what {
             self.0 = (self.0 ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
         }

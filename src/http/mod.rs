@@ -75,7 +75,7 @@ impl HttpServer {
     pub async fn close(mut self, grace: Duration) {
         drop(self.stop);
         let deadline = self.env.clock.deadline_in(grace);
-        if self.env.clock.until(deadline, &mut self.task).await.is_none() {
+        if self.env.clock.timeout_at(deadline, &mut self.task).await.is_none() {
             self.task.abort();
         }
     }

@@ -251,8 +251,8 @@ fn an_answer_without_records_waits_for_the_state_it_was_decided_on() {
         let pending = Duration::from_secs(1);
         let clock = simulated_env(1).clock;
         let deadline = clock.deadline_in(pending);
-        assert_eq!(clock.until(deadline, &mut looked).await, None, "told of what may be lost");
-        assert_eq!(clock.until(clock.now(), &mut read).await, None, "read what may be lost");
+        assert_eq!(clock.timeout_at(deadline, &mut looked).await, None, "told of what may be lost");
+        assert_eq!(clock.timeout_at(clock.now(), &mut read).await, None, "read what may be lost");
         stand.journal.commit_to(1);
         assert_eq!(looked.await, Ok((2, 1)));
         assert_eq!(read.await, Ok(2));
@@ -451,7 +451,7 @@ fn a_stopped_runtime_decides_nothing_and_its_task_ends() {
         assert_eq!(parked.await, Err(SubmitError::Lost));
         assert_eq!(stand.runtime.ask(AdderRequest::Add(1)).await, Err(SubmitError::Lost));
         settle().await;
-        assert_eq!(stand.runtime.core.env.tasks.running(), 0);
+        assert_eq!(stand.runtime.core.env.tasks.running_count(), 0);
         assert!(stand.journal.entries().is_empty());
     });
 }

@@ -132,7 +132,7 @@ impl FrameBuffer {
             }
         } else if self.bytes.capacity() - held < self.step_bytes / 4 {
             let more = held.min(missing).max(self.step_bytes);
-            if more >= LARGE_BYTES && !heap::has_room(held + more) {
+            if more >= LARGE_BYTES && !heap::can_allocate(held + more) {
                 return Err(io::ErrorKind::OutOfMemory.into());
             }
             self.bytes.reserve(more);

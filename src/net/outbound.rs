@@ -163,7 +163,7 @@ impl Outbound {
         let loading = (!slices.iter().all(is_there)).then(|| readers.clone());
         self.cached_bytes = slices.iter().map(|slice| slice.size_bytes).sum();
         self.is_stale = false;
-        self.loading = loading.map(|readers| Box::pin(readers.load(slices)) as Loading);
+        self.loading = loading.map(|readers| Box::pin(readers.prefetch(slices)) as Loading);
         self.poll_cached(stream, cx)
     }
 

@@ -316,7 +316,7 @@ fn end_without(tasks: &Tasks, dir: &Path, was_last: bool, metadata: &Path) {
         (false, false) => return,
     };
     tracing::error!(dir = %dir.display(), "the {which} log directory failed, stopping");
-    tasks.end_process();
+    tasks.abort_process();
 }
 
 /// Moves replicas between directories and keeps the controller in the picture, until dropped.

@@ -237,7 +237,7 @@ fn a_first_start_that_was_killed_at_any_call_is_gone_on_with() {
                 lab.files.create_dir_all(Path::new(dir)).unwrap();
             }
             lab.files.sync_dir(Path::new("/")).unwrap();
-            lab.disk.lose_power(calls);
+            lab.disk.lose_power_after(calls);
             let _ = lab.start(settings, async |_| (), true);
             if power_loss {
                 lab.disk.crash(calls);
@@ -253,7 +253,7 @@ fn a_first_start_on_kafkas_directories_that_was_killed_at_any_call_is_gone_on_wi
     let kafkas = Lab::of_kafka();
     for calls in 0.. {
         let mut lab = kafkas.copy();
-        lab.disk.lose_power(calls);
+        lab.disk.lose_power_after(calls);
         let is_whole = lab.start(&[("log.dirs", "/a,/b")], async |_| (), true).is_ok();
         assert_eq!(lab.ends("/a,/b", 0), [Some(3); 4], "call {calls}");
         if is_whole {
@@ -278,11 +278,11 @@ fn a_broker_that_was_taken_out_of_the_cluster_keeps_all_and_registers_again() {
 fn a_first_start_that_fails_leaves_directories_that_kafka_starts_from() {
     const FULL: i32 = 28;
     let kafkas = Lab::of_kafka();
-    for (on, most) in [(FileOp::Write, 40), (FileOp::Name, 40), (FileOp::Open, 200)] {
+    for (on, most) in [(FileOp::Write, 40), (FileOp::DirChange, 40), (FileOp::Open, 200)] {
         let mut refused = 0;
         for calls in 0..most {
             let mut lab = kafkas.copy();
-            lab.disk.fail(on, calls, FULL);
+            lab.disk.inject_fault(on, calls, FULL);
             if let Err(said) = lab.start(&[("log.dirs", "/a,/b")], async |_| (), true) {
                 refused += 1;
                 let is_left = lab.files.exists(Path::new(OWN_METADATA));
@@ -338,7 +338,7 @@ fn a_shortage_at_any_call_of_a_start_leaves_no_directory_offline() {
     for calls in 0.. {
         let mut lab = used.copy();
         let disk = lab.disk.clone();
-        disk.fail(FileOp::Open, calls, EMFILE);
+        disk.inject_fault(FileOp::Open, calls, EMFILE);
         let live = async |node: &Node| ([end(node, 0), end(node, 1)], disk.faults_hit());
         let Ok((ends, hit)) = lab.start(&[("log.dirs", "/a,/b")], live, true) else { continue };
         assert_eq!(ends, [Some(3); 2], "call {calls}");
@@ -382,7 +382,7 @@ fn a_first_start_on_kafkas_directories_says_what_to_remove_before_it_makes_it() 
     let _second = tracing::Dispatch::new(tracing_subscriber::registry());
     for calls in 0.. {
         let (mut lab, file) = (kafkas.copy(), std::sync::Arc::new(tempfile::tempfile().unwrap()));
-        lab.disk.lose_power(calls);
+        lab.disk.lose_power_after(calls);
         let log = tracing_subscriber::fmt().with_writer(file.clone()).finish();
         let start = || lab.start(&[("log.dirs", "/a,/b")], async |_| (), true);
         assert!(tracing::subscriber::with_default(log, start).is_err());

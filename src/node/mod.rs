@@ -179,7 +179,7 @@ impl Node {
         let deadline = clock.deadline_in(grace);
         self.draining.store(true, Ordering::Relaxed);
         let stop = self.ports.close();
-        if clock.until(deadline, stop.drained()).await.is_none() {
+        if clock.timeout_at(deadline, stop.drained()).await.is_none() {
             let connections = stop.connections();
             tracing::warn!(?grace, connections, "grace is over, stopping with work left");
         }

@@ -58,7 +58,7 @@ async fn request(node: &Node, stream: &mut Stream) -> Outcome {
         stream.read_exact(&mut answer).await
     };
     let clock = &node.env.clock;
-    match clock.until(clock.deadline_in(Duration::from_secs(5)), exchange).await {
+    match clock.timeout_at(clock.deadline_in(Duration::from_secs(5)), exchange).await {
         Some(Ok(_)) => Outcome::Served,
         Some(Err(_)) => Outcome::Closed,
         None => Outcome::Waiting,

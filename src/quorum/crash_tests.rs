@@ -78,7 +78,7 @@ fn a_failed_fsync_is_told_once_and_ends_all_answers() {
             });
             let config = QuorumConfig { on_fatal, ..config(Path::new(DIR)) };
             let (quorum, book) = open(&disk, config).await;
-            disk.fail(on, spare, EIO);
+            disk.inject_fault(on, spare, EIO);
             let mut leadership = quorum.leadership();
             quorum.append(1, 2, batch(&numbered(0..1))).expect("taken in");
             leadership.wait_for(|now| !now.leads).await.expect("told");
@@ -104,7 +104,7 @@ fn what_only_the_page_cache_had_is_made_durable_before_it_is_believed() {
     on_virtual_time(async {
         let config = QuorumConfig { on_fatal: Arc::new(|_| {}), ..config(Path::new(DIR)) };
         let (quorum, _) = open(&disk, config).await;
-        disk.fail(FileOp::Sync, 0, EIO);
+        disk.inject_fault(FileOp::Sync, 0, EIO);
         let mut leadership = quorum.leadership();
         quorum.append(1, 2, batch(&numbered(0..1))).expect("taken in");
         leadership.wait_for(|now| !now.leads).await.expect("told");
@@ -134,7 +134,7 @@ fn a_power_loss_right_after_a_clean_restart_leaves_a_log_that_opens() {
         on_virtual_time(async {
             let config = QuorumConfig { on_fatal: Arc::new(|_| {}), ..config(Path::new(DIR)) };
             let (quorum, _) = open(&disk, config).await;
-            disk.lose_power(1); // between the write and its fsync
+            disk.lose_power_after(1); // between the write and its fsync
             let mut leadership = quorum.leadership();
             let (epoch, end) = (leadership.borrow().epoch, quorum.end_offset());
             quorum.append(epoch, end, batch(&numbered(1..2))).expect("taken in");
@@ -155,7 +155,7 @@ fn a_full_disk_delays_and_loses_nothing() {
     runtime.expect("a runtime").block_on(async {
         let config = QuorumConfig { writes: WalWriteMode::OnThread, ..config(Path::new(DIR)) };
         let (quorum, book) = open(&disk, config).await;
-        disk.fail(FileOp::Write, 0, ENOSPC);
+        disk.inject_fault(FileOp::Write, 0, ENOSPC);
         append_all(&quorum, &numbered(0..3)).await;
         assert_eq!(book.values(), with_first(&numbered(0..3)));
         assert_eq!(quorum.ready(), Ok(()));

@@ -35,5 +35,5 @@ impl QuorumError {
 /// on the disk; the next start rewrites the log's tail before it believes it.
 pub fn end_process(error: &QuorumError, tasks: &Tasks) {
     tracing::error!(%error, "metadata quorum failed, stopping");
-    tasks.end_process();
+    tasks.abort_process();
 }

@@ -152,7 +152,7 @@ impl Quorum {
         let full = Full::new(config.writes);
         let known = (opened.whole_bytes, opened.durable_bytes);
         let file =
-            LogFile::open(files, path.clone(), lock.keep(), known, full.clone(), on_fatal.clone());
+            LogFile::open(files, path.clone(), lock.keep_file(), known, full.clone(), on_fatal.clone());
         let file = file.map_err(QuorumError::io(&path))?;
         let writer =
             Writer::start(file, config.writes, &env.tasks).map_err(QuorumError::io(&path))?;

@@ -40,7 +40,7 @@ fn a_shortage_at_any_call_ends_nothing_and_loses_nothing() {
     for (on, errno) in [(FileOp::Open, 24), (FileOp::Write, 12), (FileOp::Write, 4)] {
         for (writes, spare) in [0, 1, 2, 3, 4, 5, 9, 15].map(|spare| (WalWriteMode::Inline, spare)) {
             let disk = SimFiles::default();
-            on_virtual_time(day(&disk, writes, || disk.fail(on, spare, errno)));
+            on_virtual_time(day(&disk, writes, || disk.inject_fault(on, spare, errno)));
             hit += disk.faults_hit();
             disk.kill();
             let (_, book) = on_virtual_time(open(&disk, writes));
@@ -55,11 +55,11 @@ fn a_lasting_shortage_is_waited_out() {
     let disk = SimFiles::default();
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().build().expect("a runtime");
-    let faults = || (0..5).for_each(|_| disk.fail(FileOp::Write, 1, 12));
+    let faults = || (0..5).for_each(|_| disk.inject_fault(FileOp::Write, 1, 12));
     let lived = runtime.block_on(async {
         let clock = Clock::real();
         let deadline = clock.deadline_in(Duration::from_secs(60));
-        clock.until(deadline, day(&disk, WalWriteMode::OnThread, faults)).await
+        clock.timeout_at(deadline, day(&disk, WalWriteMode::OnThread, faults)).await
     });
     lived.expect("it went on");
     assert_eq!(disk.faults_hit(), 5);
@@ -74,7 +74,7 @@ fn a_stop_does_not_wait_for_room_that_never_comes() {
         append_all(&quorum, &numbered(0..3)).await;
         disk.set_full(true);
         let clock = Clock::real();
-        let stopped = clock.until(clock.deadline_in(Duration::from_secs(60)), quorum.shutdown());
+        let stopped = clock.timeout_at(clock.deadline_in(Duration::from_secs(60)), quorum.shutdown());
         let said = stopped.await.expect("it ended").expect_err("not closed").to_string();
         assert!(said.contains("no room"), "{said}");
         // Lets the writer's thread end.

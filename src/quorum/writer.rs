@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use super::error::QuorumError;
 use super::frame::Frame;
 use super::node::OnFatal;
-use crate::env::{Clock, File, FileLock, Files, OpenMode, Tasks, is_shortage};
+use crate::env::{Clock, File, FileLock, Files, OpenMode, Tasks, is_resource_shortage};
 
 const LOOK_FOR_ROOM_EVERY: Duration = Duration::from_millis(100);
 /// A stop finds no room so many times in a row before it gives up.
@@ -171,7 +171,7 @@ impl LogFile {
                 Err(error) => error,
             };
             let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
-            let is_short = is_shortage(&error);
+            let is_short = is_resource_shortage(&error);
             let was_full = self.full.is_full.swap(is_full || is_short, Ordering::Relaxed);
             if !self.full.waits && is_short && tries < INLINE_TRIES {
                 continue;
@@ -220,7 +220,7 @@ impl Writer {
             WalWriteMode::Inline => Ok(Self::Inline(Arc::new(Mutex::new(log)))),
             WalWriteMode::OnThread => {
                 let (sender, work) = mpsc::channel::<Work>();
-                tasks.thread("quorum-log", move || {
+                tasks.spawn_thread("quorum-log", move || {
                     while let Ok(work) = work.recv() {
                         work(&mut log);
                     }

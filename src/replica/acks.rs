@@ -101,7 +101,7 @@ impl AcksWait {
             }
             let waits_for_flush = self.pending.iter().any(Pending::waits_for_flush);
             let deadline = if waits_for_flush { self.flush_deadline } else { self.deadline };
-            if self.clock.until(deadline, self.notify.notified()).await.is_none() {
+            if self.clock.timeout_at(deadline, self.notify.notified()).await.is_none() {
                 break;
             }
         }

@@ -148,7 +148,7 @@ impl LogCleaner {
             if !cleaned {
                 let pause = Duration::from_millis(u64::try_from(pause_ms).unwrap_or(0).max(1));
                 // A change of the configuration ends the pause.
-                if clock.until(clock.deadline_in(pause), keys.changed()).await.is_some() {
+                if clock.timeout_at(clock.deadline_in(pause), keys.changed()).await.is_some() {
                     continue;
                 }
             }

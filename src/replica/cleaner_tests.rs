@@ -132,7 +132,7 @@ async fn a_full_disk_leaves_the_log_as_it_is_until_there_is_room_and_a_failed_on
     let cleaner = LogCleaner::by_hand(node.replicas.clone(), keys());
     node.replicas.write_checkpoints();
     let before = offsets(&node, 1);
-    sim.fail(crate::env::FileOp::Write, 0, 28);
+    sim.inject_fault(crate::env::FileOp::Write, 0, 28);
     assert!(!cleaner.clean_filthiest(0));
     assert!(node.failed_dirs.lock().unwrap().is_empty());
     assert_eq!(offsets(&node, 1), before);
@@ -142,7 +142,7 @@ async fn a_full_disk_leaves_the_log_as_it_is_until_there_is_room_and_a_failed_on
     let crate::env::Files::Sim(sim) = node.env.files.clone() else { panic!("simulated") };
     let cleaner = LogCleaner::by_hand(node.replicas.clone(), keys());
     node.replicas.write_checkpoints();
-    sim.fail(crate::env::FileOp::Sync, 0, 5);
+    sim.inject_fault(crate::env::FileOp::Sync, 0, 5);
     assert!(!cleaner.clean_filthiest(0));
     assert_eq!(*node.failed_dirs.lock().unwrap(), [true]);
 }

@@ -240,7 +240,7 @@ impl Replicas {
             if self.is_offline(at) {
                 return LogDirDescription { path, online: None };
             }
-            match self.env().files.space(dir.logs.path()) {
+            match self.env().files.disk_space(dir.logs.path()) {
                 Ok(space) => LogDirDescription {
                     path,
                     online: Some(OnlineDir { space, is_cordoned: self.is_cordoned(at), logs }),

@@ -144,7 +144,7 @@ async fn a_failed_directory_is_told_after_what_was_in_it_and_its_partitions_stay
     let keeping = node.replicas.clone().keep_directories(assign, tell_failed);
     let minute = std::time::Duration::from_secs(60);
     let clock = &node.env.clock;
-    assert!(clock.until(clock.deadline_in(minute), keeping).await.is_none(), "it goes on");
+    assert!(clock.timeout_at(clock.deadline_in(minute), keeping).await.is_none(), "it goes on");
     let told = told.lock().unwrap().clone();
     assert_eq!(told, ["2 replicas", "1 failed", "2 replicas", "1 failed"]);
     node.apply([change(1, 0, -1, None)]);
@@ -189,7 +189,7 @@ async fn a_move_survives_a_stop_at_every_step() {
         });
         flush(&node);
         node.replicas.write_checkpoints();
-        sim.fail(FileOp::Name, step, 5);
+        sim.inject_fault(FileOp::DirChange, step, 5);
         let _ = node.replicas.move_replica(&name(0), "/b");
         let partition = node.partition(0);
         for _ in 0..4 {

@@ -200,7 +200,7 @@ impl Replicas {
         while !plan.is_enough_for_waiter(ask, known) {
             // Not kept while waiting: it holds segment files.
             drop(plan);
-            let woken = self.env().clock.until(deadline, waiter.notify.notified()).await;
+            let woken = self.env().clock.timeout_at(deadline, waiter.notify.notified()).await;
             plan = self.plan(ask, None).await;
             if woken.is_none() {
                 break;

@@ -89,7 +89,7 @@ impl Flusher {
         let (shared, on_failure) = (Arc::new(shared), Arc::new(on_failure));
         let started = env.tasks.has_threads() && {
             let (inner, files, failed) = (shared.clone(), env.files.clone(), on_failure.clone());
-            let started = env.tasks.thread("flusher", move || run(&inner, &files, &failed));
+            let started = env.tasks.spawn_thread("flusher", move || run(&inner, &files, &failed));
             if let Err(error) = &started {
                 tracing::warn!(%error, "no thread of its own for flushes, they may take longer");
             }

@@ -90,7 +90,7 @@ impl Replicas {
         loop {
             let next = self.next_removal().map_or(schedule.next(), |at| at.min(schedule.next()));
             // Woken early when files were deleted, which may be due sooner.
-            let _ = clock.until(next, self.deletions.notified()).await;
+            let _ = clock.timeout_at(next, self.deletions.notified()).await;
             let work = schedule.take(clock.now());
             let replicas = self.clone();
             let done = self.env().tasks.spawn_blocking(move || replicas.tidy_up(work)).await;

@@ -182,7 +182,7 @@ impl Replicas {
                 None => due.await,
                 Some(pause) => {
                     let clock = &self.env().clock;
-                    clock.until(clock.deadline_in(pause), due).await;
+                    clock.timeout_at(clock.deadline_in(pause), due).await;
                 }
             }
         }

@@ -204,7 +204,7 @@ async fn a_flush_that_a_full_disk_stops_waits_and_takes_nothing_offline() {
     let ask = node.produce_ask(-1, vec![(0, batch(&["a"]))]);
     let ProduceResult::Waiting(wait) = node.replicas.produce(ask).await else { panic!("waits") };
     let crate::env::Files::Sim(disk) = &node.env.files else { panic!("simulated") };
-    disk.fail(crate::env::FileOp::Write, 0, 28);
+    disk.inject_fault(crate::env::FileOp::Write, 0, 28);
     for high_watermark in [0, 1] {
         flusher.run_once(&node.env.files, &node.replicas.on_failure());
         assert_eq!(node.partition(0).offsets().unwrap().high_watermark, high_watermark);
@@ -253,7 +253,7 @@ async fn a_batch_that_decompresses_to_much_waits_for_another_thread_and_is_store
     let taken = turns.try_acquire_many(turns.available_permits() as u32).unwrap();
     let mut put = std::pin::pin!(node.put(sent.clone()));
     let clock = &node.replicas.env().clock;
-    assert_eq!(clock.until(clock.deadline_in(Duration::from_secs(1)), &mut put).await, None);
+    assert_eq!(clock.timeout_at(clock.deadline_in(Duration::from_secs(1)), &mut put).await, None);
     drop(taken);
     assert_eq!(put.await, 0);
     let answer = node.replicas.fetch(node.fetch_ask(&[(0, 0, 1)])).await;

@@ -251,7 +251,7 @@ async fn futures_can_move_between_threads() {
 async fn a_log_that_a_full_disk_did_not_take_is_made_once_there_is_room() {
     let mut node = Node::new();
     let crate::env::Files::Sim(disk) = node.env.files.clone() else { panic!("simulated") };
-    disk.fail(crate::env::FileOp::Name, 0, 28);
+    disk.inject_fault(crate::env::FileOp::DirChange, 0, 28);
     node.create("t", 1, 2, &[]);
     let first = || async { short(&node.produce(vec![(0, batch(&["a"]))]).await[0]) };
     assert_eq!(first().await.0, "offline");

@@ -100,10 +100,10 @@ fn stored(
     if size_bytes < SENT_FROM_FILE_MIN
         && size_bytes <= *room
         && (!is_cold || slice.is_cached() == Some(true))
-        && let Some(kept) = readers.room(size_bytes)
+        && let Some(kept) = readers.try_reserve(size_bytes)
     {
         *room -= size_bytes;
-        return Ok(ResponseRecords::Read(kept.keep(slices.read()?)));
+        return Ok(ResponseRecords::Read(kept.attach(slices.read()?)));
     }
     Ok(ResponseRecords::InFile(FileSlice { is_cold, readers: Some(readers.clone()), ..slice }))
 }
@@ -117,11 +117,11 @@ async fn copied(
 ) -> Result<Option<ResponseRecords>, DiskError> {
     let size_bytes = slices.size_bytes();
     let fits = size_bytes <= *room || *room == COPIED_BYTES_MAX;
-    let Some(kept) = fits.then(|| readers.room(size_bytes)).flatten() else { return Ok(None) };
+    let Some(kept) = fits.then(|| readers.try_reserve(size_bytes)).flatten() else { return Ok(None) };
     *room = room.saturating_sub(size_bytes);
     match readers.run(move || slices.read()).await {
         Some(Err(error)) if !error.is_shortage() && !error.is_deleted() => Err(error),
-        Some(Ok(read)) => Ok(Some(ResponseRecords::Read(kept.keep(read)))),
+        Some(Ok(read)) => Ok(Some(ResponseRecords::Read(kept.attach(read)))),
         Some(Err(_)) | None => Ok(None),
     }
 }

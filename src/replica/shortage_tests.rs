@@ -35,7 +35,7 @@ fn disk_of(node: &Node) -> SimFiles {
 }
 
 fn fail_in_a_row(disk: &SimFiles, on: FileOp, spare: u64, errno: i32) {
-    (0..IN_A_ROW).for_each(|_| disk.fail(on, spare, errno));
+    (0..IN_A_ROW).for_each(|_| disk.inject_fault(on, spare, errno));
 }
 
 #[tokio::test(start_paused = true)]
@@ -108,7 +108,7 @@ async fn what_a_failed_fsync_dropped_is_never_acknowledged() {
         let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::by_hand);
         let ask = node.produce_ask(-1, vec![(0, batch(&["a"]))]);
         let ProduceResult::Waiting(wait) = node.replicas.produce(ask).await else { panic!("waits") };
-        disk_of(&node).fail(FileOp::Data, 0, errno);
+        disk_of(&node).inject_fault(FileOp::SyncData, 0, errno);
         // The second fsync succeeds, and knows nothing of what the first one dropped.
         for _ in 0..2 {
             flusher.flush(&node.partition(0), Until::End);
@@ -121,7 +121,7 @@ async fn what_a_failed_fsync_dropped_is_never_acknowledged() {
 
 #[tokio::test(start_paused = true)]
 async fn housekeeping_goes_on_after_a_shortage_at_any_call() {
-    for (on, errno) in [(FileOp::Open, EMFILE), (FileOp::Write, ENOMEM), (FileOp::Name, ENOMEM)]
+    for (on, errno) in [(FileOp::Open, EMFILE), (FileOp::Write, ENOMEM), (FileOp::DirChange, ENOMEM)]
     {
         for spare in 0..12 {
             let configs = [("internal.segment.bytes", "1200"), ("retention.bytes", "1500")];
@@ -143,7 +143,7 @@ async fn housekeeping_goes_on_after_a_shortage_at_any_call() {
             disk_of(&node).kill();
             let left = node.env.files.list("/data/t-0".as_ref()).unwrap();
             let deleted: Vec<_> = left.iter().filter(|e| e.name.ends_with(".deleted")).collect();
-            assert!(on == FileOp::Name || deleted.is_empty(), "{what}: {deleted:?}");
+            assert!(on == FileOp::DirChange || deleted.is_empty(), "{what}: {deleted:?}");
         }
     }
 }
@@ -168,7 +168,7 @@ async fn a_coordinators_journal_takes_its_batch_after_a_shortage() {
 async fn a_long_shortage_at_any_call_of_making_a_topic_takes_nothing_offline() {
     for spare in 0..12 {
         let mut node = Node::new();
-        (0..20).for_each(|_| disk_of(&node).fail(FileOp::Open, spare, EMFILE));
+        (0..20).for_each(|_| disk_of(&node).inject_fault(FileOp::Open, spare, EMFILE));
         node.create("t", 1, 1, &[]);
         settle(&node).await;
         (0..20).for_each(|_| node.replicas.make_missing_logs());
@@ -182,7 +182,7 @@ async fn records_of_a_topic_whose_deletion_was_put_off_are_not_in_the_next_of_it
     for errno in [28, ENOMEM] {
         let mut node = settled(&[]).await;
         node.put(batch(&["deleted"])).await;
-        disk_of(&node).fail(FileOp::Name, 0, errno);
+        disk_of(&node).inject_fault(FileOp::DirChange, 0, errno);
         node.delete(1);
         node.create("t", 2, 1, &[]);
         assert_eq!(node.put(batch(&["new"])).await, 0, "{errno}");
@@ -196,7 +196,7 @@ async fn a_directory_that_is_full_at_a_stop_keeps_no_other_from_being_closed() {
         node.create("t", 1, 2, &[]);
         node.produce(vec![(0, batch(&["a"])), (1, batch(&["b"]))]).await;
         settle(&node).await;
-        disk_of(&node).fail(FileOp::Write, spare, 28);
+        disk_of(&node).inject_fault(FileOp::Write, spare, 28);
         assert!(node.replicas.close(7).unwrap_err().is_full(), "call {spare}");
         let marks = ["/a/.kafka_cleanshutdown", "/b/.kafka_cleanshutdown"];
         let [a, b] = marks.map(|mark| node.env.files.exists(mark.as_ref()));

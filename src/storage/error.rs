@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::common::{Offset, ProducerEpoch, ProducerId, TopicPartition};
-use crate::env::is_shortage;
+use crate::env::is_resource_shortage;
 
 /// Why the log engine says no.
 #[derive(Debug, thiserror::Error)]
@@ -86,7 +86,7 @@ impl DiskError {
     /// The process or its machine is short of descriptors, memory or threads, or a signal came
     /// between. Nothing was done, and nothing is said of the disk.
     pub fn is_shortage(&self) -> bool {
-        is_shortage(&self.source)
+        is_resource_shortage(&self.source)
     }
 
     /// What could not be done is to be tried again later, by whoever wanted it.

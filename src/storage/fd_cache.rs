@@ -13,7 +13,7 @@ use super::names::{DELETED, Kind, Place, segment_file};
 use super::sound::Sound;
 use super::txn_index::{self, AbortedTxn};
 use crate::common::Offset;
-use crate::env::{File, Files, OpenMode, is_shortage, no_descriptors};
+use crate::env::{File, Files, OpenMode, is_resource_shortage, too_many_open_files};
 
 /// More open segments than this would not make a log faster.
 const KEPT_OPEN_MAX: usize = 4096;
@@ -56,7 +56,7 @@ impl FdCache {
     /// What the system says.
     pub(super) fn opening<T>(&self, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
         open().or_else(|error| {
-            if !is_shortage(&error) {
+            if !is_resource_shortage(&error) {
                 return Err(error);
             }
             self.tell_shortage(&error);
@@ -347,7 +347,7 @@ impl SegmentFile {
         if Arc::strong_count(&file) > 2 || self.cache.can_keep() {
             return Ok(file);
         }
-        let error = no_descriptors();
+        let error = too_many_open_files();
         self.cache.tell_shortage(&error);
         Err(error).at("keep open", &self.path(Kind::Log))
     }

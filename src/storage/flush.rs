@@ -11,7 +11,7 @@ use super::leader_epochs::LeaderEpochs;
 use super::log::Log;
 use super::names::{Kind, Place};
 use crate::common::Offset;
-use crate::env::{File, Files, OpenMode, on_each};
+use crate::env::{File, Files, OpenMode, try_map_parallel};
 
 /// Files to sync, then temporary files to rename into place, then directories to sync.
 ///
@@ -117,7 +117,7 @@ pub fn run_all(files: &Files, plans: &[FlushPlan]) -> Result<(), DiskError> {
     dirs.into_iter().try_for_each(|dir| files.sync_dir(dir).at("sync", dir))?;
     let own_dirs: Vec<&FlushPlan> = plans.iter().filter(|plan| plan.own_dir).collect();
     let sync = |plan: &FlushPlan| plan.on(Path::new(""), "sync", |dir| files.sync_dir(dir));
-    on_each(files.sync_threads(), own_dirs, sync).map(drop)
+    try_map_parallel(files.sync_threads(), own_dirs, sync).map(drop)
 }
 
 /// Bytes that are read and written again in one go.

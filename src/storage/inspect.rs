@@ -113,7 +113,7 @@ impl LockedDir {
 
     /// Keeps others out, though nothing is opened here.
     pub fn hold(self) -> Option<FileLock> {
-        self.lock.map(FileLock::keep)
+        self.lock.map(FileLock::keep_file)
     }
 
     /// Whether somebody has made it a log directory before.

@@ -163,7 +163,7 @@ impl Opening {
 
     fn size_of(&self, file: &SegmentFile) -> Result<u32, DiskError> {
         let path = file.path(Kind::Log);
-        let size_bytes = self.shared.files.size_of(&path).at("stat", &path)?;
+        let size_bytes = self.shared.files.file_size(&path).at("stat", &path)?;
         u32::try_from(size_bytes).map_err(|_| DiskError::damaged(&path, "larger than a segment"))
     }
 

@@ -19,7 +19,7 @@ use super::small_files::{
     CLEAN_SHUTDOWN, CleanShutdown, decode_partition_metadata, is_torn_partition_metadata,
 };
 use crate::common::{Offset, TopicId, TopicPartition};
-use crate::env::{DirEntry, Files, on_each};
+use crate::env::{DirEntry, Files, try_map_parallel};
 
 /// What opening the logs of a directory needs to know.
 pub struct LoadLogsParams<'a> {
@@ -149,7 +149,7 @@ impl LogDir {
             };
             openings.push((partition, is_future, opening));
         }
-        loaded.logs = on_each(loading.threads, openings, |(partition, is_future, opening)| {
+        loaded.logs = try_map_parallel(loading.threads, openings, |(partition, is_future, opening)| {
             let topic_id = self.read_topic_id(&opening.place.dir())?;
             let high_watermark = opening.high_watermark.unwrap_or(0);
             let log = opening.open()?;
@@ -253,7 +253,7 @@ impl LogDir {
             let path = dir.join(&entry.name);
             is_missed |= !is_of_log(&entry.name)
                 || (entry.name.contains(Kind::Log.suffix())
-                    && files.size_of(&path).at("stat", &path)? > 0);
+                    && files.file_size(&path).at("stat", &path)? > 0);
         }
         Ok(is_missed)
     }

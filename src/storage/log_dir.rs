@@ -354,7 +354,7 @@ impl LockedDir {
             unsynced: AtomicBool::new(false),
             written: Mutex::default(),
             is_closed: Mutex::default(),
-            _lock: lock.keep(),
+            _lock: lock.keep_file(),
         })
     }
 }

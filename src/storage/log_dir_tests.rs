@@ -368,7 +368,7 @@ fn the_names_that_a_killed_start_left_are_durable_after_the_next() {
     let mut calls = 0;
     loop {
         let disk = Disk::new(small());
-        disk.sim.lose_power(calls);
+        disk.sim.lose_power_after(calls);
         let first = disk.open();
         if first.is_ok() {
             break;
@@ -557,7 +557,7 @@ fn a_hole_before_the_first_checkpoint_cuts_the_log_unless_a_cleaner_was_at_work(
         let mut log = disk.create(&dir);
         fill(&mut log, 5);
         let first = disk.path.join("orders-0/00000000000000000000.log");
-        let size_bytes = disk.files.size_of(&first).unwrap();
+        let size_bytes = disk.files.file_size(&first).unwrap();
         log.roll(NOW).unwrap();
         fill(&mut log, 4);
         if cleaned {
@@ -581,7 +581,7 @@ fn what_a_failed_fsync_left_in_the_page_cache_is_on_the_disk_after_the_next_star
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     fill(&mut log, 20);
-    disk.sim.fail(FileOp::Data, 2, 5);
+    disk.sim.inject_fault(FileOp::SyncData, 2, 5);
     log.flush().unwrap_err();
     dir.note_failure();
     drop((dir, log));

@@ -319,7 +319,7 @@ fn a_failed_write_leaves_nothing_and_the_next_one_succeeds() {
     let mut log = disk.create(&dir);
     append(&mut log, &by_producer(1, 0, 0, 1, false)).unwrap();
     for (errno, full) in [(28, true), (5, false)] {
-        disk.sim.fail(FileOp::Write, 0, errno);
+        disk.sim.inject_fault(FileOp::Write, 0, errno);
         match append(&mut log, &by_producer(1, 0, 1, 1, false)) {
             Err(StorageError::Disk(error)) => assert_eq!(error.is_full(), full, "{error}"),
             other => panic!("{other:?}"),
@@ -340,16 +340,16 @@ fn a_failed_roll_leaves_the_log_as_it_was() {
         (FileOp::Write, 1),
         (FileOp::Write, 2),
         (FileOp::Write, 3),
-        (FileOp::Name, 0),
-        (FileOp::Name, 1),
-        (FileOp::Name, 2),
-        (FileOp::Name, 3),
+        (FileOp::DirChange, 0),
+        (FileOp::DirChange, 1),
+        (FileOp::DirChange, 2),
+        (FileOp::DirChange, 3),
     ] {
         let disk = Disk::new(small());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         fill(&mut log, 4);
-        disk.sim.fail(on, spare, 28);
+        disk.sim.inject_fault(on, spare, 28);
         let failed = log.roll(NOW).is_err();
         assert!(failed, "{on:?} {spare} is not part of a roll");
         assert_eq!((log.segment_count(), log.end_offset()), (1, 4));
@@ -518,7 +518,7 @@ fn a_failed_fsync_is_told_with_its_file_and_moves_nothing() {
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         fill(&mut log, 20);
-        disk.sim.fail(FileOp::Sync, spare, 5);
+        disk.sim.inject_fault(FileOp::Sync, spare, 5);
         let error = log.flush().unwrap_err();
         assert!(error.path.starts_with("/data/orders-0") && !error.is_full(), "{error}");
         assert_eq!((log.durable_until(), log.recovery_point()), (0, 0));

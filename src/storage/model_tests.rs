@@ -154,7 +154,7 @@ impl World {
                 }
             }
             Step::FailedWrite(spare) => {
-                self.disk.sim.fail(FileOp::Write, u64::from(*spare), 28);
+                self.disk.sim.inject_fault(FileOp::Write, u64::from(*spare), 28);
                 for _ in 0..=*spare {
                     let value = format!("at {}", self.model.end());
                     if append(self.log(), &batch(&[(NOW, &value)])).is_ok() {

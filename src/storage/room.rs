@@ -28,7 +28,7 @@ pub(super) struct Room {
 impl Room {
     /// - `reserve_bytes`: `ottla.disk.reserve.bytes`.
     pub(super) fn new(files: &Files, dir: &Path, reserve_bytes: Option<u64>) -> Self {
-        let total_bytes = || files.space(dir).map_or(u64::MAX, |space| space.total_bytes);
+        let total_bytes = || files.disk_space(dir).map_or(u64::MAX, |space| space.total_bytes);
         let reserve_bytes = reserve_bytes.unwrap_or_else(|| usual_reserve(total_bytes()));
         let (files, dir) = (files.clone(), dir.to_owned());
         Self { files, dir, reserve_bytes, left: AtomicI64::new(0), is_short: false.into() }

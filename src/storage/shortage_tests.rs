@@ -113,7 +113,7 @@ fn a_shortage_at_any_call_delays_and_loses_nothing() {
             for in_a_row in [1, 6] {
                 let disk = Disk::new(small());
                 put_off += day(&disk, || {
-                    (0..in_a_row).for_each(|_| disk.sim.fail(on, spare, errno));
+                    (0..in_a_row).for_each(|_| disk.sim.inject_fault(on, spare, errno));
                 });
                 disk.sim.crash(spare);
                 let log = disk.reopen(None).1;

@@ -8,7 +8,7 @@ type Pairs<'a> = &'a [(&'a str, &'a str)];
 
 fn start(variables: Pairs<'_>, files: Pairs<'_>) -> Result<(BrokerConfig, ConfigWarnings), ConfigError> {
     let sources = environment(&[variables, &[("OTTLA_IMAGE", "1")]].concat());
-    load(&StartupSources { files: Files::holding(files), ..sources })
+    load(&StartupSources { files: Files::with_contents(files), ..sources })
 }
 
 #[test]

@@ -137,7 +137,7 @@ fn a_large_frame_that_is_whole_keeps_its_turn_while_others_wait_for_memory() {
 /// What a client would not wait for much longer.
 async fn in_time<T>(shared: &NetworkContext, work: impl Future<Output = T>) -> T {
     let clock = &shared.env.clock;
-    clock.until(clock.deadline_in(Duration::from_secs(5)), work).await.expect("in time")
+    clock.timeout_at(clock.deadline_in(Duration::from_secs(5)), work).await.expect("in time")
 }
 
 /// The turn for memory, in the hands of a client that does not read, would be nobody's.

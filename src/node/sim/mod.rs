@@ -60,7 +60,7 @@ impl Lab {
 
     /// Whether the node is gone, whatever it still seems to do.
     fn is_down(&self) -> bool {
-        !self.disk.has_power() || self.env.tasks.has_ended()
+        !self.disk.has_power() || self.env.tasks.is_aborted()
     }
 
     fn has_lost(&self) -> bool {
@@ -69,8 +69,8 @@ impl Lab {
 
     fn note(&self, bytes: &[u8]) {
         let mut answers = self.answers.lock().expect("no client has panicked");
-        answers.note(&self.env.clock.now().0.as_micros().to_be_bytes());
-        answers.note(bytes);
+        answers.update(&self.env.clock.now().0.as_micros().to_be_bytes());
+        answers.update(bytes);
     }
 
     /// An error is no answer on a sound disk.
@@ -185,11 +185,11 @@ impl World {
             2..=3 => Fate::KillAt(call()),
             4..=6 => Fate::PowerLossAt(call()),
             7 | 8 => {
-                let on = [FileOp::Write, FileOp::Sync, FileOp::Name][random.below(3) as usize];
+                let on = [FileOp::Write, FileOp::Sync, FileOp::DirChange][random.below(3) as usize];
                 let spare = random.below(if on == FileOp::Write { 300 } else { 60 });
                 // A directory that cannot be synced ends a file system until the next boot.
                 let on = match on {
-                    FileOp::Sync if random.below(2) == 0 => FileOp::Data,
+                    FileOp::Sync if random.below(2) == 0 => FileOp::SyncData,
                     on => on,
                 };
                 let power = on == FileOp::Sync || random.below(2) == 0;
@@ -214,10 +214,10 @@ impl World {
         let tasks = runtime.block_on(async {
             let lab = self.lab();
             match fate {
-                Fate::KillAt(calls) | Fate::PowerLossAt(calls) => self.disk.lose_power(calls),
-                Fate::Broken { on, spare, .. } => self.disk.fail(on, spare, EIO),
+                Fate::KillAt(calls) | Fate::PowerLossAt(calls) => self.disk.lose_power_after(calls),
+                Fate::Broken { on, spare, .. } => self.disk.inject_fault(on, spare, EIO),
                 Fate::Short { on, spare, in_a_row, errno } => {
-                    (0..in_a_row).for_each(|_| self.disk.fail(on, spare, errno));
+                    (0..in_a_row).for_each(|_| self.disk.inject_fault(on, spare, errno));
                 }
                 Fate::Stop | Fate::Kill | Fate::Full { .. } => {}
             }
@@ -226,7 +226,7 @@ impl World {
                 tokio::select! {
                     biased;
                     () = lab.disk.power_lost() => {}
-                    () = tasks.process_ended() => {}
+                    () = tasks.wait_for_abort() => {}
                 }
             };
             let (disk, steps) = (lab.disk.clone(), self.steps);
@@ -241,9 +241,9 @@ impl World {
             lab.env.tasks.clone()
         });
         drop(runtime);
-        assert_eq!(tasks.panicked(), 0, "a task panicked");
+        assert_eq!(tasks.panicked_count(), 0, "a task panicked");
         let is_short = matches!(fate, Fate::Short { .. });
-        assert!(!is_short || !tasks.has_ended(), "a shortage ended the process");
+        assert!(!is_short || !tasks.is_aborted(), "a shortage ended the process");
         let power = matches!(fate, Fate::PowerLossAt(_) | Fate::Broken { power: true, .. });
         if power {
             self.lost = true;

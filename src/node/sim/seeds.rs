@@ -5,7 +5,7 @@ use crate::env::seeds;
 
 fn run_all(seeds: std::ops::Range<u64>, fates: Fates) -> Outcome {
     let mut all = Outcome { trace: (0, 0), lives: 0, acknowledged: 0, committed: 0 };
-    for outcome in seeds::each(seeds, |seed| run(seed, fates)) {
+    for outcome in seeds::run_each(seeds, |seed| run(seed, fates)) {
         all.lives += outcome.lives;
         all.acknowledged += outcome.acknowledged;
         all.committed += outcome.committed;
@@ -50,7 +50,7 @@ fn a_seed_replays_byte_for_byte() {
 #[test]
 #[ignore = "for long runs: OTTLA_SIM_SEEDS=FIRST..END"]
 fn simulation_of_many() {
-    let seeds = seeds::wanted();
+    let seeds = seeds::from_env();
     let count = seeds.end - seeds.start;
     let all = run_all(seeds.clone(), Fates::Any);
     println!(

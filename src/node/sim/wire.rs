@@ -70,7 +70,7 @@ impl Wire {
             stream.read_exact(&mut frame).await.ok()?;
             Some(Bytes::from(frame))
         };
-        let read = clock.until(clock.deadline_in(PATIENCE), read).await;
+        let read = clock.timeout_at(clock.deadline_in(PATIENCE), read).await;
         // What arrives after the crash never did.
         if self.lab.is_down() {
             return None;

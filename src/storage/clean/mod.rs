@@ -238,7 +238,7 @@ impl Pass<'_> {
 
     fn size_of(&self, segment: &SealedSegment, kind: Kind) -> Result<u64, CleanError> {
         let path = segment.file.path(kind);
-        Ok(self.view.shared.files.size_of(&path).at("stat", &path)?)
+        Ok(self.view.shared.files.file_size(&path).at("stat", &path)?)
     }
 
     fn clean_group(

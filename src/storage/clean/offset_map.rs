@@ -109,7 +109,7 @@ impl OffsetMap {
 /// Whether the system has memory for them, and as much again for others: who finds none when he has
 /// to ends the process.
 fn is_half_free(slots: u64) -> bool {
-    heap::has_room((slots * 2 * SLOT_BYTES) as usize)
+    heap::can_allocate((slots * 2 * SLOT_BYTES) as usize)
 }
 
 #[cfg(test)]

@@ -461,7 +461,7 @@ fn a_crash_at_any_step_of_a_swap_leaves_the_old_or_the_new_segments() {
             dir.write_checkpoints([row(&log)]).unwrap();
             let want = newest(&log);
             // The power goes, or the process is killed, when the call fails.
-            disk.sim.fail(FileOp::Name, spare, 5);
+            disk.sim.inject_fault(FileOp::DirChange, spare, 5);
             let done = pass_with(&mut log, None, &limits(NOW));
             undone += u64::from(done.is_err());
             assert_eq!(newest(&log), want, "the log goes on, {spare}: {done:?}");
@@ -523,7 +523,7 @@ impl CleanerHooks for Cut<'_> {
     }
 
     fn swap_in(&mut self, cleaned: &Cleaned) -> Result<bool, DiskError> {
-        (0..100).for_each(|_| self.sim.fail(FileOp::Name, self.steps, 5));
+        (0..100).for_each(|_| self.sim.inject_fault(FileOp::DirChange, self.steps, 5));
         self.log.swap_in(cleaned).map(|old| old.is_some())
     }
 }

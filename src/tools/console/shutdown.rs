@@ -21,7 +21,7 @@ impl Shutdown {
         let failure = |error| ToolError::message(format!("Cannot watch for signals: {error}"));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(failure)?;
-        let signals = runtime.block_on(async { Signals::watch(&Files::Real) }).map_err(failure)?;
+        let signals = runtime.block_on(async { Signals::install(&Files::Real) }).map_err(failure)?;
         let request = Arc::new(OnceLock::new());
         let shutdown = Self(request.clone());
         super::spawn(move || runtime.block_on(await_signals(signals, &request)))?;

@@ -151,7 +151,7 @@ fn check(log: &[TxnRecord], first: usize) {
 
 #[test]
 fn no_order_of_requests_ends_a_transaction_otherwise_than_it_was_prepared() {
-    let ends: Vec<(usize, usize)> = seeds::each(0..1000, run).collect();
+    let ends: Vec<(usize, usize)> = seeds::run_each(0..1000, run).collect();
     let (committed, aborted) =
         ends.iter().fold((0, 0), |sum, ended| (sum.0 + ended.0, sum.1 + ended.1));
     assert!(committed > 500 && aborted > 500, "{committed} and {aborted} are too few to tell");

@@ -84,9 +84,9 @@ impl Member {
         let clock = &self.lab.env.clock;
         if self.chance(25) {
             let patience = Duration::from_millis(self.random.below(300));
-            return clock.until(clock.deadline_in(patience), work).await;
+            return clock.timeout_at(clock.deadline_in(patience), work).await;
         }
-        let answer = clock.until(clock.deadline_in(Duration::from_millis(PARKED_MS)), work).await;
+        let answer = clock.timeout_at(clock.deadline_in(Duration::from_millis(PARKED_MS)), work).await;
         assert!(answer.is_some(), "{what} of {} in {} is not answered", self.id, self.group_id);
         answer
     }

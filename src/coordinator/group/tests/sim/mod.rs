@@ -61,8 +61,8 @@ impl Lab {
     fn note(&self, what: &str) {
         let now_us = self.env.clock.now().0.as_micros();
         let trace = &mut self.model().outcome.trace;
-        trace.note(&now_us.to_be_bytes());
-        trace.note(what.as_bytes());
+        trace.update(&now_us.to_be_bytes());
+        trace.update(what.as_bytes());
         if self.prints {
             println!("{:>8} ms  {what}", now_us / 1_000);
         }
@@ -124,7 +124,7 @@ fn run(seed: u64) -> Outcome {
         }
         look_at_the_end(&lab).await;
         lab.coordinator().stop();
-        assert_eq!(env.tasks.panicked(), 0, "a task panicked");
+        assert_eq!(env.tasks.panicked_count(), 0, "a task panicked");
         lab.model().outcome
     })
 }

@@ -5,7 +5,7 @@ use crate::env::seeds;
 
 fn run_all(seeds: std::ops::Range<u64>) -> Outcome {
     let mut all = Outcome::default();
-    for outcome in seeds::each(seeds, run) {
+    for outcome in seeds::run_each(seeds, run) {
         all.taken_up += outcome.taken_up;
         all.commits += outcome.commits;
         all.failovers += outcome.failovers;
@@ -31,7 +31,7 @@ fn a_seed_replays_decision_for_decision() {
 #[test]
 #[ignore = "for long runs: OTTLA_SIM_SEEDS=FIRST..END"]
 fn simulation_of_many_groups() {
-    let seeds = seeds::wanted();
+    let seeds = seeds::from_env();
     let (first, count) = (seeds.start, seeds.end - seeds.start);
     let all = run_all(seeds);
     println!(
