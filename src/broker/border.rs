@@ -99,7 +99,7 @@ pub fn unadmitted(refusal: &TxnCoordinatorError, joining: Joining) -> ProduceRef
 fn producer_code(fault: JournalProducerError) -> ErrorCode {
     match fault {
         JournalProducerError::StaleEpoch => ErrorCode::InvalidProducerEpoch,
-        JournalProducerError::StaleCoordinator => ErrorCode::TransactionCoordinatorFenced,
+        JournalProducerError::StaleCoordinatorEpoch => ErrorCode::TransactionCoordinatorFenced,
         JournalProducerError::NoTransaction => ErrorCode::InvalidTxnState,
     }
 }
@@ -152,11 +152,11 @@ pub fn group_outcome<T>(outcome: &Result<T, GroupError>) -> i16 {
 /// The controller was not asked, or its answer was lost.
 pub fn ask_code(error: &Unanswered) -> ErrorCode {
     match error {
-        Unanswered::Controller(SubmitError::NotReady(_) | SubmitError::Loading | SubmitError::Lost) => {
+        Unanswered::Controller(SubmitError::NotReady(_) | SubmitError::Loading | SubmitError::Interrupted) => {
             ErrorCode::NotController
         }
         // The controller writes for no producer.
-        Unanswered::Controller(SubmitError::Refused(fault)) => producer_code(*fault),
+        Unanswered::Controller(SubmitError::ProducerRejected(fault)) => producer_code(*fault),
         Unanswered::TimedOut => ErrorCode::RequestTimedOut,
     }
 }

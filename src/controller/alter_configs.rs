@@ -220,7 +220,7 @@ impl Change {
         let value = match operation {
             ConfigOperation::Set | ConfigOperation::Delete => given.to_owned(),
             ConfigOperation::Append | ConfigOperation::Subtract => {
-                let default = cx.world.rules.list_default(resource.kind, &key);
+                let default = cx.inputs.rules.list_default(resource.kind, &key);
                 let default = default.ok_or_else(|| not_a_list(resource, edit, operation))?;
                 let now = self.own.get(&key).unwrap_or(&default);
                 edited(now, given, operation)
@@ -260,7 +260,7 @@ impl Change {
         }
         let proposed =
             Proposed { settings: &self.own, set: &self.set, deleted: &self.deleted, image };
-        cx.world.rules.check(resource, &proposed)?;
+        cx.inputs.rules.check(resource, &proposed)?;
         self.check_min_isr(image, resource)?;
         if resource.kind == ConfigResourceType::Topic && image.topic(&resource.name).is_none() {
             return Err(ControllerError::NoTopicToConfigure(resource.name.clone()));

@@ -21,7 +21,7 @@ pub(super) fn plan(
         return Plan::of(Err(why.into()));
     }
     let registered = image.broker(ask.broker).map_or(&[] as &[Uuid], |broker| &broker.log_dirs);
-    let election = Election { image, rules: &*cx.world.rules };
+    let election = Election { image, rules: &*cx.inputs.rules };
     let (mut records, mut known) = (Vec::new(), 0);
     for (topic, index, directory) in &ask.replicas {
         let Some(topic) = image.topics().by_id(*topic) else { continue };

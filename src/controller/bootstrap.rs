@@ -98,7 +98,7 @@ pub fn bootstrap(
 /// - `now_ms`: wall time, in milliseconds since the Unix epoch.
 pub fn encode_metadata_batch(records: &[MetadataRecord], now_ms: i64) -> JournalBatch {
     JournalBatch {
-        write: AppendMode::Plain,
+        mode: AppendMode::Plain,
         records: records.iter().map(Record::encode).collect(),
         timestamp_ms: now_ms,
     }

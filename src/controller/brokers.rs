@@ -42,7 +42,7 @@ struct Session {
 
 impl Soft {
     pub(super) fn new(image: &Image, cx: &Cx<'_>) -> Self {
-        let mut soft = Self { timeout: cx.world.session_timeout, ..Self::default() };
+        let mut soft = Self { timeout: cx.inputs.session_timeout, ..Self::default() };
         for broker in image.alive_brokers() {
             soft.touch(broker.id, broker.epoch, cx);
         }
@@ -50,7 +50,7 @@ impl Soft {
     }
 
     fn touch(&mut self, id: BrokerId, broker_epoch: i64, cx: &Cx<'_>) -> &mut Session {
-        self.timeout = cx.world.session_timeout;
+        self.timeout = cx.inputs.session_timeout;
         let fresh =
             Session { broker_epoch, deadline: cx.now, metadata_offset: -1, shutdown_offset: None };
         let session = self.sessions.entry(id).or_insert(fresh);
@@ -63,7 +63,7 @@ impl Soft {
 
     fn is_valid(&self, broker: &BrokerRegistration, cx: &Cx<'_>) -> bool {
         let session = self.sessions.get(&broker.id);
-        cx.world.session_timeout.is_some()
+        cx.inputs.session_timeout.is_some()
             && session.is_some_and(|it| it.broker_epoch == broker.epoch && cx.now < it.deadline)
     }
 
@@ -128,7 +128,7 @@ pub(super) fn register(
     let mut records = vec![MetadataRecord::from(broker.to_record())];
     if let (None, Some(former)) = (same, former) {
         let is_unclean = ask.previous_broker_epoch != former.epoch;
-        let election = Election { image, rules: &*cx.world.rules };
+        let election = Election { image, rules: &*cx.inputs.rules };
         if !ask.is_caught_up {
             let changes = election.leaves(ask.id, is_unclean).take(CHANGES_MAX);
             records.extend(changes.map(MetadataRecord::from));
@@ -193,7 +193,7 @@ pub(super) fn heartbeat(
     session.metadata_offset = session.metadata_offset.max(ask.metadata_offset);
     // Its registration stands at its epoch: who has applied that knows what it was part of.
     let is_caught_up = ask.metadata_offset >= broker.epoch;
-    let election = Election { image, rules: &*cx.world.rules };
+    let election = Election { image, rules: &*cx.inputs.rules };
     let mut records = Vec::new();
     let mut state =
         BrokerState { is_caught_up, is_fenced: broker.is_fenced, should_shut_down: false };
@@ -266,7 +266,7 @@ fn fence(election: &Election<'_>, soft: &mut Soft, broker: &BrokerRegistration) 
 }
 
 pub(super) fn fence_silent(image: &Image, soft: &mut Soft, id: BrokerId, cx: &Cx<'_>) -> Plan<()> {
-    let election = Election { image, rules: &*cx.world.rules };
+    let election = Election { image, rules: &*cx.inputs.rules };
     let records = match image.broker(id) {
         // It was heard of since.
         Some(broker) if !broker.is_fenced && soft.is_valid(broker, cx) => {
@@ -295,7 +295,7 @@ pub(super) fn unregister(
     let Some(broker) = image.broker(ask.id) else {
         return Plan::of(Err(BrokerRequestError::NotRegistered(ask.id).into()));
     };
-    let election = Election { image, rules: &*cx.world.rules };
+    let election = Election { image, rules: &*cx.inputs.rules };
     let mut records: Vec<_> =
         election.leaves(ask.id, true).take(CHANGES_MAX).map(MetadataRecord::from).collect();
     let gone = UnregisterBrokerRecord { broker_id: ask.id.0, broker_epoch: broker.epoch };

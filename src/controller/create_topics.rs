@@ -68,7 +68,7 @@ fn refuse_all(ask: &CreateTopicsParams, why: TooLarge) -> Vec<CreateTopicResult>
 fn partitions_asked(topic: &NewTopic, cx: &Cx<'_>) -> i64 {
     match topic.partitions {
         _ if !topic.assignments.is_empty() => topic.assignments.len() as i64,
-        -1 => cx.world.num_partitions.into(),
+        -1 => cx.inputs.num_partitions.into(),
         count => count.max(0).into(),
     }
 }
@@ -101,7 +101,7 @@ fn create(
         id,
         partitions: partitions.len() as i32,
         replication_factor: partitions.first().map_or(0, Vec::len) as i16,
-        configs: cx.world.rules.describe_topic(image, &configs),
+        configs: cx.inputs.rules.describe_topic(image, &configs),
     };
     Ok((created, records(image, name, id, configs, partitions)?))
 }
@@ -151,7 +151,7 @@ fn settings(image: &Image, topic: &NewTopic, cx: &Cx<'_>) -> Result<Configs, Con
         return Err(InvalidConfigError::NullOnCreate(nulls.join(",")).into());
     }
     let proposed = Proposed { settings: &settings, set: &set, deleted: &[], image };
-    cx.world.rules.check(&ConfigResource::topic(topic.name.clone()), &proposed)?;
+    cx.inputs.rules.check(&ConfigResource::topic(topic.name.clone()), &proposed)?;
     Ok(settings)
 }
 
@@ -168,9 +168,9 @@ fn placed(
         return Err(PartitionsFault::NotPositive.into());
     }
     let or_default = |asked: i32, default: i32| if asked == -1 { default } else { asked };
-    let partitions = or_default(topic.partitions, cx.world.num_partitions);
+    let partitions = or_default(topic.partitions, cx.inputs.num_partitions);
     let replication_factor =
-        or_default(topic.replication_factor.into(), cx.world.default_replication_factor);
+        or_default(topic.replication_factor.into(), cx.inputs.default_replication_factor);
     Ok(placement::place(image, 0, partitions, replication_factor, random)?)
 }
 

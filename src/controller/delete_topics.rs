@@ -15,7 +15,7 @@ pub(super) fn plan(image: &Image, ask: &DeleteTopicsParams, cx: &Cx<'_>) -> Plan
     let mut plan = Plan::of(Vec::new());
     for topic in &ask.topics {
         let key = (topic.name.clone(), topic.id);
-        let result = if !cx.world.is_deletion_enabled {
+        let result = if !cx.inputs.is_deletion_enabled {
             result(topic, Err(ControllerError::DeletionDisabled))
         } else if topic.is_well_formed() && !answered.insert(key) {
             continue; // a duplicate is answered once

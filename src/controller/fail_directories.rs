@@ -36,7 +36,7 @@ pub(super) fn plan(
         };
         records.push(MetadataRecord::from(change));
     }
-    let election = Election { image, rules: &*cx.world.rules };
+    let election = Election { image, rules: &*cx.inputs.rules };
     let mut changes = election.loses(ask.broker, &ask.failed_dirs).map(MetadataRecord::from);
     records.extend(changes.by_ref().take(CHANGES_MAX));
     Plan { records, answer: Ok(changes.next().is_none()) }

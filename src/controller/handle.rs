@@ -77,7 +77,7 @@ pub fn new_runtime(
         (Controller::new(Image::clone(&image)), end_offset)
     };
     let no_effects = Box::new(|effect: Infallible, _| match effect {});
-    Runtime::starting_from(Box::new(origin), journal, env, world, no_effects)
+    Runtime::with_snapshot_source(Box::new(origin), journal, env, world, no_effects)
 }
 
 impl ControllerHandle {
@@ -92,10 +92,10 @@ impl ControllerHandle {
     /// [`AskError`]: all can be tried again; after [`AskError::Lost`] the change may have
     /// happened.
     pub async fn submit<Q: ControllerRequest>(&self, request: Q) -> Result<Q::Answer, SubmitError> {
-        let (answer, end_offset) = self.runtime.ask(request.into()).await?;
+        let (answer, end_offset) = self.runtime.submit(request.into()).await?;
         let mut applied = self.publisher.applied();
         let reached = applied.wait_for(|offset| *offset >= end_offset).await;
-        reached.map_err(|_| SubmitError::Lost)?;
+        reached.map_err(|_| SubmitError::Interrupted)?;
         match Q::answer(answer) {
             Some(answer) => Ok(answer),
             None => crate::common::broken_invariant(

@@ -63,14 +63,14 @@ impl<A> Plan<A> {
 }
 
 impl Machine for Controller {
-    type World = ControllerConfig;
+    type Inputs = ControllerConfig;
     type Request = Request;
-    type Answer = Answer;
+    type Response = Answer;
     type Record = MetadataRecord;
     type Effect = Infallible;
-    type Soft = Soft;
+    type SoftState = Soft;
 
-    fn elected(&self, cx: &Cx<'_>) -> (Soft, Decision<Self>) {
+    fn on_elected(&self, cx: &Cx<'_>) -> (Soft, Decision<Self>) {
         (Soft::new(&self.image, cx), Decision::default())
     }
 
@@ -121,14 +121,14 @@ impl Machine for Controller {
     }
 
     fn replay(&mut self, entry: ReplayEntry<&MetadataRecord>, at: Position) {
-        self.image.apply(entry.plain(), at);
+        self.image.apply(entry.expect_plain(), at);
     }
 
-    fn due(&self, soft: &mut Soft, cx: &Cx<'_>) -> Vec<Request> {
+    fn expired_timers(&self, soft: &mut Soft, cx: &Cx<'_>) -> Vec<Request> {
         soft.silent(&self.image, cx.now).into_iter().map(Request::FenceSilent).collect()
     }
 
-    fn next_due(&self, soft: &Soft) -> Option<Instant> {
+    fn next_deadline(&self, soft: &Soft) -> Option<Instant> {
         soft.next_due()
     }
 }

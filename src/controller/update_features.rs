@@ -116,7 +116,7 @@ fn check(
 fn check_support(image: &Image, feature: &str, level: i16, cx: &Cx<'_>) -> Result<(), LevelFault> {
     let own = FEATURES.iter().find(|known| known.name == feature);
     let own = own.map_or((0, 0), |known| (known.min, known.max));
-    let local = ("Local controller", cx.world.node_id.0, own);
+    let local = ("Local controller", cx.inputs.node_id.0, own);
     let brokers = image.brokers().map(|broker| {
         let range = broker.features.iter().find(|range| *range.name == *feature);
         ("Broker", broker.id.0, range.map_or((0, 0), |range| (range.min, range.max)))
@@ -146,7 +146,7 @@ fn agreement_on_min_isr(image: &Image, cx: &Cx<'_>) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     if cluster.is_empty() {
         // Of an empty image the static value is all that is left.
-        let fixed = cx.world.rules.min_insync_replicas(&Image::default(), None);
+        let fixed = cx.inputs.rules.min_insync_replicas(&Image::default(), None);
         records.push(min_isr_record("", Some(fixed.to_string())));
     }
     records.extend(brokers.into_iter().map(|name| min_isr_record(name, None)));

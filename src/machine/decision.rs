@@ -12,15 +12,15 @@ pub struct Ticket(pub u64);
 #[derive(Debug)]
 pub struct Decision<M: Machine> {
     /// What kind of batch the records make.
-    pub write: AppendMode,
+    pub mode: AppendMode,
     pub records: Vec<M::Record>,
-    pub answers: Vec<(Ticket, M::Answer)>,
+    pub responses: Vec<(Ticket, M::Response)>,
     pub effects: Vec<M::Effect>,
 }
 
 impl<M: Machine> Default for Decision<M> {
     fn default() -> Self {
-        Self { write: AppendMode::Plain, records: Vec::new(), answers: Vec::new(), effects: Vec::new() }
+        Self { mode: AppendMode::Plain, records: Vec::new(), responses: Vec::new(), effects: Vec::new() }
     }
 }
 
@@ -33,13 +33,13 @@ impl<M: Machine> Decision<M> {
     }
 
     /// Answers `ticket` without a record.
-    pub fn answer(ticket: Ticket, answer: M::Answer) -> Self {
-        Self { answers: vec![(ticket, answer)], ..Self::default() }
+    pub fn answer(ticket: Ticket, answer: M::Response) -> Self {
+        Self { responses: vec![(ticket, answer)], ..Self::default() }
     }
 
     /// Writes `records` and answers `ticket` once they are committed.
-    pub fn done(records: Vec<M::Record>, ticket: Ticket, answer: M::Answer) -> Self {
-        Self { records, answers: vec![(ticket, answer)], ..Self::default() }
+    pub fn done(records: Vec<M::Record>, ticket: Ticket, answer: M::Response) -> Self {
+        Self { records, responses: vec![(ticket, answer)], ..Self::default() }
     }
 }
 
@@ -52,7 +52,7 @@ pub struct Draft<M: Machine> {
 }
 
 impl<M: Machine> Draft<M> {
-    pub fn new(state: &M, cx: &Context<'_, M::World>) -> Self {
+    pub fn new(state: &M, cx: &Context<'_, M::Inputs>) -> Self {
         Self { state: state.clone(), next: cx.position, decision: Decision::default() }
     }
 
@@ -67,13 +67,13 @@ impl<M: Machine> Draft<M> {
     }
 
     pub fn push(&mut self, record: M::Record) {
-        self.state.replay(ReplayEntry::plain_of(&record), self.next);
+        self.state.replay(ReplayEntry::from_record(&record), self.next);
         self.next = Position(self.next.0 + 1);
         self.decision.records.push(record);
     }
 
-    pub fn answer(&mut self, ticket: super::Ticket, answer: M::Answer) {
-        self.decision.answers.push((ticket, answer));
+    pub fn answer(&mut self, ticket: super::Ticket, answer: M::Response) {
+        self.decision.responses.push((ticket, answer));
     }
 
     pub fn effect(&mut self, effect: M::Effect) {

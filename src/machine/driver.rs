@@ -95,7 +95,7 @@ impl<M: Machine> Core<M> {
 
     /// Takes a new leadership over, or the same one again: the machine of before is dropped.
     fn follow(&self, now: Leadership) {
-        if now.leads {
+        if now.is_leader {
             self.leave(Phase::Loading, RuntimeState::Loading { epoch: now.epoch });
         } else {
             self.leave(Phase::Idle, RuntimeState::Idle);
@@ -119,7 +119,7 @@ impl<M: Machine> Core<M> {
     }
 
     fn look_at_leading(&self, mut inner: MutexGuard<'_, Inner<M>>) -> Next {
-        let (now, is_ready) = (self.env.clock.now(), self.journal.ready().is_ok());
+        let (now, is_ready) = (self.env.clock.now(), self.journal.check_ready().is_ok());
         if is_ready && inner.next_due().is_some_and(|due| due <= now) {
             self.run_due(&mut inner);
         }
@@ -146,7 +146,7 @@ impl<M: Machine> Core<M> {
         let (ticket, seed) = (inner.ticket(), inner.seed());
         let Phase::Leading(leading) = &mut inner.phase else { return };
         let cx = self.context(&world, leading.epoch, leading.end, ticket, seed);
-        let due = leading.machine.due(&mut leading.soft, &cx);
+        let due = leading.machine.expired_timers(&mut leading.soft, &cx);
         for request in due {
             let ticket = inner.ticket();
             // What time brings writes for no producer.
@@ -214,10 +214,10 @@ impl<M: Machine> Core<M> {
         if !matches!(inner.phase, Phase::Loading) || *self.leadership.borrow() != now {
             return Err(NotLoaded::Overtaken);
         }
-        self.journal.ready()?;
+        self.journal.check_ready()?;
         let (ticket, seed) = (inner.ticket(), inner.seed());
         let cx = self.context(&world, now.epoch, end, ticket, seed);
-        let (soft, decision) = machine.elected(&cx);
+        let (soft, decision) = machine.on_elected(&cx);
         let leading = Leading { machine, soft, epoch: now.epoch, end };
         inner.phase = Phase::Leading(Box::new(leading));
         let decided = self.step(&mut inner, &world, ticket, |_, _, _| decision);

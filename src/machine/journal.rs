@@ -41,14 +41,14 @@ pub enum AppendMode {
     Transactional {
         producer_id: ProducerId,
         producer_epoch: ProducerEpoch,
-        proof: VerificationGuard,
+        verification_guard: VerificationGuard,
     },
     /// Ends the producer's transaction; such a batch has no records of its machine.
     Marker(TxnEnd),
 }
 
 impl AppendMode {
-    pub fn kind(self) -> EntryKind {
+    pub fn entry_kind(self) -> EntryKind {
         match self {
             Self::Plain => EntryKind::Plain,
             Self::Transactional { producer_id, producer_epoch, .. } => {
@@ -67,7 +67,7 @@ pub enum JournalProducerError {
     #[error("the producer epoch is below the current one")]
     StaleEpoch,
     #[error("the transaction coordinator's epoch is below the current one")]
-    StaleCoordinator,
+    StaleCoordinatorEpoch,
     #[error("the partition is in no open transaction of the producer")]
     NoTransaction,
 }
@@ -80,12 +80,12 @@ pub struct ReplayEntry<R> {
 }
 
 impl<R> ReplayEntry<R> {
-    pub fn plain_of(record: R) -> Self {
+    pub fn from_record(record: R) -> Self {
         Self { kind: EntryKind::Plain, record: Some(record) }
     }
 
     /// The record of a journal that holds plain batches only.
-    pub fn plain(self) -> R {
+    pub fn expect_plain(self) -> R {
         match (self.kind, self.record) {
             (EntryKind::Plain, Some(record)) => record,
             (kind, _) => crate::common::broken_invariant(
@@ -100,7 +100,7 @@ impl<R> ReplayEntry<R> {
 /// One atomic append.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JournalBatch {
-    pub write: AppendMode,
+    pub mode: AppendMode,
     pub records: Vec<JournalRecord>,
     /// CreateTime of every record, in milliseconds since the Unix epoch.
     pub timestamp_ms: i64,
@@ -129,7 +129,7 @@ pub struct JournalEntry {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Leadership {
     pub epoch: i32,
-    pub leads: bool,
+    pub is_leader: bool,
 }
 
 /// Why nothing may be decided now. Nothing has changed; the asker may try again.
@@ -138,7 +138,7 @@ pub enum NotReadyError {
     #[error("this node does not lead the journal")]
     NotLeader,
     #[error("fewer in-sync replicas than min.insync.replicas")]
-    TooFewReplicas,
+    NotEnoughReplicas,
     #[error("the journal's storage is offline or full")]
     Storage,
 }
@@ -147,19 +147,19 @@ pub enum NotReadyError {
 /// [refused](JournalError::Refused) a producer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum JournalError {
-    #[error("epoch {asked} is not the current leadership")]
-    NotLeader { asked: i32 },
-    #[error("the journal ends at {found}, the decision was made at {expected}")]
-    Moved { expected: Offset, found: Offset },
+    #[error("epoch {epoch} is not the current leadership")]
+    NotLeader { epoch: i32 },
+    #[error("the journal ends at {actual}, the decision was made at {expected}")]
+    OffsetMismatch { expected: Offset, actual: Offset },
     #[error("a batch of {found} records, at most {most} are allowed")]
     TooManyRecords { found: usize, most: usize },
-    #[error("a batch of {size_bytes} bytes, at most {most_bytes} are allowed")]
-    TooLarge { size_bytes: usize, most_bytes: usize },
+    #[error("a batch of {size_bytes} bytes, at most {bytes_max} are allowed")]
+    TooLarge { size_bytes: usize, bytes_max: usize },
     #[error("storage: {0}")]
     Storage(String),
     /// The machine stays: the decision is undone, who asked is told.
     #[error(transparent)]
-    Refused(#[from] JournalProducerError),
+    ProducerRejected(#[from] JournalProducerError),
 }
 
 /// An ordered, replicated log of records with one writer, its `Runtime`.
@@ -168,7 +168,7 @@ pub trait Journal: Send + Sync + 'static {
 
     /// # Errors
     /// [`NotReady`]: a retriable refusal.
-    fn ready(&self) -> Result<(), NotReadyError>;
+    fn check_ready(&self) -> Result<(), NotReadyError>;
 
     /// Appends one batch whose first record gets offset `expected_base`; returns the new end.
     /// Appended is not committed: wait for [`Journal::committed`] to reach the end.
@@ -206,7 +206,7 @@ pub trait Journal: Send + Sync + 'static {
 /// task, in order, and never beside itself; must not block.
 pub trait CommitSink: Send + Sync + 'static {
     /// The next committed entries; told before [`Journal::committed`] passes them.
-    fn committed(&self, entries: &[JournalEntry]);
+    fn on_commit(&self, entries: &[JournalEntry]);
 
     /// The whole state after the last entry told, as records that make it from nothing.
     fn snapshot(&self) -> Vec<JournalRecord>;
@@ -214,5 +214,5 @@ pub trait CommitSink: Send + Sync + 'static {
     /// Replaces the state by what these records make from nothing: that of the journal up to
     /// `end` (exclusive). Told at the start when there is a snapshot, and when this node was too
     /// far behind.
-    fn install(&self, records: &[JournalRecord], end: Offset);
+    fn install_snapshot(&self, records: &[JournalRecord], end: Offset);
 }

@@ -15,9 +15,9 @@ use super::{
 use crate::env::Instant;
 
 /// Holds a journal that leads, and on which nobody else writes, to what the runtime relies on.
-pub(crate) async fn journal_keeps_its_laws(journal: Arc<dyn Journal>) {
+pub(crate) async fn assert_journal_contract(journal: Arc<dyn Journal>) {
     let epoch = journal.leadership().borrow().epoch;
-    assert_eq!(journal.ready(), Ok(()), "a leader is ready");
+    assert_eq!(journal.check_ready(), Ok(()), "a leader is ready");
     let base = journal.end_offset();
     assert_eq!(*journal.committed().borrow(), base, "starts with all committed");
 
@@ -35,9 +35,9 @@ pub(crate) async fn journal_keeps_its_laws(journal: Arc<dyn Journal>) {
     assert_eq!(read_values(&*journal, end, usize::MAX), [], "nothing at the end");
 
     let moved = journal.append(epoch, base, batch(&["late"]));
-    assert_eq!(moved, Err(JournalError::Moved { expected: base, found: end }));
+    assert_eq!(moved, Err(JournalError::OffsetMismatch { expected: base, actual: end }));
     let stale = journal.append(epoch - 1, end, batch(&["old"]));
-    assert_eq!(stale, Err(JournalError::NotLeader { asked: epoch - 1 }));
+    assert_eq!(stale, Err(JournalError::NotLeader { epoch: epoch - 1 }));
     let large = "x".repeat(journal.batch_bytes_max());
     let large = journal.append(epoch, end, batch(&[&large]));
     assert!(matches!(large, Err(JournalError::TooLarge { .. })), "{large:?}");
@@ -53,7 +53,7 @@ fn batch(values: &[&str]) -> JournalBatch {
         value: Some(Bytes::copy_from_slice(value.as_bytes())),
     };
     JournalBatch {
-        write: AppendMode::Plain,
+        mode: AppendMode::Plain,
         records: values.iter().map(record).collect(),
         timestamp_ms: 1_700_000_000_000,
     }
@@ -117,14 +117,14 @@ pub(crate) struct Waiting {
 }
 
 impl Machine for Adder {
-    type World = i64;
+    type Inputs = i64;
     type Request = AdderRequest;
-    type Answer = i64;
+    type Response = i64;
     type Record = Added;
     type Effect = i64;
-    type Soft = Waiting;
+    type SoftState = Waiting;
 
-    fn elected(&self, _: &Context<'_, i64>) -> (Waiting, Decision<Self>) {
+    fn on_elected(&self, _: &Context<'_, i64>) -> (Waiting, Decision<Self>) {
         let effects = vec![-self.sum];
         (Waiting::default(), Decision { effects, ..Decision::default() })
     }
@@ -132,7 +132,7 @@ impl Machine for Adder {
     fn decide(&self, soft: &mut Waiting, ask: AdderRequest, cx: &Context<'_, i64>) -> Decision<Self> {
         match ask {
             AdderRequest::Add(n) => {
-                let n = n * *cx.world;
+                let n = n * *cx.inputs;
                 Decision::done(vec![Added(n)], cx.ticket, self.sum + n)
             }
             AdderRequest::Look => Decision::answer(cx.ticket, self.sum),
@@ -143,7 +143,7 @@ impl Machine for Adder {
             AdderRequest::Free => {
                 let mut decision = Decision::done(vec![Added(1)], cx.ticket, 0);
                 let parked = soft.parked.drain(..).map(|ticket| (ticket, self.sum + 1));
-                decision.answers.extend(parked);
+                decision.responses.extend(parked);
                 decision
             }
             AdderRequest::Later(wait_ms) => {
@@ -165,13 +165,13 @@ impl Machine for Adder {
         }
     }
 
-    fn due(&self, soft: &mut Waiting, cx: &Context<'_, i64>) -> Vec<AdderRequest> {
+    fn expired_timers(&self, soft: &mut Waiting, cx: &Context<'_, i64>) -> Vec<AdderRequest> {
         let due = soft.alarms.iter().filter(|alarm| **alarm <= cx.now).count();
         soft.alarms.retain(|alarm| *alarm > cx.now);
         vec![AdderRequest::Tick; due]
     }
 
-    fn next_due(&self, soft: &Waiting) -> Option<Instant> {
+    fn next_deadline(&self, soft: &Waiting) -> Option<Instant> {
         soft.alarms.iter().min().copied()
     }
 }
@@ -186,7 +186,7 @@ struct Stand {
 impl Stand {
     async fn new() -> Self {
         let stand = Self::over(MemoryJournal::new());
-        stand.runtime.until_leading().await.expect("leads");
+        stand.runtime.wait_until_leading().await.expect("leads");
         stand
     }
 
@@ -214,7 +214,7 @@ async fn settle() {
 }
 
 /// The answer if it is there without another task having run.
-fn at_once<M: Machine>(asked: super::Asked<M>) -> Option<Result<(M::Answer, i64), SubmitError>> {
+fn at_once<M: Machine>(asked: super::Asked<M>) -> Option<Result<(M::Response, i64), SubmitError>> {
     use std::future::Future;
     let mut asked = std::pin::pin!(asked);
     let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
@@ -226,16 +226,16 @@ fn at_once<M: Machine>(asked: super::Asked<M>) -> Option<Result<(M::Answer, i64)
 
 #[test]
 fn memory_journal_keeps_the_laws_of_journals() {
-    on_virtual_time(journal_keeps_its_laws(MemoryJournal::new()));
+    on_virtual_time(assert_journal_contract(MemoryJournal::new()));
 }
 
 #[test]
 fn what_is_committed_at_once_is_answered_without_a_task() {
     on_virtual_time(async {
         let stand = Stand::new().await;
-        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Add(2))), Some(Ok((2, 1))));
-        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Add(3))), Some(Ok((5, 2))));
-        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Ok((5, 2))));
+        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Add(2))), Some(Ok((2, 1))));
+        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Add(3))), Some(Ok((5, 2))));
+        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Look)), Some(Ok((5, 2))));
     });
 }
 
@@ -244,8 +244,8 @@ fn an_answer_without_records_waits_for_the_state_it_was_decided_on() {
     on_virtual_time(async {
         let stand = Stand::new().await;
         stand.journal.hold_commits();
-        let added = stand.runtime.ask(AdderRequest::Add(2));
-        let mut looked = Box::pin(stand.runtime.ask(AdderRequest::Look));
+        let added = stand.runtime.submit(AdderRequest::Add(2));
+        let mut looked = Box::pin(stand.runtime.submit(AdderRequest::Look));
         let mut read = Box::pin(stand.runtime.read(|tally| tally.sum));
         settle().await;
         let pending = Duration::from_secs(1);
@@ -264,9 +264,9 @@ fn an_answer_without_records_waits_for_the_state_it_was_decided_on() {
 fn a_later_decision_answers_parked_tickets() {
     on_virtual_time(async {
         let stand = Stand::new().await;
-        let (first, second) = (stand.runtime.ask(AdderRequest::Park), stand.runtime.ask(AdderRequest::Park));
+        let (first, second) = (stand.runtime.submit(AdderRequest::Park), stand.runtime.submit(AdderRequest::Park));
         settle().await;
-        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Free)), Some(Ok((0, 1))));
+        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Free)), Some(Ok((0, 1))));
         assert_eq!((first.await, second.await), (Ok((1, 1)), Ok((1, 1))));
     });
 }
@@ -275,15 +275,15 @@ fn a_later_decision_answers_parked_tickets() {
 fn a_dropped_asker_gives_its_ticket_up_and_its_decision_stands() {
     on_virtual_time(async {
         let stand = Stand::new().await;
-        let (gone, stays) = (stand.runtime.ask(AdderRequest::Park), stand.runtime.ask(AdderRequest::Park));
+        let (gone, stays) = (stand.runtime.submit(AdderRequest::Park), stand.runtime.submit(AdderRequest::Park));
         drop(gone);
         assert_eq!(stand.runtime.core.lock().waiters.len(), 1);
         stand.journal.hold_commits();
-        drop(stand.runtime.ask(AdderRequest::Add(4)));
-        drop(stand.runtime.ask(AdderRequest::Free));
+        drop(stand.runtime.submit(AdderRequest::Add(4)));
+        drop(stand.runtime.submit(AdderRequest::Free));
         stand.journal.commit_to(2);
         assert_eq!(stays.await, Ok((5, 2)));
-        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Ok((5, 2))));
+        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Look)), Some(Ok((5, 2))));
         assert!(stand.runtime.core.lock().waiters.is_empty());
     });
 }
@@ -292,13 +292,13 @@ fn a_dropped_asker_gives_its_ticket_up_and_its_decision_stands() {
 fn a_journal_that_is_not_ready_refuses_and_nothing_changes() {
     on_virtual_time(async {
         let stand = Stand::new().await;
-        for refusal in [NotReadyError::TooFewReplicas, NotReadyError::Storage] {
-            stand.journal.refuse(Some(refusal.clone()));
-            let outcome = at_once(stand.runtime.ask(AdderRequest::Add(1)));
+        for refusal in [NotReadyError::NotEnoughReplicas, NotReadyError::Storage] {
+            stand.journal.set_not_ready(Some(refusal.clone()));
+            let outcome = at_once(stand.runtime.submit(AdderRequest::Add(1)));
             assert_eq!(outcome, Some(Err(SubmitError::NotReady(refusal))));
         }
-        stand.journal.refuse(None);
-        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Ok((0, 0))));
+        stand.journal.set_not_ready(None);
+        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Look)), Some(Ok((0, 0))));
     });
 }
 
@@ -306,21 +306,21 @@ fn a_journal_that_is_not_ready_refuses_and_nothing_changes() {
 fn lost_leadership_drops_the_tickets_and_a_new_one_loads_the_journal() {
     on_virtual_time(async {
         let stand = Stand::new().await;
-        let done = stand.runtime.ask(AdderRequest::Add(1));
+        let done = stand.runtime.submit(AdderRequest::Add(1));
         stand.journal.hold_commits();
-        let (unknown, parked) = (stand.runtime.ask(AdderRequest::Add(2)), stand.runtime.ask(AdderRequest::Park));
+        let (unknown, parked) = (stand.runtime.submit(AdderRequest::Add(2)), stand.runtime.submit(AdderRequest::Park));
         stand.journal.resign(2);
-        let refused = at_once(stand.runtime.ask(AdderRequest::Look));
+        let refused = at_once(stand.runtime.submit(AdderRequest::Look));
         assert_eq!(refused, Some(Err(SubmitError::NotReady(NotReadyError::NotLeader))));
         assert_eq!(done.await, Ok((1, 1)));
-        assert_eq!((unknown.await, parked.await), (Err(SubmitError::Lost), Err(SubmitError::Lost)));
+        assert_eq!((unknown.await, parked.await), (Err(SubmitError::Interrupted), Err(SubmitError::Interrupted)));
         assert_eq!(*stand.runtime.state().borrow(), RuntimeState::Idle);
 
         stand.journal.truncate_to(1);
-        stand.journal.lead(3);
-        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Err(SubmitError::Loading)));
-        assert_eq!(stand.runtime.until_leading().await, Ok(3));
-        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Ok((1, 1))));
+        stand.journal.become_leader(3);
+        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Look)), Some(Err(SubmitError::Loading)));
+        assert_eq!(stand.runtime.wait_until_leading().await, Ok(3));
+        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Look)), Some(Ok((1, 1))));
         settle().await;
         assert_eq!(stand.effects(), [(0, 1), (-1, 3)], "the effect owed is issued again");
     });
@@ -331,14 +331,14 @@ fn a_leadership_renewed_unseen_loads_again() {
     on_virtual_time(async {
         let stand = Stand::new().await;
         stand.journal.hold_commits();
-        let unknown = stand.runtime.ask(AdderRequest::Add(2));
+        let unknown = stand.runtime.submit(AdderRequest::Add(2));
         settle().await;
         stand.journal.truncate_to(0);
         stand.journal.resign(1);
-        stand.journal.lead(1);
-        assert_eq!(unknown.await, Err(SubmitError::Lost));
-        stand.runtime.until_leading().await.expect("leads again");
-        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Ok((0, 0))));
+        stand.journal.become_leader(1);
+        assert_eq!(unknown.await, Err(SubmitError::Interrupted));
+        stand.runtime.wait_until_leading().await.expect("leads again");
+        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Look)), Some(Ok((0, 0))));
     });
 }
 
@@ -346,14 +346,14 @@ fn a_leadership_renewed_unseen_loads_again() {
 fn a_failure_after_the_decision_rebuilds_the_machine() {
     on_virtual_time(async {
         let stand = Stand::new().await;
-        let parked = stand.runtime.ask(AdderRequest::Park);
-        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Add(7))), Some(Ok((7, 1))));
+        let parked = stand.runtime.submit(AdderRequest::Park);
+        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Add(7))), Some(Ok((7, 1))));
         stand.journal.fail_next_append(JournalError::Storage("no space".into()));
-        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Add(1))), Some(Err(SubmitError::Lost)));
-        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Err(SubmitError::Loading)));
-        assert_eq!(parked.await, Err(SubmitError::Lost));
-        stand.runtime.until_leading().await.expect("leads again");
-        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Ok((7, 1))));
+        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Add(1))), Some(Err(SubmitError::Interrupted)));
+        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Look)), Some(Err(SubmitError::Loading)));
+        assert_eq!(parked.await, Err(SubmitError::Interrupted));
+        stand.runtime.wait_until_leading().await.expect("leads again");
+        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Look)), Some(Ok((7, 1))));
     });
 }
 
@@ -361,12 +361,12 @@ fn a_failure_after_the_decision_rebuilds_the_machine() {
 fn a_panic_in_a_decision_rebuilds_the_machine() {
     on_virtual_time(async {
         let stand = Stand::new().await;
-        let parked = stand.runtime.ask(AdderRequest::Park);
-        let asking = std::panic::AssertUnwindSafe(|| drop(stand.runtime.ask(AdderRequest::Panic)));
+        let parked = stand.runtime.submit(AdderRequest::Park);
+        let asking = std::panic::AssertUnwindSafe(|| drop(stand.runtime.submit(AdderRequest::Panic)));
         std::panic::catch_unwind(asking).expect_err("the panic is the asker's");
-        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Err(SubmitError::Loading)));
-        assert_eq!(parked.await, Err(SubmitError::Lost));
-        stand.runtime.until_leading().await.expect("leads again");
+        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Look)), Some(Err(SubmitError::Loading)));
+        assert_eq!(parked.await, Err(SubmitError::Interrupted));
+        stand.runtime.wait_until_leading().await.expect("leads again");
     });
 }
 
@@ -375,12 +375,12 @@ fn what_falls_due_is_decided_and_its_effect_follows_the_commit() {
     on_virtual_time(async {
         let stand = Stand::new().await;
         let clock = simulated_env(1).clock;
-        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Later(500))), Some(Ok((0, 0))));
-        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Later(300))), Some(Ok((0, 0))));
+        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Later(500))), Some(Ok((0, 0))));
+        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Later(300))), Some(Ok((0, 0))));
         clock.sleep(Duration::from_millis(299)).await;
-        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Ok((0, 0))));
+        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Look)), Some(Ok((0, 0))));
         clock.sleep(Duration::from_millis(2)).await;
-        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Ok((1, 1))));
+        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Look)), Some(Ok((1, 1))));
         settle().await;
         assert_eq!(stand.effects(), [(0, 1), (1, 1)]);
         stand.journal.hold_commits();
@@ -406,9 +406,9 @@ fn markers_are_replayed_and_unknown_record_types_skipped() {
         journal.put(EntryKind::Plain, of("of a later version"));
         journal.put(EntryKind::Marker { producer_id, producer_epoch, commit: true }, None);
         let stand = Stand::over(journal);
-        stand.runtime.until_leading().await.expect("leads");
+        stand.runtime.wait_until_leading().await.expect("leads");
         assert_eq!(stand.runtime.read(|tally| (tally.sum, tally.markers)).await, Ok((5, 1)));
-        assert_eq!(at_once(stand.runtime.ask(AdderRequest::Look)), Some(Ok((5, 3))));
+        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Look)), Some(Ok((5, 3))));
     });
 }
 
@@ -423,10 +423,10 @@ fn a_load_starts_from_the_state_that_the_origin_has() {
         let (env, world) = (simulated_env(1), Arc::new(ArcSwap::from_pointee(1)));
         let origin = Box::new(|| (Adder { sum: 100, markers: 0 }, 2));
         let runtime =
-            Runtime::starting_from(origin, journal, env.clone(), world, Box::new(|_, _| {}));
+            Runtime::with_snapshot_source(origin, journal, env.clone(), world, Box::new(|_, _| {}));
         env.tasks.spawn_control(runtime.run());
-        runtime.until_leading().await.expect("leads");
-        assert_eq!(runtime.ask(AdderRequest::Look).await, Ok((103, 3)));
+        runtime.wait_until_leading().await.expect("leads");
+        assert_eq!(runtime.submit(AdderRequest::Look).await, Ok((103, 3)));
     });
 }
 
@@ -437,8 +437,8 @@ fn a_record_that_must_be_known_and_is_not_breaks_the_runtime() {
         journal.put(EntryKind::Plain, Some(JournalRecord::default()));
         let stand = Stand::over(journal);
         let refused = SubmitError::NotReady(NotReadyError::Storage);
-        assert_eq!(stand.runtime.until_leading().await, Err(refused.clone()));
-        assert_eq!(stand.runtime.ask(AdderRequest::Look).await, Err(refused));
+        assert_eq!(stand.runtime.wait_until_leading().await, Err(refused.clone()));
+        assert_eq!(stand.runtime.submit(AdderRequest::Look).await, Err(refused));
     });
 }
 
@@ -446,10 +446,10 @@ fn a_record_that_must_be_known_and_is_not_breaks_the_runtime() {
 fn a_stopped_runtime_decides_nothing_and_its_task_ends() {
     on_virtual_time(async {
         let stand = Stand::new().await;
-        let parked = stand.runtime.ask(AdderRequest::Park);
+        let parked = stand.runtime.submit(AdderRequest::Park);
         stand.runtime.stop();
-        assert_eq!(parked.await, Err(SubmitError::Lost));
-        assert_eq!(stand.runtime.ask(AdderRequest::Add(1)).await, Err(SubmitError::Lost));
+        assert_eq!(parked.await, Err(SubmitError::Interrupted));
+        assert_eq!(stand.runtime.submit(AdderRequest::Add(1)).await, Err(SubmitError::Interrupted));
         settle().await;
         assert_eq!(stand.runtime.core.env.tasks.running_count(), 0);
         assert!(stand.journal.entries().is_empty());

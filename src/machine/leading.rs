@@ -12,7 +12,7 @@ use super::{
 use crate::common::Offset;
 use crate::env::{Instant, Random};
 
-pub(super) type Outcome<M> = Result<(<M as Machine>::Answer, Offset), SubmitError>;
+pub(super) type Outcome<M> = Result<(<M as Machine>::Response, Offset), SubmitError>;
 
 pub(super) enum Phase<M: Machine> {
     Idle,
@@ -28,7 +28,7 @@ pub(super) enum Phase<M: Machine> {
 /// A machine that decides.
 pub(super) struct Leading<M: Machine> {
     pub machine: M,
-    pub soft: M::Soft,
+    pub soft: M::SoftState,
     pub epoch: i32,
     /// Where the next record goes: all below is replayed.
     pub end: Offset,
@@ -36,7 +36,7 @@ pub(super) struct Leading<M: Machine> {
 
 /// What is released when the journal is committed up to an offset.
 enum Held<M: Machine> {
-    Answer(Ticket, M::Answer),
+    Answer(Ticket, M::Response),
     Read(oneshot::Sender<()>),
 }
 
@@ -106,7 +106,7 @@ impl<M: Machine> Inner<M> {
     /// When the machine wants to be asked for what is due.
     pub fn next_due(&self) -> Option<Instant> {
         match &self.phase {
-            Phase::Leading(leading) => leading.machine.next_due(&leading.soft),
+            Phase::Leading(leading) => leading.machine.next_deadline(&leading.soft),
             _ => None,
         }
     }
@@ -160,7 +160,7 @@ impl<M: Machine> Inner<M> {
         self.armed = None;
         let mut released = Released::nothing();
         let waiters = std::mem::take(&mut self.waiters).into_values();
-        released.answers.extend(waiters.map(|sender| (sender, Err(SubmitError::Lost))));
+        released.answers.extend(waiters.map(|sender| (sender, Err(SubmitError::Interrupted))));
         released
     }
 }
@@ -184,17 +184,17 @@ impl<M: Machine> Core<M> {
     pub fn step(
         &self,
         inner: &mut Inner<M>,
-        world: &M::World,
+        world: &M::Inputs,
         ticket: Ticket,
-        decide: impl FnOnce(&M, &mut M::Soft, &Context<'_, M::World>) -> Decision<M>,
+        decide: impl FnOnce(&M, &mut M::SoftState, &Context<'_, M::Inputs>) -> Decision<M>,
     ) -> Result<(), JournalProducerError> {
         let seed = inner.seed();
         let Phase::Leading(leading) = &mut inner.phase else { return Ok(()) };
         let cx = self.context(world, leading.epoch, leading.end, ticket, seed);
         let decision = decide(&leading.machine, &mut leading.soft, &cx);
-        match self.write(leading, decision.write, &decision.records, cx.now_ms) {
+        match self.write(leading, decision.mode, &decision.records, cx.now_ms) {
             Ok(()) => {}
-            Err(JournalError::Refused(fault)) => return Err(fault),
+            Err(JournalError::ProducerRejected(fault)) => return Err(fault),
             Err(error) => {
                 let epoch = leading.epoch;
                 tracing::warn!(%error, epoch, "append failed, rebuilding the machine");
@@ -203,7 +203,7 @@ impl<M: Machine> Core<M> {
             }
         }
         let end = leading.end;
-        let answers = decision.answers.into_iter();
+        let answers = decision.responses.into_iter();
         inner.held.extend(answers.map(|(to, answer)| (end, Held::Answer(to, answer))));
         inner.effects.extend(decision.effects.into_iter().map(|effect| (end, effect)));
         Ok(())
@@ -211,12 +211,12 @@ impl<M: Machine> Core<M> {
 
     pub fn context<'a>(
         &self,
-        world: &'a M::World,
+        world: &'a M::Inputs,
         epoch: i32,
         end: Offset,
         ticket: Ticket,
         seed: u64,
-    ) -> Context<'a, M::World> {
+    ) -> Context<'a, M::Inputs> {
         Context {
             now_ms: self.env.clock.wall_ms(),
             now: self.env.clock.now(),
@@ -225,7 +225,7 @@ impl<M: Machine> Core<M> {
             ticket,
             seed,
             batch_bytes_max: self.journal.batch_bytes_max(),
-            world,
+            inputs: world,
         }
     }
 
@@ -245,10 +245,10 @@ impl<M: Machine> Core<M> {
             return Err(JournalError::TooManyRecords { found, most });
         }
         let encoded = records.iter().map(Record::encode).collect();
-        let batch = JournalBatch { write, records: encoded, timestamp_ms };
+        let batch = JournalBatch { mode: write, records: encoded, timestamp_ms };
         let end = self.journal.append(leading.epoch, leading.end, batch)?;
         let mut at = leading.end;
-        let kind = write.kind();
+        let kind = write.entry_kind();
         let marker = is_marker.then_some(None);
         for record in records.iter().map(Some).chain(marker) {
             leading.machine.replay(ReplayEntry { kind, record }, Position(at));

@@ -28,35 +28,35 @@ use crate::env::Instant;
 /// `Clone` must be cheap (persistent maps): a [`Draft`] works on a clone.
 pub trait Machine: Clone + Send + Sync + 'static {
     /// What the decision may look at beside the state: configs, the metadata image.
-    type World: Send + Sync + 'static;
+    type Inputs: Send + Sync + 'static;
     type Request: Send + 'static;
-    type Answer: Send + 'static;
+    type Response: Send + 'static;
     type Record: Record;
     type Effect: Debug + Send + 'static;
     /// What failover may lose by design: sessions, parked joins, timers, effects in flight.
-    type Soft: Send + 'static;
+    type SoftState: Send + 'static;
 
     /// This node now leads the journal and has replayed it: arm timers, and issue again every
     /// effect still owed.
-    fn elected(&self, cx: &Context<'_, Self::World>) -> (Self::Soft, Decision<Self>);
+    fn on_elected(&self, cx: &Context<'_, Self::Inputs>) -> (Self::SoftState, Decision<Self>);
 
     /// Decides. The replicated state is only read; soft state may change, but what a decision that
     /// writes for a producer changes there must hold if the journal refuses the producer.
     fn decide(
         &self,
-        soft: &mut Self::Soft,
+        soft: &mut Self::SoftState,
         request: Self::Request,
-        cx: &Context<'_, Self::World>,
+        cx: &Context<'_, Self::Inputs>,
     ) -> Decision<Self>;
 
     /// Applies one appended entry: the only place where the replicated state changes.
     fn replay(&mut self, entry: ReplayEntry<&Self::Record>, at: Position);
 
     /// A bounded number of requests that fall due; the runtime decides each in turn.
-    fn due(&self, soft: &mut Self::Soft, cx: &Context<'_, Self::World>) -> Vec<Self::Request>;
+    fn expired_timers(&self, soft: &mut Self::SoftState, cx: &Context<'_, Self::Inputs>) -> Vec<Self::Request>;
 
     /// When to ask [`Machine::due`] again; `None`: not before the next request.
-    fn next_due(&self, soft: &Self::Soft) -> Option<Instant>;
+    fn next_deadline(&self, soft: &Self::SoftState) -> Option<Instant>;
 }
 
 /// A record as its machine sees it, and as the journal keeps it.
@@ -88,5 +88,5 @@ pub struct Context<'a, W> {
     pub seed: u64,
     /// Largest batch the journal takes, in bytes.
     pub batch_bytes_max: usize,
-    pub world: &'a W,
+    pub inputs: &'a W,
 }

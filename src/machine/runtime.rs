@@ -25,10 +25,10 @@ pub enum SubmitError {
     Loading,
     /// The machine was dropped while the request waited; whether it had an effect is unknown.
     #[error("the machine was dropped while the request waited")]
-    Lost,
+    Interrupted,
     /// The journal takes nothing of this producer; nothing has changed.
     #[error(transparent)]
-    Refused(#[from] JournalProducerError),
+    ProducerRejected(#[from] JournalProducerError),
 }
 
 /// What a runtime does now.
@@ -64,7 +64,7 @@ pub(super) struct Core<M: Machine> {
     pub origin: Origin<M>,
     pub journal: Arc<dyn Journal>,
     pub env: Env,
-    pub world: Arc<ArcSwap<M::World>>,
+    pub world: Arc<ArcSwap<M::Inputs>>,
     pub on_effect: OnEffect<M::Effect>,
     pub leadership: watch::Receiver<super::Leadership>,
     pub committed: watch::Receiver<Offset>,
@@ -83,21 +83,21 @@ impl<M: Machine> Runtime<M> {
         machine: M,
         journal: Arc<dyn Journal>,
         env: Env,
-        world: Arc<ArcSwap<M::World>>,
+        world: Arc<ArcSwap<M::Inputs>>,
         on_effect: OnEffect<M::Effect>,
     ) -> Self {
         let from = journal.clone();
         let origin = Box::new(move || (machine.clone(), from.start_offset()));
-        Self::starting_from(origin, journal, env, world, on_effect)
+        Self::with_snapshot_source(origin, journal, env, world, on_effect)
     }
 
     /// A machine whose older records are not in the journal any more: each load starts from what
     /// `origin` has then (the controller's: the committed image).
-    pub fn starting_from(
+    pub fn with_snapshot_source(
         origin: Origin<M>,
         journal: Arc<dyn Journal>,
         env: Env,
-        world: Arc<ArcSwap<M::World>>,
+        world: Arc<ArcSwap<M::Inputs>>,
         on_effect: OnEffect<M::Effect>,
     ) -> Self {
         let seeds = Random::seeded(env.random.next_u64());
@@ -128,7 +128,7 @@ impl<M: Machine> Runtime<M> {
     ///
     /// Resolves to the answer and the journal's end when it was decided: the answer tells of all
     /// records below that offset and of no other.
-    pub fn ask(&self, request: M::Request) -> Asked<M> {
+    pub fn submit(&self, request: M::Request) -> Asked<M> {
         let core = &self.core;
         let world = core.world.load();
         let mut inner = core.lock();
@@ -151,7 +151,7 @@ impl<M: Machine> Runtime<M> {
                 inner.waiters.insert(ticket, sender);
                 Asked { state: AskedState::Waiting { ticket, answer, core: core.clone() } }
             }
-            None => Asked::done(Err(SubmitError::Lost)),
+            None => Asked::done(Err(SubmitError::Interrupted)),
         };
         let wake = inner.task_must_look();
         drop(inner);
@@ -170,7 +170,7 @@ impl<M: Machine> Runtime<M> {
         let (found, committed) = self.look(look)?;
         match committed {
             None => Ok(found),
-            Some(committed) => committed.await.map(|()| found).map_err(|_| SubmitError::Lost),
+            Some(committed) => committed.await.map(|()| found).map_err(|_| SubmitError::Interrupted),
         }
     }
 
@@ -178,7 +178,7 @@ impl<M: Machine> Runtime<M> {
     ///
     /// # Errors
     /// As for [`Runtime::ask`].
-    pub fn peek<R>(&self, look: impl FnOnce(&M, &M::Soft) -> R) -> Result<R, SubmitError> {
+    pub fn peek<R>(&self, look: impl FnOnce(&M, &M::SoftState) -> R) -> Result<R, SubmitError> {
         let inner = self.core.lock();
         self.core.is_current(&inner)?;
         let Phase::Leading(leading) = &inner.phase else { return Err(SubmitError::Loading) };
@@ -212,16 +212,16 @@ impl<M: Machine> Runtime<M> {
     ///
     /// # Errors
     /// [`AskError`] when the runtime broke or was stopped.
-    pub async fn until_leading(&self) -> Result<i32, SubmitError> {
+    pub async fn wait_until_leading(&self) -> Result<i32, SubmitError> {
         let mut state = self.state();
         loop {
             match *state.borrow_and_update() {
                 RuntimeState::Leading { epoch } => return Ok(epoch),
                 RuntimeState::Broken => return Err(NotReadyError::Storage.into()),
-                RuntimeState::Stopped => return Err(SubmitError::Lost),
+                RuntimeState::Stopped => return Err(SubmitError::Interrupted),
                 RuntimeState::Idle | RuntimeState::Loading { .. } => {}
             }
-            state.changed().await.map_err(|_| SubmitError::Lost)?;
+            state.changed().await.map_err(|_| SubmitError::Interrupted)?;
         }
     }
 
@@ -258,9 +258,9 @@ impl<M: Machine> Core<M> {
     fn is_current(&self, inner: &Inner<M>) -> Result<(), SubmitError> {
         let leadership = *self.leadership.borrow();
         match &inner.phase {
-            Phase::Stopped => Err(SubmitError::Lost),
+            Phase::Stopped => Err(SubmitError::Interrupted),
             Phase::Broken => Err(NotReadyError::Storage.into()),
-            _ if !leadership.leads => Err(NotReadyError::NotLeader.into()),
+            _ if !leadership.is_leader => Err(NotReadyError::NotLeader.into()),
             Phase::Leading(leading) if leading.epoch == leadership.epoch => Ok(()),
             Phase::Leading(_) | Phase::Idle | Phase::Loading | Phase::Failed => {
                 Err(SubmitError::Loading)
@@ -270,7 +270,7 @@ impl<M: Machine> Core<M> {
 
     fn may_decide(&self, inner: &Inner<M>) -> Result<(), SubmitError> {
         self.is_current(inner)?;
-        Ok(self.journal.ready()?)
+        Ok(self.journal.check_ready()?)
     }
 
     /// Drops the machine for `phase`; what is committed is still answered, the rest is lost.
@@ -312,9 +312,9 @@ impl<M: Machine> Future for Asked<M> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut PollContext<'_>) -> Poll<Self::Output> {
         match &mut self.state {
-            AskedState::Done(outcome) => Poll::Ready(outcome.take().unwrap_or(Err(SubmitError::Lost))),
+            AskedState::Done(outcome) => Poll::Ready(outcome.take().unwrap_or(Err(SubmitError::Interrupted))),
             AskedState::Waiting { answer, .. } => {
-                Pin::new(answer).poll(cx).map(|got| got.unwrap_or(Err(SubmitError::Lost)))
+                Pin::new(answer).poll(cx).map(|got| got.unwrap_or(Err(SubmitError::Interrupted)))
             }
         }
     }

@@ -14,7 +14,7 @@ use crate::env::{Clock, Env, Files, Net, Random, Tasks};
 
 /// Holds a record to what its machine foretold of its size, and to its way through the log's format;
 /// the bytes that it takes in a batch.
-pub(crate) fn through_the_log<R: Record + PartialEq>(record: &R, foretold: usize) -> usize {
+pub(crate) fn assert_round_trip<R: Record + PartialEq>(record: &R, foretold: usize) -> usize {
     let stored = record.encode();
     let size = stored.size_bytes() + 30;
     assert!(size <= foretold, "{size} > {foretold}: {record:?}");
@@ -50,7 +50,7 @@ impl MemoryJournal {
         };
         Arc::new(Self {
             inner: Mutex::new(inner),
-            leadership: watch::channel(Leadership { epoch: 1, leads: true }).0,
+            leadership: watch::channel(Leadership { epoch: 1, is_leader: true }).0,
             committed: watch::channel(0).0,
         })
     }
@@ -70,17 +70,17 @@ impl MemoryJournal {
     }
 
     /// This node leads `epoch`; what was not committed stays in the log.
-    pub fn lead(&self, epoch: i32) {
-        self.leadership.send_replace(Leadership { epoch, leads: true });
+    pub fn become_leader(&self, epoch: i32) {
+        self.leadership.send_replace(Leadership { epoch, is_leader: true });
     }
 
     /// Another node leads `epoch`.
     pub fn resign(&self, epoch: i32) {
-        self.leadership.send_replace(Leadership { epoch, leads: false });
+        self.leadership.send_replace(Leadership { epoch, is_leader: false });
     }
 
     /// What [`Journal::ready`] says from now on.
-    pub fn refuse(&self, refusal: Option<NotReadyError>) {
+    pub fn set_not_ready(&self, refusal: Option<NotReadyError>) {
         self.lock().refusal = refusal;
     }
 
@@ -116,8 +116,8 @@ impl Journal for MemoryJournal {
         self.leadership.subscribe()
     }
 
-    fn ready(&self) -> Result<(), NotReadyError> {
-        if !self.leadership.borrow().leads {
+    fn check_ready(&self) -> Result<(), NotReadyError> {
+        if !self.leadership.borrow().is_leader {
             return Err(NotReadyError::NotLeader);
         }
         self.lock().refusal.clone().map_or(Ok(()), Err)
@@ -133,18 +133,18 @@ impl Journal for MemoryJournal {
         if let Some(error) = inner.failure.take() {
             return Err(error);
         }
-        if *self.leadership.borrow() != (Leadership { epoch, leads: true }) {
-            return Err(JournalError::NotLeader { asked: epoch });
+        if *self.leadership.borrow() != (Leadership { epoch, is_leader: true }) {
+            return Err(JournalError::NotLeader { epoch });
         }
         if inner.end != expected_base {
-            return Err(JournalError::Moved { expected: expected_base, found: inner.end });
+            return Err(JournalError::OffsetMismatch { expected: expected_base, actual: inner.end });
         }
         let size_bytes = batch.size_bytes();
         if size_bytes > inner.batch_bytes_max {
-            return Err(JournalError::TooLarge { size_bytes, most_bytes: inner.batch_bytes_max });
+            return Err(JournalError::TooLarge { size_bytes, bytes_max: inner.batch_bytes_max });
         }
-        let kind = batch.write.kind();
-        let marker = matches!(batch.write, AppendMode::Marker(_)).then_some(None);
+        let kind = batch.mode.entry_kind();
+        let marker = matches!(batch.mode, AppendMode::Marker(_)).then_some(None);
         for record in batch.records.into_iter().map(Some).chain(marker) {
             let position = Position(inner.end);
             inner.entries.push(JournalEntry { position, kind, record });

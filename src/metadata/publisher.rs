@@ -164,7 +164,7 @@ impl Publisher {
 }
 
 impl CommitSink for Publisher {
-    fn committed(&self, entries: &[JournalEntry]) {
+    fn on_commit(&self, entries: &[JournalEntry]) {
         self.unless_failed(|| self.publish(entries));
     }
 
@@ -172,7 +172,7 @@ impl CommitSink for Publisher {
         self.look().to_records().map(|record| Record::encode(&record)).collect()
     }
 
-    fn install(&self, records: &[JournalRecord], end: Offset) {
+    fn install_snapshot(&self, records: &[JournalRecord], end: Offset) {
         self.unless_failed(|| self.replace(end, records));
     }
 }

@@ -317,7 +317,7 @@ fn a_snapshot_is_told_as_the_difference_and_a_late_subscriber_gets_all() {
     });
     let other = image_of(&[topic("b", 2), topic("c", 3)]);
     let records: Vec<_> = other.to_records().map(|record| Record::encode(&record)).collect();
-    CommitSink::install(&publisher, &records, 10);
+    CommitSink::install_snapshot(&publisher, &records, 10);
     let expected = [
         (vec!["a".to_owned(), "b".to_owned()], vec![]),
         (vec!["c".to_owned()], vec!["a".to_owned()]),
@@ -334,8 +334,8 @@ fn a_record_of_an_unknown_type_publishes_nothing() {
     log[1].record = Some(JournalRecord { key: None, value: Some(b"\x01\x7f\x00".as_ref().into()) });
     assert_eq!(publisher.publish(&log).unwrap_err().offset, 1);
     assert!(publisher.image().topics().is_empty());
-    publisher.committed(&log);
-    publisher.committed(&log[..1]); // nothing is applied behind a gap
+    publisher.on_commit(&log);
+    publisher.on_commit(&log[..1]); // nothing is applied behind a gap
     assert_eq!(publisher.failure().borrow().as_ref().map(|error| error.offset), Some(1));
     assert!(publisher.image().topics().is_empty());
 }

@@ -239,7 +239,7 @@ pub async fn start(
     let controller = Arc::new(runtime);
     env.tasks.spawn_control(controller.run());
     env.tasks.spawn_control(stop_when_unreadable(publisher.clone()));
-    controller.until_leading().await?;
+    controller.wait_until_leading().await?;
     let handle = ControllerHandle::new(controller.clone(), publisher.clone());
     let _beside = beside.and_then(LockedDir::hold);
     Ok(MetadataSide { quorum, controller, handle, publisher, is_fresh, _beside, _trial })

@@ -81,8 +81,8 @@ fn a_failed_fsync_is_told_once_and_ends_all_answers() {
             disk.inject_fault(on, spare, EIO);
             let mut leadership = quorum.leadership();
             quorum.append(1, 2, batch(&numbered(0..1))).expect("taken in");
-            leadership.wait_for(|now| !now.leads).await.expect("told");
-            assert_eq!(quorum.ready(), Err(NotReadyError::NotLeader));
+            leadership.wait_for(|now| !now.is_leader).await.expect("told");
+            assert_eq!(quorum.check_ready(), Err(NotReadyError::NotLeader));
             assert_eq!(book.values(), with_first(&[]), "never acknowledged");
         });
         assert_eq!(told.load(Ordering::Relaxed), 1, "{on:?}");
@@ -107,7 +107,7 @@ fn what_only_the_page_cache_had_is_made_durable_before_it_is_believed() {
         disk.inject_fault(FileOp::Sync, 0, EIO);
         let mut leadership = quorum.leadership();
         quorum.append(1, 2, batch(&numbered(0..1))).expect("taken in");
-        leadership.wait_for(|now| !now.leads).await.expect("told");
+        leadership.wait_for(|now| !now.is_leader).await.expect("told");
     });
     disk.kill();
     for _ in 0..2 {
@@ -138,7 +138,7 @@ fn a_power_loss_right_after_a_clean_restart_leaves_a_log_that_opens() {
             let mut leadership = quorum.leadership();
             let (epoch, end) = (leadership.borrow().epoch, quorum.end_offset());
             quorum.append(epoch, end, batch(&numbered(1..2))).expect("taken in");
-            leadership.wait_for(|now| !now.leads).await.expect("told");
+            leadership.wait_for(|now| !now.is_leader).await.expect("told");
         });
         disk.crash(seed);
         on_virtual_time(async {
@@ -158,7 +158,7 @@ fn a_full_disk_delays_and_loses_nothing() {
         disk.inject_fault(FileOp::Write, 0, ENOSPC);
         append_all(&quorum, &numbered(0..3)).await;
         assert_eq!(book.values(), with_first(&numbered(0..3)));
-        assert_eq!(quorum.ready(), Ok(()));
+        assert_eq!(quorum.check_ready(), Ok(()));
         quorum.shutdown().await.expect("closed");
     });
     on_virtual_time(async {

@@ -66,7 +66,7 @@ impl Gate {
 
     pub fn ready(&self) -> Result<(), NotReadyError> {
         let inner = self.lock();
-        if !inner.leadership.leads {
+        if !inner.leadership.is_leader {
             Err(NotReadyError::NotLeader)
         } else if inner.queued_bytes > QUEUED_BYTES_MAX || self.is_full.load(Ordering::Relaxed) {
             Err(NotReadyError::Storage)
@@ -89,17 +89,17 @@ impl Gate {
         expected: Offset,
         batch: &JournalBatch,
     ) -> Result<Offset, JournalError> {
-        crate::invariant!(batch.write == AppendMode::Plain, "a {:?} batch of metadata", batch.write);
+        crate::invariant!(batch.mode == AppendMode::Plain, "a {:?} batch of metadata", batch.mode);
         let (size_bytes, most_bytes) = (batch.size_bytes(), BATCH_BYTES_MAX);
         if size_bytes > most_bytes {
-            return Err(JournalError::TooLarge { size_bytes, most_bytes });
+            return Err(JournalError::TooLarge { size_bytes, bytes_max: most_bytes });
         }
         let mut inner = self.lock();
-        if inner.leadership != (Leadership { epoch, leads: true }) {
-            return Err(JournalError::NotLeader { asked: epoch });
+        if inner.leadership != (Leadership { epoch, is_leader: true }) {
+            return Err(JournalError::NotLeader { epoch });
         }
         if inner.end != expected {
-            return Err(JournalError::Moved { expected, found: inner.end });
+            return Err(JournalError::OffsetMismatch { expected, actual: inner.end });
         }
         if !batch.records.is_empty() {
             let bytes = batches::encode(&batch.records, batch.timestamp_ms, epoch, expected);
@@ -121,7 +121,7 @@ impl Gate {
             return;
         }
         inner.end = end;
-        inner.leadership = Leadership { epoch, leads: true };
+        inner.leadership = Leadership { epoch, is_leader: true };
         self.leadership.send_replace(inner.leadership);
     }
 
@@ -130,13 +130,13 @@ impl Gate {
         let mut inner = self.lock();
         inner.queue.clear();
         inner.queued_bytes = 0;
-        inner.leadership = Leadership { epoch, leads: false };
+        inner.leadership = Leadership { epoch, is_leader: false };
         self.leadership
             .send_if_modified(|told| std::mem::replace(told, inner.leadership) != inner.leadership);
     }
 
     pub fn is_open_in(&self, epoch: i32) -> bool {
-        self.lock().leadership == Leadership { epoch, leads: true }
+        self.lock().leadership == Leadership { epoch, is_leader: true }
     }
 
     pub fn stop(&self) {

@@ -187,7 +187,7 @@ impl Quorum {
         let mut leadership = gate.leadership();
         tokio::select! {
             biased;
-            led = leadership.wait_for(|leadership| leadership.leads) => {
+            led = leadership.wait_for(|leadership| leadership.is_leader) => {
                 led.map_err(|error| engine(error.to_string()))?;
             }
             _ = &mut watching => {
@@ -312,7 +312,7 @@ impl Journal for Quorum {
         self.gate.leadership()
     }
 
-    fn ready(&self) -> Result<(), NotReadyError> {
+    fn check_ready(&self) -> Result<(), NotReadyError> {
         self.gate.ready()
     }
 

@@ -149,7 +149,7 @@ impl State {
     fn tell(&self, news: &mut Vec<JournalEntry>) {
         if let Some(last) = news.last() {
             let end = last.position.0 + 1;
-            self.sink.committed(news);
+            self.sink.on_commit(news);
             self.committed.send_replace(end);
             news.clear();
         }
@@ -184,7 +184,7 @@ impl State {
         membership: StoredMembership,
         records: &[JournalRecord],
     ) {
-        self.sink.install(records, id.end);
+        self.sink.install_snapshot(records, id.end);
         let mut inner = self.lock();
         inner.kept.clear();
         inner.start = id.end;

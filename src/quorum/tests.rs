@@ -17,7 +17,7 @@ use super::wal::FILE_NAME;
 use super::{QuorumError, WalWriteMode};
 use crate::common::{BrokerId, Offset};
 use crate::env::Files;
-use crate::machine::laws::{AdderRequest, Adder, journal_keeps_its_laws};
+use crate::machine::laws::{AdderRequest, Adder, assert_journal_contract};
 use crate::machine::testing::{on_virtual_time, simulated_env};
 use crate::machine::{
     JournalBatch, CommitSink, Journal, JournalError, JournalRecord, NotReadyError, JournalEntry, Runtime, AppendMode,
@@ -37,7 +37,7 @@ impl Book {
 }
 
 impl CommitSink for Book {
-    fn committed(&self, entries: &[JournalEntry]) {
+    fn on_commit(&self, entries: &[JournalEntry]) {
         let mut values = self.values.lock().expect("values");
         for entry in entries {
             let record = entry.record.clone().expect("plain records");
@@ -52,7 +52,7 @@ impl CommitSink for Book {
         values.iter().map(|(_, value)| record(value)).collect()
     }
 
-    fn install(&self, records: &[JournalRecord], end: Offset) {
+    fn install_snapshot(&self, records: &[JournalRecord], end: Offset) {
         self.installs.fetch_add(1, Ordering::Relaxed);
         let first = end - records.len() as Offset;
         let numbered = (first..).zip(records).map(|(at, record)| (at, text(record)));
@@ -70,7 +70,7 @@ fn record(value: &str) -> JournalRecord {
 
 pub(super) fn batch(values: &[String]) -> JournalBatch {
     let records = values.iter().map(|value| record(value)).collect();
-    JournalBatch { write: AppendMode::Plain, records, timestamp_ms: 1_700_000_000_000 }
+    JournalBatch { mode: AppendMode::Plain, records, timestamp_ms: 1_700_000_000_000 }
 }
 
 pub(super) fn fail_the_test() -> OnFatal {
@@ -144,7 +144,7 @@ fn the_quorum_keeps_the_laws_of_journals() {
         runtime.expect("a runtime").block_on(async {
             let config = QuorumConfig { writes, ..config(dir.path()) };
             let (quorum, _) = open(config).await.expect("opened");
-            journal_keeps_its_laws(quorum.clone()).await;
+            assert_journal_contract(quorum.clone()).await;
             quorum.shutdown().await.expect("closed");
         });
     }
@@ -156,7 +156,7 @@ fn a_fresh_directory_leads_at_once_with_its_first_records_committed() {
     on_virtual_time(async {
         let (quorum, book) = open_in(&dir.path().join("made/too")).await;
         assert_eq!(book.values(), ["first", "second"]);
-        assert_eq!(quorum.ready(), Ok(()));
+        assert_eq!(quorum.check_ready(), Ok(()));
         assert_eq!((quorum.end_offset(), quorum.start_offset()), (2, 0));
         assert_eq!(quorum.leadership().borrow().epoch, 1);
     });
@@ -174,7 +174,7 @@ fn a_restart_keeps_all_that_was_committed() {
             let closed = round % 2 == 0;
             if closed {
                 quorum.shutdown().await.expect("closed");
-                assert_eq!(quorum.ready(), Err(NotReadyError::NotLeader));
+                assert_eq!(quorum.check_ready(), Err(NotReadyError::NotLeader));
             }
         });
     }
@@ -375,7 +375,7 @@ fn a_batch_that_does_not_fit_any_more_does_nothing_and_closes_the_gate_for_a_mom
         let (ahead, end) = tokio::join!(ahead, end);
         assert!(ahead.fitted);
         leadership.changed().await.expect("told");
-        quorum.leadership().wait_for(|now| now.leads).await.expect("leads again");
+        quorum.leadership().wait_for(|now| now.is_leader).await.expect("leads again");
         assert_eq!(book.values(), with_first(&["ahead".into()]));
         assert_eq!((end, quorum.end_offset()), (Ok(3), 3));
         append_all(&quorum, &numbered(0..1)).await;
@@ -414,9 +414,9 @@ fn a_machine_over_the_quorum_survives_the_process() {
             let runtime =
                 Runtime::new(Adder::default(), quorum.clone(), env.clone(), world, ignore);
             env.tasks.spawn_control(runtime.run());
-            runtime.until_leading().await.expect("leads");
+            runtime.wait_until_leading().await.expect("leads");
             assert_eq!(runtime.read(|tally| tally.sum).await, Ok(start));
-            let (first, second) = (runtime.ask(AdderRequest::Add(10)), runtime.ask(AdderRequest::Add(20)));
+            let (first, second) = (runtime.submit(AdderRequest::Add(10)), runtime.submit(AdderRequest::Add(20)));
             assert_eq!(second.await.map(|(sum, _)| sum), Ok(start + 30));
             assert_eq!(first.await.map(|(sum, _)| sum), Ok(start + 10));
         });

@@ -158,10 +158,10 @@ mod tests {
     async fn a_coordinators_open_transaction_is_counted_and_in_the_end_late() {
         let node = Node::with_topic(&[]);
         let (producer_id, producer_epoch) = (ProducerId(5), ProducerEpoch(0));
-        let write = AppendMode::Transactional { producer_id, producer_epoch, proof: VerificationGuard::NotRequired };
+        let write = AppendMode::Transactional { producer_id, producer_epoch, verification_guard: VerificationGuard::NotRequired };
         let records = vec![JournalRecord { key: None, value: None }; 2];
         let journal = PartitionJournal::new(node.replicas.clone(), node.partition(0));
-        journal.append(0, 0, JournalBatch { write, records, timestamp_ms: NOW_MS }).unwrap();
+        journal.append(0, 0, JournalBatch { mode: write, records, timestamp_ms: NOW_MS }).unwrap();
         let lag = r#"laststableoffsetlag{partition="0",topic="t"} 2"#;
         assert_shown(&node, &[lag, "messagesin_total 2", "totalproducerequests_total 1"]);
         for (seconds, late) in [(359, 0), (2, 1)] {

@@ -47,7 +47,7 @@ impl Journal for PartitionJournal {
         self.partition.followed().leadership.subscribe()
     }
 
-    fn ready(&self) -> Result<(), NotReadyError> {
+    fn check_ready(&self) -> Result<(), NotReadyError> {
         let config = self.partition.config.load();
         self.partition.locked(|state, _| {
             match state.leader_log() {
@@ -56,7 +56,7 @@ impl Journal for PartitionJournal {
                 Err(_) => return Err(NotReadyError::NotLeader),
             }
             match state.role.isr.len() < state.in_sync_needed(&config) {
-                true => Err(NotReadyError::TooFewReplicas),
+                true => Err(NotReadyError::NotEnoughReplicas),
                 false => Ok(()),
             }
         })
@@ -69,11 +69,11 @@ impl Journal for PartitionJournal {
         batch: JournalBatch,
     ) -> Result<Offset, JournalError> {
         let now_ms = self.replicas.env().clock.wall_ms();
-        let (batch, write) = (encode(expected_base, &batch, self.compression), batch.write);
+        let (batch, write) = (encode(expected_base, &batch, self.compression), batch.mode);
         let config = self.partition.config.load();
         let (result, flush, failure) = self.partition.locked(|state, wakes| {
             if !state.role.leads || state.role.epoch != LeaderEpoch(epoch) {
-                return (Err(JournalError::NotLeader { asked: epoch }), None, None);
+                return (Err(JournalError::NotLeader { epoch }), None, None);
             }
             let Ok(log) = state.log() else {
                 return (Err(JournalError::Storage("offline".to_owned())), None, None);
@@ -87,7 +87,7 @@ impl Journal for PartitionJournal {
                     (Ok(appended.last_offset + 1), state.flush_due(&config), None)
                 }
                 Err(StorageError::Moved { expected, found }) => {
-                    (Err(JournalError::Moved { expected, found }), None, None)
+                    (Err(JournalError::OffsetMismatch { expected, actual: found }), None, None)
                 }
                 Err(error) => match producer_fault(&error) {
                     Some(fault) => (Err(fault.into()), None, None),
@@ -170,7 +170,7 @@ fn append(
 ) -> Result<LogAppendInfo, StorageError> {
     match write {
         AppendMode::Plain => log.append_journal(batch, base, VerificationGuard::NotRequired, epoch, now_ms),
-        AppendMode::Transactional { proof, .. } => log.append_journal(batch, base, proof, epoch, now_ms),
+        AppendMode::Transactional { verification_guard: proof, .. } => log.append_journal(batch, base, proof, epoch, now_ms),
         AppendMode::Marker(end) => {
             log.append_marker(batch, Some(base), end.transaction_version, epoch, now_ms)
         }
@@ -181,7 +181,7 @@ fn producer_fault(error: &StorageError) -> Option<JournalProducerError> {
     let StorageError::Client(fault) = error else { return None };
     match fault {
         LogClientError::StaleEpoch { .. } => Some(JournalProducerError::StaleEpoch),
-        LogClientError::StaleCoordinator { .. } => Some(JournalProducerError::StaleCoordinator),
+        LogClientError::StaleCoordinator { .. } => Some(JournalProducerError::StaleCoordinatorEpoch),
         LogClientError::NoTransaction { .. } | LogClientError::InsideTransaction { .. } => {
             Some(JournalProducerError::NoTransaction)
         }
@@ -194,7 +194,7 @@ fn producer_fault(error: &StorageError) -> Option<JournalProducerError> {
 fn encode(base_offset: Offset, batch: &JournalBatch, compression: Compression) -> CheckedBatch {
     let mut builder = BatchBuilder::new(base_offset).codec(Codec::of(compression));
     let timestamp = batch.timestamp_ms;
-    match batch.write {
+    match batch.mode {
         AppendMode::Plain => {}
         AppendMode::Transactional { producer_id: id, producer_epoch: epoch, .. } => {
             let producer = BatchProducer { id, epoch, base_sequence: -1, transactional: true };

@@ -11,7 +11,7 @@ fn record(value: &str) -> JournalRecord {
 
 fn plain(values: &[&str]) -> JournalBatch {
     let records = values.iter().map(|value| record(value)).collect();
-    JournalBatch { write: AppendMode::Plain, records, timestamp_ms: NOW_MS }
+    JournalBatch { mode: AppendMode::Plain, records, timestamp_ms: NOW_MS }
 }
 
 #[tokio::test(start_paused = true)]
@@ -20,7 +20,7 @@ async fn batches_of_every_kind_are_read_back_in_place() {
     let journal = PartitionJournal::new(node.replicas.clone(), node.partition(0));
     let (producer_id, producer_epoch) = (ProducerId(5), ProducerEpoch(0));
     let proof = VerificationGuard::NotRequired;
-    let transactional = AppendMode::Transactional { producer_id, producer_epoch, proof };
+    let transactional = AppendMode::Transactional { producer_id, producer_epoch, verification_guard: proof };
     let (commit, coordinator_epoch, transaction_version) = (true, 3, 0);
     let marker = AppendMode::Marker(TxnEnd {
         producer_id,
@@ -30,17 +30,17 @@ async fn batches_of_every_kind_are_read_back_in_place() {
         transaction_version,
     });
     assert_eq!(journal.append(0, 0, plain(&["a", ""])), Ok(2));
-    let open = JournalBatch { write: transactional, records: vec![record("b")], timestamp_ms: NOW_MS };
+    let open = JournalBatch { mode: transactional, records: vec![record("b")], timestamp_ms: NOW_MS };
     assert_eq!(journal.append(0, 2, open), Ok(3));
-    let end = JournalBatch { write: marker, records: Vec::new(), timestamp_ms: NOW_MS };
+    let end = JournalBatch { mode: marker, records: Vec::new(), timestamp_ms: NOW_MS };
     assert_eq!(journal.append(0, 3, end), Ok(4));
     assert_eq!(*journal.committed().borrow(), 4);
     let entry = |at, kind, record| JournalEntry { position: Position(at), kind, record };
     let all = [
         entry(0, EntryKind::Plain, Some(record("a"))),
         entry(1, EntryKind::Plain, Some(record(""))),
-        entry(2, transactional.kind(), Some(record("b"))),
-        entry(3, marker.kind(), None),
+        entry(2, transactional.entry_kind(), Some(record("b"))),
+        entry(3, marker.entry_kind(), None),
     ];
     for from in 0..=4 {
         let read = journal.read(from, 1 << 20).unwrap();
@@ -55,18 +55,18 @@ async fn only_the_current_leader_appends_and_only_at_the_end() {
     let mut node = Node::with_topic(&[]);
     let journal = PartitionJournal::new(node.replicas.clone(), node.partition(0));
     let leadership = journal.leadership();
-    assert_eq!(*leadership.borrow(), Leadership { epoch: 0, leads: true });
-    assert_eq!(journal.ready(), Ok(()));
+    assert_eq!(*leadership.borrow(), Leadership { epoch: 0, is_leader: true });
+    assert_eq!(journal.check_ready(), Ok(()));
     assert_eq!(journal.append(0, 0, plain(&["a"])), Ok(1));
-    let moved = JournalError::Moved { expected: 0, found: 1 };
+    let moved = JournalError::OffsetMismatch { expected: 0, actual: 1 };
     assert_eq!(journal.append(0, 0, plain(&["b"])), Err(moved));
     node.apply([change(1, 0, 1, None)]);
-    assert_eq!(*leadership.borrow(), Leadership { epoch: 1, leads: true });
-    assert_eq!(journal.append(0, 1, plain(&["b"])), Err(JournalError::NotLeader { asked: 0 }));
+    assert_eq!(*leadership.borrow(), Leadership { epoch: 1, is_leader: true });
+    assert_eq!(journal.append(0, 1, plain(&["b"])), Err(JournalError::NotLeader { epoch: 0 }));
     assert_eq!(journal.append(1, 1, plain(&["b"])), Ok(2));
     node.delete(1);
-    assert_eq!(*leadership.borrow(), Leadership { epoch: 1, leads: false });
-    assert_eq!(journal.ready(), Err(NotReadyError::NotLeader));
+    assert_eq!(*leadership.borrow(), Leadership { epoch: 1, is_leader: false });
+    assert_eq!(journal.check_ready(), Err(NotReadyError::NotLeader));
 }
 
 #[tokio::test(start_paused = true)]
@@ -74,13 +74,13 @@ async fn a_journal_waits_for_its_followers_and_needs_enough_of_them() {
     let mut node = Node::with_topic(&[("min.insync.replicas", "2")]);
     node.apply([partition(1, 2, 1, &[1, 2])]);
     let journal = PartitionJournal::new(node.replicas.clone(), node.partition(2));
-    assert_eq!(journal.ready(), Ok(()));
+    assert_eq!(journal.check_ready(), Ok(()));
     assert_eq!(journal.append(0, 0, plain(&["a"])), Ok(1));
     assert_eq!((*journal.committed().borrow(), journal.end_offset()), (0, 1));
     node.apply([change(1, 2, -2, Some(&[1]))]);
-    assert_eq!(journal.ready(), Err(NotReadyError::TooFewReplicas));
+    assert_eq!(journal.check_ready(), Err(NotReadyError::NotEnoughReplicas));
     node.apply([config("t", "min.insync.replicas", Some("1"))]);
-    assert_eq!(journal.ready(), Ok(()));
+    assert_eq!(journal.check_ready(), Ok(()));
     assert_eq!(*journal.committed().borrow(), 1, "the config freed the high watermark");
 }
 
@@ -89,16 +89,16 @@ async fn what_a_producer_may_not_write_leaves_the_journal_as_it_was() {
     let node = Node::with_topic(&[]);
     let journal = PartitionJournal::new(node.replicas.clone(), node.partition(0));
     let write = |epoch: i16, proof| JournalBatch {
-        write: AppendMode::Transactional {
+        mode: AppendMode::Transactional {
             producer_id: ProducerId(5),
             producer_epoch: ProducerEpoch(epoch),
-            proof,
+            verification_guard: proof,
         },
         records: vec![record("a")],
         timestamp_ms: NOW_MS,
     };
     let end = |epoch: i16, coordinator_epoch| JournalBatch {
-        write: AppendMode::Marker(TxnEnd {
+        mode: AppendMode::Marker(TxnEnd {
             producer_id: ProducerId(5),
             producer_epoch: ProducerEpoch(epoch),
             commit: true,
@@ -108,7 +108,7 @@ async fn what_a_producer_may_not_write_leaves_the_journal_as_it_was() {
         records: Vec::new(),
         timestamp_ms: NOW_MS,
     };
-    let refused = |fault| Err(JournalError::Refused(fault));
+    let refused = |fault| Err(JournalError::ProducerRejected(fault));
     let nobody_asked = write(1, VerificationGuard::Required(Some(1)));
     assert_eq!(journal.append(0, 0, nobody_asked), refused(JournalProducerError::NoTransaction));
     assert_eq!(journal.append(0, 0, write(1, VerificationGuard::NotRequired)), Ok(1));
@@ -116,7 +116,7 @@ async fn what_a_producer_may_not_write_leaves_the_journal_as_it_was() {
     assert_eq!(journal.append(0, 2, end(1, 0)), refused(JournalProducerError::StaleEpoch), "late");
     assert_eq!(journal.append(0, 2, end(2, 4)), Ok(3));
     assert_eq!(journal.append(0, 3, end(2, 4)), Ok(4), "said twice");
-    assert_eq!(journal.append(0, 4, end(3, 3)), refused(JournalProducerError::StaleCoordinator));
+    assert_eq!(journal.append(0, 4, end(3, 3)), refused(JournalProducerError::StaleCoordinatorEpoch));
     assert_eq!(journal.append(0, 4, write(1, VerificationGuard::NotRequired)), refused(JournalProducerError::StaleEpoch));
     assert_eq!(journal.end_offset(), 4);
 }

@@ -333,7 +333,7 @@ impl Partition {
     fn tell_leadership(&self, state: &State) {
         let Some(followed) = self.journal.get() else { return };
         let leads = state.role.leads && state.log.is_some();
-        let now = Leadership { epoch: state.role.epoch.0, leads };
+        let now = Leadership { epoch: state.role.epoch.0, is_leader: leads };
         followed.leadership.send_if_modified(|old| std::mem::replace(old, now) != now);
     }
 

@@ -154,13 +154,13 @@ async fn a_coordinators_journal_takes_its_batch_after_a_shortage() {
     let journal = super::PartitionJournal::new(node.replicas.clone(), node.partition(0));
     fail_in_a_row(&disk_of(&node), FileOp::Open, 0, EMFILE);
     let batch = || JournalBatch {
-        write: AppendMode::Plain,
+        mode: AppendMode::Plain,
         records: vec![JournalRecord { key: Some("k".into()), value: Some("v".into()) }],
         timestamp_ms: NOW_MS,
     };
     let refused = (0..IN_A_ROW).take_while(|_| journal.append(0, 0, batch()).is_err()).count();
     assert!(refused > 0, "no append met it");
-    assert_eq!(journal.ready(), Ok(()));
+    assert_eq!(journal.check_ready(), Ok(()));
     assert_eq!(journal.end_offset(), 1);
 }
 

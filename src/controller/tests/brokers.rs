@@ -259,10 +259,10 @@ fn a_new_leader_counts_sessions_from_its_election_on() {
         ticket: Ticket(0),
         seed: 0,
         batch_bytes_max: 1 << 20,
-        world: &lab.world,
+        inputs: &lab.world,
     };
-    let (soft, decision) = lab.controller.elected(&cx);
-    assert!(decision.records.is_empty() && decision.answers.is_empty());
+    let (soft, decision) = lab.controller.on_elected(&cx);
+    assert!(decision.records.is_empty() && decision.responses.is_empty());
     lab.soft = soft;
     assert!(lab.run_due().is_empty());
     lab.now = Instant(Duration::from_secs(109));

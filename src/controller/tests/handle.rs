@@ -21,7 +21,7 @@ async fn node() -> Node {
     let world = Arc::new(ArcSwap::from_pointee(world));
     let runtime = Arc::new(new_runtime(journal.clone(), publisher.clone(), env.clone(), world));
     env.tasks.spawn_control(runtime.run());
-    runtime.until_leading().await.unwrap();
+    runtime.wait_until_leading().await.unwrap();
     let handle = ControllerHandle::new(runtime.clone(), publisher.clone());
     Node { journal, publisher, runtime, handle }
 }
@@ -32,7 +32,7 @@ impl Node {
         let end = *self.journal.committed().borrow();
         let entries = self.journal.read(self.publisher.image().end_offset, usize::MAX).unwrap();
         let committed: Vec<_> = entries.into_iter().filter(|it| it.position.0 < end).collect();
-        self.publisher.committed(&committed);
+        self.publisher.on_commit(&committed);
     }
 
     async fn register(&self) {
@@ -81,8 +81,8 @@ fn a_new_leadership_starts_from_the_committed_image() {
             () = tokio::task::yield_now() => {}
         }
         node.journal.truncate_to(1);
-        node.journal.lead(2);
-        assert_eq!(lost.await, Err(SubmitError::Lost));
+        node.journal.become_leader(2);
+        assert_eq!(lost.await, Err(SubmitError::Interrupted));
         let mut state = node.runtime.state();
         let leads = |state: &crate::machine::RuntimeState| {
             *state == crate::machine::RuntimeState::Leading { epoch: 2 }

@@ -85,11 +85,11 @@ impl Lab {
             ticket: Ticket(self.seed),
             seed: self.seed,
             batch_bytes_max: self.batch_bytes_max,
-            world: &self.world,
+            inputs: &self.world,
         };
         let decision = self.controller.decide(&mut self.soft, request, &cx);
         self.replay(&decision.records);
-        let [(ticket, answer)]: [_; 1] = decision.answers.try_into().expect("one answer");
+        let [(ticket, answer)]: [_; 1] = decision.responses.try_into().expect("one answer");
         assert_eq!(ticket, Ticket(self.seed));
         (answer, decision.records)
     }
@@ -97,7 +97,7 @@ impl Lab {
     /// Decides what falls due until nothing does; the records written.
     pub fn run_due(&mut self) -> Vec<MetadataRecord> {
         let mut written = Vec::new();
-        while self.controller.next_due(&self.soft).is_some_and(|due| due <= self.now) {
+        while self.controller.next_deadline(&self.soft).is_some_and(|due| due <= self.now) {
             let cx = Context {
                 now_ms: 0,
                 now: self.now,
@@ -106,9 +106,9 @@ impl Lab {
                 ticket: Ticket(0),
                 seed: 0,
                 batch_bytes_max: self.batch_bytes_max,
-                world: &self.world,
+                inputs: &self.world,
             };
-            let due = self.controller.due(&mut self.soft, &cx);
+            let due = self.controller.expired_timers(&mut self.soft, &cx);
             for request in due {
                 written.extend(self.decide(request).1);
             }
@@ -119,7 +119,7 @@ impl Lab {
     pub fn replay(&mut self, records: &[MetadataRecord]) {
         for record in records {
             let at = Position(self.image().end_offset);
-            self.controller.replay(ReplayEntry::plain_of(record), at);
+            self.controller.replay(ReplayEntry::from_record(record), at);
         }
     }
 

@@ -63,7 +63,7 @@ impl Turn<'_> {
         self.write(records)?;
         if let Some(transaction) = ask.transaction {
             let OffsetTransaction { producer_id, producer_epoch, guard: proof } = transaction;
-            self.decision.write = AppendMode::Transactional { producer_id, producer_epoch, proof };
+            self.decision.mode = AppendMode::Transactional { producer_id, producer_epoch, verification_guard: proof };
         }
         Ok(outcomes)
     }
@@ -102,7 +102,7 @@ impl Turn<'_> {
     /// Writes the end of a producer's transaction: what was committed in it counts from here on,
     /// or is gone.
     pub fn decide_end_transaction(&mut self, end: TxnEnd) {
-        self.decision.write = AppendMode::Marker(end);
+        self.decision.mode = AppendMode::Marker(end);
         self.answer(GroupAnswer::EndTransaction);
     }
 

@@ -99,7 +99,7 @@ impl GroupCoordinator {
         partition: i32,
         request: GroupRequest,
     ) -> impl Future<Output = Result<GroupAnswer, GroupError>> + Send + use<> {
-        let asked = self.shard_at(partition).map(|shard| shard.ask(request));
+        let asked = self.shard_at(partition).map(|shard| shard.submit(request));
         async move {
             match asked?.await {
                 Ok((answer, _)) => Ok(answer),
@@ -246,7 +246,7 @@ impl GroupCoordinator {
         let filter = ListFilter::from(ask);
         let asked: Vec<_> = {
             let shards = self.shared.shards.all();
-            shards.values().map(|shard| shard.ask(GroupRequest::List(filter.clone()))).collect()
+            shards.values().map(|shard| shard.submit(GroupRequest::List(filter.clone()))).collect()
         };
         let mut listed = Vec::new();
         for answer in asked {
@@ -371,7 +371,7 @@ fn resolve_regexes(shared: &Weak<Shared>, group_id: GroupId, regexes: Vec<Arc<st
 async fn forget_topics(shards: Arc<ByPartition<Groups>>, topics: Vec<TopicName>) {
     for shard in shards.values() {
         let request = || GroupRequest::TopicsDeleted(topics.clone());
-        while let Ok((GroupAnswer::TopicsDeleted(Progress::More), _)) = shard.ask(request()).await {
+        while let Ok((GroupAnswer::TopicsDeleted(Progress::More), _)) = shard.submit(request()).await {
         }
     }
 }
@@ -384,12 +384,12 @@ pub(super) fn check_group_id(group_id: &str) -> Result<(), GroupClientError> {
 /// this one's storage failed or its leadership ended.
 pub(super) fn unanswered(error: &SubmitError) -> GroupError {
     let not_now = match error {
-        SubmitError::NotReady(NotReadyError::TooFewReplicas) => RetriableGroupError::NotAvailable,
-        SubmitError::NotReady(NotReadyError::NotLeader | NotReadyError::Storage) | SubmitError::Lost => {
+        SubmitError::NotReady(NotReadyError::NotEnoughReplicas) => RetriableGroupError::NotAvailable,
+        SubmitError::NotReady(NotReadyError::NotLeader | NotReadyError::Storage) | SubmitError::Interrupted => {
             RetriableGroupError::NotCoordinator
         }
         SubmitError::Loading => RetriableGroupError::Loading,
-        SubmitError::Refused(fault) => return (*fault).into(),
+        SubmitError::ProducerRejected(fault) => return (*fault).into(),
     };
     not_now.into()
 }

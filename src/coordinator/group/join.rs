@@ -235,13 +235,13 @@ impl Turn<'_> {
         let fenced = || GroupError::from(GroupClientError::FencedInstance);
         if let Some(ticket) = group.take_join(old) {
             let refused = JoinGroupError { member_id: old.clone(), error: fenced() };
-            self.decision.answers.push((ticket, GroupAnswer::Join(Err(refused))));
+            self.decision.responses.push((ticket, GroupAnswer::Join(Err(refused))));
         }
         let leads = group.is_leader(old);
         let Some(mut member) = group.remove(old) else { return };
         self.cancel_session(group, old);
         if let Some(ticket) = member.awaiting_sync.take() {
-            self.decision.answers.push((ticket, GroupAnswer::Sync(Err(fenced()))));
+            self.decision.responses.push((ticket, GroupAnswer::Sync(Err(fenced()))));
         }
         member.id = new.clone();
         member.is_new = false;

@@ -133,15 +133,15 @@ pub struct Soft {
 pub(super) type Cx<'a> = Context<'a, GroupWorld>;
 
 impl Machine for Groups {
-    type World = GroupWorld;
+    type Inputs = GroupWorld;
     type Request = GroupRequest;
-    type Answer = GroupAnswer;
+    type Response = GroupAnswer;
     type Record = GroupRecord;
     type Effect = GroupEffect;
-    type Soft = Soft;
+    type SoftState = Soft;
 
     /// Members of the last finished generations get a whole session timeout to be heard of.
-    fn elected(&self, cx: &Cx<'_>) -> (Soft, Decision<Self>) {
+    fn on_elected(&self, cx: &Cx<'_>) -> (Soft, Decision<Self>) {
         let mut soft = Soft::default();
         let mut turn = Turn::new(self, &mut soft.timers, &mut soft.watches, cx);
         turn.arm_expiry();
@@ -206,12 +206,12 @@ impl Machine for Groups {
         self.apply(entry, at);
     }
 
-    fn due(&self, soft: &mut Soft, cx: &Cx<'_>) -> Vec<GroupRequest> {
+    fn expired_timers(&self, soft: &mut Soft, cx: &Cx<'_>) -> Vec<GroupRequest> {
         let passed = soft.timers.passed(cx.now, DUE_MAX).into_iter();
         passed.map(|(timer, at)| GroupRequest::Passed(timer, at)).collect()
     }
 
-    fn next_due(&self, soft: &Soft) -> Option<Instant> {
+    fn next_deadline(&self, soft: &Soft) -> Option<Instant> {
         soft.timers.next()
     }
 }
@@ -244,9 +244,9 @@ impl<'a> Turn<'a> {
             state,
             timers,
             watches,
-            config: cx.world.config.load_full(),
-            image: cx.world.image.load_full(),
-            topics_made_at: cx.world.topics_made_at.load(Ordering::Relaxed),
+            config: cx.inputs.config.load_full(),
+            image: cx.inputs.image.load_full(),
+            topics_made_at: cx.inputs.topics_made_at.load(Ordering::Relaxed),
             cx,
             decision: Decision::default(),
             batch_bytes: JournalBatch::HEADER_BYTES,
@@ -283,7 +283,7 @@ impl<'a> Turn<'a> {
 
     /// Answers the one who asks.
     pub fn answer(&mut self, answer: GroupAnswer) {
-        self.decision.answers.push((self.cx.ticket, answer));
+        self.decision.responses.push((self.cx.ticket, answer));
     }
 
     /// Adds a small record that always fits.

@@ -91,7 +91,7 @@ impl Turn<'_> {
         for member_id in group.members.keys().cloned().collect::<Vec<_>>() {
             if let Some(ticket) = group.take_join(&member_id) {
                 let joined = Self::joined(group, &member_id);
-                self.decision.answers.push((ticket, GroupAnswer::Join(Ok(joined))));
+                self.decision.responses.push((ticket, GroupAnswer::Join(Ok(joined))));
             }
             if let Some(member) = group.members.get_mut(&member_id) {
                 member.is_new = false;
@@ -148,7 +148,7 @@ impl Turn<'_> {
                     assignment: member.assignment.clone(),
                 }),
             };
-            self.decision.answers.push((ticket, GroupAnswer::Sync(outcome)));
+            self.decision.responses.push((ticket, GroupAnswer::Sync(outcome)));
             answered.push(member.id.clone());
         }
         for member_id in answered {
@@ -198,11 +198,11 @@ impl Turn<'_> {
         if let Some(ticket) = member.awaiting_join {
             let error = GroupClientError::UnknownMember.into();
             let refused = JoinGroupError { member_id: MemberId::default(), error };
-            self.decision.answers.push((ticket, GroupAnswer::Join(Err(refused))));
+            self.decision.responses.push((ticket, GroupAnswer::Join(Err(refused))));
         }
         if let Some(ticket) = member.awaiting_sync {
             let error = Err(GroupClientError::UnknownMember.into());
-            self.decision.answers.push((ticket, GroupAnswer::Sync(error)));
+            self.decision.responses.push((ticket, GroupAnswer::Sync(error)));
         }
     }
 
@@ -211,7 +211,7 @@ impl Turn<'_> {
         if let Some(ticket) = ticket {
             let error = RetriableGroupError::RebalanceInProgress.into();
             let refused = JoinGroupError { member_id: member_id.clone(), error };
-            self.decision.answers.push((ticket, GroupAnswer::Join(Err(refused))));
+            self.decision.responses.push((ticket, GroupAnswer::Join(Err(refused))));
         }
     }
 

@@ -56,7 +56,7 @@ impl Turn<'_> {
             if let Some(ticket) = before {
                 // From a connection that the member has given up.
                 let error = Err(RetriableGroupError::RebalanceInProgress.into());
-                self.decision.answers.push((ticket, GroupAnswer::Sync(error)));
+                self.decision.responses.push((ticket, GroupAnswer::Sync(error)));
             }
         }
         self.has_synced(group, &ask.member_id);

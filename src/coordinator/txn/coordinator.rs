@@ -86,7 +86,7 @@ impl TxnCoordinator {
     ) -> Result<TxnAnswer, TxnCoordinatorError> {
         request.check(&self.shared.world.load().config.load())?;
         let shard = self.shard(id).ok_or(RetriableTxnError::NotCoordinator)?;
-        shard.ask(request).await.map(|(answer, _)| answer).map_err(|error| unanswered(&error))
+        shard.submit(request).await.map(|(answer, _)| answer).map_err(|error| unanswered(&error))
     }
 
     /// InitProducerId of a transactional id: who the client is from now on.
@@ -161,7 +161,7 @@ impl TxnCoordinator {
     pub async fn list(&self, filter: TxnFilter) -> Result<Vec<TxnListing>, TxnCoordinatorError> {
         let (filter, mut listed) = (Arc::new(filter), Vec::new());
         for shard in self.shared.shards.all().values() {
-            match shard.ask(TxnRequest::List(filter.clone())).await {
+            match shard.submit(TxnRequest::List(filter.clone())).await {
                 Ok((TxnAnswer::List(found), _)) => listed.extend(found),
                 Ok((other, _)) => mismatched(&other),
                 Err(error) => match unanswered(&error) {
@@ -206,11 +206,11 @@ impl Shared {
 /// What it means that a machine gave no answer; as for groups.
 fn unanswered(error: &SubmitError) -> TxnCoordinatorError {
     let not_now = match error {
-        SubmitError::NotReady(NotReadyError::TooFewReplicas) => RetriableTxnError::NotAvailable,
+        SubmitError::NotReady(NotReadyError::NotEnoughReplicas) => RetriableTxnError::NotAvailable,
         SubmitError::NotReady(NotReadyError::NotLeader | NotReadyError::Storage)
-        | SubmitError::Lost
+        | SubmitError::Interrupted
         // Nothing is written for a producer here.
-        | SubmitError::Refused(_) => RetriableTxnError::NotCoordinator,
+        | SubmitError::ProducerRejected(_) => RetriableTxnError::NotCoordinator,
         SubmitError::Loading => RetriableTxnError::Loading,
     };
     not_now.into()

@@ -101,16 +101,16 @@ pub struct Soft {
 pub(super) type Cx<'a> = Context<'a, TxnWorld>;
 
 impl Machine for Transactions {
-    type World = TxnWorld;
+    type Inputs = TxnWorld;
     type Request = TxnRequest;
-    type Answer = TxnAnswer;
+    type Response = TxnAnswer;
     type Record = TxnRecord;
     type Effect = TxnEffect;
-    type Soft = Soft;
+    type SoftState = Soft;
 
     /// Whatever is prepared still owes its markers.
-    fn elected(&self, cx: &Cx<'_>) -> (Soft, Decision<Self>) {
-        let config = cx.world.config.load();
+    fn on_elected(&self, cx: &Cx<'_>) -> (Soft, Decision<Self>) {
+        let config = cx.inputs.config.load();
         let sweeps = SweepKind::ALL.map(|kind| Sweep::begin(kind, &config, cx.now));
         let mut soft = Soft { last_epochs: BTreeMap::new(), sweeps };
         let mut turn = Turn::new(self, &mut soft, cx);
@@ -140,21 +140,21 @@ impl Machine for Transactions {
             }
         };
         if let Some(answer) = answer {
-            turn.decision.answers.push((cx.ticket, answer));
+            turn.decision.responses.push((cx.ticket, answer));
         }
         turn.decision
     }
 
     fn replay(&mut self, entry: ReplayEntry<&TxnRecord>, at: Position) {
-        self.apply(entry.plain(), at);
+        self.apply(entry.expect_plain(), at);
     }
 
-    fn due(&self, soft: &mut Soft, cx: &Cx<'_>) -> Vec<TxnRequest> {
+    fn expired_timers(&self, soft: &mut Soft, cx: &Cx<'_>) -> Vec<TxnRequest> {
         let due = soft.sweeps.iter().filter(|sweep| sweep.at <= cx.now);
         due.map(|sweep| TxnRequest::Sweep(sweep.kind)).collect()
     }
 
-    fn next_due(&self, soft: &Soft) -> Option<Instant> {
+    fn next_deadline(&self, soft: &Soft) -> Option<Instant> {
         soft.sweeps.iter().map(|sweep| sweep.at).min()
     }
 }
@@ -172,14 +172,14 @@ pub(super) struct Turn<'a> {
 
 impl<'a> Turn<'a> {
     fn new(state: &'a Transactions, soft: &'a mut Soft, cx: &'a Cx<'a>) -> Self {
-        let config = cx.world.config.load_full();
+        let config = cx.inputs.config.load_full();
         let batch_bytes = JournalBatch::HEADER_BYTES;
         Self { state, soft, config, cx, decision: Decision::default(), batch_bytes }
     }
 
     /// The level of `transaction.version` that the coordinator goes by itself.
     pub fn version(&self) -> TransactionVersion {
-        TransactionVersion(self.cx.world.version.load(Ordering::Relaxed))
+        TransactionVersion(self.cx.inputs.version.load(Ordering::Relaxed))
     }
 
     /// The transaction of an id and a producer that must be the current one.

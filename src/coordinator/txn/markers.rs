@@ -135,7 +135,7 @@ impl TxnCoordinator {
     async fn is_written(&self, markers: &TxnMarkers) -> bool {
         let id = &markers.transactional_id;
         let Some(shard) = self.shard(id) else { return false };
-        shard.ask(TxnRequest::Written(id.clone(), markers.at)).await.is_ok()
+        shard.submit(TxnRequest::Written(id.clone(), markers.at)).await.is_ok()
     }
 
     /// Whether who has sent the markers is to send them again. In this order: a leader that begins in

@@ -85,8 +85,8 @@ fn measure_quorum(page: &mut MetricsPage, broker: &Broker) {
     let leadership = *broker.quorum.leadership().borrow();
     let committed = *broker.quorum.committed().borrow();
     let (state, leader) =
-        if leadership.leads { ("leader", broker.id.0) } else { ("unattached", -1) };
-    page.put(Reading::ActiveController, u8::from(leadership.leads));
+        if leadership.is_leader { ("leader", broker.id.0) } else { ("unattached", -1) };
+    page.put(Reading::ActiveController, u8::from(leadership.is_leader));
     page.put_with(Reading::QuorumState, &[state], 1);
     page.put(Reading::QuorumLeader, leader);
     page.put(Reading::QuorumEpoch, leadership.epoch);

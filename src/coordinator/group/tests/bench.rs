@@ -12,7 +12,7 @@ use super::super::consumer::ConsumerGroupError;
 use super::super::*;
 use crate::config::BrokerConfig;
 use crate::env::Instant;
-use crate::machine::testing::through_the_log;
+use crate::machine::testing::assert_round_trip;
 use crate::machine::{Context, Decision, ReplayEntry, EntryKind, Machine, Position, Ticket, AppendMode};
 use crate::metadata::Image;
 
@@ -74,21 +74,21 @@ impl Bench {
             ticket,
             seed: self.last_ticket,
             batch_bytes_max: self.batch_bytes_max,
-            world: &world,
+            inputs: &world,
         };
         let decision = decide(&self.groups, &mut self.soft, &cx);
         assert!(decision.records.len() <= Decision::<Groups>::RECORDS_MAX);
         let mut bytes = 61;
-        let kind = decision.write.kind();
+        let kind = decision.mode.entry_kind();
         for record in decision.records {
-            bytes += through_the_log(&record, record.bytes_at_most());
+            bytes += assert_round_trip(&record, record.bytes_at_most());
             self.replay(kind, Some(record));
         }
-        if let AppendMode::Marker(_) = decision.write {
+        if let AppendMode::Marker(_) = decision.mode {
             self.replay(kind, None);
         }
         assert!(bytes <= self.batch_bytes_max, "{bytes} bytes in a batch");
-        for (ticket, answer) in decision.answers {
+        for (ticket, answer) in decision.responses {
             let before = self.answers.insert(ticket, answer);
             assert!(before.is_none(), "{ticket:?} is answered twice: {before:?}");
         }
@@ -120,11 +120,11 @@ impl Bench {
     /// Time passes; deadlines are met in their order.
     pub fn pass_ms(&mut self, ms: u64) {
         let until = self.now + Duration::from_millis(ms);
-        while let Some(due) = self.groups.next_due(&self.soft).filter(|due| due.0 <= until) {
+        while let Some(due) = self.groups.next_deadline(&self.soft).filter(|due| due.0 <= until) {
             self.now = self.now.max(due.0);
             let mut passed = Vec::new();
             self.decide(|groups, soft, cx| {
-                passed = groups.due(soft, cx);
+                passed = groups.expired_timers(soft, cx);
                 Decision::default()
             });
             for request in passed {
@@ -138,7 +138,7 @@ impl Bench {
     pub fn fail_over(&mut self) {
         let mut soft = Soft::default();
         self.decide(|groups, _, cx| {
-            let (elected, decision) = groups.elected(cx);
+            let (elected, decision) = groups.on_elected(cx);
             soft = elected;
             decision
         });

@@ -70,7 +70,7 @@ fn leadership_that_comes_and_goes_is_answered_by_the_code_that_sends_clients_on(
         assert_eq!(cluster.commit(commit()).await, ["t: not coordinator"]);
         assert_eq!(waiting.await.ok(), Some(Err(RetriableGroupError::NotCoordinator.into())));
         // Loading starts when the leadership is seen; until then, and during it, "wait".
-        journal.lead(3);
+        journal.become_leader(3);
         assert_eq!(cluster.commit(commit()).await, ["t: loading"]);
         let beat = HeartbeatParams {
             group_id: group_id.clone(),
@@ -81,7 +81,7 @@ fn leadership_that_comes_and_goes_is_answered_by_the_code_that_sends_clients_on(
         assert_eq!(cluster.coordinator.heartbeat(beat).await, Ok(()));
         cluster.settle().await;
         assert_eq!(cluster.commit(commit()).await, ["t: ok"]);
-        journal.refuse(Some(NotReadyError::TooFewReplicas));
+        journal.set_not_ready(Some(NotReadyError::NotEnoughReplicas));
         assert_eq!(cluster.commit(commit()).await, ["t: not available"]);
         cluster.coordinator.stop();
     });

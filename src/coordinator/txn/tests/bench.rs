@@ -11,7 +11,7 @@ use super::super::*;
 use crate::common::{ProducerId, TopicPartition};
 use crate::config::BrokerConfig;
 use crate::env::Instant;
-use crate::machine::testing::through_the_log;
+use crate::machine::testing::assert_round_trip;
 use crate::machine::{Context, Decision, ReplayEntry, Machine, Position, Ticket};
 
 pub const START_MS: i64 = 1_700_000_000_000;
@@ -40,7 +40,7 @@ impl Bench {
         let config = Arc::new(ArcSwap::from_pointee(config()));
         let world = TxnWorld { config, version: AtomicI16::new(version) };
         let txns = Transactions::default();
-        let (soft, _) = txns.elected(&context(&world, Duration::ZERO, 1, 0));
+        let (soft, _) = txns.on_elected(&context(&world, Duration::ZERO, 1, 0));
         let (log, owed, now) = (Vec::new(), Vec::new(), Duration::ZERO);
         let (batch_bytes_max, epoch, next_producer_id) = (1 << 20, 1, 1000);
         Self { txns, soft, log, owed, batch_bytes_max, world, epoch, now, next_producer_id }
@@ -49,16 +49,16 @@ impl Bench {
     fn take_up(&mut self, decision: Decision<Transactions>) -> Option<TxnAnswer> {
         let mut bytes = 61;
         for record in decision.records {
-            bytes += through_the_log(&record, record.bytes_at_most());
+            bytes += assert_round_trip(&record, record.bytes_at_most());
             let at = Position(self.log.len() as i64);
-            self.txns.replay(ReplayEntry::plain_of(&record), at);
+            self.txns.replay(ReplayEntry::from_record(&record), at);
             self.log.push(record);
         }
         assert!(bytes <= self.batch_bytes_max, "{bytes} bytes in a batch");
         let owed = decision.effects.into_iter().map(|TxnEffect::WriteMarkers(owed)| owed);
         self.owed.extend(owed);
-        assert!(decision.answers.len() <= 1, "{:?}", decision.answers);
-        decision.answers.into_iter().next().map(|(_, answer)| answer)
+        assert!(decision.responses.len() <= 1, "{:?}", decision.responses);
+        decision.responses.into_iter().next().map(|(_, answer)| answer)
     }
 
     pub fn ask(&mut self, request: TxnRequest) -> Option<TxnAnswer> {
@@ -72,7 +72,7 @@ impl Bench {
     pub fn fail_over(&mut self) {
         let mut txns = Transactions::default();
         for (at, record) in self.log.iter().enumerate() {
-            txns.replay(ReplayEntry::plain_of(record), Position(at as i64));
+            txns.replay(ReplayEntry::from_record(record), Position(at as i64));
         }
         let all = |txns: &Transactions| {
             txns.iter().map(|(id, txn)| (id.clone(), txn.clone())).collect::<Vec<_>>()
@@ -81,17 +81,17 @@ impl Bench {
         self.epoch += 1;
         self.owed.clear();
         let cx = context(&self.world, self.now, self.epoch, self.log.len());
-        let (soft, decision) = txns.elected(&cx);
+        let (soft, decision) = txns.on_elected(&cx);
         (self.txns, self.soft) = (txns, soft);
         self.take_up(decision);
     }
 
     pub fn advance(&mut self, by: Duration) {
         let end = self.now + by;
-        while let Some(next) = self.txns.next_due(&self.soft).filter(|next| next.0 <= end) {
+        while let Some(next) = self.txns.next_deadline(&self.soft).filter(|next| next.0 <= end) {
             self.now = self.now.max(next.0);
             let cx = context(&self.world, self.now, self.epoch, self.log.len());
-            for request in self.txns.due(&mut self.soft, &cx) {
+            for request in self.txns.expired_timers(&mut self.soft, &cx) {
                 self.ask(request);
             }
         }
@@ -172,7 +172,7 @@ impl Bench {
         txn.owner.epoch.0 = epoch;
         let owner = txn.owner;
         let record = TxnRecord { transactional_id: ID.into(), value: Some(Arc::new(txn)) };
-        self.txns.replay(ReplayEntry::plain_of(&record), Position(self.log.len() as i64));
+        self.txns.replay(ReplayEntry::from_record(&record), Position(self.log.len() as i64));
         self.log.push(record);
         owner
     }
@@ -187,6 +187,6 @@ fn context(world: &TxnWorld, now: Duration, epoch: i32, end: usize) -> Context<'
         ticket: Ticket(1),
         seed: 1,
         batch_bytes_max: 1 << 20,
-        world,
+        inputs: world,
     }
 }

@@ -137,7 +137,7 @@ fn markers_are_written_by_the_leader_that_comes_back() {
             cluster.pass(70).await;
             cluster.journal.resign(epoch * 2);
             cluster.pass(70).await;
-            cluster.journal.lead(epoch * 2 + 1);
+            cluster.journal.become_leader(epoch * 2 + 1);
         }
         cluster.partitions.refuse.lock().unwrap().clear();
         cluster.pass(200).await;

@@ -202,7 +202,7 @@ impl Hand {
         self.journal.truncate_to(kept);
         self.ends = vec![kept];
         self.epoch += 1;
-        self.journal.lead(self.epoch);
+        self.journal.become_leader(self.epoch);
         if crashes {
             lab.cluster().restart();
         }
