@@ -105,7 +105,7 @@ impl Broker {
     pub fn has_consumer_groups(&self) -> bool {
         let config = self.config.load();
         let here = config.group.rebalance_protocols.iter().any(|name| name == "consumer");
-        here && self.image().feature(GROUP_FEATURE) > 0
+        here && self.image().feature_level(GROUP_FEATURE) > 0
     }
 
     /// A broker that is up: clients send it what is for the controller, it passes that on.

@@ -281,7 +281,7 @@ impl Change {
     /// While eligible leader replicas count, all brokers must agree on min.insync.replicas.
     fn check_min_isr(&self, image: &Image, resource: &ConfigResource) -> Result<(), InvalidConfigError> {
         let names = |keys: &[String]| keys.iter().any(|key| key == MIN_ISR);
-        if resource.kind != ConfigResourceType::Broker || image.feature(ELR_FEATURE) == 0 {
+        if resource.kind != ConfigResourceType::Broker || image.feature_level(ELR_FEATURE) == 0 {
             return Ok(());
         }
         match resource.name.is_empty() {

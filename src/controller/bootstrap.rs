@@ -81,7 +81,7 @@ pub fn bootstrap(
     let registration = BrokerRegistration {
         id: broker.id,
         epoch: records.len() as Offset,
-        incarnation: broker.incarnation_id,
+        incarnation_id: broker.incarnation_id,
         endpoints: broker.endpoints.clone(),
         features: broker.features.clone(),
         rack: broker.rack.as_deref().map(Into::into),

@@ -112,11 +112,11 @@ pub(super) fn register(
         return Plan::of(Err(why));
     }
     let former = image.broker(ask.id);
-    let same = former.filter(|it| it.incarnation == ask.incarnation_id);
+    let same = former.filter(|it| it.incarnation_id == ask.incarnation_id);
     let broker = BrokerRegistration {
         id: ask.id,
         epoch: same.map_or(cx.position.0, |it| it.epoch),
-        incarnation: ask.incarnation_id,
+        incarnation_id: ask.incarnation_id,
         endpoints: ask.endpoints.clone(),
         features: ask.features.clone(),
         rack: ask.rack.as_deref().map(Into::into),
@@ -149,7 +149,7 @@ fn check_registration(
     cx: &Cx<'_>,
 ) -> Result<(), ControllerError> {
     if let Some(former) = image.broker(ask.id)
-        && former.incarnation != ask.incarnation_id
+        && former.incarnation_id != ask.incarnation_id
         && !former.in_controlled_shutdown
         && soft.is_valid(former, cx)
     {

@@ -12,7 +12,7 @@ pub(super) const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
 
 /// Whether registrations can name cordoned directories: from metadata version 4.3-IV0 on.
 pub fn supports_cordons(image: &Image) -> bool {
-    image.feature(METADATA_FEATURE) >= 30
+    image.feature_level(METADATA_FEATURE) >= 30
 }
 
 pub(super) fn plan(image: &Image, request: &CordonDirectoriesParams) -> Plan<Result<(), ControllerError>> {

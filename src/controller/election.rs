@@ -106,7 +106,7 @@ impl Election<'_> {
         failed: &[Uuid],
     ) -> impl Iterator<Item = PartitionChangeRecord> {
         self.partitions().filter_map(move |at @ (_, _, partition)| {
-            let is_lost = failed.contains(&partition.directory_of(broker));
+            let is_lost = failed.contains(&partition.replica_directory(broker));
             is_lost.then(|| self.without(at, broker, false)).flatten()
         })
     }
@@ -159,7 +159,7 @@ impl Election<'_> {
             let mut target = Target::of(partition);
             let online = self.image.broker(broker).map_or(&[] as &[Uuid], |node| &node.log_dirs);
             let serves = |id: &BrokerId| match *id == broker {
-                true => partition.is_in(broker, online),
+                true => partition.is_in_online_directory(broker, online),
                 false => self.may_lead(partition, *id),
             };
             self.elect(&mut target, topic, partition, serves);
@@ -178,7 +178,7 @@ impl Election<'_> {
         self.partitions().filter_map(move |(topic, index, partition)| {
             let is_concerned = match partition.leader {
                 // What it has of it, it has without that directory.
-                _ if !partition.is_in(broker, online) => {
+                _ if !partition.is_in_online_directory(broker, online) => {
                     return self.without((topic, index, partition), broker, false);
                 }
                 None if partition.isr.contains(&broker) => true,
@@ -211,7 +211,7 @@ impl Election<'_> {
     }
 
     fn has_elr(&self) -> bool {
-        self.image.feature(ELR_FEATURE) > 0
+        self.image.feature_level(ELR_FEATURE) > 0
     }
 
     fn shrink(

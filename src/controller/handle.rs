@@ -93,7 +93,7 @@ impl ControllerHandle {
     /// happened.
     pub async fn submit<Q: ControllerRequest>(&self, request: Q) -> Result<Q::Answer, SubmitError> {
         let (answer, end_offset) = self.runtime.submit(request.into()).await?;
-        let mut applied = self.publisher.applied();
+        let mut applied = self.publisher.applied_offset();
         let reached = applied.wait_for(|offset| *offset >= end_offset).await;
         reached.map_err(|_| SubmitError::Interrupted)?;
         match Q::answer(answer) {

@@ -50,7 +50,7 @@ pub(super) fn plan(image: &Image, ask: &UpdateFeaturesParams, cx: &Cx<'_>) -> Pl
     }
     let proposed = |feature: &str| {
         let asked = updates.iter().find(|(name, ..)| *name == feature);
-        asked.map_or(image.feature(feature), |(_, level, _)| *level)
+        asked.map_or(image.feature_level(feature), |(_, level, _)| *level)
     };
     let mut records = Vec::new();
     for &(feature, level, upgrade_type) in &updates {
@@ -80,7 +80,7 @@ fn check(
     upgrade_type: i8,
     cx: &Cx<'_>,
 ) -> Result<(), FeatureFault> {
-    let now = image.feature(feature);
+    let now = image.feature_level(feature);
     let fail = |why| Err(invalid(feature, level, why));
     let Some(direction) = Direction::of(upgrade_type) else {
         return fail(LevelFault::UnknownType);
@@ -139,7 +139,7 @@ fn invalid(feature: &str, level: i16, why: LevelFault) -> FeatureFault {
 /// cluster has not set becomes this controller's static value, and brokers lose their own.
 fn agreement_on_min_isr(image: &Image, cx: &Cx<'_>) -> Vec<MetadataRecord> {
     let sets_it = image
-        .configured()
+        .all_configs()
         .filter(|(resource, own)| resource.kind == ConfigResourceType::Broker && own.contains_key(MIN_ISR));
     let (cluster, brokers): (Vec<_>, Vec<_>) =
         sets_it.map(|(resource, _)| &*resource.name).partition(|name| name.is_empty());

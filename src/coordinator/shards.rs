@@ -44,12 +44,12 @@ impl<M: Machine> Shards<M> {
         let _changing = self.lock();
         let mut shards = ByPartition::clone(&self.by_partition.load());
         let mut is_changed = false;
-        if delta.deleted().any(|topic| *topic.name == *self.topic) {
+        if delta.deleted_topics().any(|topic| *topic.name == *self.topic) {
             shards.values().for_each(|shard| shard.stop());
             shards.clear();
             is_changed = true;
         }
-        for change in delta.partitions().filter(|change| *change.topic.name == *self.topic) {
+        for change in delta.changed_partitions().filter(|change| *change.topic.name == *self.topic) {
             let is_here = change.after.replicas.contains(&self.broker_id);
             match shards.get(&change.index) {
                 None if is_here => {

@@ -23,12 +23,12 @@ impl Image {
     /// Applies the record that stands at `at` of the metadata log. Cost: O(log n).
     pub fn apply(&mut self, record: &MetadataRecord, at: Position) {
         crate::invariant!(at.0 >= self.end_offset, "{at:?} is before {}", self.end_offset);
-        self.apply_unplaced(record);
+        self.apply_record(record);
         self.end_offset = at.0 + 1;
     }
 
     /// Applies a record of a snapshot, which has no offset of its own.
-    pub fn apply_unplaced(&mut self, record: &MetadataRecord) {
+    pub fn apply_record(&mut self, record: &MetadataRecord) {
         match record {
             MetadataRecord::RegisterBroker(record) => self.register(record),
             MetadataRecord::UnregisterBroker(record) => {
@@ -90,7 +90,7 @@ impl Image {
         let broker = BrokerRegistration {
             id,
             epoch: record.broker_epoch,
-            incarnation: record.incarnation_id,
+            incarnation_id: record.incarnation_id,
             endpoints: record.end_points.iter().map(endpoint).collect(),
             features: record.features.iter().map(feature).collect(),
             rack: record.rack.clone(),

@@ -34,7 +34,7 @@ impl MetadataDelta {
 
     /// Topics that are there only after the step, by id. A topic deleted and created again under
     /// its old name is both created and deleted, under two ids.
-    pub fn created(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
+    pub fn created_topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.topics().filter_map(|item| match item {
             DiffItem::Add(_, topic) => Some(topic),
             DiffItem::Update { .. } | DiffItem::Remove(..) => None,
@@ -42,7 +42,7 @@ impl MetadataDelta {
     }
 
     /// Topics that were there only before the step, as they were.
-    pub fn deleted(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
+    pub fn deleted_topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.topics().filter_map(|item| match item {
             DiffItem::Remove(_, topic) => Some(topic),
             DiffItem::Update { .. } | DiffItem::Add(..) => None,
@@ -51,7 +51,7 @@ impl MetadataDelta {
 
     /// Partitions that are new or differ, those of created topics included; by topic id, then
     /// index. Partitions of deleted topics are not here.
-    pub fn partitions(&self) -> impl Iterator<Item = PartitionChange<'_>> {
+    pub fn changed_partitions(&self) -> impl Iterator<Item = PartitionChange<'_>> {
         self.topics().flat_map(|item| match item {
             DiffItem::Add(_, topic) => changes(None, topic),
             DiffItem::Update { old: (_, before), new: (_, topic) } => changes(Some(before), topic),
@@ -60,7 +60,7 @@ impl MetadataDelta {
     }
 
     /// Resources whose own settings differ, those that lost their last one included.
-    pub fn configs(&self) -> impl Iterator<Item = &ConfigResource> {
+    pub fn changed_configs(&self) -> impl Iterator<Item = &ConfigResource> {
         self.before.configs.diff(&self.after.configs).map(|item| match item {
             DiffItem::Add(resource, _)
             | DiffItem::Remove(resource, _)

@@ -45,7 +45,7 @@ pub struct BrokerRegistration {
     /// Offset of its registration record.
     pub epoch: i64,
     /// Fresh at each start of the broker's process.
-    pub incarnation: Uuid,
+    pub incarnation_id: Uuid,
     pub endpoints: Vec<Endpoint>,
     pub features: Vec<FeatureRange>,
     pub rack: Option<Arc<str>>,
@@ -107,14 +107,14 @@ pub struct PartitionRegistration {
 
 impl PartitionRegistration {
     /// The log directory of `broker`'s replica; nil: not assigned yet, or there is none.
-    pub fn directory_of(&self, broker: BrokerId) -> Uuid {
+    pub fn replica_directory(&self, broker: BrokerId) -> Uuid {
         let at = self.replicas.iter().position(|id| *id == broker);
         at.and_then(|at| self.directories.get(at)).copied().unwrap_or_default()
     }
 
     /// Whether `broker`'s replica is in one of the directories `online`, as far as is known.
-    pub fn is_in(&self, broker: BrokerId, online: &[Uuid]) -> bool {
-        let directory = self.directory_of(broker);
+    pub fn is_in_online_directory(&self, broker: BrokerId, online: &[Uuid]) -> bool {
+        let directory = self.replica_directory(broker);
         directory.is_nil() || online.is_empty() || online.contains(&directory)
     }
 }
@@ -183,7 +183,7 @@ impl Image {
     /// Whether `broker` serves and the directory of its replica of `partition` is online.
     pub fn has_online_replica(&self, partition: &PartitionRegistration, broker: BrokerId) -> bool {
         let node = self.broker(broker).filter(|node| !node.is_fenced);
-        node.is_some_and(|node| partition.is_in(broker, &node.log_dirs))
+        node.is_some_and(|node| partition.is_in_online_directory(broker, &node.log_dirs))
     }
 
     /// Brokers that clients are told of: registered, not fenced; by ascending id.
@@ -211,7 +211,7 @@ impl Image {
     }
 
     /// All resources with settings of their own, in order of kind and name.
-    pub fn configured(&self) -> impl Iterator<Item = (&ConfigResource, &Arc<Configs>)> {
+    pub fn all_configs(&self) -> impl Iterator<Item = (&ConfigResource, &Arc<Configs>)> {
         self.configs.iter()
     }
 
@@ -221,7 +221,7 @@ impl Image {
     }
 
     /// The finalized level of a feature, 0 when absent.
-    pub fn feature(&self, name: &str) -> i16 {
+    pub fn feature_level(&self, name: &str) -> i16 {
         self.features.get(name).copied().unwrap_or(0)
     }
 
@@ -280,7 +280,7 @@ impl TopicImage {
 
     /// One of Kafka's own topics, which clients may read but not produce to.
     pub fn is_internal(&self) -> bool {
-        is_internal(&self.name)
+        is_internal_topic(&self.name)
     }
 }
 
@@ -295,6 +295,6 @@ pub const GROUP_TOPIC: &str = "__consumer_offsets";
 pub const TXN_TOPIC: &str = "__transaction_state";
 
 /// Whether `name` is one of the topics that Kafka keeps its own state in.
-pub fn is_internal(name: &str) -> bool {
+pub fn is_internal_topic(name: &str) -> bool {
     matches!(name, GROUP_TOPIC | TXN_TOPIC | "__share_group_state")
 }

@@ -17,6 +17,6 @@ mod tests;
 pub use delta::{MetadataDelta, PartitionChange};
 pub use image::{
     BrokerRegistration, ConfigResourceType, ConfigResource, Configs, Endpoint, FeatureRange, GROUP_TOPIC, Image,
-    METADATA_TOPIC, PartitionRegistration, TXN_FEATURE, TXN_TOPIC, TopicImage, TopicsImage, is_internal,
+    METADATA_TOPIC, PartitionRegistration, TXN_FEATURE, TXN_TOPIC, TopicImage, TopicsImage, is_internal_topic,
 };
 pub use publisher::{PublishError, Publisher, MetadataSubscriber};

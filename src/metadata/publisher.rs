@@ -16,11 +16,11 @@ use crate::protocol::records::metadata::MetadataRecord;
 /// must not publish. What needs time it starts and leaves to a task of its own.
 pub trait MetadataSubscriber: Send + Sync + 'static {
     /// One step. Readers of [`Publisher::image`] see `delta.after` when all subscribers have.
-    fn publish(&self, delta: &MetadataDelta);
+    fn on_metadata_update(&self, delta: &MetadataDelta);
 }
 
 impl<F: Fn(&MetadataDelta) + Send + Sync + 'static> MetadataSubscriber for F {
-    fn publish(&self, delta: &MetadataDelta) {
+    fn on_metadata_update(&self, delta: &MetadataDelta) {
         self(delta);
     }
 }
@@ -65,7 +65,7 @@ impl Publisher {
         let mut subscribers = self.subscribers.lock().unwrap_or_else(PoisonError::into_inner);
         let now = self.image.load_full();
         if now.end_offset > 0 {
-            subscriber.publish(&MetadataDelta::between(Arc::default(), now));
+            subscriber.on_metadata_update(&MetadataDelta::between(Arc::default(), now));
         }
         subscribers.push(Box::new(subscriber));
     }
@@ -113,7 +113,7 @@ impl Publisher {
         let mut after = Image::default();
         for record in records {
             if let Some(record) = decoded(record, end_offset)? {
-                after.apply_unplaced(&record);
+                after.apply_record(&record);
             }
         }
         after.end_offset = end_offset;
@@ -132,7 +132,7 @@ impl Publisher {
     }
 
     /// The first offset not applied; it moves after image and subscribers did.
-    pub fn applied(&self) -> watch::Receiver<Offset> {
+    pub fn applied_offset(&self) -> watch::Receiver<Offset> {
         self.applied.subscribe()
     }
 
@@ -156,7 +156,7 @@ impl Publisher {
             return;
         }
         let delta = MetadataDelta::between(before, Arc::new(after));
-        subscribers.iter().for_each(|subscriber| subscriber.publish(&delta));
+        subscribers.iter().for_each(|subscriber| subscriber.on_metadata_update(&delta));
         let end_offset = delta.after.end_offset;
         self.image.store(delta.after);
         self.applied.send_replace(end_offset);

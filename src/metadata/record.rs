@@ -26,7 +26,7 @@ impl Image {
         let others = self.features().filter(|(name, _)| ***name != *METADATA_VERSION).map(level);
         let brokers = self.brokers().map(|it| MetadataRecord::RegisterBroker(it.to_record()));
         let topics = self.topics().iter().flat_map(|topic| topic.to_records());
-        let configs = self.configured().flat_map(|(resource, entries)| {
+        let configs = self.all_configs().flat_map(|(resource, entries)| {
             entries.iter().map(|(name, value)| {
                 MetadataRecord::Config(records::ConfigRecord {
                     resource_type: resource.kind as i8,
@@ -64,7 +64,7 @@ impl BrokerRegistration {
         records::RegisterBrokerRecord {
             broker_id: self.id.0,
             is_migrating_zk_broker: false,
-            incarnation_id: self.incarnation,
+            incarnation_id: self.incarnation_id,
             broker_epoch: self.epoch,
             end_points: self.endpoints.iter().map(endpoint).collect(),
             features: self.features.iter().map(feature).collect(),

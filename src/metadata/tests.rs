@@ -186,7 +186,7 @@ proptest! {
         for record in image.to_records() {
             let decoded = <MetadataRecord as Record>::decode(&Record::encode(&record));
             prop_assert_eq!(decoded.as_ref(), Ok(&Some(record)));
-            again.apply_unplaced(&decoded.unwrap().unwrap());
+            again.apply_record(&decoded.unwrap().unwrap());
         }
         again.end_offset = image.end_offset;
         prop_assert_eq!(again, image);
@@ -205,19 +205,19 @@ proptest! {
         run(&mut after, &then);
         let (old, new) = (flat(&before), flat(&after));
         let delta = MetadataDelta::between(Arc::new(before), Arc::new(after));
-        let gone: BTreeSet<_> = delta.deleted().map(|topic| topic.id).collect();
-        let named: Flat = delta.partitions()
+        let gone: BTreeSet<_> = delta.deleted_topics().map(|topic| topic.id).collect();
+        let named: Flat = delta.changed_partitions()
             .map(|change| (change.topic.id, change.index, format!("{:?}", change.after)))
             .collect();
         prop_assert_eq!(&named, &new.difference(&old).cloned().collect());
         let keys: BTreeSet<_> = named.iter().map(|(id, index, _)| (*id, *index)).collect();
         let stay = |it: &&(TopicId, i32, String)| !gone.contains(&it.0) && !keys.contains(&(it.0, it.1));
         prop_assert_eq!(old.iter().filter(stay).cloned().chain(named).collect::<Flat>(), new);
-        let created: Vec<_> = delta.created().map(|topic| topic.id).collect();
+        let created: Vec<_> = delta.created_topics().map(|topic| topic.id).collect();
         prop_assert!(created.iter().all(|id| delta.before.topics().by_id(*id).is_none()));
-        for (resource, _) in delta.after.configured() {
+        for (resource, _) in delta.after.all_configs() {
             let same = delta.before.configs(resource) == delta.after.configs(resource);
-            prop_assert_eq!(same, !delta.configs().any(|it| it == resource));
+            prop_assert_eq!(same, !delta.changed_configs().any(|it| it == resource));
         }
     }
 }
@@ -284,7 +284,7 @@ fn subscribers_are_told_in_order_before_readers_see_it() {
         let (told, publisher) = (told.clone(), Arc::downgrade(&publisher));
         publisher.upgrade().unwrap().subscribe(move |delta: &MetadataDelta| {
             let shown = publisher.upgrade().unwrap().image().end_offset;
-            let created = delta.created().map(|topic| topic.name.to_string()).collect::<Vec<_>>();
+            let created = delta.created_topics().map(|topic| topic.name.to_string()).collect::<Vec<_>>();
             told.lock().unwrap().push((name, created, delta.after.end_offset, shown));
         });
     }
@@ -299,7 +299,7 @@ fn subscribers_are_told_in_order_before_readers_see_it() {
         ("second", vec!["b".to_owned()], 2, 1),
     ];
     assert_eq!(*told.lock().unwrap(), expected);
-    assert_eq!(*publisher.applied().borrow(), 2);
+    assert_eq!(*publisher.applied_offset().borrow(), 2);
 }
 
 #[test]
@@ -312,7 +312,7 @@ fn a_snapshot_is_told_as_the_difference_and_a_late_subscriber_gets_all() {
         let names =
             |topics: Vec<&Arc<TopicImage>>| topics.iter().map(|it| it.name.to_string()).collect();
         let names: (Vec<_>, Vec<String>) =
-            (names(delta.created().collect()), names(delta.deleted().collect()));
+            (names(delta.created_topics().collect()), names(delta.deleted_topics().collect()));
         sink.lock().unwrap().push(names);
     });
     let other = image_of(&[topic("b", 2), topic("c", 3)]);
@@ -354,10 +354,10 @@ fn eligible_leader_replicas_are_cleared_of_one_topic_or_of_all() {
         let mut image = Image::default();
         for (name, id) in [("t", 1), ("u", 2)] {
             let made = [topic(name, id), partition(id, 0, &[1, 2]), with_elr(id)];
-            made.iter().for_each(|record| image.apply_unplaced(record));
+            made.iter().for_each(|record| image.apply_record(record));
         }
         let record = records::ClearElrRecord { topic_name: cleared.into() };
-        image.apply_unplaced(&record.into());
+        image.apply_record(&record.into());
         let left = ["t", "u"].map(|name| {
             let partition = image.topic(name).unwrap().partition(0).unwrap();
             partition.elr.len() + partition.last_known_elr.len()

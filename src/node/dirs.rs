@@ -248,7 +248,7 @@ pub fn open(
     let mut image = metadata.image();
     if let Some(import::Imported::Cluster(records)) = &imported {
         let image = Arc::make_mut(&mut image);
-        records.iter().for_each(|record| image.apply_unplaced(record));
+        records.iter().for_each(|record| image.apply_record(record));
     }
     match image.broker(node) {
         Some(broker) => taken.check_new(&broker.log_dirs)?,

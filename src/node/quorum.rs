@@ -60,7 +60,7 @@ struct Trial {
 impl Drop for Trial {
     fn drop(&mut self) {
         let image = self.publisher.image();
-        let is_kafkas = |node: &Arc<BrokerRegistration>| node.incarnation == self.incarnation;
+        let is_kafkas = |node: &Arc<BrokerRegistration>| node.incarnation_id == self.incarnation;
         // Who has registered may have been taken out of the cluster since.
         if image.end_offset > 0 && !image.broker(self.node).is_some_and(is_kafkas) {
             return;
@@ -164,7 +164,7 @@ impl Found {
             dir: self.dir.clone(),
             publisher: self.publisher.clone(),
             node: broker.id,
-            incarnation: broker.incarnation,
+            incarnation: broker.incarnation_id,
         });
         Ok(())
     }
@@ -231,7 +231,7 @@ pub async fn start(
         return Err(error.into());
     }
     let image = publisher.image();
-    let is_this_start = |node: &Arc<BrokerRegistration>| node.incarnation == registration.incarnation_id;
+    let is_this_start = |node: &Arc<BrokerRegistration>| node.incarnation_id == registration.incarnation_id;
     let is_fresh =
         image.end_offset == fresh_end && image.broker(registration.id).is_some_and(is_this_start);
     let world = Arc::new(ArcSwap::from_pointee(ControllerConfig::new(config, true)));

@@ -96,5 +96,5 @@ pub fn with_dynamic(config: &BrokerConfig, image: &Image) -> BrokerConfig {
 
 /// Whether the step changes a config of brokers.
 pub fn changes_brokers(delta: &MetadataDelta) -> bool {
-    delta.configs().any(|resource| resource.kind == crate::metadata::ConfigResourceType::Broker)
+    delta.changed_configs().any(|resource| resource.kind == crate::metadata::ConfigResourceType::Broker)
 }

@@ -130,7 +130,7 @@ fn tell_missing((node, image): (BrokerId, &Image), here: &[Uuid], unclaimed: &Un
     let mut missing: BTreeMap<Uuid, Vec<TopicPartition>> = BTreeMap::new();
     for topic in image.topics().iter() {
         for (index, partition) in &topic.partitions {
-            let directory = partition.directory_of(node);
+            let directory = partition.replica_directory(node);
             if !Replicas::is_somewhere(directory) || here.contains(&directory) {
                 continue;
             }

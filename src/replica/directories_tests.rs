@@ -352,7 +352,7 @@ async fn what_may_be_in_a_directory_that_is_not_configured_is_not_made_anew() {
 fn a_setting_that_cannot_be_read_does_not_hide_that_a_log_is_compacted() {
     let own = [("cleanup.policy", "compact"), ("message.format.version", "3.0-IV1")];
     let mut image = Image::default();
-    image.apply_unplaced(&topic_record());
+    image.apply_record(&topic_record());
     for (key, value) in own {
         let record = ConfigRecord {
             resource_type: 2,
@@ -360,7 +360,7 @@ fn a_setting_that_cannot_be_read_does_not_hide_that_a_log_is_compacted() {
             name: key.into(),
             value: Some(value.into()),
         };
-        image.apply_unplaced(&record.into());
+        image.apply_record(&record.into());
     }
     assert!(opening_config(&TopicConfig::default(), &image, &name(0)).compacted);
 }

@@ -22,7 +22,7 @@ impl Replicas {
     pub fn publish(self: &Arc<Self>, delta: &MetadataDelta) {
         let mut unclaimed = self.publishing();
         let mut topics = Topics::clone(&self.topics.load());
-        for deleted in delta.deleted() {
+        for deleted in delta.deleted_topics() {
             if let Some(topic) = topics.by_id.remove(&deleted.id) {
                 // The name may be another topic's by now.
                 if topics.by_name.get(&topic.name).is_some_and(|now| now.id == topic.id) {
@@ -32,7 +32,7 @@ impl Replicas {
             }
         }
         let mut changed: BTreeMap<TopicId, Vec<Slot>> = BTreeMap::new();
-        for change in delta.partitions() {
+        for change in delta.changed_partitions() {
             let topic = match topics.by_id.get(&change.topic.id) {
                 Some(topic) => topic.clone(),
                 None => self.add_topic(&mut topics, change.topic, &delta.after),
@@ -46,7 +46,7 @@ impl Replicas {
             }
         }
         self.topics.store(Arc::new(topics));
-        for resource in delta.configs().filter(|resource| resource.kind == ConfigResourceType::Topic) {
+        for resource in delta.changed_configs().filter(|resource| resource.kind == ConfigResourceType::Topic) {
             if let Some(topic) = self.topic(&resource.name) {
                 self.configure(&topic, &delta.after);
             }

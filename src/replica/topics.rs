@@ -70,7 +70,7 @@ impl Topic {
         config: TopicConfig,
         counters: TopicCounters,
     ) -> Self {
-        let is_internal = crate::metadata::is_internal(&name);
+        let is_internal = crate::metadata::is_internal_topic(&name);
         let config = Arc::new(ArcSwap::from_pointee(config));
         let (slots, gone) = (ArcSwap::default(), AtomicBool::new(false));
         Self { name, id, is_internal, config, counters, slots, gone }

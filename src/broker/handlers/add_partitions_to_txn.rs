@@ -10,7 +10,7 @@ use crate::broker::mentions::last_by_partition;
 use crate::broker::shape::shared;
 use crate::common::TopicPartition;
 use crate::coordinator::txn::{AddPartitionsParams, TransactionVersion, ProducerIdAndEpoch, TxnCoordinatorError, VerifyPartitionsParams};
-use crate::metadata::is_internal;
+use crate::metadata::is_internal_topic;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
@@ -75,7 +75,7 @@ async fn one(
     let topics = &transaction.topics;
     let image = broker.image();
     let refusal = |partition: &TopicPartition| {
-        if version < OF_BROKERS && is_internal(&partition.topic) {
+        if version < OF_BROKERS && is_internal_topic(&partition.topic) {
             return Some(ErrorCode::TopicAuthorizationFailed);
         }
         let topic = image.topic(&partition.topic);

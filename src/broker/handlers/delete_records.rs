@@ -51,7 +51,7 @@ impl Handler for Api {
 }
 
 fn delete(broker: &Broker, topic: &str, partition: i32, before: i64) -> Result<i64, ErrorCode> {
-    if metadata::is_internal(topic) {
+    if metadata::is_internal_topic(topic) {
         return Err(ErrorCode::InvalidTopicException);
     }
     let partition =

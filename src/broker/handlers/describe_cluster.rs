@@ -33,7 +33,7 @@ impl Handler for Api {
         let (request, version) = (&call.request, call.header.version);
         let own = if call.listener.is_controller { CONTROLLERS } else { BROKERS };
         let image = broker.image();
-        if own == CONTROLLERS && image.feature(METADATA_FEATURE) < CONTROLLERS_ARE_REGISTERED {
+        if own == CONTROLLERS && image.feature_level(METADATA_FEATURE) < CONTROLLERS_ARE_REGISTERED {
             let message = "Direct-to-controller communication is not supported with the current \
                            MetadataVersion.";
             return refuse(ErrorCode::UnsupportedVersion, message);

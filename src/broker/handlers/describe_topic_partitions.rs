@@ -122,7 +122,7 @@ impl Page<'_> {
             .with_name(Some(TopicName(text(name))))
             .with_topic_authorized_operations(TOPIC_OPERATIONS);
         let Some(topic) = self.image.topic(name) else {
-            let is_internal = metadata::is_internal(name);
+            let is_internal = metadata::is_internal_topic(name);
             let code = match check_topic_name(name) {
                 Ok(()) => ErrorCode::UnknownTopicOrPartition,
                 Err(_) => ErrorCode::InvalidTopicException,

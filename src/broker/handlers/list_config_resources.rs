@@ -66,7 +66,7 @@ fn names(image: &Image, kind: ConfigResourceType, listener: &str) -> Vec<String>
             reachable.map(|broker| broker.id.to_string()).collect()
         }
         ConfigResourceType::Group | ConfigResourceType::ClientMetrics => {
-            let own = image.configured().filter(|(resource, _)| resource.kind == kind);
+            let own = image.all_configs().filter(|(resource, _)| resource.kind == kind);
             own.map(|(resource, _)| resource.name.to_string()).collect()
         }
     }

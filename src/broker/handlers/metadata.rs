@@ -116,7 +116,7 @@ fn unknown(
     code: ErrorCode,
     asked: &Asked<'_>,
 ) -> MetadataResponseTopic {
-    let is_internal = name.is_some_and(|name| metadata::is_internal(name));
+    let is_internal = name.is_some_and(|name| metadata::is_internal_topic(name));
     let name = name.map(|name| TopicName(text(name)));
     let name = if asked.version < 12 { name.or_else(|| Some(TopicName(text("")))) } else { name };
     MetadataResponseTopic::default()

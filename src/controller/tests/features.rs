@@ -78,7 +78,7 @@ fn levels_go_up_and_down_as_in_kafka() {
     for (metadata, elr, updates, text) in table {
         let mut lab = lab(metadata, elr);
         let code = if text.is_empty() { 0 } else { 95 };
-        let levels = |lab: &Lab| [lab.image().feature(MV), lab.image().feature(ELR)];
+        let levels = |lab: &Lab| [lab.image().feature_level(MV), lab.image().feature_level(ELR)];
         let (before, end) = (levels(&lab), lab.end());
         let validated = lab.ask(ask(&updates, true));
         assert_eq!(told(&validated), (code, text.clone()), "{updates:?} validated");

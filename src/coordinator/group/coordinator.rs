@@ -301,17 +301,17 @@ impl GroupCoordinator {
 }
 
 impl MetadataSubscriber for GroupCoordinator {
-    fn publish(&self, delta: &MetadataDelta) {
+    fn on_metadata_update(&self, delta: &MetadataDelta) {
         let world = self.shared.world.load();
         world.image.store(delta.after.clone());
-        if delta.created().next().is_some() {
+        if delta.created_topics().next().is_some() {
             world.topics_made_at.store(delta.after.end_offset, Ordering::Relaxed);
         }
         tell_left_out(delta);
         self.shared.shards.follow(delta, |journal| self.shared.start(journal));
         let is_other = |name: &TopicName| **name != *GROUP_TOPIC;
         let deleted: Vec<TopicName> =
-            delta.deleted().map(|topic| topic.name.clone()).filter(is_other).collect();
+            delta.deleted_topics().map(|topic| topic.name.clone()).filter(is_other).collect();
         if !deleted.is_empty() {
             let shards = self.shared.shards.all();
             self.shared.env.tasks.spawn_data(forget_topics(shards, deleted));
@@ -321,7 +321,7 @@ impl MetadataSubscriber for GroupCoordinator {
 
 /// Settings of groups that another version wrote: each is told when it comes or changes.
 fn tell_left_out(delta: &MetadataDelta) {
-    for resource in delta.configs().filter(|resource| resource.kind == ConfigResourceType::Group) {
+    for resource in delta.changed_configs().filter(|resource| resource.kind == ConfigResourceType::Group) {
         let left_out = |image: &Image| {
             image.configs(resource).map(|own| ignored_group_settings(own)).unwrap_or_default()
         };

@@ -184,8 +184,8 @@ impl TxnCoordinator {
 }
 
 impl MetadataSubscriber for TxnCoordinator {
-    fn publish(&self, delta: &MetadataDelta) {
-        let level = delta.after.feature(TXN_FEATURE);
+    fn on_metadata_update(&self, delta: &MetadataDelta) {
+        let level = delta.after.feature_level(TXN_FEATURE);
         self.shared.world.load().version.store(level, Ordering::Relaxed);
         self.shared.image.store(delta.after.clone());
         self.shared.shards.follow(delta, |journal| self.shared.start(journal));

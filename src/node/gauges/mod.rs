@@ -22,7 +22,7 @@ pub fn register(broker: &Arc<Broker>, frames: MemoryPool, draining: Arc<AtomicBo
     broker.publisher.subscribe(move |delta: &MetadataDelta| {
         // A subscriber is first told all that is there, which holds no change to count.
         if delta.before.end_offset > 0 {
-            let changes = delta.partitions().filter_map(|one| Some((one.before?, one.after)));
+            let changes = delta.changed_partitions().filter_map(|one| Some((one.before?, one.after)));
             changes.for_each(|(before, after)| count_change(&metrics, id, before, after));
         }
     });
@@ -77,7 +77,7 @@ fn measure_cluster(page: &mut MetricsPage, image: &Image, id: BrokerId) {
     let moves = |one: &PartitionRegistration| one.adding_replicas.len() + one.removing_replicas.len() > 0;
     page.put(Reading::Reassigning, count(&|one| one.leader == Some(id) && moves(one)));
     page.put(Reading::MetadataAppliedOffset, image.end_offset - 1);
-    page.put(Reading::MetadataVersion, image.feature("metadata.version"));
+    page.put(Reading::MetadataVersion, image.feature_level("metadata.version"));
 }
 
 /// This node is the quorum's only voter: either it leads or nobody does.

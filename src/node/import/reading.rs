@@ -109,7 +109,7 @@ impl Reading {
 
     fn apply(&mut self, record: &Found) {
         match record {
-            Found::Served(record) => self.image.apply_unplaced(record),
+            Found::Served(record) => self.image.apply_record(record),
             Found::Other(record) => self.others.apply(record),
         }
     }
@@ -146,7 +146,7 @@ impl Reading {
 
     /// Settings that ask for what is not served: going on without it would lose something.
     fn check_configs(&self) -> Result<(), String> {
-        for (resource, own) in self.image.configured() {
+        for (resource, own) in self.image.all_configs() {
             let name = &resource.name;
             if resource.kind == ConfigResourceType::ClientMetrics {
                 return Err(format!("it has client metrics `{name}`, unknown to this version"));

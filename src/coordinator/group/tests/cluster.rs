@@ -48,7 +48,7 @@ impl Cluster {
     pub fn restart(&mut self) {
         self.coordinator.stop();
         self.coordinator = coordinator(&self.env, &self.config, &self.journals);
-        self.coordinator.publish(&MetadataDelta::between(Arc::default(), self.image.clone()));
+        self.coordinator.on_metadata_update(&MetadataDelta::between(Arc::default(), self.image.clone()));
     }
 
     /// Lets every task come to rest.
@@ -63,7 +63,7 @@ impl Cluster {
             after.apply(record, at);
         }
         let after = Arc::new(after);
-        self.coordinator.publish(&MetadataDelta::between(self.image.clone(), after.clone()));
+        self.coordinator.on_metadata_update(&MetadataDelta::between(self.image.clone(), after.clone()));
         self.image = after;
     }
 

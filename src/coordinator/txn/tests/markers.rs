@@ -68,7 +68,7 @@ impl Cluster {
         let mut image = Image::default();
         image.apply(&topic.into(), Position(0));
         image.apply(&partition.into(), Position(1));
-        txns.publish(&MetadataDelta::between(Arc::default(), Arc::new(image)));
+        txns.on_metadata_update(&MetadataDelta::between(Arc::default(), Arc::new(image)));
         let cluster = Self { env, txns, journal, partitions };
         cluster.pass(1).await;
         cluster
