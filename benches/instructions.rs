@@ -131,7 +131,7 @@ async fn serve(dispatch: &Dispatcher, frame: Bytes) -> Result<(), String> {
     let incoming = IncomingRequest {
         header,
         body,
-        version_known: true,
+        is_version_supported: true,
         peer: SocketAddr::from((Ipv4Addr::LOCALHOST, 1)),
         listener: Arc::new(ListenerInfo {
             name: name.clone(),

@@ -34,7 +34,7 @@ impl Dispatcher {
 impl Service for Dispatcher {
     async fn call(&self, incoming: IncomingRequest) -> RequestProgress {
         let (broker, header) = (&self.broker, &incoming.header);
-        if !incoming.version_known {
+        if !incoming.is_version_supported {
             let response = api_versions::unknown_version();
             let asked = RequestHeader { version: 0, ..header.clone() };
             return RequestProgress::Done(answer(broker, &asked, &response));
@@ -58,12 +58,12 @@ async fn timed(broker: &Arc<Broker>, incoming: IncomingRequest, sample: Sample) 
         progress.map(|progress| (progress, Measurement { body_bytes, local_end, end: now }))
     });
     let (progress, seen) = served.await;
-    let RequestProgress::Acks(reply) = progress else {
+    let RequestProgress::AwaitingAcks(reply) = progress else {
         broker.request_counters.record(key, sample, &seen);
         return progress;
     };
     let broker = broker.clone();
-    RequestProgress::Acks(Box::pin(async move {
+    RequestProgress::AwaitingAcks(Box::pin(async move {
         let reply = reply.await;
         broker.request_counters.record(key, sample, &Measurement { end: broker.env.clock.now(), ..seen });
         reply

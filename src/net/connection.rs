@@ -49,14 +49,14 @@ pub struct NetworkContext {
     pub env: Env,
     pub limits: ConnectionSettings,
     /// Frames that arrive or are served (`queued.max.request.bytes`).
-    pub frames: MemoryPool,
+    pub frame_memory: MemoryPool,
     /// What decoded requests may take together while they are worked on.
-    pub decoded: MemoryPool,
+    pub decoded_memory: MemoryPool,
     /// Answers that peers have not taken yet; when it is full, who has not taken one gets no other.
-    pub answers: MemoryPool,
+    pub response_memory: MemoryPool,
     pub metrics: Arc<Metrics>,
     pub warn_limits: WarningRateLimits,
-    pub stop: ShutdownSignal,
+    pub shutdown: ShutdownSignal,
 }
 
 /// Why a connection ended.
@@ -118,7 +118,7 @@ impl<S: Service> Connection<S> {
         shared: Arc<NetworkContext>,
     ) -> Self {
         let now = shared.env.clock.now();
-        let stop = shared.stop.clone();
+        let stop = shared.shutdown.clone();
         Self {
             stream,
             peer,
@@ -134,8 +134,8 @@ impl<S: Service> Connection<S> {
             arriving: None,
             last_active: now,
             muted_until: None,
-            timer: timer_at(&shared, now + shared.limits.idle),
-            stop: Box::pin(async move { stop.begun().await }),
+            timer: timer_at(&shared, now + shared.limits.idle_timeout),
+            stop: Box::pin(async move { stop.triggered().await }),
             stopping: false,
             ending: End::PeerClosed,
             shared,
@@ -208,7 +208,7 @@ impl<S: Service> Connection<S> {
             };
             started_bytes += frame.len();
             let paid = self.arriving.take().and_then(Arriving::paid);
-            let charge = paid.unwrap_or_else(|| self.shared.frames.take(frame.len()));
+            let charge = paid.unwrap_or_else(|| self.shared.frame_memory.take(frame.len()));
             let admitted = admit(frame, self.shared.limits.decoded_bytes_max)
                 .map_err(|refused| self.refuse(&refused))?;
             self.start(admitted, charge).await?;
@@ -219,7 +219,7 @@ impl<S: Service> Connection<S> {
     /// Whether the peer has to take answers before anything new is started.
     fn owes_much(&self) -> bool {
         self.outbound.bytes() > UNSENT_BYTES_MAX
-            || self.unsent.is_some() && self.shared.answers.is_full()
+            || self.unsent.is_some() && self.shared.response_memory.is_full()
     }
 
     fn refuse(&self, refused: &Refused) -> End {
@@ -250,7 +250,7 @@ impl<S: Service> Connection<S> {
         let incoming = IncomingRequest {
             header: admitted.header,
             body: admitted.body,
-            version_known: admitted.version_known,
+            is_version_supported: admitted.version_known,
             peer: self.peer,
             listener: self.listener.clone(),
             session: self.session.clone(),
@@ -265,7 +265,7 @@ impl<S: Service> Connection<S> {
                 self.acks.push_back(Due { reply, _frame: None });
                 Ok(())
             }
-            Ok(RequestProgress::Acks(reply)) => {
+            Ok(RequestProgress::AwaitingAcks(reply)) => {
                 self.acks.push_back(Due { reply, _frame: frame });
                 Ok(())
             }
@@ -281,9 +281,9 @@ impl<S: Service> Connection<S> {
     /// hold, and their turn at the disk, others may be waiting for.
     async fn charge_decoded(&mut self, bytes: usize) -> Result<Charge, End> {
         if bytes <= SMALL_BYTES {
-            return Ok(self.shared.decoded.take(bytes));
+            return Ok(self.shared.decoded_memory.take(bytes));
         }
-        let memory = self.shared.decoded.clone();
+        let memory = self.shared.decoded_memory.clone();
         let mut charging = pin!(memory.charge(bytes));
         loop {
             let event = poll_fn(|cx| match charging.as_mut().poll(cx) {
@@ -326,7 +326,7 @@ impl<S: Service> Connection<S> {
                 Event::Called(progress) => return Ok(progress),
                 Event::GivenUp => {
                     self.is_mute = true;
-                    return Ok(Ok(RequestProgress::Done(Reply::Silent)));
+                    return Ok(Ok(RequestProgress::Done(Reply::NoResponse)));
                 }
                 event => self.handle_at_work(event)?,
             }
@@ -342,8 +342,8 @@ impl<S: Service> Connection<S> {
                 for piece in rest {
                     if let ResponseChunk::Bytes(bytes) = &piece {
                         in_memory += bytes.len();
-                    } else if let Some(most) = self.shared.limits.sendfile_connections
-                        && self.shared.stop.connections() > most
+                    } else if let Some(most) = self.shared.limits.sendfile_connections_max
+                        && self.shared.shutdown.connection_count() > most
                     {
                         self.outbound.copy_files(&self.stream);
                     }
@@ -352,14 +352,14 @@ impl<S: Service> Connection<S> {
                 match &mut self.unsent {
                     Some(unsent) => unsent.add(in_memory),
                     None if self.outbound.bytes() <= SMALL_BYTES => {}
-                    None => self.unsent = Some(self.shared.answers.take(in_memory)),
+                    None => self.unsent = Some(self.shared.response_memory.take(in_memory)),
                 }
                 if !throttle.is_zero() {
                     self.muted_until = Some(self.shared.env.clock.now() + throttle);
                 }
                 Ok(())
             }
-            Reply::Silent => Ok(()),
+            Reply::NoResponse => Ok(()),
             Reply::Close(reason) => Err(reason.into()),
         }
     }

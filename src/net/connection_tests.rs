@@ -78,12 +78,12 @@ impl Service for Fake {
         let wants_no_answer =
             incoming.header.key == ApiKey::Produce && incoming.body[2..4] == [0; 2];
         if wants_no_answer {
-            return RequestProgress::Done(Reply::Silent);
+            return RequestProgress::Done(Reply::NoResponse);
         }
         let Some(held) = held else { return RequestProgress::Done(self.answer(&incoming)) };
         let dropped = Dropped(self.events.clone(), id);
         if incoming.header.key == ApiKey::Produce {
-            return RequestProgress::Acks(Box::pin(async move {
+            return RequestProgress::AwaitingAcks(Box::pin(async move {
                 let _ = held.await;
                 std::mem::forget(dropped);
                 answer_of(id)
@@ -113,18 +113,18 @@ fn shared() -> Arc<NetworkContext> {
     Arc::new(NetworkContext {
         env,
         limits: ConnectionSettings {
-            crowd: None,
-            sendfile_connections: None,
+            crowded_threshold: None,
+            sendfile_connections_max: None,
             frame_bytes_max: 100 << 20,
             decoded_bytes_max: usize::MAX,
-            idle: Duration::from_secs(600),
+            idle_timeout: Duration::from_secs(600),
         },
-        frames: MemoryPool::new(256 << 20),
-        decoded: MemoryPool::new(256 << 20),
-        answers: MemoryPool::new(256 << 20),
+        frame_memory: MemoryPool::new(256 << 20),
+        decoded_memory: MemoryPool::new(256 << 20),
+        response_memory: MemoryPool::new(256 << 20),
         metrics: Arc::new(Metrics::new()),
         warn_limits: WarningRateLimits::default(),
-        stop: ShutdownSignal::default(),
+        shutdown: ShutdownSignal::default(),
     })
 }
 

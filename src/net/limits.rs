@@ -23,11 +23,11 @@ pub struct ConnectionSettings {
     pub decoded_bytes_max: usize,
     /// With more connections than this, each holds less that no account pays for. `None` without a
     /// memory ceiling.
-    pub crowd: Option<usize>,
+    pub crowded_threshold: Option<usize>,
     /// With more connections than this, records are copied into sockets.
-    pub sendfile_connections: Option<usize>,
+    pub sendfile_connections_max: Option<usize>,
     /// `connections.max.idle.ms`.
-    pub idle: Duration,
+    pub idle_timeout: Duration,
 }
 
 /// `max.connections` and `max.connection.creation.rate`, of the broker or of one listener.

@@ -39,12 +39,12 @@ impl ShutdownSignal {
     }
 
     /// Nothing new is accepted or started; Produces in flight still get their answers.
-    pub fn begin(&self) {
+    pub fn trigger(&self) {
         self.phase.send_replace(true);
     }
 
     /// Ends when [`Stop::begin`] was called.
-    pub async fn begun(&self) {
+    pub async fn triggered(&self) {
         // The sender lives in `self`, so waiting cannot fail.
         let _ = self.phase.subscribe().wait_for(|begun| *begun).await;
     }
@@ -54,7 +54,7 @@ impl ShutdownSignal {
         let _ = self.open.subscribe().wait_for(|open| *open == 0).await;
     }
 
-    pub fn connections(&self) -> usize {
+    pub fn connection_count(&self) -> usize {
         *self.open.borrow()
     }
 
@@ -80,8 +80,8 @@ pub async fn serve<S: Service>(
     shared: Arc<NetworkContext>,
     quotas: Arc<ConnectionQuotas>,
 ) {
-    let begun = shared.stop.clone();
-    let mut begun = std::pin::pin!(begun.begun());
+    let begun = shared.shutdown.clone();
+    let mut begun = std::pin::pin!(begun.triggered());
     loop {
         let accepted = async {
             let (stream, peer) = listener.accept().await?;
@@ -119,7 +119,7 @@ pub async fn serve<S: Service>(
         ConnectionAccepted { listener: &info.name, peer }.tell(&shared.metrics);
         let view = client_view(&info, &stream, peer.ip(), &shared.env.files);
         let connection = Connection::new(stream, peer, view, service.clone(), shared.clone());
-        let open = shared.stop.enter();
+        let open = shared.shutdown.enter();
         spawn(&shared.env, info.is_controller, async move {
             connection.run().await;
             drop((slot, open));

@@ -51,7 +51,7 @@ pub struct IncomingRequest {
     /// The bytes after the header; slices of the frame, not copies.
     pub body: Bytes,
     /// False for an ApiVersions request of a version that is not served: its body is unknown.
-    pub version_known: bool,
+    pub is_version_supported: bool,
     pub peer: SocketAddr,
     pub listener: Arc<ListenerInfo>,
     pub session: Session,
@@ -62,7 +62,7 @@ pub enum RequestProgress {
     /// Answered.
     Done(Reply),
     /// A Produce that is appended and awaits its acknowledgement: the next Produce may start.
-    Acks(Pin<Box<dyn Future<Output = Reply> + Send>>),
+    AwaitingAcks(Pin<Box<dyn Future<Output = Reply> + Send>>),
 }
 
 /// What goes back.
@@ -71,7 +71,7 @@ pub enum Reply {
     /// starts nothing for `throttle` after it.
     Frame { head: Bytes, rest: Vec<ResponseChunk>, throttle: Duration },
     /// No answer is due (Produce with acks=0).
-    Silent,
+    NoResponse,
     /// The connection is closed once all earlier answers are written.
     Close(CloseReason),
 }

@@ -180,7 +180,7 @@ impl Node {
         self.draining.store(true, Ordering::Relaxed);
         let stop = self.ports.close();
         if clock.timeout_at(deadline, stop.drained()).await.is_none() {
-            let connections = stop.connections();
+            let connections = stop.connection_count();
             tracing::warn!(?grace, connections, "grace is over, stopping with work left");
         }
         if let Some(http) = self.http {

@@ -73,8 +73,8 @@ impl Ports {
 
     /// Ends all listeners. The result tells when their connections have ended too.
     pub fn close(&self) -> &ShutdownSignal {
-        self.stop.begin();
-        self.listeners().take().into_iter().flatten().for_each(|listener| listener.stop.begin());
+        self.stop.trigger();
+        self.listeners().take().into_iter().flatten().for_each(|listener| listener.stop.trigger());
         &self.stop
     }
 
@@ -82,7 +82,7 @@ impl Ports {
         loop {
             tokio::select! {
                 biased;
-                () = self.stop.begun() => return,
+                () = self.stop.triggered() => return,
                 () = changes.notified() => {}
             }
             let (ports, config) = (self.clone(), self.broker.config.load_full());
@@ -131,7 +131,7 @@ impl Ports {
         let mut open = self.listeners();
         let Some(open) = open.as_mut() else { return Vec::new() };
         let removed = open.extract_if(.., |it| !self.stays(&it.endpoint, it.is_controller, config));
-        removed.inspect(|listener| listener.stop.begin()).collect()
+        removed.inspect(|listener| listener.stop.trigger()).collect()
     }
 
     /// A listener that cannot be opened costs only itself: the setting is stored by now, and a node
@@ -167,12 +167,12 @@ impl Ports {
         let shared = Arc::new(net::NetworkContext {
             env: self.broker.env.clone(),
             limits: settings::connection(config, self.budget),
-            frames: self.frames.clone(),
-            decoded: self.decoded.clone(),
-            answers: self.answers.clone(),
+            frame_memory: self.frames.clone(),
+            decoded_memory: self.decoded.clone(),
+            response_memory: self.answers.clone(),
             metrics: self.broker.metrics.clone(),
             warn_limits: WarningRateLimits::default(),
-            stop: stop.clone(),
+            shutdown: stop.clone(),
         });
         let mut open = self.listeners();
         let Some(open) = open.as_mut() else { return Ok(()) };

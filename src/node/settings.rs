@@ -18,10 +18,10 @@ const NEVER: Duration = Duration::from_secs(i32::MAX as u64);
 pub fn connection(config: &BrokerConfig, budget: MemoryBudget) -> ConnectionSettings {
     ConnectionSettings {
         frame_bytes_max: budget.frame_bytes(config),
-        sendfile_connections: budget.sendfile_connections(),
-        crowd: budget.crowd(),
+        sendfile_connections_max: budget.sendfile_connections(),
+        crowded_threshold: budget.crowd(),
         decoded_bytes_max: budget.decoded_request_bytes(),
-        idle: match u64::try_from(config.network.connections_max_idle_ms) {
+        idle_timeout: match u64::try_from(config.network.connections_max_idle_ms) {
             Ok(idle_ms) => Duration::from_millis(idle_ms),
             Err(_) => NEVER,
         },

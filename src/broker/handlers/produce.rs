@@ -55,7 +55,7 @@ pub async fn serve(broker: &Arc<Broker>, incoming: IncomingRequest) -> RequestPr
         ProduceResult::Done(outcomes) => RequestProgress::Done(reply(broker, &call, &admitted, outcomes)),
         ProduceResult::Waiting(acks) => {
             let broker = broker.clone();
-            RequestProgress::Acks(Box::pin(async move {
+            RequestProgress::AwaitingAcks(Box::pin(async move {
                 let outcomes = acks.done().await;
                 reply(&broker, &call, &admitted, outcomes)
             }))
@@ -192,7 +192,7 @@ fn reply(
         let refused = refused.map(|refusal| &refusal.code as &dyn Display);
         let failed = outcomes.iter().filter_map(|outcome| outcome.result.as_ref().err());
         let Some(error) = refused.chain(failed.map(|error| error as _)).next() else {
-            return Reply::Silent;
+            return Reply::NoResponse;
         };
         failure = Some(error.to_string());
     }

@@ -32,7 +32,7 @@ fn six_hundred_waiters_over_ten_thousand_partitions_hold_nobody_up() {
             assert_eq!(client.events().await, ["started 1"]);
             waiters.push((client, held));
         }
-        assert_eq!((shared.decoded.used_bytes(), shared.frames.used_bytes()), (0, 0));
+        assert_eq!((shared.decoded_memory.used_bytes(), shared.frame_memory.used_bytes()), (0, 0));
         let mut other = connect_to(&shared);
         other.write(&fetch_of(2, 10_000)).await;
         assert_eq!(other.answer().await, 2);
@@ -60,7 +60,7 @@ fn a_client_that_does_not_read_has_two_answers_made_for_it() {
 fn all_clients_that_do_not_read_have_one_answer_each_above_the_account() {
     simulated(async {
         let mut shared = shared();
-        Arc::get_mut(&mut shared).expect("not shared yet").answers = MemoryPool::new(16 * MB);
+        Arc::get_mut(&mut shared).expect("not shared yet").response_memory = MemoryPool::new(16 * MB);
         let mut clients: Vec<Client> = (0..100).map(|_| connect_to(&shared)).collect();
         for client in &mut clients {
             for id in 0..10 {
@@ -68,7 +68,7 @@ fn all_clients_that_do_not_read_have_one_answer_each_above_the_account() {
             }
             client.events().await;
         }
-        let held = shared.answers.used_bytes();
+        let held = shared.response_memory.used_bytes();
         assert!((16 * MB..=16 * MB + 101 * METADATA_BYTES).contains(&held), "{held}");
         // Who reads is served, and gives its share back.
         let mut reader = connect_to(&shared);
@@ -79,7 +79,7 @@ fn all_clients_that_do_not_read_have_one_answer_each_above_the_account() {
         }
         drop(clients);
         reader.events().await;
-        assert_eq!(shared.answers.used_bytes(), 0);
+        assert_eq!(shared.response_memory.used_bytes(), 0);
     });
 }
 
@@ -93,7 +93,7 @@ fn large_frames_that_arrive_slowly_have_an_account_and_give_way_when_others_wait
             client.write(&large[..1000]).await;
             client.events().await;
         }
-        let reserved = shared.frames.used_bytes();
+        let reserved = shared.frame_memory.used_bytes();
         assert!(reserved <= (256 + 128) * MB, "{reserved}");
         // Small frames need no turn.
         let mut other = connect_to(&shared);
@@ -123,11 +123,11 @@ fn a_large_frame_that_is_whole_keeps_its_turn_while_others_wait_for_memory() {
             client.write(&fetch_of(1, 1)).await;
             client.write(&acked(2, size)).await;
             assert_eq!(client.events().await, ["started 1"]);
-            let _full = shared.frames.take(512 * MB);
+            let _full = shared.frame_memory.take(512 * MB);
             let mut other = connect_to(&shared);
             other.write(&unanswered(1, 2 * MB)[..1000]).await;
             shared.env.clock.sleep(Duration::from_secs(60)).await;
-            assert!(shared.frames.is_short());
+            assert!(shared.frame_memory.is_short());
             held.send(()).expect("waiting");
             assert_eq!([client.answer().await, client.answer().await], [1, 2]);
         });
@@ -145,14 +145,14 @@ async fn in_time<T>(shared: &NetworkContext, work: impl Future<Output = T>) -> T
 fn who_does_not_take_answers_holds_up_nobody_who_waits_for_memory() {
     simulated(async {
         let shared = shared();
-        let full = shared.frames.take(256 * MB);
+        let full = shared.frame_memory.take(256 * MB);
         let mut deaf = connect_to(&shared);
         let held = deaf.hold(2);
         deaf.send(ApiKey::Metadata, 1).await;
         deaf.send(ApiKey::Metadata, 2).await;
         deaf.write(&unanswered(3, 2 * MB)[..1000]).await;
         deaf.events().await;
-        assert!(shared.frames.is_short());
+        assert!(shared.frame_memory.is_short());
         held.send(()).expect("waiting");
         deaf.events().await;
         let mut other = connect_to(&shared);
@@ -177,7 +177,7 @@ fn a_request_that_waits_for_memory_holds_back_no_earlier_answer() {
     simulated(async {
         let shared = shared();
         let mut client = connect_to(&shared);
-        let full = shared.decoded.take(512 * MB);
+        let full = shared.decoded_memory.take(512 * MB);
         client.send(ApiKey::Metadata, 1).await;
         client.write(&fetch_of(2, 10_000)).await;
         let mut answer = vec![0; 8 + METADATA_BYTES];
@@ -216,12 +216,12 @@ fn frames_of_producers_that_wait_for_a_slow_disk_are_accounted_for() {
             client.write(&acked(id, MB)).await;
         }
         assert_eq!(client.events().await.len(), 10);
-        assert!(shared.frames.used_bytes() > 10 * MB);
+        assert!(shared.frame_memory.used_bytes() > 10 * MB);
         held.into_iter().for_each(|held| held.send(()).expect("waiting"));
         for id in 0..10 {
             assert_eq!(client.answer().await, id);
         }
-        assert_eq!(shared.frames.used_bytes(), 0);
+        assert_eq!(shared.frame_memory.used_bytes(), 0);
     });
 }
 

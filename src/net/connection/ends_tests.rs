@@ -111,7 +111,7 @@ fn a_stop_gives_up_what_waits_for_others_and_works_off_the_rest() {
                 client.write(&unanswered(id, 100)).await;
             }
             client.events().await;
-            shared.stop.begin();
+            shared.shutdown.trigger();
             client.events().await;
             let is_waited_for = !WAITING.contains(&key);
             assert_eq!(held.send(()).is_ok(), is_waited_for, "{key}");
@@ -133,7 +133,7 @@ fn a_stop_takes_in_what_was_sent_before_it() {
         for id in 0..100 {
             client.write(&unanswered(id, 100)).await;
         }
-        shared.stop.begin();
+        shared.shutdown.trigger();
         client.connection.await.expect("it ended in order");
         assert_eq!(*client.events.lock().expect("events"), started(0..100));
     });
@@ -144,7 +144,7 @@ fn a_connection_may_be_silent_for_as_long_as_the_limit_says() {
     simulated(async {
         let mut shared = shared();
         let never = Duration::from_secs(i32::MAX as u64);
-        Arc::get_mut(&mut shared).expect("not shared yet").limits.idle = never;
+        Arc::get_mut(&mut shared).expect("not shared yet").limits.idle_timeout = never;
         let mut client = connect_to(&shared);
         client.events().await;
         tokio::time::advance(Duration::from_secs(10 * 365 * 86_400)).await;

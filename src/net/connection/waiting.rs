@@ -198,8 +198,8 @@ impl<S: Service> Connection<S> {
         if self.input == Input::Over {
             return false;
         }
-        if let Some(crowd) = self.shared.limits.crowd {
-            self.inbound.set_crowded(self.shared.stop.connections() > crowd);
+        if let Some(crowd) = self.shared.limits.crowded_threshold {
+            self.inbound.set_crowded(self.shared.shutdown.connection_count() > crowd);
         }
         let buffered = self.inbound.len();
         let Some(claimed) = self.inbound.claimed_bytes() else { return true };
@@ -216,7 +216,7 @@ impl<S: Service> Connection<S> {
         if claimed <= self.inbound.small_bytes() && self.arriving.is_none() {
             return true;
         }
-        let frames = &self.shared.frames;
+        let frames = &self.shared.frame_memory;
         let arriving =
             self.arriving.get_or_insert_with(|| Arriving::Waits(frames.clone().charged(claimed)));
         if let Arriving::Waits(charging) = arriving {
@@ -273,7 +273,7 @@ impl<S: Service> Connection<S> {
 
     fn timer_fired(&mut self) -> Result<(), End> {
         let now = self.shared.env.clock.now();
-        let idle = self.shared.limits.idle;
+        let idle = self.shared.limits.idle_timeout;
         let idle_at = self.last_active + idle;
         // Who takes no answers is idle, though others are due to it.
         let is_owed = !self.acks.is_empty() && self.outbound.is_empty();
@@ -286,7 +286,7 @@ impl<S: Service> Connection<S> {
             && !self.inbound.has_frame(self.shared.limits.frame_bytes_max)
         {
             let expected = (now - *timed_from).as_secs() * ARRIVAL_BYTES_PER_SECOND;
-            if expected > self.inbound.len() as u64 && self.shared.frames.is_short() {
+            if expected > self.inbound.len() as u64 && self.shared.frame_memory.is_short() {
                 self.give_up_arriving();
             } else {
                 next = next.min(now.max(*timed_from) + ARRIVAL_CHECK);
