@@ -152,7 +152,7 @@ fn run_node(
     ready: mpsc::Sender<SocketAddr>,
     stop_signal: oneshot::Receiver<()>,
 ) -> Result<(), Error> {
-    let budget = MemoryBudget::of(&options.config, &Files::Real);
+    let budget = MemoryBudget::from_config(&options.config, &Files::Real);
     let runtimes = Runtimes::new(&options.config, budget)
         .map_err(|error| Error(format!("cannot start the runtime: {error}")))?;
     options.notices.log();

@@ -91,22 +91,22 @@ fn run_until_signal(options: NodeOptions, streams: &StandardStreams) -> Result<E
         .spawn(move || _ = result_sender.send(control.block_on(node)))
         .map_err(runtime_failure)?;
     let clock = Clock::real();
-    let exit = data.block_on(lifecycle.until_end(signals, &clock, result, may_interrupt_startup));
-    if matches!(exit, ExitReason::Ended(_)) {
+    let exit = data.block_on(lifecycle.wait_for_exit(signals, &clock, result, may_interrupt_startup));
+    if matches!(exit, ExitReason::Finished(_)) {
         data.shutdown_background();
     } else {
         // The node is still running and would mistake the loss of its runtime for a failure.
         std::mem::forget(data);
     }
     match exit {
-        ExitReason::Ended(Ok(Ok(()))) => Ok(ExitCode::SUCCESS),
-        ExitReason::Ended(Ok(Err(error))) => Err(error.into_failure()),
-        ExitReason::Ended(Err(_)) => Err(Failure::runtime("the node has panicked, see the log")),
-        ExitReason::CutStart(signal) => {
+        ExitReason::Finished(Ok(Ok(()))) => Ok(ExitCode::SUCCESS),
+        ExitReason::Finished(Ok(Err(error))) => Err(error.into_failure()),
+        ExitReason::Finished(Err(_)) => Err(Failure::runtime("the node has panicked, see the log")),
+        ExitReason::StartupInterrupted(signal) => {
             tracing::info!("{signal} during the start: ended, the next start goes on from there");
             Ok(ExitCode::SUCCESS)
         }
-        ExitReason::CutStop(signal) => {
+        ExitReason::ShutdownInterrupted(signal) => {
             tracing::warn!("{signal} during the stop: ended at once, the next start recovers");
             Ok(ExitCode::from(signal.exit_code()))
         }
@@ -123,7 +123,7 @@ fn set_up_process(options: &NodeOptions, stderr: &BackgroundWriter) -> Result<Ru
     init_logging(&options.config.ottla.log_filter, io::stderr().is_terminal(), write_line)
         .map_err(|error| Failure::usage(error).at("ottla.log.filter"))?;
     descriptors::raise_limit();
-    let budget = MemoryBudget::of(&options.config, &Files::Real);
+    let budget = MemoryBudget::from_config(&options.config, &Files::Real);
     if let Some(ceiling_bytes) = budget.ceiling_bytes {
         heap::tune_for_ceiling(ceiling_bytes);
     }
@@ -144,7 +144,7 @@ async fn run_node(
     let is_image = options.is_image;
     let node_id = options.config.node.node_id;
     let node = Node::start(options, env.clone()).await?;
-    if lifecycle.serves() {
+    if lifecycle.mark_running() {
         if is_image {
             cli::image::publish_address(&env.files, node.address());
             stdout.write(cli::image::ready_lines(node_id).as_bytes());
@@ -154,7 +154,7 @@ async fn run_node(
         stdout.write(format!("{}\n", node.ready_line()).as_bytes());
     }
     tokio::select! {
-        () = lifecycle.is_to_end() => {}
+        () = lifecycle.wait_for_stop_request() => {}
         () = heap::trim_periodically(&env) => {}
     }
     tracing::info!("stopping");

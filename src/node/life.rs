@@ -26,11 +26,11 @@ pub struct Lifecycle(watch::Sender<Phase>);
 #[derive(Debug, PartialEq, Eq)]
 pub enum ExitReason<T> {
     /// The node has ended by itself or in order.
-    Ended(T),
+    Finished(T),
     /// A start was to end; what it has on disk is as after a crash.
-    CutStart(TerminationSignal),
+    StartupInterrupted(TerminationSignal),
     /// The stop was to end, too. What was not yet flushed is as after a crash.
-    CutStop(TerminationSignal),
+    ShutdownInterrupted(TerminationSignal),
 }
 
 impl Default for Lifecycle {
@@ -41,7 +41,7 @@ impl Default for Lifecycle {
 
 impl Lifecycle {
     /// The start is over. False: the node is to stop and does not serve any more.
-    pub fn serves(&self) -> bool {
+    pub fn mark_running(&self) -> bool {
         self.0.send_if_modified(|phase| {
             let was_starting = *phase == Phase::Starts;
             if was_starting {
@@ -52,7 +52,7 @@ impl Lifecycle {
     }
 
     /// Returns when the node is to stop.
-    pub async fn is_to_end(&self) {
+    pub async fn wait_for_stop_request(&self) {
         // The sender lives in `self`, so waiting cannot fail.
         let _ = self.0.subscribe().wait_for(|phase| *phase == Phase::Ends).await;
     }
@@ -60,7 +60,7 @@ impl Lifecycle {
     /// Waits for the end.
     /// - `ended`: what the node comes to.
     /// - `may_cut_start`: false where a start leaves something that only a stop takes away.
-    pub async fn until_end<T>(
+    pub async fn wait_for_exit<T>(
         &self,
         mut signals: Signals,
         clock: &Clock,
@@ -70,20 +70,20 @@ impl Lifecycle {
         tokio::pin!(ended);
         let signal = tokio::select! {
             biased;
-            outcome = &mut ended => return ExitReason::Ended(outcome),
+            outcome = &mut ended => return ExitReason::Finished(outcome),
             signal = signals.next() => signal,
         };
         let asked_at = clock.now();
         if self.0.send_replace(Phase::Ends) == Phase::Starts && may_cut_start {
-            return ExitReason::CutStart(signal);
+            return ExitReason::StartupInterrupted(signal);
         }
         loop {
             tokio::select! {
                 biased;
-                outcome = &mut ended => return ExitReason::Ended(outcome),
+                outcome = &mut ended => return ExitReason::Finished(outcome),
                 signal = signals.next() => {
                     if clock.now() - asked_at >= ONE_WISH {
-                        return ExitReason::CutStop(signal);
+                        return ExitReason::ShutdownInterrupted(signal);
                     }
                 }
             }
@@ -107,23 +107,23 @@ mod tests {
         #[rustfmt::skip]
         let table = [
             // serves  may cut  signals, at ms                   stop takes  comes to
-            (false,    true,    vec![(5, Terminate)],              HANGS,      ExitReason::CutStart(Terminate)),
-            (false,    true,    vec![(5, HangUp)],                 0,          ExitReason::CutStart(HangUp)),
-            (false,    false,   vec![(5, Terminate)],              10,         ExitReason::Ended(())),
-            (false,    false,   vec![(5, Interrupt), (900, Interrupt)], HANGS, ExitReason::CutStop(Interrupt)),
-            (true,     true,    vec![(5, Interrupt)],              4_000,      ExitReason::Ended(())),
-            (true,     true,    vec![(5, HangUp), (6, Terminate), (300, HangUp)], 4_000, ExitReason::Ended(())),
-            (true,     true,    vec![(5, Terminate), (400, Interrupt)], 4_000, ExitReason::CutStop(Interrupt)),
-            (true,     true,    vec![(5, Terminate), (20, Terminate), (9_000, Terminate)], HANGS, ExitReason::CutStop(Terminate)),
+            (false,    true,    vec![(5, Terminate)],              HANGS,      ExitReason::StartupInterrupted(Terminate)),
+            (false,    true,    vec![(5, HangUp)],                 0,          ExitReason::StartupInterrupted(HangUp)),
+            (false,    false,   vec![(5, Terminate)],              10,         ExitReason::Finished(())),
+            (false,    false,   vec![(5, Interrupt), (900, Interrupt)], HANGS, ExitReason::ShutdownInterrupted(Interrupt)),
+            (true,     true,    vec![(5, Interrupt)],              4_000,      ExitReason::Finished(())),
+            (true,     true,    vec![(5, HangUp), (6, Terminate), (300, HangUp)], 4_000, ExitReason::Finished(())),
+            (true,     true,    vec![(5, Terminate), (400, Interrupt)], 4_000, ExitReason::ShutdownInterrupted(Interrupt)),
+            (true,     true,    vec![(5, Terminate), (20, Terminate), (9_000, Terminate)], HANGS, ExitReason::ShutdownInterrupted(Terminate)),
         ];
         for (serves, may_cut, sent, stop_ms, comes_to) in table {
             let (clock, life) = (Clock::simulated(NOW_MS), Lifecycle::default());
             if serves {
-                assert!(life.serves());
+                assert!(life.mark_running());
             }
             let (send, signals) = Signals::simulated();
             let node = async {
-                life.is_to_end().await;
+                life.wait_for_stop_request().await;
                 clock.sleep(Duration::from_millis(stop_ms)).await;
             };
             let sender = async {
@@ -134,12 +134,12 @@ mod tests {
                 std::future::pending::<()>().await;
             };
             tokio::select! {
-                end = life.until_end(signals, &clock, node, may_cut) => {
+                end = life.wait_for_exit(signals, &clock, node, may_cut) => {
                     assert_eq!(end, comes_to, "{sent:?}");
                 }
                 () = sender => unreachable!(),
             }
-            assert!(!life.serves(), "a node that is to end does not begin to serve: {sent:?}");
+            assert!(!life.mark_running(), "a node that is to end does not begin to serve: {sent:?}");
         }
     }
 
@@ -148,7 +148,7 @@ mod tests {
         let (_send, signals) = Signals::simulated();
         let (tell, ended) = oneshot::channel();
         tell.send("the start failed").unwrap();
-        let end = Lifecycle::default().until_end(signals, &Clock::real(), ended, true).await;
-        assert_eq!(end, ExitReason::Ended(Ok("the start failed")));
+        let end = Lifecycle::default().wait_for_exit(signals, &Clock::real(), ended, true).await;
+        assert_eq!(end, ExitReason::Finished(Ok("the start failed")));
     }
 }

@@ -31,7 +31,7 @@ pub struct MemoryBudget {
 
 impl MemoryBudget {
     /// Takes the lower of `ottla.memory.max.bytes` and the limit of the container or service.
-    pub fn of(config: &BrokerConfig, files: &Files) -> Self {
+    pub fn from_config(config: &BrokerConfig, files: &Files) -> Self {
         let Ok(setting) = config.ottla.memory_max_bytes.map(u64::try_from).transpose() else {
             return Self { ceiling_bytes: None };
         };
@@ -172,7 +172,7 @@ mod tests {
             let variables = vec![("OTTLA_MEMORY_MAX_BYTES".into(), setting.into())];
             let (config, _) = load(&StartupSources { variables, ..StartupSources::default() }).unwrap();
             let kernel = [("/proc/self/cgroup", "0::/"), ("/sys/fs/cgroup/memory.max", limit)];
-            let budget = MemoryBudget::of(&config, &Files::with_contents(&kernel));
+            let budget = MemoryBudget::from_config(&config, &Files::with_contents(&kernel));
             assert_eq!((budget.ceiling_bytes, budget.frame_bytes(&config)), (ceiling, request));
         }
     }

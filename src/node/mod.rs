@@ -86,7 +86,7 @@ impl Node {
     pub async fn start(run: NodeOptions, env: Env) -> Result<Self, NodeError> {
         let NodeOptions { config, topics, is_ephemeral, .. } = run;
         let metrics = Arc::new(Metrics::new());
-        let budget = MemoryBudget::of(&config, &env.files);
+        let budget = MemoryBudget::from_config(&config, &env.files);
         budget.log(&config);
         let frames = budget.frames(&config);
         let headroom = budget.headroom(&env, &frames);
