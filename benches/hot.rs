@@ -17,7 +17,7 @@ use ottla::internals::common::{BrokerId, LeaderEpoch, VerificationGuard, TopicId
 use ottla::internals::env::{Files, Random};
 use ottla::internals::protocol::StrBytes;
 use ottla::internals::protocol::batch::{
-    BatchBuilder, CheckedBatch, Codec, Compression, BatchRules, check, crc_of,
+    BatchBuilder, CheckedBatch, Codec, Compression, BatchRules, check, compute_crc,
 };
 use ottla::internals::protocol::messages::{
     FetchResponse, ProduceRequest, ProduceResponse, fetch, produce,
@@ -50,13 +50,13 @@ fn requests(criterion: &mut Criterion) {
             ProduceRequest::decode(&mut body, header.version).expect("a Produce")
         });
     });
-    group.bench_function("crc", |bench| bench.iter(|| crc_of(black_box(&records))));
+    group.bench_function("crc", |bench| bench.iter(|| compute_crc(black_box(&records))));
     group.finish();
 }
 
 fn batches(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("batch check, 16 KB of records");
-    let lz4 = batch(RECORDS, RECORD_BYTES, Codec::of(Compression::Lz4));
+    let lz4 = batch(RECORDS, RECORD_BYTES, Codec::with_default_level(Compression::Lz4));
     for (name, batch) in [("uncompressed", uncompressed()), ("lz4", lz4)] {
         group.throughput(Throughput::Bytes((RECORDS * RECORD_BYTES) as u64));
         group.bench_function(name, |bench| bench.iter(|| checked(black_box(&batch))));
@@ -141,7 +141,7 @@ fn answers(criterion: &mut Criterion) {
 
 fn encoded(response: &impl WireResponse, version: i16) -> usize {
     let mut pieces = ResponseChunks::new();
-    response.encode_pieces(&mut pieces, version).expect("a sound answer");
+    response.encode_chunks(&mut pieces, version).expect("a sound answer");
     black_box(pieces.finish()).len()
 }
 
@@ -166,7 +166,7 @@ fn fetched(partitions: i32, records: &Bytes) -> FetchResponse {
         high_watermark: 1_000_000,
         last_stable_offset: 1_000_000,
         log_start_offset: 0,
-        records: Some(ResponseRecords::Read(records.clone())),
+        records: Some(ResponseRecords::InMemory(records.clone())),
         ..Default::default()
     };
     let topic = fetch::FetchableTopicResponse {

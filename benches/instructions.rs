@@ -85,7 +85,7 @@ fn run_case(words: &[String]) -> Result<ExitCode, String> {
         let node = start(&dir.path().display().to_string()).await?;
         let dispatch = node.dispatch();
         let full = produce_frame(&batch(RECORDS, RECORD_BYTES, Codec::NONE));
-        let packed = |codec| produce_frame(&batch(RECORDS, RECORD_BYTES, Codec::of(codec)));
+        let packed = |codec| produce_frame(&batch(RECORDS, RECORD_BYTES, Codec::with_default_level(codec)));
         let frame = match case.as_str() {
             "produce-16k" => full,
             "produce-gzip" => packed(Compression::Gzip),

@@ -248,13 +248,13 @@ fn refusal_code(refusal: &ReplicaClientError) -> ErrorCode {
 
 fn batch_code(error: &BatchError) -> ErrorCode {
     match error {
-        BatchError::Unreadable(_) | BatchError::Corrupt { .. } => ErrorCode::CorruptMessage,
+        BatchError::Framing(_) | BatchError::Corrupt { .. } => ErrorCode::CorruptMessage,
         BatchError::TooLarge { .. } => ErrorCode::MessageTooLarge,
-        BatchError::ZstdTooEarly { .. } => ErrorCode::UnsupportedCompressionType,
+        BatchError::ZstdUnsupported { .. } => ErrorCode::UnsupportedCompressionType,
         BatchError::Invalid(_) => ErrorCode::InvalidRecord,
-        BatchError::Records(faults) if faults.has_timestamp() => ErrorCode::InvalidTimestamp,
-        BatchError::Records(_) => ErrorCode::InvalidRecord,
-        BatchError::Undecodable(_) | BatchError::UnknownCodec(_) | BatchError::Heavy => {
+        BatchError::InvalidRecords(faults) if faults.has_timestamp_error() => ErrorCode::InvalidTimestamp,
+        BatchError::InvalidRecords(_) => ErrorCode::InvalidRecord,
+        BatchError::Undecodable(_) | BatchError::UnknownCodec(_) | BatchError::BudgetExceeded => {
             ErrorCode::UnknownServerError
         }
     }
@@ -312,8 +312,8 @@ pub fn produce_refusal(error: &ReplicaError, partition: &dyn std::fmt::Display) 
     let (message, records) = match error {
         ReplicaError::Client(ReplicaClientError::Batch(error)) => {
             let records = match error {
-                BatchError::Records(faults) => {
-                    let named = faults.named.iter();
+                BatchError::InvalidRecords(faults) => {
+                    let named = faults.listed.iter();
                     named.map(|fault| (fault.batch_index, Some(fault.message(partition)))).collect()
                 }
                 _ => Vec::new(),

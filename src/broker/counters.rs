@@ -75,9 +75,9 @@ pub struct Measurement {
 impl Default for RequestCounters {
     fn default() -> Self {
         let mut keys = Vec::new();
-        for row in api::served() {
+        for row in api::supported_apis() {
             keys.resize_with(row.key as usize, KeyCounters::default);
-            let versions = (0..=row.max).map(|_| VersionCounters::default()).collect();
+            let versions = (0..=row.max_version).map(|_| VersionCounters::default()).collect();
             keys.push(KeyCounters { versions, ..KeyCounters::default() });
         }
         Self(keys)
@@ -117,13 +117,13 @@ impl RequestCounters {
     }
 
     pub fn report_metrics(&self, page: &mut MetricsPage) {
-        for row in api::served() {
+        for row in api::supported_apis() {
             let (counters, name) = (&self.0[row.key as usize], row.key.name());
             counters.measure_errors(page, name);
-            counters.measure(page, name, row.min);
+            counters.measure(page, name, row.min_version);
             if row.key == ApiKey::Fetch {
                 // Kafka shows each Fetch a second time, by who sent it. Only consumers are served.
-                counters.measure(page, "FetchConsumer", row.min);
+                counters.measure(page, "FetchConsumer", row.min_version);
             }
         }
     }

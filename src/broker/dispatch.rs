@@ -13,7 +13,7 @@ use super::counters::{Measurement, Sample};
 use super::handlers::{self, Call, Described, Handler};
 use super::{Broker, handlers::api_versions};
 use crate::net::{CloseReason, IncomingRequest, RequestProgress, Reply, Service};
-use crate::protocol::header::{RequestHeader, response_header};
+use crate::protocol::header::{RequestHeader, write_response_header};
 use crate::protocol::wire::{WireOutput as _, ResponseChunks, WireRequest, WireResponse};
 use crate::security::Allowed;
 
@@ -115,9 +115,9 @@ pub fn decode<R: WireRequest>(incoming: IncomingRequest) -> Result<Call<R>, Repl
 pub fn answer<R: WireResponse>(broker: &Broker, header: &RequestHeader, response: &R) -> Reply {
     broker.request_counters.count_errors(header.key, header.version, response);
     let mut pieces = ResponseChunks::new();
-    pieces.open().put_i32(0); // the size, known at the end
-    response_header(header.key, header.version, header.correlation_id, pieces.open());
-    if let Err(error) = response.encode_pieces(&mut pieces, header.version) {
+    pieces.buffer().put_i32(0); // the size, known at the end
+    write_response_header(header.key, header.version, header.correlation_id, pieces.buffer());
+    if let Err(error) = response.encode_chunks(&mut pieces, header.version) {
         error!(api_key = %header.key, version = header.version, %error, "answer cannot be encoded");
         let reason = format!("the answer cannot be encoded: {error}");
         return Reply::Close(CloseReason::BadRequest(reason));

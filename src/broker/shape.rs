@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::common::LeaderEpoch;
 use crate::metadata::ConfigResourceType;
 use crate::protocol::StrBytes;
-use crate::protocol::text::fitting;
+use crate::protocol::text::truncate_to_wire_limit;
 use crate::security::Resource;
 
 /// `authorized_operations` where they were not asked for (KIP-430).
@@ -26,7 +26,7 @@ pub fn shared_option(text: Option<&StrBytes>) -> Option<Arc<str>> {
 
 /// A message that quotes a long name is cut, since no client could read the answer otherwise.
 pub fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(fitting(text).to_owned())
+    StrBytes::from_string(truncate_to_wire_limit(text).to_owned())
 }
 
 pub fn text_option(text: Option<&Arc<str>>) -> Option<StrBytes> {

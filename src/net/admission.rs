@@ -32,7 +32,7 @@ pub fn admit(mut frame: Bytes, decoded_bytes_max: usize) -> Result<Admitted, Ref
     let (api_key, version) = (number(0), number(2));
     let refuse = |reason: String| Refused { api_key, version, reason };
     let header = RequestHeader::parse(&mut frame).map_err(|error| refuse(error.to_string()))?;
-    let version_known = header.key.row().is_some_and(|row| row.serves(header.version));
+    let version_known = header.key.row().is_some_and(|row| row.supports_version(header.version));
     let decoded_bytes = if version_known {
         let charge_max = guard::charge_max(frame.len()).min(decoded_bytes_max);
         guard::check(header.key, header.version, &frame, charge_max)

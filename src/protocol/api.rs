@@ -19,9 +19,9 @@ pub enum ListenerScope {
 pub struct ApiRow {
     pub key: ApiKey,
     /// Lowest version that is accepted.
-    pub min: i16,
+    pub min_version: i16,
     /// Highest version that is accepted.
-    pub max: i16,
+    pub max_version: i16,
     /// First version with compact lengths and tagged fields; `i16::MAX` where none ever has.
     pub flexible_from: i16,
     pub scope: ListenerScope,
@@ -31,8 +31,8 @@ pub struct ApiRow {
 
 impl ApiRow {
     /// Whether a request of `version` is accepted.
-    pub const fn serves(&self, version: i16) -> bool {
-        self.min <= version && version <= self.max
+    pub const fn supports_version(&self, version: i16) -> bool {
+        self.min_version <= version && version <= self.max_version
     }
 
     /// Whether `version` has compact lengths and tagged fields.
@@ -42,10 +42,10 @@ impl ApiRow {
 
     /// Lowest version that ApiVersions names. Produce is named from 0 though 0 to 2 are refused:
     /// librdkafka switches features off otherwise (KAFKA-18659).
-    pub const fn advertised_min(&self) -> i16 {
+    pub const fn advertised_min_version(&self) -> i16 {
         match self.key {
             ApiKey::Produce => 0,
-            _ => self.min,
+            _ => self.min_version,
         }
     }
 }
@@ -96,8 +96,8 @@ macro_rules! api_keys {
     (@row $name:ident $min:literal, $max:literal, $flexible:tt, $scope:ident, $where:ident) => {
         Some(&ApiRow {
             key: ApiKey::$name,
-            min: $min,
-            max: $max,
+            min_version: $min,
+            max_version: $max,
             flexible_from: api_keys!(@flexible $flexible),
             scope: api_keys!(@scope $scope),
             forwarded: api_keys!(@forwarded $where),
@@ -123,7 +123,7 @@ impl fmt::Display for ApiKey {
 }
 
 /// The keys that are served, ascending.
-pub fn served() -> impl Iterator<Item = &'static ApiRow> {
+pub fn supported_apis() -> impl Iterator<Item = &'static ApiRow> {
     ApiKey::ALL.iter().filter_map(|key| key.row())
 }
 
@@ -232,15 +232,15 @@ mod tests {
 
     #[test]
     fn the_table_has_all_keys_and_serves_42_of_them() {
-        assert_eq!(served().count(), 42);
-        assert!(served().all(|row| row.min <= row.max && row.advertised_min() <= row.min));
+        assert_eq!(supported_apis().count(), 42);
+        assert!(supported_apis().all(|row| row.min_version <= row.max_version && row.advertised_min_version() <= row.min_version));
         assert_eq!(ApiKey::ALL.len(), 95);
     }
 
     #[test]
     fn produce_is_named_from_version_0_but_served_from_3() {
         let row = ApiKey::Produce.row().unwrap();
-        assert_eq!((row.advertised_min(), row.serves(2), row.serves(3)), (0, false, true));
+        assert_eq!((row.advertised_min_version(), row.supports_version(2), row.supports_version(3)), (0, false, true));
     }
 
     #[test]

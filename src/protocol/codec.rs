@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::StrBytes;
 use super::schema::{HasMessageSchema, Field};
-use super::text::lossy;
+use super::text::decode_lossy;
 use super::wire::{DecodeError, EncodeError, FieldError, WireOutput, ResponseRecords};
 use crate::common::varint::{self, VarintError};
 
@@ -123,16 +123,16 @@ impl Tagged {
 
     #[inline]
     pub fn finish<O: WireOutput>(self, out: &mut O) {
-        if self.fields.is_empty() { out.open().put_u8(0) } else { self.write_fields(out) }
+        if self.fields.is_empty() { out.buffer().put_u8(0) } else { self.write_fields(out) }
     }
 
     #[cold]
     fn write_fields<O: WireOutput>(self, out: &mut O) {
-        varint::write_u64(out.open(), self.fields.len() as u64);
+        varint::write_u64(out.buffer(), self.fields.len() as u64);
         for (tag, body) in self.fields {
-            varint::write_u32(out.open(), tag);
-            varint::write_u64(out.open(), body.len() as u64);
-            out.open().extend_from_slice(&body);
+            varint::write_u32(out.buffer(), tag);
+            varint::write_u64(out.buffer(), body.len() as u64);
+            out.buffer().extend_from_slice(&body);
         }
     }
 }
@@ -212,7 +212,7 @@ pub(crate) fn read_varint(bytes: &mut Bytes) -> Result<u32, FieldError> {
 impl From<VarintError> for FieldError {
     fn from(error: VarintError) -> Self {
         match error {
-            VarintError::Truncated => Self::Cut,
+            VarintError::Truncated => Self::Truncated,
             VarintError::TooLong => Self::Varint,
         }
     }
@@ -229,11 +229,11 @@ macro_rules! fixed_size {
     ($($type:ty: $get:ident $put:ident;)*) => {$(
         impl Wire for $type {
             fn read(bytes: &mut Bytes, _: At) -> Result<Self, DecodeError> {
-                bytes.$get().map_err(|_| FieldError::Cut.into())
+                bytes.$get().map_err(|_| FieldError::Truncated.into())
             }
 
             fn write<O: WireOutput>(&self, out: &mut O, _: At) -> Result<(), EncodeError> {
-                out.open().$put(*self);
+                out.buffer().$put(*self);
                 Ok(())
             }
         }
@@ -262,12 +262,12 @@ impl Wire for bool {
 
 impl Wire for Uuid {
     fn read(bytes: &mut Bytes, _: At) -> Result<Self, DecodeError> {
-        let value = bytes.try_get_u128().map_err(|_| FieldError::Cut)?;
+        let value = bytes.try_get_u128().map_err(|_| FieldError::Truncated)?;
         Ok(Self::from_u128(value))
     }
 
     fn write<O: WireOutput>(&self, out: &mut O, _: At) -> Result<(), EncodeError> {
-        out.open().put_slice(self.as_bytes());
+        out.buffer().put_slice(self.as_bytes());
         Ok(())
     }
 }
@@ -283,7 +283,7 @@ pub(super) fn read_length(bytes: &mut Bytes, at: At) -> Result<Option<usize>, De
 
 fn write_length<O: WireOutput>(length: Option<usize>, out: &mut O, at: At) -> Result<(), EncodeError> {
     if at.flexible {
-        varint::write_u64(out.open(), length.map_or(0, |length| length as u64 + 1));
+        varint::write_u64(out.buffer(), length.map_or(0, |length| length as u64 + 1));
         return Ok(());
     }
     let length = match length {
@@ -324,7 +324,7 @@ impl Wire for Bytes {
 
 impl Wire for ResponseRecords {
     fn read(bytes: &mut Bytes, at: At) -> Result<Self, DecodeError> {
-        Bytes::read(bytes, at).map(Self::Read)
+        Bytes::read(bytes, at).map(Self::InMemory)
     }
 
     fn write<O: WireOutput>(&self, out: &mut O, at: At) -> Result<(), EncodeError> {
@@ -332,7 +332,7 @@ impl Wire for ResponseRecords {
     }
 
     fn read_nullable(bytes: &mut Bytes, at: At) -> Result<Option<Self>, DecodeError> {
-        Ok(Bytes::read_nullable(bytes, at)?.map(Self::Read))
+        Ok(Bytes::read_nullable(bytes, at)?.map(Self::InMemory))
     }
 
     fn write_nullable<O: WireOutput>(
@@ -345,7 +345,7 @@ impl Wire for ResponseRecords {
                 write_length(Some(slice.size_bytes), out, at)?;
                 out.put_file(slice)
             }
-            Some(Self::Read(bytes)) => Bytes::write_nullable(Some(bytes), out, at),
+            Some(Self::InMemory(bytes)) => Bytes::write_nullable(Some(bytes), out, at),
             None => Bytes::write_nullable(None, out, at),
         }
     }
@@ -364,7 +364,7 @@ fn read_text(bytes: &mut Bytes, at: At) -> Result<Option<StrBytes>, DecodeError>
         return Err(FieldError::Length.into());
     }
     let text = take(bytes, length)?;
-    let replaced = |_| StrBytes::from_string(lossy(&text).into_owned());
+    let replaced = |_| StrBytes::from_string(decode_lossy(&text).into_owned());
     Ok(Some(StrBytes::from_utf8(text.clone()).unwrap_or_else(replaced)))
 }
 
@@ -374,11 +374,11 @@ fn write_text<O: WireOutput>(text: Option<&str>, out: &mut O, at: At) -> Result<
         return Err(EncodeError::TooLong { field: "", length });
     }
     if at.flexible {
-        varint::write_u64(out.open(), length.map_or(0, |length| length as u64 + 1));
+        varint::write_u64(out.buffer(), length.map_or(0, |length| length as u64 + 1));
     } else {
         length.map_or(-1, |length| length as i16).write(out, at)?;
     }
-    out.open().put_slice(text.unwrap_or_default().as_bytes());
+    out.buffer().put_slice(text.unwrap_or_default().as_bytes());
     Ok(())
 }
 

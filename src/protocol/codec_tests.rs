@@ -34,11 +34,11 @@ fn table_of(name: &str) -> &'static Message {
 
 #[test]
 fn the_crate_reads_and_writes_bodies_of_our_tables_unchanged() {
-    for row in api::served() {
+    for row in api::supported_apis() {
         let crate_key = CrateKey::try_from(row.key as i16).unwrap();
         let request = table_of(&format!("{}Request", row.key));
         let response = table_of(&format!("{}Response", row.key));
-        for (version, seed) in (row.min..=row.max).flat_map(|v| (0..20).map(move |s| (v, s))) {
+        for (version, seed) in (row.min_version..=row.max_version).flat_map(|v| (0..20).map(move |s| (v, s))) {
             let (request_max, response_max) = crate_max(row.key);
             let mut out = BytesMut::new();
             if version <= request_max {
@@ -105,10 +105,10 @@ fn our_codecs_read_and_write_bodies_of_our_tables_unchanged() {
 
 #[test]
 fn tables_and_api_keys_agree_on_versions_and_flexibility() {
-    for row in api::served() {
+    for row in api::supported_apis() {
         let request = request_message(row.key).unwrap();
         let response = table_of(&format!("{}Response", row.key));
-        for version in row.min..=row.max {
+        for version in row.min_version..=row.max_version {
             for message in [request, response] {
                 assert!(message.versions.contains(version), "{row:?} {version}");
                 assert_eq!(message.flexible.contains(version), row.is_flexible(version));
@@ -119,8 +119,8 @@ fn tables_and_api_keys_agree_on_versions_and_flexibility() {
 
 #[test]
 fn every_sample_is_read_by_the_codec_that_serves_it() {
-    for row in api::served() {
-        for version in row.min..=row.max {
+    for row in api::supported_apis() {
+        for version in row.min_version..=row.max_version {
             let sample = sample(request_message(row.key).unwrap(), version, 1, 3);
             let mut body = Bytes::from(sample.bytes);
             assert_eq!(decode_any(row.key, &mut body, version), Ok(()), "{row:?} {version}");
@@ -153,13 +153,13 @@ fn records_of_a_produce_are_slices_of_the_frame() {
 #[test]
 fn records_of_a_fetch_are_passed_on_not_copied() {
     let records = Bytes::from(vec![7; 5000]);
-    let stored = ResponseRecords::Read(records.clone());
+    let stored = ResponseRecords::InMemory(records.clone());
     let partition = fetch::PartitionData { records: Some(stored), ..Default::default() };
     let topic = fetch::FetchableTopicResponse { partitions: vec![partition], ..Default::default() };
     let response = FetchResponse { responses: vec![topic], ..Default::default() };
     let (mut whole, mut pieces) = (BytesMut::new(), ResponseChunks::new());
     WireResponse::encode(&response, &mut whole, 16).unwrap();
-    response.encode_pieces(&mut pieces, 16).unwrap();
+    response.encode_chunks(&mut pieces, 16).unwrap();
     assert_eq!(pieces.size_bytes(), whole.len());
     let pieces = pieces.finish();
     assert_eq!(joined(&pieces), whole);
@@ -174,8 +174,8 @@ fn records_of_a_fetch_are_passed_on_not_copied() {
 fn a_body_that_is_not_the_message_is_refused_by_the_name_of_the_field() {
     #[rustfmt::skip]
     let table: [(&[u8], i16, _, _); 5] = [
-        (b"",                            8, "transactional_id", FieldError::Cut),
-        (b"\xff\xff\0\x01\0\0",          8, "timeout_ms",       FieldError::Cut),
+        (b"",                            8, "transactional_id", FieldError::Truncated),
+        (b"\xff\xff\0\x01\0\0",          8, "timeout_ms",       FieldError::Truncated),
         (b"\0\x09t",                     8, "transactional_id", FieldError::Length),
         (b"\xff\xff\0\x01\0\0\0\0\xff\xff\xff\xff", 8, "topic_data", FieldError::Null),
         (b"\x00\0\x01\0\0\0\0\xff\xff\xff\x7f",     9, "topic_data", FieldError::TooManyElements),
@@ -231,9 +231,9 @@ fn records_left_in_their_file_are_a_piece_of_their_own() {
     };
     for version in [4, 11, 12, 18] {
         let mut pieces = ResponseChunks::new();
-        answer(ResponseRecords::InFile(slice.clone())).encode_pieces(&mut pieces, version).unwrap();
+        answer(ResponseRecords::InFile(slice.clone())).encode_chunks(&mut pieces, version).unwrap();
         let mut read = BytesMut::new();
-        let stored = ResponseRecords::Read(Bytes::from(vec![7; 80]));
+        let stored = ResponseRecords::InMemory(Bytes::from(vec![7; 80]));
         WireResponse::encode(&answer(stored), &mut read, version).unwrap();
         assert_eq!(pieces.size_bytes(), read.len());
         let (mut out, mut of_file) = (Vec::new(), 0);

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::api::{ApiKey, ApiRow, served};
+use super::api::{ApiKey, ApiRow, supported_apis};
 use super::batch::{BatchHeader, Codec, Compression, BatchRules, TimestampType, check, records};
 use super::header::RequestHeader;
 use super::records::{group::GroupRecord, metadata::MetadataRecord, txn::TransactionRecord};
@@ -15,10 +15,10 @@ pub fn requests(data: &[u8]) {
     // A refusal is as good as a request.
     let _ = RequestHeader::parse(&mut frame.clone());
     let [key, version, ..] = data else { return };
-    let rows: Vec<&ApiRow> = served().collect();
+    let rows: Vec<&ApiRow> = supported_apis().collect();
     let row = rows[usize::from(*key) % rows.len()];
-    let versions = i16::from(*version) % (row.max - row.min + 1);
-    decode(row.key, row.min + versions, frame.slice(2..));
+    let versions = i16::from(*version) % (row.max_version - row.min_version + 1);
+    decode(row.key, row.min_version + versions, frame.slice(2..));
 }
 
 fn decode(key: ApiKey, version: i16, mut body: Bytes) {
@@ -43,15 +43,15 @@ pub fn batches(data: &[u8]) {
     let rules = BatchRules {
         max_bytes: 1 << 20,
         max_record_bytes: 1 << 20,
-        compacted: how & 2 != 0,
+        is_compacted: how & 2 != 0,
         timestamp_type: match how & 4 {
             0 => TimestampType::CreateTime,
             _ => TimestampType::LogAppendTime,
         },
-        before_max_ms: i64::MAX,
-        after_max_ms: i64::MAX,
+        timestamp_before_max_ms: i64::MAX,
+        timestamp_after_max_ms: i64::MAX,
         now_ms: 1_700_000_000_000,
-        codec: into[usize::from(how >> 3 & 3)].map(Codec::of),
+        codec: into[usize::from(how >> 3 & 3)].map(Codec::with_default_level),
     };
     let bytes = Bytes::from(bytes);
     let _ = BatchHeader::parse(&bytes);

@@ -54,7 +54,7 @@ pub fn check(
     body: &[u8],
     charge_max: usize,
 ) -> Result<usize, GuardError> {
-    let served = key.row().is_some_and(|row| row.serves(version));
+    let served = key.row().is_some_and(|row| row.supports_version(version));
     let message = messages::request_message(key).filter(|_| served);
     let message = message.ok_or(GuardError::NotServed { key, version })?;
     let mut walk = Walk::new(message, version, body, charge_max);
@@ -230,7 +230,7 @@ impl<'a> Walk<'a> {
     }
 
     fn skip(&mut self, bytes: usize) -> Result<(), FieldError> {
-        self.rest = self.rest.get(bytes..).ok_or(FieldError::Cut)?;
+        self.rest = self.rest.get(bytes..).ok_or(FieldError::Truncated)?;
         Ok(())
     }
 
@@ -239,7 +239,7 @@ impl<'a> Walk<'a> {
     }
 
     fn number<const N: usize>(&mut self) -> Result<[u8; N], FieldError> {
-        let (number, rest) = self.rest.split_first_chunk().ok_or(FieldError::Cut)?;
+        let (number, rest) = self.rest.split_first_chunk().ok_or(FieldError::Truncated)?;
         self.rest = rest;
         Ok(*number)
     }

@@ -16,8 +16,8 @@ use super::wire::FieldError;
 const SLACK_BYTES: u64 = 64;
 
 fn every_version() -> impl Iterator<Item = (ApiKey, i16, bool)> {
-    api::served().flat_map(|row| {
-        (row.min..=row.max).map(|version| (row.key, version, row.is_flexible(version)))
+    api::supported_apis().flat_map(|row| {
+        (row.min_version..=row.max_version).map(|version| (row.key, version, row.is_flexible(version)))
     })
 }
 

@@ -26,7 +26,7 @@ pub enum HeaderError {
     UnknownKey(#[from] UnknownApiKey),
     #[error("{0} is not served")]
     NotServed(ApiKey),
-    #[error("{key} is served in versions {} to {}, not {version}", row.min, row.max)]
+    #[error("{key} is served in versions {} to {}, not {version}", row.min_version, row.max_version)]
     Version { key: ApiKey, version: i16, row: &'static ApiRow },
     #[error("request header: {0}")]
     Malformed(#[from] DecodeError),
@@ -47,7 +47,7 @@ impl RequestHeader {
         let version = i16::read(frame, AT).map_err(|error| error.at("request_api_version"))?;
         let key = ApiKey::try_from(key)?;
         let row = key.row().ok_or(HeaderError::NotServed(key))?;
-        if !row.serves(version) && key != ApiKey::ApiVersions {
+        if !row.supports_version(version) && key != ApiKey::ApiVersions {
             return Err(HeaderError::Version { key, version, row });
         }
         let correlation_id = i32::read(frame, AT).map_err(|error| error.at("correlation_id"))?;
@@ -62,7 +62,7 @@ impl RequestHeader {
 
 /// Appends the header of an answer. ApiVersions answers without tagged fields in every version,
 /// since its asker cannot know yet what we speak.
-pub fn response_header(key: ApiKey, version: i16, correlation_id: i32, out: &mut BytesMut) {
+pub fn write_response_header(key: ApiKey, version: i16, correlation_id: i32, out: &mut BytesMut) {
     out.put_i32(correlation_id);
     let flexible = key.row().is_some_and(|row| row.is_flexible(version));
     if flexible && key != ApiKey::ApiVersions {
@@ -120,7 +120,7 @@ mod tests {
         ];
         for (key, version, expected) in table {
             let mut out = BytesMut::new();
-            response_header(key, version, 7, &mut out);
+            write_response_header(key, version, 7, &mut out);
             assert_eq!(out, expected);
         }
     }

@@ -19,7 +19,7 @@ pub(super) const fn replaced_bytes_max(length: usize) -> usize {
 
 /// The text that Java makes of `bytes`. What the replacements push beyond the longest string of the
 /// protocol is cut off, since no record and no answer could hold it.
-pub fn lossy(mut bytes: &[u8]) -> Cow<'_, str> {
+pub fn decode_lossy(mut bytes: &[u8]) -> Cow<'_, str> {
     if let Ok(text) = std::str::from_utf8(bytes) {
         return text.into();
     }
@@ -34,12 +34,12 @@ pub fn lossy(mut bytes: &[u8]) -> Cow<'_, str> {
         };
         text.push(char::REPLACEMENT_CHARACTER);
     }
-    text.truncate(fitting(&text).len());
+    text.truncate(truncate_to_wire_limit(&text).len());
     text.into()
 }
 
 /// As much of `text` as a string of the protocol holds.
-pub fn fitting(text: &str) -> &str {
+pub fn truncate_to_wire_limit(text: &str) -> &str {
     (0..=text.len().min(STRING_BYTES_MAX)).rev().find_map(|end| text.get(..end)).unwrap_or_default()
 }
 
@@ -82,7 +82,7 @@ impl ByteBuf for LossyBody<'_> {
     fn get_bytes(&mut self, size: usize) -> Bytes {
         let is_bad = self.places.binary_search(&self.body.len()).is_ok();
         let bytes = self.body.split_to(size);
-        if is_bad { lossy(&bytes).into_owned().into() } else { bytes }
+        if is_bad { decode_lossy(&bytes).into_owned().into() } else { bytes }
     }
 }
 
@@ -106,14 +106,14 @@ mod tests {
             (b"\xed\xa0x",                "?x"),
         ];
         for (bytes, expected) in table {
-            assert_eq!(lossy(bytes), expected.replace('?', "\u{fffd}"), "{bytes:x?}");
+            assert_eq!(decode_lossy(bytes), expected.replace('?', "\u{fffd}"), "{bytes:x?}");
         }
     }
 
     #[test]
     fn a_string_never_outgrows_what_a_record_can_hold() {
         for length in [10_922, 10_923, STRING_BYTES_MAX] {
-            assert_eq!(lossy(&vec![0xff; length]), "\u{fffd}".repeat(10_922));
+            assert_eq!(decode_lossy(&vec![0xff; length]), "\u{fffd}".repeat(10_922));
         }
     }
 

@@ -11,7 +11,7 @@ use crate::env::FileSlice;
 #[derive(Debug, Clone, Copy, thiserror::Error, PartialEq, Eq)]
 pub enum FieldError {
     #[error("the bytes end inside it")]
-    Cut,
+    Truncated,
     #[error("its length is negative or longer than what follows")]
     Length,
     #[error("it is null, which this version does not allow")]
@@ -108,19 +108,19 @@ pub trait WireResponse: ErrorCodes + Sized {
     ///
     /// # Errors
     /// As [`WireResponse::encode`].
-    fn encode_pieces(&self, out: &mut ResponseChunks, version: i16) -> Result<(), EncodeError> {
-        self.encode(out.open(), version)
+    fn encode_chunks(&self, out: &mut ResponseChunks, version: i16) -> Result<(), EncodeError> {
+        self.encode(out.buffer(), version)
     }
 }
 
 /// Where encoded bytes go.
 pub trait WireOutput {
     /// The buffer that small values are appended to.
-    fn open(&mut self) -> &mut BytesMut;
+    fn buffer(&mut self) -> &mut BytesMut;
 
     /// Appends bytes that somebody else may go on holding.
     fn put_shared(&mut self, bytes: &Bytes) {
-        self.open().extend_from_slice(bytes);
+        self.buffer().extend_from_slice(bytes);
     }
 
     /// Appends bytes of a file.
@@ -133,7 +133,7 @@ pub trait WireOutput {
 }
 
 impl WireOutput for BytesMut {
-    fn open(&mut self) -> &mut BytesMut {
+    fn buffer(&mut self) -> &mut BytesMut {
         self
     }
 }
@@ -146,13 +146,13 @@ const FIRST_BYTES: usize = 160;
 /// Records of an answer, read or left in the file that they are sent from.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ResponseRecords {
-    Read(Bytes),
+    InMemory(Bytes),
     InFile(FileSlice),
 }
 
 impl Default for ResponseRecords {
     fn default() -> Self {
-        Self::Read(Bytes::new())
+        Self::InMemory(Bytes::new())
     }
 }
 
@@ -222,7 +222,7 @@ impl ResponseChunks {
 }
 
 impl WireOutput for ResponseChunks {
-    fn open(&mut self) -> &mut BytesMut {
+    fn buffer(&mut self) -> &mut BytesMut {
         &mut self.open
     }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::common::{LeaderEpoch, Offset};
 use crate::machine::JournalRecord;
-use crate::protocol::batch::{self, BatchBuilder, BatchHeader, crc_of};
+use crate::protocol::batch::{self, BatchBuilder, BatchHeader, compute_crc};
 use crate::protocol::records::control::{SNAPSHOT_FOOTER, SNAPSHOT_HEADER, control_key};
 
 /// Records go into a batch until it has this size.
@@ -115,7 +115,7 @@ pub(super) fn decode(file: &Bytes) -> Result<Vec<JournalRecord>, (usize, String)
     let (mut records, mut at, mut controls) = (Vec::new(), 0, Vec::new());
     for item in batch::batches(file) {
         let (header, bytes) = item.map_err(|error| (at, error.to_string()))?;
-        if crc_of(&bytes) != header.crc {
+        if compute_crc(&bytes) != header.crc {
             return Err((at, "a batch's CRC is wrong".into()));
         }
         let is_last = at + bytes.len() == file.len();

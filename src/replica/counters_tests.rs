@@ -16,7 +16,7 @@ fn totals(node: &Node) -> String {
 fn spoiled(at: usize, byte: u8) -> Bytes {
     let mut bytes = batch(&["a", "b"]).to_vec();
     bytes[at] = byte;
-    let crc = crate::protocol::batch::crc_of(&bytes);
+    let crc = crate::protocol::batch::compute_crc(&bytes);
     bytes[17..21].copy_from_slice(&crc.to_be_bytes());
     bytes.into()
 }

@@ -192,7 +192,7 @@ fn producer_fault(error: &StorageError) -> Option<JournalProducerError> {
 }
 
 fn encode(base_offset: Offset, batch: &JournalBatch, compression: Compression) -> CheckedBatch {
-    let mut builder = BatchBuilder::new(base_offset).codec(Codec::of(compression));
+    let mut builder = BatchBuilder::new(base_offset).codec(Codec::with_default_level(compression));
     let timestamp = batch.timestamp_ms;
     match batch.mode {
         AppendMode::Plain => {}

@@ -28,7 +28,7 @@ async fn a_timestamp_finds_the_first_record_at_or_after_it() {
 
 #[tokio::test(start_paused = true)]
 async fn unordered_and_compressed_records_are_found_by_their_own_time() {
-    for codec in [Codec::NONE, Codec::of(Compression::Gzip)] {
+    for codec in [Codec::NONE, Codec::with_default_level(Compression::Gzip)] {
         let node = Node::with_topic(&[]);
         let mut builder = BatchBuilder::new(0).codec(codec);
         for stamp in [10, 5, 20, 7] {
@@ -36,7 +36,7 @@ async fn unordered_and_compressed_records_are_found_by_their_own_time() {
         }
         let mut sent = builder.build().to_vec();
         sent[35..43].fill(0); // the producer's own maximum is not trusted
-        let crc = crate::protocol::batch::crc_of(&sent).to_be_bytes();
+        let crc = crate::protocol::batch::compute_crc(&sent).to_be_bytes();
         sent[17..21].copy_from_slice(&crc);
         node.put(sent.into()).await;
         #[rustfmt::skip]

@@ -16,8 +16,8 @@ use super::waiters::{Wakes, Wants};
 use crate::common::{NO_OFFSET, NO_TIMESTAMP, Offset, VerificationGuard};
 use crate::config::{CompressionType, TimestampType, TopicConfig};
 use crate::protocol::batch::{
-    self, CheckBudget, BatchError, CheckedBatch, Codec, Compression, InvalidBatchError, BatchRules, check_within,
-    shape,
+    self, CheckBudget, BatchError, CheckedBatch, Codec, Compression, InvalidBatchError, BatchRules, check_with_budget,
+    extract_single_batch,
 };
 
 /// So much work of the codecs counts as one step of a task, of which tokio allows 128 in a row.
@@ -86,16 +86,16 @@ impl Replicas {
     /// Appends to all partitions that take it. Resolves at its first poll, unless the codecs have
     /// so much to do that other connections would wait for it.
     pub async fn produce(&self, ask: ProduceParams) -> ProduceResult {
-        if let Some(error) = ask.parts.iter().find_map(|part| batch::unreadable(&part.records)) {
+        if let Some(error) = ask.parts.iter().find_map(|part| batch::find_framing_error(&part.records)) {
             let refused = |_: &PartitionAppend| PartitionAppendResult::refused(error.clone(), NO_OFFSET);
             return ProduceResult::Done(ask.parts.iter().map(refused).collect());
         }
-        let (now_ms, allowance) = (self.env().clock.wall_ms(), CheckBudget::REQUEST);
+        let (now_ms, allowance) = (self.env().clock.wall_ms(), CheckBudget::PER_REQUEST);
         let mut run = Run { replicas: self, ask: &ask, now_ms, allowance, acks: Acks::default() };
         let mut outcomes = Vec::with_capacity(ask.parts.len());
         for (at, part) in ask.parts.iter().enumerate() {
             outcomes.push(run.one(at, part));
-            if let Err(ReplicaError::Client(ReplicaClientError::Batch(BatchError::Heavy))) =
+            if let Err(ReplicaError::Client(ReplicaClientError::Batch(BatchError::BudgetExceeded))) =
                 outcomes[at].result
                 && let Ok(topic) = &part.topic
             {
@@ -138,14 +138,14 @@ impl Run<'_> {
         topic: &Topic,
         part: &PartitionAppend,
     ) -> Result<CheckedBatch, BatchError> {
-        let (env, bytes) = (self.replicas.env(), shape(&part.records, self.ask.version)?);
+        let (env, bytes) = (self.replicas.env(), extract_single_batch(&part.records, self.ask.version)?);
         let rules = rules(&topic.config.load(), &self.replicas.config.memory, self.now_ms);
-        let mut allowance = self.allowance.unhurried();
-        let work = move || (check_within(&bytes, &rules, &mut allowance), allowance.named_faults);
+        let mut allowance = self.allowance.with_unlimited_work();
+        let work = move || (check_with_budget(&bytes, &rules, &mut allowance), allowance.listed_errors);
         let _turn = self.replicas.heavy_checks.acquire().await;
         let done = env.tasks.spawn_blocking(work).await;
         let (checked, left) = done.map_err(|panic| BatchError::Undecodable(panic.to_string()))?;
-        (self.allowance.named_faults, self.now_ms) = (left, env.clock.wall_ms());
+        (self.allowance.listed_errors, self.now_ms) = (left, env.clock.wall_ms());
         checked
     }
 
@@ -175,7 +175,7 @@ impl Run<'_> {
         if matches!(partition, Err(ReplicaError::NotNow(RetriableReplicaError::UnknownPartition))) {
             return PartitionAppendResult::refused(RetriableReplicaError::UnknownPartition, NO_OFFSET);
         }
-        let prepared = match (checked, shape(&part.records, self.ask.version)) {
+        let prepared = match (checked, extract_single_batch(&part.records, self.ask.version)) {
             (Some(checked), _) => Prepared::Checked(checked),
             (None, Ok(bytes)) => Prepared::Shaped(bytes),
             (None, Err(error)) => return PartitionAppendResult::refused(error, NO_OFFSET),
@@ -199,11 +199,11 @@ impl Run<'_> {
             Prepared::Checked(checked) => checked,
             Prepared::Shaped(bytes) => {
                 let rules = rules(&config, &self.replicas.config.memory, self.now_ms);
-                check_within(&bytes, &rules, &mut self.allowance)
+                check_with_budget(&bytes, &rules, &mut self.allowance)
             }
         };
-        if matches!(checked, Err(BatchError::Heavy)) {
-            return PartitionAppendResult::refused(BatchError::Heavy, NO_OFFSET);
+        if matches!(checked, Err(BatchError::BudgetExceeded)) {
+            return PartitionAppendResult::refused(BatchError::BudgetExceeded, NO_OFFSET);
         }
         let (outcome, flush, failure) = partition.locked(|state, wakes| {
             let (config, proof) = (&config, part.proof);
@@ -242,22 +242,22 @@ impl Run<'_> {
                 topic.count_fault(&metrics.bytes_rejected, sent_bytes as u64);
             }
             BatchError::Corrupt { .. } => metrics.invalid_crc.inc(),
-            BatchError::Records(faults) => {
-                metrics.no_key_compacted.inc_by(faults.keyless.into());
+            BatchError::InvalidRecords(faults) => {
+                metrics.no_key_compacted.inc_by(faults.null_key_count.into());
             }
-            BatchError::Invalid(InvalidBatchError::Magic(_)) | BatchError::Unreadable(_) => {
+            BatchError::Invalid(InvalidBatchError::Magic(_)) | BatchError::Framing(_) => {
                 metrics.invalid_magic.inc();
             }
             BatchError::Invalid(
                 InvalidBatchError::OffsetRange(_)
-                | InvalidBatchError::Count(_)
-                | InvalidBatchError::OffsetsAndCount { .. }
-                | InvalidBatchError::Control
+                | InvalidBatchError::RecordCount(_)
+                | InvalidBatchError::CountMismatch { .. }
+                | InvalidBatchError::ControlBatch
                 | InvalidBatchError::Sequence(_),
             ) => metrics.invalid_sequence.inc(),
             BatchError::Invalid(_)
-            | BatchError::ZstdTooEarly { .. }
-            | BatchError::Heavy
+            | BatchError::ZstdUnsupported { .. }
+            | BatchError::BudgetExceeded
             | BatchError::Undecodable(_)
             | BatchError::UnknownCodec(_) => {}
         }
@@ -369,13 +369,13 @@ fn rules(config: &TopicConfig, memory: &ReplicaMemoryLimits, now_ms: i64) -> Bat
     BatchRules {
         max_bytes: usize::try_from(config.max_message_bytes).unwrap_or(0),
         max_record_bytes: config.max_decompressed_message_bytes,
-        compacted: config.cleanup_policy.compact,
+        is_compacted: config.cleanup_policy.compact,
         timestamp_type: match config.message_timestamp_type {
             TimestampType::CreateTime => batch::TimestampType::CreateTime,
             TimestampType::LogAppendTime => batch::TimestampType::LogAppendTime,
         },
-        before_max_ms: config.message_timestamp_before_max_ms,
-        after_max_ms: config.message_timestamp_after_max_ms,
+        timestamp_before_max_ms: config.message_timestamp_before_max_ms,
+        timestamp_after_max_ms: config.message_timestamp_after_max_ms,
         now_ms,
         codec: codec(config, memory),
     }

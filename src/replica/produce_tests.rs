@@ -94,7 +94,7 @@ async fn a_log_append_time_topic_tells_and_stores_its_own_clock() {
     let stamps: Vec<i64> = records.unwrap().iter().map(|record| record.timestamp).collect();
     assert_eq!(stamps, [NOW_MS + 3000; 2]);
     let header = batch::BatchHeader::parse(&read).unwrap();
-    assert_eq!(header.crc, batch::crc_of(&read));
+    assert_eq!(header.crc, batch::compute_crc(&read));
 }
 
 #[tokio::test(start_paused = true)]
@@ -246,8 +246,8 @@ async fn internal_topics_are_closed_to_producers() {
 #[tokio::test(start_paused = true)]
 async fn a_batch_that_decompresses_to_much_waits_for_another_thread_and_is_stored_as_sent() {
     let node = Node::with_topic(&[]);
-    let mut builder = batch::BatchBuilder::new(0).codec(Codec::of(Compression::Zstd));
-    builder.push(NOW_MS, None, Some(&vec![0; CheckBudget::REQUEST.work_bytes]), &[]);
+    let mut builder = batch::BatchBuilder::new(0).codec(Codec::with_default_level(Compression::Zstd));
+    builder.push(NOW_MS, None, Some(&vec![0; CheckBudget::PER_REQUEST.work_bytes]), &[]);
     let sent = builder.build();
     let turns = &node.replicas.heavy_checks;
     let taken = turns.try_acquire_many(turns.available_permits() as u32).unwrap();

@@ -103,7 +103,7 @@ fn stored(
         && let Some(kept) = readers.try_reserve(size_bytes)
     {
         *room -= size_bytes;
-        return Ok(ResponseRecords::Read(kept.attach(slices.read()?)));
+        return Ok(ResponseRecords::InMemory(kept.attach(slices.read()?)));
     }
     Ok(ResponseRecords::InFile(FileSlice { is_cold, readers: Some(readers.clone()), ..slice }))
 }
@@ -121,7 +121,7 @@ async fn copied(
     *room = room.saturating_sub(size_bytes);
     match readers.run(move || slices.read()).await {
         Some(Err(error)) if !error.is_shortage() && !error.is_deleted() => Err(error),
-        Some(Ok(read)) => Ok(Some(ResponseRecords::Read(kept.attach(read)))),
+        Some(Ok(read)) => Ok(Some(ResponseRecords::InMemory(kept.attach(read)))),
         Some(Err(_)) | None => Ok(None),
     }
 }

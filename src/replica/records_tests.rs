@@ -37,7 +37,7 @@ async fn ask(node: &Node, parts: &[(i32, Offset, i32)]) -> Records {
 
 fn held(answers: &[Records]) -> usize {
     let held = |stored: &Result<ResponseRecords, _>| match stored {
-        Ok(ResponseRecords::Read(bytes)) => bytes.len(),
+        Ok(ResponseRecords::InMemory(bytes)) => bytes.len(),
         _ => 0,
     };
     answers.iter().flatten().map(held).sum()
@@ -46,7 +46,7 @@ fn held(answers: &[Records]) -> usize {
 /// As the client gets it.
 fn bytes(stored: &ResponseRecords) -> Vec<u8> {
     match stored {
-        ResponseRecords::Read(bytes) => bytes.to_vec(),
+        ResponseRecords::InMemory(bytes) => bytes.to_vec(),
         ResponseRecords::InFile(slice) => {
             let mut bytes = vec![0; slice.size_bytes];
             slice.file.read_exact_at(&mut bytes, slice.position).unwrap();

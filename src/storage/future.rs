@@ -11,7 +11,7 @@ use super::log::{Log, LogConfig, marker_of};
 use super::log_dir::LogDir;
 use super::names::future_dir;
 use crate::common::{Offset, TopicId, TopicPartition};
-use crate::protocol::batch::{BatchHeader, HEADER_BYTES, crc_of};
+use crate::protocol::batch::{BatchHeader, HEADER_BYTES, compute_crc};
 
 impl LogDir {
     /// Makes an empty future log whose first record will have `start_offset`. Durable with
@@ -70,7 +70,7 @@ impl Log {
         while let Ok(header) = BatchHeader::parse(rest) {
             let Some((batch, next)) = rest.split_at_checked(header.size_bytes()) else { break };
             rest = next;
-            if crc_of(batch) != header.crc {
+            if compute_crc(batch) != header.crc {
                 let what = format!("the batch at offset {} is damaged", header.base_offset);
                 return Err(DiskError::damaged(&self.place.dir(), what));
             }

@@ -76,7 +76,7 @@ fn the_header_is_patched_and_the_crc_stays_right() {
     let header = BatchHeader::parse(&bytes).unwrap();
     assert_eq!((header.base_offset, header.leader_epoch), (2, LeaderEpoch(4)));
     assert_eq!((header.max_timestamp, header.attributes), (NOW + 9, 8));
-    assert_eq!(header.crc, crate::protocol::batch::crc_of(&bytes));
+    assert_eq!(header.crc, crate::protocol::batch::compute_crc(&bytes));
     assert_eq!(log.epoch_of(1), Some(EPOCH));
     assert_eq!(log.epoch_of(2), Some(LeaderEpoch(4)));
     assert_eq!(log.epoch_end(EPOCH), Some((EPOCH, 2)));

@@ -13,7 +13,7 @@ use super::names::Kind;
 use super::sound::Known;
 use crate::common::Offset;
 use crate::env::File;
-use crate::protocol::batch::{BatchHeader, HEADER_BYTES, crc_of};
+use crate::protocol::batch::{BatchHeader, HEADER_BYTES, compute_crc};
 
 /// Read ahead for headers: small batches come many to a read.
 const WINDOW_BYTES: usize = 4 << 10;
@@ -162,7 +162,7 @@ impl<'a> Window<'a> {
     /// The CRC of the batch in `batch`.
     pub(super) fn crc_of(&mut self, batch: Range<u64>) -> io::Result<u32> {
         let first = self.get(batch.start, HEADER_BYTES, batch.end)?;
-        let (mut crc, mut at) = (crc_of(first), batch.start + first.len() as u64);
+        let (mut crc, mut at) = (compute_crc(first), batch.start + first.len() as u64);
         while at < batch.end {
             let next = self.get(at, 1, batch.end)?;
             crc = crc32c::crc32c_append(crc, next);
@@ -298,7 +298,7 @@ impl ValidBatches {
             return Ok(None);
         }
         let whole = self.bytes(header.size_bytes())?;
-        if whole.is_none_or(|bytes| crc_of(bytes) != header.crc) {
+        if whole.is_none_or(|bytes| compute_crc(bytes) != header.crc) {
             return Ok(None);
         }
         self.position = at + header.size_bytes() as u64;
@@ -338,7 +338,7 @@ pub(super) fn read_batch(
     let mut bytes = Vec::new();
     let read = segment.log()?.read_append(&mut bytes, u64::from(position), header.size_bytes());
     read.at("read", &segment.path(Kind::Log))?;
-    if crc_of(&bytes) != header.crc {
+    if compute_crc(&bytes) != header.crc {
         let what = format!("the batch at byte {position}: the CRC is wrong");
         let error = DiskError::damaged(&segment.path(Kind::Log), what);
         segment.tell_damage(&error);

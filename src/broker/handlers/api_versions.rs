@@ -30,11 +30,11 @@ impl Handler for Api {
             return ApiVersionsResponse { error_code: code as i16, ..Default::default() };
         }
         let on_controller = call.listener.is_controller;
-        let served = api::served().filter(|row| !on_controller || row.scope == ListenerScope::Both);
+        let served = api::supported_apis().filter(|row| !on_controller || row.scope == ListenerScope::Both);
         let api_keys = served.map(|row| ApiVersion {
             api_key: row.key as i16,
-            min_version: row.advertised_min(),
-            max_version: row.max,
+            min_version: row.advertised_min_version(),
+            max_version: row.max_version,
         });
         let api_keys = api_keys.collect();
         features(&broker.image(), version, ApiVersionsResponse { api_keys, ..Default::default() })
@@ -47,8 +47,8 @@ pub fn unknown_version() -> ApiVersionsResponse {
     let row = ApiKey::ApiVersions.row();
     let api_keys = row.map(|row| ApiVersion {
         api_key: row.key as i16,
-        min_version: row.min,
-        max_version: row.max,
+        min_version: row.min_version,
+        max_version: row.max_version,
     });
     ApiVersionsResponse {
         error_code: ErrorCode::UnsupportedVersion as i16,

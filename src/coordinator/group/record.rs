@@ -88,7 +88,7 @@ impl GroupRecord {
             Self::Consumer { group_id, change } => {
                 stored::GroupRecord::Consumer(change.to_stored(group_id))
             }
-            Self::Other(record) => stored::GroupRecord::Other(record.clone()),
+            Self::Other(record) => stored::GroupRecord::Unsupported(record.clone()),
             Self::Offset { key, value } => {
                 let key = stored::OffsetCommitKey {
                     group: key.group_id.clone(),
@@ -122,7 +122,7 @@ impl Record for GroupRecord {
                 let (group_id, change) = ConsumerChange::from_stored(record);
                 Some(Self::Consumer { group_id, change })
             }
-            stored::GroupRecord::Other(record) => Some(Self::Other(record)),
+            stored::GroupRecord::Unsupported(record) => Some(Self::Other(record)),
             stored::GroupRecord::Unknown { .. } => None,
         })
     }

@@ -2,7 +2,7 @@
 //! else in a member's metadata, and all of its assignment, is opaque.
 
 use crate::common::TopicName;
-use crate::protocol::text::lossy;
+use crate::protocol::text::decode_lossy;
 
 /// Protocol type of consumers; groups of other types (Connect) have metadata of their own.
 pub const CONSUMER: &str = "consumer";
@@ -18,7 +18,7 @@ pub fn topics(mut metadata: &[u8]) -> Option<Vec<TopicName>> {
     for _ in 0..usize::try_from(count).ok()? {
         let size = usize::try_from(i16::from_be_bytes(take(bytes)?)).ok()?;
         let (name, rest) = bytes.split_at_checked(size)?;
-        topics.push(TopicName::from(lossy(name)));
+        topics.push(TopicName::from(decode_lossy(name)));
         *bytes = rest;
     }
     let user_data = i32::from_be_bytes(take(bytes)?);

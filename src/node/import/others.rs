@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::protocol::records::metadata::{ClientQuotaRecord, KafkaRecord};
+use crate::protocol::records::metadata::{ClientQuotaRecord, KafkaOnlyRecord};
 
 /// What counts now, each thing by its key, under the name that people are told.
 #[derive(Debug, Default)]
@@ -19,35 +19,35 @@ const QUOTAS: &str = "client quotas";
 const TOKENS: &str = "delegation tokens";
 
 impl Others {
-    pub fn apply(&mut self, record: &KafkaRecord) {
+    pub fn apply(&mut self, record: &KafkaOnlyRecord) {
         match record {
-            KafkaRecord::AccessControlEntry(acl) => self.add(ACLS, acl.id.as_bytes(), None),
-            KafkaRecord::RemoveAccessControlEntry(acl) => self.remove(ACLS, acl.id.as_bytes()),
-            KafkaRecord::UserScramCredential(user) => {
+            KafkaOnlyRecord::AccessControlEntry(acl) => self.add(ACLS, acl.id.as_bytes(), None),
+            KafkaOnlyRecord::RemoveAccessControlEntry(acl) => self.remove(ACLS, acl.id.as_bytes()),
+            KafkaOnlyRecord::UserScramCredential(user) => {
                 self.add(PASSWORDS, &password_of(&user.name, user.mechanism), None);
             }
-            KafkaRecord::RemoveUserScramCredential(user) => {
+            KafkaOnlyRecord::RemoveUserScramCredential(user) => {
                 self.remove(PASSWORDS, &password_of(&user.name, user.mechanism));
             }
-            KafkaRecord::ClientQuota(quota) if quota.remove => {
+            KafkaOnlyRecord::ClientQuota(quota) if quota.remove => {
                 self.remove(QUOTAS, &whose(quota));
             }
-            KafkaRecord::ClientQuota(quota) => self.add(QUOTAS, &whose(quota), None),
-            KafkaRecord::DelegationToken(token) => {
+            KafkaOnlyRecord::ClientQuota(quota) => self.add(QUOTAS, &whose(quota), None),
+            KafkaOnlyRecord::DelegationToken(token) => {
                 let until = Some(token.expiration_timestamp);
                 self.add(TOKENS, token.token_id.as_bytes(), until);
             }
-            KafkaRecord::RemoveDelegationToken(token) => {
+            KafkaOnlyRecord::RemoveDelegationToken(token) => {
                 self.remove(TOKENS, token.token_id.as_bytes());
             }
             // One node is its only controller, and what came of ZooKeeper is in other records.
-            KafkaRecord::RegisterController(_)
-            | KafkaRecord::UnregisterController(_)
-            | KafkaRecord::ZkMigrationState(_) => {}
+            KafkaOnlyRecord::RegisterController(_)
+            | KafkaOnlyRecord::UnregisterController(_)
+            | KafkaOnlyRecord::ZkMigrationState(_) => {}
             // They say which records count: who reads the log sees to it.
-            KafkaRecord::BeginTransaction(_)
-            | KafkaRecord::EndTransaction(_)
-            | KafkaRecord::AbortTransaction(_) => {}
+            KafkaOnlyRecord::BeginTransaction(_)
+            | KafkaOnlyRecord::EndTransaction(_)
+            | KafkaOnlyRecord::AbortTransaction(_) => {}
         }
     }
 

@@ -7,9 +7,9 @@ use super::others::Others;
 use crate::common::{BrokerId, Offset, varint};
 use crate::controller::{FEATURES, FeatureLevels, METADATA_FEATURE};
 use crate::metadata::{ConfigResourceType, Image};
-use crate::protocol::batch::{self, BatchHeader, crc_of, records};
+use crate::protocol::batch::{self, BatchHeader, compute_crc, records};
 use crate::protocol::records::control::{KRAFT_VOTERS, LEADER_CHANGE, control_type};
-use crate::protocol::records::metadata::{KafkaRecord, MetadataRecord};
+use crate::protocol::records::metadata::{KafkaOnlyRecord, MetadataRecord};
 use crate::protocol::wire::DecodeError;
 
 /// The setting of a topic whose old records are elsewhere.
@@ -28,7 +28,7 @@ pub struct Reading {
 
 enum Found {
     Served(MetadataRecord),
-    Other(KafkaRecord),
+    Other(KafkaOnlyRecord),
 }
 
 impl Reading {
@@ -43,7 +43,7 @@ impl Reading {
         let mut at = 0;
         let mut batches = batch::batches(content);
         while let Some(Ok((header, bytes))) = batches.next() {
-            if crc_of(&bytes) != header.crc {
+            if compute_crc(&bytes) != header.crc {
                 break;
             }
             at += bytes.len();
@@ -90,14 +90,14 @@ impl Reading {
             Ok(record) => Found::Served(record),
             // The error of the second look names a type that neither knows.
             Err(DecodeError::UnknownKind { .. }) => {
-                Found::Other(KafkaRecord::decode(value).map_err(|error| error.to_string())?)
+                Found::Other(KafkaOnlyRecord::decode(value).map_err(|error| error.to_string())?)
             }
             Err(error) => return Err(error.to_string()),
         };
         match (&record, &mut self.open) {
-            (Found::Other(KafkaRecord::BeginTransaction(_)), _) => self.open = Some(Vec::new()),
-            (Found::Other(KafkaRecord::AbortTransaction(_)), _) => self.open = None,
-            (Found::Other(KafkaRecord::EndTransaction(_)), open) => {
+            (Found::Other(KafkaOnlyRecord::BeginTransaction(_)), _) => self.open = Some(Vec::new()),
+            (Found::Other(KafkaOnlyRecord::AbortTransaction(_)), _) => self.open = None,
+            (Found::Other(KafkaOnlyRecord::EndTransaction(_)), open) => {
                 let ended = open.take().unwrap_or_default();
                 ended.iter().for_each(|record| self.apply(record));
             }
@@ -195,7 +195,7 @@ impl Reading {
 
 fn begins_with_batch(bytes: &[u8]) -> bool {
     BatchHeader::parse(bytes).is_ok_and(|header| {
-        bytes.get(..header.size_bytes()).is_some_and(|batch| crc_of(batch) == header.crc)
+        bytes.get(..header.size_bytes()).is_some_and(|batch| compute_crc(batch) == header.crc)
     })
 }
 

@@ -25,7 +25,7 @@ fn value_of(record: MetadataRecord) -> Vec<u8> {
     Record::encode(&record).value.unwrap_or_default().to_vec()
 }
 
-fn other(record: impl Into<KafkaRecord>) -> Vec<u8> {
+fn other(record: impl Into<KafkaOnlyRecord>) -> Vec<u8> {
     record.into().encode().unwrap().to_vec()
 }
 

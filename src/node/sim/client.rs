@@ -185,7 +185,7 @@ impl Client {
     }
 
     fn codec(&self) -> Codec {
-        Codec::of(match self.random.below(12) {
+        Codec::with_default_level(match self.random.below(12) {
             0 => Compression::Gzip,
             1 => Compression::Snappy,
             2 => Compression::Lz4,

@@ -9,7 +9,7 @@ const NOW_MS: i64 = 1_700_000_000_000;
 
 /// Two records, the second with `value_bytes` zeros and `headers` empty headers.
 fn zeros(compression: Compression, value_bytes: usize, headers: usize) -> Bytes {
-    let mut builder = BatchBuilder::new(0).codec(Codec::of(compression));
+    let mut builder = BatchBuilder::new(0).codec(Codec::with_default_level(compression));
     let headers = vec![Header { key: Bytes::new(), value: None }; headers];
     builder.push(NOW_MS, None, None, &[]);
     builder.push(NOW_MS + 500, Some(b"k"), Some(&vec![0; value_bytes]), &headers);
@@ -30,17 +30,17 @@ fn large_records_are_scanned_compacted_and_recompressed_in_little_memory() {
         in_little_memory(|| {
             let mut scan = RecordScanner::new(&sent).unwrap();
             for (offset, key, is_tombstone) in [(0, None, true), (1, Some(&b"k"[..]), false)] {
-                assert_eq!(scan.next_outline(), Ok(Some(RecordSummary { offset, key, is_tombstone })));
+                assert_eq!(scan.next_summary(), Ok(Some(RecordSummary { offset, key, is_tombstone })));
             }
-            assert_eq!(scan.next_outline(), Ok(None));
+            assert_eq!(scan.next_summary(), Ok(None));
         });
-        let (_, compacted) = in_little_memory(|| rebuilt(&sent, &[false, true], None)).unwrap();
+        let (_, compacted) = in_little_memory(|| retain_records(&sent, &[false, true], None)).unwrap();
         assert!(records(&compacted).eq(records(&sent).skip(1)), "{from:?}");
         let into = |codec| {
             let rules = BatchRules { codec: Some(codec), max_bytes: 400_000, ..BatchRules::defaults(NOW_MS) };
             in_little_memory(|| check(&sent, &rules))
         };
-        assert!(records(&into(Codec::of(to)).unwrap().bytes).eq(records(&sent)), "{to:?}");
+        assert!(records(&into(Codec::with_default_level(to)).unwrap().bytes).eq(records(&sent)), "{to:?}");
         assert!(matches!(into(Codec::NONE), Err(BatchError::TooLarge { .. })));
     }
 }
@@ -49,14 +49,14 @@ fn large_records_are_scanned_compacted_and_recompressed_in_little_memory() {
 fn the_batches_of_a_request_share_an_allowance_of_work() {
     for compression in Compression::ALL {
         let (sent, rules) = (zeros(compression, 600_000, 0), BatchRules::defaults(NOW_MS));
-        let fresh = || CheckBudget { work_bytes: 1 << 20, ..CheckBudget::REQUEST };
+        let fresh = || CheckBudget { work_bytes: 1 << 20, ..CheckBudget::PER_REQUEST };
         let mut allowance = fresh();
-        let errors = [(); 2].map(|()| check_within(&sent, &rules, &mut allowance).err());
-        let second = (compression != Compression::None).then_some(BatchError::Heavy);
+        let errors = [(); 2].map(|()| check_with_budget(&sent, &rules, &mut allowance).err());
+        let second = (compression != Compression::None).then_some(BatchError::BudgetExceeded);
         assert_eq!(errors, [None, second], "{compression:?}");
-        let rules = BatchRules { codec: Some(Codec::of(Lz4)), ..rules };
-        let error = check_within(&sent, &rules, &mut fresh()).err();
-        assert_eq!(error, (compression != Lz4).then_some(BatchError::Heavy), "{compression:?}");
+        let rules = BatchRules { codec: Some(Codec::with_default_level(Lz4)), ..rules };
+        let error = check_with_budget(&sent, &rules, &mut fresh()).err();
+        assert_eq!(error, (compression != Lz4).then_some(BatchError::BudgetExceeded), "{compression:?}");
     }
 }
 
@@ -65,19 +65,19 @@ fn all_refused_records_are_counted_and_only_so_many_of_a_request_are_named() {
     let mut builder = BatchBuilder::new(0);
     (0..9).for_each(|_| builder.push(NOW_MS, None, None, &[]));
     builder.push(2 * NOW_MS, Some(b"k"), None, &[]);
-    let (sent, rules) = (builder.build(), BatchRules { compacted: true, ..BatchRules::defaults(NOW_MS) });
-    let mut allowance = CheckBudget { named_faults: 15, ..CheckBudget::REQUEST };
+    let (sent, rules) = (builder.build(), BatchRules { is_compacted: true, ..BatchRules::defaults(NOW_MS) });
+    let mut allowance = CheckBudget { listed_errors: 15, ..CheckBudget::PER_REQUEST };
     for named in [10, 5, 3] {
-        let refused = check_within(&sent, &rules, &mut allowance);
-        let Err(BatchError::Records(faults)) = refused else { panic!("{refused:?}") };
-        assert_eq!((faults.named.len(), faults.count, faults.has_timestamp()), (named, 10, true));
+        let refused = check_with_budget(&sent, &rules, &mut allowance);
+        let Err(BatchError::InvalidRecords(faults)) = refused else { panic!("{refused:?}") };
+        assert_eq!((faults.listed.len(), faults.count, faults.has_timestamp_error()), (named, 10, true));
     }
 }
 
 #[test]
 fn a_record_that_decompresses_beyond_the_readers_limit_is_an_error() {
     for batch in [zeros(Zstd, 5000, 0), zeros(Zstd, 0, 100)] {
-        assert!(records_within(&batch, 8000).all(|record| record.is_ok()));
-        assert!(records_within(&batch, 4000).any(|record| record.is_err()));
+        assert!(records_with_limit(&batch, 8000).all(|record| record.is_ok()));
+        assert!(records_with_limit(&batch, 4000).any(|record| record.is_err()));
     }
 }

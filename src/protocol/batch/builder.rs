@@ -3,7 +3,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::check::CheckedBatch;
-use super::header::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, crc_of};
+use super::header::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, compute_crc};
 use super::{Codec, Header};
 use crate::common::{LeaderEpoch, NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, TxnEnd, varint};
 
@@ -229,7 +229,7 @@ pub(super) fn assemble(header: &mut BatchHeader, payload: &[u8]) -> Bytes {
     let mut bytes = BytesMut::with_capacity(HEADER_BYTES + payload.len());
     bytes.extend_from_slice(&front);
     bytes.extend_from_slice(payload);
-    header.crc = crc_of(&bytes);
+    header.crc = compute_crc(&bytes);
     bytes[17..21].copy_from_slice(&header.crc.to_be_bytes());
     bytes.freeze()
 }

@@ -7,7 +7,7 @@ use super::rebuild::recompressed;
 use super::walk::{Seen, walk};
 use super::{
     BatchError, BatchHeader, Codec, Compression, HEADER_BYTES, InvalidBatchError, LOG_OVERHEAD_BYTES,
-    RecordFault, RecordFaultKind, RecordFaults, TimestampType, crc_of,
+    RecordFault, RecordFaultKind, RecordFaults, TimestampType, compute_crc,
 };
 use crate::common::{LeaderEpoch, NO_TIMESTAMP, Offset};
 
@@ -53,13 +53,13 @@ pub struct BatchRules {
     /// `max.decompressed.message.bytes`: of a record in a compressed batch.
     pub max_record_bytes: i32,
     /// `cleanup.policy` has `compact`: every record needs a key.
-    pub compacted: bool,
+    pub is_compacted: bool,
     /// `message.timestamp.type`
     pub timestamp_type: TimestampType,
     /// `message.timestamp.before.max.ms`
-    pub before_max_ms: i64,
+    pub timestamp_before_max_ms: i64,
     /// `message.timestamp.after.max.ms`
-    pub after_max_ms: i64,
+    pub timestamp_after_max_ms: i64,
     pub now_ms: i64,
     /// `compression.type`; `None`: as the producer did.
     pub codec: Option<Codec>,
@@ -71,10 +71,10 @@ impl BatchRules {
         Self {
             max_bytes: 1_048_588,
             max_record_bytes: i32::MAX - 8,
-            compacted: false,
+            is_compacted: false,
             timestamp_type: TimestampType::CreateTime,
-            before_max_ms: i64::MAX,
-            after_max_ms: 3_600_000,
+            timestamp_before_max_ms: i64::MAX,
+            timestamp_after_max_ms: 3_600_000,
             now_ms,
             codec: None,
         }
@@ -88,7 +88,7 @@ impl BatchRules {
 /// [`BatchError::Unreadable`], [`BatchError::Invalid`], [`BatchError::ZstdTooEarly`],
 /// [`BatchError::UnknownCodec`];
 /// [`BatchError::Corrupt`] for a batch too small for its header.
-pub fn shape(bytes: &Bytes, produce_version: i16) -> Result<Bytes, BatchError> {
+pub fn extract_single_batch(bytes: &Bytes, produce_version: i16) -> Result<Bytes, BatchError> {
     let size_bytes = first_size(bytes)?.ok_or(InvalidBatchError::NoBatch)?;
     let magic = bytes[UP_TO_MAGIC_BYTES - 1] as i8;
     if magic != 2 {
@@ -96,7 +96,7 @@ pub fn shape(bytes: &Bytes, produce_version: i16) -> Result<Bytes, BatchError> {
     }
     let header = BatchHeader::parse(&bytes[..size_bytes])?;
     if produce_version < ZSTD_SINCE && header.compression()? == Compression::Zstd {
-        return Err(BatchError::ZstdTooEarly { version: produce_version });
+        return Err(BatchError::ZstdUnsupported { version: produce_version });
     }
     match first_size(&bytes[size_bytes..]) {
         Ok(None) => Ok(bytes.slice(..size_bytes)),
@@ -106,7 +106,7 @@ pub fn shape(bytes: &Bytes, produce_version: i16) -> Result<Bytes, BatchError> {
 }
 
 /// The [`BatchError::Unreadable`] that [`shape`] would find, for which a whole request is refused.
-pub fn unreadable(bytes: &[u8]) -> Option<BatchError> {
+pub fn find_framing_error(bytes: &[u8]) -> Option<BatchError> {
     first_size(bytes).err()
 }
 
@@ -115,13 +115,13 @@ fn first_size(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
     let Some(length) = bytes.get(8..LOG_OVERHEAD_BYTES) else { return Ok(None) };
     let length = i32::from_be_bytes([length[0], length[1], length[2], length[3]]);
     if length < SMALLEST_RECORD_BYTES {
-        return Err(BatchError::Unreadable(Unreadable::Size(length)));
+        return Err(BatchError::Framing(Unreadable::Size(length)));
     }
     let Some(magic) = bytes.get(UP_TO_MAGIC_BYTES - 1).map(|magic| *magic as i8) else {
         return Ok(None);
     };
     if !(0..=2).contains(&magic) {
-        return Err(BatchError::Unreadable(Unreadable::Magic(magic)));
+        return Err(BatchError::Framing(Unreadable::Magic(magic)));
     }
     let size_bytes = LOG_OVERHEAD_BYTES + length as usize;
     Ok((size_bytes <= bytes.len()).then_some(size_bytes))
@@ -138,22 +138,22 @@ pub struct CheckBudget {
     /// Work of the codecs, in decompressed bytes.
     pub work_bytes: usize,
     /// Refused records that the answer may name, besides the first three of each batch.
-    pub named_faults: usize,
+    pub listed_errors: usize,
 }
 
 impl CheckBudget {
     /// For a request on its connection's thread, where others would notice more.
-    pub const REQUEST: Self = Self { work_bytes: 16 << 20, named_faults: 20_000 };
+    pub const PER_REQUEST: Self = Self { work_bytes: 16 << 20, listed_errors: 20_000 };
 
     /// For a thread that may take its time.
     #[must_use]
-    pub fn unhurried(self) -> Self {
+    pub fn with_unlimited_work(self) -> Self {
         Self { work_bytes: usize::MAX, ..self }
     }
 
     fn spend_on_slow(&mut self, bytes: usize) -> Result<(), BatchError> {
         let left = self.work_bytes.checked_sub(bytes.saturating_mul(SLOW_BYTE_WORK));
-        left.map(|left| self.work_bytes = left).ok_or(BatchError::Heavy)
+        left.map(|left| self.work_bytes = left).ok_or(BatchError::BudgetExceeded)
     }
 }
 
@@ -162,7 +162,7 @@ impl CheckBudget {
 /// # Errors
 /// The same, but for `Heavy`.
 pub fn check(batch: &Bytes, rules: &BatchRules) -> Result<CheckedBatch, BatchError> {
-    check_within(batch, rules, &mut CheckBudget::REQUEST.unhurried())
+    check_with_budget(batch, rules, &mut CheckBudget::PER_REQUEST.with_unlimited_work())
 }
 
 /// Checks the batch that [`shape`] cut out, by all of Kafka's rules and in its order.
@@ -171,7 +171,7 @@ pub fn check(batch: &Bytes, rules: &BatchRules) -> Result<CheckedBatch, BatchErr
 ///
 /// # Errors
 /// Every [`BatchError`] but `Unreadable` and `ZstdTooEarly`.
-pub fn check_within(
+pub fn check_with_budget(
     batch: &Bytes,
     rules: &BatchRules,
     allowance: &mut CheckBudget,
@@ -184,7 +184,7 @@ pub fn check_within(
     if size_bytes > max_bytes {
         return Err(BatchError::TooLarge { size_bytes, max_bytes });
     }
-    if size_bytes != batch.len() || header.crc != crc_of(batch) {
+    if size_bytes != batch.len() || header.crc != compute_crc(batch) {
         return Err(BatchError::Corrupt { size_bytes, crc: header.crc });
     }
     let compression = header.compression()?;
@@ -193,11 +193,11 @@ pub fn check_within(
         allowance.spend_on_slow(size_bytes)?;
     }
     let work_bytes = allowance.work_bytes;
-    let mut pass = Pass::new(rules, &header, compression, allowance.named_faults);
+    let mut pass = Pass::new(rules, &header, compression, allowance.listed_errors);
     walk(batch, &header, rules.max_record_bytes, &mut allowance.work_bytes, |seen| pass.see(seen))?;
     if pass.faults.count > 0 {
-        allowance.named_faults = allowance.named_faults.saturating_sub(pass.faults.named.len());
-        return Err(BatchError::Records(pass.faults));
+        allowance.listed_errors = allowance.listed_errors.saturating_sub(pass.faults.listed.len());
+        return Err(BatchError::InvalidRecords(pass.faults));
     }
     let (header, bytes) = match rules.codec.filter(|codec| codec.compression != compression) {
         Some(codec) => {
@@ -226,13 +226,13 @@ fn check_header(header: &BatchHeader) -> Result<(), InvalidBatchError> {
         return Err(InvalidBatchError::OffsetRange(last_offset_delta));
     }
     if count <= 0 {
-        return Err(InvalidBatchError::Count(count));
+        return Err(InvalidBatchError::RecordCount(count));
     }
     if count != last_offset_delta.wrapping_add(1) {
-        return Err(InvalidBatchError::OffsetsAndCount { last_offset_delta, count });
+        return Err(InvalidBatchError::CountMismatch { last_offset_delta, count });
     }
     if header.is_control() {
-        return Err(InvalidBatchError::Control);
+        return Err(InvalidBatchError::ControlBatch);
     }
     if header.has_producer_id() && header.base_sequence < 0 {
         return Err(InvalidBatchError::Sequence(header.base_sequence));
@@ -277,7 +277,7 @@ impl<'a> Pass<'a> {
     #[inline]
     fn see(&mut self, seen: Seen) {
         self.in_sequence &= seen.offset_delta == seen.index;
-        let lacks_key = self.rules.compacted && seen.key_size < 0;
+        let lacks_key = self.rules.is_compacted && seen.key_size < 0;
         if self.sound_timestamp != Some(seen.timestamp) || lacks_key {
             self.judge(seen);
         }
@@ -298,27 +298,27 @@ impl<'a> Pass<'a> {
     #[cold]
     fn refuse(&mut self, fault: RecordFault) {
         self.faults.count += 1;
-        self.faults.keyless += u32::from(fault.kind == RecordFaultKind::NullKey);
-        if self.faults.named.len() < self.named_max.max(RecordFaults::QUOTED) {
-            self.faults.named.push(fault);
+        self.faults.null_key_count += u32::from(fault.kind == RecordFaultKind::NullKey);
+        if self.faults.listed.len() < self.named_max.max(RecordFaults::QUOTED) {
+            self.faults.listed.push(fault);
         }
     }
 
     #[inline]
     fn fault_of(&self, seen: &Seen) -> Option<RecordFaultKind> {
         let rules = self.rules;
-        if rules.compacted && seen.key_size < 0 {
+        if rules.is_compacted && seen.key_size < 0 {
             return Some(RecordFaultKind::NullKey);
         }
         let (timestamp, offset) = (seen.timestamp, i64::from(seen.offset_delta));
         if rules.timestamp_type == TimestampType::CreateTime && timestamp != NO_TIMESTAMP {
             let age = rules.now_ms.wrapping_sub(timestamp);
-            let outside = age > rules.before_max_ms || age.wrapping_neg() > rules.after_max_ms;
+            let outside = age > rules.timestamp_before_max_ms || age.wrapping_neg() > rules.timestamp_after_max_ms;
             return outside.then(|| RecordFaultKind::Timestamp {
                 timestamp,
                 offset,
-                earliest: rules.now_ms.wrapping_sub(rules.before_max_ms),
-                latest: rules.now_ms.wrapping_add(rules.after_max_ms),
+                earliest: rules.now_ms.wrapping_sub(rules.timestamp_before_max_ms),
+                latest: rules.now_ms.wrapping_add(rules.timestamp_after_max_ms),
             });
         }
         self.append_time_set.then_some(RecordFaultKind::AppendTime {

@@ -19,7 +19,7 @@ fn three_records(codec: Codec) -> BatchBuilder {
 fn patched(batch: &Bytes, position: usize, with: &[u8]) -> Bytes {
     let mut bytes = batch.to_vec();
     bytes[position..position + with.len()].copy_from_slice(with);
-    let crc = crc_of(&bytes).to_be_bytes();
+    let crc = compute_crc(&bytes).to_be_bytes();
     bytes[17..21].copy_from_slice(&crc);
     bytes.into()
 }
@@ -30,7 +30,7 @@ fn rules() -> BatchRules {
 
 fn all_codecs() -> [Codec; 5] {
     use Compression::{Gzip, Lz4, None, Snappy, Zstd};
-    [None, Gzip, Snappy, Lz4, Zstd].map(Codec::of)
+    [None, Gzip, Snappy, Lz4, Zstd].map(Codec::with_default_level)
 }
 
 #[test]
@@ -67,9 +67,9 @@ fn header_rules_of_c103() {
     let table = [
         ("base offset",     patched(&good, 0, &5_i64.to_be_bytes()),   InvalidBatchError::BaseOffset(5)),
         ("negative delta",  patched(&good, 23, &(-1_i32).to_be_bytes()), InvalidBatchError::OffsetRange(-1)),
-        ("no records",      patched(&good, 57, &0_i32.to_be_bytes()),  InvalidBatchError::Count(0)),
-        ("wrong delta",     patched(&good, 23, &5_i32.to_be_bytes()),  InvalidBatchError::OffsetsAndCount { last_offset_delta: 5, count: 3 }),
-        ("control",         control,                                   InvalidBatchError::Control),
+        ("no records",      patched(&good, 57, &0_i32.to_be_bytes()),  InvalidBatchError::RecordCount(0)),
+        ("wrong delta",     patched(&good, 23, &5_i32.to_be_bytes()),  InvalidBatchError::CountMismatch { last_offset_delta: 5, count: 3 }),
+        ("control",         control,                                   InvalidBatchError::ControlBatch),
         ("no sequence",     with_id(-1),                               InvalidBatchError::Sequence(-1)),
     ];
     for (name, batch, invalid) in table {
@@ -104,10 +104,10 @@ fn record_count_and_bytes_must_agree_in_every_codec() {
 
 #[test]
 fn shape_of_a_partition_in_a_request() {
-    use BatchError::{Unreadable as No, ZstdTooEarly};
+    use BatchError::{Framing as No, ZstdUnsupported};
     let good = three_records(Codec::NONE).build();
     let join = |parts: &[&[u8]]| Bytes::from(parts.concat());
-    let zstd = three_records(Codec::of(Compression::Zstd)).build();
+    let zstd = three_records(Codec::with_default_level(Compression::Zstd)).build();
     let corrupt = |error: &BatchError| matches!(error, BatchError::Corrupt { .. });
     #[rustfmt::skip]
     let table = [
@@ -118,22 +118,22 @@ fn shape_of_a_partition_in_a_request() {
         ("size 13",            patched(&good, 8, &[0, 0, 0, 13]),  9, Err(No(Unreadable::Size(13)))),
         ("two",                join(&[&good, &good]),              9, Err(InvalidBatchError::ManyBatches.into())),
         ("one and a bit",      join(&[&good, &good[..40]]),        9, Ok(good.clone())),
-        ("zstd in v6",         zstd.clone(),                       6, Err(ZstdTooEarly { version: 6 })),
+        ("zstd in v6",         zstd.clone(),                       6, Err(ZstdUnsupported { version: 6 })),
         ("zstd in v7",         zstd.clone(),                       7, Ok(zstd)),
     ];
     for (name, bytes, version, expected) in table {
-        assert_eq!(shape(&bytes, version), expected, "{name}");
+        assert_eq!(extract_single_batch(&bytes, version), expected, "{name}");
     }
-    let headless = shape(&patched(&good, 8, &[0, 0, 0, 40]), 9).expect_err("too small");
+    let headless = extract_single_batch(&patched(&good, 8, &[0, 0, 0, 40]), 9).expect_err("too small");
     assert!(corrupt(&headless), "{headless:?}");
 }
 
 #[test]
 fn refused_records_are_named_in_kafkas_words() {
-    let compacted = BatchRules { compacted: true, ..rules() };
+    let compacted = BatchRules { is_compacted: true, ..rules() };
     let error = check(&three_records(Codec::NONE).build(), &compacted).expect_err("null key");
-    let BatchError::Records(faults) = &error else { panic!("{error:?}") };
-    assert_eq!(faults.named, [RecordFault { batch_index: 1, kind: RecordFaultKind::NullKey }]);
+    let BatchError::InvalidRecords(faults) = &error else { panic!("{error:?}") };
+    assert_eq!(faults.listed, [RecordFault { batch_index: 1, kind: RecordFaultKind::NullKey }]);
     assert_eq!(
         error.message(&"t-0").as_deref(),
         Some(
@@ -142,14 +142,14 @@ fn refused_records_are_named_in_kafkas_words() {
              message='Compacted topic cannot accept message without key in topic partition t-0')]"
         )
     );
-    let strict = BatchRules { after_max_ms: 5, before_max_ms: 6, ..rules() };
+    let strict = BatchRules { timestamp_after_max_ms: 5, timestamp_before_max_ms: 6, ..rules() };
     for codec in all_codecs() {
         let error = check(&three_records(codec).build(), &strict).expect_err("time");
-        let BatchError::Records(faults) = &error else { panic!("{error:?}") };
-        let named: Vec<i32> = faults.named.iter().map(|fault| fault.batch_index).collect();
+        let BatchError::InvalidRecords(faults) = &error else { panic!("{error:?}") };
+        let named: Vec<i32> = faults.listed.iter().map(|fault| fault.batch_index).collect();
         assert_eq!(named, [1, 2], "{codec:?}");
         assert_eq!(
-            faults.named[0].message(&"t-0"),
+            faults.listed[0].message(&"t-0"),
             format!(
                 "Timestamp {} of message with offset 1 is out of range. The timestamp should be \
                  within [{}, {}]",
@@ -169,18 +169,18 @@ fn each_of_several_records_with_one_timestamp_is_judged() {
     {
         builder.push(timestamp, key, None, &[]);
     }
-    let refused = check(&builder.build(), &BatchRules { compacted: true, after_max_ms: 5, ..rules() });
-    let Err(BatchError::Records(faults)) = refused else { panic!("{refused:?}") };
-    assert_eq!(faults.named.iter().map(|fault| fault.batch_index).collect::<Vec<_>>(), [1, 2, 3]);
+    let refused = check(&builder.build(), &BatchRules { is_compacted: true, timestamp_after_max_ms: 5, ..rules() });
+    let Err(BatchError::InvalidRecords(faults)) = refused else { panic!("{refused:?}") };
+    assert_eq!(faults.listed.iter().map(|fault| fault.batch_index).collect::<Vec<_>>(), [1, 2, 3]);
 }
 
 #[test]
 fn a_topic_with_log_append_time_takes_any_timestamp() {
-    let append = BatchRules { timestamp_type: TimestampType::LogAppendTime, after_max_ms: 0, ..rules() };
+    let append = BatchRules { timestamp_type: TimestampType::LogAppendTime, timestamp_after_max_ms: 0, ..rules() };
     assert!(check(&three_records(Codec::NONE).build(), &append).is_ok());
     let stamped = patched(&three_records(Codec::NONE).build(), 21, &8_i16.to_be_bytes());
     let error = check(&stamped, &append).expect_err("producer set the bit");
-    assert!(matches!(error, BatchError::Records(faults) if faults.count == 3));
+    assert!(matches!(error, BatchError::InvalidRecords(faults) if faults.count == 3));
 }
 
 #[test]
@@ -202,7 +202,7 @@ fn another_codec_of_the_topic_rewrites_the_batch() {
             let rules = BatchRules { codec: Some(to), ..rules() };
             let checked = check(&sent, &rules).expect("rewritten");
             assert_eq!(checked.header.compression(), Ok(to.compression));
-            assert_eq!(checked.header.crc, crc_of(&checked.bytes));
+            assert_eq!(checked.header.crc, compute_crc(&checked.bytes));
             assert_eq!(from == to, checked.bytes == sent, "{from:?} to {to:?}");
             let read: Result<Vec<_>, _> = records(&checked.bytes).collect();
             let wrote: Result<Vec<_>, _> = records(&sent).collect();
@@ -298,7 +298,7 @@ fn from_hex(text: &str) -> Bytes {
 fn what_the_java_client_compressed_is_read() {
     for (codec, hex) in all_codecs().into_iter().zip(JAVA_CLIENT) {
         let sent = from_hex(hex);
-        let lenient = BatchRules { after_max_ms: i64::MAX, ..rules() };
+        let lenient = BatchRules { timestamp_after_max_ms: i64::MAX, ..rules() };
         let checked = check(&sent, &lenient).expect("a good batch");
         assert_eq!(checked.header.compression(), Ok(codec.compression));
         let read: Vec<_> = records(&sent).map(|record| record.expect("readable")).collect();
@@ -338,7 +338,7 @@ fn an_independent_decoder_reads_what_is_built() {
 fn in_blocks(plain: &Bytes, block_bytes: usize) -> Bytes {
     let mut bytes = plain[..HEADER_BYTES].to_vec();
     for block in plain[HEADER_BYTES..].chunks(block_bytes) {
-        bytes.extend(Codec::of(Compression::Snappy).compress(block).expect("bytes in memory"));
+        bytes.extend(Codec::with_default_level(Compression::Snappy).compress(block).expect("bytes in memory"));
     }
     let length = (bytes.len() - LOG_OVERHEAD_BYTES) as u32;
     patched(&patched(&bytes.into(), 8, &length.to_be_bytes()), 22, &[Compression::Snappy.id()])

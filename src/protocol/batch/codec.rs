@@ -52,7 +52,7 @@ impl Codec {
     pub const NONE: Self = Self { compression: Compression::None, level: 0 };
 
     /// With Kafka's default level.
-    pub fn of(compression: Compression) -> Self {
+    pub fn with_default_level(compression: Compression) -> Self {
         let level = match compression {
             Compression::None | Compression::Snappy => 0,
             Compression::Gzip => -1,

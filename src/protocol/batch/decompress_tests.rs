@@ -14,7 +14,7 @@ const CODECS: [Compression; 4] = [Gzip, Snappy, Lz4, Zstd];
 const TEXT: &[u8] = b"one two three, one two three, one two three, one two three";
 
 fn compress(compression: Compression, data: &[u8]) -> Vec<u8> {
-    Codec::of(compression).compress(data).expect("bytes in memory")
+    Codec::with_default_level(compression).compress(data).expect("bytes in memory")
 }
 
 fn raw_snappy(data: &[u8]) -> Vec<u8> {
@@ -192,7 +192,7 @@ proptest! {
     #[test]
     fn what_is_compressed_is_read_back(data in proptest::collection::vec(0_u8..4, 0..100_000)) {
         for compression in Compression::ALL {
-            let packed = Codec::of(compression).compress(&data).expect("compress");
+            let packed = Codec::with_default_level(compression).compress(&data).expect("compress");
             prop_assert_eq!(decompress(compression, packed), Ok(data.clone()));
         }
     }

@@ -8,7 +8,7 @@ pub enum BatchError {
     /// The first bytes are no batch: a size or magic that no version knows. A request holding
     /// one is refused for all of its partitions, as corrupt (so does Kafka).
     #[error("no record batch: {0}")]
-    Unreadable(Unreadable),
+    Framing(Unreadable),
     /// Damaged on the way; the same bytes sent again may be whole.
     #[error("record batch is corrupt: size {size_bytes}, stored crc {crc}")]
     Corrupt { size_bytes: usize, crc: u32 },
@@ -17,17 +17,17 @@ pub enum BatchError {
     TooLarge { size_bytes: usize, max_bytes: usize },
     /// zstd in a Produce version that does not know it.
     #[error("Produce v{version} may not hold zstd batches")]
-    ZstdTooEarly { version: i16 },
+    ZstdUnsupported { version: i16 },
     /// Against the format's rules; will fail again.
     #[error("invalid record batch: {0}")]
     Invalid(#[from] InvalidBatchError),
     /// Single records are against the topic's rules; named for the producer (KIP-467).
-    #[error("{} records rejected, the first is number {}", .0.count, .0.named[0].batch_index)]
-    Records(RecordFaults),
+    #[error("{} records rejected, the first is number {}", .0.count, .0.listed[0].batch_index)]
+    InvalidRecords(RecordFaults),
     /// No verdict yet: the check takes more work than it was allowed, and is to be done again where it
     /// holds nobody up.
     #[error("the batch takes long to check")]
-    Heavy,
+    BudgetExceeded,
     /// The payload does not decompress, or its codec is unknown. Kafka has no code for this but
     /// "unknown server error".
     #[error("cannot decode the records: {0}")]
@@ -60,11 +60,11 @@ pub enum InvalidBatchError {
     #[error("last offset delta {0}")]
     OffsetRange(i32),
     #[error("{0} records")]
-    Count(i32),
+    RecordCount(i32),
     #[error("last offset delta {last_offset_delta} with {count} records")]
-    OffsetsAndCount { last_offset_delta: i32, count: i32 },
+    CountMismatch { last_offset_delta: i32, count: i32 },
     #[error("a client may not write control records")]
-    Control,
+    ControlBatch,
     #[error("sequence {0} with a producer id")]
     Sequence(i32),
     #[error("record {index}: {what}")]
@@ -77,18 +77,18 @@ pub enum InvalidBatchError {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RecordFaults {
     /// The first of them; see [`Allowance`](super::Allowance).
-    pub named: Vec<RecordFault>,
+    pub listed: Vec<RecordFault>,
     pub count: u32,
     /// How many of them lack a key. The others have a wrong timestamp.
-    pub keyless: u32,
+    pub null_key_count: u32,
 }
 
 impl RecordFaults {
     /// So many are quoted in the message for the partition.
     pub(super) const QUOTED: usize = 3;
 
-    pub fn has_timestamp(&self) -> bool {
-        self.count > self.keyless
+    pub fn has_timestamp_error(&self) -> bool {
+        self.count > self.null_key_count
     }
 }
 
@@ -139,23 +139,23 @@ impl BatchError {
     /// The sentence that Kafka answers for the partition, where it answers one.
     pub fn message(&self, partition: &dyn Display) -> Option<String> {
         let faults = match self {
-            Self::Records(faults) => faults,
-            Self::Unreadable(Unreadable::Magic(magic)) => {
+            Self::InvalidRecords(faults) => faults,
+            Self::Framing(Unreadable::Magic(magic)) => {
                 return Some(format!("Invalid magic found in record: {magic}"));
             }
-            Self::Unreadable(Unreadable::Size(size)) => {
+            Self::Framing(Unreadable::Size(size)) => {
                 return Some(format!(
                     "Record size {size} is less than the minimum record overhead (14)"
                 ));
             }
             _ => return None,
         };
-        if faults.has_timestamp() {
+        if faults.has_timestamp_error() {
             return Some(
                 "One or more records have been rejected due to invalid timestamp".to_owned(),
             );
         }
-        let quoted = faults.named.iter().take(RecordFaults::QUOTED);
+        let quoted = faults.listed.iter().take(RecordFaults::QUOTED);
         let shown: Vec<String> = quoted.map(|fault| Shown(fault, partition).to_string()).collect();
         Some(format!(
             "One or more records have been rejected due to {} record errors in total, and only \

@@ -73,7 +73,7 @@ impl BatchHeader {
             records_count: i32::from_be_bytes(at(bytes, 57)),
         };
         if header.magic != 2 {
-            return Err(BatchError::Unreadable(super::error::Unreadable::Magic(header.magic)));
+            return Err(BatchError::Framing(super::error::Unreadable::Magic(header.magic)));
         }
         if header.batch_length < (HEADER_BYTES - LOG_OVERHEAD_BYTES) as i32 {
             let size_bytes = usize::try_from(header.batch_length).unwrap_or(0);
@@ -194,12 +194,12 @@ impl BatchHeader {
         new.write(&mut bytes);
         if (new.attributes, new.max_timestamp) != (self.attributes, self.max_timestamp) {
             let crc = if body.len() <= SUMMED_AGAIN_BYTES_MAX {
-                crc32c::crc32c_append(crc_of(&bytes), body)
+                crc32c::crc32c_append(compute_crc(&bytes), body)
             } else {
                 let mut old = [0; HEADER_BYTES];
                 self.write(&mut old);
                 // CRC is linear: the difference of the two headers is carried past the body.
-                crc32c::crc32c_combine(crc_of(&old) ^ crc_of(&bytes), self.crc, body.len())
+                crc32c::crc32c_combine(compute_crc(&old) ^ compute_crc(&bytes), self.crc, body.len())
             };
             bytes[17..21].copy_from_slice(&crc.to_be_bytes());
         }
@@ -208,7 +208,7 @@ impl BatchHeader {
 }
 
 /// The CRC-32C of a whole batch: everything after the CRC field.
-pub fn crc_of(batch: &[u8]) -> u32 {
+pub fn compute_crc(batch: &[u8]) -> u32 {
     crc32c::crc32c(batch.get(CRC_START..).unwrap_or(&[]))
 }
 
@@ -247,7 +247,7 @@ mod tests {
             let mut patched = header.patched(body, base, LeaderEpoch(epoch), time, max).to_vec();
             patched.extend_from_slice(body);
             let read = BatchHeader::parse(&patched).expect("still a batch");
-            prop_assert_eq!(read.crc, crc_of(&patched));
+            prop_assert_eq!(read.crc, compute_crc(&patched));
             prop_assert_eq!((read.base_offset, read.leader_epoch.0), (base, epoch));
             prop_assert_eq!(read.max_timestamp, time.unwrap_or(max));
         }

@@ -19,10 +19,10 @@ mod scan;
 mod walk;
 
 pub use builder::{BatchBuilder, EndTxnMarker, BatchProducer};
-pub use check::{CheckBudget, CheckedBatch, BatchRules, check, check_within, shape, unreadable};
+pub use check::{CheckBudget, CheckedBatch, BatchRules, check, check_with_budget, extract_single_batch, find_framing_error};
 pub use codec::{Codec, Compression};
 pub use error::{BatchError, InvalidBatchError, RecordFault, RecordFaultKind, RecordFaults, Unreadable};
-pub use header::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, TimestampType, crc_of};
-pub use rebuild::{emptied, rebuilt};
-pub use records::{Header, Record, Records, batches, records, records_within};
+pub use header::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, TimestampType, compute_crc};
+pub use rebuild::{build_empty_batch, retain_records};
+pub use records::{Header, Record, Records, batches, records, records_with_limit};
 pub use scan::{RecordSummary, RecordScanner, Stamp};

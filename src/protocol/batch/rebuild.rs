@@ -22,7 +22,7 @@ const CODEC: i16 = 7;
 ///
 /// # Errors
 /// [`BatchError`]: it cannot be read.
-pub fn rebuilt(
+pub fn retain_records(
     batch: &Bytes,
     stays: &[bool],
     delete_horizon_ms: Option<i64>,
@@ -35,7 +35,7 @@ pub fn rebuilt(
         ..old
     };
     let mut stays = stays.iter();
-    rewritten(batch, header, Codec::of(old.compression()?), i32::MAX as usize, |stamp| {
+    rewritten(batch, header, Codec::with_default_level(old.compression()?), i32::MAX as usize, |stamp| {
         stays.next()?.then_some(stamp.offset.wrapping_sub(old.base_offset) as i32)
     })
 }
@@ -142,7 +142,7 @@ impl Write for Payload {
 
 /// The batch of `header` without records: what is left when only its last offset or its producer's
 /// sequence is still needed.
-pub fn emptied(header: &BatchHeader) -> (BatchHeader, Bytes) {
+pub fn build_empty_batch(header: &BatchHeader) -> (BatchHeader, Bytes) {
     let mut made = BatchHeader {
         attributes: header.attributes & !(CODEC | DELETE_HORIZON),
         base_timestamp: NO_TIMESTAMP,
@@ -169,7 +169,7 @@ mod tests {
             codec in 0usize..5,
             horizon in proptest::option::of(0i64..1 << 45),
         ) {
-            let mut builder = BatchBuilder::new(0).codec(Codec::of(Compression::ALL[codec]));
+            let mut builder = BatchBuilder::new(0).codec(Codec::with_default_level(Compression::ALL[codec]));
             for (timestamp, value) in &values {
                 builder.push(*timestamp, Some(b"k"), Some(value.as_bytes()), &[]);
             }
@@ -179,16 +179,16 @@ mod tests {
             let kept: Vec<Record> =
                 all.iter().zip(&keep).filter(|(_, keep)| **keep).map(|(r, _)| r.clone()).collect();
             prop_assume!(!kept.is_empty());
-            let (made, bytes) = rebuilt(&whole, &keep, horizon).unwrap();
+            let (made, bytes) = retain_records(&whole, &keep, horizon).unwrap();
             prop_assert_eq!(BatchHeader::parse(&bytes).unwrap(), made);
-            prop_assert_eq!(made.crc, super::super::crc_of(&bytes));
+            prop_assert_eq!(made.crc, super::super::compute_crc(&bytes));
             prop_assert_eq!(made.delete_horizon(), horizon);
             prop_assert_eq!(made.last_offset(), header.last_offset());
             prop_assert_eq!(made.compression().unwrap(), Compression::ALL[codec]);
             let read: Vec<Record> = records(&bytes).map(Result::unwrap).collect();
             prop_assert_eq!(&read, &kept);
             prop_assert_eq!(Some(made.max_timestamp), kept.iter().map(|r| r.timestamp).max());
-            let (again, bytes) = rebuilt(&bytes, &[true], made.delete_horizon()).unwrap();
+            let (again, bytes) = retain_records(&bytes, &[true], made.delete_horizon()).unwrap();
             prop_assert_eq!(again.delete_horizon(), horizon);
             let read: Vec<Record> = records(&bytes).map(Result::unwrap).collect();
             prop_assert_eq!(&read[..], &kept[..1]);
@@ -203,11 +203,11 @@ mod tests {
             base_sequence: 40,
             transactional: true,
         };
-        let gzip = Codec::of(Compression::Gzip);
+        let gzip = Codec::with_default_level(Compression::Gzip);
         let mut builder = BatchBuilder::new(9).producer(producer).codec(gzip);
         (0..3).for_each(|at| builder.push(100 + at, Some(b"k"), Some(b"v"), &[]));
         let header = BatchHeader::parse(&builder.build()).unwrap();
-        let (made, bytes) = emptied(&header);
+        let (made, bytes) = build_empty_batch(&header);
         assert_eq!(bytes.len(), super::super::HEADER_BYTES);
         assert_eq!(BatchHeader::parse(&bytes).unwrap(), made);
         assert_eq!(records(&bytes).count(), 0);

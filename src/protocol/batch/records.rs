@@ -29,12 +29,12 @@ pub struct Header {
 /// The CRC is not checked. Uncompressed records are slices of `batch`; of compressed ones only
 /// the current record is in memory.
 pub fn records(batch: &Bytes) -> Records {
-    records_within(batch, usize::MAX)
+    records_with_limit(batch, usize::MAX)
 }
 
 /// As [`records`], for a batch that nobody has checked: it is an error if a record decompresses to
 /// more than `bytes_max`, or if the list of its headers would take more.
-pub fn records_within(batch: &Bytes, bytes_max: usize) -> Records {
+pub fn records_with_limit(batch: &Bytes, bytes_max: usize) -> Records {
     let open = || {
         let header = BatchHeader::parse(batch)?;
         let size_bytes = header.size_bytes();

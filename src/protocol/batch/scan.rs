@@ -63,7 +63,7 @@ impl RecordScanner {
     ///
     /// # Errors
     /// As [`Scan::next_stamp`].
-    pub fn next_outline(&mut self) -> Result<Option<RecordSummary<'_>>, BatchError> {
+    pub fn next_summary(&mut self) -> Result<Option<RecordSummary<'_>>, BatchError> {
         let Some(Stamp { offset, .. }) = self.next_stamp()? else { return Ok(None) };
         let has_key = self.read_key().map_err(|flaw| self.error(flaw))?;
         let is_tombstone = length(&mut self.stream).map_err(|flaw| self.error(flaw))?.is_none();

@@ -226,7 +226,7 @@ impl Stream {
     fn fill(&mut self) -> bool {
         if self.buffered().is_empty() && self.failure.is_none() {
             if self.taken() >= self.bytes_max {
-                self.failure = Some(BatchError::Heavy);
+                self.failure = Some(BatchError::BudgetExceeded);
                 return false;
             }
             self.before += std::mem::take(&mut self.from);

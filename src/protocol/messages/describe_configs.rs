@@ -44,14 +44,14 @@ impl StreamedDescribeConfigsResponse {
     fn write(&self, out: &mut impl WireOutput, version: i16) -> Result<(), EncodeError> {
         let failure = |reason| EncodeError::Crate { message: "DescribeConfigsResponse", reason };
         let (results, count) = (self.results.clone().map_err(failure)?, self.error_codes.len());
-        out.open().put_i32(0); // throttle_time_ms
+        out.buffer().put_i32(0); // throttle_time_ms
         if version < FIRST_FLEXIBLE_VERSION {
-            out.open().put_i32(count as i32);
+            out.buffer().put_i32(count as i32);
             out.put_shared(&results);
         } else {
-            varint::write_u32(out.open(), count as u32 + 1);
+            varint::write_u32(out.buffer(), count as u32 + 1);
             out.put_shared(&results);
-            out.open().put_u8(0); // no tagged fields
+            out.buffer().put_u8(0); // no tagged fields
         }
         Ok(())
     }
@@ -68,7 +68,7 @@ impl WireResponse for StreamedDescribeConfigsResponse {
         self.write(out, version)
     }
 
-    fn encode_pieces(&self, out: &mut ResponseChunks, version: i16) -> Result<(), EncodeError> {
+    fn encode_chunks(&self, out: &mut ResponseChunks, version: i16) -> Result<(), EncodeError> {
         self.write(out, version)
     }
 }

@@ -76,7 +76,7 @@ macro_rules! messages_of {
                 self.encode(out, version)
             }
 
-            fn encode_pieces(&self, out: &mut ResponseChunks, version: i16) -> Result<(), EncodeError> {
+            fn encode_chunks(&self, out: &mut ResponseChunks, version: i16) -> Result<(), EncodeError> {
                 self.encode(out, version)
             }
         }

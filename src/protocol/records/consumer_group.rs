@@ -62,7 +62,7 @@ macro_rules! kinds {
         /// The schemas of the records above.
         pub(crate) const MESSAGES: &[&Message] = &[$(&$key::MESSAGE, &$value::MESSAGE,)*];
 
-        pub(super) fn schemas_of(kind: i16) -> Option<RecordSchemas> {
+        pub(super) fn schemas_for_type(kind: i16) -> Option<RecordSchemas> {
             match kind {
                 $($kind => Some(RecordSchemas::of::<$key, $value>()),)*
                 _ => None,
@@ -137,7 +137,7 @@ impl Wire for ClassicMemberMetadata {
         out: &mut O,
         at: At,
     ) -> Result<(), EncodeError> {
-        varint::write_u32(out.open(), u32::from(value.is_some()));
+        varint::write_u32(out.buffer(), u32::from(value.is_some()));
         value.map_or(Ok(()), |value| value.write(out, at))
     }
 }

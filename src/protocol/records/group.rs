@@ -29,7 +29,7 @@ pub enum GroupRecord {
     OffsetCommit(OffsetCommitKey, Option<OffsetCommitValue>),
     GroupMetadata(GroupMetadataKey, Option<GroupMetadataValue>),
     Consumer(ConsumerGroupRecord),
-    Other(UnsupportedGroupRecord),
+    Unsupported(UnsupportedGroupRecord),
     /// Of a kind that Kafka 4.4 does not know; who replays skips it.
     Unknown {
         kind: i16,
@@ -97,7 +97,7 @@ impl GroupRecord {
                 Ok((key, value))
             }
             Self::Consumer(record) => record.encode(),
-            Self::Other(record) => Ok((record.key.clone(), record.value.clone())),
+            Self::Unsupported(record) => Ok((record.key.clone(), record.value.clone())),
             Self::Unknown { kind } => {
                 Err(EncodeError::Version { message: "GroupRecord", version: *kind })
             }
@@ -110,7 +110,7 @@ impl GroupRecord {
     /// [`DecodeError`]: the record is damaged, or its value has a version above Kafka 4.4's.
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, DecodeError> {
         if let Some(record) = UnsupportedGroupRecord::decode(key, value) {
-            return Ok(Self::Other(record));
+            return Ok(Self::Unsupported(record));
         }
         let (mut key, kind) = without_prefix(key)?;
         if let Some(record) = ConsumerGroupRecord::decode(kind, &mut key, value)? {
@@ -172,14 +172,14 @@ pub(super) fn without_prefix(record: &[u8]) -> Result<(Bytes, i16), DecodeError>
 }
 
 /// The schemas of the records whose key begins with this type.
-pub fn schemas_of(kind: i16) -> Option<RecordSchemas> {
+pub fn schemas_for_type(kind: i16) -> Option<RecordSchemas> {
     match kind {
         LEGACY_OFFSET_COMMIT => {
             Some(RecordSchemas::of::<LegacyOffsetCommitKey, LegacyOffsetCommitValue>())
         }
         OFFSET_COMMIT => Some(RecordSchemas::of::<OffsetCommitKey, OffsetCommitValue>()),
         GROUP_METADATA => Some(RecordSchemas::of::<GroupMetadataKey, GroupMetadataValue>()),
-        _ => consumer_group::schemas_of(kind),
+        _ => consumer_group::schemas_for_type(kind),
     }
 }
 
@@ -334,7 +334,7 @@ mod tests {
             let key = [&[0, kind][..], b"\0\x01g\0\x06member"].concat();
             for value in [None, Some(&b"\0\x09of a later version"[..])] {
                 let record = GroupRecord::decode(&key, value).unwrap();
-                let GroupRecord::Other(other) = &record else { panic!("{record:?}") };
+                let GroupRecord::Unsupported(other) = &record else { panic!("{record:?}") };
                 assert_eq!((other.kind, &*other.group_id), (expected, "g"));
                 let written = record.encode().unwrap();
                 assert_eq!((&written.0[..], written.1.as_deref()), (&key[..], value));

@@ -21,7 +21,7 @@ type Json = Result<String, DecodeError>;
 ///
 /// # Errors
 /// [`DecodeError`]: the bytes are not that message in that version.
-pub fn of_message(message: &Message, version: i16, mut bytes: Bytes) -> Json {
+pub fn format_message(message: &Message, version: i16, mut bytes: Bytes) -> Json {
     if !message.versions.contains(version) {
         return Err(DecodeError::Version { message: message.schema.name, version });
     }
@@ -33,7 +33,7 @@ pub fn of_message(message: &Message, version: i16, mut bytes: Bytes) -> Json {
 ///
 /// # Errors
 /// [`DecodeError`]: the record is damaged or of an unknown type.
-pub fn of_metadata(mut bytes: Bytes) -> Json {
+pub fn format_metadata_record(mut bytes: Bytes) -> Json {
     let (id, version) = metadata::read_frame(&mut bytes)?;
     let message = metadata::schema_of(id)?;
     let mut kind = String::new();
@@ -43,7 +43,7 @@ pub fn of_metadata(mut bytes: Bytes) -> Json {
         }
         kind.push(letter.to_ascii_uppercase());
     }
-    let data = of_message(message, version, bytes)?;
+    let data = format_message(message, version, bytes)?;
     Ok(format!(r#"{{"type":"{kind}","version":{version},"data":{data}}}"#))
 }
 
@@ -126,7 +126,7 @@ impl Converter {
             _ => return None,
         };
         let (bytes, version) = without_prefix(content).ok()?;
-        of_message(&message, version.min(message.versions.last), bytes).ok()
+        format_message(&message, version.min(message.versions.last), bytes).ok()
     }
 }
 
@@ -150,12 +150,12 @@ fn java_double(number: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::records::metadata::{ClientQuotaRecord, EntityData, KafkaRecord};
+    use crate::protocol::records::metadata::{ClientQuotaRecord, EntityData, KafkaOnlyRecord};
 
     fn quota() -> Bytes {
         let entity = vec![EntityData { entity_type: "user".into(), entity_name: None }];
         let record = ClientQuotaRecord { entity, key: "a\"b".into(), value: 2e7, remove: false };
-        KafkaRecord::from(record).encode().unwrap()
+        KafkaOnlyRecord::from(record).encode().unwrap()
     }
 
     #[test]
@@ -164,11 +164,11 @@ mod tests {
             r#"{"type":"CLIENT_QUOTA_RECORD","version":0,"data":{"entity":[{"entityType":"user","#,
             r#""entityName":null}],"key":"a\"b","value":2.0E7,"remove":false}}"#
         );
-        assert_eq!(of_metadata(quota()).unwrap(), expected);
+        assert_eq!(format_metadata_record(quota()).unwrap(), expected);
     }
 
     #[test]
     fn a_record_that_is_cut_anywhere_is_an_error() {
-        assert!((0..quota().len()).all(|end| of_metadata(quota().slice(..end)).is_err()));
+        assert!((0..quota().len()).all(|end| format_metadata_record(quota().slice(..end)).is_err()));
     }
 }

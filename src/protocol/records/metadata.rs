@@ -121,7 +121,7 @@ metadata_records! {
 
     /// The other records of a metadata log that Kafka wrote: with [`MetadataRecord`] these are all
     /// of Kafka 4.4. Ottla writes none of them.
-    KafkaRecord {
+    KafkaOnlyRecord {
         10 DelegationToken           DelegationTokenRecord           0;
         11 UserScramCredential       UserScramCredentialRecord       0;
         14 ClientQuota               ClientQuotaRecord               0;

@@ -65,7 +65,7 @@ pub(crate) const MESSAGES: &[&Message] =
     &[&TransactionLogKey::MESSAGE, &TransactionLogValue::MESSAGE];
 
 /// The schemas of the records whose key begins with this type.
-pub fn schemas_of(kind: i16) -> Option<RecordSchemas> {
+pub fn schemas_for_type(kind: i16) -> Option<RecordSchemas> {
     (kind == TRANSACTION).then(RecordSchemas::of::<TransactionLogKey, TransactionLogValue>)
 }
 

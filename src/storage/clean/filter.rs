@@ -7,7 +7,7 @@ use super::transactions::{CleanedTxns, Marker};
 use super::view::LastRecords;
 use crate::common::Offset;
 use crate::protocol::batch::{
-    BatchError, BatchHeader, EndTxnMarker, RecordSummary, Record, RecordScanner, emptied, rebuilt, records,
+    BatchError, BatchHeader, EndTxnMarker, RecordSummary, Record, RecordScanner, build_empty_batch, retain_records, records,
 };
 use crate::storage::txn_index::AbortedTxn;
 
@@ -64,7 +64,7 @@ impl Filter<'_> {
         let (mut verdicts, mut has_tombstones) = (Vec::new(), false);
         if !goes_whole {
             let mut scan = RecordScanner::new(bytes)?;
-            while let Some(record) = scan.next_outline()? {
+            while let Some(record) = scan.next_summary()? {
                 let stays = header.is_control() || self.stays(&record, is_over);
                 has_tombstones |= stays && record.is_tombstone;
                 verdicts.push(stays);
@@ -76,7 +76,7 @@ impl Filter<'_> {
         let begins_horizon = (has_tombstones || ends_nothing) && horizon.is_none();
         let kept = match kept_count {
             0 if header_stays => {
-                let (header, bytes) = emptied(header);
+                let (header, bytes) = build_empty_batch(header);
                 Kept::New(header, bytes)
             }
             0 => Kept::Nothing,
@@ -84,7 +84,7 @@ impl Filter<'_> {
             _ => {
                 let new =
                     begins_horizon.then(|| self.now_ms.saturating_add(self.delete_retention_ms));
-                let (header, bytes) = rebuilt(bytes, &verdicts, new.or(horizon))?;
+                let (header, bytes) = retain_records(bytes, &verdicts, new.or(horizon))?;
                 Kept::New(header, bytes)
             }
         };

@@ -188,7 +188,7 @@ impl Pass<'_> {
                 }
             } else if !txns.saw_data(&header) {
                 let mut scan = RecordScanner::new(&bytes).map_err(damaged)?;
-                while let Some(record) = scan.next_outline().map_err(damaged)? {
+                while let Some(record) = scan.next_summary().map_err(damaged)? {
                     let Some(key) = record.key.filter(|_| record.offset >= first_dirty) else {
                         continue;
                     };

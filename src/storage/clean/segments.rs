@@ -9,7 +9,7 @@ use super::filter::{Filtered, Kept};
 use super::view::CleanView;
 use crate::common::Offset;
 use crate::env::{File, Files, OpenMode};
-use crate::protocol::batch::{BatchError, BatchHeader, HEADER_BYTES, crc_of};
+use crate::protocol::batch::{BatchError, BatchHeader, HEADER_BYTES, compute_crc};
 use crate::storage::error::{At, DiskError};
 use crate::storage::fd_cache::SegmentFile;
 use crate::storage::names::{CLEANED, Kind};
@@ -64,7 +64,7 @@ impl Batches {
         self.fill(size_bytes)?;
         let bytes = self.buffer.split_to(size_bytes);
         self.position += size_bytes as u64;
-        if crc_of(&bytes) != header.crc {
+        if compute_crc(&bytes) != header.crc {
             return Err(self.damage(at, "the batch's checksum is wrong".to_owned()));
         }
         let reach = header.last_offset() - self.segment.base_offset;

@@ -32,7 +32,7 @@ pub(super) struct Sent<'a> {
 
 impl Sent<'_> {
     pub fn batch(&self) -> CheckedBatch {
-        let mut builder = BatchBuilder::new(0).codec(Codec::of(self.codec));
+        let mut builder = BatchBuilder::new(0).codec(Codec::with_default_level(self.codec));
         if let Some(producer) = self.producer {
             builder = builder.producer(producer);
         }
@@ -128,7 +128,7 @@ pub(super) fn all_batches(log: &Log) -> Vec<(BatchHeader, Vec<Record>)> {
         let bytes = log.read(next, log.end_offset(), 1 << 20, true).unwrap().read().unwrap();
         for batch in batches(&bytes) {
             let (header, batch) = batch.unwrap();
-            assert_eq!(header.crc, crate::protocol::batch::crc_of(&batch));
+            assert_eq!(header.crc, crate::protocol::batch::compute_crc(&batch));
             next = header.next_offset();
             found.push((header, records(&batch).map(Result::unwrap).collect()));
         }

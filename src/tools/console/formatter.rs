@@ -29,12 +29,12 @@ impl Formatter {
             // What the logging formatter adds is below the level that Kafka's tools log at.
             Some("Default" | "Logging") => return Columns::new(properties).map(Self::Columns),
             Some("Offsets") => {
-                Self::Coordinator(|kind| group::schemas_of(kind).filter(|_| kind < GROUP_METADATA))
+                Self::Coordinator(|kind| group::schemas_for_type(kind).filter(|_| kind < GROUP_METADATA))
             }
             Some("GroupMetadata") => {
-                Self::Coordinator(|kind| group::schemas_of(kind).filter(|_| kind == GROUP_METADATA))
+                Self::Coordinator(|kind| group::schemas_for_type(kind).filter(|_| kind == GROUP_METADATA))
             }
-            Some("TransactionLog") => Self::Coordinator(txn::schemas_of),
+            Some("TransactionLog") => Self::Coordinator(txn::schemas_for_type),
             Some("NoOp") => Self::Silence,
             _ => return Err(unknown_class(class, CLASSES)),
         };
@@ -71,14 +71,14 @@ fn coordinator_json(
     record: &BorrowedMessage<'_>,
 ) -> Result<String, DecodeError> {
     let Some(mut key) = record.key().map(Bytes::copy_from_slice) else { return Ok(String::new()) };
-    let kind = key.try_get_i16().map_err(|_| FieldError::Cut)?;
+    let kind = key.try_get_i16().map_err(|_| FieldError::Truncated)?;
     let Some(schemas) = table(kind) else { return Ok(String::new()) };
-    let key = json::of_message(&schemas.key, 0, key)?;
+    let key = json::format_message(&schemas.key, 0, key)?;
     let value = match record.payload().map(Bytes::copy_from_slice) {
         None => "null".to_owned(),
         Some(mut value) => {
-            let version = value.try_get_i16().map_err(|_| FieldError::Cut)?;
-            let data = json::of_message(&schemas.value, version, value)?;
+            let version = value.try_get_i16().map_err(|_| FieldError::Truncated)?;
+            let data = json::format_message(&schemas.value, version, value)?;
             format!(r#"{{"version":{version},"data":{data}}}"#)
         }
     };

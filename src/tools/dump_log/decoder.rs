@@ -46,9 +46,9 @@ impl Decoder {
             ));
         }
         Ok(if options.has("offsets-decoder") {
-            Some(Self::Coordinator(group::schemas_of))
+            Some(Self::Coordinator(group::schemas_for_type))
         } else if options.has("transaction-log-decoder") {
-            Some(Self::Coordinator(txn::schemas_of))
+            Some(Self::Coordinator(txn::schemas_for_type))
         } else if options.has("cluster-metadata-decoder") {
             Some(Self::Metadata)
         } else {
@@ -79,7 +79,7 @@ impl Decoder {
                 })
             }
             Self::Metadata => {
-                let payload = json::of_metadata(record.value.clone().unwrap_or_default())
+                let payload = json::format_metadata_record(record.value.clone().unwrap_or_default())
                     .unwrap_or_else(|error| format!("Error at {offset}, skipping. {error}"));
                 Texts { key: None, payload: Some(payload) }
             }
@@ -114,19 +114,19 @@ impl Class {
 }
 
 fn coordinator_record(table: SchemaTable, record: &Record) -> Result<Texts, DecodeError> {
-    let prefix = |bytes: &mut Bytes| bytes.try_get_i16().map_err(|_| FieldError::Cut);
+    let prefix = |bytes: &mut Bytes| bytes.try_get_i16().map_err(|_| FieldError::Truncated);
     let mut key = record.key.clone().unwrap_or_default();
     let kind = prefix(&mut key)?;
     let Some(schemas) = table(kind) else {
         let key = format!("Unknown record type {kind} at offset {}, skipping.", record.offset);
         return Ok(Texts { key: Some(key), payload: None });
     };
-    let key = format!(r#"{{"type":"{kind}","data":{}}}"#, json::of_message(&schemas.key, 0, key)?);
+    let key = format!(r#"{{"type":"{kind}","data":{}}}"#, json::format_message(&schemas.key, 0, key)?);
     let payload = match record.value.clone() {
         None => "<DELETE>".to_owned(),
         Some(mut value) => {
             let version = prefix(&mut value)?;
-            let data = with_status_name(json::of_message(&schemas.value, version, value)?);
+            let data = with_status_name(json::format_message(&schemas.value, version, value)?);
             format!(r#"{{"version":"{version}","data":{data}}}"#)
         }
     };
@@ -167,5 +167,5 @@ pub fn control_record(record: &Record) -> ToolResult<String> {
         other => return Ok(format!("controlType: UNKNOWN({other})")),
     };
     let version = value.clone().try_get_i16().map_err(|_| invalid())?;
-    Ok(format!("{label} {}", json::of_message(&message, version, value).map_err(|_| invalid())?))
+    Ok(format!("{label} {}", json::format_message(&message, version, value).map_err(|_| invalid())?))
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use bytes::{Buf, Bytes};
 
 use crate::env::{File, Files, OpenMode};
-use crate::protocol::batch::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, crc_of};
+use crate::protocol::batch::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, compute_crc};
 use crate::tools::{ToolError, ToolResult};
 
 /// Offset, length, four bytes and the magic byte: how a batch of any format begins.
@@ -98,7 +98,7 @@ impl Input {
         for position in (batch.position..batch.end()).step_by(PIECE_BYTES) {
             let piece = self.read(position, PIECE_BYTES.min((batch.end() - position) as usize))?;
             crc =
-                Some(crc.map_or_else(|| crc_of(&piece), |crc| crc32c::crc32c_append(crc, &piece)));
+                Some(crc.map_or_else(|| compute_crc(&piece), |crc| crc32c::crc32c_append(crc, &piece)));
         }
         Ok(crc == Some(batch.header.crc))
     }

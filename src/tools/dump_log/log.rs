@@ -100,7 +100,7 @@ impl Dump<'_> {
     ) -> ToolResult {
         let limit = self.message_bytes_max;
         let bytes = input.read_bounded(batch.position, batch.header.size_bytes(), limit)?;
-        for record in batch::records_within(&bytes, limit) {
+        for record in batch::records_with_limit(&bytes, limit) {
             let record = record.map_err(|error| input.damage(batch.position, error))?;
             let previous = last_offset.replace(record.offset);
             if let Some(previous) = previous.filter(|it| it.wrapping_add(1) != record.offset) {
