@@ -17,7 +17,7 @@ use crate::controller::{
 use crate::env::{Env, FileLock, Files};
 use crate::machine::Runtime;
 use crate::metadata::{BrokerRegistration, Endpoint, Image, Publisher};
-use crate::quorum::{Quorum, QuorumConfig, QuorumError, WalWriteMode, end_process};
+use crate::quorum::{Quorum, QuorumConfig, QuorumError, WalWriteMode, exit_on_fatal_error};
 use crate::storage::{LogDirOwner, LogDirError, StorageError, LockedDir};
 
 pub use crate::config::METADATA_DIR_NAME as DIR_NAME;
@@ -101,7 +101,7 @@ impl Found {
         let take = || LockedDir::take(&env.files, parent, identity);
         let beside = is_kafkas.then(take).transpose()?;
         let is_begun = beside.is_some() || env.files.exists(&dir);
-        let log = crate::quorum::QuorumStorage::look(&env.files, &dir, publisher.clone())?;
+        let log = crate::quorum::QuorumStorage::load_and_preview(&env.files, &dir, publisher.clone())?;
         if let Some(error) = publisher.failure().borrow().clone() {
             return Err(error.into());
         }
@@ -222,9 +222,9 @@ pub async fn start(
         node_id: registration.id,
         directory_id: directory_id.unwrap_or_else(|| env.random.uuid()),
         address: address(config),
-        first: records.chunks(FIRST_RECORDS).map(|part| encode_metadata_batch(part, now_ms)).collect(),
-        writes: if env.tasks.has_threads() { WalWriteMode::OnThread } else { WalWriteMode::Inline },
-        on_fatal: Arc::new(move |error: &QuorumError| end_process(error, &tasks)),
+        bootstrap_batches: records.chunks(FIRST_RECORDS).map(|part| encode_metadata_batch(part, now_ms)).collect(),
+        write_mode: if env.tasks.has_threads() { WalWriteMode::DedicatedThread } else { WalWriteMode::Inline },
+        on_fatal: Arc::new(move |error: &QuorumError| exit_on_fatal_error(error, &tasks)),
     };
     let quorum = Quorum::open(quorum, log, env.clone()).await?;
     if let Some(error) = publisher.failure().borrow().clone() {

@@ -54,7 +54,7 @@ pub(super) fn encode(
 /// The snapshot that `kafka-storage format` leaves for a metadata log to begin with.
 pub struct BootstrapCheckpoint {
     /// Control records that follow the header in its batch: the version and voters of the quorum.
-    pub controls: Vec<JournalRecord>,
+    pub control_records: Vec<JournalRecord>,
     pub records: Vec<JournalRecord>,
 }
 
@@ -66,7 +66,7 @@ impl BootstrapCheckpoint {
     }
 
     pub fn encode(&self, now_ms: i64) -> Vec<u8> {
-        encode_with_controls(Self::ID, &self.controls, &self.records, now_ms)
+        encode_with_controls(Self::ID, &self.control_records, &self.records, now_ms)
     }
 }
 

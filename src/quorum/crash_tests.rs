@@ -153,7 +153,7 @@ fn a_full_disk_delays_and_loses_nothing() {
     let disk = disk();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {
-        let config = QuorumConfig { writes: WalWriteMode::OnThread, ..config(Path::new(DIR)) };
+        let config = QuorumConfig { write_mode: WalWriteMode::DedicatedThread, ..config(Path::new(DIR)) };
         let (quorum, book) = open(&disk, config).await;
         disk.inject_fault(FileOp::Write, 0, ENOSPC);
         append_all(&quorum, &numbered(0..3)).await;

@@ -33,7 +33,7 @@ impl QuorumError {
 
 /// Stops the process by name. After a failed fsync nothing that is in memory can be trusted to be
 /// on the disk; the next start rewrites the log's tail before it believes it.
-pub fn end_process(error: &QuorumError, tasks: &Tasks) {
+pub fn exit_on_fatal_error(error: &QuorumError, tasks: &Tasks) {
     tracing::error!(%error, "metadata quorum failed, stopping");
     tasks.abort_process();
 }

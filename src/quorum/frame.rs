@@ -290,7 +290,7 @@ pub struct WalFrameSummary {
     pub batches_start: u64,
     pub end: u64,
     /// The index from which it makes earlier entries void.
-    pub truncation: Option<u64>,
+    pub truncate_from_index: Option<u64>,
 }
 
 impl WalFrameSummary {
@@ -308,12 +308,12 @@ impl WalFrameSummary {
         }
         let mut bytes = vec![0; size];
         file.read_exact_at(&mut bytes, range.start)?;
-        let empty = Self { batches_start: end, end, truncation: None };
+        let empty = Self { batches_start: end, end, truncate_from_index: None };
         Ok(content_at(&bytes.into(), 0).and_then(Frame::take_content).map(|frame| match frame {
             Frame::Entry(RaftEntry { payload: EntryPayload::Normal(Payload(batches)), .. }) => {
                 Self { batches_start: end - batches.len() as u64, ..empty }
             }
-            Frame::Truncate(index) => Self { truncation: Some(index), ..empty },
+            Frame::Truncate(index) => Self { truncate_from_index: Some(index), ..empty },
             _ => empty,
         }))
     }

@@ -33,7 +33,7 @@ mod suite;
 mod tests;
 
 pub use checkpoint::BootstrapCheckpoint;
-pub use error::{QuorumError, end_process};
+pub use error::{QuorumError, exit_on_fatal_error};
 pub use frame::WalFrameSummary;
 pub use node::{QuorumStorage, OnFatal, Quorum, QuorumConfig};
 pub use wal::FILE_NAME as LOG_FILE_NAME;

@@ -44,8 +44,8 @@ pub struct QuorumConfig {
     /// Where other members would reach this one, `host:port`; kept in the membership.
     pub address: String,
     /// What a fresh log begins with, from offset 0 on. Not looked at when there is a log.
-    pub first: Vec<JournalBatch>,
-    pub writes: WalWriteMode,
+    pub bootstrap_batches: Vec<JournalBatch>,
+    pub write_mode: WalWriteMode,
     pub on_fatal: OnFatal,
 }
 
@@ -74,7 +74,7 @@ impl QuorumStorage {
     ///
     /// # Errors
     /// [`QuorumError`].
-    pub fn look(files: &Files, dir: &Path, sink: Arc<dyn CommitSink>) -> Result<Self, QuorumError> {
+    pub fn load_and_preview(files: &Files, dir: &Path, sink: Arc<dyn CommitSink>) -> Result<Self, QuorumError> {
         let found = Self::read(files, dir, sink)?;
         if let Some(read) = &found.read {
             let applied = found.state.applied().0.map_or(0, |id| id.index);
@@ -142,20 +142,20 @@ impl Quorum {
                 lock(&files, &dir)?
             }
         };
-        let first = batches::encode_all(&config.first, wal::FIRST_TERM as i32);
+        let first = batches::encode_all(&config.bootstrap_batches, wal::FIRST_TERM as i32);
         let opened = wal::open(&files, &dir, read, member, &config.address, first)?;
         remove_others(&files, &dir, &opened.content)?;
         let log = Log::new(opened.content);
 
         let path = dir.join(wal::FILE_NAME);
         let on_fatal = only_once(config.on_fatal);
-        let full = Full::new(config.writes);
+        let full = Full::new(config.write_mode);
         let known = (opened.whole_bytes, opened.durable_bytes);
         let file =
             LogFile::open(files, path.clone(), lock.keep_file(), known, full.clone(), on_fatal.clone());
         let file = file.map_err(QuorumError::io(&path))?;
         let writer =
-            Writer::start(file, config.writes, &env.tasks).map_err(QuorumError::io(&path))?;
+            Writer::start(file, config.write_mode, &env.tasks).map_err(QuorumError::io(&path))?;
         let hinted = log.lock().committed.map_or(0, |id| id.index);
         let log_store = LogStore {
             member,

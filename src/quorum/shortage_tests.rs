@@ -15,7 +15,7 @@ const DIR: &str = "/data/__ottla_metadata";
 async fn open(disk: &SimFiles, writes: WalWriteMode) -> (Arc<Quorum>, Arc<Book>) {
     let book = Arc::new(Book::default());
     let env = Env { files: Files::Sim(disk.clone()), ..simulated_env(1) };
-    let config = QuorumConfig { writes, ..config(Path::new(DIR)) };
+    let config = QuorumConfig { write_mode: writes, ..config(Path::new(DIR)) };
     let found = QuorumStorage::read(&env.files, &config.dir, book.clone()).expect("read");
     (Quorum::open(config, found, env).await.expect("opened"), book)
 }
@@ -59,7 +59,7 @@ fn a_lasting_shortage_is_waited_out() {
     let lived = runtime.block_on(async {
         let clock = Clock::real();
         let deadline = clock.deadline_in(Duration::from_secs(60));
-        clock.timeout_at(deadline, day(&disk, WalWriteMode::OnThread, faults)).await
+        clock.timeout_at(deadline, day(&disk, WalWriteMode::DedicatedThread, faults)).await
     });
     lived.expect("it went on");
     assert_eq!(disk.faults_hit(), 5);
@@ -70,7 +70,7 @@ fn a_stop_does_not_wait_for_room_that_never_comes() {
     let disk = SimFiles::default();
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_all().build().expect("a runtime").block_on(async {
-        let (quorum, _) = open(&disk, WalWriteMode::OnThread).await;
+        let (quorum, _) = open(&disk, WalWriteMode::DedicatedThread).await;
         append_all(&quorum, &numbered(0..3)).await;
         disk.set_full(true);
         let clock = Clock::real();

@@ -83,8 +83,8 @@ pub(super) fn config(dir: &Path) -> QuorumConfig {
         node_id: BrokerId(1),
         directory_id: Uuid::from_u128(7),
         address: "localhost:9093".into(),
-        first: vec![batch(&["first".into(), "second".into()])],
-        writes: WalWriteMode::Inline,
+        bootstrap_batches: vec![batch(&["first".into(), "second".into()])],
+        write_mode: WalWriteMode::Inline,
         on_fatal: fail_the_test(),
     }
 }
@@ -138,11 +138,11 @@ fn checkpoints(dir: &Path) -> Vec<String> {
 
 #[test]
 fn the_quorum_keeps_the_laws_of_journals() {
-    for writes in [WalWriteMode::Inline, WalWriteMode::OnThread] {
+    for writes in [WalWriteMode::Inline, WalWriteMode::DedicatedThread] {
         let dir = tempfile::tempdir().expect("a directory");
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         runtime.expect("a runtime").block_on(async {
-            let config = QuorumConfig { writes, ..config(dir.path()) };
+            let config = QuorumConfig { write_mode: writes, ..config(dir.path()) };
             let (quorum, _) = open(config).await.expect("opened");
             assert_journal_contract(quorum.clone()).await;
             quorum.shutdown().await.expect("closed");
@@ -407,7 +407,7 @@ fn a_machine_over_the_quorum_survives_the_process() {
     let dir = tempfile::tempdir().expect("a directory");
     for start in [0, 30] {
         on_virtual_time(async {
-            let config = QuorumConfig { first: Vec::new(), ..config(dir.path()) };
+            let config = QuorumConfig { bootstrap_batches: Vec::new(), ..config(dir.path()) };
             let (quorum, _) = open(config).await.expect("opened");
             let (env, world) = (simulated_env(1), Arc::new(ArcSwap::from_pointee(1)));
             let ignore = Box::new(|_, _| {});

@@ -23,7 +23,7 @@ const INLINE_TRIES: u32 = 10;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WalWriteMode {
     /// On a thread of their own: a slow disk delays proposals, never the tasks.
-    OnThread,
+    DedicatedThread,
     /// In the task that asks. For simulated files, and for virtual time, which would run away
     /// while a thread works.
     Inline,
@@ -57,7 +57,7 @@ pub(super) struct Full {
 
 impl Full {
     pub fn new(writes: WalWriteMode) -> Self {
-        Self { is_full: Arc::default(), waits: writes == WalWriteMode::OnThread }
+        Self { is_full: Arc::default(), waits: writes == WalWriteMode::DedicatedThread }
     }
 
     /// Returns once the writer has waited for room for longer than a stop does.
@@ -218,7 +218,7 @@ impl Writer {
     pub fn start(mut log: LogFile, writes: WalWriteMode, tasks: &Tasks) -> io::Result<Self> {
         match writes {
             WalWriteMode::Inline => Ok(Self::Inline(Arc::new(Mutex::new(log)))),
-            WalWriteMode::OnThread => {
+            WalWriteMode::DedicatedThread => {
                 let (sender, work) = mpsc::channel::<Work>();
                 tasks.spawn_thread("quorum-log", move || {
                     while let Ok(work) = work.recv() {

@@ -24,7 +24,7 @@ impl Dump<'_> {
         while let Some(frame) = WalFrameSummary::read(&input.file, position..input.size_bytes)
             .map_err(|error| ToolError::of_file(path, &error))?
         {
-            if let Some(index) = frame.truncation {
+            if let Some(index) = frame.truncate_from_index {
                 writeln!(self.out, "Truncation: the Raft entries from {index} on are void")?;
             }
             position = frame.end;

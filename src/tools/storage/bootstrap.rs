@@ -71,7 +71,7 @@ impl Bootstrap {
             let value = Some(MetadataRecord::from(record.clone()).encode()?);
             records.push(JournalRecord { key: None, value });
         }
-        Ok(BootstrapCheckpoint { controls, records })
+        Ok(BootstrapCheckpoint { control_records: controls, records })
     }
 }
 
