@@ -211,19 +211,19 @@ pub fn producer_ids_code(error: &ProducerIdError) -> ErrorCode {
 pub fn replica_code(error: &ReplicaError) -> ErrorCode {
     match error {
         ReplicaError::Client(refusal) => refusal_code(refusal),
-        ReplicaError::NotNow(not_now) => match not_now {
+        ReplicaError::Retriable(not_now) => match not_now {
             RetriableReplicaError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
             RetriableReplicaError::NotLeader { .. } => ErrorCode::NotLeaderOrFollower,
             RetriableReplicaError::FencedLeaderEpoch { .. } => ErrorCode::FencedLeaderEpoch,
             RetriableReplicaError::UnknownLeaderEpoch { .. } => ErrorCode::UnknownLeaderEpoch,
-            RetriableReplicaError::TooFewReplicas { .. } => ErrorCode::NotEnoughReplicas,
-            RetriableReplicaError::TooFewReplicasAfter { .. } => ErrorCode::NotEnoughReplicasAfterAppend,
+            RetriableReplicaError::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
+            RetriableReplicaError::NotEnoughReplicasAfterAppend { .. } => ErrorCode::NotEnoughReplicasAfterAppend,
             RetriableReplicaError::TimedOut => ErrorCode::RequestTimedOut,
             RetriableReplicaError::OffsetNotAvailable => ErrorCode::OffsetNotAvailable,
-            RetriableReplicaError::Full => ErrorCode::KafkaStorageError,
+            RetriableReplicaError::ResourceExhausted => ErrorCode::KafkaStorageError,
         },
         ReplicaError::Offline => ErrorCode::KafkaStorageError,
-        ReplicaError::Damaged => ErrorCode::CorruptMessage,
+        ReplicaError::Corrupt => ErrorCode::CorruptMessage,
     }
 }
 
@@ -231,17 +231,17 @@ fn refusal_code(refusal: &ReplicaClientError) -> ErrorCode {
     match refusal {
         ReplicaClientError::UnknownTopicId => ErrorCode::UnknownTopicId,
         ReplicaClientError::InconsistentTopicId => ErrorCode::InconsistentTopicId,
-        ReplicaClientError::Acks(_) => ErrorCode::InvalidRequiredAcks,
+        ReplicaClientError::InvalidRequiredAcks(_) => ErrorCode::InvalidRequiredAcks,
         ReplicaClientError::InternalTopic => ErrorCode::InvalidTopicException,
         ReplicaClientError::Batch(error) => batch_code(error),
         ReplicaClientError::Log(fault) => log_code(fault),
-        ReplicaClientError::OutOfRange { .. } | ReplicaClientError::Deleted => ErrorCode::OffsetOutOfRange,
+        ReplicaClientError::OffsetOutOfRange { .. } | ReplicaClientError::SegmentDeleted => ErrorCode::OffsetOutOfRange,
         ReplicaClientError::NotDeletable => ErrorCode::PolicyViolation,
-        ReplicaClientError::Lookup(_) => ErrorCode::UnsupportedVersion,
-        ReplicaClientError::Twice(_) => ErrorCode::InvalidRequest,
-        ReplicaClientError::Size(_) => ErrorCode::UnknownServerError,
+        ReplicaClientError::UnsupportedOffsetSpec(_) => ErrorCode::UnsupportedVersion,
+        ReplicaClientError::DuplicatePartition(_) => ErrorCode::InvalidRequest,
+        ReplicaClientError::NegativeFetchSize(_) => ErrorCode::UnknownServerError,
         ReplicaClientError::NameTooLong => ErrorCode::InvalidTopicException,
-        ReplicaClientError::Cordoned(_) => ErrorCode::InvalidReplicaAssignment,
+        ReplicaClientError::CordonedDirectory(_) => ErrorCode::InvalidReplicaAssignment,
         ReplicaClientError::UnknownDirectory(_) => ErrorCode::LogDirNotFound,
     }
 }
@@ -293,8 +293,8 @@ pub fn list_offsets_code(error: &ReplicaError, version: i16) -> ErrorCode {
 pub fn session_code(error: &FetchSessionError) -> ErrorCode {
     match error {
         FetchSessionError::NotFound { .. } => ErrorCode::FetchSessionIdNotFound,
-        FetchSessionError::Epoch { .. } => ErrorCode::InvalidFetchSessionEpoch,
-        FetchSessionError::TopicIds { .. } => ErrorCode::FetchSessionTopicIdError,
+        FetchSessionError::InvalidEpoch { .. } => ErrorCode::InvalidFetchSessionEpoch,
+        FetchSessionError::TopicIdMismatch { .. } => ErrorCode::FetchSessionTopicIdError,
     }
 }
 
@@ -347,7 +347,7 @@ impl<'a> Leaders<'a> {
 
     /// The leader to go to and its epoch, when the refusal is that this broker is not it.
     pub fn of(&mut self, error: &ReplicaError) -> Option<(i32, i32)> {
-        let ReplicaError::NotNow(RetriableReplicaError::NotLeader { leader, epoch }) = error else { return None };
+        let ReplicaError::Retriable(RetriableReplicaError::NotLeader { leader, epoch }) = error else { return None };
         let leader = leader.map_or(-1, |id| id.0);
         if leader >= 0 {
             self.named.insert(leader);

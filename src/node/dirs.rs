@@ -147,7 +147,7 @@ impl Taken {
                     known.extend(partition.directories.iter().copied());
                 }
             }
-            known.retain(|id| Replicas::is_somewhere(*id));
+            known.retain(|id| Replicas::is_assigned_directory(*id));
         }
         // Beside a dead directory, a start that was killed may have made one and not registered it.
         let is_used =
@@ -291,7 +291,7 @@ pub fn replicas(
 ) -> Result<Arc<Replicas>, NodeError> {
     let (parent, tasks) = (metadata_parent(config), env.tasks.clone());
     let settings = ReplicasConfig {
-        node: BrokerId(config.node.node_id),
+        broker_id: BrokerId(config.node.node_id),
         topic_defaults: config.topic_defaults.clone(),
         recovery_threads: if env.tasks.has_threads() {
             usize::try_from(config.log.recovery_threads).unwrap_or(1)
@@ -302,7 +302,7 @@ pub fn replicas(
         memory: budget.replicas(),
         session_slots: super::session_slots(config),
         directories: super::settings::directories(config),
-        dead_dirs,
+        unopened_dirs: dead_dirs,
         on_dir_failed: Box::new(move |dir, was_last| end_without(&tasks, dir, was_last, &parent)),
     };
     Ok(Replicas::open(settings, env.clone(), metrics.clone(), dirs, last_epoch, image)?)
@@ -326,7 +326,7 @@ pub fn keep(
     broker: BrokerId,
 ) -> impl Future<Output = ()> + use<> {
     let tell_failed = tell_failed(controller.clone(), broker);
-    replicas.keep_directories(assign(controller.clone(), broker), tell_failed)
+    replicas.run_moves(assign(controller.clone(), broker), tell_failed)
 }
 
 /// Tells the controller which directories this broker's replicas are in.

@@ -37,9 +37,9 @@ pub fn mark(records: &mut [MetadataRecord], node: BrokerId, dirs: &[(PathBuf, Lo
                 let (Some(at), Some(topic)) = (at, topic) else { continue };
                 let name = TopicPartition::new(&**topic, partition.partition_id);
                 partition.directories.resize(partition.replicas.len(), Uuid::nil());
-                let is_known = Replicas::is_somewhere(partition.directories[at]);
+                let is_known = Replicas::is_assigned_directory(partition.directories[at]);
                 if !is_known && !dirs.iter().any(|(_, found)| found.logs.contains(&name)) {
-                    partition.directories[at] = Replicas::LOST;
+                    partition.directories[at] = Replicas::LOST_DIRECTORY_ID;
                 }
             }
             _ => {}

@@ -116,7 +116,7 @@ impl Node {
         let port_changes = subscribe(&live, &metadata, (&replicas, cleaner), &coordinators, budget);
         if !metadata.is_fresh {
             registration.previous_broker_epoch =
-                last_epoch.filter(|_| replicas.was_clean()).unwrap_or(-1);
+                last_epoch.filter(|_| replicas.had_clean_shutdown()).unwrap_or(-1);
             let registered = metadata.handle.submit(registration).await?;
             registered.map_err(NodeError::Register)?;
         }
@@ -207,8 +207,8 @@ impl Node {
 
 async fn start_housekeeping(broker: &Arc<Broker>) {
     let Broker { env, replicas, .. } = &**broker;
-    replicas.flush_what_a_crash_left().await;
-    env.tasks.spawn_data(replicas.clone().keep_house(intervals(&broker.config.load())));
+    replicas.flush_recovered_logs().await;
+    env.tasks.spawn_data(replicas.clone().run_housekeeping(intervals(&broker.config.load())));
     env.tasks.spawn_data(dirs::keep(replicas.clone(), &broker.controller, broker.id));
     cordon::start(broker).await;
 }
@@ -240,7 +240,7 @@ fn subscribe(
     reconfiguration.subscribe(Part::Ports, move |_| ports.notify_one());
     reconfiguration.begin(&metadata.publisher);
     let following = replicas.clone();
-    metadata.publisher.subscribe(move |delta: &MetadataDelta| following.publish(delta));
+    metadata.publisher.subscribe(move |delta: &MetadataDelta| following.apply_delta(delta));
     metadata.publisher.subscribe((*coordinators.groups).clone());
     metadata.publisher.subscribe((*coordinators.txns).clone());
     port_changes
@@ -267,7 +267,7 @@ fn intervals(config: &BrokerConfig) -> HousekeepingIntervals {
         initial_delay: millis(config.log.initial_task_delay_ms),
         retention: millis(config.log.retention_check_interval_ms),
         checkpoints: millis(checkpoints),
-        producers: millis(i64::from(config.log.producer_id_expiration_check_interval_ms)),
+        producer_expiration: millis(i64::from(config.log.producer_id_expiration_check_interval_ms)),
         flush: (1..i64::MAX).contains(&flush).then(|| millis(flush)),
     }
 }

@@ -252,7 +252,7 @@ fn a_log_is_synced_as_often_as_flush_ms_says() {
             for _ in 0..60 {
                 write(node, 0, 1).await;
                 pause(node, 1).await;
-                let is_synced = partition.look(|log| log.durable_until() == log.end_offset());
+                let is_synced = partition.with_log(|log| log.durable_until() == log.end_offset());
                 syncs += usize::from(is_synced.unwrap());
             }
             assert_eq!(syncs, expected, "{flush_ms}");

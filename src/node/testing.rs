@@ -98,17 +98,17 @@ pub async fn write(node: &Node, partition: i32, count: usize) {
     let mut batch = BatchBuilder::new(0);
     (0..count).for_each(|_| batch.push(NOW_MS, None, Some(b"value"), &[]));
     let (topic, records) = (node.broker.replicas.topic("t").expect("there"), batch.build());
-    let part = PartitionAppend { topic: Ok(topic), partition, records, proof: VerificationGuard::NotRequired };
+    let part = PartitionAppend { topic: Ok(topic), partition, records, verification_guard: VerificationGuard::NotRequired };
     let ask = ProduceParams {
         acks: -1,
         timeout: Duration::from_secs(5),
         version: 9,
-        internal_allowed: false,
-        parts: vec![part],
+        internal_topics_allowed: false,
+        partitions: vec![part],
     };
     let outcomes = match node.broker.replicas.produce(ask).await {
-        ProduceResult::Done(outcomes) => outcomes,
-        ProduceResult::Waiting(wait) => wait.done().await,
+        ProduceResult::Complete(outcomes) => outcomes,
+        ProduceResult::Delayed(wait) => wait.wait().await,
     };
     outcomes.into_iter().for_each(|outcome| outcome.result.expect("written"));
 }

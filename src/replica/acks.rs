@@ -86,7 +86,7 @@ pub struct AcksWait {
 
 impl AcksWait {
     /// One outcome per asked partition, when all are acknowledged, refused, or out of time.
-    pub async fn done(mut self) -> Vec<PartitionAppendResult> {
+    pub async fn wait(mut self) -> Vec<PartitionAppendResult> {
         loop {
             let outcomes = &mut self.outcomes;
             self.pending.retain(|pending| match pending.settled() {
@@ -135,7 +135,7 @@ impl Pending {
             let (in_sync, needed) = (state.role.isr.len(), state.in_sync_needed(&config));
             let all = matches!(self.wants, Wants::HighWatermark { .. });
             Some(match all && in_sync < needed {
-                true => Err(RetriableReplicaError::TooFewReplicasAfter { in_sync, needed }.into()),
+                true => Err(RetriableReplicaError::NotEnoughReplicasAfterAppend { in_sync, needed }.into()),
                 false => Ok(()),
             })
         })

@@ -51,7 +51,7 @@ fn offsets(node: &Node, partition: i32) -> Vec<Offset> {
         }
         found
     };
-    node.partition(partition).look(look).unwrap()
+    node.partition(partition).with_log(look).unwrap()
 }
 
 #[tokio::test(start_paused = true)]

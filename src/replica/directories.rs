@@ -119,9 +119,9 @@ pub(super) fn open(
         return Err(error.into());
     }
     let ids: Vec<Uuid> = opened.iter().map(|dir| dir.logs.directory_id()).collect();
-    let had = image.broker(config.node).map_or(&[] as &[Uuid], |node| &node.log_dirs);
+    let had = image.broker(config.broker_id).map_or(&[] as &[Uuid], |node| &node.log_dirs);
     unclaimed.is_short = had.iter().any(|id| !ids.contains(id));
-    tell_missing((config.node, image), &ids, &unclaimed);
+    tell_missing((config.broker_id, image), &ids, &unclaimed);
     Ok(Opened { dirs: opened, unclaimed, is_clean, dead })
 }
 
@@ -131,7 +131,7 @@ fn tell_missing((node, image): (BrokerId, &Image), here: &[Uuid], unclaimed: &Un
     for topic in image.topics().iter() {
         for (index, partition) in &topic.partitions {
             let directory = partition.replica_directory(node);
-            if !Replicas::is_somewhere(directory) || here.contains(&directory) {
+            if !Replicas::is_assigned_directory(directory) || here.contains(&directory) {
                 continue;
             }
             let name = TopicPartition { topic: topic.name.clone(), partition: *index };
@@ -142,7 +142,7 @@ fn tell_missing((node, image): (BrokerId, &Image), here: &[Uuid], unclaimed: &Un
     }
     for (directory, partitions) in missing {
         let (count, first) = (partitions.len(), &partitions[0]);
-        if directory == Replicas::LOST {
+        if directory == Replicas::LOST_DIRECTORY_ID {
             // Kafka before 3.7 says of no log where it is. One that it had still to make, when it was
             // killed, is nowhere either.
             tracing::error!(
@@ -198,12 +198,12 @@ pub struct LogDescription {
 
 impl Replicas {
     /// Id of a directory that holds a log and is gone, and nobody knows which it is.
-    pub const LOST: Uuid = Uuid::from_u128(2);
+    pub const LOST_DIRECTORY_ID: Uuid = Uuid::from_u128(2);
 
     /// Whether the image says with this id that a replica has a log in some directory; otherwise none
     /// was assigned yet, or not told.
-    pub fn is_somewhere(directory: Uuid) -> bool {
-        directory == Self::LOST || directory.as_u128() >= RESERVED
+    pub fn is_assigned_directory(directory: Uuid) -> bool {
+        directory == Self::LOST_DIRECTORY_ID || directory.as_u128() >= RESERVED
     }
 
     /// Sizes and lags of the logs of these partitions in all directories; `None`: of all.
@@ -252,7 +252,7 @@ impl Replicas {
                 }
             }
         });
-        let dead = self.config.dead_dirs.iter().cloned();
+        let dead = self.config.unopened_dirs.iter().cloned();
         living.chain(dead.map(|path| LogDirDescription { path, online: None })).collect()
     }
 
@@ -261,7 +261,7 @@ impl Replicas {
     }
 
     pub(super) fn has_offline_dirs(&self) -> bool {
-        !self.config.dead_dirs.is_empty() || (0..self.dirs.len()).any(|dir| self.is_offline(dir))
+        !self.config.unopened_dirs.is_empty() || (0..self.dirs.len()).any(|dir| self.is_offline(dir))
     }
 
     fn dir_with_id(&self, id: Uuid) -> Option<usize> {
@@ -273,7 +273,7 @@ impl Replicas {
     pub(super) fn may_be_offline(&self, assigned: Uuid, is_short: bool, is_start: bool) -> bool {
         match self.dir_with_id(assigned) {
             Some(dir) => self.is_offline(dir),
-            None if Self::is_somewhere(assigned) => true,
+            None if Self::is_assigned_directory(assigned) => true,
             // Nobody was told yet where it is, if it is not new.
             None => is_start && (is_short || self.has_offline_dirs()),
         }

@@ -52,7 +52,7 @@ fn home(node: &Node, index: i32) -> usize {
 
 fn values(partition: &Partition) -> Vec<String> {
     let bytes = partition
-        .look(|log| log.read(log.start_offset(), log.end_offset(), 1 << 20, true).unwrap())
+        .with_log(|log| log.read(log.start_offset(), log.end_offset(), 1 << 20, true).unwrap())
         .unwrap()
         .read()
         .unwrap();
@@ -141,7 +141,7 @@ async fn a_failed_directory_is_told_after_what_was_in_it_and_its_partitions_stay
         Box::pin(std::future::ready(is_told))
     });
     node.replicas.fail_dir(home(&node, 0), "test");
-    let keeping = node.replicas.clone().keep_directories(assign, tell_failed);
+    let keeping = node.replicas.clone().run_moves(assign, tell_failed);
     let minute = std::time::Duration::from_secs(60);
     let clock = &node.env.clock;
     assert!(clock.timeout_at(clock.deadline_in(minute), keeping).await.is_none(), "it goes on");
@@ -152,7 +152,7 @@ async fn a_failed_directory_is_told_after_what_was_in_it_and_its_partitions_stay
     let outcomes: Vec<_> = outcomes.iter().map(|outcome| short(outcome).0).collect();
     assert_eq!(outcomes, ["offline", "ok"]);
     let answer = node.replicas.fetch(node.fetch_ask(&[(0, 0, 100)])).await;
-    assert_eq!(word(answer.parts[0].outcome.as_ref().unwrap_err()), "offline");
+    assert_eq!(word(answer.partitions[0].result.as_ref().unwrap_err()), "offline");
 }
 
 #[tokio::test(start_paused = true)]
@@ -335,7 +335,7 @@ async fn what_may_be_in_a_directory_that_is_not_configured_is_not_made_anew() {
         // assigned to                  is offline
         (Uuid::nil(),                   false),
         (Uuid::from_u128(1),            false),
-        (Replicas::LOST,                true),
+        (Replicas::LOST_DIRECTORY_ID,                true),
         (Uuid::from_u128(700),          true),
     ];
     for (directory, is_offline) in table {

@@ -30,7 +30,7 @@ impl Replicas {
     }
 
     /// Ids of the directories that take no new replicas.
-    pub fn cordoned_dirs(&self) -> Vec<Uuid> {
+    pub fn cordoned_directory_ids(&self) -> Vec<Uuid> {
         let cordoned = (0..self.dirs.len()).filter(|dir| self.is_cordoned(*dir));
         cordoned.map(|dir| self.dirs[dir].logs.directory_id()).collect()
     }

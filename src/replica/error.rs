@@ -12,13 +12,13 @@ pub enum ReplicaError {
     Client(#[from] ReplicaClientError),
     /// Nobody did wrong; the same request can succeed later, here or elsewhere.
     #[error(transparent)]
-    NotNow(#[from] RetriableReplicaError),
+    Retriable(#[from] RetriableReplicaError),
     /// We failed: the log's directory does. Logged where it was taken offline.
     #[error("the partition's log is offline")]
     Offline,
     /// What was asked for cannot be read any more; the rest of the log can. Told where it was found.
     #[error("the records are damaged on the disk")]
-    Damaged,
+    Corrupt,
 }
 
 /// What a client asked that will not be done.
@@ -27,7 +27,7 @@ pub enum ReplicaClientError {
     #[error("there is no topic with this id")]
     UnknownTopicId,
     #[error("acks={0} is none of -1, 0, 1")]
-    Acks(i16),
+    InvalidRequiredAcks(i16),
     #[error("an internal topic is written by its coordinator only")]
     InternalTopic,
     #[error(transparent)]
@@ -36,26 +36,26 @@ pub enum ReplicaClientError {
     #[error(transparent)]
     Log(#[from] LogClientError),
     #[error("offset {offset} is outside {start}..={end}")]
-    OutOfRange { offset: Offset, start: Offset, end: Offset },
+    OffsetOutOfRange { offset: Offset, start: Offset, end: Offset },
     #[error("the topic of this name has another id now")]
     InconsistentTopicId,
     #[error("the records were deleted while they were looked for")]
-    Deleted,
+    SegmentDeleted,
     #[error("records of a compacted topic cannot be deleted")]
     NotDeletable,
     #[error("this lookup is not supported for offset {0}")]
-    Lookup(i64),
+    UnsupportedOffsetSpec(i64),
     #[error("the request may not name partition {0} twice")]
-    Twice(i32),
+    DuplicatePartition(i32),
     #[error("the topic's name is too long for a move between log directories")]
     NameTooLong,
     #[error("`{0}` is not one of this node's log directories")]
     UnknownDirectory(String),
     #[error("Log directory {0} is cordoned")]
-    Cordoned(String),
+    CordonedDirectory(String),
     /// A size that is none, in bytes.
     #[error("{0} is no size")]
-    Size(i32),
+    NegativeFetchSize(i32),
 }
 
 /// Why the partition cannot do it now.
@@ -71,16 +71,16 @@ pub enum RetriableReplicaError {
     #[error("the request knows leader epoch {asked}, this replica only {current}")]
     UnknownLeaderEpoch { asked: LeaderEpoch, current: LeaderEpoch },
     #[error("{in_sync} replicas are in sync, {needed} are needed")]
-    TooFewReplicas { in_sync: usize, needed: usize },
+    NotEnoughReplicas { in_sync: usize, needed: usize },
     #[error("written, but only {in_sync} of {needed} replicas needed are in sync now")]
-    TooFewReplicasAfter { in_sync: usize, needed: usize },
+    NotEnoughReplicasAfterAppend { in_sync: usize, needed: usize },
     #[error("not acknowledged in time")]
     TimedOut,
     #[error("the high watermark has not reached the leader's own epoch")]
     OffsetNotAvailable,
     /// Or the process is short of descriptors or memory: see [`DiskError::passes`].
     #[error("the disk is full, or the process short of descriptors or memory")]
-    Full,
+    ResourceExhausted,
 }
 
 impl ReplicaError {
@@ -91,9 +91,9 @@ impl ReplicaError {
     /// What a reader is told of a file that could not be read.
     pub fn of_read(error: &DiskError) -> Self {
         match error.is_deleted() {
-            true => ReplicaClientError::Deleted.into(),
-            false if error.passes() => RetriableReplicaError::Full.into(),
-            false if error.is_damage() => Self::Damaged,
+            true => ReplicaClientError::SegmentDeleted.into(),
+            false if error.passes() => RetriableReplicaError::ResourceExhausted.into(),
+            false if error.is_damage() => Self::Corrupt,
             false => Self::Offline,
         }
     }
@@ -102,11 +102,11 @@ impl ReplicaError {
     pub(super) fn of_storage(error: StorageError) -> Self {
         match error {
             StorageError::Client(LogClientError::OutOfRange { asked, start, end }) => {
-                ReplicaClientError::OutOfRange { offset: asked, start, end }.into()
+                ReplicaClientError::OffsetOutOfRange { offset: asked, start, end }.into()
             }
             StorageError::Client(fault) => ReplicaClientError::Log(fault).into(),
-            StorageError::Disk(error) if error.passes() => RetriableReplicaError::Full.into(),
-            StorageError::Disk(error) if error.is_deleted() => ReplicaClientError::Deleted.into(),
+            StorageError::Disk(error) if error.passes() => RetriableReplicaError::ResourceExhausted.into(),
+            StorageError::Disk(error) if error.is_deleted() => ReplicaClientError::SegmentDeleted.into(),
             StorageError::Disk(_) | StorageError::Moved { .. } | StorageError::Operator(_) => {
                 Self::Offline
             }

@@ -27,7 +27,7 @@ pub enum IsolationLevel {
 
 impl IsolationLevel {
     /// By the number of requests; `None`: Kafka knows no other either.
-    pub fn from_number(number: i8) -> Option<Self> {
+    pub fn from_wire(number: i8) -> Option<Self> {
         match number {
             0 => Some(Self::ReadUncommitted),
             1 => Some(Self::ReadCommitted),
@@ -44,7 +44,7 @@ pub struct FetchParams {
     pub max_bytes: i32,
     /// Topics are named by id (v13 and later).
     pub by_topic_id: bool,
-    pub parts: Vec<FetchPartition>,
+    pub partitions: Vec<FetchPartition>,
 }
 
 /// One partition of it.
@@ -68,14 +68,14 @@ impl FetchPartition {
 
 /// What to answer: one entry per asked partition, in order.
 pub struct FetchResult {
-    pub parts: Vec<FetchedPartition>,
+    pub partitions: Vec<FetchedPartition>,
 }
 
 /// The answer of one partition.
 pub struct FetchedPartition {
     pub topic: TopicRef,
     pub partition: i32,
-    pub outcome: Result<LogReadInfo, ReplicaError>,
+    pub result: Result<LogReadInfo, ReplicaError>,
 }
 
 /// What there is to read; nothing of it is in memory yet.
@@ -85,10 +85,10 @@ pub struct LogReadInfo {
     pub last_stable_offset: Offset,
     pub log_start_offset: Offset,
     /// For [`Isolation::ReadCommitted`] only.
-    pub aborted: Option<Vec<AbortedTxn>>,
+    pub aborted_transactions: Option<Vec<AbortedTxn>>,
     /// The client's log left the leader's before `fetch_offset`: the largest epoch both have, and
     /// its end (KIP-320). No records then.
-    pub diverging: Option<(LeaderEpoch, Offset)>,
+    pub diverging_epoch: Option<(LeaderEpoch, Offset)>,
     /// `None`: no records. Whole batches from the one that holds `fetch_offset` on; the last one
     /// may be cut short.
     pub slices: Option<LogSlices>,
@@ -105,8 +105,8 @@ impl LogReadInfo {
 impl FetchResult {
     /// Bytes of records in it.
     pub fn size_bytes(&self) -> usize {
-        let size = |part: &FetchedPartition| part.outcome.as_ref().map_or(0, LogReadInfo::size_bytes);
-        self.parts.iter().map(size).sum()
+        let size = |part: &FetchedPartition| part.result.as_ref().map_or(0, LogReadInfo::size_bytes);
+        self.partitions.iter().map(size).sum()
     }
 }
 
@@ -155,14 +155,14 @@ impl Replicas {
     /// Answers when `min_bytes` are there, when a partition says no, or after `max_wait`. Dropping
     /// the future gives the waiting up.
     pub async fn fetch(&self, mut ask: FetchParams) -> FetchResult {
-        for part in &mut ask.parts {
+        for part in &mut ask.partitions {
             self.resolve(&mut part.topic, ask.by_topic_id);
         }
         ask.max_bytes = ask.max_bytes.min(self.fetch_bytes_max());
         ask.min_bytes = ask.min_bytes.min(ask.max_bytes);
         let deadline = self.env().clock.deadline_in(ask.max_wait);
         let mut plan = self.plan(&ask, None).await;
-        if ask.by_topic_id && plan.known < ask.parts.len() {
+        if ask.by_topic_id && plan.known < ask.partitions.len() {
             self.refuse_superseded(&mut plan);
         }
         let answer = match ask.max_wait.is_zero() || plan.is_enough(&ask) {
@@ -180,13 +180,13 @@ impl Replicas {
     /// name. That is judged as the fetch arrives only: a topic that goes while the fetch waits is
     /// unknown, however soon its name is in use again.
     fn refuse_superseded(&self, plan: &mut Plan) {
-        for part in &mut plan.answer.parts {
+        for part in &mut plan.answer.partitions {
             if let TopicRef::Known(asked) = &part.topic
                 && asked.is_gone()
                 // While it is being deleted, the name still leads to the topic itself.
                 && self.topic(&asked.name).is_some_and(|named| named.id != asked.id)
             {
-                part.outcome = Err(ReplicaClientError::InconsistentTopicId.into());
+                part.result = Err(ReplicaClientError::InconsistentTopicId.into());
                 plan.tell_now = true;
             }
         }
@@ -211,14 +211,14 @@ impl Replicas {
 
     async fn plan(&self, ask: &FetchParams, mut waiter: Option<&mut Waiter>) -> Plan {
         let mut plan = Plan {
-            answer: FetchResult { parts: Vec::with_capacity(ask.parts.len()) },
+            answer: FetchResult { partitions: Vec::with_capacity(ask.partitions.len()) },
             bytes: 0,
             tell_now: false,
             known: 0,
             ahead: Ahead::default(),
         };
         let mut left = ask.max_bytes;
-        for part in &ask.parts {
+        for part in &ask.partitions {
             // Thousands of partitions take milliseconds, which others' requests need not wait.
             tokio::task::coop::consume_budget().await;
             let found = match &part.topic {
@@ -243,16 +243,16 @@ impl Replicas {
                 Ok(read) => {
                     plan.bytes += read.size_bytes();
                     left = left.saturating_sub_unsigned(read.size_bytes() as u32);
-                    plan.tell_now |= read.diverging.is_some();
+                    plan.tell_now |= read.diverging_epoch.is_some();
                 }
                 // Kafka waits on beside a topic it does not know.
-                Err(ReplicaError::NotNow(RetriableReplicaError::UnknownPartition))
+                Err(ReplicaError::Retriable(RetriableReplicaError::UnknownPartition))
                 | Err(ReplicaError::Client(ReplicaClientError::UnknownTopicId)) => {}
                 Err(_) => plan.tell_now = true,
             }
             left = left.max(0);
             let (topic, partition) = (part.topic.clone(), part.partition);
-            plan.answer.parts.push(FetchedPartition { topic, partition, outcome });
+            plan.answer.partitions.push(FetchedPartition { topic, partition, result: outcome });
         }
         plan
     }
@@ -294,11 +294,11 @@ impl Replicas {
             Ok::<_, ReplicaError>(looked)
         })?;
         let Some(plan) = plan else { return Ok((read, Ahead::default())) };
-        let bytes = usize::try_from(limit.bytes).map_err(|_| ReplicaClientError::Size(limit.bytes))?;
+        let bytes = usize::try_from(limit.bytes).map_err(|_| ReplicaClientError::NegativeFetchSize(limit.bytes))?;
         let located = plan.locate(bytes, limit.at_least_one);
         let failed = |error| self.read_failed(partition, error);
         let slices = located.map_err(failed)?;
-        if let Some(aborted) = &mut read.aborted {
+        if let Some(aborted) = &mut read.aborted_transactions {
             *aborted = plan.aborted(&slices).map_err(failed)?;
         }
         let own_limit = usize::try_from(part.bytes_max).unwrap_or(0);
@@ -325,7 +325,7 @@ impl Replicas {
 
     pub(super) fn read_failed(&self, partition: &Partition, error: DiskError) -> ReplicaError {
         let told = ReplicaError::of_read(&error);
-        if matches!(told, ReplicaError::Damaged)
+        if matches!(told, ReplicaError::Corrupt)
             && let Some(topic) = self.topic_by_id(partition.topic_id)
         {
             topic.count_fault(&self.metrics().failed_fetch_requests, 1);
@@ -337,12 +337,12 @@ impl Replicas {
     }
 
     fn count_fetched(&self, answer: &FetchResult) {
-        for part in &answer.parts {
+        for part in &answer.partitions {
             let TopicRef::Known(topic) = &part.topic else { continue };
-            match &part.outcome {
+            match &part.result {
                 Ok(read) => topic.counters.bytes_out.inc_by(read.size_bytes() as u64),
-                Err(ReplicaError::NotNow(RetriableReplicaError::UnknownPartition)) => continue,
-                Err(ReplicaError::Client(ReplicaClientError::Size(_))) => {
+                Err(ReplicaError::Retriable(RetriableReplicaError::UnknownPartition)) => continue,
+                Err(ReplicaError::Client(ReplicaClientError::NegativeFetchSize(_))) => {
                     topic.count_fault(&self.metrics().failed_fetch_requests, 1);
                 }
                 Err(_) => {}
@@ -360,7 +360,7 @@ pub(super) fn look_again<T>(
 ) -> Result<T, ReplicaError> {
     let mut found = look();
     for _ in 1..LOOKS_MAX {
-        if !matches!(found, Err(ReplicaError::Client(ReplicaClientError::Deleted))) {
+        if !matches!(found, Err(ReplicaError::Client(ReplicaClientError::SegmentDeleted))) {
             break;
         }
         found = look();
@@ -398,19 +398,19 @@ fn look(
         high_watermark,
         last_stable_offset,
         log_start_offset: start,
-        aborted: (isolation == IsolationLevel::ReadCommitted).then(Vec::new),
-        diverging: None,
+        aborted_transactions: (isolation == IsolationLevel::ReadCommitted).then(Vec::new),
+        diverging_epoch: None,
         slices: None,
         is_cold: false,
     };
-    let outside = || ReplicaClientError::OutOfRange { offset: from, start, end };
+    let outside = || ReplicaClientError::OffsetOutOfRange { offset: from, start, end };
     if let Some(asked) = part.last_fetched_epoch {
         let (epoch, epoch_end) = log.epoch_end(asked).ok_or_else(outside)?;
         if from < start {
             return Err(outside().into());
         }
         if epoch < asked || epoch_end < from {
-            read.diverging = Some((epoch, epoch_end));
+            read.diverging_epoch = Some((epoch, epoch_end));
             return Ok((read, None));
         }
     }

@@ -6,11 +6,11 @@ use std::future::Future;
 
 /// Per partition: what was answered, and how many bytes.
 fn told(answer: &FetchResult) -> Vec<(&'static str, usize)> {
-    let told = |part: &FetchedPartition| match &part.outcome {
+    let told = |part: &FetchedPartition| match &part.result {
         Ok(read) => ("ok", read.size_bytes()),
         Err(error) => (word(error), 0),
     };
-    answer.parts.iter().map(told).collect()
+    answer.partitions.iter().map(told).collect()
 }
 
 async fn filled() -> (Node, usize) {
@@ -56,16 +56,16 @@ async fn an_answer_without_data_still_tells_the_offsets() {
     let (node, _) = filled().await;
     node.partition(0).delete_records(2).unwrap();
     let answer = node.replicas.fetch(node.fetch_ask(&[(0, 3, 1000)])).await;
-    let read = answer.parts[0].outcome.as_ref().unwrap();
+    let read = answer.partitions[0].result.as_ref().unwrap();
     let offsets = (read.high_watermark, read.last_stable_offset, read.log_start_offset);
-    assert_eq!((offsets, read.aborted.is_none()), ((3, 3, 2), true));
+    assert_eq!((offsets, read.aborted_transactions.is_none()), ((3, 3, 2), true));
     for offset in [-1, 0, 1, 4, 99] {
         let answer = node.replicas.fetch(node.fetch_ask(&[(0, offset, 1000)])).await;
         assert_eq!(told(&answer), [("out of range", 0)], "{offset}");
     }
     let ask = FetchParams { isolation: IsolationLevel::ReadCommitted, ..node.fetch_ask(&[(0, 2, 1000)]) };
     let answer = node.replicas.fetch(ask).await;
-    assert!(answer.parts[0].outcome.as_ref().unwrap().aborted.as_ref().unwrap().is_empty());
+    assert!(answer.partitions[0].result.as_ref().unwrap().aborted_transactions.as_ref().unwrap().is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -76,8 +76,8 @@ async fn epochs_fence_readers_and_name_where_logs_part() {
     node.put(batch(&["c"])).await;
     let ask = |offset, current: Option<i32>, last: Option<i32>| {
         let mut ask = node.fetch_ask(&[(0, offset, 1000)]);
-        ask.parts[0].current_leader_epoch = current.map(LeaderEpoch);
-        ask.parts[0].last_fetched_epoch = last.map(LeaderEpoch);
+        ask.partitions[0].current_leader_epoch = current.map(LeaderEpoch);
+        ask.partitions[0].last_fetched_epoch = last.map(LeaderEpoch);
         ask
     };
     let epoch = node.partition(0).leader_epoch().0;
@@ -96,7 +96,7 @@ async fn epochs_fence_readers_and_name_where_logs_part() {
     for (offset, current, last, outcome, diverging) in table {
         let answer = node.replicas.fetch(ask(offset, current, last)).await;
         assert_eq!(told(&answer)[0].0, outcome, "{offset} {current:?} {last:?}");
-        let found = answer.parts[0].outcome.as_ref().ok().and_then(|read| read.diverging);
+        let found = answer.partitions[0].result.as_ref().ok().and_then(|read| read.diverging_epoch);
         assert_eq!(found, diverging.map(|(epoch, end)| (LeaderEpoch(epoch), end)));
     }
 }
@@ -116,7 +116,7 @@ async fn a_reader_that_is_overtaken_looks_again_and_is_told_what_is_so_then() {
         let plan = partition.locked(|state, _| {
             let log = state.leader_log()?;
             let (start, end) = (log.start_offset(), log.end_offset());
-            let outside = ReplicaClientError::OutOfRange { offset: 0, start, end };
+            let outside = ReplicaClientError::OffsetOutOfRange { offset: 0, start, end };
             log.plan_read(0, 3).map_err(|_| ReplicaError::from(outside))
         })?;
         partition.locked(|state, _| {
@@ -132,7 +132,7 @@ async fn a_reader_that_is_overtaken_looks_again_and_is_told_what_is_so_then() {
     let mut looks = 0;
     let found: Result<(), _> = look_again(|| {
         looks += 1;
-        Err(ReplicaClientError::Deleted.into())
+        Err(ReplicaClientError::SegmentDeleted.into())
     });
     assert_eq!((found.map_err(|error| word(&error)), looks), (Err("deleted"), LOOKS_MAX));
 }
@@ -166,7 +166,7 @@ async fn a_long_poll_ends_with_data_an_error_or_its_time() {
         let answer = node.replicas.fetch(ask).await;
         let waited = node.env.clock.now() - started;
         assert_eq!(waited >= second, waits, "{name}");
-        assert_eq!(answer.parts.len(), asked.len());
+        assert_eq!(answer.partitions.len(), asked.len());
     }
     assert_eq!(len, batch(&[&"v".repeat(1000)]).len());
 }
@@ -235,7 +235,7 @@ async fn a_sleeping_fetch_is_told_when_one_of_its_topics_goes() {
     node.create("u", 2, 1, &[]);
     let replicas = node.replicas.clone();
     let mut ask = FetchParams { max_wait: Duration::from_secs(60), ..node.fetch_ask(&[(0, 0, 9999)]) };
-    ask.parts.push(FetchPartition { topic: replicas.named("u"), ..ask.parts[0].clone() });
+    ask.partitions.push(FetchPartition { topic: replicas.resolve_name("u"), ..ask.partitions[0].clone() });
     let mut fetch = std::pin::pin!(replicas.fetch(ask));
     assert!(is_ready(fetch.as_mut()).await.is_none());
     node.delete(2);
@@ -274,15 +274,15 @@ async fn a_topic_in_the_middle_of_its_deletion_is_unknown() {
 #[tokio::test(start_paused = true)]
 async fn a_name_follows_the_topic_created_anew_and_an_id_does_not() {
     let mut node = Node::with_topic(&[]);
-    let old = node.fetch_ask(&[(0, 0, 9999)]).parts;
+    let old = node.fetch_ask(&[(0, 0, 9999)]).partitions;
     node.delete(1);
     node.create("t", 2, 1, &[]);
-    let sent_anew = node.replicas.with_id(old[0].topic.id());
+    let sent_anew = node.replicas.resolve_id(old[0].topic.id());
     let anew = vec![FetchPartition { topic: sent_anew, ..old[0].clone() }];
-    let ask = FetchParams { by_topic_id: true, parts: anew, ..node.fetch_ask(&[]) };
+    let ask = FetchParams { by_topic_id: true, partitions: anew, ..node.fetch_ask(&[]) };
     assert_eq!(told(&node.replicas.fetch(ask).await), [("unknown id", 0)]);
     for (by_topic_id, outcome) in [(false, "ok"), (true, "inconsistent id")] {
-        let ask = FetchParams { by_topic_id, parts: old.clone(), ..node.fetch_ask(&[]) };
+        let ask = FetchParams { by_topic_id, partitions: old.clone(), ..node.fetch_ask(&[]) };
         assert_eq!(told(&node.replicas.fetch(ask).await), [(outcome, 0)]);
     }
 }
@@ -294,7 +294,7 @@ async fn records_whose_topic_goes_before_they_are_read_are_unknown_and_not_out_o
     let told = |node: &Node| {
         let source = std::io::ErrorKind::NotFound.into();
         let error = DiskError { doing: "use", path: "segment".into(), source };
-        word(&node.replicas.failed_to_read(&answer.parts[0], error))
+        word(&node.replicas.failed_to_read(&answer.partitions[0], error))
     };
     assert_eq!(told(&node), "deleted", "retention took them");
     node.delete(1);

@@ -78,7 +78,7 @@ impl Replicas {
         let (settings, mut cordoned) = (self.directory_settings.load(), 0);
         let opened = self.dirs.iter().enumerate();
         let opened = opened.map(|(at, dir)| (dir.logs.path(), self.is_offline(at)));
-        let dead = self.config.dead_dirs.iter().map(|path| (Path::new(path), true));
+        let dead = self.config.unopened_dirs.iter().map(|path| (Path::new(path), true));
         for (path, is_offline) in opened.chain(dead) {
             let label = path.to_string_lossy();
             let is_cordoned = settings.cordoned.iter().any(|one| one == path);

@@ -26,7 +26,7 @@ pub struct HousekeepingIntervals {
     /// `replica.high.watermark.checkpoint.interval.ms`
     pub checkpoints: Duration,
     /// `producer.id.expiration.check.interval.ms`
-    pub producers: Duration,
+    pub producer_expiration: Duration,
     /// `log.flush.scheduler.interval.ms`; `None`: never.
     pub flush: Option<Duration>,
 }
@@ -48,7 +48,7 @@ impl Schedule {
             every,
             retention: after_delay,
             checkpoints: start + every.checkpoints,
-            producers: start + every.producers,
+            producers: start + every.producer_expiration,
             flush: every.flush.map(|_| after_delay),
             last_flush_round: start,
         }
@@ -73,7 +73,7 @@ impl Schedule {
         Work {
             retention: due(&mut self.retention, every.retention),
             checkpoints: due(&mut self.checkpoints, every.checkpoints),
-            producers: due(&mut self.producers, every.producers),
+            producers: due(&mut self.producers, every.producer_expiration),
             flush: flush.is_some_and(|(at, interval)| due(at, interval)).then(|| FlushRound {
                 previous: std::mem::replace(&mut self.last_flush_round, now),
                 now,
@@ -84,7 +84,7 @@ impl Schedule {
 
 impl Replicas {
     /// Runs until dropped.
-    pub async fn keep_house(self: Arc<Self>, every: HousekeepingIntervals) {
+    pub async fn run_housekeeping(self: Arc<Self>, every: HousekeepingIntervals) {
         let clock = self.env().clock.clone();
         let mut schedule = Schedule::new(every, clock.now());
         loop {

@@ -110,11 +110,11 @@ impl Journal for PartitionJournal {
     }
 
     fn end_offset(&self) -> Offset {
-        self.partition.look(|log| log.end_offset()).unwrap_or(0)
+        self.partition.with_log(|log| log.end_offset()).unwrap_or(0)
     }
 
     fn start_offset(&self) -> Offset {
-        self.partition.look(|log| log.start_offset()).unwrap_or(0)
+        self.partition.with_log(|log| log.start_offset()).unwrap_or(0)
     }
 
     fn batch_bytes_max(&self) -> usize {

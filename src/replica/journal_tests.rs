@@ -127,7 +127,7 @@ async fn a_journal_writes_with_its_codec_and_reads_all_codecs() {
     let journal = || PartitionJournal::new(node.replicas.clone(), node.partition(0));
     for (offset, compression) in (0..).zip(Compression::ALL) {
         journal().with_compression(compression).append(0, offset, plain(&["a"])).unwrap();
-        let stored = node.partition(0).look(|log| log.read(offset, offset + 1, 0, true));
+        let stored = node.partition(0).with_log(|log| log.read(offset, offset + 1, 0, true));
         let header = BatchHeader::parse(&stored.unwrap().unwrap().read().unwrap()).unwrap();
         assert_eq!(header.attributes & 7, i16::from(compression.id()));
     }

@@ -75,7 +75,7 @@ impl Replicas {
         if !LogDir::has_room_for_future(name) {
             return Err(ReplicaClientError::NameTooLong.into());
         }
-        let is_dead = self.config.dead_dirs.iter().any(|dead| dead == path);
+        let is_dead = self.config.unopened_dirs.iter().any(|dead| dead == path);
         let dir = self.dirs.iter().position(|dir| dir.path == path);
         let dir = match dir {
             Some(dir) if !self.is_offline(dir) => dir,
@@ -83,7 +83,7 @@ impl Replicas {
             _ => return Err(ReplicaError::Offline),
         };
         if self.is_cordoned(dir) {
-            return Err(ReplicaClientError::Cordoned(path.to_owned()).into());
+            return Err(ReplicaClientError::CordonedDirectory(path.to_owned()).into());
         }
         let mut unclaimed = self.publishing();
         let topic = self.topic(&name.topic);
@@ -141,7 +141,7 @@ impl Replicas {
 
     /// Moves what is to be moved, tells the controller where replicas are and which directories have
     /// failed. Runs until dropped.
-    pub async fn keep_directories(self: Arc<Self>, assign: AssignDirsCallback, tell_failed: ReportFailedDirsCallback) {
+    pub async fn run_moves(self: Arc<Self>, assign: AssignDirsCallback, tell_failed: ReportFailedDirsCallback) {
         let mut known_failed = 0;
         loop {
             let unassigned = self.unassigned();

@@ -31,7 +31,7 @@ pub enum OffsetSpec {
 impl OffsetSpec {
     /// # Errors
     /// [`Refusal::Lookup`] for another number; which version knows which is not looked at.
-    pub fn from_number(number: i64) -> Result<Self, ReplicaError> {
+    pub fn from_wire(number: i64) -> Result<Self, ReplicaError> {
         Ok(match number {
             -1 => Self::Latest,
             -2 => Self::Earliest,
@@ -40,7 +40,7 @@ impl OffsetSpec {
             -5 => Self::LatestTiered,
             -6 => Self::EarliestPendingUpload,
             0.. => Self::AtOrAfter(number),
-            _ => return Err(ReplicaClientError::Lookup(number).into()),
+            _ => return Err(ReplicaClientError::UnsupportedOffsetSpec(number).into()),
         })
     }
 }
@@ -56,7 +56,7 @@ pub struct ListedOffset {
 }
 
 impl ListedOffset {
-    pub const NOTHING: Self =
+    pub const NONE: Self =
         Self { offset: NO_OFFSET, timestamp: NO_TIMESTAMP, leader_epoch: LeaderEpoch::NONE };
 }
 
@@ -70,7 +70,7 @@ enum Looked {
 /// One partition of a ListOffsets.
 pub struct ListOffsetParams {
     pub partition: Arc<Partition>,
-    pub lookup: OffsetSpec,
+    pub spec: OffsetSpec,
     pub isolation: IsolationLevel,
     pub current_leader_epoch: Option<LeaderEpoch>,
 }
@@ -81,10 +81,10 @@ impl Replicas {
     /// A request without any is answered at its first poll.
     pub async fn list_offsets(&self, asks: Vec<ListOffsetParams>) -> Vec<Result<ListedOffset, ReplicaError>> {
         let is_by_time =
-            |ask: &ListOffsetParams| matches!(ask.lookup, OffsetSpec::MaxTimestamp | OffsetSpec::AtOrAfter(_));
+            |ask: &ListOffsetParams| matches!(ask.spec, OffsetSpec::MaxTimestamp | OffsetSpec::AtOrAfter(_));
         let (count, reads_files) = (asks.len(), asks.iter().any(is_by_time));
         let one = |ask: ListOffsetParams| {
-            ask.partition.list_offset(ask.lookup, ask.isolation, ask.current_leader_epoch)
+            ask.partition.list_offset(ask.spec, ask.isolation, ask.current_leader_epoch)
         };
         let all = move || asks.into_iter().map(one).collect();
         if !reads_files {
@@ -133,7 +133,7 @@ impl Partition {
                     let offset = log.start_offset();
                     plain(offset, log.epoch_of(offset).unwrap_or(LeaderEpoch::NONE))
                 }
-                OffsetSpec::LatestTiered | OffsetSpec::EarliestPendingUpload => ListedOffset::NOTHING,
+                OffsetSpec::LatestTiered | OffsetSpec::EarliestPendingUpload => ListedOffset::NONE,
                 OffsetSpec::MaxTimestamp => {
                     return Ok(Looked::Search(log.plan_max_timestamp(), until, lagging));
                 }
@@ -155,7 +155,7 @@ impl Partition {
                 Ok(ListedOffset { offset, timestamp, leader_epoch })
             }
             _ if lagging => Err(RetriableReplicaError::OffsetNotAvailable.into()),
-            _ => Ok(ListedOffset::NOTHING),
+            _ => Ok(ListedOffset::NONE),
         }
     }
 
@@ -175,7 +175,7 @@ impl Partition {
             let before = if before == NO_OFFSET { high_watermark } else { before };
             if before < 0 || before > high_watermark {
                 let (start, end) = (log.start_offset(), high_watermark);
-                return Err(ReplicaClientError::OutOfRange { offset: before, start, end }.into());
+                return Err(ReplicaClientError::OffsetOutOfRange { offset: before, start, end }.into());
             }
             log.advance_start(before).map_err(ReplicaError::of_storage)?;
             Ok(log.start_offset())

@@ -5,7 +5,7 @@ use crate::protocol::batch::{BatchBuilder, Codec, Compression};
 use crate::replica::testing::*;
 
 fn find(node: &Node, number: i64) -> (Offset, i64) {
-    let lookup = OffsetSpec::from_number(number).unwrap();
+    let lookup = OffsetSpec::from_wire(number).unwrap();
     let found = node.partition(0).list_offset(lookup, IsolationLevel::ReadUncommitted, None).unwrap();
     (found.offset, found.timestamp)
 }
@@ -64,12 +64,12 @@ async fn special_lookups_of_an_empty_a_full_and_a_trimmed_log() {
     #[rustfmt::skip]
     let trimmed = [(-1, (10, 1)), (-2, (4, 0)), (-4, (4, 0)), (-5, (-1, -1)), (-6, (-1, -1)), (0, (4, 0))];
     for (number, (offset, epoch)) in trimmed {
-        let lookup = OffsetSpec::from_number(number).unwrap();
+        let lookup = OffsetSpec::from_wire(number).unwrap();
         let isolation = IsolationLevel::ReadCommitted;
         let found = node.partition(0).list_offset(lookup, isolation, None).unwrap();
         assert_eq!((found.offset, found.leader_epoch.0), (offset, epoch), "trimmed, {number}");
     }
-    assert!(OffsetSpec::from_number(-7).is_err());
+    assert!(OffsetSpec::from_wire(-7).is_err());
 }
 
 #[tokio::test(start_paused = true)]
@@ -164,7 +164,7 @@ fn lookups_by_time_are_left_to_other_threads_and_the_others_answered_at_once() {
             node.env.tasks.spawn_blocking(move || held.recv());
             let asks = numbers.iter().map(|number| ListOffsetParams {
                 partition: node.partition(0),
-                lookup: OffsetSpec::from_number(*number).unwrap(),
+                spec: OffsetSpec::from_wire(*number).unwrap(),
                 isolation: IsolationLevel::ReadUncommitted,
                 current_leader_epoch: None,
             });

@@ -353,7 +353,7 @@ impl Partition {
     ///
     /// # Errors
     /// [`ReplicaError::Offline`], [`NotNow::UnknownPartition`].
-    pub fn look<R>(&self, look: impl FnOnce(&Log) -> R) -> Result<R, ReplicaError> {
+    pub fn with_log<R>(&self, look: impl FnOnce(&Log) -> R) -> Result<R, ReplicaError> {
         self.locked(|state, _| state.log().map(|log| look(log)))
     }
 

@@ -30,8 +30,8 @@ pub struct ProduceParams {
     pub timeout: Duration,
     pub version: i16,
     /// The client may write to internal topics.
-    pub internal_allowed: bool,
-    pub parts: Vec<PartitionAppend>,
+    pub internal_topics_allowed: bool,
+    pub partitions: Vec<PartitionAppend>,
 }
 
 /// One partition of it.
@@ -42,7 +42,7 @@ pub struct PartitionAppend {
     /// As sent; empty for null.
     pub records: Bytes,
     /// Of a transactional batch.
-    pub proof: VerificationGuard,
+    pub verification_guard: VerificationGuard,
 }
 
 /// What one partition is answered.
@@ -71,9 +71,9 @@ impl PartitionAppendResult {
 /// A Produce whose appends are done.
 pub enum ProduceResult {
     /// One outcome per asked partition, in order.
-    Done(Vec<PartitionAppendResult>),
+    Complete(Vec<PartitionAppendResult>),
     /// Some partitions are not acknowledged yet; the next request may start.
-    Waiting(AcksWait),
+    Delayed(AcksWait),
 }
 
 enum Prepared {
@@ -86,14 +86,14 @@ impl Replicas {
     /// Appends to all partitions that take it. Resolves at its first poll, unless the codecs have
     /// so much to do that other connections would wait for it.
     pub async fn produce(&self, ask: ProduceParams) -> ProduceResult {
-        if let Some(error) = ask.parts.iter().find_map(|part| batch::find_framing_error(&part.records)) {
+        if let Some(error) = ask.partitions.iter().find_map(|part| batch::find_framing_error(&part.records)) {
             let refused = |_: &PartitionAppend| PartitionAppendResult::refused(error.clone(), NO_OFFSET);
-            return ProduceResult::Done(ask.parts.iter().map(refused).collect());
+            return ProduceResult::Complete(ask.partitions.iter().map(refused).collect());
         }
         let (now_ms, allowance) = (self.env().clock.wall_ms(), CheckBudget::PER_REQUEST);
         let mut run = Run { replicas: self, ask: &ask, now_ms, allowance, acks: Acks::default() };
-        let mut outcomes = Vec::with_capacity(ask.parts.len());
-        for (at, part) in ask.parts.iter().enumerate() {
+        let mut outcomes = Vec::with_capacity(ask.partitions.len());
+        for (at, part) in ask.partitions.iter().enumerate() {
             outcomes.push(run.one(at, part));
             if let Err(ReplicaError::Client(ReplicaClientError::Batch(BatchError::BudgetExceeded))) =
                 outcomes[at].result
@@ -107,8 +107,8 @@ impl Replicas {
             tokio::task::coop::consume_budget().await;
         }
         match run.acks.wait(self, outcomes, ask.timeout) {
-            Ok(wait) => ProduceResult::Waiting(wait),
-            Err(outcomes) => ProduceResult::Done(outcomes),
+            Ok(wait) => ProduceResult::Delayed(wait),
+            Err(outcomes) => ProduceResult::Complete(outcomes),
         }
     }
 }
@@ -155,8 +155,8 @@ impl Run<'_> {
             Err(ReplicaError::Client(refusal)) => {
                 return PartitionAppendResult::refused(refusal.clone(), NO_OFFSET);
             }
-            Err(ReplicaError::NotNow(not_now)) => return PartitionAppendResult::refused(*not_now, NO_OFFSET),
-            Err(ReplicaError::Offline | ReplicaError::Damaged) => {
+            Err(ReplicaError::Retriable(not_now)) => return PartitionAppendResult::refused(*not_now, NO_OFFSET),
+            Err(ReplicaError::Offline | ReplicaError::Corrupt) => {
                 return PartitionAppendResult::refused(ReplicaError::Offline, NO_OFFSET);
             }
         };
@@ -172,7 +172,7 @@ impl Run<'_> {
         checked: Option<Result<CheckedBatch, BatchError>>,
     ) -> PartitionAppendResult {
         let partition = topic.partition(part.partition);
-        if matches!(partition, Err(ReplicaError::NotNow(RetriableReplicaError::UnknownPartition))) {
+        if matches!(partition, Err(ReplicaError::Retriable(RetriableReplicaError::UnknownPartition))) {
             return PartitionAppendResult::refused(RetriableReplicaError::UnknownPartition, NO_OFFSET);
         }
         let prepared = match (checked, extract_single_batch(&part.records, self.ask.version)) {
@@ -181,13 +181,13 @@ impl Run<'_> {
             (None, Err(error)) => return PartitionAppendResult::refused(error, NO_OFFSET),
         };
         if !(-1..=1).contains(&self.ask.acks) {
-            return PartitionAppendResult::refused(ReplicaClientError::Acks(self.ask.acks), NO_OFFSET);
+            return PartitionAppendResult::refused(ReplicaClientError::InvalidRequiredAcks(self.ask.acks), NO_OFFSET);
         }
         // A heavy batch comes here a second time when it has been checked.
         if matches!(prepared, Prepared::Shaped(_)) {
             topic.counters.produce_requests.inc();
         }
-        if topic.is_internal && !self.ask.internal_allowed {
+        if topic.is_internal && !self.ask.internal_topics_allowed {
             return PartitionAppendResult::refused(ReplicaClientError::InternalTopic, NO_OFFSET);
         }
         let partition = match partition {
@@ -206,7 +206,7 @@ impl Run<'_> {
             return PartitionAppendResult::refused(BatchError::BudgetExceeded, NO_OFFSET);
         }
         let (outcome, flush, failure) = partition.locked(|state, wakes| {
-            let (config, proof) = (&config, part.proof);
+            let (config, proof) = (&config, part.verification_guard);
             let target = Target { at, partition: &partition, config, proof };
             let (outcome, failure) = self.append(target, state, wakes, &checked);
             (outcome, state.flush_due(config), failure)
@@ -280,7 +280,7 @@ impl Run<'_> {
         let log_start_offset = log.start_offset();
         let all = self.ask.acks == -1;
         if all && in_sync < needed {
-            let few = RetriableReplicaError::TooFewReplicas { in_sync, needed };
+            let few = RetriableReplicaError::NotEnoughReplicas { in_sync, needed };
             return (PartitionAppendResult::refused(few, log_start_offset), None);
         }
         let batch = match checked {
@@ -347,7 +347,7 @@ fn counts_as_failure(error: &ReplicaError) -> bool {
             !matches!(error, BatchError::TooLarge { .. } | BatchError::Corrupt { .. })
         }
         ReplicaError::Client(ReplicaClientError::Log(fault)) => !over_segment(fault),
-        other => matches!(other, ReplicaError::NotNow(RetriableReplicaError::TooFewReplicas { .. })),
+        other => matches!(other, ReplicaError::Retriable(RetriableReplicaError::NotEnoughReplicas { .. })),
     }
 }
 

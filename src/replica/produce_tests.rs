@@ -34,7 +34,7 @@ async fn a_request_is_judged_partition_by_partition_in_kafkas_order() {
     ];
     for (name, partition, acks, records, outcome, base, log_start) in table {
         let ask = node.produce_ask(acks, vec![(partition, records)]);
-        let ProduceResult::Done(outcomes) = node.replicas.produce(ask).await else { panic!("{name}") };
+        let ProduceResult::Complete(outcomes) = node.replicas.produce(ask).await else { panic!("{name}") };
         let got = (short(&outcomes[0]), outcomes[0].log_start_offset);
         assert_eq!(got, ((outcome, base), log_start), "{name}");
     }
@@ -89,7 +89,7 @@ async fn a_log_append_time_topic_tells_and_stores_its_own_clock() {
     let outcomes = node.produce(vec![(0, stamped(&[(5, "a"), (6, "b")]))]).await;
     assert_eq!((short(&outcomes[0]), outcomes[0].log_append_time_ms), (("ok", 0), NOW_MS + 3000));
     let answer = node.replicas.fetch(node.fetch_ask(&[(0, 0, 1000)])).await;
-    let read = answer.parts[0].outcome.as_ref().unwrap().slices.as_ref().unwrap().read().unwrap();
+    let read = answer.partitions[0].result.as_ref().unwrap().slices.as_ref().unwrap().read().unwrap();
     let records: Result<Vec<_>, _> = batch::records(&read).collect();
     let stamps: Vec<i64> = records.unwrap().iter().map(|record| record.timestamp).collect();
     assert_eq!(stamps, [NOW_MS + 3000; 2]);
@@ -103,19 +103,19 @@ async fn min_insync_replicas_counts_what_there_is() {
     assert_eq!(node.put(batch(&["alone"])).await, 0, "one replica is all there is");
     node.apply([partition(1, 2, 1, &[1, 2])]);
     let ask = |acks| node.produce_ask(acks, vec![(2, batch(&["a"]))]);
-    let ProduceResult::Waiting(wait) = node.replicas.produce(ask(-1)).await else { panic!("follower") };
-    assert_eq!(short(&wait.done().await[0]), ("timed out", 0));
-    let ProduceResult::Done(done) = node.replicas.produce(ask(1)).await else { panic!("leader only") };
+    let ProduceResult::Delayed(wait) = node.replicas.produce(ask(-1)).await else { panic!("follower") };
+    assert_eq!(short(&wait.wait().await[0]), ("timed out", 0));
+    let ProduceResult::Complete(done) = node.replicas.produce(ask(1)).await else { panic!("leader only") };
     assert_eq!(short(&done[0]), ("ok", 1));
-    let ProduceResult::Waiting(wait) = node.replicas.produce(ask(-1)).await else { panic!("follower") };
+    let ProduceResult::Delayed(wait) = node.replicas.produce(ask(-1)).await else { panic!("follower") };
     node.apply([change(1, 2, -2, Some(&[1]))]);
-    let ProduceResult::Done(few) =
+    let ProduceResult::Complete(few) =
         node.replicas.produce(node.produce_ask(-1, vec![(2, batch(&["a"]))])).await
     else {
         panic!("refused at once")
     };
     assert_eq!(short(&few[0]), ("few replicas", -1));
-    assert_eq!(short(&wait.done().await[0]), ("timed out", 2), "below min ISR nothing commits");
+    assert_eq!(short(&wait.wait().await[0]), ("timed out", 2), "below min ISR nothing commits");
 }
 
 #[tokio::test(start_paused = true)]
@@ -123,10 +123,10 @@ async fn a_lost_leadership_ends_the_wait_for_acknowledgement() {
     let mut node = Node::with_topic(&[]);
     node.apply([partition(1, 2, 1, &[1, 2])]);
     let ask = node.produce_ask(-1, vec![(2, batch(&["a"])), (0, batch(&["b"]))]);
-    let ProduceResult::Waiting(wait) = node.replicas.produce(ask).await else { panic!("waits") };
+    let ProduceResult::Delayed(wait) = node.replicas.produce(ask).await else { panic!("waits") };
     let started = node.env.clock.now();
     node.apply([change(1, 2, 2, None)]);
-    let outcomes = wait.done().await;
+    let outcomes = wait.wait().await;
     assert_eq!(outcomes.iter().map(short).collect::<Vec<_>>(), [("not leader", 0), ("ok", 0)]);
     assert_eq!(node.env.clock.now(), started);
     let outcomes = node.produce(vec![(2, batch(&["c"]))]).await;
@@ -140,13 +140,13 @@ async fn with_flush_messages_one_nothing_is_acknowledged_before_it_is_durable() 
     for acks in [1, -1] {
         let before = node.partition(0).offsets().unwrap();
         let ask = node.produce_ask(acks, vec![(0, batch(&["a"]))]);
-        let ProduceResult::Waiting(wait) = node.replicas.produce(ask).await else {
+        let ProduceResult::Delayed(wait) = node.replicas.produce(ask).await else {
             panic!("acks={acks}: waits for the disk")
         };
         let high_watermark = node.partition(0).offsets().unwrap().high_watermark;
         assert_eq!(high_watermark, before.high_watermark);
         flusher.run_once(&node.env.files, &node.replicas.on_failure());
-        assert_eq!(short(&wait.done().await[0]), ("ok", before.log_end), "acks={acks}");
+        assert_eq!(short(&wait.wait().await[0]), ("ok", before.log_end), "acks={acks}");
         let now = node.partition(0).offsets().unwrap();
         assert_eq!(now.high_watermark, before.log_end + 1);
     }
@@ -159,14 +159,14 @@ async fn the_timeout_of_a_producer_is_for_replicas_and_not_for_the_disk() {
     for acks in [1, -1] {
         let ask = node.produce_ask(acks, vec![(0, batch(&["a"]))]);
         let ask = ProduceParams { timeout: Duration::ZERO, ..ask };
-        let ProduceResult::Waiting(wait) = node.replicas.produce(ask).await else {
+        let ProduceResult::Delayed(wait) = node.replicas.produce(ask).await else {
             panic!("acks={acks}: waits for the disk")
         };
         let flush = async {
             node.env.clock.sleep(Duration::from_secs(3)).await;
             flusher.run_once(&node.env.files, &node.replicas.on_failure());
         };
-        let (outcomes, ()) = tokio::join!(wait.done(), flush);
+        let (outcomes, ()) = tokio::join!(wait.wait(), flush);
         assert_eq!(short(&outcomes[0]).0, "ok", "acks={acks}");
     }
 }
@@ -193,7 +193,7 @@ async fn what_a_kill_left_unflushed_is_flushed_by_itself() {
 #[tokio::test(start_paused = true)]
 async fn what_a_kill_left_unflushed_is_flushed_before_the_ports_open() {
     let node = left_unflushed_by_a_kill().await;
-    node.replicas.flush_what_a_crash_left().await;
+    node.replicas.flush_recovered_logs().await;
     assert_eq!(node.partition(0).offsets().unwrap().high_watermark, 2);
 }
 
@@ -202,14 +202,14 @@ async fn a_flush_that_a_full_disk_stops_waits_and_takes_nothing_offline() {
     let node = Node::with_topic(&[("flush.messages", "1")]);
     let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::by_hand);
     let ask = node.produce_ask(-1, vec![(0, batch(&["a"]))]);
-    let ProduceResult::Waiting(wait) = node.replicas.produce(ask).await else { panic!("waits") };
+    let ProduceResult::Delayed(wait) = node.replicas.produce(ask).await else { panic!("waits") };
     let crate::env::Files::Sim(disk) = &node.env.files else { panic!("simulated") };
     disk.inject_fault(crate::env::FileOp::Write, 0, 28);
     for high_watermark in [0, 1] {
         flusher.run_once(&node.env.files, &node.replicas.on_failure());
         assert_eq!(node.partition(0).offsets().unwrap().high_watermark, high_watermark);
     }
-    assert_eq!(short(&wait.done().await[0]), ("ok", 0));
+    assert_eq!(short(&wait.wait().await[0]), ("ok", 0));
     assert!(node.failed_dirs.lock().unwrap().is_empty());
 }
 
@@ -221,7 +221,7 @@ async fn a_sealed_segment_is_flushed_without_being_asked_for() {
         node.put(batch(&[&"v".repeat(500)])).await;
     }
     flusher.run_once(&node.env.files, &node.replicas.on_failure());
-    let points = node.partition(0).look(|log| (log.durable_until(), log.active_base_offset()));
+    let points = node.partition(0).with_log(|log| (log.durable_until(), log.active_base_offset()));
     assert_eq!(points.unwrap(), (4, 4));
 }
 
@@ -235,10 +235,10 @@ async fn internal_topics_are_closed_to_producers() {
             topic: Ok(topic.clone()),
             partition: 0,
             records: batch(&["a"]),
-            proof: crate::common::VerificationGuard::NotRequired,
+            verification_guard: crate::common::VerificationGuard::NotRequired,
         };
-        let ask = ProduceParams { internal_allowed, parts: vec![part], ..node.produce_ask(1, vec![]) };
-        let ProduceResult::Done(done) = node.replicas.produce(ask).await else { panic!("done") };
+        let ask = ProduceParams { internal_topics_allowed: internal_allowed, partitions: vec![part], ..node.produce_ask(1, vec![]) };
+        let ProduceResult::Complete(done) = node.replicas.produce(ask).await else { panic!("done") };
         assert_eq!(short(&done[0]).0, word);
     }
 }
@@ -257,7 +257,7 @@ async fn a_batch_that_decompresses_to_much_waits_for_another_thread_and_is_store
     drop(taken);
     assert_eq!(put.await, 0);
     let answer = node.replicas.fetch(node.fetch_ask(&[(0, 0, 1)])).await;
-    let read = answer.parts[0].outcome.as_ref().unwrap().slices.as_ref().unwrap().read().unwrap();
+    let read = answer.partitions[0].result.as_ref().unwrap().slices.as_ref().unwrap().read().unwrap();
     assert_eq!(read[batch::HEADER_BYTES..], sent[batch::HEADER_BYTES..]);
 }
 

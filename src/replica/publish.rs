@@ -19,7 +19,7 @@ use crate::storage::{DeletedLog, Log, LogConfig};
 
 impl Replicas {
     /// One step of the image. Not to be called from two threads at once.
-    pub fn publish(self: &Arc<Self>, delta: &MetadataDelta) {
+    pub fn apply_delta(self: &Arc<Self>, delta: &MetadataDelta) {
         let mut unclaimed = self.publishing();
         let mut topics = Topics::clone(&self.topics.load());
         for deleted in delta.deleted_topics() {
@@ -111,7 +111,7 @@ impl Replicas {
     }
 
     /// Before the ports open, so that nobody sees a high watermark below what was acknowledged.
-    pub async fn flush_what_a_crash_left(self: &Arc<Self>) {
+    pub async fn flush_recovered_logs(self: &Arc<Self>) {
         let mut waiting = self.partitions();
         waiting.retain(|partition| partition.waits_for_flush());
         if waiting.is_empty() {
@@ -151,7 +151,7 @@ impl Replicas {
         if slots.len() <= at {
             slots.resize(at + 1, elsewhere.clone());
         }
-        let mine = change.after.replicas.contains(&self.config.node);
+        let mine = change.after.replicas.contains(&self.config.broker_id);
         match (&slots[at], mine) {
             (Slot::Here(partition), true) => {
                 self.lead_or_follow(partition, change);
@@ -170,7 +170,7 @@ impl Replicas {
     }
 
     fn lead_or_follow(&self, partition: &Arc<Partition>, change: &PartitionChange<'_>) {
-        let role = Role::of(change.after, self.config.node);
+        let role = Role::of(change.after, self.config.broker_id);
         let home = self.dirs.get(partition.dir()).map(|dir| dir.logs.directory_id());
         if home.is_some_and(|home| home != role.directory) {
             self.moves_due.notify_one();
@@ -188,7 +188,7 @@ impl Replicas {
         is_start: bool,
     ) -> Arc<Partition> {
         let name = TopicPartition { topic: topic.name.clone(), partition: change.index };
-        let node = self.config.node;
+        let node = self.config.broker_id;
         let assigned = Role::of(change.after, node).directory;
         let is_elsewhere = self.may_be_offline(assigned, unclaimed.is_short, is_start);
         let claimed = self.claim((&name, topic), assigned, (is_elsewhere, !is_start), unclaimed);

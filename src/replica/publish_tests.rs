@@ -78,7 +78,7 @@ async fn a_failed_directory_takes_its_partitions_offline_and_is_told_once() {
     let outcome = node.produce(vec![(0, batch(&["b"]))]).await.remove(0);
     assert_eq!(short(&outcome), ("offline", -1));
     let answer = node.replicas.fetch(node.fetch_ask(&[(0, 0, 100)])).await;
-    assert_eq!(word(answer.parts[0].outcome.as_ref().unwrap_err()), "offline");
+    assert_eq!(word(answer.partitions[0].result.as_ref().unwrap_err()), "offline");
     assert!(node.replicas.online_dirs().is_empty());
     node.create("later", 5, 1, &[]);
     let later = node.replicas.partition("later", 0).unwrap();
@@ -154,7 +154,7 @@ async fn housekeeping_begins_after_its_delay_and_removes_files_when_they_are_due
         initial_delay: Duration::from_secs(10),
         retention: Duration::from_secs(300),
         checkpoints: Duration::from_secs(60),
-        producers: Duration::from_secs(600),
+        producer_expiration: Duration::from_secs(600),
         flush: None,
     };
     let files = node.env.files.clone();
@@ -162,7 +162,7 @@ async fn housekeeping_begins_after_its_delay_and_removes_files_when_they_are_due
         let names = files.list(std::path::Path::new("/data/t-0")).unwrap();
         names.iter().filter(|entry| entry.name.ends_with(".log.deleted")).count()
     };
-    let house = node.env.tasks.spawn_data(node.replicas.clone().keep_house(every));
+    let house = node.env.tasks.spawn_data(node.replicas.clone().run_housekeeping(every));
     #[rustfmt::skip]
     let table = [
         // seconds later  log start  files that wait
@@ -189,7 +189,7 @@ async fn segments_below_the_log_start_go_under_every_policy() {
         }
         node.partition(0).delete_records(5).unwrap();
         node.replicas.delete_old_segments(NOW_MS);
-        let segments = node.partition(0).look(|log| log.segment_count()).unwrap();
+        let segments = node.partition(0).with_log(|log| log.segment_count()).unwrap();
         assert_eq!(segments, 1, "`{policy}`");
         assert_eq!(node.partition(0).offsets().unwrap().log_start, 5);
     }
@@ -203,7 +203,7 @@ async fn housekeeping_writes_checkpoints_and_removes_deleted_logs_in_time() {
         initial_delay: Duration::from_secs(30),
         retention: Duration::from_secs(300),
         checkpoints: Duration::from_secs(5),
-        producers: Duration::from_secs(600),
+        producer_expiration: Duration::from_secs(600),
         flush: None,
     };
     let files = node.env.files.clone();
@@ -212,7 +212,7 @@ async fn housekeeping_writes_checkpoints_and_removes_deleted_logs_in_time() {
         let names = files.list(std::path::Path::new("/data")).unwrap();
         names.iter().any(|entry| entry.name.ends_with("-delete"))
     };
-    let house = node.env.tasks.spawn_data(node.replicas.clone().keep_house(every));
+    let house = node.env.tasks.spawn_data(node.replicas.clone().run_housekeeping(every));
     node.env.clock.sleep(Duration::from_secs(6)).await;
     assert!(files.exists(&path("replication-offset-checkpoint")));
     node.delete(1);
@@ -243,7 +243,7 @@ async fn futures_can_move_between_threads() {
     let node = Node::with_topic(&[]);
     let _ = is_send(node.replicas.fetch(node.fetch_ask(&[]))).await;
     let produced = is_send(node.replicas.produce(node.produce_ask(-1, vec![]))).await;
-    let ProduceResult::Done(done) = is_send(produced) else { panic!("nothing to wait for") };
+    let ProduceResult::Complete(done) = is_send(produced) else { panic!("nothing to wait for") };
     assert!(done.is_empty());
 }
 

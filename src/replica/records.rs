@@ -19,14 +19,14 @@ const LOOKED_AT_BYTES: usize = 1 << 20;
 
 impl Replicas {
     /// The records of each part, in order; a part whose records cannot be read is refused.
-    pub async fn records(&self, answer: &mut FetchResult) -> Vec<ResponseRecords> {
-        if answer.parts.iter().filter_map(slices).any(LogSlices::is_unchecked) {
+    pub async fn prepare_records(&self, answer: &mut FetchResult) -> Vec<ResponseRecords> {
+        if answer.partitions.iter().filter_map(slices).any(LogSlices::is_unchecked) {
             self.look_at_new(answer).await;
         }
         let (readers, mut room) = (&self.disk_readers, COPIED_BYTES_MAX);
-        let (mut all, mut has_any) = (Vec::with_capacity(answer.parts.len()), false);
-        for part in &mut answer.parts {
-            let Ok(LogReadInfo { slices: Some(slices), is_cold, .. }) = &part.outcome else {
+        let (mut all, mut has_any) = (Vec::with_capacity(answer.partitions.len()), false);
+        for part in &mut answer.partitions {
+            let Ok(LogReadInfo { slices: Some(slices), is_cold, .. }) = &part.result else {
                 all.push(ResponseRecords::default());
                 continue;
             };
@@ -41,9 +41,9 @@ impl Replicas {
                     continue;
                 }
                 // Left out; in a session it comes first the next time.
-                Ok(None) if has_any => part.outcome.iter_mut().for_each(|read| read.slices = None),
-                Ok(None) => part.outcome = Err(RetriableReplicaError::Full.into()),
-                Err(error) => part.outcome = Err(self.failed_to_read(part, error)),
+                Ok(None) if has_any => part.result.iter_mut().for_each(|read| read.slices = None),
+                Ok(None) => part.result = Err(RetriableReplicaError::ResourceExhausted.into()),
+                Err(error) => part.result = Err(self.failed_to_read(part, error)),
             }
             all.push(ResponseRecords::default());
         }
@@ -57,7 +57,7 @@ impl Replicas {
             Some((at, slices.clone()))
         };
         let new: Vec<(usize, LogSlices)> =
-            answer.parts.iter().enumerate().filter_map(new).collect();
+            answer.partitions.iter().enumerate().filter_map(new).collect();
         let mut new = new.into_iter().peekable();
         while new.peek().is_some() {
             let mut left = LOOKED_AT_BYTES;
@@ -70,12 +70,12 @@ impl Replicas {
             let look = move || turn.into_iter().map(LogSlices::looked_at).collect::<Vec<_>>();
             let mut looked = self.disk_readers.run(look).await.unwrap_or_default().into_iter();
             for at in places {
-                let part = &mut answer.parts[at];
+                let part = &mut answer.partitions[at];
                 let found = match looked.next() {
                     Some(found) => found.map_err(|error| self.failed_to_read(part, error)),
                     None => Err(ReplicaError::Offline),
                 };
-                match (found, &mut part.outcome) {
+                match (found, &mut part.result) {
                     (Ok(slices), Ok(read)) => read.slices = Some(slices),
                     (Err(error), outcome) => *outcome = Err(error),
                     (Ok(_), Err(_)) => {}
@@ -86,7 +86,7 @@ impl Replicas {
 }
 
 fn slices(part: &FetchedPartition) -> Option<&LogSlices> {
-    part.outcome.as_ref().ok()?.slices.as_ref()
+    part.result.as_ref().ok()?.slices.as_ref()
 }
 
 /// - `room`: what the answer may still copy.

@@ -27,12 +27,12 @@ async fn restarted(node: Node, configs: &[(&str, &str)]) -> Node {
 async fn ask(node: &Node, parts: &[(i32, Offset, i32)]) -> Records {
     let mut answer =
         node.replicas.fetch(FetchParams { max_bytes: 50 << 20, ..node.fetch_ask(parts) }).await;
-    let records = node.replicas.records(&mut answer).await;
-    let told = |(part, stored): (FetchedPartition, ResponseRecords)| match part.outcome {
+    let records = node.replicas.prepare_records(&mut answer).await;
+    let told = |(part, stored): (FetchedPartition, ResponseRecords)| match part.result {
         Ok(_) => Ok(stored),
         Err(error) => Err(word(&error)),
     };
-    answer.parts.into_iter().zip(records).map(told).collect()
+    answer.partitions.into_iter().zip(records).map(told).collect()
 }
 
 fn held(answers: &[Records]) -> usize {
@@ -115,13 +115,13 @@ async fn small_answers_are_copied_as_long_as_all_together_are_small() {
 async fn one_answer_of_many_small_parts_copies_a_megabyte_at_most() {
     let node = filled(20, 1000).await;
     let mut answer = node.replicas.fetch(node.fetch_ask(&[(0, 0, 10_000)])).await;
-    let part = answer.parts.remove(0);
-    let read = part.outcome.unwrap();
+    let part = answer.partitions.remove(0);
+    let read = part.result.unwrap();
     for _ in 0..500 {
-        let outcome = Ok(LogReadInfo { slices: read.slices.clone(), aborted: None, ..read });
-        answer.parts.push(FetchedPartition { topic: part.topic.clone(), partition: 0, outcome });
+        let outcome = Ok(LogReadInfo { slices: read.slices.clone(), aborted_transactions: None, ..read });
+        answer.partitions.push(FetchedPartition { topic: part.topic.clone(), partition: 0, result: outcome });
     }
-    let records = node.replicas.records(&mut answer).await;
+    let records = node.replicas.prepare_records(&mut answer).await;
     let held = held(&[records.into_iter().map(Ok).collect()]);
     assert!((COPIED_BYTES_MAX * 9 / 10..=COPIED_BYTES_MAX).contains(&held), "{held}");
 }
@@ -149,16 +149,16 @@ async fn beside_readers_who_hold_all_segments_open_others_get_on_by_copies() {
         next += read.len() as Offset;
     }
     let mut answer = node.replicas.fetch(node.fetch_ask(&[(1, 0, 40_000)])).await;
-    let part = answer.parts.remove(0);
-    let read = part.outcome.unwrap();
+    let part = answer.partitions.remove(0);
+    let read = part.result.unwrap();
     for _ in 0..100 {
-        let outcome = Ok(LogReadInfo { slices: read.slices.clone(), aborted: None, ..read });
-        answer.parts.push(FetchedPartition { topic: part.topic.clone(), partition: 1, outcome });
+        let outcome = Ok(LogReadInfo { slices: read.slices.clone(), aborted_transactions: None, ..read });
+        answer.partitions.push(FetchedPartition { topic: part.topic.clone(), partition: 1, result: outcome });
     }
-    let records = node.replicas.records(&mut answer).await;
+    let records = node.replicas.prepare_records(&mut answer).await;
     let held = held(&[records.into_iter().map(Ok).collect()]);
     assert!((COPIED_BYTES_MAX * 9 / 10..=COPIED_BYTES_MAX).contains(&held), "{held}");
-    assert!(answer.parts.iter().all(|part| part.outcome.is_ok()), "the others come next time");
+    assert!(answer.partitions.iter().all(|part| part.result.is_ok()), "the others come next time");
     drop(slow);
     assert!(in_file(ask(&node, &[(1, 0, 1 << 20)]).await[0].as_ref().unwrap()));
 }

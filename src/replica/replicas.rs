@@ -34,7 +34,7 @@ pub type OnDirFailed = Box<dyn Fn(&Path, bool) + Send + Sync>;
 
 /// What a node's replicas are made with.
 pub struct ReplicasConfig {
-    pub node: BrokerId,
+    pub broker_id: BrokerId,
     /// A topic without configs of its own has these; see [`Replicas::set_topic_defaults`].
     pub topic_defaults: TopicConfig,
     /// `num.recovery.threads.per.data.dir`; 1 where there are no threads.
@@ -47,7 +47,7 @@ pub struct ReplicasConfig {
     /// Those of the start; see [`Replicas::configure_directories`].
     pub directories: DirectorySettings,
     /// Log directories that could not be opened, as absolute paths.
-    pub dead_dirs: Vec<String>,
+    pub unopened_dirs: Vec<String>,
     /// Called when a log directory has failed; the second value: it was the last one.
     pub on_dir_failed: OnDirFailed,
 }
@@ -166,9 +166,9 @@ impl Replicas {
         let Opened { dirs, unclaimed, is_clean, dead } =
             directories::open(&env, (&config, image), dirs, last_broker_epoch)?;
         let mut config = config;
-        config.dead_dirs.extend(dead);
-        let is_clean = is_clean && config.dead_dirs.is_empty();
-        metrics.log_dirs_offline.set(config.dead_dirs.len() as i64);
+        config.unopened_dirs.extend(dead);
+        let is_clean = is_clean && config.unopened_dirs.is_empty();
+        metrics.log_dirs_offline.set(config.unopened_dirs.len() as i64);
         let waits = |kind| metrics.delayed.with_label_values(&[kind]);
         let waiting = Waiting { produce: waits("Produce"), fetch: waits("Fetch") };
         let scraped = metrics.clone();
@@ -221,7 +221,7 @@ impl Replicas {
     }
 
     /// Whether the last stop was clean in all directories.
-    pub fn was_clean(&self) -> bool {
+    pub fn had_clean_shutdown(&self) -> bool {
         self.is_clean
     }
 
@@ -249,12 +249,12 @@ impl Replicas {
     }
 
     /// A topic as a request names it, known or not.
-    pub fn named(&self, name: &str) -> TopicRef {
+    pub fn resolve_name(&self, name: &str) -> TopicRef {
         self.topic(name).map_or_else(|| TopicRef::Name(name.into()), TopicRef::Known)
     }
 
     /// See [`Replicas::named`].
-    pub fn with_id(&self, id: TopicId) -> TopicRef {
+    pub fn resolve_id(&self, id: TopicId) -> TopicRef {
         self.topic_by_id(id).map_or(TopicRef::Id(id), TopicRef::Known)
     }
 
@@ -263,9 +263,9 @@ impl Replicas {
         let found = match topic {
             // By id a topic that is gone does not come back.
             TopicRef::Known(known) if by_id || !known.is_gone() => return,
-            TopicRef::Known(gone) => self.named(&gone.name),
+            TopicRef::Known(gone) => self.resolve_name(&gone.name),
             TopicRef::Name(name) => self.topic(name).map_or(topic.clone(), TopicRef::Known),
-            TopicRef::Id(id) => self.with_id(*id),
+            TopicRef::Id(id) => self.resolve_id(*id),
         };
         *topic = found;
     }

@@ -29,9 +29,9 @@ pub enum FetchSessionError {
     #[error("fetch session {id} is not known here")]
     NotFound { id: i32 },
     #[error("fetch session {id} is at epoch {expected}, not {asked}")]
-    Epoch { id: i32, asked: i32, expected: i32 },
+    InvalidEpoch { id: i32, asked: i32, expected: i32 },
     #[error("fetch session {id} names topics in the other way")]
-    TopicIds { id: i32 },
+    TopicIdMismatch { id: i32 },
 }
 
 /// What a Fetch says of its session.
@@ -43,14 +43,14 @@ pub struct FetchSessionParams {
     /// A follower's session may push out consumers'.
     pub privileged: bool,
     /// Added or changed partitions; all of them where no session exists.
-    pub parts: Vec<FetchPartition>,
+    pub partitions: Vec<FetchPartition>,
     pub forgotten: Vec<(TopicRef, i32)>,
 }
 
 /// The partitions to fetch now, and how to answer.
 pub struct Fetching {
     /// All partitions, in the order to serve them.
-    pub parts: Vec<FetchPartition>,
+    pub partitions: Vec<FetchPartition>,
     pub ticket: SessionTicket,
 }
 
@@ -144,7 +144,7 @@ impl Session {
 impl Cached {
     /// Whether the client must be told, and takes down that it is.
     fn must_tell(&mut self, now: &FetchedPartition) -> bool {
-        let Ok(read) = &now.outcome else {
+        let Ok(read) = &now.result else {
             // When the error goes the partition is told again, changed or not.
             self.high_watermark = -1;
             return true;
@@ -153,7 +153,7 @@ impl Cached {
             || self.log_start_offset != read.log_start_offset;
         self.high_watermark = read.high_watermark;
         self.log_start_offset = read.log_start_offset;
-        changed || read.size_bytes() > 0 || read.diverging.is_some()
+        changed || read.size_bytes() > 0 || read.diverging_epoch.is_some()
     }
 }
 
@@ -213,8 +213,8 @@ impl Sessions {
     /// # Errors
     /// [`SessionError`]: for the whole request; the session stays as it was, unless it has grown
     /// too large.
-    pub fn open(&self, ask: FetchSessionParams, now: Instant) -> Result<Fetching, FetchSessionError> {
-        let FetchSessionParams { id, epoch, by_topic_id, privileged, parts, forgotten } = ask;
+    pub fn begin_fetch(&self, ask: FetchSessionParams, now: Instant) -> Result<Fetching, FetchSessionError> {
+        let FetchSessionParams { id, epoch, by_topic_id, privileged, partitions: parts, forgotten } = ask;
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
             lock(&self.by_id).remove(&id);
             let kind = match epoch {
@@ -222,16 +222,16 @@ impl Sessions {
                 _ => Kind::Full { by_topic_id, privileged },
             };
             let parts = unique(parts, by_topic_id, &self.hasher);
-            return Ok(Fetching { parts, ticket: SessionTicket(kind) });
+            return Ok(Fetching { partitions: parts, ticket: SessionTicket(kind) });
         }
         let mut by_id = lock(&self.by_id);
         let shared = by_id.get(&id).cloned().ok_or(FetchSessionError::NotFound { id })?;
         let mut session = lock(&shared);
         if session.epoch != epoch {
-            return Err(FetchSessionError::Epoch { id, asked: epoch, expected: session.epoch });
+            return Err(FetchSessionError::InvalidEpoch { id, asked: epoch, expected: session.epoch });
         }
         if session.by_topic_id != by_topic_id {
-            return Err(FetchSessionError::TopicIds { id });
+            return Err(FetchSessionError::TopicIdMismatch { id });
         }
         let size_before = session.order.len();
         parts.iter().for_each(|part| session.add(part.clone(), None));
@@ -243,7 +243,7 @@ impl Sessions {
             drop(session);
             // Named and forgotten in one request: they are answered, as in Kafka.
             let parts = unique(parts, by_topic_id, &self.hasher);
-            return Ok(Fetching { parts, ticket: SessionTicket(Kind::Sessionless) });
+            return Ok(Fetching { partitions: parts, ticket: SessionTicket(Kind::Sessionless) });
         }
         session.used = now;
         session.advance();
@@ -256,14 +256,14 @@ impl Sessions {
             return Err(FetchSessionError::NotFound { id });
         }
         let ticket = SessionTicket(Kind::Incremental { session: shared, epoch });
-        Ok(Fetching { parts, ticket })
+        Ok(Fetching { partitions: parts, ticket })
     }
 
     /// Cuts `answer` to what the client must be told, and gives the session id to answer with.
     ///
     /// # Errors
     /// [`SessionError::Epoch`]: another request took the session on meanwhile.
-    pub fn close(
+    pub fn finish_fetch(
         &self,
         ticket: SessionTicket,
         answer: &mut FetchResult,
@@ -273,15 +273,15 @@ impl Sessions {
         match ticket.0 {
             Kind::Sessionless => Ok(NO_SESSION),
             Kind::Full { by_topic_id, privileged } => {
-                Ok(self.create(by_topic_id, privileged, asked, &answer.parts, now))
+                Ok(self.create(by_topic_id, privileged, asked, &answer.partitions, now))
             }
             Kind::Incremental { session, epoch } => {
                 let mut session = lock(&session);
                 if session.epoch != epoch {
                     let (id, expected) = (session.id, session.epoch);
-                    return Err(FetchSessionError::Epoch { id, asked: epoch, expected });
+                    return Err(FetchSessionError::InvalidEpoch { id, asked: epoch, expected });
                 }
-                tell_changes(&mut session, &mut answer.parts);
+                tell_changes(&mut session, &mut answer.partitions);
                 Ok(session.id)
             }
         }
@@ -361,7 +361,7 @@ fn tell_changes(session: &mut Session, parts: &mut Vec<FetchedPartition>) {
         let Some(cached) = place.and_then(|place| session.order.get_mut(&place)) else {
             return true;
         };
-        if part.outcome.as_ref().is_ok_and(|read| read.size_bytes() > 0) {
+        if part.result.as_ref().is_ok_and(|read| read.size_bytes() > 0) {
             data.extend(place);
         }
         cached.must_tell(part)

@@ -30,7 +30,7 @@ fn ask(id: i32, epoch: i32, parts: &[i32]) -> FetchSessionParams {
         epoch,
         by_topic_id: false,
         privileged: false,
-        parts: parts.iter().map(|partition| asked(*partition, 0)).collect(),
+        partitions: parts.iter().map(|partition| asked(*partition, 0)).collect(),
         forgotten: Vec::new(),
     }
 }
@@ -41,8 +41,8 @@ fn idle(high_watermark: Offset, log_start_offset: Offset) -> Result<LogReadInfo,
         high_watermark,
         last_stable_offset: high_watermark,
         log_start_offset,
-        aborted: None,
-        diverging: None,
+        aborted_transactions: None,
+        diverging_epoch: None,
         slices: None,
         is_cold: false,
     })
@@ -59,15 +59,15 @@ fn answer(
     now: Instant,
     tell: impl Fn(i32) -> Result<LogReadInfo, ReplicaError>,
 ) -> Told {
-    let Fetching { parts, ticket } = sessions.open(ask, now)?;
+    let Fetching { partitions: parts, ticket } = sessions.begin_fetch(ask, now)?;
     let fetched = |part: &FetchPartition| FetchedPartition {
         topic: part.topic.clone(),
         partition: part.partition,
-        outcome: tell(part.partition),
+        result: tell(part.partition),
     };
-    let mut answer = FetchResult { parts: parts.iter().map(fetched).collect() };
-    let id = sessions.close(ticket, &mut answer, parts, now)?;
-    Ok((id, answer.parts.iter().map(|part| part.partition).collect()))
+    let mut answer = FetchResult { partitions: parts.iter().map(fetched).collect() };
+    let id = sessions.finish_fetch(ticket, &mut answer, parts, now)?;
+    Ok((id, answer.partitions.iter().map(|part| part.partition).collect()))
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn a_session_tells_what_changed_and_refuses_wrong_epochs() {
     let moved = |partition: i32| idle(if partition == 1 { 6 } else { 5 }, 0);
     let failed = |partition: i32| if partition == 0 { unknown() } else { idle(6, 0) };
     let trimmed = |_| idle(6, 3);
-    let wrong = |asked, expected| Err(FetchSessionError::Epoch { id, asked, expected });
+    let wrong = |asked, expected| Err(FetchSessionError::InvalidEpoch { id, asked, expected });
     #[rustfmt::skip]
     let table: [(&str, i32, &Tell<'_>, Told); 9] = [
         ("idle",                  1, &|_| idle(5, 0), Ok((id, vec![]))),
@@ -113,8 +113,8 @@ fn partitions_join_change_and_leave_a_session() {
     assert_eq!(answer(&sessions, ask(id, 1, &[2]), at(0), tell), Ok((id, vec![2])));
     let mut forget = ask(id, 2, &[]);
     forget.forgotten = vec![(TopicRef::Name("t".into()), 0)];
-    let fetching = sessions.open(forget, at(0)).unwrap();
-    assert_eq!(fetching.parts.iter().map(|p| p.partition).collect::<Vec<_>>(), [2]);
+    let fetching = sessions.begin_fetch(forget, at(0)).unwrap();
+    assert_eq!(fetching.partitions.iter().map(|p| p.partition).collect::<Vec<_>>(), [2]);
     let mut all = ask(id, 3, &[5]);
     all.forgotten = vec![(TopicRef::Name("t".into()), 2), (TopicRef::Name("t".into()), 5)];
     assert_eq!(answer(&sessions, all, at(0), tell), Ok((NO_SESSION, vec![5])));
@@ -128,7 +128,7 @@ fn a_session_is_closed_replaced_and_bound_to_its_way_of_naming() {
     let tell = |_| idle(5, 0);
     let (id, _) = answer(&sessions, ask(0, 0, &[0]), at(0), tell).unwrap();
     let by_id = FetchSessionParams { by_topic_id: true, ..ask(id, 1, &[]) };
-    assert_eq!(answer(&sessions, by_id, at(0), tell), Err(FetchSessionError::TopicIds { id }));
+    assert_eq!(answer(&sessions, by_id, at(0), tell), Err(FetchSessionError::TopicIdMismatch { id }));
     let (next, _) = answer(&sessions, ask(id, 0, &[0]), at(0), tell).unwrap();
     assert_ne!(next, id);
     let gone = Err(FetchSessionError::NotFound { id });
@@ -161,7 +161,7 @@ fn a_full_cache_gives_way_to_who_is_worth_more() {
         let newcomer = FetchSessionParams { privileged, ..ask(0, 0, &parts) };
         let (new, _) = answer(&sessions, newcomer, at(now), tell).unwrap();
         assert_eq!(new != NO_SESSION, place, "at {now}, used {used}, {privileged}, {size}");
-        let old_is_there = sessions.open(ask(id, 2, &[]), at(now)).is_ok();
+        let old_is_there = sessions.begin_fetch(ask(id, 2, &[]), at(now)).is_ok();
         assert_eq!(old_is_there, !place);
     }
 }
@@ -170,8 +170,8 @@ fn a_full_cache_gives_way_to_who_is_worth_more() {
 fn a_partition_named_twice_counts_once_as_asked_last() {
     let sessions = sessions(1);
     let mut twice = ask(0, -1, &[1, 2]);
-    twice.parts.push(asked(1, 77));
-    let parts = sessions.open(twice, at(0)).unwrap().parts;
+    twice.partitions.push(asked(1, 77));
+    let parts = sessions.begin_fetch(twice, at(0)).unwrap().partitions;
     let named: Vec<_> = parts.iter().map(|p| (p.partition, p.fetch_offset)).collect();
     assert_eq!(named, [(1, 77), (2, 0)]);
 }

@@ -60,8 +60,8 @@ async fn producers_and_readers_are_told_to_come_back_and_nothing_goes_offline() 
     let mut told = Vec::new();
     for _ in 0..IN_A_ROW {
         let mut answer = node.replicas.fetch(node.fetch_ask(&[(0, 0, 1_000)])).await;
-        node.replicas.records(&mut answer).await;
-        told.push(match &answer.parts[0].outcome {
+        node.replicas.prepare_records(&mut answer).await;
+        told.push(match &answer.partitions[0].result {
             Ok(read) if read.size_bytes() > 0 => "read",
             Ok(_) => "nothing",
             Err(error) => word(error),
@@ -81,7 +81,7 @@ async fn a_flush_is_put_off_at_any_call_and_acknowledged_later() {
         let mut waits = Vec::new();
         for _ in 0..5 {
             let ask = node.produce_ask(-1, vec![(0, batch(&[&value]))]);
-            let ProduceResult::Waiting(wait) = node.replicas.produce(ask).await else { panic!("waits") };
+            let ProduceResult::Delayed(wait) = node.replicas.produce(ask).await else { panic!("waits") };
             waits.push(wait);
         }
         fail_in_a_row(&disk_of(&node), FileOp::Open, spare, EMFILE);
@@ -91,7 +91,7 @@ async fn a_flush_is_put_off_at_any_call_and_acknowledged_later() {
             assert!(put_off < 100, "never flushed");
         }
         for (at, wait) in waits.into_iter().enumerate() {
-            assert_eq!(short(&wait.done().await[0]), ("ok", at as i64));
+            assert_eq!(short(&wait.wait().await[0]), ("ok", at as i64));
         }
         assert!(node.failed_dirs.lock().unwrap().is_empty(), "call {spare}");
         disk_of(&node).crash(spare);
@@ -107,14 +107,14 @@ async fn what_a_failed_fsync_dropped_is_never_acknowledged() {
         let node = settled(&[("flush.messages", "1")]).await;
         let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::by_hand);
         let ask = node.produce_ask(-1, vec![(0, batch(&["a"]))]);
-        let ProduceResult::Waiting(wait) = node.replicas.produce(ask).await else { panic!("waits") };
+        let ProduceResult::Delayed(wait) = node.replicas.produce(ask).await else { panic!("waits") };
         disk_of(&node).inject_fault(FileOp::SyncData, 0, errno);
         // The second fsync succeeds, and knows nothing of what the first one dropped.
         for _ in 0..2 {
             flusher.flush(&node.partition(0), Until::End);
             flusher.run_once(&node.env.files, &node.replicas.on_failure());
         }
-        assert_eq!(short(&wait.done().await[0]).0, "offline", "{errno}");
+        assert_eq!(short(&wait.wait().await[0]).0, "offline", "{errno}");
         assert_eq!(*node.failed_dirs.lock().unwrap(), [true], "{errno}");
     }
 }

@@ -70,7 +70,7 @@ impl Node {
         let failed = failed_dirs.clone();
         let config = ReplicasConfig {
             memory: ReplicaMemoryLimits::default(),
-            node: BrokerId(1),
+            broker_id: BrokerId(1),
             topic_defaults: TopicConfig::default(),
             recovery_threads: 1,
             fetch_bytes_max: 57_671_680,
@@ -83,7 +83,7 @@ impl Node {
                 },
                 producer_expiration_ms: 86_400_000,
             },
-            dead_dirs: dead.iter().map(|path| (*path).to_owned()).collect(),
+            unopened_dirs: dead.iter().map(|path| (*path).to_owned()).collect(),
             on_dir_failed: Box::new(move |_, last| failed.lock().unwrap().push(last)),
         };
         let metrics = Arc::new(Metrics::new());
@@ -114,7 +114,7 @@ impl Node {
             after.apply(&record, Position(after.end_offset));
         }
         let delta = MetadataDelta::between(self.image.clone(), Arc::new(after));
-        self.replicas.publish(&delta);
+        self.replicas.apply_delta(&delta);
         self.image = delta.after;
     }
 
@@ -138,21 +138,21 @@ impl Node {
     /// Produces to `t` with acks=all and waits for the outcomes.
     pub async fn produce(&self, parts: Vec<(i32, Bytes)>) -> Vec<PartitionAppendResult> {
         match self.replicas.produce(self.produce_ask(-1, parts)).await {
-            ProduceResult::Done(outcomes) => outcomes,
-            ProduceResult::Waiting(wait) => wait.done().await,
+            ProduceResult::Complete(outcomes) => outcomes,
+            ProduceResult::Delayed(wait) => wait.wait().await,
         }
     }
 
     pub fn produce_ask(&self, acks: i16, parts: Vec<(i32, Bytes)>) -> ProduceParams {
         let topic = || self.replicas.topic("t").ok_or_else(ReplicaError::unknown);
         let proof = crate::common::VerificationGuard::NotRequired;
-        let part = |(partition, records)| PartitionAppend { topic: topic(), partition, records, proof };
+        let part = |(partition, records)| PartitionAppend { topic: topic(), partition, records, verification_guard: proof };
         ProduceParams {
             acks,
             timeout: Duration::from_secs(5),
             version: 9,
-            internal_allowed: false,
-            parts: parts.into_iter().map(part).collect(),
+            internal_topics_allowed: false,
+            partitions: parts.into_iter().map(part).collect(),
         }
     }
 
@@ -165,7 +165,7 @@ impl Node {
 
     pub fn fetch_ask(&self, parts: &[(i32, Offset, i32)]) -> FetchParams {
         let asked = |(partition, fetch_offset, bytes_max): &(i32, Offset, i32)| FetchPartition {
-            topic: self.replicas.named("t"),
+            topic: self.replicas.resolve_name("t"),
             partition: *partition,
             fetch_offset: *fetch_offset,
             bytes_max: *bytes_max,
@@ -178,7 +178,7 @@ impl Node {
             min_bytes: 1,
             max_bytes: 1 << 20,
             by_topic_id: false,
-            parts: parts.iter().map(asked).collect(),
+            partitions: parts.iter().map(asked).collect(),
         }
     }
 }
@@ -256,22 +256,22 @@ pub fn word(error: &ReplicaError) -> &'static str {
     use crate::storage::LogClientError;
     match error {
         ReplicaError::Offline => "offline",
-        ReplicaError::Damaged => "damaged",
-        ReplicaError::NotNow(not_now) => match not_now {
+        ReplicaError::Corrupt => "damaged",
+        ReplicaError::Retriable(not_now) => match not_now {
             RetriableReplicaError::UnknownPartition => "unknown",
             RetriableReplicaError::NotLeader { .. } => "not leader",
             RetriableReplicaError::FencedLeaderEpoch { .. } => "fenced epoch",
             RetriableReplicaError::UnknownLeaderEpoch { .. } => "unknown epoch",
-            RetriableReplicaError::TooFewReplicas { .. } => "few replicas",
-            RetriableReplicaError::TooFewReplicasAfter { .. } => "few replicas after",
+            RetriableReplicaError::NotEnoughReplicas { .. } => "few replicas",
+            RetriableReplicaError::NotEnoughReplicasAfterAppend { .. } => "few replicas after",
             RetriableReplicaError::TimedOut => "timed out",
             RetriableReplicaError::OffsetNotAvailable => "not available",
-            RetriableReplicaError::Full => "full",
+            RetriableReplicaError::ResourceExhausted => "full",
         },
         ReplicaError::Client(refusal) => match refusal {
             ReplicaClientError::UnknownTopicId => "unknown id",
             ReplicaClientError::InconsistentTopicId => "inconsistent id",
-            ReplicaClientError::Acks(_) => "acks",
+            ReplicaClientError::InvalidRequiredAcks(_) => "acks",
             ReplicaClientError::InternalTopic => "internal",
             ReplicaClientError::Batch(BatchError::Corrupt { .. }) => "corrupt",
             ReplicaClientError::Batch(BatchError::Framing(_)) => "unreadable",
@@ -283,14 +283,14 @@ pub fn word(error: &ReplicaError) -> &'static str {
             ReplicaClientError::Log(LogClientError::OutOfOrderSequence { .. }) => "out of order",
             ReplicaClientError::Log(LogClientError::StaleEpoch { .. }) => "stale epoch",
             ReplicaClientError::Log(_) => "log",
-            ReplicaClientError::OutOfRange { .. } => "out of range",
+            ReplicaClientError::OffsetOutOfRange { .. } => "out of range",
             ReplicaClientError::NotDeletable => "not deletable",
-            ReplicaClientError::Lookup(_) => "lookup",
-            ReplicaClientError::Twice(_) => "twice",
-            ReplicaClientError::Size(_) => "size",
-            ReplicaClientError::Deleted => "deleted",
+            ReplicaClientError::UnsupportedOffsetSpec(_) => "lookup",
+            ReplicaClientError::DuplicatePartition(_) => "twice",
+            ReplicaClientError::NegativeFetchSize(_) => "size",
+            ReplicaClientError::SegmentDeleted => "deleted",
             ReplicaClientError::NameTooLong => "name",
-            ReplicaClientError::Cordoned(_) => "cordoned",
+            ReplicaClientError::CordonedDirectory(_) => "cordoned",
             ReplicaClientError::UnknownDirectory(_) => "unknown dir",
         },
     }

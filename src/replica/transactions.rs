@@ -77,7 +77,7 @@ impl Replicas {
         });
         let outcomes = outcomes.collect();
         match acks.wait(self, outcomes, timeout) {
-            Ok(wait) => wait.done().await,
+            Ok(wait) => wait.wait().await,
             Err(outcomes) => outcomes,
         }
     }
@@ -111,7 +111,7 @@ impl Replicas {
         let epoch = state.role.epoch;
         let log = match state.leader_log() {
             Ok(_) if in_sync < needed => {
-                let few = RetriableReplicaError::TooFewReplicas { in_sync, needed };
+                let few = RetriableReplicaError::NotEnoughReplicas { in_sync, needed };
                 return (PartitionAppendResult::refused(few, NO_OFFSET), None);
             }
             Ok(log) => log,

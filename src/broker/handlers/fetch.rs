@@ -32,7 +32,7 @@ impl Handler for Api {
 
     async fn handle(broker: &Broker, call: &Call<FetchRequest>) -> FetchResponse {
         let (request, version) = (&call.request, call.header.version);
-        let Some(isolation) = IsolationLevel::from_number(request.isolation_level) else {
+        let Some(isolation) = IsolationLevel::from_wire(request.isolation_level) else {
             return refuse_all(request, version);
         };
         let permit = match &broker.fetch_quota {
@@ -43,13 +43,13 @@ impl Handler for Api {
             _ => None,
         };
         let sessions = broker.replicas.sessions();
-        let opened = sessions.open(session_ask(broker, request, version), broker.env.clock.now());
+        let opened = sessions.begin_fetch(session_ask(broker, request, version), broker.env.clock.now());
         let fetching = match opened {
             Ok(fetching) => fetching,
             Err(error) => return refuse(border::session_code(&error)),
         };
-        let asked = fetching.parts.clone();
-        let mut ask = fetch_ask(request, version, isolation, fetching.parts);
+        let asked = fetching.partitions.clone();
+        let mut ask = fetch_ask(request, version, isolation, fetching.partitions);
         if permit.as_ref().is_some_and(|permit| !permit.may_wait) {
             ask.max_wait = Duration::ZERO;
         }
@@ -58,11 +58,11 @@ impl Handler for Api {
             refuse_follower(broker, &mut answer);
         }
         let now = broker.env.clock.now();
-        let session_id = match sessions.close(fetching.ticket, &mut answer, asked, now) {
+        let session_id = match sessions.finish_fetch(fetching.ticket, &mut answer, asked, now) {
             Ok(session_id) => session_id,
             Err(error) => return refuse(border::session_code(&error)),
         };
-        let records = broker.replicas.records(&mut answer).await;
+        let records = broker.replicas.prepare_records(&mut answer).await;
         shape(broker, call, answer, records, session_id)
     }
 }
@@ -93,17 +93,17 @@ fn is_follower(request: &FetchRequest) -> bool {
 
 /// No partition has a follower in this version, so nobody may read as one.
 fn refuse_follower(broker: &Broker, answer: &mut FetchResult) {
-    for part in answer.parts.iter_mut().filter(|part| part.outcome.is_ok()) {
+    for part in answer.partitions.iter_mut().filter(|part| part.result.is_ok()) {
         let partition = broker.replicas.partition(&part.topic.name(), part.partition);
         let epoch = partition.map_or(LeaderEpoch::NONE, |partition| partition.leader_epoch());
-        part.outcome = Err(RetriableReplicaError::NotLeader { leader: Some(broker.id), epoch }.into());
+        part.result = Err(RetriableReplicaError::NotLeader { leader: Some(broker.id), epoch }.into());
     }
 }
 
 fn session_ask(broker: &Broker, request: &FetchRequest, version: i16) -> FetchSessionParams {
     let by_topic_id = version >= 13;
     let topic = |name: &str, id: uuid::Uuid| {
-        if by_topic_id { broker.replicas.with_id(TopicId(id)) } else { broker.replicas.named(name) }
+        if by_topic_id { broker.replicas.resolve_id(TopicId(id)) } else { broker.replicas.resolve_name(name) }
     };
     let mut parts = Vec::with_capacity(request.topics.len());
     for FetchTopic { topic: name, topic_id, partitions } in &request.topics {
@@ -126,7 +126,7 @@ fn session_ask(broker: &Broker, request: &FetchRequest, version: i16) -> FetchSe
         epoch: request.session_epoch,
         by_topic_id,
         privileged: is_follower(request),
-        parts,
+        partitions: parts,
         forgotten: forgotten.collect(),
     }
 }
@@ -156,7 +156,7 @@ fn fetch_ask(
         min_bytes: request.min_bytes,
         max_bytes: request.max_bytes,
         by_topic_id: version >= 13,
-        parts,
+        partitions: parts,
     }
 }
 
@@ -170,7 +170,7 @@ fn shape(
     let mut leaders = Leaders::new(broker, &call.listener);
     let mut responses: Vec<FetchableTopicResponse> = Vec::new();
     let mut last: Option<TopicRef> = None;
-    for (part, records) in answer.parts.into_iter().zip(records) {
+    for (part, records) in answer.partitions.into_iter().zip(records) {
         if !last.as_ref().is_some_and(|topic| topic.is_same(&part.topic)) {
             responses.push(FetchableTopicResponse {
                 topic: text(&part.topic.name()),
@@ -204,7 +204,7 @@ fn partition(
     version: i16,
     leaders: &mut Leaders<'_>,
 ) -> PartitionData {
-    match part.outcome {
+    match part.result {
         Ok(read) => data(part.partition, read, records),
         Err(error) => {
             let code = border::replica_code(&error);
@@ -239,7 +239,7 @@ fn refused(
 }
 
 fn data(partition_index: i32, read: LogReadInfo, records: ResponseRecords) -> PartitionData {
-    let aborted = read.aborted.map(|aborted| {
+    let aborted = read.aborted_transactions.map(|aborted| {
         let named = aborted.iter().map(|txn| AbortedTransaction {
             producer_id: txn.producer_id.0,
             first_offset: txn.first_offset,
@@ -247,7 +247,7 @@ fn data(partition_index: i32, read: LogReadInfo, records: ResponseRecords) -> Pa
         named.collect()
     });
     let diverging =
-        read.diverging.map(|(epoch, end_offset)| EpochEndOffset { epoch: epoch.0, end_offset });
+        read.diverging_epoch.map(|(epoch, end_offset)| EpochEndOffset { epoch: epoch.0, end_offset });
     PartitionData {
         partition_index,
         high_watermark: read.high_watermark,

@@ -28,7 +28,7 @@ impl Handler for Api {
 
     async fn handle(broker: &Broker, call: &Call<ListOffsetsRequest>) -> ListOffsetsResponse {
         let (request, version) = (&call.request, call.header.version);
-        let isolation = IsolationLevel::from_number(request.isolation_level);
+        let isolation = IsolationLevel::from_wire(request.isolation_level);
         let twice = named_twice(request);
         let mut asks = Vec::new();
         let merged = last_by_partition(request.topics.iter().map(|topic| {
@@ -45,7 +45,7 @@ impl Handler for Api {
                     Some(isolation) => read(broker, name, asked, isolation, version),
                 };
                 let outcome = outcome.map(|ask| asks.push(ask));
-                shape(asked.partition_index, outcome.map(|()| ListedOffset::NOTHING))
+                shape(asked.partition_index, outcome.map(|()| ListedOffset::NONE))
             });
             ListOffsetsTopicResponse { name: name.clone(), partitions: partitions.collect() }
         });
@@ -82,14 +82,14 @@ fn read(
     isolation: IsolationLevel,
     version: i16,
 ) -> Result<ListOffsetParams, ErrorCode> {
-    let lookup = OffsetSpec::from_number(asked.timestamp)
+    let lookup = OffsetSpec::from_wire(asked.timestamp)
         .ok()
         .filter(|lookup| version >= first_version(*lookup))
         .ok_or(ErrorCode::UnsupportedVersion)?;
     let epoch = current_epoch(asked.current_leader_epoch);
     let unknown = || border::list_offsets_code(&RetriableReplicaError::UnknownPartition.into(), version);
     let partition = broker.replicas.partition(topic, asked.partition_index).ok_or_else(unknown)?;
-    Ok(ListOffsetParams { partition, lookup, isolation, current_leader_epoch: epoch })
+    Ok(ListOffsetParams { partition, spec: lookup, isolation, current_leader_epoch: epoch })
 }
 
 fn first_version(lookup: OffsetSpec) -> i16 {
@@ -105,7 +105,7 @@ fn first_version(lookup: OffsetSpec) -> i16 {
 fn shape(partition_index: i32, outcome: Result<ListedOffset, ErrorCode>) -> ListOffsetsPartitionResponse {
     let (code, found) = match outcome {
         Ok(found) => (ErrorCode::None, found),
-        Err(code) => (code, ListedOffset::NOTHING),
+        Err(code) => (code, ListedOffset::NONE),
     };
     ListOffsetsPartitionResponse {
         partition_index,

@@ -52,11 +52,11 @@ pub async fn serve(broker: &Arc<Broker>, incoming: IncomingRequest) -> RequestPr
         },
     };
     match broker.replicas.produce(read(broker, &call, &admitted)).await {
-        ProduceResult::Done(outcomes) => RequestProgress::Done(reply(broker, &call, &admitted, outcomes)),
-        ProduceResult::Waiting(acks) => {
+        ProduceResult::Complete(outcomes) => RequestProgress::Done(reply(broker, &call, &admitted, outcomes)),
+        ProduceResult::Delayed(acks) => {
             let broker = broker.clone();
             RequestProgress::AwaitingAcks(Box::pin(async move {
-                let outcomes = acks.done().await;
+                let outcomes = acks.wait().await;
                 reply(&broker, &call, &admitted, outcomes)
             }))
         }
@@ -130,15 +130,15 @@ fn read(broker: &Broker, call: &Call<ProduceRequest>, admitted: &Admissions) -> 
             let Ok(proof) = admitted.next().unwrap_or(&Ok(VerificationGuard::NotRequired)) else { continue };
             let records = partition.records.clone().unwrap_or_default();
             let topic = find(broker, data, version);
-            parts.push(PartitionAppend { topic, partition: partition.index, records, proof: *proof });
+            parts.push(PartitionAppend { topic, partition: partition.index, records, verification_guard: *proof });
         }
     }
     ProduceParams {
         acks: request.acks,
         timeout: Duration::from_millis(request.timeout_ms.max(0) as u64),
         version,
-        internal_allowed: call.header.client_id.as_deref() == Some(ADMIN_CLIENT),
-        parts,
+        internal_topics_allowed: call.header.client_id.as_deref() == Some(ADMIN_CLIENT),
+        partitions: parts,
     }
 }
 
