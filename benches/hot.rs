@@ -94,7 +94,7 @@ fn searches(criterion: &mut Criterion) {
             bench.iter(|| black_box(&sought).locate(1, true).expect("a file of ours"));
         });
         // Each offset has its own millisecond.
-        let sought = log.plan_time(NOW_MS + offset);
+        let sought = log.plan_timestamp_search(NOW_MS + offset);
         group.bench_function(format!("by time, {name}"), |bench| {
             let found = || black_box(&sought).first_at_or_after().expect("a file of ours");
             assert_eq!(found().map(|found| found.offset), Some(offset));
@@ -105,7 +105,7 @@ fn searches(criterion: &mut Criterion) {
         bench.iter(|| log.plan_read(black_box(end / 2), end).expect("in the log"));
     });
     group.bench_function("plan by time", |bench| {
-        bench.iter(|| log.plan_time(black_box(NOW_MS + end / 2)));
+        bench.iter(|| log.plan_timestamp_search(black_box(NOW_MS + end / 2)));
     });
     group.finish();
 }

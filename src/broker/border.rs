@@ -262,8 +262,8 @@ fn batch_code(error: &BatchError) -> ErrorCode {
 
 fn log_code(fault: &LogFault) -> ErrorCode {
     match fault {
-        LogFault::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
-        LogFault::OverSegment { .. } => ErrorCode::RecordListTooLarge,
+        LogFault::OffsetOutOfRange { .. } => ErrorCode::OffsetOutOfRange,
+        LogFault::BatchExceedsSegment { .. } => ErrorCode::RecordListTooLarge,
         LogFault::OutOfOrderSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
         LogFault::StaleEpoch { .. } => ErrorCode::InvalidProducerEpoch,
         LogFault::InsideTransaction { .. } | LogFault::NoTransaction { .. } => {

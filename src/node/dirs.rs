@@ -54,7 +54,7 @@ impl Taken {
                 // Once with a slash at its end, once without.
                 continue;
             }
-            match LockedDir::take(&env.files, &path, &taken.identity) {
+            match LockedDir::acquire(&env.files, &path, &taken.identity) {
                 Ok(dir) => taken.add(dir)?,
                 Err(error) if is_dead(&error) && path != parent => {
                     taken.dead.push((path, error));
@@ -72,11 +72,11 @@ impl Taken {
     }
 
     fn add(&mut self, dir: LockedDir) -> Result<(), NodeError> {
-        let (cluster_id, id) = (&dir.found().cluster_id, dir.found().directory_id);
+        let (cluster_id, id) = (&dir.summary().cluster_id, dir.summary().directory_id);
         if cluster_id.is_some() {
             self.identity.cluster_id.clone_from(cluster_id);
         }
-        let is_copy = |other: &&LockedDir| id.is_some() && other.found().directory_id == id;
+        let is_copy = |other: &&LockedDir| id.is_some() && other.summary().directory_id == id;
         if let Some(other) = self.dirs.iter().find(is_copy) {
             let [one, other] = [other.path(), dir.path()].map(|path| path.display().to_string());
             return Err(NodeError::SameDirectory { one, other });
@@ -103,7 +103,7 @@ impl Taken {
 
     /// Kafka's tool leaves the same in every log directory, also where the metadata went to another.
     fn check_empty(&self, parent: &Path) -> Result<(), NodeError> {
-        match self.dirs.iter().find(|dir| dir.found().has_logs) {
+        match self.dirs.iter().find(|dir| dir.summary().has_logs) {
             Some(used) => Err(NodeError::no_metadata(parent, used.path())),
             None => Ok(()),
         }
@@ -111,7 +111,7 @@ impl Taken {
 
     /// What Kafka or its tool has left.
     fn import(&self, files: &Files, parent: &Path) -> Result<Option<import::Imported>, NodeError> {
-        let found = |dir: &LockedDir| (dir.path().to_owned(), dir.found().clone());
+        let found = |dir: &LockedDir| (dir.path().to_owned(), dir.summary().clone());
         let found: Vec<_> = self.dirs.iter().map(found).collect();
         let mut imported = import::look(self.identity.node_id, files, parent, &found)?;
         if let Some(import::Imported::Cluster(records)) = &mut imported {
@@ -125,7 +125,7 @@ impl Taken {
     /// node had more than it has now.
     /// - `had`: what it registered last.
     fn check_new(&self, had: &[Uuid]) -> Result<(), NodeError> {
-        let here: Vec<Uuid> = self.dirs.iter().filter_map(|dir| dir.found().directory_id).collect();
+        let here: Vec<Uuid> = self.dirs.iter().filter_map(|dir| dir.summary().directory_id).collect();
         let missing = had.iter().filter(|id| !here.contains(id)).count();
         let new = self.dirs.iter().find(|dir| !dir.is_formatted());
         match new.filter(|_| had.is_empty() || missing > self.dead.len()) {
@@ -137,7 +137,7 @@ impl Taken {
     /// Metadata in a directory without `meta.properties` does not say which cluster it is of, but it
     /// names log directories. These are all of one cluster, so it is enough that it knows one.
     fn check_known(&self, image: &Image, parent: &Path) -> Result<(), NodeError> {
-        let is_here = |id: &Uuid| self.dirs.iter().any(|dir| dir.found().directory_id == Some(*id));
+        let is_here = |id: &Uuid| self.dirs.iter().any(|dir| dir.summary().directory_id == Some(*id));
         let registered = image.broker(self.identity.node_id).map(|node| node.log_dirs.to_vec());
         let mut known = registered.unwrap_or_default();
         if !known.iter().any(is_here) {
@@ -151,7 +151,7 @@ impl Taken {
         }
         // Beside a dead directory, a start that was killed may have made one and not registered it.
         let is_used =
-            |dir: &&LockedDir| dir.found().has_logs || (dir.is_formatted() && self.dead.is_empty());
+            |dir: &&LockedDir| dir.summary().has_logs || (dir.is_formatted() && self.dead.is_empty());
         match self.dirs.iter().find(is_used) {
             Some(used) if !known.is_empty() && !known.iter().any(is_here) => {
                 let [dir, of] = [parent, used.path()].map(|path| path.display().to_string());
@@ -205,7 +205,7 @@ fn is_dead(error: &StorageError) -> bool {
 }
 
 fn check_message_format(dir: &LockedDir) -> Result<(), NodeError> {
-    match dir.legacy_segment() {
+    match dir.find_legacy_segment() {
         Ok(None) => Ok(()),
         Ok(Some(segment)) => Err(NodeError::Import {
             dir: dir.path().display().to_string(),
@@ -268,7 +268,7 @@ pub fn open(
     let options = LogDirOptions {
         open_segments_max: descriptors::segments_max(config.log.directories().len()),
         reserve_bytes: config.ottla.disk_reserve_bytes.map(i64::unsigned_abs),
-        is_kafkas: matches!(imported, Some(import::Imported::Cluster(_))),
+        written_by_kafka: matches!(imported, Some(import::Imported::Cluster(_))),
     };
     let (dirs, dead) = taken.open(env, &options, &parent)?;
     if let Some(home) = dirs.iter().find(|dir| dir.path() == parent) {

@@ -76,7 +76,7 @@ impl NodeError {
             }
             Self::Quorum(QuorumError::InUse { .. }) => failure
                 .hint("another Ottla uses this directory; stop it, or give another `--data-dir`"),
-            Self::Storage(StorageError::Operator(fault)) => failure.hint(way_out(fault)),
+            Self::Storage(StorageError::LogDir(fault)) => failure.hint(way_out(fault)),
             Self::SameDirectory { .. } => failure.hint("leave the copy out of `log.dirs`"),
             Self::EmptyDirectory { .. } => failure.hint(
                 "mount its disk; if it is a new one, leave it out of `log.dirs` for one start: what \
@@ -94,11 +94,11 @@ fn way_out(fault: &LogDirError) -> &'static str {
     match fault {
         LogDirError::InUse { .. } => "stop the other process, or give another `--data-dir`",
         LogDirError::NotALogDirectory { .. } => "give an empty directory with `--data-dir`",
-        LogDirError::OtherCluster { .. } => {
+        LogDirError::ClusterIdMismatch { .. } => {
             "give another `--data-dir`, or drop `--set ottla.cluster.id` to start that cluster"
         }
-        LogDirError::OtherNode { .. } => "give another `--data-dir`, or the node's own `node.id`",
+        LogDirError::NodeIdMismatch { .. } => "give another `--data-dir`, or the node's own `node.id`",
         LogDirError::NameTooLong { .. } => "give the topic a shorter name",
-        LogDirError::Unreadable { .. } => "restore the file, or give another `--data-dir`",
+        LogDirError::MalformedFile { .. } => "restore the file, or give another `--data-dir`",
     }
 }

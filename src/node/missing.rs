@@ -38,7 +38,7 @@ pub fn mark(records: &mut [MetadataRecord], node: BrokerId, dirs: &[(PathBuf, Lo
                 let name = TopicPartition::new(&**topic, partition.partition_id);
                 partition.directories.resize(partition.replicas.len(), Uuid::nil());
                 let is_known = Replicas::is_assigned_directory(partition.directories[at]);
-                if !is_known && !dirs.iter().any(|(_, found)| found.logs.contains(&name)) {
+                if !is_known && !dirs.iter().any(|(_, found)| found.partitions.contains(&name)) {
                     partition.directories[at] = Replicas::LOST_DIRECTORY_ID;
                 }
             }
@@ -80,7 +80,7 @@ mod tests {
         let mut records = records(log_dirs.iter().copied().map(Uuid::from_u128).collect());
         let found = LogDirSummary {
             directory_id: directory_id.map(Uuid::from_u128),
-            logs: [TopicPartition::new("t", 0)].into(),
+            partitions: [TopicPartition::new("t", 0)].into(),
             ..LogDirSummary::default()
         };
         mark(&mut records, BrokerId(1), &[("/a".into(), found)]);

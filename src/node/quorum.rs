@@ -98,7 +98,7 @@ impl Found {
     ) -> Result<Self, NodeError> {
         let (dir, publisher) = (parent.join(DIR_NAME), Arc::new(Publisher::new()));
         let is_kafkas = is_beside && env.files.exists(&parent.join("meta.properties"));
-        let take = || LockedDir::take(&env.files, parent, identity);
+        let take = || LockedDir::acquire(&env.files, parent, identity);
         let beside = is_kafkas.then(take).transpose()?;
         let is_begun = beside.is_some() || env.files.exists(&dir);
         let log = crate::quorum::QuorumStorage::load_and_preview(&env.files, &dir, publisher.clone())?;
@@ -109,11 +109,11 @@ impl Found {
             (log.owner().map_or(identity.node_id, |(node, _)| node), identity.node_id);
         if found != asked {
             let (found, asked) = (found.0, asked.0);
-            let fault = LogDirError::OtherNode { dir, found, asked };
+            let fault = LogDirError::NodeIdMismatch { dir, stored: found, expected: asked };
             return Err(StorageError::from(fault).into());
         }
         check_features(&publisher.image())?;
-        let directory_id = beside.as_ref().and_then(|dir| dir.found().directory_id);
+        let directory_id = beside.as_ref().and_then(|dir| dir.summary().directory_id);
         let parent = parent.to_path_buf();
         Ok(Self { parent, dir, is_begun, log, publisher, directory_id, beside, trial: None })
     }
@@ -241,7 +241,7 @@ pub async fn start(
     env.tasks.spawn_control(stop_when_unreadable(publisher.clone()));
     controller.wait_until_leading().await?;
     let handle = ControllerHandle::new(controller.clone(), publisher.clone());
-    let _beside = beside.and_then(LockedDir::hold);
+    let _beside = beside.and_then(LockedDir::into_lock);
     Ok(MetadataSide { quorum, controller, handle, publisher, is_fresh, _beside, _trial })
 }
 

@@ -78,7 +78,7 @@ impl LogCleaner {
     /// Without workers: each pass is called.
     pub(super) fn by_hand(replicas: Arc<Replicas>, keys: CleanerKeys) -> Arc<Self> {
         let read = |dir: &super::replicas::Dir| {
-            let known = dir.logs.read_clean_offsets().unwrap_or_else(|error| {
+            let known = dir.logs.read_cleaner_checkpoint().unwrap_or_else(|error| {
                 tracing::warn!(%error, "all compacted logs are looked through again");
                 BTreeMap::new()
             });
@@ -253,7 +253,7 @@ impl LogCleaner {
             let log = state.log.as_mut().filter(|_| state.future.is_none())?;
             Some((log.clean_view(), last_stable(log, high_watermark)))
         })?;
-        let measured = view.measure(&self.bounds(partition, last_stable_offset, now_ms));
+        let measured = view.cleanable_range(&self.bounds(partition, last_stable_offset, now_ms));
         Some((view, measured))
     }
 
@@ -302,7 +302,7 @@ impl LogCleaner {
             state.clean[dir].insert(partition.name(), Compacted { topic_id, until });
             state.clean[dir].iter().map(|(name, c)| (name.clone(), c.until)).collect()
         };
-        if let Err(error) = self.replicas.dirs[dir].logs.write_clean_offsets(&rows) {
+        if let Err(error) = self.replicas.dirs[dir].logs.write_cleaner_checkpoint(&rows) {
             self.disk_error(partition, error);
         }
     }

@@ -23,7 +23,7 @@ impl LogCleaner {
         self.replicas.write_checkpoints();
         let seen = partition.locked(|state, _| {
             let log = state.log.as_ref()?;
-            Some((log.clean_view(), log.clean_order()))
+            Some((log.clean_view(), log.clean_context()))
         });
         let (view, order) = seen?;
         let mut owner = Owner { cleaner: self, partition };
@@ -34,8 +34,8 @@ impl LogCleaner {
                 self.compacted(partition, stats.clean_until);
                 Some(stats)
             }
-            Err(CleanError::CalledOff) => None,
-            Err(error @ CleanError::NoMemory) => {
+            Err(CleanError::Aborted) => None,
+            Err(error @ CleanError::OffsetMapTooSmall) => {
                 self.warn(&error.to_string());
                 None
             }
@@ -64,7 +64,7 @@ impl LogCleaner {
     /// A damaged log is given up, a failed disk goes offline, anything else is tried again.
     pub(super) fn disk_error(&self, partition: &Partition, error: DiskError) {
         let text = error.to_string();
-        if error.is_damage() {
+        if error.is_corruption() {
             return self.mark_uncleanable(partition, &text);
         }
         match disk_failed(&StorageError::Disk(error)) {
@@ -109,7 +109,7 @@ impl Owner<'_> {
 }
 
 impl CleanerHooks for Owner<'_> {
-    fn goes_on(&mut self, bytes: u64) -> bool {
+    fn should_continue(&mut self, bytes: u64) -> bool {
         let Some(mut owed) = self.cleaner.pay_for(bytes) else { return self.is_wanted() };
         // A pass runs on a thread of the blocking pool: there it may wait for the clock.
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return self.is_wanted() };

@@ -94,7 +94,7 @@ pub(super) fn open(
             }
             Err(error) => return Err(error),
         };
-        is_clean &= found.clean;
+        is_clean &= found.had_clean_shutdown;
         let held = AtomicUsize::new(found.logs.len());
         let mut cells = lock(&cells);
         for LoadedLog { partition, topic_id, log, high_watermark, is_future } in found.logs {
@@ -246,7 +246,7 @@ impl Replicas {
                     online: Some(OnlineDir { space, is_cordoned: self.is_cordoned(at), logs }),
                 },
                 Err(source) => {
-                    let error = DiskError { doing: "measure", path: path.clone().into(), source };
+                    let error = DiskError { operation: "measure", path: path.clone().into(), source };
                     self.not_done(at, &error);
                     LogDirDescription { path, online: None }
                 }
@@ -345,7 +345,7 @@ impl Replicas {
         if log.size_bytes() == 0 || kept.is_some_and(|kept| has_end_of(&kept.log.log, log)) {
             return self.delete_log(name, dir, log);
         }
-        match self.dirs[dir].logs.set_aside(name, log) {
+        match self.dirs[dir].logs.mark_stray(name, log) {
             Ok(to) => {
                 self.dirs[dir].held.fetch_sub(1, Ordering::Relaxed);
                 self.dirs_changed.store(true, Ordering::Release);
@@ -360,7 +360,7 @@ impl Replicas {
     }
 
     fn promote_found(&self, name: &TopicPartition, found: Found) -> Option<Found> {
-        match self.dirs[found.dir].logs.promote(name, &found.log.log) {
+        match self.dirs[found.dir].logs.promote_future(name, &found.log.log) {
             Ok(()) => {
                 self.dirs_changed.store(true, Ordering::Release);
                 Some(found)
@@ -368,7 +368,7 @@ impl Replicas {
             Err(error) => {
                 self.not_done(found.dir, &error);
                 // It serves under the name that it has, and the next start renames it.
-                error.passes().then_some(found)
+                error.is_transient().then_some(found)
             }
         }
     }

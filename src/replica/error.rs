@@ -92,8 +92,8 @@ impl ReplicaError {
     pub fn of_read(error: &DiskError) -> Self {
         match error.is_deleted() {
             true => ReplicaClientError::SegmentDeleted.into(),
-            false if error.passes() => RetriableReplicaError::ResourceExhausted.into(),
-            false if error.is_damage() => Self::Corrupt,
+            false if error.is_transient() => RetriableReplicaError::ResourceExhausted.into(),
+            false if error.is_corruption() => Self::Corrupt,
             false => Self::Offline,
         }
     }
@@ -101,13 +101,13 @@ impl ReplicaError {
     /// Splits what storage says into the client's fault and ours.
     pub(super) fn of_storage(error: StorageError) -> Self {
         match error {
-            StorageError::Client(LogClientError::OutOfRange { asked, start, end }) => {
+            StorageError::Client(LogClientError::OffsetOutOfRange { offset: asked, start, end }) => {
                 ReplicaClientError::OffsetOutOfRange { offset: asked, start, end }.into()
             }
             StorageError::Client(fault) => ReplicaClientError::Log(fault).into(),
-            StorageError::Disk(error) if error.passes() => RetriableReplicaError::ResourceExhausted.into(),
+            StorageError::Disk(error) if error.is_transient() => RetriableReplicaError::ResourceExhausted.into(),
             StorageError::Disk(error) if error.is_deleted() => ReplicaClientError::SegmentDeleted.into(),
-            StorageError::Disk(_) | StorageError::Moved { .. } | StorageError::Operator(_) => {
+            StorageError::Disk(_) | StorageError::EndOffsetMismatch { .. } | StorageError::LogDir(_) => {
                 Self::Offline
             }
         }

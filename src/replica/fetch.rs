@@ -299,11 +299,11 @@ impl Replicas {
         let failed = |error| self.read_failed(partition, error);
         let slices = located.map_err(failed)?;
         if let Some(aborted) = &mut read.aborted_transactions {
-            *aborted = plan.aborted(&slices).map_err(failed)?;
+            *aborted = plan.aborted_txns(&slices).map_err(failed)?;
         }
         let own_limit = usize::try_from(part.bytes_max).unwrap_or(0);
         let ahead =
-            Ahead { bytes: slices.available_bytes().min(own_limit), is_behind: plan.is_behind() };
+            Ahead { bytes: slices.available_bytes().min(own_limit), is_behind: plan.starts_in_older_segment() };
         if !slices.is_empty() {
             read.is_cold = slices.bytes_to_end() > WARM_BYTES;
             read.slices = Some(slices);
@@ -405,7 +405,7 @@ fn look(
     };
     let outside = || ReplicaClientError::OffsetOutOfRange { offset: from, start, end };
     if let Some(asked) = part.last_fetched_epoch {
-        let (epoch, epoch_end) = log.epoch_end(asked).ok_or_else(outside)?;
+        let (epoch, epoch_end) = log.end_offset_for_epoch(asked).ok_or_else(outside)?;
         if from < start {
             return Err(outside().into());
         }

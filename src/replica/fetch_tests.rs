@@ -293,7 +293,7 @@ async fn records_whose_topic_goes_before_they_are_read_are_unknown_and_not_out_o
     let answer = node.replicas.fetch(node.fetch_ask(&[(0, 0, 9999)])).await;
     let told = |node: &Node| {
         let source = std::io::ErrorKind::NotFound.into();
-        let error = DiskError { doing: "use", path: "segment".into(), source };
+        let error = DiskError { operation: "use", path: "segment".into(), source };
         word(&node.replicas.failed_to_read(&answer.partitions[0], error))
     };
     assert_eq!(told(&node), "deleted", "retention took them");

@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use super::partition::Partition;
 use crate::common::TopicId;
 use crate::env::{Clock, Env, Files, Instant};
-use crate::storage::{DiskError, FlushPlan, run_all};
+use crate::storage::{DiskError, FlushPlan, run_flush_plans};
 use crate::telemetry::Metrics;
 
 /// How soon a flush is tried again that a full disk or a shortage has stopped.
@@ -205,19 +205,19 @@ pub(super) fn flush(
                 plans.push(plan);
             }
             Ok(None) => {}
-            Err(error) if error.passes() => stopped.push((partition.clone(), *until)),
+            Err(error) if error.is_transient() => stopped.push((partition.clone(), *until)),
             Err(error) => on_failure(partition, &error),
         }
     }
     let planned = planned.into_iter().zip(&plans);
     let timing = timer.filter(|_| !plans.is_empty()).map(|timer| (timer, timer.clock.now()));
-    let outcome = run_all(files, &plans);
+    let outcome = run_flush_plans(files, &plans);
     if let Some((timer, begun)) = timing {
         timer.record(begun, plans.len());
     }
     match outcome {
         Ok(()) => planned.for_each(|((partition, _), plan)| partition.flushed(plan)),
-        Err(error) if error.passes() => {
+        Err(error) if error.is_transient() => {
             stopped.extend(planned.map(|((partition, until), plan)| {
                 partition.not_flushed(plan);
                 (partition.clone(), *until)
@@ -247,14 +247,14 @@ impl Partition {
     fn flushed(&self, plan: &FlushPlan) {
         self.locked(|state, wakes| {
             if let Some(log) = &mut state.log {
-                log.flushed(plan);
+                log.complete_flush(plan);
             }
             self.advance(state, wakes);
         });
     }
 
     fn not_flushed(&self, plan: &FlushPlan) {
-        self.locked(|state, _| state.log.iter_mut().for_each(|log| log.not_flushed(plan)));
+        self.locked(|state, _| state.log.iter_mut().for_each(|log| log.abort_flush(plan)));
     }
 }
 

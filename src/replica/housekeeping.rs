@@ -190,12 +190,12 @@ impl Replicas {
             };
             for deleted in due {
                 let removed = match &deleted {
-                    Deleted::Log(log) => dir.logs.remove(log),
+                    Deleted::Log(log) => dir.logs.remove_deleted(log),
                     Deleted::Segments(segments) => segments.remove(),
                 };
                 if let Err(error) = removed {
                     self.not_done(at, &error);
-                    if error.passes() {
+                    if error.is_transient() {
                         lock(&dir.deleted).push((now + REMOVE_AGAIN_AFTER, deleted));
                     }
                 }
@@ -290,7 +290,7 @@ fn deletable_until(
     }
     if config.retention_ms >= 0 {
         for segment in left {
-            let newest = log.newest_of_segment(segment.base_offset)?;
+            let newest = log.segment_largest_timestamp(segment.base_offset)?;
             if newest.is_none_or(|at| now_ms.saturating_sub(at) <= config.retention_ms) {
                 break;
             }

@@ -86,7 +86,7 @@ impl Journal for PartitionJournal {
                     self.partition.advance(state, wakes);
                     (Ok(appended.last_offset + 1), state.flush_due(&config), None)
                 }
-                Err(StorageError::Moved { expected, found }) => {
+                Err(StorageError::EndOffsetMismatch { expected, actual: found }) => {
                     (Err(JournalError::OffsetMismatch { expected, actual: found }), None, None)
                 }
                 Err(error) => match producer_fault(&error) {
@@ -185,8 +185,8 @@ fn producer_fault(error: &StorageError) -> Option<JournalProducerError> {
         LogClientError::NoTransaction { .. } | LogClientError::InsideTransaction { .. } => {
             Some(JournalProducerError::NoTransaction)
         }
-        LogClientError::OutOfRange { .. }
-        | LogClientError::OverSegment { .. }
+        LogClientError::OffsetOutOfRange { .. }
+        | LogClientError::BatchExceedsSegment { .. }
         | LogClientError::OutOfOrderSequence { .. } => None,
     }
 }

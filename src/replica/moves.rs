@@ -72,7 +72,7 @@ impl Replicas {
     /// [`Refusal::NameTooLong`], [`Refusal::UnknownDirectory`], [`Refusal::Cordoned`],
     /// [`ReplicaError::Offline`], and `UnknownPartition` or `NotLeader` where it was only remembered.
     pub fn move_replica(&self, name: &TopicPartition, path: &str) -> Result<(), ReplicaError> {
-        if !LogDir::has_room_for_future(name) {
+        if !LogDir::is_future_name_valid(name) {
             return Err(ReplicaClientError::NameTooLong.into());
         }
         let is_dead = self.config.unopened_dirs.iter().any(|dead| dead == path);
@@ -271,9 +271,9 @@ impl Replicas {
         let Some((plan, dir, knows)) = plan else { return Ok(Step::Over) };
         plan.run(&self.env().files).map_err(future)?;
         partition.locked(|state, _| {
-            state.future.iter_mut().for_each(|coming| coming.log.flushed(&plan));
+            state.future.iter_mut().for_each(|coming| coming.log.complete_flush(&plan));
         });
-        self.dirs[dir].logs.sync_created().map_err(future)?;
+        self.dirs[dir].logs.sync_entries().map_err(future)?;
         if !knows {
             return Ok(Step::Unassigned);
         }
@@ -299,9 +299,9 @@ impl Replicas {
             }
             coming.log.flush().map_err(future)?;
             let name = partition.name();
-            self.dirs[coming.dir].logs.promote(&name, &coming.log).map_err(future)?;
+            self.dirs[coming.dir].logs.promote_future(&name, &coming.log).map_err(future)?;
             let deleted = self.dirs[home].logs.delete_log(&name, log);
-            coming.log.take_over(log);
+            coming.log.take_state_from(log);
             let Some(coming) = state.future.take() else { return Ok(None) };
             partition.set_dir(coming.dir);
             state.log = Some(coming.log);
@@ -316,10 +316,10 @@ impl Replicas {
     /// The new name reaches the disk before the old files go. Where a shortage puts a step off, a
     /// start finds the log under either name, since the controller knows its directory.
     fn after_swap(&self, partition: &Partition, home: usize, old: Result<DeletedLog, DiskError>) {
-        if let Err(error) = self.dirs[partition.dir()].logs.sync_created() {
+        if let Err(error) = self.dirs[partition.dir()].logs.sync_entries() {
             self.not_done(partition.dir(), &error);
         }
-        let old = old.and_then(|deleted| self.dirs[home].logs.sync_created().map(|()| deleted));
+        let old = old.and_then(|deleted| self.dirs[home].logs.sync_entries().map(|()| deleted));
         match old {
             Ok(deleted) => {
                 let delay_ms = partition.config.load().file_delete_delay_ms;
@@ -342,6 +342,6 @@ fn follow_start(
     let start = log.start_offset();
     match start > coming.log.end_offset() {
         true => coming.log.restart_copy(start, now_ms).map_err(future),
-        false => coming.log.advance_start(start).map(drop).map_err(future),
+        false => coming.log.advance_start_offset(start).map(drop).map_err(future),
     }
 }

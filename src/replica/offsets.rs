@@ -131,14 +131,14 @@ impl Partition {
                 OffsetSpec::Latest => plain(until, epoch),
                 OffsetSpec::Earliest | OffsetSpec::EarliestLocal => {
                     let offset = log.start_offset();
-                    plain(offset, log.epoch_of(offset).unwrap_or(LeaderEpoch::NONE))
+                    plain(offset, log.epoch_for_offset(offset).unwrap_or(LeaderEpoch::NONE))
                 }
                 OffsetSpec::LatestTiered | OffsetSpec::EarliestPendingUpload => ListedOffset::NONE,
                 OffsetSpec::MaxTimestamp => {
                     return Ok(Looked::Search(log.plan_max_timestamp(), until, lagging));
                 }
                 OffsetSpec::AtOrAfter(timestamp) => {
-                    return Ok(Looked::Search(log.plan_time(timestamp), until, lagging));
+                    return Ok(Looked::Search(log.plan_timestamp_search(timestamp), until, lagging));
                 }
             }))
         })?;
@@ -147,7 +147,7 @@ impl Partition {
             Looked::Search(plan, until, lagging) => (plan, until, lagging),
         };
         let found = match lookup {
-            OffsetSpec::MaxTimestamp => plan.max(),
+            OffsetSpec::MaxTimestamp => plan.find_max(),
             _ => plan.first_at_or_after(),
         };
         match found.map_err(|error| ReplicaError::of_read(&error))? {
@@ -177,7 +177,7 @@ impl Partition {
                 let (start, end) = (log.start_offset(), high_watermark);
                 return Err(ReplicaClientError::OffsetOutOfRange { offset: before, start, end }.into());
             }
-            log.advance_start(before).map_err(ReplicaError::of_storage)?;
+            log.advance_start_offset(before).map_err(ReplicaError::of_storage)?;
             Ok(log.start_offset())
         })
     }
@@ -192,7 +192,7 @@ impl Partition {
         epoch: LeaderEpoch,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<(LeaderEpoch, Offset)>, ReplicaError> {
-        self.locked(|state, _| Ok(state.fenced_log(current_leader_epoch)?.epoch_end(epoch)))
+        self.locked(|state, _| Ok(state.fenced_log(current_leader_epoch)?.end_offset_for_epoch(epoch)))
     }
 
     /// The producers that are known here, by id.

@@ -352,7 +352,7 @@ fn counts_as_failure(error: &ReplicaError) -> bool {
 }
 
 fn over_segment(fault: &crate::storage::LogClientError) -> bool {
-    matches!(fault, crate::storage::LogClientError::OverSegment { .. })
+    matches!(fault, crate::storage::LogClientError::BatchExceedsSegment { .. })
 }
 
 /// Kafka tells the log start of some refusals only.

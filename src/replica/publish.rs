@@ -207,7 +207,7 @@ impl Replicas {
         let log = log.filter(|_| !self.is_offline(dir));
         let partition = Partition::new(topic, change.index, node, (dir, log), high_watermark);
         if let Some(mut found) = claimed.future {
-            found.log.log.share_config(partition.log_config.clone());
+            found.log.log.set_config(partition.log_config.clone());
             let future = FutureLog { dir: found.dir, log: found.log.log, caught_up: false };
             partition.locked(|state, _| state.future = Some(future));
             self.moves_due.notify_one();
@@ -312,7 +312,7 @@ impl Replicas {
 
     fn sync_dirs(&self) {
         for (at, dir) in self.dirs.iter().enumerate() {
-            if let Err(error) = dir.logs.sync_created() {
+            if let Err(error) = dir.logs.sync_entries() {
                 self.not_done(at, &error);
             }
         }

@@ -20,7 +20,7 @@ const LOOKED_AT_BYTES: usize = 1 << 20;
 impl Replicas {
     /// The records of each part, in order; a part whose records cannot be read is refused.
     pub async fn prepare_records(&self, answer: &mut FetchResult) -> Vec<ResponseRecords> {
-        if answer.partitions.iter().filter_map(slices).any(LogSlices::is_unchecked) {
+        if answer.partitions.iter().filter_map(slices).any(LogSlices::is_unverified) {
             self.look_at_new(answer).await;
         }
         let (readers, mut room) = (&self.disk_readers, COPIED_BYTES_MAX);
@@ -30,7 +30,7 @@ impl Replicas {
                 all.push(ResponseRecords::default());
                 continue;
             };
-            let stored = match slices.in_file() {
+            let stored = match slices.file_slice() {
                 Some(slice) => stored(readers, slices, (slice, *is_cold), &mut room).map(Some),
                 None => copied(readers, slices.clone(), &mut room).await,
             };
@@ -53,7 +53,7 @@ impl Replicas {
     /// Has the batches looked at that nobody has seen since the start; what is damaged is left out.
     async fn look_at_new(&self, answer: &mut FetchResult) {
         let new = |(at, part)| {
-            let slices = slices(part).filter(|slices| slices.is_unchecked())?;
+            let slices = slices(part).filter(|slices| slices.is_unverified())?;
             Some((at, slices.clone()))
         };
         let new: Vec<(usize, LogSlices)> =
@@ -67,7 +67,7 @@ impl Replicas {
                 places.push(at);
                 turn.push(slices);
             }
-            let look = move || turn.into_iter().map(LogSlices::looked_at).collect::<Vec<_>>();
+            let look = move || turn.into_iter().map(LogSlices::verify).collect::<Vec<_>>();
             let mut looked = self.disk_readers.run(look).await.unwrap_or_default().into_iter();
             for at in places {
                 let part = &mut answer.partitions[at];

@@ -351,7 +351,7 @@ impl Replicas {
         }
         let path = failed.logs.path();
         tracing::error!(dir = %path.display(), error, "log directory offline");
-        failed.logs.note_failure();
+        failed.logs.write_failure_marker();
         self.metrics.log_dirs_offline.inc();
         self.partitions().iter().for_each(|partition| partition.lost_dir(dir));
         self.moves_due.notify_one();
@@ -379,7 +379,7 @@ impl Replicas {
             match log.close() {
                 Ok(plan) => {
                     // The rows are written once all plans have run.
-                    log.flushed(&plan);
+                    log.complete_flush(&plan);
                     plans.push(plan);
                     rows.push(log.checkpoint_row(name, high_watermark));
                 }
@@ -406,7 +406,7 @@ impl Replicas {
         for (at, (dir, closed)) in self.dirs.iter().zip(closed).enumerate() {
             if !self.is_offline(at) {
                 let marked = closed
-                    .and_then(|(plans, rows)| dir.logs.close_clean(&plans, &rows, broker_epoch));
+                    .and_then(|(plans, rows)| dir.logs.close_cleanly(&plans, &rows, broker_epoch));
                 outcome = outcome.and(marked);
             }
         }

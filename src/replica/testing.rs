@@ -279,7 +279,7 @@ pub fn word(error: &ReplicaError) -> &'static str {
             ReplicaClientError::Batch(BatchError::Invalid(_)) => "invalid",
             ReplicaClientError::Batch(BatchError::InvalidRecords(_)) => "records",
             ReplicaClientError::Batch(_) => "batch",
-            ReplicaClientError::Log(LogClientError::OverSegment { .. }) => "over segment",
+            ReplicaClientError::Log(LogClientError::BatchExceedsSegment { .. }) => "over segment",
             ReplicaClientError::Log(LogClientError::OutOfOrderSequence { .. }) => "out of order",
             ReplicaClientError::Log(LogClientError::StaleEpoch { .. }) => "stale epoch",
             ReplicaClientError::Log(_) => "log",

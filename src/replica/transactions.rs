@@ -58,7 +58,7 @@ impl Replicas {
                 started_ms: self.env().clock.wall_ms(),
                 bumps_epoch: batch.bumps_epoch,
             };
-            Ok(VerificationGuard::Required(Some(producers.verify(id, new))))
+            Ok(VerificationGuard::Required(Some(producers.start_verification(id, new))))
         })
     }
 

@@ -58,7 +58,7 @@ impl ReadPlan {
     ///
     /// # Errors
     /// [`DiskError`].
-    pub fn aborted(&self, slices: &LogSlices) -> Result<Vec<AbortedTxn>, DiskError> {
+    pub fn aborted_txns(&self, slices: &LogSlices) -> Result<Vec<AbortedTxn>, DiskError> {
         let mut found = Vec::new();
         let (Some(active), Some((first, end))) = (&self.aborted, slices.end) else {
             return Ok(found);
@@ -89,7 +89,7 @@ fn offset_of(piece: Piece<'_>, entry: OffsetEntry) -> Result<Option<Offset>, Dis
     let offset = piece.file.base_offset + i64::from(entry.relative_offset);
     match Headers::new(piece.file, entry.position, piece.size_bytes)?.next() {
         Ok(Some((_, header))) if header.last_offset() == offset => return Ok(Some(offset)),
-        Err(error) if !error.is_damage() => return Err(error),
+        Err(error) if !error.is_corruption() => return Err(error),
         _ => piece.file.tell_index_damage(Kind::OffsetIndex),
     }
     Ok(None)
@@ -195,7 +195,7 @@ mod tests {
                 let plan = log.plan_read_committed(from, until, max_bytes).unwrap();
                 let slices = plan.locate(max_bytes, true).unwrap();
                 let read = batches(&slices.read().unwrap()).last().unwrap().unwrap().0;
-                let told = plan.aborted(&slices).unwrap();
+                let told = plan.aborted_txns(&slices).unwrap();
                 for (producer, first, marker) in &aborted {
                     let is_told = told.iter().any(|txn| txn.producer_id == ProducerId(*producer));
                     let must = *marker >= from && *first <= read.last_offset();

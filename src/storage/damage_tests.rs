@@ -40,7 +40,7 @@ fn records(log: &Log) -> Result<Vec<(Offset, String)>, String> {
         let read = match slices.and_then(|slices| Ok(slices.read()?)) {
             Ok(bytes) => whole(&bytes),
             // A reader may go on behind what it is refused.
-            Err(StorageError::Disk(error)) if error.is_damage() => {
+            Err(StorageError::Disk(error)) if error.is_corruption() => {
                 next += 1;
                 refused = true;
                 continue;
@@ -135,7 +135,7 @@ impl Left {
     fn check(&self, disk: &Disk, last_epoch: Option<i64>, harmless: bool) -> Result<(), String> {
         let dir = match disk.open() {
             Ok(dir) => dir,
-            Err(StorageError::Operator(LogDirError::Unreadable { file, .. }))
+            Err(StorageError::LogDir(LogDirError::MalformedFile { file, .. }))
                 if file.ends_with("meta.properties") =>
             {
                 return Ok(());
@@ -209,7 +209,7 @@ fn a_log_start_that_was_never_committed_deletes_nothing() {
     for at in 0..10 {
         append(&mut log, &batch(&[(NOW + at, "v")])).unwrap();
     }
-    log.advance_start(4).unwrap();
+    log.advance_start_offset(4).unwrap();
     disk.stop(dir, log);
     let path = disk.path.join("log-start-offset-checkpoint");
     assert_eq!(disk.files.read(&path).unwrap(), b"0\n1\norders 0 4\n");
@@ -280,7 +280,7 @@ fn batches_are_looked_at_once_and_then_sent_from_their_file() {
     let (_dir, mut log) = disk.reopen(Some(7));
     let read = |log: &Log, from: Offset| {
         let slices = log.read(from, log.end_offset(), 10_000, true).unwrap();
-        let (unchecked, bytes) = (slices.is_unchecked(), slices.read().unwrap());
+        let (unchecked, bytes) = (slices.is_unverified(), slices.read().unwrap());
         (unchecked, whole(&bytes).len())
     };
     assert_eq!(read(&log, 3), (true, 3));

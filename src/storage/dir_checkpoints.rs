@@ -105,7 +105,7 @@ impl LogDir {
     ///
     /// # Errors
     /// [`OperatorFault::Unreadable`]; [`DiskError`].
-    pub fn read_clean_offsets(&self) -> Result<BTreeMap<TopicPartition, Offset>, StorageError> {
+    pub fn read_cleaner_checkpoint(&self) -> Result<BTreeMap<TopicPartition, Offset>, StorageError> {
         self.read_checkpoint(CLEANER)
     }
 
@@ -113,7 +113,7 @@ impl LogDir {
     ///
     /// # Errors
     /// [`DiskError`]; the old file then still stands.
-    pub fn write_clean_offsets(
+    pub fn write_cleaner_checkpoint(
         &self,
         offsets: &BTreeMap<TopicPartition, Offset>,
     ) -> Result<(), DiskError> {

@@ -21,7 +21,7 @@ fn filled(disk: &Disk, dir: &LogDir) -> Vec<Log> {
         let mut log = make(disk, dir, topic);
         fill(&mut log, 3);
         log.flush().unwrap();
-        log.advance_start(2).unwrap();
+        log.advance_start_offset(2).unwrap();
         log
     };
     let logs: Vec<Log> = (0..TOPICS).map(one).collect();
@@ -47,7 +47,7 @@ fn many_topics_made_again_cost_one_replacement_and_those_that_stay_keep_their_wo
     let again: Vec<usize> = (0..TOPICS).filter(|topic| !stays(*topic)).collect();
     let mut made: Vec<Log> = again.iter().map(|topic| make(&disk, &dir, *topic)).collect();
     assert_eq!(disk.sim.counts().syncs - before, ONE_REPLACEMENT);
-    dir.sync_created().unwrap();
+    dir.sync_entries().unwrap();
     for log in &mut made {
         fill(log, 1);
         log.flush().unwrap();

@@ -13,11 +13,11 @@ pub enum StorageError {
     #[error(transparent)]
     Client(#[from] LogClientError),
     /// The writer decided on another end than the log's: it must read and decide again.
-    #[error("the log ends at {found}, the batch was made for {expected}")]
-    Moved { expected: Offset, found: Offset },
+    #[error("the log ends at {actual}, the batch was made for {expected}")]
+    EndOffsetMismatch { expected: Offset, actual: Offset },
     /// The directory is not this node's to use; a person must choose.
     #[error(transparent)]
-    Operator(#[from] LogDirError),
+    LogDir(#[from] LogDirError),
     /// The disk failed. Nothing that was answered before is lost; what failed is not in the log.
     #[error(transparent)]
     Disk(#[from] DiskError),
@@ -26,10 +26,10 @@ pub enum StorageError {
 /// What a client asked that this log cannot do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum LogClientError {
-    #[error("offset {asked} is not within {start}..={end}")]
-    OutOfRange { asked: Offset, start: Offset, end: Offset },
+    #[error("offset {offset} is not within {start}..={end}")]
+    OffsetOutOfRange { offset: Offset, start: Offset, end: Offset },
     #[error("a batch of {size_bytes} bytes is over the segment size of {segment_bytes}")]
-    OverSegment { size_bytes: usize, segment_bytes: usize },
+    BatchExceedsSegment { size_bytes: usize, segment_bytes: usize },
     #[error("producer {producer_id}: sequence {sent} does not follow {last} (epoch {epoch})")]
     OutOfOrderSequence {
         producer_id: ProducerId,
@@ -59,20 +59,20 @@ pub enum LogDirError {
     )]
     NotALogDirectory { dir: PathBuf, found: String },
     #[error("log directory `{}` belongs to cluster `{found}`, not `{asked}`", dir.display())]
-    OtherCluster { dir: PathBuf, found: String, asked: String },
-    #[error("log directory `{}` belongs to node {found}, not {asked}", dir.display())]
-    OtherNode { dir: PathBuf, found: i32, asked: i32 },
+    ClusterIdMismatch { dir: PathBuf, found: String, asked: String },
+    #[error("log directory `{}` belongs to node {stored}, not {expected}", dir.display())]
+    NodeIdMismatch { dir: PathBuf, stored: i32, expected: i32 },
     #[error("the topic name of {partition} is too long for a move between log directories")]
     NameTooLong { partition: TopicPartition },
     #[error("`{}`, line {line}: {what}", file.display())]
-    Unreadable { file: PathBuf, line: usize, what: String },
+    MalformedFile { file: PathBuf, line: usize, what: String },
 }
 
 /// The system refused a file operation, or a file holds what cannot be.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot {doing} `{}`: {source}", path.display())]
+#[error("cannot {operation} `{}`: {source}", path.display())]
 pub struct DiskError {
-    pub doing: &'static str,
+    pub operation: &'static str,
     pub path: PathBuf,
     pub source: io::Error,
 }
@@ -90,26 +90,26 @@ impl DiskError {
     }
 
     /// What could not be done is to be tried again later, by whoever wanted it.
-    pub fn passes(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         self.is_full() || self.is_shortage()
     }
 
     /// The one rule for when a log directory goes offline: neither for what passes nor for a single
     /// file that is damaged or deleted.
     pub fn fails_directory(&self) -> bool {
-        !(self.passes() || self.is_damage() || self.is_deleted())
+        !(self.is_transient() || self.is_corruption() || self.is_deleted())
     }
 
     /// The file holds what this engine never writes.
     pub fn damaged(path: &Path, what: impl Into<String>) -> Self {
         let source = io::Error::new(io::ErrorKind::InvalidData, what.into());
-        Self { doing: "use", path: path.to_owned(), source }
+        Self { operation: "use", path: path.to_owned(), source }
     }
 
     /// The segment was deleted while a reader still held it.
     pub(super) fn deleted(path: &Path) -> Self {
         let source = io::Error::new(io::ErrorKind::NotFound, "the segment was deleted meanwhile");
-        Self { doing: "use", path: path.to_owned(), source }
+        Self { operation: "use", path: path.to_owned(), source }
     }
 
     /// See [`DiskError::deleted`]; a file that is missing for another reason has a system's error.
@@ -117,7 +117,7 @@ impl DiskError {
         self.source.kind() == io::ErrorKind::NotFound && self.source.raw_os_error().is_none()
     }
 
-    pub fn is_damage(&self) -> bool {
+    pub fn is_corruption(&self) -> bool {
         self.source.kind() == io::ErrorKind::InvalidData
     }
 }
@@ -129,6 +129,6 @@ pub(super) trait At<T> {
 
 impl<T> At<T> for io::Result<T> {
     fn at(self, doing: &'static str, path: &Path) -> Result<T, DiskError> {
-        self.map_err(|source| DiskError { doing, path: path.to_owned(), source })
+        self.map_err(|source| DiskError { operation: doing, path: path.to_owned(), source })
     }
 }

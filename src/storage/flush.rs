@@ -60,7 +60,7 @@ impl FlushPlan {
     /// [`DiskError`]: what of it is durable is unknown. After one that [passes](DiskError::passes) it
     /// is to be planned again; else the directory must go offline.
     pub fn run(&self, files: &Files) -> Result<(), DiskError> {
-        run_all(files, std::slice::from_ref(self))
+        run_flush_plans(files, std::slice::from_ref(self))
     }
 
     /// Does something with what is at `path`; `None` where that is gone.
@@ -86,7 +86,7 @@ impl FlushPlan {
 ///
 /// # Errors
 /// [`DiskError`], as [`FlushPlan::run`].
-pub fn run_all(files: &Files, plans: &[FlushPlan]) -> Result<(), DiskError> {
+pub fn run_flush_plans(files: &Files, plans: &[FlushPlan]) -> Result<(), DiskError> {
     let mut open = Opened { files, list: Vec::new() };
     for plan in plans {
         for segment in &plan.segments {

@@ -37,7 +37,7 @@ impl LogDir {
     }
 
     /// Whether the directory of a future log of `partition` has a name that the system takes.
-    pub fn has_room_for_future(partition: &TopicPartition) -> bool {
+    pub fn is_future_name_valid(partition: &TopicPartition) -> bool {
         future_dir(partition, uuid::Uuid::nil()).is_some()
     }
 
@@ -45,7 +45,7 @@ impl LogDir {
     ///
     /// # Errors
     /// [`DiskError`]; the log then still has its old name.
-    pub fn promote(&self, partition: &TopicPartition, log: &Log) -> Result<(), DiskError> {
+    pub fn promote_future(&self, partition: &TopicPartition, log: &Log) -> Result<(), DiskError> {
         let to = self.vacate(partition)?;
         if self.shared.files.exists(&to) {
             self.shared.files.remove_dir_all(&to).at("remove", &to)?;
@@ -98,7 +98,7 @@ impl Log {
 
     /// Takes over what `other`, which holds the same records, knows of its producers and epochs
     /// beyond them, and its configs: batches that retention has taken included.
-    pub fn take_over(&mut self, other: &mut Log) {
+    pub fn take_state_from(&mut self, other: &mut Log) {
         let snapshot_offset = self.producers.snapshot_offset.min(other.producers.end_offset);
         self.producers = std::mem::take(&mut other.producers);
         self.producers.snapshot_offset = snapshot_offset;
@@ -107,7 +107,7 @@ impl Log {
     }
 
     /// Has its configs from the cell of the partition that it belongs to.
-    pub fn share_config(&mut self, config: Arc<ArcSwap<LogConfig>>) {
+    pub fn set_config(&mut self, config: Arc<ArcSwap<LogConfig>>) {
         self.config = config;
     }
 }

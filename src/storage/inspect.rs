@@ -15,7 +15,7 @@ use super::names::DirName;
 use crate::common::TopicPartition;
 use crate::env::{FileLock, Files};
 
-pub const LOCK: &str = ".lock";
+pub const LOCK_FILE: &str = ".lock";
 /// What a directory may hold beside hidden files before it is ours.
 const HARMLESS: [&str; 4] =
     ["lost+found", "meta.properties.tmp", "__ottla_metadata", "bootstrap.checkpoint"];
@@ -30,7 +30,7 @@ pub struct LogDirSummary {
     /// It has logs of partitions.
     pub has_logs: bool,
     /// The partitions whose logs it has.
-    pub logs: BTreeSet<TopicPartition>,
+    pub partitions: BTreeSet<TopicPartition>,
 }
 
 /// A log directory that this process holds, looked at and not changed: dropped, it is as it was.
@@ -48,7 +48,7 @@ impl LockedDir {
     ///
     /// # Errors
     /// [`OperatorFault`] when it is another's, in use, or no log directory; [`DiskError`].
-    pub fn take(files: &Files, path: &Path, identity: &LogDirOwner) -> Result<Self, StorageError> {
+    pub fn acquire(files: &Files, path: &Path, identity: &LogDirOwner) -> Result<Self, StorageError> {
         let (files, path) = (files.clone(), path.to_owned());
         let found = LogDirSummary::default();
         match files.list(&path) {
@@ -78,10 +78,10 @@ impl LockedDir {
         }
         for (name, _) in dirs_in(&self.files, &self.path)? {
             if let DirName::Partition(partition) = name {
-                self.found.logs.insert(partition);
+                self.found.partitions.insert(partition);
             }
         }
-        self.found.has_logs = !self.found.logs.is_empty();
+        self.found.has_logs = !self.found.partitions.is_empty();
         self.found.cluster_id = self.meta.as_ref().map(|meta| meta.cluster_id.clone());
         self.found.directory_id = self.meta.as_ref().and_then(|meta| meta.directory_id);
         Ok(())
@@ -91,7 +91,7 @@ impl LockedDir {
         &self.path
     }
 
-    pub fn found(&self) -> &LogDirSummary {
+    pub fn summary(&self) -> &LogDirSummary {
         &self.found
     }
 
@@ -101,8 +101,8 @@ impl LockedDir {
     ///
     /// # Errors
     /// [`DiskError`].
-    pub fn legacy_segment(&self) -> Result<Option<PathBuf>, DiskError> {
-        for partition in &self.found.logs {
+    pub fn find_legacy_segment(&self) -> Result<Option<PathBuf>, DiskError> {
+        for partition in &self.found.partitions {
             let dir = self.path.join(partition.to_string());
             if let Some(segment) = foreign::legacy_segment(&self.files, &dir)? {
                 return Ok(Some(segment));
@@ -112,7 +112,7 @@ impl LockedDir {
     }
 
     /// Keeps others out, though nothing is opened here.
-    pub fn hold(self) -> Option<FileLock> {
+    pub fn into_lock(self) -> Option<FileLock> {
         self.lock.map(FileLock::keep_file)
     }
 
@@ -123,9 +123,9 @@ impl LockedDir {
 }
 
 pub(super) fn lock(files: &Files, dir: &Path) -> Result<FileLock, StorageError> {
-    let path = dir.join(LOCK);
+    let path = dir.join(LOCK_FILE);
     files.lock(&path).map_err(|source| match source.kind() {
         ErrorKind::WouldBlock => LogDirError::InUse { dir: dir.to_owned() }.into(),
-        _ => DiskError { doing: "lock", path, source }.into(),
+        _ => DiskError { operation: "lock", path, source }.into(),
     })
 }

@@ -65,7 +65,7 @@ impl Opening {
     /// [`DiskError`].
     pub(super) fn open(mut self) -> Result<Log, DiskError> {
         match self.try_open() {
-            Err(error) if error.is_damage() && self.clean => {
+            Err(error) if error.is_corruption() && self.clean => {
                 // What a clean stop left is not what is there now.
                 tracing::error!(%error, "log is damaged, its last segment is looked at anew");
                 if let Some(dir) = self.place.dir().parent() {
@@ -531,7 +531,7 @@ fn count_in(tail: &mut Producers, mut headers: Headers, until: Offset) -> Result
             }
             Ok(_) => return Ok(()),
             // Who reads it is told; here it only means that less is known.
-            Err(error) if error.is_damage() => return Ok(()),
+            Err(error) if error.is_corruption() => return Ok(()),
             Err(error) => return Err(error),
         }
     }

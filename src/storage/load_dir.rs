@@ -9,7 +9,7 @@ use arc_swap::ArcSwap;
 
 use super::checkpoint::{CLEANER, LOG_START, RECOVERY_POINT, REPLICATION};
 use super::error::{At, DiskError, StorageError};
-use super::flush::run_all;
+use super::flush::run_flush_plans;
 use super::foreign::was_compacted;
 use super::load::Opening;
 use super::log::{Log, LogConfig};
@@ -48,7 +48,7 @@ pub struct LoadedLog {
 pub struct Loaded {
     pub logs: Vec<LoadedLog>,
     /// No log had to be scanned.
-    pub clean: bool,
+    pub had_clean_shutdown: bool,
     /// Left by deletions; to be removed in the background.
     pub deleted: Vec<DeletedLog>,
 }
@@ -71,7 +71,7 @@ impl LogDir {
         };
         loaded.inspect_err(|error| {
             if !clean && !is_told(error) {
-                self.note_failure();
+                self.write_failure_marker();
             }
         })
     }
@@ -110,7 +110,7 @@ impl LogDir {
         };
         let start_offsets = self.read_checkpoint(LOG_START)?;
         let high_watermarks = self.read_checkpoint(REPLICATION)?;
-        let mut loaded = Loaded { logs: Vec::new(), clean, deleted: Vec::new() };
+        let mut loaded = Loaded { logs: Vec::new(), had_clean_shutdown: clean, deleted: Vec::new() };
         let (mut openings, mut brought) = (Vec::new(), BTreeSet::new());
         for (name, entry) in dirs_in(&self.shared.files, &self.path)? {
             let dir = self.path.join(entry);
@@ -173,7 +173,7 @@ impl LogDir {
         let (mut is_lowered, mut adopted, mut plans) = (false, Vec::new(), Vec::new());
         for LoadedLog { partition, log, .. } in &mut loaded.logs {
             let written = written(partition);
-            is_lowered |= !loaded.clean && written.is_some_and(|at| at > log.recovery_point());
+            is_lowered |= !loaded.had_clean_shutdown && written.is_some_and(|at| at > log.recovery_point());
             if (self.is_kafkas || written.is_none()) && written.unwrap_or(0) < log.end_offset() {
                 plans.push(log.plan_flush(log.end_offset())?);
                 adopted.push(log);
@@ -182,8 +182,8 @@ impl LogDir {
         if !is_lowered && adopted.is_empty() {
             return Ok(());
         }
-        run_all(&self.shared.files, &plans)?;
-        adopted.into_iter().zip(&plans).for_each(|(log, plan)| log.flushed(plan));
+        run_flush_plans(&self.shared.files, &plans)?;
+        adopted.into_iter().zip(&plans).for_each(|(log, plan)| log.complete_flush(plan));
         let row = |found: &LoadedLog| {
             found.log.checkpoint_row(found.partition.clone(), found.high_watermark)
         };

@@ -171,12 +171,12 @@ impl Log {
     }
 
     /// The epoch that wrote `offset`.
-    pub fn epoch_of(&self, offset: Offset) -> Option<LeaderEpoch> {
+    pub fn epoch_for_offset(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.epochs.of(offset)
     }
 
     /// See [`LeaderEpochs::end_of`].
-    pub fn epoch_end(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+    pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         self.epochs.end_of(epoch, self.end_offset)
     }
 
@@ -274,7 +274,7 @@ impl Log {
 
     fn check_end(&self, expected: Offset) -> Result<(), StorageError> {
         let found = self.end_offset;
-        if expected == found { Ok(()) } else { Err(StorageError::Moved { expected, found }) }
+        if expected == found { Ok(()) } else { Err(StorageError::EndOffsetMismatch { expected, actual: found }) }
     }
 
     /// Writes a batch that may be written; a full disk is told.
@@ -311,7 +311,7 @@ impl Log {
         let (size_bytes, config) = (batch.bytes.len(), self.config.load());
         let segment_bytes = config.segment_bytes as usize;
         if size_bytes > segment_bytes {
-            return Err(LogClientError::OverSegment { size_bytes, segment_bytes }.into());
+            return Err(LogClientError::BatchExceedsSegment { size_bytes, segment_bytes }.into());
         }
         let body = &batch.bytes[HEADER_BYTES..];
         let rolled = self.put((&front, body), &header, marker, now_ms, &config)?;
@@ -489,7 +489,7 @@ impl Log {
     }
 
     /// The plan has run. One plan of a log may be under way at a time.
-    pub fn flushed(&mut self, plan: &FlushPlan) {
+    pub fn complete_flush(&mut self, plan: &FlushPlan) {
         self.durable_until = self.durable_until.max(plan.until.min(self.end_offset));
         let synced_until = plan.synced_until.min(self.active.base_offset());
         self.unsynced_from = self.unsynced_from.max(synced_until);
@@ -497,7 +497,7 @@ impl Log {
     }
 
     /// The plan did not run to its end: the next one has to do all of it.
-    pub fn not_flushed(&mut self, plan: &FlushPlan) {
+    pub fn abort_flush(&mut self, plan: &FlushPlan) {
         self.dir_unsynced |= plan.own_dir;
         self.metadata_unsynced |=
             plan.files.iter().any(|file| file.as_os_str() == PARTITION_METADATA);
@@ -512,8 +512,8 @@ impl Log {
     /// [`DiskError`]; as [`FlushPlan::run`].
     pub fn flush(&mut self) -> Result<(), DiskError> {
         let plan = self.plan_flush(self.end_offset)?;
-        plan.run(&self.shared.files).inspect_err(|_| self.not_flushed(&plan))?;
-        self.flushed(&plan);
+        plan.run(&self.shared.files).inspect_err(|_| self.abort_flush(&plan))?;
+        self.complete_flush(&plan);
         Ok(())
     }
 

@@ -14,7 +14,7 @@ use super::checkpoint::Malformed;
 use super::dir_checkpoints::CheckpointRow;
 use super::error::{At, DiskError, LogDirError, StorageError};
 use super::fd_cache::FdCache;
-use super::flush::{FlushPlan, run_all};
+use super::flush::{FlushPlan, run_flush_plans};
 use super::inspect::{self, LockedDir};
 use super::load::Opening;
 use super::log::{Log, LogConfig, Shared};
@@ -45,12 +45,12 @@ pub struct LogDirOptions {
     /// `ottla.disk.reserve.bytes`; 0: none is kept.
     pub reserve_bytes: Option<u64>,
     /// Kafka has left it, and this is the first start here: it keeps another order of writes.
-    pub is_kafkas: bool,
+    pub written_by_kafka: bool,
 }
 
 impl Default for LogDirOptions {
     fn default() -> Self {
-        Self { open_segments_max: 4096, reserve_bytes: Some(0), is_kafkas: false }
+        Self { open_segments_max: 4096, reserve_bytes: Some(0), written_by_kafka: false }
     }
 }
 
@@ -89,7 +89,7 @@ impl LogDir {
         identity: &LogDirOwner,
         options: &LogDirOptions,
     ) -> Result<Self, StorageError> {
-        LockedDir::take(files, path, identity)?.open(random, identity, options)
+        LockedDir::acquire(files, path, identity)?.open(random, identity, options)
     }
 
     pub fn path(&self) -> &Path {
@@ -180,12 +180,12 @@ impl LogDir {
     ///
     /// # Errors
     /// [`DiskError`].
-    pub fn sync_created(&self) -> Result<(), DiskError> {
+    pub fn sync_entries(&self) -> Result<(), DiskError> {
         if self.unsynced.swap(false, Ordering::Relaxed) {
             let synced = self.shared.files.sync_dir(&self.path).at("sync", &self.path);
             // After a shortage the next call has it to do.
             self.unsynced
-                .fetch_or(synced.as_ref().is_err_and(DiskError::passes), Ordering::Relaxed);
+                .fetch_or(synced.as_ref().is_err_and(DiskError::is_transient), Ordering::Relaxed);
             synced?;
         }
         Ok(())
@@ -218,7 +218,7 @@ impl LogDir {
     ///
     /// # Errors
     /// [`DiskError`].
-    pub fn set_aside(&self, partition: &TopicPartition, log: &Log) -> Result<PathBuf, DiskError> {
+    pub fn mark_stray(&self, partition: &TopicPartition, log: &Log) -> Result<PathBuf, DiskError> {
         self.take_aside(partition, &log.place)
     }
 
@@ -242,7 +242,7 @@ impl LogDir {
     ///
     /// # Errors
     /// [`DiskError`].
-    pub fn remove(&self, deleted: &DeletedLog) -> Result<(), DiskError> {
+    pub fn remove_deleted(&self, deleted: &DeletedLog) -> Result<(), DiskError> {
         self.shared.files.remove_dir_all(&deleted.dir).at("remove", &deleted.dir)
     }
 
@@ -251,7 +251,7 @@ impl LogDir {
     ///
     /// # Errors
     /// [`DiskError`]; the directory is then not marked, and the next start scans.
-    pub fn close_clean(
+    pub fn close_cleanly(
         &self,
         plans: &[FlushPlan],
         rows: &[CheckpointRow],
@@ -260,7 +260,7 @@ impl LogDir {
         let mut is_closed = self.is_closed();
         *is_closed = true;
         let closed = self.close_all(plans, rows, broker_epoch);
-        closed.inspect_err(|_| self.note_failure())
+        closed.inspect_err(|_| self.write_failure_marker())
     }
 
     fn close_all(
@@ -269,7 +269,7 @@ impl LogDir {
         rows: &[CheckpointRow],
         broker_epoch: i64,
     ) -> Result<(), DiskError> {
-        run_all(&self.shared.files, plans)?;
+        run_flush_plans(&self.shared.files, plans)?;
         let mut plan = FlushPlan::default();
         self.plan_checkpoints(rows, &mut plan)?;
         // Renamed last of the directory's files, so that it never stands without the others.
@@ -280,7 +280,7 @@ impl LogDir {
 
     /// A file that could not be synced may still be read from the page cache, as long as this boot
     /// lasts: the next start is told not to believe that.
-    pub fn note_failure(&self) {
+    pub fn write_failure_marker(&self) {
         let path = self.path.join(FAILED);
         // Not synced: with the page cache the reason goes too.
         if let Err(error) = self.shared.files.write(&path, b"") {
@@ -341,7 +341,7 @@ impl LockedDir {
         Ok(LogDir {
             meta,
             directory_id,
-            is_kafkas: options.is_kafkas,
+            is_kafkas: options.written_by_kafka,
             shared: Arc::new(Shared {
                 files: files.clone(),
                 random: random.clone(),
@@ -368,7 +368,7 @@ pub(super) fn read(files: &Files, path: &Path) -> Result<Option<Vec<u8>>, DiskEr
 }
 
 fn unreadable(path: &Path, error: Malformed) -> LogDirError {
-    LogDirError::Unreadable { file: path.to_owned(), line: error.line, what: error.what }
+    LogDirError::MalformedFile { file: path.to_owned(), line: error.line, what: error.what }
 }
 
 pub(super) fn check_identity(
@@ -382,11 +382,11 @@ pub(super) fn check_identity(
     let dir = dir.to_owned();
     if let Some(asked) = identity.cluster_id.as_ref().filter(|asked| **asked != meta.cluster_id) {
         let (found, asked) = (meta.cluster_id, asked.clone());
-        return Err(LogDirError::OtherCluster { dir, found, asked });
+        return Err(LogDirError::ClusterIdMismatch { dir, found, asked });
     }
     if meta.node_id != identity.node_id {
         let (found, asked) = (meta.node_id.0, identity.node_id.0);
-        return Err(LogDirError::OtherNode { dir, found, asked });
+        return Err(LogDirError::NodeIdMismatch { dir, stored: found, expected: asked });
     }
     Ok(meta)
 }

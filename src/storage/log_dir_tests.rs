@@ -18,7 +18,7 @@ fn refusal(disk: &Disk, cluster: &str, node: i32) -> LogDirError {
     let identity = LogDirOwner { cluster_id, node_id: BrokerId(node) };
     let options = LogDirOptions::default();
     match LogDir::open(&disk.files, &Random::seeded(1), &disk.path, &identity, &options) {
-        Err(StorageError::Operator(fault)) => fault,
+        Err(StorageError::LogDir(fault)) => fault,
         Err(error) => panic!("{error}"),
         Ok(_) => panic!("opened"),
     }
@@ -90,8 +90,8 @@ fn a_fresh_start_costs_two_fsyncs_and_a_warm_one_none() {
         let name = TopicPartition::new("t", number);
         dir.create_log(&name, topic_id(), disk.config.clone(), NOW).unwrap();
     }
-    dir.sync_created().unwrap();
-    dir.sync_created().unwrap();
+    dir.sync_entries().unwrap();
+    dir.sync_entries().unwrap();
     assert_eq!(disk.sim.counts().syncs - before, 3, "one for all partitions");
     let mut logs = disk.load(&dir, None).logs;
     for found in &mut logs[..10] {
@@ -99,16 +99,16 @@ fn a_fresh_start_costs_two_fsyncs_and_a_warm_one_none() {
     }
     let stop = |dir: LogDir, logs: &mut Vec<super::LoadedLog>| {
         let plans: Vec<_> = logs.iter_mut().map(|found| found.log.close().unwrap()).collect();
-        logs.iter_mut().zip(&plans).for_each(|(found, plan)| found.log.flushed(plan));
+        logs.iter_mut().zip(&plans).for_each(|(found, plan)| found.log.complete_flush(plan));
         let rows: Vec<_> =
             logs.iter().map(|found| found.log.checkpoint_row(found.partition.clone(), 0)).collect();
-        dir.close_clean(&plans, &rows, 7).unwrap();
+        dir.close_cleanly(&plans, &rows, 7).unwrap();
     };
     stop(dir, &mut logs);
     let before = disk.sim.counts().syncs;
     let dir = disk.open().unwrap();
     let mut loaded = disk.load(&dir, Some(7));
-    assert!(loaded.clean);
+    assert!(loaded.had_clean_shutdown);
     assert_eq!(disk.sim.counts().syncs, before, "a warm start");
     stop(dir, &mut loaded.logs);
     assert_eq!(disk.sim.counts().syncs - before, 2, "a stop with nothing to save");
@@ -131,11 +131,11 @@ fn only_a_clean_mark_of_the_last_epoch_is_trusted() {
         disk.stop(dir, log);
         let dir = disk.open().unwrap();
         let loaded = disk.load(&dir, last);
-        assert_eq!((loaded.clean, loaded.logs[0].log.end_offset()), (trusted, 20), "{last:?}");
+        assert_eq!((loaded.had_clean_shutdown, loaded.logs[0].log.end_offset()), (trusted, 20), "{last:?}");
         assert_eq!(loaded.logs[0].high_watermark, 20);
         drop(dir);
         let again = disk.open().unwrap();
-        assert!(!disk.load(&again, Some(7)).clean, "the mark serves once");
+        assert!(!disk.load(&again, Some(7)).had_clean_shutdown, "the mark serves once");
     }
 }
 
@@ -270,7 +270,7 @@ fn missing_or_damaged_small_files_are_made_anew() {
             }
             let (_dir, log) = disk.reopen(Some(7));
             assert_eq!(contents(&log, 0), want, "{name}: {content:?}");
-            assert_eq!(log.epoch_of(29), Some(EPOCH), "{name}: {content:?}");
+            assert_eq!(log.epoch_for_offset(29), Some(EPOCH), "{name}: {content:?}");
             let producer = log.producers().iter().next().map(|(_, p)| p.last_sequence());
             assert_eq!(producer, Some(29), "{name}: {content:?}");
         }
@@ -292,7 +292,7 @@ fn what_is_no_partition_is_left_alone_and_deleted_logs_are_told() {
     drop(log);
     let loaded = disk.load(&dir, None);
     assert_eq!((loaded.logs.len(), loaded.deleted.len()), (0, 1));
-    dir.remove(&loaded.deleted[0]).unwrap();
+    dir.remove_deleted(&loaded.deleted[0]).unwrap();
     assert_eq!(disk.load(&dir, None).deleted, []);
     assert!(disk.files.exists(&foreign));
     let again = disk.create(&dir);
@@ -431,7 +431,7 @@ fn a_log_does_not_inherit_the_checkpoints_of_a_deleted_one_of_its_name() {
     let mut old = disk.create(&dir);
     fill(&mut old, 30);
     old.flush().unwrap();
-    old.advance_start(20).unwrap();
+    old.advance_start_offset(20).unwrap();
     dir.write_checkpoints([row(&old)]).unwrap();
     dir.delete_log(&partition(), &old).unwrap();
     let mut new = disk.create(&dir);
@@ -502,7 +502,7 @@ fn a_segment_that_rolled_at_the_recovery_point_is_not_trusted_before_its_files_a
         let (dir, mut log) = disk.reopen(None);
         log.flush().unwrap();
         dir.write_checkpoints([row(&log)]).unwrap();
-        log.advance_start(1).unwrap();
+        log.advance_start_offset(1).unwrap();
         assert!(!log.delete_segments_below(1).unwrap().is_empty());
         drop((dir, log));
         disk.sim.crash(seed);
@@ -522,14 +522,14 @@ fn a_log_that_lost_all_above_its_start_gives_no_offset_twice() {
         append(&mut log, &batch(&[(NOW, "durable")])).unwrap();
         log.flush().unwrap();
         fill(&mut log, 10);
-        log.advance_start(11).unwrap();
+        log.advance_start_offset(11).unwrap();
         dir.write_checkpoints([row(&log)]).unwrap();
         drop((dir, log));
         disk.sim.crash(seed);
         let (_dir, mut log) = disk.reopen(None);
         assert_eq!((log.start_offset(), log.end_offset()), (11, 11), "seed {seed}");
         log.roll(NOW).unwrap();
-        log.advance_start(11).unwrap();
+        log.advance_start_offset(11).unwrap();
         log.delete_segments_below(11).unwrap();
         assert_eq!(append(&mut log, &batch(&[(NOW, "next")])).unwrap(), 11);
     }
@@ -561,7 +561,7 @@ fn a_hole_before_the_first_checkpoint_cuts_the_log_unless_a_cleaner_was_at_work(
         log.roll(NOW).unwrap();
         fill(&mut log, 4);
         if cleaned {
-            dir.write_clean_offsets(&[(partition(), 2)].into()).unwrap();
+            dir.write_cleaner_checkpoint(&[(partition(), 2)].into()).unwrap();
         }
         drop((dir, log));
         disk.sim.kill();
@@ -583,7 +583,7 @@ fn what_a_failed_fsync_left_in_the_page_cache_is_on_the_disk_after_the_next_star
     fill(&mut log, 20);
     disk.sim.inject_fault(FileOp::SyncData, 2, 5);
     log.flush().unwrap_err();
-    dir.note_failure();
+    dir.write_failure_marker();
     drop((dir, log));
     disk.sim.kill();
     let (dir, mut log) = disk.reopen(None);

@@ -58,7 +58,7 @@ fn a_read_is_bounded_as_kip_74_says() {
         assert_eq!(slices.read().unwrap().len(), read, "{row:?}");
     }
     for asked in [-1, 6] {
-        let fault = LogClientError::OutOfRange { asked, start: 0, end: 5 };
+        let fault = LogClientError::OffsetOutOfRange { offset: asked, start: 0, end: 5 };
         assert!(matches!(log.read(asked, 5, 1, true), Err(StorageError::Client(f)) if f == fault));
     }
 }
@@ -77,9 +77,9 @@ fn the_header_is_patched_and_the_crc_stays_right() {
     assert_eq!((header.base_offset, header.leader_epoch), (2, LeaderEpoch(4)));
     assert_eq!((header.max_timestamp, header.attributes), (NOW + 9, 8));
     assert_eq!(header.crc, crate::protocol::batch::compute_crc(&bytes));
-    assert_eq!(log.epoch_of(1), Some(EPOCH));
-    assert_eq!(log.epoch_of(2), Some(LeaderEpoch(4)));
-    assert_eq!(log.epoch_end(EPOCH), Some((EPOCH, 2)));
+    assert_eq!(log.epoch_for_offset(1), Some(EPOCH));
+    assert_eq!(log.epoch_for_offset(2), Some(LeaderEpoch(4)));
+    assert_eq!(log.end_offset_for_epoch(EPOCH), Some((EPOCH, 2)));
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn a_batch_over_the_segment_size_is_refused() {
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     let error = append(&mut log, &batch(&[(NOW, "too long a value")])).unwrap_err();
-    assert!(matches!(error, StorageError::Client(LogClientError::OverSegment { .. })), "{error}");
+    assert!(matches!(error, StorageError::Client(LogClientError::BatchExceedsSegment { .. })), "{error}");
     assert_eq!(log.end_offset(), 0);
 }
 
@@ -189,7 +189,7 @@ fn a_record_is_found_by_its_own_time() {
     }
     assert_eq!(log.offset_for_timestamp(501, 6).unwrap(), None, "not committed yet");
     assert_eq!(log.max_timestamp().unwrap().map(|f| (f.timestamp, f.offset)), Some((600, 6)));
-    log.advance_start(7).unwrap();
+    log.advance_start_offset(7).unwrap();
     let found = log.offset_for_timestamp(100, 10).unwrap();
     assert_eq!(found.map(|f| (f.timestamp, f.offset)), Some((600, 7)), "not below the log start");
     let max = log.max_timestamp().unwrap().map(|f| (f.timestamp, f.offset));
@@ -221,12 +221,12 @@ fn c024_the_log_start_moves_and_survives_a_restart() {
         )
         .unwrap();
     }
-    assert!(log.advance_start(16).unwrap());
-    assert!(!log.advance_start(9).unwrap(), "it never goes back");
-    assert!(matches!(log.advance_start(31), Err(StorageError::Client(_))));
+    assert!(log.advance_start_offset(16).unwrap());
+    assert!(!log.advance_start_offset(9).unwrap(), "it never goes back");
+    assert!(matches!(log.advance_start_offset(31), Err(StorageError::Client(_))));
     assert!(matches!(log.read(15, 30, 1, true), Err(StorageError::Client(_))));
     assert_eq!(contents(&log, 16).len(), 14);
-    assert_eq!(log.epoch_of(16), Some(LeaderEpoch(1)), "that of the record");
+    assert_eq!(log.epoch_for_offset(16), Some(LeaderEpoch(1)), "that of the record");
     let before = log.segment_count();
     let deleted = log.delete_segments_below(16).unwrap();
     assert!(!deleted.is_empty() && log.segment_count() < before);
@@ -235,7 +235,7 @@ fn c024_the_log_start_moves_and_survives_a_restart() {
     disk.stop(dir, log);
     let (_dir, log) = disk.reopen(Some(7));
     assert_eq!((log.start_offset(), log.end_offset()), (16, 30));
-    assert_eq!(log.epoch_of(16), Some(LeaderEpoch(1)));
+    assert_eq!(log.epoch_for_offset(16), Some(LeaderEpoch(1)));
 }
 
 #[test]
@@ -266,7 +266,7 @@ fn a_transaction_whose_first_records_were_deleted_is_open_from_the_log_start_on(
     let mut log = disk.create(&disk.open().unwrap());
     append(&mut log, &by_producer(1, 0, 0, 5, true)).unwrap();
     assert_eq!(log.first_unstable_offset(5), Some(0));
-    log.advance_start(3).unwrap();
+    log.advance_start_offset(3).unwrap();
     assert_eq!(log.first_unstable_offset(5), Some(3));
 }
 
@@ -283,7 +283,7 @@ fn a_marker_takes_the_verification_of_its_own_transaction_only() {
             started_ms: NOW,
             bumps_epoch: true,
         };
-        log.producers_mut().verify(ProducerId(1), next);
+        log.producers_mut().start_verification(ProducerId(1), next);
         log.append_marker(&marker(1, marked, true, 0), None, version, EPOCH, NOW).unwrap();
         let first = by_producer(1, 1, 0, 1, true);
         let appended = log.append(&first, VerificationGuard::Required(Some(7)), EPOCH, NOW, None);
@@ -299,7 +299,7 @@ fn a_journal_append_fits_the_end_or_is_refused() {
     log.append_journal(&batch(&[(NOW, "a")]), 0, VerificationGuard::NotRequired, EPOCH, NOW).unwrap();
     let error =
         log.append_journal(&batch(&[(NOW, "b")]), 0, VerificationGuard::NotRequired, EPOCH, NOW).unwrap_err();
-    assert!(matches!(error, StorageError::Moved { expected: 0, found: 1 }), "{error}");
+    assert!(matches!(error, StorageError::EndOffsetMismatch { expected: 0, actual: 1 }), "{error}");
     append(&mut log, &by_producer(1, 3, 0, 1, true)).unwrap();
     let fenced = log.append_marker(&marker(1, 2, true, 0), Some(2), 0, EPOCH, NOW).unwrap_err();
     let want = LogClientError::StaleEpoch {
@@ -413,12 +413,12 @@ fn readers_go_on_while_the_log_rolls_deletes_and_is_renamed() {
     fill(&mut log, 10);
     let plan = log.plan_read(0, 10).unwrap();
     let slices = plan.locate(200, true).unwrap();
-    let held = slices.in_file().unwrap();
+    let held = slices.file_slice().unwrap();
     fill(&mut log, 10);
     assert_eq!(whole(&slices.read().unwrap()).len(), 2);
     let deleted = dir.delete_log(&super::testing::partition(), &log).unwrap();
     assert_eq!(whole(&plan.locate(200, true).unwrap().read().unwrap()).len(), 2);
-    dir.remove(&deleted).unwrap();
+    dir.remove_deleted(&deleted).unwrap();
     let mut byte = [0];
     held.file.read_exact_at(&mut byte, held.position).unwrap();
     drop(log);
@@ -435,7 +435,7 @@ fn a_reader_of_a_log_that_is_gone_hears_that_it_was_deleted() {
     let held = early.locate(200, true).unwrap();
     log.sealed.iter().for_each(|segment| segment.file.close());
     let deleted = dir.delete_log(&super::testing::partition(), &log).unwrap();
-    dir.remove(&deleted).unwrap();
+    dir.remove_deleted(&deleted).unwrap();
     let told = late.locate(200, true).unwrap_err();
     assert!(told.is_deleted(), "{told}");
     assert_eq!(whole(&held.read().unwrap()).len(), 2, "what is open can be read");
@@ -498,7 +498,7 @@ fn the_recovery_point_moves_only_by_a_flush() {
     assert_eq!((log.durable_until(), log.recovery_point()), (0, 0));
     let rolled = log.plan_flush(log.active_base_offset()).unwrap();
     rolled.run(&disk.files).unwrap();
-    log.flushed(&rolled);
+    log.complete_flush(&rolled);
     assert_eq!(log.durable_until(), log.active_base_offset());
     log.flush().unwrap();
     assert_eq!((log.durable_until(), log.recovery_point()), (10, 9));
@@ -539,7 +539,7 @@ fn a_flush_goes_on_past_what_is_gone_when_it_runs() {
         }),
         ("the log is deleted", |dir, log| drop(dir.delete_log(&partition(), log).unwrap())),
         ("and its files are removed", |dir, log| {
-            dir.remove(&dir.delete_log(&partition(), log).unwrap()).unwrap();
+            dir.remove_deleted(&dir.delete_log(&partition(), log).unwrap()).unwrap();
         }),
     ];
     for (what, meanwhile) in table {
@@ -553,6 +553,6 @@ fn a_flush_goes_on_past_what_is_gone_when_it_runs() {
         let plan = log.plan_flush(log.end_offset()).unwrap();
         meanwhile(&dir, &mut log);
         plan.run(&disk.files).unwrap_or_else(|error| panic!("{what}: {error}"));
-        log.flushed(&plan);
+        log.complete_flush(&plan);
     }
 }

@@ -61,8 +61,8 @@ pub use clean::{
 pub use dir_checkpoints::CheckpointRow;
 pub use error::{LogClientError, DiskError, LogDirError, StorageError};
 pub use fd_cache::SegmentFile;
-pub use flush::{FlushPlan, run_all};
-pub use inspect::{LogDirSummary, LOCK, LockedDir};
+pub use flush::{FlushPlan, run_flush_plans};
+pub use inspect::{LogDirSummary, LOCK_FILE, LockedDir};
 pub use leader_epochs::LeaderEpochs;
 pub use load_dir::{Loaded, LoadedLog, LoadLogsParams};
 pub use log::{LogAppendInfo, Log, LogConfig};

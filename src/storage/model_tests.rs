@@ -118,7 +118,7 @@ impl World {
                 let log = self.log();
                 let plan = log.plan_flush(log.active_base_offset()).unwrap();
                 plan.run(&files).unwrap();
-                log.flushed(&plan);
+                log.complete_flush(&plan);
                 self.model.synced = self.model.synced.max(plan.until());
             }
             Step::Checkpoint => {
@@ -134,7 +134,7 @@ impl World {
             Step::Trim(at) => {
                 let end = self.model.end();
                 let to = self.model.start + Offset::from(*at) % (end - self.model.start + 1);
-                self.log().advance_start(to).unwrap();
+                self.log().advance_start_offset(to).unwrap();
                 self.log().delete_segments_below(to).unwrap();
                 self.model.start = to;
                 // What is removed cannot come back; what is only below the start may.

@@ -76,13 +76,13 @@ impl ProducerEntry {
     }
 
     /// The remembered batches, oldest first.
-    pub fn seen(&self) -> &[BatchSeen] {
+    pub fn batches(&self) -> &[BatchSeen] {
         &self.seen[..usize::from(self.seen_count)]
     }
 
     /// Sequence of its last record; -1 when none is known.
     pub fn last_sequence(&self) -> i32 {
-        self.seen().last().map_or(NO_SEQUENCE, |batch| batch.last_sequence)
+        self.batches().last().map_or(NO_SEQUENCE, |batch| batch.last_sequence)
     }
 
     pub(super) fn remember(&mut self, batch: BatchSeen) {
@@ -175,7 +175,7 @@ impl Producers {
                 && batch.last_sequence == header.last_sequence()
         };
         let current = header.producer_epoch == producer.epoch;
-        current.then(|| producer.seen().iter().find(same).copied()).flatten()
+        current.then(|| producer.batches().iter().find(same).copied()).flatten()
     }
 
     /// Judges a data batch before it is written; Kafka's order.
@@ -334,7 +334,7 @@ impl Producers {
 
     /// Notes that a transactional append of this producer is being verified (KIP-890); a second
     /// one shares the guard, and one of an older epoch changes nothing.
-    pub fn verify(&mut self, id: ProducerId, new: VerificationEntry) -> u64 {
+    pub fn start_verification(&mut self, id: ProducerId, new: VerificationEntry) -> u64 {
         let held = self.verifying.entry(id).or_insert(new);
         if new.epoch > held.epoch {
             (held.epoch, held.lowest_sequence) = (new.epoch, new.lowest_sequence);
@@ -366,7 +366,7 @@ impl Producers {
     pub(super) fn recall(&mut self, tail: &Self) {
         for (id, producer) in &mut self.by_id {
             let Some(read) = tail.by_id.get(id) else { continue };
-            if read.epoch == producer.epoch && read.seen().last() == producer.seen().last() {
+            if read.epoch == producer.epoch && read.batches().last() == producer.batches().last() {
                 (producer.seen, producer.seen_count) = (read.seen, read.seen_count);
             }
         }

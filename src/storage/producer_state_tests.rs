@@ -182,8 +182,8 @@ fn a_verification_holds_until_the_transaction_begins() {
         started_ms: 0,
         bumps_epoch: true,
     };
-    assert_eq!(producers.verify(ProducerId(1), new(11, 5)), 11);
-    assert_eq!(producers.verify(ProducerId(1), new(12, 0)), 11, "the first guard is shared");
+    assert_eq!(producers.start_verification(ProducerId(1), new(11, 5)), 11);
+    assert_eq!(producers.start_verification(ProducerId(1), new(12, 0)), 11, "the first guard is shared");
     let first = header(0, (1, 0), 0, 1, true);
     assert_eq!(
         said(producers.check(&header(0, (1, 0), 1, 1, true), Origin::Client, VerificationGuard::NotRequired)),
@@ -208,11 +208,11 @@ fn verifying(guard: u64, epoch: i16, sequence: i32) -> VerificationEntry {
 fn a_producer_that_is_not_the_current_one_does_not_disturb_its_verification() {
     let mut producers = Producers::default();
     let id = ProducerId(1);
-    assert_eq!(producers.verify(id, verifying(11, 6, 0)), 11);
-    producers.verify(id, verifying(12, 5, 9));
+    assert_eq!(producers.start_verification(id, verifying(11, 6, 0)), 11);
+    producers.start_verification(id, verifying(12, 5, 9));
     let first = header(0, (1, 6), 0, 1, true);
     assert_eq!(said(producers.check(&first, Origin::Client, VerificationGuard::Required(Some(11)))), "ok");
-    producers.verify(id, verifying(13, 7, 4));
+    producers.start_verification(id, verifying(13, 7, 4));
     assert_eq!(said(producers.check(&first, Origin::Client, VerificationGuard::Required(Some(11)))), "ok");
     let next = |sequence| header(0, (1, 7), sequence, 1, true);
     let checked = producers.check(&next(5), Origin::Client, VerificationGuard::Required(Some(11)));

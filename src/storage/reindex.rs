@@ -35,7 +35,7 @@ pub(super) fn index_anew(
         segment.note(&Appending::from(header), header.size_bytes() as u32, interval_bytes);
         match replay_batch(producers, file, position, header) {
             // What follows a damaged marker is indexed all the same: retention goes by its time.
-            Err(error) if error.is_damage() => {}
+            Err(error) if error.is_corruption() => {}
             aborted => segment.note_aborted(aborted?),
         }
         Ok(())

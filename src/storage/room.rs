@@ -56,7 +56,7 @@ impl Room {
             let reserve_bytes = self.reserve_bytes;
             let what = format!("{free_bytes} bytes are free, {reserve_bytes} are kept in reserve");
             let source = io::Error::new(io::ErrorKind::StorageFull, what);
-            let error = DiskError { doing: "append to", path: path(), source };
+            let error = DiskError { operation: "append to", path: path(), source };
             self.tell_full(&error);
             return Err(error);
         }

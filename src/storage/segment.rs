@@ -342,7 +342,7 @@ impl ActiveSegment {
             self.first_timestamp = match first {
                 Ok(first) => first.map(|(_, header)| header.max_timestamp),
                 // Reading it is refused; writing goes on.
-                Err(error) if error.is_damage() => Some(NO_TIMESTAMP),
+                Err(error) if error.is_corruption() => Some(NO_TIMESTAMP),
                 Err(error) => return Err(error),
             };
         }
@@ -492,7 +492,7 @@ impl SealedSegment {
         let from = self.position_before(offset)?;
         let found = match find(&self.file, from, self.size_bytes, offset) {
             Ok(found) => found.filter(|found| found.header.max_timestamp == timestamp),
-            Err(error) if error.is_damage() => None,
+            Err(error) if error.is_corruption() => None,
             Err(error) => return Err(error),
         };
         if found.is_none() {
@@ -508,7 +508,7 @@ impl SealedSegment {
             match headers.next() {
                 Ok(Some((_, header))) => found = found.later(&header),
                 Ok(None) => return Ok(found),
-                Err(error) if error.is_damage() => return Ok(found),
+                Err(error) if error.is_corruption() => return Ok(found),
                 Err(error) => return Err(error),
             }
         }
@@ -575,12 +575,12 @@ pub(super) fn find(
                 return find(file, 0, end, offset);
             }
             Ok(None) => return Ok(None),
-            Err(error) if first && position > 0 && error.is_damage() => {
+            Err(error) if first && position > 0 && error.is_corruption() => {
                 file.tell_index_damage(Kind::OffsetIndex);
                 return find(file, 0, end, offset);
             }
             Err(error) => {
-                if error.is_damage() {
+                if error.is_corruption() {
                     file.tell_damage(&error);
                 }
                 return Err(error);

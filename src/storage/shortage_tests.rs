@@ -15,14 +15,14 @@ const SHORTAGES: [i32; 5] = [4, 11, 12, 23, 24];
 fn only_what_says_something_of_the_disk_fails_a_directory() {
     let of = |errno| {
         let source = std::io::Error::from_raw_os_error(errno);
-        DiskError { doing: "open", path: "/data/a".into(), source }
+        DiskError { operation: "open", path: "/data/a".into(), source }
     };
     for errno in SHORTAGES {
         assert!(of(errno).is_shortage() && !of(errno).fails_directory(), "{errno}");
     }
     // EIO, EROFS, EACCES, ENODEV, and a file that is missing though nobody deleted it.
     for errno in [5, 30, 13, 19, 2] {
-        assert!(of(errno).fails_directory() && !of(errno).passes(), "{errno}");
+        assert!(of(errno).fails_directory() && !of(errno).is_transient(), "{errno}");
     }
     assert!(of(ENOSPC).is_full() && !of(ENOSPC).fails_directory());
     assert!(!DiskError::damaged("/data/a".as_ref(), "torn").fails_directory());
@@ -74,7 +74,7 @@ fn slow_readers_keep_nobody_waiting() {
     let (dir, mut log) = disk.reopen(Some(7));
     let held = log.read(0, 30, 300, true).unwrap();
     let beside = log.read(10, 30, 300, true).unwrap();
-    assert!(held.in_file().is_some() && beside.in_file().is_none());
+    assert!(held.file_slice().is_some() && beside.file_slice().is_none());
     assert_eq!(whole(&beside.read().unwrap())[0].0, 10);
     // The first append after a start looks at what is there.
     fill(&mut log, 30);
@@ -91,10 +91,10 @@ fn a_segment_that_is_sent_counts_as_open_though_it_is_deleted() {
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     fill(&mut log, 30);
-    let sent = log.read(0, 30, 300, true).unwrap().in_file().unwrap();
-    log.advance_start(29).unwrap();
+    let sent = log.read(0, 30, 300, true).unwrap().file_slice().unwrap();
+    log.advance_start_offset(29).unwrap();
     log.delete_segments_below(29).unwrap().remove().unwrap();
-    let in_file = |log: &Log| log.read(29, 30, 300, true).unwrap().in_file().is_some();
+    let in_file = |log: &Log| log.read(29, 30, 300, true).unwrap().file_slice().is_some();
     assert!(!in_file(&log));
     drop(sent);
     assert!(in_file(&log));

@@ -21,7 +21,7 @@ pub(super) fn encode<'a>(
     out.put_u32(0);
     out.put_i32(producers.len() as i32);
     for (id, producer) in producers {
-        let last = producer.seen().last().copied();
+        let last = producer.batches().last().copied();
         let last = last.unwrap_or(BatchSeen {
             last_sequence: -1,
             last_offset: NO_OFFSET,

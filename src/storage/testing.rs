@@ -57,7 +57,7 @@ impl Disk {
     /// Makes the one log that most tests use.
     pub fn create(&self, dir: &LogDir) -> Log {
         let log = dir.create_log(&partition(), topic_id(), self.config.clone(), NOW).unwrap();
-        dir.sync_created().unwrap();
+        dir.sync_entries().unwrap();
         log
     }
 
@@ -75,8 +75,8 @@ impl Disk {
     pub fn stop(&self, dir: LogDir, mut log: Log) {
         let plan = log.close().unwrap();
         let plans = [plan];
-        log.flushed(&plans[0]);
-        dir.close_clean(&plans, &[row(&log)], 7).unwrap();
+        log.complete_flush(&plans[0]);
+        dir.close_cleanly(&plans, &[row(&log)], 7).unwrap();
     }
 }
 
@@ -169,7 +169,7 @@ pub(super) fn aborted(log: &Log, from: Offset) -> Result<Vec<Offset>, StorageErr
     while next < log.end_offset() {
         let plan = log.plan_read_committed(next, log.end_offset(), 300)?;
         let slices = plan.locate(300, true)?;
-        found.extend(plan.aborted(&slices)?.iter().map(|txn| txn.last_offset));
+        found.extend(plan.aborted_txns(&slices)?.iter().map(|txn| txn.last_offset));
         let last = batches(&slices.read()?).last();
         next = last.map_or(log.end_offset(), |batch| batch.unwrap().0.next_offset());
     }

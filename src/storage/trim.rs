@@ -55,10 +55,10 @@ impl Log {
     ///
     /// # Errors
     /// [`ClientFault::OutOfRange`]: `offset` is above the log end.
-    pub fn advance_start(&mut self, offset: Offset) -> Result<bool, StorageError> {
+    pub fn advance_start_offset(&mut self, offset: Offset) -> Result<bool, StorageError> {
         let (start, end) = (self.start_offset, self.end_offset);
         if offset > end {
-            return Err(LogClientError::OutOfRange { asked: offset, start, end }.into());
+            return Err(LogClientError::OffsetOutOfRange { offset, start, end }.into());
         }
         if offset <= start {
             return Ok(false);
@@ -92,7 +92,7 @@ impl Log {
     ///
     /// # Errors
     /// [`DiskError`] of looking at a file.
-    pub fn newest_of_segment(&self, base_offset: Offset) -> Result<Option<i64>, DiskError> {
+    pub fn segment_largest_timestamp(&self, base_offset: Offset) -> Result<Option<i64>, DiskError> {
         let active = self.active.base_offset() == base_offset;
         let (file, newest) = if active {
             (&self.active.file, self.active.max_timestamp.timestamp)

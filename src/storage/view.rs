@@ -132,7 +132,7 @@ impl ReadPlan {
     }
 
     /// Whether the read begins in an older segment than the one it may go up to.
-    pub fn is_behind(&self) -> bool {
+    pub fn starts_in_older_segment(&self) -> bool {
         self.view.at(self.from) < self.view.at(self.until)
     }
 
@@ -277,7 +277,7 @@ impl LogSlices {
     }
 
     /// Nobody has looked at all of them since the start: [`LogSlices::looked_at`] does.
-    pub fn is_unchecked(&self) -> bool {
+    pub fn is_unverified(&self) -> bool {
         self.slice.as_ref().is_some_and(|slice| slice.unchecked.is_some())
     }
 
@@ -286,7 +286,7 @@ impl LogSlices {
     ///
     /// # Errors
     /// [`DiskError`], also when the first batch is damaged.
-    pub fn looked_at(mut self) -> Result<Self, DiskError> {
+    pub fn verify(mut self) -> Result<Self, DiskError> {
         if let Some(slice) = &mut self.slice {
             let open = slice.opened()?;
             slice.look(&mut Window::new(&open))?;
@@ -301,7 +301,7 @@ impl LogSlices {
 
     /// The bytes where they are; `None`: there are none, or they are to be [read](LogSlices::read)
     /// soon, as too many segments are held open.
-    pub fn in_file(&self) -> Option<FileSlice> {
+    pub fn file_slice(&self) -> Option<FileSlice> {
         let LogSlice { file, open, position, size_bytes, .. } = self.slice.as_ref()?;
         let slice = FileSlice::new(open.clone()?, *position, *size_bytes);
         // The segment counts as open until it is sent, be it deleted meanwhile.
@@ -414,7 +414,7 @@ impl TimestampSearch {
     ///
     /// # Errors
     /// [`DiskError`].
-    pub fn max(&self) -> Result<Option<TimestampAndOffset>, DiskError> {
+    pub fn find_max(&self) -> Result<Option<TimestampAndOffset>, DiskError> {
         let mut best: Option<(MaxTimestamp, usize)> = None;
         for at in 0..self.view.count() {
             let max = match self.view.piece(at).sealed {
@@ -468,7 +468,7 @@ impl Log {
     pub fn plan_read(&self, from: Offset, until: Offset) -> Result<ReadPlan, StorageError> {
         let (start, end) = (self.start_offset, self.end_offset);
         if from < start || from > end {
-            return Err(LogClientError::OutOfRange { asked: from, start, end }.into());
+            return Err(LogClientError::OffsetOutOfRange { offset: from, start, end }.into());
         }
         let until = until.min(end);
         Ok(ReadPlan {
@@ -496,7 +496,7 @@ impl Log {
     }
 
     /// Plans [`TimePlan::first_at_or_after`] for `timestamp`.
-    pub fn plan_time(&self, timestamp: i64) -> TimestampSearch {
+    pub fn plan_timestamp_search(&self, timestamp: i64) -> TimestampSearch {
         let base_offset = self.active.base_offset();
         let entry = self.active.times.lookup(timestamp);
         let relative = entry.map_or(0, |entry| entry.relative_offset);
@@ -530,7 +530,7 @@ impl Log {
         timestamp: i64,
         until: Offset,
     ) -> Result<Option<TimestampAndOffset>, DiskError> {
-        let found = self.plan_time(timestamp).first_at_or_after()?;
+        let found = self.plan_timestamp_search(timestamp).first_at_or_after()?;
         Ok(found.filter(|found| found.offset < until))
     }
 
@@ -539,6 +539,6 @@ impl Log {
     /// # Errors
     /// [`DiskError`].
     pub fn max_timestamp(&self) -> Result<Option<TimestampAndOffset>, DiskError> {
-        self.plan_max_timestamp().max()
+        self.plan_max_timestamp().find_max()
     }
 }

@@ -113,7 +113,7 @@ pub(super) fn each_header(
         };
         match seen {
             Ok(()) => {}
-            Err(error) if error.is_damage() => {
+            Err(error) if error.is_corruption() => {
                 file.tell_damage(&error);
                 return Ok(Some(error));
             }

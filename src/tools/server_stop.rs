@@ -10,7 +10,7 @@ use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{Output, ToolError, ToolResult, argparse};
-use crate::storage::{LOCK, META_PROPERTIES, MetaProperties};
+use crate::storage::{LOCK_FILE, META_PROPERTIES, MetaProperties};
 
 /// Stops the Ottla brokers of this machine or container. The variable SIGNAL names another signal
 /// than TERM.
@@ -117,7 +117,7 @@ impl Process {
     fn node_id(&self) -> Option<i32> {
         let descriptors = fs::read_dir(self.0.join("fd")).ok()?.flatten();
         let files = descriptors.filter_map(|descriptor| descriptor.path().read_link().ok());
-        files.filter(|file| file.ends_with(LOCK)).find_map(|lock| {
+        files.filter(|file| file.ends_with(LOCK_FILE)).find_map(|lock| {
             let path = Path::new("root").join(lock.strip_prefix("/").ok()?);
             let meta = MetaProperties::decode(&self.text(path.with_file_name(META_PROPERTIES)));
             Some(meta.ok()?.node_id.0)

@@ -37,13 +37,13 @@ pub use view::{CleanBounds, CleanOrder, CleanView, CleanableRange};
 pub enum CleanError {
     /// Its owner does not want it to go on, or the log's segments are others by now.
     #[error("the pass was called off")]
-    CalledOff,
+    Aborted,
     /// Not a key fits in the memory: a setting to change.
     #[error(
         "no key fits in the cleaner's memory: raise log.cleaner.dedupe.buffer.size or lower \
          log.cleaner.threads"
     )]
-    NoMemory,
+    OffsetMapTooSmall,
     /// Also of a damaged batch.
     #[error(transparent)]
     Disk(#[from] DiskError),
@@ -83,7 +83,7 @@ pub struct CleanStats {
 /// The owner's side of a pass.
 pub trait CleanerHooks {
     /// Told of bytes read or written; may wait. `false` calls the pass off.
-    fn goes_on(&mut self, bytes: u64) -> bool;
+    fn should_continue(&mut self, bytes: u64) -> bool;
 
     /// Puts the segment in its place in the log with [`Log::swap_in`](super::Log::swap_in), under
     /// the partition's lock; `false`: the log does not have the old ones any more.
@@ -144,7 +144,7 @@ struct Pass<'a> {
 
 impl Pass<'_> {
     fn pace(&mut self, bytes: u64) -> Result<(), CleanError> {
-        if bytes == 0 || self.owner.goes_on(bytes) { Ok(()) } else { Err(CleanError::CalledOff) }
+        if bytes == 0 || self.owner.should_continue(bytes) { Ok(()) } else { Err(CleanError::Aborted) }
     }
 
     fn map_keys(&mut self) -> Result<OffsetMap, CleanError> {
@@ -155,7 +155,7 @@ impl Pass<'_> {
         let keys_max = until.saturating_sub(first_dirty).max(0) as u64;
         let CleanLimits { map_bytes, load_factor, .. } = *self.limits;
         let map = OffsetMap::new(map_bytes, load_factor, keys_max, secret);
-        let mut map = map.ok_or(CleanError::NoMemory)?;
+        let mut map = map.ok_or(CleanError::OffsetMapTooSmall)?;
         map.set_latest(first_dirty - 1);
         let active = &self.order.active_aborted;
         let mut txns = CleanedTxns::new(self.view.aborted(first_dirty, until, active)?);
@@ -251,7 +251,7 @@ impl Pass<'_> {
             cleaned.finish()?;
             match self.owner.swap_in(&cleaned)? {
                 true => Ok(cleaned.settle()?),
-                false => Err(CleanError::CalledOff),
+                false => Err(CleanError::Aborted),
             }
         });
         if done.is_err() {

@@ -145,7 +145,7 @@ impl World {
             Step::Trim(part) => {
                 let (start, end) = (self.log().start_offset(), self.log().end_offset());
                 let to = start + (end - start) * Offset::from(*part) / 512;
-                self.log().advance_start(to).unwrap();
+                self.log().advance_start_offset(to).unwrap();
                 self.log().delete_segments_below(to).unwrap();
                 self.model = self.model.split_off(&to);
             }
@@ -178,7 +178,7 @@ impl World {
         segments.retain(|segment| !segment.is_active);
         let until = match pass_with(self.log(), from, &limits) {
             Ok(stats) => stats.clean_until,
-            Err(CleanError::NoMemory) => return,
+            Err(CleanError::OffsetMapTooSmall) => return,
             Err(error) => panic!("{error}"),
         };
         self.clean_until = Some(until);
@@ -227,7 +227,7 @@ impl World {
         self.open = Some(self.disk.reopen(last));
         // The start that no checkpoint told of.
         if self.log().start_offset() < start {
-            self.log().advance_start(start).unwrap();
+            self.log().advance_start_offset(start).unwrap();
         }
     }
 

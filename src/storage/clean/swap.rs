@@ -69,9 +69,9 @@ fn undo(renamed: &[Arc<SealedSegment>], error: DiskError) -> DiskError {
     for segment in renamed.iter().rev() {
         if let Err(second) = segment.file.rename("") {
             // Half of a swap is on the disk: worse than any shortage that may be behind it.
-            let DiskError { doing, path, source } = second;
+            let DiskError { operation: doing, path, source } = second;
             let source = std::io::Error::other(source.to_string());
-            return DiskError { doing, path, source };
+            return DiskError { operation: doing, path, source };
         }
     }
     error

@@ -68,7 +68,7 @@ pub(super) struct Owns<'a> {
 }
 
 impl CleanerHooks for Owns<'_> {
-    fn goes_on(&mut self, _: u64) -> bool {
+    fn should_continue(&mut self, _: u64) -> bool {
         self.spare = self.spare.saturating_sub(1);
         self.spare > 0
     }
@@ -109,8 +109,8 @@ pub(super) fn pass_with(
     log.flush()?;
     let bounds = bounds(log, from);
     let view = log.clean_view();
-    let cleanable = view.measure(&bounds)?;
-    let order = log.clean_order();
+    let cleanable = view.cleanable_range(&bounds)?;
+    let order = log.clean_context();
     let mut owner = Owns { log, old: Vec::new(), spare: u64::MAX };
     let stats = clean(&view, &order, &cleanable, limits, &mut owner)?;
     owner.old.iter().try_for_each(DeletedSegments::remove)?;
@@ -219,7 +219,7 @@ fn what_is_not_stable_flushed_or_old_enough_is_not_cleaned() {
     let (_disk, _dir, mut log) = made();
     fill(&mut log, 40, 4);
     let flushed = log.active_base_offset();
-    let measure = |log: &Log, bounds: CleanBounds| log.clean_view().measure(&bounds).unwrap();
+    let measure = |log: &Log, bounds: CleanBounds| log.clean_view().cleanable_range(&bounds).unwrap();
     let before = bounds(&mut log, None);
     let unflushed = measure(&log, before);
     assert_eq!((unflushed.until, unflushed.awaits_flush), (0, true));
@@ -368,7 +368,7 @@ fn memory_that_is_full_ends_the_pass_early_and_the_next_goes_on_there() {
     let offsets: Vec<Offset> = keys(&log).iter().map(|(offset, _)| *offset).collect();
     assert_eq!(offsets, (1..61).collect::<Vec<_>>(), "0 is superseded by 60");
     let none = CleanLimits { map_bytes: 24, ..limits(NOW) };
-    assert!(matches!(pass_with(&mut log, None, &none), Err(CleanError::NoMemory)));
+    assert!(matches!(pass_with(&mut log, None, &none), Err(CleanError::OffsetMapTooSmall)));
 }
 
 #[test]
@@ -380,8 +380,8 @@ fn readers_go_on_with_the_old_segments_until_their_files_are_removed() {
     let want = plan.locate(10_000, true).unwrap().read().unwrap();
     let bounds = bounds(&mut log, None);
     let view = log.clean_view();
-    let cleanable = view.measure(&bounds).unwrap();
-    let order = log.clean_order();
+    let cleanable = view.cleanable_range(&bounds).unwrap();
+    let order = log.clean_context();
     for _ in 0..2 {
         let view = log.clean_view();
         let mut owner = Owns { log: &mut log, old: Vec::new(), spare: u64::MAX };
@@ -401,10 +401,10 @@ fn a_pass_that_is_called_off_or_overtaken_changes_nothing() {
     let before = kept(&log);
     let bounds = bounds(&mut log, None);
     let view = log.clean_view();
-    let (cleanable, order) = (view.measure(&bounds).unwrap(), log.clean_order());
+    let (cleanable, order) = (view.cleanable_range(&bounds).unwrap(), log.clean_context());
     let mut owner = Owns { log: &mut log, old: Vec::new(), spare: 3 };
     let called_off = clean(&view, &order, &cleanable, &limits(NOW), &mut owner);
-    assert!(matches!(called_off, Err(CleanError::CalledOff)));
+    assert!(matches!(called_off, Err(CleanError::Aborted)));
     assert_eq!(kept(&log), before);
     // Retention takes the first segment meanwhile.
     let first = log.segments()[0].next_base_offset;
@@ -431,7 +431,7 @@ fn a_damaged_batch_ends_the_pass_and_is_named() {
     disk.files.write(&path, &bytes).unwrap();
     match pass_with(&mut log, None, &limits(NOW)) {
         Err(CleanError::Disk(error)) => {
-            assert!(error.is_damage());
+            assert!(error.is_corruption());
             let text = error.to_string();
             assert!(text.contains(&format!("{base:020}.log")), "{text}");
             assert!(text.contains("byte ") && text.contains("checksum"), "{text}");
@@ -492,7 +492,7 @@ fn a_crash_after_any_file_of_a_swap_is_finished_or_undone() {
         let want = newest(&log);
         let bounds = bounds(&mut log, None);
         let view = log.clean_view();
-        let (cleanable, order) = (view.measure(&bounds).unwrap(), log.clean_order());
+        let (cleanable, order) = (view.cleanable_range(&bounds).unwrap(), log.clean_context());
         let cut = Cut { log: &mut log, sim: disk.sim.clone(), steps };
         let mut owner = cut;
         let done = clean(&view, &order, &cleanable, &limits(NOW), &mut owner);
@@ -518,7 +518,7 @@ struct Cut<'a> {
 }
 
 impl CleanerHooks for Cut<'_> {
-    fn goes_on(&mut self, _: u64) -> bool {
+    fn should_continue(&mut self, _: u64) -> bool {
         true
     }
 

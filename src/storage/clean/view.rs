@@ -70,7 +70,7 @@ impl CleanView {
     ///
     /// # Errors
     /// [`DiskError`]; also when retention has removed a segment since.
-    pub fn measure(&self, bounds: &CleanBounds) -> Result<CleanableRange, DiskError> {
+    pub fn cleanable_range(&self, bounds: &CleanBounds) -> Result<CleanableRange, DiskError> {
         let known = bounds.clean_until.unwrap_or(self.start_offset);
         let fits = (self.start_offset..=self.end_offset).contains(&known);
         let first_dirty = if fits { known } else { self.start_offset };
@@ -179,7 +179,7 @@ pub(super) struct LastRecords(BTreeMap<ProducerId, (ProducerEpoch, Option<Offset
 impl LastRecords {
     fn of(log: &Log) -> Self {
         let last = |producer: &crate::storage::ProducerEntry| {
-            let seen = producer.seen().last().map(|batch| batch.last_offset);
+            let seen = producer.batches().last().map(|batch| batch.last_offset);
             (producer.epoch, seen)
         };
         Self(log.producers.iter().map(|(id, producer)| (id, last(producer))).collect())
@@ -220,7 +220,7 @@ impl Log {
     }
 
     /// For a pass over a view of this log.
-    pub fn clean_order(&self) -> CleanOrder {
+    pub fn clean_context(&self) -> CleanOrder {
         let config = self.config.load();
         CleanOrder {
             last: LastRecords::of(self),

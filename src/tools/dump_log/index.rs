@@ -203,7 +203,7 @@ impl Dump<'_> {
                 optional_long(producer.txn_first_offset),
                 producer.last_timestamp
             )?;
-            if let Some(batch) = producer.seen().first() {
+            if let Some(batch) = producer.batches().first() {
                 write!(
                     self.out,
                     " firstSequence: {} lastSequence: {} lastOffset: {} offsetDelta: {} \

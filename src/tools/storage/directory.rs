@@ -7,7 +7,7 @@ use std::{fmt, io};
 use crate::config::{BrokerConfig, METADATA_DIR_NAME};
 use crate::env::Files;
 use crate::quorum::BootstrapCheckpoint;
-use crate::storage::{LOCK, META_PROPERTIES, MetaProperties};
+use crate::storage::{LOCK_FILE, META_PROPERTIES, MetaProperties};
 
 const META_PROPERTIES_BYTES_MAX: u64 = 1 << 20;
 
@@ -74,7 +74,7 @@ impl Directory {
     ) -> io::Result<()> {
         let files = Files::Real;
         files.create_dir_all(&self.path)?;
-        let _lock = files.lock(&self.path.join(LOCK))?;
+        let _lock = files.lock(&self.path.join(LOCK_FILE))?;
         if self.content()? != Content::Nothing {
             return Err(io::Error::other("another process has begun to use the directory"));
         }
