@@ -159,7 +159,7 @@ impl KeyCounters {
         let errors = lock(&self.errors).clone();
         for (code, count) in errors.into_iter().chain([(0, self.successes.load(Relaxed))]) {
             if let Ok(code) = ErrorCode::try_from(code) {
-                page.put_with(Reading::Errors, &[code.name(), request], count);
+                page.put_labelled(Reading::Errors, &[code.name(), request], count);
             }
         }
     }
@@ -168,7 +168,7 @@ impl KeyCounters {
         let mut requests = 0;
         for (version, counters) in self.versions.iter().enumerate().skip(first_version as usize) {
             let count = counters.requests.load(Relaxed);
-            page.put_with(Reading::Requests, &[request, &version.to_string()], count);
+            page.put_labelled(Reading::Requests, &[request, &version.to_string()], count);
             requests += count;
         }
         let samples = lock(&self.samples).clone();
@@ -178,9 +178,9 @@ impl KeyCounters {
             (samples.remote_us, 1e3, Reading::RemoteTime, Reading::RemoteTimeCount),
             (samples.bytes, 1.0, Reading::RequestBytes, Reading::RequestBytesCount),
         ] {
-            page.put_with(count, &[request], requests);
+            page.put_labelled(count, &[request], requests);
             for (quantile, value) in values.quantiles() {
-                page.put_with(quantiles, &[quantile, request], value as f64 / per_unit);
+                page.put_labelled(quantiles, &[quantile, request], value as f64 / per_unit);
             }
         }
     }
@@ -200,7 +200,7 @@ mod tests {
     fn assert_shown(counters: RequestCounters, lines: &[&str]) {
         let metrics = Metrics::new();
         metrics.on_scrape(move |page| counters.report_metrics(page));
-        let text = metrics.text();
+        let text = metrics.render();
         for line in lines {
             assert!(text.contains(&format!("kafka_network_requestmetrics_{line}\n")), "{line}");
         }

@@ -91,7 +91,7 @@ fn alter_one(
     }
     for (name, level) in changes.into_iter().filter(|_| !validate_only) {
         if let Some(loggers) = loggers {
-            loggers.change(name, level);
+            loggers.set_level(name, level);
         }
         let level = level.map_or("the inherited one".to_owned(), |level| level.to_string());
         tracing::warn!(logger = name, level, "log level changed");
@@ -147,7 +147,7 @@ mod tests {
             (edits("x", &[("ottla", SET, Some("WARN"))]), "Node id must be an integer, but it is: x"),
             (edits("1", &[("ottla", SET, None)]), "Null value not supported for : ottla"),
         ];
-        let loggers = Loggers::alone("info");
+        let loggers = Loggers::detached("info");
         for (resource, refusal) in table {
             let what = format!("{resource:?}");
             let results = alter(Some(&loggers), BrokerId(1), &[resource], false);
@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn what_is_only_validated_changes_nothing() {
-        let loggers = Loggers::alone("info");
+        let loggers = Loggers::detached("info");
         let asked = [edits("1", &[("root", SET, Some("TRACE"))])];
         assert!(alter(Some(&loggers), BrokerId(1), &asked, true)[0].result.is_ok());
         assert_eq!(loggers.levels()[ROOT], Level::INFO);
@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn every_logger_can_be_changed_under_a_name_that_kafka_configs_allows() {
-        let loggers = Loggers::alone("info,openraft::core::sm=warn");
+        let loggers = Loggers::detached("info,openraft::core::sm=warn");
         for row in describe(Some(&loggers), &[]) {
             let name = row.name.as_str();
             assert!(name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c)), "{name}");

@@ -39,7 +39,7 @@ impl PartitionQuota {
         Self {
             count_max: bytes_max.map(|bytes| bytes / PARTITION_BYTES),
             pending: AtomicU64::new(0),
-            warnings: RateLimit::per(Duration::from_secs(60)),
+            warnings: RateLimit::once_per(Duration::from_secs(60)),
         }
     }
 }
@@ -100,7 +100,7 @@ impl Broker {
         let image = self.image();
         let present: u64 = image.topics().iter().map(|topic| topic.partition_count() as u64).sum();
         if present + pending > count_max {
-            if quota.warnings.pass(self.env.clock.now().0).is_some() {
+            if quota.warnings.try_acquire(self.env.clock.now().0).is_some() {
                 tracing::warn!(
                     present,
                     count_max,

@@ -37,7 +37,7 @@ impl Scrapes {
         let metrics = self.metrics.clone();
         let work = move || {
             let _turn = turn;
-            page.get_or_init(|| metrics.text().into()).clone()
+            page.get_or_init(|| metrics.render().into()).clone()
         };
         self.tasks.spawn_blocking(work).await
     }

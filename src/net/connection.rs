@@ -159,7 +159,7 @@ impl<S: Service> Connection<S> {
             reason: &end.to_string(),
             idle: matches!(end, End::Idle),
         };
-        closed.tell(&self.shared.metrics);
+        closed.emit(&self.shared.metrics);
     }
 
     async fn serve(&mut self) -> Result<std::convert::Infallible, End> {
@@ -231,7 +231,7 @@ impl<S: Service> Connection<S> {
             limits: &self.shared.warn_limits,
             now: self.shared.env.clock.now(),
         };
-        told.tell(&self.shared.metrics);
+        told.emit(&self.shared.metrics);
         CloseReason::BadRequest(refused.reason.clone()).into()
     }
 
@@ -271,7 +271,7 @@ impl<S: Service> Connection<S> {
             }
             Err(panic) => {
                 let told = HandlerPanicked { api_key: key.name(), panic: &panic };
-                told.tell(&self.shared.metrics);
+                told.emit(&self.shared.metrics);
                 Err(CloseReason::Panicked.into())
             }
         }

@@ -22,7 +22,7 @@ pub struct WarningRateLimits {
 
 impl Default for WarningRateLimits {
     fn default() -> Self {
-        let limit = || RateLimit::per(WARN_INTERVAL);
+        let limit = || RateLimit::once_per(WARN_INTERVAL);
         Self { frames: limit(), accepts: limit(), connections: limit() }
     }
 }
@@ -35,8 +35,8 @@ pub struct AcceptFailed<'a> {
 }
 
 impl Event for AcceptFailed<'_> {
-    fn tell(self, _: &Metrics) {
-        if let Some(suppressed) = self.limits.accepts.pass(self.now.0) {
+    fn emit(self, _: &Metrics) {
+        if let Some(suppressed) = self.limits.accepts.try_acquire(self.now.0) {
             warn!(self.listener, error = %self.error, suppressed, "accepting a connection failed");
         }
     }
@@ -52,9 +52,9 @@ pub struct ConnectionRefused<'a> {
 }
 
 impl Event for ConnectionRefused<'_> {
-    fn tell(self, metrics: &Metrics) {
+    fn emit(self, metrics: &Metrics) {
         metrics.connections_refused.with_label_values(&[self.listener]).inc();
-        if let Some(suppressed) = self.limits.connections.pass(self.now.0) {
+        if let Some(suppressed) = self.limits.connections.try_acquire(self.now.0) {
             warn!(peer = %self.peer, suppressed, "connection refused, {} reached", self.limit);
         }
     }
@@ -66,7 +66,7 @@ pub struct ConnectionAccepted<'a> {
 }
 
 impl Event for ConnectionAccepted<'_> {
-    fn tell(self, metrics: &Metrics) {
+    fn emit(self, metrics: &Metrics) {
         metrics.connections.with_label_values(&[self.listener]).inc();
         metrics.connections_accepted.with_label_values(&[self.listener]).inc();
         // A series has to be there at zero for its first step to show in a rate.
@@ -83,7 +83,7 @@ pub struct ConnectionClosed<'a> {
 }
 
 impl Event for ConnectionClosed<'_> {
-    fn tell(self, metrics: &Metrics) {
+    fn emit(self, metrics: &Metrics) {
         metrics.connections.with_label_values(&[self.listener]).dec();
         metrics.connections_closed.with_label_values(&[self.listener]).inc();
         if self.idle {
@@ -104,9 +104,9 @@ pub struct FrameRefused<'a> {
 }
 
 impl Event for FrameRefused<'_> {
-    fn tell(self, metrics: &Metrics) {
+    fn emit(self, metrics: &Metrics) {
         metrics.frames_refused.inc();
-        if let Some(suppressed) = self.limits.frames.pass(self.now.0) {
+        if let Some(suppressed) = self.limits.frames.try_acquire(self.now.0) {
             let api_key = self.api_key.and_then(|key| ApiKey::try_from(key).ok());
             warn!(
                 peer = %self.peer,
@@ -127,7 +127,7 @@ pub struct HandlerPanicked<'a> {
 }
 
 impl Event for HandlerPanicked<'_> {
-    fn tell(self, metrics: &Metrics) {
+    fn emit(self, metrics: &Metrics) {
         metrics.handler_panics.inc();
         error!(self.api_key, self.panic, "request handling panicked, closing the connection");
     }

@@ -102,7 +102,7 @@ pub async fn serve<S: Service>(
             Err(error) => {
                 let (listener, limits) = (&info.name, &shared.warn_limits);
                 let now = shared.env.clock.now();
-                AcceptFailed { listener, error: &error, limits, now }.tell(&shared.metrics);
+                AcceptFailed { listener, error: &error, limits, now }.emit(&shared.metrics);
                 shared.env.clock.sleep(ACCEPT_RETRY).await;
                 continue;
             }
@@ -112,11 +112,11 @@ pub async fn serve<S: Service>(
             Err(limit) => {
                 let (listener, limits) = (&info.name, &shared.warn_limits);
                 let now = shared.env.clock.now();
-                ConnectionRefused { limit, listener, peer, limits, now }.tell(&shared.metrics);
+                ConnectionRefused { limit, listener, peer, limits, now }.emit(&shared.metrics);
                 continue;
             }
         };
-        ConnectionAccepted { listener: &info.name, peer }.tell(&shared.metrics);
+        ConnectionAccepted { listener: &info.name, peer }.emit(&shared.metrics);
         let view = client_view(&info, &stream, peer.ip(), &shared.env.files);
         let connection = Connection::new(stream, peer, view, service.clone(), shared.clone());
         let open = shared.shutdown.enter();

@@ -90,7 +90,7 @@ impl Coordinators {
 }
 
 fn told(metrics: Arc<Metrics>) -> GroupEffectHandler {
-    Arc::new(move |effect| effect.tell(&metrics))
+    Arc::new(move |effect| effect.emit(&metrics))
 }
 
 fn fresh(ids: Arc<ProducerIdAllocator>) -> ProducerIdSource {

@@ -94,7 +94,7 @@ impl LogCleaner {
             keys: watch::Sender::new(keys),
             state: Mutex::new(state),
             paid_until: Mutex::default(),
-            warnings: RateLimit::per(WARN_INTERVAL),
+            warnings: RateLimit::once_per(WARN_INTERVAL),
             replicas,
         });
         let own: Weak<Self> = Arc::downgrade(&cleaner);

@@ -69,7 +69,7 @@ async fn the_filthiest_log_is_cleaned_first_and_what_is_done_is_written_down() {
     let again = LogCleaner::by_hand(node.replicas.clone(), keys());
     assert!(!again.clean_filthiest(0));
     drop(again);
-    let text = node.metrics.text();
+    let text = node.metrics.render();
     for line in [
         "kafka_log_logcleaner_cleaner_recopy_percent 10\n",
         "kafka_log_logcleanermanager_max_dirty_percent 0\n",
@@ -115,14 +115,14 @@ async fn a_damaged_log_is_given_up_once_and_the_others_go_on() {
     assert_eq!(cleaned, 1, "partition 0");
     assert_eq!(offsets(&node, 0), [3, 4, 5]);
     let count = "uncleanable_partitions_count{logDirectory=\"/data\"} 1\n";
-    let text = node.metrics.text();
+    let text = node.metrics.render();
     assert!(text.contains(count), "{text}");
     assert!(!text.contains("uncleanable_bytes{logDirectory=\"/data\"} 0\n"));
     assert!(node.failed_dirs.lock().unwrap().is_empty(), "the directory is sound");
     node.delete(1);
     cleaner.clean_filthiest(0);
     let none = "uncleanable_partitions_count{logDirectory=\"/data\"} 0\n";
-    assert!(node.metrics.text().contains(none));
+    assert!(node.metrics.render().contains(none));
 }
 
 #[tokio::test(start_paused = true)]
@@ -182,7 +182,7 @@ async fn workers_clean_in_the_background_and_follow_the_configuration() {
     cleaner.configure(CleanerKeys { backoff_ms: 10, threads: 1, ..keys() });
     node.env.clock.sleep(Duration::from_secs(1)).await;
     assert_eq!(cleaner.state().workers.values().filter(|worker| worker.runs).count(), 1);
-    assert!(node.metrics.text().contains("kafka_log_logcleaner_deadthreadcount 0\n"));
+    assert!(node.metrics.render().contains("kafka_log_logcleaner_deadthreadcount 0\n"));
     let off = LogCleaner::start(node.replicas.clone(), CleanerKeys { enable: false, ..keys() });
     node.env.clock.sleep(Duration::from_secs(60)).await;
     assert!(off.state().workers.is_empty(), "log.cleaner.enable=false");

@@ -75,7 +75,7 @@ impl LogCleaner {
 
     fn warn(&self, error: &str) {
         let now = self.replicas.env().clock.now();
-        if let Some(suppressed) = self.warnings.pass(now.0) {
+        if let Some(suppressed) = self.warnings.try_acquire(now.0) {
             tracing::warn!(error, suppressed, "a log was not compacted, it is tried again");
         }
     }

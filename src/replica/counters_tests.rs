@@ -6,7 +6,7 @@ use super::testing::*;
 
 /// The broker's totals that are not zero.
 fn totals(node: &Node) -> String {
-    let text = node.metrics.text();
+    let text = node.metrics.render();
     let all = text.lines().filter_map(|line| line.strip_prefix("kafka_server_brokertopicmetrics_"));
     let counted = all.filter(|line| !line.contains('{') && !line.ends_with(" 0"));
     counted.collect::<Vec<_>>().join(", ").replace("_total", "")
@@ -81,5 +81,5 @@ async fn a_fault_that_is_counted_late_brings_no_deleted_topic_back() {
     node.delete(1);
     topic.count_fault(&node.metrics.failed_fetch_requests, 1);
     assert_eq!(totals(&node), "failedfetchrequests 1");
-    assert!(!node.metrics.text().contains("topic=\"t\""));
+    assert!(!node.metrics.render().contains("topic=\"t\""));
 }

@@ -69,8 +69,8 @@ impl Replicas {
         self.measure_partitions(page);
         page.put(Reading::FetchSessions, self.sessions().count());
         page.put(Reading::FetchSessionPartitions, self.sessions().partitions());
-        page.put_with(Reading::PurgatorySize, &["Fetch"], self.waiting.fetch.get());
-        page.put_with(Reading::PurgatorySize, &["Produce"], self.waiting.produce.get());
+        page.put_labelled(Reading::PurgatorySize, &["Fetch"], self.waiting.fetch.get());
+        page.put_labelled(Reading::PurgatorySize, &["Produce"], self.waiting.produce.get());
         self.measure_directories(page);
     }
 
@@ -82,8 +82,8 @@ impl Replicas {
         for (path, is_offline) in opened.chain(dead) {
             let label = path.to_string_lossy();
             let is_cordoned = settings.cordoned.iter().any(|one| one == path);
-            page.put_with(Reading::LogDirectoryOffline, &[&label], u8::from(is_offline));
-            page.put_with(Reading::LogDirectoryCordoned, &[&label], u8::from(is_cordoned));
+            page.put_labelled(Reading::LogDirectoryOffline, &[&label], u8::from(is_offline));
+            page.put_labelled(Reading::LogDirectoryCordoned, &[&label], u8::from(is_cordoned));
             cordoned += usize::from(is_cordoned);
         }
         page.put(Reading::CordonedLogDirectories, cordoned);
@@ -99,18 +99,18 @@ impl Replicas {
             leaders += usize::from(leads);
             offline += usize::from(figures.log.is_none());
             producers += figures.producers;
-            page.put_with(Reading::PartitionReplicas, &labels, replicas);
-            page.put_with(Reading::PartitionInSync, &labels, in_sync);
+            page.put_labelled(Reading::PartitionReplicas, &labels, replicas);
+            page.put_labelled(Reading::PartitionInSync, &labels, in_sync);
             for (reading, holds, sum) in [
                 (Reading::PartitionUnderReplicated, in_sync < replicas, &mut under_replicated),
                 (Reading::PartitionUnderMinIsr, in_sync < in_sync_needed, &mut under_min_isr),
                 (Reading::PartitionAtMinIsr, leads && in_sync == in_sync_needed, &mut at_min_isr),
             ] {
-                page.put_with(reading, &labels, u8::from(holds));
+                page.put_labelled(reading, &labels, u8::from(holds));
                 *sum += usize::from(holds);
             }
             for (reading, number) in figures.log.into_iter().flatten() {
-                page.put_with(reading, &labels, number);
+                page.put_labelled(reading, &labels, number);
             }
         }
         page.put(Reading::Partitions, partitions.len());
@@ -133,7 +133,7 @@ mod tests {
     use crate::replica::testing::*;
 
     fn assert_shown(node: &Node, ends: &[&str]) {
-        let text = node.metrics.text();
+        let text = node.metrics.render();
         ends.iter().for_each(|end| assert!(text.contains(&format!("_{end}\n")), "{end}: {text}"));
     }
 

@@ -242,7 +242,7 @@ impl Replicas {
         for partition in topic.here() {
             self.drop_replica(&partition);
         }
-        self.metrics().forget_topic(&topic.name);
+        self.metrics().remove_topic(&topic.name);
     }
 
     fn drop_replica(&self, partition: &Partition) {

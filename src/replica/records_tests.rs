@@ -203,5 +203,5 @@ async fn damage_costs_what_stands_behind_it_and_no_other_part() {
         assert_eq!(offsets(answer[1].as_ref().unwrap()), [5, 6, 7, 8, 9], "behind it all is well");
         assert_eq!(offsets(answer[2].as_ref().unwrap()), (4..10).collect::<Vec<_>>());
     }
-    assert!(node.metrics.text().contains("failedfetchrequests_total{topic=\"t\"} 2\n"));
+    assert!(node.metrics.render().contains("failedfetchrequests_total{topic=\"t\"} 2\n"));
 }

@@ -192,7 +192,7 @@ impl Replicas {
             publishing: Mutex::new(unclaimed),
             dirs_changed: AtomicBool::new(false),
             deletions: Notify::new(),
-            put_off: RateLimit::per(PUT_OFF_INTERVAL),
+            put_off: RateLimit::once_per(PUT_OFF_INTERVAL),
             own: own.clone(),
             is_clean,
             config,
@@ -337,7 +337,7 @@ impl Replicas {
         match error.fails_directory() {
             true => self.fail_dir(dir, &error.to_string()),
             false => {
-                let Some(suppressed) = self.put_off.pass(self.env().clock.now().0) else { return };
+                let Some(suppressed) = self.put_off.try_acquire(self.env().clock.now().0) else { return };
                 let dir = self.dirs[dir].logs.path().display();
                 tracing::warn!(%dir, %error, suppressed, "put off, it is tried again");
             }

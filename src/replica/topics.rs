@@ -48,11 +48,11 @@ pub(super) struct TopicCounters {
 impl TopicCounters {
     pub fn new(metrics: &Metrics, topic: &str) -> Self {
         Self {
-            messages_in: metrics.messages_in.of(topic),
-            bytes_in: metrics.bytes_in.of(topic),
-            bytes_out: metrics.bytes_out.of(topic),
-            produce_requests: metrics.produce_requests.of(topic),
-            fetch_requests: metrics.fetch_requests.of(topic),
+            messages_in: metrics.messages_in.for_topic(topic),
+            bytes_in: metrics.bytes_in.for_topic(topic),
+            bytes_out: metrics.bytes_out.for_topic(topic),
+            produce_requests: metrics.produce_requests.for_topic(topic),
+            fetch_requests: metrics.fetch_requests.for_topic(topic),
         }
     }
 
@@ -105,9 +105,9 @@ impl Topic {
     /// if the topic was deleted meanwhile.
     #[cold]
     pub(super) fn count_fault(&self, counter: &TopicCounter, amount: u64) {
-        counter.of(&self.name).inc_by(amount);
+        counter.for_topic(&self.name).inc_by(amount);
         if self.is_gone() {
-            counter.forget(&self.name);
+            counter.remove(&self.name);
         }
     }
 

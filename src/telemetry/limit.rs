@@ -26,13 +26,13 @@ struct State {
 }
 
 impl RateLimit {
-    pub fn per(interval: Duration) -> Self {
+    pub fn once_per(interval: Duration) -> Self {
         Self { interval, state: Mutex::default() }
     }
 
     /// `now`: monotonic, as in `env::Instant`. `Some(held back since the last line)` when a line
     /// may be written, `None` otherwise.
-    pub fn pass(&self, now: Duration) -> Option<u64> {
+    pub fn try_acquire(&self, now: Duration) -> Option<u64> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if now < state.next {
             state.suppressed += 1;
@@ -49,7 +49,7 @@ mod tests {
 
     #[test]
     fn one_line_passes_per_interval_and_says_how_many_were_held_back() {
-        let limit = RateLimit::per(Duration::from_secs(10));
+        let limit = RateLimit::once_per(Duration::from_secs(10));
         #[rustfmt::skip]
         let table = [
             // at s  passes
@@ -61,7 +61,7 @@ mod tests {
             (100,    Some(1)),
         ];
         for (second, passes) in table {
-            assert_eq!(limit.pass(Duration::from_secs(second)), passes, "at {second} s");
+            assert_eq!(limit.try_acquire(Duration::from_secs(second)), passes, "at {second} s");
         }
     }
 }

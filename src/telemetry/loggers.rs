@@ -52,7 +52,7 @@ pub(super) fn set_up(loggers: Loggers) {
 }
 
 /// `None` before the process has set its logs up.
-pub fn of_process() -> Option<&'static Loggers> {
+pub fn global() -> Option<&'static Loggers> {
     OF_PROCESS.get()
 }
 
@@ -66,7 +66,7 @@ impl Loggers {
 
     /// Loggers whose levels nobody listens to.
     #[cfg(test)]
-    pub(crate) fn alone(filter: &str) -> Self {
+    pub(crate) fn detached(filter: &str) -> Self {
         Self::new(&filter.parse().unwrap(), |_| {})
     }
 
@@ -79,7 +79,7 @@ impl Loggers {
     }
 
     /// Sets the level of a logger; `None` gives it back to the one that it inherits from.
-    pub fn change(&self, name: &str, level: Option<Level>) {
+    pub fn set_level(&self, name: &str, level: Option<Level>) {
         let mut set = self.set();
         match level {
             Some(level) => drop(set.insert(name.to_owned(), level)),
@@ -117,21 +117,21 @@ mod tests {
         let shows =
             |target: &str, level: tracing::Level| now.lock().unwrap().would_enable(target, &level);
 
-        loggers.change("ottla::broker", Some(Level::DEBUG));
+        loggers.set_level("ottla::broker", Some(Level::DEBUG));
         assert!(shows("ottla::broker::handlers::fetch", tracing::Level::DEBUG));
         assert!(!shows("ottla::replica", tracing::Level::DEBUG));
         assert!(!shows("ottla::net", tracing::Level::INFO), "what stood before stays");
-        loggers.change("ottla", Some(Level::ERROR));
+        loggers.set_level("ottla", Some(Level::ERROR));
         assert!(!shows("ottla::replica", tracing::Level::WARN));
-        loggers.change("ottla::broker", None);
+        loggers.set_level("ottla::broker", None);
         assert!(!shows("ottla::broker::handlers::fetch", tracing::Level::WARN));
-        loggers.change(ROOT, Some(Level::TRACE));
+        loggers.set_level(ROOT, Some(Level::TRACE));
         assert!(shows("hyper", tracing::Level::TRACE));
     }
 
     #[test]
     fn every_room_is_a_logger_and_says_the_level_that_holds() {
-        let levels = Loggers::alone("warn,ottla::net=debug,openraft=off").levels();
+        let levels = Loggers::detached("warn,ottla::net=debug,openraft=off").levels();
         #[rustfmt::skip]
         let table = [
             ("root",          Some(Level::WARN)),

@@ -32,7 +32,7 @@ impl Metrics {
     }
 
     /// Drops the series of a topic that is deleted. The broker's totals keep what it counted.
-    pub fn forget_topic(&self, topic: &str) {
+    pub fn remove_topic(&self, topic: &str) {
         let counters = [
             &self.messages_in,
             &self.bytes_in,
@@ -43,11 +43,11 @@ impl Metrics {
             &self.failed_produce_requests,
             &self.failed_fetch_requests,
         ];
-        counters.into_iter().for_each(|counter| counter.forget(topic));
+        counters.into_iter().for_each(|counter| counter.remove(topic));
     }
 
     /// The text form of Prometheus, version 0.0.4.
-    pub fn text(&self) -> String {
+    pub fn render(&self) -> String {
         let mut page = MetricsPage::new();
         lock(&self.readers).iter_mut().for_each(|read| read(&mut page));
         self.sections().chain(page.0).map(Section::finish).collect()
@@ -128,13 +128,13 @@ pub struct TopicCounter {
 }
 
 impl TopicCounter {
-    pub fn of(&self, topic: &str) -> IntCounter {
+    pub fn for_topic(&self, topic: &str) -> IntCounter {
         self.by_topic.with_label_values(&[topic])
     }
 
-    pub fn forget(&self, topic: &str) {
+    pub fn remove(&self, topic: &str) {
         let mut forgotten = lock(&self.forgotten);
-        let counter = self.of(topic);
+        let counter = self.for_topic(topic);
         if self.by_topic.remove_label_values(&[topic]).is_ok() {
             *forgotten += counter.get();
         }
@@ -189,7 +189,7 @@ mod tests {
 
     fn lines(metrics: &Metrics, word: &str) -> Vec<String> {
         let is_wanted = |line: &&str| line.contains(word) && !line.starts_with("# HELP");
-        metrics.text().lines().filter(is_wanted).map(str::to_owned).collect()
+        metrics.render().lines().filter(is_wanted).map(str::to_owned).collect()
     }
 
     #[test]
@@ -197,12 +197,12 @@ mod tests {
         let metrics = Metrics::new();
         let name = "kafka_server_brokertopicmetrics_bytesin_total";
         let shown = || lines(&metrics, name)[1..].concat().replace(name, ";");
-        metrics.bytes_in.of("a").inc_by(7);
-        metrics.bytes_in.of("b").inc_by(2);
+        metrics.bytes_in.for_topic("a").inc_by(7);
+        metrics.bytes_in.for_topic("b").inc_by(2);
         assert_eq!(shown(), r#"; 9;{topic="a"} 7;{topic="b"} 2"#);
-        ["a", "a", "never"].into_iter().for_each(|topic| metrics.forget_topic(topic));
+        ["a", "a", "never"].into_iter().for_each(|topic| metrics.remove_topic(topic));
         assert_eq!(shown(), r#"; 9;{topic="b"} 2"#);
-        metrics.bytes_in.of("a").inc();
+        metrics.bytes_in.for_topic("a").inc();
         assert_eq!(shown(), r#"; 10;{topic="a"} 1;{topic="b"} 2"#);
     }
 
@@ -211,7 +211,7 @@ mod tests {
         let (metrics, mut scrapes) = (Metrics::new(), 0);
         metrics.on_scrape(move |page| {
             scrapes += 1;
-            page.put_with(Reading::LogSize, &[&scrapes.to_string(), "t"], scrapes);
+            page.put_labelled(Reading::LogSize, &[&scrapes.to_string(), "t"], scrapes);
         });
         for count in 1..3 {
             let line = format!("kafka_log_log_size{{partition=\"{count}\",topic=\"t\"}} {count}");

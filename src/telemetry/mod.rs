@@ -21,5 +21,5 @@ pub use table::{Metrics, Reading};
 
 /// Something worth counting, logging, or both, told once by the room where it happened.
 pub trait Event {
-    fn tell(self, metrics: &Metrics);
+    fn emit(self, metrics: &Metrics);
 }

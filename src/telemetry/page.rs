@@ -94,11 +94,11 @@ impl MetricsPage {
     }
 
     pub fn put(&mut self, reading: Reading, number: impl Display) {
-        self.put_with(reading, &[], number);
+        self.put_labelled(reading, &[], number);
     }
 
     /// - `labels`: their values, in the order of the table's row.
-    pub fn put_with(&mut self, reading: Reading, labels: &[&str], number: impl Display) {
+    pub fn put_labelled(&mut self, reading: Reading, labels: &[&str], number: impl Display) {
         self.0[reading as usize].put(labels, &number);
     }
 }

@@ -15,7 +15,7 @@ use crate::protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 use crate::security::{Access, Operation};
-use crate::telemetry::loggers::of_process;
+use crate::telemetry::loggers::global;
 
 /// `config_source` of what a client-metrics subscription sets.
 const CLIENT_METRICS_SOURCE: i8 = 7;
@@ -72,7 +72,7 @@ fn describe(
             Err((ErrorCode::InvalidRequest, "Broker id must not be empty".to_owned()))
         }
         Some(ConfigResourceType::BrokerLogger) => {
-            is_this_node(broker, name, "").map(|()| loggers::describe(of_process(), &keys))
+            is_this_node(broker, name, "").map(|()| loggers::describe(global(), &keys))
         }
         Some(ConfigResourceType::ClientMetrics) if name.is_empty() => {
             let message = "Client metrics subscription name must not be empty";

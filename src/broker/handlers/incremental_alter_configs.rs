@@ -12,7 +12,7 @@ use crate::protocol::messages::incremental_alter_configs_request::AlterConfigsRe
 use crate::protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use crate::protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 use crate::security::{Access, Operation};
-use crate::telemetry::loggers::of_process;
+use crate::telemetry::loggers::global;
 
 pub struct Api;
 
@@ -45,7 +45,7 @@ impl Handler for Api {
                 Err(error) => return refuse(request, border::ask_code(&error) as i16),
             }
         }
-        results.extend(loggers::alter(of_process(), broker.id, &levels, validate_only));
+        results.extend(loggers::alter(global(), broker.id, &levels, validate_only));
         // In the order of the request: clients of Kafka's get it so.
         let resources = request.resources.iter().enumerate().rev();
         let places: BTreeMap<_, _> =

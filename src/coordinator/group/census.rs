@@ -53,7 +53,7 @@ impl Census {
     pub fn write_metrics(&self, page: &mut MetricsPage) {
         let mut by_state = |reading, counts: &ByState, states: &[&str]| {
             for state in states {
-                page.put_with(reading, &[state], counts.get(*state).unwrap_or(&0));
+                page.put_labelled(reading, &[state], counts.get(*state).unwrap_or(&0));
             }
         };
         by_state(Reading::ClassicGroups, &self.classic, &CLASSIC_STATES);
@@ -62,8 +62,8 @@ impl Census {
         by_state(Reading::GroupPartitions, &self.partitions, &["loading", "active", "failed"]);
         let classic: usize = self.classic.values().sum();
         page.put(Reading::NumGroups, classic);
-        page.put_with(Reading::Groups, &[CLASSIC_TYPE], classic);
-        page.put_with(Reading::Groups, &[CONSUMER_TYPE], self.consumer.values().sum::<usize>());
+        page.put_labelled(Reading::Groups, &[CLASSIC_TYPE], classic);
+        page.put_labelled(Reading::Groups, &[CONSUMER_TYPE], self.consumer.values().sum::<usize>());
         page.put(Reading::Offsets, self.offsets);
         page.put(Reading::NumOffsets, self.offsets);
     }

@@ -82,7 +82,7 @@ impl Cause {
 }
 
 impl Event for GroupEffect {
-    fn tell(self, metrics: &Metrics) {
+    fn emit(self, metrics: &Metrics) {
         match self {
             // As fields of type `str`, clients' texts are quoted and escaped: none can end the line.
             Self::Rebalance(Rebalance { group_id, protocol, epoch, cause }) => tracing::info!(

@@ -34,7 +34,7 @@ impl Idleness {
         for (thread, busy) in busy.iter().enumerate() {
             let before = self.older.busy.get(thread).copied().unwrap_or_default();
             let share = idle_share(busy.saturating_sub(before), now.saturating_sub(self.older.at));
-            page.put_with(Reading::ThreadIdle, &[&thread.to_string()], share);
+            page.put_labelled(Reading::ThreadIdle, &[&thread.to_string()], share);
             shares += share;
         }
         page.put(Reading::NetworkIdle, shares / f64::from(threads));
@@ -75,7 +75,7 @@ mod tests {
             );
         });
         for (now, _, recent, ever) in table {
-            let text = metrics.text();
+            let text = metrics.render();
             assert!(text.contains(&format!("networkprocessoravgidlepercent {recent}\n")), "{now}");
             assert!(text.contains(&format!("requesthandleravgidle_percent {ever}\n")), "{now}");
             assert_eq!(text.contains("percent_count_total 65000000000\n"), now >= 100, "{now}");

@@ -87,7 +87,7 @@ fn measure_quorum(page: &mut MetricsPage, broker: &Broker) {
     let (state, leader) =
         if leadership.is_leader { ("leader", broker.id.0) } else { ("unattached", -1) };
     page.put(Reading::ActiveController, u8::from(leadership.is_leader));
-    page.put_with(Reading::QuorumState, &[state], 1);
+    page.put_labelled(Reading::QuorumState, &[state], 1);
     page.put(Reading::QuorumLeader, leader);
     page.put(Reading::QuorumEpoch, leadership.epoch);
     page.put(Reading::QuorumHighWatermark, committed);
@@ -103,7 +103,7 @@ mod tests {
     use crate::node::{Node, testing::Lab};
 
     fn assert_shown(node: &Node, end: &str) {
-        assert!(node.broker.metrics.text().contains(&format!("_{end}\n")), "{end}");
+        assert!(node.broker.metrics.render().contains(&format!("_{end}\n")), "{end}");
     }
 
     #[test]

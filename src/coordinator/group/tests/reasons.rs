@@ -124,7 +124,7 @@ fn only_offsets_that_were_there_count_as_deleted() {
     for _ in 0..2 {
         let topics = vec![("t".into(), vec![0, 7])];
         bench.now(GroupRequest::DeleteOffsets(OffsetDeleteParams { group_id: "g".into(), topics }));
-        bench.effects.drain(..).for_each(|effect| effect.tell(&metrics));
+        bench.effects.drain(..).for_each(|effect| effect.emit(&metrics));
         assert_eq!(metrics.offset_deletions.get(), 1);
     }
 }
@@ -166,7 +166,7 @@ fn whatever_clients_write_stays_inside_one_short_line() {
             Rebalance { group_id: text.clone(), protocol: CLASSIC_TYPE, epoch: 1, cause };
         // With only one subscriber, `tracing` lets another test's thread switch this line off.
         let _second = tracing::Dispatch::new(tracing_subscriber::registry());
-        let tell = || GroupEffect::Rebalance(rebalance).tell(&Metrics::new());
+        let tell = || GroupEffect::Rebalance(rebalance).emit(&Metrics::new());
         tracing::subscriber::with_default(log, tell);
         let mut line = String::new();
         (&*file).rewind().and_then(|()| (&*file).read_to_string(&mut line)).unwrap();
