@@ -10,10 +10,10 @@ use flate2::bufread::GzDecoder;
 use rustix::fs::{Mode, OFlags};
 
 const BATCH_HEADER_BYTES: usize = 61;
-const LENGTH_AT: usize = 8;
-const CODEC_AT: usize = 22;
+const LENGTH_POSITION: usize = 8;
+const CODEC_POSITION: usize = 22;
 const LZ4_HEADER_BYTES: usize = 7;
-const LZ4_STORED: u32 = 1 << 31;
+const LZ4_UNCOMPRESSED_FLAG: u32 = 1 << 31;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut words = std::env::args().skip(1);
@@ -28,9 +28,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         let mut rest = &log[..];
         while !rest.is_empty() {
             let batch;
-            (batch, rest) = rest.split_at(LENGTH_AT + 4 + (&rest[LENGTH_AT..]).get_u32() as usize);
+            (batch, rest) = rest.split_at(LENGTH_POSITION + 4 + (&rest[LENGTH_POSITION..]).get_u32() as usize);
             let payload = &batch[BATCH_HEADER_BYTES..];
-            match batch[CODEC_AT] & 7 {
+            match batch[CODEC_POSITION] & 7 {
                 // The client sends a batch as it is when compression does not make it smaller.
                 0 => {}
                 1 => {
@@ -40,7 +40,7 @@ fn main() -> Result<(), Box<dyn Error>> {
                     }
                 }
                 2 => total += snap::raw::Decoder::new().decompress(payload, &mut out)?,
-                3 => total += lz4_blocks(&payload[LZ4_HEADER_BYTES..], &mut out)?,
+                3 => total += decompress_lz4_blocks(&payload[LZ4_HEADER_BYTES..], &mut out)?,
                 codec => return Err(format!("the client does not write codec {codec}").into()),
             }
         }
@@ -49,12 +49,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-fn lz4_blocks(mut blocks: &[u8], out: &mut [u8]) -> std::io::Result<usize> {
+fn decompress_lz4_blocks(mut blocks: &[u8], out: &mut [u8]) -> std::io::Result<usize> {
     let mut total = 0;
     while let word @ 1.. = blocks.get_u32_le() {
         let block;
-        (block, blocks) = blocks.split_at((word & !LZ4_STORED) as usize);
-        total += match word & LZ4_STORED {
+        (block, blocks) = blocks.split_at((word & !LZ4_UNCOMPRESSED_FLAG) as usize);
+        total += match word & LZ4_UNCOMPRESSED_FLAG {
             0 => lz4::block::decompress_to_buffer(block, Some(out.len() as i32), out)?,
             _ => block.len(),
         };

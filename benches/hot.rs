@@ -32,21 +32,21 @@ const RECORD_BYTES: usize = 100;
 /// The log is cut back to nothing when it is larger, so that a bench fills no disk.
 const LOG_BYTES_MAX: u64 = 64 << 20;
 /// Of the log that is searched: the first segments are sealed, their indexes mapped.
-const SEARCHED_SEGMENT_BYTES: u32 = 16 << 20;
-const SEARCHED_BYTES: u64 = 120 << 20;
+const SEARCH_SEGMENT_BYTES: u32 = 16 << 20;
+const SEARCH_LOG_BYTES: u64 = 120 << 20;
 
-fn uncompressed() -> Bytes {
+fn uncompressed_batch() -> Bytes {
     batch(RECORDS, RECORD_BYTES, Codec::NONE)
 }
 
-fn requests(criterion: &mut Criterion) {
-    let records = uncompressed();
+fn bench_requests(criterion: &mut Criterion) {
+    let records = uncompressed_batch();
     let frame = produce_frame(&records);
     let mut group = criterion.benchmark_group("produce 16 KB");
     group.throughput(Throughput::Bytes(records.len() as u64));
     group.bench_function("guard and decode", |bench| {
         bench.iter(|| {
-            let (header, mut body) = support::admit(black_box(frame.clone()));
+            let (header, mut body) = support::parse_and_guard(black_box(frame.clone()));
             ProduceRequest::decode(&mut body, header.version).expect("a Produce")
         });
     });
@@ -54,20 +54,20 @@ fn requests(criterion: &mut Criterion) {
     group.finish();
 }
 
-fn batches(criterion: &mut Criterion) {
+fn bench_batch_validation(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("batch check, 16 KB of records");
     let lz4 = batch(RECORDS, RECORD_BYTES, Codec::with_default_level(Compression::Lz4));
-    for (name, batch) in [("uncompressed", uncompressed()), ("lz4", lz4)] {
+    for (name, batch) in [("uncompressed", uncompressed_batch()), ("lz4", lz4)] {
         group.throughput(Throughput::Bytes((RECORDS * RECORD_BYTES) as u64));
-        group.bench_function(name, |bench| bench.iter(|| checked(black_box(&batch))));
+        group.bench_function(name, |bench| bench.iter(|| validate(black_box(&batch))));
     }
     group.finish();
 }
 
-fn logs(criterion: &mut Criterion) {
+fn bench_log(criterion: &mut Criterion) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut log = new_log(dir.path(), LogConfig::default());
-    let batch = checked(&uncompressed());
+    let batch = validate(&uncompressed_batch());
     let mut group = criterion.benchmark_group("log");
     group.throughput(Throughput::Bytes(batch.bytes.len() as u64));
     group.bench_function("append 16 KB", |bench| bench.iter(|| append(&mut log, &batch)));
@@ -82,9 +82,9 @@ fn logs(criterion: &mut Criterion) {
 }
 
 /// A batch is found by its offset and by its time, in a sealed segment and in the active one.
-fn searches(criterion: &mut Criterion) {
+fn bench_searches(criterion: &mut Criterion) {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let log = searched_log(dir.path());
+    let log = build_search_log(dir.path());
     let end = log.end_offset();
     let mut group = criterion.benchmark_group("find a batch");
     let active = log.active_base_offset();
@@ -111,10 +111,10 @@ fn searches(criterion: &mut Criterion) {
 }
 
 /// Several segments of small batches, one record each, so that a search also has to walk.
-fn searched_log(path: &std::path::Path) -> Log {
-    let config = LogConfig { segment_bytes: SEARCHED_SEGMENT_BYTES, ..LogConfig::default() };
+fn build_search_log(path: &std::path::Path) -> Log {
+    let config = LogConfig { segment_bytes: SEARCH_SEGMENT_BYTES, ..LogConfig::default() };
     let mut log = new_log(path, config);
-    while log.size_bytes() < SEARCHED_BYTES {
+    while log.size_bytes() < SEARCH_LOG_BYTES {
         let mut builder = BatchBuilder::new(0);
         builder.push(NOW_MS + log.end_offset(), None, Some(&[b'v'; 1000]), &[]);
         log.append(&builder.build_checked(), VerificationGuard::NotRequired, LeaderEpoch(0), NOW_MS, None)
@@ -124,28 +124,28 @@ fn searched_log(path: &std::path::Path) -> Log {
 }
 
 /// From the answer of a handler to the pieces that are written.
-fn answers(criterion: &mut Criterion) {
+fn bench_responses(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("encode an answer");
     for partitions in [1, 100] {
-        let produced = produced(partitions);
+        let produced = produce_response(partitions);
         group.bench_function(format!("produce v12, partitions: {partitions}"), |bench| {
-            bench.iter(|| encoded(black_box(&produced), 12));
+            bench.iter(|| encode_response(black_box(&produced), 12));
         });
-        let fetched = fetched(partitions, &uncompressed());
+        let fetched = fetch_response(partitions, &uncompressed_batch());
         group.bench_function(format!("fetch v12, partitions: {partitions}"), |bench| {
-            bench.iter(|| encoded(black_box(&fetched), 12));
+            bench.iter(|| encode_response(black_box(&fetched), 12));
         });
     }
     group.finish();
 }
 
-fn encoded(response: &impl WireResponse, version: i16) -> usize {
+fn encode_response(response: &impl WireResponse, version: i16) -> usize {
     let mut pieces = ResponseChunks::new();
     response.encode_chunks(&mut pieces, version).expect("a sound answer");
     black_box(pieces.finish()).len()
 }
 
-fn produced(partitions: i32) -> ProduceResponse {
+fn produce_response(partitions: i32) -> ProduceResponse {
     let partition = |index| produce::PartitionProduceResponse {
         index,
         base_offset: 1_000_000,
@@ -160,7 +160,7 @@ fn produced(partitions: i32) -> ProduceResponse {
     ProduceResponse { responses: vec![topic], ..Default::default() }
 }
 
-fn fetched(partitions: i32, records: &Bytes) -> FetchResponse {
+fn fetch_response(partitions: i32, records: &Bytes) -> FetchResponse {
     let partition = |partition_index| fetch::PartitionData {
         partition_index,
         high_watermark: 1_000_000,
@@ -177,7 +177,7 @@ fn fetched(partitions: i32, records: &Bytes) -> FetchResponse {
     FetchResponse { responses: vec![topic], ..Default::default() }
 }
 
-fn checked(batch: &Bytes) -> CheckedBatch {
+fn validate(batch: &Bytes) -> CheckedBatch {
     check(batch, &BatchRules::defaults(NOW_MS)).expect("a sound batch")
 }
 
@@ -198,11 +198,11 @@ fn new_log(path: &std::path::Path, config: LogConfig) -> Log {
     dir.create_log(&TopicPartition::new(TOPIC, 0), topic_id, config, NOW_MS).expect("a log")
 }
 
-fn short() -> Criterion {
+fn short_run_config() -> Criterion {
     Criterion::default()
         .warm_up_time(Duration::from_millis(500))
         .measurement_time(Duration::from_secs(2))
 }
 
-criterion_group! { name = hot; config = short(); targets = requests, batches, logs, searches, answers }
+criterion_group! { name = hot; config = short_run_config(); targets = bench_requests, bench_batch_validation, bench_log, bench_searches, bench_responses }
 criterion_main!(hot);

@@ -17,13 +17,13 @@ use ottla::internals::net::{IncomingRequest, ListenerInfo, RequestProgress, Repl
 use ottla::internals::node::Node;
 use ottla::internals::protocol::batch::{Codec, Compression};
 use ottla::internals::security::Session;
-use support::{TOPIC, admit, batch, fetch_frame, produce_frame};
+use support::{TOPIC, parse_and_guard, batch, fetch_frame, produce_frame};
 
 const BUDGET: &str = include_str!("instructions.budget");
 /// A count below the budget by more than this asks to lower it.
 const SLACK_PERCENT: u64 = 5;
-const FEW: u64 = 1_000;
-const MANY: u64 = 3_000;
+const SHORT_RUN_REQUESTS: u64 = 1_000;
+const LONG_RUN_REQUESTS: u64 = 3_000;
 
 /// As many records of 100 bytes as a Java producer's batch of 16 KB holds.
 const RECORDS: usize = 150;
@@ -47,7 +47,7 @@ fn measure_all() -> Result<ExitCode, String> {
     for line in BUDGET.lines().filter(|line| !line.starts_with('#') && !line.is_empty()) {
         let (case, budget) = line.split_once(' ').ok_or("a line of the budget is `case number`")?;
         let budget: u64 = budget.trim().parse().map_err(|error| format!("{case}: {error}"))?;
-        let used = (count(case, MANY)? - count(case, FEW)?) / (MANY - FEW);
+        let used = (count_instructions(case, LONG_RUN_REQUESTS)? - count_instructions(case, SHORT_RUN_REQUESTS)?) / (LONG_RUN_REQUESTS - SHORT_RUN_REQUESTS);
         let verdict = if used > budget {
             within = false;
             "OVER THE BUDGET"
@@ -62,7 +62,7 @@ fn measure_all() -> Result<ExitCode, String> {
 }
 
 /// Instructions of this program when it serves `requests` of a case.
-fn count(case: &str, requests: u64) -> Result<u64, String> {
+fn count_instructions(case: &str, requests: u64) -> Result<u64, String> {
     let own = std::env::current_exe().map_err(|error| error.to_string())?;
     let mut command = Command::new("valgrind");
     command.args(["--tool=callgrind", "--callgrind-out-file=/dev/null"]).arg(own);
@@ -82,7 +82,7 @@ fn run_case(words: &[String]) -> Result<ExitCode, String> {
     let runtime = runtime.map_err(|error| error.to_string())?;
     let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
     runtime.block_on(async {
-        let node = start(&dir.path().display().to_string()).await?;
+        let node = start_node(&dir.path().display().to_string()).await?;
         let dispatch = node.dispatch();
         let full = produce_frame(&batch(RECORDS, RECORD_BYTES, Codec::NONE));
         let packed = |codec| produce_frame(&batch(RECORDS, RECORD_BYTES, Codec::with_default_level(codec)));
@@ -106,7 +106,7 @@ fn run_case(words: &[String]) -> Result<ExitCode, String> {
     })
 }
 
-async fn start(dir: &str) -> Result<Node, String> {
+async fn start_node(dir: &str) -> Result<Node, String> {
     let topic = format!("{TOPIC}:1");
     let words = ["ottla", "--data-dir", dir, "--port", "0", "--http-port", "-1", "--topic", &topic];
     let around =
@@ -126,7 +126,7 @@ async fn start(dir: &str) -> Result<Node, String> {
 
 /// One request from its frame to its answer's frame, which is the whole answer of a good one.
 async fn serve(dispatch: &Dispatcher, frame: Bytes) -> Result<(), String> {
-    let (header, body) = admit(frame);
+    let (header, body) = parse_and_guard(frame);
     let name: Arc<str> = "PLAINTEXT".into();
     let incoming = IncomingRequest {
         header,

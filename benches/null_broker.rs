@@ -25,7 +25,7 @@ const FIND_COORDINATOR: i16 = 10;
 const API_VERSIONS: i16 = 18;
 /// Key, least and greatest version: as old as librdkafka takes, so that nothing else is needed.
 /// It sends lz4 only to a broker that names FindCoordinator.
-const SERVED: [(i16, i16, i16); 6] = [
+const API_VERSION_RANGES: [(i16, i16, i16); 6] = [
     (PRODUCE, 3, 7),
     (FETCH, 4, 4),
     (LIST_OFFSETS, 1, 1),
@@ -34,15 +34,15 @@ const SERVED: [(i16, i16, i16); 6] = [
     (API_VERSIONS, 0, 3),
 ];
 
-const LISTENER: u64 = u64::MAX;
+const LISTENER_TOKEN: u64 = u64::MAX;
 const INBOUND_BYTES: usize = 256 << 10;
 /// A quiet time as long as clients' `fetch.wait.max.ms` answers every fetch that waits.
-const QUIET: Timespec = Timespec { tv_sec: 0, tv_nsec: 500_000_000 };
+const IDLE_TIMEOUT: Timespec = Timespec { tv_sec: 0, tv_nsec: 500_000_000 };
 
 /// The fixed part of a batch (magic 2), with its base offset and leader epoch in front.
 const BATCH_HEADER_BYTES: usize = 61;
 const PATCHED_BYTES: usize = 16;
-const CRC_FROM: usize = 21;
+const CRC_COVERAGE_START: usize = 21;
 
 fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().collect();
@@ -67,35 +67,35 @@ fn serve(port: u16, topics: Topics) -> rustix::io::Result<()> {
     net::bind(&listener, &std::net::SocketAddrV4::new(Ipv4Addr::LOCALHOST, port))?;
     net::listen(&listener, 64)?;
     let poll = epoll::create(CreateFlags::CLOEXEC)?;
-    epoll::add(&poll, &listener, EventData::new_u64(LISTENER), EventFlags::IN)?;
-    let mut broker = Broker { port, topics, waiting: Vec::new() };
+    epoll::add(&poll, &listener, EventData::new_u64(LISTENER_TOKEN), EventFlags::IN)?;
+    let mut broker = Broker { port, topics, delayed_fetches: Vec::new() };
     let mut connections: HashMap<u64, Connection> = HashMap::new();
     let mut events: Vec<Event> = Vec::with_capacity(64);
     let mut next_id = 0;
     loop {
         events.clear();
-        match epoll::wait(&poll, spare_capacity(&mut events), Some(&QUIET)) {
+        match epoll::wait(&poll, spare_capacity(&mut events), Some(&IDLE_TIMEOUT)) {
             Ok(_) | Err(Errno::INTR) => {}
             Err(error) => return Err(error),
         }
         let mut appended = false;
         for event in &events {
             let id = event.data.u64();
-            if id == LISTENER {
+            if id == LISTENER_TOKEN {
                 let socket = net::accept_with(&listener, SocketFlags::NONBLOCK)?;
                 net::sockopt::set_tcp_nodelay(&socket, true)?;
                 epoll::add(&poll, &socket, EventData::new_u64(next_id), EventFlags::IN)?;
                 connections.insert(next_id, Connection::new(socket));
                 next_id += 1;
             } else if let Some(connection) = connections.get_mut(&id) {
-                match connection.turn(id, &mut broker, &poll) {
+                match connection.handle_event(id, &mut broker, &poll) {
                     Some(any) => appended |= any,
                     None => _ = connections.remove(&id),
                 }
             }
         }
         if appended || events.is_empty() {
-            for (id, answer) in broker.due(events.is_empty()) {
+            for (id, answer) in broker.complete_fetches(events.is_empty()) {
                 if let Some(connection) = connections.get_mut(&id) {
                     connection.outbound.extend(answer);
                     if connection.flush(&poll, id).is_none() {
@@ -120,7 +120,7 @@ struct Connection {
 /// A part of an answer.
 enum Piece {
     Bytes { bytes: Vec<u8>, sent: usize },
-    File { file: Rc<OwnedFd>, at: u64, left: usize },
+    File { file: Rc<OwnedFd>, position: u64, remaining_bytes: usize },
 }
 
 impl Connection {
@@ -131,7 +131,7 @@ impl Connection {
 
     /// Reads once, serves what is complete, sends; says whether anything was appended, `None` to
     /// close.
-    fn turn(&mut self, id: u64, broker: &mut Broker, poll: &OwnedFd) -> Option<bool> {
+    fn handle_event(&mut self, id: u64, broker: &mut Broker, poll: &OwnedFd) -> Option<bool> {
         let appended = if self.blocked { false } else { self.read(id, broker)? };
         self.flush(poll, id)?;
         Some(appended)
@@ -153,7 +153,7 @@ impl Connection {
             };
             let request = Request::read(frame)?;
             appended |= request.key == PRODUCE;
-            for piece in broker.answer(id, request)? {
+            for piece in broker.handle_request(id, request)? {
                 push(&mut self.outbound, piece);
             }
             used += 4 + size;
@@ -172,7 +172,7 @@ impl Connection {
                     *sent += *wrote.as_ref().unwrap_or(&0);
                     (wrote, *sent == bytes.len())
                 }
-                Piece::File { file, at, left } => {
+                Piece::File { file, position: at, remaining_bytes: left } => {
                     let wrote = rustix::fs::sendfile(&self.socket, &**file, Some(at), *left);
                     *left -= *wrote.as_ref().unwrap_or(&0);
                     (wrote, *left == 0)
@@ -218,15 +218,15 @@ impl<'a> Request<'a> {
     fn read(frame: &'a [u8]) -> Option<Self> {
         let mut body = Reader(frame);
         let (key, version, correlation_id) = (body.i16()?, body.i16()?, body.i32()?);
-        body.text()?; // client id
+        body.string()?; // client id
         let known =
-            SERVED.iter().any(|(k, min, max)| *k == key && (*min..=*max).contains(&version));
+            API_VERSION_RANGES.iter().any(|(k, min, max)| *k == key && (*min..=*max).contains(&version));
         known.then_some(Self { key, version, correlation_id, body })
     }
 }
 
 /// Reads topics with their partitions and answers each partition by `one`, under the same topics.
-fn each_partition<'a>(
+fn for_each_partition<'a>(
     body: &mut Reader<'a>,
     out: &mut Frame,
     mut one: impl FnMut(&'a [u8], &mut Reader<'a>, &mut Frame) -> Option<()>,
@@ -234,9 +234,9 @@ fn each_partition<'a>(
     let topics = body.i32()?;
     out.i32(topics);
     for _ in 0..topics {
-        let name = body.text()?;
+        let name = body.string()?;
         let partitions = body.i32()?;
-        out.text(name);
+        out.string(name);
         out.i32(partitions);
         for _ in 0..partitions {
             one(name, body, out)?;
@@ -248,11 +248,11 @@ fn each_partition<'a>(
 struct Broker {
     port: u16,
     topics: Topics,
-    waiting: Vec<Waiting>,
+    delayed_fetches: Vec<DelayedFetch>,
 }
 
 /// A fetch that found nothing.
-struct Waiting {
+struct DelayedFetch {
     connection: u64,
     correlation_id: i32,
     body: Vec<u8>,
@@ -260,7 +260,7 @@ struct Waiting {
 
 impl Broker {
     /// The pieces of one answer, none while a fetch waits or with acks=0; `None` closes.
-    fn answer(&mut self, connection: u64, request: Request<'_>) -> Option<Vec<Piece>> {
+    fn handle_request(&mut self, connection: u64, request: Request<'_>) -> Option<Vec<Piece>> {
         let mut out = Frame::new(request.correlation_id);
         let mut body = request.body;
         match request.key {
@@ -273,7 +273,7 @@ impl Broker {
                 let kept = body.0;
                 if self.topics.fetch(&mut body, &mut out)? == 0 {
                     let (correlation_id, body) = (request.correlation_id, kept.to_vec());
-                    self.waiting.push(Waiting { connection, correlation_id, body });
+                    self.delayed_fetches.push(DelayedFetch { connection, correlation_id, body });
                     return Some(Vec::new());
                 }
             }
@@ -286,10 +286,10 @@ impl Broker {
     }
 
     /// Fetches that have something now, or all of them.
-    fn due(&mut self, all: bool) -> Vec<(u64, Vec<Piece>)> {
+    fn complete_fetches(&mut self, all: bool) -> Vec<(u64, Vec<Piece>)> {
         let mut ready = Vec::new();
         let topics = &mut self.topics;
-        self.waiting.retain(|waiting| {
+        self.delayed_fetches.retain(|waiting| {
             let mut out = Frame::new(waiting.correlation_id);
             let found = topics.fetch(&mut Reader(&waiting.body), &mut out);
             let is_due = all || found != Some(0);
@@ -303,10 +303,10 @@ impl Broker {
 
     /// False with acks=0, which takes no answer.
     fn produce(&mut self, body: &mut Reader<'_>, out: &mut Frame) -> Option<bool> {
-        body.text()?; // transactional id
+        body.string()?; // transactional id
         let acks = body.i16()?;
         body.i32()?; // timeout
-        each_partition(body, out, |name, body, out| {
+        for_each_partition(body, out, |name, body, out| {
             let index = body.i32()?;
             let records = body.bytes()?;
             let base_offset = self.topics.log(name, index)?.append(records)?;
@@ -326,18 +326,18 @@ impl Broker {
         out.i32(0); // throttle
         out.i32(1);
         out.i32(1); // node id
-        out.text(b"127.0.0.1");
+        out.string(b"127.0.0.1");
         out.i32(self.port.into());
         out.i16(-1); // rack
-        out.text(b"null");
+        out.string(b"null");
         out.i32(1); // controller
         let topics = body.i32()?.max(0);
         out.i32(topics);
         for _ in 0..topics {
-            let name = body.text()?;
+            let name = body.string()?;
             let partitions = self.topics.open(name)?;
             out.i16(0);
-            out.text(name);
+            out.string(name);
             out.bytes(&[0]); // not internal
             out.i32(partitions);
             for index in 0..partitions {
@@ -354,10 +354,10 @@ fn api_versions(version: i16, out: &mut Frame) {
     let flexible = version >= 3;
     out.i16(0);
     match flexible {
-        true => out.bytes(&[SERVED.len() as u8 + 1]),
-        false => out.i32(SERVED.len() as i32),
+        true => out.bytes(&[API_VERSION_RANGES.len() as u8 + 1]),
+        false => out.i32(API_VERSION_RANGES.len() as i32),
     }
-    for (key, min, max) in SERVED {
+    for (key, min, max) in API_VERSION_RANGES {
         [key, min, max].iter().for_each(|field| out.i16(*field));
         out.bytes(if flexible { &[0] } else { &[] });
     }
@@ -378,7 +378,7 @@ struct Topics {
 struct Log {
     file: Rc<OwnedFd>,
     /// Of every batch: the offset after it, the position after it.
-    ends: Vec<(i64, u64)>,
+    batch_ends: Vec<(i64, u64)>,
 }
 
 impl Topics {
@@ -390,7 +390,7 @@ impl Topics {
                 let path = self.dir.join(format!("{text}-{index}"));
                 let flags = OFlags::CREATE | OFlags::TRUNC | OFlags::RDWR | OFlags::CLOEXEC;
                 let file = rustix::fs::open(path, flags, Mode::from(0o644)).ok()?;
-                Some(Log { file: Rc::new(file), ends: Vec::new() })
+                Some(Log { file: Rc::new(file), batch_ends: Vec::new() })
             };
             let logs = (0..self.partitions).map(open).collect::<Option<Vec<Log>>>()?;
             self.by_name.insert(name.to_vec(), logs);
@@ -409,7 +409,7 @@ impl Topics {
         body.take(1)?; // isolation level
         let mut found = 0;
         out.i32(0); // throttle
-        each_partition(body, out, |name, body, out| {
+        for_each_partition(body, out, |name, body, out| {
             let (index, offset, bytes_max) = (body.i32()?, body.i64()?, body.i32()?);
             let log = self.log(name, index)?;
             let bytes_max = usize::try_from(bytes_max).ok()?.min(budget);
@@ -431,7 +431,7 @@ impl Topics {
     fn list_offsets(&mut self, body: &mut Reader<'_>, out: &mut Frame) -> Option<()> {
         const EARLIEST: i64 = -2;
         body.i32()?; // replica id
-        each_partition(body, out, |name, body, out| {
+        for_each_partition(body, out, |name, body, out| {
             let (index, timestamp) = (body.i32()?, body.i64()?);
             let end = self.log(name, index)?.end_offset();
             out.i32(index);
@@ -445,7 +445,7 @@ impl Topics {
 
 impl Log {
     fn end_offset(&self) -> i64 {
-        self.ends.last().map_or(0, |end| end.0)
+        self.batch_ends.last().map_or(0, |end| end.0)
     }
 
     /// Appends whole batches with sound CRCs; returns the base offset of the first.
@@ -456,10 +456,10 @@ impl Log {
             let number = |at: usize| Some(i32::from_be_bytes(*header[at..].first_chunk()?));
             let size = 12 + usize::try_from(number(8)?).ok()?;
             let (batch, rest) = records.split_at_checked(size.max(BATCH_HEADER_BYTES))?;
-            if crc32c::crc32c(&batch[CRC_FROM..]) != number(17)? as u32 {
+            if crc32c::crc32c(&batch[CRC_COVERAGE_START..]) != number(17)? as u32 {
                 return None;
             }
-            let (offset, position) = self.ends.last().copied().unwrap_or_default();
+            let (offset, position) = self.batch_ends.last().copied().unwrap_or_default();
             let mut patched = [0; PATCHED_BYTES];
             patched[..8].copy_from_slice(&offset.to_be_bytes());
             patched[8..12].copy_from_slice(&batch[8..12]);
@@ -467,7 +467,7 @@ impl Log {
             if rustix::io::pwritev(&*self.file, &slices, position).ok()? != size {
                 return None;
             }
-            self.ends.push((offset + 1 + i64::from(number(23)?), position + size as u64));
+            self.batch_ends.push((offset + 1 + i64::from(number(23)?), position + size as u64));
             records = rest;
         }
         Some(base_offset)
@@ -475,11 +475,11 @@ impl Log {
 
     /// Position and size of the batches from `offset` on; one whole batch always fits if `any`.
     fn find(&self, offset: i64, bytes_max: usize, any: bool) -> (u64, usize) {
-        let first = self.ends.partition_point(|end| end.0 <= offset);
-        let at = first.checked_sub(1).map_or(0, |before| self.ends[before].1);
-        let last = self.ends.partition_point(|end| end.1 <= at + bytes_max as u64);
-        let last = last.max(first + usize::from(any)).min(self.ends.len());
-        let end = last.checked_sub(1).map_or(0, |last| self.ends[last].1);
+        let first = self.batch_ends.partition_point(|end| end.0 <= offset);
+        let at = first.checked_sub(1).map_or(0, |before| self.batch_ends[before].1);
+        let last = self.batch_ends.partition_point(|end| end.1 <= at + bytes_max as u64);
+        let last = last.max(first + usize::from(any)).min(self.batch_ends.len());
+        let end = last.checked_sub(1).map_or(0, |last| self.batch_ends[last].1);
         (at, end.saturating_sub(at) as usize)
     }
 }
@@ -512,7 +512,7 @@ impl<'a> Reader<'a> {
     }
 
     /// A string; null reads as empty.
-    fn text(&mut self) -> Option<&'a [u8]> {
+    fn string(&mut self) -> Option<&'a [u8]> {
         let size = self.i16()?;
         self.take(size.max(0) as usize)
     }
@@ -555,7 +555,7 @@ impl Frame {
         self.bytes(&value.to_be_bytes());
     }
 
-    fn text(&mut self, text: &[u8]) {
+    fn string(&mut self, text: &[u8]) {
         self.i16(text.len() as i16);
         self.bytes(text);
     }
@@ -564,7 +564,7 @@ impl Frame {
         if size > 0 {
             let bytes = std::mem::take(&mut self.bytes);
             self.pieces.push(Piece::Bytes { bytes, sent: 0 });
-            self.pieces.push(Piece::File { file: file.clone(), at, left: size });
+            self.pieces.push(Piece::File { file: file.clone(), position: at, remaining_bytes: size });
             self.file_bytes += size;
         }
     }

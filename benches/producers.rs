@@ -19,9 +19,9 @@ use rustix::net::{self, AddressFamily, SendFlags, SocketType};
 
 const RECORD_BYTES: usize = 100;
 /// In the answer (Produce v9, one partition): ids, tags, lengths and the topic's name come before.
-const ERROR_AT: usize = 4 + 4 + 1 + 1 + 1 + support::TOPIC.len() + 1 + 4;
+const ERROR_CODE_POSITION: usize = 4 + 4 + 1 + 1 + 1 + support::TOPIC.len() + 1 + 4;
 /// An answer takes longer only when there will be none.
-const SILENCE: rustix::fs::Timespec = rustix::fs::Timespec { tv_sec: 30, tv_nsec: 0 };
+const RESPONSE_TIMEOUT: rustix::fs::Timespec = rustix::fs::Timespec { tv_sec: 30, tv_nsec: 0 };
 
 fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().collect();
@@ -45,7 +45,7 @@ fn main() -> ExitCode {
 
 /// Acknowledged requests per second, once every producer has had its first answer.
 fn drive(port: u16, connections: u32, time: Duration) -> Result<f64, String> {
-    let frame = sized(&support::produce_frame(&support::batch(1, RECORD_BYTES, Codec::NONE)));
+    let frame = with_size_prefix(&support::produce_frame(&support::batch(1, RECORD_BYTES, Codec::NONE)));
     let poll = epoll::create(CreateFlags::CLOEXEC).map_err(|error| error.to_string())?;
     let mut producers = Vec::new();
     for id in 0..connections {
@@ -59,14 +59,14 @@ fn drive(port: u16, connections: u32, time: Duration) -> Result<f64, String> {
     let (mut answered, mut began, mut counted) = (0, clock.now(), 0_u64);
     loop {
         events.clear();
-        epoll::wait(&poll, spare_capacity(&mut events), Some(&SILENCE))
+        epoll::wait(&poll, spare_capacity(&mut events), Some(&RESPONSE_TIMEOUT))
             .map_err(|error| error.to_string())?;
         if events.is_empty() {
             return Err("no answer came".to_owned());
         }
         for event in &events {
             let producer = &mut producers[event.data.u64() as usize];
-            if producer.take_answer()? {
+            if producer.read_response()? {
                 producer.send(&frame).map_err(|error| error.to_string())?;
                 answered += 1;
                 counted += 1;
@@ -81,7 +81,7 @@ fn drive(port: u16, connections: u32, time: Duration) -> Result<f64, String> {
     }
 }
 
-fn sized(frame: &[u8]) -> Vec<u8> {
+fn with_size_prefix(frame: &[u8]) -> Vec<u8> {
     [&(frame.len() as u32).to_be_bytes(), frame].concat()
 }
 
@@ -108,7 +108,7 @@ impl Producer {
     }
 
     /// Reads once; whether the answer is whole, and it is an ok.
-    fn take_answer(&mut self) -> Result<bool, String> {
+    fn read_response(&mut self) -> Result<bool, String> {
         let read = rustix::io::read(&self.socket, spare_capacity(&mut self.inbound));
         if read.map_err(|error| error.to_string())? == 0 {
             return Err("the broker closed a connection".to_owned());
@@ -117,7 +117,7 @@ impl Producer {
         if self.inbound.len() < 4 + u32::from_be_bytes(*size) as usize {
             return Ok(false);
         }
-        let code = self.inbound.get(ERROR_AT..).and_then(|rest| rest.first_chunk::<2>());
+        let code = self.inbound.get(ERROR_CODE_POSITION..).and_then(|rest| rest.first_chunk::<2>());
         match code.map(|code| i16::from_be_bytes(*code)) {
             Some(0) => {
                 self.inbound.clear();

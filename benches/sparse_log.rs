@@ -23,7 +23,7 @@ const STEPS: usize = SEGMENT_BYTES / STEP_BYTES;
 const OFFSETS_PER_STEP: usize = 2;
 const SHORT_VALUE_BYTES: usize = 100;
 /// Header and record header of the long batch end before; all behind is zeros.
-const FRONT_BYTES: usize = 96;
+const PREFIX_BYTES: usize = 96;
 
 fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().collect();
@@ -49,7 +49,7 @@ fn fill(dir: &Path, topic: &str, segments: usize) -> std::io::Result<()> {
     let file = |base: usize, kind: &str| place.join(format!("{base:020}.{kind}"));
     let short = batch(SHORT_VALUE_BYTES);
     let long = batch(long_value_bytes(short.len()));
-    let (short, long) = (Front::of(&short, short.len()), Front::of(&long, FRONT_BYTES));
+    let (short, long) = (BatchPrefix::new(&short, short.len()), BatchPrefix::new(&long, PREFIX_BYTES));
     for segment in 0..segments {
         let base = segment * STEPS * OFFSETS_PER_STEP;
         write_segment(base, &short, &long, |kind| file(base, kind))?;
@@ -57,10 +57,10 @@ fn fill(dir: &Path, topic: &str, segments: usize) -> std::io::Result<()> {
     let end = segments * STEPS * OFFSETS_PER_STEP;
     let files = Files::Real;
     files.write(&place.join("leader-epoch-checkpoint"), b"0\n1\n0 0\n")?;
-    files.write(&file(end, "snapshot"), &no_producers())?;
+    files.write(&file(end, "snapshot"), &empty_producer_snapshot())?;
     for name in ["recovery-point-offset-checkpoint", "replication-offset-checkpoint"] {
         let end = format!("{topic} 0 {end}");
-        set_row(&files, &dir.join(name), &format!("{topic} 0 0"), &end)?;
+        replace_checkpoint_row(&files, &dir.join(name), &format!("{topic} 0 0"), &end)?;
     }
     Ok(())
 }
@@ -79,21 +79,21 @@ fn long_value_bytes(short_bytes: usize) -> usize {
 }
 
 /// The beginning of a batch, which is all of it but zeros.
-struct Front {
+struct BatchPrefix {
     bytes: Vec<u8>,
     zeros: usize,
     zeros_crc: u32,
 }
 
-impl Front {
-    fn of(batch: &[u8], front_bytes: usize) -> Self {
+impl BatchPrefix {
+    fn new(batch: &[u8], front_bytes: usize) -> Self {
         let (front, zeros) = batch.split_at(front_bytes);
         assert!(zeros.iter().all(|byte| *byte == 0), "only zeros follow the front");
         Self { bytes: front.to_vec(), zeros: zeros.len(), zeros_crc: crc32c::crc32c(zeros) }
     }
 
     /// The bytes to write for the batch at another offset and time.
-    fn at(&self, offset: usize, timestamp: i64) -> Vec<u8> {
+    fn encode_at(&self, offset: usize, timestamp: i64) -> Vec<u8> {
         let mut bytes = self.bytes.clone();
         bytes[..8].copy_from_slice(&(offset as i64).to_be_bytes());
         bytes[27..35].copy_from_slice(&timestamp.to_be_bytes());
@@ -108,8 +108,8 @@ impl Front {
 /// entry, with its last offset.
 fn write_segment(
     base: usize,
-    short: &Front,
-    long: &Front,
+    short: &BatchPrefix,
+    long: &BatchPrefix,
     path: impl Fn(&str) -> PathBuf,
 ) -> std::io::Result<()> {
     let files = Files::Real;
@@ -120,7 +120,7 @@ fn write_segment(
         let (relative, position) = (step * OFFSETS_PER_STEP, step * STEP_BYTES);
         let offset = base + relative;
         let timestamp = NOW_MS + (offset / OFFSETS_PER_STEP) as i64;
-        let (short, long) = (short.at(offset, timestamp), long.at(offset + 1, timestamp));
+        let (short, long) = (short.encode_at(offset, timestamp), long.encode_at(offset + 1, timestamp));
         log.write_all_at(&[&short, &long], position as u64)?;
         if step > 0 {
             offsets.put_u32(relative as u32);
@@ -134,7 +134,7 @@ fn write_segment(
 }
 
 /// Kafka's snapshot of producers, version 1, with none in it.
-fn no_producers() -> Vec<u8> {
+fn empty_producer_snapshot() -> Vec<u8> {
     let count = [0; 4];
     let mut out = Vec::new();
     out.put_i16(1);
@@ -144,7 +144,7 @@ fn no_producers() -> Vec<u8> {
 }
 
 /// Replaces a row of a checkpoint.
-fn set_row(files: &Files, path: &Path, row: &str, new: &str) -> std::io::Result<()> {
+fn replace_checkpoint_row(files: &Files, path: &Path, row: &str, new: &str) -> std::io::Result<()> {
     let text = String::from_utf8_lossy(&files.read(path)?).into_owned();
     if !text.lines().any(|line| line == row) {
         return Err(std::io::Error::other(format!("{} has no row `{row}`", path.display())));

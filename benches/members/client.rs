@@ -10,9 +10,9 @@ use ottla::internals::env::{Clock, Net, Stream};
 use ottla::internals::protocol::error::ErrorCode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 
-pub type Outcome<T> = Result<T, String>;
+pub type BenchResult<T> = Result<T, String>;
 
-pub fn said(error: impl Display) -> String {
+pub fn error_text(error: impl Display) -> String {
     error.to_string()
 }
 
@@ -21,49 +21,49 @@ pub struct Client {
 }
 
 impl Client {
-    pub async fn connect(port: u16) -> Outcome<Self> {
-        let stream = Net::default().connect(&format!("127.0.0.1:{port}")).await.map_err(said)?;
+    pub async fn connect(port: u16) -> BenchResult<Self> {
+        let stream = Net::default().connect(&format!("127.0.0.1:{port}")).await.map_err(error_text)?;
         Ok(Self { stream: BufReader::with_capacity(1024, stream) })
     }
 
-    pub async fn ask<R: Request>(&mut self, version: i16, request: &R) -> Outcome<R::Response> {
-        self.send(&frame(version, request)?).await?;
+    pub async fn call<R: Request>(&mut self, version: i16, request: &R) -> BenchResult<R::Response> {
+        self.send(&encode_frame(version, request)?).await?;
         let mut answer = self.receive().await?;
         let header_version = R::Response::header_version(version);
-        ResponseHeader::decode(&mut answer, header_version).map_err(said)?;
-        R::Response::decode(&mut answer, version).map_err(said)
+        ResponseHeader::decode(&mut answer, header_version).map_err(error_text)?;
+        R::Response::decode(&mut answer, version).map_err(error_text)
     }
 
-    pub async fn send(&mut self, frame: &[u8]) -> Outcome<()> {
-        self.stream.get_mut().write_all(frame).await.map_err(said)
+    pub async fn send(&mut self, frame: &[u8]) -> BenchResult<()> {
+        self.stream.get_mut().write_all(frame).await.map_err(error_text)
     }
 
     /// The next answer, without its size.
-    pub async fn receive(&mut self) -> Outcome<Bytes> {
-        let size = self.stream.read_i32().await.map_err(said)?;
-        let mut answer = vec![0; usize::try_from(size).map_err(said)?];
-        self.stream.read_exact(&mut answer).await.map_err(said)?;
+    pub async fn receive(&mut self) -> BenchResult<Bytes> {
+        let size = self.stream.read_i32().await.map_err(error_text)?;
+        let mut answer = vec![0; usize::try_from(size).map_err(error_text)?];
+        self.stream.read_exact(&mut answer).await.map_err(error_text)?;
         Ok(answer.into())
     }
 }
 
 /// With its size in front.
-pub fn frame<R: Request>(version: i16, request: &R) -> Outcome<Bytes> {
+pub fn encode_frame<R: Request>(version: i16, request: &R) -> BenchResult<Bytes> {
     let mut out = BytesMut::new();
     out.put_i32(0);
     let header = RequestHeader::default()
         .with_request_api_key(R::KEY)
         .with_request_api_version(version)
         .with_client_id(Some(StrBytes::from_static_str("members")));
-    header.encode(&mut out, R::header_version(version)).map_err(said)?;
-    request.encode(&mut out, version).map_err(said)?;
+    header.encode(&mut out, R::header_version(version)).map_err(error_text)?;
+    request.encode(&mut out, version).map_err(error_text)?;
     let size = (out.len() - 4) as i32;
     out[..4].copy_from_slice(&size.to_be_bytes());
     Ok(out.freeze())
 }
 
 /// Whether the request is to be sent again: the coordinator is not there yet.
-pub fn comes_later(code: i16) -> bool {
+pub fn is_coordinator_unavailable(code: i16) -> bool {
     use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
     [CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator]
         .iter()
@@ -71,21 +71,21 @@ pub fn comes_later(code: i16) -> bool {
 }
 
 /// Between two questions that are asked again and again.
-pub async fn pause() {
+pub async fn back_off() {
     Clock::real().sleep(Duration::from_millis(20)).await;
 }
 
 /// The first question for a coordinator makes the topic of the groups, or of the transactions.
-pub async fn coordinator_is_there(port: u16, transactional: bool) -> Outcome<()> {
+pub async fn wait_for_coordinator(port: u16, transactional: bool) -> BenchResult<()> {
     let mut client = Client::connect(port).await?;
     let request = FindCoordinatorRequest::default()
         .with_key_type(i8::from(transactional))
         .with_coordinator_keys(vec!["any".to_owned().into()]);
     loop {
-        let answer = client.ask(4, &request).await?;
+        let answer = client.call(4, &request).await?;
         match answer.coordinators.first().map(|found| found.error_code) {
             Some(0) => return Ok(()),
-            Some(code) if comes_later(code) => pause().await,
+            Some(code) if is_coordinator_unavailable(code) => back_off().await,
             code => return Err(format!("FindCoordinator: error {code:?}")),
         }
     }

@@ -12,8 +12,8 @@ use kafka_protocol::messages::{GroupId, OffsetCommitRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use tokio::task::JoinSet;
 
-use super::client::{Client, Outcome, comes_later, frame, pause};
-use super::{TOPIC, Window, run_for};
+use super::client::{Client, BenchResult, is_coordinator_unavailable, encode_frame, back_off};
+use super::{TOPIC, MeasurementWindow, run_for};
 
 const VERSION: i16 = 9;
 /// Partitions in each request, and of the topic.
@@ -34,42 +34,42 @@ pub fn request(group: GroupId, partitions: i32, offset: i64) -> OffsetCommitRequ
     OffsetCommitRequest::default().with_group_id(group).with_topics(vec![topic])
 }
 
-pub async fn commit(client: &mut Client, request: &OffsetCommitRequest) -> Outcome<()> {
+pub async fn commit(client: &mut Client, request: &OffsetCommitRequest) -> BenchResult<()> {
     loop {
-        let answer = client.ask(VERSION, request).await?;
+        let answer = client.call(VERSION, request).await?;
         let mut codes =
             answer.topics.iter().flat_map(|topic| &topic.partitions).map(|found| found.error_code);
         match codes.find(|code| *code != 0) {
             None => return Ok(()),
-            Some(code) if comes_later(code) => pause().await,
+            Some(code) if is_coordinator_unavailable(code) => back_off().await,
             Some(code) => return Err(format!("OffsetCommit: error {code}")),
         }
     }
 }
 
 /// Each connection commits for a group of its own. Counts offsets.
-pub async fn run(port: u16, connections: usize, depth: usize, time: Duration) -> Outcome<()> {
+pub async fn run(port: u16, connections: usize, depth: usize, time: Duration) -> BenchResult<()> {
     let committed = Arc::new(AtomicU64::new(0));
     let mut tasks = JoinSet::new();
     for at in 0..connections {
         let mut client = Client::connect(port).await?;
         let request = request(GroupId(format!("commits-{at}").into()), PARTITIONS, 1);
         commit(&mut client, &request).await?;
-        tasks.spawn(pipeline(client, frame(VERSION, &request)?, depth, committed.clone()));
+        tasks.spawn(run_pipeline(client, encode_frame(VERSION, &request)?, depth, committed.clone()));
     }
     run_for(&mut tasks, WARM_UP).await?;
-    let (window, before) = (Window::begin()?, committed.load(Ordering::Relaxed));
+    let (window, before) = (MeasurementWindow::begin()?, committed.load(Ordering::Relaxed));
     run_for(&mut tasks, time).await?;
     window.end(committed.load(Ordering::Relaxed) - before)
 }
 
 /// The same request again for each answer; all answers are like the first.
-async fn pipeline(
+async fn run_pipeline(
     mut client: Client,
     frame: Bytes,
     depth: usize,
     committed: Arc<AtomicU64>,
-) -> Outcome<()> {
+) -> BenchResult<()> {
     client.send(&frame).await?;
     let expected = client.receive().await?;
     client.send(&frame.repeat(depth)).await?;
@@ -83,9 +83,9 @@ async fn pipeline(
 }
 
 /// Groups with one offset that have never had a member.
-pub async fn empty_groups(port: u16, groups: usize) -> Outcome<()> {
+pub async fn create_empty_groups(port: u16, groups: usize) -> BenchResult<()> {
     let mut client = Client::connect(port).await?;
-    let window = Window::begin()?;
+    let window = MeasurementWindow::begin()?;
     for at in 0..groups {
         let id = GroupId(format!("empty-{at}").into());
         commit(&mut client, &request(id, 1, 1)).await?;

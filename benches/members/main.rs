@@ -26,7 +26,7 @@ use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use client::{Outcome, said};
+use client::{BenchResult, error_text};
 use ottla::internals::env::{Clock, Instant};
 use tokio::task::JoinSet;
 
@@ -38,7 +38,7 @@ fn main() -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let outcome = match runtime {
         Ok(runtime) => runtime.block_on(run(&words)),
-        Err(error) => Err(said(error)),
+        Err(error) => Err(error_text(error)),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
@@ -49,34 +49,34 @@ fn main() -> ExitCode {
     }
 }
 
-async fn run(words: &[String]) -> Outcome<()> {
+async fn run(words: &[String]) -> BenchResult<()> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let [port, what, numbers @ ..] = &words[..] else {
         return Err("usage: members PORT WHAT NUMBER...".to_owned());
     };
-    let port = port.parse().map_err(said)?;
+    let port = port.parse().map_err(error_text)?;
     let numbers: Vec<usize> =
-        numbers.iter().map(|word| word.parse()).collect::<Result<_, _>>().map_err(said)?;
+        numbers.iter().map(|word| word.parse()).collect::<Result<_, _>>().map_err(error_text)?;
     let transactional = ["transactions", "ids", "read"].contains(what);
-    client::coordinator_is_there(port, transactional).await?;
+    client::wait_for_coordinator(port, transactional).await?;
     let seconds = |count: usize| Duration::from_secs(count as u64);
     match (*what, &numbers[..]) {
         ("heartbeats", [groups, members, time]) => {
-            classic::heartbeats(port, *groups, *members, seconds(*time)).await
+            classic::measure_heartbeats(port, *groups, *members, seconds(*time)).await
         }
-        ("rebalance", [members, times]) => classic::rebalance(port, *members, *times).await,
+        ("rebalance", [members, times]) => classic::measure_rebalances(port, *members, *times).await,
         ("commits", [connections, depth, time]) => {
             commits::run(port, *connections, *depth, seconds(*time)).await
         }
         ("consumers", [members, partitions, time]) => {
             consumer::run(port, *members, *partitions, seconds(*time)).await
         }
-        ("empty", [groups]) => commits::empty_groups(port, *groups).await,
-        ("left", [groups]) => classic::left_groups(port, *groups).await,
+        ("empty", [groups]) => commits::create_empty_groups(port, *groups).await,
+        ("left", [groups]) => classic::create_abandoned_groups(port, *groups).await,
         ("transactions", [producers, records, rate, time]) => {
             transactions::run(port, *producers, *records, *rate, seconds(*time)).await
         }
-        ("ids", [count]) => transactions::unused_ids(port, *count).await,
+        ("ids", [count]) => transactions::create_unused_ids(port, *count).await,
         ("read", [transactions, records, readings]) => {
             readers::run(port, *transactions, *records, *readings).await
         }
@@ -85,58 +85,58 @@ async fn run(words: &[String]) -> Outcome<()> {
 }
 
 /// What is measured now.
-struct Window {
+struct MeasurementWindow {
     clock: Clock,
-    began: Instant,
+    start: Instant,
 }
 
-impl Window {
-    fn begin() -> Outcome<Self> {
-        tell("begin")?;
+impl MeasurementWindow {
+    fn begin() -> BenchResult<Self> {
+        notify_and_wait("begin")?;
         let clock = Clock::real();
-        Ok(Self { began: clock.now(), clock })
+        Ok(Self { start: clock.now(), clock })
     }
 
-    fn end(self, count: u64) -> Outcome<()> {
+    fn end(self, count: u64) -> BenchResult<()> {
         self.end_with(count, &[])
     }
 
     /// With more that was measured.
-    fn end_with(self, count: u64, more: &[f64]) -> Outcome<()> {
-        let seconds = (self.clock.now() - self.began).as_secs_f64();
+    fn end_with(self, count: u64, more: &[f64]) -> BenchResult<()> {
+        let seconds = (self.clock.now() - self.start).as_secs_f64();
         let more: String = more.iter().map(|figure| format!(" {figure:.6}")).collect();
-        tell(&format!("end {seconds:.6} {count}{more}"))
+        notify_and_wait(&format!("end {seconds:.6} {count}{more}"))
     }
 }
 
-fn tell(line: &str) -> Outcome<()> {
+fn notify_and_wait(line: &str) -> BenchResult<()> {
     println!("{line}");
-    std::io::stdout().flush().map_err(said)?;
-    std::io::stdin().read_line(&mut String::new()).map_err(said)?;
+    std::io::stdout().flush().map_err(error_text)?;
+    std::io::stdin().read_line(&mut String::new()).map_err(error_text)?;
     Ok(())
 }
 
 /// Does `work` with each of `items` at once; what it gives comes back in any order.
-async fn with_each<T, R, F: Future<Output = Outcome<R>> + Send + 'static>(
+async fn run_concurrently<T, R, F: Future<Output = BenchResult<R>> + Send + 'static>(
     items: impl IntoIterator<Item = T>,
     work: impl Fn(T) -> F,
-) -> Outcome<Vec<R>>
+) -> BenchResult<Vec<R>>
 where
     R: Send + 'static,
 {
-    let mut tasks: JoinSet<Outcome<R>> = items.into_iter().map(work).collect();
+    let mut tasks: JoinSet<BenchResult<R>> = items.into_iter().map(work).collect();
     let mut done = Vec::with_capacity(tasks.len());
     while let Some(finished) = tasks.join_next().await {
-        done.push(finished.map_err(said)??);
+        done.push(finished.map_err(error_text)??);
     }
     Ok(done)
 }
 
 /// Lets tasks that never end run for `time`; the first of them that fails ends it.
-async fn run_for(tasks: &mut JoinSet<Outcome<()>>, time: Duration) -> Outcome<()> {
+async fn run_for(tasks: &mut JoinSet<BenchResult<()>>, time: Duration) -> BenchResult<()> {
     let clock = Clock::real();
     match clock.timeout_at(clock.deadline_in(time), tasks.join_next()).await {
         None => Ok(()),
-        Some(failed) => failed.unwrap_or(Ok(Ok(()))).map_err(said)?,
+        Some(failed) => failed.unwrap_or(Ok(Ok(()))).map_err(error_text)?,
     }
 }

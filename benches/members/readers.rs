@@ -7,38 +7,38 @@ use kafka_protocol::messages::{FetchRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use ottla::internals::protocol::batch::batches;
 
-use super::client::{Client, Outcome, said};
-use super::transactions::{PARTITIONS, fill};
-use super::{TOPIC, Window};
+use super::client::{Client, BenchResult, error_text};
+use super::transactions::{PARTITIONS, fill_topic};
+use super::{TOPIC, MeasurementWindow};
 
 const VERSION: i16 = 12;
 /// The Java consumer's defaults.
-const PARTITION_BYTES: i32 = 1 << 20;
-const ANSWER_BYTES: i32 = 50 << 20;
+const PARTITION_BYTES_MAX: i32 = 1 << 20;
+const RESPONSE_BYTES_MAX: i32 = 50 << 20;
 const READ_COMMITTED: i8 = 1;
 
 /// What one reading of the whole topic brought.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-struct Read {
+struct ReadTotals {
     bytes: u64,
     /// Transactions that were named as aborted.
     aborted: u64,
 }
 
 /// Two windows, of the same bytes: read as they are, and read committed.
-pub async fn run(port: u16, transactions: usize, records: usize, readings: usize) -> Outcome<()> {
-    fill(port, transactions, records).await?;
+pub async fn run(port: u16, transactions: usize, records: usize, readings: usize) -> BenchResult<()> {
+    fill_topic(port, transactions, records).await?;
     let mut client = Client::connect(port).await?;
     // The last markers may still be on their way.
-    let whole = read(&mut client, 0).await?;
-    while read(&mut client, READ_COMMITTED).await?.bytes < whole.bytes {
-        super::client::pause().await;
+    let whole = read_topic(&mut client, 0).await?;
+    while read_topic(&mut client, READ_COMMITTED).await?.bytes < whole.bytes {
+        super::client::back_off().await;
     }
     for isolation in [0, READ_COMMITTED] {
-        let window = Window::begin()?;
+        let window = MeasurementWindow::begin()?;
         let mut bytes = 0;
         for _ in 0..readings {
-            let found = read(&mut client, isolation).await?;
+            let found = read_topic(&mut client, isolation).await?;
             if found.bytes != whole.bytes || (found.aborted > 0) != (isolation == READ_COMMITTED) {
                 return Err(format!("isolation {isolation}: {found:?} of {whole:?}"));
             }
@@ -51,11 +51,11 @@ pub async fn run(port: u16, transactions: usize, records: usize, readings: usize
 
 /// All partitions from the beginning up to their high watermark, or to where an answer brings
 /// nothing more.
-async fn read(client: &mut Client, isolation: i8) -> Outcome<Read> {
+async fn read_topic(client: &mut Client, isolation: i8) -> BenchResult<ReadTotals> {
     let mut offsets: BTreeMap<i32, i64> = (0..PARTITIONS as i32).map(|at| (at, 0)).collect();
-    let mut read = Read::default();
+    let mut read = ReadTotals::default();
     while !offsets.is_empty() {
-        let answer = client.ask(VERSION, &request(&offsets, isolation)).await?;
+        let answer = client.call(VERSION, &request(&offsets, isolation)).await?;
         let before = read.bytes;
         for part in answer.responses.into_iter().flat_map(|topic| topic.partitions) {
             if part.error_code != 0 {
@@ -64,7 +64,7 @@ async fn read(client: &mut Client, isolation: i8) -> Outcome<Read> {
             let records = part.records.unwrap_or_default();
             let offset = offsets.get_mut(&part.partition_index).ok_or("a strange partition")?;
             for batch in batches(&records) {
-                let (header, batch) = batch.map_err(said)?;
+                let (header, batch) = batch.map_err(error_text)?;
                 *offset = header.next_offset();
                 read.bytes += batch.len() as u64;
             }
@@ -85,7 +85,7 @@ fn request(offsets: &BTreeMap<i32, i64>, isolation: i8) -> FetchRequest {
         FetchPartition::default()
             .with_partition(*partition)
             .with_fetch_offset(*offset)
-            .with_partition_max_bytes(PARTITION_BYTES)
+            .with_partition_max_bytes(PARTITION_BYTES_MAX)
     });
     let topic = FetchTopic::default()
         .with_topic(TopicName(StrBytes::from_static_str(TOPIC)))
@@ -93,7 +93,7 @@ fn request(offsets: &BTreeMap<i32, i64>, isolation: i8) -> FetchRequest {
     FetchRequest::default()
         .with_max_wait_ms(0)
         .with_min_bytes(1)
-        .with_max_bytes(ANSWER_BYTES)
+        .with_max_bytes(RESPONSE_BYTES_MAX)
         .with_isolation_level(isolation)
         .with_session_epoch(-1)
         .with_topics(vec![topic])
