@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use super::Broker;
 use super::border;
-use super::memory::MemoryShortage;
+use super::memory::PartitionMemoryError;
 use crate::controller::{CreateTopicsParams, NewTopic, ControllerError, check_topic_name};
 use crate::protocol::error::ErrorCode;
 
 /// What Metadata says of each name that has no topic, in order; missing topics are made first
 /// where that is allowed, so that the code matters only for those that are still missing.
-pub async fn missing(broker: &Broker, names: &[Arc<str>], may_create: bool) -> Vec<ErrorCode> {
+pub async fn create_missing_topics(broker: &Broker, names: &[Arc<str>], may_create: bool) -> Vec<ErrorCode> {
     let image = broker.image();
     let wanted = names.iter().filter(|name| image.topic(name).is_none());
     let wanted: Vec<&Arc<str>> = wanted.collect();
@@ -20,10 +20,10 @@ pub async fn missing(broker: &Broker, names: &[Arc<str>], may_create: bool) -> V
     if is_enabled && !wanted.is_empty() {
         let topics: Vec<_> = wanted.iter().map(|name| new_topic(broker, name)).collect();
         refused = match broker.reserve_topics(&topics) {
-            Ok(_reservation) => create(broker, topics).await,
+            Ok(_reservation) => create_topics(broker, topics).await,
             Err(_) => {
-                let new = topics.into_iter().filter(|topic| broker.new_partitions(topic).is_some());
-                new.map(|topic| (topic.name, MemoryShortage::CODE)).collect()
+                let new = topics.into_iter().filter(|topic| broker.new_partition_count(topic).is_some());
+                new.map(|topic| (topic.name, PartitionMemoryError::CODE)).collect()
             }
         };
     }
@@ -38,9 +38,9 @@ pub async fn missing(broker: &Broker, names: &[Arc<str>], may_create: bool) -> V
 }
 
 /// Makes the internal topic `name` unless it is there.
-pub async fn internal(broker: &Broker, name: &str) {
+pub async fn ensure_internal_topic(broker: &Broker, name: &str) {
     if broker.image().topic(name).is_none() {
-        create(broker, vec![new_topic(broker, name)]).await;
+        create_topics(broker, vec![new_topic(broker, name)]).await;
     }
 }
 
@@ -48,9 +48,9 @@ fn new_topic(broker: &Broker, name: &str) -> NewTopic {
     NewTopic::for_auto_creation(name, &broker.config.load())
 }
 
-async fn create(broker: &Broker, topics: Vec<NewTopic>) -> Vec<(Arc<str>, ErrorCode)> {
+async fn create_topics(broker: &Broker, topics: Vec<NewTopic>) -> Vec<(Arc<str>, ErrorCode)> {
     let ask = CreateTopicsParams { topics, validate_only: false };
-    let Ok(results) = broker.ask_controller(ask, broker.request_timeout_ms()).await else {
+    let Ok(results) = broker.call_controller(ask, broker.request_timeout_ms()).await else {
         return Vec::new();
     };
     let refused = results.into_iter().filter_map(|result| match result.result {

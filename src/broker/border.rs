@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use super::shape::{text, text_option};
-use super::transactions::Joining;
-use super::{Broker, Unanswered};
+use super::shape::{wire_str, optional_wire_str};
+use super::transactions::PartitionEnrollment;
+use super::{Broker, ControllerCallError};
 use crate::controller::{BrokerRequestError, ProducerIdError, ControllerError as ControllerRefusal};
 use crate::coordinator::group::consumer::ConsumerGroupError;
 use crate::coordinator::group::{GroupClientError as GroupFault, GroupError, RetriableGroupError as GroupNotNow};
@@ -21,7 +21,7 @@ use crate::storage::LogClientError as LogFault;
 /// What a group request is answered with.
 pub fn group_code(error: &GroupError) -> ErrorCode {
     match error {
-        GroupError::Client(fault) => group_fault_code(fault),
+        GroupError::Client(fault) => group_client_code(fault),
         GroupError::Retriable(not_now) => match not_now {
             GroupNotNow::MemberIdRequired => ErrorCode::MemberIdRequired,
             GroupNotNow::RebalanceInProgress => ErrorCode::RebalanceInProgress,
@@ -30,9 +30,9 @@ pub fn group_code(error: &GroupError) -> ErrorCode {
             GroupNotNow::NotCoordinator => ErrorCode::NotCoordinator,
             GroupNotNow::NotAvailable => ErrorCode::CoordinatorNotAvailable,
         },
-        GroupError::Consumer(fault) => consumer_fault_code(fault),
+        GroupError::Consumer(fault) => consumer_group_code(fault),
         GroupError::Producer(fault) => producer_code(*fault),
-        GroupError::Transaction(refusal) => admission_code(refusal),
+        GroupError::Transaction(refusal) => txn_write_code(refusal),
         GroupError::TooLarge { .. } => ErrorCode::UnknownServerError,
     }
 }
@@ -58,12 +58,12 @@ pub fn txn_code(refusal: &TxnCoordinatorError) -> ErrorCode {
 }
 
 /// As [`txn_code`], for versions that know PRODUCER_FENCED from `knows_fenced` on.
-pub fn txn_code_before(refusal: &TxnCoordinatorError, version: i16, knows_fenced: i16) -> ErrorCode {
-    if version < knows_fenced { admission_code(refusal) } else { txn_code(refusal) }
+pub fn txn_code_for_version(refusal: &TxnCoordinatorError, version: i16, knows_fenced: i16) -> ErrorCode {
+    if version < knows_fenced { txn_write_code(refusal) } else { txn_code(refusal) }
 }
 
 /// What a transactional write is refused with: whoever writes is told of its epoch.
-fn admission_code(refusal: &TxnCoordinatorError) -> ErrorCode {
+fn txn_write_code(refusal: &TxnCoordinatorError) -> ErrorCode {
     match txn_code(refusal) {
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
         code => code,
@@ -72,14 +72,14 @@ fn admission_code(refusal: &TxnCoordinatorError) -> ErrorCode {
 
 /// What Produce says of a partition that is not part of the transaction, or of which nobody can
 /// say it: clients try that again after NOT_ENOUGH_REPLICAS. The texts are Kafka's.
-pub fn unadmitted(refusal: &TxnCoordinatorError, joining: Joining) -> ProduceRefusal {
-    let underlying = admission_code(refusal);
+pub fn enrollment_error(refusal: &TxnCoordinatorError, joining: PartitionEnrollment) -> PartitionProduceError {
+    let underlying = txn_write_code(refusal);
     let (code, message) = match underlying {
         ErrorCode::InvalidTxnState => {
             (underlying, Some("Partition was not added to the transaction".to_owned()))
         }
         // These clients know it: their next transaction may begin before the last is complete.
-        ErrorCode::ConcurrentTransactions if joining == Joining::Added => (underlying, None),
+        ErrorCode::ConcurrentTransactions if joining == PartitionEnrollment::Implicit => (underlying, None),
         ErrorCode::ConcurrentTransactions
         | ErrorCode::CoordinatorLoadInProgress
         | ErrorCode::CoordinatorNotAvailable
@@ -92,7 +92,7 @@ pub fn unadmitted(refusal: &TxnCoordinatorError, joining: Joining) -> ProduceRef
         }
         _ => (underlying, None),
     };
-    ProduceRefusal { code, message, records: Vec::new() }
+    PartitionProduceError { code, message, record_errors: Vec::new() }
 }
 
 /// A log takes nothing of a producer.
@@ -104,7 +104,7 @@ fn producer_code(fault: JournalProducerError) -> ErrorCode {
     }
 }
 
-fn consumer_fault_code(fault: &ConsumerGroupError) -> ErrorCode {
+fn consumer_group_code(fault: &ConsumerGroupError) -> ErrorCode {
     match fault {
         ConsumerGroupError::InvalidRequest(_) => ErrorCode::InvalidRequest,
         ConsumerGroupError::UnsupportedAssignor { .. } => ErrorCode::UnsupportedAssignor,
@@ -123,7 +123,7 @@ fn consumer_fault_code(fault: &ConsumerGroupError) -> ErrorCode {
     }
 }
 
-fn group_fault_code(fault: &GroupFault) -> ErrorCode {
+fn group_client_code(fault: &GroupFault) -> ErrorCode {
     match fault {
         GroupFault::InvalidGroupId => ErrorCode::InvalidGroupId,
         GroupFault::InvalidSessionTimeout { .. } => ErrorCode::InvalidSessionTimeout,
@@ -145,19 +145,19 @@ fn group_fault_code(fault: &GroupFault) -> ErrorCode {
 }
 
 /// The code of an outcome: 0 for success.
-pub fn group_outcome<T>(outcome: &Result<T, GroupError>) -> i16 {
+pub fn group_result_code<T>(outcome: &Result<T, GroupError>) -> i16 {
     outcome.as_ref().err().map_or(ErrorCode::None, group_code) as i16
 }
 
 /// The controller was not asked, or its answer was lost.
-pub fn ask_code(error: &Unanswered) -> ErrorCode {
+pub fn controller_call_code(error: &ControllerCallError) -> ErrorCode {
     match error {
-        Unanswered::Controller(SubmitError::NotReady(_) | SubmitError::Loading | SubmitError::Interrupted) => {
+        ControllerCallError::Controller(SubmitError::NotReady(_) | SubmitError::Loading | SubmitError::Interrupted) => {
             ErrorCode::NotController
         }
         // The controller writes for no producer.
-        Unanswered::Controller(SubmitError::ProducerRejected(fault)) => producer_code(*fault),
-        Unanswered::TimedOut => ErrorCode::RequestTimedOut,
+        ControllerCallError::Controller(SubmitError::ProducerRejected(fault)) => producer_code(*fault),
+        ControllerCallError::TimedOut => ErrorCode::RequestTimedOut,
     }
 }
 
@@ -189,7 +189,7 @@ pub fn controller_code(refusal: &ControllerRefusal) -> ErrorCode {
 }
 
 /// Code and message of one resource's config change.
-pub fn config_outcome(outcome: &Result<(), ControllerRefusal>) -> (ErrorCode, Option<String>) {
+pub fn config_code_and_message(outcome: &Result<(), ControllerRefusal>) -> (ErrorCode, Option<String>) {
     match outcome {
         Ok(()) => (ErrorCode::None, None),
         Err(refusal) => (controller_code(refusal), Some(refusal.to_string())),
@@ -210,7 +210,7 @@ pub fn producer_ids_code(error: &ProducerIdError) -> ErrorCode {
 /// What a partition's refusal is answered with, Produce included.
 pub fn replica_code(error: &ReplicaError) -> ErrorCode {
     match error {
-        ReplicaError::Client(refusal) => refusal_code(refusal),
+        ReplicaError::Client(refusal) => replica_client_code(refusal),
         ReplicaError::Retriable(not_now) => match not_now {
             RetriableReplicaError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
             RetriableReplicaError::NotLeader { .. } => ErrorCode::NotLeaderOrFollower,
@@ -227,7 +227,7 @@ pub fn replica_code(error: &ReplicaError) -> ErrorCode {
     }
 }
 
-fn refusal_code(refusal: &ReplicaClientError) -> ErrorCode {
+fn replica_client_code(refusal: &ReplicaClientError) -> ErrorCode {
     match refusal {
         ReplicaClientError::UnknownTopicId => ErrorCode::UnknownTopicId,
         ReplicaClientError::InconsistentTopicId => ErrorCode::InconsistentTopicId,
@@ -290,7 +290,7 @@ pub fn list_offsets_code(error: &ReplicaError, version: i16) -> ErrorCode {
 }
 
 /// A Fetch is refused for its session.
-pub fn session_code(error: &FetchSessionError) -> ErrorCode {
+pub fn fetch_session_code(error: &FetchSessionError) -> ErrorCode {
     match error {
         FetchSessionError::NotFound { .. } => ErrorCode::FetchSessionIdNotFound,
         FetchSessionError::InvalidEpoch { .. } => ErrorCode::InvalidFetchSessionEpoch,
@@ -299,15 +299,15 @@ pub fn session_code(error: &FetchSessionError) -> ErrorCode {
 }
 
 /// What Produce says of a partition that refused.
-pub struct ProduceRefusal {
+pub struct PartitionProduceError {
     pub code: ErrorCode,
     pub message: Option<String>,
     /// (number in the batch, why), for refused records (KIP-467).
-    pub records: Vec<(i32, Option<String>)>,
+    pub record_errors: Vec<(i32, Option<String>)>,
 }
 
 /// `partition` as Kafka writes it, `topic-0`, for the sentences that name it.
-pub fn produce_refusal(error: &ReplicaError, partition: &dyn std::fmt::Display) -> ProduceRefusal {
+pub fn produce_error(error: &ReplicaError, partition: &dyn std::fmt::Display) -> PartitionProduceError {
     let code = replica_code(error);
     let (message, records) = match error {
         ReplicaError::Client(ReplicaClientError::Batch(error)) => {
@@ -322,54 +322,54 @@ pub fn produce_refusal(error: &ReplicaError, partition: &dyn std::fmt::Display) 
         }
         _ => (None, Vec::new()),
     };
-    ProduceRefusal { code, message, records }
+    PartitionProduceError { code, message, record_errors: records }
 }
 
 /// Collects the leaders that refusals name, for the answer's endpoints (KIP-951).
-pub struct Leaders<'a> {
+pub struct LeaderHints<'a> {
     broker: &'a Broker,
     listener: &'a ListenerInfo,
-    named: BTreeSet<i32>,
+    leader_ids: BTreeSet<i32>,
 }
 
 /// A broker's address on the asking listener.
-pub struct NodeAddress {
+pub struct LeaderEndpoint {
     pub id: i32,
     pub host: StrBytes,
     pub port: i32,
     pub rack: Option<StrBytes>,
 }
 
-impl<'a> Leaders<'a> {
+impl<'a> LeaderHints<'a> {
     pub fn new(broker: &'a Broker, listener: &'a ListenerInfo) -> Self {
-        Self { broker, listener, named: BTreeSet::new() }
+        Self { broker, listener, leader_ids: BTreeSet::new() }
     }
 
     /// The leader to go to and its epoch, when the refusal is that this broker is not it.
-    pub fn of(&mut self, error: &ReplicaError) -> Option<(i32, i32)> {
+    pub fn record_leader(&mut self, error: &ReplicaError) -> Option<(i32, i32)> {
         let ReplicaError::Retriable(RetriableReplicaError::NotLeader { leader, epoch }) = error else { return None };
         let leader = leader.map_or(-1, |id| id.0);
         if leader >= 0 {
-            self.named.insert(leader);
+            self.leader_ids.insert(leader);
         }
         Some((leader, epoch.0))
     }
 
-    pub fn endpoints(&self) -> Vec<NodeAddress> {
-        if self.named.is_empty() {
+    pub fn endpoints(&self) -> Vec<LeaderEndpoint> {
+        if self.leader_ids.is_empty() {
             return Vec::new();
         }
         let image = self.broker.image();
         let address = |id: &i32| {
             let node = image.broker(crate::common::BrokerId(*id))?;
             let endpoint = self.broker.endpoint_for(self.listener, node.id, &node.endpoints)?;
-            Some(NodeAddress {
+            Some(LeaderEndpoint {
                 id: *id,
-                host: text(&endpoint.host),
+                host: wire_str(&endpoint.host),
                 port: i32::from(endpoint.port),
-                rack: text_option(node.rack.as_ref()),
+                rack: optional_wire_str(node.rack.as_ref()),
             })
         };
-        self.named.iter().filter_map(address).collect()
+        self.leader_ids.iter().filter_map(address).collect()
     }
 }

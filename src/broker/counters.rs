@@ -10,7 +10,7 @@ use crate::env::{Clock, Instant};
 use crate::protocol::api::{self, ApiKey};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::error_codes::ErrorCodes;
-use crate::telemetry::{Distribution, MetricsPage, Reading};
+use crate::telemetry::{Distribution, MetricsPage, ScrapedMetric};
 
 /// Requests of one key and version that are further apart than this are all sampled.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
@@ -20,16 +20,16 @@ const BURST_SAMPLES: u64 = 64;
 const STRIDE_MAX: u64 = 127;
 
 /// The counters of all keys, by the key's number.
-pub struct RequestCounters(Vec<KeyCounters>);
+pub struct RequestCounters(Vec<ApiCounters>);
 
 #[derive(Default)]
-struct KeyCounters {
+struct ApiCounters {
     /// By version, from 0 on.
     versions: Vec<VersionCounters>,
     successes: AtomicU64,
     /// By code, other than NONE.
     errors: Mutex<BTreeMap<i16, u64>>,
-    samples: Mutex<Samples>,
+    samples: Mutex<RequestDistributions>,
 }
 
 #[derive(Default)]
@@ -42,14 +42,14 @@ struct VersionCounters {
 
 #[derive(Default)]
 struct LastSample {
-    number: u64,
-    at: Instant,
+    request_number: u64,
+    taken_at: Instant,
     /// Samples since requests were last rare.
     burst: u64,
 }
 
 #[derive(Default, Clone)]
-struct Samples {
+struct RequestDistributions {
     total_us: Distribution,
     local_us: Distribution,
     remote_us: Distribution,
@@ -58,14 +58,14 @@ struct Samples {
 
 /// A request that is being timed.
 #[derive(Debug, Clone, Copy)]
-pub struct Sample {
+pub struct RequestSample {
     /// How many requests it stands for.
-    requests: u64,
-    begun: Instant,
+    weight: u64,
+    started_at: Instant,
 }
 
 /// What was seen of a sampled request.
-pub struct Measurement {
+pub struct RequestMeasurement {
     pub body_bytes: usize,
     /// When it was answered or began to wait.
     pub local_end: Instant,
@@ -76,9 +76,9 @@ impl Default for RequestCounters {
     fn default() -> Self {
         let mut keys = Vec::new();
         for row in api::supported_apis() {
-            keys.resize_with(row.key as usize, KeyCounters::default);
+            keys.resize_with(row.key as usize, ApiCounters::default);
             let versions = (0..=row.max_version).map(|_| VersionCounters::default()).collect();
-            keys.push(KeyCounters { versions, ..KeyCounters::default() });
+            keys.push(ApiCounters { versions, ..ApiCounters::default() });
         }
         Self(keys)
     }
@@ -87,13 +87,13 @@ impl Default for RequestCounters {
 impl RequestCounters {
     /// Counts a request of a version that is served, and says whether it is to be timed.
     #[inline]
-    pub fn count(&self, key: ApiKey, version: i16, clock: &Clock) -> Option<Sample> {
+    pub fn count(&self, key: ApiKey, version: i16, clock: &Clock) -> Option<RequestSample> {
         let counters = self.0.get(key as usize)?.versions.get(version as usize)?;
         let number = counters.requests.fetch_add(1, Relaxed) + 1;
         if number < counters.next_sample.load(Relaxed) {
             return None;
         }
-        counters.sample(number, clock.now())
+        counters.take_sample(number, clock.now())
     }
 
     pub fn count_errors(&self, key: ApiKey, version: i16, response: &impl ErrorCodes) {
@@ -106,7 +106,7 @@ impl RequestCounters {
         counters.successes.fetch_add(successes, Relaxed);
     }
 
-    pub fn record(&self, key: ApiKey, Sample { requests, begun }: Sample, seen: &Measurement) {
+    pub fn record(&self, key: ApiKey, RequestSample { weight: requests, started_at: begun }: RequestSample, seen: &RequestMeasurement) {
         let Some(counters) = self.0.get(key as usize) else { return };
         let micros = |from: Instant, to: Instant| (to - from).as_micros() as u64;
         let (mut samples, now) = (lock(&counters.samples), seen.end.0);
@@ -119,11 +119,11 @@ impl RequestCounters {
     pub fn report_metrics(&self, page: &mut MetricsPage) {
         for row in api::supported_apis() {
             let (counters, name) = (&self.0[row.key as usize], row.key.name());
-            counters.measure_errors(page, name);
-            counters.measure(page, name, row.min_version);
+            counters.report_errors(page, name);
+            counters.report_requests(page, name, row.min_version);
             if row.key == ApiKey::Fetch {
                 // Kafka shows each Fetch a second time, by who sent it. Only consumers are served.
-                counters.measure(page, "FetchConsumer", row.min_version);
+                counters.report_requests(page, "FetchConsumer", row.min_version);
             }
         }
     }
@@ -132,51 +132,51 @@ impl RequestCounters {
 impl VersionCounters {
     /// The stride grows slowly and falls at once.
     #[cold]
-    fn sample(&self, number: u64, now: Instant) -> Option<Sample> {
+    fn take_sample(&self, number: u64, now: Instant) -> Option<RequestSample> {
         let mut last = lock(&self.last_sample);
         if number < self.next_sample.load(Relaxed) {
             // Another thread has taken this sample meanwhile.
             return None;
         }
-        let requests = number - last.number;
-        let gap_us = (now - last.at).as_micros().max(1) as u64;
+        let requests = number - last.request_number;
+        let gap_us = (now - last.taken_at).as_micros().max(1) as u64;
         let per_interval = requests * SAMPLE_INTERVAL.as_micros() as u64 / gap_us;
         let burst = if per_interval > 1 { last.burst + 1 } else { 0 };
         let stride = per_interval.min(burst.saturating_sub(BURST_SAMPLES)).clamp(1, STRIDE_MAX);
         self.next_sample.store(number + stride, Relaxed);
-        *last = LastSample { number, at: now, burst };
-        Some(Sample { requests, begun: now })
+        *last = LastSample { request_number: number, taken_at: now, burst };
+        Some(RequestSample { weight: requests, started_at: now })
     }
 }
 
-impl KeyCounters {
+impl ApiCounters {
     #[cold]
     fn count_error(&self, code: i16) {
         *lock(&self.errors).entry(code).or_default() += 1;
     }
 
-    fn measure_errors(&self, page: &mut MetricsPage, request: &str) {
+    fn report_errors(&self, page: &mut MetricsPage, request: &str) {
         let errors = lock(&self.errors).clone();
         for (code, count) in errors.into_iter().chain([(0, self.successes.load(Relaxed))]) {
             if let Ok(code) = ErrorCode::try_from(code) {
-                page.put_labelled(Reading::Errors, &[code.name(), request], count);
+                page.put_labelled(ScrapedMetric::Errors, &[code.name(), request], count);
             }
         }
     }
 
-    fn measure(&self, page: &mut MetricsPage, request: &str, first_version: i16) {
+    fn report_requests(&self, page: &mut MetricsPage, request: &str, first_version: i16) {
         let mut requests = 0;
         for (version, counters) in self.versions.iter().enumerate().skip(first_version as usize) {
             let count = counters.requests.load(Relaxed);
-            page.put_labelled(Reading::Requests, &[request, &version.to_string()], count);
+            page.put_labelled(ScrapedMetric::Requests, &[request, &version.to_string()], count);
             requests += count;
         }
         let samples = lock(&self.samples).clone();
         for (values, per_unit, quantiles, count) in [
-            (samples.total_us, 1e3, Reading::TotalTime, Reading::TotalTimeCount),
-            (samples.local_us, 1e3, Reading::LocalTime, Reading::LocalTimeCount),
-            (samples.remote_us, 1e3, Reading::RemoteTime, Reading::RemoteTimeCount),
-            (samples.bytes, 1.0, Reading::RequestBytes, Reading::RequestBytesCount),
+            (samples.total_us, 1e3, ScrapedMetric::TotalTime, ScrapedMetric::TotalTimeCount),
+            (samples.local_us, 1e3, ScrapedMetric::LocalTime, ScrapedMetric::LocalTimeCount),
+            (samples.remote_us, 1e3, ScrapedMetric::RemoteTime, ScrapedMetric::RemoteTimeCount),
+            (samples.bytes, 1.0, ScrapedMetric::RequestBytes, ScrapedMetric::RequestBytesCount),
         ] {
             page.put_labelled(count, &[request], requests);
             for (quantile, value) in values.quantiles() {
@@ -197,7 +197,7 @@ mod tests {
     use crate::protocol::messages::leave_group_response::MemberResponse;
     use crate::telemetry::Metrics;
 
-    fn assert_shown(counters: RequestCounters, lines: &[&str]) {
+    fn assert_reported(counters: RequestCounters, lines: &[&str]) {
         let metrics = Metrics::new();
         metrics.on_scrape(move |page| counters.report_metrics(page));
         let text = metrics.render();
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn rare_requests_are_all_timed_and_few_of_frequent_ones() {
+    async fn rare_requests_are_all_timed_and_frequent_ones_are_sampled() {
         let (counters, clock) = (RequestCounters::default(), Clock::simulated(0));
         let (mut sent, mut stood_for) = (0, 0);
         let table =
@@ -222,19 +222,19 @@ mod tests {
             }
             assert!(expected.contains(&samples.len()), "{} of {requests}", samples.len());
             sent += requests;
-            stood_for += samples.iter().map(|sample| sample.requests).sum::<u64>();
+            stood_for += samples.iter().map(|sample| sample.weight).sum::<u64>();
         }
         assert_eq!(stood_for, sent);
-        assert_shown(counters, &[r#"requests_total{request="Produce",version="9"} 100410"#]);
+        assert_reported(counters, &[r#"requests_total{request="Produce",version="9"} 100410"#]);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_time_of_a_request_is_parted_into_work_and_waiting() {
+    async fn request_time_is_split_into_local_and_remote_time() {
         let (counters, clock) = (RequestCounters::default(), Clock::simulated(0));
         assert!([-1, 999].iter().all(|v| counters.count(ApiKey::Fetch, *v, &clock).is_none()));
         let sample = counters.count(ApiKey::Fetch, 12, &clock).unwrap();
         let [local_end, end] = [512, 2_048].map(|us| clock.now() + Duration::from_micros(us));
-        counters.record(ApiKey::Fetch, sample, &Measurement { body_bytes: 90, local_end, end });
+        counters.record(ApiKey::Fetch, sample, &RequestMeasurement { body_bytes: 90, local_end, end });
         let lines = [
             r#"totaltimems{quantile="0.99",request="FetchConsumer"} 2.048"#,
             r#"localtimems{quantile="0.50",request="Fetch"} 0.512"#,
@@ -242,7 +242,7 @@ mod tests {
             r#"requestbytes{quantile="0.50",request="Fetch"} 90"#,
             r#"totaltimems_count_total{request="Fetch"} 1"#,
         ];
-        assert_shown(counters, &lines);
+        assert_reported(counters, &lines);
     }
 
     #[test]
@@ -256,6 +256,6 @@ mod tests {
             r#"errors_total{error="NONE",request="LeaveGroup"} 3"#,
             r#"errors_total{error="UNKNOWN_MEMBER_ID",request="LeaveGroup"} 2"#,
         ];
-        assert_shown(counters, &lines);
+        assert_reported(counters, &lines);
     }
 }

@@ -9,8 +9,8 @@ use std::time::Duration;
 use bytes::BufMut;
 use tracing::error;
 
-use super::counters::{Measurement, Sample};
-use super::handlers::{self, Call, Described, Handler};
+use super::counters::{RequestMeasurement, RequestSample};
+use super::handlers::{self, Call, RepeatLimitedItem, Handler};
 use super::{Broker, handlers::api_versions};
 use crate::net::{CloseReason, IncomingRequest, RequestProgress, Reply, Service};
 use crate::protocol::header::{RequestHeader, write_response_header};
@@ -18,7 +18,7 @@ use crate::protocol::wire::{WireOutput as _, ResponseChunks, WireRequest, WireRe
 use crate::security::Allowed;
 
 /// Of one thing in a request to describe it.
-const MENTIONS_MAX: usize = 16;
+const REPEATS_MAX: usize = 16;
 
 /// Serves the requests of all listeners of one broker.
 pub struct Dispatcher {
@@ -35,19 +35,19 @@ impl Service for Dispatcher {
     async fn call(&self, incoming: IncomingRequest) -> RequestProgress {
         let (broker, header) = (&self.broker, &incoming.header);
         if !incoming.is_version_supported {
-            let response = api_versions::unknown_version();
+            let response = api_versions::unsupported_version_response();
             let asked = RequestHeader { version: 0, ..header.clone() };
-            return RequestProgress::Done(answer(broker, &asked, &response));
+            return RequestProgress::Done(encode_response(broker, &asked, &response));
         }
         match broker.request_counters.count(header.key, header.version, &broker.env.clock) {
             None => handlers::route(broker, incoming).await,
-            Some(sample) => Box::pin(timed(broker, incoming, sample)).await,
+            Some(sample) => Box::pin(route_timed(broker, incoming, sample)).await,
         }
     }
 }
 
 /// Serves a request and records its times once it has its answer.
-async fn timed(broker: &Arc<Broker>, incoming: IncomingRequest, sample: Sample) -> RequestProgress {
+async fn route_timed(broker: &Arc<Broker>, incoming: IncomingRequest, sample: RequestSample) -> RequestProgress {
     let (key, body_bytes) = (incoming.header.key, incoming.body.len());
     let mut serving = pin!(handlers::route(broker, incoming));
     let mut first_poll_end = None;
@@ -55,7 +55,7 @@ async fn timed(broker: &Arc<Broker>, incoming: IncomingRequest, sample: Sample) 
         let progress = serving.as_mut().poll(cx);
         let now = broker.env.clock.now();
         let local_end = *first_poll_end.get_or_insert(now);
-        progress.map(|progress| (progress, Measurement { body_bytes, local_end, end: now }))
+        progress.map(|progress| (progress, RequestMeasurement { body_bytes, local_end, end: now }))
     });
     let (progress, seen) = served.await;
     let RequestProgress::AwaitingAcks(reply) = progress else {
@@ -65,42 +65,42 @@ async fn timed(broker: &Arc<Broker>, incoming: IncomingRequest, sample: Sample) 
     let broker = broker.clone();
     RequestProgress::AwaitingAcks(Box::pin(async move {
         let reply = reply.await;
-        broker.request_counters.record(key, sample, &Measurement { end: broker.env.clock.now(), ..seen });
+        broker.request_counters.record(key, sample, &RequestMeasurement { end: broker.env.clock.now(), ..seen });
         reply
     }))
 }
 
 /// Decodes, asks the handler, encodes.
 pub async fn serve<H: Handler>(broker: &Broker, incoming: IncomingRequest) -> RequestProgress {
-    let mut call = match decode::<H::Request>(incoming) {
+    let mut call = match decode_request::<H::Request>(incoming) {
         Ok(call) => call,
         Err(reply) => return RequestProgress::Done(reply),
     };
-    if let Some((name, ..)) = named_too_often(H::described(&call.request)) {
+    if let Some((name, ..)) = find_excessive_repeat(H::repeat_limited_items(&call.request)) {
         let (RequestHeader { key, version, .. }, name) = (&call.header, name.escape_ascii());
-        let reason = format!("{key} v{version}: names `{name}` more than {MENTIONS_MAX} times");
+        let reason = format!("{key} v{version}: names `{name}` more than {REPEATS_MAX} times");
         return RequestProgress::Done(Reply::Close(CloseReason::BadRequest(reason)));
     }
     call.allowed = broker.authorizer.judge(&call.session, || H::access(&call.request));
     let response = H::handle(broker, &call).await;
-    RequestProgress::Done(answer(broker, &call.header, &response))
+    RequestProgress::Done(encode_response(broker, &call.header, &response))
 }
 
 /// Clients name a thing once; who names it a thousand times wants our memory, not an answer.
-fn named_too_often<'a>(
-    mut described: impl Iterator<Item = Described<'a>>,
-) -> Option<Described<'a>> {
-    let mut mentions: HashMap<Described, usize> = HashMap::new();
+fn find_excessive_repeat<'a>(
+    mut described: impl Iterator<Item = RepeatLimitedItem<'a>>,
+) -> Option<RepeatLimitedItem<'a>> {
+    let mut mentions: HashMap<RepeatLimitedItem, usize> = HashMap::new();
     described.find(|one| {
         let count = mentions.entry(*one).or_default();
         *count += 1;
-        *count > MENTIONS_MAX
+        *count > REPEATS_MAX
     })
 }
 
 /// # Errors
 /// The reply that closes the connection, when the body is no request of its key and version.
-pub fn decode<R: WireRequest>(incoming: IncomingRequest) -> Result<Call<R>, Reply> {
+pub fn decode_request<R: WireRequest>(incoming: IncomingRequest) -> Result<Call<R>, Reply> {
     let IncomingRequest { header, mut body, peer, listener, session, .. } = incoming;
     match R::decode(&mut body, header.version) {
         Ok(request) => Ok(Call { header, request, peer, listener, session, allowed: Allowed::All }),
@@ -112,7 +112,7 @@ pub fn decode<R: WireRequest>(incoming: IncomingRequest) -> Result<Call<R>, Repl
 }
 
 /// The whole frame of an answer, whose error codes are counted.
-pub fn answer<R: WireResponse>(broker: &Broker, header: &RequestHeader, response: &R) -> Reply {
+pub fn encode_response<R: WireResponse>(broker: &Broker, header: &RequestHeader, response: &R) -> Reply {
     broker.request_counters.count_errors(header.key, header.version, response);
     let mut pieces = ResponseChunks::new();
     pieces.buffer().put_i32(0); // the size, known at the end
@@ -134,14 +134,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_thing_may_be_named_some_times_and_many_things_once() {
+    fn only_repeats_of_the_same_item_count_towards_the_limit() {
         let mentions = |count: usize| std::iter::repeat_n((&b"g"[..], &b"t"[..], 0), count);
-        assert_eq!(named_too_often(mentions(MENTIONS_MAX)), None);
-        assert_eq!(named_too_often(mentions(MENTIONS_MAX + 1)), mentions(1).next());
+        assert_eq!(find_excessive_repeat(mentions(REPEATS_MAX)), None);
+        assert_eq!(find_excessive_repeat(mentions(REPEATS_MAX + 1)), mentions(1).next());
         let names: Vec<String> = (0..1_000).map(|number| number.to_string()).collect();
-        assert_eq!(named_too_often(names.iter().map(|name| (name.as_bytes(), &b""[..], 0))), None);
+        assert_eq!(find_excessive_repeat(names.iter().map(|name| (name.as_bytes(), &b""[..], 0))), None);
         assert_eq!(
-            named_too_often((0..1_000).map(|partition| (&b""[..], &b"t"[..], partition))),
+            find_excessive_repeat((0..1_000).map(|partition| (&b""[..], &b"t"[..], partition))),
             None
         );
     }

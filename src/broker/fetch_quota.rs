@@ -34,7 +34,7 @@ impl FetchQuota {
     }
 
     /// Never waits for a Fetch that waits for records, which may take as long as its client likes.
-    pub async fn admit(
+    pub async fn acquire(
         &self,
         partitions: usize,
         max_wait: Duration,

@@ -11,10 +11,10 @@ use crate::controller::{
 use crate::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use crate::telemetry::loggers::{Level, Loggers, ROOT};
 
-use super::shape::text;
+use super::shape::wire_str;
 
 /// `config_source` of a logger's level.
-const SOURCE: i8 = 6;
+const LOGGER_CONFIG_SOURCE: i8 = 6;
 
 /// Kafka's names of levels. Nothing here is worse than an error, so that FATAL shows errors too.
 const LEVELS: [(&str, Level); 6] = [
@@ -30,15 +30,15 @@ const LEVELS: [(&str, Level); 6] = [
 pub fn describe(loggers: Option<&Loggers>, names: &[&str]) -> Vec<DescribeConfigsResourceResult> {
     let levels = loggers.map(Loggers::levels).unwrap_or_default();
     let asked = levels.iter().filter_map(|(module, level)| match names {
-        [] => Some((dotted(module), level)),
+        [] => Some((logger_name(module), level)),
         _ => Some(((*names.iter().find(|name| is_name_of(name, module))?).to_owned(), level)),
     });
     let rows = asked.map(|(name, level)| {
         let known = LEVELS.iter().find(|(_, of)| of == level);
         DescribeConfigsResourceResult::default()
-            .with_name(text(&name))
-            .with_value(Some(text(known.map_or("OFF", |(word, _)| word))))
-            .with_config_source(SOURCE)
+            .with_name(wire_str(&name))
+            .with_value(Some(wire_str(known.map_or("OFF", |(word, _)| word))))
+            .with_config_source(LOGGER_CONFIG_SOURCE)
     });
     rows.collect()
 }
@@ -54,14 +54,14 @@ pub fn alter(
         let is_double = resources.iter().filter(|other| other.name == ask.name).count() > 1;
         let outcome = match is_double {
             true => Err(InvalidRequestError::DuplicateResource.into()),
-            false => alter_one(loggers, at, ask, validate_only),
+            false => alter_resource(loggers, at, ask, validate_only),
         };
         AlterConfigResult { kind: ask.kind, name: ask.name.clone(), result: outcome }
     };
     resources.iter().map(one).collect()
 }
 
-fn alter_one(
+fn alter_resource(
     loggers: Option<&Loggers>,
     at: BrokerId,
     ask: &ConfigEdits,
@@ -83,7 +83,7 @@ fn alter_one(
             return Err(InvalidConfigError::UnknownLogger(name.to_owned()).into());
         };
         let level = match (operation, &edit.value) {
-            (ConfigOperation::Set, Some(word)) => Some(level(name, word)?),
+            (ConfigOperation::Set, Some(word)) => Some(parse_level(name, word)?),
             _ if name == ROOT => return Err(InvalidRequestError::RootLogger.into()),
             _ => None,
         };
@@ -99,7 +99,7 @@ fn alter_one(
     Ok(())
 }
 
-fn dotted(module: &str) -> String {
+fn logger_name(module: &str) -> String {
     module.replace("::", ".")
 }
 
@@ -107,7 +107,7 @@ fn is_name_of(name: &str, module: &str) -> bool {
     name == module || name.split('.').eq(module.split("::"))
 }
 
-fn level(logger: &str, word: &str) -> Result<Level, InvalidConfigError> {
+fn parse_level(logger: &str, word: &str) -> Result<Level, InvalidConfigError> {
     let known = LEVELS.iter().find(|(known, _)| *known == word);
     known.map(|(_, level)| *level).ok_or_else(|| {
         let (logger, level) = (logger.to_owned(), word.to_owned());
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn levels_are_changed_all_or_none_and_refused_in_kafkas_words() {
+    fn level_changes_are_atomic_and_rejected_with_kafkas_messages() {
         #[rustfmt::skip] // columns
         let table = [
             (edits("1", &[("ottla::net", SET, Some("DEBUG"))]), ""),
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_only_validated_changes_nothing() {
+    fn validate_only_changes_no_level() {
         let loggers = Loggers::detached("info");
         let asked = [edits("1", &[("root", SET, Some("TRACE"))])];
         assert!(alter(Some(&loggers), BrokerId(1), &asked, true)[0].result.is_ok());

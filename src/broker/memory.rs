@@ -12,16 +12,16 @@ use crate::telemetry::RateLimit;
 /// What a partition takes with its metadata once it has records and a producer.
 const PARTITION_BYTES: u64 = 8 << 10;
 /// What a new topic takes until its creator has been told all of its settings.
-const ANSWER_BYTES: u64 = 12 << 10;
+const RESPONSE_BYTES_PER_TOPIC: u64 = 12 << 10;
 
 #[derive(Debug, thiserror::Error)]
 #[error(
     "The broker has no memory for {0} more partitions. Delete topics, or raise \
      ottla.memory.max.bytes or the memory limit of its container."
 )]
-pub struct MemoryShortage(u64);
+pub struct PartitionMemoryError(u64);
 
-impl MemoryShortage {
+impl PartitionMemoryError {
     /// Kafka's code for a request with too many partitions.
     pub const CODE: ErrorCode = ErrorCode::PolicyViolation;
 }
@@ -46,12 +46,12 @@ impl PartitionQuota {
 
 /// Keeps other requests from taking the same room. To be held until the partitions exist.
 #[must_use]
-pub struct Reservation<'a> {
+pub struct PartitionReservation<'a> {
     quota: &'a PartitionQuota,
     count: u64,
 }
 
-impl Drop for Reservation<'_> {
+impl Drop for PartitionReservation<'_> {
     fn drop(&mut self) {
         self.quota.pending.fetch_sub(self.count, Ordering::SeqCst);
     }
@@ -60,9 +60,9 @@ impl Drop for Reservation<'_> {
 impl Broker {
     /// # Errors
     /// Those of `topics` that have [`Broker::new_partitions`] would not fit.
-    pub fn reserve_topics(&self, topics: &[NewTopic]) -> Result<Reservation<'_>, MemoryShortage> {
-        let counts: Vec<_> = topics.iter().filter_map(|topic| self.new_partitions(topic)).collect();
-        self.reserve(counts.iter().sum(), counts.len() as u64 * ANSWER_BYTES)
+    pub fn reserve_topics(&self, topics: &[NewTopic]) -> Result<PartitionReservation<'_>, PartitionMemoryError> {
+        let counts: Vec<_> = topics.iter().filter_map(|topic| self.new_partition_count(topic)).collect();
+        self.reserve(counts.iter().sum(), counts.len() as u64 * RESPONSE_BYTES_PER_TOPIC)
     }
 
     /// # Errors
@@ -70,12 +70,12 @@ impl Broker {
     pub fn reserve_partitions(
         &self,
         topics: &[NewPartitions],
-    ) -> Result<Reservation<'_>, MemoryShortage> {
-        self.reserve(topics.iter().filter_map(|topic| self.added_partitions(topic)).sum(), 0)
+    ) -> Result<PartitionReservation<'_>, PartitionMemoryError> {
+        self.reserve(topics.iter().filter_map(|topic| self.added_partition_count(topic)).sum(), 0)
     }
 
     /// Returns `None` for what the controller refuses in Kafka's words, such as a topic that exists.
-    pub(super) fn new_partitions(&self, topic: &NewTopic) -> Option<u64> {
+    pub(super) fn new_partition_count(&self, topic: &NewTopic) -> Option<u64> {
         if self.image().topic(&topic.name).is_some() || check_topic_name(&topic.name).is_err() {
             return None;
         }
@@ -87,15 +87,15 @@ impl Broker {
     }
 
     /// As [`Broker::new_partitions`], for a topic that is to grow.
-    pub(super) fn added_partitions(&self, topic: &NewPartitions) -> Option<u64> {
+    pub(super) fn added_partition_count(&self, topic: &NewPartitions) -> Option<u64> {
         let present = self.image().topic(&topic.name)?.partition_count();
         valid_count(i64::from(topic.count) - i64::from(present))
     }
 
-    fn reserve(&self, count: u64, answer_bytes: u64) -> Result<Reservation<'_>, MemoryShortage> {
+    fn reserve(&self, count: u64, answer_bytes: u64) -> Result<PartitionReservation<'_>, PartitionMemoryError> {
         let quota = &self.partition_quota;
         let pending = quota.pending.fetch_add(count, Ordering::SeqCst) + count;
-        let reservation = Reservation { quota, count };
+        let reservation = PartitionReservation { quota, count };
         let Some(count_max) = quota.count_max.filter(|_| count > 0) else { return Ok(reservation) };
         let image = self.image();
         let present: u64 = image.topics().iter().map(|topic| topic.partition_count() as u64).sum();
@@ -108,10 +108,10 @@ impl Broker {
                      ottla.memory.max.bytes or the container's limit"
                 );
             }
-            return Err(MemoryShortage(count));
+            return Err(PartitionMemoryError(count));
         }
         match self.headroom.is_critical_with(pending * PARTITION_BYTES + answer_bytes) {
-            true => Err(MemoryShortage(count)),
+            true => Err(PartitionMemoryError(count)),
             false => Ok(reservation),
         }
     }

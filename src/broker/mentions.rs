@@ -8,7 +8,7 @@ use indexmap::IndexMap;
 
 /// What a request asks of each partition, under its topic, in the order of first mention. Of several
 /// mentions the last counts, and a topic without partitions is left out.
-pub fn last_by_partition<T: Hash + Eq, V>(
+pub fn dedup_partitions<T: Hash + Eq, V>(
     topics: impl IntoIterator<Item = (T, impl IntoIterator<Item = (i32, V)>)>,
 ) -> IndexMap<T, IndexMap<i32, V>> {
     let mut merged: IndexMap<T, IndexMap<i32, V>> = IndexMap::new();
@@ -20,7 +20,7 @@ pub fn last_by_partition<T: Hash + Eq, V>(
 }
 
 /// Whether any of `names` comes exactly once.
-pub fn has_single<T: Hash + Eq>(names: impl IntoIterator<Item = T>) -> bool {
+pub fn has_unique<T: Hash + Eq>(names: impl IntoIterator<Item = T>) -> bool {
     let mut counts: HashMap<T, usize> = HashMap::new();
     names.into_iter().for_each(|name| *counts.entry(name).or_default() += 1);
     counts.into_values().any(|count| count == 1)
@@ -31,8 +31,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_mention_of_a_partition_counts_in_the_place_of_the_first() {
-        let merged = last_by_partition([
+    fn a_duplicate_partition_keeps_its_first_position_and_last_value() {
+        let merged = dedup_partitions([
             ('u', vec![(1, 10), (0, 11), (1, 12)]),
             ('e', vec![]),
             ('t', vec![(0, 13)]),
@@ -42,9 +42,9 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_comes_once_is_found_among_those_that_come_more_often() {
+    fn a_unique_name_is_found_among_duplicates() {
         for (names, expected) in [("", false), ("a", true), ("aaa", false), ("aba", true)] {
-            assert_eq!(has_single(names.chars()), expected, "{names}");
+            assert_eq!(has_unique(names.chars()), expected, "{names}");
         }
     }
 }

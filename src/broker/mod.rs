@@ -43,7 +43,7 @@ pub use txn_markers::LocalMarkerWriter;
 
 /// Why the controller's answer is missing; the change may have happened.
 #[derive(Debug, thiserror::Error)]
-pub enum Unanswered {
+pub enum ControllerCallError {
     #[error(transparent)]
     Controller(#[from] SubmitError),
     #[error("the controller did not answer in time")]
@@ -81,13 +81,13 @@ impl Broker {
     ///
     /// # Errors
     /// [`Unanswered`]: by the deadline, or for lack of a controller.
-    pub async fn ask_controller<Q: ControllerRequest>(
+    pub async fn call_controller<Q: ControllerRequest>(
         &self,
         ask: Q,
         timeout_ms: i32,
-    ) -> Result<Q::Answer, Unanswered> {
+    ) -> Result<Q::Answer, ControllerCallError> {
         let answer = self.controller.submit(ask);
-        Ok(in_time(&self.env.clock, timeout_ms, self.request_timeout_ms(), answer).await??)
+        Ok(with_request_timeout(&self.env.clock, timeout_ms, self.request_timeout_ms(), answer).await??)
     }
 
     /// The time for a request about topics. Kafka refuses what is wrong by its form alone before it
@@ -109,7 +109,7 @@ impl Broker {
     }
 
     /// A broker that is up: clients send it what is for the controller, it passes that on.
-    pub fn some_broker(&self, image: &Image) -> i32 {
+    pub fn random_alive_broker_id(&self, image: &Image) -> i32 {
         let alive = image.alive_brokers().count() as u64;
         if alive == 0 {
             return -1;
@@ -144,17 +144,17 @@ impl Broker {
 /// As in Kafka, a request's timeout is the time for its change to *begin*, which here it does at once
 /// unless there is no time at all. What has begun is waited for, `patience_ms` at least, so that
 /// "timed out" is not said of a change that merely takes an fsync.
-async fn in_time<T>(
+async fn with_request_timeout<T>(
     clock: &Clock,
     timeout_ms: i32,
     patience_ms: i32,
     change: impl Future<Output = T>,
-) -> Result<T, Unanswered> {
+) -> Result<T, ControllerCallError> {
     if timeout_ms <= 0 {
-        return Err(Unanswered::TimedOut);
+        return Err(ControllerCallError::TimedOut);
     }
     let wait = Duration::from_millis(timeout_ms.max(patience_ms) as u64);
-    clock.timeout_at(clock.deadline_in(wait), change).await.ok_or(Unanswered::TimedOut)
+    clock.timeout_at(clock.deadline_in(wait), change).await.ok_or(ControllerCallError::TimedOut)
 }
 
 #[cfg(test)]
@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_change_without_time_is_not_begun_and_one_that_has_begun_is_waited_for() {
+    async fn a_change_starts_only_with_a_positive_timeout_and_is_then_awaited() {
         #[rustfmt::skip]
         let table = [
             // timeout  takes   begun  answered
@@ -180,7 +180,7 @@ mod tests {
                 has_begun = true;
                 clock.sleep(Duration::from_millis(takes_ms)).await;
             };
-            let outcome = in_time(&clock, timeout_ms, 30_000, change).await;
+            let outcome = with_request_timeout(&clock, timeout_ms, 30_000, change).await;
             assert_eq!((has_begun, outcome.is_ok()), (begun, answered), "{timeout_ms} {takes_ms}");
         }
     }

@@ -9,28 +9,28 @@ use crate::protocol::text::truncate_to_wire_limit;
 use crate::security::Resource;
 
 /// `authorized_operations` where they were not asked for (KIP-430).
-pub const OPERATIONS_NOT_ASKED: i32 = i32::MIN;
+pub const AUTHORIZED_OPERATIONS_OMITTED: i32 = i32::MIN;
 /// All operations of a topic, a group, the cluster: bit n for AclOperation n. Without an
 /// authorizer everyone may do everything.
 pub const TOPIC_OPERATIONS: i32 = 0x0df8;
 pub const GROUP_OPERATIONS: i32 = 0x0d48;
 pub const CLUSTER_OPERATIONS: i32 = 0x1fa0;
 
-pub fn shared(text: &str) -> Arc<str> {
+pub fn arc_str(text: &str) -> Arc<str> {
     Arc::from(text)
 }
 
-pub fn shared_option(text: Option<&StrBytes>) -> Option<Arc<str>> {
+pub fn optional_arc_str(text: Option<&StrBytes>) -> Option<Arc<str>> {
     text.map(|text| Arc::from(&**text))
 }
 
 /// A message that quotes a long name is cut, since no client could read the answer otherwise.
-pub fn text(text: &str) -> StrBytes {
+pub fn wire_str(text: &str) -> StrBytes {
     StrBytes::from_string(truncate_to_wire_limit(text).to_owned())
 }
 
-pub fn text_option(text: Option<&Arc<str>>) -> Option<StrBytes> {
-    text.map(|text| self::text(text))
+pub fn optional_wire_str(text: Option<&Arc<str>>) -> Option<StrBytes> {
+    text.map(|text| self::wire_str(text))
 }
 
 /// The leader epoch that a client believes in. Only -1 means none; a lower one is merely old.
@@ -52,7 +52,7 @@ pub fn config_resource(kind: i8, name: &str) -> Resource<'_> {
 
 /// The operations that an answer names, if it was asked to.
 pub fn operations(asked: bool, all: i32) -> i32 {
-    if asked { all } else { OPERATIONS_NOT_ASKED }
+    if asked { all } else { AUTHORIZED_OPERATIONS_OMITTED }
 }
 
 #[cfg(test)]
@@ -60,9 +60,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_is_cut_between_characters_to_what_the_protocol_holds() {
+    fn a_long_string_is_truncated_at_a_character_boundary() {
         for (letter, count, kept) in [("x", 0, 0), ("x", 32_768, 32_767), ("é", 20_000, 16_383)] {
-            assert!(*text(&letter.repeat(count)) == letter.repeat(kept), "{count} of {letter}");
+            assert!(*wire_str(&letter.repeat(count)) == letter.repeat(kept), "{count} of {letter}");
         }
     }
 }

@@ -14,58 +14,58 @@ use crate::replica::{Partition, VerificationParams};
 
 /// How a client's partitions come into its transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Joining {
+pub enum PartitionEnrollment {
     /// It has added them before.
-    Verified { knows_abortable: bool },
+    Explicit { supports_abortable: bool },
     /// They are added when it first writes to them (transaction version 2).
-    Added,
+    Implicit,
 }
 
-impl Joining {
+impl PartitionEnrollment {
     /// Of a Produce request.
-    pub fn of_produce(version: i16) -> Self {
-        if version >= 12 { Self::Added } else { Self::Verified { knows_abortable: version >= 11 } }
+    pub fn for_produce(version: i16) -> Self {
+        if version >= 12 { Self::Implicit } else { Self::Explicit { supports_abortable: version >= 11 } }
     }
 
     /// Of a TxnOffsetCommit request.
-    pub fn of_offset_commit(version: i16) -> Self {
-        if version >= 5 { Self::Added } else { Self::Verified { knows_abortable: version >= 4 } }
+    pub fn for_offset_commit(version: i16) -> Self {
+        if version >= 5 { Self::Implicit } else { Self::Explicit { supports_abortable: version >= 4 } }
     }
 }
 
 /// Who writes in which transaction.
 #[derive(Debug, Clone)]
-pub struct Writer {
+pub struct TransactionalWriter {
     pub transactional_id: TransactionalId,
-    pub owner: ProducerIdAndEpoch,
-    pub joining: Joining,
+    pub producer: ProducerIdAndEpoch,
+    pub enrollment: PartitionEnrollment,
 }
 
 /// Where something is about to be written.
-pub struct Target {
+pub struct EnrollmentTarget {
     pub partition: Arc<Partition>,
     pub base_sequence: i32,
 }
 
 /// What each target is written with, or why it may not be.
-pub type Admitted = Vec<Result<VerificationGuard, TxnCoordinatorError>>;
+pub type EnrollmentResults = Vec<Result<VerificationGuard, TxnCoordinatorError>>;
 
 /// Asks the coordinator for all targets at once, again for a while where the transaction before is
 /// not complete yet; clients that add partitions themselves have waited for that. A partition whose
 /// transaction is open needs nobody's word.
-pub async fn admit(broker: &Broker, writer: &Writer, targets: &[Target]) -> Admitted {
+pub async fn enroll_partitions(broker: &Broker, writer: &TransactionalWriter, targets: &[EnrollmentTarget]) -> EnrollmentResults {
     let config = broker.config.load_full();
     let config = &config.txn;
-    if writer.joining != Joining::Added && !config.partition_verification_enable {
+    if writer.enrollment != PartitionEnrollment::Implicit && !config.partition_verification_enable {
         return targets.iter().map(|_| Ok(VerificationGuard::NotRequired)).collect();
     }
     let millis = |ms: i32| Duration::from_millis(ms.max(0) as u64);
     let most_ms = config.add_retry_backoff_max_ms.min(broker.request_timeout_ms());
     let deadline = broker.env.clock.deadline_in(millis(most_ms));
     loop {
-        let admitted = admit_once(broker, writer, targets).await;
+        let admitted = try_enroll_partitions(broker, writer, targets).await;
         let concurrent = Err(TxnError::ConcurrentTransactions.into());
-        let is_later = writer.joining == Joining::Added && admitted.contains(&concurrent);
+        let is_later = writer.enrollment == PartitionEnrollment::Implicit && admitted.contains(&concurrent);
         if !is_later || broker.env.clock.now() >= deadline {
             return admitted;
         }
@@ -73,19 +73,19 @@ pub async fn admit(broker: &Broker, writer: &Writer, targets: &[Target]) -> Admi
     }
 }
 
-async fn admit_once(broker: &Broker, writer: &Writer, targets: &[Target]) -> Admitted {
-    let mut admitted: Admitted =
-        targets.iter().map(|target| Ok(begin(broker, writer, target))).collect();
+async fn try_enroll_partitions(broker: &Broker, writer: &TransactionalWriter, targets: &[EnrollmentTarget]) -> EnrollmentResults {
+    let mut admitted: EnrollmentResults =
+        targets.iter().map(|target| Ok(begin_verification(broker, writer, target))).collect();
     let is_asked = |proof: &Result<VerificationGuard, _>| matches!(proof, Ok(VerificationGuard::Required(Some(_))));
     let asked: Vec<usize> = (0..targets.len()).filter(|at| is_asked(&admitted[*at])).collect();
     if asked.is_empty() {
         return admitted;
     }
     let names = asked.iter().map(|at| targets[*at].partition.name()).collect();
-    let answers = match writer.joining {
-        Joining::Added => add(broker, writer, names).await,
-        Joining::Verified { knows_abortable } => {
-            verify(broker, writer, names, knows_abortable).await
+    let answers = match writer.enrollment {
+        PartitionEnrollment::Implicit => add_partitions(broker, writer, names).await,
+        PartitionEnrollment::Explicit { supports_abortable: knows_abortable } => {
+            verify_partitions(broker, writer, names, knows_abortable).await
         }
     };
     for (at, answer) in asked.into_iter().zip(answers) {
@@ -98,42 +98,42 @@ async fn admit_once(broker: &Broker, writer: &Writer, targets: &[Target]) -> Adm
 
 /// Where the partition is not led here the append will say so; should that change until then, it
 /// needs an open transaction.
-fn begin(broker: &Broker, writer: &Writer, target: &Target) -> VerificationGuard {
+fn begin_verification(broker: &Broker, writer: &TransactionalWriter, target: &EnrollmentTarget) -> VerificationGuard {
     let batch = VerificationParams {
-        producer_id: writer.owner.id,
-        producer_epoch: writer.owner.epoch,
+        producer_id: writer.producer.id,
+        producer_epoch: writer.producer.epoch,
         base_sequence: target.base_sequence,
-        bumps_epoch: writer.joining == Joining::Added,
+        bumps_epoch: writer.enrollment == PartitionEnrollment::Implicit,
     };
     let begun = broker.replicas.begin_verification(&target.partition, batch);
     begun.unwrap_or(VerificationGuard::Required(None))
 }
 
-async fn add(
+async fn add_partitions(
     broker: &Broker,
-    writer: &Writer,
+    writer: &TransactionalWriter,
     partitions: Vec<TopicPartition>,
 ) -> Vec<Result<(), TxnCoordinatorError>> {
     let count = partitions.len();
     let added = broker.txns.add_partitions(AddPartitionsParams {
         transactional_id: writer.transactional_id.clone(),
-        producer: writer.owner,
+        producer: writer.producer,
         partitions: partitions.into_iter().collect(),
         client_version: TransactionVersion::V2,
     });
     vec![added.await; count]
 }
 
-async fn verify(
+async fn verify_partitions(
     broker: &Broker,
-    writer: &Writer,
+    writer: &TransactionalWriter,
     partitions: Vec<TopicPartition>,
     knows_abortable: bool,
 ) -> Vec<Result<(), TxnCoordinatorError>> {
     let count = partitions.len();
     let ask = VerifyPartitionsParams {
         transactional_id: writer.transactional_id.clone(),
-        producer: writer.owner,
+        producer: writer.producer,
         partitions,
     };
     let missing = match knows_abortable {

@@ -43,7 +43,7 @@ impl LocalMarkerWriter {
             }
             let found = self.replicas.partition(&partition.topic, partition.partition);
             if *partition.topic == *GROUP_TOPIC && found.is_some() {
-                of_groups.push((at, self.end_offsets(partition.partition, end, timeout)));
+                of_groups.push((at, self.write_offsets_marker(partition.partition, end, timeout)));
             } else {
                 of_others.push((at, (found.ok_or(RetriableReplicaError::UnknownPartition.into()), end)));
             }
@@ -59,7 +59,7 @@ impl LocalMarkerWriter {
         codes
     }
 
-    fn end_offsets(
+    fn write_offsets_marker(
         &self,
         partition: i32,
         end: TxnEnd,
@@ -100,7 +100,7 @@ impl MarkerWriter for LocalMarkerWriter {
         let this = self.clone();
         Box::pin(async move {
             let ends = markers.iter().flat_map(|one| {
-                let end = end_of(one);
+                let end = to_marker(one);
                 one.partitions.iter().map(move |partition| (partition.clone(), end))
             });
             let mut codes = Self::write(&this, ends.collect()).await.into_iter();
@@ -114,7 +114,7 @@ impl MarkerWriter for LocalMarkerWriter {
     }
 }
 
-fn end_of(markers: &TxnMarkers) -> TxnEnd {
+fn to_marker(markers: &TxnMarkers) -> TxnEnd {
     TxnEnd {
         producer_id: markers.producer.id,
         producer_epoch: markers.producer.epoch,

@@ -4,7 +4,7 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::shape::shared;
+use crate::broker::shape::arc_str;
 use crate::common::TopicPartition;
 use crate::coordinator::txn::{AddPartitionsParams, TransactionVersion, ProducerIdAndEpoch};
 use crate::metadata::GROUP_TOPIC;
@@ -28,9 +28,9 @@ impl Handler for Api {
     ) -> AddOffsetsToTxnResponse {
         let request = &call.request;
         let partition = broker.groups.coordinator_partition(&request.group_id);
-        let partition = TopicPartition::new(shared(GROUP_TOPIC), partition);
+        let partition = TopicPartition::new(arc_str(GROUP_TOPIC), partition);
         let added = broker.txns.add_partitions(AddPartitionsParams {
-            transactional_id: shared(&request.transactional_id),
+            transactional_id: arc_str(&request.transactional_id),
             producer: ProducerIdAndEpoch::new(*request.producer_id, request.producer_epoch),
             partitions: [partition].into_iter().collect(),
             client_version: TransactionVersion::default(),
@@ -39,7 +39,7 @@ impl Handler for Api {
         match added.await {
             Ok(()) => response,
             Err(refusal) => {
-                let code = border::txn_code_before(&refusal, call.header.version, 2);
+                let code = border::txn_code_for_version(&refusal, call.header.version, 2);
                 response.with_error_code(code as i16)
             }
         }

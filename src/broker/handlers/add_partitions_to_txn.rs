@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::mentions::last_by_partition;
-use crate::broker::shape::shared;
+use crate::broker::mentions::dedup_partitions;
+use crate::broker::shape::arc_str;
 use crate::common::TopicPartition;
 use crate::coordinator::txn::{AddPartitionsParams, TransactionVersion, ProducerIdAndEpoch, TxnCoordinatorError, VerifyPartitionsParams};
 use crate::metadata::is_internal_topic;
@@ -22,7 +22,7 @@ use crate::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnRes
 use crate::security::{Access, Operation, Resource};
 
 /// The first version that brokers send.
-const OF_BROKERS: i16 = 4;
+const FIRST_BROKER_VERSION: i16 = 4;
 
 pub struct Api;
 
@@ -44,103 +44,103 @@ impl Handler for Api {
     ) -> AddPartitionsToTxnResponse {
         let (request, version) = (&call.request, call.header.version);
         let response = AddPartitionsToTxnResponse::default();
-        if version < OF_BROKERS {
+        if version < FIRST_BROKER_VERSION {
             let only = AddPartitionsToTxnTransaction::default()
                 .with_transactional_id(request.v3_and_below_transactional_id.clone())
                 .with_producer_id(request.v3_and_below_producer_id)
                 .with_producer_epoch(request.v3_and_below_producer_epoch)
                 .with_topics(request.v3_and_below_topics.clone());
-            let results = one(broker, &only, version).await;
+            let results = handle_transaction(broker, &only, version).await;
             return response.with_results_by_topic_v3_and_below(results);
         }
         let mut results = Vec::with_capacity(request.transactions.len());
         for transaction in &request.transactions {
             let result = AddPartitionsToTxnResult::default()
                 .with_transactional_id(transaction.transactional_id.clone())
-                .with_topic_results(one(broker, transaction, version).await);
+                .with_topic_results(handle_transaction(broker, transaction, version).await);
             results.push(result);
         }
         response.with_results_by_transaction(results)
     }
 }
 
-type Results = Vec<AddPartitionsToTxnTopicResult>;
+type TopicResults = Vec<AddPartitionsToTxnTopicResult>;
 
 /// All partitions of a transaction or none.
-async fn one(
+async fn handle_transaction(
     broker: &Broker,
     transaction: &AddPartitionsToTxnTransaction,
     version: i16,
-) -> Results {
+) -> TopicResults {
     let topics = &transaction.topics;
     let image = broker.image();
     let refusal = |partition: &TopicPartition| {
-        if version < OF_BROKERS && is_internal_topic(&partition.topic) {
+        if version < FIRST_BROKER_VERSION && is_internal_topic(&partition.topic) {
             return Some(ErrorCode::TopicAuthorizationFailed);
         }
         let topic = image.topic(&partition.topic);
         let is_there = topic.is_some_and(|topic| topic.partition(partition.partition).is_some());
         (!is_there).then_some(ErrorCode::UnknownTopicOrPartition)
     };
-    if topics.iter().flat_map(named).any(|partition| refusal(&partition).is_some()) {
+    if topics.iter().flat_map(topic_partitions).any(|partition| refusal(&partition).is_some()) {
         let rest = ErrorCode::OperationNotAttempted;
-        return shape(&distinct(topics), |partition| refusal(&partition).unwrap_or(rest));
+        return topic_results(&dedup_topics(topics), |partition| refusal(&partition).unwrap_or(rest));
     }
     let outcome = match transaction.verify_only {
-        true => verify(broker, transaction).await.map(Some),
-        false => add(broker, transaction, version).await.map(|()| None),
+        true => find_missing_partitions(broker, transaction).await.map(Some),
+        false => add_partitions(broker, transaction, version).await.map(|()| None),
     };
     match outcome {
-        Ok(None) => shape(topics, |_| ErrorCode::None),
-        Ok(Some(missing)) => shape(&distinct(topics), |one| match missing.contains(&one) {
+        Ok(None) => topic_results(topics, |_| ErrorCode::None),
+        Ok(Some(missing)) => topic_results(&dedup_topics(topics), |one| match missing.contains(&one) {
             true => ErrorCode::TransactionAbortable,
             false => ErrorCode::None,
         }),
         Err(refusal) => {
-            let code = border::txn_code_before(&refusal, version, 2);
-            shape(topics, |_| code)
+            let code = border::txn_code_for_version(&refusal, version, 2);
+            topic_results(topics, |_| code)
         }
     }
 }
 
-async fn add(
+async fn add_partitions(
     broker: &Broker,
     transaction: &AddPartitionsToTxnTransaction,
     version: i16,
 ) -> Result<(), TxnCoordinatorError> {
-    let is_newest = version >= OF_BROKERS;
+    let is_newest = version >= FIRST_BROKER_VERSION;
     let ask = AddPartitionsParams {
-        transactional_id: shared(&transaction.transactional_id),
+        transactional_id: arc_str(&transaction.transactional_id),
         producer: ProducerIdAndEpoch::new(*transaction.producer_id, transaction.producer_epoch),
-        partitions: transaction.topics.iter().flat_map(named).collect(),
+        partitions: transaction.topics.iter().flat_map(topic_partitions).collect(),
         client_version: if is_newest { TransactionVersion::V2 } else { TransactionVersion::default() },
     };
     broker.txns.add_partitions(ask).await
 }
 
 /// The partitions that are not part of the transaction.
-async fn verify(
+async fn find_missing_partitions(
     broker: &Broker,
     transaction: &AddPartitionsToTxnTransaction,
 ) -> Result<BTreeSet<TopicPartition>, TxnCoordinatorError> {
     let ask = VerifyPartitionsParams {
-        transactional_id: shared(&transaction.transactional_id),
+        transactional_id: arc_str(&transaction.transactional_id),
         producer: ProducerIdAndEpoch::new(*transaction.producer_id, transaction.producer_epoch),
-        partitions: transaction.topics.iter().flat_map(named).collect(),
+        partitions: transaction.topics.iter().flat_map(topic_partitions).collect(),
     };
     let verified = broker.txns.verify_partitions(ask).await?.into_iter();
     Ok(verified.filter(|(_, is_in)| !is_in).map(|(partition, _)| partition).collect())
 }
 
-fn named(topic: &AddPartitionsToTxnTopic) -> impl Iterator<Item = TopicPartition> + '_ {
-    let name = shared(&topic.name);
+fn topic_partitions(topic: &AddPartitionsToTxnTopic) -> impl Iterator<Item = TopicPartition> + '_ {
+    let name = arc_str(&topic.name);
     topic.partitions.iter().map(move |index| TopicPartition::new(name.clone(), *index))
 }
 
 /// Where partitions are judged one by one Kafka answers each once; one outcome for all of them
 /// repeats the request as it came.
-fn distinct(topics: &[AddPartitionsToTxnTopic]) -> Vec<AddPartitionsToTxnTopic> {
-    let merged = last_by_partition(
+fn dedup_topics(topics: &[AddPartitionsToTxnTopic]) -> Vec<AddPartitionsToTxnTopic> {
+    let merged = dedup_partitions(
         topics.iter().map(|topic| (&topic.name, topic.partitions.iter().map(|index| (*index, ())))),
     );
     let topics = merged.into_iter().map(|(name, partitions)| {
@@ -151,12 +151,12 @@ fn distinct(topics: &[AddPartitionsToTxnTopic]) -> Vec<AddPartitionsToTxnTopic> 
     topics.collect()
 }
 
-fn shape(
+fn topic_results(
     topics: &[AddPartitionsToTxnTopic],
     code: impl Fn(TopicPartition) -> ErrorCode,
-) -> Results {
+) -> TopicResults {
     let topics = topics.iter().map(|topic| {
-        let partitions = named(topic).map(|partition| {
+        let partitions = topic_partitions(topic).map(|partition| {
             AddPartitionsToTxnPartitionResult::default()
                 .with_partition_index(partition.partition)
                 .with_partition_error_code(code(partition) as i16)

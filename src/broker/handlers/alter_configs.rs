@@ -3,7 +3,7 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::shape::{config_resource, text};
+use crate::broker::shape::{config_resource, wire_str};
 use crate::controller::{AlterConfigResult, NewConfigs, ReplaceConfigsParams};
 use crate::protocol::messages::alter_configs_request::AlterConfigsResource;
 use crate::protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
@@ -25,13 +25,13 @@ impl Handler for Api {
         let request = &call.request;
         let ask = ReplaceConfigsParams {
             recipient: call.recipient(broker),
-            resources: request.resources.iter().map(read).collect(),
+            resources: request.resources.iter().map(to_new_configs).collect(),
             validate_only: request.validate_only,
         };
-        let responses = match broker.ask_controller(ask, broker.request_timeout_ms()).await {
-            Ok(results) => results.iter().map(shape).collect(),
+        let responses = match broker.call_controller(ask, broker.request_timeout_ms()).await {
+            Ok(results) => results.iter().map(resource_response).collect(),
             Err(error) => {
-                let code = border::ask_code(&error) as i16;
+                let code = border::controller_call_code(&error) as i16;
                 let refuse = |resource: &AlterConfigsResource| {
                     AlterConfigsResourceResponse::default()
                         .with_error_code(code)
@@ -45,7 +45,7 @@ impl Handler for Api {
     }
 }
 
-fn read(resource: &AlterConfigsResource) -> NewConfigs {
+fn to_new_configs(resource: &AlterConfigsResource) -> NewConfigs {
     let configs = resource
         .configs
         .iter()
@@ -57,11 +57,11 @@ fn read(resource: &AlterConfigsResource) -> NewConfigs {
     }
 }
 
-fn shape(result: &AlterConfigResult) -> AlterConfigsResourceResponse {
-    let (code, message) = border::config_outcome(&result.result);
+fn resource_response(result: &AlterConfigResult) -> AlterConfigsResourceResponse {
+    let (code, message) = border::config_code_and_message(&result.result);
     AlterConfigsResourceResponse::default()
         .with_error_code(code as i16)
-        .with_error_message(message.map(|message| text(&message)))
+        .with_error_message(message.map(|message| wire_str(&message)))
         .with_resource_type(result.kind)
-        .with_resource_name(text(&result.name))
+        .with_resource_name(wire_str(&result.name))
 }

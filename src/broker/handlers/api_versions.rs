@@ -4,7 +4,7 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::shape::text;
+use crate::broker::shape::wire_str;
 use crate::controller::FEATURES;
 use crate::metadata::Image;
 use crate::protocol::api::{self, ApiKey, ListenerScope};
@@ -26,7 +26,7 @@ impl Handler for Api {
 
     async fn handle(broker: &Broker, call: &Call<ApiVersionsRequest>) -> ApiVersionsResponse {
         let (request, version) = (&call.request, call.header.version);
-        if let Some(code) = refuse(broker, request, version) {
+        if let Some(code) = validation_error(broker, request, version) {
             return ApiVersionsResponse { error_code: code as i16, ..Default::default() };
         }
         let on_controller = call.listener.is_controller;
@@ -37,13 +37,13 @@ impl Handler for Api {
             max_version: row.max_version,
         });
         let api_keys = api_keys.collect();
-        features(&broker.image(), version, ApiVersionsResponse { api_keys, ..Default::default() })
+        with_features(&broker.image(), version, ApiVersionsResponse { api_keys, ..Default::default() })
     }
 }
 
 /// The answer to a version that is not served: version 0's layout, naming the versions that are
 /// (KIP-511).
-pub fn unknown_version() -> ApiVersionsResponse {
+pub fn unsupported_version_response() -> ApiVersionsResponse {
     let row = ApiKey::ApiVersions.row();
     let api_keys = row.map(|row| ApiVersion {
         api_key: row.key as i16,
@@ -57,7 +57,7 @@ pub fn unknown_version() -> ApiVersionsResponse {
     }
 }
 
-fn refuse(broker: &Broker, request: &ApiVersionsRequest, version: i16) -> Option<ErrorCode> {
+fn validation_error(broker: &Broker, request: &ApiVersionsRequest, version: i16) -> Option<ErrorCode> {
     let named = is_software_name(&request.client_software_name)
         && is_software_name(&request.client_software_version);
     if version >= 3 && !named {
@@ -81,16 +81,16 @@ fn is_software_name(name: &str) -> bool {
 }
 
 /// Versions before 4 are not told of features that start at level 0: clients of then fail on them.
-fn features(image: &Image, version: i16, response: ApiVersionsResponse) -> ApiVersionsResponse {
+fn with_features(image: &Image, version: i16, response: ApiVersionsResponse) -> ApiVersionsResponse {
     let finalized = image.features().filter(|(_, level)| *level > 0);
     let finalized = finalized.map(|(name, level)| FinalizedFeatureKey {
-        name: text(name),
+        name: wire_str(name),
         max_version_level: level,
         min_version_level: level,
     });
     let supported = FEATURES.iter().filter(|feature| version >= 4 || feature.min > 0);
     let supported = supported.map(|feature| SupportedFeatureKey {
-        name: text(feature.name),
+        name: wire_str(feature.name),
         min_version: feature.min,
         max_version: feature.max,
     });

@@ -1,10 +1,10 @@
 //! ConsumerGroupDescribe (key 69, KIP-848): epochs, members and their assignments. v1 says which
 //! protocol a member speaks (KIP-1099).
 
-use super::{Call, Described, Handler};
+use super::{Call, RepeatLimitedItem, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::shape::{GROUP_OPERATIONS, operations, shared, text, text_option};
+use crate::broker::shape::{GROUP_OPERATIONS, operations, arc_str, wire_str, optional_wire_str};
 use crate::coordinator::group::GroupError;
 use crate::coordinator::group::consumer::{
     ConsumerMemberDescription, ConsumerGroupDescription, AssignedTopic,
@@ -19,8 +19,8 @@ use crate::security::{Access, Operation, Resource};
 pub struct Api;
 
 /// `member_type`.
-const CLASSIC: i8 = 0;
-const CONSUMER: i8 = 1;
+const MEMBER_TYPE_CLASSIC: i8 = 0;
+const MEMBER_TYPE_CONSUMER: i8 = 1;
 
 impl Handler for Api {
     type Request = ConsumerGroupDescribeRequest;
@@ -30,7 +30,7 @@ impl Handler for Api {
         Access::each(groups, Operation::Describe)
     }
 
-    fn described(request: &ConsumerGroupDescribeRequest) -> impl Iterator<Item = Described<'_>> {
+    fn repeat_limited_items(request: &ConsumerGroupDescribeRequest) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
         request.group_ids.iter().map(|group| (group.as_bytes(), [].as_slice(), 0))
     }
 
@@ -48,61 +48,61 @@ impl Handler for Api {
             return response.with_groups(request.group_ids.iter().map(refused).collect());
         }
         let operations = operations(request.include_authorized_operations, GROUP_OPERATIONS);
-        let ids = request.group_ids.iter().map(|group| shared(group)).collect();
+        let ids = request.group_ids.iter().map(|group| arc_str(group)).collect();
         let described = broker.groups.describe_consumer_groups(ids).await;
         let groups = described.iter().map(|(id, outcome)| {
-            let group = DescribedGroup::default().with_group_id(GroupId(text(id)));
-            shape(group, outcome, operations)
+            let group = DescribedGroup::default().with_group_id(GroupId(wire_str(id)));
+            described_group(group, outcome, operations)
         });
         response.with_groups(groups.collect())
     }
 }
 
-fn shape(
+fn described_group(
     group: DescribedGroup,
     outcome: &Result<ConsumerGroupDescription, GroupError>,
     operations: i32,
 ) -> DescribedGroup {
     match outcome {
         Ok(found) => group
-            .with_group_state(text(found.state))
+            .with_group_state(wire_str(found.state))
             .with_group_epoch(found.epoch)
             .with_assignment_epoch(found.target_epoch)
-            .with_assignor_name(text(&found.assignor))
-            .with_members(found.members.iter().map(member).collect())
+            .with_assignor_name(wire_str(&found.assignor))
+            .with_members(found.members.iter().map(described_member).collect())
             .with_authorized_operations(operations),
         Err(error) => {
             let group = group.with_error_code(border::group_code(error) as i16);
             match error {
-                GroupError::Consumer(_) => group.with_error_message(Some(text(&error.to_string()))),
+                GroupError::Consumer(_) => group.with_error_message(Some(wire_str(&error.to_string()))),
                 _ => group,
             }
         }
     }
 }
 
-fn member(described: &ConsumerMemberDescription) -> answer::Member {
+fn described_member(described: &ConsumerMemberDescription) -> answer::Member {
     let (about, current) = (&described.member.subscription, &described.member.current);
-    let topics = about.topics.iter().map(|name| messages::TopicName(text(name)));
+    let topics = about.topics.iter().map(|name| messages::TopicName(wire_str(name)));
     answer::Member::default()
-        .with_member_id(text(&described.id))
-        .with_instance_id(text_option(about.instance_id.as_ref()))
-        .with_rack_id(text_option(about.rack_id.as_ref()))
+        .with_member_id(wire_str(&described.id))
+        .with_instance_id(optional_wire_str(about.instance_id.as_ref()))
+        .with_rack_id(optional_wire_str(about.rack_id.as_ref()))
         .with_member_epoch(current.epoch)
-        .with_client_id(text(&about.client_id))
-        .with_client_host(text(&about.client_host))
+        .with_client_id(wire_str(&about.client_id))
+        .with_client_host(wire_str(&about.client_host))
         .with_subscribed_topic_names(topics.collect())
-        .with_subscribed_topic_regex(Some(text(&about.regex)))
-        .with_assignment(assignment(&described.assigned))
-        .with_target_assignment(assignment(&described.target))
-        .with_member_type(if about.classic.is_some() { CLASSIC } else { CONSUMER })
+        .with_subscribed_topic_regex(Some(wire_str(&about.regex)))
+        .with_assignment(wire_assignment(&described.assigned))
+        .with_target_assignment(wire_assignment(&described.target))
+        .with_member_type(if about.classic.is_some() { MEMBER_TYPE_CLASSIC } else { MEMBER_TYPE_CONSUMER })
 }
 
-fn assignment(topics: &[AssignedTopic]) -> answer::Assignment {
+fn wire_assignment(topics: &[AssignedTopic]) -> answer::Assignment {
     let topics = topics.iter().map(|topic| {
         answer::TopicPartitions::default()
             .with_topic_id(topic.id.0)
-            .with_topic_name(messages::TopicName(text(&topic.name)))
+            .with_topic_name(messages::TopicName(wire_str(&topic.name)))
             .with_partitions(topic.partitions.clone())
     });
     answer::Assignment::default().with_topic_partitions(topics.collect())

@@ -5,7 +5,7 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::shape::{shared, shared_option, text};
+use crate::broker::shape::{arc_str, optional_arc_str, wire_str};
 use crate::common::TopicId;
 use crate::coordinator::group::consumer::{Assignment, ConsumerHeartbeatParams, ConsumerHeartbeatResult};
 use crate::protocol::error::ErrorCode;
@@ -32,16 +32,16 @@ impl Handler for Api {
         if !broker.has_consumer_groups() {
             return response.with_error_code(ErrorCode::UnsupportedVersion as i16);
         }
-        match broker.groups.consumer_heartbeat(read(call)).await {
-            Ok(told) => shape(&told),
+        match broker.groups.consumer_heartbeat(to_params(call)).await {
+            Ok(told) => to_response(&told),
             Err(error) => response
                 .with_error_code(border::group_code(&error) as i16)
-                .with_error_message(Some(text(&error.to_string()))),
+                .with_error_message(Some(wire_str(&error.to_string()))),
         }
     }
 }
 
-fn read(call: &Call<ConsumerGroupHeartbeatRequest>) -> ConsumerHeartbeatParams {
+fn to_params(call: &Call<ConsumerGroupHeartbeatRequest>) -> ConsumerHeartbeatParams {
     let request = &call.request;
     let owned = request.topic_partitions.as_ref().map(|topics| {
         let mut owned = Assignment::new();
@@ -53,23 +53,23 @@ fn read(call: &Call<ConsumerGroupHeartbeatRequest>) -> ConsumerHeartbeatParams {
     });
     let topics = request.subscribed_topic_names.as_ref();
     ConsumerHeartbeatParams {
-        group_id: shared(&request.group_id),
-        member_id: shared(&request.member_id),
+        group_id: arc_str(&request.group_id),
+        member_id: arc_str(&request.member_id),
         member_epoch: request.member_epoch,
-        instance_id: shared_option(request.instance_id.as_ref()),
-        rack_id: shared_option(request.rack_id.as_ref()),
+        instance_id: optional_arc_str(request.instance_id.as_ref()),
+        rack_id: optional_arc_str(request.rack_id.as_ref()),
         rebalance_timeout_ms: request.rebalance_timeout_ms,
-        topics: topics.map(|names| names.iter().map(|name| shared(name)).collect()),
-        regex: shared_option(request.subscribed_topic_regex.as_ref()),
-        assignor: shared_option(request.server_assignor.as_ref()),
+        topics: topics.map(|names| names.iter().map(|name| arc_str(name)).collect()),
+        regex: optional_arc_str(request.subscribed_topic_regex.as_ref()),
+        assignor: optional_arc_str(request.server_assignor.as_ref()),
         owned,
-        client_id: shared(call.header.client_id.as_deref().unwrap_or_default()),
+        client_id: arc_str(call.header.client_id.as_deref().unwrap_or_default()),
         client_host: format!("/{}", call.peer.ip()).into(),
         requires_member_id: call.header.version >= 1,
     }
 }
 
-fn shape(told: &ConsumerHeartbeatResult) -> ConsumerGroupHeartbeatResponse {
+fn to_response(told: &ConsumerHeartbeatResult) -> ConsumerGroupHeartbeatResponse {
     let assignment = told.assignment.as_ref().map(|assignment| {
         let topics = assignment.iter().map(|(topic, partitions)| {
             answer::TopicPartitions::default()
@@ -79,7 +79,7 @@ fn shape(told: &ConsumerHeartbeatResult) -> ConsumerGroupHeartbeatResponse {
         answer::Assignment::default().with_topic_partitions(topics.collect())
     });
     ConsumerGroupHeartbeatResponse::default()
-        .with_member_id(Some(text(&told.member_id)))
+        .with_member_id(Some(wire_str(&told.member_id)))
         .with_member_epoch(told.member_epoch)
         .with_heartbeat_interval_ms(told.heartbeat_interval_ms)
         .with_assignment(assignment)

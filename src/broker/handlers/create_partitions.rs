@@ -3,9 +3,9 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::memory::MemoryShortage;
-use crate::broker::mentions::has_single;
-use crate::broker::shape::{shared, text};
+use crate::broker::memory::PartitionMemoryError;
+use crate::broker::mentions::has_unique;
+use crate::broker::shape::{arc_str, wire_str};
 use crate::common::BrokerId;
 use crate::controller::{CreatePartitionsParams, NewPartitions, ControllerError, CreatePartitionsResult};
 use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -29,26 +29,26 @@ impl Handler for Api {
     ) -> CreatePartitionsResponse {
         let request = &call.request;
         let mut ask = CreatePartitionsParams {
-            topics: request.topics.iter().map(read).collect(),
+            topics: request.topics.iter().map(to_params).collect(),
             validate_only: request.validate_only,
         };
         let reservation = broker.reserve_partitions(&ask.topics);
         let mut refusals = Vec::new();
         if let Err(shortage) = &reservation {
-            let grows = |topic: &mut NewPartitions| broker.added_partitions(topic).is_some();
+            let grows = |topic: &mut NewPartitions| broker.added_partition_count(topic).is_some();
             refusals.extend(ask.topics.extract_if(.., grows).map(|topic| {
                 CreatePartitionsTopicResult::default()
-                    .with_name(TopicName(text(&topic.name)))
-                    .with_error_code(MemoryShortage::CODE as i16)
-                    .with_error_message(Some(text(&shortage.to_string())))
+                    .with_name(TopicName(wire_str(&topic.name)))
+                    .with_error_code(PartitionMemoryError::CODE as i16)
+                    .with_error_message(Some(wire_str(&shortage.to_string())))
             }));
         }
-        let has_work = has_single(ask.topics.iter().map(|topic| &topic.name));
+        let has_work = has_unique(ask.topics.iter().map(|topic| &topic.name));
         let timeout_ms = broker.topics_timeout_ms(request.timeout_ms, has_work);
-        let results = match broker.ask_controller(ask, timeout_ms).await {
-            Ok(results) => results.iter().map(shape).chain(refusals).collect(),
+        let results = match broker.call_controller(ask, timeout_ms).await {
+            Ok(results) => results.iter().map(topic_result).chain(refusals).collect(),
             Err(error) => {
-                let code = border::ask_code(&error) as i16;
+                let code = border::controller_call_code(&error) as i16;
                 let refuse = |topic: &CreatePartitionsTopic| {
                     let name = topic.name.clone();
                     CreatePartitionsTopicResult::default().with_name(name).with_error_code(code)
@@ -60,21 +60,21 @@ impl Handler for Api {
     }
 }
 
-fn read(topic: &CreatePartitionsTopic) -> NewPartitions {
+fn to_params(topic: &CreatePartitionsTopic) -> NewPartitions {
     let assignments = topic.assignments.as_ref().map(|assignments| {
         let brokers = assignments.iter();
         brokers.map(|one| one.broker_ids.iter().map(|id| BrokerId(id.0)).collect()).collect()
     });
-    NewPartitions { name: shared(&topic.name), count: topic.count, assignments }
+    NewPartitions { name: arc_str(&topic.name), count: topic.count, assignments }
 }
 
-fn shape(result: &CreatePartitionsResult) -> CreatePartitionsTopicResult {
-    let shaped = CreatePartitionsTopicResult::default().with_name(TopicName(text(&result.name)));
+fn topic_result(result: &CreatePartitionsResult) -> CreatePartitionsTopicResult {
+    let shaped = CreatePartitionsTopicResult::default().with_name(TopicName(wire_str(&result.name)));
     match &result.result {
         Ok(()) => shaped,
         Err(refusal) => {
             // Kafka has no words for this one here.
-            let message = (*refusal != ControllerError::UnknownTopic).then(|| text(&refusal.to_string()));
+            let message = (*refusal != ControllerError::UnknownTopic).then(|| wire_str(&refusal.to_string()));
             shaped
                 .with_error_code(border::controller_code(refusal) as i16)
                 .with_error_message(message)

@@ -4,9 +4,9 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::memory::MemoryShortage;
-use crate::broker::mentions::has_single;
-use crate::broker::shape::{shared, text};
+use crate::broker::memory::PartitionMemoryError;
+use crate::broker::mentions::has_unique;
+use crate::broker::shape::{arc_str, wire_str};
 use crate::common;
 use crate::config::ConfigEntry;
 use crate::controller::{CreateTopicResult, CreateTopicsParams, CreatedTopic, NewTopic};
@@ -32,33 +32,33 @@ impl Handler for Api {
     async fn handle(broker: &Broker, call: &Call<CreateTopicsRequest>) -> CreateTopicsResponse {
         let request = &call.request;
         let mut ask = CreateTopicsParams {
-            topics: request.topics.iter().map(read).collect(),
+            topics: request.topics.iter().map(to_new_topic).collect(),
             validate_only: request.validate_only,
         };
         let reservation = broker.reserve_topics(&ask.topics);
         let mut refusals = Vec::new();
         if let Err(shortage) = &reservation {
             // Applications create their topics at each start, and must hear that they exist.
-            for topic in ask.topics.extract_if(.., |topic| broker.new_partitions(topic).is_some()) {
-                let name = TopicName(text(&topic.name));
-                refusals.push(refuse(name, MemoryShortage::CODE, Some(shortage.to_string())));
+            for topic in ask.topics.extract_if(.., |topic| broker.new_partition_count(topic).is_some()) {
+                let name = TopicName(wire_str(&topic.name));
+                refusals.push(topic_error(name, PartitionMemoryError::CODE, Some(shortage.to_string())));
             }
         }
         let names = ask.topics.iter().map(|topic| &*topic.name);
-        let has_work = has_single(names.filter(|name| *name != METADATA_TOPIC));
+        let has_work = has_unique(names.filter(|name| *name != METADATA_TOPIC));
         let timeout_ms = broker.topics_timeout_ms(request.timeout_ms, has_work);
-        let topics = match broker.ask_controller(ask, timeout_ms).await {
-            Ok(results) => results.into_iter().map(shape).chain(refusals).collect(),
+        let topics = match broker.call_controller(ask, timeout_ms).await {
+            Ok(results) => results.into_iter().map(topic_result).chain(refusals).collect(),
             Err(error) => {
-                let code = border::ask_code(&error);
-                request.topics.iter().map(|topic| refuse(topic.name.clone(), code, None)).collect()
+                let code = border::controller_call_code(&error);
+                request.topics.iter().map(|topic| topic_error(topic.name.clone(), code, None)).collect()
             }
         };
         CreateTopicsResponse::default().with_topics(topics)
     }
 }
 
-fn read(topic: &CreatableTopic) -> NewTopic {
+fn to_new_topic(topic: &CreatableTopic) -> NewTopic {
     let assignments = topic.assignments.iter().map(|assignment| {
         let brokers = assignment.broker_ids.iter().map(|id| common::BrokerId(id.0));
         (assignment.partition_index, brokers.collect())
@@ -68,7 +68,7 @@ fn read(topic: &CreatableTopic) -> NewTopic {
         .iter()
         .map(|config| (config.name.to_string(), config.value.as_ref().map(ToString::to_string)));
     NewTopic {
-        name: shared(&topic.name),
+        name: arc_str(&topic.name),
         partitions: topic.num_partitions,
         replication_factor: topic.replication_factor,
         assignments: assignments.collect(),
@@ -76,41 +76,41 @@ fn read(topic: &CreatableTopic) -> NewTopic {
     }
 }
 
-fn shape(result: CreateTopicResult) -> CreatableTopicResult {
-    let name = TopicName(text(&result.name));
+fn topic_result(result: CreateTopicResult) -> CreatableTopicResult {
+    let name = TopicName(wire_str(&result.name));
     match result.result {
-        Ok(created) => success(name, &created),
+        Ok(created) => created_topic_result(name, &created),
         Err(refusal) => {
             let code = border::controller_code(&refusal);
-            refuse(name, code, Some(refusal.to_string()))
+            topic_error(name, code, Some(refusal.to_string()))
         }
     }
 }
 
-fn success(name: TopicName, created: &CreatedTopic) -> CreatableTopicResult {
+fn created_topic_result(name: TopicName, created: &CreatedTopic) -> CreatableTopicResult {
     CreatableTopicResult::default()
         .with_name(name)
         .with_error_message(None)
         .with_topic_id(created.id.0)
         .with_num_partitions(created.partitions)
         .with_replication_factor(created.replication_factor)
-        .with_configs(Some(created.configs.iter().map(config).collect()))
+        .with_configs(Some(created.configs.iter().map(config_entry).collect()))
 }
 
-fn config(config: &ConfigEntry) -> CreatableTopicConfigs {
+fn config_entry(config: &ConfigEntry) -> CreatableTopicConfigs {
     CreatableTopicConfigs::default()
-        .with_name(text(&config.name))
-        .with_value(config.value.as_deref().map(text))
+        .with_name(wire_str(&config.name))
+        .with_value(config.value.as_deref().map(wire_str))
         .with_read_only(config.is_read_only)
         .with_config_source(config.source as i8)
         .with_is_sensitive(config.is_sensitive)
 }
 
-fn refuse(name: TopicName, code: ErrorCode, message: Option<String>) -> CreatableTopicResult {
+fn topic_error(name: TopicName, code: ErrorCode, message: Option<String>) -> CreatableTopicResult {
     CreatableTopicResult::default()
         .with_name(name)
         .with_error_code(code as i16)
-        .with_error_message(message.map(|message| text(&message)))
+        .with_error_message(message.map(|message| wire_str(&message)))
         .with_num_partitions(-1)
         .with_replication_factor(-1)
         .with_configs(Some(Vec::new()))

@@ -4,7 +4,7 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::shape::{shared, text};
+use crate::broker::shape::{arc_str, wire_str};
 use crate::protocol::messages::delete_groups::DeletableGroupResult;
 use crate::protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use crate::security::{Access, Operation, Resource};
@@ -20,11 +20,11 @@ impl Handler for Api {
     }
 
     async fn handle(broker: &Broker, call: &Call<DeleteGroupsRequest>) -> DeleteGroupsResponse {
-        let ids = call.request.groups_names.iter().map(|name| shared(name)).collect();
+        let ids = call.request.groups_names.iter().map(|name| arc_str(name)).collect();
         let deleted = broker.groups.delete_groups(ids).await;
         let results = deleted.into_iter().map(|(id, outcome)| DeletableGroupResult {
-            group_id: text(&id),
-            error_code: border::group_outcome(&outcome),
+            group_id: wire_str(&id),
+            error_code: border::group_result_code(&outcome),
             // Kafka has words only for a failure of a plugin (KIP-1331).
             error_message: None,
         });

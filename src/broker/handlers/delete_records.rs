@@ -3,7 +3,7 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::mentions::last_by_partition;
+use crate::broker::mentions::dedup_partitions;
 use crate::metadata;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::delete_records_response::{
@@ -27,12 +27,12 @@ impl Handler for Api {
     }
 
     async fn handle(broker: &Broker, call: &Call<DeleteRecordsRequest>) -> DeleteRecordsResponse {
-        let asked = last_by_partition(call.request.topics.iter().map(|topic| {
+        let asked = dedup_partitions(call.request.topics.iter().map(|topic| {
             (&topic.name, topic.partitions.iter().map(|one| (one.partition_index, one.offset)))
         }));
         let topics = asked.into_iter().map(|(name, offsets)| {
             let partitions = offsets.into_iter().map(|(index, offset)| {
-                let outcome = delete(broker, name, index, offset);
+                let outcome = delete_records(broker, name, index, offset);
                 let (code, low_watermark) = match outcome {
                     Ok(low_watermark) => (ErrorCode::None, low_watermark),
                     Err(code) => (code, NO_LOW_WATERMARK),
@@ -50,7 +50,7 @@ impl Handler for Api {
     }
 }
 
-fn delete(broker: &Broker, topic: &str, partition: i32, before: i64) -> Result<i64, ErrorCode> {
+fn delete_records(broker: &Broker, topic: &str, partition: i32, before: i64) -> Result<i64, ErrorCode> {
     if metadata::is_internal_topic(topic) {
         return Err(ErrorCode::InvalidTopicException);
     }

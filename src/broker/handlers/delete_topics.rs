@@ -3,8 +3,8 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::mentions::has_single;
-use crate::broker::shape::{shared, text};
+use crate::broker::mentions::has_unique;
+use crate::broker::shape::{arc_str, wire_str};
 use crate::common::TopicId;
 use crate::controller::{DeleteTopicResult, DeleteTopicsParams, ControllerError, TopicReference};
 use crate::protocol::error::ErrorCode;
@@ -26,18 +26,18 @@ impl Handler for Api {
     async fn handle(broker: &Broker, call: &Call<DeleteTopicsRequest>) -> DeleteTopicsResponse {
         let request = &call.request;
         let version = call.header.version;
-        let topics = read(request, version);
+        let topics = topic_references(request, version);
         let ask = DeleteTopicsParams { topics: topics.clone() };
         let has_work = broker.config.load().topics.delete_topic_enable
-            && has_single(topics.iter().filter(|topic| topic.is_well_formed()));
+            && has_unique(topics.iter().filter(|topic| topic.is_well_formed()));
         let timeout_ms = broker.topics_timeout_ms(request.timeout_ms, has_work);
-        let responses = match broker.ask_controller(ask, timeout_ms).await {
-            Ok(results) => results.iter().map(|result| shape(result, version)).collect(),
+        let responses = match broker.call_controller(ask, timeout_ms).await {
+            Ok(results) => results.iter().map(|result| topic_result(result, version)).collect(),
             Err(error) => {
-                let code = border::ask_code(&error) as i16;
+                let code = border::controller_call_code(&error) as i16;
                 let refuse = |topic: &TopicReference| {
                     DeletableTopicResult::default()
-                        .with_name(topic.name.as_deref().map(|name| TopicName(text(name))))
+                        .with_name(topic.name.as_deref().map(|name| TopicName(wire_str(name))))
                         .with_topic_id(topic.id.0)
                         .with_error_code(code)
                 };
@@ -48,37 +48,37 @@ impl Handler for Api {
     }
 }
 
-fn read(request: &DeleteTopicsRequest, version: i16) -> Vec<TopicReference> {
+fn topic_references(request: &DeleteTopicsRequest, version: i16) -> Vec<TopicReference> {
     if version < 6 {
         let names = request.topic_names.iter();
         let named =
-            names.map(|name| TopicReference { name: Some(shared(name)), id: TopicId::NONE });
+            names.map(|name| TopicReference { name: Some(arc_str(name)), id: TopicId::NONE });
         return named.collect();
     }
     let states = request.topics.iter().map(|topic| TopicReference {
-        name: topic.name.as_ref().map(|name| shared(name)),
+        name: topic.name.as_ref().map(|name| arc_str(name)),
         id: TopicId(topic.topic_id),
     });
     states.collect()
 }
 
 /// Clients know TOPIC_DELETION_DISABLED since v3.
-fn code(refusal: &ControllerError, version: i16) -> ErrorCode {
+fn error_code_for_version(refusal: &ControllerError, version: i16) -> ErrorCode {
     match border::controller_code(refusal) {
         ErrorCode::TopicDeletionDisabled if version < 3 => ErrorCode::InvalidRequest,
         code => code,
     }
 }
 
-fn shape(result: &DeleteTopicResult, version: i16) -> DeletableTopicResult {
+fn topic_result(result: &DeleteTopicResult, version: i16) -> DeletableTopicResult {
     let shaped = DeletableTopicResult::default()
-        .with_name(result.name.as_deref().map(|name| TopicName(text(name))))
+        .with_name(result.name.as_deref().map(|name| TopicName(wire_str(name))))
         .with_topic_id(result.id.0);
     match &result.result {
         Ok(()) => shaped,
         Err(refusal) => shaped
-            .with_error_code(code(refusal, version) as i16)
-            .with_error_message(Some(text(&refusal.to_string()))),
+            .with_error_code(error_code_for_version(refusal, version) as i16)
+            .with_error_message(Some(wire_str(&refusal.to_string()))),
     }
 }
 
@@ -87,10 +87,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn deletion_that_is_disabled_has_a_code_of_its_own_since_v3() {
-        let codes = [1, 2, 3, 6].map(|version| code(&ControllerError::DeletionDisabled, version));
+    fn disabled_deletion_has_its_own_error_code_since_v3() {
+        let codes = [1, 2, 3, 6].map(|version| error_code_for_version(&ControllerError::DeletionDisabled, version));
         let (old, new) = (ErrorCode::InvalidRequest, ErrorCode::TopicDeletionDisabled);
         assert_eq!(codes, [old, old, new, new]);
-        assert_eq!(code(&ControllerError::UnknownTopic, 1), ErrorCode::UnknownTopicOrPartition);
+        assert_eq!(error_code_for_version(&ControllerError::UnknownTopic, 1), ErrorCode::UnknownTopicOrPartition);
     }
 }

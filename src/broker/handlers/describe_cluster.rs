@@ -3,7 +3,7 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::shape::{CLUSTER_OPERATIONS, operations, text, text_option};
+use crate::broker::shape::{CLUSTER_OPERATIONS, operations, wire_str, optional_wire_str};
 use crate::common;
 use crate::controller::METADATA_FEATURE;
 use crate::metadata::Endpoint;
@@ -15,7 +15,7 @@ use crate::security::{Access, Operation, Resource};
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 /// The metadata version (3.7-IV0) since which controllers say where they are.
-const CONTROLLERS_ARE_REGISTERED: i16 = 15;
+const CONTROLLER_REGISTRATION_VERSION: i16 = 15;
 
 pub struct Api;
 
@@ -33,23 +33,23 @@ impl Handler for Api {
         let (request, version) = (&call.request, call.header.version);
         let own = if call.listener.is_controller { CONTROLLERS } else { BROKERS };
         let image = broker.image();
-        if own == CONTROLLERS && image.feature_level(METADATA_FEATURE) < CONTROLLERS_ARE_REGISTERED {
+        if own == CONTROLLERS && image.feature_level(METADATA_FEATURE) < CONTROLLER_REGISTRATION_VERSION {
             let message = "Direct-to-controller communication is not supported with the current \
                            MetadataVersion.";
-            return refuse(ErrorCode::UnsupportedVersion, message);
+            return error_response(ErrorCode::UnsupportedVersion, message);
         }
-        if let Some((code, message)) = mismatch(own, request.endpoint_type, version) {
-            return refuse(code, &message);
+        if let Some((code, message)) = endpoint_type_error(own, request.endpoint_type, version) {
+            return error_response(code, &message);
         }
         let asked = request.include_cluster_authorized_operations;
         let response = DescribeClusterResponse::default()
             .with_endpoint_type(own)
-            .with_cluster_id(text(&broker.cluster_id))
+            .with_cluster_id(wire_str(&broker.cluster_id))
             .with_cluster_authorized_operations(operations(asked, CLUSTER_OPERATIONS));
         let listener = &call.listener;
         if own == CONTROLLERS {
             let endpoint = broker.endpoint_for(listener, broker.id, &broker.controller_endpoints);
-            let node = endpoint.map(|endpoint| shape(broker.id, &endpoint));
+            let node = endpoint.map(|endpoint| described_node(broker.id, &endpoint));
             return response
                 .with_controller_id(BrokerId(broker.id.0))
                 .with_brokers(node.into_iter().collect());
@@ -57,17 +57,17 @@ impl Handler for Api {
         let shown =
             image.brokers().filter(|node| request.include_fenced_brokers || !node.is_fenced);
         let brokers = shown.filter_map(|node| {
-            let shaped = shape(node.id, &broker.endpoint_for(listener, node.id, &node.endpoints)?);
-            Some(shaped.with_rack(text_option(node.rack.as_ref())).with_is_fenced(node.is_fenced))
+            let shaped = described_node(node.id, &broker.endpoint_for(listener, node.id, &node.endpoints)?);
+            Some(shaped.with_rack(optional_wire_str(node.rack.as_ref())).with_is_fenced(node.is_fenced))
         });
         response
-            .with_controller_id(BrokerId(broker.some_broker(&image)))
+            .with_controller_id(BrokerId(broker.random_alive_broker_id(&image)))
             .with_brokers(brokers.collect())
     }
 }
 
 /// Why who listens here is not who was asked for. v0 cannot ask for anybody, nor knows the codes.
-fn mismatch(own: i8, asked: i8, version: i16) -> Option<(ErrorCode, String)> {
+fn endpoint_type_error(own: i8, asked: i8, version: i16) -> Option<(ErrorCode, String)> {
     let name = |endpoint_type| if endpoint_type == BROKERS { "BROKER" } else { "CONTROLLER" };
     let (code, message) = match asked {
         asked if asked == own => return None,
@@ -84,17 +84,17 @@ fn mismatch(own: i8, asked: i8, version: i16) -> Option<(ErrorCode, String)> {
     Some((if version == 0 { ErrorCode::InvalidRequest } else { code }, message))
 }
 
-fn shape(id: common::BrokerId, endpoint: &Endpoint) -> DescribeClusterBroker {
+fn described_node(id: common::BrokerId, endpoint: &Endpoint) -> DescribeClusterBroker {
     DescribeClusterBroker::default()
         .with_broker_id(BrokerId(id.0))
-        .with_host(text(&endpoint.host))
+        .with_host(wire_str(&endpoint.host))
         .with_port(i32::from(endpoint.port))
 }
 
-fn refuse(code: ErrorCode, message: &str) -> DescribeClusterResponse {
+fn error_response(code: ErrorCode, message: &str) -> DescribeClusterResponse {
     DescribeClusterResponse::default()
         .with_error_code(code as i16)
-        .with_error_message(Some(text(message)))
+        .with_error_message(Some(wire_str(message)))
         .with_endpoint_type(BROKERS)
 }
 
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_is_not_asked_for_says_so() {
+    fn a_request_for_another_endpoint_type_is_rejected() {
         #[rustfmt::skip] // columns
         let table = [
             // here       asked        version  code
@@ -115,7 +115,7 @@ mod tests {
             (BROKERS,     3,           2,       Some(ErrorCode::UnsupportedEndpointType)),
         ];
         for (own, asked, version, code) in table {
-            let found = mismatch(own, asked, version).map(|(code, _)| code);
+            let found = endpoint_type_error(own, asked, version).map(|(code, _)| code);
             assert_eq!(found, code, "{asked} of {own}, v{version}");
         }
     }

@@ -1,8 +1,8 @@
 //! DescribeConfigs (key 32): effective configs with their sources. v1 synonyms (KIP-226), v3 types
 //! and docs (KIP-569).
 
-use super::{Call, Described, Handler};
-use crate::broker::shape::{config_resource, text};
+use super::{Call, RepeatLimitedItem, Handler};
+use crate::broker::shape::{config_resource, wire_str};
 use crate::broker::{Broker, loggers};
 use crate::config::{self, ConfigEntry};
 use crate::metadata::{ConfigResourceType, ConfigResource, Configs};
@@ -22,7 +22,7 @@ const CLIENT_METRICS_SOURCE: i8 = 7;
 
 pub struct Api;
 
-type Refusal = (ErrorCode, String);
+type CodeAndMessage = (ErrorCode, String);
 
 impl Handler for Api {
     type Request = StreamedDescribeConfigsRequest;
@@ -33,7 +33,7 @@ impl Handler for Api {
         Access::each(resources, Operation::DescribeConfigs)
     }
 
-    fn described(StreamedDescribeConfigsRequest(request): &StreamedDescribeConfigsRequest) -> impl Iterator<Item = Described<'_>> {
+    fn repeat_limited_items(StreamedDescribeConfigsRequest(request): &StreamedDescribeConfigsRequest) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
         let resources = request.resources.iter();
         resources.map(|resource| {
             (resource.resource_name.as_bytes(), [].as_slice(), resource.resource_type.into())
@@ -46,10 +46,10 @@ impl Handler for Api {
             let result = DescribeConfigsResult::default()
                 .with_resource_type(resource.resource_type)
                 .with_resource_name(resource.resource_name.clone());
-            match describe(broker, resource, request) {
+            match describe_resource(broker, resource, request) {
                 Ok(configs) => result.with_configs(configs),
                 Err((code, message)) => {
-                    result.with_error_code(code as i16).with_error_message(Some(text(&message)))
+                    result.with_error_code(code as i16).with_error_message(Some(wire_str(&message)))
                 }
             }
         });
@@ -57,33 +57,33 @@ impl Handler for Api {
     }
 }
 
-fn describe(
+fn describe_resource(
     broker: &Broker,
     resource: &DescribeConfigsResource,
     request: &DescribeConfigsRequest,
-) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
+) -> Result<Vec<DescribeConfigsResourceResult>, CodeAndMessage> {
     let keys: Vec<&str> = resource.configuration_keys.iter().flatten().map(|key| &**key).collect();
     let name: &str = &resource.resource_name;
-    let shape = |rows: Vec<ConfigEntry>| rows.iter().map(|row| shape(row, request)).collect();
+    let shape = |rows: Vec<ConfigEntry>| rows.iter().map(|row| config_entry(row, request)).collect();
     match ConfigResourceType::from_number(resource.resource_type) {
-        Some(ConfigResourceType::Topic) => topic(broker, name, &keys).map(shape),
-        Some(ConfigResourceType::Broker) => node(broker, name, &keys).map(shape),
+        Some(ConfigResourceType::Topic) => describe_topic(broker, name, &keys).map(shape),
+        Some(ConfigResourceType::Broker) => describe_broker(broker, name, &keys).map(shape),
         Some(ConfigResourceType::BrokerLogger) if name.is_empty() => {
             Err((ErrorCode::InvalidRequest, "Broker id must not be empty".to_owned()))
         }
         Some(ConfigResourceType::BrokerLogger) => {
-            is_this_node(broker, name, "").map(|()| loggers::describe(global(), &keys))
+            check_broker_id(broker, name, "").map(|()| loggers::describe(global(), &keys))
         }
         Some(ConfigResourceType::ClientMetrics) if name.is_empty() => {
             let message = "Client metrics subscription name must not be empty";
             Err((ErrorCode::InvalidRequest, message.to_owned()))
         }
-        Some(ConfigResourceType::ClientMetrics) => Ok(client_metrics(broker, name, &keys)),
+        Some(ConfigResourceType::ClientMetrics) => Ok(describe_client_metrics(broker, name, &keys)),
         Some(ConfigResourceType::Group) if name.is_empty() => {
             Err((ErrorCode::InvalidRequest, "Group name must not be empty".to_owned()))
         }
         Some(ConfigResourceType::Group) => {
-            let own = broker.image().configs(&ConfigResource::group(name)).map(values);
+            let own = broker.image().configs(&ConfigResource::group(name)).map(to_values);
             let rows = broker.config.load().describe_group(&own.unwrap_or_default(), &keys);
             Ok(shape(rows))
         }
@@ -96,7 +96,7 @@ fn describe(
     }
 }
 
-fn topic(broker: &Broker, name: &str, keys: &[&str]) -> Result<Vec<ConfigEntry>, Refusal> {
+fn describe_topic(broker: &Broker, name: &str, keys: &[&str]) -> Result<Vec<ConfigEntry>, CodeAndMessage> {
     if let Err(fault) = crate::controller::check_topic_name(name) {
         return Err((ErrorCode::InvalidTopicException, fault.to_string()));
     }
@@ -104,22 +104,22 @@ fn topic(broker: &Broker, name: &str, keys: &[&str]) -> Result<Vec<ConfigEntry>,
     if image.topic(name).is_none() {
         return Err((ErrorCode::UnknownTopicOrPartition, String::new()));
     }
-    let overrides = image.topic_configs(name).map(values).unwrap_or_default();
+    let overrides = image.topic_configs(name).map(to_values).unwrap_or_default();
     Ok(broker.config.load().describe_topic(&overrides, keys))
 }
 
-fn node(broker: &Broker, name: &str, keys: &[&str]) -> Result<Vec<ConfigEntry>, Refusal> {
+fn describe_broker(broker: &Broker, name: &str, keys: &[&str]) -> Result<Vec<ConfigEntry>, CodeAndMessage> {
     if name.is_empty() {
         let image = broker.image();
-        let cluster = image.configs(&ConfigResource::all_brokers()).map(values).unwrap_or_default();
+        let cluster = image.configs(&ConfigResource::all_brokers()).map(to_values).unwrap_or_default();
         return Ok(config::describe_cluster_default(&cluster, keys));
     }
-    is_this_node(broker, name, " or empty string,")?;
+    check_broker_id(broker, name, " or empty string,")?;
     Ok(broker.config.load().describe_broker(keys))
 }
 
 /// - `or`: what else the name may be, in Kafka's words.
-fn is_this_node(broker: &Broker, name: &str, or: &str) -> Result<(), Refusal> {
+fn check_broker_id(broker: &Broker, name: &str, or: &str) -> Result<(), CodeAndMessage> {
     let invalid = |message: String| (ErrorCode::InvalidRequest, message);
     let id: i32 = name
         .parse()
@@ -134,40 +134,40 @@ fn is_this_node(broker: &Broker, name: &str, or: &str) -> Result<(), Refusal> {
 }
 
 /// What is set for a subscription: there is no table of its keys here.
-fn client_metrics(
+fn describe_client_metrics(
     broker: &Broker,
     name: &str,
     keys: &[&str],
 ) -> Vec<DescribeConfigsResourceResult> {
     let image = broker.image();
     let resource = ConfigResource { kind: ConfigResourceType::ClientMetrics, name: name.into() };
-    let configs = image.configs(&resource).map(values);
+    let configs = image.configs(&resource).map(to_values);
     let configs = configs.unwrap_or_default();
     let asked = configs.iter().filter(|(key, _)| keys.is_empty() || keys.contains(&key.as_str()));
     let rows = asked.map(|(key, value)| {
         DescribeConfigsResourceResult::default()
-            .with_name(text(key))
-            .with_value(Some(text(value)))
+            .with_name(wire_str(key))
+            .with_value(Some(wire_str(value)))
             .with_config_source(CLIENT_METRICS_SOURCE)
     });
     rows.collect()
 }
 
-fn values(configs: &std::sync::Arc<Configs>) -> config::ConfigMap {
+fn to_values(configs: &std::sync::Arc<Configs>) -> config::ConfigMap {
     configs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()
 }
 
-fn shape(row: &ConfigEntry, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
+fn config_entry(row: &ConfigEntry, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
     let synonyms = row.synonyms.iter().filter(|_| request.include_synonyms).map(|synonym| {
         DescribeConfigsSynonym::default()
-            .with_name(text(&synonym.name))
-            .with_value(synonym.value.as_deref().map(text))
+            .with_name(wire_str(&synonym.name))
+            .with_value(synonym.value.as_deref().map(wire_str))
             .with_source(synonym.source as i8)
     });
-    let doc: Option<StrBytes> = row.doc.filter(|_| request.include_documentation).map(text);
+    let doc: Option<StrBytes> = row.doc.filter(|_| request.include_documentation).map(wire_str);
     DescribeConfigsResourceResult::default()
-        .with_name(text(&row.name))
-        .with_value(row.value.as_deref().map(text))
+        .with_name(wire_str(&row.name))
+        .with_value(row.value.as_deref().map(wire_str))
         .with_read_only(row.is_read_only)
         .with_config_source(row.source as i8)
         .with_is_sensitive(row.is_sensitive)

@@ -1,10 +1,10 @@
 //! DescribeGroups (key 15): state, protocol and members of classic groups. An unknown group is
 //! state Dead; v6 also says GROUP_ID_NOT_FOUND with a message (KIP-1043).
 
-use super::{Call, Described, Handler};
+use super::{Call, RepeatLimitedItem, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::shape::{GROUP_OPERATIONS, operations, shared, text, text_option};
+use crate::broker::shape::{GROUP_OPERATIONS, operations, arc_str, wire_str, optional_wire_str};
 use crate::coordinator::group::{
     GroupClientError, ClassicMemberDescription, ClassicGroupDescription, GroupError, GroupId, ClassicGroupState,
 };
@@ -22,50 +22,50 @@ impl Handler for Api {
         Access::each(groups, Operation::Describe)
     }
 
-    fn described(request: &DescribeGroupsRequest) -> impl Iterator<Item = Described<'_>> {
+    fn repeat_limited_items(request: &DescribeGroupsRequest) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
         request.groups.iter().map(|group| (group.as_bytes(), [].as_slice(), 0))
     }
 
     async fn handle(broker: &Broker, call: &Call<DescribeGroupsRequest>) -> DescribeGroupsResponse {
-        let ids = call.request.groups.iter().map(|group| shared(group)).collect();
+        let ids = call.request.groups.iter().map(|group| arc_str(group)).collect();
         let operations = operations(call.request.include_authorized_operations, GROUP_OPERATIONS);
         let described = broker.groups.describe_groups(ids).await;
         let groups = described.into_iter().map(|(id, outcome)| {
-            shape(&id, outcome, call.header.version).with_authorized_operations(operations)
+            described_group(&id, outcome, call.header.version).with_authorized_operations(operations)
         });
         DescribeGroupsResponse::default().with_groups(groups.collect())
     }
 }
 
-fn shape(id: &GroupId, outcome: Result<ClassicGroupDescription, GroupError>, version: i16) -> DescribedGroup {
-    let group = DescribedGroup::default().with_group_id(messages::GroupId(text(id)));
+fn described_group(id: &GroupId, outcome: Result<ClassicGroupDescription, GroupError>, version: i16) -> DescribedGroup {
+    let group = DescribedGroup::default().with_group_id(messages::GroupId(wire_str(id)));
     match outcome {
         Ok(description) => group
-            .with_group_state(text(description.state.name()))
-            .with_protocol_type(text(&description.protocol_type))
-            .with_protocol_data(text(&description.protocol_data))
-            .with_members(description.members.iter().map(member).collect()),
+            .with_group_state(wire_str(description.state.name()))
+            .with_protocol_type(wire_str(&description.protocol_type))
+            .with_protocol_data(wire_str(&description.protocol_data))
+            .with_members(description.members.iter().map(described_member).collect()),
         Err(
             error @ GroupError::Client(GroupClientError::GroupNotFound(_) | GroupClientError::NotClassic(_)),
         ) => {
-            let group = group.with_group_state(text(ClassicGroupState::DEAD));
+            let group = group.with_group_state(wire_str(ClassicGroupState::DEAD));
             if version < 6 {
                 return group;
             }
             group
                 .with_error_code(border::group_code(&error) as i16)
-                .with_error_message(Some(text(&error.to_string())))
+                .with_error_message(Some(wire_str(&error.to_string())))
         }
         Err(error) => group.with_error_code(border::group_code(&error) as i16),
     }
 }
 
-fn member(member: &ClassicMemberDescription) -> DescribedGroupMember {
+fn described_member(member: &ClassicMemberDescription) -> DescribedGroupMember {
     DescribedGroupMember::default()
-        .with_member_id(text(&member.member_id))
-        .with_group_instance_id(text_option(member.group_instance_id.as_ref()))
-        .with_client_id(text(&member.client_id))
-        .with_client_host(text(&member.client_host))
+        .with_member_id(wire_str(&member.member_id))
+        .with_group_instance_id(optional_wire_str(member.group_instance_id.as_ref()))
+        .with_client_id(wire_str(&member.client_id))
+        .with_client_host(wire_str(&member.client_host))
         .with_member_metadata(member.metadata.clone())
         .with_member_assignment(member.assignment.clone())
 }

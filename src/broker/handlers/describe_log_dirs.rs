@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::shape::text;
+use crate::broker::shape::wire_str;
 use crate::common::TopicPartition;
 use crate::controller::supports_cordons;
 use crate::protocol::error::ErrorCode;
@@ -44,14 +44,14 @@ impl Handler for Api {
             Err(error) => std::panic::resume_unwind(error.into_panic()),
         };
         let has_cordons = supports_cordons(&broker.image());
-        let results = dirs.into_iter().map(|dir| shape(dir, has_cordons)).collect();
+        let results = dirs.into_iter().map(|dir| dir_result(dir, has_cordons)).collect();
         DescribeLogDirsResponse { results, ..DescribeLogDirsResponse::default() }
     }
 }
 
-fn shape(dir: LogDirDescription, has_cordons: bool) -> DescribeLogDirsResult {
+fn dir_result(dir: LogDirDescription, has_cordons: bool) -> DescribeLogDirsResult {
     let result =
-        DescribeLogDirsResult { log_dir: text(&dir.path), ..DescribeLogDirsResult::default() };
+        DescribeLogDirsResult { log_dir: wire_str(&dir.path), ..DescribeLogDirsResult::default() };
     let Some(online) = dir.online else {
         return DescribeLogDirsResult { error_code: ErrorCode::KafkaStorageError as i16, ..result };
     };
@@ -61,9 +61,9 @@ fn shape(dir: LogDirDescription, has_cordons: bool) -> DescribeLogDirsResult {
     for log in &online.logs {
         let name = &log.partition.topic;
         match topics.last_mut().filter(|last| *last.name == **name) {
-            Some(topic) => topic.partitions.push(partition(log)),
+            Some(topic) => topic.partitions.push(partition_result(log)),
             None => topics
-                .push(DescribeLogDirsTopic { name: text(name), partitions: vec![partition(log)] }),
+                .push(DescribeLogDirsTopic { name: wire_str(name), partitions: vec![partition_result(log)] }),
         }
     }
     DescribeLogDirsResult {
@@ -75,7 +75,7 @@ fn shape(dir: LogDirDescription, has_cordons: bool) -> DescribeLogDirsResult {
     }
 }
 
-fn partition(log: &LogDescription) -> DescribeLogDirsPartition {
+fn partition_result(log: &LogDescription) -> DescribeLogDirsPartition {
     DescribeLogDirsPartition {
         partition_index: log.partition.partition,
         partition_size: i64::try_from(log.size_bytes).unwrap_or(i64::MAX),

@@ -1,10 +1,10 @@
 //! DescribeProducers (key 61): what partitions know of their idempotent producers, and which of
 //! these have a transaction open (KIP-664).
 
-use super::{Call, Described, Handler};
+use super::{Call, RepeatLimitedItem, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::shape::text;
+use crate::broker::shape::wire_str;
 use crate::common::NO_OFFSET;
 use crate::controller::{ControllerError, check_topic_name};
 use crate::protocol::error::ErrorCode;
@@ -26,7 +26,7 @@ impl Handler for Api {
         Access::each(topics, Operation::Read)
     }
 
-    fn described(request: &DescribeProducersRequest) -> impl Iterator<Item = Described<'_>> {
+    fn repeat_limited_items(request: &DescribeProducersRequest) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
         let topics = request.topics.iter();
         topics.flat_map(|topic| {
             let name = topic.name.as_bytes();
@@ -39,14 +39,14 @@ impl Handler for Api {
         call: &Call<DescribeProducersRequest>,
     ) -> DescribeProducersResponse {
         let topics = call.request.topics.iter().map(|topic| {
-            let refusal = refusal(broker, &topic.name);
+            let refusal = topic_error(broker, &topic.name);
             let partitions = topic.partition_indexes.iter().map(|index| {
                 let response = PartitionResponse::default().with_partition_index(*index);
                 match &refusal {
                     Some((code, why)) => {
-                        response.with_error_code(*code as i16).with_error_message(Some(text(why)))
+                        response.with_error_code(*code as i16).with_error_message(Some(wire_str(why)))
                     }
-                    None => describe(broker, &topic.name, response),
+                    None => describe_partition(broker, &topic.name, response),
                 }
             });
             TopicResponse::default()
@@ -58,7 +58,7 @@ impl Handler for Api {
 }
 
 /// Why all partitions of a topic are refused, with what clients show.
-fn refusal(broker: &Broker, topic: &str) -> Option<(ErrorCode, String)> {
+fn topic_error(broker: &Broker, topic: &str) -> Option<(ErrorCode, String)> {
     if let Err(fault) = check_topic_name(topic) {
         return Some((ErrorCode::InvalidTopicException, fault.to_string()));
     }
@@ -66,19 +66,19 @@ fn refusal(broker: &Broker, topic: &str) -> Option<(ErrorCode, String)> {
     is_unknown.then(|| (ErrorCode::UnknownTopicOrPartition, ControllerError::UnknownTopic.to_string()))
 }
 
-fn describe(broker: &Broker, topic: &str, response: PartitionResponse) -> PartitionResponse {
+fn describe_partition(broker: &Broker, topic: &str, response: PartitionResponse) -> PartitionResponse {
     let partition = broker.replicas.partition(topic, response.partition_index);
     let partition = partition.ok_or(RetriableReplicaError::UnknownPartition.into());
     match partition.and_then(|partition| partition.active_producers()) {
         Ok(active) => {
-            let rows = active.into_iter().map(|(id, producer)| row(id.0, &producer));
+            let rows = active.into_iter().map(|(id, producer)| producer_state(id.0, &producer));
             response.with_active_producers(rows.collect())
         }
         Err(error) => response.with_error_code(border::replica_code(&error) as i16),
     }
 }
 
-fn row(producer_id: i64, producer: &ProducerEntry) -> ProducerState {
+fn producer_state(producer_id: i64, producer: &ProducerEntry) -> ProducerState {
     ProducerState::default()
         .with_producer_id(producer_id.into())
         .with_producer_epoch(producer.epoch.0.into())

@@ -4,7 +4,7 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::shape::text;
+use crate::broker::shape::wire_str;
 use crate::controller::ControllerError;
 use crate::metadata::METADATA_TOPIC;
 use crate::protocol::messages::describe_quorum_request::TopicData as AskedTopic;
@@ -25,12 +25,12 @@ impl Handler for Api {
 
     async fn handle(broker: &Broker, call: &Call<DescribeQuorumRequest>) -> DescribeQuorumResponse {
         let topics = &call.request.topics;
-        let is_ours = asks_for_the_log(topics);
+        let is_ours = is_metadata_partition_only(topics);
         let described = topics.iter().map(|topic| {
             let partitions = topic.partitions.iter();
             let partitions = partitions.map(|one| match is_ours {
-                true => describe(broker),
-                false => refuse(one.partition_index),
+                true => describe_metadata_partition(broker),
+                false => unknown_partition(one.partition_index),
             });
             TopicData::default()
                 .with_topic_name(topic.topic_name.clone())
@@ -38,30 +38,30 @@ impl Handler for Api {
         });
         let answer = DescribeQuorumResponse::default().with_topics(described.collect());
         if call.header.version < 2 {
-            return without_texts(answer);
+            return without_error_messages(answer);
         }
-        let nodes = if is_ours { vec![node(broker)] } else { Vec::new() };
-        answer.with_error_message(Some(text(""))).with_nodes(nodes)
+        let nodes = if is_ours { vec![local_node(broker)] } else { Vec::new() };
+        answer.with_error_message(Some(wire_str(""))).with_nodes(nodes)
     }
 }
 
 /// The one partition of the metadata log, and nothing else.
-fn asks_for_the_log(topics: &[AskedTopic]) -> bool {
+fn is_metadata_partition_only(topics: &[AskedTopic]) -> bool {
     let [topic] = topics else { return false };
     let [partition] = &topic.partitions[..] else { return false };
     **topic.topic_name == *METADATA_TOPIC && partition.partition_index == 0
 }
 
-fn refuse(partition_index: i32) -> PartitionData {
+fn unknown_partition(partition_index: i32) -> PartitionData {
     let unknown = ControllerError::UnknownTopic;
     PartitionData::default()
         .with_partition_index(partition_index)
         .with_error_code(border::controller_code(&unknown) as i16)
-        .with_error_message(Some(text(&unknown.to_string())))
+        .with_error_message(Some(wire_str(&unknown.to_string())))
 }
 
 /// v2 began to say what is wrong in words.
-fn without_texts(mut answer: DescribeQuorumResponse) -> DescribeQuorumResponse {
+fn without_error_messages(mut answer: DescribeQuorumResponse) -> DescribeQuorumResponse {
     answer.error_message = None;
     for partition in answer.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
         partition.error_message = None;
@@ -70,7 +70,7 @@ fn without_texts(mut answer: DescribeQuorumResponse) -> DescribeQuorumResponse {
 }
 
 /// This node is the only voter, and its brokers are no observers of their own.
-fn describe(broker: &Broker) -> PartitionData {
+fn describe_metadata_partition(broker: &Broker) -> PartitionData {
     let now_ms = broker.env.clock.wall_ms();
     let own = ReplicaState::default()
         .with_replica_id(BrokerId(broker.id.0))
@@ -78,18 +78,18 @@ fn describe(broker: &Broker) -> PartitionData {
         .with_last_fetch_timestamp(now_ms)
         .with_last_caught_up_timestamp(now_ms);
     PartitionData::default()
-        .with_error_message(Some(text("")))
+        .with_error_message(Some(wire_str("")))
         .with_leader_id(BrokerId(broker.id.0))
         .with_leader_epoch(broker.quorum.leadership().borrow().epoch)
         .with_high_watermark(*broker.quorum.committed().borrow())
         .with_current_voters(vec![own])
 }
 
-fn node(broker: &Broker) -> Node {
+fn local_node(broker: &Broker) -> Node {
     let listeners = broker.controller_endpoints.iter().map(|endpoint| {
         Listener::default()
-            .with_name(text(&endpoint.name))
-            .with_host(text(&endpoint.host))
+            .with_name(wire_str(&endpoint.name))
+            .with_host(wire_str(&endpoint.host))
             .with_port(endpoint.port)
     });
     Node::default().with_node_id(BrokerId(broker.id.0)).with_listeners(listeners.collect())

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::shape::{TOPIC_OPERATIONS, text};
+use crate::broker::shape::{TOPIC_OPERATIONS, wire_str};
 use crate::common;
 use crate::controller::check_topic_name;
 use crate::metadata::{self, Image, PartitionRegistration};
@@ -36,11 +36,11 @@ impl Handler for Api {
     ) -> DescribeTopicPartitionsResponse {
         let (request, image) = (&call.request, broker.image());
         let page_max = broker.config.load().network.max_request_partition_size_limit;
-        if request.cursor.as_ref().is_some_and(|cursor| !fits(cursor, request)) {
-            return refuse(request, ErrorCode::InvalidRequest);
+        if request.cursor.as_ref().is_some_and(|cursor| !is_valid_cursor(cursor, request)) {
+            return error_response(request, ErrorCode::InvalidRequest);
         }
         if request.topics.iter().any(|topic| topic.name.is_empty()) {
-            return refuse(request, ErrorCode::UnknownServerError);
+            return error_response(request, ErrorCode::UnknownServerError);
         }
         // Kafka shows one partition at least.
         let limit = request.response_partition_limit.min(page_max).max(1) as usize;
@@ -51,20 +51,20 @@ impl Handler for Api {
         let from =
             request.cursor.as_ref().map(|cursor| (&**cursor.topic_name, cursor.partition_index));
         let mut page =
-            Page { image: &image, listener: &call.listener.name, left: limit, next: None };
-        let topics = page.topics(&names, from, !request.topics.is_empty());
-        DescribeTopicPartitionsResponse::default().with_topics(topics).with_next_cursor(page.next)
+            PageBuilder { image: &image, listener: &call.listener.name, remaining_partitions: limit, next_cursor: None };
+        let topics = page.describe_topics(&names, from, !request.topics.is_empty());
+        DescribeTopicPartitionsResponse::default().with_topics(topics).with_next_cursor(page.next_cursor)
     }
 }
 
 /// Where the last page ended: at a partition of a topic that is asked for.
-fn fits(cursor: &AskedCursor, request: &DescribeTopicPartitionsRequest) -> bool {
+fn is_valid_cursor(cursor: &AskedCursor, request: &DescribeTopicPartitionsRequest) -> bool {
     let is_asked = |topic: &TopicRequest| topic.name == cursor.topic_name;
     let topics = &request.topics;
     cursor.partition_index >= 0 && (topics.is_empty() || topics.iter().any(is_asked))
 }
 
-fn refuse(
+fn error_response(
     request: &DescribeTopicPartitionsRequest,
     code: ErrorCode,
 ) -> DescribeTopicPartitionsResponse {
@@ -76,21 +76,21 @@ fn refuse(
     DescribeTopicPartitionsResponse::default().with_topics(topics.collect())
 }
 
-fn cursor(topic: &str, partition: i32) -> Cursor {
-    Cursor::default().with_topic_name(TopicName(text(topic))).with_partition_index(partition)
+fn cursor_at(topic: &str, partition: i32) -> Cursor {
+    Cursor::default().with_topic_name(TopicName(wire_str(topic))).with_partition_index(partition)
 }
 
 /// Fills one answer up to its limit of partitions.
-struct Page<'a> {
+struct PageBuilder<'a> {
     image: &'a Image,
     listener: &'a str,
-    left: usize,
-    next: Option<Cursor>,
+    remaining_partitions: usize,
+    next_cursor: Option<Cursor>,
 }
 
-impl Page<'_> {
+impl PageBuilder<'_> {
     /// A topic for which nothing is left, even one that does not exist, begins the next page.
-    fn topics(
+    fn describe_topics(
         &mut self,
         names: &BTreeSet<&str>,
         from: Option<(&str, i32)>,
@@ -99,27 +99,27 @@ impl Page<'_> {
         let first = from.map_or("", |(topic, _)| topic);
         let mut topics = Vec::new();
         for name in names.range(first..) {
-            if self.next.is_none() && self.left == 0 {
-                self.next = Some(cursor(name, 0));
+            if self.next_cursor.is_none() && self.remaining_partitions == 0 {
+                self.next_cursor = Some(cursor_at(name, 0));
             }
-            if self.next.is_some() {
+            if self.next_cursor.is_some() {
                 break;
             }
             let start =
                 from.filter(|(topic, _)| topic == name).map_or(0, |(_, partition)| partition);
-            topics.extend(self.topic(name, start, were_named));
+            topics.extend(self.describe_topic(name, start, were_named));
         }
         topics
     }
 
-    fn topic(
+    fn describe_topic(
         &mut self,
         name: &str,
         start: i32,
         was_named: bool,
     ) -> Option<DescribeTopicPartitionsResponseTopic> {
         let shaped = DescribeTopicPartitionsResponseTopic::default()
-            .with_name(Some(TopicName(text(name))))
+            .with_name(Some(TopicName(wire_str(name))))
             .with_topic_authorized_operations(TOPIC_OPERATIONS);
         let Some(topic) = self.image.topic(name) else {
             let is_internal = metadata::is_internal_topic(name);
@@ -132,12 +132,12 @@ impl Page<'_> {
         };
         let mut partitions = Vec::new();
         for (index, partition) in topic.partitions.range(start..) {
-            if self.left == 0 {
-                self.next = Some(cursor(name, *index));
+            if self.remaining_partitions == 0 {
+                self.next_cursor = Some(cursor_at(name, *index));
                 break;
             }
-            self.left -= 1;
-            partitions.push(self.partition(*index, partition));
+            self.remaining_partitions -= 1;
+            partitions.push(self.describe_partition(*index, partition));
         }
         let shaped = shaped
             .with_topic_id(topic.id.0)
@@ -146,7 +146,7 @@ impl Page<'_> {
         Some(shaped)
     }
 
-    fn partition(
+    fn describe_partition(
         &self,
         index: i32,
         partition: &PartitionRegistration,
@@ -196,15 +196,15 @@ mod tests {
     }
 
     #[test]
-    fn a_full_page_ends_before_the_next_topic_even_if_there_is_none() {
+    fn a_full_page_ends_before_the_next_topic_even_if_it_is_unknown() {
         let image = image();
         let page = |names: &[&str], left| {
-            let mut page = Page { image: &image, listener: "", left, next: None };
-            let topics = page.topics(&names.iter().copied().collect(), None, true);
-            (topics.len(), page.next)
+            let mut page = PageBuilder { image: &image, listener: "", remaining_partitions: left, next_cursor: None };
+            let topics = page.describe_topics(&names.iter().copied().collect(), None, true);
+            (topics.len(), page.next_cursor)
         };
-        assert_eq!(page(&["a", "gone"], 1), (1, Some(cursor("a", 1))));
-        assert_eq!(page(&["a", "gone"], 2), (1, Some(cursor("gone", 0))));
+        assert_eq!(page(&["a", "gone"], 1), (1, Some(cursor_at("a", 1))));
+        assert_eq!(page(&["a", "gone"], 2), (1, Some(cursor_at("gone", 0))));
         assert_eq!(page(&["a", "gone"], 3), (2, None));
         assert_eq!(page(&["a"], 2), (1, None));
     }

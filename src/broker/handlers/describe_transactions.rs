@@ -1,9 +1,9 @@
 //! DescribeTransactions (key 65): what the coordinator knows of transactional ids (KIP-664).
 
-use super::{Call, Described, Handler};
+use super::{Call, RepeatLimitedItem, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::shape::{shared, text};
+use crate::broker::shape::{arc_str, wire_str};
 use crate::coordinator::txn::{TxnDescription, partitions_by_topic};
 use crate::protocol::messages::describe_transactions_response::{TopicData, TransactionState};
 use crate::protocol::messages::{
@@ -21,7 +21,7 @@ impl Handler for Api {
         Access::each(ids, Operation::Describe)
     }
 
-    fn described(request: &DescribeTransactionsRequest) -> impl Iterator<Item = Described<'_>> {
+    fn repeat_limited_items(request: &DescribeTransactionsRequest) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
         request.transactional_ids.iter().map(|id| (id.as_bytes(), [].as_slice(), 0))
     }
 
@@ -31,8 +31,8 @@ impl Handler for Api {
     ) -> DescribeTransactionsResponse {
         let mut states = Vec::with_capacity(call.request.transactional_ids.len());
         for id in &call.request.transactional_ids {
-            states.push(match broker.txns.describe(&shared(id)).await {
-                Ok(txn) => shape(id, &txn),
+            states.push(match broker.txns.describe(&arc_str(id)).await {
+                Ok(txn) => transaction_state(id, &txn),
                 Err(refusal) => TransactionState::default()
                     .with_transactional_id(id.clone())
                     .with_error_code(border::txn_code(&refusal) as i16),
@@ -42,13 +42,13 @@ impl Handler for Api {
     }
 }
 
-fn shape(id: &TransactionalId, txn: &TxnDescription) -> TransactionState {
+fn transaction_state(id: &TransactionalId, txn: &TxnDescription) -> TransactionState {
     let topics = partitions_by_topic(&txn.partitions).into_iter().map(|(name, partitions)| {
-        TopicData::default().with_topic(messages::TopicName(text(name))).with_partitions(partitions)
+        TopicData::default().with_topic(messages::TopicName(wire_str(name))).with_partitions(partitions)
     });
     TransactionState::default()
         .with_transactional_id(id.clone())
-        .with_transaction_state(text(txn.state.name()))
+        .with_transaction_state(wire_str(txn.state.name()))
         .with_transaction_timeout_ms(txn.timeout_ms)
         .with_transaction_start_time_ms(txn.start_ms)
         .with_producer_id(messages::ProducerId(txn.producer.id.0))

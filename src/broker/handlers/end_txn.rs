@@ -4,7 +4,7 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::shape::shared;
+use crate::broker::shape::arc_str;
 use crate::coordinator::txn::{TransactionVersion, EndTxnParams, ProducerIdAndEpoch};
 use crate::protocol::messages::{self, EndTxnRequest, EndTxnResponse};
 use crate::security::{Access, Operation, Resource};
@@ -21,7 +21,7 @@ impl Handler for Api {
     async fn handle(broker: &Broker, call: &Call<EndTxnRequest>) -> EndTxnResponse {
         let (request, version) = (&call.request, call.header.version);
         let ended = broker.txns.end_txn(EndTxnParams {
-            transactional_id: shared(&request.transactional_id),
+            transactional_id: arc_str(&request.transactional_id),
             producer: ProducerIdAndEpoch::new(*request.producer_id, request.producer_epoch),
             commit: request.committed,
             client_version: if version >= 5 { TransactionVersion::V2 } else { TransactionVersion::default() },
@@ -34,7 +34,7 @@ impl Handler for Api {
                 .with_producer_id(messages::ProducerId(owner.id.0))
                 .with_producer_epoch(owner.epoch.0),
             Err(refusal) => {
-                let code = border::txn_code_before(&refusal, version, 2);
+                let code = border::txn_code_for_version(&refusal, version, 2);
                 response.with_error_code(code as i16)
             }
         }

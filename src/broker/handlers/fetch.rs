@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use super::{Call, Handler};
-use crate::broker::border::{self, Leaders};
-use crate::broker::shape::text;
+use crate::broker::border::{self, LeaderHints};
+use crate::broker::shape::wire_str;
 use crate::broker::{Broker, FetchQuota};
 use crate::common::{LeaderEpoch, TopicId};
 use crate::protocol::error::ErrorCode;
@@ -33,46 +33,46 @@ impl Handler for Api {
     async fn handle(broker: &Broker, call: &Call<FetchRequest>) -> FetchResponse {
         let (request, version) = (&call.request, call.header.version);
         let Some(isolation) = IsolationLevel::from_wire(request.isolation_level) else {
-            return refuse_all(request, version);
+            return invalid_isolation_response(request, version);
         };
         let permit = match &broker.fetch_quota {
             Some(quota) if partition_count(request) > FetchQuota::FREE_PARTITIONS => {
                 let (count, clock) = (partition_count(request), &broker.env.clock);
-                Some(quota.admit(count, max_wait(request), clock).await)
+                Some(quota.acquire(count, max_wait(request), clock).await)
             }
             _ => None,
         };
         let sessions = broker.replicas.sessions();
-        let opened = sessions.begin_fetch(session_ask(broker, request, version), broker.env.clock.now());
+        let opened = sessions.begin_fetch(session_params(broker, request, version), broker.env.clock.now());
         let fetching = match opened {
             Ok(fetching) => fetching,
-            Err(error) => return refuse(border::session_code(&error)),
+            Err(error) => return error_response(border::fetch_session_code(&error)),
         };
         let asked = fetching.partitions.clone();
-        let mut ask = fetch_ask(request, version, isolation, fetching.partitions);
+        let mut ask = fetch_params(request, version, isolation, fetching.partitions);
         if permit.as_ref().is_some_and(|permit| !permit.may_wait) {
             ask.max_wait = Duration::ZERO;
         }
         let mut answer = broker.replicas.fetch(ask).await;
         if is_follower(request) {
-            refuse_follower(broker, &mut answer);
+            reject_follower(broker, &mut answer);
         }
         let now = broker.env.clock.now();
         let session_id = match sessions.finish_fetch(fetching.ticket, &mut answer, asked, now) {
             Ok(session_id) => session_id,
-            Err(error) => return refuse(border::session_code(&error)),
+            Err(error) => return error_response(border::fetch_session_code(&error)),
         };
         let records = broker.replicas.prepare_records(&mut answer).await;
-        shape(broker, call, answer, records, session_id)
+        to_response(broker, call, answer, records, session_id)
     }
 }
 
-fn refuse(code: ErrorCode) -> FetchResponse {
+fn error_response(code: ErrorCode) -> FetchResponse {
     FetchResponse { error_code: code as i16, ..FetchResponse::default() }
 }
 
 /// Kafka does not know the isolation level either, and says so for everything.
-fn refuse_all(request: &FetchRequest, version: i16) -> FetchResponse {
+fn invalid_isolation_response(request: &FetchRequest, version: i16) -> FetchResponse {
     let code = ErrorCode::UnknownServerError;
     let named = request.topics.iter().filter(|_| version < 13);
     let responses = named.map(|topic| FetchableTopicResponse {
@@ -81,10 +81,10 @@ fn refuse_all(request: &FetchRequest, version: i16) -> FetchResponse {
         partitions: topic
             .partitions
             .iter()
-            .map(|p| refused(p.partition, code, Some(Vec::new())))
+            .map(|p| partition_error(p.partition, code, Some(Vec::new())))
             .collect(),
     });
-    FetchResponse { responses: responses.collect(), ..refuse(code) }
+    FetchResponse { responses: responses.collect(), ..error_response(code) }
 }
 
 fn is_follower(request: &FetchRequest) -> bool {
@@ -92,7 +92,7 @@ fn is_follower(request: &FetchRequest) -> bool {
 }
 
 /// No partition has a follower in this version, so nobody may read as one.
-fn refuse_follower(broker: &Broker, answer: &mut FetchResult) {
+fn reject_follower(broker: &Broker, answer: &mut FetchResult) {
     for part in answer.partitions.iter_mut().filter(|part| part.result.is_ok()) {
         let partition = broker.replicas.partition(&part.topic.name(), part.partition);
         let epoch = partition.map_or(LeaderEpoch::NONE, |partition| partition.leader_epoch());
@@ -100,7 +100,7 @@ fn refuse_follower(broker: &Broker, answer: &mut FetchResult) {
     }
 }
 
-fn session_ask(broker: &Broker, request: &FetchRequest, version: i16) -> FetchSessionParams {
+fn session_params(broker: &Broker, request: &FetchRequest, version: i16) -> FetchSessionParams {
     let by_topic_id = version >= 13;
     let topic = |name: &str, id: uuid::Uuid| {
         if by_topic_id { broker.replicas.resolve_id(TopicId(id)) } else { broker.replicas.resolve_name(name) }
@@ -113,8 +113,8 @@ fn session_ask(broker: &Broker, request: &FetchRequest, version: i16) -> FetchSe
             partition: partition.partition,
             fetch_offset: partition.fetch_offset,
             bytes_max: partition.partition_max_bytes,
-            current_leader_epoch: epoch(partition.current_leader_epoch),
-            last_fetched_epoch: epoch(partition.last_fetched_epoch),
+            current_leader_epoch: known_epoch(partition.current_leader_epoch),
+            last_fetched_epoch: known_epoch(partition.last_fetched_epoch),
         }));
     }
     let forgotten = request.forgotten_topics_data.iter().flat_map(|forgotten| {
@@ -131,7 +131,7 @@ fn session_ask(broker: &Broker, request: &FetchRequest, version: i16) -> FetchSe
     }
 }
 
-fn epoch(sent: i32) -> Option<LeaderEpoch> {
+fn known_epoch(sent: i32) -> Option<LeaderEpoch> {
     Some(LeaderEpoch(sent)).filter(|epoch| epoch.0 >= 0)
 }
 
@@ -144,7 +144,7 @@ fn max_wait(request: &FetchRequest) -> Duration {
     Duration::from_millis(max_wait_ms as u64)
 }
 
-fn fetch_ask(
+fn fetch_params(
     request: &FetchRequest,
     version: i16,
     isolation: IsolationLevel,
@@ -160,26 +160,26 @@ fn fetch_ask(
     }
 }
 
-fn shape(
+fn to_response(
     broker: &Broker,
     call: &Call<FetchRequest>,
     answer: FetchResult,
     records: Vec<ResponseRecords>,
     session_id: i32,
 ) -> FetchResponse {
-    let mut leaders = Leaders::new(broker, &call.listener);
+    let mut leaders = LeaderHints::new(broker, &call.listener);
     let mut responses: Vec<FetchableTopicResponse> = Vec::new();
     let mut last: Option<TopicRef> = None;
     for (part, records) in answer.partitions.into_iter().zip(records) {
         if !last.as_ref().is_some_and(|topic| topic.is_same(&part.topic)) {
             responses.push(FetchableTopicResponse {
-                topic: text(&part.topic.name()),
+                topic: wire_str(&part.topic.name()),
                 topic_id: part.topic.id().0,
                 partitions: Vec::new(),
             });
             last = Some(part.topic.clone());
         }
-        let data = partition(part, records, call.header.version, &mut leaders);
+        let data = partition_response(part, records, call.header.version, &mut leaders);
         if let Some(topic) = responses.last_mut() {
             topic.partitions.push(data);
         }
@@ -198,23 +198,23 @@ fn shape(
     FetchResponse { session_id, responses, node_endpoints, ..FetchResponse::default() }
 }
 
-fn partition(
+fn partition_response(
     part: FetchedPartition,
     records: ResponseRecords,
     version: i16,
-    leaders: &mut Leaders<'_>,
+    leaders: &mut LeaderHints<'_>,
 ) -> PartitionData {
     match part.result {
-        Ok(read) => data(part.partition, read, records),
+        Ok(read) => partition_data(part.partition, read, records),
         Err(error) => {
             let code = border::replica_code(&error);
             // Kafka names no transactions for what it refused to read, and an empty list for what
             // it did not look for.
             let is_unknown =
                 matches!(code, ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId);
-            let mut refused = refused(part.partition, code, is_unknown.then(Vec::new));
+            let mut refused = partition_error(part.partition, code, is_unknown.then(Vec::new));
             if version >= 16
-                && let Some((leader_id, leader_epoch)) = leaders.of(&error)
+                && let Some((leader_id, leader_epoch)) = leaders.record_leader(&error)
             {
                 refused.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
             }
@@ -223,7 +223,7 @@ fn partition(
     }
 }
 
-fn refused(
+fn partition_error(
     partition_index: i32,
     code: ErrorCode,
     aborted_transactions: Option<Vec<AbortedTransaction>>,
@@ -238,7 +238,7 @@ fn refused(
     }
 }
 
-fn data(partition_index: i32, read: LogReadInfo, records: ResponseRecords) -> PartitionData {
+fn partition_data(partition_index: i32, read: LogReadInfo, records: ResponseRecords) -> PartitionData {
     let aborted = read.aborted_transactions.map(|aborted| {
         let named = aborted.iter().map(|txn| AbortedTransaction {
             producer_id: txn.producer_id.0,

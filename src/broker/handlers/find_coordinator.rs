@@ -4,7 +4,7 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::auto_create;
-use crate::broker::shape::text;
+use crate::broker::shape::wire_str;
 use crate::common::BrokerId;
 use crate::metadata::{GROUP_TOPIC, TXN_TOPIC};
 use crate::protocol::StrBytes;
@@ -20,7 +20,7 @@ const SHARE: i8 = 2;
 pub struct Api;
 
 /// Where a coordinator is.
-struct Place {
+struct CoordinatorEndpoint {
     id: BrokerId,
     host: StrBytes,
     port: i32,
@@ -49,30 +49,30 @@ impl Handler for Api {
     ) -> FindCoordinatorResponse {
         let (request, version) = (&call.request, call.header.version);
         if version < 4 {
-            return old(find(broker, call, &request.key).await, version);
+            return single_key_response(find_coordinator(broker, call, &request.key).await, version);
         }
         let mut coordinators = Vec::with_capacity(request.coordinator_keys.len());
         for key in &request.coordinator_keys {
-            let found = find(broker, call, key).await;
+            let found = find_coordinator(broker, call, key).await;
             // Kafka has words only for a kind that it does not know at all.
             let is_known = matches!(request.key_type, GROUP | TRANSACTION | SHARE);
-            coordinators.push(batched(key, found, is_known));
+            coordinators.push(coordinator_entry(key, found, is_known));
         }
         FindCoordinatorResponse::default().with_coordinators(coordinators)
     }
 }
 
-async fn find(
+async fn find_coordinator(
     broker: &Broker,
     call: &Call<FindCoordinatorRequest>,
     key: &str,
-) -> Result<Place, Nowhere> {
+) -> Result<CoordinatorEndpoint, Nowhere> {
     let name = match call.request.key_type {
         GROUP => GROUP_TOPIC,
         TRANSACTION => TXN_TOPIC,
         _ => return Err(Nowhere { code: ErrorCode::InvalidRequest, message: None }),
     };
-    auto_create::internal(broker, name).await;
+    auto_create::ensure_internal_topic(broker, name).await;
     let image = broker.image();
     let partition = match call.request.key_type {
         TRANSACTION => broker.txns.coordinator_partition(key),
@@ -85,22 +85,22 @@ async fn find(
         node.and_then(|node| broker.endpoint_for(&call.listener, node.id, &node.endpoints));
     match (leader, endpoint) {
         (Some(id), Some(endpoint)) => {
-            Ok(Place { id, host: text(&endpoint.host), port: i32::from(endpoint.port) })
+            Ok(CoordinatorEndpoint { id, host: wire_str(&endpoint.host), port: i32::from(endpoint.port) })
         }
         _ => Err(Nowhere { code: ErrorCode::CoordinatorNotAvailable, message: None }),
     }
 }
 
-fn old(found: Result<Place, Nowhere>, version: i16) -> FindCoordinatorResponse {
+fn single_key_response(found: Result<CoordinatorEndpoint, Nowhere>, version: i16) -> FindCoordinatorResponse {
     let response = FindCoordinatorResponse::default();
     match found {
         Ok(place) => response
-            .with_error_message(Some(text("NONE")).filter(|_| version >= 1))
+            .with_error_message(Some(wire_str("NONE")).filter(|_| version >= 1))
             .with_node_id(messages::BrokerId(place.id.0))
             .with_host(place.host)
             .with_port(place.port),
         Err(nowhere) => {
-            let message = message(&nowhere);
+            let message = error_message(&nowhere);
             response
                 .with_error_code(nowhere.code as i16)
                 .with_error_message(Some(message).filter(|_| version >= 1))
@@ -110,24 +110,24 @@ fn old(found: Result<Place, Nowhere>, version: i16) -> FindCoordinatorResponse {
     }
 }
 
-fn batched(key: &StrBytes, found: Result<Place, Nowhere>, is_known: bool) -> Coordinator {
+fn coordinator_entry(key: &StrBytes, found: Result<CoordinatorEndpoint, Nowhere>, is_known: bool) -> Coordinator {
     let coordinator = Coordinator::default().with_key(key.clone());
     match found {
         Ok(place) => coordinator
             .with_node_id(messages::BrokerId(place.id.0))
             .with_host(place.host)
             .with_port(place.port)
-            .with_error_message(Some(text(""))),
+            .with_error_message(Some(wire_str(""))),
         Err(nowhere) => coordinator
             .with_error_code(nowhere.code as i16)
-            .with_error_message(Some(if is_known { text("") } else { message(&nowhere) }))
+            .with_error_message(Some(if is_known { wire_str("") } else { error_message(&nowhere) }))
             .with_node_id(messages::BrokerId(-1))
             .with_port(-1),
     }
 }
 
-fn message(nowhere: &Nowhere) -> StrBytes {
-    text(nowhere.message.as_deref().unwrap_or(match nowhere.code {
+fn error_message(nowhere: &Nowhere) -> StrBytes {
+    wire_str(nowhere.message.as_deref().unwrap_or(match nowhere.code {
         ErrorCode::CoordinatorNotAvailable => "The coordinator is not available.",
         _ => {
             "This most likely occurs because of a request being malformed by the client library \

@@ -3,7 +3,7 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::shape::{shared, shared_option};
+use crate::broker::shape::{arc_str, optional_arc_str};
 use crate::coordinator::group::HeartbeatParams;
 use crate::protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 use crate::security::{Access, Operation, Resource};
@@ -20,11 +20,11 @@ impl Handler for Api {
     async fn handle(broker: &Broker, call: &Call<HeartbeatRequest>) -> HeartbeatResponse {
         let request = &call.request;
         let outcome = broker.groups.heartbeat(HeartbeatParams {
-            group_id: shared(&request.group_id),
+            group_id: arc_str(&request.group_id),
             generation_id: request.generation_id,
-            member_id: shared(&request.member_id),
-            group_instance_id: shared_option(request.group_instance_id.as_ref()),
+            member_id: arc_str(&request.member_id),
+            group_instance_id: optional_arc_str(request.group_instance_id.as_ref()),
         });
-        HeartbeatResponse::default().with_error_code(border::group_outcome(&outcome.await))
+        HeartbeatResponse::default().with_error_code(border::group_result_code(&outcome.await))
     }
 }

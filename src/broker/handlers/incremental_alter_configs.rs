@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Call, Handler};
-use crate::broker::shape::{config_resource, text};
+use crate::broker::shape::{config_resource, wire_str};
 use crate::broker::{Broker, border, loggers};
 use crate::controller::{AlterConfigsParams, ConfigEdit, ConfigEdits, AlterConfigResult};
 use crate::metadata::ConfigResourceType;
@@ -31,18 +31,18 @@ impl Handler for Api {
     ) -> IncrementalAlterConfigsResponse {
         let request = &call.request;
         if request.resources.iter().any(has_unknown_operation) {
-            return refuse(request, ErrorCode::UnknownServerError as i16);
+            return error_response(request, ErrorCode::UnknownServerError as i16);
         }
-        let resources = request.resources.iter().map(read);
+        let resources = request.resources.iter().map(to_config_edits);
         let (levels, others): (Vec<_>, Vec<_>) = resources.partition(is_logger);
         let validate_only = request.validate_only;
         let mut results = Vec::new();
         if !others.is_empty() {
             let at = call.recipient(broker);
             let ask = AlterConfigsParams { recipient: at, resources: others, validate_only };
-            match broker.ask_controller(ask, broker.request_timeout_ms()).await {
+            match broker.call_controller(ask, broker.request_timeout_ms()).await {
                 Ok(of_others) => results = of_others,
-                Err(error) => return refuse(request, border::ask_code(&error) as i16),
+                Err(error) => return error_response(request, border::controller_call_code(&error) as i16),
             }
         }
         results.extend(loggers::alter(global(), broker.id, &levels, validate_only));
@@ -52,7 +52,7 @@ impl Handler for Api {
             resources.map(|(place, it)| ((it.resource_type, &*it.resource_name), place)).collect();
         results.sort_by_cached_key(|result| places.get(&(result.kind, &*result.name)).copied());
         IncrementalAlterConfigsResponse::default()
-            .with_responses(results.iter().map(shape).collect())
+            .with_responses(results.iter().map(resource_response).collect())
     }
 }
 
@@ -65,7 +65,7 @@ fn has_unknown_operation(resource: &AlterConfigsResource) -> bool {
     resource.configs.iter().any(|config| !(0..=3).contains(&config.config_operation))
 }
 
-fn refuse(request: &IncrementalAlterConfigsRequest, code: i16) -> IncrementalAlterConfigsResponse {
+fn error_response(request: &IncrementalAlterConfigsRequest, code: i16) -> IncrementalAlterConfigsResponse {
     let responses = request.resources.iter().map(|resource| {
         AlterConfigsResourceResponse::default()
             .with_error_code(code)
@@ -76,7 +76,7 @@ fn refuse(request: &IncrementalAlterConfigsRequest, code: i16) -> IncrementalAlt
     IncrementalAlterConfigsResponse::default().with_responses(responses.collect())
 }
 
-fn read(resource: &AlterConfigsResource) -> ConfigEdits {
+fn to_config_edits(resource: &AlterConfigsResource) -> ConfigEdits {
     let edits = resource.configs.iter().map(|config| ConfigEdit {
         key: config.name.to_string(),
         operation: config.config_operation,
@@ -89,11 +89,11 @@ fn read(resource: &AlterConfigsResource) -> ConfigEdits {
     }
 }
 
-fn shape(result: &AlterConfigResult) -> AlterConfigsResourceResponse {
-    let (code, message) = border::config_outcome(&result.result);
+fn resource_response(result: &AlterConfigResult) -> AlterConfigsResourceResponse {
+    let (code, message) = border::config_code_and_message(&result.result);
     AlterConfigsResourceResponse::default()
         .with_error_code(code as i16)
-        .with_error_message(message.map(|message| text(&message)))
+        .with_error_message(message.map(|message| wire_str(&message)))
         .with_resource_type(result.kind)
-        .with_resource_name(text(&result.name))
+        .with_resource_name(wire_str(&result.name))
 }

@@ -5,7 +5,7 @@ use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::auto_create;
 use crate::broker::border;
-use crate::broker::shape::shared;
+use crate::broker::shape::arc_str;
 use crate::coordinator::txn::{InitProducerIdParams, ProducerIdAndEpoch};
 use crate::metadata::TXN_TOPIC;
 use crate::protocol::error::ErrorCode;
@@ -37,15 +37,15 @@ impl Handler for Api {
             }
             (Some(id), is_new, _) => {
                 // A client that knows of one broker only may not have asked for a coordinator (D2).
-                auto_create::internal(broker, TXN_TOPIC).await;
+                auto_create::ensure_internal_topic(broker, TXN_TOPIC).await;
                 let owner = broker.txns.init_producer_id(InitProducerIdParams {
-                    transactional_id: shared(id),
+                    transactional_id: arc_str(id),
                     timeout_ms: request.transaction_timeout_ms,
                     expected_producer: (!is_new).then_some(sent),
                     new_producer_id: None,
                 });
                 let version = call.header.version;
-                owner.await.map_err(|refusal| border::txn_code_before(&refusal, version, 4))
+                owner.await.map_err(|refusal| border::txn_code_for_version(&refusal, version, 4))
             }
         };
         let response = InitProducerIdResponse::default();
@@ -63,7 +63,7 @@ async fn lacks_memory(broker: &Broker, request: &InitProducerIdRequest) -> bool 
     match &request.transactional_id {
         None => broker.headroom.is_critical(),
         Some(id) => {
-            broker.headroom.is_exhausted() && broker.txns.describe(&shared(id)).await.is_err()
+            broker.headroom.is_exhausted() && broker.txns.describe(&arc_str(id)).await.is_err()
         }
     }
 }

@@ -5,7 +5,7 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::shape::{shared, shared_option, text, text_option};
+use crate::broker::shape::{arc_str, optional_arc_str, wire_str, optional_wire_str};
 use crate::coordinator::group::{JoinParams, JoinGroupError, JoinResult, JoinProtocol};
 use crate::protocol::messages::join_group_response::JoinGroupResponseMember;
 use crate::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
@@ -22,36 +22,36 @@ impl Handler for Api {
 
     async fn handle(broker: &Broker, call: &Call<JoinGroupRequest>) -> JoinGroupResponse {
         let version = call.header.version;
-        let outcome = broker.groups.join_group(read(call)).await;
+        let outcome = broker.groups.join_group(to_params(call)).await;
         match outcome {
-            Ok(joined) => shape(&joined, version),
-            Err(refused) => refuse(&refused, version),
+            Ok(joined) => to_response(&joined, version),
+            Err(refused) => error_response(&refused, version),
         }
     }
 }
 
-fn read(call: &Call<JoinGroupRequest>) -> JoinParams {
+fn to_params(call: &Call<JoinGroupRequest>) -> JoinParams {
     let (request, version) = (&call.request, call.header.version);
     let protocols = request.protocols.iter();
     let protocols = protocols
         .map(|protocol| JoinProtocol {
-            name: shared(&protocol.name),
+            name: arc_str(&protocol.name),
             metadata: protocol.metadata.clone(),
         })
         .collect();
     JoinParams {
-        group_id: shared(&request.group_id),
-        member_id: shared(&request.member_id),
-        group_instance_id: shared_option(request.group_instance_id.as_ref()),
-        client_id: shared(call.header.client_id.as_deref().unwrap_or_default()),
+        group_id: arc_str(&request.group_id),
+        member_id: arc_str(&request.member_id),
+        group_instance_id: optional_arc_str(request.group_instance_id.as_ref()),
+        client_id: arc_str(call.header.client_id.as_deref().unwrap_or_default()),
         client_host: format!("/{}", call.peer.ip()).into(),
         session_timeout_ms: request.session_timeout_ms,
         rebalance_timeout_ms: rebalance_timeout_ms(request, version),
-        protocol_type: shared(&request.protocol_type),
+        protocol_type: arc_str(&request.protocol_type),
         protocols,
         requires_member_id: version >= 4,
         can_skip_assignment: version >= 9,
-        reason: shared_option(request.reason.as_ref()),
+        reason: optional_arc_str(request.reason.as_ref()),
     }
 }
 
@@ -63,31 +63,31 @@ fn rebalance_timeout_ms(request: &JoinGroupRequest, version: i16) -> i32 {
     }
 }
 
-fn shape(joined: &JoinResult, version: i16) -> JoinGroupResponse {
+fn to_response(joined: &JoinResult, version: i16) -> JoinGroupResponse {
     let members = joined.members.iter().map(|member| {
         JoinGroupResponseMember::default()
-            .with_member_id(text(&member.member_id))
-            .with_group_instance_id(text_option(member.group_instance_id.as_ref()))
+            .with_member_id(wire_str(&member.member_id))
+            .with_group_instance_id(optional_wire_str(member.group_instance_id.as_ref()))
             .with_metadata(member.metadata.clone())
     });
-    let protocol_type = text_option(joined.protocol_type.as_ref()).filter(|_| version >= 7);
+    let protocol_type = optional_wire_str(joined.protocol_type.as_ref()).filter(|_| version >= 7);
     JoinGroupResponse::default()
         .with_generation_id(joined.generation_id)
         .with_protocol_type(protocol_type)
-        .with_protocol_name(text_option(joined.protocol_name.as_ref()))
-        .with_leader(text(&joined.leader))
+        .with_protocol_name(optional_wire_str(joined.protocol_name.as_ref()))
+        .with_leader(wire_str(&joined.leader))
         .with_skip_assignment(joined.skip_assignment)
-        .with_member_id(text(&joined.member_id))
+        .with_member_id(wire_str(&joined.member_id))
         .with_members(members.collect())
 }
 
-fn refuse(refused: &JoinGroupError, version: i16) -> JoinGroupResponse {
+fn error_response(refused: &JoinGroupError, version: i16) -> JoinGroupResponse {
     JoinGroupResponse::default()
         .with_error_code(border::group_code(&refused.error) as i16)
         .with_generation_id(-1)
         .with_protocol_type(None)
-        .with_protocol_name(if version >= 7 { None } else { Some(text("")) })
-        .with_member_id(text(&refused.member_id))
+        .with_protocol_name(if version >= 7 { None } else { Some(wire_str("")) })
+        .with_member_id(wire_str(&refused.member_id))
 }
 
 #[cfg(test)]
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn version_0_takes_the_session_timeout_for_the_rebalance() {
+    fn version_0_uses_the_session_timeout_as_rebalance_timeout() {
         let request = JoinGroupRequest::default().with_session_timeout_ms(6_000);
         // What the codec gives to a field that the version does not have.
         let v0 = request.clone().with_rebalance_timeout_ms(-1);

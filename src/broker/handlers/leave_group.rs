@@ -4,7 +4,7 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::shape::{shared, shared_option, text, text_option};
+use crate::broker::shape::{arc_str, optional_arc_str, wire_str, optional_wire_str};
 use crate::coordinator::group::{LeaveParams, LeavingMember, MemberLeaveResult};
 use crate::protocol::messages::leave_group_response::MemberResponse;
 use crate::protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
@@ -21,38 +21,38 @@ impl Handler for Api {
 
     async fn handle(broker: &Broker, call: &Call<LeaveGroupRequest>) -> LeaveGroupResponse {
         let version = call.header.version;
-        let outcome = broker.groups.leave_group(read(&call.request, version)).await;
+        let outcome = broker.groups.leave_group(to_params(&call.request, version)).await;
         let response = LeaveGroupResponse::default();
         match outcome {
             Ok(left) if version < 3 => {
-                let code = left.first().map_or(0, |one| border::group_outcome(&one.result));
+                let code = left.first().map_or(0, |one| border::group_result_code(&one.result));
                 response.with_error_code(code)
             }
-            Ok(left) => response.with_members(left.iter().map(shape).collect()),
+            Ok(left) => response.with_members(left.iter().map(member_response).collect()),
             Err(error) => response.with_error_code(border::group_code(&error) as i16),
         }
     }
 }
 
-fn read(request: &LeaveGroupRequest, version: i16) -> LeaveParams {
+fn to_params(request: &LeaveGroupRequest, version: i16) -> LeaveParams {
     let members = if version < 3 {
-        let member_id = shared(&request.member_id);
+        let member_id = arc_str(&request.member_id);
         vec![LeavingMember { member_id, group_instance_id: None, reason: None }]
     } else {
         let members = request.members.iter();
         let read = members.map(|member| LeavingMember {
-            member_id: shared(&member.member_id),
-            group_instance_id: shared_option(member.group_instance_id.as_ref()),
-            reason: shared_option(member.reason.as_ref()),
+            member_id: arc_str(&member.member_id),
+            group_instance_id: optional_arc_str(member.group_instance_id.as_ref()),
+            reason: optional_arc_str(member.reason.as_ref()),
         });
         read.collect()
     };
-    LeaveParams { group_id: shared(&request.group_id), members }
+    LeaveParams { group_id: arc_str(&request.group_id), members }
 }
 
-fn shape(left: &MemberLeaveResult) -> MemberResponse {
+fn member_response(left: &MemberLeaveResult) -> MemberResponse {
     MemberResponse::default()
-        .with_member_id(text(&left.member.member_id))
-        .with_group_instance_id(text_option(left.member.group_instance_id.as_ref()))
-        .with_error_code(border::group_outcome(&left.result))
+        .with_member_id(wire_str(&left.member.member_id))
+        .with_group_instance_id(optional_wire_str(left.member.group_instance_id.as_ref()))
+        .with_error_code(border::group_result_code(&left.result))
 }

@@ -3,7 +3,7 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::shape::text;
+use crate::broker::shape::wire_str;
 use crate::metadata::{ConfigResourceType, Image};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::list_config_resources_response::ConfigResource;
@@ -45,9 +45,9 @@ impl Handler for Api {
         let wanted = |kind: &&ConfigResourceType| asked.is_empty() || asked.contains(&(**kind as i8));
         let resources = known.iter().filter(wanted).flat_map(|kind| {
             let kind = *kind;
-            names(&image, kind, &call.listener.name).into_iter().map(move |name| {
+            resource_names(&image, kind, &call.listener.name).into_iter().map(move |name| {
                 ConfigResource::default()
-                    .with_resource_name(text(&name))
+                    .with_resource_name(wire_str(&name))
                     .with_resource_type(kind as i8)
             })
         });
@@ -56,7 +56,7 @@ impl Handler for Api {
 }
 
 /// Brokers and topics have configs as soon as they are there, the others once one is set.
-fn names(image: &Image, kind: ConfigResourceType, listener: &str) -> Vec<String> {
+fn resource_names(image: &Image, kind: ConfigResourceType, listener: &str) -> Vec<String> {
     match kind {
         ConfigResourceType::Topic => image.topics().names().map(ToString::to_string).collect(),
         ConfigResourceType::Broker | ConfigResourceType::BrokerLogger => {

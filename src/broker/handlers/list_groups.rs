@@ -4,7 +4,7 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::shape::text;
+use crate::broker::shape::wire_str;
 use crate::coordinator::group::ListGroupsParams;
 use crate::protocol::messages::list_groups_response::ListedGroup;
 use crate::protocol::messages::{GroupId, ListGroupsRequest, ListGroupsResponse};
@@ -29,10 +29,10 @@ impl Handler for Api {
             Ok(groups) => {
                 let groups = groups.iter().map(|group| {
                     ListedGroup::default()
-                        .with_group_id(GroupId(text(&group.group_id)))
-                        .with_protocol_type(text(&group.protocol_type))
-                        .with_group_state(text(group.state))
-                        .with_group_type(text(group.group_type))
+                        .with_group_id(GroupId(wire_str(&group.group_id)))
+                        .with_protocol_type(wire_str(&group.protocol_type))
+                        .with_group_state(wire_str(group.state))
+                        .with_group_type(wire_str(group.group_type))
                 });
                 ListGroupsResponse::default().with_groups(groups.collect())
             }

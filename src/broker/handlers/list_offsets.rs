@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::mentions::last_by_partition;
+use crate::broker::mentions::dedup_partitions;
 use crate::broker::shape::current_epoch;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::list_offsets::{
@@ -29,9 +29,9 @@ impl Handler for Api {
     async fn handle(broker: &Broker, call: &Call<ListOffsetsRequest>) -> ListOffsetsResponse {
         let (request, version) = (&call.request, call.header.version);
         let isolation = IsolationLevel::from_wire(request.isolation_level);
-        let twice = named_twice(request);
+        let twice = duplicate_partitions(request);
         let mut asks = Vec::new();
-        let merged = last_by_partition(request.topics.iter().map(|topic| {
+        let merged = dedup_partitions(request.topics.iter().map(|topic| {
             (&topic.name, topic.partitions.iter().map(|asked| (asked.partition_index, asked)))
         }));
         let topics = merged.into_iter().map(|(name, partitions)| {
@@ -42,10 +42,10 @@ impl Handler for Api {
                     Some(_) if twice.contains(&(name.as_str(), asked.partition_index)) => {
                         Err(ErrorCode::InvalidRequest)
                     }
-                    Some(isolation) => read(broker, name, asked, isolation, version),
+                    Some(isolation) => to_params(broker, name, asked, isolation, version),
                 };
                 let outcome = outcome.map(|ask| asks.push(ask));
-                shape(asked.partition_index, outcome.map(|()| ListedOffset::NONE))
+                partition_response(asked.partition_index, outcome.map(|()| ListedOffset::NONE))
             });
             ListOffsetsTopicResponse { name: name.clone(), partitions: partitions.collect() }
         });
@@ -56,13 +56,13 @@ impl Handler for Api {
         let asked = partitions.filter(|partition| partition.error_code == ErrorCode::None as i16);
         for (partition, found) in asked.zip(found) {
             let outcome = found.map_err(|error| border::list_offsets_code(&error, version));
-            *partition = shape(partition.partition_index, outcome);
+            *partition = partition_response(partition.partition_index, outcome);
         }
         ListOffsetsResponse { topics, ..ListOffsetsResponse::default() }
     }
 }
 
-fn named_twice(request: &ListOffsetsRequest) -> HashSet<(&str, i32)> {
+fn duplicate_partitions(request: &ListOffsetsRequest) -> HashSet<(&str, i32)> {
     let (mut seen, mut twice) = (HashSet::new(), HashSet::new());
     for topic in &request.topics {
         for partition in &topic.partitions {
@@ -75,7 +75,7 @@ fn named_twice(request: &ListOffsetsRequest) -> HashSet<(&str, i32)> {
     twice
 }
 
-fn read(
+fn to_params(
     broker: &Broker,
     topic: &str,
     asked: &ListOffsetsPartition,
@@ -102,7 +102,7 @@ fn first_version(lookup: OffsetSpec) -> i16 {
     }
 }
 
-fn shape(partition_index: i32, outcome: Result<ListedOffset, ErrorCode>) -> ListOffsetsPartitionResponse {
+fn partition_response(partition_index: i32, outcome: Result<ListedOffset, ErrorCode>) -> ListOffsetsPartitionResponse {
     let (code, found) = match outcome {
         Ok(found) => (ErrorCode::None, found),
         Err(code) => (code, ListedOffset::NONE),

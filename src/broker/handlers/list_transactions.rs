@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::shape::text;
+use crate::broker::shape::wire_str;
 use crate::common::ProducerId;
 use crate::coordinator::txn::{TxnListing, TxnFilter, TxnState};
 use crate::protocol::StrBytes;
@@ -18,7 +18,7 @@ use crate::protocol::messages::{
 use crate::security::Access;
 
 /// States that Kafka knows by name and that are never shown.
-const UNSEEN: [&str; 2] = ["Dead", "PrepareEpochFence"];
+const UNLISTED_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 pub struct Api;
 
@@ -45,16 +45,16 @@ impl Handler for Api {
         };
         let names = &request.state_filters;
         let mut seen = HashSet::new();
-        let unknown = names.iter().filter(|name| !is_known(name) && seen.insert(&***name));
+        let unknown = names.iter().filter(|name| !is_known_state(name) && seen.insert(&***name));
         let response = response.with_unknown_state_filters(unknown.cloned().collect());
         let filter = TxnFilter {
-            states: (!names.is_empty()).then(|| names.iter().filter_map(state).collect()),
+            states: (!names.is_empty()).then(|| names.iter().filter_map(parse_state).collect()),
             producer_ids: request.producer_id_filters.iter().map(|id| ProducerId(**id)).collect(),
             longer_than_ms: request.duration_filter,
             pattern,
         };
         match broker.txns.list(filter).await {
-            Ok(listed) => response.with_transaction_states(listed.iter().map(shape).collect()),
+            Ok(listed) => response.with_transaction_states(listed.iter().map(transaction_state).collect()),
             // Nothing was looked at.
             Err(refusal) => ListTransactionsResponse::default()
                 .with_error_code(border::txn_code(&refusal) as i16),
@@ -62,17 +62,17 @@ impl Handler for Api {
     }
 }
 
-fn state(name: &StrBytes) -> Option<TxnState> {
+fn parse_state(name: &StrBytes) -> Option<TxnState> {
     TxnState::ALL.into_iter().find(|state| *state.name() == **name)
 }
 
-fn is_known(name: &StrBytes) -> bool {
-    state(name).is_some() || UNSEEN.contains(&&**name)
+fn is_known_state(name: &StrBytes) -> bool {
+    parse_state(name).is_some() || UNLISTED_STATES.contains(&&**name)
 }
 
-fn shape(txn: &TxnListing) -> TransactionState {
+fn transaction_state(txn: &TxnListing) -> TransactionState {
     TransactionState::default()
-        .with_transactional_id(TransactionalId(text(&txn.transactional_id)))
+        .with_transactional_id(TransactionalId(wire_str(&txn.transactional_id)))
         .with_producer_id(messages::ProducerId(txn.producer_id.0))
-        .with_transaction_state(text(txn.state.name()))
+        .with_transaction_state(wire_str(txn.state.name()))
 }

@@ -8,8 +8,8 @@ use uuid::Uuid;
 
 use super::{Call, Handler};
 use crate::broker::shape::{
-    CLUSTER_OPERATIONS, OPERATIONS_NOT_ASKED, TOPIC_OPERATIONS, operations, shared, text,
-    text_option,
+    CLUSTER_OPERATIONS, AUTHORIZED_OPERATIONS_OMITTED, TOPIC_OPERATIONS, operations, arc_str, wire_str,
+    optional_wire_str,
 };
 use crate::broker::{Broker, auto_create};
 use crate::common::TopicId;
@@ -25,7 +25,7 @@ use crate::security::{Access, Operation, Resource};
 pub struct Api;
 
 /// What the answer depends on beside the image.
-struct Asked<'a> {
+struct ResponseOptions<'a> {
     listener: &'a str,
     version: i16,
     topic_operations: i32,
@@ -41,7 +41,7 @@ impl Handler for Api {
 
     async fn handle(broker: &Broker, call: &Call<MetadataRequest>) -> MetadataResponse {
         let (request, version) = (&call.request, call.header.version);
-        let asked = Asked {
+        let asked = ResponseOptions {
             listener: &call.listener.name,
             version,
             topic_operations: operations(
@@ -53,49 +53,49 @@ impl Handler for Api {
             Some(topics) if version > 0 || !topics.is_empty() => topics,
             _ => {
                 let image = broker.image();
-                let topics = image.topics().iter().map(|topic| shape(topic, &image, &asked));
-                return answer(broker, &image, call, topics.collect());
+                let topics = image.topics().iter().map(|topic| describe_topic(topic, &image, &asked));
+                return to_response(broker, &image, call, topics.collect());
             }
         };
-        if named.iter().any(|topic| !fits_version(topic, version)) {
-            return refuse_topics(named);
+        if named.iter().any(|topic| !is_valid_for_version(topic, version)) {
+            return invalid_request_response(named);
         }
         if named.iter().any(|topic| !topic.topic_id.is_nil()) {
             let image = broker.image();
-            let topics = by_id(named, &image, &asked);
-            return answer(broker, &image, call, topics);
+            let topics = describe_topics_by_id(named, &image, &asked);
+            return to_response(broker, &image, call, topics);
         }
-        let names = distinct(named);
+        let names = distinct_names(named);
         let may_create = request.allow_auto_topic_creation;
-        let refused = auto_create::missing(broker, &names, may_create).await;
+        let refused = auto_create::create_missing_topics(broker, &names, may_create).await;
         let image = broker.image();
         let (mut found, mut missing) = (Vec::new(), Vec::new());
         for (name, refusal) in names.iter().zip(refused) {
             match (image.topic(name), refusal) {
-                (Some(topic), _) => found.push(shape(topic, &image, &asked)),
-                (None, code) => missing.push(unknown(Some(name), Uuid::nil(), code, &asked)),
+                (Some(topic), _) => found.push(describe_topic(topic, &image, &asked)),
+                (None, code) => missing.push(topic_error(Some(name), Uuid::nil(), code, &asked)),
             }
         }
         found.append(&mut missing);
-        answer(broker, &image, call, found)
+        to_response(broker, &image, call, found)
     }
 }
 
 /// Only v12 and later may leave the name out, or ask by id.
-fn fits_version(topic: &MetadataRequestTopic, version: i16) -> bool {
+fn is_valid_for_version(topic: &MetadataRequestTopic, version: i16) -> bool {
     version >= 12 || (topic.name.is_some() && topic.topic_id.is_nil())
 }
 
-fn distinct(topics: &[MetadataRequestTopic]) -> Vec<Arc<str>> {
+fn distinct_names(topics: &[MetadataRequestTopic]) -> Vec<Arc<str>> {
     let mut seen = HashSet::new();
     let names = topics.iter().filter_map(|topic| topic.name.as_ref());
-    names.filter(|name| seen.insert(&***name)).map(|name| shared(name)).collect()
+    names.filter(|name| seen.insert(&***name)).map(|name| arc_str(name)).collect()
 }
 
-fn by_id(
+fn describe_topics_by_id(
     topics: &[MetadataRequestTopic],
     image: &Image,
-    asked: &Asked<'_>,
+    asked: &ResponseOptions<'_>,
 ) -> Vec<MetadataResponseTopic> {
     let mut seen = HashSet::new();
     let ids = topics.iter().map(|topic| topic.topic_id);
@@ -104,51 +104,51 @@ fn by_id(
     let (known, unknown_ids): (Vec<Uuid>, Vec<Uuid>) = ids.into_iter().partition(is_known);
     let unknown_ids = unknown_ids.into_iter();
     let mut shaped: Vec<MetadataResponseTopic> =
-        unknown_ids.map(|id| unknown(None, id, ErrorCode::UnknownTopicId, asked)).collect();
+        unknown_ids.map(|id| topic_error(None, id, ErrorCode::UnknownTopicId, asked)).collect();
     let known = known.into_iter().filter_map(|id| image.topics().by_id(TopicId(id)));
-    shaped.extend(known.map(|topic| shape(topic, image, asked)));
+    shaped.extend(known.map(|topic| describe_topic(topic, image, asked)));
     shaped
 }
 
-fn unknown(
+fn topic_error(
     name: Option<&Arc<str>>,
     id: Uuid,
     code: ErrorCode,
-    asked: &Asked<'_>,
+    asked: &ResponseOptions<'_>,
 ) -> MetadataResponseTopic {
     let is_internal = name.is_some_and(|name| metadata::is_internal_topic(name));
-    let name = name.map(|name| TopicName(text(name)));
-    let name = if asked.version < 12 { name.or_else(|| Some(TopicName(text("")))) } else { name };
+    let name = name.map(|name| TopicName(wire_str(name)));
+    let name = if asked.version < 12 { name.or_else(|| Some(TopicName(wire_str("")))) } else { name };
     MetadataResponseTopic::default()
         .with_error_code(code as i16)
         .with_name(name)
         .with_topic_id(id)
         .with_is_internal(is_internal)
-        .with_topic_authorized_operations(OPERATIONS_NOT_ASKED)
+        .with_topic_authorized_operations(AUTHORIZED_OPERATIONS_OMITTED)
 }
 
-fn shape(topic: &TopicImage, image: &Image, asked: &Asked<'_>) -> MetadataResponseTopic {
+fn describe_topic(topic: &TopicImage, image: &Image, asked: &ResponseOptions<'_>) -> MetadataResponseTopic {
     let partitions = topic.partitions.iter();
     let partitions =
-        partitions.map(|(index, partition)| shape_partition(*index, partition, image, asked));
+        partitions.map(|(index, partition)| describe_partition(*index, partition, image, asked));
     MetadataResponseTopic::default()
-        .with_name(Some(TopicName(text(&topic.name))))
+        .with_name(Some(TopicName(wire_str(&topic.name))))
         .with_topic_id(topic.id.0)
         .with_is_internal(topic.is_internal())
         .with_partitions(partitions.collect())
         .with_topic_authorized_operations(asked.topic_operations)
 }
 
-fn shape_partition(
+fn describe_partition(
     index: i32,
     partition: &PartitionRegistration,
     image: &Image,
-    asked: &Asked<'_>,
+    asked: &ResponseOptions<'_>,
 ) -> MetadataResponsePartition {
     let is_here = |id: &crate::common::BrokerId| {
         image
             .broker(*id)
-            .is_some_and(|node| !node.is_fenced && endpoint(node, asked.listener).is_some())
+            .is_some_and(|node| !node.is_fenced && listener_endpoint(node, asked.listener).is_some())
     };
     let ids = |ids: &[crate::common::BrokerId]| {
         // Version 0 names only replicas that can be reached.
@@ -183,11 +183,11 @@ fn shape_partition(
         .with_offline_replicas(offline.map(|id| BrokerId(id.0)).collect())
 }
 
-fn endpoint<'a>(node: &'a metadata::BrokerRegistration, listener: &str) -> Option<&'a metadata::Endpoint> {
+fn listener_endpoint<'a>(node: &'a metadata::BrokerRegistration, listener: &str) -> Option<&'a metadata::Endpoint> {
     node.endpoints.iter().find(|endpoint| *endpoint.name == *listener)
 }
 
-fn refuse_topics(topics: &[MetadataRequestTopic]) -> MetadataResponse {
+fn invalid_request_response(topics: &[MetadataRequestTopic]) -> MetadataResponse {
     let topics = topics.iter().map(|topic| {
         MetadataResponseTopic::default()
             .with_error_code(ErrorCode::InvalidRequest as i16)
@@ -197,7 +197,7 @@ fn refuse_topics(topics: &[MetadataRequestTopic]) -> MetadataResponse {
     MetadataResponse::default().with_topics(topics.collect())
 }
 
-fn answer(
+fn to_response(
     broker: &Broker,
     image: &Image,
     call: &Call<MetadataRequest>,
@@ -207,16 +207,16 @@ fn answer(
         let endpoint = broker.endpoint_for(&call.listener, node.id, &node.endpoints)?;
         let shaped = MetadataResponseBroker::default()
             .with_node_id(BrokerId(node.id.0))
-            .with_host(text(&endpoint.host))
+            .with_host(wire_str(&endpoint.host))
             .with_port(i32::from(endpoint.port))
-            .with_rack(text_option(node.rack.as_ref()));
+            .with_rack(optional_wire_str(node.rack.as_ref()));
         Some(shaped)
     });
     let asked = call.request.include_cluster_authorized_operations;
     MetadataResponse::default()
         .with_brokers(brokers.collect())
-        .with_cluster_id(Some(text(&broker.cluster_id)))
-        .with_controller_id(BrokerId(broker.some_broker(image)))
+        .with_cluster_id(Some(wire_str(&broker.cluster_id)))
+        .with_controller_id(BrokerId(broker.random_alive_broker_id(image)))
         .with_topics(topics)
         .with_cluster_authorized_operations(operations(asked, CLUSTER_OPERATIONS))
 }

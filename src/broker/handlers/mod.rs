@@ -76,7 +76,7 @@ impl<R> Call<R> {
 }
 
 /// A group, a topic, a transactional id; what of it; a partition, or the kind where there are several.
-pub type Described<'a> = (&'a [u8], &'a [u8], i32);
+pub type RepeatLimitedItem<'a> = (&'a [u8], &'a [u8], i32);
 
 /// Serves one API key: reads the request, asks one lower room, shapes the answer.
 pub trait Handler {
@@ -87,7 +87,7 @@ pub trait Handler {
     fn access(request: &Self::Request) -> Access<'_>;
 
     /// The things that the answer describes, each at length: it must not grow with every mention of one.
-    fn described(_: &Self::Request) -> impl Iterator<Item = Described<'_>> {
+    fn repeat_limited_items(_: &Self::Request) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
         std::iter::empty()
     }
 
@@ -114,7 +114,7 @@ macro_rules! handlers {
             }
         }
 
-        const HANDLED: &[ApiKey] = &[ApiKey::Produce, $(<$name::Api as Handler>::KEY),*];
+        const HANDLED_KEYS: &[ApiKey] = &[ApiKey::Produce, $(<$name::Api as Handler>::KEY),*];
     };
 }
 
@@ -169,13 +169,13 @@ const _: () = {
     while at < ApiKey::ALL.len() {
         let key = ApiKey::ALL[at];
         if key.row().is_some() {
-            assert!(contains(HANDLED, key), "a key of the API table has no handler");
+            assert!(contains(HANDLED_KEYS, key), "a key of the API table has no handler");
             handled += 1;
         }
         at += 1;
     }
     assert!(
-        handled == HANDLED.len(),
+        handled == HANDLED_KEYS.len(),
         "a handler's key is not in the API table, or it stands twice"
     );
 };

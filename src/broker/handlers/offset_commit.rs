@@ -4,7 +4,7 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::shape::{shared, shared_option, text};
+use crate::broker::shape::{arc_str, optional_arc_str, wire_str};
 use crate::common::TopicId;
 use crate::coordinator::group::{OffsetCommitPartition, OffsetCommitTopic, OffsetCommitParams, OffsetTopicResult};
 use crate::protocol::messages::offsets::{
@@ -25,39 +25,39 @@ impl Handler for Api {
     async fn handle(broker: &Broker, call: &Call<OffsetCommitRequest>) -> OffsetCommitResponse {
         let (request, version) = (&call.request, call.header.version);
         let outcomes = broker.groups.commit_offsets(OffsetCommitParams {
-            group_id: shared(&request.group_id),
+            group_id: arc_str(&request.group_id),
             generation_id: request.generation_id_or_member_epoch,
-            member_id: shared(&request.member_id),
-            group_instance_id: shared_option(request.group_instance_id.as_ref()),
+            member_id: arc_str(&request.member_id),
+            group_instance_id: optional_arc_str(request.group_instance_id.as_ref()),
             retention_ms: Some(request.retention_time_ms).filter(|ms| *ms != -1),
             supports_group_not_found: version >= 9,
             by_topic_id: version >= 10,
-            topics: request.topics.iter().map(topic).collect(),
+            topics: request.topics.iter().map(to_commit_topic).collect(),
             transaction: None,
         });
-        let topics = outcomes.await.iter().map(shape).collect();
+        let topics = outcomes.await.iter().map(topic_response).collect();
         OffsetCommitResponse { topics, ..OffsetCommitResponse::default() }
     }
 }
 
-fn topic(topic: &OffsetCommitRequestTopic) -> OffsetCommitTopic {
+fn to_commit_topic(topic: &OffsetCommitRequestTopic) -> OffsetCommitTopic {
     let partitions = topic.partitions.iter().map(|partition| OffsetCommitPartition {
         partition: partition.partition_index,
         offset: partition.committed_offset,
         leader_epoch: partition.committed_leader_epoch,
-        metadata: shared_option(partition.committed_metadata.as_ref()),
+        metadata: optional_arc_str(partition.committed_metadata.as_ref()),
     });
-    let (id, name) = (TopicId(topic.topic_id), shared(&topic.name));
+    let (id, name) = (TopicId(topic.topic_id), arc_str(&topic.name));
     OffsetCommitTopic { id, name, partitions: partitions.collect() }
 }
 
-fn shape(topic: &OffsetTopicResult) -> OffsetCommitResponseTopic {
+fn topic_response(topic: &OffsetTopicResult) -> OffsetCommitResponseTopic {
     let partitions = topic.partitions.iter().map(|(partition_index, outcome)| {
-        let error_code = border::group_outcome(outcome);
+        let error_code = border::group_result_code(outcome);
         OffsetCommitResponsePartition { partition_index: *partition_index, error_code }
     });
     OffsetCommitResponseTopic {
-        name: text(&topic.name),
+        name: wire_str(&topic.name),
         topic_id: topic.id.0,
         partitions: partitions.collect(),
     }

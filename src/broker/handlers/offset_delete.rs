@@ -3,7 +3,7 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::shape::{shared, text};
+use crate::broker::shape::{arc_str, wire_str};
 use crate::coordinator::group::{OffsetDeleteParams, OffsetTopicResult};
 use crate::protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
@@ -23,13 +23,13 @@ impl Handler for Api {
     async fn handle(broker: &Broker, call: &Call<OffsetDeleteRequest>) -> OffsetDeleteResponse {
         let topics = call.request.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|partition| partition.partition_index);
-            (shared(&topic.name), partitions.collect())
+            (arc_str(&topic.name), partitions.collect())
         });
         let ask =
-            OffsetDeleteParams { group_id: shared(&call.request.group_id), topics: topics.collect() };
+            OffsetDeleteParams { group_id: arc_str(&call.request.group_id), topics: topics.collect() };
         match broker.groups.delete_offsets(ask).await {
             Ok(topics) => {
-                OffsetDeleteResponse::default().with_topics(topics.iter().map(shape).collect())
+                OffsetDeleteResponse::default().with_topics(topics.iter().map(topic_response).collect())
             }
             Err(error) => {
                 OffsetDeleteResponse::default().with_error_code(border::group_code(&error) as i16)
@@ -38,13 +38,13 @@ impl Handler for Api {
     }
 }
 
-fn shape(topic: &OffsetTopicResult) -> OffsetDeleteResponseTopic {
+fn topic_response(topic: &OffsetTopicResult) -> OffsetDeleteResponseTopic {
     let partitions = topic.partitions.iter().map(|(index, outcome)| {
         OffsetDeleteResponsePartition::default()
             .with_partition_index(*index)
-            .with_error_code(border::group_outcome(outcome))
+            .with_error_code(border::group_result_code(outcome))
     });
     OffsetDeleteResponseTopic::default()
-        .with_name(TopicName(text(&topic.name)))
+        .with_name(TopicName(wire_str(&topic.name)))
         .with_partitions(partitions.collect())
 }

@@ -1,10 +1,10 @@
 //! OffsetFetch (key 9): a group's committed positions. v2 can ask for all, v7 waits for open
 //! transactions (KIP-447), v8 asks for several groups (KIP-709), v10 by topic id (KIP-848).
 
-use super::{Call, Described, Handler};
+use super::{Call, RepeatLimitedItem, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::shape::{shared, shared_option, text};
+use crate::broker::shape::{arc_str, optional_arc_str, wire_str};
 use crate::common::TopicId;
 use crate::coordinator::group::{
     OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, GroupError, OffsetFetchParams,
@@ -28,7 +28,7 @@ impl Handler for Api {
         Access::each(groups, Operation::Describe)
     }
 
-    fn described(request: &OffsetFetchRequest) -> impl Iterator<Item = Described<'_>> {
+    fn repeat_limited_items(request: &OffsetFetchRequest) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
         let one = request.topics.iter().flatten().flat_map(|topic| {
             let name = topic.name.as_bytes();
             let id = request.group_id.as_bytes();
@@ -49,34 +49,34 @@ impl Handler for Api {
     async fn handle(broker: &Broker, call: &Call<OffsetFetchRequest>) -> OffsetFetchResponse {
         let (request, version) = (&call.request, call.header.version);
         if version < 8 {
-            let outcome = broker.groups.fetch_offsets(read_one(request)).await;
-            return shape_one(request, outcome, version);
+            let outcome = broker.groups.fetch_offsets(single_group_params(request)).await;
+            return single_group_response(request, outcome, version);
         }
         let mut groups = Vec::with_capacity(request.groups.len());
         for group in &request.groups {
-            let ask = read(group, request.require_stable, version);
-            groups.push(shape(group, broker.groups.fetch_offsets(ask).await));
+            let ask = group_params(group, request.require_stable, version);
+            groups.push(group_response(group, broker.groups.fetch_offsets(ask).await));
         }
         OffsetFetchResponse { groups, ..OffsetFetchResponse::default() }
     }
 }
 
-fn read_one(request: &OffsetFetchRequest) -> OffsetFetchParams {
+fn single_group_params(request: &OffsetFetchRequest) -> OffsetFetchParams {
     let topics = request.topics.as_ref().map(|topics| {
         let topics = topics.iter().map(|topic| OffsetFetchTopic {
             id: TopicId::NONE,
-            name: shared(&topic.name),
+            name: arc_str(&topic.name),
             partitions: topic.partition_indexes.clone(),
         });
         topics.collect()
     });
-    let (group_id, require_stable) = (shared(&request.group_id), request.require_stable);
+    let (group_id, require_stable) = (arc_str(&request.group_id), request.require_stable);
     let (member_id, member_epoch, by_topic_id) = (None, -1, false);
     OffsetFetchParams { group_id, topics, member_id, member_epoch, require_stable, by_topic_id }
 }
 
 /// Version 1 has no error of its own: every partition that was asked for carries it.
-fn shape_one(
+fn single_group_response(
     request: &OffsetFetchRequest,
     outcome: Result<Vec<FetchedTopicOffsets>, GroupError>,
     version: i16,
@@ -85,8 +85,8 @@ fn shape_one(
     match outcome {
         Ok(topics) => {
             let topics = topics.iter().map(|topic| OffsetFetchResponseTopic {
-                name: text(&topic.name),
-                partitions: topic.partitions.iter().map(partition_of_one).collect(),
+                name: wire_str(&topic.name),
+                partitions: topic.partitions.iter().map(single_group_partition).collect(),
             });
             OffsetFetchResponse { topics: topics.collect(), ..response }
         }
@@ -100,7 +100,7 @@ fn shape_one(
                 partitions: topic
                     .partition_indexes
                     .iter()
-                    .map(|index| refused(*index, error_code))
+                    .map(|index| single_group_partition_error(*index, error_code))
                     .collect(),
             });
             OffsetFetchResponse { topics: topics.collect(), ..response }
@@ -108,47 +108,47 @@ fn shape_one(
     }
 }
 
-fn refused(partition_index: i32, error_code: i16) -> OffsetFetchResponsePartition {
+fn single_group_partition_error(partition_index: i32, error_code: i16) -> OffsetFetchResponsePartition {
     OffsetFetchResponsePartition {
         partition_index,
         committed_offset: -1,
         committed_leader_epoch: -1,
-        metadata: Some(text("")),
+        metadata: Some(wire_str("")),
         error_code,
     }
 }
 
-fn partition_of_one(partition: &FetchedOffset) -> OffsetFetchResponsePartition {
+fn single_group_partition(partition: &FetchedOffset) -> OffsetFetchResponsePartition {
     OffsetFetchResponsePartition {
         partition_index: partition.partition,
         committed_offset: partition.offset,
         committed_leader_epoch: partition.leader_epoch,
-        metadata: Some(text(&partition.metadata)),
-        error_code: border::group_outcome(&partition.result),
+        metadata: Some(wire_str(&partition.metadata)),
+        error_code: border::group_result_code(&partition.result),
     }
 }
 
-fn read(group: &OffsetFetchRequestGroup, require_stable: bool, version: i16) -> OffsetFetchParams {
+fn group_params(group: &OffsetFetchRequestGroup, require_stable: bool, version: i16) -> OffsetFetchParams {
     let topics = group.topics.as_ref().map(|topics| {
         let topics = topics.iter().map(|topic| OffsetFetchTopic {
             id: TopicId(topic.topic_id),
-            name: shared(&topic.name),
+            name: arc_str(&topic.name),
             partitions: topic.partition_indexes.clone(),
         });
         topics.collect()
     });
-    let group_id = shared(&group.group_id);
+    let group_id = arc_str(&group.group_id);
     OffsetFetchParams {
         group_id,
         topics,
-        member_id: shared_option(group.member_id.as_ref()),
+        member_id: optional_arc_str(group.member_id.as_ref()),
         member_epoch: group.member_epoch,
         require_stable,
         by_topic_id: version >= 10,
     }
 }
 
-fn shape(
+fn group_response(
     group: &OffsetFetchRequestGroup,
     outcome: Result<Vec<FetchedTopicOffsets>, GroupError>,
 ) -> OffsetFetchResponseGroup {
@@ -156,7 +156,7 @@ fn shape(
     match outcome {
         Ok(topics) => OffsetFetchResponseGroup {
             group_id,
-            topics: topics.iter().map(topic).collect(),
+            topics: topics.iter().map(topic_response).collect(),
             error_code: ErrorCode::None as i16,
         },
         Err(error) => OffsetFetchResponseGroup {
@@ -167,16 +167,16 @@ fn shape(
     }
 }
 
-fn topic(topic: &FetchedTopicOffsets) -> OffsetFetchResponseTopics {
+fn topic_response(topic: &FetchedTopicOffsets) -> OffsetFetchResponseTopics {
     let partitions = topic.partitions.iter().map(|partition| OffsetFetchResponsePartitions {
         partition_index: partition.partition,
         committed_offset: partition.offset,
         committed_leader_epoch: partition.leader_epoch,
-        metadata: Some(text(&partition.metadata)),
-        error_code: border::group_outcome(&partition.result),
+        metadata: Some(wire_str(&partition.metadata)),
+        error_code: border::group_result_code(&partition.result),
     });
     OffsetFetchResponseTopics {
-        name: text(&topic.name),
+        name: wire_str(&topic.name),
         topic_id: topic.id.0,
         partitions: partitions.collect(),
     }

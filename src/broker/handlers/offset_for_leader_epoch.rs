@@ -30,7 +30,7 @@ impl Handler for Api {
         call: &Call<OffsetForLeaderEpochRequest>,
     ) -> OffsetForLeaderEpochResponse {
         let topics = call.request.topics.iter().map(|topic| {
-            let partitions = topic.partitions.iter().map(|asked| end(broker, &topic.topic, asked));
+            let partitions = topic.partitions.iter().map(|asked| epoch_end_offset(broker, &topic.topic, asked));
             OffsetForLeaderTopicResult::default()
                 .with_topic(topic.topic.clone())
                 .with_partitions(partitions.collect())
@@ -39,7 +39,7 @@ impl Handler for Api {
     }
 }
 
-fn end(broker: &Broker, topic: &str, asked: &OffsetForLeaderPartition) -> EpochEndOffset {
+fn epoch_end_offset(broker: &Broker, topic: &str, asked: &OffsetForLeaderPartition) -> EpochEndOffset {
     let current = current_epoch(asked.current_leader_epoch);
     let partition =
         broker.replicas.partition(topic, asked.partition).ok_or(RetriableReplicaError::UnknownPartition.into());

@@ -11,10 +11,10 @@ use bytes::Bytes;
 
 use super::Call;
 use crate::broker::Broker;
-use crate::broker::border::{self, Leaders, ProduceRefusal};
-use crate::broker::dispatch::{answer, decode};
-use crate::broker::shape::{shared, text};
-use crate::broker::transactions::{Joining, Target, Writer, admit};
+use crate::broker::border::{self, LeaderHints, PartitionProduceError};
+use crate::broker::dispatch::{encode_response, decode_request};
+use crate::broker::shape::{arc_str, wire_str};
+use crate::broker::transactions::{PartitionEnrollment, EnrollmentTarget, TransactionalWriter, enroll_partitions};
 use crate::common::{NO_OFFSET, VerificationGuard, TopicId};
 use crate::coordinator::txn::ProducerIdAndEpoch;
 use crate::net::{CloseReason, IncomingRequest, RequestProgress, Reply};
@@ -29,83 +29,83 @@ use crate::protocol::messages::{ProduceRequest, ProduceResponse};
 use crate::replica::{RetriableReplicaError, PartitionAppendResult, ProduceParams, ProduceResult, ReplicaClientError, ReplicaError, PartitionAppend};
 
 /// The one client id that may write internal topics, as in Kafka.
-const ADMIN_CLIENT: &str = "__admin_client";
+const ADMIN_CLIENT_ID: &str = "__admin_client";
 
 /// Runs one Produce up to its appends.
 pub async fn serve(broker: &Arc<Broker>, incoming: IncomingRequest) -> RequestProgress {
-    let mut call = match decode::<ProduceRequest>(incoming) {
+    let mut call = match decode_request::<ProduceRequest>(incoming) {
         Ok(call) => call,
         Err(reply) => return RequestProgress::Done(reply),
     };
-    keep_last_mentions(&mut call.request);
+    remove_duplicate_partitions(&mut call.request);
     let admitted = match &call.request.transactional_id {
-        None if any_transactional(&call.request) => {
+        None if has_transactional_records(&call.request) => {
             let code = ErrorCode::TransactionalIdAuthorizationFailed;
-            return RequestProgress::Done(refuse_all(broker, &call, code, None));
+            return RequestProgress::Done(reject_request(broker, &call, code, None));
         }
         None => Vec::new(),
-        Some(id) => match Box::pin(admitted(broker, id, &call)).await {
+        Some(id) => match Box::pin(enroll_transactional_partitions(broker, id, &call)).await {
             Ok(admitted) => admitted,
             Err((code, message)) => {
-                return RequestProgress::Done(refuse_all(broker, &call, code, Some(message)));
+                return RequestProgress::Done(reject_request(broker, &call, code, Some(message)));
             }
         },
     };
-    match broker.replicas.produce(read(broker, &call, &admitted)).await {
-        ProduceResult::Complete(outcomes) => RequestProgress::Done(reply(broker, &call, &admitted, outcomes)),
+    match broker.replicas.produce(to_params(broker, &call, &admitted)).await {
+        ProduceResult::Complete(outcomes) => RequestProgress::Done(to_reply(broker, &call, &admitted, outcomes)),
         ProduceResult::Delayed(acks) => {
             let broker = broker.clone();
             RequestProgress::AwaitingAcks(Box::pin(async move {
                 let outcomes = acks.wait().await;
-                reply(&broker, &call, &admitted, outcomes)
+                to_reply(&broker, &call, &admitted, outcomes)
             }))
         }
     }
 }
 
 /// By partition of a transactional request, in its order.
-type Admissions = Vec<Result<VerificationGuard, ProduceRefusal>>;
+type Enrollments = Vec<Result<VerificationGuard, PartitionProduceError>>;
 
 /// Makes sure that what is transactional is part of the producer's transaction.
 ///
 /// # Errors
 /// What the whole request is refused with.
-async fn admitted(
+async fn enroll_transactional_partitions(
     broker: &Broker,
     id: &StrBytes,
     call: &Call<ProduceRequest>,
-) -> Result<Admissions, (ErrorCode, &'static str)> {
+) -> Result<Enrollments, (ErrorCode, &'static str)> {
     let version = call.header.version;
     let (mut admitted, mut targets, mut producer) = (Vec::new(), Vec::new(), None);
     for data in &call.request.topic_data {
         for part in &data.partition_data {
             let at = admitted.len();
             admitted.push(Ok(VerificationGuard::NotRequired));
-            let header = part.records.as_ref().and_then(transactional);
+            let header = part.records.as_ref().and_then(transactional_header);
             let Some(header) = header.filter(BatchHeader::has_producer_id) else { continue };
             let owner = ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch };
             if *producer.get_or_insert(owner) != owner {
                 let why = "Transactional records contained more than one producer ID";
                 return Err((ErrorCode::InvalidProducerIdMapping, why));
             }
-            let found = find(broker, data, version).and_then(|topic| topic.partition(part.index));
+            let found = find_topic(broker, data, version).and_then(|topic| topic.partition(part.index));
             // Where there is none the append says so.
             let Ok(partition) = found else { continue };
-            targets.push((at, Target { partition, base_sequence: header.base_sequence }));
+            targets.push((at, EnrollmentTarget { partition, base_sequence: header.base_sequence }));
         }
     }
     let Some(owner) = producer else { return Ok(admitted) };
-    let joining = Joining::of_produce(version);
-    let writer = Writer { transactional_id: shared(id), owner, joining };
-    let (places, targets): (Vec<usize>, Vec<Target>) = targets.into_iter().unzip();
-    for (at, proof) in places.into_iter().zip(admit(broker, &writer, &targets).await) {
-        admitted[at] = proof.map_err(|refusal| border::unadmitted(&refusal, joining));
+    let joining = PartitionEnrollment::for_produce(version);
+    let writer = TransactionalWriter { transactional_id: arc_str(id), producer: owner, enrollment: joining };
+    let (places, targets): (Vec<usize>, Vec<EnrollmentTarget>) = targets.into_iter().unzip();
+    for (at, proof) in places.into_iter().zip(enroll_partitions(broker, &writer, &targets).await) {
+        admitted[at] = proof.map_err(|refusal| border::enrollment_error(&refusal, joining));
     }
     Ok(admitted)
 }
 
 /// A partition named twice counts once, with what was said last, as in Kafka.
-fn keep_last_mentions(request: &mut ProduceRequest) {
+fn remove_duplicate_partitions(request: &mut ProduceRequest) {
     let parts: usize = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
     if parts < 2 {
         return;
@@ -121,7 +121,7 @@ fn keep_last_mentions(request: &mut ProduceRequest) {
 }
 
 /// What is to be appended: all that was not refused before.
-fn read(broker: &Broker, call: &Call<ProduceRequest>, admitted: &Admissions) -> ProduceParams {
+fn to_params(broker: &Broker, call: &Call<ProduceRequest>, admitted: &Enrollments) -> ProduceParams {
     let (request, version) = (&call.request, call.header.version);
     let mut parts = Vec::with_capacity(request.topic_data.len());
     let mut admitted = admitted.iter();
@@ -129,7 +129,7 @@ fn read(broker: &Broker, call: &Call<ProduceRequest>, admitted: &Admissions) -> 
         for partition in &data.partition_data {
             let Ok(proof) = admitted.next().unwrap_or(&Ok(VerificationGuard::NotRequired)) else { continue };
             let records = partition.records.clone().unwrap_or_default();
-            let topic = find(broker, data, version);
+            let topic = find_topic(broker, data, version);
             parts.push(PartitionAppend { topic, partition: partition.index, records, verification_guard: *proof });
         }
     }
@@ -137,12 +137,12 @@ fn read(broker: &Broker, call: &Call<ProduceRequest>, admitted: &Admissions) -> 
         acks: request.acks,
         timeout: Duration::from_millis(request.timeout_ms.max(0) as u64),
         version,
-        internal_topics_allowed: call.header.client_id.as_deref() == Some(ADMIN_CLIENT),
+        internal_topics_allowed: call.header.client_id.as_deref() == Some(ADMIN_CLIENT_ID),
         partitions: parts,
     }
 }
 
-fn find(
+fn find_topic(
     broker: &Broker,
     data: &TopicProduceData,
     version: i16,
@@ -155,35 +155,35 @@ fn find(
     }
 }
 
-fn transactional(records: &Bytes) -> Option<BatchHeader> {
+fn transactional_header(records: &Bytes) -> Option<BatchHeader> {
     BatchHeader::parse_transactional(records)
 }
 
-fn any_transactional(request: &ProduceRequest) -> bool {
+fn has_transactional_records(request: &ProduceRequest) -> bool {
     let mut parts = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
-    parts.any(|part| part.records.as_ref().is_some_and(|records| transactional(records).is_some()))
+    parts.any(|part| part.records.as_ref().is_some_and(|records| transactional_header(records).is_some()))
 }
 
 /// A partition's answer: of its append, or what it was refused with before.
-enum Answered<'a> {
+enum PartitionOutcome<'a> {
     Appended(PartitionAppendResult),
-    Refused(&'a ProduceRefusal),
+    Rejected(&'a PartitionProduceError),
 }
 
 /// Both kinds of answers, in the request's order.
-fn answered(admitted: &Admissions, outcomes: Vec<PartitionAppendResult>) -> impl Iterator<Item = Answered<'_>> {
+fn merge_outcomes(admitted: &Enrollments, outcomes: Vec<PartitionAppendResult>) -> impl Iterator<Item = PartitionOutcome<'_>> {
     let mut admitted = admitted.iter();
     let mut outcomes = outcomes.into_iter();
     std::iter::from_fn(move || match admitted.next() {
-        Some(Err(refusal)) => Some(Answered::Refused(refusal)),
-        Some(Ok(_)) | None => outcomes.next().map(Answered::Appended),
+        Some(Err(refusal)) => Some(PartitionOutcome::Rejected(refusal)),
+        Some(Ok(_)) | None => outcomes.next().map(PartitionOutcome::Appended),
     })
 }
 
-fn reply(
+fn to_reply(
     broker: &Broker,
     call: &Call<ProduceRequest>,
-    admitted: &Admissions,
+    admitted: &Enrollments,
     outcomes: Vec<PartitionAppendResult>,
 ) -> Reply {
     let mut failure = None;
@@ -197,8 +197,8 @@ fn reply(
         failure = Some(error.to_string());
     }
     let version = call.header.version;
-    let mut leaders = Leaders::new(broker, &call.listener);
-    let mut answers = answered(admitted, outcomes);
+    let mut leaders = LeaderHints::new(broker, &call.listener);
+    let mut answers = merge_outcomes(admitted, outcomes);
     let responses = call.request.topic_data.iter().map(|topic| TopicProduceResponse {
         name: topic.name.clone(),
         topic_id: topic.topic_id,
@@ -207,13 +207,13 @@ fn reply(
             .iter()
             .zip(&mut answers)
             .map(|(part, answer)| match answer {
-                Answered::Refused(refusal) => shape_refused(
-                    PartitionProduceResponse { index: part.index, ..nothing() },
+                PartitionOutcome::Rejected(refusal) => with_error(
+                    PartitionProduceResponse { index: part.index, ..empty_partition_response() },
                     refusal,
                 ),
-                Answered::Appended(outcome) => {
-                    let name = || name(broker, topic, version);
-                    shape(name, part.index, &outcome, version, &mut leaders)
+                PartitionOutcome::Appended(outcome) => {
+                    let name = || topic_name(broker, topic, version);
+                    partition_response(name, part.index, &outcome, version, &mut leaders)
                 }
             })
             .collect(),
@@ -228,15 +228,15 @@ fn reply(
     let node_endpoints = node_endpoints.collect();
     let response = ProduceResponse { responses, throttle_time_ms: 0, node_endpoints };
     match failure {
-        None => answer(broker, &call.header, &response),
-        Some(failure) => close(broker, call, &response, failure),
+        None => encode_response(broker, &call.header, &response),
+        Some(failure) => close_connection(broker, call, &response, failure),
     }
 }
 
 /// A producer that wants no answer learns of a failure by losing its connection, and the operator
 /// by the error codes that the answer would have had.
 #[cold]
-fn close(
+fn close_connection(
     broker: &Broker,
     call: &Call<ProduceRequest>,
     response: &ProduceResponse,
@@ -247,7 +247,7 @@ fn close(
 }
 
 /// The topic's name for sentences that show it.
-fn name(broker: &Broker, topic: &TopicProduceData, version: i16) -> String {
+fn topic_name(broker: &Broker, topic: &TopicProduceData, version: i16) -> String {
     if version < 13 {
         return topic.name.to_string();
     }
@@ -255,12 +255,12 @@ fn name(broker: &Broker, topic: &TopicProduceData, version: i16) -> String {
     known.map(|topic| topic.name.to_string()).unwrap_or_default()
 }
 
-fn shape(
+fn partition_response(
     topic: impl FnOnce() -> String,
     index: i32,
     outcome: &PartitionAppendResult,
     version: i16,
-    leaders: &mut Leaders<'_>,
+    leaders: &mut LeaderHints<'_>,
 ) -> PartitionProduceResponse {
     let shaped = PartitionProduceResponse {
         index,
@@ -270,38 +270,38 @@ fn shape(
         ..PartitionProduceResponse::default()
     };
     let Err(error) = &outcome.result else { return shaped };
-    let refusal = border::produce_refusal(error, &format_args!("{}-{index}", topic()));
-    let mut shaped = shape_refused(shaped, &refusal);
+    let refusal = border::produce_error(error, &format_args!("{}-{index}", topic()));
+    let mut shaped = with_error(shaped, &refusal);
     if version >= 10
-        && let Some((leader_id, leader_epoch)) = leaders.of(error)
+        && let Some((leader_id, leader_epoch)) = leaders.record_leader(error)
     {
         shaped.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
     }
     shaped
 }
 
-fn shape_refused(
+fn with_error(
     shaped: PartitionProduceResponse,
-    refusal: &ProduceRefusal,
+    refusal: &PartitionProduceError,
 ) -> PartitionProduceResponse {
-    let records = refusal.records.iter().map(|(batch_index, message)| {
-        let batch_index_error_message = message.as_deref().map(text);
+    let records = refusal.record_errors.iter().map(|(batch_index, message)| {
+        let batch_index_error_message = message.as_deref().map(wire_str);
         BatchIndexAndErrorMessage { batch_index: *batch_index, batch_index_error_message }
     });
     PartitionProduceResponse {
         error_code: refusal.code as i16,
-        error_message: refusal.message.as_deref().map(text),
+        error_message: refusal.message.as_deref().map(wire_str),
         record_errors: records.collect(),
         ..shaped
     }
 }
 
 /// Of a partition that nothing was appended to.
-fn nothing() -> PartitionProduceResponse {
+fn empty_partition_response() -> PartitionProduceResponse {
     PartitionProduceResponse { base_offset: NO_OFFSET, ..PartitionProduceResponse::default() }
 }
 
-fn refuse_all(
+fn reject_request(
     broker: &Broker,
     call: &Call<ProduceRequest>,
     code: ErrorCode,
@@ -316,14 +316,14 @@ fn refuse_all(
             .map(|part| PartitionProduceResponse {
                 index: part.index,
                 error_code: code as i16,
-                error_message: message.map(text),
-                ..nothing()
+                error_message: message.map(wire_str),
+                ..empty_partition_response()
             })
             .collect(),
     });
     let response = ProduceResponse { responses: responses.collect(), ..Default::default() };
     match call.request.acks {
-        0 => close(broker, call, &response, code.to_string()),
-        _ => answer(broker, &call.header, &response),
+        0 => close_connection(broker, call, &response, code.to_string()),
+        _ => encode_response(broker, &call.header, &response),
     }
 }

@@ -4,7 +4,7 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::shape::{shared, shared_option, text_option};
+use crate::broker::shape::{arc_str, optional_arc_str, optional_wire_str};
 use crate::coordinator::group::{GroupClientError, SyncParams};
 use crate::protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use crate::security::{Access, Operation, Resource};
@@ -25,10 +25,10 @@ impl Handler for Api {
             let code = border::group_code(&GroupClientError::InconsistentProtocol.into());
             return SyncGroupResponse::default().with_error_code(code as i16);
         }
-        match broker.groups.sync_group(read(request)).await {
+        match broker.groups.sync_group(to_params(request)).await {
             Ok(synced) => SyncGroupResponse::default()
-                .with_protocol_type(text_option(synced.protocol_type.as_ref()))
-                .with_protocol_name(text_option(synced.protocol_name.as_ref()))
+                .with_protocol_type(optional_wire_str(synced.protocol_type.as_ref()))
+                .with_protocol_name(optional_wire_str(synced.protocol_name.as_ref()))
                 .with_assignment(synced.assignment),
             Err(error) => {
                 SyncGroupResponse::default().with_error_code(border::group_code(&error) as i16)
@@ -37,15 +37,15 @@ impl Handler for Api {
     }
 }
 
-fn read(request: &SyncGroupRequest) -> SyncParams {
+fn to_params(request: &SyncGroupRequest) -> SyncParams {
     let assignments = request.assignments.iter();
     SyncParams {
-        group_id: shared(&request.group_id),
+        group_id: arc_str(&request.group_id),
         generation_id: request.generation_id,
-        member_id: shared(&request.member_id),
-        group_instance_id: shared_option(request.group_instance_id.as_ref()),
-        protocol_type: shared_option(request.protocol_type.as_ref()),
-        protocol_name: shared_option(request.protocol_name.as_ref()),
-        assignments: assignments.map(|a| (shared(&a.member_id), a.assignment.clone())).collect(),
+        member_id: arc_str(&request.member_id),
+        group_instance_id: optional_arc_str(request.group_instance_id.as_ref()),
+        protocol_type: optional_arc_str(request.protocol_type.as_ref()),
+        protocol_name: optional_arc_str(request.protocol_name.as_ref()),
+        assignments: assignments.map(|a| (arc_str(&a.member_id), a.assignment.clone())).collect(),
     }
 }

@@ -5,8 +5,8 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::shape::{shared, shared_option, text};
-use crate::broker::transactions::{Joining, Target, Writer, admit};
+use crate::broker::shape::{arc_str, optional_arc_str, wire_str};
+use crate::broker::transactions::{PartitionEnrollment, EnrollmentTarget, TransactionalWriter, enroll_partitions};
 use crate::common::{ProducerEpoch, ProducerId, TopicId};
 use crate::coordinator::group::{
     OffsetCommitPartition, OffsetCommitTopic, OffsetCommitParams, OffsetTransaction, OffsetTopicResult,
@@ -39,25 +39,25 @@ impl Handler for Api {
     ) -> TxnOffsetCommitResponse {
         let (request, version) = (&call.request, call.header.version);
         let ask = OffsetCommitParams {
-            group_id: shared(&request.group_id),
+            group_id: arc_str(&request.group_id),
             generation_id: request.generation_id_or_member_epoch,
-            member_id: shared(&request.member_id),
-            group_instance_id: shared_option(request.group_instance_id.as_ref()),
+            member_id: arc_str(&request.member_id),
+            group_instance_id: optional_arc_str(request.group_instance_id.as_ref()),
             retention_ms: None,
             supports_group_not_found: version >= 6,
             by_topic_id: version >= 6,
-            topics: request.topics.iter().map(topic).collect(),
+            topics: request.topics.iter().map(to_commit_topic).collect(),
             transaction: None,
         };
-        let outcomes = broker.groups.commit_in_transaction(ask, admitted(broker, request, version));
-        let topics = outcomes.await.iter().map(|topic| shape(topic, version)).collect();
+        let outcomes = broker.groups.commit_in_transaction(ask, enroll_offsets_partition(broker, request, version));
+        let topics = outcomes.await.iter().map(|topic| topic_response(topic, version)).collect();
         TxnOffsetCommitResponse { topics, ..TxnOffsetCommitResponse::default() }
     }
 }
 
 /// Takes the group's partition of `__consumer_offsets` into the transaction, or makes sure that it
 /// is in it.
-async fn admitted(
+async fn enroll_offsets_partition(
     broker: &Broker,
     request: &TxnOffsetCommitRequest,
     version: i16,
@@ -66,30 +66,30 @@ async fn admitted(
     let partition = broker.replicas.partition(GROUP_TOPIC, index).ok_or(RetriableTxnError::NotCoordinator)?;
     let (producer_id, producer_epoch) =
         (ProducerId(request.producer_id), ProducerEpoch(request.producer_epoch));
-    let writer = Writer {
-        transactional_id: shared(&request.transactional_id),
-        owner: ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch },
-        joining: Joining::of_offset_commit(version),
+    let writer = TransactionalWriter {
+        transactional_id: arc_str(&request.transactional_id),
+        producer: ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch },
+        enrollment: PartitionEnrollment::for_offset_commit(version),
     };
-    let admitted = admit(broker, &writer, &[Target { partition, base_sequence: -1 }]).await;
+    let admitted = enroll_partitions(broker, &writer, &[EnrollmentTarget { partition, base_sequence: -1 }]).await;
     let proof = admitted.into_iter().next().unwrap_or(Err(RetriableTxnError::NotCoordinator.into()))?;
     Ok(OffsetTransaction { producer_id, producer_epoch, guard: proof })
 }
 
-fn topic(topic: &TxnOffsetCommitRequestTopic) -> OffsetCommitTopic {
+fn to_commit_topic(topic: &TxnOffsetCommitRequestTopic) -> OffsetCommitTopic {
     let partitions = topic.partitions.iter().map(|partition| OffsetCommitPartition {
         partition: partition.partition_index,
         offset: partition.committed_offset,
         leader_epoch: partition.committed_leader_epoch,
-        metadata: shared_option(partition.committed_metadata.as_ref()),
+        metadata: optional_arc_str(partition.committed_metadata.as_ref()),
     });
-    let (id, name) = (TopicId(topic.topic_id), shared(&topic.name));
+    let (id, name) = (TopicId(topic.topic_id), arc_str(&topic.name));
     OffsetCommitTopic { id, name, partitions: partitions.collect() }
 }
 
-fn shape(topic: &OffsetTopicResult, version: i16) -> TxnOffsetCommitResponseTopic {
+fn topic_response(topic: &OffsetTopicResult, version: i16) -> TxnOffsetCommitResponseTopic {
     let partitions = topic.partitions.iter().map(|(partition_index, outcome)| {
-        let mut error_code = border::group_outcome(outcome);
+        let mut error_code = border::group_result_code(outcome);
         // Clients before 2.0 crash on the other code (KAFKA-7296).
         if version < 2 && error_code == ErrorCode::CoordinatorLoadInProgress as i16 {
             error_code = ErrorCode::CoordinatorNotAvailable as i16;
@@ -97,7 +97,7 @@ fn shape(topic: &OffsetTopicResult, version: i16) -> TxnOffsetCommitResponseTopi
         TxnOffsetCommitResponsePartition { partition_index: *partition_index, error_code }
     });
     TxnOffsetCommitResponseTopic {
-        name: text(&topic.name),
+        name: wire_str(&topic.name),
         topic_id: topic.id.0,
         partitions: partitions.collect(),
     }

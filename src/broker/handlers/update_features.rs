@@ -4,7 +4,7 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::shape::text;
+use crate::broker::shape::wire_str;
 use crate::controller::{FeatureUpdate, UpdateFeaturesParams};
 use crate::protocol::messages::update_features_request::FeatureUpdateKey;
 use crate::protocol::messages::update_features_response::UpdatableFeatureResult;
@@ -23,17 +23,17 @@ impl Handler for Api {
     async fn handle(broker: &Broker, call: &Call<UpdateFeaturesRequest>) -> UpdateFeaturesResponse {
         let request = &call.request;
         let ask = UpdateFeaturesParams {
-            updates: request.feature_updates.iter().map(read).collect(),
+            updates: request.feature_updates.iter().map(to_feature_update).collect(),
             validate_only: request.validate_only,
         };
         let answer = UpdateFeaturesResponse::default();
-        match broker.ask_controller(ask, broker.request_timeout_ms()).await {
+        match broker.call_controller(ask, broker.request_timeout_ms()).await {
             Ok(Ok(())) if call.header.version <= 1 => {
                 let done = request.feature_updates.iter().map(|update| {
                     UpdatableFeatureResult::default()
                         .with_feature(update.feature.clone())
                         // Kafka's text for "no error".
-                        .with_error_message(Some(text("NONE")))
+                        .with_error_message(Some(wire_str("NONE")))
                 });
                 answer.with_error_message(None).with_results(done.collect())
             }
@@ -45,10 +45,10 @@ impl Handler for Api {
                 );
                 answer
                     .with_error_code(border::controller_code(&refusal) as i16)
-                    .with_error_message(Some(text(&message)))
+                    .with_error_message(Some(wire_str(&message)))
             }
             Err(error) => {
-                answer.with_error_code(border::ask_code(&error) as i16).with_error_message(None)
+                answer.with_error_code(border::controller_call_code(&error) as i16).with_error_message(None)
             }
         }
     }
@@ -56,7 +56,7 @@ impl Handler for Api {
 
 /// v0 has no upgrade type, so that it is the default, an upgrade: like Kafka's controller it does
 /// not look at `allow_downgrade`.
-fn read(update: &FeatureUpdateKey) -> FeatureUpdate {
+fn to_feature_update(update: &FeatureUpdateKey) -> FeatureUpdate {
     FeatureUpdate {
         feature: update.feature.to_string(),
         level: update.max_version_level,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::shape::{shared, text};
+use crate::broker::shape::{arc_str, wire_str};
 use crate::common::{ProducerEpoch, ProducerId, TopicName, TopicPartition, TxnEnd};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::transactions::{
@@ -29,23 +29,23 @@ impl Handler for Api {
         call: &Call<WriteTxnMarkersRequest>,
     ) -> WriteTxnMarkersResponse {
         let markers = &call.request.markers;
-        let ends: Vec<(TopicPartition, TxnEnd)> = markers.iter().flat_map(ends).collect();
+        let ends: Vec<(TopicPartition, TxnEnd)> = markers.iter().flat_map(partition_markers).collect();
         let codes = broker.markers.write(ends.clone()).await;
         // Kafka answers by producer; of a partition that is named twice the last counts.
-        let of_each = markers.iter().map(|marker| (marker.producer_id, ByTopic::new()));
-        let mut results: BTreeMap<i64, ByTopic> = of_each.collect();
+        let of_each = markers.iter().map(|marker| (marker.producer_id, CodesByTopic::new()));
+        let mut results: BTreeMap<i64, CodesByTopic> = of_each.collect();
         for ((partition, end), code) in ends.into_iter().zip(codes) {
             let topics = results.entry(end.producer_id.0).or_default();
             topics.entry(partition.topic).or_default().insert(partition.partition, code);
         }
-        WriteTxnMarkersResponse { markers: results.into_iter().map(shape).collect() }
+        WriteTxnMarkersResponse { markers: results.into_iter().map(marker_result).collect() }
     }
 }
 
 /// What became of one producer's markers.
-type ByTopic = BTreeMap<TopicName, BTreeMap<i32, ErrorCode>>;
+type CodesByTopic = BTreeMap<TopicName, BTreeMap<i32, ErrorCode>>;
 
-fn ends(marker: &WritableTxnMarker) -> impl Iterator<Item = (TopicPartition, TxnEnd)> + '_ {
+fn partition_markers(marker: &WritableTxnMarker) -> impl Iterator<Item = (TopicPartition, TxnEnd)> + '_ {
     let end = TxnEnd {
         producer_id: ProducerId(marker.producer_id),
         producer_epoch: ProducerEpoch(marker.producer_epoch),
@@ -54,20 +54,20 @@ fn ends(marker: &WritableTxnMarker) -> impl Iterator<Item = (TopicPartition, Txn
         transaction_version: marker.transaction_version.into(),
     };
     let partitions = marker.topics.iter().flat_map(|topic| {
-        let name = shared(&topic.name);
+        let name = arc_str(&topic.name);
         let all = topic.partition_indexes.iter();
         all.map(move |index| TopicPartition::new(name.clone(), *index))
     });
     partitions.map(move |partition| (partition, end))
 }
 
-fn shape((producer_id, topics): (i64, ByTopic)) -> WritableTxnMarkerResult {
+fn marker_result((producer_id, topics): (i64, CodesByTopic)) -> WritableTxnMarkerResult {
     let partition = |(partition_index, code)| WritableTxnMarkerPartitionResult {
         partition_index,
         error_code: code as i16,
     };
     let topics = topics.into_iter().map(|(name, partitions)| WritableTxnMarkerTopicResult {
-        name: text(&name),
+        name: wire_str(&name),
         partitions: partitions.into_iter().map(partition).collect(),
     });
     WritableTxnMarkerResult { producer_id, topics: topics.collect() }
