@@ -30,10 +30,10 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "DIR")]
     data_dir: Option<String>,
     /// Listen for clients on this port; 0 picks a free one
-    #[arg(long, value_name = "N", value_parser = port)]
+    #[arg(long, value_name = "N", value_parser = parse_port)]
     pub port: Option<u16>,
     /// Serve /health and /metrics on this port; 0 picks a free one, -1 is none (ottla.http.port)
-    #[arg(long, value_name = "N", value_parser = http_port, allow_negative_numbers = true)]
+    #[arg(long, value_name = "N", value_parser = parse_http_port, allow_negative_numbers = true)]
     http_port: Option<i32>,
     /// Create a topic before the broker is ready; may be given several times (OTTLA_TOPICS)
     #[arg(long, value_name = "NAME[:PARTITIONS[:REPLICAS]][:KEY=VALUE]...")]
@@ -83,20 +83,20 @@ impl FromStr for Setting {
     }
 }
 
-fn port(text: &str) -> Result<u16, String> {
+fn parse_port(text: &str) -> Result<u16, String> {
     text.parse().map_err(|_| "a port is a number from 0 to 65535".to_owned())
 }
 
-fn http_port(text: &str) -> Result<i32, String> {
+fn parse_http_port(text: &str) -> Result<i32, String> {
     if text == "-1" {
         return Ok(-1);
     }
     let wrong = |_| "a port is a number from 0 to 65535, or -1 for no HTTP at all".to_owned();
-    port(text).map(i32::from).map_err(wrong)
+    parse_port(text).map(i32::from).map_err(wrong)
 }
 
 /// What the arguments ask for.
-pub(super) enum Asked {
+pub(super) enum Invocation {
     Run(Arguments),
     Healthcheck { bootstrap: Option<String> },
     Show(String),
@@ -104,10 +104,10 @@ pub(super) enum Asked {
 
 /// # Errors
 /// [`Failure`] with exit code 2.
-pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Asked, Failure> {
+pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Invocation, Failure> {
     match Arguments::try_parse_from(arguments) {
         Ok(Arguments { command: Some(Subcommand::Healthcheck { bootstrap }), .. }) => {
-            Ok(Asked::Healthcheck { bootstrap })
+            Ok(Invocation::Healthcheck { bootstrap })
         }
         // Where the tools are built in, they have taken their command lines before this.
         Ok(Arguments { command: Some(Subcommand::Tools { .. }), .. }) => {
@@ -116,13 +116,13 @@ pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Ask
                 false => "this binary was built without the feature `tools`",
             }))
         }
-        Ok(arguments) => Ok(Asked::Run(arguments)),
+        Ok(arguments) => Ok(Invocation::Run(arguments)),
         Err(error)
             if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) =>
         {
-            Ok(Asked::Show(error.render().to_string()))
+            Ok(Invocation::Show(error.render().to_string()))
         }
-        Err(error) => Err(failure(&error)),
+        Err(error) => Err(usage_failure(&error)),
     }
 }
 
@@ -147,7 +147,7 @@ impl Arguments {
 }
 
 /// clap's error in the form of the house.
-fn failure(error: &clap::Error) -> Failure {
+fn usage_failure(error: &clap::Error) -> Failure {
     let context = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => Some(text.as_str()),
         Some(ContextValue::Strings(texts)) => texts.first().map(String::as_str),

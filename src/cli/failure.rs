@@ -10,14 +10,14 @@ pub struct Failure {
     /// 2 for wrong use, 1 for a failure.
     pub exit_code: u8,
     message: String,
-    at: Option<String>,
+    location: Option<String>,
     hint: Option<String>,
 }
 
 impl Failure {
     /// The program was told something that it cannot do: exit code 2.
     pub fn usage(message: impl fmt::Display) -> Self {
-        Self { exit_code: 2, message: message.to_string(), at: None, hint: None }
+        Self { exit_code: 2, message: message.to_string(), location: None, hint: None }
     }
 
     /// The program could not do what it was told: exit code 1.
@@ -28,7 +28,7 @@ impl Failure {
     /// Where: a file and line, an argument, an address.
     #[must_use]
     pub fn at(self, place: impl fmt::Display) -> Self {
-        Self { at: Some(place.to_string()), ..self }
+        Self { location: Some(place.to_string()), ..self }
     }
 
     /// The way out.
@@ -41,7 +41,7 @@ impl Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "error: {}", self.message)?;
-        if let Some(at) = &self.at {
+        if let Some(at) = &self.location {
             write!(f, "\n   at: {at}")?;
         }
         if let Some(hint) = &self.hint {

@@ -10,9 +10,9 @@ use super::failure::Failure;
 use crate::env::{Env, Stream};
 
 /// Longest wait for connection and both answers together.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// No answer to these two requests of a sane broker is larger.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 const METADATA: i16 = 3;
 const API_VERSIONS: i16 = 18;
@@ -22,10 +22,10 @@ const API_VERSIONS: i16 = 18;
 /// # Errors
 /// [`Failure`] with exit code 1.
 pub async fn healthcheck(env: &Env, bootstrap: &str) -> Result<String, Failure> {
-    let deadline = env.clock.deadline_in(PATIENCE);
+    let deadline = env.clock.deadline_in(TIMEOUT);
     let asked = async {
         let mut stream = env.net.connect(bootstrap).await?;
-        ask(&mut stream).await
+        probe(&mut stream).await
     };
     match env.clock.timeout_at(deadline, asked).await {
         Some(Ok(line)) => Ok(line),
@@ -36,16 +36,16 @@ pub async fn healthcheck(env: &Env, bootstrap: &str) -> Result<String, Failure> 
     }
 }
 
-async fn ask(stream: &mut Stream) -> io::Result<String> {
+async fn probe(stream: &mut Stream) -> io::Result<String> {
     let versions = call(stream, API_VERSIONS, 0, &[]).await?;
     match (&versions[..]).try_get_i16() {
         Ok(0) => {}
-        Ok(code) => return Err(wrong(&format!("ApiVersions answered error {code}"))),
-        Err(_) => return Err(wrong("the answer to ApiVersions is cut")),
+        Ok(code) => return Err(invalid_response(&format!("ApiVersions answered error {code}"))),
+        Err(_) => return Err(invalid_response("the answer to ApiVersions is cut")),
     }
     // No topics, and none to be created.
     let metadata = call(stream, METADATA, 4, &[0, 0, 0, 0, 0]).await?;
-    read_metadata(&metadata).ok_or_else(|| wrong("the answer to Metadata makes no sense"))
+    read_metadata(&metadata).ok_or_else(|| invalid_response("the answer to Metadata makes no sense"))
 }
 
 /// Sends one request with header version 1 and an empty client id; returns the answer's body.
@@ -59,13 +59,13 @@ async fn call(stream: &mut Stream, key: i16, version: i16, body: &[u8]) -> io::R
     frame.put_slice(body);
     stream.write_all(&frame).await?;
     let size = usize::try_from(stream.read_i32().await?).unwrap_or(usize::MAX);
-    if !(4..=ANSWER_BYTES_MAX).contains(&size) {
-        return Err(wrong("what answers there is no Kafka broker"));
+    if !(4..=RESPONSE_BYTES_MAX).contains(&size) {
+        return Err(invalid_response("what answers there is no Kafka broker"));
     }
     let mut answer = vec![0; size];
     stream.read_exact(&mut answer).await?;
     if (&answer[..]).get_i32() != i32::from(key) {
-        return Err(wrong("the answer belongs to another request"));
+        return Err(invalid_response("the answer belongs to another request"));
     }
     answer.drain(..4);
     Ok(answer)
@@ -77,23 +77,23 @@ fn read_metadata(mut answer: &[u8]) -> Option<String> {
     let brokers = answer.try_get_i32().ok().filter(|brokers| *brokers > 0)?;
     for _ in 0..brokers {
         answer.try_get_i32().ok()?;
-        text(&mut answer)??;
+        read_nullable_string(&mut answer)??;
         answer.try_get_i32().ok()?;
-        text(&mut answer)?;
+        read_nullable_string(&mut answer)?;
     }
-    let cluster = text(&mut answer)?.unwrap_or_default();
+    let cluster = read_nullable_string(&mut answer)?.unwrap_or_default();
     Some(format!("healthy: cluster {cluster}, brokers {brokers}"))
 }
 
 /// A nullable string: `None` when it is cut, `Some(None)` for null.
-fn text(bytes: &mut &[u8]) -> Option<Option<String>> {
+fn read_nullable_string(bytes: &mut &[u8]) -> Option<Option<String>> {
     let Ok(size) = usize::try_from(bytes.try_get_i16().ok()?) else { return Some(None) };
     let text = bytes.get(..size)?;
     *bytes = &bytes[size..];
     Some(Some(String::from_utf8_lossy(text).into_owned()))
 }
 
-fn wrong(reason: &str) -> io::Error {
+fn invalid_response(reason: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     /// Answers two requests with these bodies, in a frame with the request's correlation id.
-    async fn answers(mut stream: Stream, bodies: [Vec<u8>; 2]) {
+    async fn respond(mut stream: Stream, bodies: [Vec<u8>; 2]) {
         for body in bodies {
             let Ok(size) = stream.read_i32().await else { return };
             let mut request = vec![0; size as usize];
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_broker_is_healthy_when_both_answers_say_so() {
+    async fn a_broker_is_healthy_when_both_responses_are_valid() {
         #[rustfmt::skip]
         let table = [
             (vec![0, 0],  metadata(1), "healthy: cluster Xy, brokers 1"),
@@ -146,11 +146,11 @@ mod tests {
             let (mut near, far) = Stream::pair(4096);
             let (got, ()) = tokio::join!(
                 async {
-                    let got = ask(&mut near).await.unwrap_or_else(|error| error.to_string());
+                    let got = probe(&mut near).await.unwrap_or_else(|error| error.to_string());
                     drop(near);
                     got
                 },
-                answers(far, [versions.clone(), metadata])
+                respond(far, [versions.clone(), metadata])
             );
             assert_eq!(got, line, "{versions:?}");
         }

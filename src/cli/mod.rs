@@ -20,7 +20,7 @@ pub use topics::TopicSpec;
 
 use crate::config::{self, BrokerConfig, ConfigWarnings, ConfigOrigin, StartupSources};
 use crate::env::{Files, Random};
-use arguments::{Arguments, Asked};
+use arguments::{Arguments, Invocation};
 use topics::TopicList;
 
 const TOPICS_VARIABLE: &str = "OTTLA_TOPICS";
@@ -88,7 +88,7 @@ pub fn parse(
     around: &ProcessContext,
 ) -> Result<Command, Failure> {
     let mut words: Vec<_> = arguments.into_iter().collect();
-    let (mut sources, unreadable) = environment(around);
+    let (mut sources, unreadable) = read_environment(around);
     let default_log_dir = if sources.is_image() { "/opt/kafka/logs" } else { "logs" };
     let log_dir = sources.variable("LOG_DIR").unwrap_or(default_log_dir);
     let (log, mut daemon) = (Path::new(log_dir).join("kafkaServer.out"), None);
@@ -100,13 +100,13 @@ pub fn parse(
         (words, daemon) = (script.arguments, script.daemon);
     }
     let arguments = match arguments::parse(words)? {
-        Asked::Run(arguments) => arguments,
-        Asked::Healthcheck { bootstrap } => {
+        Invocation::Run(arguments) => arguments,
+        Invocation::Healthcheck { bootstrap } => {
             let own = || sources.is_image().then(|| image::published_address(&around.files))?;
             let bootstrap = bootstrap.or_else(own).unwrap_or_else(|| "localhost:9092".to_owned());
             return Ok(Command::Healthcheck { bootstrap });
         }
-        Asked::Show(text) => return Ok(Command::Show(text)),
+        Invocation::Show(text) => return Ok(Command::Show(text)),
     };
     add_arguments(&mut sources, &arguments, around)?;
     let (config, notices) = config::load(&sources)?;
@@ -117,21 +117,21 @@ pub fn parse(
     }
     let run = NodeOptions { config, notices, topics, is_ephemeral: arguments.ephemeral, is_image };
     Ok(match daemon {
-        _ if arguments.print_config => Command::Show(printed_config(&run)),
+        _ if arguments.print_config => Command::Show(format_config(&run)),
         Some(arguments) => Command::Daemon { arguments, log },
         None => Command::Run(Box::new(run)),
     })
 }
 
 /// A start from these settings no longer sees the cause of the image's warnings, so they go along.
-fn printed_config(run: &NodeOptions) -> String {
+fn format_config(run: &NodeOptions) -> String {
     let warnings = run.notices.container.iter().flat_map(|warning| warning.split(['\r', '\n']));
     let comments: Vec<_> = warnings.map(|line| format!("# warning: {line}\n")).collect();
     comments.concat() + &run.config.static_properties()
 }
 
 /// The variables as a source of settings, and the names of those whose values are not UTF-8.
-fn environment(around: &ProcessContext) -> (StartupSources, Vec<String>) {
+fn read_environment(around: &ProcessContext) -> (StartupSources, Vec<String>) {
     let (mut variables, mut unreadable) = (Vec::new(), Vec::new());
     for (name, value) in &around.variables {
         let name = name.to_string_lossy().into_owned();

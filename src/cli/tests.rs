@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn around(variables: &[(&str, &str)]) -> ProcessContext {
+fn context_with(variables: &[(&str, &str)]) -> ProcessContext {
     ProcessContext {
         variables: variables.iter().map(|(n, v)| (n.into(), v.into())).collect(),
         files: Files::Real,
@@ -15,16 +15,16 @@ fn parse_line(line: &str, around: &ProcessContext) -> Result<Command, Failure> {
     parse(words.map(OsString::from), around)
 }
 
-fn run(line: &str) -> NodeOptions {
-    match parse_line(line, &around(&[])) {
+fn parse_options(line: &str) -> NodeOptions {
+    match parse_line(line, &context_with(&[])) {
         Ok(Command::Run(run)) => *run,
         Ok(other) => panic!("{other:?}"),
         Err(failure) => panic!("{failure}"),
     }
 }
 
-fn failure(line: &str) -> String {
-    match parse_line(line, &around(&[])) {
+fn failure_text(line: &str) -> String {
+    match parse_line(line, &context_with(&[])) {
         Ok(command) => panic!("{line}: {command:?}"),
         Err(failure) => format!("{failure}\n(exit code {})", failure.exit_code),
     }
@@ -32,7 +32,7 @@ fn failure(line: &str) -> String {
 
 #[test]
 fn without_arguments_it_is_a_broker_on_localhost_9092() {
-    let NodeOptions { config, notices, topics, is_ephemeral, .. } = run("");
+    let NodeOptions { config, notices, topics, is_ephemeral, .. } = parse_options("");
     assert_eq!(config.listeners.client[0].to_string(), "PLAINTEXT://localhost:9092");
     assert_eq!(config.listeners.advertised, config.listeners.client);
     assert_eq!(config.listeners.controller, []);
@@ -44,8 +44,8 @@ fn without_arguments_it_is_a_broker_on_localhost_9092() {
 }
 
 #[test]
-fn arguments_stand_over_everything() {
-    let run = run("--port 0 --http-port 8080 --data-dir /d --topic a --topic b:3:2 \
+fn arguments_override_all_other_sources() {
+    let run = parse_options("--port 0 --http-port 8080 --data-dir /d --topic a --topic b:3:2 \
                    --set num.partitions=7 --set num.partitions=8");
     assert_eq!(run.config.listeners.client[0].port, 0);
     assert_eq!(run.config.ottla.http_port, 8080);
@@ -62,16 +62,16 @@ fn arguments_stand_over_everything() {
 
 #[test]
 fn an_ephemeral_node_keeps_its_data_in_a_new_directory() {
-    let run = run("--ephemeral");
+    let run = parse_options("--ephemeral");
     assert!(run.is_ephemeral);
     assert_eq!(run.config.log.directories(), ["/tmp/ottla-1"]);
 }
 
 #[test]
 fn another_port_also_frees_the_http_port() {
-    assert_eq!(run("--port 9093").config.ottla.http_port, 0);
-    assert_eq!(run("--port 9093 --http-port -1").config.ottla.http_port, -1);
-    assert_eq!(run("--port 9093 --set ottla.http.port=1").config.ottla.http_port, 1);
+    assert_eq!(parse_options("--port 9093").config.ottla.http_port, 0);
+    assert_eq!(parse_options("--port 9093 --http-port -1").config.ottla.http_port, -1);
+    assert_eq!(parse_options("--port 9093 --set ottla.http.port=1").config.ottla.http_port, 1);
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn healthcheck_has_a_default_address() {
     for (line, address) in
         [("healthcheck", "localhost:9092"), ("healthcheck --bootstrap h:1", "h:1")]
     {
-        match parse_line(line, &around(&[])) {
+        match parse_line(line, &context_with(&[])) {
             Ok(Command::Healthcheck { bootstrap }) => assert_eq!(bootstrap, address),
             other => panic!("{other:?}"),
         }
@@ -88,7 +88,7 @@ fn healthcheck_has_a_default_address() {
 
 #[test]
 fn help_and_version_are_shown() {
-    let shown = |line| match parse_line(line, &around(&[])) {
+    let shown = |line| match parse_line(line, &context_with(&[])) {
         Ok(Command::Show(text)) => text,
         other => panic!("{other:?}"),
     };
@@ -97,7 +97,7 @@ fn help_and_version_are_shown() {
 }
 
 #[test]
-fn wrong_arguments_are_told_in_the_house_s_form() {
+fn invalid_arguments_are_reported_with_a_hint() {
     let lines = [
         "--prot 1",
         "--nothing",
@@ -113,12 +113,12 @@ fn wrong_arguments_are_told_in_the_house_s_form() {
         "--config /no/such/file",
     ];
     let told: Vec<_> =
-        lines.iter().map(|line| format!("$ ottla {line}\n{}", failure(line))).collect();
+        lines.iter().map(|line| format!("$ ottla {line}\n{}", failure_text(line))).collect();
     insta::assert_snapshot!("wrong_arguments", told.join("\n\n"));
 }
 
 #[test]
-fn wrong_settings_are_told_with_place_and_way_out() {
+fn invalid_settings_are_reported_with_their_origin_and_a_hint() {
     let lines = [
         "--set num.partition=3",
         "--set zookeeper.connect=x",
@@ -142,7 +142,7 @@ fn wrong_settings_are_told_with_place_and_way_out() {
         "--port 1 --set listeners=PLAINTEXT://:1,SSL://:2",
     ];
     let told: Vec<_> =
-        lines.iter().map(|line| format!("$ ottla {line}\n{}", failure(line))).collect();
+        lines.iter().map(|line| format!("$ ottla {line}\n{}", failure_text(line))).collect();
     insta::assert_snapshot!("wrong_settings", told.join("\n\n"));
 }
 
@@ -151,20 +151,20 @@ fn a_wrong_line_of_the_file_is_named() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("server.properties");
     Files::Real.write(&path, b"# mine\nnum.partitions=3\nlog.retention.ms=soon\n").unwrap();
-    let told = failure(&format!("--config {}", path.display()));
+    let told = failure_text(&format!("--config {}", path.display()));
     let told = told.replace(&dir.path().display().to_string(), "DIR");
     insta::assert_snapshot!("wrong_file", told);
 }
 
 #[test]
-fn a_configuration_without_an_end_is_refused() {
+fn an_endless_configuration_file_is_rejected() {
     let provider = "--set config.providers=p --set config.providers.p.class=org.apache.kafka.common.config.provider";
     for line in [
         "--config /dev/zero".to_owned(),
         format!("{provider}.FileConfigProvider --set broker.rack=${{p:/dev/zero:rack}}"),
         format!("{provider}.DirectoryConfigProvider --set broker.rack=${{p:/dev:zero}}"),
     ] {
-        assert!(failure(&line).contains("it is larger than"), "{line}");
+        assert!(failure_text(&line).contains("it is larger than"), "{line}");
     }
 }
 
@@ -173,14 +173,14 @@ fn a_variable_of_ours_that_is_not_utf8_is_named() {
     use std::os::unix::ffi::OsStringExt;
     let latin1 = |name: &str| (name.into(), OsString::from_vec(b"/m\xfcll".to_vec()));
     let variables = ["KAFKA_LOG_DIRS", "HOME"].map(latin1).to_vec();
-    let command = parse_line("", &ProcessContext { variables, ..around(&[]) });
+    let command = parse_line("", &ProcessContext { variables, ..context_with(&[]) });
     let Ok(Command::Run(run)) = command else { panic!("it starts") };
     assert_eq!(run.notices.non_utf8_variables, ["KAFKA_LOG_DIRS"]);
 }
 
 #[test]
-fn a_topic_of_the_arguments_stands_over_that_of_the_environment() {
-    let around = around(&[("OTTLA_TOPICS", "a:2\nb:3")]);
+fn a_topic_argument_overrides_the_same_topic_in_the_environment() {
+    let around = context_with(&[("OTTLA_TOPICS", "a:2\nb:3")]);
     let Ok(Command::Run(run)) = parse_line("--topic b:5", &around) else { panic!() };
     let topics: Vec<_> = run.topics.iter().map(|it| (it.name.as_str(), it.partitions)).collect();
     assert_eq!(topics, [("a", Some(2)), ("b", Some(5))]);
@@ -190,7 +190,7 @@ fn a_topic_of_the_arguments_stands_over_that_of_the_environment() {
 fn kafkas_start_script_takes_its_file_and_overrides_but_not_kafkas_variables() {
     let files = Files::with_contents(&[("/k/s.properties", "num.partitions=3\nnode.id=4")]);
     let variables = [("KAFKA_NUM_PARTITIONS", "9"), ("OTTLA_HTTP_PORT", "1"), ("LOG_DIR", "/l")];
-    let around = ProcessContext { files, ..around(&variables) };
+    let around = ProcessContext { files, ..context_with(&variables) };
     let parse = |line: String| parse(line.split(' ').map(OsString::from), &around);
     for script in ["/bin/kafka-server-start.sh", "kafka-server-start", "ottla tools server-start"] {
         let line = format!("{script} /k/s.properties --override node.id=5 --override=port=1");

@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use crate::config::{ConfigMap, topic, strip_quotes};
 
-const FORM: &str = "write NAME[:PARTITIONS[:REPLICAS]][:KEY=VALUE]..., such as orders:3 or \
+const SYNTAX_HINT: &str = "write NAME[:PARTITIONS[:REPLICAS]][:KEY=VALUE]..., such as orders:3 or \
                     users:1:cleanup.policy=compact, with numbers from 1 on";
 
 /// A topic that is created at the start unless it exists.
@@ -44,25 +44,25 @@ impl FromStr for TopicSpec {
         let fields: Vec<_> = text.split(':').map(str::trim).collect();
         let first_setting = fields.iter().position(|field| field.contains('='));
         let (head, settings) = fields.split_at(first_setting.unwrap_or(fields.len()));
-        let malformed = || format!("`{text}` is no topic: {FORM}");
+        let malformed = || format!("`{text}` is no topic: {SYNTAX_HINT}");
         let name = head.first().filter(|name| !name.is_empty() && head.len() <= 3);
         let name = (*name.ok_or_else(malformed)?).to_owned();
-        let partitions = number(head.get(1).copied()).ok_or_else(malformed)?;
-        let replicas = number(head.get(2).copied()).ok_or_else(malformed)?;
-        let configs = configs(settings).map_err(|reason| format!("topic `{name}`: {reason}"))?;
+        let partitions = parse_positive(head.get(1).copied()).ok_or_else(malformed)?;
+        let replicas = parse_positive(head.get(2).copied()).ok_or_else(malformed)?;
+        let configs = parse_configs(settings).map_err(|reason| format!("topic `{name}`: {reason}"))?;
         Ok(Self { name, partitions, replicas, configs })
     }
 }
 
 /// `Some(None)` where nothing is written, `None` for what is no number from 1 on.
-fn number<T: FromStr + PartialOrd + From<u8>>(text: Option<&str>) -> Option<Option<T>> {
+fn parse_positive<T: FromStr + PartialOrd + From<u8>>(text: Option<&str>) -> Option<Option<T>> {
     match text {
         None => Some(None),
         Some(text) => text.parse().ok().filter(|number| *number >= T::from(1)).map(Some),
     }
 }
 
-fn configs(fields: &[&str]) -> Result<ConfigMap, String> {
+fn parse_configs(fields: &[&str]) -> Result<ConfigMap, String> {
     let mut configs = ConfigMap::new();
     // A field without `=` continues the value before it: throttled replicas are written `0:1`.
     for setting in fields.chunk_by(|_, next| !next.contains('=')).map(|fields| fields.join(":")) {
