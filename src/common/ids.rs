@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn text_of_another_length_alphabet_or_with_spare_bits_is_no_uuid() {
+    fn uuid_text_with_wrong_length_alphabet_or_trailing_bits_is_rejected() {
         for text in ["", "AAAA", "AAAAAAAAAAAAAAAAAAAAA=", "AAAAAAAAAAAAAAAAAAAAAB"] {
             assert_eq!(parse_uuid(text), Err(ParseUuidError(text.to_owned())));
         }

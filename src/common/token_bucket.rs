@@ -13,15 +13,15 @@ pub struct Quota {
 #[derive(Debug, Default)]
 pub struct TokenBucket {
     debt: f64,
-    updated: Duration,
+    updated_at: Duration,
 }
 
 impl TokenBucket {
     /// Records the use of `amount`, and returns how long to pause until the quota is kept again.
     /// - `now`: time since any fixed moment.
     pub fn record(&mut self, amount: f64, quota: Quota, now: Duration) -> Duration {
-        let paid = now.saturating_sub(self.updated).as_secs_f64() * quota.per_second;
-        (self.debt, self.updated) = ((self.debt - paid).max(0.0) + amount, now);
+        let paid = now.saturating_sub(self.updated_at).as_secs_f64() * quota.per_second;
+        (self.debt, self.updated_at) = ((self.debt - paid).max(0.0) + amount, now);
         let excess = self.debt - quota.per_second * quota.burst.as_secs_f64();
         if excess <= 0.0 {
             return Duration::ZERO;

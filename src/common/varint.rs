@@ -108,7 +108,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn too_long_or_cut_varints_are_refused_and_nothing_is_consumed() {
+    fn overlong_or_truncated_varints_are_rejected_without_consuming_input() {
         #[rustfmt::skip]
         let table: [(&[u8], VarintError); 4] = [
             (&[],                               VarintError::Truncated),
@@ -125,7 +125,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read_back_in_the_size_foretold(value: i64, small: i32) {
+        fn varints_round_trip_with_the_predicted_size(value: i64, small: i32) {
             let mut out = Vec::new();
             write_i64(&mut out, value);
             prop_assert_eq!(out.len(), size_i64(value));
