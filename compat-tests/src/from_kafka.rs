@@ -1,12 +1,12 @@
 //! A data directory that a real Kafka has written, opened in place: the same topics, records, offsets,
 //! producers and commits; then Kafka's tools on what the broker wrote on top.
 
-use crate::broker::{Broker, Kind, Stop};
-use crate::folder::Folder;
-use crate::places::Places;
-use crate::restart::state::{Client, create_topic, producer_id};
+use crate::broker::{Broker, BrokerKind, StopSignal};
+use crate::folder::SuiteDir;
+use crate::places::RunContext;
+use crate::restart::state::{Client, create_topic, init_producer_id};
 use crate::restart::tools;
-use crate::verdict::Test;
+use crate::verdict::TestResult;
 use crate::wire::batch;
 use crate::wire::codec::to_hex;
 use serde_json::{Value, json};
@@ -19,30 +19,30 @@ const CODECS: [&str; 5] = ["none", "gzip", "xerial", "lz4", "zstd"];
 const GROUPS: [&str; 2] = ["readers", "members"];
 const TRANSACTIONAL: &str = "payments";
 /// Three batches of this many bytes need more than one segment of the smallest size.
-const BIG: usize = 700_000;
+const LARGE_VALUE_BYTES: usize = 700_000;
 
-pub fn run(places: &Places, folder: &Folder, kind: Kind) -> Result<Vec<Test>, String> {
+pub fn run(places: &RunContext, folder: &SuiteDir, kind: BrokerKind) -> Result<Vec<TestResult>, String> {
     let settings = folder.settings()?;
-    let mut broker = Broker::start(Kind::Kafka, places, "from-kafka", &settings)?;
+    let mut broker = Broker::start(BrokerKind::Kafka, places, "from-kafka", &settings)?;
     let mut client = Client::open(places, &broker.bootstrap())?;
-    let producer = fill(places, &broker, &mut client)?;
-    let before = seen(&mut client)?;
-    broker.stop(Stop::Term)?;
-    let kept = broker.data().join("__cluster_metadata-0");
-    let metadata = contents(&kept)?;
+    let producer = populate(places, &broker, &mut client)?;
+    let before = capture_snapshot(&mut client)?;
+    broker.stop(StopSignal::Term)?;
+    let kept = broker.data_dir().join("__cluster_metadata-0");
+    let metadata = read_dir_contents(&kept)?;
     broker.start_as(kind, &settings)?;
     let mut client = Client::open(places, &broker.bootstrap())?;
-    let mut tests = vec![Test::of("all is as Kafka left it", same(&before, &seen(&mut client)?))];
-    tests.push(Test::of("a retried batch has its first offset", retried(&mut client, producer)));
-    tests.push(Test::of("a new producer id is new", newer(&mut client, producer)));
-    tests.push(Test::of("new records go on behind", written_on(places, &mut broker)));
+    let mut tests = vec![TestResult::from_result("all is as Kafka left it", compare_snapshots(&before, &capture_snapshot(&mut client)?))];
+    tests.push(TestResult::from_result("a retried batch has its first offset", check_retry_is_deduplicated(&mut client, producer)));
+    tests.push(TestResult::from_result("a new producer id is new", check_new_producer_id(&mut client, producer)));
+    tests.push(TestResult::from_result("new records go on behind", check_new_writes_survive(places, &mut broker)));
     let left = match kind {
-        Kind::Ottla if contents(&kept)? != metadata => Err("it was changed".to_string()),
+        BrokerKind::Ottla if read_dir_contents(&kept)? != metadata => Err("it was changed".to_string()),
         _ => Ok(()),
     };
-    tests.push(Test::of("the metadata log of Kafka is left alone", left));
-    broker.stop(Stop::Term)?;
-    tests.extend(tools::dump_log(places, &broker));
+    tests.push(TestResult::from_result("the metadata log of Kafka is left alone", left));
+    broker.stop(StopSignal::Term)?;
+    tests.extend(tools::check_dump_log(places, &broker));
     Ok(tests)
 }
 
@@ -52,24 +52,24 @@ fn topics() -> Vec<String> {
 }
 
 /// Makes the topics, their records and a commit; the idempotent producer's id.
-fn fill(places: &Places, broker: &Broker, client: &mut Client) -> Result<i64, String> {
+fn populate(places: &RunContext, broker: &Broker, client: &mut Client) -> Result<i64, String> {
     for topic in topics() {
         create_topic(places, &broker.bootstrap(), &topic, 2)?;
     }
     let config = json!({ "name": "segment.bytes", "configOperation": 0, "value": "1048576" });
     let resource = json!({ "resourceType": 2, "resourceName": "segments", "configs": [config] });
-    client.ask("IncrementalAlterConfigs", 1, json!({ "resources": [resource] }))?;
+    client.call("IncrementalAlterConfigs", 1, json!({ "resources": [resource] }))?;
     for codec in CODECS {
         let records = json!([{ "key": "k", "value": codec, "times": 100 }, { "value": "second" }]);
         produce(client, &format!("of-{codec}"), &json!({ "codec": codec, "records": records }))?;
     }
     for _ in 0..3 {
-        let records = json!([{ "value": "x", "times": BIG }]);
+        let records = json!([{ "value": "x", "times": LARGE_VALUE_BYTES }]);
         produce(client, "segments", &json!({ "records": records }))?;
     }
-    let id = producer_id(client)?;
+    let id = init_producer_id(client)?;
     for sequence in 0..3 {
-        produce(client, "idempotent", &sequenced(id, sequence))?;
+        produce(client, "idempotent", &idempotent_batch_spec(id, sequence))?;
     }
     commit_offsets(client)?;
     write_in_transaction(client)?;
@@ -77,7 +77,7 @@ fn fill(places: &Places, broker: &Broker, client: &mut Client) -> Result<i64, St
         let quota = json!({ "key": "producer_byte_rate", "value": 1e9, "remove": remove });
         let entity = json!([{ "entityType": "client-id", "entityName": "somebody" }]);
         let entries = json!([{ "entity": entity, "ops": [quota] }]);
-        client.ask("AlterClientQuotas", 1, json!({ "entries": entries }))?;
+        client.call("AlterClientQuotas", 1, json!({ "entries": entries }))?;
     }
     Ok(id)
 }
@@ -89,30 +89,30 @@ fn commit_offsets(client: &mut Client) -> Result<(), String> {
     let topics = json!([{ "name": "of-none", "partitions": [committed] }]);
     // Makes the topic of the offsets.
     let asked = json!({ "key": GROUPS[0], "keyType": 0 });
-    client.until("FindCoordinator", 3, asked, |answer| answer["errorCode"] == 0)?;
+    client.call_until("FindCoordinator", 3, asked, |answer| answer["errorCode"] == 0)?;
     let taken = |answer: &Value| answer["topics"][0]["partitions"][0]["errorCode"] == 0;
-    client.until("OffsetCommit", 8, json!({ "groupId": GROUPS[0], "topics": topics }), taken)?;
+    client.call_until("OffsetCommit", 8, json!({ "groupId": GROUPS[0], "topics": topics }), taken)?;
     let member = json!({
         "groupId": GROUPS[1], "memberId": "a member", "memberEpoch": 0, "rebalanceTimeoutMs": 60000,
         "subscribedTopicNames": ["of-none"], "topicPartitions": []
     });
     let joined = |answer: &Value| answer["errorCode"] == 0;
-    let epoch = client.until("ConsumerGroupHeartbeat", 1, member, joined)?["memberEpoch"].clone();
+    let epoch = client.call_until("ConsumerGroupHeartbeat", 1, member, joined)?["memberEpoch"].clone();
     let asked = json!({
         "groupId": GROUPS[1], "memberId": "a member", "generationIdOrMemberEpoch": epoch, "topics": topics
     });
-    client.until("OffsetCommit", 9, asked, taken).map(|_| ())
+    client.call_until("OffsetCommit", 9, asked, taken).map(|_| ())
 }
 
 /// A committed transaction of one record.
 fn write_in_transaction(client: &mut Client) -> Result<(), String> {
     let fine = |answer: &Value| answer["errorCode"] == 0;
     let asked = json!({ "key": TRANSACTIONAL, "keyType": 1 });
-    client.until("FindCoordinator", 3, asked, fine)?;
+    client.call_until("FindCoordinator", 3, asked, fine)?;
     let asked = json!({
         "transactionalId": TRANSACTIONAL, "transactionTimeoutMs": 60000, "producerId": -1, "producerEpoch": -1
     });
-    let producer = client.until("InitProducerId", 4, asked, fine)?;
+    let producer = client.call_until("InitProducerId", 4, asked, fine)?;
     let (id, epoch) = (&producer["producerId"], &producer["producerEpoch"]);
     let asked = json!({
         "v3AndBelowTransactionalId": TRANSACTIONAL, "v3AndBelowProducerId": id, "v3AndBelowProducerEpoch": epoch,
@@ -122,7 +122,7 @@ fn write_in_transaction(client: &mut Client) -> Result<(), String> {
         let row = &answer["resultsByTopicV3AndBelow"][0]["resultsByPartition"][0];
         row["partitionErrorCode"] == 0
     };
-    client.until("AddPartitionsToTxn", 3, asked, added)?;
+    client.call_until("AddPartitionsToTxn", 3, asked, added)?;
     let mut asked = produce_request(
         TRANSACTIONAL,
         &json!({
@@ -131,20 +131,20 @@ fn write_in_transaction(client: &mut Client) -> Result<(), String> {
         }),
     )?;
     asked["transactionalId"] = json!(TRANSACTIONAL);
-    client.until("Produce", 9, asked, |answer| row(answer)["errorCode"] == 0)?;
+    client.call_until("Produce", 9, asked, |answer| partition_response(answer)["errorCode"] == 0)?;
     let asked = json!({
         "transactionalId": TRANSACTIONAL, "producerId": id, "producerEpoch": epoch, "committed": true
     });
-    client.until("EndTxn", 3, asked, fine)?;
+    client.call_until("EndTxn", 3, asked, fine)?;
     // The marker comes a little later.
     let partition = json!({ "partitionIndex": 0, "timestamp": -1 });
     let topics = json!([{ "name": TRANSACTIONAL, "partitions": [partition] }]);
     let asked = json!({ "replicaId": -1, "isolationLevel": 1, "topics": topics });
     let ended = |answer: &Value| answer["topics"][0]["partitions"][0]["offset"] == 2;
-    client.until("ListOffsets", 6, asked, ended).map(|_| ())
+    client.call_until("ListOffsets", 6, asked, ended).map(|_| ())
 }
 
-pub fn sequenced(id: i64, sequence: i64) -> Value {
+pub fn idempotent_batch_spec(id: i64, sequence: i64) -> Value {
     let records = json!([{ "value": format!("of sequence {sequence}") }]);
     json!({ "producerId": id, "producerEpoch": 0, "baseSequence": sequence, "records": records })
 }
@@ -152,8 +152,8 @@ pub fn sequenced(id: i64, sequence: i64) -> Value {
 /// Produces to partition 0; the base offset.
 pub fn produce(client: &mut Client, topic: &str, spec: &Value) -> Result<i64, String> {
     let asked = produce_request(topic, spec)?;
-    let answer = client.until("Produce", 9, asked, |answer| row(answer)["errorCode"] == 0)?;
-    row(&answer)["baseOffset"].as_i64().ok_or_else(|| "no base offset".into())
+    let answer = client.call_until("Produce", 9, asked, |answer| partition_response(answer)["errorCode"] == 0)?;
+    partition_response(&answer)["baseOffset"].as_i64().ok_or_else(|| "no base offset".into())
 }
 
 /// One batch for partition 0, of now unless it has a time: retention and the expiry of producers go by it.
@@ -173,12 +173,12 @@ fn now_ms() -> Result<u64, String> {
     Ok(since.as_millis() as u64)
 }
 
-fn row(answer: &Value) -> &Value {
+fn partition_response(answer: &Value) -> &Value {
     &answer["responses"][0]["partitionResponses"][0]
 }
 
 /// What a client sees of all that was made.
-fn seen(client: &mut Client) -> Result<BTreeMap<String, Value>, String> {
+fn capture_snapshot(client: &mut Client) -> Result<BTreeMap<String, Value>, String> {
     let mut seen = BTreeMap::new();
     for topic in topics() {
         let asked = json!({ "topics": [{ "name": topic }], "allowAutoTopicCreation": false });
@@ -186,14 +186,14 @@ fn seen(client: &mut Client) -> Result<BTreeMap<String, Value>, String> {
             let partitions = answer["topics"][0]["partitions"].as_array();
             partitions.is_some_and(|all| all.len() == 2 && all.iter().all(|p| p["leaderId"] == 1))
         };
-        let metadata = client.until("Metadata", 12, asked, led)?;
+        let metadata = client.call_until("Metadata", 12, asked, led)?;
         seen.insert(format!("id of {topic}"), metadata["topics"][0]["topicId"].clone());
         for (name, timestamp) in [("start", -2), ("end", -1), ("by time", 1_700_000_000_000_i64)] {
             let partition = json!({ "partitionIndex": 0, "timestamp": timestamp });
             let topics = json!([{ "name": topic, "partitions": [partition] }]);
             let asked = json!({ "replicaId": -1, "topics": topics });
             let there = |answer: &Value| answer["topics"][0]["partitions"][0]["errorCode"] == 0;
-            let found = client.until("ListOffsets", 6, asked, there)?;
+            let found = client.call_until("ListOffsets", 6, asked, there)?;
             let offset = &found["topics"][0]["partitions"][0]["offset"];
             seen.insert(format!("{name} of {topic}"), offset.clone());
         }
@@ -203,13 +203,13 @@ fn seen(client: &mut Client) -> Result<BTreeMap<String, Value>, String> {
         }
     }
     let asked = json!({ "resources": [{ "resourceType": 2, "resourceName": "segments", "configurationKeys": ["segment.bytes"] }] });
-    let configs = client.ask("DescribeConfigs", 4, asked)?;
+    let configs = client.call("DescribeConfigs", 4, asked)?;
     seen.insert("configs".into(), configs["results"][0]["configs"][0]["value"].clone());
     for group in GROUPS {
         let topics = json!([{ "name": "of-none", "partitionIndexes": [0, 1] }]);
         let asked = json!({ "groupId": group, "topics": topics });
         let loaded = |answer: &Value| answer["errorCode"] == 0;
-        let committed = client.until("OffsetFetch", 7, asked, loaded)?;
+        let committed = client.call_until("OffsetFetch", 7, asked, loaded)?;
         seen.insert(format!("commits of {group}"), committed["topics"].clone());
     }
     Ok(seen)
@@ -221,14 +221,14 @@ fn fetch(client: &mut Client, topic: &str, offset: i64) -> Result<Value, String>
     let topics = json!([{ "topic": topic, "partitions": [partition] }]);
     let asked =
         json!({ "replicaId": -1, "maxWaitMs": 10, "maxBytes": 10_000_000, "topics": topics });
-    let answer = client.ask("Fetch", 11, asked)?;
+    let answer = client.call("Fetch", 11, asked)?;
     let row = &answer["responses"][0]["partitions"][0];
     Ok(json!([row["errorCode"], row["highWatermark"], row["records"]]))
 }
 
 /// # Errors
 /// The first difference.
-pub fn same(
+pub fn compare_snapshots(
     before: &BTreeMap<String, Value>,
     after: &BTreeMap<String, Value>,
 ) -> Result<(), String> {
@@ -241,33 +241,33 @@ pub fn same(
     })
 }
 
-fn retried(client: &mut Client, producer: i64) -> Result<(), String> {
-    let again = produce(client, "idempotent", &sequenced(producer, 2))?;
-    let next = produce(client, "idempotent", &sequenced(producer, 3))?;
+fn check_retry_is_deduplicated(client: &mut Client, producer: i64) -> Result<(), String> {
+    let again = produce(client, "idempotent", &idempotent_batch_spec(producer, 2))?;
+    let next = produce(client, "idempotent", &idempotent_batch_spec(producer, 3))?;
     if (again, next) == (2, 3) { Ok(()) } else { Err(format!("offsets {again} and {next}")) }
 }
 
-fn newer(client: &mut Client, producer: i64) -> Result<(), String> {
-    let new = producer_id(client)?;
+fn check_new_producer_id(client: &mut Client, producer: i64) -> Result<(), String> {
+    let new = init_producer_id(client)?;
     if new > producer { Ok(()) } else { Err(format!("producer id {new} after {producer}")) }
 }
 
 /// Appends to every topic, stops hard, and looks for what was acknowledged.
-fn written_on(places: &Places, broker: &mut Broker) -> Result<(), String> {
+fn check_new_writes_survive(places: &RunContext, broker: &mut Broker) -> Result<(), String> {
     let mut client = Client::open(places, &broker.bootstrap())?;
     for topic in topics() {
         let codec = topic.strip_prefix("of-").unwrap_or("none");
-        let records = json!([{ "value": "x", "times": BIG }]);
+        let records = json!([{ "value": "x", "times": LARGE_VALUE_BYTES }]);
         produce(&mut client, &topic, &json!({ "codec": codec, "records": records }))?;
     }
-    let before = seen(&mut client)?;
-    broker.restart(Stop::Kill)?;
+    let before = capture_snapshot(&mut client)?;
+    broker.restart(StopSignal::Kill)?;
     let mut client = Client::open(places, &broker.bootstrap())?;
-    same(&before, &seen(&mut client)?)
+    compare_snapshots(&before, &capture_snapshot(&mut client)?)
 }
 
 /// Every file of a directory.
-fn contents(dir: &Path) -> Result<BTreeMap<String, Vec<u8>>, String> {
+fn read_dir_contents(dir: &Path) -> Result<BTreeMap<String, Vec<u8>>, String> {
     let mut found = BTreeMap::new();
     for entry in std::fs::read_dir(dir).map_err(|e| format!("{dir:?}: {e}"))?.flatten() {
         let bytes = std::fs::read(entry.path()).map_err(|e| e.to_string())?;

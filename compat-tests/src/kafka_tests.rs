@@ -2,33 +2,33 @@
 //! real Kafka or of Ottla. Lives here: which of them. The lists, and how they are run: the folders
 //! `kafka-tests*/`.
 
-use crate::broker::Kind;
-use crate::folder::Folder;
+use crate::broker::BrokerKind;
+use crate::folder::SuiteDir;
 use crate::folder::script::Script;
-use crate::places::Places;
-use crate::verdict::Test;
+use crate::places::RunContext;
+use crate::verdict::TestResult;
 use std::time::Duration;
 
-const LIMIT: Duration = Duration::from_secs(7200);
+const TIMEOUT: Duration = Duration::from_secs(7200);
 
-pub fn run(places: &Places, folder: &Folder, kind: Kind) -> Result<Vec<Test>, String> {
+pub fn run(places: &RunContext, folder: &SuiteDir, kind: BrokerKind) -> Result<Vec<TestResult>, String> {
     let label = kind.to_string().to_lowercase();
     let more = match kind {
-        Kind::Kafka => Vec::new(),
-        Kind::Ottla => vec![places.ottla().display().to_string()],
+        BrokerKind::Kafka => Vec::new(),
+        BrokerKind::Ottla => vec![places.ottla_binary().display().to_string()],
     };
     let script = Script {
-        places,
-        folder,
+        context: places,
+        suite_dir: folder,
         bootstrap: label.clone(),
-        more,
+        extra_args: more,
         broker_ctl: "false".into(),
         label: label.clone(),
-        limit: LIMIT,
+        timeout: TIMEOUT,
     };
     let tests = script.run(|_| false)?;
     // Counts and seconds of each class.
-    let seconds = places.room(&format!("{}-{label}", folder.name))?.join("seconds");
+    let seconds = places.scratch_dir(&format!("{}-{label}", folder.name))?.join("seconds");
     print!("{}", std::fs::read_to_string(seconds).unwrap_or_default());
     Ok(tests)
 }

@@ -1,7 +1,7 @@
 //! The command line of `compat-tests/run`.
 
-use crate::broker::Kind;
-use crate::suite::{Set, Suite};
+use crate::broker::BrokerKind;
+use crate::suite::{Tier, Suite};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
@@ -10,13 +10,13 @@ pub enum Mode {
     /// Kafka, recorded.
     Oracle,
     /// Spoiled answers and a dead port: every folder must fail. The answers are Ottla's, or Kafka's.
-    SelfCheck(Kind),
+    SelfCheck(BrokerKind),
 }
 
 #[derive(Debug)]
 pub struct Options {
     pub mode: Mode,
-    pub set: Set,
+    pub tier: Tier,
     only: Vec<String>,
 }
 
@@ -30,13 +30,13 @@ const USAGE: &str = "usage: compat-tests/run [--all|--long] [--only NAME]... [--
 
 impl Options {
     pub fn parse(words: &[String]) -> Result<Options, String> {
-        let mut options = Options { mode: Mode::Ottla, set: Set::Ci, only: Vec::new() };
+        let mut options = Options { mode: Mode::Ottla, tier: Tier::Ci, only: Vec::new() };
         let (mut oracle, mut self_check) = (false, false);
         let mut words = words.iter();
         while let Some(word) = words.next() {
             match word.as_str() {
-                "--all" => options.set = Set::All,
-                "--long" => options.set = Set::Long,
+                "--all" => options.tier = Tier::All,
+                "--long" => options.tier = Tier::Long,
                 "--oracle" => oracle = true,
                 "--self-check" => self_check = true,
                 "--only" => {
@@ -47,28 +47,28 @@ impl Options {
             }
         }
         options.mode = match (self_check, oracle) {
-            (true, true) => Mode::SelfCheck(Kind::Kafka),
-            (true, false) => Mode::SelfCheck(Kind::Ottla),
+            (true, true) => Mode::SelfCheck(BrokerKind::Kafka),
+            (true, false) => Mode::SelfCheck(BrokerKind::Ottla),
             (false, true) => Mode::Oracle,
             (false, false) => Mode::Ottla,
         };
         Ok(options)
     }
 
-    pub fn partial(&self) -> bool {
+    pub fn is_partial(&self) -> bool {
         !self.only.is_empty()
     }
 
-    pub fn choose<'a>(&self, suites: &'a [Suite]) -> Result<Vec<&'a Suite>, String> {
-        let named = |name: &str| suites.iter().find(|suite| suite.folder.name == name);
-        if self.partial() {
+    pub fn select_suites<'a>(&self, suites: &'a [Suite]) -> Result<Vec<&'a Suite>, String> {
+        let named = |name: &str| suites.iter().find(|suite| suite.dir.name == name);
+        if self.is_partial() {
             let names =
-                suites.iter().map(|s| s.folder.name.as_str()).collect::<Vec<_>>().join(", ");
+                suites.iter().map(|s| s.dir.name.as_str()).collect::<Vec<_>>().join(", ");
             let found = self.only.iter().map(|name| {
                 named(name).ok_or(format!("no folder is called `{name}`; there are {names}"))
             });
             return found.collect();
         }
-        Ok(suites.iter().filter(|suite| suite.set <= self.set).collect())
+        Ok(suites.iter().filter(|suite| suite.tier <= self.tier).collect())
     }
 }

@@ -13,11 +13,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Answers that lead a client to the broker stay right, so that it gets to the ones that are spoiled.
-const UNSPOILED: &[&str] = &["ApiVersions", "Metadata", "FindCoordinator", "DescribeCluster"];
+const DISCOVERY_APIS: &[&str] = &["ApiVersions", "Metadata", "FindCoordinator", "DescribeCluster"];
 
 pub struct Proxy {
     pub port: u16,
-    over: Arc<AtomicBool>,
+    stop_requested: Arc<AtomicBool>,
 }
 
 impl Proxy {
@@ -41,17 +41,17 @@ impl Proxy {
                 }
             }
         });
-        Ok(Proxy { port, over })
+        Ok(Proxy { port, stop_requested: over })
     }
 
     /// Spoils answers, with a thread per direction and connection.
-    pub fn spoil(schemas: Arc<Schemas>, broker_port: u16) -> Result<Proxy, String> {
+    pub fn serve_corrupting(schemas: Arc<Schemas>, broker_port: u16) -> Result<Proxy, String> {
         // Its own port is known only once it listens.
         let own = Arc::new(AtomicU16::new(0));
         let told = own.clone();
         let proxy = Proxy::serve(broker_port, move |client, broker| {
             let ports = (broker_port, told.load(Ordering::Relaxed));
-            Pair { schemas: schemas.clone(), ports }.join(client, broker)
+            CorruptingRelay { schemas: schemas.clone(), ports }.start(client, broker)
         })?;
         own.store(proxy.port, Ordering::Relaxed);
         Ok(proxy)
@@ -72,23 +72,23 @@ fn connect(broker_port: u16) -> Option<TcpStream> {
 
 impl Drop for Proxy {
     fn drop(&mut self) {
-        self.over.store(true, Ordering::Relaxed);
+        self.stop_requested.store(true, Ordering::Relaxed);
         let _ = TcpStream::connect(("127.0.0.1", self.port));
     }
 }
 
-struct Pair {
+struct CorruptingRelay {
     schemas: Arc<Schemas>,
     /// The broker's and the proxy's.
     ports: (u16, u16),
 }
 
 /// Key and version of requests whose answers are still to come.
-type Asked = Arc<Mutex<VecDeque<(i16, i16)>>>;
+type InFlightRequests = Arc<Mutex<VecDeque<(i16, i16)>>>;
 
-impl Pair {
-    fn join(self, client: TcpStream, broker: TcpStream) -> std::io::Result<()> {
-        let asked = Asked::default();
+impl CorruptingRelay {
+    fn start(self, client: TcpStream, broker: TcpStream) -> std::io::Result<()> {
+        let asked = InFlightRequests::default();
         let (mut from, mut to, noted) = (client.try_clone()?, broker.try_clone()?, asked.clone());
         std::thread::spawn(move || {
             while let Some(frame) = read_frame(&mut from) {
@@ -106,7 +106,7 @@ impl Pair {
         std::thread::spawn(move || {
             while let Some(frame) = read_frame(&mut from) {
                 let next = asked.lock().ok().and_then(|mut queue| queue.pop_front());
-                let spoiled = next.and_then(|(key, version)| self.spoil(key, version, &frame));
+                let spoiled = next.and_then(|(key, version)| self.corrupt_response(key, version, &frame));
                 if write_frame(&mut to, &spoiled.unwrap_or(frame)).is_err() {
                     break;
                 }
@@ -117,30 +117,30 @@ impl Pair {
     }
 
     /// Returns none for what it cannot read, which goes on as it is.
-    fn spoil(&self, key: i16, version: i16, frame: &[u8]) -> Option<Vec<u8>> {
-        let api = self.schemas.api(key)?;
+    fn corrupt_response(&self, key: i16, version: i16, frame: &[u8]) -> Option<Vec<u8>> {
+        let api = self.schemas.api_name(key)?;
         let response = self.schemas.response(api).ok()?;
         let header = self.schemas.get("ResponseHeader")?;
         let flexible = i16::from(response.flexible.contains(version) && api != "ApiVersions");
         let (_, used) = decode_prefix(header, flexible, frame).ok()?;
         let mut body = decode(response, version, &frame[used..]).ok()?;
-        self.change(&mut body, !UNSPOILED.contains(&api));
+        self.rewrite_fields(&mut body, !DISCOVERY_APIS.contains(&api));
         let encoded = encode(response, version, &body).ok()?;
         Some([&frame[..used], &encoded.bytes].concat())
     }
 
-    fn change(&self, value: &mut Value, spoil: bool) {
+    fn rewrite_fields(&self, value: &mut Value, spoil: bool) {
         match value {
             Value::Object(fields) => {
                 for (name, value) in fields {
                     match name.as_str() {
                         "port" if *value == json!(self.ports.0) => *value = json!(self.ports.1),
                         "errorCode" if spoil => *value = json!(-1),
-                        _ => self.change(value, spoil),
+                        _ => self.rewrite_fields(value, spoil),
                     }
                 }
             }
-            Value::Array(elements) => elements.iter_mut().for_each(|e| self.change(e, spoil)),
+            Value::Array(elements) => elements.iter_mut().for_each(|e| self.rewrite_fields(e, spoil)),
             _ => {}
         }
     }

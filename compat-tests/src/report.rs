@@ -1,19 +1,19 @@
 //! The closing table and the last line.
 
-use crate::folder::judge::Judgement;
-use crate::verdict::{Test, Verdict};
+use crate::folder::judge::Comparison;
+use crate::verdict::{TestResult, Verdict};
 use std::time::Duration;
 
-pub struct Row {
+pub struct ReportRow {
     pub suite: String,
     pub kafka: Option<(usize, usize)>,
     pub ottla: Option<(usize, usize)>,
-    pub judgement: Judgement,
-    pub took: Duration,
+    pub comparison: Comparison,
+    pub elapsed: Duration,
 }
 
 /// Passed and failed; a skipped test is neither.
-pub fn count<'a>(verdicts: impl Iterator<Item = &'a Verdict>) -> (usize, usize) {
+pub fn count_verdicts<'a>(verdicts: impl Iterator<Item = &'a Verdict>) -> (usize, usize) {
     verdicts.fold((0, 0), |(passed, failed), verdict| match verdict {
         Verdict::Pass => (passed + 1, failed),
         Verdict::Fail => (passed, failed + 1),
@@ -21,12 +21,12 @@ pub fn count<'a>(verdicts: impl Iterator<Item = &'a Verdict>) -> (usize, usize) 
     })
 }
 
-pub fn count_tests(tests: &[Test]) -> (usize, usize) {
-    count(tests.iter().map(|t| &t.verdict))
+pub fn count_tests(tests: &[TestResult]) -> (usize, usize) {
+    count_verdicts(tests.iter().map(|t| &t.verdict))
 }
 
 /// Prints the table, the problems and the last line; returns whether all is well.
-pub fn close(rows: &[Row]) -> bool {
+pub fn print_summary(rows: &[ReportRow]) -> bool {
     println!(
         "\n{:<24} {:>13} {:>13} {:>18} {:>8}",
         "client", "Kafka", "Ottla", "differences", "seconds"
@@ -35,28 +35,28 @@ pub fn close(rows: &[Row]) -> bool {
         let pair = |counts: Option<(usize, usize)>| {
             counts.map_or("-".into(), |(passed, failed)| format!("{passed}/{failed}"))
         };
-        let (new, allowed) = (row.judgement.problems.len(), row.judgement.allowed);
+        let (new, allowed) = (row.comparison.problems.len(), row.comparison.allowed);
         println!(
             "{:<24} {:>13} {:>13} {:>18} {:>8.1}",
             row.suite,
             pair(row.kafka),
             pair(row.ottla),
             format!("{new} ({allowed} allowed)"),
-            row.took.as_secs_f64(),
+            row.elapsed.as_secs_f64(),
         );
     }
-    for row in rows.iter().filter(|row| !row.judgement.problems.is_empty()) {
+    for row in rows.iter().filter(|row| !row.comparison.problems.is_empty()) {
         println!("\n{}:", row.suite);
-        for problem in row.judgement.problems.iter().take(PROBLEMS_SHOWN) {
+        for problem in row.comparison.problems.iter().take(PRINTED_PROBLEMS_MAX) {
             println!("  {}", problem.replace('\n', "\n    "));
         }
-        let more = row.judgement.problems.len().saturating_sub(PROBLEMS_SHOWN);
+        let more = row.comparison.problems.len().saturating_sub(PRINTED_PROBLEMS_MAX);
         if more > 0 {
             println!("  … and {more} more");
         }
     }
     let sum =
-        |of: fn(&Judgement) -> usize| rows.iter().map(|row| of(&row.judgement)).sum::<usize>();
+        |of: fn(&Comparison) -> usize| rows.iter().map(|row| of(&row.comparison)).sum::<usize>();
     let failed = sum(|j| j.problems.len());
     println!("\n{} differences are allowed for now by expect.toml", sum(|j| j.allowed));
     println!("{} passed, {failed} failed", sum(|j| j.passed));
@@ -64,4 +64,4 @@ pub fn close(rows: &[Row]) -> bool {
 }
 
 /// Of one suite; the rest would hide the others'.
-const PROBLEMS_SHOWN: usize = 60;
+const PRINTED_PROBLEMS_MAX: usize = 60;

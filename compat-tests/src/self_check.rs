@@ -2,15 +2,15 @@
 //! some test must fail. A folder that does not notice fails the run.
 
 use crate::broker::settings::Settings;
-use crate::broker::{Broker, Kind, ports};
-use crate::folder::judge::Judgement;
+use crate::broker::{Broker, BrokerKind, ports};
+use crate::folder::judge::Comparison;
 use crate::folder::script::Script;
-use crate::places::Places;
+use crate::places::RunContext;
 use crate::proxy::Proxy;
-use crate::report::Row;
-use crate::suite::{Body, Suite};
-use crate::verdict::{Test, Verdict};
-use crate::wire::connection::{Answer, Connection};
+use crate::report::ReportRow;
+use crate::suite::{SuiteKind, Suite};
+use crate::verdict::{TestResult, Verdict};
+use crate::wire::connection::{Response, Connection};
 use crate::wire::schema::Schemas;
 use crate::{
     compaction, containers, differential, formats, metrics, restart, retention, tools, torture,
@@ -20,19 +20,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A folder behind the proxy that shows no failure within this has not noticed.
-const SPOILED: Duration = Duration::from_secs(180);
+const CORRUPTED_RUN_TIMEOUT: Duration = Duration::from_secs(180);
 /// A folder at a dead port is not waited for to the end: what it passed until then is too much.
-const DEAD: Duration = Duration::from_secs(20);
+const DEAD_PORT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The names of API keys and finalized features that Ottla serves; what `expect.toml` may wait for.
-pub fn served(places: &Places) -> Result<Vec<String>, String> {
-    let schemas = Schemas::load(&places.schemas())?;
-    let broker = Broker::start(Kind::Ottla, places, "served", &Settings::base())?;
+pub fn fetch_capabilities(places: &RunContext) -> Result<Vec<String>, String> {
+    let schemas = Schemas::load(&places.schemas_dir())?;
+    let broker = Broker::start(BrokerKind::Ottla, places, "served", &Settings::base())?;
     let address = broker.bootstrap();
-    let mut names: Vec<String> = differential::versions(&schemas, &address)?.into_keys().collect();
+    let mut names: Vec<String> = differential::fetch_api_versions(&schemas, &address)?.into_keys().collect();
     let mut connection = Connection::open(&address, Duration::from_secs(15))?;
     let asked = json!({ "clientSoftwareName": "compat", "clientSoftwareVersion": "1" });
-    if let Answer::Body(answer) = connection.ask(&schemas, "ApiVersions", 3, &asked)? {
+    if let Response::Body(answer) = connection.call(&schemas, "ApiVersions", 3, &asked)? {
         let features = answer["finalizedFeatures"].as_array().cloned().unwrap_or_default();
         let on = features.iter().filter(|f| f["maxVersionLevel"].as_i64() > Some(0));
         names.extend(on.filter_map(|f| f["name"].as_str().map(String::from)));
@@ -40,87 +40,87 @@ pub fn served(places: &Places) -> Result<Vec<String>, String> {
     Ok(names)
 }
 
-pub fn run(places: &Places, suite: &Suite, kind: Kind) -> Result<Row, String> {
-    let tests = match suite.body {
-        Body::Client => client(places, suite, kind)?,
+pub fn run(places: &RunContext, suite: &Suite, kind: BrokerKind) -> Result<ReportRow, String> {
+    let tests = match suite.kind {
+        SuiteKind::Client => check_client_suite(places, suite, kind)?,
         // They spoil answers by themselves, each in the way that it has to notice.
-        Body::Probes => suite.script(places, kind, vec!["--self-check".into()])?,
+        SuiteKind::Probes => suite.run_script(places, kind, vec!["--self-check".into()])?,
         // Differences can only be planted where there are two tools and two brokers.
-        Body::Tools if kind == Kind::Kafka => Vec::new(),
-        Body::Tools => tools::run(places, &suite.folder, kind, &["--self-check"])?,
-        Body::Differential => {
-            vec![Test::of("differences are found", differential::notices(places))]
+        SuiteKind::Tools if kind == BrokerKind::Kafka => Vec::new(),
+        SuiteKind::Tools => tools::run(places, &suite.dir, kind, &["--self-check"])?,
+        SuiteKind::Differential => {
+            vec![TestResult::from_result("differences are found", differential::self_check(places))]
         }
-        Body::Beside(_) => vec![Test::of("other states are told apart", retention::notices())],
+        SuiteKind::SideBySide(_) => vec![TestResult::from_result("other states are told apart", retention::self_check())],
         // Given the address of a broker, they run on it.
-        Body::Own(_) if suite.folder.name.starts_with("kafka-tests") => {
-            client(places, suite, kind)?
+        SuiteKind::SingleBroker(_) if suite.dir.name.starts_with("kafka-tests") => {
+            check_client_suite(places, suite, kind)?
         }
-        Body::Own(_) if suite.folder.name == "restart" => {
-            vec![Test::of("planted anomalies are named", restart::notices())]
+        SuiteKind::SingleBroker(_) if suite.dir.name == "restart" => {
+            vec![TestResult::from_result("planted anomalies are named", restart::self_check())]
         }
-        Body::Own(_) if suite.folder.name == "torture" => {
-            vec![Test::of("planted anomalies are named", torture::notices())]
+        SuiteKind::SingleBroker(_) if suite.dir.name == "torture" => {
+            vec![TestResult::from_result("planted anomalies are named", torture::self_check())]
         }
-        Body::Own(_) if suite.folder.name == "compaction" => {
-            vec![Test::of("planted anomalies are named", compaction::notices())]
+        SuiteKind::SingleBroker(_) if suite.dir.name == "compaction" => {
+            vec![TestResult::from_result("planted anomalies are named", compaction::self_check())]
         }
-        Body::Alone(_) if suite.folder.name == "formats" => {
-            vec![Test::of("what is not as it was is told", formats::notices(places))]
+        SuiteKind::Standalone(_) if suite.dir.name == "formats" => {
+            vec![TestResult::from_result("what is not as it was is told", formats::self_check(places))]
         }
-        Body::Alone(_) if suite.folder.name == "metrics" => metrics::notices(places)?,
-        Body::Alone(_) if suite.folder.name.starts_with("containers") => {
-            containers::notices(places, &suite.folder)?
+        SuiteKind::Standalone(_) if suite.dir.name == "metrics" => metrics::self_check(places)?,
+        SuiteKind::Standalone(_) if suite.dir.name.starts_with("containers") => {
+            containers::self_check(places, &suite.dir)?
         }
-        Body::Own(_) | Body::Alone(_) => Vec::new(),
+        SuiteKind::SingleBroker(_) | SuiteKind::Standalone(_) => Vec::new(),
     };
     let failed = tests.iter().filter(|t| t.verdict == Verdict::Fail);
     let problems: Vec<String> = failed.map(|t| format!("{}: {}", t.name, t.detail)).collect();
-    let judgement = Judgement { passed: tests.len() - problems.len(), problems, allowed: 0 };
-    Ok(Row { suite: String::new(), kafka: None, ottla: None, judgement, took: Default::default() })
+    let judgement = Comparison { passed: tests.len() - problems.len(), problems, allowed: 0 };
+    Ok(ReportRow { suite: String::new(), kafka: None, ottla: None, comparison: judgement, elapsed: Default::default() })
 }
 
-fn client(places: &Places, suite: &Suite, kind: Kind) -> Result<Vec<Test>, String> {
+fn check_client_suite(places: &RunContext, suite: &Suite, kind: BrokerKind) -> Result<Vec<TestResult>, String> {
     let script = |bootstrap: String, label: &str, limit: Duration| Script {
-        places,
-        folder: &suite.folder,
+        context: places,
+        suite_dir: &suite.dir,
         bootstrap,
-        more: Vec::new(),
+        extra_args: Vec::new(),
         broker_ctl: "false".into(),
         label: label.into(),
-        limit,
+        timeout: limit,
     };
-    let dead = script(format!("127.0.0.1:{}", ports::free()?), "dead", DEAD).run(passes)?;
+    let dead = script(format!("127.0.0.1:{}", ports::find_free()?), "dead", DEAD_PORT_TIMEOUT).run(is_pass)?;
     let spoiled = {
-        let schemas = Arc::new(Schemas::load(&places.schemas())?);
-        let settings = suite.folder.settings()?;
+        let schemas = Arc::new(Schemas::load(&places.schemas_dir())?);
+        let settings = suite.dir.settings()?;
         let broker =
-            Broker::start(kind, places, &format!("{}-spoiled", suite.folder.name), &settings)?;
-        let proxy = Proxy::spoil(schemas, broker.port)?;
-        script(format!("127.0.0.1:{}", proxy.port), "spoiled", SPOILED).run(fails)?
+            Broker::start(kind, places, &format!("{}-spoiled", suite.dir.name), &settings)?;
+        let proxy = Proxy::serve_corrupting(schemas, broker.port)?;
+        script(format!("127.0.0.1:{}", proxy.port), "spoiled", CORRUPTED_RUN_TIMEOUT).run(is_fail)?
     };
-    let noticed = |name: &str, bad: Option<String>| Test::of(name, bad.map_or(Ok(()), Err));
-    let passed = dead.iter().find(|t| passes(t)).map(|t| format!("`{}` passes", t.name));
-    let unnoticed = (!spoiled.iter().any(|t| fails(t) && t.name != "run.sh"))
+    let noticed = |name: &str, bad: Option<String>| TestResult::from_result(name, bad.map_or(Ok(()), Err));
+    let passed = dead.iter().find(|t| is_pass(t)).map(|t| format!("`{}` passes", t.name));
+    let unnoticed = (!spoiled.iter().any(|t| is_fail(t) && t.name != "run.sh"))
         .then(|| "no test fails".to_string());
     Ok(vec![noticed("a dead port", passed), noticed("spoiled answers", unnoticed)])
 }
 
-fn passes(test: &Test) -> bool {
+fn is_pass(test: &TestResult) -> bool {
     test.verdict == Verdict::Pass
 }
 
-fn fails(test: &Test) -> bool {
+fn is_fail(test: &TestResult) -> bool {
     test.verdict == Verdict::Fail
 }
 
 /// A value changed in one place, for checks of comparisons.
-pub fn changed(value: &Value) -> Vec<Value> {
+pub fn mutations(value: &Value) -> Vec<Value> {
     match value {
         Value::Object(fields) => fields
             .iter()
             .flat_map(|(name, inner)| {
-                changed(inner).into_iter().map(move |inner| {
+                mutations(inner).into_iter().map(move |inner| {
                     let mut fields = fields.clone();
                     fields.insert(name.clone(), inner);
                     Value::Object(fields)
@@ -131,7 +131,7 @@ pub fn changed(value: &Value) -> Vec<Value> {
             let mut all = vec![Value::Array([elements.as_slice(), &[Value::Null]].concat())];
             if let Some(first) = elements.first() {
                 let rest = &elements[1..];
-                all.extend(changed(first).into_iter().map(|c| Value::Array([&[c], rest].concat())));
+                all.extend(mutations(first).into_iter().map(|c| Value::Array([&[c], rest].concat())));
             }
             all
         }

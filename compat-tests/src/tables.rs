@@ -1,26 +1,26 @@
 //! Ottla's tables against Kafka's own: messages and records with their fields at every version, and error
 //! codes. Reads Ottla's from its library, Kafka's from its jars.
 
-use crate::places::Places;
-use crate::verdict::Test;
-use crate::wire::codec::default_of;
-use crate::wire::schema::{Field, Kind, Message, Schemas};
+use crate::places::RunContext;
+use crate::verdict::TestResult;
+use crate::wire::codec::default_value;
+use crate::wire::schema::{Field, FieldType, Message, Schemas};
 use ottla::internals::protocol::error::ErrorCode;
 use std::collections::BTreeSet;
 use std::process::Command;
 
-pub fn run(places: &Places) -> Result<Vec<Test>, String> {
-    let kafka = Schemas::load(&places.schemas())?;
+pub fn run(places: &RunContext) -> Result<Vec<TestResult>, String> {
+    let kafka = Schemas::load(&places.schemas_dir())?;
     let ours = Schemas::parse(&ottla::internals::protocol::schema::to_json())?;
-    let mut tests: Vec<Test> = ours
+    let mut tests: Vec<TestResult> = ours
         .all()
-        .map(|message| Test::of(format!("schema {}", message.name), same(&kafka, message)))
+        .map(|message| TestResult::from_result(format!("schema {}", message.name), compare_schema(&kafka, message)))
         .collect();
-    tests.push(Test::of("error codes", error_codes(places)));
+    tests.push(TestResult::from_result("error codes", compare_error_codes(places)));
     Ok(tests)
 }
 
-fn same(kafka: &Schemas, ours: &Message) -> Result<(), String> {
+fn compare_schema(kafka: &Schemas, ours: &Message) -> Result<(), String> {
     let theirs = kafka.get(&ours.name).ok_or("Kafka has no such message")?;
     if ![theirs.valid, theirs.declared].contains(&ours.valid) {
         return Err(format!("Kafka's versions are {:?}, ours {:?}", theirs.valid, ours.valid));
@@ -31,8 +31,8 @@ fn same(kafka: &Schemas, ours: &Message) -> Result<(), String> {
             return Err(format!("v{version}: flexible with Kafka: {}", flexible(theirs)));
         }
         let (mut left, mut right) = (Vec::new(), Vec::new());
-        lines(&theirs.fields, version, "", &mut left);
-        lines(&ours.fields, version, "", &mut right);
+        describe_fields(&theirs.fields, version, "", &mut left);
+        describe_fields(&ours.fields, version, "", &mut right);
         let at = left.iter().zip(&right).position(|(l, r)| l != r);
         if let Some(at) = at.or((left.len() != right.len()).then_some(left.len().min(right.len())))
         {
@@ -44,7 +44,7 @@ fn same(kafka: &Schemas, ours: &Message) -> Result<(), String> {
 }
 
 /// A line per field of a version: those in order first, then the tagged ones by tag.
-fn lines(fields: &[Field], version: i16, path: &str, out: &mut Vec<String>) {
+fn describe_fields(fields: &[Field], version: i16, path: &str, out: &mut Vec<String>) {
     let present = fields.iter().filter(|f| f.versions.contains(version));
     let tag = |f: &Field| f.tagged.filter(|(_, v)| v.contains(version)).map(|(tag, _)| tag);
     let mut present: Vec<&Field> = present.collect();
@@ -54,40 +54,40 @@ fn lines(fields: &[Field], version: i16, path: &str, out: &mut Vec<String>) {
         let name = field.name.replace('_', "").to_lowercase();
         let nullable = field.nullable.contains(version);
         let default = match field.kind {
-            Kind::Struct(_) | Kind::Array(_) | Kind::Records => String::new(),
-            _ => default_of(field, version).to_string(),
+            FieldType::Struct(_) | FieldType::Array(_) | FieldType::Records => String::new(),
+            _ => default_value(field, version).to_string(),
         };
-        let kind = kind(&field.kind);
+        let kind = type_name(&field.kind);
         out.push(format!(
             "{path}{name} {kind} null:{nullable} tag:{:?} default:{default}",
             tag(field)
         ));
-        if let Some(inner) = fields_of(&field.kind) {
-            lines(inner, version, &format!("{path}{name}."), out);
+        if let Some(inner) = nested_fields(&field.kind) {
+            describe_fields(inner, version, &format!("{path}{name}."), out);
         }
     }
 }
 
-fn kind(kind: &Kind) -> String {
+fn type_name(kind: &FieldType) -> String {
     match kind {
-        Kind::Struct(_) => "struct".into(),
-        Kind::Array(element) => format!("array of {}", self::kind(element)),
+        FieldType::Struct(_) => "struct".into(),
+        FieldType::Array(element) => format!("array of {}", self::kind(element)),
         other => format!("{other:?}").to_lowercase(),
     }
 }
 
-fn fields_of(kind: &Kind) -> Option<&[Field]> {
+fn nested_fields(kind: &FieldType) -> Option<&[Field]> {
     match kind {
-        Kind::Struct(fields) => Some(fields),
-        Kind::Array(element) => fields_of(element),
+        FieldType::Struct(fields) => Some(fields),
+        FieldType::Array(element) => nested_fields(element),
         _ => None,
     }
 }
 
-fn error_codes(places: &Places) -> Result<(), String> {
+fn compare_error_codes(places: &RunContext) -> Result<(), String> {
     let mut java = Command::new("java");
     java.arg("-cp").arg(format!("{}/*", places.kafka_jars().display()));
-    java.arg(places.home.join("tables/Errors.java"));
+    java.arg(places.root_dir.join("tables/Errors.java"));
     let printed = java.output().map_err(|e| format!("java: {e}"))?;
     let printed = String::from_utf8_lossy(&printed.stdout).to_string();
     let kafka: BTreeSet<String> = printed.lines().map(String::from).collect();

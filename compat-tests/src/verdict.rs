@@ -11,36 +11,36 @@ pub enum Verdict {
 }
 
 #[derive(Debug, Clone)]
-pub struct Test {
+pub struct TestResult {
     pub name: String,
     pub verdict: Verdict,
     /// Why it failed or was skipped.
     pub detail: String,
 }
 
-impl Test {
-    pub fn pass(name: impl Into<String>) -> Test {
-        Test { name: name.into(), verdict: Verdict::Pass, detail: String::new() }
+impl TestResult {
+    pub fn pass(name: impl Into<String>) -> TestResult {
+        TestResult { name: name.into(), verdict: Verdict::Pass, detail: String::new() }
     }
 
-    pub fn fail(name: impl Into<String>, detail: impl Into<String>) -> Test {
-        Test { name: name.into(), verdict: Verdict::Fail, detail: detail.into() }
+    pub fn fail(name: impl Into<String>, detail: impl Into<String>) -> TestResult {
+        TestResult { name: name.into(), verdict: Verdict::Fail, detail: detail.into() }
     }
 
     /// Whether it stands for the script as a whole: `run.sh` that ended badly, `setup` that failed.
-    pub fn is_broken_script(&self) -> bool {
-        Test::names_broken_script(&self.name, self.verdict)
+    pub fn is_script_failure(&self) -> bool {
+        TestResult::denotes_script_failure(&self.name, self.verdict)
     }
 
-    pub fn names_broken_script(name: &str, verdict: Verdict) -> bool {
+    pub fn denotes_script_failure(name: &str, verdict: Verdict) -> bool {
         verdict == Verdict::Fail && ["run.sh", "setup"].contains(&name)
     }
 
     /// An error is a failure that says why.
-    pub fn of(name: impl Into<String>, outcome: Result<(), String>) -> Test {
+    pub fn from_result(name: impl Into<String>, outcome: Result<(), String>) -> TestResult {
         match outcome {
-            Ok(()) => Test::pass(name),
-            Err(detail) => Test::fail(name, detail),
+            Ok(()) => TestResult::pass(name),
+            Err(detail) => TestResult::fail(name, detail),
         }
     }
 }

@@ -3,29 +3,29 @@
 //! ends such a one. The command is this program itself, over a socket in the broker's room.
 
 use super::settings::Settings;
-use super::{Broker, Kind, Stop};
-use crate::places::Places;
+use super::{Broker, BrokerKind, StopSignal};
+use crate::places::RunContext;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-pub struct Control {
+pub struct ControlServer {
     socket: PathBuf,
-    over: Arc<AtomicBool>,
+    stop_requested: Arc<AtomicBool>,
     thread: Option<std::thread::JoinHandle<()>>,
 }
 
-impl Control {
+impl ControlServer {
     /// Serves until dropped; the broker lives as long.
-    pub fn serve(places: &Places, broker: Broker, settings: Settings) -> Result<Control, String> {
-        let socket = broker.room.join("control");
+    pub fn serve(places: &RunContext, broker: Broker, settings: Settings) -> Result<ControlServer, String> {
+        let socket = broker.work_dir.join("control");
         let listener = UnixListener::bind(&socket).map_err(|e| format!("{socket:?}: {e}"))?;
         let over = Arc::new(AtomicBool::new(false));
         let flag = over.clone();
         let (kind, places) = (broker.kind, places.clone());
-        let mut keeper = Keeper { places, kind, settings, broker, spawned: Vec::new(), count: 0 };
+        let mut keeper = Supervisor { context: places, kind, settings, broker, spawned: Vec::new(), spawn_count: 0 };
         let thread = std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 if flag.load(Ordering::Relaxed) {
@@ -33,14 +33,14 @@ impl Control {
                 }
                 let mut line = String::new();
                 let _ = BufReader::new(&stream).read_line(&mut line);
-                let (word, text) = match keeper.carry_out(line.trim()) {
+                let (word, text) = match keeper.execute(line.trim()) {
                     Ok(text) => ("ok", text),
                     Err(why) => ("no", why),
                 };
                 let _ = write!(&stream, "{word} {text}");
             }
         });
-        Ok(Control { socket, over, thread: Some(thread) })
+        Ok(ControlServer { socket, stop_requested: over, thread: Some(thread) })
     }
 
     /// The command line that a script puts an order after.
@@ -50,9 +50,9 @@ impl Control {
     }
 }
 
-impl Drop for Control {
+impl Drop for ControlServer {
     fn drop(&mut self) {
-        self.over.store(true, Ordering::Relaxed);
+        self.stop_requested.store(true, Ordering::Relaxed);
         let _ = UnixStream::connect(&self.socket);
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
@@ -60,23 +60,23 @@ impl Drop for Control {
     }
 }
 
-struct Keeper {
-    places: Places,
-    kind: Kind,
+struct Supervisor {
+    context: RunContext,
+    kind: BrokerKind,
     settings: Settings,
     broker: Broker,
     spawned: Vec<Broker>,
-    count: usize,
+    spawn_count: usize,
 }
 
-impl Keeper {
-    fn carry_out(&mut self, order: &str) -> Result<String, String> {
+impl Supervisor {
+    fn execute(&mut self, order: &str) -> Result<String, String> {
         let (word, argument) = order.split_once(' ').unwrap_or((order, ""));
         match word {
-            "term" => self.broker.restart(Stop::Term)?,
-            "kill" => self.broker.restart(Stop::Kill)?,
-            "stop" => self.broker.stop(Stop::Term).map(|_| ())?,
-            "crash" => self.broker.stop(Stop::Kill).map(|_| ())?,
+            "term" => self.broker.restart(StopSignal::Term)?,
+            "kill" => self.broker.restart(StopSignal::Kill)?,
+            "stop" => self.broker.stop(StopSignal::Term).map(|_| ())?,
+            "crash" => self.broker.stop(StopSignal::Kill).map(|_| ())?,
             "start" => self.broker.start_again()?,
             "spawn" => return self.spawn(argument),
             "end" => self.spawned.retain(|broker| broker.bootstrap() != argument),
@@ -88,9 +88,9 @@ impl Keeper {
     fn spawn(&mut self, file: &str) -> Result<String, String> {
         let mut settings = self.settings.clone();
         settings.add_file(Path::new(file))?;
-        self.count += 1;
-        let name = format!("spawned-{}-{}", self.broker.port, self.count);
-        let broker = Broker::start(self.kind, &self.places, &name, &settings)?;
+        self.spawn_count += 1;
+        let name = format!("spawned-{}-{}", self.broker.port, self.spawn_count);
+        let broker = Broker::start(self.kind, &self.context, &name, &settings)?;
         let address = broker.bootstrap();
         self.spawned.push(broker);
         Ok(address)
@@ -101,7 +101,7 @@ impl Keeper {
 ///
 /// # Errors
 /// What the keeper said instead of carrying it out.
-pub fn order(socket: &Path, words: &[String]) -> Result<(), String> {
+pub fn send_command(socket: &Path, words: &[String]) -> Result<(), String> {
     let mut stream = UnixStream::connect(socket).map_err(|e| format!("{socket:?}: {e}"))?;
     writeln!(stream, "{}", words.join(" ")).map_err(|e| e.to_string())?;
     let mut answer = String::new();

@@ -7,9 +7,9 @@ use std::process::Command;
 
 /// Any valid id will do; the same one keeps answers comparable between runs.
 const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qk";
-const HEAP: &str = "-Xmx512m";
+const HEAP_OPTION: &str = "-Xmx512m";
 
-const LOG4J: &str = "rootLogger.level=WARN
+const LOG4J_CONFIG: &str = "rootLogger.level=WARN
 rootLogger.appenderRef.stdout.ref=STDOUT
 appender.stdout.type=Console
 appender.stdout.name=STDOUT
@@ -21,7 +21,7 @@ logger.server.level=INFO
 
 /// Writes the settings and formats the directory.
 pub fn prepare(jars: &Path, room: &Path, settings: &Settings) -> Result<(), String> {
-    let controller = ports::free()?;
+    let controller = ports::find_free()?;
     let id = settings.get("node.id");
     let dirs = match settings.get("log.dirs") {
         "" => room.join("data").display().to_string(),
@@ -32,16 +32,16 @@ pub fn prepare(jars: &Path, room: &Path, settings: &Settings) -> Result<(), Stri
          controller.quorum.voters={id}@127.0.0.1:{controller}\n\
          listeners={},CONTROLLER://127.0.0.1:{controller}\n\
          controller.listener.names=CONTROLLER\nlog.dirs={dirs}\n",
-        settings.text(),
+        settings.to_properties(),
         settings.get("listeners"),
     );
     let write = |name: &str, text: &str| {
         std::fs::write(room.join(name), text).map_err(|e| format!("{room:?}/{name}: {e}"))
     };
     write("server.properties", &text)?;
-    write("log4j2.properties", LOG4J)?;
+    write("log4j2.properties", LOG4J_CONFIG)?;
     let mut format = Command::new("java");
-    format.args(java(jars, room)).args([
+    format.args(jvm_options(jars, room)).args([
         "kafka.tools.StorageTool",
         "format",
         "-t",
@@ -61,20 +61,20 @@ pub fn prepare(jars: &Path, room: &Path, settings: &Settings) -> Result<(), Stri
 }
 
 /// The JVM options that the broker and its tools share.
-pub fn java(jars: &Path, room: &Path) -> Vec<String> {
+pub fn jvm_options(jars: &Path, room: &Path) -> Vec<String> {
     let log4j = format!("-Dlog4j2.configurationFile={}", room.join("log4j2.properties").display());
     let jars = format!("{}/*", jars.display());
     ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", &log4j, "-cp", &jars].map(String::from).to_vec()
 }
 
 pub fn command(jars: &Path, room: &Path) -> Vec<String> {
-    let mut words = vec!["java".to_string(), HEAP.to_string()];
-    words.extend(java(jars, room));
+    let mut words = vec!["java".to_string(), HEAP_OPTION.to_string()];
+    words.extend(jvm_options(jars, room));
     words.push("kafka.Kafka".into());
     words.push(room.join("server.properties").display().to_string());
     words
 }
 
-pub fn ready(log: &str) -> bool {
+pub fn is_ready(log: &str) -> bool {
     log.contains("Kafka Server started")
 }

@@ -8,7 +8,7 @@ mod ottla;
 pub mod ports;
 pub mod settings;
 
-use crate::places::Places;
+use crate::places::RunContext;
 use settings::Settings;
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -16,23 +16,23 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum BrokerKind {
     Kafka,
     Ottla,
 }
 
-impl std::fmt::Display for Kind {
+impl std::fmt::Display for BrokerKind {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-            Kind::Kafka => "Kafka",
-            Kind::Ottla => "Ottla",
+            BrokerKind::Kafka => "Kafka",
+            BrokerKind::Ottla => "Ottla",
         })
     }
 }
 
 /// How a broker is made to stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Stop {
+pub enum StopSignal {
     /// SIGTERM: everything is flushed.
     Term,
     /// kill -9.
@@ -40,21 +40,21 @@ pub enum Stop {
 }
 
 /// How long a broker may take to start or to stop on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
+const START_STOP_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub struct Broker {
-    pub kind: Kind,
+    pub kind: BrokerKind,
     pub port: u16,
     /// Holds `data`, the settings as a file and the log.
-    pub room: PathBuf,
+    pub work_dir: PathBuf,
     /// What stands before the broker's command, as in `strace -f …`.
     wrapper: Vec<String>,
-    places: Paths,
+    paths: ProgramPaths,
     child: Child,
 }
 
 /// What a start needs of `Places`.
-struct Paths {
+struct ProgramPaths {
     jars: PathBuf,
     ottla: PathBuf,
 }
@@ -62,8 +62,8 @@ struct Paths {
 impl Broker {
     /// Starts a broker in a fresh room; returns once it serves.
     pub fn start(
-        kind: Kind,
-        places: &Places,
+        kind: BrokerKind,
+        places: &RunContext,
         name: &str,
         settings: &Settings,
     ) -> Result<Broker, String> {
@@ -71,22 +71,22 @@ impl Broker {
     }
 
     pub fn start_wrapped(
-        kind: Kind,
-        places: &Places,
+        kind: BrokerKind,
+        places: &RunContext,
         name: &str,
         settings: &Settings,
         wrapper: Vec<String>,
     ) -> Result<Broker, String> {
-        let room = places.room(&format!("{name}-{}", kind.to_string().to_lowercase()))?;
-        let paths = Paths { jars: places.kafka_jars(), ottla: places.ottla() };
-        let settings = settings.to_start()?;
+        let room = places.scratch_dir(&format!("{name}-{}", kind.to_string().to_lowercase()))?;
+        let paths = ProgramPaths { jars: places.kafka_jars(), ottla: places.ottla_binary() };
+        let settings = settings.with_startup_defaults()?;
         match kind {
-            Kind::Kafka => kafka::prepare(&paths.jars, &room, &settings)?,
-            Kind::Ottla => ottla::prepare(&room, &settings)?,
+            BrokerKind::Kafka => kafka::prepare(&paths.jars, &room, &settings)?,
+            BrokerKind::Ottla => ottla::prepare(&room, &settings)?,
         }
         let port = settings.port()?;
         let child = launch(kind, &paths, &room, &wrapper)?;
-        Ok(Broker { kind, port, room, wrapper, places: paths, child })
+        Ok(Broker { kind, port, work_dir: room, wrapper, paths, child })
     }
 
     pub fn bootstrap(&self) -> String {
@@ -104,12 +104,12 @@ impl Broker {
         listed.split_whitespace().next().and_then(|pid| pid.parse().ok()).unwrap_or(own)
     }
 
-    pub fn data(&self) -> PathBuf {
-        self.room.join("data")
+    pub fn data_dir(&self) -> PathBuf {
+        self.work_dir.join("data")
     }
 
     pub fn log(&self) -> String {
-        std::fs::read_to_string(self.room.join("log")).unwrap_or_default()
+        std::fs::read_to_string(self.work_dir.join("log")).unwrap_or_default()
     }
 
     /// Stops every thread where it is, as a machine does that loses its power: nothing is answered
@@ -145,22 +145,22 @@ impl Broker {
     }
 
     /// Stops the broker and waits for its end; returns its exit code, none after a kill.
-    pub fn stop(&mut self, how: Stop) -> Result<Option<i32>, String> {
+    pub fn stop(&mut self, how: StopSignal) -> Result<Option<i32>, String> {
         if self.is_running() {
-            self.signal(if how == Stop::Term { "-TERM" } else { "-KILL" })?;
+            self.signal(if how == StopSignal::Term { "-TERM" } else { "-KILL" })?;
         }
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + START_STOP_TIMEOUT;
         while Instant::now() < deadline {
             if let Some(status) = self.child.try_wait().map_err(|e| e.to_string())? {
                 return Ok(status.code());
             }
             std::thread::sleep(Duration::from_millis(5));
         }
-        Err(format!("{} did not stop within {PATIENCE:?}", self.kind))
+        Err(format!("{} did not stop within {START_STOP_TIMEOUT:?}", self.kind))
     }
 
     /// Waits for a broker that ends by itself; its exit code, or `signal N`.
-    pub fn ended(&mut self, within: Duration) -> Result<String, String> {
+    pub fn wait_for_exit(&mut self, within: Duration) -> Result<String, String> {
         let deadline = Instant::now() + within;
         while Instant::now() < deadline {
             if let Some(status) = self.child.try_wait().map_err(|e| e.to_string())? {
@@ -175,21 +175,21 @@ impl Broker {
 
     /// Starts the stopped broker again on the same port and data.
     pub fn start_again(&mut self) -> Result<(), String> {
-        self.child = launch(self.kind, &self.places, &self.room, &self.wrapper)?;
+        self.child = launch(self.kind, &self.paths, &self.work_dir, &self.wrapper)?;
         Ok(())
     }
 
     /// Starts the stopped broker's directory with the other kind of broker, or again with its own.
-    pub fn start_as(&mut self, kind: Kind, settings: &Settings) -> Result<(), String> {
+    pub fn start_as(&mut self, kind: BrokerKind, settings: &Settings) -> Result<(), String> {
         if kind != self.kind {
-            let settings = settings.to_start()?;
-            ottla::prepare(&self.room, &settings)?;
+            let settings = settings.with_startup_defaults()?;
+            ottla::prepare(&self.work_dir, &settings)?;
             (self.kind, self.port) = (kind, settings.port()?);
         }
         self.start_again()
     }
 
-    pub fn restart(&mut self, how: Stop) -> Result<(), String> {
+    pub fn restart(&mut self, how: StopSignal) -> Result<(), String> {
         self.stop(how)?;
         self.start_again()
     }
@@ -206,15 +206,15 @@ impl Broker {
 
 impl Drop for Broker {
     fn drop(&mut self) {
-        let _ = self.stop(Stop::Kill);
+        let _ = self.stop(StopSignal::Kill);
     }
 }
 
-fn launch(kind: Kind, paths: &Paths, room: &Path, wrapper: &[String]) -> Result<Child, String> {
+fn launch(kind: BrokerKind, paths: &ProgramPaths, room: &Path, wrapper: &[String]) -> Result<Child, String> {
     let mut words: Vec<String> = wrapper.to_vec();
     words.extend(match kind {
-        Kind::Kafka => kafka::command(&paths.jars, room),
-        Kind::Ottla => ottla::command(&paths.ottla, room),
+        BrokerKind::Kafka => kafka::command(&paths.jars, room),
+        BrokerKind::Ottla => ottla::command(&paths.ottla, room),
     });
     let log = room.join("log");
     let open = || File::options().create(true).append(true).open(&log);
@@ -224,15 +224,15 @@ fn launch(kind: Kind, paths: &Paths, room: &Path, wrapper: &[String]) -> Result<
     let mut command = Command::new(&words[0]);
     command.args(&words[1..]).stdin(Stdio::null()).stdout(out).stderr(err);
     let mut child = command.spawn().map_err(|e| format!("{}: {e}", words[0]))?;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + START_STOP_TIMEOUT;
     while Instant::now() < deadline {
         // Looked at first, so that the log has what it said last.
         let has_ended = !matches!(child.try_wait(), Ok(None));
         let text = std::fs::read_to_string(&log).unwrap_or_default();
         let fresh = text.get(seen..).unwrap_or_default();
         let ready = match kind {
-            Kind::Kafka => kafka::ready(fresh),
-            Kind::Ottla => ottla::ready(fresh),
+            BrokerKind::Kafka => kafka::is_ready(fresh),
+            BrokerKind::Ottla => ottla::is_ready(fresh),
         };
         if ready {
             return Ok(child);
@@ -240,10 +240,10 @@ fn launch(kind: Kind, paths: &Paths, room: &Path, wrapper: &[String]) -> Result<
         if has_ended {
             return Err(format!("{kind} ended while starting: {}", last_lines(fresh)));
         }
-        std::thread::sleep(Duration::from_millis(if kind == Kind::Kafka { 50 } else { 2 }));
+        std::thread::sleep(Duration::from_millis(if kind == BrokerKind::Kafka { 50 } else { 2 }));
     }
     let _ = child.kill();
-    Err(format!("{kind} was not ready within {PATIENCE:?}; log: {log:?}"))
+    Err(format!("{kind} was not ready within {START_STOP_TIMEOUT:?}; log: {log:?}"))
 }
 
 fn last_lines(log: &str) -> String {

@@ -7,7 +7,7 @@ use std::path::Path;
 /// Writes the settings.
 pub fn prepare(room: &Path, settings: &Settings) -> Result<(), String> {
     let path = room.join("server.properties");
-    std::fs::write(&path, settings.text()).map_err(|e| format!("{path:?}: {e}"))
+    std::fs::write(&path, settings.to_properties()).map_err(|e| format!("{path:?}: {e}"))
 }
 
 pub fn command(binary: &Path, room: &Path) -> Vec<String> {
@@ -15,21 +15,21 @@ pub fn command(binary: &Path, room: &Path) -> Vec<String> {
     let config = text(&room.join("server.properties"));
     let data = text(&room.join("data"));
     let mut words = vec![text(binary), "--config".into(), config, "--http-port".into(), "0".into()];
-    if !names_directories(room) {
+    if !has_log_dirs_setting(room) {
         words.extend(["--data-dir".into(), data]);
     }
     words
 }
 
 /// The settings may have directories of their own.
-fn names_directories(room: &Path) -> bool {
+fn has_log_dirs_setting(room: &Path) -> bool {
     let text = std::fs::read_to_string(room.join("server.properties")).unwrap_or_default();
     text.lines().any(|line| line.starts_with("log.dirs="))
 }
 
 /// Whether the line `ottla ready {"bootstrap":"host:port",…}` is whole. The address in it is the one that
 /// is advertised, which need not be one to connect to.
-pub fn ready(log: &str) -> bool {
+pub fn is_ready(log: &str) -> bool {
     let line = log.lines().find_map(|line| line.strip_prefix("ottla ready "));
     let ready = line.and_then(|line| serde_json::from_str::<Value>(line).ok());
     ready.is_some_and(|ready| ready["bootstrap"].is_string())

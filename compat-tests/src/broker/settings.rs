@@ -35,7 +35,7 @@ impl Settings {
     }
 
     /// The base with a folder's `broker.properties`, if it has one.
-    pub fn of_folder(folder: &Path) -> Result<Settings, String> {
+    pub fn from_dir(folder: &Path) -> Result<Settings, String> {
         let mut settings = Settings::base();
         let path = folder.join("broker.properties");
         if path.exists() {
@@ -57,12 +57,12 @@ impl Settings {
     /// As a broker is started with them: on a free port, told to clients by its address, unless there are
     /// listeners. Many tests write records dated 2023; the first round of retention, which would delete them
     /// half a minute after the start, does not come while a test runs, unless it says when.
-    pub fn to_start(&self) -> Result<Settings, String> {
+    pub fn with_startup_defaults(&self) -> Result<Settings, String> {
         let mut settings = self.clone();
         let delay = settings.properties.entry("log.initial.task.delay.ms".into());
         delay.or_insert("86400000".into());
         if self.get("listeners").is_empty() {
-            let listener = format!("PLAINTEXT://127.0.0.1:{}", ports::free()?);
+            let listener = format!("PLAINTEXT://127.0.0.1:{}", ports::find_free()?);
             for key in ["listeners", "advertised.listeners"] {
                 settings.properties.insert(key.into(), listener.clone());
             }
@@ -78,7 +78,7 @@ impl Settings {
         first.ok_or_else(|| format!("`{listeners}`: no port"))
     }
 
-    pub fn feature(mut self, name: &str, level: u32) -> Settings {
+    pub fn with_feature(mut self, name: &str, level: u32) -> Settings {
         self.features.push(format!("{name}={level}"));
         self
     }
@@ -88,7 +88,7 @@ impl Settings {
     }
 
     /// As a properties file.
-    pub fn text(&self) -> String {
+    pub fn to_properties(&self) -> String {
         self.properties.iter().map(|(key, value)| format!("{key}={value}\n")).collect()
     }
 }

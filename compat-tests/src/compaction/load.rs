@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Batches of so many records each: some megabytes, four segments of the least size.
 const BATCHES: usize = 150;
-const RECORDS: usize = 100;
+const RECORDS_PER_BATCH: usize = 100;
 const CODECS: [&str; 5] = ["none", "gzip", "xerial", "lz4", "zstd"];
 /// Commits of so many partitions with the longest metadata: more than a segment.
 const COMMITS: i64 = 12;
@@ -31,7 +31,7 @@ impl Record {
 }
 
 /// In the order of their offsets.
-pub fn records() -> Vec<Record> {
+pub fn generate_records() -> Vec<Record> {
     let mut state = 1_u64;
     let mut next = move || {
         // Knuth's linear congruential generator.
@@ -45,7 +45,7 @@ pub fn records() -> Vec<Record> {
         let deleted = next() % 10 == 0;
         Record { key, value: (!deleted).then(|| format!("{at} {}", words.join(""))) }
     };
-    (0..BATCHES * RECORDS).map(&mut record).collect()
+    (0..BATCHES * RECORDS_PER_BATCH).map(&mut record).collect()
 }
 
 pub fn send(client: &mut Client, topic: &str, records: &[Record]) -> Result<(), String> {
@@ -54,8 +54,8 @@ pub fn send(client: &mut Client, topic: &str, records: &[Record]) -> Result<(), 
         configs.iter().map(|(name, value)| json!({ "name": name, "value": value })).collect();
     let new =
         json!({ "name": topic, "numPartitions": 1, "replicationFactor": 1, "configs": configs });
-    client.ask("CreateTopics", 5, json!({ "topics": [new], "timeoutMs": 10000 }))?;
-    for (at, part) in records.chunks(RECORDS).enumerate() {
+    client.call("CreateTopics", 5, json!({ "topics": [new], "timeoutMs": 10000 }))?;
+    for (at, part) in records.chunks(RECORDS_PER_BATCH).enumerate() {
         let timestamp = 1_700_000_000_000_i64 + 1_000 * at as i64;
         let record = |(index, record): (usize, &Record)| json!({ "key": record.key, "value": record.value, "timestamp": timestamp + index as i64 });
         let lines: Vec<Value> = part.iter().enumerate().map(record).collect();
@@ -66,7 +66,7 @@ pub fn send(client: &mut Client, topic: &str, records: &[Record]) -> Result<(), 
         let asked = json!({ "acks": -1, "timeoutMs": 10000, "topicData": data });
         let taken =
             |answer: &Value| answer["responses"][0]["partitionResponses"][0]["errorCode"] == 0;
-        client.until("Produce", 9, asked, taken)?;
+        client.call_until("Produce", 9, asked, taken)?;
     }
     Ok(())
 }
@@ -76,7 +76,7 @@ pub fn send(client: &mut Client, topic: &str, records: &[Record]) -> Result<(), 
 ///
 /// # Errors
 /// Names what is lost, of another value or offset than it was sent with, or not compacted.
-pub fn judge(sent: &[Record], left: &[String], active: i64) -> Result<(), String> {
+pub fn check_compacted(sent: &[Record], left: &[String], active: i64) -> Result<(), String> {
     let active = active as usize;
     let mut newest: BTreeMap<&str, usize> = BTreeMap::new();
     for (offset, record) in sent.iter().enumerate().take(active) {
@@ -103,7 +103,7 @@ pub fn judge(sent: &[Record], left: &[String], active: i64) -> Result<(), String
 }
 
 /// Shows the judge what it must name.
-pub fn check_the_judge() -> Result<(), String> {
+pub fn self_check() -> Result<(), String> {
     let sent: Vec<Record> = (0..60)
         .map(|at| Record { key: format!("k{}", at % 3), value: Some(format!("v{at}")) })
         .collect();
@@ -113,7 +113,7 @@ pub fn check_the_judge() -> Result<(), String> {
     };
     let lines = |offsets: &[usize]| offsets.iter().map(|at| line(*at)).collect::<Vec<_>>();
     let good = lines(&[51, 52, 53, 54, 55, 56, 57, 58, 59]);
-    judge(&sent, &good, 54).map_err(|e| format!("a good history is refused: {e}"))?;
+    check_compacted(&sent, &good, 54).map_err(|e| format!("a good history is refused: {e}"))?;
     let all: Vec<usize> = (0..60).collect();
     let spoiled = |from: &str, to: &str| -> Vec<String> {
         good.iter().map(|line| line.replace(from, to)).collect()
@@ -126,7 +126,7 @@ pub fn check_the_judge() -> Result<(), String> {
         ("record 0 is superseded", lines(&all)),
     ];
     for (name, left) in planted {
-        match judge(&sent, &left, 54) {
+        match check_compacted(&sent, &left, 54) {
             Err(said) if said.contains(name) => {}
             said => return Err(format!("`{name}` planted: {said:?}")),
         }
@@ -135,7 +135,7 @@ pub fn check_the_judge() -> Result<(), String> {
 }
 
 /// Commits offsets over and over; returns the last one.
-pub fn commit_much(client: &mut Client, topic: &str) -> Result<i64, String> {
+pub fn commit_repeatedly(client: &mut Client, topic: &str) -> Result<i64, String> {
     let note = "n".repeat(4_000);
     for offset in 1..=COMMITS {
         let partitions: Vec<Value> = (0..PARTITIONS)
@@ -144,16 +144,16 @@ pub fn commit_much(client: &mut Client, topic: &str) -> Result<i64, String> {
         let asked =
             json!({ "groupId": "much", "topics": [{ "name": topic, "partitions": partitions }] });
         let taken = |answer: &Value| answer["topics"][0]["partitions"][0]["errorCode"] == 0;
-        client.until("OffsetCommit", 8, asked, taken)?;
+        client.call_until("OffsetCommit", 8, asked, taken)?;
     }
     Ok(COMMITS)
 }
 
 /// What is committed for partition 0.
-pub fn committed(client: &mut Client, topic: &str) -> Result<i64, String> {
+pub fn fetch_committed_offset(client: &mut Client, topic: &str) -> Result<i64, String> {
     let topics = json!([{ "name": topic, "partitionIndexes": [0] }]);
     let asked = json!({ "groupId": "much", "topics": topics, "requireStable": false });
-    let answer = client.until("OffsetFetch", 7, asked, |answer| answer["errorCode"] == 0)?;
+    let answer = client.call_until("OffsetFetch", 7, asked, |answer| answer["errorCode"] == 0)?;
     let offset = &answer["topics"][0]["partitions"][0]["committedOffset"];
     offset.as_i64().ok_or_else(|| format!("{answer}"))
 }
@@ -161,7 +161,7 @@ pub fn committed(client: &mut Client, topic: &str) -> Result<i64, String> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_judge_names_what_is_planted() {
-        super::check_the_judge().unwrap();
+    fn every_injected_anomaly_is_reported() {
+        super::self_check().unwrap();
     }
 }

@@ -15,7 +15,7 @@ use serde_json::Value;
 use std::path::Path;
 
 #[derive(Debug, Clone, PartialEq)]
-enum Rule {
+enum MaskRule {
     Mask,
     SortBy(String),
     SubsetBy(String),
@@ -23,18 +23,18 @@ enum Rule {
 }
 
 pub struct Masks {
-    rows: Vec<(Rule, String)>,
+    rows: Vec<(MaskRule, String)>,
 }
 
 impl Masks {
     pub fn load(path: &Path) -> Result<Masks, String> {
         let text = std::fs::read_to_string(path).map_err(|e| format!("{path:?}: {e}"))?;
         let lines = text.lines().filter(|l| !l.starts_with('#') && !l.trim().is_empty());
-        let rows: Result<Vec<_>, String> = lines.map(row).collect();
+        let rows: Result<Vec<_>, String> = lines.map(parse_row).collect();
         Ok(Masks { rows: rows? })
     }
 
-    fn rule(&self, api: &str, path: &str) -> Option<&Rule> {
+    fn rule(&self, api: &str, path: &str) -> Option<&MaskRule> {
         let full = format!("{api}.{path}");
         let of = |row: &str| match row.strip_prefix("*.") {
             Some(suffix) => path == suffix || path.ends_with(&format!(".{suffix}")),
@@ -44,15 +44,15 @@ impl Masks {
     }
 
     /// The answer with only the case's own elements in the arrays that an `own` row names.
-    pub fn own(&self, api: &str, case: &str, answer: &Value) -> Value {
+    pub fn filter_by_case(&self, api: &str, case: &str, answer: &Value) -> Value {
         let mut answer = answer.clone();
         for (rule, path) in &self.rows {
-            let (Rule::OwnBy(key), Some(field)) = (rule, path.strip_prefix(&format!("{api}.")))
+            let (MaskRule::OwnBy(key), Some(field)) = (rule, path.strip_prefix(&format!("{api}.")))
             else {
                 continue;
             };
             let fields: Vec<&str> = field.split('.').collect();
-            keep_own(&mut answer, &fields, key, case);
+            retain_case_elements(&mut answer, &fields, key, case);
         }
         answer
     }
@@ -65,20 +65,20 @@ impl Masks {
     }
 
     /// Whether two answers differ in nothing but fields that a row masks.
-    pub fn cover(&self, api: &str, left: &Value, right: &Value) -> bool {
+    pub fn covers(&self, api: &str, left: &Value, right: &Value) -> bool {
         let bare = Masks { rows: Vec::new() };
         let found = bare.differences(api, left, right);
         found.iter().all(|line| {
             let path = line.split(':').next().unwrap_or_default();
-            self.rule(api, path) == Some(&Rule::Mask)
+            self.rule(api, path) == Some(&MaskRule::Mask)
         })
     }
 
     fn compare(&self, api: &str, path: &str, kafka: &Value, other: &Value, out: &mut Vec<String>) {
         let rule = self.rule(api, path);
-        if rule == Some(&Rule::Mask) {
-            if shape(kafka) != shape(other) {
-                out.push(format!("{path}: Kafka {}, here {}", shape(kafka), shape(other)));
+        if rule == Some(&MaskRule::Mask) {
+            if describe_shape(kafka) != describe_shape(other) {
+                out.push(format!("{path}: Kafka {}, here {}", describe_shape(kafka), describe_shape(other)));
             }
             return;
         }
@@ -96,9 +96,9 @@ impl Masks {
                 out.extend(extra.map(|name| format!("{path}.{name}: only here")));
             }
             (Value::Array(left), Value::Array(right)) => {
-                let (left, right) = arranged(rule, left, right);
+                let (left, right) = align_arrays(rule, left, right);
                 if left.len() != right.len() {
-                    let (l, r) = (brief(&Value::Array(left)), brief(&Value::Array(right)));
+                    let (l, r) = (abbreviate(&Value::Array(left)), abbreviate(&Value::Array(right)));
                     out.push(format!("{path}: Kafka {l}, here {r}"));
                     return;
                 }
@@ -107,31 +107,31 @@ impl Masks {
                 }
             }
             (left, right) if left != right => {
-                out.push(format!("{path}: Kafka {}, here {}", brief(left), brief(right)));
+                out.push(format!("{path}: Kafka {}, here {}", abbreviate(left), abbreviate(right)));
             }
             _ => {}
         }
     }
 }
 
-fn keep_own(value: &mut Value, fields: &[&str], key: &str, case: &str) {
+fn retain_case_elements(value: &mut Value, fields: &[&str], key: &str, case: &str) {
     let Some((field, rest)) = fields.split_first() else { return };
     let Some(Value::Array(elements)) = value.get_mut(*field) else { return };
     if rest.is_empty() {
         elements.retain(|e| e[key].as_str().is_some_and(|name| name.starts_with(case)));
     }
-    elements.iter_mut().for_each(|element| keep_own(element, rest, key, case));
+    elements.iter_mut().for_each(|element| retain_case_elements(element, rest, key, case));
 }
 
 /// `rule path [by key] reason`; a row without a reason is refused.
-fn row(line: &str) -> Result<(Rule, String), String> {
+fn parse_row(line: &str) -> Result<(MaskRule, String), String> {
     let words: Vec<&str> = line.split_whitespace().collect();
     let key = || words.get(3).map(|key| key.to_string()).ok_or(format!("`{line}`: by what?"));
     let (rule, reason_at) = match words.first() {
-        Some(&"mask") => (Rule::Mask, 2),
-        Some(&"sort") => (Rule::SortBy(key()?), 4),
-        Some(&"subset") => (Rule::SubsetBy(key()?), 4),
-        Some(&"own") => (Rule::OwnBy(key()?), 4),
+        Some(&"mask") => (MaskRule::Mask, 2),
+        Some(&"sort") => (MaskRule::SortBy(key()?), 4),
+        Some(&"subset") => (MaskRule::SubsetBy(key()?), 4),
+        Some(&"own") => (MaskRule::OwnBy(key()?), 4),
         _ => return Err(format!("`{line}`: mask, sort, subset or own?")),
     };
     match (words.get(1), words.get(reason_at)) {
@@ -140,9 +140,9 @@ fn row(line: &str) -> Result<(Rule, String), String> {
     }
 }
 
-fn arranged(rule: Option<&Rule>, left: &[Value], right: &[Value]) -> (Vec<Value>, Vec<Value>) {
+fn align_arrays(rule: Option<&MaskRule>, left: &[Value], right: &[Value]) -> (Vec<Value>, Vec<Value>) {
     let (mut left, mut right) = (left.to_vec(), right.to_vec());
-    let (Rule::SortBy(key) | Rule::SubsetBy(key) | Rule::OwnBy(key)) = (match rule {
+    let (MaskRule::SortBy(key) | MaskRule::SubsetBy(key) | MaskRule::OwnBy(key)) = (match rule {
         Some(rule) => rule,
         None => return (left, right),
     }) else {
@@ -151,7 +151,7 @@ fn arranged(rule: Option<&Rule>, left: &[Value], right: &[Value]) -> (Vec<Value>
     // An array of plain values is ordered by the values themselves.
     let keys = |v: &Value| key.split(',').map(|key| v[key].to_string()).collect::<Vec<_>>();
     let of = |v: &Value| if v.is_object() { keys(v) } else { vec![v.to_string()] };
-    if matches!(rule, Some(Rule::SubsetBy(_))) {
+    if matches!(rule, Some(MaskRule::SubsetBy(_))) {
         let known: Vec<Vec<String>> = right.iter().map(of).collect();
         left.retain(|v| known.contains(&of(v)));
     }
@@ -160,7 +160,7 @@ fn arranged(rule: Option<&Rule>, left: &[Value], right: &[Value]) -> (Vec<Value>
     (left, right)
 }
 
-fn shape(value: &Value) -> String {
+fn describe_shape(value: &Value) -> String {
     match value {
         Value::Null => "null".into(),
         Value::Bool(_) => "a boolean".into(),
@@ -171,7 +171,7 @@ fn shape(value: &Value) -> String {
     }
 }
 
-fn brief(value: &Value) -> String {
+fn abbreviate(value: &Value) -> String {
     let text = value.to_string();
     match text.char_indices().nth(300) {
         Some((at, _)) => format!("{}…", &text[..at]),
@@ -187,7 +187,7 @@ mod tests {
     #[test]
     fn a_mask_keeps_type_nullness_and_length() {
         let masks = Masks {
-            rows: vec![(Rule::Mask, "A.x".into()), (Rule::SortBy("n".into()), "A.s".into())],
+            rows: vec![(MaskRule::Mask, "A.x".into()), (MaskRule::SortBy("n".into()), "A.s".into())],
         };
         #[rustfmt::skip] // columns
         let table = [

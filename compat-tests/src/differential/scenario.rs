@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 use std::path::Path;
 
 #[derive(Debug, Clone, PartialEq)]
-pub enum Version {
+pub enum VersionSelector {
     /// The version under test.
     Each,
     /// The newest that both brokers serve.
@@ -32,43 +32,43 @@ pub enum Version {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum How {
-    Ask,
+pub enum SendMode {
+    Call,
     Send,
-    SendUnanswered,
+    SendWithoutResponse,
 }
 
 #[derive(Debug, Clone)]
-pub enum Step {
-    Request { on: String, how: How, api: String, version: Version, body: Value },
-    Receive { on: String },
+pub enum CaseStep {
+    Request { connection_name: String, mode: SendMode, api: String, version: VersionSelector, body: Value },
+    Receive { connection_name: String },
     Until { path: String, value: Value },
     Keep { name: String, path: String },
     Quiet,
     Without { path: String },
-    Close { on: String },
+    Close { connection_name: String },
 }
 
 #[derive(Debug, Clone)]
 pub struct Case {
     /// `family/title`.
     pub title: String,
-    pub only: Option<(i16, i16)>,
-    pub steps: Vec<Step>,
+    pub versions: Option<(i16, i16)>,
+    pub steps: Vec<CaseStep>,
 }
 
 impl Case {
     /// The API whose versions the case goes through.
-    pub fn subject(&self) -> Option<&str> {
+    pub fn api_under_test(&self) -> Option<&str> {
         self.steps.iter().find_map(|step| match step {
-            Step::Request { api, version: Version::Each, .. } => Some(api.as_str()),
+            CaseStep::Request { api, version: VersionSelector::Each, .. } => Some(api.as_str()),
             _ => None,
         })
     }
 
     pub fn apis(&self) -> impl Iterator<Item = &str> {
         self.steps.iter().filter_map(|step| match step {
-            Step::Request { api, .. } => Some(api.as_str()),
+            CaseStep::Request { api, .. } => Some(api.as_str()),
             _ => None,
         })
     }
@@ -91,32 +91,32 @@ pub fn load(folder: &Path) -> Result<Vec<Case>, String> {
 
 fn parse(family: &str, text: &str) -> Result<Vec<Case>, String> {
     let mut cases: Vec<Case> = Vec::new();
-    for (number, line) in joined(text) {
+    for (number, line) in logical_lines(text) {
         let fail = |why: String| format!("line {number}: {why}");
         if let Some(title) = line.strip_prefix("== ") {
             let title = format!("{family}/{}", title.trim());
             if cases.iter().any(|case| case.title == title) {
                 return Err(fail(format!("a second case is called `{title}`")));
             }
-            cases.push(Case { title, only: None, steps: Vec::new() });
+            cases.push(Case { title, versions: None, steps: Vec::new() });
             continue;
         }
         let case = cases.last_mut().ok_or_else(|| fail("a step before the first case".into()))?;
         if let Some(range) = line.strip_prefix("versions ") {
             let (min, max) = range.trim().split_once('-').unwrap_or((range.trim(), range.trim()));
             let number = |text: &str| text.parse::<i16>().map_err(|e| fail(format!("{text}: {e}")));
-            case.only = Some((number(min)?, number(max)?));
+            case.versions = Some((number(min)?, number(max)?));
         } else if let Some(topic) = line.strip_prefix("topic ") {
             case.steps.extend(topic_steps(topic).map_err(fail)?);
         } else {
-            case.steps.push(step(&line).map_err(fail)?);
+            case.steps.push(parse_step(&line).map_err(fail)?);
         }
     }
     Ok(cases)
 }
 
 /// Lines without comments, continuation lines joined to what they continue.
-fn joined(text: &str) -> Vec<(usize, String)> {
+fn logical_lines(text: &str) -> Vec<(usize, String)> {
     let mut lines: Vec<(usize, String)> = Vec::new();
     for (index, line) in text.lines().enumerate() {
         if line.starts_with('#') || line.trim().is_empty() {
@@ -133,36 +133,36 @@ fn joined(text: &str) -> Vec<(usize, String)> {
     lines
 }
 
-fn step(line: &str) -> Result<Step, String> {
+fn parse_step(line: &str) -> Result<CaseStep, String> {
     let (word, rest) = line.split_once(' ').map_or((line, ""), |(w, r)| (w, r.trim()));
     let pair = |rest: &str| {
         let pair = rest.split_once('=').map(|(a, b)| (a.trim().to_string(), b.trim().to_string()));
         pair.ok_or_else(|| format!("`{line}` has no `=`"))
     };
     match word {
-        "quiet" => return Ok(Step::Quiet),
-        "without" => return Ok(Step::Without { path: rest.to_string() }),
-        "close" => return Ok(Step::Close { on: rest.to_string() }),
-        "keep" => return pair(rest).map(|(name, path)| Step::Keep { name, path }),
+        "quiet" => return Ok(CaseStep::Quiet),
+        "without" => return Ok(CaseStep::Without { path: rest.to_string() }),
+        "close" => return Ok(CaseStep::Close { connection_name: rest.to_string() }),
+        "keep" => return pair(rest).map(|(name, path)| CaseStep::Keep { name, path }),
         "until" => {
             let (path, value) = pair(rest)?;
             let value = serde_json::from_str(&value).map_err(|e| format!("{value}: {e}"))?;
-            return Ok(Step::Until { path, value });
+            return Ok(CaseStep::Until { path, value });
         }
         _ => {}
     }
     let Some(on) = word.strip_prefix('@') else {
-        return request("main", How::Ask, line);
+        return parse_request("main", SendMode::Call, line);
     };
     match (on.strip_suffix('<'), on.strip_suffix('>'), on.strip_suffix('!')) {
-        (Some(on), _, _) => Ok(Step::Receive { on: on.into() }),
-        (_, Some(on), _) => request(on, How::Send, rest),
-        (_, _, Some(on)) => request(on, How::SendUnanswered, rest),
-        _ => request(on, How::Ask, rest),
+        (Some(on), _, _) => Ok(CaseStep::Receive { connection_name: on.into() }),
+        (_, Some(on), _) => parse_request(on, SendMode::Send, rest),
+        (_, _, Some(on)) => parse_request(on, SendMode::SendWithoutResponse, rest),
+        _ => parse_request(on, SendMode::Call, rest),
     }
 }
 
-fn topic_steps(text: &str) -> Result<Vec<Step>, String> {
+fn topic_steps(text: &str) -> Result<Vec<CaseStep>, String> {
     let mut parts = text.splitn(3, ' ');
     let (name, count) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
     let count: i32 = count.parse().map_err(|_| format!("`{text}`: how many partitions?"))?;
@@ -174,21 +174,21 @@ fn topic_steps(text: &str) -> Result<Vec<Step>, String> {
         .unwrap_or_default();
     let topic =
         json!({ "name": name, "numPartitions": count, "replicationFactor": 1, "configs": configs });
-    let ask = |api: &str, version: i16, body: Value| Step::Request {
-        on: "main".into(),
-        how: How::Ask,
+    let ask = |api: &str, version: i16, body: Value| CaseStep::Request {
+        connection_name: "main".into(),
+        mode: SendMode::Call,
         api: api.into(),
-        version: Version::Number(version),
+        version: VersionSelector::Number(version),
         body,
     };
-    let until = |path: &str, value: Value| Step::Until { path: path.into(), value };
+    let until = |path: &str, value: Value| CaseStep::Until { path: path.into(), value };
     let ends: Vec<Value> =
         (0..count).map(|index| json!({ "partitionIndex": index, "timestamp": -1 })).collect();
     let own = name.trim_start_matches('$').trim_start_matches("{t}-");
     let id = if name == "$t" { "id".to_string() } else { format!("{own}-id") };
     Ok(vec![
         ask("CreateTopics", 7, json!({ "topics": [topic] })),
-        Step::Quiet,
+        CaseStep::Quiet,
         ask(
             "Metadata",
             12,
@@ -196,8 +196,8 @@ fn topic_steps(text: &str) -> Result<Vec<Step>, String> {
         ),
         until("topics.0.errorCode", json!(0)),
         until(&format!("topics.0.partitions.{}.leaderId", count - 1), json!(1)),
-        Step::Keep { name: id, path: "topics.0.topicId".into() },
-        Step::Quiet,
+        CaseStep::Keep { name: id, path: "topics.0.topicId".into() },
+        CaseStep::Quiet,
         // Kafka's metadata shows a leader a moment before that leader serves.
         ask(
             "ListOffsets",
@@ -206,21 +206,21 @@ fn topic_steps(text: &str) -> Result<Vec<Step>, String> {
         ),
         until("topics.0.partitions.0.errorCode", json!(0)),
         until(&format!("topics.0.partitions.{}.errorCode", count - 1), json!(0)),
-        Step::Quiet,
+        CaseStep::Quiet,
     ])
 }
 
-fn request(on: &str, how: How, text: &str) -> Result<Step, String> {
+fn parse_request(on: &str, how: SendMode, text: &str) -> Result<CaseStep, String> {
     let mut parts = text.splitn(3, ' ');
     let (api, version) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
     let body = parts.next().unwrap_or("{}");
     let version = match version {
-        "*" => Version::Each,
-        "max" => Version::Max,
-        number => Version::Number(number.parse().map_err(|_| format!("`{text}`: which version?"))?),
+        "*" => VersionSelector::Each,
+        "max" => VersionSelector::Max,
+        number => VersionSelector::Number(number.parse().map_err(|_| format!("`{text}`: which version?"))?),
     };
     let body = serde_json::from_str(body).map_err(|e| format!("`{body}`: {e}"))?;
-    Ok(Step::Request { on: on.into(), how, api: api.into(), version, body })
+    Ok(CaseStep::Request { connection_name: on.into(), mode: how, api: api.into(), version, body })
 }
 
 #[cfg(test)]
@@ -228,19 +228,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_is_read_as_written() {
+    fn parses_every_kind_of_step() {
         let text = "# note\n== one\nversions 1-2\n@a> JoinGroup * {\"groupId\":\n  \"$g\"}\n@a<\n\
                     keep m = memberId\nHeartbeat max {}\nuntil errorCode = 0\n\
                     without errorCode\nquiet\nclose a\n";
         let cases = parse("groups", text).unwrap();
         assert_eq!(cases.len(), 1);
-        assert_eq!((cases[0].title.as_str(), cases[0].only), ("groups/one", Some((1, 2))));
-        assert_eq!(cases[0].subject(), Some("JoinGroup"));
+        assert_eq!((cases[0].title.as_str(), cases[0].versions), ("groups/one", Some((1, 2))));
+        assert_eq!(cases[0].api_under_test(), Some("JoinGroup"));
         assert_eq!(cases[0].steps.len(), 8);
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn syntax_errors_are_explained() {
         for (text, part) in [
             ("Heartbeat 1 {}", "before the first case"),
             ("== a\nHeartbeat {}", "which version"),

@@ -2,139 +2,139 @@
 //! hit goes offline, or the process ends when it cannot do without; never an ok, never a second try, always a
 //! line; and after a restart all that was acknowledged is there.
 
-use super::wire::{self, Account, STORAGE};
-use super::{Counts, Scene, judged};
-use crate::broker::{Broker, Kind};
+use super::wire::{self, Ledger, KAFKA_STORAGE_ERROR};
+use super::{ActivityCounts, FaultScenario, report_activity};
+use crate::broker::{Broker, BrokerKind};
 use crate::restart::state::Client;
-use crate::verdict::Test;
+use crate::verdict::TestResult;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const TOPIC: &str = "eio";
 
 /// What fails, where, and what the broker says of it.
-struct Case {
+struct IoErrorCase {
     name: &'static str,
     /// System calls.
-    calls: &'static str,
+    syscalls: &'static str,
     /// Below the data directory.
     file: &'static str,
     /// `flush.messages` of the topic.
-    flush: &'static str,
-    deed: Deed,
-    says: &'static str,
+    flush_messages: &'static str,
+    operation: Operation,
+    log_message: &'static str,
 }
 
 /// What is done while it fails.
 #[derive(Clone, Copy)]
-enum Deed {
+enum Operation {
     Produce,
     /// Enough for several segments; nobody waits for the disk.
-    ProduceMuch,
+    ProduceSegments,
     Fetch,
     CreateTopics,
 }
 
-const LOG: &str = "eio-0/00000000000000000000.log";
-const QUORUM: &str = "__ottla_metadata/quorum.log";
-const LAZY: &str = "9223372036854775807";
-const OFFLINE: &str = "log directory offline";
-const STOPS: &str = "metadata quorum failed";
+const SEGMENT_FILE: &str = "eio-0/00000000000000000000.log";
+const QUORUM_LOG_FILE: &str = "__ottla_metadata/quorum.log";
+const NEVER_FLUSH: &str = "9223372036854775807";
+const DIR_OFFLINE_MESSAGE: &str = "log directory offline";
+const QUORUM_FAILED_MESSAGE: &str = "metadata quorum failed";
 
 #[rustfmt::skip] // columns
-const CASES: [Case; 7] = [
-    Case { name: "EIO of an append", calls: "pwritev,pwrite64", file: LOG, flush: LAZY, deed: Deed::Produce, says: OFFLINE },
-    Case { name: "EIO of a flushed append", calls: "pwritev,pwrite64", file: LOG, flush: "1", deed: Deed::Produce, says: OFFLINE },
-    Case { name: "a failed fsync before an acknowledgement", calls: "fdatasync,fsync", file: LOG, flush: "1", deed: Deed::Produce, says: OFFLINE },
-    Case { name: "a failed fsync in the background", calls: "fdatasync,fsync", file: LOG, flush: LAZY, deed: Deed::ProduceMuch, says: OFFLINE },
-    Case { name: "EIO of a read", calls: "pread64,preadv,sendfile", file: LOG, flush: LAZY, deed: Deed::Fetch, says: OFFLINE },
-    Case { name: "EIO of a metadata write", calls: "pwritev,pwrite64", file: QUORUM, flush: LAZY, deed: Deed::CreateTopics, says: STOPS },
-    Case { name: "a failed fsync of metadata", calls: "fdatasync,fsync", file: QUORUM, flush: LAZY, deed: Deed::CreateTopics, says: STOPS },
+const CASES: [IoErrorCase; 7] = [
+    IoErrorCase { name: "EIO of an append", syscalls: "pwritev,pwrite64", file: SEGMENT_FILE, flush_messages: NEVER_FLUSH, operation: Operation::Produce, log_message: DIR_OFFLINE_MESSAGE },
+    IoErrorCase { name: "EIO of a flushed append", syscalls: "pwritev,pwrite64", file: SEGMENT_FILE, flush_messages: "1", operation: Operation::Produce, log_message: DIR_OFFLINE_MESSAGE },
+    IoErrorCase { name: "a failed fsync before an acknowledgement", syscalls: "fdatasync,fsync", file: SEGMENT_FILE, flush_messages: "1", operation: Operation::Produce, log_message: DIR_OFFLINE_MESSAGE },
+    IoErrorCase { name: "a failed fsync in the background", syscalls: "fdatasync,fsync", file: SEGMENT_FILE, flush_messages: NEVER_FLUSH, operation: Operation::ProduceSegments, log_message: DIR_OFFLINE_MESSAGE },
+    IoErrorCase { name: "EIO of a read", syscalls: "pread64,preadv,sendfile", file: SEGMENT_FILE, flush_messages: NEVER_FLUSH, operation: Operation::Fetch, log_message: DIR_OFFLINE_MESSAGE },
+    IoErrorCase { name: "EIO of a metadata write", syscalls: "pwritev,pwrite64", file: QUORUM_LOG_FILE, flush_messages: NEVER_FLUSH, operation: Operation::CreateTopics, log_message: QUORUM_FAILED_MESSAGE },
+    IoErrorCase { name: "a failed fsync of metadata", syscalls: "fdatasync,fsync", file: QUORUM_LOG_FILE, flush_messages: NEVER_FLUSH, operation: Operation::CreateTopics, log_message: QUORUM_FAILED_MESSAGE },
 ];
-const ONE_OF_TWO: &str = "EIO in one of two directories";
+const ONE_OF_TWO_TEST: &str = "EIO in one of two directories";
 
 pub fn names() -> impl Iterator<Item = &'static str> {
-    CASES.iter().map(|case| case.name).chain([ONE_OF_TWO])
+    CASES.iter().map(|case| case.name).chain([ONE_OF_TWO_TEST])
 }
 
-pub fn run(scene: &Scene) -> Vec<Test> {
-    let mut tests: Vec<Test> =
-        CASES.iter().map(|case| judged(case.name, only_directory(scene, case))).collect();
-    tests.push(judged(ONE_OF_TWO, one_of_two(scene)));
+pub fn run(scene: &FaultScenario) -> Vec<TestResult> {
+    let mut tests: Vec<TestResult> =
+        CASES.iter().map(|case| report_activity(case.name, fail_only_directory(scene, case))).collect();
+    tests.push(report_activity(ONE_OF_TWO_TEST, fail_one_of_two_directories(scene)));
     tests
 }
 
 /// The only directory, or that of the metadata, fails: the process ends, and says why.
-fn only_directory(scene: &Scene, case: &Case) -> Result<Counts, String> {
+fn fail_only_directory(scene: &FaultScenario, case: &IoErrorCase) -> Result<ActivityCounts, String> {
     let name = format!("faults-{}", case.name.replace(' ', "-"));
-    let mut broker = Broker::start(Kind::Ottla, scene.places, &name, &scene.folder.settings()?)?;
-    let mut client = wire::open(scene.places, &broker.bootstrap())?;
-    let configs = [("flush.messages", case.flush), ("segment.bytes", "1048576")];
-    wire::must_create(&mut client, TOPIC, 1, &configs)?;
-    let mut account = Account::default();
+    let mut broker = Broker::start(BrokerKind::Ottla, scene.context, &name, &scene.suite_dir.settings()?)?;
+    let mut client = wire::open(scene.context, &broker.bootstrap())?;
+    let configs = [("flush.messages", case.flush_messages), ("segment.bytes", "1048576")];
+    wire::ensure_topic(&mut client, TOPIC, 1, &configs)?;
+    let mut account = Ledger::default();
     // Few enough to be read and not sent from the file.
     for _ in 0..10 {
-        must_be(account.put(&mut client, (TOPIC, 0), 5, 200)?, 0)?;
+        expect_code(account.produce(&mut client, (TOPIC, 0), 5, 200)?, 0)?;
     }
-    let injection = Injection::start(&broker, case.calls, &broker.data().join(case.file))?;
+    let injection = EioInjection::start(&broker, case.syscalls, &broker.data_dir().join(case.file))?;
     let mut topics = Vec::new();
-    deed(scene, case, &mut client, &mut account, &mut topics)?;
-    let code = broker.ended(PATIENCE)?;
+    run_operation(scene, case, &mut client, &mut account, &mut topics)?;
+    let code = broker.wait_for_exit(TIMEOUT)?;
     let injected = injection.count()?;
     if code == "0" {
         return Err("the process ended as if all were well".into());
     }
-    if !broker.log().contains(case.says) || !broker.log().contains("Input/output error") {
-        return Err(format!("the log does not say `{}` and why", case.says));
+    if !broker.log().contains(case.log_message) || !broker.log().contains("Input/output error") {
+        return Err(format!("the log does not say `{}` and why", case.log_message));
     }
     broker.start_again()?;
-    let mut client = wire::open(scene.places, &broker.bootstrap())?;
+    let mut client = wire::open(scene.context, &broker.bootstrap())?;
     let place = (TOPIC.to_string(), 0);
-    let found = wire::read(&mut client, &place, true)?;
-    must_be(found.code, 0)?;
+    let found = wire::read_partition(&mut client, &place, true)?;
+    expect_code(found.error_code, 0)?;
     account.check(&place, &found, true)?;
-    let missing = wire::missing(&mut client, &topics)?;
+    let missing = wire::find_missing_topics(&mut client, &topics)?;
     if !missing.is_empty() {
         return Err(format!("acknowledged topics are lost: {missing:?}"));
     }
-    must_be(account.put(&mut client, (TOPIC, 0), 5, 200)?, 0)?;
-    Ok(vec![("faults injected", injected), ("records acknowledged", account.count())])
+    expect_code(account.produce(&mut client, (TOPIC, 0), 5, 200)?, 0)?;
+    Ok(vec![("faults injected", injected), ("records acknowledged", account.acked_count())])
 }
 
 /// # Errors
 /// An ok for what cannot have happened.
-fn deed(
-    scene: &Scene,
-    case: &Case,
+fn run_operation(
+    scene: &FaultScenario,
+    case: &IoErrorCase,
     client: &mut Client,
-    account: &mut Account,
+    account: &mut Ledger,
     topics: &mut Vec<String>,
 ) -> Result<(), String> {
-    match case.deed {
-        Deed::Produce => match account.put(client, (TOPIC, 0), 5, 200) {
-            Ok(STORAGE) | Err(_) => Ok(()),
+    match case.operation {
+        Operation::Produce => match account.produce(client, (TOPIC, 0), 5, 200) {
+            Ok(KAFKA_STORAGE_ERROR) | Err(_) => Ok(()),
             Ok(code) => Err(format!("the append is answered with {code}")),
         },
-        Deed::ProduceMuch => {
+        Operation::ProduceSegments => {
             for _ in 0..2_000 {
-                match account.put(client, (TOPIC, 0), 10, 400) {
+                match account.produce(client, (TOPIC, 0), 10, 400) {
                     Ok(0) => {}
-                    Ok(STORAGE) | Err(_) => return Ok(()),
+                    Ok(KAFKA_STORAGE_ERROR) | Err(_) => return Ok(()),
                     Ok(code) => return Err(format!("an append is answered with {code}")),
                 }
             }
             Err("nothing was flushed".into())
         }
-        Deed::Fetch => match wire::read(client, &(TOPIC.to_string(), 0), true) {
-            Ok(found) if found.code == 0 => Err("the read is answered".into()),
+        Operation::Fetch => match wire::read_partition(client, &(TOPIC.to_string(), 0), true) {
+            Ok(found) if found.error_code == 0 => Err("the read is answered".into()),
             Ok(_) | Err(_) => Ok(()),
         },
-        Deed::CreateTopics => {
+        Operation::CreateTopics => {
             for number in 0..3 {
                 let name = format!("created-{number}-{}", scene.seed);
-                match wire::create(client, &name, 1, &[]) {
+                match wire::create_topic(client, &name, 1, &[]) {
                     Ok(0) => topics.push(name),
                     Ok(_) | Err(_) => return Ok(()),
                 }
@@ -144,52 +144,52 @@ fn deed(
     }
 }
 
-fn must_be(code: i64, wanted: i64) -> Result<(), String> {
+fn expect_code(code: i64, wanted: i64) -> Result<(), String> {
     if code == wanted { Ok(()) } else { Err(format!("{code} is answered, not {wanted}")) }
 }
 
 /// One of two directories fails: its partitions are refused, the others served, until a restart.
-fn one_of_two(scene: &Scene) -> Result<Counts, String> {
-    let room = scene.places.room("faults-two-ottla")?;
+fn fail_one_of_two_directories(scene: &FaultScenario) -> Result<ActivityCounts, String> {
+    let room = scene.context.scratch_dir("faults-two-ottla")?;
     let dirs = ["a", "b"].map(|name| room.join(name));
-    let mut settings = scene.folder.settings()?;
+    let mut settings = scene.suite_dir.settings()?;
     let list = dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(",");
     settings.properties.insert("log.dirs".into(), list);
     let metadata = room.join("metadata").display().to_string();
     settings.properties.insert("metadata.log.dir".into(), metadata);
-    let mut broker = Broker::start(Kind::Ottla, scene.places, "faults-two", &settings)?;
-    let mut client = wire::open(scene.places, &broker.bootstrap())?;
+    let mut broker = Broker::start(BrokerKind::Ottla, scene.context, "faults-two", &settings)?;
+    let mut client = wire::open(scene.context, &broker.bootstrap())?;
     let topics: Vec<String> = (0..4).map(|number| format!("{TOPIC}{number}")).collect();
-    let mut account = Account::default();
+    let mut account = Ledger::default();
     for topic in &topics {
-        wire::must_create(&mut client, topic, 1, &[("flush.messages", "1")])?;
-        must_be(account.put(&mut client, (topic, 0), 5, 200)?, 0)?;
+        wire::ensure_topic(&mut client, topic, 1, &[("flush.messages", "1")])?;
+        expect_code(account.produce(&mut client, (topic, 0), 5, 200)?, 0)?;
     }
     let is_in_a = |topic: &&String| dirs[0].join(format!("{topic}-0")).exists();
     let hit = topics.iter().find(is_in_a).ok_or("no partition is in a")?;
     let file = dirs[0].join(format!("{hit}-0/00000000000000000000.log"));
-    let injection = Injection::start(&broker, "fdatasync,fsync", &file)?;
-    match account.put(&mut client, (hit, 0), 5, 200) {
-        Ok(STORAGE) => {}
+    let injection = EioInjection::start(&broker, "fdatasync,fsync", &file)?;
+    match account.produce(&mut client, (hit, 0), 5, 200) {
+        Ok(KAFKA_STORAGE_ERROR) => {}
         other => return Err(format!("the append in the failing directory: {other:?}")),
     }
     let (mut served, mut refused) = (0, 1);
     for topic in &topics {
-        let wanted = if is_in_a(&topic) { STORAGE } else { 0 };
-        must_be(account.put(&mut client, (topic, 0), 5, 200)?, wanted)?;
+        let wanted = if is_in_a(&topic) { KAFKA_STORAGE_ERROR } else { 0 };
+        expect_code(account.produce(&mut client, (topic, 0), 5, 200)?, wanted)?;
         if wanted == 0 { served += 1 } else { refused += 1 }
     }
-    if !broker.is_running() || !broker.log().contains(OFFLINE) {
-        return Err(format!("running: {}, and it has to say `{OFFLINE}`", broker.is_running()));
+    if !broker.is_running() || !broker.log().contains(DIR_OFFLINE_MESSAGE) {
+        return Err(format!("running: {}, and it has to say `{DIR_OFFLINE_MESSAGE}`", broker.is_running()));
     }
     let injected = injection.count()?;
     drop(injection);
-    broker.restart(crate::broker::Stop::Kill)?;
-    let mut client = wire::open(scene.places, &broker.bootstrap())?;
-    for place in account.places() {
-        let found = wire::read(&mut client, &place, true)?;
+    broker.restart(crate::broker::StopSignal::Kill)?;
+    let mut client = wire::open(scene.context, &broker.bootstrap())?;
+    for place in account.partitions() {
+        let found = wire::read_partition(&mut client, &place, true)?;
         account.check(&place, &found, true)?;
-        must_be(account.put(&mut client, (&place.0, 0), 5, 200)?, 0)?;
+        expect_code(account.produce(&mut client, (&place.0, 0), 5, 200)?, 0)?;
     }
     Ok(vec![
         ("faults injected", injected),
@@ -199,22 +199,22 @@ fn one_of_two(scene: &Scene) -> Result<Counts, String> {
 }
 
 /// strace, which gives EIO to some calls on one file.
-struct Injection {
+struct EioInjection {
     strace: Child,
     trace: PathBuf,
 }
 
-impl Injection {
-    fn start(broker: &Broker, calls: &str, file: &Path) -> Result<Injection, String> {
-        let trace = broker.room.join("injected");
+impl EioInjection {
+    fn start(broker: &Broker, calls: &str, file: &Path) -> Result<EioInjection, String> {
+        let trace = broker.work_dir.join("injected");
         let (pid, path) = (broker.pid().to_string(), file.display().to_string());
         let mut strace = Command::new("strace");
         strace.args(["-f", "-qq", "-p", &pid, "-P", &path, "-o"]).arg(&trace);
         strace.args(["-e", &format!("trace={calls}"), "-e", &format!("inject={calls}:error=EIO")]);
         strace.stdin(Stdio::null()).stderr(Stdio::null());
         let strace = strace.spawn().map_err(|e| format!("strace: {e}"))?;
-        let injection = Injection { strace, trace };
-        let deadline = Instant::now() + PATIENCE;
+        let injection = EioInjection { strace, trace };
+        let deadline = Instant::now() + TIMEOUT;
         while Instant::now() < deadline {
             if is_traced(&pid) {
                 return Ok(injection);
@@ -231,7 +231,7 @@ impl Injection {
     }
 }
 
-impl Drop for Injection {
+impl Drop for EioInjection {
     fn drop(&mut self) {
         let _ = Command::new("kill").arg(self.strace.id().to_string()).status();
         let _ = self.strace.wait();

@@ -9,32 +9,32 @@ mod full;
 mod power;
 pub mod wire;
 
-use crate::broker::{Broker, Kind, Stop};
-use crate::folder::Folder;
-use crate::places::Places;
+use crate::broker::{Broker, BrokerKind, StopSignal};
+use crate::folder::SuiteDir;
+use crate::places::RunContext;
 use crate::restart::load::Load;
-use crate::suite::Set;
-use crate::verdict::{Test, Verdict};
+use crate::suite::Tier;
+use crate::verdict::{TestResult, Verdict};
 
-const KILLS: &str = "kill -9 in a loop loses, doubles and moves nothing";
+const KILL_LOOP_TEST: &str = "kill -9 in a loop loses, doubles and moves nothing";
 
 /// What a test has done, printed beside its verdict; with a zero in it the test has not been one.
-pub type Counts = Vec<(&'static str, usize)>;
+pub type ActivityCounts = Vec<(&'static str, usize)>;
 
-pub fn run(places: &Places, folder: &Folder, kind: Kind) -> Result<Vec<Test>, String> {
-    let names = std::iter::once(KILLS).chain(power::NAMES).chain(full::NAMES);
+pub fn run(places: &RunContext, folder: &SuiteDir, kind: BrokerKind) -> Result<Vec<TestResult>, String> {
+    let names = std::iter::once(KILL_LOOP_TEST).chain(power::NAMES).chain(full::NAMES);
     let names = names.chain(errors::names()).chain(bits::names());
-    if kind == Kind::Kafka {
-        let skip = |name: &str| Test {
+    if kind == BrokerKind::Kafka {
+        let skip = |name: &str| TestResult {
             name: name.into(),
             verdict: Verdict::Skip,
             detail: "not asked of Kafka".into(),
         };
         return Ok(names.map(skip).collect());
     }
-    let scene = Scene { places, folder, seed: seed() };
+    let scene = FaultScenario { context: places, suite_dir: folder, seed: seed() };
     println!("    seed {}", scene.seed);
-    let mut tests = vec![judged(KILLS, scene.kills())];
+    let mut tests = vec![report_activity(KILL_LOOP_TEST, scene.run_kill_loop())];
     tests.extend(power::run(&scene));
     tests.extend(full::run(&scene));
     tests.extend(errors::run(&scene));
@@ -49,15 +49,15 @@ pub fn seed() -> u64 {
     std::env::var("OTTLA_FAULTS_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(fresh)
 }
 
-pub struct Scene<'a> {
-    pub places: &'a Places,
-    pub folder: &'a Folder,
+pub struct FaultScenario<'a> {
+    pub context: &'a RunContext,
+    pub suite_dir: &'a SuiteDir,
     pub seed: u64,
 }
 
-impl Scene<'_> {
+impl FaultScenario<'_> {
     pub fn is_long(&self) -> bool {
-        self.places.set == Set::Long
+        self.context.tier == Tier::Long
     }
 
     /// Numbers that look random, the same ones for the same seed.
@@ -71,23 +71,23 @@ impl Scene<'_> {
         }
     }
 
-    fn kills(&self) -> Result<Counts, String> {
+    fn run_kill_loop(&self) -> Result<ActivityCounts, String> {
         let mut broker =
-            Broker::start(Kind::Ottla, self.places, "faults-kills", &self.folder.settings()?)?;
-        let mut client = wire::open(self.places, &broker.bootstrap())?;
+            Broker::start(BrokerKind::Ottla, self.context, "faults-kills", &self.suite_dir.settings()?)?;
+        let mut client = wire::open(self.context, &broker.bootstrap())?;
         // Small segments, so that kills hit rolls as well.
-        wire::must_create(&mut client, "kills", 4, &[("segment.bytes", "1048576")])?;
+        wire::ensure_topic(&mut client, "kills", 4, &[("segment.bytes", "1048576")])?;
         let (outages, records) = if self.is_long() { (200, 50_000) } else { (20, 500) };
         let load = Load {
             name: "kills",
             outages,
-            records,
-            per_second: if self.is_long() { 0 } else { 4000 },
+            records_between_outages: records,
+            records_per_second: if self.is_long() { 0 } else { 4000 },
         };
         let mut kills = 0;
-        let acked = load.run(self.places, &mut broker, |broker, _| {
+        let acked = load.run(self.context, &mut broker, |broker, _| {
             kills += 1;
-            broker.restart(Stop::Kill)
+            broker.restart(StopSignal::Kill)
         })?;
         if self.is_long() && acked < 10_000_000 {
             return Err(format!("only {acked} records were acknowledged"));
@@ -97,7 +97,7 @@ impl Scene<'_> {
 }
 
 /// A test that says what it has done. Where it has done nothing of a kind, it fails.
-pub fn judged(name: impl Into<String>, outcome: Result<Counts, String>) -> Test {
+pub fn report_activity(name: impl Into<String>, outcome: Result<ActivityCounts, String>) -> TestResult {
     let name = name.into();
     let outcome = outcome.and_then(|counts| {
         let said: Vec<String> = counts.iter().map(|(what, n)| format!("{n} {what}")).collect();
@@ -107,5 +107,5 @@ pub fn judged(name: impl Into<String>, outcome: Result<Counts, String>) -> Test 
             None => Ok(()),
         }
     });
-    Test::of(name, outcome)
+    TestResult::from_result(name, outcome)
 }

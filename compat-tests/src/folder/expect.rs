@@ -13,7 +13,7 @@ use std::path::Path;
 
 #[derive(Debug, Clone, Deserialize, PartialEq)]
 #[serde(deny_unknown_fields)]
-pub struct Allowed {
+pub struct AllowedDifference {
     /// A test's name; one `*` at its end stands for any rest.
     pub test: String,
     pub reason: String,
@@ -23,7 +23,7 @@ pub struct Allowed {
     pub issue: Option<u32>,
 }
 
-impl Allowed {
+impl AllowedDifference {
     pub fn covers(&self, test: &str) -> bool {
         match self.test.strip_suffix('*') {
             Some(start) => test.starts_with(start),
@@ -34,16 +34,16 @@ impl Allowed {
 
 #[derive(Deserialize, Default)]
 #[serde(deny_unknown_fields)]
-struct File {
+struct ExpectFile {
     #[serde(default)]
-    allow: Vec<Allowed>,
+    allow: Vec<AllowedDifference>,
 }
 
 /// No excuses: what a broker does sometimes, it does wrong.
-const NO_REASONS: &[&str] = &["flaky", "slow", "sometimes"];
+const REJECTED_REASONS: &[&str] = &["flaky", "slow", "sometimes"];
 
 /// The entries of a folder; none without the file.
-pub fn load(folder: &Path) -> Result<Vec<Allowed>, String> {
+pub fn load(folder: &Path) -> Result<Vec<AllowedDifference>, String> {
     let path = folder.join("expect.toml");
     if !path.exists() {
         return Ok(Vec::new());
@@ -52,11 +52,11 @@ pub fn load(folder: &Path) -> Result<Vec<Allowed>, String> {
     parse(&text).map_err(|e| format!("{path:?}: {e}"))
 }
 
-fn parse(text: &str) -> Result<Vec<Allowed>, String> {
-    let file: File = toml::from_str(text).map_err(|e| e.to_string())?;
+fn parse(text: &str) -> Result<Vec<AllowedDifference>, String> {
+    let file: ExpectFile = toml::from_str(text).map_err(|e| e.to_string())?;
     for entry in &file.allow {
         let reason = entry.reason.to_lowercase();
-        if reason.trim().is_empty() || NO_REASONS.iter().any(|no| reason.contains(no)) {
+        if reason.trim().is_empty() || REJECTED_REASONS.iter().any(|no| reason.contains(no)) {
             return Err(format!("`{}`: \"{}\" is no reason", entry.test, entry.reason));
         }
         if entry.waits_for.is_none() && entry.issue.is_none() {
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_needs_a_reason_and_an_end() {
+    fn an_entry_needs_a_reason_and_an_expiry_condition() {
         #[rustfmt::skip] // columns
         let table = [
             ("reason = \"not served\"\nwaits_for = \"EndTxn\"", true),

@@ -1,11 +1,11 @@
 //! Compares what Ottla did with what Kafka did, test by test, under the rules of `expect.toml`.
 
-use super::expect::Allowed;
-use crate::verdict::{Test, Verdict};
+use super::expect::AllowedDifference;
+use crate::verdict::{TestResult, Verdict};
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default, PartialEq)]
-pub struct Judgement {
+pub struct Comparison {
     /// Tests that passed, or failed and were skipped just as on Kafka.
     pub passed: usize,
     /// What fails the run, a line each.
@@ -16,14 +16,14 @@ pub struct Judgement {
 
 /// - `kafka`: its verdicts by test; `ottla`: what ran just now.
 /// - `serves`: whether Ottla advertises an API key or a feature by that name.
-pub fn judge(
+pub fn compare_results(
     kafka: &BTreeMap<String, Verdict>,
-    ottla: &[Test],
-    allowed: &[Allowed],
+    ottla: &[TestResult],
+    allowed: &[AllowedDifference],
     serves: impl Fn(&str) -> bool,
-) -> Judgement {
-    let mut judgement = Judgement { allowed: allowed.len(), ..Judgement::default() };
-    let here: BTreeMap<&str, &Test> = ottla.iter().map(|t| (t.name.as_str(), t)).collect();
+) -> Comparison {
+    let mut judgement = Comparison { allowed: allowed.len(), ..Comparison::default() };
+    let here: BTreeMap<&str, &TestResult> = ottla.iter().map(|t| (t.name.as_str(), t)).collect();
     if here.len() != ottla.len() {
         judgement.problems.push("two tests have the same name".into());
     }
@@ -31,15 +31,15 @@ pub fn judge(
         judgement.problems.push("no test ran".into());
     }
     // A script that broke tells nothing, on whichever broker.
-    for test in ottla.iter().filter(|test| test.is_broken_script()) {
+    for test in ottla.iter().filter(|test| test.is_script_failure()) {
         judgement.problems.push(format!("{}: {}", test.name, test.detail));
     }
-    if kafka.iter().any(|(name, verdict)| Test::names_broken_script(name, *verdict)) {
+    if kafka.iter().any(|(name, verdict)| TestResult::denotes_script_failure(name, *verdict)) {
         judgement.problems.push("the script broke on Kafka".into());
     }
     let mut used = vec![false; allowed.len()];
     for (name, verdict) in kafka {
-        let difference = differs(*verdict, here.get(name.as_str()).copied());
+        let difference = describe_regression(*verdict, here.get(name.as_str()).copied());
         let entry = allowed.iter().position(|entry| entry.covers(name));
         match (difference, entry) {
             (None, None) => judgement.passed += 1,
@@ -71,7 +71,7 @@ pub fn judge(
 }
 
 /// How Ottla's result differs from Kafka's for the worse, if it does.
-fn differs(kafka: Verdict, here: Option<&Test>) -> Option<String> {
+fn describe_regression(kafka: Verdict, here: Option<&TestResult>) -> Option<String> {
     let Some(test) = here else { return Some("did not run".into()) };
     match (kafka, test.verdict) {
         (_, Verdict::Pass) | (Verdict::Fail, Verdict::Fail) | (Verdict::Skip, Verdict::Skip) => {
@@ -87,13 +87,13 @@ fn differs(kafka: Verdict, here: Option<&Test>) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn allow(test: &str) -> Allowed {
+    fn allow(test: &str) -> AllowedDifference {
         let reason = "not served".into();
-        Allowed { test: test.into(), reason, waits_for: Some("EndTxn".into()), issue: None }
+        AllowedDifference { test: test.into(), reason, waits_for: Some("EndTxn".into()), issue: None }
     }
 
     #[test]
-    fn the_rules_of_honesty() {
+    fn regressions_and_obsolete_exceptions_are_problems() {
         use Verdict::{Fail, Pass, Skip};
         #[rustfmt::skip] // columns
         let table = [
@@ -117,10 +117,10 @@ mod tests {
         for row in table {
             let (kafka, ottla, allowed, served, problems) = row;
             let kafka = kafka.map(|v| ("t".to_string(), v)).into_iter().collect();
-            let ottla = ottla.map(|verdict| Test { verdict, ..Test::pass("t") });
-            let ottla: Vec<Test> = ottla.into_iter().collect();
-            let allowed: Vec<Allowed> = allowed.map(allow).into_iter().collect();
-            let judged = judge(&kafka, &ottla, &allowed, |name| served && name == "EndTxn");
+            let ottla = ottla.map(|verdict| TestResult { verdict, ..TestResult::pass("t") });
+            let ottla: Vec<TestResult> = ottla.into_iter().collect();
+            let allowed: Vec<AllowedDifference> = allowed.map(allow).into_iter().collect();
+            let judged = compare_results(&kafka, &ottla, &allowed, |name| served && name == "EndTxn");
             assert_eq!(judged.problems.len(), problems, "{row:?}: {judged:?}");
         }
     }

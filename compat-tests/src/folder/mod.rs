@@ -7,12 +7,12 @@ pub mod oracle;
 pub mod script;
 
 use crate::broker::settings::Settings;
-use crate::places::Places;
+use crate::places::RunContext;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-pub struct Folder {
+pub struct SuiteDir {
     pub name: String,
     pub path: PathBuf,
 }
@@ -20,27 +20,27 @@ pub struct Folder {
 /// Files that a recorded result does not depend on.
 const NOT_HASHED: &[&str] = &["oracle.json", "expect.toml", "FINDINGS.md"];
 
-impl Folder {
-    pub fn client(places: &Places, name: &str) -> Folder {
-        Folder { name: name.into(), path: places.home.join("clients").join(name) }
+impl SuiteDir {
+    pub fn for_client(places: &RunContext, name: &str) -> SuiteDir {
+        SuiteDir { name: name.into(), path: places.root_dir.join("clients").join(name) }
     }
 
-    pub fn built_in(places: &Places, name: &str) -> Folder {
-        Folder { name: name.into(), path: places.home.join(name) }
+    pub fn built_in(places: &RunContext, name: &str) -> SuiteDir {
+        SuiteDir { name: name.into(), path: places.root_dir.join(name) }
     }
 
     pub fn settings(&self) -> Result<Settings, String> {
-        Settings::of_folder(&self.path)
+        Settings::from_dir(&self.path)
     }
 
     /// All files that decide what a run does, in a fixed order.
     fn sources(&self) -> Result<Vec<PathBuf>, String> {
         let mut found = Vec::new();
-        collect(&self.path, &mut found)?;
+        collect_files(&self.path, &mut found)?;
         // Folders may share sources: `uses` names them, one a line.
         let uses = std::fs::read_to_string(self.path.join("uses")).unwrap_or_default();
         for shared in uses.split_whitespace() {
-            collect(&self.path.join(shared), &mut found)?;
+            collect_files(&self.path.join(shared), &mut found)?;
         }
         found.retain(|path| !NOT_HASHED.iter().any(|name| path.ends_with(name)));
         found.sort();
@@ -48,10 +48,10 @@ impl Folder {
     }
 
     /// The pins that the folder's files name: another version of a client is another suite.
-    pub fn pins(&self, places: &Places) -> Result<BTreeMap<String, String>, String> {
+    pub fn pins(&self, places: &RunContext) -> Result<BTreeMap<String, String>, String> {
         let mut text = String::new();
         for path in self.sources()? {
-            text.push_str(&read(&path)?);
+            text.push_str(&read_lossy(&path)?);
         }
         let named = |name: &str| {
             text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').any(|word| word == name)
@@ -61,13 +61,13 @@ impl Folder {
     }
 
     /// Of scripts, settings and pins: a record made under another hash says nothing.
-    pub fn hash(&self, places: &Places) -> Result<String, String> {
+    pub fn hash(&self, places: &RunContext) -> Result<String, String> {
         let mut hash = Sha256::new();
         for path in self.sources()? {
             let name = path.strip_prefix(&self.path).unwrap_or(&path);
-            hash.update(format!("{}\n{}\n", name.display(), read(&path)?));
+            hash.update(format!("{}\n{}\n", name.display(), read_lossy(&path)?));
         }
-        hash.update(self.settings()?.text());
+        hash.update(self.settings()?.to_properties());
         for (name, version) in self.pins(places)? {
             hash.update(format!("{name}={version}\n"));
         }
@@ -75,15 +75,15 @@ impl Folder {
     }
 }
 
-fn collect(folder: &Path, found: &mut Vec<PathBuf>) -> Result<(), String> {
+fn collect_files(folder: &Path, found: &mut Vec<PathBuf>) -> Result<(), String> {
     for entry in std::fs::read_dir(folder).map_err(|e| format!("{folder:?}: {e}"))?.flatten() {
         let path = entry.path();
-        if path.is_dir() { collect(&path, found)? } else { found.push(path) }
+        if path.is_dir() { collect_files(&path, found)? } else { found.push(path) }
     }
     Ok(())
 }
 
-fn read(path: &Path) -> Result<String, String> {
+fn read_lossy(path: &Path) -> Result<String, String> {
     let bytes = std::fs::read(path).map_err(|e| format!("{path:?}: {e}"))?;
     Ok(String::from_utf8_lossy(&bytes).to_string())
 }

@@ -1,8 +1,8 @@
 //! `oracle.json`: what Apache Kafka did with a folder, recorded by `run --oracle`; nobody edits it.
 
-use super::Folder;
-use crate::places::Places;
-use crate::verdict::{Test, Verdict};
+use super::SuiteDir;
+use crate::places::RunContext;
+use crate::verdict::{TestResult, Verdict};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ pub struct Oracle {
 }
 
 impl Oracle {
-    pub fn of(places: &Places, folder: &Folder, tests: &[Test]) -> Result<Oracle, String> {
+    pub fn from_results(places: &RunContext, folder: &SuiteDir, tests: &[TestResult]) -> Result<Oracle, String> {
         Ok(Oracle {
             kafka: places.pin("KAFKA")?.into(),
             versions: folder.pins(places)?,
@@ -27,7 +27,7 @@ impl Oracle {
         })
     }
 
-    pub fn load(folder: &Folder) -> Result<Option<Oracle>, String> {
+    pub fn load(folder: &SuiteDir) -> Result<Option<Oracle>, String> {
         let path = folder.path.join("oracle.json");
         if !path.exists() {
             return Ok(None);
@@ -37,14 +37,14 @@ impl Oracle {
     }
 
     /// The record, if it is there and fits what would be run.
-    pub fn usable(places: &Places, folder: &Folder) -> Result<Oracle, String> {
+    pub fn load_current(places: &RunContext, folder: &SuiteDir) -> Result<Oracle, String> {
         let oracle = Oracle::load(folder)?;
         let oracle = oracle.ok_or("oracle.json is missing: run with --oracle first")?;
-        oracle.stale(places, folder)?.map_or(Ok(oracle), Err)
+        oracle.stale_reason(places, folder)?.map_or(Ok(oracle), Err)
     }
 
     /// Why the record may not be used, if so.
-    pub fn stale(&self, places: &Places, folder: &Folder) -> Result<Option<String>, String> {
+    pub fn stale_reason(&self, places: &RunContext, folder: &SuiteDir) -> Result<Option<String>, String> {
         let kafka = places.pin("KAFKA")?;
         if self.kafka != kafka {
             return Ok(Some(format!("oracle.json is of Kafka {}, not {kafka}", self.kafka)));
@@ -55,17 +55,17 @@ impl Oracle {
     }
 
     /// Records Kafka's results, or checks that the record still holds; lines that say why not.
-    pub fn record(places: &Places, folder: &Folder, tests: &[Test]) -> Result<Vec<String>, String> {
-        let now = Oracle::of(places, folder, tests)?;
+    pub fn record(places: &RunContext, folder: &SuiteDir, tests: &[TestResult]) -> Result<Vec<String>, String> {
+        let now = Oracle::from_results(places, folder, tests)?;
         if tests.is_empty() {
             return Ok(vec!["no test ran".into()]);
         }
         // What the script itself did wrong is no result.
-        if let Some(broken) = tests.iter().find(|test| test.is_broken_script()) {
+        if let Some(broken) = tests.iter().find(|test| test.is_script_failure()) {
             return Ok(vec![format!("{}: {}", broken.name, broken.detail)]);
         }
         match Oracle::load(folder)? {
-            Some(before) if before.stale(places, folder)?.is_none() => {
+            Some(before) if before.stale_reason(places, folder)?.is_none() => {
                 let changed = before.tests.iter().filter(|(n, was)| now.tests.get(*n) != Some(was));
                 let told = |(n, was): (&String, &Verdict)| {
                     format!("{n}: recorded {was:?}, now {:?}", now.tests.get(n))
@@ -81,7 +81,7 @@ impl Oracle {
         }
     }
 
-    fn write(&self, folder: &Folder) -> Result<(), String> {
+    fn write(&self, folder: &SuiteDir) -> Result<(), String> {
         let path = folder.path.join("oracle.json");
         let text = serde_json::to_string_pretty(self).map_err(|e| e.to_string())? + "\n";
         std::fs::write(&path, text).map_err(|e| format!("{path:?}: {e}"))

@@ -5,51 +5,51 @@ use crate::restart::state::Client;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-pub type Seen = BTreeMap<String, Value>;
+pub type Snapshot = BTreeMap<String, Value>;
 
 /// The row that holds the id of the idempotent producer.
-pub const PRODUCER: &str = "producer";
+pub const PRODUCER_KEY: &str = "producer";
 const DYNAMIC_TOPIC_CONFIG: i64 = 1;
 const DYNAMIC_DEFAULT_BROKER_CONFIG: i64 = 3;
 /// Earliest, latest, and by time.
-const TIMES: [i64; 4] = [-2, -1, 0, make::SECOND_MS];
+const LOOKUP_TIMESTAMPS: [i64; 4] = [-2, -1, 0, make::SECOND_TIMESTAMP_MS];
 
-pub fn look(client: &mut Client) -> Result<Seen, String> {
-    let mut seen = Seen::new();
+pub fn capture(client: &mut Client) -> Result<Snapshot, String> {
+    let mut seen = Snapshot::new();
     for topic in make::TOPICS {
-        let partitions = topic_row(client, topic, &mut seen)?;
+        let partitions = capture_topic_metadata(client, topic, &mut seen)?;
         for partition in 0..partitions {
-            for time in TIMES {
-                let found = offset(client, topic, partition, time)?;
+            for time in LOOKUP_TIMESTAMPS {
+                let found = list_offset(client, topic, partition, time)?;
                 seen.insert(format!("{topic}-{partition}, offset by {time}"), found);
             }
             let start = &seen[&format!("{topic}-{partition}, offset by -2")]["offset"];
-            let batches = batches(client, topic, partition, start.as_i64().unwrap_or(0))?;
+            let batches = fetch_batches(client, topic, partition, start.as_i64().unwrap_or(0))?;
             seen.insert(format!("{topic}-{partition}, batches"), batches);
         }
-        let configs = configs(client, 2, topic, DYNAMIC_TOPIC_CONFIG)?;
+        let configs = describe_configs(client, 2, topic, DYNAMIC_TOPIC_CONFIG)?;
         seen.insert(format!("{topic}, configs"), configs);
     }
-    let configs = configs(client, 4, "", DYNAMIC_DEFAULT_BROKER_CONFIG)?;
+    let configs = describe_configs(client, 4, "", DYNAMIC_DEFAULT_BROKER_CONFIG)?;
     seen.insert("broker configs".into(), configs);
-    let asked = json!({ "topics": [{ "name": make::DELETED }], "allowAutoTopicCreation": false });
-    let deleted = client.ask("Metadata", 12, asked)?;
+    let asked = json!({ "topics": [{ "name": make::DELETED_TOPIC }], "allowAutoTopicCreation": false });
+    let deleted = client.call("Metadata", 12, asked)?;
     seen.insert("code of a deleted topic".into(), deleted["topics"][0]["errorCode"].clone());
-    let topics = json!([{ "name": make::COMMITTED, "partitionIndexes": [0, 1] }]);
+    let topics = json!([{ "name": make::COMMITTED_TOPIC, "partitionIndexes": [0, 1] }]);
     let asked = json!({ "groupId": make::GROUP, "topics": topics });
-    let committed = client.until("OffsetFetch", 7, asked, |answer| answer["errorCode"] == 0)?;
+    let committed = client.call_until("OffsetFetch", 7, asked, |answer| answer["errorCode"] == 0)?;
     seen.insert("commits".into(), committed["topics"].clone());
     Ok(seen)
 }
 
 /// Notes a topic's id and the cluster's; how many partitions it has, once all are led.
-fn topic_row(client: &mut Client, topic: &str, seen: &mut Seen) -> Result<i64, String> {
+fn capture_topic_metadata(client: &mut Client, topic: &str, seen: &mut Snapshot) -> Result<i64, String> {
     let asked = json!({ "topics": [{ "name": topic }], "allowAutoTopicCreation": false });
     let led = |answer: &Value| {
         let partitions = answer["topics"][0]["partitions"].as_array();
         partitions.is_some_and(|all| !all.is_empty() && all.iter().all(|p| p["leaderId"] == 1))
     };
-    let metadata = client.until("Metadata", 12, asked, led)?;
+    let metadata = client.call_until("Metadata", 12, asked, led)?;
     seen.insert("cluster id".into(), metadata["clusterId"].clone());
     seen.insert(format!("{topic}, id"), metadata["topics"][0]["topicId"].clone());
     let partitions = metadata["topics"][0]["partitions"].as_array().map_or(0, Vec::len);
@@ -57,18 +57,18 @@ fn topic_row(client: &mut Client, topic: &str, seen: &mut Seen) -> Result<i64, S
     Ok(partitions as i64)
 }
 
-fn offset(client: &mut Client, topic: &str, partition: i64, time: i64) -> Result<Value, String> {
+fn list_offset(client: &mut Client, topic: &str, partition: i64, time: i64) -> Result<Value, String> {
     let partition = json!({ "partitionIndex": partition, "timestamp": time });
     let topics = json!([{ "name": topic, "partitions": [partition] }]);
     let there = |answer: &Value| answer["topics"][0]["partitions"][0]["errorCode"] == 0;
     let asked = json!({ "replicaId": -1, "topics": topics });
-    let answer = client.until("ListOffsets", 6, asked, there)?;
+    let answer = client.call_until("ListOffsets", 6, asked, there)?;
     let row = &answer["topics"][0]["partitions"][0];
     Ok(json!({ "offset": row["offset"], "timestamp": row["timestamp"] }))
 }
 
 /// All batches byte for byte, with keys, values, timestamps, headers and codecs in them.
-fn batches(client: &mut Client, topic: &str, partition: i64, from: i64) -> Result<Value, String> {
+fn fetch_batches(client: &mut Client, topic: &str, partition: i64, from: i64) -> Result<Value, String> {
     let (mut found, mut next) = (Vec::new(), from);
     loop {
         let asked =
@@ -76,7 +76,7 @@ fn batches(client: &mut Client, topic: &str, partition: i64, from: i64) -> Resul
         let topics = json!([{ "topic": topic, "partitions": [asked] }]);
         let asked =
             json!({ "replicaId": -1, "maxWaitMs": 0, "maxBytes": 10_000_000, "topics": topics });
-        let answer = client.ask("Fetch", 11, asked)?;
+        let answer = client.call("Fetch", 11, asked)?;
         let row = &answer["responses"][0]["partitions"][0];
         if row["errorCode"] != 0 {
             return Err(format!("{topic}-{partition} at {next}: {answer}"));
@@ -96,9 +96,9 @@ fn batches(client: &mut Client, topic: &str, partition: i64, from: i64) -> Resul
 }
 
 /// What is set on a resource itself.
-fn configs(client: &mut Client, kind: i8, name: &str, source: i64) -> Result<Value, String> {
+fn describe_configs(client: &mut Client, kind: i8, name: &str, source: i64) -> Result<Value, String> {
     let resource = json!({ "resourceType": kind, "resourceName": name, "configurationKeys": null });
-    let answer = client.ask("DescribeConfigs", 4, json!({ "resources": [resource] }))?;
+    let answer = client.call("DescribeConfigs", 4, json!({ "resources": [resource] }))?;
     let result = &answer["results"][0];
     if result["errorCode"] != 0 {
         return Err(format!("configs of `{name}`: {answer}"));

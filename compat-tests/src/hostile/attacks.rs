@@ -1,9 +1,9 @@
 //! Frames that no client sends: spoiled bodies of every API, silly frames, other protocols.
 
-use crate::differential::play::Served;
+use crate::differential::play::ApiVersions;
 use crate::differential::sample;
 use crate::wire::codec::{encode, put_varint};
-use crate::wire::connection::frame;
+use crate::wire::connection::encode_frame;
 use crate::wire::schema::{Message, Schemas};
 use serde_json::json;
 
@@ -13,34 +13,34 @@ pub struct Attack {
 }
 
 /// Attacks by the name of their test.
-pub fn all(schemas: &Schemas, served: &Served) -> Result<Vec<(String, Vec<Attack>)>, String> {
+pub fn all(schemas: &Schemas, served: &ApiVersions) -> Result<Vec<(String, Vec<Attack>)>, String> {
     let mut tests = vec![
-        ("the 4-byte Metadata body".to_string(), four_bytes(schemas)?),
-        ("frame lengths".into(), frame_lengths()),
+        ("the 4-byte Metadata body".to_string(), four_byte_bodies(schemas)?),
+        ("frame lengths".into(), invalid_frame_lengths()),
         ("other protocols".into(), other_protocols()),
-        ("headers".into(), headers(schemas)?),
+        ("headers".into(), invalid_headers(schemas)?),
     ];
     for (api, range) in served {
         let message = schemas.request(api)?;
-        tests.push((format!("bodies {api}"), bodies(schemas, api, message, *range)?));
+        tests.push((format!("bodies {api}"), malformed_bodies(schemas, api, message, *range)?));
         if message.flexible.contains(range.1) {
-            tests.push((format!("tagged floods {api}"), floods(schemas, api, range.1)?));
+            tests.push((format!("tagged floods {api}"), tagged_field_floods(schemas, api, range.1)?));
         }
     }
     Ok(tests)
 }
 
 /// An array of 2^31-1 elements in a body of four bytes: what once made a decoder reserve 154 GB.
-fn four_bytes(schemas: &Schemas) -> Result<Vec<Attack>, String> {
+fn four_byte_bodies(schemas: &Schemas) -> Result<Vec<Attack>, String> {
     let attack = |version: i16, count: i32| {
-        let bytes = frame(schemas, "Metadata", version, 1, &count.to_be_bytes())?;
+        let bytes = encode_frame(schemas, "Metadata", version, 1, &count.to_be_bytes())?;
         Ok(Attack { name: format!("v{version}, {count} topics"), bytes })
     };
     let counts = [i32::MAX, i32::MAX - 1, 1 << 30, 1_000_001, i32::MIN, -2];
     (0..=8).flat_map(|v| counts.map(|count| attack(v, count))).collect()
 }
 
-fn bodies(
+fn malformed_bodies(
     schemas: &Schemas,
     api: &str,
     message: &Message,
@@ -49,8 +49,8 @@ fn bodies(
     let mut attacks = Vec::new();
     for version in min.max(message.valid.min)..=max.min(message.valid.max) {
         let encoded = encode(message, version, &sample::body(message, version, "a/b"))?;
-        for (name, body) in sample::spoiled(&encoded) {
-            let bytes = frame(schemas, api, version, 1, &body)?;
+        for (name, body) in sample::malformed_bodies(&encoded) {
+            let bytes = encode_frame(schemas, api, version, 1, &body)?;
             attacks.push(Attack { name: format!("v{version} {name}"), bytes });
         }
     }
@@ -58,12 +58,12 @@ fn bodies(
 }
 
 /// Many or huge tagged fields at the end of a sample body.
-fn floods(schemas: &Schemas, api: &str, version: i16) -> Result<Vec<Attack>, String> {
+fn tagged_field_floods(schemas: &Schemas, api: &str, version: i16) -> Result<Vec<Attack>, String> {
     let message = schemas.request(api)?;
     let mut body = encode(message, version, &sample::body(message, version, "a/b"))?.bytes;
     body.pop(); // the count of tagged fields, 0
     let with = |name: &str, tail: Vec<u8>| -> Result<Attack, String> {
-        let bytes = frame(schemas, api, version, 1, &[body.as_slice(), &tail].concat())?;
+        let bytes = encode_frame(schemas, api, version, 1, &[body.as_slice(), &tail].concat())?;
         Ok(Attack { name: name.into(), bytes })
     };
     let flood = |count: u64, written: u64| {
@@ -89,17 +89,17 @@ fn floods(schemas: &Schemas, api: &str, version: i16) -> Result<Vec<Attack>, Str
 }
 
 /// All settings of the broker with their documentation, again and again.
-pub fn described_often(schemas: &Schemas) -> Result<Attack, String> {
+pub fn repeated_describe_configs(schemas: &Schemas) -> Result<Attack, String> {
     let broker = json!({ "resourceType": 4, "resourceName": "1", "configurationKeys": null });
     let body = json!({
         "resources": vec![broker; 20_000], "includeSynonyms": true, "includeDocumentation": true,
     });
     let encoded = encode(schemas.request("DescribeConfigs")?, 4, &body)?;
-    let bytes = frame(schemas, "DescribeConfigs", 4, 1, &encoded.bytes)?;
+    let bytes = encode_frame(schemas, "DescribeConfigs", 4, 1, &encoded.bytes)?;
     Ok(Attack { name: "DescribeConfigs".into(), bytes })
 }
 
-fn frame_lengths() -> Vec<Attack> {
+fn invalid_frame_lengths() -> Vec<Attack> {
     let lengths = [0, 1, 2, 7, 8, 9, -1, i32::MIN, i32::MAX, 104_857_601, 1_000_000_000];
     let attack = |length: i32| Attack {
         name: format!("a frame of {length} bytes"),
@@ -124,7 +124,7 @@ fn other_protocols() -> Vec<Attack> {
 }
 
 /// Keys and versions that do not exist, client ids that cannot be.
-fn headers(schemas: &Schemas) -> Result<Vec<Attack>, String> {
+fn invalid_headers(schemas: &Schemas) -> Result<Vec<Attack>, String> {
     let mut attacks = Vec::new();
     for key in [-1i16, i16::MIN, 4, 7, 95, 999, i16::MAX] {
         let header = [&key.to_be_bytes()[..], &[0, 0, 0, 0, 0, 1, 0xff, 0xff, 0, 0, 0, 0]].concat();
@@ -139,7 +139,7 @@ fn headers(schemas: &Schemas) -> Result<Vec<Attack>, String> {
     let not_text = [&[0, 3, 0, 1, 0, 0, 0, 1, 0, 2, 0xff, 0xfe][..], &[0, 0, 0, 0]].concat();
     let bytes = [&(not_text.len() as i32).to_be_bytes()[..], &not_text].concat();
     attacks.push(Attack { name: "a client id that is no text".into(), bytes });
-    let bytes = frame(schemas, "ApiVersions", 99, 1, &[0xff; 40])?;
+    let bytes = encode_frame(schemas, "ApiVersions", 99, 1, &[0xff; 40])?;
     attacks.push(Attack { name: "ApiVersions of the far future".into(), bytes });
     Ok(attacks)
 }

@@ -1,16 +1,16 @@
 //! Record batches that are wrong, or that unpack to far more than they are.
 
-use super::{PATIENCE, Siege, TOPIC};
+use super::{RESPONSE_TIMEOUT, HostileFixture, TOPIC};
 use crate::wire::batch;
 use crate::wire::codec::to_hex;
-use crate::wire::connection::{Answer, Connection};
+use crate::wire::connection::{Response, Connection};
 use serde_json::{Value, json};
 
 /// What a bomb unpacks to.
 const BOMB_BYTES: usize = 256 << 20;
 
 /// Every wrong batch is answered with an error; the connection and the neighbour live on.
-pub fn wrong(siege: &mut Siege<'_>) -> Result<(), String> {
+pub fn check_malformed_batches(siege: &mut HostileFixture<'_>) -> Result<(), String> {
     let one = json!([{ "key": "k", "value": "v" }]);
     let spoiled = [
         ("crc", json!(1)),
@@ -40,7 +40,7 @@ pub fn wrong(siege: &mut Siege<'_>) -> Result<(), String> {
         ("body", json!("02")),
         ("body", json!("feffffffffffffffff01")),
     ];
-    let mut connection = Connection::open(&siege.broker.bootstrap(), PATIENCE)?;
+    let mut connection = Connection::open(&siege.broker.bootstrap(), RESPONSE_TIMEOUT)?;
     for (field, value) in spoiled {
         let mut spec = json!({ "records": one });
         spec[field] = value.clone();
@@ -49,23 +49,23 @@ pub fn wrong(siege: &mut Siege<'_>) -> Result<(), String> {
         if code.as_i64().is_none_or(|code| code == 0) {
             return Err(format!("a batch with {field} {value} was answered with {answer}"));
         }
-        siege.neighbour_is_served()?;
+        siege.check_bystander()?;
     }
     if siege.broker.is_running() { Ok(()) } else { Err("the broker is gone".into()) }
 }
 
 /// A small batch that unpacks to much; it may be taken or refused, but not held in memory as a whole.
-pub fn bomb(siege: &mut Siege<'_>, codec: &str) -> Result<(), String> {
-    let bytes = packed(codec)?;
-    let mut connection = Connection::open(&siege.broker.bootstrap(), PATIENCE)?;
+pub fn check_compression_bomb(siege: &mut HostileFixture<'_>, codec: &str) -> Result<(), String> {
+    let bytes = build_bomb(codec)?;
+    let mut connection = Connection::open(&siege.broker.bootstrap(), RESPONSE_TIMEOUT)?;
     produce(siege, &mut connection, &bytes)?;
-    siege.neighbour_is_served()?;
+    siege.check_bystander()?;
     if siege.broker.is_running() { Ok(()) } else { Err("the broker is gone".into()) }
 }
 
 /// One record with a value of zeros. Snappy packs too little for that within a batch's limit: there the
 /// length that its block claims is the bomb.
-fn packed(codec: &str) -> Result<Vec<u8>, String> {
+fn build_bomb(codec: &str) -> Result<Vec<u8>, String> {
     let body = match codec {
         "snappy" => vec![0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0],
         "xerial" => {
@@ -77,7 +77,7 @@ fn packed(codec: &str) -> Result<Vec<u8>, String> {
         codec => {
             // lz4 packs 255 to 1, so it stays below the limit of a batch with less.
             let size = if codec == "lz4" { BOMB_BYTES / 2 } else { BOMB_BYTES };
-            batch::compress(codec, &record(size))?.1
+            batch::compress(codec, &encode_zero_record(size))?.1
         }
     };
     let number = match codec {
@@ -92,7 +92,7 @@ fn packed(codec: &str) -> Result<Vec<u8>, String> {
 }
 
 /// The record format written by hand: lengths as zigzag varints.
-fn record(size: usize) -> Vec<u8> {
+fn encode_zero_record(size: usize) -> Vec<u8> {
     let varint = |value: usize| {
         let mut out = Vec::new();
         crate::wire::codec::put_varint(&mut out, (value as u64) << 1);
@@ -105,13 +105,13 @@ fn record(size: usize) -> Vec<u8> {
     out
 }
 
-fn produce(siege: &Siege<'_>, connection: &mut Connection, bytes: &[u8]) -> Result<Value, String> {
+fn produce(siege: &HostileFixture<'_>, connection: &mut Connection, bytes: &[u8]) -> Result<Value, String> {
     let records = to_hex(bytes);
     let partition = json!({ "index": 0, "records": records });
     let topic = json!({ "name": TOPIC, "partitionData": [partition] });
     let body = json!({ "acks": -1, "timeoutMs": 5000, "topicData": [topic] });
-    match connection.ask(siege.schemas, "Produce", 9, &body)? {
-        Answer::Body(answer) => Ok(answer),
+    match connection.call(siege.schemas, "Produce", 9, &body)? {
+        Response::Body(answer) => Ok(answer),
         other => Err(format!("a wrong batch was answered with {other:?}")),
     }
 }

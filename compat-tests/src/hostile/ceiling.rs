@@ -1,10 +1,10 @@
 //! Ordinary clients, in numbers that would take several times the memory ceiling.
 
-use super::member::{NONE, body, code, expect};
-use super::{PATIENCE, Siege, TOPIC};
-use crate::broker::{Broker, Kind};
-use crate::folder::Folder;
-use crate::places::Places;
+use super::member::{NONE, expect_body, error_code, expect_eq};
+use super::{RESPONSE_TIMEOUT, HostileFixture, TOPIC};
+use crate::broker::{Broker, BrokerKind};
+use crate::folder::SuiteDir;
+use crate::places::RunContext;
 use crate::wire::batch;
 use crate::wire::codec::to_hex;
 use crate::wire::connection::Connection;
@@ -15,18 +15,18 @@ const CEILING_KIB: u64 = 32 << 10;
 const CLIENTS: usize = 200;
 const PARTITIONS: usize = 500;
 
-pub fn is_kept(places: &Places, folder: &Folder, schemas: &Schemas) -> Result<(), String> {
+pub fn check_memory_ceiling(places: &RunContext, folder: &SuiteDir, schemas: &Schemas) -> Result<(), String> {
     let mut settings = folder.settings()?;
     settings.properties.insert("ottla.memory.max.bytes".into(), (CEILING_KIB << 10).to_string());
-    let broker = Broker::start(Kind::Ottla, places, "hostile-ceiling", &settings)?;
-    let mut siege = Siege::begin(schemas, broker)?;
+    let broker = Broker::start(BrokerKind::Ottla, places, "hostile-ceiling", &settings)?;
+    let mut siege = HostileFixture::new(schemas, broker)?;
     let configs = json!([
         { "name": "compression.type", "value": "zstd" },
         { "name": "compression.zstd.level", "value": "19" },
     ]);
     let topic = json!({ "name": "wide", "numPartitions": PARTITIONS, "replicationFactor": 1, "configs": configs });
-    siege.neighbour.ask(schemas, "CreateTopics", 5, &json!({ "topics": [topic] }))?;
-    let clients = (0..CLIENTS).map(|_| Connection::open(&siege.broker.bootstrap(), PATIENCE));
+    siege.bystander.call(schemas, "CreateTopics", 5, &json!({ "topics": [topic] }))?;
+    let clients = (0..CLIENTS).map(|_| Connection::open(&siege.broker.bootstrap(), RESPONSE_TIMEOUT));
     let mut clients = clients.collect::<Result<Vec<_>, _>>()?;
 
     let partitions: Vec<_> = (0..PARTITIONS).map(|index| json!({ "partition": index })).collect();
@@ -34,7 +34,7 @@ pub fn is_kept(places: &Places, folder: &Folder, schemas: &Schemas) -> Result<()
     let fetch = json!({ "maxWaitMs": 2000, "minBytes": 1, "sessionEpoch": 0, "topics": topics });
     clients.iter_mut().try_for_each(|client| client.send(schemas, "Fetch", 12, &fetch))?;
     for client in &mut clients {
-        expect("a fetch", code(&body(client.receive(schemas)?)?), NONE)?;
+        expect_eq("a fetch", error_code(&expect_body(client.receive(schemas)?)?), NONE)?;
     }
     produce(schemas, &mut clients, TOPIC)?;
     produce(schemas, &mut clients[..2], "wide")?;
@@ -51,7 +51,7 @@ fn produce(schemas: &Schemas, clients: &mut [Connection], topic: &str) -> Result
     let request: Value = json!({ "acks": -1, "timeoutMs": 20_000, "topicData": [topic] });
     clients.iter_mut().try_for_each(|client| client.send(schemas, "Produce", 9, &request))?;
     clients.iter_mut().try_for_each(|client| {
-        let answer = body(client.receive(schemas)?)?;
-        expect("a batch", code(&answer["responses"][0]["partitionResponses"][0]), NONE)
+        let answer = expect_body(client.receive(schemas)?)?;
+        expect_eq("a batch", error_code(&answer["responses"][0]["partitionResponses"][0]), NONE)
     })
 }

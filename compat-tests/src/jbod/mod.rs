@@ -3,13 +3,13 @@
 
 mod failure;
 
-use crate::broker::{Broker, Kind, Stop};
-use crate::faults::disk::Disk;
-use crate::folder::Folder;
-use crate::places::Places;
-use crate::restart::load::{Load, script};
-use crate::restart::{history, output, state, tools};
-use crate::verdict::Test;
+use crate::broker::{Broker, BrokerKind, StopSignal};
+use crate::faults::disk::LoopDisk;
+use crate::folder::SuiteDir;
+use crate::places::RunContext;
+use crate::restart::load::{Load, script_command};
+use crate::restart::{history, capture_stdout, state, tools};
+use crate::verdict::TestResult;
 use serde_json::Value;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -19,47 +19,47 @@ const TOPIC: &str = "moved";
 const DISK_MIB: u64 = 64;
 const MOVES: usize = 3;
 
-pub fn run(places: &Places, folder: &Folder, kind: Kind) -> Result<Vec<Test>, String> {
-    let room = places.room(&format!("jbod-{}", kind.to_string().to_lowercase()))?;
-    let mut disk = Disk::make(room.join("disk"), DISK_MIB, "")?;
-    let dirs = [room.join("first"), disk.at.join("logs"), room.join("third")];
+pub fn run(places: &RunContext, folder: &SuiteDir, kind: BrokerKind) -> Result<Vec<TestResult>, String> {
+    let room = places.scratch_dir(&format!("jbod-{}", kind.to_string().to_lowercase()))?;
+    let mut disk = LoopDisk::create(room.join("disk"), DISK_MIB, "")?;
+    let dirs = [room.join("first"), disk.mount_point.join("logs"), room.join("third")];
     let mut settings = folder.settings()?;
     let list: Vec<String> = dirs.iter().map(|dir| dir.display().to_string()).collect();
     settings.properties.insert("log.dirs".into(), list.join(","));
     let metadata = room.join("metadata").display().to_string();
     settings.properties.insert("metadata.log.dir".into(), metadata);
     let mut broker = Broker::start(kind, places, "jbod", &settings)?;
-    let scene = Scene { places, dirs };
+    let scene = JbodScenario { context: places, dirs };
     state::create_topic(places, &broker.bootstrap(), TOPIC, 4)?;
     let mut tests = vec![
-        Test::of("the tool describes three directories", scene.described(&broker)),
-        Test::of("replicas move under load", scene.moves(&mut broker)),
+        TestResult::from_result("the tool describes three directories", scene.check_description(&broker)),
+        TestResult::from_result("replicas move under load", scene.check_moves_under_load(&mut broker)),
     ];
-    broker.restart(Stop::Term)?;
-    tests.push(Test::of("all is there after a restart", scene.still_there(&broker)));
+    broker.restart(StopSignal::Term)?;
+    tests.push(TestResult::from_result("all is there after a restart", scene.check_records(&broker)));
     tests.extend(failure::run(&scene, folder, &mut broker, &mut disk)?);
     Ok(tests)
 }
 
-pub struct Scene<'a> {
-    pub places: &'a Places,
+pub struct JbodScenario<'a> {
+    pub context: &'a RunContext,
     /// The second one is on the disk.
     pub dirs: [PathBuf; 3],
 }
 
-impl Scene<'_> {
+impl JbodScenario<'_> {
     /// What Kafka's tool says of the directories: path, error, and partitions.
     pub fn describe(&self, broker: &Broker) -> Result<Vec<Value>, String> {
-        let mut tool = tools::tool(self.places, "org.apache.kafka.tools.LogDirsCommand")?;
+        let mut tool = tools::tool_command(self.context, "org.apache.kafka.tools.LogDirsCommand")?;
         tool.args(["--describe", "--bootstrap-server", &broker.bootstrap()]);
-        let printed = output(tool)?;
+        let printed = capture_stdout(tool)?;
         let line = printed.lines().find(|line| line.starts_with('{'));
         let told: Value = line
             .and_then(|line| serde_json::from_str(line).ok())
             .ok_or_else(|| format!("no JSON in {printed}"))?;
         let rows = told["brokers"][0]["logDirs"].as_array().cloned();
         let rows = rows.ok_or_else(|| format!("no directories in {told}"))?;
-        let known = |row: &Value| self.dirs.iter().any(|dir| row["logDir"] == *path(dir));
+        let known = |row: &Value| self.dirs.iter().any(|dir| row["logDir"] == *path_string(dir));
         match rows.len() == self.dirs.len() && rows.iter().all(known) {
             true => Ok(rows),
             false => Err(format!("other directories: {rows:?}")),
@@ -67,7 +67,7 @@ impl Scene<'_> {
     }
 
     /// Each partition is in one directory, the one it stands in on the disk.
-    fn described(&self, broker: &Broker) -> Result<(), String> {
+    fn check_description(&self, broker: &Broker) -> Result<(), String> {
         let rows = self.describe(broker)?;
         if let Some(row) = rows.iter().find(|row| !row["error"].is_null()) {
             return Err(format!("an error: {row}"));
@@ -79,8 +79,8 @@ impl Scene<'_> {
                 all.filter(|one| one["partition"] == *name && one["isFuture"] == false).count() == 1
             };
             let told: Vec<&Value> = rows.iter().filter(has).map(|row| &row["logDir"]).collect();
-            let stands = self.dir_of(&name)?;
-            if told != [&Value::from(path(&self.dirs[stands]))] {
+            let stands = self.find_dir_index(&name)?;
+            if told != [&Value::from(path_string(&self.dirs[stands]))] {
                 return Err(format!("{name} is said to be in {told:?}, not {stands}"));
             }
         }
@@ -88,7 +88,7 @@ impl Scene<'_> {
     }
 
     /// The only directory that has this partition's.
-    pub fn dir_of(&self, partition: &str) -> Result<usize, String> {
+    pub fn find_dir_index(&self, partition: &str) -> Result<usize, String> {
         let has = |at: &usize| self.dirs[*at].join(partition).is_dir();
         let found: Vec<usize> = (0..self.dirs.len()).filter(has).collect();
         match found[..] {
@@ -98,22 +98,22 @@ impl Scene<'_> {
     }
 
     /// A producer writes, a consumer reads, replicas go from one directory to the next.
-    fn moves(&self, broker: &mut Broker) -> Result<(), String> {
+    fn check_moves_under_load(&self, broker: &mut Broker) -> Result<(), String> {
         let mut reader =
-            tools::tool(self.places, "org.apache.kafka.tools.consumer.ConsoleConsumer")?;
+            tools::tool_command(self.context, "org.apache.kafka.tools.consumer.ConsoleConsumer")?;
         reader.args(["--bootstrap-server", &broker.bootstrap(), "--topic", TOPIC]);
         reader.args(["--from-beginning", "--timeout-ms", "15000"]);
         for shown in ["print.partition=true", "print.offset=true"] {
             reader.args(["--formatter-property", shown]);
         }
-        let read = self.places.room("jbod-load")?.join("read");
+        let read = self.context.scratch_dir("jbod-load")?.join("read");
         let file = std::fs::File::create(&read).map_err(|e| e.to_string())?;
         reader.stdin(Stdio::null()).stdout(file).stderr(Stdio::null());
         let mut reader = reader.spawn().map_err(|e| e.to_string())?;
-        let load = Load { name: TOPIC, outages: MOVES, records: 400, per_second: 2000 };
-        let loaded = load.run(self.places, broker, |broker, round| {
+        let load = Load { name: TOPIC, outages: MOVES, records_between_outages: 400, records_per_second: 2000 };
+        let loaded = load.run(self.context, broker, |broker, round| {
             let (partition, name) = (round % 2, format!("{TOPIC}-{}", round % 2));
-            let to = &self.dirs[(self.dir_of(&name)? + 1) % self.dirs.len()];
+            let to = &self.dirs[(self.find_dir_index(&name)? + 1) % self.dirs.len()];
             self.move_to(broker, partition, to)
         });
         let _ = reader.wait();
@@ -126,12 +126,12 @@ impl Scene<'_> {
             Some(format!("{partition} {offset} {}\n", words.next()?))
         };
         let lines: String = text.lines().filter_map(plain).collect();
-        history::check(&self.acked()?, &history::parse(&lines)?)
+        history::check(&self.read_acked()?, &history::parse(&lines)?)
             .map_err(|why| format!("the consumer: {why}"))
     }
 
-    fn acked(&self) -> Result<Vec<history::Line>, String> {
-        let acked = self.places.room(&format!("{TOPIC}-load"))?.join("acked");
+    fn read_acked(&self) -> Result<Vec<history::HistoryEntry>, String> {
+        let acked = self.context.scratch_dir(&format!("{TOPIC}-load"))?.join("acked");
         let text = std::fs::read_to_string(&acked).map_err(|e| format!("{acked:?}: {e}"))?;
         history::parse(&text)
     }
@@ -139,22 +139,22 @@ impl Scene<'_> {
     fn move_to(&self, broker: &Broker, partition: usize, to: &PathBuf) -> Result<(), String> {
         let mut java = Command::new("java");
         java.args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp"]);
-        java.arg(format!("{}/*", self.places.kafka_jars().display()));
-        java.arg(self.places.home.join("jbod/Move.java"));
+        java.arg(format!("{}/*", self.context.kafka_jars().display()));
+        java.arg(self.context.root_dir.join("jbod/Move.java"));
         java.args([&broker.bootstrap(), TOPIC, &partition.to_string()]).arg(to);
-        output(java)?;
-        let stands = &self.dirs[self.dir_of(&format!("{TOPIC}-{partition}"))?];
+        capture_stdout(java)?;
+        let stands = &self.dirs[self.find_dir_index(&format!("{TOPIC}-{partition}"))?];
         if stands == to { Ok(()) } else { Err(format!("it is in {stands:?}, not {to:?}")) }
     }
 
-    fn still_there(&self, broker: &Broker) -> Result<(), String> {
-        let found = self.places.room("jbod-load")?.join("found").display().to_string();
-        output(script(self.places, "read_all.py", &[&broker.bootstrap(), TOPIC, &found])?)?;
+    fn check_records(&self, broker: &Broker) -> Result<(), String> {
+        let found = self.context.scratch_dir("jbod-load")?.join("found").display().to_string();
+        capture_stdout(script_command(self.context, "read_all.py", &[&broker.bootstrap(), TOPIC, &found])?)?;
         let text = std::fs::read_to_string(&found).map_err(|e| format!("{found}: {e}"))?;
-        history::check(&self.acked()?, &history::parse(&text)?)
+        history::check(&self.read_acked()?, &history::parse(&text)?)
     }
 }
 
-fn path(dir: &std::path::Path) -> String {
+fn path_string(dir: &std::path::Path) -> String {
     dir.display().to_string()
 }

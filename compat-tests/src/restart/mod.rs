@@ -7,78 +7,78 @@ pub mod state;
 mod sync_calls;
 pub mod tools;
 
-use crate::broker::{Broker, Kind, Stop};
-use crate::folder::Folder;
-use crate::places::Places;
-use crate::verdict::Test;
-use load::{Load, script};
+use crate::broker::{Broker, BrokerKind, StopSignal};
+use crate::folder::SuiteDir;
+use crate::places::RunContext;
+use crate::verdict::TestResult;
+use load::{Load, script_command};
 use std::path::PathBuf;
 use std::process::Command;
 
 /// kill -9 under load, in one run of the suite.
 const KILLS: usize = 5;
 
-pub fn run(places: &Places, folder: &Folder, kind: Kind) -> Result<Vec<Test>, String> {
+pub fn run(places: &RunContext, folder: &SuiteDir, kind: BrokerKind) -> Result<Vec<TestResult>, String> {
     let mut tests =
-        vec![Test::of("the checker names planted anomalies", history::check_the_checker())];
-    let scene = Scene { places };
+        vec![TestResult::from_result("the checker names planted anomalies", history::self_check())];
+    let scene = RestartScenario { context: places };
     let mut broker = Broker::start(kind, places, "restart", &folder.settings()?)?;
-    tests.push(Test::of("idempotent load through kill -9", load(places, &mut broker)));
-    for (how, name) in [(Stop::Term, "SIGTERM"), (Stop::Kill, "kill -9")] {
-        tests.push(Test::of(
+    tests.push(TestResult::from_result("idempotent load through kill -9", check_load_survives_kills(places, &mut broker)));
+    for (how, name) in [(StopSignal::Term, "SIGTERM"), (StopSignal::Kill, "kill -9")] {
+        tests.push(TestResult::from_result(
             format!("a group resumes after {name}"),
-            scene.group(&mut broker, how, name),
+            scene.check_group_resumes(&mut broker, how, name),
         ));
-        tests.push(Test::of(
+        tests.push(TestResult::from_result(
             format!("state after {name}"),
-            state::survives(places, &mut broker, how),
+            state::check_survives_restart(places, &mut broker, how),
         ));
     }
-    tests.extend(tools::console_consumer(places, &broker));
-    let code = broker.stop(Stop::Term);
+    tests.extend(tools::check_console_consumer(places, &broker));
+    let code = broker.stop(StopSignal::Term);
     let clean = code.and_then(|code| match (kind, code) {
         // The JVM reports the signal that ended it.
-        (Kind::Kafka, Some(0 | 143)) | (Kind::Ottla, Some(0)) => Ok(()),
+        (BrokerKind::Kafka, Some(0 | 143)) | (BrokerKind::Ottla, Some(0)) => Ok(()),
         (_, code) => Err(format!("exit code {code:?}")),
     });
-    tests.push(Test::of("SIGTERM ends well", clean));
-    tests.extend(tools::dump_log(places, &broker));
+    tests.push(TestResult::from_result("SIGTERM ends well", clean));
+    tests.extend(tools::check_dump_log(places, &broker));
     drop(broker);
     tests.extend(sync_calls::run(places, folder, kind));
     Ok(tests)
 }
 
 /// For the self-check: the checker of histories names what is planted.
-pub fn notices() -> Result<(), String> {
-    history::check_the_checker()
+pub fn self_check() -> Result<(), String> {
+    history::self_check()
 }
 
-pub fn python(places: &Places) -> Result<PathBuf, String> {
+pub fn find_python(places: &RunContext) -> Result<PathBuf, String> {
     let room = format!("confluent-kafka-{}", places.pin("CONFLUENT_KAFKA")?);
-    let python = places.cache.join(room).join("bin/python");
+    let python = places.cache_dir.join(room).join("bin/python");
     if python.exists() { Ok(python) } else { Err(format!("{python:?} is missing: run setup")) }
 }
 
 /// A producer writes through kills; then every acknowledged record is looked for.
-fn load(places: &Places, broker: &mut Broker) -> Result<(), String> {
+fn check_load_survives_kills(places: &RunContext, broker: &mut Broker) -> Result<(), String> {
     state::create_topic(places, &broker.bootstrap(), "load", 4)?;
-    let load = Load { name: "load", outages: KILLS, records: 400, per_second: 2000 };
-    load.run(places, broker, |broker, _| broker.restart(Stop::Kill)).map(|_| ())
+    let load = Load { name: "load", outages: KILLS, records_between_outages: 400, records_per_second: 2000 };
+    load.run(places, broker, |broker, _| broker.restart(StopSignal::Kill)).map(|_| ())
 }
 
-struct Scene<'a> {
-    places: &'a Places,
+struct RestartScenario<'a> {
+    context: &'a RunContext,
 }
 
-impl Scene<'_> {
-    fn group(&self, broker: &mut Broker, how: Stop, name: &str) -> Result<(), String> {
+impl RestartScenario<'_> {
+    fn check_group_resumes(&self, broker: &mut Broker, how: StopSignal, name: &str) -> Result<(), String> {
         let topic = format!("group-{}", name.replace(' ', ""));
         let bootstrap = broker.bootstrap();
-        state::create_topic(self.places, &bootstrap, &topic, 1)?;
-        state::produce(self.places, &bootstrap, &topic, &["a", "b", "c"])?;
+        state::create_topic(self.context, &bootstrap, &topic, 1)?;
+        state::produce(self.context, &bootstrap, &topic, &["a", "b", "c"])?;
         let read = |count: &str| {
-            output(script(
-                self.places,
+            capture_stdout(script_command(
+                self.context,
                 "group.py",
                 &[&bootstrap, &topic, &format!("g-{topic}"), count],
             )?)
@@ -94,7 +94,7 @@ impl Scene<'_> {
 }
 
 /// What a program printed; an error if it failed.
-pub fn output(mut command: Command) -> Result<String, String> {
+pub fn capture_stdout(mut command: Command) -> Result<String, String> {
     let done = command.output().map_err(|e| format!("{command:?}: {e}"))?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).to_string();
     if done.status.success() {

@@ -1,37 +1,37 @@
 //! How often Ottla waits for the disk between exec and its ready line, counted with strace.
 
-use crate::broker::{Broker, Kind, Stop};
-use crate::folder::Folder;
-use crate::places::Places;
-use crate::verdict::{Test, Verdict};
+use crate::broker::{Broker, BrokerKind, StopSignal};
+use crate::folder::SuiteDir;
+use crate::places::RunContext;
+use crate::verdict::{TestResult, Verdict};
 
-const FRESH_MAX: usize = 4;
-const WARM_MAX: usize = 1;
+const FRESH_START_SYNCS_MAX: usize = 4;
+const WARM_START_SYNCS_MAX: usize = 1;
 
-pub fn run(places: &Places, folder: &Folder, kind: Kind) -> Vec<Test> {
+pub fn run(places: &RunContext, folder: &SuiteDir, kind: BrokerKind) -> Vec<TestResult> {
     let names = ["sync calls of a fresh start", "sync calls of a warm start"];
-    if kind == Kind::Kafka {
-        let skip = |name: &str| Test {
+    if kind == BrokerKind::Kafka {
+        let skip = |name: &str| TestResult {
             name: name.into(),
             verdict: Verdict::Skip,
             detail: "not asked of Kafka".into(),
         };
         return names.map(skip).into();
     }
-    let counted = count(places, folder);
+    let counted = count_sync_calls(places, folder);
     let judge = |counted: &Result<(usize, usize), String>, fresh: bool| match counted {
         Err(why) => Err(why.clone()),
         Ok((first, second)) => {
-            let (n, max) = if fresh { (*first, FRESH_MAX) } else { (*second, WARM_MAX) };
+            let (n, max) = if fresh { (*first, FRESH_START_SYNCS_MAX) } else { (*second, WARM_START_SYNCS_MAX) };
             if n <= max { Ok(()) } else { Err(format!("{n} calls, at most {max} are allowed")) }
         }
     };
-    vec![Test::of(names[0], judge(&counted, true)), Test::of(names[1], judge(&counted, false))]
+    vec![TestResult::from_result(names[0], judge(&counted, true)), TestResult::from_result(names[1], judge(&counted, false))]
 }
 
 /// Calls before the ready line of a fresh start, and of one after SIGTERM.
-fn count(places: &Places, folder: &Folder) -> Result<(usize, usize), String> {
-    let trace = places.room("sync-calls")?.join("strace");
+fn count_sync_calls(places: &RunContext, folder: &SuiteDir) -> Result<(usize, usize), String> {
+    let trace = places.scratch_dir("sync-calls")?.join("strace");
     let wrapper = [
         "strace",
         "-f",
@@ -47,9 +47,9 @@ fn count(places: &Places, folder: &Folder) -> Result<(usize, usize), String> {
         text.lines().filter(|line| line.contains("sync") && !line.contains("resumed")).count()
     };
     let settings = folder.settings()?;
-    let mut broker = Broker::start_wrapped(Kind::Ottla, places, "sync-calls", &settings, wrapper)?;
+    let mut broker = Broker::start_wrapped(BrokerKind::Ottla, places, "sync-calls", &settings, wrapper)?;
     let fresh = calls();
-    broker.stop(Stop::Term)?;
+    broker.stop(StopSignal::Term)?;
     // strace writes its file anew with each start.
     broker.start_again()?;
     Ok((fresh, calls()))

@@ -1,19 +1,19 @@
 //! Kafka's own tools on what the broker wrote: the log dumper on its files, the console consumer with the
 //! offsets formatter on the offsets topic.
 
-use super::output;
+use super::capture_stdout;
 use crate::broker::Broker;
-use crate::places::Places;
-use crate::verdict::Test;
+use crate::places::RunContext;
+use crate::verdict::TestResult;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const LOG4J: &str = "rootLogger.level=OFF\n";
+const LOG4J_CONFIG: &str = "rootLogger.level=OFF\n";
 
 /// A tool of Kafka's jars, to be given its arguments.
-pub fn tool(places: &Places, class: &str) -> Result<Command, String> {
-    let log4j = places.room("tools")?.join("log4j2.properties");
-    std::fs::write(&log4j, LOG4J).map_err(|e| e.to_string())?;
+pub fn tool_command(places: &RunContext, class: &str) -> Result<Command, String> {
+    let log4j = places.scratch_dir("tools")?.join("log4j2.properties");
+    std::fs::write(&log4j, LOG4J_CONFIG).map_err(|e| e.to_string())?;
     let mut java = Command::new("java");
     java.args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx256m"]);
     java.arg(format!("-Dlog4j2.configurationFile={}", log4j.display()));
@@ -23,13 +23,13 @@ pub fn tool(places: &Places, class: &str) -> Result<Command, String> {
 }
 
 /// Both formatters on `__consumer_offsets`, after groups have committed and gone.
-pub fn console_consumer(places: &Places, broker: &Broker) -> Vec<Test> {
+pub fn check_console_consumer(places: &RunContext, broker: &Broker) -> Vec<TestResult> {
     let read = |formatter: &str, wanted: &[&str]| {
-        let mut tool = tool(places, "org.apache.kafka.tools.consumer.ConsoleConsumer")?;
+        let mut tool = tool_command(places, "org.apache.kafka.tools.consumer.ConsoleConsumer")?;
         tool.args(["--bootstrap-server", &broker.bootstrap(), "--topic", "__consumer_offsets"]);
         tool.args(["--from-beginning", "--timeout-ms", "8000"]);
         tool.args(["--formatter", &format!("org.apache.kafka.tools.consumer.{formatter}")]);
-        let printed = output(tool)?;
+        let printed = capture_stdout(tool)?;
         let missing = wanted.iter().find(|part| !printed.lines().any(|line| line.contains(**part)));
         missing.map_or(Ok(()), |part| Err(format!("no line with {part} in {printed}")))
     };
@@ -40,13 +40,13 @@ pub fn console_consumer(places: &Places, broker: &Broker) -> Vec<Test> {
         &["\"group\":\"g-group-SIGTERM\"", "\"generation\":1"],
     );
     vec![
-        Test::of("console consumer reads offsets", offsets),
-        Test::of("console consumer reads groups", groups),
+        TestResult::from_result("console consumer reads offsets", offsets),
+        TestResult::from_result("console consumer reads groups", groups),
     ]
 }
 
 /// What the dumper says of a file that is not as it should be.
-const COMPLAINTS: &[&str] = &[
+const DUMP_LOG_ERRORS: &[&str] = &[
     "Mismatches in",
     "Non-consecutive offsets",
     "Index timestamp",
@@ -60,35 +60,35 @@ const COMPLAINTS: &[&str] = &[
 ];
 
 /// Every file that the dumper knows, kind by kind.
-pub fn dump_log(places: &Places, broker: &Broker) -> Vec<Test> {
+pub fn check_dump_log(places: &RunContext, broker: &Broker) -> Vec<TestResult> {
     let test = |extension: &str, at_least: usize| {
         let mut files = Vec::new();
-        find(&broker.data(), extension, &mut files);
+        find_partition_files(&broker.data_dir(), extension, &mut files);
         if files.len() < at_least {
             return Err(format!("{} files *.{extension}, wanted {at_least}", files.len()));
         }
-        let mut tool = tool(places, "org.apache.kafka.tools.DumpLogSegments")?;
+        let mut tool = tool_command(places, "org.apache.kafka.tools.DumpLogSegments")?;
         let names: Vec<String> = files.iter().map(|path| path.display().to_string()).collect();
         tool.args(["--deep-iteration", "--files", &names.join(",")]);
-        let printed = output(tool)?.to_string();
-        let bad = printed.lines().find(|line| COMPLAINTS.iter().any(|c| line.contains(c)));
+        let printed = capture_stdout(tool)?.to_string();
+        let bad = printed.lines().find(|line| DUMP_LOG_ERRORS.iter().any(|c| line.contains(c)));
         bad.map_or(Ok(()), |line| Err(line.to_string()))
     };
     [("log", 4), ("index", 4), ("timeindex", 4), ("snapshot", 1)]
         .map(|(extension, at_least)| {
-            Test::of(format!("the log dumper reads .{extension}"), test(extension, at_least))
+            TestResult::from_result(format!("the log dumper reads .{extension}"), test(extension, at_least))
         })
         .into()
 }
 
 /// Files of partitions; Kafka's metadata log and Ottla's own are not a partition of a topic.
-fn find(folder: &Path, extension: &str, found: &mut Vec<PathBuf>) {
+fn find_partition_files(folder: &Path, extension: &str, found: &mut Vec<PathBuf>) {
     for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
         let path = entry.path();
         let name = entry.file_name().to_string_lossy().to_string();
         if path.is_dir() {
             if !name.contains("metadata") {
-                find(&path, extension, found);
+                find_partition_files(&path, extension, found);
             }
         } else if name.ends_with(&format!(".{extension}")) {
             found.push(path);

@@ -7,20 +7,20 @@ mod look;
 mod offsets;
 mod scenes;
 
-use crate::broker::{Broker, Stop};
-use crate::places::Places;
-use crate::restart::{output, tools};
-use crate::verdict::Test;
-use look::Looker;
+use crate::broker::{Broker, StopSignal};
+use crate::places::RunContext;
+use crate::restart::{capture_stdout, tools};
+use crate::verdict::TestResult;
+use look::Inspector;
 use std::time::{Duration, Instant};
 
 /// How long a broker may take to come to a state; both work every 400 ms.
-const PATIENCE: Duration = Duration::from_secs(25);
+const TIMEOUT: Duration = Duration::from_secs(25);
 
-pub fn run(places: &Places, kafka: &mut Broker, other: &mut Broker) -> Result<Vec<Test>, String> {
+pub fn run(places: &RunContext, kafka: &mut Broker, other: &mut Broker) -> Result<Vec<TestResult>, String> {
     let play = |broker: &Broker| -> Vec<(String, Result<(), String>)> {
         let scenes = scenes::all();
-        let mut looker = match Looker::new(places, broker) {
+        let mut looker = match Inspector::new(places, broker) {
             Ok(looker) => looker,
             Err(why) => return vec![("a connection".into(), Err(why))],
         };
@@ -36,27 +36,27 @@ pub fn run(places: &Places, kafka: &mut Broker, other: &mut Broker) -> Result<Ve
     let mut tests = Vec::new();
     for ((name, kafka), (_, other)) in left.into_iter().zip(right) {
         let both = kafka.map_err(|why| format!("Kafka: {why}")).and(other);
-        tests.push(Test::of(name, both));
+        tests.push(TestResult::from_result(name, both));
     }
     for (broker, whose) in [(there, "Kafka"), (here, "the other")] {
-        for (name, outcome) in shell_tools(places, broker) {
-            tests.push(Test::of(format!("{name}, {whose}"), outcome));
+        for (name, outcome) in check_shell_tools(places, broker) {
+            tests.push(TestResult::from_result(format!("{name}, {whose}"), outcome));
         }
     }
-    other.stop(Stop::Term)?;
-    tests.extend(tools::dump_log(places, other));
+    other.stop(StopSignal::Term)?;
+    tests.extend(tools::check_dump_log(places, other));
     Ok(tests)
 }
 
 /// For the self-check: a state that differs in anything is told apart.
-pub fn notices() -> Result<(), String> {
-    let state = look::State { earliest: 2, latest: 9, segments: vec![2, 5], ..Default::default() };
+pub fn self_check() -> Result<(), String> {
+    let state = look::PartitionState { earliest: 2, latest: 9, segments: vec![2, 5], ..Default::default() };
     let changed = [
-        look::State { earliest: 3, ..state.clone() },
-        look::State { latest: 8, ..state.clone() },
-        look::State { segments: vec![2], ..state.clone() },
-        look::State { below: 1, ..state.clone() },
-        look::State { checkpoint: Some(1), ..state.clone() },
+        look::PartitionState { earliest: 3, ..state.clone() },
+        look::PartitionState { latest: 8, ..state.clone() },
+        look::PartitionState { segments: vec![2], ..state.clone() },
+        look::PartitionState { error_below_start: 1, ..state.clone() },
+        look::PartitionState { checkpoint: Some(1), ..state.clone() },
     ];
     match changed.iter().find(|other| **other == state) {
         None => Ok(()),
@@ -65,33 +65,33 @@ pub fn notices() -> Result<(), String> {
 }
 
 /// `kafka-get-offsets`, `kafka-delete-records` and `kafka-configs` on a topic of their own.
-fn shell_tools(places: &Places, broker: &Broker) -> Vec<(&'static str, Result<(), String>)> {
+fn check_shell_tools(places: &RunContext, broker: &Broker) -> Vec<(&'static str, Result<(), String>)> {
     let bootstrap = broker.bootstrap();
-    let prepared = Looker::new(places, broker).and_then(|mut looker| {
-        looker.create("tools", scenes::NEVER)?;
+    let prepared = Inspector::new(places, broker).and_then(|mut looker| {
+        looker.create_topic("tools", scenes::UNLIMITED_RETENTION)?;
         (0..5).try_for_each(|_| looker.produce("tools", &["v"], None).map(|_| ()))
     });
     if let Err(why) = prepared {
         return vec![("tools", Err(why))];
     }
     let offsets = |time: &str, wanted: &str| -> Result<(), String> {
-        let mut tool = tools::tool(places, "org.apache.kafka.tools.GetOffsetShell")?;
+        let mut tool = tools::tool_command(places, "org.apache.kafka.tools.GetOffsetShell")?;
         tool.args(["--bootstrap-server", &bootstrap, "--topic", "tools", "--time", time]);
-        says(&output(tool)?, wanted)
+        expect_line(&capture_stdout(tool)?, wanted)
     };
     let delete = || -> Result<(), String> {
-        let file = places.room("tools")?.join("offsets.json");
+        let file = places.scratch_dir("tools")?.join("offsets.json");
         let text = r#"{"partitions":[{"topic":"tools","partition":0,"offset":3}],"version":1}"#;
         std::fs::write(&file, text).map_err(|e| e.to_string())?;
-        let mut tool = tools::tool(places, "org.apache.kafka.tools.DeleteRecordsCommand")?;
+        let mut tool = tools::tool_command(places, "org.apache.kafka.tools.DeleteRecordsCommand")?;
         tool.args(["--bootstrap-server", &bootstrap, "--offset-json-file"]).arg(&file);
-        says(&output(tool)?, "partition: tools-0\tlow_watermark: 3")
+        expect_line(&capture_stdout(tool)?, "partition: tools-0\tlow_watermark: 3")
     };
     let configs = |order: &[&str], wanted: &str| -> Result<(), String> {
-        let mut tool = tools::tool(places, "org.apache.kafka.tools.ConfigCommand")?;
+        let mut tool = tools::tool_command(places, "org.apache.kafka.tools.ConfigCommand")?;
         tool.args(["--bootstrap-server", &bootstrap, "--entity-type", "topics"]);
         tool.args(["--entity-name", "tools"]).args(order);
-        says(&output(tool)?, wanted)
+        expect_line(&capture_stdout(tool)?, wanted)
     };
     let order = ["--alter", "--add-config", "retention.bytes=4321"];
     vec![
@@ -103,14 +103,14 @@ fn shell_tools(places: &Places, broker: &Broker) -> Vec<(&'static str, Result<()
     ]
 }
 
-fn says(printed: &str, wanted: &str) -> Result<(), String> {
+fn expect_line(printed: &str, wanted: &str) -> Result<(), String> {
     let found = printed.lines().any(|line| line.contains(wanted));
     if found { Ok(()) } else { Err(format!("no line with `{wanted}` in `{printed}`")) }
 }
 
 /// Asks until it is so.
-fn until(mut is_so: impl FnMut() -> Result<Result<(), String>, String>) -> Result<(), String> {
-    let deadline = Instant::now() + PATIENCE;
+fn poll_until(mut is_so: impl FnMut() -> Result<Result<(), String>, String>) -> Result<(), String> {
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         match is_so()? {
             Ok(()) => return Ok(()),
@@ -123,7 +123,7 @@ fn until(mut is_so: impl FnMut() -> Result<Result<(), String>, String>) -> Resul
 #[cfg(test)]
 mod tests {
     #[test]
-    fn states_that_differ_are_told_apart() {
-        super::notices().unwrap();
+    fn different_states_compare_unequal() {
+        super::self_check().unwrap();
     }
 }

@@ -1,163 +1,163 @@
 //! The loads and what both brokers must come to.
 
-use super::look::{Looker, State};
-use super::until;
+use super::look::{Inspector, PartitionState};
+use super::poll_until;
 
 /// One value of a batch; a batch of it takes a bit more.
 const VALUE_BYTES: usize = 500;
 /// Nothing goes.
-pub const NEVER: &[(&str, &str)] = &[("retention.ms", "-1"), ("retention.bytes", "-1")];
+pub const UNLIMITED_RETENTION: &[(&str, &str)] = &[("retention.ms", "-1"), ("retention.bytes", "-1")];
 const HOUR_MS: i64 = 3_600_000;
 
 /// What is done to a topic, one thing after the other.
-enum Do {
+enum RetentionStep {
     /// So many batches of one record, stamped so many milliseconds from now.
-    Batches(usize, i64),
+    Produce(usize, i64),
     /// One, stamped so many milliseconds after a time that is the same in all runs.
-    At(i64),
+    ProduceAt(i64),
     /// One whose record has no timestamp.
-    Unstamped,
+    ProduceWithoutTimestamp,
     /// Sets a config of the topic.
-    Set(&'static str, &'static str),
+    SetTopicConfig(&'static str, &'static str),
     /// Sets a default of the broker, `-` to take it back.
-    Default(&'static str, &'static str),
+    SetBrokerDefault(&'static str, &'static str),
     DeleteRecords(i64),
     /// Files of deleted segments are there under their new name, and go.
-    DeletedFiles,
+    ExpectDeletedFiles,
     /// Earliest and latest offset, base offsets of the segments, of the first batch that can be
     /// read, and what the log-start checkpoint has.
-    See(i64, i64, &'static [i64], Option<i64>, Option<i64>),
+    Expect(i64, i64, &'static [i64], Option<i64>, Option<i64>),
     /// The state stays so for a while.
-    Still(i64, i64, &'static [i64]),
+    ExpectUnchanged(i64, i64, &'static [i64]),
 }
 
-pub struct Scene {
+pub struct RetentionScenario {
     pub name: &'static str,
     topic: &'static str,
     configs: &'static [(&'static str, &'static str)],
-    steps: Vec<Do>,
+    steps: Vec<RetentionStep>,
 }
 
 /// All of them; topics keep everything but for what a scene says.
-pub fn all() -> Vec<Scene> {
-    use Do::*;
-    let scene = |name, topic, configs, steps| Scene { name, topic, configs, steps };
-    const TWO: (&str, &str) = ("internal.segment.bytes", "1200");
+pub fn all() -> Vec<RetentionScenario> {
+    use RetentionStep::*;
+    let scene = |name, topic, configs, steps| RetentionScenario { name, topic, configs, steps };
+    const TWO_BATCH_SEGMENTS: (&str, &str) = ("internal.segment.bytes", "1200");
     vec![
         scene(
             "segments over retention.bytes go, whole ones only",
             "by-size",
-            &[TWO],
+            &[TWO_BATCH_SEGMENTS],
             vec![
-                Batches(10, 0),
-                See(0, 10, &[0, 2, 4, 6, 8], Some(0), None),
-                Set("retention.bytes", "3000"),
-                See(4, 10, &[4, 6, 8], Some(4), None),
-                DeletedFiles,
-                Still(4, 10, &[4, 6, 8]),
+                Produce(10, 0),
+                Expect(0, 10, &[0, 2, 4, 6, 8], Some(0), None),
+                SetTopicConfig("retention.bytes", "3000"),
+                Expect(4, 10, &[4, 6, 8], Some(4), None),
+                ExpectDeletedFiles,
+                ExpectUnchanged(4, 10, &[4, 6, 8]),
             ],
         ),
         scene(
             "retention.bytes=0 empties the log",
             "to-nothing",
-            &[TWO],
+            &[TWO_BATCH_SEGMENTS],
             vec![
-                Batches(3, 0),
-                Set("retention.bytes", "0"),
-                See(3, 3, &[3], None, None),
-                Batches(1, 0),
-                See(4, 4, &[4], None, None),
+                Produce(3, 0),
+                SetTopicConfig("retention.bytes", "0"),
+                Expect(3, 3, &[3], None, None),
+                Produce(1, 0),
+                Expect(4, 4, &[4], None, None),
             ],
         ),
         scene(
             "segments whose newest record is too old go",
             "by-time",
-            &[TWO],
+            &[TWO_BATCH_SEGMENTS],
             vec![
-                Batches(5, -3 * HOUR_MS),
-                Batches(3, 0),
-                Set("retention.ms", "3600000"),
-                See(4, 8, &[4, 6], Some(4), None),
+                Produce(5, -3 * HOUR_MS),
+                Produce(3, 0),
+                SetTopicConfig("retention.ms", "3600000"),
+                Expect(4, 8, &[4, 6], Some(4), None),
             ],
         ),
         scene(
             "a record of the future keeps its segment",
             "by-future",
-            &[TWO],
+            &[TWO_BATCH_SEGMENTS],
             vec![
-                Batches(2, -3 * HOUR_MS),
-                Batches(1, HOUR_MS / 2),
-                Batches(3, -3 * HOUR_MS),
-                Set("retention.ms", "3600000"),
-                See(2, 6, &[2, 4], Some(2), None),
+                Produce(2, -3 * HOUR_MS),
+                Produce(1, HOUR_MS / 2),
+                Produce(3, -3 * HOUR_MS),
+                SetTopicConfig("retention.ms", "3600000"),
+                Expect(2, 6, &[2, 4], Some(2), None),
             ],
         ),
         scene(
             "a log that is all too old is empty, its active segment too",
             "all-old",
-            &[TWO],
+            &[TWO_BATCH_SEGMENTS],
             vec![
-                Batches(3, -3 * HOUR_MS),
-                Set("retention.ms", "3600000"),
-                See(3, 3, &[3], None, None),
-                DeletedFiles,
-                Batches(1, 0),
-                See(3, 4, &[3], Some(3), None),
+                Produce(3, -3 * HOUR_MS),
+                SetTopicConfig("retention.ms", "3600000"),
+                Expect(3, 3, &[3], None, None),
+                ExpectDeletedFiles,
+                Produce(1, 0),
+                Expect(3, 4, &[3], Some(3), None),
             ],
         ),
         scene(
             "without timestamps the time of the file counts",
             "unstamped",
-            &[TWO],
+            &[TWO_BATCH_SEGMENTS],
             vec![
-                Unstamped,
-                Unstamped,
-                Unstamped,
-                Set("retention.ms", "3600000"),
-                Still(0, 3, &[0, 2]),
-                Set("retention.ms", "1000"),
-                See(3, 3, &[3], None, None),
+                ProduceWithoutTimestamp,
+                ProduceWithoutTimestamp,
+                ProduceWithoutTimestamp,
+                SetTopicConfig("retention.ms", "3600000"),
+                ExpectUnchanged(0, 3, &[0, 2]),
+                SetTopicConfig("retention.ms", "1000"),
+                Expect(3, 3, &[3], None, None),
             ],
         ),
         scene(
             "segments below the log start go",
             "by-start",
-            &[TWO],
+            &[TWO_BATCH_SEGMENTS],
             vec![
-                Batches(8, 0),
+                Produce(8, 0),
                 DeleteRecords(5),
-                See(5, 8, &[4, 6], Some(5), Some(5)),
+                Expect(5, 8, &[4, 6], Some(5), Some(5)),
                 DeleteRecords(-1),
-                See(8, 8, &[6], None, Some(8)),
+                Expect(8, 8, &[6], None, Some(8)),
             ],
         ),
         scene(
             "an empty cleanup.policy keeps everything above the log start",
             "no-policy",
-            &[TWO, ("cleanup.policy", ""), ("retention.ms", "1"), ("retention.bytes", "1")],
+            &[TWO_BATCH_SEGMENTS, ("cleanup.policy", ""), ("retention.ms", "1"), ("retention.bytes", "1")],
             vec![
-                Batches(6, -3 * HOUR_MS),
-                Still(0, 6, &[0, 2, 4]),
+                Produce(6, -3 * HOUR_MS),
+                ExpectUnchanged(0, 6, &[0, 2, 4]),
                 DeleteRecords(3),
-                See(3, 6, &[2, 4], Some(3), Some(3)),
-                Set("cleanup.policy", "delete"),
-                See(6, 6, &[6], None, None),
+                Expect(3, 6, &[2, 4], Some(3), Some(3)),
+                SetTopicConfig("cleanup.policy", "delete"),
+                Expect(6, 6, &[6], None, None),
             ],
         ),
         scene(
             "a default of the broker reaches running logs",
             "by-default",
-            &[TWO],
+            &[TWO_BATCH_SEGMENTS],
             vec![
-                Batches(8, -3 * HOUR_MS),
-                Set("retention.ms", "-"),
-                Set("retention.bytes", "-"),
-                Default("log.retention.bytes", "3000"),
-                See(2, 8, &[2, 4, 6], Some(2), None),
-                Default("log.retention.bytes", "-"),
-                Default("log.retention.ms", "3600000"),
-                See(8, 8, &[8], None, None),
-                Default("log.retention.ms", "-"),
+                Produce(8, -3 * HOUR_MS),
+                SetTopicConfig("retention.ms", "-"),
+                SetTopicConfig("retention.bytes", "-"),
+                SetBrokerDefault("log.retention.bytes", "3000"),
+                Expect(2, 8, &[2, 4, 6], Some(2), None),
+                SetBrokerDefault("log.retention.bytes", "-"),
+                SetBrokerDefault("log.retention.ms", "3600000"),
+                Expect(8, 8, &[8], None, None),
+                SetBrokerDefault("log.retention.ms", "-"),
             ],
         ),
         scene(
@@ -165,12 +165,12 @@ pub fn all() -> Vec<Scene> {
             "roll-time",
             &[("segment.ms", "1000")],
             vec![
-                At(0),
-                At(1000),
-                At(1001),
-                At(500),
-                At(2002),
-                See(0, 5, &[0, 2, 4], Some(0), None),
+                ProduceAt(0),
+                ProduceAt(1000),
+                ProduceAt(1001),
+                ProduceAt(500),
+                ProduceAt(2002),
+                Expect(0, 5, &[0, 2, 4], Some(0), None),
             ],
         ),
         scene(
@@ -178,11 +178,11 @@ pub fn all() -> Vec<Scene> {
             "roll-changed",
             &[],
             vec![
-                At(0),
-                At(5000),
-                Set("segment.ms", "1000"),
-                At(5001),
-                See(0, 3, &[0, 2], Some(0), None),
+                ProduceAt(0),
+                ProduceAt(5000),
+                SetTopicConfig("segment.ms", "1000"),
+                ProduceAt(5001),
+                Expect(0, 3, &[0, 2], Some(0), None),
             ],
         ),
         scene(
@@ -190,17 +190,17 @@ pub fn all() -> Vec<Scene> {
             "roll-index",
             &[("segment.index.bytes", "48"), ("index.interval.bytes", "1")],
             vec![
-                At(0),
-                At(1),
-                At(2),
-                At(3),
-                At(4),
-                At(5),
-                At(6),
-                At(7),
-                At(8),
-                At(9),
-                See(0, 10, &[0, 4, 8], Some(0), None),
+                ProduceAt(0),
+                ProduceAt(1),
+                ProduceAt(2),
+                ProduceAt(3),
+                ProduceAt(4),
+                ProduceAt(5),
+                ProduceAt(6),
+                ProduceAt(7),
+                ProduceAt(8),
+                ProduceAt(9),
+                Expect(0, 10, &[0, 4, 8], Some(0), None),
             ],
         ),
         scene(
@@ -208,69 +208,69 @@ pub fn all() -> Vec<Scene> {
             "roll-size",
             &[],
             vec![
-                Batches(5, 0),
-                See(0, 5, &[0], Some(0), None),
-                Set("internal.segment.bytes", "1200"),
-                Batches(3, 0),
-                See(0, 8, &[0, 5, 7], Some(0), None),
+                Produce(5, 0),
+                Expect(0, 5, &[0], Some(0), None),
+                SetTopicConfig("internal.segment.bytes", "1200"),
+                Produce(3, 0),
+                Expect(0, 8, &[0, 5, 7], Some(0), None),
             ],
         ),
     ]
 }
 
-impl Scene {
+impl RetentionScenario {
     /// # Errors
     /// What the broker did not come to.
-    pub fn play(&self, looker: &mut Looker) -> Result<(), String> {
-        let mut configs = NEVER.to_vec();
+    pub fn play(&self, looker: &mut Inspector) -> Result<(), String> {
+        let mut configs = UNLIMITED_RETENTION.to_vec();
         configs.retain(|(key, _)| self.configs.iter().all(|(own, _)| own != key));
         configs.extend(self.configs);
-        looker.create(self.topic, &configs)?;
+        looker.create_topic(self.topic, &configs)?;
         let value = "v".repeat(VALUE_BYTES);
         for (at, step) in self.steps.iter().enumerate() {
-            self.step(looker, step, &value).map_err(|why| format!("step {at}: {why}"))?;
+            self.run_step(looker, step, &value).map_err(|why| format!("step {at}: {why}"))?;
         }
         Ok(())
     }
 
-    fn step(&self, looker: &mut Looker, step: &Do, value: &str) -> Result<(), String> {
+    fn run_step(&self, looker: &mut Inspector, step: &RetentionStep, value: &str) -> Result<(), String> {
         let topic = self.topic;
         match step {
-            Do::Batches(count, from_now) => {
+            RetentionStep::Produce(count, from_now) => {
                 let at = now_ms() + from_now;
                 (0..*count).try_for_each(|_| looker.produce(topic, &[value], Some(at)).map(|_| ()))
             }
-            Do::At(after) => {
+            RetentionStep::ProduceAt(after) => {
                 looker.produce(topic, &[value], Some(1_700_000_000_000 + after)).map(|_| ())
             }
-            Do::Unstamped => looker.produce(topic, &[value], Some(-1)).map(|_| ()),
-            Do::Set(key, to) => looker.alter(2, topic, key, to),
-            Do::Default(key, to) => looker.alter(4, "", key, to),
-            Do::DeleteRecords(offset) => looker.delete_records(topic, *offset),
-            Do::DeletedFiles => {
-                let gone = |looker: &mut Looker| looker.files(topic, ".log.deleted").is_empty();
+            RetentionStep::ProduceWithoutTimestamp => looker.produce(topic, &[value], Some(-1)).map(|_| ()),
+            RetentionStep::SetTopicConfig(key, to) => looker.alter_config(2, topic, key, to),
+            RetentionStep::SetBrokerDefault(key, to) => looker.alter_config(4, "", key, to),
+            RetentionStep::DeleteRecords(offset) => looker.delete_records(topic, *offset),
+            RetentionStep::ExpectDeletedFiles => {
+                let gone = |looker: &mut Inspector| looker.list_base_offsets(topic, ".log.deleted").is_empty();
                 let when = |is_so: bool, why: &str| if is_so { Ok(()) } else { Err(why.into()) };
-                until(|| Ok(when(!gone(looker), "no file is called .deleted")))?;
-                until(|| Ok(when(gone(looker), "deleted files stay")))
+                poll_until(|| Ok(when(!gone(looker), "no file is called .deleted")))?;
+                poll_until(|| Ok(when(gone(looker), "deleted files stay")))
             }
-            Do::See(earliest, latest, segments, first, checkpoint) => {
-                let wanted = State {
+            RetentionStep::Expect(earliest, latest, segments, first, checkpoint) => {
+                let wanted = PartitionState {
                     earliest: *earliest,
                     latest: *latest,
-                    below: i64::from(*earliest > 0),
-                    first: *first,
+                    error_below_start: i64::from(*earliest > 0),
+                    first_batch_offset: *first,
                     segments: segments.to_vec(),
                     checkpoint: *checkpoint,
                 };
-                until(|| {
-                    let state = looker.state(topic)?;
+                poll_until(|| {
+                    let state = looker.read_state(topic)?;
                     let differs = || format!("{state:?}, wanted {wanted:?}");
                     Ok(if state == wanted { Ok(()) } else { Err(differs()) })
                 })
             }
-            Do::Still(earliest, latest, segments) => {
+            RetentionStep::ExpectUnchanged(earliest, latest, segments) => {
                 std::thread::sleep(std::time::Duration::from_millis(1500));
-                let state = looker.state(topic)?;
+                let state = looker.read_state(topic)?;
                 let is = (state.earliest, state.latest, &*state.segments);
                 if is == (*earliest, *latest, *segments) {
                     return Ok(());

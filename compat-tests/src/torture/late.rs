@@ -10,42 +10,42 @@ use std::time::Duration;
 const END_TXN: i16 = 26;
 /// Requests of a transaction, with the first version whose epoch belongs to one transaction alone
 /// (KIP-890). Before that Kafka too takes a late one for part of the next transaction.
-const OF_ONE_TXN: &[(i16, i16)] = &[(0, 12), (END_TXN, 5), (28, 5)];
+const REPLAYABLE_REQUESTS: &[(i16, i16)] = &[(0, 12), (END_TXN, 5), (28, 5)];
 
 /// Held back at most, in ms. Clients of the old protocol must not ask again meanwhile.
-const OLD_HELD_MS: u64 = 800;
+const V1_DELAY_MS_MAX: u64 = 800;
 /// Longer than the others wait for an answer.
-const NEW_HELD_MS: u64 = 4_500;
-const HELD_ONE_IN: u64 = 12;
-const AGAIN_ONE_IN: u64 = 10;
-const AGAIN_AFTER_MS: u64 = 3_000;
+const V2_DELAY_MS_MAX: u64 = 4_500;
+const DELAY_ONE_IN: u64 = 12;
+const REPLAY_ONE_IN: u64 = 10;
+const REPLAY_DELAY_MS_MAX: u64 = 3_000;
 
 /// What it has done so far.
 #[derive(Default)]
-pub struct Late {
-    pub held: AtomicUsize,
-    pub again: AtomicUsize,
+pub struct DelayingRelay {
+    pub delayed_count: AtomicUsize,
+    pub replayed_count: AtomicUsize,
     random: AtomicU64,
     broker_port: u16,
-    is_over: AtomicBool,
+    is_disabled: AtomicBool,
 }
 
-impl Late {
-    pub fn new(broker_port: u16, seed: u64) -> Arc<Late> {
-        Arc::new(Late { broker_port, random: AtomicU64::new(seed), ..Late::default() })
+impl DelayingRelay {
+    pub fn new(broker_port: u16, seed: u64) -> Arc<DelayingRelay> {
+        Arc::new(DelayingRelay { broker_port, random: AtomicU64::new(seed), ..DelayingRelay::default() })
     }
 
     /// Everything goes straight through from now on.
-    pub fn end(&self) {
-        self.is_over.store(true, Ordering::Relaxed);
+    pub fn disable(&self) {
+        self.is_disabled.store(true, Ordering::Relaxed);
     }
 
-    pub fn join(self: &Arc<Self>, client: TcpStream, broker: TcpStream) -> std::io::Result<()> {
+    pub fn start(self: &Arc<Self>, client: TcpStream, broker: TcpStream) -> std::io::Result<()> {
         let (mut from, mut to, this) = (client.try_clone()?, broker.try_clone()?, self.clone());
         std::thread::spawn(move || {
             while let Some(frame) = read_frame(&mut from) {
-                this.hold(&frame);
-                this.repeat(&frame);
+                this.maybe_delay(&frame);
+                this.maybe_replay(&frame);
                 if write_frame(&mut to, &frame).is_err() {
                     break;
                 }
@@ -61,24 +61,24 @@ impl Late {
     }
 
     /// Keeps the end of a transaction, and all behind it on the connection, for a while.
-    fn hold(&self, frame: &[u8]) {
+    fn maybe_delay(&self, frame: &[u8]) {
         let Some((END_TXN, version)) = key_and_version(frame) else { return };
-        if self.is_due(HELD_ONE_IN) {
-            let most = if version >= 5 { NEW_HELD_MS } else { OLD_HELD_MS };
-            self.held.fetch_add(1, Ordering::Relaxed);
-            std::thread::sleep(Duration::from_millis(self.below(most)));
+        if self.should_inject(DELAY_ONE_IN) {
+            let most = if version >= 5 { V2_DELAY_MS_MAX } else { V1_DELAY_MS_MAX };
+            self.delayed_count.fetch_add(1, Ordering::Relaxed);
+            std::thread::sleep(Duration::from_millis(self.random_below(most)));
         }
     }
 
     /// Sends a copy later, by another connection, and waits for whatever comes back.
-    fn repeat(self: &Arc<Self>, frame: &[u8]) {
+    fn maybe_replay(self: &Arc<Self>, frame: &[u8]) {
         let Some((key, version)) = key_and_version(frame) else { return };
-        let is_of_one = OF_ONE_TXN.iter().any(|(of, since)| key == *of && version >= *since);
-        if !is_of_one || !self.is_due(AGAIN_ONE_IN) {
+        let is_of_one = REPLAYABLE_REQUESTS.iter().any(|(of, since)| key == *of && version >= *since);
+        if !is_of_one || !self.should_inject(REPLAY_ONE_IN) {
             return;
         }
         let (this, frame) = (self.clone(), frame.to_vec());
-        let after = Duration::from_millis(self.below(AGAIN_AFTER_MS));
+        let after = Duration::from_millis(self.random_below(REPLAY_DELAY_MS_MAX));
         std::thread::spawn(move || {
             std::thread::sleep(after);
             let Ok(mut broker) = TcpStream::connect(("127.0.0.1", this.broker_port)) else {
@@ -86,17 +86,17 @@ impl Late {
             };
             let _ = broker.set_read_timeout(Some(Duration::from_secs(10)));
             if write_frame(&mut broker, &frame).is_ok() && read_frame(&mut broker).is_some() {
-                this.again.fetch_add(1, Ordering::Relaxed);
+                this.replayed_count.fetch_add(1, Ordering::Relaxed);
             }
         });
     }
 
-    fn is_due(&self, one_in: u64) -> bool {
-        !self.is_over.load(Ordering::Relaxed) && self.below(one_in) == 0
+    fn should_inject(&self, one_in: u64) -> bool {
+        !self.is_disabled.load(Ordering::Relaxed) && self.random_below(one_in) == 0
     }
 
     /// The seed decides the numbers, the clients' pace who gets which.
-    fn below(&self, bound: u64) -> u64 {
+    fn random_below(&self, bound: u64) -> u64 {
         const STEP: u64 = 0x9E37_79B9_7F4A_7C15;
         let state = self.random.fetch_add(STEP, Ordering::Relaxed);
         let mixed = (state ^ state >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);

@@ -1,7 +1,7 @@
 //! Looks at the committed offsets of the copying groups again and again; they may never go back.
 
-use crate::places::Places;
-use crate::wire::connection::{Answer, Connection};
+use crate::places::RunContext;
+use crate::wire::connection::{Response, Connection};
 use crate::wire::schema::Schemas;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -10,35 +10,35 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-const LOOK_EVERY: Duration = Duration::from_millis(50);
-const PATIENCE: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Partition and committed offset as time went by, by group.
-pub type Seen = BTreeMap<String, Vec<(i32, i64)>>;
+pub type OffsetHistory = BTreeMap<String, Vec<(i32, i64)>>;
 
-pub struct Offsets {
-    over: Arc<AtomicBool>,
-    thread: JoinHandle<Seen>,
+pub struct OffsetWatcher {
+    stop_requested: Arc<AtomicBool>,
+    thread: JoinHandle<OffsetHistory>,
 }
 
-impl Offsets {
-    pub fn watch(
-        places: &Places,
+impl OffsetWatcher {
+    pub fn start(
+        places: &RunContext,
         bootstrap: String,
         groups: Vec<String>,
-    ) -> Result<Offsets, String> {
-        let schemas = Schemas::load(&places.schemas())?;
+    ) -> Result<OffsetWatcher, String> {
+        let schemas = Schemas::load(&places.schemas_dir())?;
         let over = Arc::new(AtomicBool::new(false));
         let flag = over.clone();
         let thread = std::thread::spawn(move || {
-            let (mut seen, mut connection) = (Seen::new(), None);
+            let (mut seen, mut connection) = (OffsetHistory::new(), None);
             while !flag.load(Ordering::Relaxed) {
-                std::thread::sleep(LOOK_EVERY);
+                std::thread::sleep(POLL_INTERVAL);
                 if connection.is_none() {
-                    connection = Connection::open(&bootstrap, PATIENCE).ok();
+                    connection = Connection::open(&bootstrap, RESPONSE_TIMEOUT).ok();
                 }
                 let Some(open) = &mut connection else { continue };
-                match look(&schemas, open, &groups) {
+                match fetch_offsets(&schemas, open, &groups) {
                     // The broker is gone for now.
                     None => connection = None,
                     Some(found) => found.into_iter().for_each(|(group, partition, offset)| {
@@ -48,28 +48,28 @@ impl Offsets {
             }
             seen
         });
-        Ok(Offsets { over, thread })
+        Ok(OffsetWatcher { stop_requested: over, thread })
     }
 
-    pub fn end(self) -> Result<Seen, String> {
-        self.over.store(true, Ordering::Relaxed);
+    pub fn stop(self) -> Result<OffsetHistory, String> {
+        self.stop_requested.store(true, Ordering::Relaxed);
         self.thread.join().map_err(|_| "the look at the offsets broke off".into())
     }
 }
 
 /// What the groups have committed now.
-pub fn now(places: &Places, bootstrap: &str, groups: &[String]) -> Result<Seen, String> {
-    let schemas = Schemas::load(&places.schemas())?;
-    let mut connection = Connection::open(bootstrap, PATIENCE)?;
-    let found = look(&schemas, &mut connection, groups).ok_or("no answer to OffsetFetch")?;
-    let mut seen = Seen::new();
+pub fn fetch_current(places: &RunContext, bootstrap: &str, groups: &[String]) -> Result<OffsetHistory, String> {
+    let schemas = Schemas::load(&places.schemas_dir())?;
+    let mut connection = Connection::open(bootstrap, RESPONSE_TIMEOUT)?;
+    let found = fetch_offsets(&schemas, &mut connection, groups).ok_or("no answer to OffsetFetch")?;
+    let mut seen = OffsetHistory::new();
     for (group, partition, offset) in found {
         seen.entry(group).or_default().push((partition, offset));
     }
     Ok(seen)
 }
 
-fn look(
+fn fetch_offsets(
     schemas: &Schemas,
     connection: &mut Connection,
     groups: &[String],
@@ -77,7 +77,7 @@ fn look(
     let group = |id: &String| json!({ "groupId": id, "memberEpoch": -1, "topics": null });
     let groups: Vec<Value> = groups.iter().map(group).collect();
     let asked = json!({ "groups": groups, "requireStable": false });
-    let Ok(Answer::Body(answer)) = connection.ask(schemas, "OffsetFetch", 9, &asked) else {
+    let Ok(Response::Body(answer)) = connection.call(schemas, "OffsetFetch", 9, &asked) else {
         return None;
     };
     let mut found = Vec::new();

@@ -12,15 +12,15 @@ use serde_json::{Value, json};
 use std::io::Write;
 
 /// Where the CRC of a batch stands; it covers all that follows it.
-const CRC_AT: usize = 17;
+const CRC_POSITION: usize = 17;
 const HEADER_BYTES: usize = 61;
 
 /// # Errors
 /// A sentence about the description.
 pub fn build(spec: &Value) -> Result<Vec<u8>, String> {
     let mut out = match spec["message"].as_u64() {
-        Some(magic) => legacy(spec, magic as u8)?,
-        None => batch(spec)?,
+        Some(magic) => build_legacy_messages(spec, magic as u8)?,
+        None => build_v2_batch(spec)?,
     };
     if let Some(cut) = spec["cut"].as_u64() {
         out.truncate(out.len().saturating_sub(cut as usize));
@@ -31,7 +31,7 @@ pub fn build(spec: &Value) -> Result<Vec<u8>, String> {
     Ok(out)
 }
 
-fn batch(spec: &Value) -> Result<Vec<u8>, String> {
+fn build_v2_batch(spec: &Value) -> Result<Vec<u8>, String> {
     let none = Vec::new();
     let records = spec["records"].as_array().unwrap_or(&none);
     let number = |key: &str, default: i64| spec[key].as_i64().unwrap_or(default);
@@ -67,8 +67,8 @@ fn batch(spec: &Value) -> Result<Vec<u8>, String> {
     out.extend((number("baseSequence", -1) as i32).to_be_bytes());
     out.extend((number("count", count) as i32).to_be_bytes());
     out.extend(body);
-    let crc = number("crc", i64::from(crc32c::crc32c(&out[CRC_AT + 4..]))) as u32;
-    out[CRC_AT..CRC_AT + 4].copy_from_slice(&crc.to_be_bytes());
+    let crc = number("crc", i64::from(crc32c::crc32c(&out[CRC_POSITION + 4..]))) as u32;
+    out[CRC_POSITION..CRC_POSITION + 4].copy_from_slice(&crc.to_be_bytes());
     Ok(out)
 }
 
@@ -141,7 +141,7 @@ fn snappy_block(plain: &[u8]) -> Result<Vec<u8>, String> {
 }
 
 /// Formats 0 and 1: one message per record, no batch around them.
-fn legacy(spec: &Value, magic: u8) -> Result<Vec<u8>, String> {
+fn build_legacy_messages(spec: &Value, magic: u8) -> Result<Vec<u8>, String> {
     let none = Vec::new();
     let mut out = Vec::new();
     for (index, record) in spec["records"].as_array().unwrap_or(&none).iter().enumerate() {
@@ -177,7 +177,7 @@ pub fn describe(bytes: &[u8]) -> Value {
         if size > rest.len() || size < HEADER_BYTES {
             break;
         }
-        let crc = crc32c::crc32c(&rest[CRC_AT + 4..size]);
+        let crc = crc32c::crc32c(&rest[CRC_POSITION + 4..size]);
         batches.push(json!({
             "baseOffset": int8(0), "sizeBytes": size, "leaderEpoch": int4(12),
             "magic": rest[16], "crcIsRight": int4(17) as u32 == crc, "attributes": int2(21),

@@ -2,12 +2,12 @@
 //! Values: numbers and booleans as themselves; uuids as 32 hex digits; bytes and records as hex digits.
 //! A missing field gets the schema's default; a field that the version does not have is left out.
 
-use super::schema::{Field, Kind, Message, Versions};
+use super::schema::{Field, FieldType, Message, Versions};
 use serde_json::{Value, json};
 
 /// What a length in an encoded message counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Counts {
+pub enum LengthUnit {
     Elements,
     StringBytes,
     Bytes,
@@ -16,73 +16,73 @@ pub enum Counts {
 
 /// Where a length stands in an encoded message; hostile bodies are made by rewriting one.
 #[derive(Debug, Clone)]
-pub struct Spot {
+pub struct LengthField {
     /// The field, as in `topics[0].name`.
     pub path: String,
-    pub counts: Counts,
+    pub unit: LengthUnit,
     /// Position and size of the length in bytes.
-    pub at: usize,
+    pub position: usize,
     pub size: usize,
     /// An unsigned varint (the value plus one, for all but tagged fields).
     pub compact: bool,
 }
 
-pub struct Encoded {
+pub struct EncodedMessage {
     pub bytes: Vec<u8>,
-    pub spots: Vec<Spot>,
+    pub length_fields: Vec<LengthField>,
 }
 
 /// # Errors
 /// A sentence that names the field: of a wrong type, or unknown to every version of the message.
-pub fn encode(message: &Message, version: i16, value: &Value) -> Result<Encoded, String> {
-    let mut writer = Writer { version, out: Vec::new(), spots: Vec::new() };
+pub fn encode(message: &Message, version: i16, value: &Value) -> Result<EncodedMessage, String> {
+    let mut writer = Writer { version, out: Vec::new(), length_fields: Vec::new() };
     let flexible = message.flexible.contains(version);
     writer
-        .fields(&message.fields, value, flexible, "")
+        .write_fields(&message.fields, value, flexible, "")
         .map_err(|e| format!("{} v{version}: {e}", message.name))?;
-    Ok(Encoded { bytes: writer.out, spots: writer.spots })
+    Ok(EncodedMessage { bytes: writer.out, length_fields: writer.length_fields })
 }
 
 /// The value a field has when nobody sets it.
-pub fn default_of(field: &Field, version: i16) -> Value {
+pub fn default_value(field: &Field, version: i16) -> Value {
     let nullable = field.nullable.contains(version);
     match (&field.default, &field.kind) {
         (Some(Value::String(text)), _) if text == "null" => {
             if nullable {
                 Value::Null
             } else {
-                zero(&field.kind, version)
+                zero_value(&field.kind, version)
             }
         }
-        (Some(Value::String(text)), Kind::String) => json!(text),
-        (Some(Value::String(text)), Kind::Bool) => json!(text == "true"),
-        (Some(Value::String(text)), Kind::Float64) => json!(text.parse::<f64>().unwrap_or(0.0)),
-        (Some(Value::String(text)), Kind::Uuid) => json!(text),
-        (Some(Value::String(text)), _) => json!(integer(text).unwrap_or(0)),
+        (Some(Value::String(text)), FieldType::String) => json!(text),
+        (Some(Value::String(text)), FieldType::Bool) => json!(text == "true"),
+        (Some(Value::String(text)), FieldType::Float64) => json!(text.parse::<f64>().unwrap_or(0.0)),
+        (Some(Value::String(text)), FieldType::Uuid) => json!(text),
+        (Some(Value::String(text)), _) => json!(parse_integer(text).unwrap_or(0)),
         (Some(value), _) => value.clone(),
-        (None, kind) => zero(kind, version),
+        (None, kind) => zero_value(kind, version),
     }
 }
 
-fn zero(kind: &Kind, version: i16) -> Value {
+fn zero_value(kind: &FieldType, version: i16) -> Value {
     match kind {
-        Kind::Bool => json!(false),
-        Kind::Float64 => json!(0.0),
-        Kind::Uuid => json!("0".repeat(32)),
-        Kind::String | Kind::Bytes | Kind::Records => json!(""),
-        Kind::Array(_) => json!([]),
-        Kind::Struct(fields) => Value::Object(
+        FieldType::Bool => json!(false),
+        FieldType::Float64 => json!(0.0),
+        FieldType::Uuid => json!("0".repeat(32)),
+        FieldType::String | FieldType::Bytes | FieldType::Records => json!(""),
+        FieldType::Array(_) => json!([]),
+        FieldType::Struct(fields) => Value::Object(
             fields
                 .iter()
                 .filter(|f| f.versions.contains(version))
-                .map(|f| (f.name.clone(), default_of(f, version)))
+                .map(|f| (f.name.clone(), default_value(f, version)))
                 .collect(),
         ),
         _ => json!(0),
     }
 }
 
-fn integer(text: &str) -> Option<i64> {
+fn parse_integer(text: &str) -> Option<i64> {
     match text.strip_prefix("0x") {
         Some(digits) => i64::from_str_radix(digits, 16).ok(),
         None => text.parse().ok(),
@@ -92,11 +92,11 @@ fn integer(text: &str) -> Option<i64> {
 struct Writer {
     version: i16,
     out: Vec<u8>,
-    spots: Vec<Spot>,
+    length_fields: Vec<LengthField>,
 }
 
 impl Writer {
-    fn fields(
+    fn write_fields(
         &mut self,
         fields: &[Field],
         value: &Value,
@@ -110,7 +110,7 @@ impl Writer {
         let mut tagged = Vec::new();
         let version = self.version;
         for field in fields.iter().filter(|f| f.versions.contains(version)) {
-            let default = default_of(field, version);
+            let default = default_value(field, version);
             let value = object.get(&field.name).unwrap_or(&default);
             match field.tagged {
                 Some((tag, versions)) if versions.contains(version) => {
@@ -118,33 +118,33 @@ impl Writer {
                         tagged.push((tag, field, value.clone()));
                     }
                 }
-                _ => self.value(field, value, flexible, &format!("{path}{}", field.name))?,
+                _ => self.write_field(field, value, flexible, &format!("{path}{}", field.name))?,
             }
         }
         if flexible {
             tagged.sort_by_key(|(tag, ..)| *tag);
-            self.tagged(&tagged, path)?;
+            self.write_tagged_fields(&tagged, path)?;
         }
         Ok(())
     }
 
-    fn tagged(&mut self, tagged: &[(u32, &Field, Value)], path: &str) -> Result<(), String> {
+    fn write_tagged_fields(&mut self, tagged: &[(u32, &Field, Value)], path: &str) -> Result<(), String> {
         let at = self.out.len();
         put_varint(&mut self.out, tagged.len() as u64);
-        self.spot(format!("{path}tags"), Counts::TaggedFields, at, true);
+        self.record_length_field(format!("{path}tags"), LengthUnit::TaggedFields, at, true);
         for (tag, field, value) in tagged {
             put_varint(&mut self.out, u64::from(*tag));
-            let mut inner = Writer { version: self.version, out: Vec::new(), spots: Vec::new() };
-            inner.value(field, value, true, &format!("{path}{}", field.name))?;
+            let mut inner = Writer { version: self.version, out: Vec::new(), length_fields: Vec::new() };
+            inner.write_field(field, value, true, &format!("{path}{}", field.name))?;
             put_varint(&mut self.out, inner.out.len() as u64);
             let start = self.out.len();
             self.out.extend(inner.out);
-            self.spots.extend(inner.spots.into_iter().map(|s| Spot { at: s.at + start, ..s }));
+            self.length_fields.extend(inner.length_fields.into_iter().map(|s| LengthField { position: s.position + start, ..s }));
         }
         Ok(())
     }
 
-    fn value(
+    fn write_field(
         &mut self,
         field: &Field,
         value: &Value,
@@ -153,19 +153,19 @@ impl Writer {
     ) -> Result<(), String> {
         let compact = field.flexible.map_or(flexible, |v: Versions| v.contains(self.version));
         let nullable = field.nullable.contains(self.version);
-        if let (Kind::Struct(fields), true) = (&field.kind, nullable) {
+        if let (FieldType::Struct(fields), true) = (&field.kind, nullable) {
             self.out.push(if value.is_null() { -1i8 as u8 } else { 1 });
             return match value {
                 Value::Null => Ok(()),
-                value => self.fields(fields, value, flexible, &format!("{path}.")),
+                value => self.write_fields(fields, value, flexible, &format!("{path}.")),
             };
         }
-        self.kind(&field.kind, value, compact, path)
+        self.write_value(&field.kind, value, compact, path)
     }
 
-    fn kind(
+    fn write_value(
         &mut self,
-        kind: &Kind,
+        kind: &FieldType,
         value: &Value,
         compact: bool,
         path: &str,
@@ -173,44 +173,44 @@ impl Writer {
         let wrong = || format!("`{path}` cannot be {value}");
         let int = || value.as_i64().ok_or_else(wrong);
         match kind {
-            Kind::Bool => self.out.push(u8::from(value.as_bool().ok_or_else(wrong)?)),
-            Kind::Int8 => self.out.push(int()? as u8),
-            Kind::Int16 | Kind::Uint16 => self.out.extend((int()? as i16).to_be_bytes()),
-            Kind::Int32 | Kind::Uint32 => self.out.extend((int()? as i32).to_be_bytes()),
-            Kind::Int64 => self.out.extend(int()?.to_be_bytes()),
-            Kind::Float64 => {
+            FieldType::Bool => self.out.push(u8::from(value.as_bool().ok_or_else(wrong)?)),
+            FieldType::Int8 => self.out.push(int()? as u8),
+            FieldType::Int16 | FieldType::Uint16 => self.out.extend((int()? as i16).to_be_bytes()),
+            FieldType::Int32 | FieldType::Uint32 => self.out.extend((int()? as i32).to_be_bytes()),
+            FieldType::Int64 => self.out.extend(int()?.to_be_bytes()),
+            FieldType::Float64 => {
                 self.out.extend(value.as_f64().ok_or_else(wrong)?.to_be_bytes());
             }
-            Kind::Uuid => {
+            FieldType::Uuid => {
                 let bytes = value.as_str().and_then(from_hex).ok_or_else(wrong)?;
                 self.out.extend(bytes);
             }
-            Kind::String => match value {
-                Value::Null => self.null(Counts::StringBytes, compact, path),
+            FieldType::String => match value {
+                Value::Null => self.write_null(LengthUnit::StringBytes, compact, path),
                 value => {
                     let text = text_bytes(value.as_str().ok_or_else(wrong)?);
-                    self.length(text.len(), Counts::StringBytes, compact, path);
+                    self.write_length(text.len(), LengthUnit::StringBytes, compact, path);
                     self.out.extend(text);
                 }
             },
-            Kind::Bytes | Kind::Records => match value {
-                Value::Null => self.null(Counts::Bytes, compact, path),
+            FieldType::Bytes | FieldType::Records => match value {
+                Value::Null => self.write_null(LengthUnit::Bytes, compact, path),
                 value => {
                     let bytes = value.as_str().and_then(from_hex).ok_or_else(wrong)?;
-                    self.length(bytes.len(), Counts::Bytes, compact, path);
+                    self.write_length(bytes.len(), LengthUnit::Bytes, compact, path);
                     self.out.extend(bytes);
                 }
             },
-            Kind::Struct(fields) => self.fields(fields, value, compact, &format!("{path}."))?,
-            Kind::Array(element) => {
+            FieldType::Struct(fields) => self.write_fields(fields, value, compact, &format!("{path}."))?,
+            FieldType::Array(element) => {
                 if value.is_null() {
-                    self.null(Counts::Elements, compact, path);
+                    self.write_null(LengthUnit::Elements, compact, path);
                     return Ok(());
                 }
                 let elements = value.as_array().ok_or_else(wrong)?;
-                self.length(elements.len(), Counts::Elements, compact, path);
+                self.write_length(elements.len(), LengthUnit::Elements, compact, path);
                 for (index, value) in elements.iter().enumerate() {
-                    self.kind(element, value, compact, &format!("{path}[{index}]"))?;
+                    self.write_value(element, value, compact, &format!("{path}[{index}]"))?;
                 }
             }
         }
@@ -218,29 +218,29 @@ impl Writer {
     }
 
     /// A null is written as given, also where the schema forbids it: brokers must bear it.
-    fn null(&mut self, counts: Counts, compact: bool, path: &str) {
+    fn write_null(&mut self, counts: LengthUnit, compact: bool, path: &str) {
         let at = self.out.len();
         match (compact, counts) {
             (true, _) => self.out.push(0),
-            (false, Counts::StringBytes) => self.out.extend((-1i16).to_be_bytes()),
+            (false, LengthUnit::StringBytes) => self.out.extend((-1i16).to_be_bytes()),
             (false, _) => self.out.extend((-1i32).to_be_bytes()),
         }
-        self.spot(path.to_string(), counts, at, compact);
+        self.record_length_field(path.to_string(), counts, at, compact);
     }
 
-    fn length(&mut self, n: usize, counts: Counts, compact: bool, path: &str) {
+    fn write_length(&mut self, n: usize, counts: LengthUnit, compact: bool, path: &str) {
         let at = self.out.len();
         match (compact, counts) {
             (true, _) => put_varint(&mut self.out, n as u64 + 1),
-            (false, Counts::StringBytes) => self.out.extend((n as i16).to_be_bytes()),
+            (false, LengthUnit::StringBytes) => self.out.extend((n as i16).to_be_bytes()),
             (false, _) => self.out.extend((n as i32).to_be_bytes()),
         }
-        self.spot(path.to_string(), counts, at, compact);
+        self.record_length_field(path.to_string(), counts, at, compact);
     }
 
-    fn spot(&mut self, path: String, counts: Counts, at: usize, compact: bool) {
+    fn record_length_field(&mut self, path: String, counts: LengthUnit, at: usize, compact: bool) {
         let size = self.out.len() - at;
-        self.spots.push(Spot { path, counts, at, size, compact });
+        self.length_fields.push(LengthField { path, unit: counts, position: at, size, compact });
     }
 }
 

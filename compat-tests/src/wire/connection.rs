@@ -10,32 +10,32 @@ use std::time::Duration;
 
 /// What came back for a request.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Answer {
+pub enum Response {
     Body(Value),
     /// The broker closed the connection without an answer.
     Closed,
     /// Nothing came within the time limit.
-    Silence,
+    TimedOut,
     /// Bytes that the schema does not read.
-    Unreadable(String),
+    Malformed(String),
 }
 
-impl Answer {
+impl Response {
     pub fn to_value(&self) -> Value {
         match self {
-            Answer::Body(value) => value.clone(),
-            Answer::Closed => json!("connection closed"),
-            Answer::Silence => json!("no answer in time"),
-            Answer::Unreadable(why) => json!(format!("unreadable: {why}")),
+            Response::Body(value) => value.clone(),
+            Response::Closed => json!("connection closed"),
+            Response::TimedOut => json!("no answer in time"),
+            Response::Malformed(why) => json!(format!("unreadable: {why}")),
         }
     }
 }
 
 pub struct Connection {
     stream: TcpStream,
-    next_correlation: i32,
+    next_correlation_id: i32,
     /// Of requests sent and not yet answered, in order.
-    waiting: Vec<(String, i16, i32)>,
+    in_flight: Vec<(String, i16, i32)>,
 }
 
 impl Connection {
@@ -43,20 +43,20 @@ impl Connection {
         let stream = TcpStream::connect(address).map_err(|e| format!("{address}: {e}"))?;
         let set = stream.set_read_timeout(Some(patience)).and(stream.set_nodelay(true));
         set.and(stream.set_write_timeout(Some(patience))).map_err(|e| e.to_string())?;
-        Ok(Connection { stream, next_correlation: 1, waiting: Vec::new() })
+        Ok(Connection { stream, next_correlation_id: 1, in_flight: Vec::new() })
     }
 
     pub fn stream(&mut self) -> &mut TcpStream {
         &mut self.stream
     }
 
-    pub fn ask(
+    pub fn call(
         &mut self,
         s: &Schemas,
         api: &str,
         version: i16,
         body: &Value,
-    ) -> Result<Answer, String> {
+    ) -> Result<Response, String> {
         self.send(s, api, version, body)?;
         self.receive(s)
     }
@@ -81,55 +81,55 @@ impl Connection {
         version: i16,
         body: &[u8],
     ) -> Result<(), String> {
-        let correlation = self.next_correlation;
-        self.next_correlation += 1;
-        let frame = frame(s, api, version, correlation, body)?;
-        self.waiting.push((api.to_string(), version, correlation));
+        let correlation = self.next_correlation_id;
+        self.next_correlation_id += 1;
+        let frame = encode_frame(s, api, version, correlation, body)?;
+        self.in_flight.push((api.to_string(), version, correlation));
         // A broker that has closed already shows it when the answer is read.
         let _ = self.stream.write_all(&frame);
         Ok(())
     }
 
     /// Forgets the newest request: a Produce with acks 0 has no answer.
-    pub fn expect_no_answer(&mut self) {
-        self.waiting.pop();
+    pub fn expect_no_response(&mut self) {
+        self.in_flight.pop();
     }
 
     /// Reads the answer of the oldest request that still waits for one.
-    pub fn receive(&mut self, schemas: &Schemas) -> Result<Answer, String> {
-        if self.waiting.is_empty() {
+    pub fn receive(&mut self, schemas: &Schemas) -> Result<Response, String> {
+        if self.in_flight.is_empty() {
             return Err("no request waits for an answer".into());
         }
-        let (api, version, correlation) = self.waiting.remove(0);
+        let (api, version, correlation) = self.in_flight.remove(0);
         let bytes = match self.read_frame() {
             Ok(bytes) => bytes,
             Err(answer) => return Ok(answer),
         };
-        Ok(read_answer(schemas, &api, version, correlation, &bytes))
+        Ok(decode_response(schemas, &api, version, correlation, &bytes))
     }
 
-    fn read_frame(&mut self) -> Result<Vec<u8>, Answer> {
+    fn read_frame(&mut self) -> Result<Vec<u8>, Response> {
         let mut size = [0; 4];
         self.read_exact(&mut size)?;
         let size = i32::from_be_bytes(size);
         if !(4..=200_000_000).contains(&size) {
-            return Err(Answer::Unreadable(format!("a frame of {size} bytes")));
+            return Err(Response::Malformed(format!("a frame of {size} bytes")));
         }
         let mut bytes = vec![0; size as usize];
         self.read_exact(&mut bytes)?;
         Ok(bytes)
     }
 
-    fn read_exact(&mut self, into: &mut [u8]) -> Result<(), Answer> {
+    fn read_exact(&mut self, into: &mut [u8]) -> Result<(), Response> {
         self.stream.read_exact(into).map_err(|error| match error.kind() {
-            ErrorKind::WouldBlock | ErrorKind::TimedOut => Answer::Silence,
-            _ => Answer::Closed,
+            ErrorKind::WouldBlock | ErrorKind::TimedOut => Response::TimedOut,
+            _ => Response::Closed,
         })
     }
 }
 
 /// A whole frame: size, header, body.
-pub fn frame(
+pub fn encode_frame(
     schemas: &Schemas,
     api: &str,
     version: i16,
@@ -155,7 +155,7 @@ pub fn frame(
     Ok(out)
 }
 
-fn read_answer(s: &Schemas, api: &str, version: i16, correlation: i32, bytes: &[u8]) -> Answer {
+fn decode_response(s: &Schemas, api: &str, version: i16, correlation: i32, bytes: &[u8]) -> Response {
     let parse = || -> Result<Value, String> {
         let response = s.response(api)?;
         let header = s.get("ResponseHeader").ok_or("no schema of ResponseHeader")?;
@@ -172,5 +172,5 @@ fn read_answer(s: &Schemas, api: &str, version: i16, correlation: i32, bytes: &[
             other => other,
         }
     };
-    parse().map_or_else(Answer::Unreadable, Answer::Body)
+    parse().map_or_else(Response::Malformed, Response::Body)
 }

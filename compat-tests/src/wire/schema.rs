@@ -37,7 +37,7 @@ impl Versions {
 }
 
 #[derive(Debug, Clone)]
-pub enum Kind {
+pub enum FieldType {
     Bool,
     Int8,
     Int16,
@@ -51,14 +51,14 @@ pub enum Kind {
     Bytes,
     Records,
     Struct(Vec<Field>),
-    Array(Box<Kind>),
+    Array(Box<FieldType>),
 }
 
 #[derive(Debug, Clone)]
 pub struct Field {
     /// As in Kafka's JSON form: the first letter is lower case.
     pub name: String,
-    pub kind: Kind,
+    pub kind: FieldType,
     pub versions: Versions,
     pub nullable: Versions,
     /// The tag and the versions in which the field is a tagged one.
@@ -95,9 +95,9 @@ impl Schemas {
         let mut by_name = BTreeMap::new();
         for path in json_files(folder)? {
             let text = std::fs::read_to_string(&path).map_err(|e| format!("{path:?}: {e}"))?;
-            let value: Value = serde_json::from_str(&without_comments(&text))
+            let value: Value = serde_json::from_str(&strip_comments(&text))
                 .map_err(|e| format!("{path:?}: {e}"))?;
-            let message = message(&value).ok_or_else(|| format!("{path:?}: not a schema"))?;
+            let message = parse_message(&value).ok_or_else(|| format!("{path:?}: not a schema"))?;
             by_name.insert(message.name.clone(), message);
         }
         if by_name.is_empty() {
@@ -111,7 +111,7 @@ impl Schemas {
         let all: Value = serde_json::from_str(text).map_err(|e| e.to_string())?;
         let messages = all.as_array().ok_or("not an array of messages")?.iter();
         let named = messages.map(|value| {
-            let message = message(value).ok_or_else(|| format!("not a message: {value}"))?;
+            let message = parse_message(value).ok_or_else(|| format!("not a message: {value}"))?;
             Ok((message.name.clone(), message))
         });
         Ok(Schemas { by_name: named.collect::<Result<_, String>>()? })
@@ -131,7 +131,7 @@ impl Schemas {
     }
 
     /// The bare name of an API key.
-    pub fn api(&self, key: i16) -> Option<&str> {
+    pub fn api_name(&self, key: i16) -> Option<&str> {
         self.by_name
             .values()
             .find(|m| m.kind == "request" && m.key == Some(key))
@@ -158,7 +158,7 @@ fn json_files(folder: &Path) -> Result<Vec<std::path::PathBuf>, String> {
 }
 
 /// Drops `//` comments; no schema has `//` inside a string of the fields that are read here.
-fn without_comments(text: &str) -> String {
+fn strip_comments(text: &str) -> String {
     text.lines()
         .map(|line| match line.find("//") {
             Some(at) if line[..at].matches('"').count() % 2 == 0 => &line[..at],
@@ -168,7 +168,7 @@ fn without_comments(text: &str) -> String {
         .join("\n")
 }
 
-fn message(value: &Value) -> Option<Message> {
+fn parse_message(value: &Value) -> Option<Message> {
     let kind = value["type"].as_str().unwrap_or_default().to_string();
     let common = value["commonStructs"].as_array().cloned().unwrap_or_default();
     let declared = Versions::parse(value["validVersions"].as_str().unwrap_or("none"));
@@ -183,23 +183,23 @@ fn message(value: &Value) -> Option<Message> {
         valid,
         declared,
         flexible: Versions::parse(value["flexibleVersions"].as_str().unwrap_or("none")),
-        fields: fields(&value["fields"], &common, 0)?,
+        fields: parse_fields(&value["fields"], &common, 0)?,
     })
 }
 
 /// Struct types may refer to each other; deeper than this none of Kafka's do.
 const DEPTH_MAX: usize = 12;
 
-fn fields(value: &Value, common: &[Value], depth: usize) -> Option<Vec<Field>> {
+fn parse_fields(value: &Value, common: &[Value], depth: usize) -> Option<Vec<Field>> {
     if depth > DEPTH_MAX {
         return Some(Vec::new());
     }
     // Retired messages have no fields at all.
     let fields = value.as_array().map_or(&[][..], Vec::as_slice);
-    fields.iter().map(|f| field(f, common, depth)).collect()
+    fields.iter().map(|f| parse_field(f, common, depth)).collect()
 }
 
-fn field(value: &Value, common: &[Value], depth: usize) -> Option<Field> {
+fn parse_field(value: &Value, common: &[Value], depth: usize) -> Option<Field> {
     let name = value["name"].as_str()?;
     let range = |key: &str| value[key].as_str().map_or(Versions::NONE, Versions::parse);
     // A field that is always tagged may have no other versions.
@@ -210,7 +210,7 @@ fn field(value: &Value, common: &[Value], depth: usize) -> Option<Field> {
     let tagged = value["tag"].as_u64().map(|tag| (tag as u32, tagged_in));
     Some(Field {
         name: lower_first(name),
-        kind: kind(value["type"].as_str()?, &value["fields"], common, depth)?,
+        kind: parse_type(value["type"].as_str()?, &value["fields"], common, depth)?,
         versions,
         nullable: range("nullableVersions"),
         tagged,
@@ -219,27 +219,27 @@ fn field(value: &Value, common: &[Value], depth: usize) -> Option<Field> {
     })
 }
 
-fn kind(name: &str, inner: &Value, common: &[Value], depth: usize) -> Option<Kind> {
+fn parse_type(name: &str, inner: &Value, common: &[Value], depth: usize) -> Option<FieldType> {
     if let Some(element) = name.strip_prefix("[]") {
-        return Some(Kind::Array(Box::new(kind(element, inner, common, depth)?)));
+        return Some(FieldType::Array(Box::new(parse_type(element, inner, common, depth)?)));
     }
     Some(match name {
-        "bool" => Kind::Bool,
-        "int8" => Kind::Int8,
-        "int16" => Kind::Int16,
-        "uint16" => Kind::Uint16,
-        "int32" => Kind::Int32,
-        "uint32" => Kind::Uint32,
-        "int64" => Kind::Int64,
-        "float64" => Kind::Float64,
-        "uuid" => Kind::Uuid,
-        "string" => Kind::String,
-        "bytes" => Kind::Bytes,
-        "records" => Kind::Records,
-        _ if inner.is_array() => Kind::Struct(fields(inner, common, depth + 1)?),
+        "bool" => FieldType::Bool,
+        "int8" => FieldType::Int8,
+        "int16" => FieldType::Int16,
+        "uint16" => FieldType::Uint16,
+        "int32" => FieldType::Int32,
+        "uint32" => FieldType::Uint32,
+        "int64" => FieldType::Int64,
+        "float64" => FieldType::Float64,
+        "uuid" => FieldType::Uuid,
+        "string" => FieldType::String,
+        "bytes" => FieldType::Bytes,
+        "records" => FieldType::Records,
+        _ if inner.is_array() => FieldType::Struct(parse_fields(inner, common, depth + 1)?),
         _ => {
             let shared = common.iter().find(|c| c["name"].as_str() == Some(name))?;
-            Kind::Struct(fields(&shared["fields"], common, depth + 1)?)
+            FieldType::Struct(parse_fields(&shared["fields"], common, depth + 1)?)
         }
     })
 }
