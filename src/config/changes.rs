@@ -7,7 +7,7 @@ use super::known::LISTENER_KEYS;
 use super::listeners::EndPoint;
 
 /// Threads that Kafka takes up while it runs, in steps of at most half or double.
-const THREADS: &[&str] = &[
+const THREAD_COUNT_KEYS: &[&str] = &[
     "background.threads",
     "num.io.threads",
     "num.recovery.threads.per.data.dir",
@@ -38,7 +38,7 @@ pub(super) fn check(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), C
 
 fn check_each_listener(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), String> {
     for listener in &before.listeners.client {
-        let values = |name| [before, after].map(|it| it.listener_number(&listener.name, name));
+        let values = |name| [before, after].map(|it| it.listener_int_value(&listener.name, name));
         for name in LISTENER_KEYS {
             if let [Some(1..), Some(0)] = values(name) {
                 return Err(format!("Invalid {name} 0"));
@@ -59,8 +59,8 @@ fn check_threads(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), Stri
     if let Some(step) = step {
         return Err(format!("Log cleaner threads cannot be {step} the current value {current}"));
     }
-    let check = |name: &&str| check_thread_count(name, [before.number(name), after.number(name)]);
-    THREADS.iter().try_for_each(check)
+    let check = |name: &&str| check_thread_count(name, [before.int_value(name), after.int_value(name)]);
+    THREAD_COUNT_KEYS.iter().try_for_each(check)
 }
 
 fn check_thread_count(name: &str, counts: [Option<i64>; 2]) -> Result<(), String> {
@@ -95,7 +95,7 @@ fn check_advertised(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), S
 /// Kafka checks the limits of tiered storage at each change of the topics' defaults, also where
 /// tiered storage is off.
 fn check_local_retention(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), String> {
-    const AS_RETENTION: i64 = -2;
+    const SAME_AS_RETENTION: i64 = -2;
     let topic = &after.topic_defaults;
     if *topic == before.topic_defaults {
         return Ok(());
@@ -106,7 +106,7 @@ fn check_local_retention(before: &BrokerConfig, after: &BrokerConfig) -> Result<
     ] {
         let (total_key, local_key) =
             (format!("log.retention.{unit}"), format!("log.local.retention.{unit}"));
-        let local = if local == AS_RETENTION { total } else { local };
+        let local = if local == SAME_AS_RETENTION { total } else { local };
         let (key, value, rule) = if total >= 0 && local == -1 {
             (local_key, local, format!("be -1 as {total_key} value is set as {total}."))
         } else if total >= 0 && local > total {

@@ -3,9 +3,9 @@
 use super::ConfigMap;
 use super::broker::BrokerConfig;
 use super::group;
-use super::key::{ConfigKey, ConfigType, Parsed};
+use super::key::{ConfigKey, ConfigType, ConfigValue};
 use super::known;
-use super::table::Texts;
+use super::table::RawConfig;
 use super::topic::TopicConfig;
 
 /// Where a described value comes from; the number is `config_source` on the wire.
@@ -45,25 +45,25 @@ pub struct ConfigEntry {
 }
 
 /// Keys that stand for each other, strongest first. Every other key stands for itself.
-const CHAINS: &[&[&str]] = &[
+const SYNONYM_CHAINS: &[&[&str]] = &[
     &["log.retention.ms", "log.retention.minutes", "log.retention.hours"],
     &["log.roll.ms", "log.roll.hours"],
     &["log.roll.jitter.ms", "log.roll.jitter.hours"],
     &["log.flush.interval.ms", "log.flush.scheduler.interval.ms"],
 ];
 
-fn chain(name: &str) -> Vec<&str> {
-    if let Some(chain) = CHAINS.iter().find(|chain| chain.contains(&name)) {
+fn synonym_chain(name: &str) -> Vec<&str> {
+    if let Some(chain) = SYNONYM_CHAINS.iter().find(|chain| chain.contains(&name)) {
         return chain.to_vec();
     }
-    match known::without_listener(name) {
+    match known::strip_listener_prefix(name) {
         plain if plain == name => vec![name],
         plain => vec![name, plain],
     }
 }
 
 /// The row of a topic or a group: the first synonym is where its value comes from.
-fn changeable_row(key: &ConfigKey, value: Option<String>, synonyms: Vec<ConfigSynonym>) -> ConfigEntry {
+fn alterable_entry(key: &ConfigKey, value: Option<String>, synonyms: Vec<ConfigSynonym>) -> ConfigEntry {
     ConfigEntry {
         name: key.name.to_owned(),
         value,
@@ -83,14 +83,14 @@ impl BrokerConfig {
     pub fn describe_topic(&self, overrides: &ConfigMap, names: &[&str]) -> Vec<ConfigEntry> {
         let shown = TopicConfig::KEYS.iter().filter(|key| {
             let is_asked = names.is_empty() || names.contains(&key.name);
-            is_asked && (!key.internal || overrides.contains_key(key.name))
+            is_asked && (!key.is_internal || overrides.contains_key(key.name))
         });
-        shown.map(|key| self.topic_row(key, overrides)).collect()
+        shown.map(|key| self.topic_entry(key, overrides)).collect()
     }
 
-    fn topic_row(&self, key: &ConfigKey, overrides: &ConfigMap) -> ConfigEntry {
+    fn topic_entry(&self, key: &ConfigKey, overrides: &ConfigMap) -> ConfigEntry {
         let mut synonyms = Vec::new();
-        let own = overrides.get(key.name).map(|text| rendered(key, text));
+        let own = overrides.get(key.name).map(|text| canonical_value(key, text));
         if let Some(value) = &own {
             synonyms.push(ConfigSynonym {
                 name: key.name.to_owned(),
@@ -98,37 +98,37 @@ impl BrokerConfig {
                 source: ConfigSource::DynamicTopic,
             });
         }
-        if let Some(first) = key.broker {
+        if let Some(first) = key.broker_synonym {
             synonyms.extend(self.synonyms(first));
         }
-        let inherited = || match (self.topic_defaults.derived(key.name), key.broker) {
+        let inherited = || match (self.topic_defaults.derived(key.name), key.broker_synonym) {
             (Some(number), _) => Some(number.to_string()),
             (None, Some(broker)) => {
-                let text = self.layers.text(broker).or(key.default_text());
-                text.map(|text| rendered(key, text))
+                let text = self.layers.raw_value(broker).or(key.default_text());
+                text.map(|text| canonical_value(key, text))
             }
-            (None, None) => key.default_text().map(|text| rendered(key, text)),
+            (None, None) => key.default_text().map(|text| canonical_value(key, text)),
         };
-        changeable_row(key, own.or_else(inherited), synonyms)
+        alterable_entry(key, own.or_else(inherited), synonyms)
     }
 
     /// The rows of a group, which need not exist, with the values `own`.
     /// - `names`: those asked for; empty: all.
     pub fn describe_group(&self, own: &ConfigMap, names: &[&str]) -> Vec<ConfigEntry> {
         let is_set = |key: &ConfigKey| {
-            own.contains_key(key.name) || key.broker.is_some_and(|name| self.is_explicit(name))
+            own.contains_key(key.name) || key.broker_synonym.is_some_and(|name| self.is_explicit(name))
         };
         let shown = group::KEYS.iter().filter(|key| {
             let is_asked = names.is_empty() || names.contains(&key.name);
-            is_asked && (!key.internal || is_set(key))
+            is_asked && (!key.is_internal || is_set(key))
         });
-        shown.map(|key| self.group_row(key, own)).collect()
+        shown.map(|key| self.group_entry(key, own)).collect()
     }
 
-    fn group_row(&self, key: &ConfigKey, own: &ConfigMap) -> ConfigEntry {
+    fn group_entry(&self, key: &ConfigKey, own: &ConfigMap) -> ConfigEntry {
         // Kafka has no typed values of internal keys at hand.
         let as_shown =
-            |text: &String| if key.internal { text.clone() } else { rendered(key, text) };
+            |text: &String| if key.is_internal { text.clone() } else { canonical_value(key, text) };
         let own = own.get(key.name).map(as_shown);
         let one = |value: String, source| ConfigSynonym {
             name: key.name.to_owned(),
@@ -138,16 +138,16 @@ impl BrokerConfig {
         let mut synonyms = Vec::new();
         synonyms.extend(own.clone().map(|value| one(value, ConfigSource::DynamicGroup)));
         let default = key.default_text().map(str::to_owned);
-        match key.broker {
+        match key.broker_synonym {
             Some(name) => synonyms.extend(self.synonyms(name)),
             None => synonyms.extend(default.clone().map(|it| one(it, ConfigSource::Default))),
         }
-        let inherited = || match self.broker_value(key.broker?)? {
+        let inherited = || match self.broker_value(key.broker_synonym?)? {
             // `streams.assignor.name`: the first of the broker's assignors.
-            Parsed::List(names) if key.config_type == ConfigType::String => names.into_iter().next(),
+            ConfigValue::List(names) if key.config_type == ConfigType::String => names.into_iter().next(),
             value => Some(value.render()),
         };
-        changeable_row(key, own.or_else(inherited).or(default), synonyms)
+        alterable_entry(key, own.or_else(inherited).or(default), synonyms)
     }
 
     /// The rows of this broker: every key of Kafka, and whatever else is set.
@@ -156,24 +156,24 @@ impl BrokerConfig {
         let layers = &self.layers;
         let is_own = |name: &str| name.starts_with("ottla.");
         let mut shown: Vec<&str> = known::broker_keys()
-            .filter(|key| !key.internal && !is_own(key.name))
+            .filter(|key| !key.is_internal && !is_own(key.name))
             .map(|key| key.name)
-            .chain(layers.own.keys().chain(layers.cluster.keys()).map(String::as_str))
+            .chain(layers.per_broker.keys().chain(layers.cluster.keys()).map(String::as_str))
             .chain(layers.statics.iter().map(|(name, _, _)| name))
             .filter(|name| names.is_empty() || names.contains(name))
             .collect();
         shown.sort_unstable();
         shown.dedup();
-        shown.into_iter().map(|name| self.broker_row(name)).collect()
+        shown.into_iter().map(|name| self.broker_entry(name)).collect()
     }
 
-    fn broker_row(&self, name: &str) -> ConfigEntry {
+    fn broker_entry(&self, name: &str) -> ConfigEntry {
         let key = known::broker_key(name);
         let synonyms = self.synonyms(name);
-        let text = self.layers.text(name).or(key.and_then(ConfigKey::default_text));
+        let text = self.layers.raw_value(name).or(key.and_then(ConfigKey::default_text));
         ConfigEntry {
             name: name.to_owned(),
-            value: text.and_then(|text| shown(key, text)),
+            value: text.and_then(|text| visible_value(key, text)),
             source: synonyms.first().map_or(ConfigSource::Default, |synonym| synonym.source),
             config_type: key.map(|key| key.config_type),
             is_read_only: key.is_none_or(|key| key.name != name || !key.is_dynamic()),
@@ -187,11 +187,11 @@ impl BrokerConfig {
     /// first value of `name` itself.
     fn synonyms(&self, name: &str) -> Vec<ConfigSynonym> {
         let layers = &self.layers;
-        let chain = chain(name);
+        let chain = synonym_chain(name);
         let mut synonyms = Vec::new();
-        let own = |name: &str| layers.own.get(name).cloned();
+        let own = |name: &str| layers.per_broker.get(name).cloned();
         let cluster = |name: &str| layers.cluster.get(name).cloned();
-        let fixed = |name: &str| layers.statics.text(name).map(str::to_owned);
+        let fixed = |name: &str| layers.statics.raw_value(name).map(str::to_owned);
         // A prefixed key has no default: the plain one's follows.
         let default = |name: &str| {
             let key = known::broker_key(name).filter(|key| key.name == name)?;
@@ -225,7 +225,7 @@ pub fn describe_cluster_default(cluster: &ConfigMap, names: &[&str]) -> Vec<Conf
     asked
         .map(|(name, text)| {
             let key = known::broker_key(name);
-            let value = shown(key, text);
+            let value = visible_value(key, text);
             ConfigEntry {
                 name: name.clone(),
                 value: value.clone(),
@@ -241,12 +241,12 @@ pub fn describe_cluster_default(cluster: &ConfigMap, names: &[&str]) -> Vec<Conf
 }
 
 /// A value as it may be shown: not at all where it is, or may be, a secret.
-fn shown(key: Option<&ConfigKey>, text: &str) -> Option<String> {
+fn visible_value(key: Option<&ConfigKey>, text: &str) -> Option<String> {
     let key = key.filter(|key| !key.is_sensitive())?;
-    Some(rendered(key, text))
+    Some(canonical_value(key, text))
 }
 
 /// `text` in its type's own form; what does not parse is shown as it is.
-fn rendered(key: &ConfigKey, text: &str) -> String {
+fn canonical_value(key: &ConfigKey, text: &str) -> String {
     key.parse(text).map_or_else(|_| text.to_owned(), |parsed| parsed.render())
 }

@@ -1,6 +1,6 @@
 //! ISO 8601 durations as Java's `Duration.parse` reads them: `PnDTnHnMn.nS`.
 
-const NANOS: i128 = 1_000_000_000;
+const NANOS_PER_SECOND: i128 = 1_000_000_000;
 
 /// The length in nanoseconds; `None`: not a duration, or one whose seconds are no `i64`.
 pub fn parse(text: &str) -> Option<i128> {
@@ -16,22 +16,22 @@ pub fn parse(text: &str) -> Option<i128> {
     };
     let (mut date, mut time) = (date, time);
     let parts = [
-        take(&mut date, 'D', 86_400)?,
-        take(&mut time, 'H', 3600)?,
-        take(&mut time, 'M', 60)?,
-        take(&mut time, 'S', 1)?,
+        take_component(&mut date, 'D', 86_400)?,
+        take_component(&mut time, 'H', 3600)?,
+        take_component(&mut time, 'M', 60)?,
+        take_component(&mut time, 'S', 1)?,
     ];
     if !date.is_empty() || !time.is_empty() || parts.iter().all(Option::is_none) {
         return None;
     }
     let nanos: i128 = parts.into_iter().flatten().sum();
-    i64::try_from(nanos / NANOS).ok()?;
+    i64::try_from(nanos / NANOS_PER_SECOND).ok()?;
     Some(if is_negative { -nanos } else { nanos })
 }
 
 /// Takes `number unit` off the front of `rest`, in nanoseconds. The outer `None`: what stands
 /// before the unit is no number; the inner one: the unit is not there.
-fn take(rest: &mut &str, unit: char, seconds: i128) -> Option<Option<i128>> {
+fn take_component(rest: &mut &str, unit: char, seconds: i128) -> Option<Option<i128>> {
     let Some((number, after)) = rest.split_once(unit) else { return Some(None) };
     let (whole, fraction) = match number.split_once(['.', ',']) {
         Some(parts) if unit == 'S' => parts,
@@ -42,7 +42,7 @@ fn take(rest: &mut &str, unit: char, seconds: i128) -> Option<Option<i128>> {
     if fraction.len() > 9 || !digits(fraction) {
         return None;
     }
-    let whole_nanos = i128::from(whole.parse::<i64>().ok()?) * seconds * NANOS;
+    let whole_nanos = i128::from(whole.parse::<i64>().ok()?) * seconds * NANOS_PER_SECOND;
     let fraction_nanos: i128 = format!("{fraction:0<9}").parse().ok()?;
     *rest = after;
     let is_negative = whole.starts_with('-');
@@ -54,19 +54,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_read_as_by_java() {
+    fn durations_are_parsed_as_in_java() {
         #[rustfmt::skip]
         let table = [
-            ("PT1S",      Some(NANOS)),
-            ("p1dt1h",    Some(90_000 * NANOS)),
-            ("PT1M0.5S",  Some(60 * NANOS + NANOS / 2)),
+            ("PT1S",      Some(NANOS_PER_SECOND)),
+            ("p1dt1h",    Some(90_000 * NANOS_PER_SECOND)),
+            ("PT1M0.5S",  Some(60 * NANOS_PER_SECOND + NANOS_PER_SECOND / 2)),
             ("PT0,000000001S", Some(1)),
-            ("PT1.S",     Some(NANOS)),
-            ("-PT1S",     Some(-NANOS)),
-            ("PT-1.5S",   Some(-NANOS - NANOS / 2)),
-            ("-PT-1S",    Some(NANOS)),
+            ("PT1.S",     Some(NANOS_PER_SECOND)),
+            ("-PT1S",     Some(-NANOS_PER_SECOND)),
+            ("PT-1.5S",   Some(-NANOS_PER_SECOND - NANOS_PER_SECOND / 2)),
+            ("-PT-1S",    Some(NANOS_PER_SECOND)),
             ("P0D",       Some(0)),
-            ("P+1D",      Some(86_400 * NANOS)),
+            ("P+1D",      Some(86_400 * NANOS_PER_SECOND)),
             ("P",         None),
             ("PT",        None),
             ("P1DT",      None),

@@ -2,9 +2,9 @@
 
 use super::ConfigMap;
 use super::error::ConfigError;
-use super::key::{UpdateMode, Honour, ConfigKey, Parsed};
+use super::key::{UpdateMode, KeySupport, ConfigKey, ConfigValue};
 use super::known;
-use super::providers::PROVIDERS;
+use super::providers::PROVIDERS_KEY;
 use super::rules::NO_CLEANER_THREAD;
 
 /// Whom dynamic broker values are for.
@@ -49,14 +49,14 @@ pub(super) fn check(level: DynamicScope, values: &ConfigMap) -> Result<(), Confi
     refuse(
         "Config providers can be set only at the start, since any client could read the broker's \
          files through them",
-        &|name, _| name == PROVIDERS,
+        &|name, _| name == PROVIDERS_KEY,
     )?;
     for (name, value, key) in known() {
         key.parse(value)?;
-        if let Honour::Refused(reason) = key.honour
+        if let KeySupport::Refused(reason) = key.support
             && Some(value.trim()) != key.default_text()
         {
-            return Err(ConfigError::value(name, value, reason));
+            return Err(ConfigError::invalid_value(name, value, reason));
         }
     }
     let per_broker: Vec<_> =
@@ -71,7 +71,7 @@ pub(super) fn check(level: DynamicScope, values: &ConfigMap) -> Result<(), Confi
 }
 
 fn is_per_broker(name: &str) -> bool {
-    match known::without_listener(name) {
+    match known::strip_listener_prefix(name) {
         plain if plain != name => {
             !known::LISTENER_KEYS.contains(&plain) && plain != "num.network.threads"
         }
@@ -83,7 +83,7 @@ fn is_per_broker(name: &str) -> bool {
 pub(super) fn check_duplicates(before: &ConfigMap, after: &ConfigMap) -> Result<(), ConfigError> {
     for (name, text) in after.iter().filter(|(name, text)| before.get(*name) != Some(*text)) {
         if let Some(key) = known::broker_key(name)
-            && let Parsed::List(distinct) = key.parse(text)?
+            && let ConfigValue::List(distinct) = key.parse(text)?
             && (1..text.split(',').count()).contains(&distinct.len())
         {
             let reason = format!("Configuration '{}' values must not be duplicated.", key.name);
@@ -100,17 +100,17 @@ impl DynamicScope {
     /// [`ConfigError`] with Kafka's text.
     pub fn check_stored_value(self, name: &str, value: &str) -> Result<(), ConfigError> {
         // An earlier release stored such limits. Nobody could connect to take one back.
-        if known::LISTENER_KEYS.contains(&known::without_listener(name))
+        if known::LISTENER_KEYS.contains(&known::strip_listener_prefix(name))
             && value.trim().parse() == Ok(0)
         {
-            return Err(ConfigError::value(name, value, "Value must be at least 1"));
+            return Err(ConfigError::invalid_value(name, value, "Value must be at least 1"));
         }
         check(self, &ConfigMap::from([(name.to_owned(), value.to_owned())]))
     }
 }
 
 /// A rule between keys as a dynamic change is told of it.
-pub(super) fn requirement(error: ConfigError) -> ConfigError {
+pub(super) fn to_alter_error(error: ConfigError) -> ConfigError {
     // Kafka's messages that begin like this have no other words before them.
     let bare = ["group.", "Error ", "max.connections.per.ip.overrides"];
     match error {

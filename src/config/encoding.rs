@@ -16,14 +16,14 @@ const BYTE_ORDER_MARK: char = '\u{feff}';
 pub fn decode(path: &str, bytes: &[u8]) -> Result<String, ConfigError> {
     let refuse = |line: usize, reason: &str| {
         ConfigError::rule_with_hint(reason, "save the file as plain text in UTF-8")
-            .at(&ConfigOrigin::File { path: path.to_owned(), line })
+            .with_origin(&ConfigOrigin::File { path: path.to_owned(), line })
     };
     let text = match bytes {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err("the file is in UTF-32"),
         [b'{', b'\\', b'r', b't', b'f', ..] => Err("the file is in Rich Text Format"),
-        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => utf16(bytes, u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => utf16(bytes, u16::from_be_bytes),
-        _ => Ok(utf8_or_latin1(bytes)),
+        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => decode_utf16(bytes, u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => decode_utf16(bytes, u16::from_be_bytes),
+        _ => Ok(decode_utf8_or_latin1(bytes)),
     };
     let text = text.map_err(|reason| refuse(1, reason))?.replace("\r\n", "\n");
     // Files that were joined have a mark at the start of each part.
@@ -38,7 +38,7 @@ pub fn decode(path: &str, bytes: &[u8]) -> Result<String, ConfigError> {
     }
 }
 
-fn utf8_or_latin1(bytes: &[u8]) -> String {
+fn decode_utf8_or_latin1(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         text.push_str(chunk.valid());
@@ -47,8 +47,8 @@ fn utf8_or_latin1(bytes: &[u8]) -> String {
     text
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, &'static str> {
-    const MIXED: &str = "the file begins in UTF-16, but is cut off or goes on in another encoding";
+fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, &'static str> {
+    const MIXED_ENCODING: &str = "the file begins in UTF-16, but is cut off or goes on in another encoding";
     let (pairs, rest) = bytes.as_chunks::<2>();
     // A setting that `echo >>` appended is valid UTF-16 too: it would be read as Chinese.
     let is_ascii_setting = |run: &[u8]| {
@@ -56,7 +56,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, &'static str>
         run.windows(8).any(|word| word[..7].iter().all(is_of_key) && b"=: ".contains(&word[7]))
     };
     if !rest.is_empty() || is_ascii_setting(bytes) {
-        return Err(MIXED);
+        return Err(MIXED_ENCODING);
     }
-    char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<_, _>>().map_err(|_| MIXED)
+    char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<_, _>>().map_err(|_| MIXED_ENCODING)
 }

@@ -21,7 +21,7 @@ pub enum ConfigError {
 }
 
 impl ConfigError {
-    pub(crate) fn value(name: &str, value: &str, reason: impl Into<String>) -> Self {
+    pub(crate) fn invalid_value(name: &str, value: &str, reason: impl Into<String>) -> Self {
         Self::InvalidValue { name: name.to_owned(), value: value.to_owned(), reason: reason.into() }
     }
 
@@ -33,7 +33,7 @@ impl ConfigError {
         Self::Rule { reason: reason.into(), hint: Some(hint.into()) }
     }
 
-    pub fn at(self, origin: &ConfigOrigin) -> Self {
+    pub fn with_origin(self, origin: &ConfigOrigin) -> Self {
         match self {
             Self::WithOrigin { .. } => self,
             error => Self::WithOrigin { error: Box::new(error), origin: origin.clone() },

@@ -4,9 +4,9 @@
 use super::ConfigMap;
 use super::broker::{BrokerConfig, GroupKeys};
 use super::error::ConfigError;
-use super::key::{ConfigKey, Parsed};
+use super::key::{ConfigKey, ConfigValue};
 use super::known;
-use super::stored::{Instead, IgnoredSetting};
+use super::stored::{SettingFallback, IgnoredSetting};
 use super::table::row;
 
 /// `broker "k"`: the broker key `k` is the default; without it the row's own default is.
@@ -141,9 +141,9 @@ const BOUNDS: &[(&str, Option<&str>, Option<&str>)] = &[
     ("streams.num.warmup.replicas", None, Some("group.streams.max.warmup.replicas")),
 ];
 
-const TAGS: &str = "streams.rack.aware.assignment.tags";
-const ASSIGNOR: &str = "streams.assignor.name";
-const DEAD_LETTERS: &str = "errors.deadletterqueue.topic.name";
+const RACK_TAGS_KEY: &str = "streams.rack.aware.assignment.tags";
+const STREAMS_ASSIGNOR_KEY: &str = "streams.assignor.name";
+const DLQ_TOPIC_KEY: &str = "errors.deadletterqueue.topic.name";
 
 /// The row of a group key.
 pub(super) fn key(name: &str) -> Option<&'static ConfigKey> {
@@ -160,12 +160,12 @@ pub fn validate(name: &str, value: &str) -> Result<(), ConfigError> {
 }
 
 /// What of a group's stored settings cannot be read.
-pub fn left_out(own: &ConfigMap) -> Vec<IgnoredSetting> {
+pub fn ignored_settings(own: &ConfigMap) -> Vec<IgnoredSetting> {
     let leave = |(name, value): (&String, &String)| {
         let reason = validate(name, value).err()?.to_string();
         let instead = match key(name) {
-            Some(_) => Instead::Value("the broker's setting for groups".to_owned()),
-            None => Instead::Nothing,
+            Some(_) => SettingFallback::Value("the broker's setting for groups".to_owned()),
+            None => SettingFallback::NoEffect,
         };
         Some(IgnoredSetting { name: name.clone(), value: value.clone(), reason, fallback: instead })
     };
@@ -191,21 +191,21 @@ impl BrokerConfig {
         self.check_bounds(&parsed)?;
         self.check_assignor(&parsed)?;
         for family in ["consumer", "share", "streams"] {
-            self.check_silence(family, &parsed)?;
+            self.check_session_timeout(family, &parsed)?;
         }
-        match found(&parsed, DEAD_LETTERS) {
-            Some(Parsed::Text(topic)) if topic.starts_with("__") => Err(ConfigError::rule(
-                format!("{DEAD_LETTERS}: DLQ topic name must not start with '__'"),
+        match find_value(&parsed, DLQ_TOPIC_KEY) {
+            Some(ConfigValue::Text(topic)) if topic.starts_with("__") => Err(ConfigError::rule(
+                format!("{DLQ_TOPIC_KEY}: DLQ topic name must not start with '__'"),
             )),
             _ => Ok(()),
         }
     }
 
-    fn check_bounds(&self, parsed: &[(&str, Parsed)]) -> Result<(), ConfigError> {
+    fn check_bounds(&self, parsed: &[(&str, ConfigValue)]) -> Result<(), ConfigError> {
         for (name, least, most) in BOUNDS {
-            let Some(Parsed::Int(value)) = found(parsed, name) else { continue };
-            let least = least.and_then(|name| self.number(name));
-            let most = most.and_then(|name| self.number(name));
+            let Some(ConfigValue::Int(value)) = find_value(parsed, name) else { continue };
+            let least = least.and_then(|name| self.int_value(name));
+            let most = most.and_then(|name| self.int_value(name));
             if least.is_none_or(|least| least <= *value) && most.is_none_or(|most| *value <= most) {
                 continue;
             }
@@ -220,34 +220,34 @@ impl BrokerConfig {
         Ok(())
     }
 
-    fn check_assignor(&self, parsed: &[(&str, Parsed)]) -> Result<(), ConfigError> {
-        let Some(Parsed::Text(name)) = found(parsed, ASSIGNOR) else { return Ok(()) };
+    fn check_assignor(&self, parsed: &[(&str, ConfigValue)]) -> Result<(), ConfigError> {
+        let Some(ConfigValue::Text(name)) = find_value(parsed, STREAMS_ASSIGNOR_KEY) else { return Ok(()) };
         let registered = match self.broker_value("group.streams.assignors") {
-            Some(Parsed::List(names)) => names,
+            Some(ConfigValue::List(names)) => names,
             _ => Vec::new(),
         };
         if registered.contains(name) {
             return Ok(());
         }
         Err(ConfigError::rule(format!(
-            "{ASSIGNOR} '{name}' is not a registered task assignor. Registered assignors are: [{}].",
+            "{STREAMS_ASSIGNOR_KEY} '{name}' is not a registered task assignor. Registered assignors are: [{}].",
             registered.join(", ")
         )))
     }
 
     /// A member must have time for a heartbeat before its session is over.
-    fn check_silence(&self, family: &str, parsed: &[(&str, Parsed)]) -> Result<(), ConfigError> {
+    fn check_session_timeout(&self, family: &str, parsed: &[(&str, ConfigValue)]) -> Result<(), ConfigError> {
         let session = format!("{family}.session.timeout.ms");
         let heartbeat = format!("{family}.heartbeat.interval.ms");
-        let own = |name: &str| match found(parsed, name) {
-            Some(Parsed::Int(value)) => Some(*value),
+        let own = |name: &str| match find_value(parsed, name) {
+            Some(ConfigValue::Int(value)) => Some(*value),
             _ => None,
         };
         let (own_session, own_heartbeat) = (own(&session), own(&heartbeat));
         if own_session.is_none() && own_heartbeat.is_none() {
             return Ok(());
         }
-        let broker = |name: &str| self.number(&format!("group.{name}"));
+        let broker = |name: &str| self.int_value(&format!("group.{name}"));
         let lasts = own_session.or_else(|| broker(&session));
         let needed = own_heartbeat.or_else(|| broker(&heartbeat));
         match lasts > needed {
@@ -257,30 +257,30 @@ impl BrokerConfig {
     }
 
     /// What holds for a broker key, with a typed field or without.
-    pub(super) fn broker_value(&self, name: &str) -> Option<Parsed> {
+    pub(super) fn broker_value(&self, name: &str) -> Option<ConfigValue> {
         let key = known::broker_key(name)?;
-        key.parse(self.text_of(name).or(key.default_text())?).ok()
+        key.parse(self.raw_value(name).or(key.default_text())?).ok()
     }
 
-    pub(super) fn number(&self, name: &str) -> Option<i64> {
+    pub(super) fn int_value(&self, name: &str) -> Option<i64> {
         match self.broker_value(name) {
-            Some(Parsed::Int(value)) => Some(value),
+            Some(ConfigValue::Int(value)) => Some(value),
             _ => None,
         }
     }
 }
 
-fn found<'a>(parsed: &'a [(&str, Parsed)], name: &str) -> Option<&'a Parsed> {
+fn find_value<'a>(parsed: &'a [(&str, ConfigValue)], name: &str) -> Option<&'a ConfigValue> {
     parsed.iter().find(|(own, _)| *own == name).map(|(_, value)| value)
 }
 
 /// Kafka says it of the text, before it looks at any value.
 fn check_tags(values: &ConfigMap) -> Result<(), ConfigError> {
-    let text = values.get(TAGS).map_or("", |text| text.trim());
+    let text = values.get(RACK_TAGS_KEY).map_or("", |text| text.trim());
     let mut tags: Vec<_> = text.split(',').map(str::trim).collect();
     tags.sort_unstable();
     match tags.windows(2).any(|pair| pair[0] == pair[1]) {
-        true => Err(ConfigError::rule(format!("{TAGS} must not contain duplicate tag keys."))),
+        true => Err(ConfigError::rule(format!("{RACK_TAGS_KEY} must not contain duplicate tag keys."))),
         false => Ok(()),
     }
 }
@@ -333,16 +333,16 @@ impl GroupSettings {
 mod tests {
     use super::*;
 
-    type Own<'a> = &'a [(&'a str, &'a str)];
+    type GroupOverrides<'a> = &'a [(&'a str, &'a str)];
 
     #[test]
-    fn a_group_runs_by_its_own_values_within_the_bounds_of_the_broker() {
+    fn group_overrides_are_clamped_to_the_broker_bounds() {
         let keys = BrokerConfig::default().group;
         let session = "consumer.session.timeout.ms";
         let heartbeat = "consumer.heartbeat.interval.ms";
         let assignment = "consumer.assignment.interval.ms";
         #[rustfmt::skip]
-        let table: &[(Own<'_>, [i32; 3])] = &[
+        let table: &[(GroupOverrides<'_>, [i32; 3])] = &[
             // own                     session, heartbeat, assignment
             (&[],                      [45_000, 5_000, 1_000]),
             (&[(session, "50000")],    [50_000, 5_000, 1_000]),
@@ -370,14 +370,14 @@ mod tests {
     }
 
     #[test]
-    fn stored_settings_of_a_group_that_cannot_be_read_are_named() {
+    fn invalid_stored_group_settings_are_reported() {
         let own = [
             ("consumer.colour", "red"),
             ("consumer.session.timeout.ms", "soon"),
             ("share.isolation.level", "read_committed"),
         ];
         let own = own.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let told: Vec<_> = left_out(&own.into()).iter().map(ToString::to_string).collect();
+        let told: Vec<_> = ignored_settings(&own.into()).iter().map(ToString::to_string).collect();
         let expected = [
             "consumer.colour=red: Unknown group config name: consumer.colour; it has no effect",
             "consumer.session.timeout.ms=soon: Invalid value soon for configuration \

@@ -53,12 +53,12 @@ impl ConfigType {
 
 /// What stands when nothing is set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fallback {
+pub enum DefaultValue {
     /// Must be set.
     Required,
     /// Null: "not set" has a meaning of its own.
     Null,
-    Is(&'static str),
+    Text(&'static str),
 }
 
 /// Which values of the right type are allowed.
@@ -97,7 +97,7 @@ pub enum UpdateMode {
 
 /// What this Ottla does with a key of Kafka's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Honour {
+pub enum KeySupport {
     Yes,
     /// There is nothing here that it could tune.
     NoEffect,
@@ -111,20 +111,20 @@ pub enum Honour {
 pub struct ConfigKey {
     pub name: &'static str,
     pub config_type: ConfigType,
-    pub fallback: Fallback,
+    pub default: DefaultValue,
     pub validator: Validator,
     pub update_mode: UpdateMode,
-    pub honour: Honour,
+    pub support: KeySupport,
     /// Known, but not shown by DescribeConfigs.
-    pub internal: bool,
+    pub is_internal: bool,
     /// For a topic or group key: the broker key whose value stands when none is set.
-    pub broker: Option<&'static str>,
+    pub broker_synonym: Option<&'static str>,
     pub doc: &'static str,
 }
 
 /// A value that is right for its key.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Parsed {
+pub enum ConfigValue {
     Null,
     Boolean(bool),
     Int(i64),
@@ -144,9 +144,9 @@ impl ConfigKey {
 
     /// The default as text; `None` where it is null or the key must be set.
     pub fn default_text(&self) -> Option<&'static str> {
-        match self.fallback {
-            Fallback::Required | Fallback::Null => None,
-            Fallback::Is(text) => Some(text),
+        match self.default {
+            DefaultValue::Required | DefaultValue::Null => None,
+            DefaultValue::Text(text) => Some(text),
         }
     }
 
@@ -154,15 +154,15 @@ impl ConfigKey {
     ///
     /// # Errors
     /// [`ConfigError`] with Kafka's message.
-    pub fn parse(&self, text: &str) -> Result<Parsed, ConfigError> {
+    pub fn parse(&self, text: &str) -> Result<ConfigValue, ConfigError> {
         let refuse = |shown: &str, reason: String| {
             let shown = if self.is_sensitive() { "[hidden]" } else { shown };
-            ConfigError::value(self.name, shown, reason)
+            ConfigError::invalid_value(self.name, shown, reason)
         };
-        let parsed = self.typed(text.trim()).map_err(|reason| refuse(text, reason))?;
+        let parsed = self.parse_type(text.trim()).map_err(|reason| refuse(text, reason))?;
         match &parsed {
-            Parsed::List(items) => self.check_list(items)?,
-            Parsed::Text(text) if self.validator == Validator::ShareOffsetReset => {
+            ConfigValue::List(items) => self.check_list(items)?,
+            ConfigValue::Text(text) if self.validator == Validator::ShareOffsetReset => {
                 self.check_offset_reset(text)?;
             }
             one => self.validator.check(one).map_err(|reason| refuse(&one.render(), reason))?,
@@ -170,31 +170,31 @@ impl ConfigKey {
         Ok(parsed)
     }
 
-    fn typed(&self, text: &str) -> Result<Parsed, String> {
+    fn parse_type(&self, text: &str) -> Result<ConfigValue, String> {
         let number = |lowest: i64, highest: i64| match text.parse::<i64>() {
-            Ok(value) if (lowest..=highest).contains(&value) => Ok(Parsed::Int(value)),
+            Ok(value) if (lowest..=highest).contains(&value) => Ok(ConfigValue::Int(value)),
             _ => Err(format!("Not a number of type {}", self.config_type.name())),
         };
         match self.config_type {
-            ConfigType::Boolean if text.eq_ignore_ascii_case("true") => Ok(Parsed::Boolean(true)),
-            ConfigType::Boolean if text.eq_ignore_ascii_case("false") => Ok(Parsed::Boolean(false)),
+            ConfigType::Boolean if text.eq_ignore_ascii_case("true") => Ok(ConfigValue::Boolean(true)),
+            ConfigType::Boolean if text.eq_ignore_ascii_case("false") => Ok(ConfigValue::Boolean(false)),
             ConfigType::Boolean => Err("Expected value to be either true or false".to_owned()),
             ConfigType::Short => number(i16::MIN.into(), i16::MAX.into()),
             ConfigType::Int => number(i32::MIN.into(), i32::MAX.into()),
             ConfigType::Long => number(i64::MIN, i64::MAX),
             ConfigType::Double => match parse_java_double(text) {
-                Some(value) => Ok(Parsed::Double(value)),
+                Some(value) => Ok(ConfigValue::Double(value)),
                 None => Err("Not a number of type DOUBLE".to_owned()),
             },
-            ConfigType::String | ConfigType::Class | ConfigType::Password => Ok(Parsed::Text(text.to_owned())),
-            ConfigType::List if text.is_empty() => Ok(Parsed::List(Vec::new())),
+            ConfigType::String | ConfigType::Class | ConfigType::Password => Ok(ConfigValue::Text(text.to_owned())),
+            ConfigType::List if text.is_empty() => Ok(ConfigValue::List(Vec::new())),
             ConfigType::List => {
                 // Kafka takes an entry that is named twice for one, in all lists but this kind.
                 let (may_repeat, mut seen) =
                     (self.validator == Validator::ThrottledReplicas, BTreeSet::new());
                 let items =
                     text.split(',').map(str::trim).filter(|item| may_repeat || seen.insert(*item));
-                Ok(Parsed::List(items.map(str::to_owned).collect()))
+                Ok(ConfigValue::List(items.map(str::to_owned).collect()))
             }
         }
     }
@@ -222,7 +222,7 @@ impl ConfigKey {
         match items.iter().find(|item| !words.is_empty() && !words.contains(&item.as_str())) {
             Some(item) => {
                 let reason = format!("String must be one of: {}", words.join(", "));
-                Err(ConfigError::value(name, item, reason))
+                Err(ConfigError::invalid_value(name, item, reason))
             }
             None => Ok(()),
         }
@@ -240,7 +240,7 @@ impl ConfigKey {
             "Invalid value `{text}` for configuration {name}. The value must be either \
              'earliest', 'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'."
         );
-        Err(ConfigError::value(name, text, reason))
+        Err(ConfigError::invalid_value(name, text, reason))
     }
 
     fn check_throttled(&self, items: &[String]) -> Result<(), ConfigError> {
@@ -256,45 +256,45 @@ impl ConfigKey {
             "{name} must be the literal '*' or a list of replicas in the following format: \
              [partitionId]:[brokerId],[partitionId]:[brokerId],..."
         );
-        Err(ConfigError::value(name, &format!("[{}]", items.join(", ")), reason))
+        Err(ConfigError::invalid_value(name, &format!("[{}]", items.join(", ")), reason))
     }
 }
 
 impl Validator {
-    fn check(&self, parsed: &Parsed) -> Result<(), String> {
+    fn check(&self, parsed: &ConfigValue) -> Result<(), String> {
         let at_least = |lowest: &dyn std::fmt::Display| format!("Value must be at least {lowest}");
         let at_most =
             |highest: &dyn std::fmt::Display| format!("Value must be no more than {highest}");
         let reason = match (*self, parsed) {
-            (Self::AtLeast(lowest) | Self::Between(lowest, _), Parsed::Int(value))
+            (Self::AtLeast(lowest) | Self::Between(lowest, _), ConfigValue::Int(value))
                 if *value < lowest =>
             {
                 at_least(&lowest)
             }
-            (Self::Between(_, highest), Parsed::Int(value)) if *value > highest => {
+            (Self::Between(_, highest), ConfigValue::Int(value)) if *value > highest => {
                 at_most(&highest)
             }
-            (Self::BetweenDoubles(lowest, _), Parsed::Double(value)) if *value < lowest => {
+            (Self::BetweenDoubles(lowest, _), ConfigValue::Double(value)) if *value < lowest => {
                 at_least(&lowest)
             }
             // NaN is no more in the range than it is below it.
-            (Self::BetweenDoubles(_, highest), Parsed::Double(value))
+            (Self::BetweenDoubles(_, highest), ConfigValue::Double(value))
                 if *value > highest || value.is_nan() =>
             {
                 at_most(&highest)
             }
-            (Self::GzipLevel, Parsed::Int(value)) if !matches!(value, -1 | 1..=9) => {
+            (Self::GzipLevel, ConfigValue::Int(value)) if !matches!(value, -1 | 1..=9) => {
                 "Value must be between 1 and 9 or equal to -1".to_owned()
             }
-            (Self::OneOf(words), Parsed::Text(text)) if !words.contains(&text.as_str()) => {
+            (Self::OneOf(words), ConfigValue::Text(text)) if !words.contains(&text.as_str()) => {
                 format!("String must be one of: {}", words.join(", "))
             }
-            (Self::OneOfAnyCase(words), Parsed::Text(text))
+            (Self::OneOfAnyCase(words), ConfigValue::Text(text))
                 if !words.iter().any(|word| word.eq_ignore_ascii_case(text)) =>
             {
                 format!("String must be one of (case insensitive): {}", words.join(", "))
             }
-            (Self::NotEmpty, Parsed::Text(text)) if text.is_empty() => {
+            (Self::NotEmpty, ConfigValue::Text(text)) if text.is_empty() => {
                 "String must be non-empty".to_owned()
             }
             _ => return Ok(()),
@@ -303,14 +303,14 @@ impl Validator {
     }
 }
 
-impl Parsed {
+impl ConfigValue {
     /// The value as DescribeConfigs shows it; empty for null, which callers know by itself.
     pub fn render(&self) -> String {
         match self {
             Self::Null => String::new(),
             Self::Boolean(value) => value.to_string(),
             Self::Int(value) => value.to_string(),
-            Self::Double(value) => java_double(*value),
+            Self::Double(value) => format_java_double(*value),
             Self::Text(text) => text.clone(),
             Self::List(items) => items.join(","),
         }
@@ -328,7 +328,7 @@ fn parse_java_double(text: &str) -> Option<f64> {
 
 /// A double as Java prints it: plain from 0.001 up to 10 000 000, with an exponent elsewhere, and
 /// at least one digit after the point.
-fn java_double(value: f64) -> String {
+fn format_java_double(value: f64) -> String {
     let size = value.abs();
     if size == 0.0 || (1e-3..1e7).contains(&size) {
         return format!("{value:?}");

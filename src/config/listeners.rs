@@ -26,7 +26,7 @@ impl SecurityProtocol {
         }
     }
 
-    fn of(word: &str) -> Option<Self> {
+    fn from_name(word: &str) -> Option<Self> {
         let all = [Self::Plaintext, Self::Ssl, Self::SaslPlaintext, Self::SaslSsl];
         all.into_iter().find(|protocol| protocol.as_str().eq_ignore_ascii_case(word))
     }
@@ -77,18 +77,18 @@ impl Listeners {
     ///
     /// # Errors
     /// [`ConfigError::Rule`] with Kafka's text.
-    pub(super) fn of(node: &NodeKeys, map_is_set: bool) -> Result<Self, ConfigError> {
-        let mut protocols = protocol_map(&node.listener_security_protocol_map)?;
-        if !map_is_set && node.listeners.iter().all(|text| is_plaintext_or(text, node)) {
+    pub(super) fn from_keys(node: &NodeKeys, map_is_set: bool) -> Result<Self, ConfigError> {
+        let mut protocols = parse_protocol_map(&node.listener_security_protocol_map)?;
+        if !map_is_set && node.listeners.iter().all(|text| is_plaintext_or_controller(text, node)) {
             let names = node.controller_listener_names.iter().map(|name| name.to_uppercase());
             protocols.extend(names.map(|name| (name, SecurityProtocol::Plaintext)));
         }
-        let all = parse_all(&node.listeners, &protocols)?;
+        let all = parse_endpoints(&node.listeners, &protocols)?;
         check_ports(&node.listeners, &all)?;
         let (controller, client): (Vec<_>, Vec<_>) =
             all.iter().cloned().partition(|endpoint| is_controller(&endpoint.name, node));
         let advertised = match &node.advertised_listeners {
-            Some(written) => parse_all(written, &protocols)?,
+            Some(written) => parse_endpoints(written, &protocols)?,
             None => client.clone(),
         };
         let (told, advertised): (Vec<_>, Vec<_>) =
@@ -191,14 +191,14 @@ fn is_controller(name: &str, node: &NodeKeys) -> bool {
     node.controller_listener_names.iter().any(|one| one.eq_ignore_ascii_case(name))
 }
 
-fn is_plaintext_or(text: &str, node: &NodeKeys) -> bool {
+fn is_plaintext_or_controller(text: &str, node: &NodeKeys) -> bool {
     let name = text.split("://").next().unwrap_or(text);
     name.eq_ignore_ascii_case("PLAINTEXT") || is_controller(name, node)
 }
 
 fn check_inter_broker(
     node: &NodeKeys,
-    protocols: &Protocols,
+    protocols: &SecurityProtocolMap,
     inter_broker: &str,
 ) -> Result<(), ConfigError> {
     if node.inter_broker_listener_name.is_some()
@@ -212,10 +212,10 @@ fn check_inter_broker(
     Ok(())
 }
 
-type Protocols = Vec<(String, SecurityProtocol)>;
+type SecurityProtocolMap = Vec<(String, SecurityProtocol)>;
 
-fn protocol_map(text: &str) -> Result<Protocols, ConfigError> {
-    let mut protocols = Protocols::new();
+fn parse_protocol_map(text: &str) -> Result<SecurityProtocolMap, ConfigError> {
+    let mut protocols = SecurityProtocolMap::new();
     for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
         let (name, word) = entry.rsplit_once(':').ok_or_else(|| {
             ConfigError::rule_with_hint(
@@ -226,7 +226,7 @@ fn protocol_map(text: &str) -> Result<Protocols, ConfigError> {
                 format!("write `{entry}:PLAINTEXT`"),
             )
         })?;
-        let protocol = SecurityProtocol::of(word.trim()).ok_or_else(|| {
+        let protocol = SecurityProtocol::from_name(word.trim()).ok_or_else(|| {
             ConfigError::rule_with_hint(
                 format!(
                     "Invalid security protocol `{}` defined in listener.security.protocol.map",
@@ -240,28 +240,28 @@ fn protocol_map(text: &str) -> Result<Protocols, ConfigError> {
     Ok(protocols)
 }
 
-fn creating(written: &[String], reason: &str) -> String {
+fn listener_error_message(written: &[String], reason: &str) -> String {
     format!("Error creating broker listeners from '[{}]': {reason}", written.join(", "))
 }
 
-fn parse_all(written: &[String], protocols: &Protocols) -> Result<Vec<EndPoint>, ConfigError> {
+fn parse_endpoints(written: &[String], protocols: &SecurityProtocolMap) -> Result<Vec<EndPoint>, ConfigError> {
     let mut endpoints: Vec<EndPoint> = Vec::new();
     for text in written {
-        let endpoint = parse(written, text, protocols)?;
+        let endpoint = parse_endpoint(written, text, protocols)?;
         if endpoints.iter().any(|other| other.name == endpoint.name) {
             let list = written.join(", ");
             let reason = format!("Each listener must have a different name, listeners: [{list}]");
-            return Err(ConfigError::rule(creating(written, &reason)));
+            return Err(ConfigError::rule(listener_error_message(written, &reason)));
         }
         endpoints.push(endpoint);
     }
     Ok(endpoints)
 }
 
-fn parse(written: &[String], text: &str, protocols: &Protocols) -> Result<EndPoint, ConfigError> {
+fn parse_endpoint(written: &[String], text: &str, protocols: &SecurityProtocolMap) -> Result<EndPoint, ConfigError> {
     let wrong = || {
         ConfigError::rule_with_hint(
-            creating(written, &format!("Unable to parse {text} to a broker endpoint")),
+            listener_error_message(written, &format!("Unable to parse {text} to a broker endpoint")),
             "write NAME://host:port, such as PLAINTEXT://localhost:9092",
         )
     };
@@ -280,7 +280,7 @@ fn parse(written: &[String], text: &str, protocols: &Protocols) -> Result<EndPoi
     let protocol = protocols.iter().find(|(known, _)| *known == name).map(|(_, p)| *p);
     let protocol = protocol.ok_or_else(|| {
         ConfigError::rule_with_hint(
-            creating(written, &format!("No security protocol defined for listener {name}")),
+            listener_error_message(written, &format!("No security protocol defined for listener {name}")),
             format!("add `{name}:PLAINTEXT` to `listener.security.protocol.map`"),
         )
     })?;
@@ -305,7 +305,7 @@ fn check_ports(written: &[String], all: &[EndPoint]) -> Result<(), ConfigError> 
                 one.port
             ),
         };
-        return Err(ConfigError::rule(creating(written, &reason)));
+        return Err(ConfigError::rule(listener_error_message(written, &reason)));
     }
     Ok(())
 }

@@ -3,10 +3,10 @@
 
 use super::broker::{BrokerConfig, NodeKeys};
 use super::error::ConfigError;
-use super::key::Honour;
+use super::key::KeySupport;
 use super::notices::ConfigWarnings;
-use super::providers::PROVIDERS;
-use super::source::{ConfigOrigin, Statics};
+use super::providers::PROVIDERS_KEY;
+use super::source::{ConfigOrigin, StaticConfig};
 use super::{encoding, image, known, legacy, properties, providers, variables};
 use crate::env::{Files, SimFiles};
 
@@ -56,15 +56,15 @@ impl StartupSources {
         self.variable("OTTLA_IMAGE") == Some("1")
     }
 
-    fn statics(&self) -> Result<Statics, ConfigError> {
-        let mut statics = Statics::default();
+    fn merge(&self) -> Result<StaticConfig, ConfigError> {
+        let mut statics = StaticConfig::default();
         if let Some((path, bytes)) = &self.file {
             for (line, key, value) in properties::parse(&encoding::decode(path, bytes)?) {
                 // Text that was copied from a web page has no-break spaces around its keys.
                 statics.set(key.trim(), value, ConfigOrigin::File { path: path.clone(), line });
             }
         }
-        let counts = |name: &str| !self.is_kafka_script || name.starts_with(variables::OWN_PREFIX);
+        let counts = |name: &str| !self.is_kafka_script || name.starts_with(variables::OTTLA_PREFIX);
         let is_image = self.is_image();
         let all = self.variables.iter().map(|(name, value)| match is_image {
             true => (name.as_str(), variables::strip_quotes(value)),
@@ -75,7 +75,7 @@ impl StartupSources {
         Ok(statics)
     }
 
-    pub(super) fn apply_arguments(&self, statics: &mut Statics) {
+    pub(super) fn apply_arguments(&self, statics: &mut StaticConfig) {
         for (argument, key, value) in &self.arguments {
             statics.set(key, value, ConfigOrigin::Argument(argument.clone()));
         }
@@ -87,34 +87,34 @@ impl StartupSources {
 /// # Errors
 /// The first thing that is wrong, with its place: [`ConfigError::At`].
 pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), ConfigError> {
-    let mut statics = sources.statics()?;
+    let mut statics = sources.merge()?;
     let unresolved = providers::resolve(&mut statics, sources)?;
     let (mut overruled, mut of_image) = (Vec::new(), Vec::new());
     if sources.is_image() {
-        image::translate(&mut statics, sources)?;
-        of_image.extend(image::find_data(&mut statics, &sources.files)?);
-        of_image.extend(image::keep_cluster_id(&mut statics, &sources.files));
+        image::translate_variables(&mut statics, sources)?;
+        of_image.extend(image::select_data_dir(&mut statics, &sources.files)?);
+        of_image.extend(image::prefer_stored_cluster_id(&mut statics, &sources.files));
     } else if !sources.is_kafka_script {
         // The release that misread settings had neither the image nor the scripts.
-        overruled = legacy::keep_identity(&mut statics, sources);
+        overruled = legacy::preserve_identity(&mut statics, sources);
     }
     check_identity_is_resolved(&statics, &unresolved, sources)?;
-    let notices = ConfigWarnings { unresolved, overruled, container: of_image, ..judge(&statics, sources)? };
+    let notices = ConfigWarnings { unresolved, legacy_overrides: overruled, container: of_image, ..check_key_support(&statics, sources)? };
     let keeps_port = sources.is_image() && image::keeps_default_port(&statics);
     if sources.port.is_none() && !keeps_port {
         variables::derive_listeners(&mut statics);
     }
     if sources.is_image() {
-        image::open_addresses(&mut statics, sources.port);
+        image::expose_listeners(&mut statics, sources.port);
     }
     if let Some(port) = sources.port {
         set_port(&mut statics, port)?;
     }
-    statics.fill_from_house();
+    statics.apply_ottla_defaults();
     let config = BrokerConfig::from_statics(statics.clone()).map_err(|error| {
-        let culprit = culprit(&error, &statics);
+        let culprit = offending_key(&error, &statics);
         match culprit.and_then(|name| statics.origin(&name)) {
-            Some(origin) => error.at(origin),
+            Some(origin) => error.with_origin(origin),
             None => error,
         }
     })?;
@@ -123,19 +123,19 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
 
 /// A directory named after a variable that is missing would be begun as an empty node.
 fn check_identity_is_resolved(
-    statics: &Statics,
+    statics: &StaticConfig,
     unresolved: &[String],
     sources: &StartupSources,
 ) -> Result<(), ConfigError> {
     let mut identity = statics.iter().filter(|(name, _, _)| legacy::IDENTITY_KEYS.contains(name));
     match identity.find(|(name, _, _)| unresolved.iter().any(|key| key == name)) {
-        Some((name, value, origin)) if !legacy::names_a_node(statics, sources) => {
+        Some((name, value, origin)) if !legacy::refers_to_existing_node(statics, sources) => {
             Err(ConfigError::rule_with_hint(
                 format!("`{name}` has a variable that no config provider resolves: {value}"),
                 "set it; the providers are Kafka's EnvVarConfigProvider, FileConfigProvider and \
                  DirectoryConfigProvider",
             )
-            .at(origin))
+            .with_origin(origin))
         }
         _ => Ok(()),
     }
@@ -143,11 +143,11 @@ fn check_identity_is_resolved(
 
 /// Gives the only client listener another port, and its advertised address too, where that had the
 /// listener's port. Several brokers on one machine then also need several HTTP ports.
-fn set_port(statics: &mut Statics, port: u16) -> Result<(), ConfigError> {
+fn set_port(statics: &mut StaticConfig, port: u16) -> Result<(), ConfigError> {
     let origin = ConfigOrigin::Argument(format!("--port {port}"));
-    statics.set_if_absent("ottla.http.port", "0", ConfigOrigin::House);
+    statics.set_if_absent("ottla.http.port", "0", ConfigOrigin::OttlaDefault);
     let mut written = statics.clone();
-    written.fill_from_house();
+    written.apply_ottla_defaults();
     let node = NodeKeys::read(&written)?;
     let is_client = |text: &str| {
         let name = text.split("://").next().unwrap_or(text);
@@ -162,7 +162,7 @@ fn set_port(statics: &mut Statics, port: u16) -> Result<(), ConfigError> {
             ),
             "set the ports in `listeners`",
         )
-        .at(&origin));
+        .with_origin(&origin));
     };
     let (_, old) = client.rsplit_once(':').unwrap_or(("", ""));
     let moved = |text: &String| match text.rsplit_once(':') {
@@ -178,7 +178,7 @@ fn set_port(statics: &mut Statics, port: u16) -> Result<(), ConfigError> {
 }
 
 /// The key that an error speaks of, where that is one which was set.
-fn culprit(error: &ConfigError, statics: &Statics) -> Option<String> {
+fn offending_key(error: &ConfigError, statics: &StaticConfig) -> Option<String> {
     let reason = match error {
         ConfigError::InvalidValue { name, .. } => return Some(name.clone()),
         ConfigError::Rule { reason, .. } => reason,
@@ -192,13 +192,13 @@ fn culprit(error: &ConfigError, statics: &Statics) -> Option<String> {
     }
     let named = statics
         .iter()
-        .filter(|(name, _, origin)| **origin != ConfigOrigin::House && reason.contains(name));
+        .filter(|(name, _, origin)| **origin != ConfigOrigin::OttlaDefault && reason.contains(name));
     named.max_by_key(|(name, _, _)| name.len()).map(|(name, _, _)| name.to_owned())
 }
 
 /// A key that somebody typed for this start, or that only Ottla can know, is a mistake; one in a
 /// file or the environment may be meant for something else.
-fn unknown(name: &str) -> ConfigError {
+fn unknown_key_error(name: &str) -> ConfigError {
     let hint = match known::nearest_broker_key(name) {
         Some(near) => format!("did you mean `{near}`?"),
         None => "neither Kafka 4.4 nor Ottla has a key of that name".to_owned(),
@@ -206,37 +206,37 @@ fn unknown(name: &str) -> ConfigError {
     ConfigError::rule_with_hint(format!("unknown key `{name}`"), hint)
 }
 
-fn judge(statics: &Statics, sources: &StartupSources) -> Result<ConfigWarnings, ConfigError> {
+fn check_key_support(statics: &StaticConfig, sources: &StartupSources) -> Result<ConfigWarnings, ConfigError> {
     let mut notices = ConfigWarnings::default();
-    for (name, value, origin) in statics.iter().filter(|(name, _, _)| !name.starts_with(PROVIDERS))
+    for (name, value, origin) in statics.iter().filter(|(name, _, _)| !name.starts_with(PROVIDERS_KEY))
     {
-        if sources.is_image() && image::is_of_an_open_authorizer(name, statics) {
+        if sources.is_image() && image::is_allow_all_authorizer_key(name, statics) {
             let reason = "There are no ACLs, so everyone is allowed everything";
-            notices.without_effect.entry(reason).or_default().push(name.to_owned());
+            notices.no_effect.entry(reason).or_default().push(name.to_owned());
             continue;
         }
         let Some(key) = known::broker_key(name) else {
             // Scripts that were written for Kafka pass keys of other versions with `--override`.
             let is_meant_for_us = matches!(origin, ConfigOrigin::Argument(text) if !text.starts_with("--override"))
                 || name.starts_with("ottla.");
-            if is_meant_for_us && !known::is_of_a_plugin(name) {
-                return Err(unknown(name).at(origin));
+            if is_meant_for_us && !known::is_plugin_key(name) {
+                return Err(unknown_key_error(name).with_origin(origin));
             }
-            notices.add(name, None);
+            notices.add_unless_honoured(name, None);
             continue;
         };
         let is_default = value.trim().is_empty() || Some(value.trim()) == key.default_text();
-        match key.honour {
-            Honour::Refused(_) if is_default => {}
-            Honour::Refused(reason) => {
+        match key.support {
+            KeySupport::Refused(_) if is_default => {}
+            KeySupport::Refused(reason) => {
                 let reason = format!("`{name}` cannot be honoured: {reason}");
                 let hint = format!("take `{name}` out");
-                return Err(ConfigError::rule_with_hint(reason, hint).at(origin));
+                return Err(ConfigError::rule_with_hint(reason, hint).with_origin(origin));
             }
-            Honour::Yes | Honour::NotYet | Honour::NoEffect => notices.add(name, Some(key)),
+            KeySupport::Yes | KeySupport::NotYet | KeySupport::NoEffect => notices.add_unless_honoured(name, Some(key)),
         }
-        if key.honour != Honour::Yes || known::LISTENER_KEYS.contains(&key.name) {
-            key.parse(value).map_err(|error| error.at(origin))?;
+        if key.support != KeySupport::Yes || known::LISTENER_KEYS.contains(&key.name) {
+            key.parse(value).map_err(|error| error.with_origin(origin))?;
         }
     }
     Ok(notices)

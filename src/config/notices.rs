@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use super::key::{Honour, ConfigKey};
+use super::key::{KeySupport, ConfigKey};
 use super::known;
 
 /// Findings that do not stop a node; each kind is one line of the log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConfigWarnings {
     /// Keys of Kafka that change nothing here, by the reason.
-    pub without_effect: BTreeMap<&'static str, Vec<String>>,
+    pub no_effect: BTreeMap<&'static str, Vec<String>>,
     /// Keys that nobody knows, with the nearest known name.
     pub unknown: Vec<(String, Option<&'static str>)>,
     /// Environment variables whose value is not UTF-8.
@@ -17,19 +17,19 @@ pub struct ConfigWarnings {
     /// Keys with a variable that its provider does not have.
     pub unresolved: Vec<String>,
     /// Keys that are read as an earlier release read them, since the node's data is there.
-    pub overruled: Vec<&'static str>,
+    pub legacy_overrides: Vec<&'static str>,
     /// Warnings about the volumes that the container image has found.
     pub container: Vec<String>,
 }
 
 impl ConfigWarnings {
     /// Takes note of `name` unless it is honoured. `key` is its row, if Kafka's table has one.
-    pub(super) fn add(&mut self, name: &str, key: Option<&'static ConfigKey>) {
+    pub(super) fn add_unless_honoured(&mut self, name: &str, key: Option<&'static ConfigKey>) {
         let reason = match key {
-            Some(key) if key.honour != Honour::Yes => key.doc.trim().trim_end_matches('.'),
+            Some(key) if key.support != KeySupport::Yes => key.doc.trim().trim_end_matches('.'),
             Some(key) if name == key.name || known::LISTENER_KEYS.contains(&key.name) => return,
             Some(_) => "Not a setting of single listeners",
-            None if known::is_of_a_plugin(name) => "Ottla loads no Java plug-ins",
+            None if known::is_plugin_key(name) => "Ottla loads no Java plug-ins",
             None if name.starts_with("zookeeper.")
                 || matches!(name, "enable.kraft" | "kraft.mode") =>
             {
@@ -40,14 +40,14 @@ impl ConfigWarnings {
             }
             None => return self.unknown.push((name.to_owned(), known::nearest_broker_key(name))),
         };
-        self.without_effect.entry(reason).or_default().push(name.to_owned());
+        self.no_effect.entry(reason).or_default().push(name.to_owned());
     }
 
     /// Says each kind in one line of the log, or nothing.
     pub fn log(&self) {
         self.container.iter().for_each(|warning| tracing::warn!(warning));
-        if !self.without_effect.is_empty() {
-            let groups = self.without_effect.iter();
+        if !self.no_effect.is_empty() {
+            let groups = self.no_effect.iter();
             let groups = groups.map(|(reason, names)| format!("{reason}: {}", names.join(", ")));
             let names = groups.collect::<Vec<_>>().join(". ");
             tracing::warn!(names, "some settings of Kafka change nothing here");
@@ -68,9 +68,9 @@ impl ConfigWarnings {
             let names = self.unresolved.join(", ");
             tracing::warn!(names, "variables that no config provider has stay as they are written");
         }
-        if !self.overruled.is_empty() {
+        if !self.legacy_overrides.is_empty() {
             tracing::warn!(
-                names = self.overruled.join(", "),
+                names = self.legacy_overrides.join(", "),
                 "these settings are not followed: an earlier release misread them, and the node \
                  stays on the data that it has; set them to what the ready line says, or move that \
                  directory away to begin anew"

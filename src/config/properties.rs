@@ -2,11 +2,11 @@
 //! Source: `java.util.Properties.load`.
 
 /// One setting: the number of its first line (from 1), key and value.
-pub type Line = (usize, String, String);
+pub type PropertyLine = (usize, String, String);
 
 /// Reads the text of a properties file. Nothing is refused, as in Java: a line without a separator
 /// is a key with an empty value, an unfinished `\u` escape stands for itself.
-pub fn parse(text: &str) -> Vec<Line> {
+pub fn parse(text: &str) -> Vec<PropertyLine> {
     let mut settings = Vec::new();
     let mut lines = text.lines().enumerate();
     while let Some((at, line)) = lines.next() {
@@ -20,14 +20,14 @@ pub fn parse(text: &str) -> Vec<Line> {
             last = lines.next().map_or("", |(_, next)| next.trim_start_matches(is_blank));
             logical.push_str(last);
         }
-        let (key, value) = split(&logical);
+        let (key, value) = split_key_value(&logical);
         settings.push((at + 1, unescape(key), unescape(value)));
     }
     settings
 }
 
 /// One setting as a line that [`parse`] and Java read back as it is.
-pub(super) fn line(key: &str, value: &str) -> String {
+pub(super) fn format_line(key: &str, value: &str) -> String {
     let escape = |text: &str, special: &[u8]| -> String {
         let unit = |(at, unit): (usize, u16)| match u8::try_from(unit) {
             Ok(byte) if special.contains(&byte) || (at, byte) == (0, b' ') => {
@@ -50,7 +50,7 @@ fn ends_in_continuation(line: &str) -> bool {
 }
 
 /// The key ends at the first `=`, `:` or blank without a backslash before it.
-fn split(line: &str) -> (&str, &str) {
+fn split_key_value(line: &str) -> (&str, &str) {
     let mut escaped = false;
     let mut end = line.len();
     for (at, c) in line.char_indices() {
@@ -78,7 +78,7 @@ fn unescape(text: &str) -> String {
             Some('n') => plain.push('\n'),
             Some('r') => plain.push('\r'),
             Some('f') => plain.push('\u{c}'),
-            Some('u') => match unicode_escape(rest.as_str()) {
+            Some('u') => match parse_unicode_escape(rest.as_str()) {
                 Some((c, after)) => {
                     plain.push(c);
                     rest = after.chars();
@@ -94,16 +94,16 @@ fn unescape(text: &str) -> String {
 
 /// The character of the digits behind a `\u`, and the text after them. Java writes a character above
 /// U+FFFF as two escapes.
-fn unicode_escape(text: &str) -> Option<(char, &str)> {
-    fn unit(text: &str) -> Option<(u16, &str)> {
+fn parse_unicode_escape(text: &str) -> Option<(char, &str)> {
+    fn parse_code_unit(text: &str) -> Option<(u16, &str)> {
         let (digits, rest) = text.split_at_checked(4)?;
         Some((u16::from_str_radix(digits, 16).ok()?, rest))
     }
-    let (first, rest) = unit(text)?;
+    let (first, rest) = parse_code_unit(text)?;
     if let Some(c) = char::from_u32(first.into()) {
         return Some((c, rest));
     }
-    let (second, rest) = unit(rest.strip_prefix("\\u")?)?;
+    let (second, rest) = parse_code_unit(rest.strip_prefix("\\u")?)?;
     Some((char::decode_utf16([first, second]).next()?.ok()?, rest))
 }
 
@@ -116,9 +116,9 @@ mod tests {
 
     #[test]
     fn lines_are_read_as_java_reads_them() {
-        type Settings = [(usize, &'static str, &'static str)];
+        type ExpectedLines = [(usize, &'static str, &'static str)];
         #[rustfmt::skip]
-        let table: [(&str, &Settings); 13] = [
+        let table: [(&str, &ExpectedLines); 13] = [
             ("a=\\uD83D\\ude00!",      &[(1, "a", "\u{1f600}!")]),
             ("a=b",                    &[(1, "a", "b")]),
             ("  a = b  ",              &[(1, "a", "b  ")]),
@@ -141,7 +141,7 @@ mod tests {
     }
 
     /// A backslash before each character, and the escapes that have a letter, as `store` writes.
-    fn escaped(text: &str) -> String {
+    fn escape_all(text: &str) -> String {
         text.chars()
             .map(|c| match c {
                 '\n' => "\\n".to_owned(),
@@ -159,12 +159,12 @@ mod tests {
 
         /// Whatever is escaped comes back, and nothing that is not stops the reader.
         #[test]
-        fn what_is_escaped_is_read_back(
+        fn escaped_keys_and_values_round_trip(
             key in "[a-e=: #!.\\\\]{1,9}",
             value in "[a-e=: #!\\\\\n\r]{0,9}",
             junk: String,
         ) {
-            let text = format!("{}={}", escaped(&key), escaped(&value));
+            let text = format!("{}={}", escape_all(&key), escape_all(&value));
             prop_assert_eq!(parse(&text), [(1, key, value)]);
             parse(&junk);
         }

@@ -9,15 +9,15 @@ use regex::Regex;
 
 use super::error::ConfigError;
 use super::load::StartupSources;
-use super::source::{ConfigOrigin, Statics};
-use super::table::Texts;
+use super::source::{ConfigOrigin, StaticConfig};
+use super::table::RawConfig;
 use super::{encoding, properties};
 
 /// The key that lists the providers, and the prefix of their own settings.
-pub(super) const PROVIDERS: &str = "config.providers";
-const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
+pub(super) const PROVIDERS_KEY: &str = "config.providers";
+const PROVIDER_PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 
-enum Provider {
+enum ConfigProvider {
     Environment {
         allowlist: Option<Regex>,
     },
@@ -36,21 +36,21 @@ struct AllowedPaths(Vec<PathBuf>);
 /// # Errors
 /// [`ConfigError::At`] for a wrong parameter of a provider, or a file that cannot be read.
 pub(super) fn resolve(
-    statics: &mut Statics,
+    statics: &mut StaticConfig,
     sources: &StartupSources,
 ) -> Result<Vec<String>, ConfigError> {
-    let (Some(names), Some(origin)) = (statics.text(PROVIDERS), statics.origin(PROVIDERS)) else {
+    let (Some(names), Some(origin)) = (statics.raw_value(PROVIDERS_KEY), statics.origin(PROVIDERS_KEY)) else {
         return Ok(Vec::new());
     };
     let mut providers = BTreeMap::new();
     for name in names.split(',').map(str::trim) {
-        let provider = Provider::new(name, statics, sources).map_err(|error| error.at(origin))?;
+        let provider = ConfigProvider::new(name, statics, sources).map_err(|error| error.with_origin(origin))?;
         providers.insert(name, provider);
     }
     let (mut resolved, mut unresolved) = (Vec::<(String, String, ConfigOrigin)>::new(), Vec::new());
     for (name, value, origin) in statics.iter().filter(|(_, value, _)| value.contains("${")) {
         let (value, is_complete) =
-            substitute(value, &providers, sources).map_err(|error| error.at(origin))?;
+            substitute(value, &providers, sources).map_err(|error| error.with_origin(origin))?;
         if !is_complete {
             unresolved.push(name.to_owned());
         }
@@ -63,7 +63,7 @@ pub(super) fn resolve(
 /// The text with its variables replaced, and whether their providers had them all.
 fn substitute(
     mut text: &str,
-    providers: &BTreeMap<&str, Provider>,
+    providers: &BTreeMap<&str, ConfigProvider>,
     sources: &StartupSources,
 ) -> Result<(String, bool), ConfigError> {
     let (mut result, mut is_complete) = (String::new(), true);
@@ -85,19 +85,19 @@ fn substitute(
     Ok((result + text, is_complete))
 }
 
-impl Provider {
-    fn new(name: &str, statics: &Statics, sources: &StartupSources) -> Result<Self, ConfigError> {
-        let key = |suffix: &str| format!("{PROVIDERS}.{name}.{suffix}");
-        let setting = |suffix: &str| statics.text(&key(suffix)).map(str::trim);
+impl ConfigProvider {
+    fn new(name: &str, statics: &StaticConfig, sources: &StartupSources) -> Result<Self, ConfigError> {
+        let key = |suffix: &str| format!("{PROVIDERS_KEY}.{name}.{suffix}");
+        let setting = |suffix: &str| statics.raw_value(&key(suffix)).map(str::trim);
         let paths = || AllowedPaths::new(setting("param.allowed.paths").unwrap_or(""), sources);
-        match setting("class").and_then(|class| class.strip_prefix(PACKAGE)) {
+        match setting("class").and_then(|class| class.strip_prefix(PROVIDER_PACKAGE)) {
             Some("FileConfigProvider") => paths().map(Self::File),
             Some("DirectoryConfigProvider") => paths().map(Self::Directory),
             Some("EnvVarConfigProvider") => {
                 let suffix = "param.allowlist.pattern";
                 let compile = |pattern: &str| {
                     Regex::new(&format!("^(?:{pattern})$")).map_err(|error| {
-                        ConfigError::value(&key(suffix), pattern, error.to_string())
+                        ConfigError::invalid_value(&key(suffix), pattern, error.to_string())
                     })
                 };
                 Ok(Self::Environment { allowlist: setting(suffix).map(compile).transpose()? })
@@ -123,7 +123,7 @@ impl Provider {
                 Ok(variable.map(|(_, value)| value.clone()))
             }
             Self::File(allowed) => {
-                let Some(file) = allowed.permit(path) else { return Ok(None) };
+                let Some(file) = allowed.resolve_if_allowed(path) else { return Ok(None) };
                 let bytes = sources.files.read_bounded(&file, StartupSources::FILE_BYTES_MAX).map_err(
                     |error| {
                         ConfigError::rule(format!(
@@ -139,7 +139,7 @@ impl Provider {
             }
             Self::Directory(allowed) => {
                 use ErrorKind::{IsADirectory, NotADirectory, NotFound};
-                let dir = allowed.permit(path).filter(|_| !key.contains('/'));
+                let dir = allowed.resolve_if_allowed(path).filter(|_| !key.contains('/'));
                 let Some(file) = dir.map(|dir| dir.join(key)) else { return Ok(None) };
                 let shown = file.display().to_string();
                 match sources.files.read_bounded(&file, StartupSources::FILE_BYTES_MAX) {
@@ -161,7 +161,7 @@ impl Provider {
 impl AllowedPaths {
     fn new(list: &str, sources: &StartupSources) -> Result<Self, ConfigError> {
         let check = |text: &str| {
-            let path = normalized(text);
+            let path = normalize_path(text);
             match (path.is_absolute(), sources.files.exists(&path)) {
                 (false, _) => Err(ConfigError::rule(format!("Path {text} is not absolute"))),
                 (true, false) => Err(ConfigError::rule(format!("Path {text} does not exist"))),
@@ -173,16 +173,16 @@ impl AllowedPaths {
     }
 
     /// The path to open, if it may be opened.
-    fn permit(&self, path: &str) -> Option<PathBuf> {
+    fn resolve_if_allowed(&self, path: &str) -> Option<PathBuf> {
         if self.0.is_empty() {
             return (!path.is_empty()).then(|| path.into());
         }
-        Some(normalized(path)).filter(|path| self.0.iter().any(|root| path.starts_with(root)))
+        Some(normalize_path(path)).filter(|path| self.0.iter().any(|root| path.starts_with(root)))
     }
 }
 
 /// The path without `..`, so that its beginning says where it leads.
-fn normalized(path: &str) -> PathBuf {
+fn normalize_path(path: &str) -> PathBuf {
     let mut result = PathBuf::new();
     for component in Path::new(path).components() {
         match component {

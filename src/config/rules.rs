@@ -23,23 +23,23 @@ pub(super) fn check(
     for name in
         ["offsets.topic.compression.codec", "share.coordinator.state.topic.compression.codec"]
     {
-        if let Some(codec) = config.number(name).filter(|codec| !(0..=4).contains(codec)) {
-            return rule(&format!("Unknown compression type id: {codec} ({name})"));
+        if let Some(codec) = config.int_value(name).filter(|codec| !(0..=4).contains(codec)) {
+            return reject(&format!("Unknown compression type id: {codec} ({name})"));
         }
     }
     // These are sent to clients and stored in records, whose strings have a length of 16 bits.
     for name in ["broker.rack", "listeners", "advertised.listeners", "ottla.cluster.id"] {
-        if config.text_of(name).is_some_and(|text| i16::try_from(text.len()).is_err()) {
-            return rule(&format!("{name} must not be longer than {} bytes", i16::MAX));
+        if config.raw_value(name).is_some_and(|text| i16::try_from(text.len()).is_err()) {
+            return reject(&format!("{name} must not be longer than {} bytes", i16::MAX));
         }
     }
     if config.ottla.memory_max_bytes.is_some_and(|bytes| (0..MEMORY_BYTES_MIN).contains(&bytes)) {
-        return rule(&format!("ottla.memory.max.bytes must be at least {MEMORY_BYTES_MIN}, or -1"));
+        return reject(&format!("ottla.memory.max.bytes must be at least {MEMORY_BYTES_MIN}, or -1"));
     }
     if let Some(id) = &config.ottla.cluster_id
         && (id.is_empty() || !id.bytes().all(|byte| byte.is_ascii_graphic()))
     {
-        return Err(ConfigError::value("ottla.cluster.id", id, "Not a cluster id"));
+        return Err(ConfigError::invalid_value("ottla.cluster.id", id, "Not a cluster id"));
     }
     Ok(())
 }
@@ -48,13 +48,13 @@ fn check_network(config: &BrokerConfig) -> Result<(), ConfigError> {
     let network = &config.network;
     let request = i64::from(network.socket_request_max_bytes);
     if network.queued_max_request_bytes > 0 && network.queued_max_request_bytes < request {
-        return rule(
+        return reject(
             "queued.max.request.bytes must be larger or equal to socket.request.max.bytes",
         );
     }
     let overrides = network.connection_overrides()?;
     if network.max_connections_per_ip == 0 && overrides.is_empty() {
-        return rule(
+        return reject(
             "max.connections.per.ip can be set to zero only if max.connections.per.ip.overrides \
              property is set.",
         );
@@ -62,29 +62,29 @@ fn check_network(config: &BrokerConfig) -> Result<(), ConfigError> {
     let is_of_host = |c: char| c.is_ascii_alphanumeric() || "-%._:[]".contains(c);
     match overrides.iter().find(|(host, _)| !host.chars().all(is_of_host)) {
         Some((host, _)) => {
-            rule(&format!("max.connections.per.ip.overrides contains invalid addresses : {host}"))
+            reject(&format!("max.connections.per.ip.overrides contains invalid addresses : {host}"))
         }
         None => Ok(()),
     }
 }
 
 fn check_timeouts(config: &BrokerConfig) -> Result<(), ConfigError> {
-    let fetch_wait = config.number("replica.fetch.wait.max.ms");
-    if fetch_wait > config.number("replica.socket.timeout.ms") {
-        return rule(
+    let fetch_wait = config.int_value("replica.fetch.wait.max.ms");
+    if fetch_wait > config.int_value("replica.socket.timeout.ms") {
+        return reject(
             "replica.socket.timeout.ms should always be at least replica.fetch.wait.max.ms to \
              prevent unnecessary socket timeouts",
         );
     }
-    if fetch_wait > config.number("replica.lag.time.max.ms") {
-        return rule(
+    if fetch_wait > config.int_value("replica.lag.time.max.ms") {
+        return reject(
             "replica.fetch.wait.max.ms should always be less than or equal to \
              replica.lag.time.max.ms to prevent frequent changes in ISR",
         );
     }
     let idle = config.network.connections_max_idle_ms;
-    match config.number("connection.failed.authentication.delay.ms") {
-        Some(delay) if (0..=delay).contains(&idle) => rule(&format!(
+    match config.int_value("connection.failed.authentication.delay.ms") {
+        Some(delay) if (0..=delay).contains(&idle) => reject(&format!(
             "connection.failed.authentication.delay.ms={delay} should always be less than \
              connections.max.idle.ms={idle} to prevent failed authentication responses from timing out"
         )),
@@ -95,13 +95,13 @@ fn check_timeouts(config: &BrokerConfig) -> Result<(), ConfigError> {
 fn check_identity(config: &BrokerConfig, is_set: &dyn Fn(&str) -> bool) -> Result<(), ConfigError> {
     let node = &config.node;
     if node.broker_id != -1 && node.broker_id != node.node_id {
-        return rule(
+        return reject(
             "`node.id` and `broker.id` must be set to the same value. `broker.id` is deprecated, \
              please use `node.id` instead.",
         );
     }
     if is_set("inter.broker.listener.name") && is_set("security.inter.broker.protocol") {
-        return rule(
+        return reject(
             "Only one of inter.broker.listener.name and security.inter.broker.protocol should be \
              set.",
         );
@@ -125,13 +125,13 @@ fn check_voters(config: &BrokerConfig) -> Result<(), ConfigError> {
     for entry in &config.node.controller_quorum_voters {
         let (id, address) = entry.split_once('@').unwrap_or(("", entry));
         let Ok(id) = id.trim().parse::<i32>() else {
-            return rule(&format!(
+            return reject(&format!(
                 "Failed to parse voter ID as an integer from {id} in controller.quorum.voters"
             ));
         };
         let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
         if port.is_none() {
-            return rule(&format!(
+            return reject(&format!(
                 "Failed to parse host name from entry {entry} for the configuration \
                  controller.quorum.voters. Each entry should be in the form \
                  `{{id}}@{{host}}:{{port}}`."
@@ -142,7 +142,7 @@ fn check_voters(config: &BrokerConfig) -> Result<(), ConfigError> {
     let node_id = config.node.node_id;
     if !ids.is_empty() && !ids.contains(&node_id) {
         let voters = ids.iter().map(i32::to_string).collect::<Vec<_>>().join(", ");
-        return rule(&format!(
+        return reject(&format!(
             "If process.roles contains the 'controller' role, the node id {node_id} must be \
              included in the set of voters controller.quorum.voters=Set({voters})"
         ));
@@ -165,13 +165,13 @@ fn check_voters(config: &BrokerConfig) -> Result<(), ConfigError> {
 fn check_logs(config: &BrokerConfig) -> Result<(), ConfigError> {
     let topic = &config.topic_defaults;
     if topic.retention_ms == 0 {
-        return rule("log.retention.ms must be unlimited (-1) or, greater than or equal to 1");
+        return reject("log.retention.ms must be unlimited (-1) or, greater than or equal to 1");
     }
     if topic.segment_ms < 1 {
-        return rule("log.roll.ms must be greater than or equal to 1");
+        return reject("log.roll.ms must be greater than or equal to 1");
     }
     if topic.segment_jitter_ms < 0 {
-        return rule("log.roll.jitter.ms must be greater than or equal to 0");
+        return reject("log.roll.jitter.ms must be greater than or equal to 0");
     }
     // Kafka starts with it, and then refuses every change of every topic.
     if topic.flush_ms < 0 {
@@ -179,22 +179,22 @@ fn check_logs(config: &BrokerConfig) -> Result<(), ConfigError> {
             Some(_) => "log.flush.interval.ms",
             None => "log.flush.scheduler.interval.ms",
         };
-        return rule(&format!("{name} must be greater than or equal to 0"));
+        return reject(&format!("{name} must be greater than or equal to 0"));
     }
-    check_cordons(config)?;
+    check_cordoned_dirs(config)?;
     check_cleaner(config)
 }
 
-fn check_cordons(config: &BrokerConfig) -> Result<(), ConfigError> {
+fn check_cordoned_dirs(config: &BrokerConfig) -> Result<(), ConfigError> {
     let (cordoned, all) = (config.log.cordoned_directories(), config.log.directories());
     let missing: Vec<_> = cordoned.iter().filter(|dir| !all.contains(dir)).cloned().collect();
     if missing.iter().any(|dir| dir == "*") {
-        return rule("When cordoned.log.dirs is set to *, it must not contain other values");
+        return reject("When cordoned.log.dirs is set to *, it must not contain other values");
     }
     if missing.is_empty() {
         return Ok(());
     }
-    rule(&format!(
+    reject(&format!(
         "All entries in cordoned.log.dirs must be present in log.dirs or log.dir. Missing entries \
          : {}",
         missing.join(", ")
@@ -205,26 +205,26 @@ fn check_cordons(config: &BrokerConfig) -> Result<(), ConfigError> {
 enum Relation {
     AtLeast,
     AtMost,
-    Below,
+    LessThan,
 }
 
 type KeyRule = (&'static str, Relation, &'static str);
 
 /// Said of the keys of consumer, share and streams groups, which begin with `group.<family>.`.
-const OF_EACH_FAMILY: &[KeyRule] = &[
+const COMMON_GROUP_RULES: &[KeyRule] = &[
     ("max.heartbeat.interval.ms", Relation::AtLeast, "min.heartbeat.interval.ms"),
     ("heartbeat.interval.ms", Relation::AtLeast, "min.heartbeat.interval.ms"),
     ("heartbeat.interval.ms", Relation::AtMost, "max.heartbeat.interval.ms"),
     ("max.session.timeout.ms", Relation::AtLeast, "min.session.timeout.ms"),
     ("session.timeout.ms", Relation::AtLeast, "min.session.timeout.ms"),
     ("session.timeout.ms", Relation::AtMost, "max.session.timeout.ms"),
-    ("heartbeat.interval.ms", Relation::Below, "session.timeout.ms"),
+    ("heartbeat.interval.ms", Relation::LessThan, "session.timeout.ms"),
     ("max.assignment.interval.ms", Relation::AtLeast, "min.assignment.interval.ms"),
     ("assignment.interval.ms", Relation::AtLeast, "min.assignment.interval.ms"),
     ("assignment.interval.ms", Relation::AtMost, "max.assignment.interval.ms"),
 ];
 
-const OF_SHARE_GROUPS: &[KeyRule] = &[
+const SHARE_GROUP_RULES: &[KeyRule] = &[
     ("max.delivery.count.limit", Relation::AtLeast, "delivery.count.limit"),
     ("delivery.count.limit", Relation::AtLeast, "min.delivery.count.limit"),
     ("max.partition.max.record.locks", Relation::AtLeast, "partition.max.record.locks"),
@@ -234,7 +234,7 @@ const OF_SHARE_GROUPS: &[KeyRule] = &[
     ("max.share.sessions", Relation::AtLeast, "max.size"),
 ];
 
-const OF_STREAMS_GROUPS: &[KeyRule] = &[
+const STREAMS_GROUP_RULES: &[KeyRule] = &[
     ("num.standby.replicas", Relation::AtMost, "max.standby.replicas"),
     ("task.offset.interval.ms", Relation::AtLeast, "min.task.offset.interval.ms"),
     ("num.warmup.replicas", Relation::AtMost, "max.warmup.replicas"),
@@ -250,20 +250,20 @@ fn check_groups(config: &BrokerConfig) -> Result<(), ConfigError> {
         ));
     }
     let families: [(&str, &[KeyRule]); 3] =
-        [("consumer", &[]), ("share", OF_SHARE_GROUPS), ("streams", OF_STREAMS_GROUPS)];
+        [("consumer", &[]), ("share", SHARE_GROUP_RULES), ("streams", STREAMS_GROUP_RULES)];
     for (family, own) in families {
-        for (left, relation, right) in OF_EACH_FAMILY.iter().chain(own) {
+        for (left, relation, right) in COMMON_GROUP_RULES.iter().chain(own) {
             let [left, right] = [left, right].map(|name| format!("group.{family}.{name}"));
-            let (Some(one), Some(other)) = (config.number(&left), config.number(&right)) else {
+            let (Some(one), Some(other)) = (config.int_value(&left), config.int_value(&right)) else {
                 continue;
             };
             let (holds, words) = match relation {
                 Relation::AtLeast => (one >= other, "greater than or equal to"),
                 Relation::AtMost => (one <= other, "less than or equal to"),
-                Relation::Below => (one < other, "less than"),
+                Relation::LessThan => (one < other, "less than"),
             };
             if !holds {
-                return rule(&format!("{left} must be {words} {right}"));
+                return reject(&format!("{left} must be {words} {right}"));
             }
         }
     }
@@ -276,13 +276,13 @@ pub(super) const NO_CLEANER_THREAD: &str = "log.cleaner.threads must be at least
 fn check_cleaner(config: &BrokerConfig) -> Result<(), ConfigError> {
     let cleaner = &config.cleaner;
     let each = cleaner.dedupe_buffer_size.checked_div(i64::from(cleaner.threads));
-    let Some(each_bytes) = each else { return rule(NO_CLEANER_THREAD) };
+    let Some(each_bytes) = each else { return reject(NO_CLEANER_THREAD) };
     if each_bytes <= 1 << 20 {
-        return rule("log.cleaner.dedupe.buffer.size must be at least 1MB per cleaner thread.");
+        return reject("log.cleaner.dedupe.buffer.size must be at least 1MB per cleaner thread.");
     }
     Ok(())
 }
 
-fn rule(reason: &str) -> Result<(), ConfigError> {
+fn reject(reason: &str) -> Result<(), ConfigError> {
     Err(ConfigError::rule(reason))
 }

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::table::Texts;
+use super::table::RawConfig;
 
 /// The place of a start-up value, as it is shown to who has to correct it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConfigOrigin {
     /// Ottla's own choice where nothing is set.
-    House,
+    OttlaDefault,
     File {
         path: String,
         line: usize,
@@ -22,7 +22,7 @@ pub enum ConfigOrigin {
 impl fmt::Display for ConfigOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::House => f.write_str("Ottla's defaults"),
+            Self::OttlaDefault => f.write_str("Ottla's defaults"),
             Self::File { path, line } => write!(f, "{path}, line {line}"),
             Self::Variable(name) => write!(f, "environment variable {name}"),
             Self::Argument(argument) => write!(f, "command line, {argument}"),
@@ -32,7 +32,7 @@ impl fmt::Display for ConfigOrigin {
 
 /// See [`Statics::fill_from_house`]. The replicas of the coordinators' topics are what one node can
 /// hold.
-const HOUSE: &[(&str, &str)] = &[
+const OTTLA_DEFAULTS: &[(&str, &str)] = &[
     ("node.id", "1"),
     ("process.roles", "broker,controller"),
     ("controller.listener.names", "CONTROLLER"),
@@ -44,38 +44,38 @@ const HOUSE: &[(&str, &str)] = &[
 
 /// Static values by key; a later layer's value stands.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Statics {
+pub struct StaticConfig {
     values: BTreeMap<String, (String, ConfigOrigin)>,
 }
 
-impl Statics {
+impl StaticConfig {
     pub fn set(&mut self, name: impl Into<String>, value: impl Into<String>, origin: ConfigOrigin) {
         self.values.insert(name.into(), (value.into(), origin));
     }
 
     pub fn set_if_absent(&mut self, name: &str, value: &str, origin: ConfigOrigin) {
-        if !self.has(name) {
+        if !self.contains(name) {
             self.set(name, value, origin);
         }
     }
 
     /// What Ottla chooses where nothing is set: with these alone it is a broker on
     /// `localhost:9092`. They are shown as static values, as the image's own file is of Kafka.
-    pub fn fill_from_house(&mut self) {
-        self.share("node.id", "broker.id");
-        for (name, value) in HOUSE {
-            self.set_if_absent(name, value, ConfigOrigin::House);
+    pub fn apply_ottla_defaults(&mut self) {
+        self.sync_aliases("node.id", "broker.id");
+        for (name, value) in OTTLA_DEFAULTS {
+            self.set_if_absent(name, value, ConfigOrigin::OttlaDefault);
         }
-        if !self.has("log.dirs") && !self.has("log.dir") {
-            self.set("log.dirs", "data", ConfigOrigin::House);
+        if !self.contains("log.dirs") && !self.contains("log.dir") {
+            self.set("log.dirs", "data", ConfigOrigin::OttlaDefault);
         }
-        self.share("node.id", "broker.id");
+        self.sync_aliases("node.id", "broker.id");
     }
 
     /// Either of two names for the same thing stands for both.
-    fn share(&mut self, one: &str, other: &str) {
+    fn sync_aliases(&mut self, one: &str, other: &str) {
         for (from, to) in [(one, other), (other, one)] {
-            if let (Some(found), false) = (self.values.get(from).cloned(), self.has(to)) {
+            if let (Some(found), false) = (self.values.get(from).cloned(), self.contains(to)) {
                 self.values.insert(to.to_owned(), found);
             }
         }
@@ -93,13 +93,13 @@ impl Statics {
         self.values.remove(name)
     }
 
-    pub fn has(&self, name: &str) -> bool {
+    pub fn contains(&self, name: &str) -> bool {
         self.values.contains_key(name)
     }
 
     /// Whether someone, not Ottla, has set `name`.
-    pub fn is_written(&self, name: &str) -> bool {
-        self.origin(name).is_some_and(|origin| *origin != ConfigOrigin::House)
+    pub fn is_explicit(&self, name: &str) -> bool {
+        self.origin(name).is_some_and(|origin| *origin != ConfigOrigin::OttlaDefault)
     }
 
     pub fn origin(&self, name: &str) -> Option<&ConfigOrigin> {
@@ -112,8 +112,8 @@ impl Statics {
     }
 }
 
-impl Texts for Statics {
-    fn text(&self, name: &str) -> Option<&str> {
+impl RawConfig for StaticConfig {
+    fn raw_value(&self, name: &str) -> Option<&str> {
         self.values.get(name).map(|(value, _)| value.as_str())
     }
 }

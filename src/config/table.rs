@@ -1,31 +1,31 @@
 //! `config_keys!`: one row gives the typed field, its key, bounds, default, dynamic mode and doc.
 
 use super::error::ConfigError;
-use super::key::{Fallback, ConfigKey, Parsed};
+use super::key::{DefaultValue, ConfigKey, ConfigValue};
 use super::value::Value;
 
 /// Where the text of a key comes from; `None`: not set.
-pub(crate) trait Texts {
-    fn text(&self, name: &str) -> Option<&str>;
+pub(crate) trait RawConfig {
+    fn raw_value(&self, name: &str) -> Option<&str>;
 }
 
 /// The typed value of `key`: what is set, or its default.
 ///
 /// # Errors
 /// [`ConfigError`] when the text is wrong, or the key must be set and is not.
-pub(crate) fn typed<T: Value>(key: &ConfigKey, texts: &dyn Texts) -> Result<T, ConfigError> {
-    let parsed = match (texts.text(key.name), key.fallback) {
-        (Some(text), _) | (None, Fallback::Is(text)) => key.parse(text)?,
-        (None, Fallback::Null) => Parsed::Null,
-        (None, Fallback::Required) => {
+pub(crate) fn read_typed<T: Value>(key: &ConfigKey, texts: &dyn RawConfig) -> Result<T, ConfigError> {
+    let parsed = match (texts.raw_value(key.name), key.default) {
+        (Some(text), _) | (None, DefaultValue::Text(text)) => key.parse(text)?,
+        (None, DefaultValue::Null) => ConfigValue::Null,
+        (None, DefaultValue::Required) => {
             let name = key.name;
             return Err(ConfigError::rule(format!(
                 "Missing required configuration \"{name}\" which has no default value."
             )));
         }
     };
-    let shown = texts.text(key.name).unwrap_or_default();
-    T::from_parsed(parsed).ok_or_else(|| ConfigError::value(key.name, shown, "Not allowed here"))
+    let shown = texts.raw_value(key.name).unwrap_or_default();
+    T::from_parsed(parsed).ok_or_else(|| ConfigError::invalid_value(key.name, shown, "Not allowed here"))
 }
 
 /// Declares a family of broker keys: a struct with a typed field per row, its `KEYS`, and `read`.
@@ -57,14 +57,14 @@ macro_rules! config_keys {
                 &[$(($name, stringify!($field)),)+];
 
             pub(in $crate::config) fn read(
-                texts: &dyn $crate::config::table::Texts,
+                texts: &dyn $crate::config::table::RawConfig,
             ) -> Result<Self, $crate::config::ConfigError> {
                 Ok(Self {
                     $($field: {
                         const KEY: $crate::config::ConfigKey = $crate::config::table::row!(
                             $type, $name, $default, $valid, $dynamic, None, [], $($doc),+
                         );
-                        $crate::config::table::typed(&KEY, texts)?
+                        $crate::config::table::read_typed(&KEY, texts)?
                     },)+
                 })
             }
@@ -81,12 +81,12 @@ macro_rules! row {
         $crate::config::ConfigKey {
             name: $name,
             config_type: <$type as $crate::config::value::Value>::KIND,
-            fallback: $crate::config::table::fallback!($default),
+            default: $crate::config::table::fallback!($default),
             validator: { use $crate::config::key::Validator::*; $valid },
-            update_mode: $crate::config::key::Dynamic::$dynamic,
-            honour: $crate::config::key::Honour::Yes,
-            internal: $crate::config::table::is_internal!($($internal)?),
-            broker: $broker,
+            update_mode: $crate::config::key::UpdateMode::$dynamic,
+            support: $crate::config::key::KeySupport::Yes,
+            is_internal: $crate::config::table::is_internal!($($internal)?),
+            broker_synonym: $broker,
             doc: concat!($($doc),+),
         }
     };
@@ -94,13 +94,13 @@ macro_rules! row {
 
 macro_rules! fallback {
     (null) => {
-        $crate::config::key::Fallback::Null
+        $crate::config::key::DefaultValue::Null
     };
     (required) => {
-        $crate::config::key::Fallback::Required
+        $crate::config::key::DefaultValue::Required
     };
     ($text:literal) => {
-        $crate::config::key::Fallback::Is($text)
+        $crate::config::key::DefaultValue::Text($text)
     };
 }
 

@@ -6,7 +6,7 @@ use super::broker::LogKeys;
 use super::error::ConfigError;
 use super::key::ConfigKey;
 use super::stored::IgnoredSetting;
-use super::table::{Texts, row, typed};
+use super::table::{RawConfig, row, read_typed};
 use super::value::{CleanupPolicy, CompressionType, TimestampType};
 
 /// `same "k"`: the broker key `k` has the type, bounds, default and doc of the topic key.
@@ -48,7 +48,7 @@ macro_rules! topic_keys {
             ];
 
             /// What a topic without values of its own gets on a broker with these keys.
-            pub(super) fn of_broker(texts: &dyn Texts, log: &LogKeys) -> Result<Self, ConfigError> {
+            pub(super) fn of_broker(texts: &dyn RawConfig, log: &LogKeys) -> Result<Self, ConfigError> {
                 Ok(Self {
                     $($field: topic_keys!(
                         @default texts, log,
@@ -79,15 +79,15 @@ macro_rules! topic_keys {
             }
 
             /// Sets one value; the topic key must be known.
-            pub(super) fn set(&mut self, name: &str, one: &dyn Texts) -> Result<(), ConfigError> {
+            pub(super) fn set(&mut self, name: &str, one: &dyn RawConfig) -> Result<(), ConfigError> {
                 match name {
                     $($name => {
                         const KEY: ConfigKey = row!(
                             $type, $name, $default, $valid, ReadOnly, None, [], $($doc),+
                         );
-                        self.$field = typed(&KEY, one)?;
+                        self.$field = read_typed(&KEY, one)?;
                     })+
-                    _ => return Err(unknown(name)),
+                    _ => return Err(unknown_key_error(name)),
                 }
                 self.left_out.retain(|left| left.name != name);
                 Ok(())
@@ -104,7 +104,7 @@ macro_rules! topic_keys {
     (@name $name:literal $same:literal) => { $same };
     (@default $texts:ident, $log:ident, [$type:ty, $name:expr, $default:tt, $valid:expr]) => {{
         const KEY: ConfigKey = row!($type, $name, $default, $valid, ReadOnly, None, [], "");
-        typed(&KEY, $texts)?
+        read_typed(&KEY, $texts)?
     }};
     (@default $texts:ident, $log:ident, [$($row:tt)+] $by:expr) => { $by($log) };
 }
@@ -238,8 +238,8 @@ pub fn key(name: &str) -> Option<&'static ConfigKey> {
 }
 
 /// The topic key whose default this broker key is.
-pub(super) fn key_of_broker(name: &str) -> Option<&'static str> {
-    TopicConfig::KEYS.iter().find(|key| key.broker == Some(name)).map(|key| key.name)
+pub(super) fn key_for_broker_synonym(name: &str) -> Option<&'static str> {
+    TopicConfig::KEYS.iter().find(|key| key.broker_synonym == Some(name)).map(|key| key.name)
 }
 
 /// Checks one value as CreateTopics and AlterConfigs do.
@@ -247,10 +247,10 @@ pub(super) fn key_of_broker(name: &str) -> Option<&'static str> {
 /// # Errors
 /// [`ConfigError`] with Kafka's text.
 pub fn validate(name: &str, value: &str) -> Result<(), ConfigError> {
-    key(name).ok_or_else(|| unknown(name))?.parse(value).map(|_| ())
+    key(name).ok_or_else(|| unknown_key_error(name))?.parse(value).map(|_| ())
 }
 
-fn unknown(name: &str) -> ConfigError {
+fn unknown_key_error(name: &str) -> ConfigError {
     ConfigError::UnknownName { resource: "topic", name: name.to_owned() }
 }
 
@@ -262,10 +262,10 @@ impl Default for TopicConfig {
 }
 
 /// The text of the one key that is looked at.
-pub(super) struct One<'a>(pub &'a str);
+pub(super) struct SingleValue<'a>(pub &'a str);
 
-impl Texts for One<'_> {
-    fn text(&self, _: &str) -> Option<&str> {
+impl RawConfig for SingleValue<'_> {
+    fn raw_value(&self, _: &str) -> Option<&str> {
         Some(self.0)
     }
 }
@@ -282,7 +282,7 @@ impl TopicConfig {
     ) -> Result<Self, ConfigError> {
         let mut config = self.clone();
         for (name, text) in overrides {
-            config.set(name, &One(text))?;
+            config.set(name, &SingleValue(text))?;
         }
         config.check()?;
         Ok(config)
@@ -338,7 +338,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn defaults_are_the_table_s_and_overrides_stand_over_them() {
+    fn overrides_take_precedence_over_table_defaults() {
         let default = TopicConfig::default();
         assert_eq!((default.retention_ms, default.segment_ms), (604_800_000, 604_800_000));
         assert_eq!((default.flush_ms, default.segment_jitter_ms), (i64::MAX, 0));

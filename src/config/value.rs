@@ -1,22 +1,22 @@
 //! From a checked value to the Rust type of its field.
 
-use super::key::{ConfigType, Parsed};
+use super::key::{ConfigType, ConfigValue};
 
 /// A Rust type that a config field may have.
 pub trait Value: Sized {
     const KIND: ConfigType;
     /// `None` only where the key's row allows values that the type has not: a mistake in a table,
     /// found by the test that reads every default.
-    fn from_parsed(parsed: Parsed) -> Option<Self>;
+    fn from_parsed(parsed: ConfigValue) -> Option<Self>;
 }
 
 macro_rules! numbers {
     ($($type:ty = $kind:ident)+) => {$(
         impl Value for $type {
-            const KIND: ConfigType = Kind::$kind;
-            fn from_parsed(parsed: Parsed) -> Option<Self> {
+            const KIND: ConfigType = ConfigType::$kind;
+            fn from_parsed(parsed: ConfigValue) -> Option<Self> {
                 match parsed {
-                    Parsed::Int(value) => value.try_into().ok(),
+                    ConfigValue::Int(value) => value.try_into().ok(),
                     _ => None,
                 }
             }
@@ -28,9 +28,9 @@ numbers! { i16 = Short i32 = Int i64 = Long }
 
 impl Value for f64 {
     const KIND: ConfigType = ConfigType::Double;
-    fn from_parsed(parsed: Parsed) -> Option<Self> {
+    fn from_parsed(parsed: ConfigValue) -> Option<Self> {
         match parsed {
-            Parsed::Double(value) => Some(value),
+            ConfigValue::Double(value) => Some(value),
             _ => None,
         }
     }
@@ -38,9 +38,9 @@ impl Value for f64 {
 
 impl Value for bool {
     const KIND: ConfigType = ConfigType::Boolean;
-    fn from_parsed(parsed: Parsed) -> Option<Self> {
+    fn from_parsed(parsed: ConfigValue) -> Option<Self> {
         match parsed {
-            Parsed::Boolean(value) => Some(value),
+            ConfigValue::Boolean(value) => Some(value),
             _ => None,
         }
     }
@@ -48,9 +48,9 @@ impl Value for bool {
 
 impl Value for String {
     const KIND: ConfigType = ConfigType::String;
-    fn from_parsed(parsed: Parsed) -> Option<Self> {
+    fn from_parsed(parsed: ConfigValue) -> Option<Self> {
         match parsed {
-            Parsed::Text(text) => Some(text),
+            ConfigValue::Text(text) => Some(text),
             _ => None,
         }
     }
@@ -58,9 +58,9 @@ impl Value for String {
 
 impl Value for Vec<String> {
     const KIND: ConfigType = ConfigType::List;
-    fn from_parsed(parsed: Parsed) -> Option<Self> {
+    fn from_parsed(parsed: ConfigValue) -> Option<Self> {
         match parsed {
-            Parsed::List(items) => Some(items),
+            ConfigValue::List(items) => Some(items),
             _ => None,
         }
     }
@@ -68,9 +68,9 @@ impl Value for Vec<String> {
 
 impl<T: Value> Value for Option<T> {
     const KIND: ConfigType = T::KIND;
-    fn from_parsed(parsed: Parsed) -> Option<Self> {
+    fn from_parsed(parsed: ConfigValue) -> Option<Self> {
         match parsed {
-            Parsed::Null => Some(None),
+            ConfigValue::Null => Some(None),
             parsed => T::from_parsed(parsed).map(Some),
         }
     }
@@ -92,9 +92,9 @@ macro_rules! words {
 
         impl Value for $name {
             const KIND: ConfigType = ConfigType::String;
-            fn from_parsed(parsed: Parsed) -> Option<Self> {
+            fn from_parsed(parsed: ConfigValue) -> Option<Self> {
                 match parsed {
-                    Parsed::Text(text) => match text.as_str() {
+                    ConfigValue::Text(text) => match text.as_str() {
                         $($word => Some(Self::$variant),)+
                         _ => None,
                     },
@@ -135,7 +135,7 @@ impl CleanupPolicy {
 
 impl Value for CleanupPolicy {
     const KIND: ConfigType = ConfigType::List;
-    fn from_parsed(parsed: Parsed) -> Option<Self> {
+    fn from_parsed(parsed: ConfigValue) -> Option<Self> {
         let items = Vec::from_parsed(parsed)?;
         let has = |word: &str| items.iter().any(|item| item == word);
         Some(Self { delete: has("delete"), compact: has("compact") })
@@ -161,7 +161,7 @@ impl MigrationPolicy {
 
 impl Value for MigrationPolicy {
     const KIND: ConfigType = ConfigType::String;
-    fn from_parsed(parsed: Parsed) -> Option<Self> {
+    fn from_parsed(parsed: ConfigValue) -> Option<Self> {
         let text = String::from_parsed(parsed)?;
         let at = Self::WORDS.iter().position(|word| word.eq_ignore_ascii_case(&text))?;
         [Self::Disabled, Self::Downgrade, Self::Upgrade, Self::Bidirectional].get(at).copied()

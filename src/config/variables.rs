@@ -2,17 +2,17 @@
 
 use super::broker::OttlaKeys;
 use super::known;
-use super::source::{ConfigOrigin, Statics};
-use super::table::Texts;
+use super::source::{ConfigOrigin, StaticConfig};
+use super::table::RawConfig;
 
 /// Bitnami's image has this where the others have `KAFKA_`.
 pub(super) const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 
 /// Ottla's own keys need no `KAFKA_` in front: `OTTLA_HTTP_PORT` is `ottla.http.port`.
-pub(super) const OWN_PREFIX: &str = "OTTLA_";
+pub(super) const OTTLA_PREFIX: &str = "OTTLA_";
 
 /// Variables of the images' scripts that are no properties of the broker.
-const NOT_PROPERTIES: &[&str] = &[
+const SCRIPT_VARIABLES: &[&str] = &[
     "KAFKA_HEAP_OPTS",
     "KAFKA_OPTS",
     "KAFKA_JVM_PERFORMANCE_OPTS",
@@ -27,7 +27,7 @@ const NOT_PROPERTIES: &[&str] = &[
 ];
 
 /// Keys whose type allows an empty value, although no node can work with one.
-const NEVER_EMPTY: &[&str] =
+const NEVER_EMPTY_KEYS: &[&str] =
     &["inter.broker.listener.name", "listener.security.protocol.map", "metadata.log.dir"];
 
 /// The property that an environment variable sets: `KAFKA_` or `KAFKA_CFG_` taken off, lower case,
@@ -36,12 +36,12 @@ pub fn key_for_variable(name: &str) -> Option<String> {
     if matches!(name, "CLUSTER_ID" | "KAFKA_CLUSTER_ID" | "KAFKA_CFG_CLUSTER_ID") {
         return Some("ottla.cluster.id".to_owned());
     }
-    if name.starts_with(OWN_PREFIX) {
+    if name.starts_with(OTTLA_PREFIX) {
         // Other programs set such variables too, so a name that is no key is no mistake.
         let key = name.to_lowercase().replace('_', ".");
         return OttlaKeys::KEYS.iter().any(|own| own.name == key).then_some(key);
     }
-    if NOT_PROPERTIES.contains(&name) || name.starts_with("KAFKA_LOG4J_") {
+    if SCRIPT_VARIABLES.contains(&name) || name.starts_with("KAFKA_LOG4J_") {
         return None;
     }
     let rest = name.strip_prefix(BITNAMI_PREFIX).or(name.strip_prefix("KAFKA_"))?.to_lowercase();
@@ -69,7 +69,7 @@ fn is_service_link(name: &str, value: &str) -> bool {
 
 /// Sets what the variables say. Where both forms name one key, the plain one counts.
 pub(super) fn apply<'a>(
-    statics: &mut Statics,
+    statics: &mut StaticConfig,
     variables: impl Iterator<Item = (&'a str, &'a str)>,
 ) {
     let (bitnami, plain): (Vec<_>, Vec<_>) =
@@ -87,15 +87,15 @@ pub(super) fn apply<'a>(
 }
 
 fn may_be_empty(name: &str) -> bool {
-    !NEVER_EMPTY.contains(&name) && known::broker_key(name).is_some_and(|key| key.parse("").is_ok())
+    !NEVER_EMPTY_KEYS.contains(&name) && known::broker_key(name).is_some_and(|key| key.parse("").is_ok())
 }
 
 /// Where the environment advertises listeners and nothing says where to listen, the images listen
 /// on the advertised ports of every address.
-pub(super) fn derive_listeners(statics: &mut Statics) {
+pub(super) fn derive_listeners(statics: &mut StaticConfig) {
     let name = "advertised.listeners";
     let (Some(advertised), Some(origin @ ConfigOrigin::Variable(_))) =
-        (statics.text(name), statics.origin(name))
+        (statics.raw_value(name), statics.origin(name))
     else {
         return;
     };

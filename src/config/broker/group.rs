@@ -96,7 +96,7 @@ const ASSIGNOR_CLASSES: [(&str, &str); 2] = [
 
 impl GroupKeys {
     /// An assignor may be given by its class.
-    pub(in crate::config) fn name_assignors(&mut self) {
+    pub(in crate::config) fn normalize_assignor_names(&mut self) {
         for given in &mut self.consumer_assignors {
             if let Some((_, name)) = ASSIGNOR_CLASSES.iter().find(|(class, _)| class == given) {
                 *given = (*name).to_owned();

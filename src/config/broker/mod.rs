@@ -30,9 +30,9 @@ use super::known;
 use super::listeners::Listeners;
 use super::notices::ConfigWarnings;
 use super::rules;
-use super::source::Statics;
-use super::stored::{self, Instead, IgnoredSetting};
-use super::table::Texts;
+use super::source::StaticConfig;
+use super::stored::{self, SettingFallback, IgnoredSetting};
+use super::table::RawConfig;
 use super::topic::{self, TopicConfig};
 
 /// Every value that this node runs by, dynamic ones included. Immutable: a change makes a new one.
@@ -50,39 +50,39 @@ pub struct BrokerConfig {
     pub topic_defaults: TopicConfig,
     /// The listeners, parsed and checked.
     pub listeners: Listeners,
-    pub(in crate::config) layers: Layers,
+    pub(in crate::config) layers: ConfigLayers,
 }
 
 /// The values of one broker by source, strongest first.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(in crate::config) struct Layers {
-    pub own: Arc<ConfigMap>,
+pub(in crate::config) struct ConfigLayers {
+    pub per_broker: Arc<ConfigMap>,
     pub cluster: Arc<ConfigMap>,
-    pub statics: Arc<Statics>,
+    pub statics: Arc<StaticConfig>,
 }
 
 /// A dynamic value that is left out: level, name, value and why.
-type Refused<'a> = (DynamicScope, &'a String, &'a String, ConfigError);
+type RejectedValue<'a> = (DynamicScope, &'a String, &'a String, ConfigError);
 
-impl Texts for Layers {
-    fn text(&self, name: &str) -> Option<&str> {
-        let dynamic = self.own.get(name).or_else(|| self.cluster.get(name));
-        dynamic.map(String::as_str).or_else(|| self.statics.text(name))
+impl RawConfig for ConfigLayers {
+    fn raw_value(&self, name: &str) -> Option<&str> {
+        let dynamic = self.per_broker.get(name).or_else(|| self.cluster.get(name));
+        dynamic.map(String::as_str).or_else(|| self.statics.raw_value(name))
     }
 }
 
-impl Layers {
-    fn of(&mut self, level: DynamicScope) -> &mut Arc<ConfigMap> {
+impl ConfigLayers {
+    fn dynamic_mut(&mut self, level: DynamicScope) -> &mut Arc<ConfigMap> {
         match level {
             DynamicScope::Cluster => &mut self.cluster,
-            DynamicScope::Broker => &mut self.own,
+            DynamicScope::Broker => &mut self.per_broker,
         }
     }
 
-    fn is_written(&self, name: &str) -> bool {
-        self.own.contains_key(name)
+    fn is_explicit(&self, name: &str) -> bool {
+        self.per_broker.contains_key(name)
             || self.cluster.contains_key(name)
-            || self.statics.is_written(name)
+            || self.statics.is_explicit(name)
     }
 }
 
@@ -124,26 +124,26 @@ impl BrokerConfig {
     ///
     /// # Errors
     /// [`ConfigError`] for the first value that is wrong.
-    pub fn from_statics(statics: Statics) -> Result<Self, ConfigError> {
-        Self::from_layers(Layers { statics: Arc::new(statics), ..Layers::default() })
+    pub fn from_statics(statics: StaticConfig) -> Result<Self, ConfigError> {
+        Self::from_layers(ConfigLayers { statics: Arc::new(statics), ..ConfigLayers::default() })
     }
 
     /// The static settings as a file of properties. Defaults of Ottla's own keys are left out, because
     /// a port that is written down counts as one that was asked for.
     pub fn static_properties(&self) -> String {
         let statics = &self.layers.statics;
-        let is_shown = |name: &str| statics.is_written(name) || !name.starts_with("ottla.");
+        let is_shown = |name: &str| statics.is_explicit(name) || !name.starts_with("ottla.");
         let shown = statics.iter().filter(|(name, _, _)| is_shown(name));
-        shown.map(|(name, value, _)| super::properties::line(name, value)).collect()
+        shown.map(|(name, value, _)| super::properties::format_line(name, value)).collect()
     }
 
-    fn from_layers(layers: Layers) -> Result<Self, ConfigError> {
+    fn from_layers(layers: ConfigLayers) -> Result<Self, ConfigError> {
         let node = NodeKeys::read(&layers)?;
         let log = LogKeys::read(&layers)?;
         let mut group = GroupKeys::read(&layers)?;
-        group.name_assignors();
+        group.normalize_assignor_names();
         let config = Self {
-            listeners: Listeners::of(&node, layers.is_written("listener.security.protocol.map"))?,
+            listeners: Listeners::from_keys(&node, layers.is_explicit("listener.security.protocol.map"))?,
             node,
             network: NetworkKeys::read(&layers)?,
             cleaner: CleanerKeys::read(&layers)?,
@@ -155,7 +155,7 @@ impl BrokerConfig {
             log,
             layers,
         };
-        rules::check(&config, &|name| config.layers.is_written(name))?;
+        rules::check(&config, &|name| config.layers.is_explicit(name))?;
         Ok(config)
     }
 
@@ -164,8 +164,8 @@ impl BrokerConfig {
     /// is left out and returned: it may come from a newer or an older version.
     pub fn with_dynamic(&self, cluster: &ConfigMap, own: &ConfigMap) -> (Self, Vec<IgnoredSetting>) {
         let levels = [(DynamicScope::Cluster, cluster), (DynamicScope::Broker, own)];
-        let mut refused: Vec<Refused<'_>> = Vec::new();
-        let mut layers = Layers { statics: self.layers.statics.clone(), ..Layers::default() };
+        let mut refused: Vec<RejectedValue<'_>> = Vec::new();
+        let mut layers = ConfigLayers { statics: self.layers.statics.clone(), ..ConfigLayers::default() };
         for (level, values) in levels {
             let mut usable = ConfigMap::new();
             for (name, value) in values {
@@ -174,40 +174,40 @@ impl BrokerConfig {
                     Err(error) => refused.push((level, name, value, error)),
                 }
             }
-            *layers.of(level) = Arc::new(usable);
+            *layers.dynamic_mut(level) = Arc::new(usable);
         }
         let mut config = match Self::from_layers(layers.clone()) {
             Ok(config) => config,
             // Each value is right alone, but not together with the others.
-            Err(_) => self.with_those_that_fit(&layers, levels, &mut refused),
+            Err(_) => self.with_compatible_values(&layers, levels, &mut refused),
         };
-        let left_out = refused.into_iter().map(|refused| config.leave_out(refused)).collect();
+        let left_out = refused.into_iter().map(|refused| config.ignore_setting(refused)).collect();
         (config, left_out)
     }
 
     /// Takes in one value after the other, those that wait for another one again, as long as that
     /// makes a configuration.
-    fn with_those_that_fit<'a>(
+    fn with_compatible_values<'a>(
         &self,
-        usable: &Layers,
+        usable: &ConfigLayers,
         levels: [(DynamicScope, &'a ConfigMap); 2],
-        refused: &mut Vec<Refused<'a>>,
+        refused: &mut Vec<RejectedValue<'a>>,
     ) -> Self {
         let is_usable = |level: DynamicScope, name: &String| match level {
             DynamicScope::Cluster => usable.cluster.contains_key(name),
-            DynamicScope::Broker => usable.own.contains_key(name),
+            DynamicScope::Broker => usable.per_broker.contains_key(name),
         };
         let all = levels.into_iter().flat_map(|(level, values)| {
             values.iter().map(move |(name, value)| (level, name, value))
         });
         let mut waiting: Vec<_> = all.filter(|(level, name, _)| is_usable(*level, name)).collect();
-        let fixed = Layers { statics: self.layers.statics.clone(), ..Layers::default() };
+        let fixed = ConfigLayers { statics: self.layers.statics.clone(), ..ConfigLayers::default() };
         let mut config = Self::from_layers(fixed).unwrap_or_else(|_| self.clone());
         loop {
             let (before, mut errors) = (waiting.len(), Vec::new());
             waiting.retain(|(level, name, value)| {
                 let mut layers = config.layers.clone();
-                Arc::make_mut(layers.of(*level)).insert((*name).clone(), (*value).clone());
+                Arc::make_mut(layers.dynamic_mut(*level)).insert((*name).clone(), (*value).clone());
                 match Self::from_layers(layers) {
                     Ok(with_it) => config = with_it,
                     Err(error) => {
@@ -228,43 +228,43 @@ impl BrokerConfig {
 
     /// Says what holds instead. Where that was to say which records may go, none goes of topics
     /// that do not say it themselves.
-    fn leave_out(&mut self, (level, name, value, error): Refused<'_>) -> IgnoredSetting {
+    fn ignore_setting(&mut self, (level, name, value, error): RejectedValue<'_>) -> IgnoredSetting {
         let key = known::broker_key(name);
         let is_secret = key.is_none_or(ConfigKey::is_sensitive);
         let value = if is_secret { "[hidden]" } else { value };
-        let is_overruled = level == DynamicScope::Cluster && self.layers.own.contains_key(name);
-        let instead = match stored::decides_over_deletion(name) && !is_overruled {
+        let is_overruled = level == DynamicScope::Cluster && self.layers.per_broker.contains_key(name);
+        let instead = match stored::controls_deletion(name) && !is_overruled {
             true => {
-                let of_topic = topic::key_of_broker(name).unwrap_or(name);
-                let instead = Instead::AllIsKept;
-                self.topic_defaults.leave_out(of_topic, value, error.to_string(), instead);
-                Instead::AllIsKept
+                let of_topic = topic::key_for_broker_synonym(name).unwrap_or(name);
+                let instead = SettingFallback::RetainAllRecords;
+                self.topic_defaults.ignore_setting(of_topic, value, error.to_string(), instead);
+                SettingFallback::RetainAllRecords
             }
             false => {
-                let stands = self.text_of(name).or(key.and_then(ConfigKey::default_text));
+                let stands = self.raw_value(name).or(key.and_then(ConfigKey::default_text));
                 let shown =
                     if is_secret { "what was set before" } else { stands.unwrap_or("null") };
-                Instead::Value(shown.to_owned())
+                SettingFallback::Value(shown.to_owned())
             }
         };
         IgnoredSetting { name: name.clone(), value: value.to_owned(), reason: error.to_string(), fallback: instead }
     }
 
     /// What is set for a broker key.
-    pub(in crate::config) fn text_of(&self, name: &str) -> Option<&str> {
-        self.layers.text(name)
+    pub(in crate::config) fn raw_value(&self, name: &str) -> Option<&str> {
+        self.layers.raw_value(name)
     }
 
     /// The number that holds for one listener: its own, else the broker's.
-    pub(in crate::config) fn listener_number(&self, listener: &str, name: &str) -> Option<i64> {
-        let own = self.text_of(&format!("listener.name.{}.{name}", listener.to_lowercase()));
-        own.and_then(|text| text.trim().parse().ok()).or_else(|| self.number(name))
+    pub(in crate::config) fn listener_int_value(&self, listener: &str, name: &str) -> Option<i64> {
+        let own = self.raw_value(&format!("listener.name.{}.{name}", listener.to_lowercase()));
+        own.and_then(|text| text.trim().parse().ok()).or_else(|| self.int_value(name))
     }
 
     /// The name of each listener with its `max.connections` and `max.connection.creation.rate`.
     pub fn listener_limits(&self) -> impl Iterator<Item = (&str, [i64; 2])> {
         self.listeners.client.iter().chain(&self.listeners.controller).map(|listener| {
-            let limit = |name| self.listener_number(&listener.name, name).unwrap_or(i64::MAX);
+            let limit = |name| self.listener_int_value(&listener.name, name).unwrap_or(i64::MAX);
             (listener.name.as_str(), known::LISTENER_KEYS.map(limit))
         })
     }
@@ -272,16 +272,16 @@ impl BrokerConfig {
     /// What is to be said of the dynamic values that are new since `before`.
     pub fn warnings_since(&self, before: &Self) -> ConfigWarnings {
         let mut notices = ConfigWarnings::default();
-        let names = self.layers.own.keys().chain(self.layers.cluster.keys());
-        for name in names.filter(|name| self.text_of(name) != before.text_of(name)) {
-            notices.add(name, known::broker_key(name));
+        let names = self.layers.per_broker.keys().chain(self.layers.cluster.keys());
+        for name in names.filter(|name| self.raw_value(name) != before.raw_value(name)) {
+            notices.add_unless_honoured(name, known::broker_key(name));
         }
         notices
     }
 
     /// Whether someone, not Ottla, has set `name`.
     pub fn is_explicit(&self, name: &str) -> bool {
-        self.layers.is_written(name)
+        self.layers.is_explicit(name)
     }
 
     /// Checks what AlterConfigs and IncrementalAlterConfigs would make of one level: `values` are
@@ -292,9 +292,9 @@ impl BrokerConfig {
     pub fn check_dynamic(&self, level: DynamicScope, values: &ConfigMap) -> Result<(), ConfigError> {
         dynamic::check(level, values)?;
         let mut layers = self.layers.clone();
-        let before = std::mem::replace(layers.of(level), Arc::new(values.clone()));
+        let before = std::mem::replace(layers.dynamic_mut(level), Arc::new(values.clone()));
         dynamic::check_duplicates(&before, values)?;
-        let after = Self::from_layers(layers).map_err(dynamic::requirement)?;
+        let after = Self::from_layers(layers).map_err(dynamic::to_alter_error)?;
         changes::check(self, &after)
     }
 }
@@ -302,8 +302,8 @@ impl BrokerConfig {
 impl Default for BrokerConfig {
     /// What Ottla is without any setting.
     fn default() -> Self {
-        let mut statics = Statics::default();
-        statics.fill_from_house();
+        let mut statics = StaticConfig::default();
+        statics.apply_ottla_defaults();
         match Self::from_statics(statics) {
             Ok(config) => config,
             Err(error) => crate::common::broken_invariant(

@@ -67,7 +67,7 @@ impl NetworkKeys {
             .collect::<Option<_>>()
             .ok_or_else(|| {
                 let name = "max.connections.per.ip.overrides";
-                ConfigError::value(name, text, "Each entry must be in the form host:number")
+                ConfigError::invalid_value(name, text, "Each entry must be in the form host:number")
             })
     }
 }

@@ -23,16 +23,16 @@ macro_rules! other_keys {
         pub(super) const $table: &[$crate::config::ConfigKey] = &[
             $($crate::config::ConfigKey {
                 name: $name,
-                config_type: $crate::config::Kind::$kind,
-                fallback: $crate::config::table::fallback!($default),
+                config_type: $crate::config::ConfigType::$kind,
+                default: $crate::config::table::fallback!($default),
                 validator: {
                     use $crate::config::key::Validator::*;
                     $valid
                 },
-                update_mode: $crate::config::Dynamic::$dynamic,
-                honour: $crate::config::known::honour!($honour $($flag $($reason)?)?),
-                internal: $crate::config::table::is_internal!($($flag)?),
-                broker: None,
+                update_mode: $crate::config::UpdateMode::$dynamic,
+                support: $crate::config::known::honour!($honour $($flag $($reason)?)?),
+                is_internal: $crate::config::table::is_internal!($($flag)?),
+                broker_synonym: None,
                 doc: $doc,
             },)+
         ];
@@ -41,13 +41,13 @@ macro_rules! other_keys {
 
 macro_rules! honour {
     ($honour:ident) => {
-        $crate::config::Honour::$honour
+        $crate::config::KeySupport::$honour
     };
     ($honour:ident internal) => {
-        $crate::config::Honour::$honour
+        $crate::config::KeySupport::$honour
     };
     ($honour:ident refused $reason:literal) => {
-        $crate::config::Honour::Refused($reason)
+        $crate::config::KeySupport::Refused($reason)
     };
 }
 
@@ -71,7 +71,7 @@ pub(super) const THROTTLE_KEYS: [&str; 3] = [
 ];
 
 /// Settings of Kafka's own authorizer, which are no rows of its table.
-const OF_PLUGINS: &[&str] = &["super.users", "allow.everyone.if.no.acl.found"];
+const AUTHORIZER_KEYS: &[&str] = &["super.users", "allow.everyone.if.no.acl.found"];
 
 /// Every broker key of Kafka 4.4 and Ottla's own.
 pub fn broker_keys() -> impl Iterator<Item = &'static ConfigKey> {
@@ -96,28 +96,28 @@ static BY_NAME: LazyLock<HashMap<&'static str, &'static ConfigKey>> =
 
 /// The row of a broker key, or of the key behind a `listener.name.<listener>.` prefix.
 pub fn broker_key(name: &str) -> Option<&'static ConfigKey> {
-    BY_NAME.get(without_listener(name)).copied()
+    BY_NAME.get(strip_listener_prefix(name)).copied()
 }
 
 /// The key behind a `listener.name.<listener>.` prefix; without one, `name` itself.
-pub(super) fn without_listener(name: &str) -> &str {
+pub(super) fn strip_listener_prefix(name: &str) -> &str {
     let prefixed = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
     prefixed.map_or(name, |(_, key)| key)
 }
 
 /// Whether `name` belongs to a plug-in of Kafka's (authorizer, tiered storage), and is thus no
 /// mistake although no table has it.
-pub(super) fn is_of_a_plugin(name: &str) -> bool {
-    OF_PLUGINS.contains(&name)
+pub(super) fn is_plugin_key(name: &str) -> bool {
+    AUTHORIZER_KEYS.contains(&name)
         || name.starts_with("rsm.config.")
         || name.starts_with("rlmm.config.")
 }
 
 /// How often each letter is in a name; all that is no small letter counts as one.
-type Letters = [u8; 32];
+type LetterCounts = [u8; 32];
 
-fn letters(name: &str) -> Letters {
-    let mut letters = Letters::default();
+fn count_letters(name: &str) -> LetterCounts {
+    let mut letters = LetterCounts::default();
     for byte in name.bytes() {
         let at = if byte.is_ascii_lowercase() { byte - b'a' + 1 } else { 0 };
         letters[usize::from(at)] = letters[usize::from(at)].saturating_add(1);
@@ -126,8 +126,8 @@ fn letters(name: &str) -> Letters {
 }
 
 /// All names with their letters, the shortest first.
-static BY_LENGTH: LazyLock<Vec<(&'static str, Letters)>> = LazyLock::new(|| {
-    let mut names: Vec<_> = broker_keys().map(|key| (key.name, letters(key.name))).collect();
+static BY_LENGTH: LazyLock<Vec<(&'static str, LetterCounts)>> = LazyLock::new(|| {
+    let mut names: Vec<_> = broker_keys().map(|key| (key.name, count_letters(key.name))).collect();
     names.sort_unstable_by_key(|(name, _)| name.len());
     names
 });
@@ -138,22 +138,22 @@ static BY_LENGTH: LazyLock<Vec<(&'static str, Letters)>> = LazyLock::new(|| {
 /// compared that can be near by their length and letters, since no edit changes either by more than
 /// one.
 pub fn nearest_broker_key(name: &str) -> Option<&'static str> {
-    let limit = limit(name);
-    let near = candidates(name, limit).map(|known| (distance(name, known), known));
+    let limit = max_edit_distance(name);
+    let near = candidates(name, limit).map(|known| (edit_distance(name, known), known));
     near.filter(|(distance, _)| *distance <= limit).min().map(|(_, name)| name)
 }
 
 /// Edits that may lie between what was written and what was meant.
-fn limit(name: &str) -> usize {
+fn max_edit_distance(name: &str) -> usize {
     (name.len() / 4).clamp(1, 4)
 }
 
 fn candidates(name: &str, limit: usize) -> impl Iterator<Item = &'static str> {
-    let own = letters(name);
+    let own = count_letters(name);
     let from = BY_LENGTH.partition_point(|(known, _)| known.len() + limit < name.len());
     let longest = name.len() + limit;
-    let may_be_near = move |known: &Letters| {
-        let more = |a: &Letters, b: &Letters| -> usize {
+    let may_be_near = move |known: &LetterCounts| {
+        let more = |a: &LetterCounts, b: &LetterCounts| -> usize {
             a.iter().zip(b).map(|(a, b)| usize::from(a.saturating_sub(*b))).sum()
         };
         more(&own, known).max(more(known, &own)) <= limit
@@ -163,7 +163,7 @@ fn candidates(name: &str, limit: usize) -> impl Iterator<Item = &'static str> {
 }
 
 /// Edit distance (insert, delete, replace, swap of neighbours) in bytes.
-fn distance(a: &str, b: &str) -> usize {
+fn edit_distance(a: &str, b: &str) -> usize {
     let (a, b) = (a.as_bytes(), b.as_bytes());
     let mut before: Vec<usize> = Vec::new();
     let mut last: Vec<usize> = (0..=b.len()).collect();
@@ -186,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_misspelt_key_finds_the_one_that_is_meant() {
+    fn misspelt_key_suggests_the_intended_key() {
         #[rustfmt::skip]
         let table = [
             ("num.partition",             Some("num.partitions")),
@@ -204,10 +204,10 @@ mod tests {
 
     /// What [`nearest_broker_key`] leaves out before it compares changes no answer.
     #[test]
-    fn whatever_is_near_by_its_spelling_is_found() {
+    fn prefilter_agrees_with_exhaustive_search() {
         let plain = |name: &str| {
-            let limit = limit(name);
-            let near = broker_keys().map(|key| (distance(name, key.name), key.name));
+            let limit = max_edit_distance(name);
+            let near = broker_keys().map(|key| (edit_distance(name, key.name), key.name));
             near.filter(|(distance, _)| *distance <= limit).min().map(|(_, name)| name)
         };
         let mut found = 0;
@@ -234,8 +234,8 @@ mod tests {
     /// Each comparison of two spellings costs microseconds, and all keys with each of a file that
     /// is another program's would cost the start half a second.
     #[test]
-    fn few_known_keys_are_compared_with_one_that_nobody_knows() {
-        let compared = |name: &str| candidates(name, limit(name)).count();
+    fn prefilter_leaves_few_candidates_for_unrelated_names() {
+        let compared = |name: &str| candidates(name, max_edit_distance(name)).count();
         let foreign = (0..400).map(|at| format!("some.other.{}.setting.{at}", at * 31 % 17));
         let most = foreign.map(|name| compared(&name)).max();
         assert!(most < Some(4), "{most:?}");

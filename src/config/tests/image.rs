@@ -6,13 +6,13 @@ use crate::env::Files;
 
 type Pairs<'a> = &'a [(&'a str, &'a str)];
 
-fn start(variables: Pairs<'_>, files: Pairs<'_>) -> Result<(BrokerConfig, ConfigWarnings), ConfigError> {
+fn load_in_image(variables: Pairs<'_>, files: Pairs<'_>) -> Result<(BrokerConfig, ConfigWarnings), ConfigError> {
     let sources = environment(&[variables, &[("OTTLA_IMAGE", "1")]].concat());
     load(&StartupSources { files: Files::with_contents(files), ..sources })
 }
 
 #[test]
-fn data_is_kept_where_it_is_or_else_where_a_volume_is_mounted() {
+fn data_dir_prefers_existing_data_then_a_mounted_volume() {
     #[rustfmt::skip]
     let table = [
         // mounted          has a node                  chosen                      warnings
@@ -27,28 +27,28 @@ fn data_is_kept_where_it_is_or_else_where_a_volume_is_mounted() {
     for (mount, node, chosen, warnings) in table {
         let (mounts, identity) = (format!("disk {mount} ext4"), format!("{node}/meta.properties"));
         let (config, notices) =
-            start(&[], &[("/proc/self/mounts", &mounts), (&identity, "")]).unwrap();
+            load_in_image(&[], &[("/proc/self/mounts", &mounts), (&identity, "")]).unwrap();
         assert_eq!(config.log.directories(), [chosen], "{mount} {node}");
         assert_eq!(notices.container.len(), warnings, "{mount} {node}");
     }
 }
 
 #[test]
-fn between_two_nodes_only_the_operator_chooses() {
+fn two_formatted_directories_require_an_explicit_choice() {
     let files =
         [("/var/lib/kafka/data/meta.properties", ""), ("/bitnami/kafka/data/meta.properties", "")];
-    let error = start(&[], &files).unwrap_err().to_string();
+    let error = load_in_image(&[], &files).unwrap_err().to_string();
     assert!(error.contains("/var/lib/kafka/data, /bitnami/kafka/data"), "{error}");
-    let (config, _) = start(&[("KAFKA_LOG_DIRS", "/bitnami/kafka/data")], &files).unwrap();
+    let (config, _) = load_in_image(&[("KAFKA_LOG_DIRS", "/bitnami/kafka/data")], &files).unwrap();
     assert_eq!(config.log.directories(), ["/bitnami/kafka/data"]);
 }
 
 #[test]
 fn a_cluster_id_is_for_a_new_directory_only() {
     let variables = [("KAFKA_KRAFT_CLUSTER_ID", "new")];
-    assert_eq!(start(&variables, &[]).unwrap().0.ottla.cluster_id.as_deref(), Some("new"));
+    assert_eq!(load_in_image(&variables, &[]).unwrap().0.ottla.cluster_id.as_deref(), Some("new"));
     let formatted = [("/var/lib/kafka/data/meta.properties", "cluster.id=old")];
-    let (config, notices) = start(&variables, &formatted).unwrap();
+    let (config, notices) = load_in_image(&variables, &formatted).unwrap();
     assert_eq!((config.ottla.cluster_id, notices.container.len()), (None, 1));
 }
 
@@ -63,7 +63,7 @@ fn a_host_is_chosen_per_client_only_where_none_is_advertised() {
         ("KAFKA_ADVERTISED_LISTENERS",     "PLAINTEXT://kafka:9092,",  false),
     ];
     for (name, value, is_open) in table {
-        let (config, _) = start(&[(name, value)], &[]).unwrap();
+        let (config, _) = load_in_image(&[(name, value)], &[]).unwrap();
         assert!(config.ottla.advertise_per_client);
         assert_eq!(config.listeners.advertises_no_host("PLAINTEXT"), is_open, "{name}={value}");
     }
@@ -71,7 +71,7 @@ fn a_host_is_chosen_per_client_only_where_none_is_advertised() {
 }
 
 #[test]
-fn variables_of_other_images_and_of_kubernetes_stop_no_start() {
+fn variables_of_other_images_and_kubernetes_do_not_fail_startup() {
     let variables = [
         ("KAFKA_ZOOKEEPER_CONNECT", "localhost:2181"),
         ("KAFKA_ENABLE_KRAFT", "yes"),
@@ -83,20 +83,20 @@ fn variables_of_other_images_and_of_kubernetes_stop_no_start() {
         ("OTTLA_SERVICE_HOST", "192.0.2.1"),
         ("OTTLA_HTTP_PORT", "tcp://192.0.2.1:9664"),
     ];
-    let (_, notices) = start(&variables, &[]).unwrap();
-    let named: Vec<_> = notices.without_effect.into_values().flatten().collect();
+    let (_, notices) = load_in_image(&variables, &[]).unwrap();
+    let named: Vec<_> = notices.no_effect.into_values().flatten().collect();
     assert_eq!(named, ["enable.kraft", "zookeeper.connect"]);
     assert_eq!(notices.unknown, []);
 }
 
 #[test]
-fn printed_settings_read_back_as_they_were() {
+fn printed_settings_round_trip() {
     let variables = [
         ("KAFKA_BROKER_RACK", "a\\b\nnode.id=9 é\r#😀"),
         ("KAFKA_SSL_KEYSTORE_FILENAME", "kafka.p12"),
         ("KAFKA_SSL_KEY_CREDENTIALS", "key"),
     ];
-    let (config, _) = start(&variables, &[("/etc/kafka/secrets/key", "secret\r\n")]).unwrap();
+    let (config, _) = load_in_image(&variables, &[("/etc/kafka/secrets/key", "secret\r\n")]).unwrap();
     let text = config.static_properties();
     assert!(text.contains("\nssl.key.password=secret\n"), "{text}");
     assert!(text.contains("\nssl.keystore.location=/etc/kafka/secrets/kafka.p12\n"), "{text}");
@@ -106,23 +106,23 @@ fn printed_settings_read_back_as_they_were() {
 }
 
 #[test]
-fn the_quotes_that_an_env_file_keeps_are_no_part_of_a_value() {
+fn quotes_from_an_env_file_are_stripped() {
     let variables =
         [("KAFKA_LOG_DIRS", "\"/data\" "), ("CLUSTER_ID", "'id'"), ("KAFKA_NODE_ID", "\"\"")];
-    let (config, _) = start(&variables, &[]).unwrap();
+    let (config, _) = load_in_image(&variables, &[]).unwrap();
     assert_eq!(config.log.directories(), ["/data"]);
     assert_eq!((config.ottla.cluster_id.as_deref(), config.node.node_id), (Some("id"), 1));
 }
 
 #[test]
-fn an_authorizer_stops_the_start_unless_it_would_allow_everything() {
+fn authorizer_fails_startup_unless_it_would_allow_everything() {
     let with = |class: &str, is_open: &str| {
         let open = ("KAFKA_ALLOW_EVERYONE_IF_NO_ACL_FOUND", is_open);
-        start(&[("KAFKA_AUTHORIZER_CLASS_NAME", class), open], &[])
+        load_in_image(&[("KAFKA_AUTHORIZER_CLASS_NAME", class), open], &[])
     };
     let standard = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let (_, notices) = with(standard, "true").unwrap();
-    let named: Vec<_> = notices.without_effect.into_values().flatten().collect();
+    let named: Vec<_> = notices.no_effect.into_values().flatten().collect();
     assert_eq!(named, ["allow.everyone.if.no.acl.found", "authorizer.class.name"]);
     for (class, is_open) in [(standard, "false"), (standard, ""), ("com.example.Own", "true")] {
         let error = with(class, is_open).unwrap_err().to_string();
@@ -135,13 +135,13 @@ fn the_advertised_port_is_listened_on_for_confluent_but_not_for_bitnami() {
     for (name, port) in
         [("KAFKA_ADVERTISED_LISTENERS", 29092), ("KAFKA_CFG_ADVERTISED_LISTENERS", 9092)]
     {
-        let (config, _) = start(&[(name, "PLAINTEXT://localhost:29092")], &[]).unwrap();
+        let (config, _) = load_in_image(&[(name, "PLAINTEXT://localhost:29092")], &[]).unwrap();
         assert_eq!(config.listeners.client[0].port, port, "{name}");
     }
 }
 
 #[test]
-fn the_default_controller_listener_makes_way_for_the_client_port() {
+fn default_controller_listener_avoids_the_client_port() {
     let sources = StartupSources { port: Some(9093), ..environment(&[("OTTLA_IMAGE", "1")]) };
     assert_eq!(load(&sources).unwrap().0.listeners.client[0].port, 9093);
 }

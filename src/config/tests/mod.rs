@@ -8,30 +8,30 @@ mod values;
 
 use std::collections::BTreeMap;
 
-use super::key::Honour;
+use super::key::KeySupport;
 use super::*;
 
-fn table(text: &str) -> impl Iterator<Item = Vec<&str>> {
+fn parse_tsv(text: &str) -> impl Iterator<Item = Vec<&str>> {
     text.lines().filter(|line| !line.starts_with('#')).map(|line| line.split('\t').collect())
 }
 
 /// Kafka's tables print a list as `[a, b]`, a missing default as `(none)`.
-fn default_of(key: &ConfigKey) -> String {
-    match (key.fallback, key.config_type) {
-        (Fallback::Required, _) => "(none)".to_owned(),
-        (Fallback::Null, _) => "null".to_owned(),
-        (Fallback::Is(text), ConfigType::List) => format!("[{}]", text.replace(',', ", ")),
-        (Fallback::Is(text), _) => text.to_owned(),
+fn format_default(key: &ConfigKey) -> String {
+    match (key.default, key.config_type) {
+        (DefaultValue::Required, _) => "(none)".to_owned(),
+        (DefaultValue::Null, _) => "null".to_owned(),
+        (DefaultValue::Text(text), ConfigType::List) => format!("[{}]", text.replace(',', ", ")),
+        (DefaultValue::Text(text), _) => text.to_owned(),
     }
 }
 
-fn row_of(key: &ConfigKey) -> (String, String, String, bool) {
+fn key_columns(key: &ConfigKey) -> (String, String, String, bool) {
     let kind = format!("{:?}", key.config_type).to_uppercase();
-    (key.name.to_owned(), kind, default_of(key), key.internal)
+    (key.name.to_owned(), kind, format_default(key), key.is_internal)
 }
 
 /// The values allowed, as Kafka's tables print them.
-fn valid_of(key: &ConfigKey) -> String {
+fn format_validator(key: &ConfigKey) -> String {
     match key.validator {
         Validator::Any | Validator::ThrottledReplicas | Validator::ShareOffsetReset | Validator::NotEmptyList => {
             String::new()
@@ -49,7 +49,7 @@ fn valid_of(key: &ConfigKey) -> String {
 }
 
 #[test]
-fn broker_keys_are_those_of_kafka_with_type_default_dynamic_mode_and_values() {
+fn broker_keys_match_kafka_in_type_default_update_mode_and_validator() {
     let mode = |key: &ConfigKey| match key.update_mode {
         UpdateMode::ReadOnly => "",
         UpdateMode::PerBroker => "per-broker",
@@ -57,9 +57,9 @@ fn broker_keys_are_those_of_kafka_with_type_default_dynamic_mode_and_values() {
     };
     let is_throttle = |key: &ConfigKey| known::THROTTLE_KEYS.contains(&key.name);
     let own = broker_keys().filter(|key| !key.name.starts_with("ottla.") && !is_throttle(key));
-    let mut own: Vec<_> = own.map(|key| (row_of(key), mode(key), valid_of(key))).collect();
+    let mut own: Vec<_> = own.map(|key| (key_columns(key), mode(key), format_validator(key))).collect();
     own.sort();
-    let kafka: Vec<_> = table(include_str!("../fixtures/broker-keys.tsv"))
+    let kafka: Vec<_> = parse_tsv(include_str!("../fixtures/broker-keys.tsv"))
         .map(|f| {
             let row = (f[0].to_owned(), f[1].to_owned(), f[2].to_owned(), f[3] == "internal");
             // Of what is written in a file neither can be told: there is no null in it, and an empty
@@ -75,10 +75,10 @@ fn broker_keys_are_those_of_kafka_with_type_default_dynamic_mode_and_values() {
 }
 
 #[test]
-fn topic_keys_are_those_of_kafka_with_type_default_and_first_synonym() {
+fn topic_keys_match_kafka_in_type_default_and_first_synonym() {
     let own: Vec<_> =
-        TopicConfig::KEYS.iter().map(|key| (row_of(key), key.broker.unwrap_or(""))).collect();
-    let kafka: Vec<_> = table(include_str!("../fixtures/topic-keys.tsv"))
+        TopicConfig::KEYS.iter().map(|key| (key_columns(key), key.broker_synonym.unwrap_or(""))).collect();
+    let kafka: Vec<_> = parse_tsv(include_str!("../fixtures/topic-keys.tsv"))
         .map(|f| {
             let first = f[4].split(',').next().unwrap();
             ((f[0].to_owned(), f[1].to_owned(), f[2].to_owned(), f[3] == "internal"), first)
@@ -88,24 +88,24 @@ fn topic_keys_are_those_of_kafka_with_type_default_and_first_synonym() {
 }
 
 #[test]
-fn group_keys_are_those_of_kafka_with_type_default_and_synonym() {
+fn group_keys_match_kafka_in_type_default_and_synonym() {
     let own: Vec<_> =
-        group::KEYS.iter().map(|key| (row_of(key), key.broker.unwrap_or(""))).collect();
-    let kafka: Vec<_> = table(include_str!("../fixtures/group-keys.tsv"))
+        group::KEYS.iter().map(|key| (key_columns(key), key.broker_synonym.unwrap_or(""))).collect();
+    let kafka: Vec<_> = parse_tsv(include_str!("../fixtures/group-keys.tsv"))
         .map(|f| ((f[0].to_owned(), f[1].to_owned(), f[2].to_owned(), f[3] == "internal"), f[4]))
         .collect();
     assert_eq!(own, kafka);
-    for broker in group::KEYS.iter().filter_map(|key| key.broker) {
+    for broker in group::KEYS.iter().filter_map(|key| key.broker_synonym) {
         assert!(broker_key(broker).is_some(), "{broker}");
     }
 }
 
 #[test]
-fn every_key_has_a_doc_and_a_default_that_it_allows() {
+fn every_key_has_documentation_and_a_valid_default() {
     for key in broker_keys().chain(TopicConfig::KEYS).chain(group::KEYS) {
         assert!(!key.doc.trim().is_empty(), "{}", key.name);
         if let Some(text) = key.default_text()
-            && !matches!(key.honour, Honour::Refused(_))
+            && !matches!(key.support, KeySupport::Refused(_))
         {
             assert!(key.parse(text).is_ok(), "{}: {:?}", key.name, key.parse(text));
         }
@@ -113,7 +113,7 @@ fn every_key_has_a_doc_and_a_default_that_it_allows() {
 }
 
 /// The node that the answers were recorded from.
-fn recorded_node() -> BrokerConfig {
+fn fixture_config() -> BrokerConfig {
     let file =
         ("server.properties".to_owned(), include_str!("../fixtures/server.properties").into());
     let sources = StartupSources { file: Some(file), ..StartupSources::default() };
@@ -137,7 +137,7 @@ fn recorded_node() -> BrokerConfig {
     config
 }
 
-fn line_of(row: &ConfigEntry) -> String {
+fn format_entry(row: &ConfigEntry) -> String {
     let source = |source: ConfigSource| match source {
         ConfigSource::DynamicTopic => "DYNAMIC_TOPIC_CONFIG",
         ConfigSource::DynamicBroker => "DYNAMIC_BROKER_CONFIG",
@@ -166,7 +166,7 @@ fn line_of(row: &ConfigEntry) -> String {
 }
 
 #[test]
-fn a_topic_is_described_as_by_kafka() {
+fn topic_description_matches_kafka() {
     let pairs = [
         ("retention.ms", " 5 "),
         ("cleanup.policy", " compact , delete "),
@@ -177,16 +177,16 @@ fn a_topic_is_described_as_by_kafka() {
         ("remote.log.copy.disable", "true"),
     ];
     let overrides = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-    let rows = recorded_node().describe_topic(&overrides, &[]);
-    let own: Vec<_> = rows.iter().map(line_of).collect();
-    let kafka: Vec<_> = table(include_str!("../fixtures/describe-topic.tsv"))
+    let rows = fixture_config().describe_topic(&overrides, &[]);
+    let own: Vec<_> = rows.iter().map(format_entry).collect();
+    let kafka: Vec<_> = parse_tsv(include_str!("../fixtures/describe-topic.tsv"))
         .map(|fields| fields.join("\t"))
         .collect();
     assert_eq!(own, kafka);
 }
 
 #[test]
-fn a_group_is_described_as_by_kafka() {
+fn group_description_matches_kafka() {
     let values = |pairs: &[(&str, &str)]| -> ConfigMap {
         pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
     };
@@ -203,21 +203,21 @@ fn a_group_is_described_as_by_kafka() {
         ("share.renew.acknowledge.enable", "FALSE"),
         ("streams.acceptable.recovery.lag", "5"),
     ]);
-    let (config, refused) = recorded_node().with_dynamic(&cluster, &ConfigMap::new());
+    let (config, refused) = fixture_config().with_dynamic(&cluster, &ConfigMap::new());
     assert_eq!(refused, []);
-    let mut lines: Vec<_> = config.describe_group(&own, &[]).iter().map(line_of).collect();
+    let mut lines: Vec<_> = config.describe_group(&own, &[]).iter().map(format_entry).collect();
     lines.sort();
-    let kafka: Vec<_> = table(include_str!("../fixtures/describe-group.tsv"))
+    let kafka: Vec<_> = parse_tsv(include_str!("../fixtures/describe-group.tsv"))
         .map(|fields| fields.join("\t"))
         .collect();
     assert_eq!(lines, kafka);
 }
 
 #[test]
-fn a_broker_is_described_as_by_kafka() {
-    let rows = recorded_node().describe_broker(&[]);
-    let own: BTreeMap<_, _> = rows.iter().map(|row| (row.name.as_str(), line_of(row))).collect();
-    let kafka: BTreeMap<_, _> = table(include_str!("../fixtures/describe-broker.tsv"))
+fn broker_description_matches_kafka() {
+    let rows = fixture_config().describe_broker(&[]);
+    let own: BTreeMap<_, _> = rows.iter().map(|row| (row.name.as_str(), format_entry(row))).collect();
+    let kafka: BTreeMap<_, _> = parse_tsv(include_str!("../fixtures/describe-broker.tsv"))
         .map(|fields| (fields[0], fields.join("\t")))
         .collect();
     for (name, line) in &own {
@@ -231,18 +231,18 @@ fn a_broker_is_described_as_by_kafka() {
 }
 
 #[test]
-fn the_default_of_all_brokers_is_described_as_by_kafka() {
-    let config = recorded_node();
+fn cluster_default_description_matches_kafka() {
+    let config = fixture_config();
     let own: Vec<_> =
-        describe_cluster_default(&config.layers.cluster, &[]).iter().map(line_of).collect();
-    let kafka: Vec<_> = table(include_str!("../fixtures/describe-default.tsv"))
+        describe_cluster_default(&config.layers.cluster, &[]).iter().map(format_entry).collect();
+    let kafka: Vec<_> = parse_tsv(include_str!("../fixtures/describe-default.tsv"))
         .map(|fields| fields.join("\t"))
         .collect();
     assert_eq!(own, kafka);
 }
 
 #[test]
-fn names_asked_for_filter_the_rows() {
+fn requested_names_filter_the_entries() {
     let config = BrokerConfig::default();
     let names = ["retention.ms", "no.such.key", "segment.bytes"];
     let rows = config.describe_topic(&ConfigMap::new(), &names);

@@ -5,20 +5,20 @@ use std::path::Path;
 use super::start::{environment, file};
 use crate::config::*;
 
-fn bytes(content: impl Into<Vec<u8>>) -> StartupSources {
+fn raw_file(content: impl Into<Vec<u8>>) -> StartupSources {
     StartupSources { file: Some(("server.properties".to_owned(), content.into())), ..StartupSources::default() }
 }
 
-fn utf16(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
+fn encode_utf16(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
     text.encode_utf16().flat_map(unit).collect()
 }
 
-fn put(sources: &StartupSources, path: &str, content: &str) {
+fn write_file(sources: &StartupSources, path: &str, content: &str) {
     sources.files.create_dir_all(Path::new(path).parent().unwrap()).unwrap();
     sources.files.write(path.as_ref(), content.as_bytes()).unwrap();
 }
 
-fn refusal(sources: &StartupSources) -> String {
+fn load_error(sources: &StartupSources) -> String {
     load(sources).expect_err("refused").to_string()
 }
 
@@ -31,11 +31,11 @@ fn a_file_means_the_same_in_every_encoding_and_with_every_line_end() {
         let marked = format!("\u{feff}{text}{end}");
         let mut contents = vec![text.chars().map(|c| c as u8).collect::<Vec<_>>()];
         for text in [format!("\u{feff}# first part{end}{marked}"), marked, text] {
-            contents.extend([utf16(&text, u16::to_le_bytes), utf16(&text, u16::to_be_bytes)]);
+            contents.extend([encode_utf16(&text, u16::to_le_bytes), encode_utf16(&text, u16::to_be_bytes)]);
             contents.push(text.into());
         }
         for content in contents {
-            let (config, notices) = load(&bytes(&*content)).unwrap();
+            let (config, notices) = load(&raw_file(&*content)).unwrap();
             assert_eq!(notices, ConfigWarnings::default(), "{content:?}");
             assert_eq!((config.node.node_id, config.topics.num_partitions), (7, 3));
             assert_eq!(config.log.directories(), ["/müll", "/b"]);
@@ -45,13 +45,13 @@ fn a_file_means_the_same_in_every_encoding_and_with_every_line_end() {
 
 #[test]
 fn one_byte_of_latin1_does_not_change_the_utf8_beside_it() {
-    let (config, _) = load(&bytes([b"# \xe4\n", "log.dirs=/müll".as_bytes()].concat())).unwrap();
+    let (config, _) = load(&raw_file([b"# \xe4\n", "log.dirs=/müll".as_bytes()].concat())).unwrap();
     assert_eq!(config.log.directories(), ["/müll"]);
 }
 
 #[test]
-fn a_file_that_is_not_in_one_encoding_is_refused() {
-    let wide = utf16("\u{feff}node.id=7\n", u16::to_le_bytes);
+fn mixed_or_unsupported_encodings_are_rejected() {
+    let wide = encode_utf16("\u{feff}node.id=7\n", u16::to_le_bytes);
     let table = [
         ([b"log.dirs=/a\n", &wide[2..]].concat(), "only a part of it is in UTF-16"),
         ([&wide[..], b"log.dirs=/a\n"].concat(), "goes on in another encoding"),
@@ -61,13 +61,13 @@ fn a_file_that_is_not_in_one_encoding_is_refused() {
         (b"PK\x03\x04\0\0".to_vec(), "not text"),
     ];
     for (content, reason) in table {
-        let refusal = refusal(&bytes(content));
+        let refusal = load_error(&raw_file(content));
         assert!(refusal.contains(reason), "{refusal}");
     }
 }
 
 #[test]
-fn no_empty_variable_stops_a_start() {
+fn empty_variables_never_fail_startup() {
     let names = broker_keys().map(|key| format!("KAFKA_{}", key.name.replace('.', "_")));
     for name in names.map(|name| name.to_uppercase()).chain(["CLUSTER_ID".to_owned()]) {
         load(&environment(&[(&name, "")])).unwrap_or_else(|error| panic!("{name}: {error}"));
@@ -80,7 +80,7 @@ fn no_empty_variable_stops_a_start() {
 }
 
 #[test]
-fn bitnami_s_variables_count_where_no_plain_one_is_set() {
+fn bitnami_variables_apply_unless_the_plain_form_is_set() {
     let variables =
         [("KAFKA_NODE_ID", "2"), ("KAFKA_CFG_NODE_ID", "7"), ("KAFKA_CFG_NUM_PARTITIONS", "3")];
     let (config, _) = load(&environment(&variables)).unwrap();
@@ -88,7 +88,7 @@ fn bitnami_s_variables_count_where_no_plain_one_is_set() {
 }
 
 #[test]
-fn listeners_follow_the_advertised_variable_unless_something_says_where_to_listen() {
+fn listeners_derive_from_the_advertised_variable_unless_configured() {
     let advertised = [("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://[::1]:7, CONTROLLER://c:8")];
     let table = [
         (file(""), "PLAINTEXT://0.0.0.0:7,CONTROLLER://0.0.0.0:8"),
@@ -114,13 +114,13 @@ fn with_providers(settings: &str) -> StartupSources {
     ));
     let variables = [("MY_ZONE", "z"), ("MY_LOOP", "${env:MY_LOOP}"), ("NOT_MY_ZONE", "x")];
     sources.variables = environment(&variables).variables;
-    put(&sources, "/secrets/rack", "from-dir\n");
-    put(&sources, "/etc/other", "\u{feff}rack=old\r\nrack=from-file\r\n");
+    write_file(&sources, "/secrets/rack", "from-dir\n");
+    write_file(&sources, "/etc/other", "\u{feff}rack=old\r\nrack=from-file\r\n");
     sources
 }
 
 #[test]
-fn providers_fill_in_variables() {
+fn providers_resolve_variables() {
     let table = [
         ("a-${env:MY_ZONE}-${env::MY_ZONE}", "a-z-z"),
         ("${file:/etc/other:rack}", "from-file"),
@@ -132,12 +132,12 @@ fn providers_fill_in_variables() {
         let (config, notices) = load(&with_providers(&format!("broker.rack={written}"))).unwrap();
         assert_eq!((config.node.rack.as_deref(), notices), (Some(rack), ConfigWarnings::default()));
     }
-    assert!(refusal(&with_providers("a=${file:/gone:b}")).contains("from file /gone"));
-    assert!(refusal(&with_providers("a=${env:path:b}")).contains("Path is not supported"));
+    assert!(load_error(&with_providers("a=${file:/gone:b}")).contains("from file /gone"));
+    assert!(load_error(&with_providers("a=${env:path:b}")).contains("Path is not supported"));
 }
 
 #[test]
-fn a_variable_that_is_missing_or_forbidden_is_named_and_never_becomes_a_directory() {
+fn unresolved_variable_is_reported_and_rejected_in_a_log_dir() {
     for written in [
         "${env:MY_DISK}",
         "${env:NOT_MY_ZONE}",
@@ -150,20 +150,20 @@ fn a_variable_that_is_missing_or_forbidden_is_named_and_never_becomes_a_director
         let (config, notices) = load(&with_providers(&format!("broker.rack={written}"))).unwrap();
         assert_eq!(config.node.rack.as_deref(), Some(written));
         assert_eq!(notices.unresolved, ["broker.rack"]);
-        assert!(refusal(&with_providers(&format!("log.dirs=/{written}"))).contains(written));
+        assert!(load_error(&with_providers(&format!("log.dirs=/{written}"))).contains(written));
     }
 }
 
 #[test]
-fn a_node_stays_on_the_data_that_a_misread_setting_gave_it() {
+fn node_keeps_data_created_under_legacy_parsing() {
     let bitnami = [("KAFKA_CFG_NODE_ID", "0"), ("KAFKA_CFG_CONTROLLER_QUORUM_VOTERS", "0@h:1")];
     let variables = environment(&bitnami).variables;
     let table = [
-        (bytes(*b"log.dirs=/m\xfcll"), ("/m\u{fffd}ll", 1), ("/müll", 1)),
-        (bytes("log.dirs=/\\uD83D\\uDE00"), ("/uD83DuDE00", 1), ("/\u{1f600}", 1)),
-        (bytes("\u{feff}log.dirs=/a\nlog.dir=/b"), ("/b", 1), ("/a", 1)),
-        (bytes("\u{feff}log.dirs=/a\nlog.dir=/b\ncordoned.log.dirs=/a"), ("/b", 1), ("/a", 1)),
-        (bytes("log.dirs=/a\n# id\rnode.id=7\r"), ("/a", 1), ("/a", 7)),
+        (raw_file(*b"log.dirs=/m\xfcll"), ("/m\u{fffd}ll", 1), ("/müll", 1)),
+        (raw_file("log.dirs=/\\uD83D\\uDE00"), ("/uD83DuDE00", 1), ("/\u{1f600}", 1)),
+        (raw_file("\u{feff}log.dirs=/a\nlog.dir=/b"), ("/b", 1), ("/a", 1)),
+        (raw_file("\u{feff}log.dirs=/a\nlog.dir=/b\ncordoned.log.dirs=/a"), ("/b", 1), ("/a", 1)),
+        (raw_file("log.dirs=/a\n# id\rnode.id=7\r"), ("/a", 1), ("/a", 7)),
         (with_providers("log.dirs=/${env:MY_ZONE}"), ("/${env:MY_ZONE}", 1), ("/z", 1)),
         (StartupSources { variables, ..file("log.dirs=/a") }, ("/a", 1), ("/a", 0)),
     ];
@@ -171,32 +171,32 @@ fn a_node_stays_on_the_data_that_a_misread_setting_gave_it() {
         for (existing, expected) in [(None, meant), (Some(misread), misread), (Some(meant), meant)]
         {
             if let Some((dir, id)) = existing {
-                put(&sources, &format!("{dir}/meta.properties"), &format!("node.id={id}"));
-                put(&sources, &format!("{dir}/{METADATA_DIR_NAME}/log"), "");
+                write_file(&sources, &format!("{dir}/meta.properties"), &format!("node.id={id}"));
+                write_file(&sources, &format!("{dir}/{METADATA_DIR_NAME}/log"), "");
             }
             let (config, notices) = load(&sources).unwrap();
             assert_eq!((&*config.log.directories()[0], config.node.node_id), expected);
-            assert_eq!(notices.overruled.is_empty(), expected == meant);
+            assert_eq!(notices.legacy_overrides.is_empty(), expected == meant);
         }
     }
 }
 
 #[test]
-fn a_node_with_a_new_disk_or_a_wrong_id_is_not_left_for_another_one() {
+fn new_disk_or_wrong_id_does_not_switch_to_the_legacy_directory() {
     for (dirs, id) in [("/own,/new", "1"), ("/own", "2")] {
         let variables =
             environment(&[("KAFKA_CFG_LOG_DIRS", dirs), ("KAFKA_CFG_NODE_ID", id)]).variables;
         let sources = StartupSources { variables, ..file("log.dirs=/other") };
         for dir in ["/own", "/other"] {
-            put(&sources, &format!("{dir}/meta.properties"), "node.id=1");
-            put(&sources, &format!("{dir}/{METADATA_DIR_NAME}/log"), "");
+            write_file(&sources, &format!("{dir}/meta.properties"), "node.id=1");
+            write_file(&sources, &format!("{dir}/{METADATA_DIR_NAME}/log"), "");
         }
         assert_eq!(load(&sources).unwrap().0.log.directories().join(","), dirs);
     }
 }
 
 #[test]
-fn a_value_that_no_broker_can_run_with_is_refused_by_its_name() {
+fn unusable_value_is_rejected_with_its_key_name() {
     let long = "x".repeat(32_768);
     for (name, value) in [
         ("connections.max.idle.ms", "0"),
@@ -213,6 +213,6 @@ fn a_value_that_no_broker_can_run_with_is_refused_by_its_name() {
         ("ottla.cluster.id", &long),
         ("advertised.listeners", &format!("PLAINTEXT://{long}:1")),
     ] {
-        assert!(refusal(&file(&format!("{name}={value}"))).contains(name), "{name}");
+        assert!(load_error(&file(&format!("{name}={value}"))).contains(name), "{name}");
     }
 }

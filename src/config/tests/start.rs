@@ -66,7 +66,7 @@ fn the_environment_of_testcontainers_starts_a_node() {
 }
 
 #[test]
-fn a_controllers_listener_is_told_as_advertised() {
+fn controller_listener_uses_its_advertised_address() {
     let file = file(
         "process.roles=broker,controller;controller.listener.names=CONTROLLER,SECOND;node.id=1;\
          controller.quorum.voters=1@localhost:9093;\
@@ -82,7 +82,7 @@ fn a_controllers_listener_is_told_as_advertised() {
 }
 
 #[test]
-fn each_source_stands_over_the_one_before() {
+fn each_source_overrides_the_previous_one() {
     let mut sources = file("num.partitions=1;default.replication.factor=1;log.dirs=/a");
     sources.variables = vec![
         ("KAFKA_NUM_PARTITIONS".to_owned(), "2".to_owned()),
@@ -95,13 +95,13 @@ fn each_source_stands_over_the_one_before() {
 }
 
 #[test]
-fn a_log_directory_named_twice_is_one() {
+fn duplicate_log_directories_are_merged() {
     let (config, _) = load(&file("log.dirs=/a,/b,/a")).unwrap();
     assert_eq!(config.log.directories(), ["/a", "/b"]);
 }
 
 #[test]
-fn what_changes_nothing_is_named_once() {
+fn ineffective_and_unknown_keys_are_reported_once() {
     let (_, notices) =
         load(&file("num.io.threads=4;ssl.protocol=TLSv1.3;num.partition=3;my.own=1;super.users=a"))
             .unwrap();
@@ -110,13 +110,13 @@ fn what_changes_nothing_is_named_once() {
         ("Security is not built yet", "ssl.protocol"),
         ("Ottla loads no Java plug-ins", "super.users"),
     ];
-    assert_eq!(notices.without_effect, reasons.map(|(why, name)| (why, vec![name.into()])).into());
+    assert_eq!(notices.no_effect, reasons.map(|(why, name)| (why, vec![name.into()])).into());
     let unknown = [("my.own", None), ("num.partition", Some("num.partitions"))];
     assert_eq!(notices.unknown, unknown.map(|(name, near)| (name.to_owned(), near)));
 }
 
 #[test]
-fn node_id_and_broker_id_are_two_names_for_one() {
+fn node_id_and_broker_id_are_aliases() {
     let id = |text| load(&file(text)).map(|(config, _)| config.node.node_id);
     assert_eq!(id("broker.id=3"), Ok(3));
     assert_eq!(id("node.id=3"), Ok(3));
@@ -124,7 +124,7 @@ fn node_id_and_broker_id_are_two_names_for_one() {
 }
 
 #[test]
-fn another_port_moves_listener_and_advertised_address_together() {
+fn port_flag_changes_listener_and_advertised_address_together() {
     #[rustfmt::skip]
     let table = [
         // listeners                              advertised                bound                      told
@@ -148,7 +148,7 @@ fn another_port_moves_listener_and_advertised_address_together() {
 }
 
 #[test]
-fn listeners_are_judged_as_by_kafka() {
+fn listener_validation_matches_kafka() {
     let map = "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,A:PLAINTEXT,B:PLAINTEXT,\
                CONTROLLER:PLAINTEXT";
     #[rustfmt::skip]

@@ -6,12 +6,12 @@ const OK: &str = "ok";
 
 type Pairs<'a> = &'a [(&'a str, &'a str)];
 
-fn text(result: Result<(), ConfigError>) -> String {
+fn message(result: Result<(), ConfigError>) -> String {
     result.map_or_else(|error| error.to_string(), |()| OK.to_owned())
 }
 
 #[test]
-fn a_topic_value_is_judged_as_by_kafka() {
+fn topic_value_validation_matches_kafka() {
     let throttled = "leader.replication.throttled.replicas must be the literal '*' or a list of \
                      replicas in the following format: \
                      [partitionId]:[brokerId],[partitionId]:[brokerId],...";
@@ -60,15 +60,15 @@ fn a_topic_value_is_judged_as_by_kafka() {
             None if reason == OK => OK.to_owned(),
             None => format!("Invalid value {value} for configuration {name}: {reason}"),
         };
-        assert_eq!(text(topic::validate(name, value)), answer, "{name}={value}");
+        assert_eq!(message(topic::validate(name, value)), answer, "{name}={value}");
     }
     let name = "leader.replication.throttled.replicas";
     let answer = format!("Invalid value [1:2, *] for configuration {name}: {throttled}");
-    assert_eq!(text(topic::validate(name, "1:2,*")), answer);
+    assert_eq!(message(topic::validate(name, "1:2,*")), answer);
 }
 
 #[test]
-fn topic_values_that_exclude_each_other_are_refused() {
+fn conflicting_topic_values_are_rejected() {
     #[rustfmt::skip]
     let table: [(Pairs, &str); 3] = [
         (&[("min.compaction.lag.ms", "10"), ("max.compaction.lag.ms", "5")],
@@ -80,12 +80,12 @@ fn topic_values_that_exclude_each_other_are_refused() {
     ];
     for (values, answer) in table {
         let result = TopicConfig::default().with_overrides(values.iter().copied());
-        assert_eq!(text(result.map(|_| ())), answer, "{values:?}");
+        assert_eq!(message(result.map(|_| ())), answer, "{values:?}");
     }
 }
 
 #[test]
-fn dynamic_broker_values_are_judged_as_by_kafka() {
+fn dynamic_broker_value_validation_matches_kafka() {
     use DynamicScope::{Broker, Cluster};
     let security = "These security configs can be dynamically updated only per-listener using \
                     the listener prefix: [ssl.keystore.type]";
@@ -124,12 +124,12 @@ fn dynamic_broker_values_are_judged_as_by_kafka() {
     for (level, values, answer) in table {
         let map = values.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned())).collect();
         let result = BrokerConfig::default().check_dynamic(level, &map);
-        assert_eq!(text(result), answer, "{level:?} {values:?}");
+        assert_eq!(message(result), answer, "{level:?} {values:?}");
     }
 }
 
 #[test]
-fn dynamic_values_stand_over_static_ones_own_over_those_for_all() {
+fn precedence_is_per_broker_then_cluster_then_static() {
     let statics = |text: &str| {
         let file = Some(("p".to_owned(), text.into()));
         load(&StartupSources { file, ..StartupSources::default() }).unwrap().0
@@ -156,7 +156,7 @@ fn dynamic_values_stand_over_static_ones_own_over_those_for_all() {
 }
 
 #[test]
-fn values_of_a_group_are_judged_as_by_kafka() {
+fn group_value_validation_matches_kafka() {
     let offset = "Invalid value x for configuration share.auto.offset.reset: Invalid value `x` for \
                   configuration share.auto.offset.reset. The value must be either 'earliest', \
                   'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'.";
@@ -195,21 +195,21 @@ fn values_of_a_group_are_judged_as_by_kafka() {
     for (pairs, answer) in table {
         let values = pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         let got = BrokerConfig::default().check_group(&values.collect());
-        assert_eq!(text(got), *answer, "{pairs:?}");
+        assert_eq!(message(got), *answer, "{pairs:?}");
     }
 }
 
 #[test]
-fn the_session_of_a_group_outlasts_its_heartbeats() {
+fn group_session_timeout_must_exceed_the_heartbeat_interval() {
     // Only where the broker's bounds overlap can a value within them be too long.
-    let mut statics = Statics::default();
+    let mut statics = StaticConfig::default();
     let close = ["session.timeout.ms", "heartbeat.interval.ms"];
     for (name, value) in [("min.session.timeout.ms", "6000"), ("session.timeout.ms", "7000")] {
         for family in ["consumer", "share", "streams"] {
-            statics.set(format!("group.{family}.{name}"), value, ConfigOrigin::House);
+            statics.set(format!("group.{family}.{name}"), value, ConfigOrigin::OttlaDefault);
         }
     }
-    statics.fill_from_house();
+    statics.apply_ottla_defaults();
     let config = BrokerConfig::from_statics(statics).unwrap();
     for family in ["consumer", "share", "streams"] {
         let [session, heartbeat] = close.map(|name| format!("{family}.{name}"));
@@ -224,13 +224,13 @@ fn the_session_of_a_group_outlasts_its_heartbeats() {
         ];
         for (pairs, answer) in table {
             let values = pairs.iter().map(|(name, value)| ((*name).into(), (*value).into()));
-            assert_eq!(text(config.check_group(&values.collect())), answer, "{pairs:?}");
+            assert_eq!(message(config.check_group(&values.collect())), answer, "{pairs:?}");
         }
     }
 }
 
 #[test]
-fn the_broker_s_values_for_groups_must_fit_each_other() {
+fn broker_group_settings_must_be_consistent() {
     #[rustfmt::skip]
     let table = [
         ("group.consumer.session.timeout.ms",         "40000", "group.consumer.session.timeout.ms must be greater than or equal to group.consumer.min.session.timeout.ms"),
@@ -243,15 +243,15 @@ fn the_broker_s_values_for_groups_must_fit_each_other() {
         ("group.consumer.session.timeout.ms",         "60000", OK),
     ];
     for (name, value, answer) in table {
-        let mut statics = Statics::default();
-        statics.set(name, value, ConfigOrigin::House);
-        statics.fill_from_house();
-        assert_eq!(text(BrokerConfig::from_statics(statics).map(drop)), answer, "{name}={value}");
+        let mut statics = StaticConfig::default();
+        statics.set(name, value, ConfigOrigin::OttlaDefault);
+        statics.apply_ottla_defaults();
+        assert_eq!(message(BrokerConfig::from_statics(statics).map(drop)), answer, "{name}={value}");
     }
 }
 
 #[test]
-fn a_stored_value_of_brokers_that_does_not_fit_costs_itself_alone() {
+fn invalid_stored_broker_value_does_not_affect_the_others() {
     let values = |pairs: Pairs| -> ConfigMap {
         pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
     };
@@ -274,9 +274,9 @@ fn a_stored_value_of_brokers_that_does_not_fit_costs_itself_alone() {
         (&[big, ("log.retention.ms", "soon")], &[retention],        &["log.retention.ms"],             false),
         (&[big, retention, ("log.cleanup.policy", "zip")], &[],     &["log.cleanup.policy"],           true),
     ];
-    let mut statics = Statics::default();
-    statics.set("log.cleaner.threads", "4", ConfigOrigin::House);
-    statics.fill_from_house();
+    let mut statics = StaticConfig::default();
+    statics.set("log.cleaner.threads", "4", ConfigOrigin::OttlaDefault);
+    statics.apply_ottla_defaults();
     let fixed = BrokerConfig::from_statics(statics).unwrap();
     for (cluster, own, expected, keeps_all) in table {
         let (config, left) = fixed.with_dynamic(&values(cluster), &values(own));
@@ -301,7 +301,7 @@ fn lists_and_doubles_are_read_as_in_java() {
 }
 
 #[test]
-fn a_running_broker_refuses_the_changes_that_kafka_refuses() {
+fn running_broker_rejects_the_same_changes_as_kafka() {
     use DynamicScope::{Broker, Cluster};
     let (config, _) =
         load(&super::start::file("listeners=PLAINTEXT://:1,CONTROLLER://:2;log.retention.bytes=5"))
@@ -319,13 +319,13 @@ fn a_running_broker_refuses_the_changes_that_kafka_refuses() {
         (Broker, "listener.name.a.connections.max.reauth.ms", "1", None),
         (Cluster, "listener.name.a.plain.sasl.jaas.config", "x", Some("broker id must")),
     ] {
-        let answer = text(config.check_dynamic(level, &[(name.into(), value.into())].into()));
+        let answer = message(config.check_dynamic(level, &[(name.into(), value.into())].into()));
         assert!(reason.map_or(answer == OK, |it| answer.contains(it)), "{name}: {answer}");
     }
 }
 
 #[test]
-fn a_stored_limit_that_lets_nobody_in_is_left_out() {
+fn stored_connection_limit_of_zero_is_ignored() {
     let plain = BrokerConfig::default();
     for prefix in ["", "listener.name.plaintext."] {
         for key in ["max.connections", "max.connection.creation.rate"] {
