@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::bootstrap::{ELR_FEATURE, MIN_ISR};
 use super::cordon::{self, CORDONED_LOG_DIRS, supports_cordons};
 use super::create_topics::CONFIG_VALUE_BYTES_MAX;
-use super::error::{InvalidConfigError, ControllerError, InvalidRequestError, TooLarge};
-use super::machine::{Cx, Plan};
+use super::error::{InvalidConfigError, ControllerError, InvalidRequestError, SizeLimitError};
+use super::machine::{ControllerContext, ControllerResult};
 use super::names;
 use super::request::{
     AlterConfigsParams, ConfigEdit, ConfigEdits, AlterConfigResult, Recipient, ReplaceConfigsParams,
 };
-use super::world::Proposed;
+use super::world::ProposedConfigs;
 use crate::metadata::{ConfigResourceType, ConfigResource, Configs, Image};
 use crate::protocol::records::metadata::{ConfigRecord, MetadataRecord};
 
@@ -25,7 +25,7 @@ pub enum ConfigOperation {
 }
 
 impl ConfigOperation {
-    fn of(number: i8) -> Option<Self> {
+    fn from_number(number: i8) -> Option<Self> {
         Some(match number {
             0 => Self::Set,
             1 => Self::Delete,
@@ -45,17 +45,17 @@ impl ConfigOperation {
     }
 }
 
-pub(super) fn plan(image: &Image, ask: &AlterConfigsParams, cx: &Cx<'_>) -> Plan<Vec<AlterConfigResult>> {
-    let judge = |resource: &ConfigEdits| edits(image, resource, ask.recipient, cx);
+pub(super) fn plan(image: &Image, ask: &AlterConfigsParams, cx: &ControllerContext<'_>) -> ControllerResult<Vec<AlterConfigResult>> {
+    let judge = |resource: &ConfigEdits| incremental_records(image, resource, ask.recipient, cx);
     let key = |resource: &ConfigEdits| (resource.kind, resource.name.clone());
-    plan_each(&ask.resources, key, judge, ask.validate_only, cx)
+    plan_resources(&ask.resources, key, judge, ask.validate_only, cx)
 }
 
 pub(super) fn plan_replace(
     image: &Image,
     ask: &ReplaceConfigsParams,
-    cx: &Cx<'_>,
-) -> Plan<Vec<AlterConfigResult>> {
+    cx: &ControllerContext<'_>,
+) -> ControllerResult<Vec<AlterConfigResult>> {
     let edits_of = |resource: &super::request::NewConfigs| ConfigEdits {
         kind: resource.kind,
         name: resource.name.clone(),
@@ -66,18 +66,18 @@ pub(super) fn plan_replace(
             .collect(),
     };
     let resources: Vec<_> = ask.resources.iter().map(edits_of).collect();
-    let judge = |resource: &ConfigEdits| replacement(image, resource, ask.recipient, cx);
+    let judge = |resource: &ConfigEdits| replacement_records(image, resource, ask.recipient, cx);
     let key = |resource: &ConfigEdits| (resource.kind, resource.name.clone());
-    plan_each(&resources, key, judge, ask.validate_only, cx)
+    plan_resources(&resources, key, judge, ask.validate_only, cx)
 }
 
-fn plan_each(
+fn plan_resources(
     resources: &[ConfigEdits],
     key: impl Fn(&ConfigEdits) -> (i8, String),
     judge: impl Fn(&ConfigEdits) -> Result<Vec<MetadataRecord>, ControllerError>,
     validate_only: bool,
-    cx: &Cx<'_>,
-) -> Plan<Vec<AlterConfigResult>> {
+    cx: &ControllerContext<'_>,
+) -> ControllerResult<Vec<AlterConfigResult>> {
     let mut counts: BTreeMap<_, usize> = BTreeMap::new();
     for resource in resources {
         *counts.entry(key(resource)).or_default() += 1;
@@ -87,18 +87,18 @@ fn plan_each(
         name: resource.name.clone(),
         result: outcome,
     };
-    let mut plan = Plan::of(Vec::with_capacity(resources.len()));
+    let mut plan = ControllerResult::without_records(Vec::with_capacity(resources.len()));
     for resource in resources {
         let outcome = if counts[&key(resource)] > 1 {
             Err(InvalidRequestError::DuplicateResource.into())
         } else {
             judge(resource).map(|records| plan.records.extend(records))
         };
-        plan.answer.push(result(resource, outcome));
+        plan.response.push(result(resource, outcome));
     }
-    if !plan.fits(cx) {
-        let refused = |resource| result(resource, Err(TooLarge::Batch.into()));
-        return Plan::of(resources.iter().map(refused).collect());
+    if !plan.fits_in_batch(cx) {
+        let refused = |resource| result(resource, Err(SizeLimitError::Batch.into()));
+        return ControllerResult::without_records(resources.iter().map(refused).collect());
     }
     if validate_only {
         plan.records.clear();
@@ -106,37 +106,37 @@ fn plan_each(
     plan
 }
 
-fn edits(
+fn incremental_records(
     image: &Image,
     ask: &ConfigEdits,
     at: Recipient,
-    cx: &Cx<'_>,
+    cx: &ControllerContext<'_>,
 ) -> Result<Vec<MetadataRecord>, ControllerError> {
     let operations = ask.parse_operations()?;
-    let resource = resource(ask, at)?;
+    let resource = resolve_resource(ask, at)?;
     let own = image.configs(&resource).map(|own| (**own).clone()).unwrap_or_default();
-    let mut change = Change { own: own.clone(), ..Change::default() };
+    let mut change = ConfigDraft { overrides: own.clone(), ..ConfigDraft::default() };
     for (edit, operation) in ask.edits.iter().zip(operations) {
         change.apply(&resource, edit, operation, cx)?;
     }
     change.into_records(image, &resource, &own, at, cx)
 }
 
-fn replacement(
+fn replacement_records(
     image: &Image,
     ask: &ConfigEdits,
     at: Recipient,
-    cx: &Cx<'_>,
+    cx: &ControllerContext<'_>,
 ) -> Result<Vec<MetadataRecord>, ControllerError> {
     ask.parse_operations()?;
-    let resource = resource(ask, at)?;
+    let resource = resolve_resource(ask, at)?;
     let own = image.configs(&resource).map(|own| (**own).clone()).unwrap_or_default();
-    let mut change = Change::default();
+    let mut change = ConfigDraft::default();
     for edit in &ask.edits {
         change.apply(&resource, edit, ConfigOperation::Set, cx)?;
     }
-    let gone = own.keys().filter(|key| !change.own.contains_key(*key)).cloned();
-    change.deleted = gone.collect();
+    let gone = own.keys().filter(|key| !change.overrides.contains_key(*key)).cloned();
+    change.deleted_keys = gone.collect();
     change.into_records(image, &resource, &own, at, cx)
 }
 
@@ -152,7 +152,7 @@ impl ConfigEdits {
             if !keys.insert(edit.key.as_str()) {
                 return Err(InvalidRequestError::DuplicateKey);
             }
-            let operation = ConfigOperation::of(edit.operation);
+            let operation = ConfigOperation::from_number(edit.operation);
             operations.push(operation.ok_or(InvalidRequestError::UnknownOperation(edit.operation))?);
         }
         let is_null = |(edit, operation): &(&ConfigEdit, &ConfigOperation)| {
@@ -168,14 +168,14 @@ impl ConfigEdits {
 }
 
 /// The resource named, where that name can be altered at all.
-fn resource(ask: &ConfigEdits, at: Recipient) -> Result<ConfigResource, ControllerError> {
+fn resolve_resource(ask: &ConfigEdits, at: Recipient) -> Result<ConfigResource, ControllerError> {
     let (Recipient::Broker(at) | Recipient::Controller(at)) = at;
     let name = ask.name.as_str();
     let kind = ConfigResourceType::from_number(ask.kind).ok_or(InvalidRequestError::UnknownResource(ask.kind))?;
     match kind {
         ConfigResourceType::Broker if !name.is_empty() => match parse_node_id(name)? {
             received if received == at.0 => Ok(ConfigResource::broker(at)),
-            received => Err(InvalidRequestError::OtherBroker { expected: at, received }.into()),
+            received => Err(InvalidRequestError::UnexpectedBrokerId { expected: at, received }.into()),
         },
         // The broker that took the request has them, and is the only one that can change them.
         ConfigResourceType::BrokerLogger => Err(InvalidRequestError::UnknownResource(ask.kind).into()),
@@ -197,40 +197,40 @@ pub fn parse_node_id(name: &str) -> Result<i32, InvalidRequestError> {
 
 /// A resource's settings while the edits are applied.
 #[derive(Default)]
-struct Change {
-    own: Configs,
-    set: Vec<String>,
-    deleted: Vec<String>,
+struct ConfigDraft {
+    overrides: Configs,
+    set_keys: Vec<String>,
+    deleted_keys: Vec<String>,
 }
 
-impl Change {
+impl ConfigDraft {
     fn apply(
         &mut self,
         resource: &ConfigResource,
         edit: &ConfigEdit,
         operation: ConfigOperation,
-        cx: &Cx<'_>,
+        cx: &ControllerContext<'_>,
     ) -> Result<(), ControllerError> {
         let key = edit.key.clone();
         let Some(given) = edit.value.as_deref().filter(|_| operation != ConfigOperation::Delete) else {
-            self.own.remove(&key);
-            self.deleted.push(key);
+            self.overrides.remove(&key);
+            self.deleted_keys.push(key);
             return Ok(());
         };
         let value = match operation {
             ConfigOperation::Set | ConfigOperation::Delete => given.to_owned(),
             ConfigOperation::Append | ConfigOperation::Subtract => {
                 let default = cx.inputs.rules.list_default(resource.kind, &key);
-                let default = default.ok_or_else(|| not_a_list(resource, edit, operation))?;
-                let now = self.own.get(&key).unwrap_or(&default);
-                edited(now, given, operation)
+                let default = default.ok_or_else(|| not_a_list_error(resource, edit, operation))?;
+                let now = self.overrides.get(&key).unwrap_or(&default);
+                edit_list(now, given, operation)
             }
         };
         if value.len() > CONFIG_VALUE_BYTES_MAX {
             return Err(InvalidConfigError::TooLong.into());
         }
-        self.own.insert(key.clone(), value);
-        self.set.push(key);
+        self.overrides.insert(key.clone(), value);
+        self.set_keys.push(key);
         Ok(())
     }
 
@@ -241,7 +241,7 @@ impl Change {
         resource: &ConfigResource,
         before: &Configs,
         at: Recipient,
-        cx: &Cx<'_>,
+        cx: &ControllerContext<'_>,
     ) -> Result<Vec<MetadataRecord>, ControllerError> {
         if resource.kind == ConfigResourceType::Topic {
             if resource.name.is_empty() {
@@ -249,30 +249,30 @@ impl Change {
             }
             names::check(&resource.name)?;
         }
-        let mut names = self.set.iter().chain(&self.deleted);
+        let mut names = self.set_keys.iter().chain(&self.deleted_keys);
         if resource.kind == ConfigResourceType::Broker && names.any(|name| name == CORDONED_LOG_DIRS) {
             if !supports_cordons(image) {
                 return Err(InvalidConfigError::CordonUnsupported.into());
             }
             if matches!(at, Recipient::Controller(_)) {
-                cordon::check_direct_change(before, &self.own)?;
+                cordon::check_direct_change(before, &self.overrides)?;
             }
         }
         let proposed =
-            Proposed { settings: &self.own, set: &self.set, deleted: &self.deleted, image };
-        cx.inputs.rules.check(resource, &proposed)?;
+            ProposedConfigs { settings: &self.overrides, set_keys: &self.set_keys, deleted_keys: &self.deleted_keys, image };
+        cx.inputs.rules.validate(resource, &proposed)?;
         self.check_min_isr(image, resource)?;
         if resource.kind == ConfigResourceType::Topic && image.topic(&resource.name).is_none() {
             return Err(ControllerError::NoTopicToConfigure(resource.name.clone()));
         }
-        let keys = self.set.iter().chain(&self.deleted);
-        let changed = keys.filter(|key| self.own.get(*key) != before.get(*key));
+        let keys = self.set_keys.iter().chain(&self.deleted_keys);
+        let changed = keys.filter(|key| self.overrides.get(*key) != before.get(*key));
         let record = |key: &String| {
             MetadataRecord::from(ConfigRecord {
                 resource_type: resource.kind as i8,
                 resource_name: resource.name.clone(),
                 name: key.as_str().into(),
-                value: self.own.get(key).map(|value| value.as_str().into()),
+                value: self.overrides.get(key).map(|value| value.as_str().into()),
             })
         };
         Ok(changed.map(record).collect())
@@ -285,16 +285,16 @@ impl Change {
             return Ok(());
         }
         match resource.name.is_empty() {
-            false if names(&self.set) || names(&self.deleted) => {
-                Err(InvalidConfigError::MinIsrOfOneBroker)
+            false if names(&self.set_keys) || names(&self.deleted_keys) => {
+                Err(InvalidConfigError::BrokerLevelMinIsr)
             }
-            true if names(&self.deleted) => Err(InvalidConfigError::MinIsrRemoved),
+            true if names(&self.deleted_keys) => Err(InvalidConfigError::MinIsrRemoved),
             _ => Ok(()),
         }
     }
 }
 
-fn not_a_list(resource: &ConfigResource, edit: &ConfigEdit, operation: ConfigOperation) -> InvalidConfigError {
+fn not_a_list_error(resource: &ConfigResource, edit: &ConfigEdit, operation: ConfigOperation) -> InvalidConfigError {
     let (key, name) = (edit.key.clone(), operation.name());
     match (resource.kind, operation) {
         (ConfigResourceType::Broker, ConfigOperation::Append) => {
@@ -307,9 +307,9 @@ fn not_a_list(resource: &ConfigResource, edit: &ConfigEdit, operation: ConfigOpe
 
 /// The list `now` with the entries of `given` added where missing, or taken away. Entries are
 /// compared as written, spaces included, and empty ones are lost, as in Kafka.
-fn edited(now: &str, given: &str, operation: ConfigOperation) -> String {
+fn edit_list(now: &str, given: &str, operation: ConfigOperation) -> String {
     let mut entries: Vec<_> = now.split(',').filter(|entry| !entry.is_empty()).collect();
-    for entry in split(given) {
+    for entry in split_like_java(given) {
         match (operation, entries.iter().position(|it| *it == entry)) {
             // Of an entry that stands twice, Kafka takes away only the first.
             (ConfigOperation::Subtract, Some(first)) => _ = entries.remove(first),
@@ -321,7 +321,7 @@ fn edited(now: &str, given: &str, operation: ConfigOperation) -> String {
 }
 
 /// Java's `String.split(",")`.
-fn split(text: &str) -> Vec<&str> {
+fn split_like_java(text: &str) -> Vec<&str> {
     if text.is_empty() {
         return vec![""];
     }

@@ -2,10 +2,10 @@
 
 use uuid::Uuid;
 
-use super::brokers::check_epoch;
-use super::election::Election;
+use super::brokers::check_broker_epoch;
+use super::election::LeaderElection;
 use super::error::ControllerError;
-use super::machine::{Cx, Plan};
+use super::machine::{ControllerContext, ControllerResult};
 use super::request::AssignDirectoriesParams;
 use crate::metadata::{Image, PartitionRegistration};
 use crate::protocol::records::metadata::PartitionChangeRecord;
@@ -15,13 +15,13 @@ use crate::protocol::records::metadata::PartitionChangeRecord;
 pub(super) fn plan(
     image: &Image,
     ask: &AssignDirectoriesParams,
-    cx: &Cx<'_>,
-) -> Plan<Result<usize, ControllerError>> {
-    if let Err(why) = check_epoch(image, ask.broker, ask.broker_epoch) {
-        return Plan::of(Err(why.into()));
+    cx: &ControllerContext<'_>,
+) -> ControllerResult<Result<usize, ControllerError>> {
+    if let Err(why) = check_broker_epoch(image, ask.broker, ask.broker_epoch) {
+        return ControllerResult::without_records(Err(why.into()));
     }
     let registered = image.broker(ask.broker).map_or(&[] as &[Uuid], |broker| &broker.log_dirs);
-    let election = Election { image, rules: &*cx.inputs.rules };
+    let election = LeaderElection { image, rules: &*cx.inputs.rules };
     let (mut records, mut known) = (Vec::new(), 0);
     for (topic, index, directory) in &ask.replicas {
         let Some(topic) = image.topics().by_id(*topic) else { continue };
@@ -33,10 +33,10 @@ pub(super) fn plan(
         after.directories.resize(after.replicas.len(), Uuid::nil());
         after.directories[at] = *directory;
         if after.directories != partition.directories {
-            let change = election.finds_leader((topic, *index, &after));
+            let change = election.elect_if_leaderless((topic, *index, &after));
             let directories = Some(after.directories);
             records.push(PartitionChangeRecord { directories, ..change }.into());
         }
     }
-    Plan { records, answer: Ok(known) }
+    ControllerResult { records, response: Ok(known) }
 }

@@ -15,7 +15,7 @@ impl NewTopic {
             GROUP_TOPIC => Self {
                 partitions: config.group.offsets_topic_num_partitions,
                 replication_factor: config.group.offsets_topic_replication_factor,
-                configs: own(&[
+                configs: to_owned_configs(&[
                     ("compression.type", "producer"),
                     ("cleanup.policy", "compact"),
                     ("segment.bytes", &config.group.offsets_topic_segment_bytes.to_string()),
@@ -25,7 +25,7 @@ impl NewTopic {
             TXN_TOPIC => Self {
                 partitions: config.txn.state_log_num_partitions,
                 replication_factor: config.txn.state_log_replication_factor,
-                configs: own(&[
+                configs: to_owned_configs(&[
                     ("unclean.leader.election.enable", "false"),
                     ("compression.type", "uncompressed"),
                     ("cleanup.policy", "compact"),
@@ -39,6 +39,6 @@ impl NewTopic {
     }
 }
 
-fn own(configs: &[(&str, &str)]) -> Vec<(String, Option<String>)> {
+fn to_owned_configs(configs: &[(&str, &str)]) -> Vec<(String, Option<String>)> {
     configs.iter().map(|(key, value)| ((*key).to_owned(), Some((*value).to_owned()))).collect()
 }

@@ -16,7 +16,7 @@ pub struct SupportedFeature {
     pub min: i16,
     pub max: i16,
     /// Finalized in a fresh cluster; 0: left out.
-    pub level: i16,
+    pub default_level: i16,
 }
 
 impl SupportedFeature {
@@ -46,10 +46,10 @@ pub(super) fn min_isr_record(name: &str, value: Option<String>) -> MetadataRecor
 /// version stands first, since it says how to read the rest. Levels are those of a fresh
 /// Kafka 4.4.0; its other features (share, streams) follow with their coordinators.
 pub const FEATURES: &[SupportedFeature] = &[
-    SupportedFeature { name: METADATA_FEATURE, min: 7, max: 33, level: 33 },
-    SupportedFeature { name: ELR_FEATURE, min: 0, max: 1, level: 1 },
-    SupportedFeature { name: GROUP_FEATURE, min: 0, max: 1, level: 1 },
-    SupportedFeature { name: TXN_FEATURE, min: 0, max: 2, level: 2 },
+    SupportedFeature { name: METADATA_FEATURE, min: 7, max: 33, default_level: 33 },
+    SupportedFeature { name: ELR_FEATURE, min: 0, max: 1, default_level: 1 },
+    SupportedFeature { name: GROUP_FEATURE, min: 0, max: 1, default_level: 1 },
+    SupportedFeature { name: TXN_FEATURE, min: 0, max: 2, default_level: 2 },
 ];
 
 /// Finalized levels by the names of [`FEATURES`]; one that is not there is at level 0.
@@ -57,7 +57,7 @@ pub type FeatureLevels = BTreeMap<&'static str, i16>;
 
 /// Those that a cluster begins with when nobody said others.
 pub fn default_feature_levels() -> FeatureLevels {
-    FEATURES.iter().map(|feature| (feature.name, feature.level)).collect()
+    FEATURES.iter().map(|feature| (feature.name, feature.default_level)).collect()
 }
 
 /// The first records of a fresh single-node cluster, from offset 0 on: the broker's own

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::election::{Election, is_reserved_directory};
+use super::election::{LeaderElection, is_reserved_directory};
 use super::error::{BrokerRequestError, ControllerError, InvalidRequestError};
-use super::machine::{Controller, Cx, Plan};
-use super::request::{BrokerState, Heartbeat, RegisterBrokerParams, Registered, UnregisterBrokerParams};
+use super::machine::{Controller, ControllerContext, ControllerResult};
+use super::request::{BrokerHeartbeatResult, BrokerHeartbeatParams, RegisterBrokerParams, RegisterBrokerResult, UnregisterBrokerParams};
 use crate::common::BrokerId;
 use crate::env::Instant;
 use crate::machine::Decision;
@@ -17,21 +17,21 @@ use crate::protocol::records::metadata::{
 };
 
 /// Partition changes per decision, with room for what goes with them.
-pub(super) const CHANGES_MAX: usize = Decision::<Controller>::RECORDS_MAX - 10;
+pub(super) const PARTITION_CHANGES_MAX: usize = Decision::<Controller>::RECORDS_MAX - 10;
 
 /// When each broker was last heard of. A new leader counts from its election on.
 #[derive(Debug, Default)]
-pub struct Soft {
-    sessions: BTreeMap<BrokerId, Session>,
+pub struct ControllerSoftState {
+    sessions: BTreeMap<BrokerId, BrokerSession>,
     /// Brokers that do not serve, with partitions that still name them: more than one decision
     /// could change.
-    unsettled: BTreeSet<BrokerId>,
+    pending_handover: BTreeSet<BrokerId>,
     /// `broker.session.timeout.ms` as last seen; `None`: sessions do not end.
-    timeout: Option<Duration>,
+    session_timeout: Option<Duration>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Session {
+struct BrokerSession {
     broker_epoch: i64,
     deadline: Instant,
     /// The last metadata offset that the broker has applied, as it told.
@@ -40,55 +40,55 @@ struct Session {
     shutdown_offset: Option<i64>,
 }
 
-impl Soft {
-    pub(super) fn new(image: &Image, cx: &Cx<'_>) -> Self {
-        let mut soft = Self { timeout: cx.inputs.session_timeout, ..Self::default() };
+impl ControllerSoftState {
+    pub(super) fn new(image: &Image, cx: &ControllerContext<'_>) -> Self {
+        let mut soft = Self { session_timeout: cx.inputs.session_timeout, ..Self::default() };
         for broker in image.alive_brokers() {
-            soft.touch(broker.id, broker.epoch, cx);
+            soft.renew_session(broker.id, broker.epoch, cx);
         }
         soft
     }
 
-    fn touch(&mut self, id: BrokerId, broker_epoch: i64, cx: &Cx<'_>) -> &mut Session {
-        self.timeout = cx.inputs.session_timeout;
+    fn renew_session(&mut self, id: BrokerId, broker_epoch: i64, cx: &ControllerContext<'_>) -> &mut BrokerSession {
+        self.session_timeout = cx.inputs.session_timeout;
         let fresh =
-            Session { broker_epoch, deadline: cx.now, metadata_offset: -1, shutdown_offset: None };
+            BrokerSession { broker_epoch, deadline: cx.now, metadata_offset: -1, shutdown_offset: None };
         let session = self.sessions.entry(id).or_insert(fresh);
         if session.broker_epoch != broker_epoch {
             *session = fresh;
         }
-        session.deadline = cx.now + self.timeout.unwrap_or_default();
+        session.deadline = cx.now + self.session_timeout.unwrap_or_default();
         session
     }
 
-    fn is_valid(&self, broker: &BrokerRegistration, cx: &Cx<'_>) -> bool {
+    fn has_valid_session(&self, broker: &BrokerRegistration, cx: &ControllerContext<'_>) -> bool {
         let session = self.sessions.get(&broker.id);
         cx.inputs.session_timeout.is_some()
             && session.is_some_and(|it| it.broker_epoch == broker.epoch && cx.now < it.deadline)
     }
 
     /// Brokers to be fenced for their silence, or fenced ones with work left.
-    pub(super) fn silent(&mut self, image: &Image, now: Instant) -> Vec<BrokerId> {
-        if self.timeout.is_some() {
+    pub(super) fn expire_sessions(&mut self, image: &Image, now: Instant) -> Vec<BrokerId> {
+        if self.session_timeout.is_some() {
             let is_over =
                 |id: &BrokerId| self.sessions.get(id).is_some_and(|it| it.deadline <= now);
             let silent = image.alive_brokers().map(|broker| broker.id).filter(is_over);
-            self.unsettled.extend(silent);
+            self.pending_handover.extend(silent);
             self.sessions.retain(|_, session| now < session.deadline);
         }
-        self.unsettled.iter().copied().collect()
+        self.pending_handover.iter().copied().collect()
     }
 
-    pub(super) fn next_due(&self) -> Option<Instant> {
-        if !self.unsettled.is_empty() {
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        if !self.pending_handover.is_empty() {
             return Some(Instant::default());
         }
-        self.timeout.and_then(|_| self.sessions.values().map(|session| session.deadline).min())
+        self.session_timeout.and_then(|_| self.sessions.values().map(|session| session.deadline).min())
     }
 }
 
 /// Whether `broker_epoch` is that of the broker's present registration.
-pub(super) fn check_epoch(
+pub(super) fn check_broker_epoch(
     image: &Image,
     id: BrokerId,
     broker_epoch: i64,
@@ -96,7 +96,7 @@ pub(super) fn check_epoch(
     match image.broker(id).map(|broker| broker.epoch) {
         None => Err(BrokerRequestError::NotRegistered(id)),
         Some(expected) if expected != broker_epoch => {
-            Err(BrokerRequestError::StaleEpoch { expected, found: broker_epoch })
+            Err(BrokerRequestError::StaleEpoch { expected, actual: broker_epoch })
         }
         Some(_) => Ok(()),
     }
@@ -104,12 +104,12 @@ pub(super) fn check_epoch(
 
 pub(super) fn register(
     image: &Image,
-    soft: &mut Soft,
+    soft: &mut ControllerSoftState,
     ask: &RegisterBrokerParams,
-    cx: &Cx<'_>,
-) -> Plan<Result<Registered, ControllerError>> {
+    cx: &ControllerContext<'_>,
+) -> ControllerResult<Result<RegisterBrokerResult, ControllerError>> {
     if let Err(why) = check_registration(image, soft, ask, cx) {
-        return Plan::of(Err(why));
+        return ControllerResult::without_records(Err(why));
     }
     let former = image.broker(ask.id);
     let same = former.filter(|it| it.incarnation_id == ask.incarnation_id);
@@ -128,30 +128,30 @@ pub(super) fn register(
     let mut records = vec![MetadataRecord::from(broker.to_record())];
     if let (None, Some(former)) = (same, former) {
         let is_unclean = ask.previous_broker_epoch != former.epoch;
-        let election = Election { image, rules: &*cx.inputs.rules };
+        let election = LeaderElection { image, rules: &*cx.inputs.rules };
         if !ask.is_caught_up {
-            let changes = election.leaves(ask.id, is_unclean).take(CHANGES_MAX);
+            let changes = election.on_broker_down(ask.id, is_unclean).take(PARTITION_CHANGES_MAX);
             records.extend(changes.map(MetadataRecord::from));
-            soft.unsettled.insert(ask.id);
+            soft.pending_handover.insert(ask.id);
         } else {
-            let changes = election.restarts(ask.id, &ask.log_dirs).take(CHANGES_MAX);
+            let changes = election.on_broker_restarted(ask.id, &ask.log_dirs).take(PARTITION_CHANGES_MAX);
             records.extend(changes.map(MetadataRecord::from));
         }
     }
-    soft.touch(ask.id, broker.epoch, cx);
-    Plan { records, answer: Ok(Registered { broker_epoch: broker.epoch }) }
+    soft.renew_session(ask.id, broker.epoch, cx);
+    ControllerResult { records, response: Ok(RegisterBrokerResult { broker_epoch: broker.epoch }) }
 }
 
 fn check_registration(
     image: &Image,
-    soft: &Soft,
+    soft: &ControllerSoftState,
     ask: &RegisterBrokerParams,
-    cx: &Cx<'_>,
+    cx: &ControllerContext<'_>,
 ) -> Result<(), ControllerError> {
     if let Some(former) = image.broker(ask.id)
         && former.incarnation_id != ask.incarnation_id
         && !former.in_controlled_shutdown
-        && soft.is_valid(former, cx)
+        && soft.has_valid_session(former, cx)
     {
         return Err(BrokerRequestError::DuplicateRegistration.into());
     }
@@ -179,47 +179,47 @@ fn check_registration(
 
 pub(super) fn heartbeat(
     image: &Image,
-    soft: &mut Soft,
-    ask: &Heartbeat,
-    cx: &Cx<'_>,
-) -> Plan<Result<BrokerState, ControllerError>> {
-    if let Err(why) = check_epoch(image, ask.id, ask.broker_epoch) {
-        return Plan::of(Err(why.into()));
+    soft: &mut ControllerSoftState,
+    ask: &BrokerHeartbeatParams,
+    cx: &ControllerContext<'_>,
+) -> ControllerResult<Result<BrokerHeartbeatResult, ControllerError>> {
+    if let Err(why) = check_broker_epoch(image, ask.id, ask.broker_epoch) {
+        return ControllerResult::without_records(Err(why.into()));
     }
     let Some(broker) = image.broker(ask.id) else {
-        return Plan::of(Err(BrokerRequestError::NotRegistered(ask.id).into()));
+        return ControllerResult::without_records(Err(BrokerRequestError::NotRegistered(ask.id).into()));
     };
-    let session = soft.touch(ask.id, ask.broker_epoch, cx);
+    let session = soft.renew_session(ask.id, ask.broker_epoch, cx);
     session.metadata_offset = session.metadata_offset.max(ask.metadata_offset);
     // Its registration stands at its epoch: who has applied that knows what it was part of.
     let is_caught_up = ask.metadata_offset >= broker.epoch;
-    let election = Election { image, rules: &*cx.inputs.rules };
+    let election = LeaderElection { image, rules: &*cx.inputs.rules };
     let mut records = Vec::new();
     let mut state =
-        BrokerState { is_caught_up, is_fenced: broker.is_fenced, should_shut_down: false };
+        BrokerHeartbeatResult { is_caught_up, is_fenced: broker.is_fenced, should_shut_down: false };
     if broker.is_fenced {
         if ask.wants_shutdown {
             state.should_shut_down = true;
-        } else if !ask.wants_fence && is_caught_up && !soft.unsettled.contains(&ask.id) {
+        } else if !ask.wants_fence && is_caught_up && !soft.pending_handover.contains(&ask.id) {
             let unfence = UnfenceBrokerRecord { id: ask.id.0, epoch: broker.epoch };
             records.push(unfence.into());
-            records.extend(election.returns(ask.id).take(CHANGES_MAX).map(MetadataRecord::from));
+            records.extend(election.on_broker_unfenced(ask.id).take(PARTITION_CHANGES_MAX).map(MetadataRecord::from));
             state.is_fenced = false;
         }
     } else if ask.wants_fence {
         records = fence(&election, soft, broker);
-        state = BrokerState { is_fenced: true, should_shut_down: ask.wants_shutdown, ..state };
-    } else if ask.wants_shutdown && !broker.in_controlled_shutdown && election.leads(ask.id) {
-        records = begin_shutdown(&election, broker);
-        session_of(soft, ask.id).shutdown_offset = Some(cx.position.0 + records.len() as i64);
-    } else if ask.wants_shutdown && !election.leads(ask.id) && others_know(image, soft, ask.id) {
+        state = BrokerHeartbeatResult { is_fenced: true, should_shut_down: ask.wants_shutdown, ..state };
+    } else if ask.wants_shutdown && !broker.in_controlled_shutdown && election.has_leaderships(ask.id) {
+        records = begin_controlled_shutdown(&election, broker);
+        session_mut(soft, ask.id).shutdown_offset = Some(cx.position.0 + records.len() as i64);
+    } else if ask.wants_shutdown && !election.has_leaderships(ask.id) && is_handover_propagated(image, soft, ask.id) {
         records = fence(&election, soft, broker);
-        state = BrokerState { is_fenced: true, should_shut_down: true, ..state };
+        state = BrokerHeartbeatResult { is_fenced: true, should_shut_down: true, ..state };
     }
-    Plan { records, answer: Ok(state) }
+    ControllerResult { records, response: Ok(state) }
 }
 
-fn session_of(soft: &mut Soft, id: BrokerId) -> &mut Session {
+fn session_mut(soft: &mut ControllerSoftState, id: BrokerId) -> &mut BrokerSession {
     match soft.sessions.get_mut(&id) {
         Some(session) => session,
         None => crate::common::broken_invariant(
@@ -230,19 +230,19 @@ fn session_of(soft: &mut Soft, id: BrokerId) -> &mut Session {
     }
 }
 
-fn begin_shutdown(election: &Election<'_>, broker: &BrokerRegistration) -> Vec<MetadataRecord> {
+fn begin_controlled_shutdown(election: &LeaderElection<'_>, broker: &BrokerRegistration) -> Vec<MetadataRecord> {
     let begin = BrokerRegistrationChangeRecord {
         broker_id: broker.id.0,
         broker_epoch: broker.epoch,
         in_controlled_shutdown: 1,
         ..BrokerRegistrationChangeRecord::default()
     };
-    let changes = election.leaves(broker.id, false).take(CHANGES_MAX).map(MetadataRecord::from);
+    let changes = election.on_broker_down(broker.id, false).take(PARTITION_CHANGES_MAX).map(MetadataRecord::from);
     std::iter::once(begin.into()).chain(changes).collect()
 }
 
 /// Whether every broker that serves has applied the end of this one's leaderships.
-fn others_know(image: &Image, soft: &Soft, id: BrokerId) -> bool {
+fn is_handover_propagated(image: &Image, soft: &ControllerSoftState, id: BrokerId) -> bool {
     let Some(offset) = soft.sessions.get(&id).and_then(|session| session.shutdown_offset) else {
         return true; // it never led
     };
@@ -253,54 +253,54 @@ fn others_know(image: &Image, soft: &Soft, id: BrokerId) -> bool {
 
 /// Fences a broker that serves, after the last of its partitions was handed over: with more
 /// partitions than one batch holds the next decisions go on.
-fn fence(election: &Election<'_>, soft: &mut Soft, broker: &BrokerRegistration) -> Vec<MetadataRecord> {
-    let mut changes = election.leaves(broker.id, false).map(MetadataRecord::from);
-    let mut records: Vec<_> = changes.by_ref().take(CHANGES_MAX).collect();
+fn fence(election: &LeaderElection<'_>, soft: &mut ControllerSoftState, broker: &BrokerRegistration) -> Vec<MetadataRecord> {
+    let mut changes = election.on_broker_down(broker.id, false).map(MetadataRecord::from);
+    let mut records: Vec<_> = changes.by_ref().take(PARTITION_CHANGES_MAX).collect();
     if changes.next().is_some() {
-        soft.unsettled.insert(broker.id);
+        soft.pending_handover.insert(broker.id);
     } else {
-        soft.unsettled.remove(&broker.id);
+        soft.pending_handover.remove(&broker.id);
         records.push(FenceBrokerRecord { id: broker.id.0, epoch: broker.epoch }.into());
     }
     records
 }
 
-pub(super) fn fence_silent(image: &Image, soft: &mut Soft, id: BrokerId, cx: &Cx<'_>) -> Plan<()> {
-    let election = Election { image, rules: &*cx.inputs.rules };
+pub(super) fn fence_stale_broker(image: &Image, soft: &mut ControllerSoftState, id: BrokerId, cx: &ControllerContext<'_>) -> ControllerResult<()> {
+    let election = LeaderElection { image, rules: &*cx.inputs.rules };
     let records = match image.broker(id) {
         // It was heard of since.
-        Some(broker) if !broker.is_fenced && soft.is_valid(broker, cx) => {
-            soft.unsettled.remove(&id);
+        Some(broker) if !broker.is_fenced && soft.has_valid_session(broker, cx) => {
+            soft.pending_handover.remove(&id);
             Vec::new()
         }
         Some(broker) if !broker.is_fenced => fence(&election, soft, broker),
         Some(_) | None => {
-            let mut changes = election.leaves(id, false).map(MetadataRecord::from);
-            let records = changes.by_ref().take(CHANGES_MAX).collect();
+            let mut changes = election.on_broker_down(id, false).map(MetadataRecord::from);
+            let records = changes.by_ref().take(PARTITION_CHANGES_MAX).collect();
             if changes.next().is_none() {
-                soft.unsettled.remove(&id);
+                soft.pending_handover.remove(&id);
             }
             records
         }
     };
-    Plan { records, answer: () }
+    ControllerResult { records, response: () }
 }
 
 pub(super) fn unregister(
     image: &Image,
-    soft: &mut Soft,
+    soft: &mut ControllerSoftState,
     ask: &UnregisterBrokerParams,
-    cx: &Cx<'_>,
-) -> Plan<Result<(), ControllerError>> {
+    cx: &ControllerContext<'_>,
+) -> ControllerResult<Result<(), ControllerError>> {
     let Some(broker) = image.broker(ask.id) else {
-        return Plan::of(Err(BrokerRequestError::NotRegistered(ask.id).into()));
+        return ControllerResult::without_records(Err(BrokerRequestError::NotRegistered(ask.id).into()));
     };
-    let election = Election { image, rules: &*cx.inputs.rules };
+    let election = LeaderElection { image, rules: &*cx.inputs.rules };
     let mut records: Vec<_> =
-        election.leaves(ask.id, true).take(CHANGES_MAX).map(MetadataRecord::from).collect();
+        election.on_broker_down(ask.id, true).take(PARTITION_CHANGES_MAX).map(MetadataRecord::from).collect();
     let gone = UnregisterBrokerRecord { broker_id: ask.id.0, broker_epoch: broker.epoch };
     records.push(gone.into());
     soft.sessions.remove(&ask.id);
-    soft.unsettled.insert(ask.id);
-    Plan { records, answer: Ok(()) }
+    soft.pending_handover.insert(ask.id);
+    ControllerResult { records, response: Ok(()) }
 }

@@ -1,9 +1,9 @@
 //! Log directories that take no new replicas (KIP-1066).
 
 use super::bootstrap::METADATA_FEATURE;
-use super::brokers::check_epoch;
+use super::brokers::check_broker_epoch;
 use super::error::{InvalidConfigError, ControllerError};
-use super::machine::Plan;
+use super::machine::ControllerResult;
 use super::request::CordonDirectoriesParams;
 use crate::metadata::{Configs, Image};
 use crate::protocol::records::metadata::BrokerRegistrationChangeRecord;
@@ -15,9 +15,9 @@ pub fn supports_cordons(image: &Image) -> bool {
     image.feature_level(METADATA_FEATURE) >= 30
 }
 
-pub(super) fn plan(image: &Image, request: &CordonDirectoriesParams) -> Plan<Result<(), ControllerError>> {
-    if let Err(fault) = check_epoch(image, request.broker, request.broker_epoch) {
-        return Plan::of(Err(fault.into()));
+pub(super) fn plan(image: &Image, request: &CordonDirectoriesParams) -> ControllerResult<Result<(), ControllerError>> {
+    if let Err(fault) = check_broker_epoch(image, request.broker, request.broker_epoch) {
+        return ControllerResult::without_records(Err(fault.into()));
     }
     let change = BrokerRegistrationChangeRecord {
         broker_id: request.broker.0,
@@ -25,7 +25,7 @@ pub(super) fn plan(image: &Image, request: &CordonDirectoriesParams) -> Plan<Res
         cordoned_log_dirs: Some(request.cordoned_dirs.clone()),
         ..BrokerRegistrationChangeRecord::default()
     };
-    Plan { records: vec![change.into()], answer: Ok(()) }
+    ControllerResult { records: vec![change.into()], response: Ok(()) }
 }
 
 /// Only a broker knows its directories, so a client that asks the controller directly may lift

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use super::create_topics::PARTITIONS_MAX;
 use super::error::{
-    AssignmentFault, PartitionsFault, PlacementError, ControllerError, InvalidRequestError, TooLarge,
+    ReplicaAssignmentError, PartitionCountError, PlacementError, ControllerError, InvalidRequestError, SizeLimitError,
 };
-use super::machine::{Cx, Plan};
+use super::machine::{ControllerContext, ControllerResult};
 use super::placement;
 use super::request::{CreatePartitionsParams, NewPartitions, CreatePartitionsResult};
 use crate::common::BrokerId;
@@ -14,7 +14,7 @@ use crate::env::Random;
 use crate::metadata::{Image, TopicImage};
 use crate::protocol::records::metadata::MetadataRecord;
 
-pub(super) fn plan(image: &Image, ask: &CreatePartitionsParams, cx: &Cx<'_>) -> Plan<Vec<CreatePartitionsResult>> {
+pub(super) fn plan(image: &Image, ask: &CreatePartitionsParams, cx: &ControllerContext<'_>) -> ControllerResult<Vec<CreatePartitionsResult>> {
     let random = Random::seeded(cx.seed);
     let (mut seen, mut twice) = (BTreeSet::new(), BTreeSet::new());
     for topic in &ask.topics {
@@ -28,9 +28,9 @@ pub(super) fn plan(image: &Image, ask: &CreatePartitionsParams, cx: &Cx<'_>) -> 
     let once = ask.topics.iter().filter(|topic| !twice.contains(&topic.name));
     let total: i64 = once.map(|topic| i64::from(added(topic).max(0))).sum();
     if total > PARTITIONS_MAX {
-        return Plan::of(refuse_all(ask, TooLarge::AdditionalPartitions));
+        return ControllerResult::without_records(reject_all(ask, SizeLimitError::AdditionalPartitions));
     }
-    let mut plan = Plan::of(Vec::with_capacity(seen.len()));
+    let mut plan = ControllerResult::without_records(Vec::with_capacity(seen.len()));
     for topic in &ask.topics {
         if !seen.remove(&topic.name) {
             continue; // a duplicate is answered once
@@ -38,13 +38,13 @@ pub(super) fn plan(image: &Image, ask: &CreatePartitionsParams, cx: &Cx<'_>) -> 
         let outcome = if twice.contains(&topic.name) {
             Err(InvalidRequestError::DuplicateTopic.into())
         } else {
-            grow(image, topic, &random)
+            add_partitions(image, topic, &random)
         };
         let outcome = outcome.map(|records| plan.records.extend(records));
-        plan.answer.push(CreatePartitionsResult { name: topic.name.clone(), result: outcome });
+        plan.response.push(CreatePartitionsResult { name: topic.name.clone(), result: outcome });
     }
-    if !plan.fits(cx) {
-        return Plan::of(refuse_all(ask, TooLarge::Batch));
+    if !plan.fits_in_batch(cx) {
+        return ControllerResult::without_records(reject_all(ask, SizeLimitError::Batch));
     }
     if ask.validate_only {
         plan.records.clear();
@@ -52,7 +52,7 @@ pub(super) fn plan(image: &Image, ask: &CreatePartitionsParams, cx: &Cx<'_>) -> 
     plan
 }
 
-fn refuse_all(ask: &CreatePartitionsParams, why: TooLarge) -> Vec<CreatePartitionsResult> {
+fn reject_all(ask: &CreatePartitionsParams, why: SizeLimitError) -> Vec<CreatePartitionsResult> {
     let refused = |topic: &NewPartitions| CreatePartitionsResult {
         name: topic.name.clone(),
         result: Err(why.clone().into()),
@@ -60,7 +60,7 @@ fn refuse_all(ask: &CreatePartitionsParams, why: TooLarge) -> Vec<CreatePartitio
     ask.topics.iter().map(refused).collect()
 }
 
-fn grow(
+fn add_partitions(
     image: &Image,
     ask: &NewPartitions,
     random: &Random,
@@ -68,21 +68,21 @@ fn grow(
     let topic = image.topic(&ask.name).ok_or(ControllerError::UnknownTopic)?;
     let now = topic.partition_count();
     if ask.count == now {
-        return Err(PartitionsFault::Same(now).into());
+        return Err(PartitionCountError::Unchanged(now).into());
     }
     if ask.count < now {
         let name = ask.name.clone();
-        return Err(PartitionsFault::NoIncrease { name, now, asked: ask.count }.into());
+        return Err(PartitionCountError::NoIncrease { name, current: now, requested: ask.count }.into());
     }
     let added = ask.count - now;
     let partitions = match &ask.assignments {
-        Some(assignments) => assigned(image, topic, added, assignments)?,
-        None => placement::place(image, now, added, topic.replication_factor() as i32, random)?,
+        Some(assignments) => validate_assignments(image, topic, added, assignments)?,
+        None => placement::place_replicas(image, now, added, topic.replication_factor() as i32, random)?,
     };
     let mut records = Vec::with_capacity(partitions.len());
     for (index, replicas) in (now..).zip(partitions) {
         let copies = replicas.len() as i32;
-        match placement::new_partition(image, topic.id, index, replicas) {
+        match placement::new_partition_record(image, topic.id, index, replicas) {
             Some(record) => records.push(record),
             None => return Err(PlacementError::NoneActive(copies).into()),
         }
@@ -90,19 +90,19 @@ fn grow(
     Ok(records)
 }
 
-fn assigned(
+fn validate_assignments(
     image: &Image,
     topic: &TopicImage,
     added: i32,
     assignments: &[Vec<BrokerId>],
-) -> Result<Vec<Vec<BrokerId>>, AssignmentFault> {
+) -> Result<Vec<Vec<BrokerId>>, ReplicaAssignmentError> {
     if assignments.len() as i64 != i64::from(added) {
-        return Err(AssignmentFault::Count { asked: added, given: assignments.len() });
+        return Err(ReplicaAssignmentError::CountMismatch { requested: added, given: assignments.len() });
     }
     for (index, replicas) in (topic.partition_count()..).zip(assignments) {
-        placement::check_manual(image, replicas, Some(topic.replication_factor()))?;
+        placement::validate_manual_assignment(image, replicas, Some(topic.replication_factor()))?;
         if !replicas.iter().any(|id| placement::is_active(image, *id)) {
-            return Err(AssignmentFault::AllFenced(index));
+            return Err(ReplicaAssignmentError::AllFenced(index));
         }
     }
     Ok(assignments.to_vec())

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
-use super::error::{AssignmentFault, InvalidConfigError, PlacementError, ControllerError, InvalidRequestError, TooLarge};
-use super::machine::{Cx, Plan};
+use super::error::{ReplicaAssignmentError, InvalidConfigError, PlacementError, ControllerError, InvalidRequestError, SizeLimitError};
+use super::machine::{ControllerContext, ControllerResult};
 use super::request::{CreateTopicResult, CreateTopicsParams, CreatedTopic, NewTopic};
-use super::world::Proposed;
-use super::{PartitionsFault, names, placement};
+use super::world::ProposedConfigs;
+use super::{PartitionCountError, names, placement};
 use crate::common::{BrokerId, TopicId, TopicName, format_uuid};
 use crate::env::Random;
 use crate::metadata::{ConfigResourceType, ConfigResource, Configs, Image, METADATA_TOPIC};
@@ -19,7 +19,7 @@ pub const PARTITIONS_MAX: i64 = 10_000;
 /// Longest config value, in bytes (Kafka's `Short.MAX_VALUE`).
 pub(super) const CONFIG_VALUE_BYTES_MAX: usize = 32_767;
 
-pub(super) fn plan(image: &Image, ask: &CreateTopicsParams, cx: &Cx<'_>) -> Plan<Vec<CreateTopicResult>> {
+pub(super) fn plan(image: &Image, ask: &CreateTopicsParams, cx: &ControllerContext<'_>) -> ControllerResult<Vec<CreateTopicResult>> {
     let random = Random::seeded(cx.seed);
     let (mut seen, mut twice) = (BTreeSet::new(), BTreeSet::new());
     for topic in &ask.topics {
@@ -28,11 +28,11 @@ pub(super) fn plan(image: &Image, ask: &CreateTopicsParams, cx: &Cx<'_>) -> Plan
         }
     }
     let once = ask.topics.iter().filter(|topic| !twice.contains(&topic.name));
-    let total: i64 = once.map(|topic| partitions_asked(topic, cx)).sum();
+    let total: i64 = once.map(|topic| requested_partition_count(topic, cx)).sum();
     if total > PARTITIONS_MAX {
-        return Plan::of(refuse_all(ask, TooLarge::Partitions));
+        return ControllerResult::without_records(reject_all(ask, SizeLimitError::Partitions));
     }
-    let mut plan = Plan::of(Vec::with_capacity(seen.len()));
+    let mut plan = ControllerResult::without_records(Vec::with_capacity(seen.len()));
     for topic in &ask.topics {
         if !seen.remove(&topic.name) {
             continue; // a duplicate is answered once
@@ -40,16 +40,16 @@ pub(super) fn plan(image: &Image, ask: &CreateTopicsParams, cx: &Cx<'_>) -> Plan
         let outcome = if twice.contains(&topic.name) {
             Err(InvalidRequestError::DuplicateTopic.into())
         } else {
-            create(image, topic, cx, &random)
+            create_topic(image, topic, cx, &random)
         };
         let outcome = outcome.map(|(created, records)| {
             plan.records.extend(records);
             created
         });
-        plan.answer.push(CreateTopicResult { name: topic.name.clone(), result: outcome });
+        plan.response.push(CreateTopicResult { name: topic.name.clone(), result: outcome });
     }
-    if !plan.fits(cx) {
-        return Plan::of(refuse_all(ask, TooLarge::Batch));
+    if !plan.fits_in_batch(cx) {
+        return ControllerResult::without_records(reject_all(ask, SizeLimitError::Batch));
     }
     if ask.validate_only {
         plan.records.clear();
@@ -57,7 +57,7 @@ pub(super) fn plan(image: &Image, ask: &CreateTopicsParams, cx: &Cx<'_>) -> Plan
     plan
 }
 
-fn refuse_all(ask: &CreateTopicsParams, why: TooLarge) -> Vec<CreateTopicResult> {
+fn reject_all(ask: &CreateTopicsParams, why: SizeLimitError) -> Vec<CreateTopicResult> {
     let refused = |topic: &NewTopic| CreateTopicResult {
         name: topic.name.clone(),
         result: Err(why.clone().into()),
@@ -65,7 +65,7 @@ fn refuse_all(ask: &CreateTopicsParams, why: TooLarge) -> Vec<CreateTopicResult>
     ask.topics.iter().map(refused).collect()
 }
 
-fn partitions_asked(topic: &NewTopic, cx: &Cx<'_>) -> i64 {
+fn requested_partition_count(topic: &NewTopic, cx: &ControllerContext<'_>) -> i64 {
     match topic.partitions {
         _ if !topic.assignments.is_empty() => topic.assignments.len() as i64,
         -1 => cx.inputs.num_partitions.into(),
@@ -73,14 +73,14 @@ fn partitions_asked(topic: &NewTopic, cx: &Cx<'_>) -> i64 {
     }
 }
 
-type Created = (CreatedTopic, Vec<MetadataRecord>);
+type TopicCreation = (CreatedTopic, Vec<MetadataRecord>);
 
-fn create(
+fn create_topic(
     image: &Image,
     topic: &NewTopic,
-    cx: &Cx<'_>,
+    cx: &ControllerContext<'_>,
     random: &Random,
-) -> Result<Created, ControllerError> {
+) -> Result<TopicCreation, ControllerError> {
     let name = &topic.name;
     if **name == *METADATA_TOPIC {
         return Err(InvalidRequestError::MetadataTopic(name.clone()).into());
@@ -90,23 +90,23 @@ fn create(
         return Err(ControllerError::TopicExists(name.clone()));
     }
     names::check_collision(name, image.topics())?;
-    let configs = settings(image, topic, cx)?;
+    let configs = validate_configs(image, topic, cx)?;
     let partitions = if topic.assignments.is_empty() {
-        placed(image, topic, cx, random)?
+        place_automatically(image, topic, cx, random)?
     } else {
-        assigned(image, topic)?
+        validate_assignments(image, topic)?
     };
-    let id = fresh_id(image, random);
+    let id = generate_topic_id(image, random);
     let created = CreatedTopic {
         id,
         partitions: partitions.len() as i32,
         replication_factor: partitions.first().map_or(0, Vec::len) as i16,
         configs: cx.inputs.rules.describe_topic(image, &configs),
     };
-    Ok((created, records(image, name, id, configs, partitions)?))
+    Ok((created, topic_records(image, name, id, configs, partitions)?))
 }
 
-fn records(
+fn topic_records(
     image: &Image,
     name: &TopicName,
     id: TopicId,
@@ -125,7 +125,7 @@ fn records(
     }));
     for (index, replicas) in partitions.into_iter().enumerate() {
         let copies = replicas.len() as i32;
-        match placement::new_partition(image, id, index as i32, replicas) {
+        match placement::new_partition_record(image, id, index as i32, replicas) {
             Some(record) => records.push(record),
             None => return Err(PlacementError::NoneActive(copies).into()),
         }
@@ -134,7 +134,7 @@ fn records(
 }
 
 /// The topic's own settings, where the last of two values for a key counts.
-fn settings(image: &Image, topic: &NewTopic, cx: &Cx<'_>) -> Result<Configs, ControllerError> {
+fn validate_configs(image: &Image, topic: &NewTopic, cx: &ControllerContext<'_>) -> Result<Configs, ControllerError> {
     let nulls: Vec<_> =
         topic.configs.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| &**key).collect();
     let mut settings = Configs::new();
@@ -150,31 +150,31 @@ fn settings(image: &Image, topic: &NewTopic, cx: &Cx<'_>) -> Result<Configs, Con
     if !nulls.is_empty() {
         return Err(InvalidConfigError::NullOnCreate(nulls.join(",")).into());
     }
-    let proposed = Proposed { settings: &settings, set: &set, deleted: &[], image };
-    cx.inputs.rules.check(&ConfigResource::topic(topic.name.clone()), &proposed)?;
+    let proposed = ProposedConfigs { settings: &settings, set_keys: &set, deleted_keys: &[], image };
+    cx.inputs.rules.validate(&ConfigResource::topic(topic.name.clone()), &proposed)?;
     Ok(settings)
 }
 
-fn placed(
+fn place_automatically(
     image: &Image,
     topic: &NewTopic,
-    cx: &Cx<'_>,
+    cx: &ControllerContext<'_>,
     random: &Random,
 ) -> Result<Vec<Vec<BrokerId>>, ControllerError> {
     if topic.replication_factor < -1 || topic.replication_factor == 0 {
         return Err(PlacementError::NotPositive.into());
     }
     if topic.partitions < -1 || topic.partitions == 0 {
-        return Err(PartitionsFault::NotPositive.into());
+        return Err(PartitionCountError::NotPositive.into());
     }
     let or_default = |asked: i32, default: i32| if asked == -1 { default } else { asked };
     let partitions = or_default(topic.partitions, cx.inputs.num_partitions);
     let replication_factor =
         or_default(topic.replication_factor.into(), cx.inputs.default_replication_factor);
-    Ok(placement::place(image, 0, partitions, replication_factor, random)?)
+    Ok(placement::place_replicas(image, 0, partitions, replication_factor, random)?)
 }
 
-fn assigned(image: &Image, topic: &NewTopic) -> Result<Vec<Vec<BrokerId>>, ControllerError> {
+fn validate_assignments(image: &Image, topic: &NewTopic) -> Result<Vec<Vec<BrokerId>>, ControllerError> {
     if topic.replication_factor != -1 {
         return Err(InvalidRequestError::AssignmentAndReplication.into());
     }
@@ -185,24 +185,24 @@ fn assigned(image: &Image, topic: &NewTopic) -> Result<Vec<Vec<BrokerId>>, Contr
     let mut expected = None;
     for (index, replicas) in &topic.assignments {
         if partitions.contains_key(index) {
-            return Err(AssignmentFault::Twice(*index).into());
+            return Err(ReplicaAssignmentError::DuplicatePartition(*index).into());
         }
-        placement::check_manual(image, replicas, expected)?;
+        placement::validate_manual_assignment(image, replicas, expected)?;
         expected = Some(replicas.len());
         if !replicas.iter().any(|id| placement::is_active(image, *id)) {
-            return Err(AssignmentFault::AllFenced(*index).into());
+            return Err(ReplicaAssignmentError::AllFenced(*index).into());
         }
         partitions.insert(*index, replicas.clone());
     }
     if partitions.keys().zip(0..).any(|(index, expected)| *index != expected) {
-        return Err(AssignmentFault::Gap.into());
+        return Err(ReplicaAssignmentError::Gap.into());
     }
     Ok(partitions.into_values().collect())
 }
 
 /// Random; as Kafka, none whose text starts with a dash (it would look like an option), and none
 /// of those with a meaning of their own (0 and 1).
-fn fresh_id(image: &Image, random: &Random) -> TopicId {
+fn generate_topic_id(image: &Image, random: &Random) -> TopicId {
     loop {
         let id = TopicId(random.uuid());
         let is_usable = id.0 != Uuid::from_u128(1) && !format_uuid(id.0).starts_with('-');

@@ -2,24 +2,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::error::{ControllerError, InvalidRequestError, TooLarge};
-use super::machine::{Cx, Plan};
+use super::error::{ControllerError, InvalidRequestError, SizeLimitError};
+use super::machine::{ControllerContext, ControllerResult};
 use super::request::{DeleteTopicResult, DeleteTopicsParams, TopicReference};
 use crate::common::{TopicId, TopicName};
 use crate::metadata::Image;
 use crate::protocol::records::metadata::RemoveTopicRecord;
 
-pub(super) fn plan(image: &Image, ask: &DeleteTopicsParams, cx: &Cx<'_>) -> Plan<Vec<DeleteTopicResult>> {
-    let counts = Counts::of(ask);
+pub(super) fn plan(image: &Image, ask: &DeleteTopicsParams, cx: &ControllerContext<'_>) -> ControllerResult<Vec<DeleteTopicResult>> {
+    let counts = TopicOccurrences::from_request(ask);
     let mut answered = BTreeSet::new();
-    let mut plan = Plan::of(Vec::new());
+    let mut plan = ControllerResult::without_records(Vec::new());
     for topic in &ask.topics {
         let key = (topic.name.clone(), topic.id);
         let result = if !cx.inputs.is_deletion_enabled {
-            result(topic, Err(ControllerError::DeletionDisabled))
+            topic_result(topic, Err(ControllerError::DeletionDisabled))
         } else if topic.is_well_formed() && !answered.insert(key) {
             continue; // a duplicate is answered once
-        } else if let Some(result) = judge(image, topic, &counts) {
+        } else if let Some(result) = resolve_topic(image, topic, &counts) {
             result
         } else {
             continue;
@@ -27,23 +27,23 @@ pub(super) fn plan(image: &Image, ask: &DeleteTopicsParams, cx: &Cx<'_>) -> Plan
         if result.result.is_ok() {
             plan.records.push(RemoveTopicRecord { topic_id: result.id.0 }.into());
         }
-        plan.answer.push(result);
+        plan.response.push(result);
     }
-    if !plan.fits(cx) {
-        let refused = |topic| result(topic, Err(TooLarge::Batch.into()));
-        return Plan::of(ask.topics.iter().map(refused).collect());
+    if !plan.fits_in_batch(cx) {
+        let refused = |topic| topic_result(topic, Err(SizeLimitError::Batch.into()));
+        return ControllerResult::without_records(ask.topics.iter().map(refused).collect());
     }
     plan
 }
 
 /// How often each name and id was given alone.
-struct Counts {
+struct TopicOccurrences {
     names: BTreeMap<TopicName, usize>,
     ids: BTreeMap<TopicId, usize>,
 }
 
-impl Counts {
-    fn of(ask: &DeleteTopicsParams) -> Self {
+impl TopicOccurrences {
+    fn from_request(ask: &DeleteTopicsParams) -> Self {
         let mut counts = Self { names: BTreeMap::new(), ids: BTreeMap::new() };
         for topic in &ask.topics {
             match &topic.name {
@@ -61,8 +61,8 @@ impl Counts {
 }
 
 /// `None`: answered with the name that stands for the same topic.
-fn judge(image: &Image, topic: &TopicReference, counts: &Counts) -> Option<DeleteTopicResult> {
-    let refused = |why: ControllerError| Some(result(topic, Err(why)));
+fn resolve_topic(image: &Image, topic: &TopicReference, counts: &TopicOccurrences) -> Option<DeleteTopicResult> {
+    let refused = |why: ControllerError| Some(topic_result(topic, Err(why)));
     let by =
         |name: &TopicName, id| DeleteTopicResult { name: Some(name.clone()), id, result: Ok(()) };
     match &topic.name {
@@ -73,7 +73,7 @@ fn judge(image: &Image, topic: &TopicReference, counts: &Counts) -> Option<Delet
         Some(name) => match image.topics().id(name) {
             None => refused(ControllerError::UnknownTopic),
             Some(id) if counts.ids.contains_key(&id) => Some(DeleteTopicResult {
-                result: Err(InvalidRequestError::NameAndItsId.into()),
+                result: Err(InvalidRequestError::NameDuplicatesId.into()),
                 ..by(name, id)
             }),
             Some(id) => Some(by(name, id)),
@@ -86,6 +86,6 @@ fn judge(image: &Image, topic: &TopicReference, counts: &Counts) -> Option<Delet
     }
 }
 
-fn result(topic: &TopicReference, outcome: Result<(), ControllerError>) -> DeleteTopicResult {
+fn topic_result(topic: &TopicReference, outcome: Result<(), ControllerError>) -> DeleteTopicResult {
     DeleteTopicResult { name: topic.name.clone(), id: topic.id, result: outcome }
 }

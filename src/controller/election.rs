@@ -15,13 +15,13 @@ const NO_LEADER: i32 = -1;
 /// `PartitionChangeRecord.LeaderRecoveryState`.
 const RECOVERY_UNCHANGED: i8 = -1;
 
-pub(super) struct Election<'a> {
+pub(super) struct LeaderElection<'a> {
     pub image: &'a Image,
     pub rules: &'a dyn ConfigRules,
 }
 
 /// What a partition is to become; compared with what it is to find the record.
-struct Target {
+struct PartitionChangeBuilder {
     isr: Vec<BrokerId>,
     elr: Vec<BrokerId>,
     last_known_elr: Vec<BrokerId>,
@@ -29,8 +29,8 @@ struct Target {
     is_recovering: bool,
 }
 
-impl Target {
-    fn of(partition: &PartitionRegistration) -> Self {
+impl PartitionChangeBuilder {
+    fn from_partition(partition: &PartitionRegistration) -> Self {
         Self {
             isr: partition.isr.clone(),
             elr: partition.elr.clone(),
@@ -40,7 +40,7 @@ impl Target {
         }
     }
 
-    fn elect(&mut self, leader: BrokerId, is_recovering: bool) {
+    fn set_leader(&mut self, leader: BrokerId, is_recovering: bool) {
         if !self.isr.contains(&leader) {
             self.isr = vec![leader];
         }
@@ -51,7 +51,7 @@ impl Target {
     }
 
     /// `None` when nothing differs.
-    fn record(self, topic: TopicId, index: i32, now: &PartitionRegistration) -> Option<PartitionChangeRecord> {
+    fn build(self, topic: TopicId, index: i32, now: &PartitionRegistration) -> Option<PartitionChangeRecord> {
         let changed = |new: &Vec<BrokerId>, old: &Vec<BrokerId>| {
             (new != old).then(|| new.iter().map(|id| id.0).collect::<Vec<_>>())
         };
@@ -69,14 +69,14 @@ impl Target {
             },
             eligible_leader_replicas: changed(&self.elr, &now.elr),
             last_known_elr: changed(&self.last_known_elr, &now.last_known_elr),
-            ..unchanged(topic, index)
+            ..empty_change(topic, index)
         };
-        (record != unchanged(topic, index)).then_some(record)
+        (record != empty_change(topic, index)).then_some(record)
     }
 }
 
 /// A record that changes nothing but the partition epoch.
-fn unchanged(topic: TopicId, index: i32) -> PartitionChangeRecord {
+fn empty_change(topic: TopicId, index: i32) -> PartitionChangeRecord {
     PartitionChangeRecord {
         partition_id: index,
         topic_id: topic.0,
@@ -86,32 +86,32 @@ fn unchanged(topic: TopicId, index: i32) -> PartitionChangeRecord {
     }
 }
 
-impl Election<'_> {
+impl LeaderElection<'_> {
     /// `broker` no longer serves: it leaves ISRs and hands over what it leads.
     /// - `is_unclean`: what it had not flushed may be lost, so it is not eligible either.
     /// - Order: by topic name, then partition; lazy, so that a caller can take a part.
-    pub fn leaves(
+    pub fn on_broker_down(
         &self,
         broker: BrokerId,
         is_unclean: bool,
     ) -> impl Iterator<Item = PartitionChangeRecord> {
-        self.partitions().filter_map(move |at| self.without(at, broker, is_unclean))
+        self.partitions().filter_map(move |at| self.take_replica_offline(at, broker, is_unclean))
     }
 
     /// As [`Election::leaves`] in an orderly way, of the replicas in directories of `broker` that
     /// have failed.
-    pub fn loses(
+    pub fn on_directories_failed(
         &self,
         broker: BrokerId,
         failed: &[Uuid],
     ) -> impl Iterator<Item = PartitionChangeRecord> {
         self.partitions().filter_map(move |at @ (_, _, partition)| {
             let is_lost = failed.contains(&partition.replica_directory(broker));
-            is_lost.then(|| self.without(at, broker, false)).flatten()
+            is_lost.then(|| self.take_replica_offline(at, broker, false)).flatten()
         })
     }
 
-    fn without(
+    fn take_replica_offline(
         &self,
         (topic, index, partition): (&TopicImage, i32, &PartitionRegistration),
         broker: BrokerId,
@@ -123,54 +123,54 @@ impl Election<'_> {
         if !is_concerned {
             return None;
         }
-        let mut target = Target::of(partition);
-        self.shrink(&mut target, topic, partition, broker, is_unclean);
-        let serves = |id: &BrokerId| *id != broker && self.may_lead(partition, *id);
+        let mut target = PartitionChangeBuilder::from_partition(partition);
+        self.shrink_isr(&mut target, topic, partition, broker, is_unclean);
+        let serves = |id: &BrokerId| *id != broker && self.is_acceptable_leader(partition, *id);
         if !target.leader.is_some_and(|leader| serves(&leader)) {
-            self.elect(&mut target, topic, partition, serves);
+            self.elect_leader(&mut target, topic, partition, serves);
         }
-        target.record(topic.id, index, partition)
+        target.build(topic.id, index, partition)
     }
 
     /// A leader for a partition that has none, of those that have it in an online directory now.
-    pub fn finds_leader(
+    pub fn elect_if_leaderless(
         &self,
         (topic, index, partition): (&TopicImage, i32, &PartitionRegistration),
     ) -> PartitionChangeRecord {
-        let mut target = Target::of(partition);
+        let mut target = PartitionChangeBuilder::from_partition(partition);
         if target.leader.is_none() {
-            let serves = |id: &BrokerId| self.may_lead(partition, *id);
-            self.elect(&mut target, topic, partition, serves);
+            let serves = |id: &BrokerId| self.is_acceptable_leader(partition, *id);
+            self.elect_leader(&mut target, topic, partition, serves);
         }
-        let found = target.record(topic.id, index, partition);
-        found.unwrap_or_else(|| unchanged(topic.id, index))
+        let found = target.build(topic.id, index, partition);
+        found.unwrap_or_else(|| empty_change(topic.id, index))
     }
 
-    fn may_lead(&self, partition: &PartitionRegistration, broker: BrokerId) -> bool {
+    fn is_acceptable_leader(&self, partition: &PartitionRegistration, broker: BrokerId) -> bool {
         is_active(self.image, broker) && self.image.has_online_replica(partition, broker)
     }
 
     /// `broker` serves again: it leads where nobody could.
-    pub fn returns(&self, broker: BrokerId) -> impl Iterator<Item = PartitionChangeRecord> {
+    pub fn on_broker_unfenced(&self, broker: BrokerId) -> impl Iterator<Item = PartitionChangeRecord> {
         self.partitions().filter_map(move |(topic, index, partition)| {
             if partition.leader.is_some() || !partition.replicas.contains(&broker) {
                 return None;
             }
-            let mut target = Target::of(partition);
+            let mut target = PartitionChangeBuilder::from_partition(partition);
             let online = self.image.broker(broker).map_or(&[] as &[Uuid], |node| &node.log_dirs);
             let serves = |id: &BrokerId| match *id == broker {
                 true => partition.is_in_online_directory(broker, online),
-                false => self.may_lead(partition, *id),
+                false => self.is_acceptable_leader(partition, *id),
             };
-            self.elect(&mut target, topic, partition, serves);
-            target.record(topic.id, index, partition)
+            self.elect_leader(&mut target, topic, partition, serves);
+            target.build(topic.id, index, partition)
         })
     }
 
     /// `broker` is back, with the directories `online`, and serves at once: what it leads gets a new
     /// leader epoch as on any return, so that readers of records that an unclean stop has lost
     /// notice (KIP-320).
-    pub fn restarts(
+    pub fn on_broker_restarted(
         &self,
         broker: BrokerId,
         online: &[Uuid],
@@ -179,27 +179,27 @@ impl Election<'_> {
             let is_concerned = match partition.leader {
                 // What it has of it, it has without that directory.
                 _ if !partition.is_in_online_directory(broker, online) => {
-                    return self.without((topic, index, partition), broker, false);
+                    return self.take_replica_offline((topic, index, partition), broker, false);
                 }
                 None if partition.isr.contains(&broker) => true,
                 // It left in order, as the last one: it is eligible still.
                 None if partition.replicas.contains(&broker) => {
-                    let mut target = Target::of(partition);
-                    let serves = |id: &BrokerId| *id == broker || self.may_lead(partition, *id);
-                    self.elect(&mut target, topic, partition, serves);
-                    return target.record(topic.id, index, partition);
+                    let mut target = PartitionChangeBuilder::from_partition(partition);
+                    let serves = |id: &BrokerId| *id == broker || self.is_acceptable_leader(partition, *id);
+                    self.elect_leader(&mut target, topic, partition, serves);
+                    return target.build(topic.id, index, partition);
                 }
                 None => false,
                 Some(leader) => leader == broker,
             };
             let record =
-                || PartitionChangeRecord { leader: broker.0, ..unchanged(topic.id, index) };
+                || PartitionChangeRecord { leader: broker.0, ..empty_change(topic.id, index) };
             is_concerned.then(record)
         })
     }
 
     /// Whether `broker` leads any partition.
-    pub fn leads(&self, broker: BrokerId) -> bool {
+    pub fn has_leaderships(&self, broker: BrokerId) -> bool {
         self.partitions().any(|(_, _, partition)| partition.leader == Some(broker))
     }
 
@@ -210,13 +210,13 @@ impl Election<'_> {
             .flat_map(|topic| topic.partitions.iter().map(|(index, it)| (&**topic, *index, &**it)))
     }
 
-    fn has_elr(&self) -> bool {
+    fn is_elr_enabled(&self) -> bool {
         self.image.feature_level(ELR_FEATURE) > 0
     }
 
-    fn shrink(
+    fn shrink_isr(
         &self,
-        target: &mut Target,
+        target: &mut PartitionChangeBuilder,
         topic: &TopicImage,
         now: &PartitionRegistration,
         broker: BrokerId,
@@ -224,7 +224,7 @@ impl Election<'_> {
     ) {
         let mut isr = now.isr.clone();
         isr.retain(|id| *id != broker);
-        if !self.has_elr() {
+        if !self.is_elr_enabled() {
             // Its last member keeps its place: nobody else has the data.
             if !isr.is_empty() {
                 target.isr = isr;
@@ -252,9 +252,9 @@ impl Election<'_> {
 
     /// In this order: in sync, eligible, the last known leader, and where the topic allows it
     /// any replica. The last two may lose records, so the leader recovers first.
-    fn elect(
+    fn elect_leader(
         &self,
-        target: &mut Target,
+        target: &mut PartitionChangeBuilder,
         topic: &TopicImage,
         now: &PartitionRegistration,
         serves: impl Fn(&BrokerId) -> bool,
@@ -262,7 +262,7 @@ impl Election<'_> {
         let first =
             |of: &[BrokerId]| now.replicas.iter().copied().find(|id| of.contains(id) && serves(id));
         if let Some(leader) = first(&target.isr).or_else(|| first(&target.elr)) {
-            return target.elect(leader, target.is_recovering);
+            return target.set_leader(leader, target.is_recovering);
         }
         let own = self.image.topic_configs(&topic.name).map(|own| &**own);
         let last_known = match target.isr.is_empty() && target.elr.is_empty() {
@@ -274,7 +274,7 @@ impl Election<'_> {
             false => None,
         };
         match last_known.or_else(any) {
-            Some(leader) => target.elect(leader, true),
+            Some(leader) => target.set_leader(leader, true),
             None => target.leader = None,
         }
     }

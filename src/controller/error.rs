@@ -11,7 +11,7 @@ pub enum ControllerError {
     TopicExists(TopicName),
     /// INVALID_TOPIC_EXCEPTION.
     #[error(transparent)]
-    TopicName(#[from] NameFault),
+    TopicName(#[from] TopicNameError),
     /// UNKNOWN_TOPIC_OR_PARTITION. CreatePartitions shows it without a message.
     #[error("This server does not host this topic-partition.")]
     UnknownTopic,
@@ -26,13 +26,13 @@ pub enum ControllerError {
     DeletionDisabled,
     /// INVALID_PARTITIONS.
     #[error(transparent)]
-    Partitions(#[from] PartitionsFault),
+    Partitions(#[from] PartitionCountError),
     /// INVALID_REPLICATION_FACTOR.
     #[error(transparent)]
     ReplicationFactor(#[from] PlacementError),
     /// INVALID_REPLICA_ASSIGNMENT.
     #[error(transparent)]
-    Assignment(#[from] AssignmentFault),
+    Assignment(#[from] ReplicaAssignmentError),
     /// INVALID_CONFIG.
     #[error(transparent)]
     Config(#[from] InvalidConfigError),
@@ -41,10 +41,10 @@ pub enum ControllerError {
     Request(#[from] InvalidRequestError),
     /// POLICY_VIOLATION.
     #[error(transparent)]
-    TooLarge(#[from] TooLarge),
+    TooLarge(#[from] SizeLimitError),
     /// INVALID_UPDATE_VERSION.
     #[error(transparent)]
-    Feature(#[from] FeatureFault),
+    Feature(#[from] FeatureUpdateError),
     /// See each variant.
     #[error(transparent)]
     Broker(#[from] BrokerRequestError),
@@ -52,7 +52,7 @@ pub enum ControllerError {
 
 /// What is wrong with a topic's name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum NameFault {
+pub enum TopicNameError {
     #[error("Topic name is invalid: the empty string is not allowed")]
     Empty,
     #[error("Topic name is invalid: '{0}' is not allowed")]
@@ -63,21 +63,21 @@ pub enum NameFault {
         "Topic name is invalid: '{0}' contains one or more characters other than ASCII \
          alphanumerics, '.', '_' and '-'"
     )]
-    Characters(String),
+    IllegalCharacters(String),
     /// Metric names cannot tell '.' from '_'.
     #[error("Topic '{name}' collides with existing topic: {existing}")]
-    Collides { name: TopicName, existing: TopicName },
+    Collision { name: TopicName, existing: TopicName },
 }
 
 /// What is wrong with a number of partitions.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum PartitionsFault {
+pub enum PartitionCountError {
     #[error("Number of partitions was set to an invalid non-positive value.")]
     NotPositive,
     #[error("Topic already has {0} partition(s).")]
-    Same(i32),
-    #[error("The topic {name} currently has {now} partition(s); {asked} would not be an increase.")]
-    NoIncrease { name: TopicName, now: i32, asked: i32 },
+    Unchanged(i32),
+    #[error("The topic {name} currently has {current} partition(s); {requested} would not be an increase.")]
+    NoIncrease { name: TopicName, current: i32, requested: i32 },
 }
 
 /// Why replicas cannot be placed.
@@ -107,11 +107,11 @@ pub enum PlacementError {
 
 /// What is wrong with a manual assignment.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum AssignmentFault {
+pub enum ReplicaAssignmentError {
     #[error("partitions should be a consecutive 0-based integer sequence")]
     Gap,
     #[error("Found multiple manual partition assignments for partition {0}")]
-    Twice(i32),
+    DuplicatePartition(i32),
     #[error("The manual partition assignment includes an empty replica list.")]
     Empty,
     #[error(
@@ -124,22 +124,22 @@ pub enum AssignmentFault {
     )]
     Cordoned(BrokerId),
     #[error("The manual partition assignment includes the broker {0} more than once.")]
-    BrokerTwice(BrokerId),
+    DuplicateBroker(BrokerId),
     #[error(
-        "The manual partition assignment includes a partition with {found} replica(s), but this \
+        "The manual partition assignment includes a partition with {actual} replica(s), but this \
          is not consistent with previous partitions, which have {expected} replica(s)."
     )]
-    Uneven { found: usize, expected: usize },
+    Uneven { actual: usize, expected: usize },
     #[error(
         "All brokers specified in the manual partition assignment for partition {0} are fenced or \
          in controlled shutdown."
     )]
     AllFenced(i32),
     #[error(
-        "Attempted to add {asked} additional partition(s), but only {given} assignment(s) were \
+        "Attempted to add {requested} additional partition(s), but only {given} assignment(s) were \
          specified."
     )]
-    Count { asked: i32, given: usize },
+    CountMismatch { requested: i32, given: usize },
 }
 
 /// What is wrong with a config change.
@@ -160,7 +160,7 @@ pub enum InvalidConfigError {
     )]
     TooLong,
     #[error("Broker-level min.insync.replicas cannot be altered while ELR is enabled.")]
-    MinIsrOfOneBroker,
+    BrokerLevelMinIsr,
     #[error("Cluster-level min.insync.replicas cannot be removed while ELR is enabled.")]
     MinIsrRemoved,
     #[error(
@@ -190,7 +190,7 @@ pub enum InvalidRequestError {
     #[error("Duplicate topic id.")]
     DuplicateTopicId,
     #[error("The provided topic name maps to an ID that was already supplied.")]
-    NameAndItsId,
+    NameDuplicatesId,
     #[error("You may not specify both topic name and topic id.")]
     BothNameAndId,
     #[error("Neither topic name nor id were specified.")]
@@ -220,7 +220,7 @@ pub enum InvalidRequestError {
     #[error("Node id must be an integer, but it is: {0}")]
     NodeIdNotANumber(String),
     #[error("Unexpected broker id, expected {expected}, but received {received}")]
-    OtherBroker { expected: BrokerId, received: i32 },
+    UnexpectedBrokerId { expected: BrokerId, received: i32 },
     #[error("Unexpected node id. Expected {expected}, but received {received}")]
     UnexpectedNodeId { expected: BrokerId, received: i32 },
     #[error("{0} operation is not allowed for the BROKER_LOGGER resource")]
@@ -240,7 +240,7 @@ pub enum InvalidRequestError {
 
 /// What would be too much for one batch of records.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum TooLarge {
+pub enum SizeLimitError {
     #[error("Excessively large number of partitions per request.")]
     Partitions,
     #[error("Excessively large number of additional partitions per request.")]
@@ -251,9 +251,9 @@ pub enum TooLarge {
 
 /// Why a feature cannot have a level.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum FeatureFault {
-    #[error("Invalid update version {level} for feature {feature}. {why}")]
-    Level { feature: String, level: i16, why: LevelFault },
+pub enum FeatureUpdateError {
+    #[error("Invalid update version {level} for feature {feature}. {reason}")]
+    Level { feature: String, level: i16, reason: FeatureLevelError },
     #[error(
         "Unsupported metadata.version downgrade from {from} to {to}. Refusing to perform the \
          requested downgrade because it might delete metadata information."
@@ -264,14 +264,14 @@ pub enum FeatureFault {
         "Unsupported metadata.version downgrade from {from} to {to}. Unsafe metadata downgrade is \
          not supported in this version."
     )]
-    AcceptedLoss { from: i16, to: i16 },
+    UnsafeDowngrade { from: i16, to: i16 },
 }
 
 /// What is wrong with a feature's new level.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum LevelFault {
+pub enum FeatureLevelError {
     #[error("The controller does not support the given upgrade type.")]
-    UnknownType,
+    UnknownUpgradeType,
     #[error("A feature version cannot be less than 0.")]
     Negative,
     #[error("{role} {id} does not support this feature.")]
@@ -282,16 +282,16 @@ pub enum LevelFault {
         "Can't downgrade the version of this feature without setting the upgrade type to either \
          safe or unsafe downgrade."
     )]
-    DownNotAllowed,
+    DowngradeNotAllowed,
     #[error("Can't downgrade to a newer version.")]
-    DownToNewer,
+    DowngradeToNewer,
     #[error("Feature {0} not found.")]
     UnknownFeature(String),
     #[error(
         "{feature} could not be set to {level} because it depends on metadata.version level \
          {metadata}"
     )]
-    Needs { feature: &'static str, level: i16, metadata: i16 },
+    MetadataVersionTooLow { feature: &'static str, level: i16, metadata: i16 },
 }
 
 /// What a broker did wrong, or what is wrong with a broker.
@@ -311,8 +311,8 @@ pub enum BrokerRequestError {
     )]
     UnsupportedFeature { feature: String, level: i16, min: i16, max: i16 },
     /// STALE_BROKER_EPOCH: the broker must register again.
-    #[error("Expected broker epoch {expected}, but got broker epoch {found}")]
-    StaleEpoch { expected: i64, found: i64 },
+    #[error("Expected broker epoch {expected}, but got broker epoch {actual}")]
+    StaleEpoch { expected: i64, actual: i64 },
     /// STALE_BROKER_EPOCH where the broker acts, BROKER_ID_NOT_REGISTERED where an operator
     /// unregisters it.
     #[error("No broker registration found for broker id {0}")]

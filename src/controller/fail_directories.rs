@@ -2,10 +2,10 @@
 
 use uuid::Uuid;
 
-use super::brokers::{CHANGES_MAX, check_epoch};
-use super::election::Election;
+use super::brokers::{PARTITION_CHANGES_MAX, check_broker_epoch};
+use super::election::LeaderElection;
 use super::error::ControllerError;
-use super::machine::{Cx, Plan};
+use super::machine::{ControllerContext, ControllerResult};
 use super::request::FailDirectoriesParams;
 use crate::metadata::Image;
 use crate::protocol::records::metadata::{BrokerRegistrationChangeRecord, MetadataRecord};
@@ -15,17 +15,17 @@ use crate::protocol::records::metadata::{BrokerRegistrationChangeRecord, Metadat
 pub(super) fn plan(
     image: &Image,
     ask: &FailDirectoriesParams,
-    cx: &Cx<'_>,
-) -> Plan<Result<bool, ControllerError>> {
-    if let Err(why) = check_epoch(image, ask.broker, ask.broker_epoch) {
-        return Plan::of(Err(why.into()));
+    cx: &ControllerContext<'_>,
+) -> ControllerResult<Result<bool, ControllerError>> {
+    if let Err(why) = check_broker_epoch(image, ask.broker, ask.broker_epoch) {
+        return ControllerResult::without_records(Err(why.into()));
     }
     let registered = image.broker(ask.broker).map_or(&[] as &[Uuid], |broker| &broker.log_dirs);
     let left: Vec<Uuid> =
         registered.iter().filter(|dir| !ask.failed_dirs.contains(dir)).copied().collect();
     let mut records = Vec::new();
     if left.is_empty() {
-        return Plan { records, answer: Ok(true) };
+        return ControllerResult { records, response: Ok(true) };
     }
     if left.len() < registered.len() {
         let change = BrokerRegistrationChangeRecord {
@@ -36,8 +36,8 @@ pub(super) fn plan(
         };
         records.push(MetadataRecord::from(change));
     }
-    let election = Election { image, rules: &*cx.inputs.rules };
-    let mut changes = election.loses(ask.broker, &ask.failed_dirs).map(MetadataRecord::from);
-    records.extend(changes.by_ref().take(CHANGES_MAX));
-    Plan { records, answer: Ok(changes.next().is_none()) }
+    let election = LeaderElection { image, rules: &*cx.inputs.rules };
+    let mut changes = election.on_directories_failed(ask.broker, &ask.failed_dirs).map(MetadataRecord::from);
+    records.extend(changes.by_ref().take(PARTITION_CHANGES_MAX));
+    ControllerResult { records, response: Ok(changes.next().is_none()) }
 }

@@ -48,18 +48,18 @@ macro_rules! asks {
 }
 
 asks! {
-    CreateTopics        => CreateTopics(Vec<CreateTopicResult>);
-    DeleteTopics        => DeleteTopics(Vec<DeleteTopicResult>);
-    CreatePartitions    => CreatePartitions(Vec<CreatePartitionsResult>);
-    AlterConfigs        => AlterConfigs(Vec<AlterConfigResult>);
-    ReplaceConfigs      => AlterConfigs(Vec<AlterConfigResult>);
-    RegisterBroker      => RegisterBroker(Result<Registered, super::ControllerError>);
-    Heartbeat           => Heartbeat(Result<BrokerState, super::ControllerError>);
+    CreateTopicsParams        => CreateTopics(Vec<CreateTopicResult>);
+    DeleteTopicsParams        => DeleteTopics(Vec<DeleteTopicResult>);
+    CreatePartitionsParams    => CreatePartitions(Vec<CreatePartitionsResult>);
+    AlterConfigsParams        => AlterConfigs(Vec<AlterConfigResult>);
+    ReplaceConfigsParams      => AlterConfigs(Vec<AlterConfigResult>);
+    RegisterBrokerParams      => RegisterBroker(Result<RegisterBrokerResult, super::ControllerError>);
+    BrokerHeartbeatParams           => Heartbeat(Result<BrokerHeartbeatResult, super::ControllerError>);
     UnregisterBrokerParams    => UnregisterBroker(Result<(), super::ControllerError>);
-    AllocateProducerIds => AllocateProducerIds(Result<ProducerIdBlock, super::ControllerError>);
-    AssignDirectories   => AssignDirectories(Result<usize, super::ControllerError>);
-    FailDirectories     => FailDirectories(Result<bool, super::ControllerError>);
-    CordonDirectories   => CordonDirectories(Result<(), super::ControllerError>);
+    AllocateProducerIdsParams => AllocateProducerIds(Result<ProducerIdBlock, super::ControllerError>);
+    AssignDirectoriesParams   => AssignDirectories(Result<usize, super::ControllerError>);
+    FailDirectoriesParams     => FailDirectories(Result<bool, super::ControllerError>);
+    CordonDirectoriesParams   => CordonDirectories(Result<(), super::ControllerError>);
     UpdateFeaturesParams      => UpdateFeatures(Result<(), super::ControllerError>);
 }
 

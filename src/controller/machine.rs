@@ -14,7 +14,7 @@ use crate::machine::{Context, Decision, ReplayEntry, Machine, Position};
 use crate::metadata::Image;
 use crate::protocol::records::metadata::MetadataRecord;
 
-pub use super::brokers::Soft;
+pub use super::brokers::ControllerSoftState;
 
 /// The replicated state: the image, as appended (which may be ahead of what is committed).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -33,23 +33,23 @@ impl Controller {
     }
 }
 
-pub(super) type Cx<'a> = Context<'a, ControllerConfig>;
+pub(super) type ControllerContext<'a> = Context<'a, ControllerConfig>;
 
 /// What a request comes to: one atomic batch and an answer.
 #[derive(Debug)]
-pub(super) struct Plan<A> {
+pub(super) struct ControllerResult<A> {
     pub records: Vec<MetadataRecord>,
-    pub answer: A,
+    pub response: A,
 }
 
-impl<A> Plan<A> {
+impl<A> ControllerResult<A> {
     /// An answer without records.
-    pub fn of(answer: A) -> Self {
-        Self { records: Vec::new(), answer }
+    pub fn without_records(answer: A) -> Self {
+        Self { records: Vec::new(), response: answer }
     }
 
     /// Whether the records go into one batch of the journal.
-    pub fn fits(&self, cx: &Cx<'_>) -> bool {
+    pub fn fits_in_batch(&self, cx: &ControllerContext<'_>) -> bool {
         if self.records.len() > Decision::<Controller>::RECORDS_MAX {
             return false;
         }
@@ -57,8 +57,8 @@ impl<A> Plan<A> {
         batch.size_bytes() <= cx.batch_bytes_max
     }
 
-    fn into_decision(self, cx: &Cx<'_>, wrap: impl FnOnce(A) -> Answer) -> Decision<Controller> {
-        Decision::done(self.records, cx.ticket, wrap(self.answer))
+    fn into_decision(self, cx: &ControllerContext<'_>, wrap: impl FnOnce(A) -> Answer) -> Decision<Controller> {
+        Decision::done(self.records, cx.ticket, wrap(self.response))
     }
 }
 
@@ -68,54 +68,54 @@ impl Machine for Controller {
     type Response = Answer;
     type Record = MetadataRecord;
     type Effect = Infallible;
-    type SoftState = Soft;
+    type SoftState = ControllerSoftState;
 
-    fn on_elected(&self, cx: &Cx<'_>) -> (Soft, Decision<Self>) {
-        (Soft::new(&self.image, cx), Decision::default())
+    fn on_elected(&self, cx: &ControllerContext<'_>) -> (ControllerSoftState, Decision<Self>) {
+        (ControllerSoftState::new(&self.image, cx), Decision::default())
     }
 
-    fn decide(&self, soft: &mut Soft, request: Request, cx: &Cx<'_>) -> Decision<Self> {
+    fn decide(&self, soft: &mut ControllerSoftState, request: Request, cx: &ControllerContext<'_>) -> Decision<Self> {
         let image = &self.image;
         match request {
-            Request::CreateTopics(ask) => {
+            Request::CreateTopicsParams(ask) => {
                 create_topics::plan(image, &ask, cx).into_decision(cx, Answer::CreateTopics)
             }
-            Request::DeleteTopics(ask) => {
+            Request::DeleteTopicsParams(ask) => {
                 delete_topics::plan(image, &ask, cx).into_decision(cx, Answer::DeleteTopics)
             }
-            Request::CreatePartitions(ask) => {
+            Request::CreatePartitionsParams(ask) => {
                 create_partitions::plan(image, &ask, cx).into_decision(cx, Answer::CreatePartitions)
             }
-            Request::AlterConfigs(ask) => {
+            Request::AlterConfigsParams(ask) => {
                 alter_configs::plan(image, &ask, cx).into_decision(cx, Answer::AlterConfigs)
             }
-            Request::ReplaceConfigs(ask) => {
+            Request::ReplaceConfigsParams(ask) => {
                 alter_configs::plan_replace(image, &ask, cx).into_decision(cx, Answer::AlterConfigs)
             }
-            Request::RegisterBroker(ask) => {
+            Request::RegisterBrokerParams(ask) => {
                 brokers::register(image, soft, &ask, cx).into_decision(cx, Answer::RegisterBroker)
             }
-            Request::Heartbeat(ask) => {
+            Request::BrokerHeartbeatParams(ask) => {
                 brokers::heartbeat(image, soft, &ask, cx).into_decision(cx, Answer::Heartbeat)
             }
-            Request::UnregisterBroker(ask) => brokers::unregister(image, soft, &ask, cx)
+            Request::UnregisterBrokerParams(ask) => brokers::unregister(image, soft, &ask, cx)
                 .into_decision(cx, Answer::UnregisterBroker),
-            Request::AllocateProducerIds(ask) => {
+            Request::AllocateProducerIdsParams(ask) => {
                 producer_ids::allocate(image, &ask).into_decision(cx, Answer::AllocateProducerIds)
             }
-            Request::AssignDirectories(ask) => assign_directories::plan(image, &ask, cx)
+            Request::AssignDirectoriesParams(ask) => assign_directories::plan(image, &ask, cx)
                 .into_decision(cx, Answer::AssignDirectories),
-            Request::CordonDirectories(ask) => {
+            Request::CordonDirectoriesParams(ask) => {
                 super::cordon::plan(image, &ask).into_decision(cx, Answer::CordonDirectories)
             }
-            Request::FailDirectories(ask) => {
+            Request::FailDirectoriesParams(ask) => {
                 fail_directories::plan(image, &ask, cx).into_decision(cx, Answer::FailDirectories)
             }
-            Request::UpdateFeatures(ask) => {
+            Request::UpdateFeaturesParams(ask) => {
                 update_features::plan(image, &ask, cx).into_decision(cx, Answer::UpdateFeatures)
             }
             Request::FenceSilent(id) => {
-                brokers::fence_silent(image, soft, id, cx).into_decision(cx, |()| Answer::Fenced)
+                brokers::fence_stale_broker(image, soft, id, cx).into_decision(cx, |()| Answer::Fenced)
             }
         }
     }
@@ -124,11 +124,11 @@ impl Machine for Controller {
         self.image.apply(entry.expect_plain(), at);
     }
 
-    fn expired_timers(&self, soft: &mut Soft, cx: &Cx<'_>) -> Vec<Request> {
-        soft.silent(&self.image, cx.now).into_iter().map(Request::FenceSilent).collect()
+    fn expired_timers(&self, soft: &mut ControllerSoftState, cx: &ControllerContext<'_>) -> Vec<Request> {
+        soft.expire_sessions(&self.image, cx.now).into_iter().map(Request::FenceSilent).collect()
     }
 
-    fn next_deadline(&self, soft: &Soft) -> Option<Instant> {
-        soft.next_due()
+    fn next_deadline(&self, soft: &ControllerSoftState) -> Option<Instant> {
+        soft.next_deadline()
     }
 }

@@ -38,13 +38,13 @@ pub use bootstrap::{
 pub use cordon::supports_cordons;
 pub use create_topics::PARTITIONS_MAX;
 pub use error::{
-    AssignmentFault, BrokerRequestError, InvalidConfigError, FeatureFault, LevelFault, NameFault,
-    PartitionsFault, PlacementError, ControllerError, InvalidRequestError, TooLarge,
+    ReplicaAssignmentError, BrokerRequestError, InvalidConfigError, FeatureUpdateError, FeatureLevelError, TopicNameError,
+    PartitionCountError, PlacementError, ControllerError, InvalidRequestError, SizeLimitError,
 };
 pub use handle::{ControllerRequest, ControllerHandle, new_runtime};
-pub use machine::{Controller, Soft};
+pub use machine::{Controller, ControllerSoftState};
 pub use names::check as check_topic_name;
 pub use producer_ids::{ProducerIdAllocator, ProducerIdError};
 pub use request::*;
-pub use rules::KafkaRules;
-pub use world::{ConfigRules, Proposed, ControllerConfig};
+pub use rules::KafkaConfigRules;
+pub use world::{ConfigRules, ProposedConfigs, ControllerConfig};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::error::{AssignmentFault, PlacementError};
+use super::error::{ReplicaAssignmentError, PlacementError};
 use crate::common::{BrokerId, LeaderEpoch, TopicId};
 use crate::env::Random;
 use crate::metadata::{BrokerRegistration, Image, PartitionRegistration};
@@ -15,7 +15,7 @@ use crate::protocol::records::metadata::MetadataRecord;
 /// replica) go round; a fenced broker is used only where its rack has no other, and never leads.
 /// - `start`: the number of the first partition placed.
 /// - Returns `count` lists of `replication_factor` brokers.
-pub(super) fn place(
+pub(super) fn place_replicas(
     image: &Image,
     start: i32,
     count: i32,
@@ -34,14 +34,14 @@ pub(super) fn place(
     if usable.iter().all(|broker| broker.is_fenced) {
         return Err(PlacementError::AllFenced(asked));
     }
-    let racks = Racks::of(&usable, random);
-    Ok((start..start + count).map(|partition| racks.replicas(partition as usize, copies)).collect())
+    let racks = RackList::from_brokers(&usable, random);
+    Ok((start..start + count).map(|partition| racks.place_partition(partition as usize, copies)).collect())
 }
 
-struct Racks {
+struct RackList {
     racks: Vec<Rack>,
     /// Where the first partition starts; random, so that topics of one partition spread.
-    first: usize,
+    start_index: usize,
 }
 
 #[derive(Default)]
@@ -50,8 +50,8 @@ struct Rack {
     fenced: Vec<BrokerId>,
 }
 
-impl Racks {
-    fn of(brokers: &[&Arc<BrokerRegistration>], random: &Random) -> Self {
+impl RackList {
+    fn from_brokers(brokers: &[&Arc<BrokerRegistration>], random: &Random) -> Self {
         let mut by_name: BTreeMap<Option<&str>, Rack> = BTreeMap::new();
         for broker in brokers {
             let rack = by_name.entry(broker.rack.as_deref()).or_default();
@@ -60,17 +60,17 @@ impl Racks {
             list.insert(at, broker.id);
         }
         let racks: Vec<_> = by_name.into_values().collect();
-        Self { racks, first: random.below(brokers.len() as u64 * 16) as usize }
+        Self { racks, start_index: random.below(brokers.len() as u64 * 16) as usize }
     }
 
-    fn replicas(&self, partition: usize, copies: usize) -> Vec<BrokerId> {
-        let turn = self.first + partition;
+    fn place_partition(&self, partition: usize, copies: usize) -> Vec<BrokerId> {
+        let turn = self.start_index + partition;
         let count = self.racks.len();
         let leads = |step: &usize| !self.racks[(turn + step) % count].unfenced.is_empty();
         // `place` saw an unfenced broker, so some rack can lead.
         let start = turn + (0..count).find(leads).unwrap_or(0);
         let mut lists: Vec<_> = (0..count)
-            .map(|step| self.racks[(start + step) % count].in_order(turn / count).into_iter())
+            .map(|step| self.racks[(start + step) % count].rotated_brokers(turn / count).into_iter())
             .collect();
         let mut replicas = Vec::with_capacity(copies);
         while replicas.len() < copies {
@@ -85,7 +85,7 @@ impl Rack {
     /// Its brokers, each once: unfenced ones first. Every turn another one is first, and every
     /// round of turns the others follow in another order, so that the partitions of a lost
     /// broker do not all go to the same one.
-    fn in_order(&self, turn: usize) -> Vec<BrokerId> {
+    fn rotated_brokers(&self, turn: usize) -> Vec<BrokerId> {
         let rotated = |list: &[BrokerId]| {
             let mut list = list.to_vec();
             if !list.is_empty() {
@@ -105,36 +105,36 @@ impl Rack {
 
 /// Judges the brokers that a client chose for one partition.
 /// - `expected`: the replicas that the topic's other partitions have.
-pub(super) fn check_manual(
+pub(super) fn validate_manual_assignment(
     image: &Image,
     replicas: &[BrokerId],
     expected: Option<usize>,
-) -> Result<(), AssignmentFault> {
+) -> Result<(), ReplicaAssignmentError> {
     if replicas.is_empty() {
-        return Err(AssignmentFault::Empty);
+        return Err(ReplicaAssignmentError::Empty);
     }
     let mut sorted = replicas.to_vec();
     sorted.sort_unstable();
     for (at, id) in sorted.iter().enumerate() {
         match image.broker(*id) {
-            None => return Err(AssignmentFault::UnknownBroker(*id)),
-            Some(broker) if is_cordoned(broker) => return Err(AssignmentFault::Cordoned(*id)),
+            None => return Err(ReplicaAssignmentError::UnknownBroker(*id)),
+            Some(broker) if is_cordoned(broker) => return Err(ReplicaAssignmentError::Cordoned(*id)),
             Some(_) if at > 0 && sorted[at - 1] == *id => {
-                return Err(AssignmentFault::BrokerTwice(*id));
+                return Err(ReplicaAssignmentError::DuplicateBroker(*id));
             }
             Some(_) => {}
         }
     }
     match expected {
         Some(expected) if expected != replicas.len() => {
-            Err(AssignmentFault::Uneven { found: replicas.len(), expected })
+            Err(ReplicaAssignmentError::Uneven { actual: replicas.len(), expected })
         }
         _ => Ok(()),
     }
 }
 
 /// The record of a new partition; its ISR are the replicas that are up. `None` when none is.
-pub(super) fn new_partition(
+pub(super) fn new_partition_record(
     image: &Image,
     topic: TopicId,
     index: i32,
@@ -143,7 +143,7 @@ pub(super) fn new_partition(
     let isr: Vec<_> = replicas.iter().copied().filter(|id| is_active(image, *id)).collect();
     let leader = *isr.first()?;
     let partition = PartitionRegistration {
-        directories: replicas.iter().map(|id| directory_of(image, *id)).collect(),
+        directories: replicas.iter().map(|id| default_directory(image, *id)).collect(),
         replicas,
         isr,
         leader: Some(leader),
@@ -164,7 +164,7 @@ fn is_cordoned(broker: &BrokerRegistration) -> bool {
 }
 
 /// Where a broker puts a replica: known here only when it has one directory.
-fn directory_of(image: &Image, id: BrokerId) -> Uuid {
+fn default_directory(image: &Image, id: BrokerId) -> Uuid {
     match image.broker(id).map(|broker| broker.log_dirs.as_slice()) {
         Some([only]) => *only,
         _ => Uuid::nil(),

@@ -10,19 +10,19 @@ use crate::metadata::{Endpoint, FeatureRange};
 /// Everything that changes metadata.
 #[derive(Debug, Clone)]
 pub enum Request {
-    CreateTopics(CreateTopicsParams),
-    DeleteTopics(DeleteTopicsParams),
-    CreatePartitions(CreatePartitionsParams),
-    AlterConfigs(AlterConfigsParams),
-    ReplaceConfigs(ReplaceConfigsParams),
-    RegisterBroker(RegisterBrokerParams),
-    Heartbeat(Heartbeat),
-    UnregisterBroker(UnregisterBrokerParams),
-    AllocateProducerIds(AllocateProducerIds),
-    AssignDirectories(AssignDirectoriesParams),
-    FailDirectories(FailDirectoriesParams),
-    CordonDirectories(CordonDirectoriesParams),
-    UpdateFeatures(UpdateFeaturesParams),
+    CreateTopicsParams(CreateTopicsParams),
+    DeleteTopicsParams(DeleteTopicsParams),
+    CreatePartitionsParams(CreatePartitionsParams),
+    AlterConfigsParams(AlterConfigsParams),
+    ReplaceConfigsParams(ReplaceConfigsParams),
+    RegisterBrokerParams(RegisterBrokerParams),
+    BrokerHeartbeatParams(BrokerHeartbeatParams),
+    UnregisterBrokerParams(UnregisterBrokerParams),
+    AllocateProducerIdsParams(AllocateProducerIdsParams),
+    AssignDirectoriesParams(AssignDirectoriesParams),
+    FailDirectoriesParams(FailDirectoriesParams),
+    CordonDirectoriesParams(CordonDirectoriesParams),
+    UpdateFeaturesParams(UpdateFeaturesParams),
     /// From [`due`](crate::machine::Machine::due): a session is over.
     FenceSilent(BrokerId),
 }
@@ -34,8 +34,8 @@ pub enum Answer {
     DeleteTopics(Vec<DeleteTopicResult>),
     CreatePartitions(Vec<CreatePartitionsResult>),
     AlterConfigs(Vec<AlterConfigResult>),
-    RegisterBroker(Result<Registered, ControllerError>),
-    Heartbeat(Result<BrokerState, ControllerError>),
+    RegisterBroker(Result<RegisterBrokerResult, ControllerError>),
+    Heartbeat(Result<BrokerHeartbeatResult, ControllerError>),
     UnregisterBroker(Result<(), ControllerError>),
     AllocateProducerIds(Result<ProducerIdBlock, ControllerError>),
     AssignDirectories(Result<usize, ControllerError>),
@@ -217,13 +217,13 @@ pub struct RegisterBrokerParams {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Registered {
+pub struct RegisterBrokerResult {
     pub broker_epoch: i64,
 }
 
 /// A broker is still there. Source: BrokerHeartbeat (key 63).
 #[derive(Debug, Clone, Copy)]
-pub struct Heartbeat {
+pub struct BrokerHeartbeatParams {
     pub id: BrokerId,
     pub broker_epoch: i64,
     /// The last metadata offset that the broker has applied.
@@ -234,7 +234,7 @@ pub struct Heartbeat {
 
 /// What a broker learns from its heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct BrokerState {
+pub struct BrokerHeartbeatResult {
     pub is_caught_up: bool,
     pub is_fenced: bool,
     /// Its leaderships are gone; it may stop.
@@ -293,7 +293,7 @@ pub struct FeatureUpdate {
 
 /// A broker needs a block of producer ids. Source: AllocateProducerIds (key 67).
 #[derive(Debug, Clone, Copy)]
-pub struct AllocateProducerIds {
+pub struct AllocateProducerIdsParams {
     pub broker: BrokerId,
     pub broker_epoch: i64,
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::error::ControllerError;
-use super::rules::KafkaRules;
+use super::rules::KafkaConfigRules;
 use crate::common::BrokerId;
 use crate::config::{BrokerConfig, ConfigEntry};
 use crate::metadata::{ConfigResourceType, ConfigResource, Configs, Image};
@@ -36,7 +36,7 @@ impl ControllerConfig {
             default_replication_factor: config.topics.default_replication_factor,
             is_deletion_enabled: config.topics.delete_topic_enable,
             session_timeout: (!is_alone).then_some(timeout),
-            rules: Arc::new(KafkaRules::new(config.clone())),
+            rules: Arc::new(KafkaConfigRules::new(config.clone())),
         }
     }
 }
@@ -54,7 +54,7 @@ pub trait ConfigRules: Send + Sync + 'static {
     /// The first rule broken, with Kafka's message and under Kafka's code: for a topic or a group
     /// [`ConfigFault::Value`](super::ConfigFault::Value), for a broker
     /// [`RequestFault::BrokerConfig`](super::RequestFault::BrokerConfig).
-    fn check(&self, resource: &ConfigResource, proposed: &Proposed<'_>) -> Result<(), ControllerError>;
+    fn validate(&self, resource: &ConfigResource, proposed: &ProposedConfigs<'_>) -> Result<(), ControllerError>;
 
     /// All configs of a topic with the settings `own`, ordered by name.
     fn describe_topic(&self, image: &Image, own: &Configs) -> Vec<ConfigEntry>;
@@ -68,11 +68,11 @@ pub trait ConfigRules: Send + Sync + 'static {
 
 /// The settings that a resource would have after a change.
 #[derive(Debug, Clone, Copy)]
-pub struct Proposed<'a> {
+pub struct ProposedConfigs<'a> {
     pub settings: &'a Configs,
     /// Keys that the request sets, in its order, deletions not counted.
-    pub set: &'a [String],
+    pub set_keys: &'a [String],
     /// Keys that the request deletes, in its order.
-    pub deleted: &'a [String],
+    pub deleted_keys: &'a [String],
     pub image: &'a Image,
 }

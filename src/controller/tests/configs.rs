@@ -9,10 +9,10 @@ const SUBTRACT: i8 = 3;
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
-type Edit = (&'static str, i8, Option<&'static str>);
+type EditRow = (&'static str, i8, Option<&'static str>);
 
-fn edits(kind: i8, name: &str, edits: &[Edit]) -> ConfigEdits {
-    let edit = |(key, operation, value): &Edit| ConfigEdit {
+fn edits(kind: i8, name: &str, edits: &[EditRow]) -> ConfigEdits {
+    let edit = |(key, operation, value): &EditRow| ConfigEdit {
         key: (*key).to_owned(),
         operation: *operation,
         value: value.map(str::to_owned),
@@ -20,24 +20,24 @@ fn edits(kind: i8, name: &str, edits: &[Edit]) -> ConfigEdits {
     ConfigEdits { kind, name: name.to_owned(), edits: edits.iter().map(edit).collect() }
 }
 
-fn alter(lab: &mut Lab, resources: Vec<ConfigEdits>, validate_only: bool) -> Vec<(i16, String)> {
+fn alter(lab: &mut ControllerFixture, resources: Vec<ConfigEdits>, validate_only: bool) -> Vec<(i16, String)> {
     let results =
-        lab.ask(AlterConfigsParams { recipient: Recipient::Broker(BrokerId(1)), resources, validate_only });
-    results.iter().map(|result| told(&result.result)).collect()
+        lab.submit(AlterConfigsParams { recipient: Recipient::Broker(BrokerId(1)), resources, validate_only });
+    results.iter().map(|result| code_and_message(&result.result)).collect()
 }
 
-fn settings(lab: &Lab, resource: &ConfigResource) -> String {
+fn settings(lab: &ControllerFixture, resource: &ConfigResource) -> String {
     let pair = |(key, value): (&String, &String)| format!("{key}={value}");
     let own = lab.image().configs(resource);
     own.map_or(String::new(), |own| own.iter().map(pair).collect::<Vec<_>>().join(" "))
 }
 
-fn refused(code: i16, text: &str) -> (i16, String) {
+fn status(code: i16, text: &str) -> (i16, String) {
     (code, text.to_owned())
 }
 
 #[test]
-fn incremental_alter_judges_each_resource_as_kafka_does() {
+fn incremental_alter_validates_each_resource_as_kafka_does() {
     let big: &'static str = Box::leak("x".repeat(32_768).into_boxed_str());
     #[rustfmt::skip] // columns
     let table = [
@@ -70,37 +70,37 @@ fn incremental_alter_judges_each_resource_as_kafka_does() {
         (edits(BROKER, "", &[("min.insync.replicas", DELETE, None)]), 40, "Cluster-level min.insync.replicas cannot be removed while ELR is enabled."),
         (edits(BROKER, "", &[("min.insync.replicas", SET, Some("2"))]), 0, ""),
     ];
-    let mut lab = Lab::with_elr(1);
-    lab.create("t", 1, 1);
+    let mut lab = ControllerFixture::with_elr(1);
+    lab.create_topic("t", 1, 1);
     for (resource, code, text) in table {
         let what = format!("{resource:?}");
         let what = &what[..what.len().min(200)];
-        let before = lab.end();
-        assert_eq!(alter(&mut lab, vec![resource], false), [refused(code, text)], "{what}");
-        assert!(code == 0 || lab.end() == before, "{what} wrote a record");
+        let before = lab.end_offset();
+        assert_eq!(alter(&mut lab, vec![resource], false), [status(code, text)], "{what}");
+        assert!(code == 0 || lab.end_offset() == before, "{what} wrote a record");
     }
     assert_eq!(settings(&lab, &ConfigResource::topic("t")), "");
 }
 
 #[test]
-fn resources_are_independent_and_one_named_twice_is_refused() {
-    let mut lab = Lab::new(1);
-    lab.create("a", 1, 1);
-    lab.create("b", 1, 1);
+fn resources_are_independent_and_duplicates_are_rejected() {
+    let mut lab = ControllerFixture::new(1);
+    lab.create_topic("a", 1, 1);
+    lab.create_topic("b", 1, 1);
     let set = |name: &str, value| edits(TOPIC, name, &[("retention.ms", SET, Some(value))]);
     let asked = vec![set("a", "1"), set("b", "x"), set("c", "1"), set("c", "2")];
     let told = alter(&mut lab, asked, false);
-    let twice = refused(42, "Each resource must appear at most once.");
-    let bad = refused(40, "Invalid value x for configuration retention.ms");
-    assert_eq!(told, [refused(0, ""), bad, twice.clone(), twice]);
+    let twice = status(42, "Each resource must appear at most once.");
+    let bad = status(40, "Invalid value x for configuration retention.ms");
+    assert_eq!(told, [status(0, ""), bad, twice.clone(), twice]);
     assert_eq!(settings(&lab, &ConfigResource::topic("a")), "retention.ms=1");
 }
 
 #[test]
-fn lists_grow_and_shrink_as_written() {
+fn append_and_subtract_compare_list_entries_verbatim() {
     let key = "cleanup.policy";
-    let mut lab = Lab::new(1);
-    lab.create("t", 1, 1);
+    let mut lab = ControllerFixture::new(1);
+    lab.create_topic("t", 1, 1);
     #[rustfmt::skip] // columns
     let table = [
         (APPEND,   "compact",          "cleanup.policy=delete,compact"), // the default first
@@ -121,28 +121,28 @@ fn lists_grow_and_shrink_as_written() {
     ];
     for (operation, value, now) in table {
         let edit = edits(TOPIC, "t", &[(key, operation, Some(value))]);
-        assert_eq!(alter(&mut lab, vec![edit], false), [refused(0, "")], "{value:?}");
+        assert_eq!(alter(&mut lab, vec![edit], false), [status(0, "")], "{value:?}");
         assert_eq!(settings(&lab, &ConfigResource::topic("t")), now, "{operation} {value:?}");
     }
 }
 
 #[test]
-fn validate_only_and_what_is_already_so_write_nothing() {
-    let mut lab = Lab::new(1);
-    lab.create("t", 1, 1);
+fn validate_only_and_unchanged_values_write_no_records() {
+    let mut lab = ControllerFixture::new(1);
+    lab.create_topic("t", 1, 1);
     let set = || vec![edits(TOPIC, "t", &[("retention.ms", SET, Some("1"))])];
-    let end = lab.end();
-    assert_eq!(alter(&mut lab, set(), true), [refused(0, "")]);
-    assert_eq!(lab.end(), end);
+    let end = lab.end_offset();
+    assert_eq!(alter(&mut lab, set(), true), [status(0, "")]);
+    assert_eq!(lab.end_offset(), end);
     alter(&mut lab, set(), false);
-    assert_eq!(lab.end(), end + 1);
+    assert_eq!(lab.end_offset(), end + 1);
     alter(&mut lab, set(), false);
-    assert_eq!(lab.end(), end + 1);
+    assert_eq!(lab.end_offset(), end + 1);
 }
 
 #[test]
-fn brokers_have_configs_of_one_and_of_all() {
-    let mut lab = Lab::new(1);
+fn per_broker_and_cluster_wide_configs_are_separate() {
+    let mut lab = ControllerFixture::new(1);
     let set = |name: &str, value| edits(BROKER, name, &[("log.retention.ms", SET, Some(value))]);
     alter(&mut lab, vec![set("", "2"), set("1", "1")], false);
     assert_eq!(settings(&lab, &ConfigResource::all_brokers()), "log.retention.ms=2");
@@ -152,7 +152,7 @@ fn brokers_have_configs_of_one_and_of_all() {
 #[test]
 fn legacy_alter_replaces_all_settings() {
     type New = (i8, &'static str, Vec<(&'static str, Option<&'static str>)>);
-    let replace = |lab: &mut Lab, asked: Vec<New>, validate_only| {
+    let replace = |lab: &mut ControllerFixture, asked: Vec<New>, validate_only| {
         let resources = asked.into_iter().map(|(kind, name, configs)| NewConfigs {
             kind,
             name: name.to_owned(),
@@ -163,10 +163,10 @@ fn legacy_alter_replaces_all_settings() {
             resources: resources.collect(),
             validate_only,
         };
-        lab.ask(ask).iter().map(|it| told(&it.result)).collect::<Vec<_>>()
+        lab.submit(ask).iter().map(|it| code_and_message(&it.result)).collect::<Vec<_>>()
     };
-    let mut lab = Lab::with_elr(1);
-    lab.create("t", 1, 1);
+    let mut lab = ControllerFixture::with_elr(1);
+    lab.create_topic("t", 1, 1);
     let both = [("retention.ms", SET, Some("1")), ("cleanup.policy", SET, Some("compact"))];
     alter(&mut lab, vec![edits(TOPIC, "t", &both)], false);
     #[rustfmt::skip] // columns
@@ -187,10 +187,10 @@ fn legacy_alter_replaces_all_settings() {
     ];
     for (asked, validate_only, code, text, now) in table {
         let what = format!("{asked:?}");
-        assert_eq!(replace(&mut lab, vec![asked], validate_only), [refused(code, text)], "{what}");
+        assert_eq!(replace(&mut lab, vec![asked], validate_only), [status(code, text)], "{what}");
         assert_eq!(settings(&lab, &ConfigResource::topic("t")), now, "{what}");
     }
     let twice = vec![(TOPIC, "t", vec![]), (TOPIC, "t", vec![])];
     let told = replace(&mut lab, twice, false);
-    assert_eq!(told, vec![refused(42, "Each resource must appear at most once."); 2]);
+    assert_eq!(told, vec![status(42, "Each resource must appear at most once."); 2]);
 }

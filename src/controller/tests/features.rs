@@ -10,10 +10,10 @@ const MV: &str = "metadata.version";
 const ELR: &str = "eligible.leader.replicas.version";
 
 /// Feature, level, upgrade type.
-type Update = (&'static str, i16, i8);
+type UpdateRow = (&'static str, i16, i8);
 
-fn lab(metadata: i16, elr: i16) -> Lab {
-    let mut lab = Lab::new(1);
+fn fixture_at_levels(metadata: i16, elr: i16) -> ControllerFixture {
+    let mut lab = ControllerFixture::new(1);
     for (name, level) in [(MV, metadata), (ELR, elr)] {
         let record = crate::protocol::records::metadata::FeatureLevelRecord {
             name: name.into(),
@@ -24,8 +24,8 @@ fn lab(metadata: i16, elr: i16) -> Lab {
     lab
 }
 
-fn ask(updates: &[Update], validate_only: bool) -> UpdateFeaturesParams {
-    let update = |(feature, level, upgrade_type): &Update| FeatureUpdate {
+fn update_request(updates: &[UpdateRow], validate_only: bool) -> UpdateFeaturesParams {
+    let update = |(feature, level, upgrade_type): &UpdateRow| FeatureUpdate {
         feature: (*feature).to_owned(),
         level: *level,
         upgrade_type: *upgrade_type,
@@ -34,7 +34,7 @@ fn ask(updates: &[Update], validate_only: bool) -> UpdateFeaturesParams {
 }
 
 #[test]
-fn levels_go_up_and_down_as_in_kafka() {
+fn upgrades_and_downgrades_match_kafka() {
     let lossy = "Refusing to perform the requested downgrade because it might delete metadata \
                  information.";
     let accepted = "Unsafe metadata downgrade is not supported in this version.";
@@ -42,7 +42,7 @@ fn levels_go_up_and_down_as_in_kafka() {
                        type to either safe or unsafe downgrade.";
     let newer = "Can't downgrade to a newer version.";
     #[rustfmt::skip] // columns
-    let table: Vec<(i16, i16, Vec<Update>, String)> = vec![
+    let table: Vec<(i16, i16, Vec<UpdateRow>, String)> = vec![
         // metadata, elr, asked          text
         (33, 1, vec![],                  String::new()),
         (33, 1, vec![(MV, 33, UP)],      String::new()),
@@ -76,15 +76,15 @@ fn levels_go_up_and_down_as_in_kafka() {
         (33, 1, vec![("foo", 1, UP), ("foo", 0, DOWN), (ELR, 0, DOWN)], "Invalid update version 0 for feature foo. Feature foo not found.".to_owned()),
     ];
     for (metadata, elr, updates, text) in table {
-        let mut lab = lab(metadata, elr);
+        let mut lab = fixture_at_levels(metadata, elr);
         let code = if text.is_empty() { 0 } else { 95 };
-        let levels = |lab: &Lab| [lab.image().feature_level(MV), lab.image().feature_level(ELR)];
-        let (before, end) = (levels(&lab), lab.end());
-        let validated = lab.ask(ask(&updates, true));
-        assert_eq!(told(&validated), (code, text.clone()), "{updates:?} validated");
-        assert_eq!(lab.end(), end, "{updates:?} validated wrote a record");
-        let done = lab.ask(ask(&updates, false));
-        assert_eq!(told(&done), (code, text), "{updates:?} from {metadata}, {elr}");
+        let levels = |lab: &ControllerFixture| [lab.image().feature_level(MV), lab.image().feature_level(ELR)];
+        let (before, end) = (levels(&lab), lab.end_offset());
+        let validated = lab.submit(update_request(&updates, true));
+        assert_eq!(code_and_message(&validated), (code, text.clone()), "{updates:?} validated");
+        assert_eq!(lab.end_offset(), end, "{updates:?} validated wrote a record");
+        let done = lab.submit(update_request(&updates, false));
+        assert_eq!(code_and_message(&done), (code, text), "{updates:?} from {metadata}, {elr}");
         let mut expected = before;
         for (feature, level, _) in updates.iter().filter(|_| code == 0) {
             expected[usize::from(*feature != MV)] = *level;
@@ -97,14 +97,14 @@ fn levels_go_up_and_down_as_in_kafka() {
 
 #[test]
 fn every_registered_broker_must_support_the_level() {
-    let mut lab = lab(29, 0);
+    let mut lab = fixture_at_levels(29, 0);
     let mut older = registration(2, 5);
     older.features = vec![
         FeatureRange { name: MV.into(), min: 7, max: 30 },
         FeatureRange { name: ELR.into(), min: 0, max: 0 },
     ];
-    assert!(lab.ask(older).is_ok());
-    let mut told_of = |updates: &[Update]| told(&lab.ask(ask(updates, false))).1;
+    assert!(lab.submit(older).is_ok());
+    let mut told_of = |updates: &[UpdateRow]| code_and_message(&lab.submit(update_request(updates, false))).1;
     assert_eq!(
         told_of(&[(MV, 31, UP)]),
         "Invalid update version 31 for feature metadata.version. Broker 2 only supports versions \
@@ -119,8 +119,8 @@ fn every_registered_broker_must_support_the_level() {
 }
 
 #[test]
-fn all_brokers_agree_on_min_isr_before_eligible_leader_replicas_count() {
-    let mut lab = lab(33, 0);
+fn enabling_elr_makes_min_isr_cluster_wide() {
+    let mut lab = fixture_at_levels(33, 0);
     let set = |name: &str| ConfigEdits {
         kind: 4,
         name: name.to_owned(),
@@ -131,18 +131,18 @@ fn all_brokers_agree_on_min_isr_before_eligible_leader_replicas_count() {
         }],
     };
     let resources = vec![set("1")];
-    lab.ask(AlterConfigsParams { recipient: Recipient::Broker(BrokerId(1)), resources, validate_only: false });
-    let (_, written) = lab.ask_with_records(ask(&[(ELR, 1, UP)], false));
+    lab.submit(AlterConfigsParams { recipient: Recipient::Broker(BrokerId(1)), resources, validate_only: false });
+    let (_, written) = lab.submit_with_records(update_request(&[(ELR, 1, UP)], false));
     assert_eq!(written.len(), 3, "{written:?}");
-    let value = |lab: &Lab, resource: &ConfigResource| {
+    let value = |lab: &ControllerFixture, resource: &ConfigResource| {
         lab.image().configs(resource).and_then(|own| own.get("min.insync.replicas").cloned())
     };
     assert_eq!(value(&lab, &ConfigResource::all_brokers()).as_deref(), Some("1"));
     assert_eq!(value(&lab, &ConfigResource::broker(BrokerId(1))), None);
     // What the cluster has set stays.
     let resources = vec![set("")];
-    lab.ask(AlterConfigsParams { recipient: Recipient::Broker(BrokerId(1)), resources, validate_only: false });
-    let (_, written) = lab.ask_with_records(ask(&[(ELR, 1, UP)], false));
+    lab.submit(AlterConfigsParams { recipient: Recipient::Broker(BrokerId(1)), resources, validate_only: false });
+    let (_, written) = lab.submit_with_records(update_request(&[(ELR, 1, UP)], false));
     assert_eq!(written.len(), 1, "{written:?}");
     assert_eq!(value(&lab, &ConfigResource::all_brokers()).as_deref(), Some("2"));
 }

@@ -7,26 +7,26 @@ use crate::machine::testing::{MemoryJournal, on_virtual_time, simulated_env};
 use crate::machine::{SubmitError, CommitSink, Journal, Runtime};
 use crate::metadata::Publisher;
 
-struct Node {
+struct HandleFixture {
     journal: Arc<MemoryJournal>,
     publisher: Arc<Publisher>,
     runtime: Arc<Runtime<Controller>>,
     handle: ControllerHandle,
 }
 
-async fn node() -> Node {
+async fn start_controller() -> HandleFixture {
     let env = simulated_env(1);
     let (journal, publisher) = (MemoryJournal::new(), Arc::new(Publisher::new()));
-    let world = ControllerConfig { session_timeout: None, ..world() };
+    let world = ControllerConfig { session_timeout: None, ..controller_config() };
     let world = Arc::new(ArcSwap::from_pointee(world));
     let runtime = Arc::new(new_runtime(journal.clone(), publisher.clone(), env.clone(), world));
     env.tasks.spawn_control(runtime.run());
     runtime.wait_until_leading().await.unwrap();
     let handle = ControllerHandle::new(runtime.clone(), publisher.clone());
-    Node { journal, publisher, runtime, handle }
+    HandleFixture { journal, publisher, runtime, handle }
 }
 
-impl Node {
+impl HandleFixture {
     /// What the quorum does with the committed entries.
     fn publish(&self) {
         let end = *self.journal.committed().borrow();
@@ -41,17 +41,17 @@ impl Node {
         registered.0.unwrap().unwrap();
     }
 
-    fn create(&self, name: &str) -> CreateTopicsParams {
+    fn create_request(&self, name: &str) -> CreateTopicsParams {
         CreateTopicsParams { topics: vec![NewTopic::with_defaults(name)], validate_only: false }
     }
 }
 
 #[test]
-fn an_answer_waits_until_this_brokers_image_shows_it() {
+fn a_response_waits_until_the_local_image_has_the_change() {
     on_virtual_time(async {
-        let node = node().await;
+        let node = start_controller().await;
         node.register().await;
-        let mut asked = Box::pin(node.handle.submit(node.create("t")));
+        let mut asked = Box::pin(node.handle.submit(node.create_request("t")));
         tokio::select! {
             biased;
             _ = &mut asked => panic!("answered before it was applied"),
@@ -63,18 +63,18 @@ fn an_answer_waits_until_this_brokers_image_shows_it() {
         assert!(made[0].result.is_ok());
         assert!(node.handle.image().topic("t").is_some());
         // A refusal tells of the same state, and a check writes nothing.
-        let again = node.handle.submit(node.create("t")).await.unwrap();
-        assert_eq!(told(&again[0].result).0, 36);
+        let again = node.handle.submit(node.create_request("t")).await.unwrap();
+        assert_eq!(code_and_message(&again[0].result).0, 36);
     });
 }
 
 #[test]
 fn a_new_leadership_starts_from_the_committed_image() {
     on_virtual_time(async {
-        let node = node().await;
+        let node = start_controller().await;
         node.register().await;
         node.journal.hold_commits();
-        let mut lost = Box::pin(node.handle.submit(node.create("lost")));
+        let mut lost = Box::pin(node.handle.submit(node.create_request("lost")));
         tokio::select! {
             biased;
             _ = &mut lost => panic!("answered before it was committed"),
@@ -88,16 +88,16 @@ fn a_new_leadership_starts_from_the_committed_image() {
             *state == crate::machine::RuntimeState::Leading { epoch: 2 }
         };
         state.wait_for(leads).await.unwrap();
-        let check = CreateTopicsParams { validate_only: true, ..node.create("lost") };
+        let check = CreateTopicsParams { validate_only: true, ..node.create_request("lost") };
         let made = node.handle.submit(check).await.unwrap();
         assert!(made[0].result.is_ok(), "{made:?}");
     });
 }
 
 #[test]
-fn producer_ids_are_given_out_once() {
+fn producer_ids_are_never_reused() {
     on_virtual_time(async {
-        let node = node().await;
+        let node = start_controller().await;
         let ids = ProducerIdAllocator::new(node.handle.clone(), BrokerId(1));
         assert!(matches!(ids.allocate().await, Err(ProducerIdError::Rejected(_))), "not registered");
         node.register().await;

@@ -21,29 +21,29 @@ use crate::metadata::{ConfigResourceType, ConfigResource, Configs, Endpoint, Ima
 use crate::protocol::records::metadata::MetadataRecord;
 
 /// A controller, what it forgets at failover, and hands to move its time.
-pub(super) struct Lab {
+pub(super) struct ControllerFixture {
     pub controller: Controller,
-    pub soft: Soft,
-    pub world: ControllerConfig,
+    pub soft: ControllerSoftState,
+    pub config: ControllerConfig,
     pub now: Instant,
     pub seed: u64,
     pub batch_bytes_max: usize,
 }
 
-impl Lab {
+impl ControllerFixture {
     /// `brokers` serving brokers, numbered from 1, in one rack each; ELR off.
     pub fn new(brokers: i32) -> Self {
         let mut lab = Self {
             controller: Controller::default(),
-            soft: Soft::default(),
-            world: world(),
+            soft: ControllerSoftState::default(),
+            config: controller_config(),
             now: Instant::default(),
             seed: 7,
             batch_bytes_max: 8 << 20,
         };
         for id in 1..=brokers {
             let rack = Some(format!("rack{id}"));
-            let registered = lab.ask(RegisterBrokerParams { rack, ..registration(id, 1) });
+            let registered = lab.submit(RegisterBrokerParams { rack, ..registration(id, 1) });
             assert!(registered.is_ok(), "{registered:?}");
         }
         lab
@@ -65,11 +65,11 @@ impl Lab {
     }
 
     /// Decides, replays, and gives the answer.
-    pub fn ask<Q: ControllerRequest>(&mut self, request: Q) -> Q::Answer {
-        self.ask_with_records(request).0
+    pub fn submit<Q: ControllerRequest>(&mut self, request: Q) -> Q::Answer {
+        self.submit_with_records(request).0
     }
 
-    pub fn ask_with_records<Q: ControllerRequest>(&mut self, request: Q) -> (Q::Answer, Vec<MetadataRecord>) {
+    pub fn submit_with_records<Q: ControllerRequest>(&mut self, request: Q) -> (Q::Answer, Vec<MetadataRecord>) {
         let (answer, records) = self.decide(request.into());
         let answer = Q::answer(answer).expect("the answer to this request");
         (answer, records)
@@ -85,7 +85,7 @@ impl Lab {
             ticket: Ticket(self.seed),
             seed: self.seed,
             batch_bytes_max: self.batch_bytes_max,
-            inputs: &self.world,
+            inputs: &self.config,
         };
         let decision = self.controller.decide(&mut self.soft, request, &cx);
         self.replay(&decision.records);
@@ -95,7 +95,7 @@ impl Lab {
     }
 
     /// Decides what falls due until nothing does; the records written.
-    pub fn run_due(&mut self) -> Vec<MetadataRecord> {
+    pub fn fire_timers(&mut self) -> Vec<MetadataRecord> {
         let mut written = Vec::new();
         while self.controller.next_deadline(&self.soft).is_some_and(|due| due <= self.now) {
             let cx = Context {
@@ -106,7 +106,7 @@ impl Lab {
                 ticket: Ticket(0),
                 seed: 0,
                 batch_bytes_max: self.batch_bytes_max,
-                inputs: &self.world,
+                inputs: &self.config,
             };
             let due = self.controller.expired_timers(&mut self.soft, &cx);
             for request in due {
@@ -123,14 +123,14 @@ impl Lab {
         }
     }
 
-    pub fn create(&mut self, name: &str, partitions: i32, replication_factor: i16) {
+    pub fn create_topic(&mut self, name: &str, partitions: i32, replication_factor: i16) {
         let topic = NewTopic { partitions, replication_factor, ..NewTopic::with_defaults(name) };
-        let made = self.ask(CreateTopicsParams { topics: vec![topic], validate_only: false });
+        let made = self.submit(CreateTopicsParams { topics: vec![topic], validate_only: false });
         assert!(made[0].result.is_ok(), "{made:?}");
     }
 
     /// Replicas, ISR, ELR, leader and leader epoch of a partition, as one line.
-    pub fn line(&self, topic: &str, partition: i32) -> String {
+    pub fn partition_summary(&self, topic: &str, partition: i32) -> String {
         let partition = self.image().topic(topic).unwrap().partition(partition).unwrap();
         let ids = |ids: &[BrokerId]| ids.iter().map(|id| id.0.to_string()).collect::<String>();
         format!(
@@ -143,19 +143,19 @@ impl Lab {
         )
     }
 
-    pub fn end(&self) -> Offset {
+    pub fn end_offset(&self) -> Offset {
         self.image().end_offset
     }
 }
 
-pub(super) fn world() -> ControllerConfig {
+pub(super) fn controller_config() -> ControllerConfig {
     ControllerConfig {
         node_id: BrokerId(1),
         num_partitions: 4,
         default_replication_factor: 1,
         is_deletion_enabled: true,
         session_timeout: Some(Duration::from_secs(9)),
-        rules: Arc::new(FewKeys),
+        rules: Arc::new(StubConfigRules),
     }
 }
 
@@ -178,7 +178,7 @@ pub(super) fn registration(id: i32, incarnation: u128) -> RegisterBrokerParams {
 }
 
 /// Kafka's code and text of a refusal; the codes are written down a second time here on purpose.
-pub(super) fn told<T>(outcome: &Result<T, ControllerError>) -> (i16, String) {
+pub(super) fn code_and_message<T>(outcome: &Result<T, ControllerError>) -> (i16, String) {
     let Err(refusal) = outcome else { return (0, String::new()) };
     let code = match refusal {
         ControllerError::TopicExists(_) => 36,
@@ -203,15 +203,15 @@ pub(super) fn told<T>(outcome: &Result<T, ControllerError>) -> (i16, String) {
 
 /// A config room of three keys: `retention.ms`, `cleanup.policy` (a list), and
 /// `min.insync.replicas`. What is no number is refused.
-struct FewKeys;
+struct StubConfigRules;
 
-impl ConfigRules for FewKeys {
+impl ConfigRules for StubConfigRules {
     fn list_default(&self, _: ConfigResourceType, key: &str) -> Option<String> {
         key.ends_with("cleanup.policy").then(|| "delete".to_owned())
     }
 
-    fn check(&self, resource: &ConfigResource, proposed: &Proposed<'_>) -> Result<(), ControllerError> {
-        for key in proposed.set {
+    fn validate(&self, resource: &ConfigResource, proposed: &ProposedConfigs<'_>) -> Result<(), ControllerError> {
+        for key in proposed.set_keys {
             let value = &proposed.settings[key];
             let fault = match key.as_str() {
                 "retention.ms" | "log.retention.ms" | "min.insync.replicas"

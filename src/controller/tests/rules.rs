@@ -6,19 +6,19 @@ use crate::protocol::records::metadata::ConfigRecord;
 
 const TAGS: &str = "streams.rack.aware.assignment.tags";
 
-fn lab() -> Lab {
-    let mut lab = Lab::new(0);
-    lab.world = ControllerConfig::new(&BrokerConfig::default(), true);
-    lab.replay(&bootstrap(&registration(lab.world_node(), 1), 1, &default_feature_levels()));
+fn bootstrapped_fixture() -> ControllerFixture {
+    let mut lab = ControllerFixture::new(0);
+    lab.config = ControllerConfig::new(&BrokerConfig::default(), true);
+    lab.replay(&bootstrap(&registration(lab.node_id(), 1), 1, &default_feature_levels()));
     lab
 }
 
-impl Lab {
-    fn world_node(&self) -> i32 {
+impl ControllerFixture {
+    fn node_id(&self) -> i32 {
         BrokerConfig::default().node.node_id
     }
 
-    fn set(
+    fn alter_config(
         &mut self,
         kind: i8,
         name: &str,
@@ -28,18 +28,18 @@ impl Lab {
     ) -> (i16, String) {
         let edit = ConfigEdit { key: key.into(), operation, value: Some(value.into()) };
         let resources = vec![ConfigEdits { kind, name: name.into(), edits: vec![edit] }];
-        let at = BrokerId(self.world_node());
+        let at = BrokerId(self.node_id());
         let results =
-            self.ask(AlterConfigsParams { recipient: Recipient::Broker(at), resources, validate_only: false });
-        told(&results[0].result)
+            self.submit(AlterConfigsParams { recipient: Recipient::Broker(at), resources, validate_only: false });
+        code_and_message(&results[0].result)
     }
 }
 
 #[test]
-fn values_are_judged_and_described_by_the_config_room() {
-    let mut lab = lab();
-    let node = lab.world_node().to_string();
-    lab.create("t", 1, 1);
+fn topic_and_broker_configs_are_validated_and_described() {
+    let mut lab = bootstrapped_fixture();
+    let node = lab.node_id().to_string();
+    lab.create_topic("t", 1, 1);
     #[rustfmt::skip] // columns
     let table = [
         (2, "t",   "retention.ms",      0, "100",  0,  ""),
@@ -59,14 +59,14 @@ fn values_are_judged_and_described_by_the_config_room() {
         (4, "",    "message.max.bytes", 0, "2000000", 0, ""),
     ];
     for (kind, name, key, operation, value, code, text) in table {
-        let got = lab.set(kind, name, key, operation, value);
+        let got = lab.alter_config(kind, name, key, operation, value);
         assert_eq!(got, (code, text.to_owned()), "{key} {operation} {value}");
     }
     let own = lab.image().topic_configs("t").unwrap();
     assert_eq!(own.get("cleanup.policy").map(String::as_str), Some("delete,compact"));
     let topic =
         NewTopic { configs: vec![("segment.ms".into(), Some("7".into()))], ..NewTopic::with_defaults("u") };
-    let made = lab.ask(CreateTopicsParams { topics: vec![topic], validate_only: true });
+    let made = lab.submit(CreateTopicsParams { topics: vec![topic], validate_only: true });
     let configs = &made[0].result.as_ref().unwrap().configs;
     let row = |name: &str| {
         let row = configs.iter().find(|row| row.name == name).unwrap();
@@ -81,8 +81,8 @@ fn values_are_judged_and_described_by_the_config_room() {
 }
 
 #[test]
-fn values_of_a_group_are_judged_by_the_config_room() {
-    let mut lab = lab();
+fn group_configs_are_validated() {
+    let mut lab = bootstrapped_fixture();
     #[rustfmt::skip] // columns
     let table = [
         ("consumer.session.timeout.ms", 0, "50000", 0, ""),
@@ -92,7 +92,7 @@ fn values_of_a_group_are_judged_by_the_config_room() {
         (TAGS,                          0, "a,b",   0, ""),
     ];
     for (key, operation, value, code, text) in table {
-        let got = lab.set(32, "g", key, operation, value);
+        let got = lab.alter_config(32, "g", key, operation, value);
         assert_eq!(got, (code, text.to_owned()), "{key} {operation} {value}");
     }
     let own = lab.image().configs(&ConfigResource::group("g")).unwrap();
@@ -101,15 +101,15 @@ fn values_of_a_group_are_judged_by_the_config_room() {
 }
 
 /// Resource, its stored settings, and the one that is set.
-type Old<'a> = (i8, &'a str, &'a [(&'a str, &'a str)], &'a str, &'a str);
+type StoredConfigCase<'a> = (i8, &'a str, &'a [(&'a str, &'a str)], &'a str, &'a str);
 
 /// As a cluster of another version left them.
 #[test]
-fn old_settings_do_not_stand_in_the_way_of_a_change() {
-    let mut lab = lab();
-    lab.create("t", 1, 1);
+fn invalid_stored_settings_do_not_block_other_changes() {
+    let mut lab = bootstrapped_fixture();
+    lab.create_topic("t", 1, 1);
     #[rustfmt::skip] // columns
-    let table: [Old<'_>; 4] = [
+    let table: [StoredConfigCase<'_>; 4] = [
         (2,  "t", &[("message.format.version", "3.0"), ("segment.bytes", "14"), ("remote.storage.enable", "true")], "retention.ms", "5"),
         (4,  "",  &[("num.partitions", "3"), ("log.retention.ms", "soon")],   "message.max.bytes", "5000"),
         (4,  "1", &[("num.partitions", "3"), ("log.retention.ms", "soon")],   "message.max.bytes", "5000"),
@@ -125,20 +125,20 @@ fn old_settings_do_not_stand_in_the_way_of_a_change() {
             })
         };
         lab.replay(&old.iter().map(record).collect::<Vec<_>>());
-        assert_eq!(lab.set(kind, name, key, 0, value), (0, String::new()), "{name} {key}");
+        assert_eq!(lab.alter_config(kind, name, key, 0, value), (0, String::new()), "{name} {key}");
         // Set anew they are judged.
         let (key, value) = old[1];
-        assert_ne!(lab.set(kind, name, key, 0, value).0, 0, "{name} {key}");
+        assert_ne!(lab.alter_config(kind, name, key, 0, value).0, 0, "{name} {key}");
     }
 }
 
 #[test]
-fn the_offsets_topic_is_made_with_its_own_settings() {
-    let mut lab = lab();
+fn the_offsets_topic_is_created_with_its_own_settings() {
+    let mut lab = bootstrapped_fixture();
     let config = BrokerConfig::default();
     let topics = [CONSUMER_OFFSETS, "t"]
         .map(|name| NewTopic { replication_factor: 1, ..NewTopic::for_auto_creation(name, &config) });
-    let made = lab.ask(CreateTopicsParams { topics: topics.to_vec(), validate_only: false });
+    let made = lab.submit(CreateTopicsParams { topics: topics.to_vec(), validate_only: false });
     assert!(made.iter().all(|made| made.result.is_ok()), "{made:?}");
     let topic = lab.image().topic(CONSUMER_OFFSETS).unwrap();
     assert_eq!((topic.partition_count(), topic.is_internal()), (50, true));

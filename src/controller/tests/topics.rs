@@ -15,12 +15,12 @@ fn topic(name: &str, partitions: i32, replication_factor: i16) -> NewTopic {
     NewTopic { partitions, replication_factor, ..NewTopic::with_defaults(name) }
 }
 
-fn with(name: &str, configs: &[(&str, Option<&str>)]) -> NewTopic {
+fn with_configs(name: &str, configs: &[(&str, Option<&str>)]) -> NewTopic {
     let own = |(key, value): &(&str, Option<&str>)| ((*key).to_owned(), value.map(str::to_owned));
     NewTopic { configs: configs.iter().map(own).collect(), ..topic(name, 1, 1) }
 }
 
-fn assigned(name: &str, assignments: &[(i32, &[i32])]) -> NewTopic {
+fn with_assignments(name: &str, assignments: &[(i32, &[i32])]) -> NewTopic {
     let one = |(index, ids): &(i32, &[i32])| (*index, ids.iter().copied().map(BrokerId).collect());
     NewTopic { assignments: assignments.iter().map(one).collect(), ..NewTopic::with_defaults(name) }
 }
@@ -33,7 +33,7 @@ const TOO_FEW: &str = "cannot be reached because only 1 broker(s) are registered
 const MANUAL: &str = "The manual partition assignment includes ";
 
 #[test]
-fn create_topics_judges_each_topic_as_kafka_does() {
+fn create_topics_validates_each_topic_as_kafka_does() {
     let long = "x".repeat(250);
     #[rustfmt::skip] // columns
     let table = [
@@ -58,33 +58,33 @@ fn create_topics_judges_each_topic_as_kafka_does() {
         (topic("new.a", 1, 1),      0,  String::new()),
         (topic("new_a", 1, 1),      0,  String::new()), // Kafka looks at existing topics only
         (topic("__cluster_metadata", 1, 1), 42, "Creation of internal topic __cluster_metadata is prohibited.".into()),
-        (NewTopic { replication_factor: 1, ..assigned("ar", &[(0, &[1])]) }, 42, "A manual partition assignment was specified, but replication factor was not set to -1.".into()),
-        (NewTopic { partitions: 1, ..assigned("ap", &[(0, &[1])]) }, 42, "A manual partition assignment was specified, but numPartitions was not set to -1.".into()),
-        (assigned("gap", &[(1, &[1])]),             39, "partitions should be a consecutive 0-based integer sequence".into()),
-        (assigned("negative", &[(-1, &[1])]),       39, "partitions should be a consecutive 0-based integer sequence".into()),
-        (assigned("twice", &[(0, &[1]), (0, &[1])]), 39, "Found multiple manual partition assignments for partition 0".into()),
-        (assigned("same", &[(0, &[1, 1])]),         39, format!("{MANUAL}the broker 1 more than once.")),
-        (assigned("empty", &[(0, &[])]),            39, format!("{MANUAL}an empty replica list.")),
-        (assigned("unknown", &[(0, &[2])]),         39, format!("{MANUAL}broker 2, but no such broker is registered.")),
-        (assigned("assigned", &[(1, &[1]), (0, &[1])]), 0, String::new()),
-        (with("config", &[("retention.ms", Some("1"))]), 0, String::new()),
-        (with("bad", &[("retention.ms", Some("abc"))]),  40, "Invalid value abc for configuration retention.ms".into()),
-        (with("foo", &[("foo", Some("1"))]),             40, "Unknown topic config name: foo".into()),
-        (with("null", &[("retention.ms", None)]),        40, "Null value not supported for topic configs: retention.ms".into()),
-        (with("last", &[("retention.ms", Some("1")), ("retention.ms", Some("2"))]), 0, String::new()),
-        (NewTopic { partitions: 0, ..with("order", &[("foo", Some("1"))]) }, 40, "Unknown topic config name: foo".into()),
+        (NewTopic { replication_factor: 1, ..with_assignments("ar", &[(0, &[1])]) }, 42, "A manual partition assignment was specified, but replication factor was not set to -1.".into()),
+        (NewTopic { partitions: 1, ..with_assignments("ap", &[(0, &[1])]) }, 42, "A manual partition assignment was specified, but numPartitions was not set to -1.".into()),
+        (with_assignments("gap", &[(1, &[1])]),             39, "partitions should be a consecutive 0-based integer sequence".into()),
+        (with_assignments("negative", &[(-1, &[1])]),       39, "partitions should be a consecutive 0-based integer sequence".into()),
+        (with_assignments("twice", &[(0, &[1]), (0, &[1])]), 39, "Found multiple manual partition assignments for partition 0".into()),
+        (with_assignments("same", &[(0, &[1, 1])]),         39, format!("{MANUAL}the broker 1 more than once.")),
+        (with_assignments("empty", &[(0, &[])]),            39, format!("{MANUAL}an empty replica list.")),
+        (with_assignments("unknown", &[(0, &[2])]),         39, format!("{MANUAL}broker 2, but no such broker is registered.")),
+        (with_assignments("assigned", &[(1, &[1]), (0, &[1])]), 0, String::new()),
+        (with_configs("config", &[("retention.ms", Some("1"))]), 0, String::new()),
+        (with_configs("bad", &[("retention.ms", Some("abc"))]),  40, "Invalid value abc for configuration retention.ms".into()),
+        (with_configs("foo", &[("foo", Some("1"))]),             40, "Unknown topic config name: foo".into()),
+        (with_configs("null", &[("retention.ms", None)]),        40, "Null value not supported for topic configs: retention.ms".into()),
+        (with_configs("last", &[("retention.ms", Some("1")), ("retention.ms", Some("2"))]), 0, String::new()),
+        (NewTopic { partitions: 0, ..with_configs("order", &[("foo", Some("1"))]) }, 40, "Unknown topic config name: foo".into()),
     ];
     let topics: Vec<_> = table.iter().map(|row| row.0.clone()).collect();
-    let mut lab = Lab::new(1);
-    lab.create("old_topic", 1, 1);
+    let mut lab = ControllerFixture::new(1);
+    lab.create_topic("old_topic", 1, 1);
     let before = lab.image().clone();
-    let checked = lab.ask(CreateTopicsParams { topics: topics.clone(), validate_only: true });
+    let checked = lab.submit(CreateTopicsParams { topics: topics.clone(), validate_only: true });
     assert_eq!(*lab.image(), before, "validate_only writes nothing");
-    let made = lab.ask(CreateTopicsParams { topics, validate_only: false });
+    let made = lab.submit(CreateTopicsParams { topics, validate_only: false });
     for (((asked, code, text), made), checked) in table.iter().zip(&made).zip(&checked) {
         assert_eq!(made.name, asked.name);
-        assert_eq!(told(&made.result), (*code, text.clone()), "{asked:?}");
-        assert_eq!(told(&checked.result), (*code, text.clone()), "validate_only: {asked:?}");
+        assert_eq!(code_and_message(&made.result), (*code, text.clone()), "{asked:?}");
+        assert_eq!(code_and_message(&checked.result), (*code, text.clone()), "validate_only: {asked:?}");
         let made = made.result.as_ref().ok().map(|made| (made.partitions, made.configs.clone()));
         let checked = checked.result.as_ref().ok().map(|it| (it.partitions, it.configs.clone()));
         assert_eq!(made, checked, "{asked:?}");
@@ -96,21 +96,21 @@ fn create_topics_judges_each_topic_as_kafka_does() {
 }
 
 #[test]
-fn a_topic_named_twice_is_refused_once_and_not_made() {
-    let mut lab = Lab::new(1);
+fn a_duplicate_topic_is_rejected_once_and_not_created() {
+    let mut lab = ControllerFixture::new(1);
     let topics = ["twice", "once", "twice"].map(|name| topic(name, 1, 1)).to_vec();
-    let made = lab.ask(CreateTopicsParams { topics, validate_only: false });
-    let told: Vec<_> = made.iter().map(|it| (&*it.name, told(&it.result))).collect();
+    let made = lab.submit(CreateTopicsParams { topics, validate_only: false });
+    let told: Vec<_> = made.iter().map(|it| (&*it.name, code_and_message(&it.result))).collect();
     let duplicate = (42, "Duplicate topic name.".to_owned());
     assert_eq!(told, [("twice", duplicate), ("once", (0, String::new()))]);
     assert!(lab.image().topic("twice").is_none());
 }
 
 #[test]
-fn a_created_topic_says_what_it_got() {
-    let mut lab = Lab::new(3);
-    let topics = vec![NewTopic::with_defaults("default"), with("own", &[("retention.ms", Some("7"))])];
-    let (made, records) = lab.ask_with_records(CreateTopicsParams { topics, validate_only: false });
+fn the_result_describes_the_created_topic() {
+    let mut lab = ControllerFixture::new(3);
+    let topics = vec![NewTopic::with_defaults("default"), with_configs("own", &[("retention.ms", Some("7"))])];
+    let (made, records) = lab.submit_with_records(CreateTopicsParams { topics, validate_only: false });
     let first = made[0].result.as_ref().unwrap();
     assert_eq!((first.partitions, first.replication_factor), (4, 1));
     let second = made[1].result.as_ref().unwrap();
@@ -120,7 +120,7 @@ fn a_created_topic_says_what_it_got() {
     );
     assert_eq!(lab.image().topics().id("own"), Some(second.id));
     assert_eq!(second.id.0.get_version_num(), 4);
-    let kinds: Vec<_> = records.iter().map(kind).collect();
+    let kinds: Vec<_> = records.iter().map(record_kind).collect();
     let expected = [
         "topic",
         "partition",
@@ -138,7 +138,7 @@ fn a_created_topic_says_what_it_got() {
     assert_eq!(partition.directories, [Uuid::from_u128(1_000 + leader.0 as u128)]);
 }
 
-fn kind(record: &MetadataRecord) -> &'static str {
+fn record_kind(record: &MetadataRecord) -> &'static str {
     match record {
         MetadataRecord::Topic(_) => "topic",
         MetadataRecord::Partition(_) => "partition",
@@ -149,7 +149,7 @@ fn kind(record: &MetadataRecord) -> &'static str {
 }
 
 #[test]
-fn what_is_too_much_for_one_batch_is_refused_whole() {
+fn a_request_that_exceeds_one_batch_is_rejected_entirely() {
     #[rustfmt::skip] // columns
     let table = [
         (vec![10_000, 1], "Excessively large number of partitions per request."),
@@ -157,23 +157,23 @@ fn what_is_too_much_for_one_batch_is_refused_whole() {
         (vec![9_997, 1],  ""),
     ];
     for (counts, text) in table {
-        let mut lab = Lab::new(1);
+        let mut lab = ControllerFixture::new(1);
         let topics = counts.iter().map(|count| topic(&format!("t{count}"), *count, 1)).collect();
-        let (made, records) = lab.ask_with_records(CreateTopicsParams { topics, validate_only: false });
+        let (made, records) = lab.submit_with_records(CreateTopicsParams { topics, validate_only: false });
         let code = if text.is_empty() { 0 } else { 44 };
         for made in &made {
-            assert_eq!(told(&made.result), (code, text.to_owned()), "{counts:?}");
+            assert_eq!(code_and_message(&made.result), (code, text.to_owned()), "{counts:?}");
         }
         assert_eq!(records.is_empty(), code != 0, "{counts:?}");
     }
-    let mut lab = Lab::new(1);
+    let mut lab = ControllerFixture::new(1);
     lab.batch_bytes_max = 1_000;
-    let made = lab.ask(CreateTopicsParams { topics: vec![topic("t", 100, 1)], validate_only: false });
-    assert_eq!(told(&made[0].result).0, 44, "by bytes");
+    let made = lab.submit(CreateTopicsParams { topics: vec![topic("t", 100, 1)], validate_only: false });
+    assert_eq!(code_and_message(&made[0].result).0, 44, "by bytes");
 }
 
 #[test]
-fn create_partitions_answers_each_topic() {
+fn create_partitions_returns_a_result_per_topic() {
     let more = |name: &str, count, assignments: Option<&[&[i32]]>| NewPartitions {
         name: name.into(),
         count,
@@ -207,36 +207,36 @@ fn create_partitions_answers_each_topic() {
         (more("m", 3, Some(&[&[1]])),         37, "Topic already has 3 partition(s).".into(), 3),
         (more("ghost", 3, None),              3,  "This server does not host this topic-partition.".into(), 0),
     ];
-    let mut lab = Lab::new(1);
+    let mut lab = ControllerFixture::new(1);
     for name in "abcdefghijklm".chars() {
-        lab.create(&name.to_string(), 3, 1);
+        lab.create_topic(&name.to_string(), 3, 1);
     }
     let mut topics: Vec<_> = table.iter().map(|row| row.0.clone()).collect();
     topics.extend([more("twice", 1, None), more("twice", 2, None)]);
     for validate_only in [true, false] {
         let before = lab.image().clone();
-        let results = lab.ask(CreatePartitionsParams { topics: topics.clone(), validate_only });
+        let results = lab.submit(CreatePartitionsParams { topics: topics.clone(), validate_only });
         assert_eq!(results.len(), table.len() + 1, "one per distinct name");
         for ((asked, code, text, now), result) in table.iter().zip(&results) {
-            assert_eq!(told(&result.result), (*code, text.clone()), "{asked:?}");
+            assert_eq!(code_and_message(&result.result), (*code, text.clone()), "{asked:?}");
             let found = lab.image().topic(&asked.name).map_or(0, |topic| topic.partition_count());
             let now = if validate_only && *now > 0 { 3 } else { *now };
             assert_eq!(found, now, "{asked:?}");
         }
-        assert_eq!(told(&results[table.len()].result), (42, "Duplicate topic name.".into()));
+        assert_eq!(code_and_message(&results[table.len()].result), (42, "Duplicate topic name.".into()));
         assert_eq!(*lab.image() == before, validate_only);
     }
     let topics = vec![more("a", 9_000, None), more("b", 9_000, None)];
-    let results = lab.ask(CreatePartitionsParams { topics, validate_only: true });
+    let results = lab.submit(CreatePartitionsParams { topics, validate_only: true });
     let text = "Excessively large number of additional partitions per request.";
-    assert_eq!(told(&results[1].result), (44, text.into()));
+    assert_eq!(code_and_message(&results[1].result), (44, text.into()));
 }
 
 #[test]
 fn delete_topics_by_name_and_id() {
-    let mut lab = Lab::new(1);
+    let mut lab = ControllerFixture::new(1);
     for name in ["one", "two", "three", "four", "five"] {
-        lab.create(name, 2, 1);
+        lab.create_topic(name, 2, 1);
     }
     let id = |name: &str| lab.image().topics().id(name).unwrap();
     let (ghost, none) = (TopicId(Uuid::from_u128(77)), TopicId::NONE);
@@ -272,9 +272,9 @@ fn delete_topics_by_name_and_id() {
         (Some("a b"),   none,  3,   "This server does not host this topic-partition."),
         (Some("__cluster_metadata"), none, 3, "This server does not host this topic-partition."),
     ];
-    let results = lab.ask(DeleteTopicsParams { topics: asked.to_vec() });
+    let results = lab.submit(DeleteTopicsParams { topics: asked.to_vec() });
     let told: Vec<_> =
-        results.iter().map(|it| (it.name.as_deref(), it.id, told(&it.result))).collect();
+        results.iter().map(|it| (it.name.as_deref(), it.id, code_and_message(&it.result))).collect();
     let expected: Vec<_> =
         expected.map(|(name, id, code, text)| (name, id, (code, text.to_owned()))).into();
     assert_eq!(told, expected);
@@ -283,29 +283,29 @@ fn delete_topics_by_name_and_id() {
 }
 
 #[test]
-fn a_recreated_topic_is_new() {
-    let mut lab = Lab::new(1);
-    lab.ask(CreateTopicsParams {
-        topics: vec![with("t", &[("retention.ms", Some("1"))])],
+fn a_recreated_topic_has_a_new_id_and_no_old_configs() {
+    let mut lab = ControllerFixture::new(1);
+    lab.submit(CreateTopicsParams {
+        topics: vec![with_configs("t", &[("retention.ms", Some("1"))])],
         validate_only: false,
     });
     let old = lab.image().topics().id("t");
     let name = TopicReference { name: Some("t".into()), id: TopicId::NONE };
-    lab.ask(DeleteTopicsParams { topics: vec![name.clone()] });
-    lab.create("t", 5, 1);
+    lab.submit(DeleteTopicsParams { topics: vec![name.clone()] });
+    lab.create_topic("t", 5, 1);
     let topic = lab.image().topic("t").unwrap();
     assert_ne!(Some(topic.id), old);
     assert_eq!((topic.partition_count(), lab.image().topic_configs("t")), (5, None));
-    lab.world.is_deletion_enabled = false;
-    let results = lab.ask(DeleteTopicsParams { topics: vec![name] });
-    assert_eq!(told(&results[0].result), (73, "Topic deletion is disabled.".into()));
+    lab.config.is_deletion_enabled = false;
+    let results = lab.submit(DeleteTopicsParams { topics: vec![name] });
+    assert_eq!(code_and_message(&results[0].result), (73, "Topic deletion is disabled.".into()));
 }
 
 #[test]
-fn topic_ids_are_no_options_for_a_shell() {
-    let mut lab = Lab::new(1);
+fn topic_ids_never_start_with_a_dash() {
+    let mut lab = ControllerFixture::new(1);
     for at in 0..300 {
-        lab.create(&format!("t{at}"), 1, 1);
+        lab.create_topic(&format!("t{at}"), 1, 1);
     }
     let ids: BTreeSet<_> =
         lab.image().topics().iter().map(|topic| format_uuid(topic.id.0)).collect();
@@ -315,21 +315,21 @@ fn topic_ids_are_no_options_for_a_shell() {
 
 #[test]
 fn fenced_brokers_hold_replicas_but_do_not_lead() {
-    let mut lab = Lab::new(3);
-    lab.ask(RegisterBrokerParams { is_caught_up: false, ..registration(4, 1) }).unwrap();
-    let all = assigned("all", &[(0, &[4, 2, 1])]);
-    let only = assigned("only", &[(0, &[4])]);
-    let uneven = assigned("uneven", &[(0, &[1]), (1, &[1, 2])]);
-    let made = lab.ask(CreateTopicsParams { topics: vec![all, only, uneven], validate_only: false });
-    assert_eq!(lab.line("all", 0), "isr 21 elr  leader 2 epoch 0");
+    let mut lab = ControllerFixture::new(3);
+    lab.submit(RegisterBrokerParams { is_caught_up: false, ..registration(4, 1) }).unwrap();
+    let all = with_assignments("all", &[(0, &[4, 2, 1])]);
+    let only = with_assignments("only", &[(0, &[4])]);
+    let uneven = with_assignments("uneven", &[(0, &[1]), (1, &[1, 2])]);
+    let made = lab.submit(CreateTopicsParams { topics: vec![all, only, uneven], validate_only: false });
+    assert_eq!(lab.partition_summary("all", 0), "isr 21 elr  leader 2 epoch 0");
     let text = "All brokers specified in the manual partition assignment for partition 0 are \
                 fenced or in controlled shutdown.";
-    assert_eq!(told(&made[1].result), (39, text.into()));
+    assert_eq!(code_and_message(&made[1].result), (39, text.into()));
     let text = format!(
         "{MANUAL}a partition with 2 replica(s), but this is not consistent with \
                         previous partitions, which have 1 replica(s)."
     );
-    assert_eq!(told(&made[2].result), (39, text));
+    assert_eq!(code_and_message(&made[2].result), (39, text));
 }
 
 proptest! {
@@ -344,18 +344,18 @@ proptest! {
         copies in 1..5usize,
         seed in any::<u64>(),
     ) {
-        let mut lab = Lab::new(0);
+        let mut lab = ControllerFixture::new(0);
         for ((rack, is_fenced), id) in racks.iter().zip(1..) {
             let ask = RegisterBrokerParams {
                 rack: Some(rack.to_string()),
                 is_caught_up: !is_fenced,
                 ..registration(id, 1)
             };
-            lab.ask(ask).unwrap();
+            lab.submit(ask).unwrap();
         }
         let copies = copies.min(racks.len());
         let random = Random::seeded(seed);
-        let placed = placement::place(lab.image(), 0, partitions, copies as i32, &random);
+        let placed = placement::place_replicas(lab.image(), 0, partitions, copies as i32, &random);
         if racks.iter().all(|(_, is_fenced)| *is_fenced) {
             prop_assert!(placed.is_err());
             return Ok(());
