@@ -23,7 +23,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hash_is_java_s_and_its_absolute_value_counts() {
+    fn hash_and_partition_match_java() {
         #[rustfmt::skip]
         let table = [
             ("",                   0,              0),
@@ -39,7 +39,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_stand_in_the_order_in_which_java_walks_them() {
+    fn bucket_order_matches_java_hash_map_iteration() {
         let mut names = ["roundrobin", "range", "cooperative-sticky", "sticky"];
         names.sort_by_key(|name| java_bucket(name));
         assert_eq!(names, ["sticky", "range", "roundrobin", "cooperative-sticky"]);

@@ -18,7 +18,7 @@ pub(crate) use pattern::fuzz as fuzz_patterns;
 pub use shards::JournalProvider;
 
 /// A decided record on its way into a journal. What fits no record was refused before the decision.
-fn decided(encoded: Result<(Bytes, Option<Bytes>), EncodeError>) -> JournalRecord {
+fn expect_encoded(encoded: Result<(Bytes, Option<Bytes>), EncodeError>) -> JournalRecord {
     match encoded {
         Ok((key, value)) => JournalRecord { key: Some(key), value },
         Err(error) => crate::common::broken_invariant(

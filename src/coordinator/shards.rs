@@ -14,35 +14,35 @@ use crate::metadata::MetadataDelta;
 pub type JournalProvider = Box<dyn Fn(i32) -> Option<Arc<dyn Journal>> + Send + Sync>;
 
 /// The machines by partition.
-pub(super) type ByPartition<M> = BTreeMap<i32, Arc<Runtime<M>>>;
+pub(super) type ShardMap<M> = BTreeMap<i32, Arc<Runtime<M>>>;
 
 pub(super) struct Shards<M: Machine> {
     topic: &'static str,
     broker_id: BrokerId,
     journals: JournalProvider,
-    by_partition: ArcSwap<ByPartition<M>>,
+    by_partition: ArcSwap<ShardMap<M>>,
     /// Held while `by_partition` is replaced.
-    changing: Mutex<()>,
+    update_lock: Mutex<()>,
 }
 
 impl<M: Machine> Shards<M> {
     pub fn new(topic: &'static str, broker_id: BrokerId, journals: JournalProvider) -> Self {
         let (by_partition, changing) = (ArcSwap::default(), Mutex::default());
-        Self { topic, broker_id, journals, by_partition, changing }
+        Self { topic, broker_id, journals, by_partition, update_lock: changing }
     }
 
     pub fn get(&self, partition: i32) -> Option<Arc<Runtime<M>>> {
         self.by_partition.load().get(&partition).cloned()
     }
 
-    pub fn all(&self) -> Arc<ByPartition<M>> {
+    pub fn all(&self) -> Arc<ShardMap<M>> {
         self.by_partition.load_full()
     }
 
     /// Starts a machine for each partition that came to this broker, stops those that left.
-    pub fn follow(&self, delta: &MetadataDelta, start: impl Fn(Arc<dyn Journal>) -> Runtime<M>) {
+    pub fn apply_delta(&self, delta: &MetadataDelta, start: impl Fn(Arc<dyn Journal>) -> Runtime<M>) {
         let _changing = self.lock();
-        let mut shards = ByPartition::clone(&self.by_partition.load());
+        let mut shards = ShardMap::clone(&self.by_partition.load());
         let mut is_changed = false;
         if delta.deleted_topics().any(|topic| *topic.name == *self.topic) {
             shards.values().for_each(|shard| shard.stop());
@@ -78,6 +78,6 @@ impl<M: Machine> Shards<M> {
     }
 
     fn lock(&self) -> MutexGuard<'_, ()> {
-        self.changing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.update_lock.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
-use super::live::Live;
-use super::machine::{GroupAnswer, GroupEffect, LiveGroups, Turn, not_found};
+use super::live::ClassicGroup;
+use super::machine::{GroupAnswer, GroupEffect, ClassicGroups, GroupDecider, group_not_found};
 use super::record::{GroupRecord, NAME_BYTES_MAX};
 use super::state::{CommittedOffset, OffsetKey};
 use super::types::{
@@ -14,25 +14,25 @@ use super::types::{
 use crate::common::{TopicId, TxnEnd};
 use crate::machine::AppendMode;
 
-type Outcomes = Result<Vec<OffsetTopicResult>, GroupError>;
+type OffsetResults = Result<Vec<OffsetTopicResult>, GroupError>;
 
-impl Turn<'_> {
-    pub fn decide_commit(&mut self, groups: &LiveGroups, ask: OffsetCommitParams) {
-        let outcomes = self.commit(groups, &ask);
-        self.answer(GroupAnswer::Commit(outcomes));
+impl GroupDecider<'_> {
+    pub fn decide_commit(&mut self, groups: &ClassicGroups, ask: OffsetCommitParams) {
+        let outcomes = self.commit_offsets(groups, &ask);
+        self.respond(GroupAnswer::Commit(outcomes));
     }
 
-    fn commit(&mut self, groups: &LiveGroups, ask: &OffsetCommitParams) -> Outcomes {
+    fn commit_offsets(&mut self, groups: &ClassicGroups, ask: &OffsetCommitParams) -> OffsetResults {
         if ask.group_id.len() > NAME_BYTES_MAX {
             return Err(GroupClientError::NameTooLong.into());
         }
-        let consumer = self.state.consumer(&ask.group_id).cloned();
+        let consumer = self.state.consumer_group(&ask.group_id).cloned();
         let behind = match &consumer {
-            Some(group) => group.committer(ask)?,
+            Some(group) => group.validate_offset_commit(ask)?,
             None => {
                 match ask.transaction {
-                    None => self.check_commit(groups, ask)?,
-                    Some(_) => self.check_transactional(groups, ask)?,
+                    None => self.validate_classic_commit(groups, ask)?,
+                    Some(_) => self.validate_transactional_commit(groups, ask)?,
                 }
                 None
             }
@@ -45,22 +45,22 @@ impl Turn<'_> {
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for sent in &topic.partitions {
                 let metadata = sent.metadata.as_deref().unwrap_or_default();
-                if self.is_too_long(metadata, expire_timestamp_ms.is_some()) {
+                if self.is_metadata_too_large(metadata, expire_timestamp_ms.is_some()) {
                     partitions.push((sent.partition, Err(GroupClientError::MetadataTooLarge.into())));
                     continue;
                 }
                 // One partition that the member has lost refuses the whole commit (KIP-1251).
                 if let Some(member) = behind {
-                    member.check_commit(ask, topic.id, sent.partition)?;
+                    member.validate_partition_commit(ask, topic.id, sent.partition)?;
                 }
                 partitions.push((sent.partition, Ok(())));
-                let (key, value) = to_keep(&ask.group_id, topic, sent, now_ms);
+                let (key, value) = to_committed_offset(&ask.group_id, topic, sent, now_ms);
                 let value = CommittedOffset { expire_timestamp_ms, ..value };
                 records.push(GroupRecord::Offset { key, value: Some(value) });
             }
             outcomes.push(OffsetTopicResult { id: topic.id, name: topic.name.clone(), partitions });
         }
-        self.write(records)?;
+        self.try_add_records(records)?;
         if let Some(transaction) = ask.transaction {
             let OffsetTransaction { producer_id, producer_epoch, guard: proof } = transaction;
             self.decision.mode = AppendMode::Transactional { producer_id, producer_epoch, verification_guard: proof };
@@ -70,28 +70,28 @@ impl Turn<'_> {
 
     /// Whoever names itself in a transaction must be a member of the current generation; clients
     /// before KIP-447 do not. The group may be in any state.
-    fn check_transactional(
+    fn validate_transactional_commit(
         &self,
-        groups: &LiveGroups,
+        groups: &ClassicGroups,
         ask: &OffsetCommitParams,
     ) -> Result<(), GroupError> {
         let is_unmanaged = ask.generation_id < 0;
         let Some(group) = groups.get(&ask.group_id) else {
-            return self.check_without_members(ask);
+            return self.validate_commit_without_members(ask);
         };
-        if is_unmanaged && (ask.is_nameless() || group.state == ClassicGroupState::Empty) {
+        if is_unmanaged && (ask.is_anonymous() || group.state == ClassicGroupState::Empty) {
             return Ok(());
         }
-        group.check_member(&ask.member_id, ask.group_instance_id.as_ref())?;
-        Ok(group.check_generation(ask.generation_id)?)
+        group.validate_member(&ask.member_id, ask.group_instance_id.as_ref())?;
+        Ok(group.validate_generation(ask.generation_id)?)
     }
 
     /// Who may commit to a group that has no members, or is not there yet: the commit makes it.
-    fn check_without_members(&self, ask: &OffsetCommitParams) -> Result<(), GroupError> {
-        match self.state.classic(&ask.group_id) {
+    fn validate_commit_without_members(&self, ask: &OffsetCommitParams) -> Result<(), GroupError> {
+        match self.state.classic_metadata(&ask.group_id) {
             _ if ask.generation_id < 0 => Ok(()),
             Some(_) => Err(GroupClientError::UnknownMember.into()),
-            None if ask.supports_group_not_found => Err(not_found(&ask.group_id)),
+            None if ask.supports_group_not_found => Err(group_not_found(&ask.group_id)),
             None => {
                 let sent = ask.generation_id;
                 Err(GroupClientError::IllegalGeneration { sent, current: -1 }.into())
@@ -103,28 +103,28 @@ impl Turn<'_> {
     /// or is gone.
     pub fn decide_end_transaction(&mut self, end: TxnEnd) {
         self.decision.mode = AppendMode::Marker(end);
-        self.answer(GroupAnswer::EndTransaction);
+        self.respond(GroupAnswer::EndTransaction);
     }
 
     /// Who may commit: a member of the current generation, and anybody while the group is empty.
-    fn check_commit(&mut self, groups: &LiveGroups, ask: &OffsetCommitParams) -> Result<(), GroupError> {
+    fn validate_classic_commit(&mut self, groups: &ClassicGroups, ask: &OffsetCommitParams) -> Result<(), GroupError> {
         let is_unmanaged = ask.generation_id < 0;
         let Some(group) = groups.get(&ask.group_id) else {
-            return self.check_without_members(ask);
+            return self.validate_commit_without_members(ask);
         };
         if is_unmanaged && group.state == ClassicGroupState::Empty {
             return Ok(());
         }
-        if is_unmanaged && ask.is_nameless() {
+        if is_unmanaged && ask.is_anonymous() {
             return Err(GroupClientError::UnknownMember.into());
         }
-        group.check_member(&ask.member_id, ask.group_instance_id.as_ref())?;
-        group.check_generation(ask.generation_id)?;
+        group.validate_member(&ask.member_id, ask.group_instance_id.as_ref())?;
+        group.validate_generation(ask.generation_id)?;
         match group.state {
             // It has heard of the generation, but not of its assignment.
             ClassicGroupState::CompletingRebalance => Err(RetriableGroupError::RebalanceInProgress.into()),
             ClassicGroupState::Stable | ClassicGroupState::PreparingRebalance => {
-                self.arm_session(group, &ask.member_id);
+                self.renew_session(group, &ask.member_id);
                 Ok(())
             }
             ClassicGroupState::Empty => Ok(()),
@@ -132,27 +132,27 @@ impl Turn<'_> {
     }
 
     /// - `expires`: the record's version with an expiry has two bytes for the length.
-    fn is_too_long(&self, metadata: &str, expires: bool) -> bool {
+    fn is_metadata_too_large(&self, metadata: &str, expires: bool) -> bool {
         let most = usize::try_from(self.config.offset_metadata_max_bytes).unwrap_or(0);
         // No character takes more UTF-16 units than bytes.
         let is_over = metadata.len() > most && metadata.encode_utf16().count() > most;
         is_over || expires && metadata.len() > NAME_BYTES_MAX
     }
 
-    pub fn decide_delete_offsets(&mut self, groups: &LiveGroups, ask: OffsetDeleteParams) {
+    pub fn decide_delete_offsets(&mut self, groups: &ClassicGroups, ask: OffsetDeleteParams) {
         let live = groups.get(&ask.group_id).map(|group| &**group);
-        let outcomes = match check_delete_offsets(live) {
-            _ if !self.state.has_group(&ask.group_id) => Err(not_found(&ask.group_id)),
+        let outcomes = match validate_offset_delete(live) {
+            _ if !self.state.has_group(&ask.group_id) => Err(group_not_found(&ask.group_id)),
             Err(fault) => Err(fault.into()),
             Ok(()) => self.delete_offsets(live, ask),
         };
-        self.answer(GroupAnswer::DeleteOffsets(outcomes));
+        self.respond(GroupAnswer::DeleteOffsets(outcomes));
     }
 
-    fn delete_offsets(&mut self, group: Option<&Live>, ask: OffsetDeleteParams) -> Outcomes {
+    fn delete_offsets(&mut self, group: Option<&ClassicGroup>, ask: OffsetDeleteParams) -> OffsetResults {
         let mut records = Vec::new();
         let mut outcomes = Vec::with_capacity(ask.topics.len());
-        let consumer = self.state.consumer(&ask.group_id);
+        let consumer = self.state.consumer_group(&ask.group_id);
         for (name, partitions) in ask.topics {
             let is_subscribed = group.is_some_and(|group| group.is_subscribed(&name))
                 || consumer.is_some_and(|group| group.is_subscribed(&name));
@@ -164,30 +164,30 @@ impl Turn<'_> {
                 }
                 results.push((partition, Ok(())));
                 let key = OffsetKey::new(ask.group_id.clone(), name.clone(), partition);
-                if self.state.committed(&key).is_some() || self.state.is_pending(&key) {
+                if self.state.committed_offset(&key).is_some() || self.state.is_pending(&key) {
                     records.push(GroupRecord::Offset { key, value: None });
                 }
             }
             outcomes.push(OffsetTopicResult { id: TopicId::NONE, name, partitions: results });
         }
         let count = records.len();
-        self.write(records)?;
+        self.try_add_records(records)?;
         self.decision.effects.push(GroupEffect::OffsetsDeleted { count });
         Ok(outcomes)
     }
 }
 
 /// While it has members only a consumers' group can say which topics are not in use.
-fn check_delete_offsets(group: Option<&Live>) -> Result<(), GroupClientError> {
+fn validate_offset_delete(group: Option<&ClassicGroup>) -> Result<(), GroupClientError> {
     match group {
-        Some(group) if group.state != ClassicGroupState::Empty && !group.has_consumers() => {
+        Some(group) if group.state != ClassicGroupState::Empty && !group.uses_consumer_protocol() => {
             Err(GroupClientError::GroupNotEmpty)
         }
         _ => Ok(()),
     }
 }
 
-fn to_keep(
+fn to_committed_offset(
     group_id: &Arc<str>,
     topic: &OffsetCommitTopic,
     sent: &OffsetCommitPartition,

@@ -7,21 +7,21 @@ use std::sync::{Arc, Weak};
 use arc_swap::ArcSwap;
 use indexmap::IndexSet;
 
-use super::census::Census;
+use super::census::GroupCounts;
 use super::consumer::{self, ConsumerHeartbeatParams, ConsumerGroupDescription, ConsumerHeartbeatResult};
-use super::describe::ListFilter;
+use super::describe::ListGroupsFilter;
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
-use super::machine::{GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupWorld, Progress};
-use super::state::Groups;
+use super::machine::{GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupWorld, DeletionProgress};
+use super::state::GroupMachine;
 use super::types::{
     ClassicGroupDescription, GroupId, HeartbeatParams, JoinParams, JoinGroupError, JoinResult, LeaveParams, MemberLeaveResult,
-    ListGroupsParams, ListedGroup, SyncParams, Synced, OffsetTopicResult,
+    ListGroupsParams, GroupListing, SyncParams, SyncResult, OffsetTopicResult,
 };
 use crate::common::{BrokerId, TopicName};
 use crate::config::{IgnoredSetting, ignored_group_settings};
 use crate::coordinator::hash::partition_for;
 use crate::coordinator::mismatched;
-use crate::coordinator::shards::{ByPartition, JournalProvider, Shards};
+use crate::coordinator::shards::{ShardMap, JournalProvider, Shards};
 use crate::env::{Env, Headroom};
 use crate::machine::{SubmitError, Journal, NotReadyError, Runtime};
 use crate::metadata::{ConfigResourceType, MetadataDelta, GROUP_TOPIC, Image, MetadataSubscriber};
@@ -32,15 +32,15 @@ pub type GroupEffectHandler = Arc<dyn Fn(GroupEffect) + Send + Sync>;
 /// The group coordinator of one broker. Cloning shares it.
 #[derive(Clone)]
 pub struct GroupCoordinator {
-    shared: Arc<Shared>,
+    inner: Arc<GroupCoordinatorInner>,
 }
 
-pub(super) struct Shared {
+pub(super) struct GroupCoordinatorInner {
     env: Env,
     config: Arc<ArcSwap<GroupConfig>>,
     world: Arc<ArcSwap<GroupWorld>>,
     on_effect: GroupEffectHandler,
-    shards: Shards<Groups>,
+    shards: Shards<GroupMachine>,
     headroom: Headroom,
 }
 
@@ -56,12 +56,12 @@ impl GroupCoordinator {
     ) -> Self {
         let world = Arc::new(ArcSwap::from_pointee(GroupWorld::new(config.clone())));
         let shards = Shards::new(GROUP_TOPIC, broker_id, journals);
-        let shared = Shared { env, config, world, on_effect, shards, headroom };
-        Self { shared: Arc::new(shared) }
+        let shared = GroupCoordinatorInner { env, config, world, on_effect, shards, headroom };
+        Self { inner: Arc::new(shared) }
     }
 
     pub(super) fn image(&self) -> Arc<Image> {
-        self.shared.world.load().image.load_full()
+        self.inner.world.load().image.load_full()
     }
 
     /// The partition of `__consumer_offsets` that keeps `group_id`, whether or not the topic is
@@ -69,41 +69,41 @@ impl GroupCoordinator {
     pub fn coordinator_partition(&self, group_id: &str) -> i32 {
         let image = self.image();
         let partitions = image.topic(GROUP_TOPIC).map(|topic| topic.partition_count());
-        let planned = self.shared.config.load().offsets_topic_num_partitions;
+        let planned = self.inner.config.load().offsets_topic_num_partitions;
         partition_for(group_id, partitions.unwrap_or(planned))
     }
 
     /// The machine that keeps `group_id`, if this broker has it.
-    pub(super) fn shard(&self, group_id: &str) -> Result<Arc<Runtime<Groups>>, GroupError> {
-        self.shard_at(self.coordinator_partition(group_id))
+    pub(super) fn shard_for_group(&self, group_id: &str) -> Result<Arc<Runtime<GroupMachine>>, GroupError> {
+        self.shard_for_partition(self.coordinator_partition(group_id))
     }
 
-    fn shard_at(&self, partition: i32) -> Result<Arc<Runtime<Groups>>, GroupError> {
-        let shard = self.shared.shards.get(partition);
+    fn shard_for_partition(&self, partition: i32) -> Result<Arc<Runtime<GroupMachine>>, GroupError> {
+        let shard = self.inner.shards.get(partition);
         shard.ok_or_else(|| RetriableGroupError::NotCoordinator.into())
     }
 
     /// Decides before this returns; the future is the answer. Dropping it gives a parked join or
     /// sync up.
-    pub(super) fn ask(
+    pub(super) fn submit(
         &self,
         group_id: &str,
         request: GroupRequest,
     ) -> impl Future<Output = Result<GroupAnswer, GroupError>> + Send + use<> {
-        self.ask_at(self.coordinator_partition(group_id), request)
+        self.submit_to_partition(self.coordinator_partition(group_id), request)
     }
 
     /// As [`Self::ask`], of a partition.
-    pub(super) fn ask_at(
+    pub(super) fn submit_to_partition(
         &self,
         partition: i32,
         request: GroupRequest,
     ) -> impl Future<Output = Result<GroupAnswer, GroupError>> + Send + use<> {
-        let asked = self.shard_at(partition).map(|shard| shard.submit(request));
+        let asked = self.shard_for_partition(partition).map(|shard| shard.submit(request));
         async move {
             match asked?.await {
                 Ok((answer, _)) => Ok(answer),
-                Err(error) => Err(unanswered(&error)),
+                Err(error) => Err(to_group_error(&error)),
             }
         }
     }
@@ -113,14 +113,14 @@ impl GroupCoordinator {
     pub(super) fn check_memory(
         &self,
         group_id: &str,
-        adds: impl FnOnce(&Groups) -> bool,
+        adds: impl FnOnce(&GroupMachine) -> bool,
     ) -> Result<(), GroupError> {
-        if !self.shared.headroom.is_exhausted() {
+        if !self.inner.headroom.is_exhausted() {
             return Ok(());
         }
-        let is_critical = self.shared.headroom.is_critical();
+        let is_critical = self.inner.headroom.is_critical();
         let is_refused = self
-            .shard(group_id)?
+            .shard_for_group(group_id)?
             .peek(|groups, _| !groups.has_group(group_id) || is_critical && adds(groups));
         match is_refused {
             Ok(true) => Err(RetriableGroupError::NotAvailable.into()),
@@ -132,9 +132,9 @@ impl GroupCoordinator {
     pub async fn join_group(&self, ask: JoinParams) -> Result<JoinResult, JoinGroupError> {
         let (group_id, member_id) = (ask.group_id.clone(), ask.member_id.clone());
         let refused = |error| JoinGroupError { member_id: member_id.clone(), error };
-        self.check_join(&ask).map_err(|fault| refused(fault.into()))?;
+        self.validate_join(&ask).map_err(|fault| refused(fault.into()))?;
         self.check_memory(&group_id, |_| member_id.is_empty()).map_err(refused)?;
-        match self.ask(&group_id, GroupRequest::Join(ask)).await {
+        match self.submit(&group_id, GroupRequest::Join(ask)).await {
             Ok(GroupAnswer::Join(outcome)) => outcome,
             Ok(other) => mismatched(&other),
             // Kafka leaves the member id out where the coordinator itself did not answer.
@@ -142,9 +142,9 @@ impl GroupCoordinator {
         }
     }
 
-    fn check_join(&self, ask: &JoinParams) -> Result<(), GroupClientError> {
-        check_group_id(&ask.group_id)?;
-        let (config, sent_ms) = (self.shared.config.load(), ask.session_timeout_ms);
+    fn validate_join(&self, ask: &JoinParams) -> Result<(), GroupClientError> {
+        validate_group_id(&ask.group_id)?;
+        let (config, sent_ms) = (self.inner.config.load(), ask.session_timeout_ms);
         let (min_ms, max_ms) = (config.min_session_timeout_ms, config.max_session_timeout_ms);
         if (min_ms..=max_ms).contains(&sent_ms) {
             Ok(())
@@ -154,9 +154,9 @@ impl GroupCoordinator {
     }
 
     /// SyncGroup: a follower waits for its leader's assignment.
-    pub async fn sync_group(&self, ask: SyncParams) -> Result<Synced, GroupError> {
-        check_group_id(&ask.group_id)?;
-        match self.ask(&ask.group_id.clone(), GroupRequest::Sync(ask)).await? {
+    pub async fn sync_group(&self, ask: SyncParams) -> Result<SyncResult, GroupError> {
+        validate_group_id(&ask.group_id)?;
+        match self.submit(&ask.group_id.clone(), GroupRequest::Sync(ask)).await? {
             GroupAnswer::Sync(outcome) => outcome,
             other => mismatched(&other),
         }
@@ -164,8 +164,8 @@ impl GroupCoordinator {
 
     /// Heartbeat. While the groups are being loaded it is well: nobody has missed anything yet.
     pub async fn heartbeat(&self, ask: HeartbeatParams) -> Result<(), GroupError> {
-        check_group_id(&ask.group_id)?;
-        match self.ask(&ask.group_id.clone(), GroupRequest::Heartbeat(ask)).await {
+        validate_group_id(&ask.group_id)?;
+        match self.submit(&ask.group_id.clone(), GroupRequest::Heartbeat(ask)).await {
             Ok(GroupAnswer::Heartbeat(outcome)) => outcome,
             Ok(other) => mismatched(&other),
             Err(GroupError::Retriable(RetriableGroupError::Loading)) => Ok(()),
@@ -181,13 +181,13 @@ impl GroupCoordinator {
         &self,
         ask: ConsumerHeartbeatParams,
     ) -> Result<ConsumerHeartbeatResult, GroupError> {
-        consumer::check(&ask, &self.shared.config.load())?;
+        consumer::validate_heartbeat(&ask, &self.inner.config.load())?;
         self.check_memory(&ask.group_id, |groups| {
-            let group = groups.consumer(&ask.group_id);
-            ask.member_epoch == consumer::JOINS
+            let group = groups.consumer_group(&ask.group_id);
+            ask.member_epoch == consumer::JOIN_EPOCH
                 && !group.is_some_and(|group| group.members.contains_key(&ask.member_id))
         })?;
-        match self.ask(&ask.group_id.clone(), GroupRequest::ConsumerHeartbeat(ask)).await? {
+        match self.submit(&ask.group_id.clone(), GroupRequest::ConsumerHeartbeat(ask)).await? {
             GroupAnswer::ConsumerHeartbeat(outcome) => outcome,
             other => mismatched(&other),
         }
@@ -200,9 +200,9 @@ impl GroupCoordinator {
     ) -> Vec<(GroupId, Result<ConsumerGroupDescription, GroupError>)> {
         let mut described = Vec::with_capacity(ids.len());
         for id in ids {
-            let outcome = match check_group_id(&id) {
+            let outcome = match validate_group_id(&id) {
                 Err(fault) => Err(fault.into()),
-                Ok(()) => match self.ask(&id, GroupRequest::DescribeConsumer(id.clone())).await {
+                Ok(()) => match self.submit(&id, GroupRequest::DescribeConsumer(id.clone())).await {
                     Ok(GroupAnswer::DescribeConsumer(outcome)) => outcome,
                     Ok(other) => mismatched(&other),
                     Err(error) => Err(error),
@@ -215,8 +215,8 @@ impl GroupCoordinator {
 
     /// LeaveGroup: an outcome for each member, in the order asked for.
     pub async fn leave_group(&self, ask: LeaveParams) -> Result<Vec<MemberLeaveResult>, GroupError> {
-        check_group_id(&ask.group_id)?;
-        match self.ask(&ask.group_id.clone(), GroupRequest::Leave(ask)).await? {
+        validate_group_id(&ask.group_id)?;
+        match self.submit(&ask.group_id.clone(), GroupRequest::Leave(ask)).await? {
             GroupAnswer::Leave(left) => Ok(left),
             other => mismatched(&other),
         }
@@ -228,7 +228,7 @@ impl GroupCoordinator {
         &self,
         ids: Vec<GroupId>,
     ) -> Vec<(GroupId, Result<ClassicGroupDescription, GroupError>)> {
-        let ask = |id: GroupId| (self.ask(&id, GroupRequest::Describe(id.clone())), id);
+        let ask = |id: GroupId| (self.submit(&id, GroupRequest::Describe(id.clone())), id);
         let asked: Vec<_> = ids.into_iter().map(ask).collect();
         let mut described = Vec::with_capacity(asked.len());
         for (answer, id) in asked {
@@ -242,10 +242,10 @@ impl GroupCoordinator {
     }
 
     /// ListGroups: the groups that this broker coordinates.
-    pub async fn list_groups(&self, ask: &ListGroupsParams) -> Result<Vec<ListedGroup>, GroupError> {
-        let filter = ListFilter::from(ask);
+    pub async fn list_groups(&self, ask: &ListGroupsParams) -> Result<Vec<GroupListing>, GroupError> {
+        let filter = ListGroupsFilter::from(ask);
         let asked: Vec<_> = {
-            let shards = self.shared.shards.all();
+            let shards = self.inner.shards.all();
             shards.values().map(|shard| shard.submit(GroupRequest::List(filter.clone()))).collect()
         };
         let mut listed = Vec::new();
@@ -253,7 +253,7 @@ impl GroupCoordinator {
             match answer.await {
                 Ok((GroupAnswer::List(groups), _)) => listed.extend(groups),
                 Ok((other, _)) => mismatched(&other),
-                Err(error) => match unanswered(&error) {
+                Err(error) => match to_group_error(&error) {
                     GroupError::Retriable(RetriableGroupError::NotCoordinator) => {}
                     error => return Err(error),
                 },
@@ -267,8 +267,8 @@ impl GroupCoordinator {
         let mut deleted = Vec::with_capacity(ids.len());
         for id in ids.into_iter().collect::<IndexSet<_>>() {
             let outcome = loop {
-                match self.ask(&id, GroupRequest::Delete(id.clone())).await {
-                    Ok(GroupAnswer::Delete(Ok(Progress::More))) => {}
+                match self.submit(&id, GroupRequest::Delete(id.clone())).await {
+                    Ok(GroupAnswer::Delete(Ok(DeletionProgress::Partial))) => {}
                     Ok(GroupAnswer::Delete(outcome)) => break outcome.map(|_| ()),
                     Ok(other) => mismatched(&other),
                     Err(error) => break Err(error),
@@ -280,47 +280,47 @@ impl GroupCoordinator {
     }
 
     /// Walks all groups, holding one partition's lock at a time.
-    pub fn count_groups(&self) -> Census {
-        let mut census = Census::default();
-        self.shared.shards.all().values().for_each(|shard| census.add(shard));
+    pub fn count_groups(&self) -> GroupCounts {
+        let mut census = GroupCounts::default();
+        self.inner.shards.all().values().for_each(|shard| census.add_shard(shard));
         census
     }
 
     /// Commits are counted from their answers: an effect would wake the machine's task for each.
-    pub(super) fn counted(&self, commits: Vec<OffsetTopicResult>) -> Vec<OffsetTopicResult> {
+    pub(super) fn report_commits(&self, commits: Vec<OffsetTopicResult>) -> Vec<OffsetTopicResult> {
         let partitions = commits.iter().flat_map(|topic| &topic.partitions);
         let count = partitions.filter(|(_, outcome)| outcome.is_ok()).count();
-        (self.shared.on_effect)(GroupEffect::OffsetsCommitted { count });
+        (self.inner.on_effect)(GroupEffect::OffsetsCommitted { count });
         commits
     }
 
     /// No decision after this.
     pub fn stop(&self) {
-        self.shared.shards.stop();
+        self.inner.shards.stop();
     }
 }
 
 impl MetadataSubscriber for GroupCoordinator {
     fn on_metadata_update(&self, delta: &MetadataDelta) {
-        let world = self.shared.world.load();
+        let world = self.inner.world.load();
         world.image.store(delta.after.clone());
         if delta.created_topics().next().is_some() {
-            world.topics_made_at.store(delta.after.end_offset, Ordering::Relaxed);
+            world.last_topic_creation_offset.store(delta.after.end_offset, Ordering::Relaxed);
         }
-        tell_left_out(delta);
-        self.shared.shards.follow(delta, |journal| self.shared.start(journal));
+        warn_about_ignored_configs(delta);
+        self.inner.shards.apply_delta(delta, |journal| self.inner.start_shard(journal));
         let is_other = |name: &TopicName| **name != *GROUP_TOPIC;
         let deleted: Vec<TopicName> =
             delta.deleted_topics().map(|topic| topic.name.clone()).filter(is_other).collect();
         if !deleted.is_empty() {
-            let shards = self.shared.shards.all();
-            self.shared.env.tasks.spawn_data(forget_topics(shards, deleted));
+            let shards = self.inner.shards.all();
+            self.inner.env.tasks.spawn_data(delete_offsets_of_topics(shards, deleted));
         }
     }
 }
 
 /// Settings of groups that another version wrote: each is told when it comes or changes.
-fn tell_left_out(delta: &MetadataDelta) {
+fn warn_about_ignored_configs(delta: &MetadataDelta) {
     for resource in delta.changed_configs().filter(|resource| resource.kind == ConfigResourceType::Group) {
         let left_out = |image: &Image| {
             image.configs(resource).map(|own| ignored_group_settings(own)).unwrap_or_default()
@@ -335,54 +335,54 @@ fn tell_left_out(delta: &MetadataDelta) {
     }
 }
 
-impl Shared {
-    fn start(self: &Arc<Self>, journal: Arc<dyn Journal>) -> Runtime<Groups> {
+impl GroupCoordinatorInner {
+    fn start_shard(self: &Arc<Self>, journal: Arc<dyn Journal>) -> Runtime<GroupMachine> {
         let (env, world, tell) = (self.env.clone(), self.world.clone(), self.on_effect.clone());
         let shared = Arc::downgrade(self);
         let on_effect = Box::new(move |effect, _epoch| match effect {
             GroupEffect::ResolveRegexes { group_id, regexes } => {
-                resolve_regexes(&shared, group_id, regexes);
+                spawn_regex_resolution(&shared, group_id, regexes);
             }
             effect => tell(effect),
         });
-        let runtime = Runtime::new(Groups::default(), journal, env, world, on_effect);
+        let runtime = Runtime::new(GroupMachine::default(), journal, env, world, on_effect);
         self.env.tasks.spawn_data(runtime.run());
         runtime
     }
 }
 
 /// Looks the topics of a group's regular expressions up, and tells the group.
-fn resolve_regexes(shared: &Weak<Shared>, group_id: GroupId, regexes: Vec<Arc<str>>) {
+fn spawn_regex_resolution(shared: &Weak<GroupCoordinatorInner>, group_id: GroupId, regexes: Vec<Arc<str>>) {
     let Some(shared) = shared.upgrade() else { return };
     let env = shared.env.clone();
     env.tasks.clone().spawn_data(async move {
-        let coordinator = GroupCoordinator { shared };
+        let coordinator = GroupCoordinator { inner: shared };
         let (image, now_ms) = (coordinator.image(), env.clock.wall_ms());
-        let resolve = move || consumer::resolve(&regexes, &image, now_ms);
+        let resolve = move || consumer::resolve_regexes(&regexes, &image, now_ms);
         let Ok(resolved) = env.tasks.spawn_blocking(resolve).await else { return };
         let resolved = GroupRequest::RegexesResolved(group_id.clone(), resolved);
         // Nobody waits: a coordinator that is gone takes the question with it.
-        drop(coordinator.ask(&group_id, resolved));
+        drop(coordinator.submit(&group_id, resolved));
     });
 }
 
 /// Writes tombstones for the offsets of topics that are gone. What a partition misses (it is not
 /// led here, or fails) its next leader keeps until it expires, as in Kafka.
-async fn forget_topics(shards: Arc<ByPartition<Groups>>, topics: Vec<TopicName>) {
+async fn delete_offsets_of_topics(shards: Arc<ShardMap<GroupMachine>>, topics: Vec<TopicName>) {
     for shard in shards.values() {
         let request = || GroupRequest::TopicsDeleted(topics.clone());
-        while let Ok((GroupAnswer::TopicsDeleted(Progress::More), _)) = shard.submit(request()).await {
+        while let Ok((GroupAnswer::TopicsDeleted(DeletionProgress::Partial), _)) = shard.submit(request()).await {
         }
     }
 }
 
-pub(super) fn check_group_id(group_id: &str) -> Result<(), GroupClientError> {
+pub(super) fn validate_group_id(group_id: &str) -> Result<(), GroupClientError> {
     if group_id.is_empty() { Err(GroupClientError::InvalidGroupId) } else { Ok(()) }
 }
 
 /// What it means that a machine gave no answer. Kafka sends the client to another broker where
 /// this one's storage failed or its leadership ended.
-pub(super) fn unanswered(error: &SubmitError) -> GroupError {
+pub(super) fn to_group_error(error: &SubmitError) -> GroupError {
     let not_now = match error {
         SubmitError::NotReady(NotReadyError::NotEnoughReplicas) => RetriableGroupError::NotAvailable,
         SubmitError::NotReady(NotReadyError::NotLeader | NotReadyError::Storage) | SubmitError::Interrupted => {

@@ -11,19 +11,19 @@ const TEXT_CHARS_MAX: usize = 255;
 
 /// A rebalance that has begun.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Rebalance {
+pub struct RebalanceStart {
     pub group_id: GroupId,
     /// `classic` or `consumer`.
     pub protocol: &'static str,
     /// The generation or group epoch that it leads to.
     pub epoch: i32,
-    pub cause: Cause,
+    pub cause: RebalanceCause,
 }
 
 /// Why a rebalance begins, and because of whom.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Cause {
-    pub reason: Reason,
+pub struct RebalanceCause {
+    pub reason: RebalanceReason,
     /// The first one, where several members go together.
     pub member_id: Option<MemberId>,
     /// What that member gave as its own reason (KIP-800).
@@ -31,7 +31,7 @@ pub struct Cause {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reason {
+pub enum RebalanceReason {
     Join,
     Leave,
     LeaderRejoin,
@@ -46,12 +46,12 @@ pub enum Reason {
     GroupTooLarge,
 }
 
-impl Reason {
-    pub fn of(self, member_id: &MemberId) -> Cause {
-        Cause { member_id: Some(member_id.clone()), ..self.into() }
+impl RebalanceReason {
+    pub fn caused_by(self, member_id: &MemberId) -> RebalanceCause {
+        RebalanceCause { member_id: Some(member_id.clone()), ..self.into() }
     }
 
-    fn text(self) -> &'static str {
+    fn description(self) -> &'static str {
         match self {
             Self::Join => "a member joined",
             Self::Leave => "a member left",
@@ -69,13 +69,13 @@ impl Reason {
     }
 }
 
-impl From<Reason> for Cause {
-    fn from(reason: Reason) -> Self {
+impl From<RebalanceReason> for RebalanceCause {
+    fn from(reason: RebalanceReason) -> Self {
         Self { reason, member_id: None, client_reason: None }
     }
 }
 
-impl Cause {
+impl RebalanceCause {
     pub fn with_client_reason(self, text: Option<&Arc<str>>) -> Self {
         Self { client_reason: text.filter(|text| !text.is_empty()).cloned(), ..self }
     }
@@ -85,17 +85,17 @@ impl Event for GroupEffect {
     fn emit(self, metrics: &Metrics) {
         match self {
             // As fields of type `str`, clients' texts are quoted and escaped: none can end the line.
-            Self::Rebalance(Rebalance { group_id, protocol, epoch, cause }) => tracing::info!(
-                group = shortened(&group_id),
+            Self::RebalanceStarted(RebalanceStart { group_id, protocol, epoch, cause }) => tracing::info!(
+                group = truncate_for_log(&group_id),
                 protocol,
                 epoch,
-                reason = cause.reason.text(),
-                member = cause.member_id.as_deref().map(shortened),
-                client_reason = cause.client_reason.as_deref().map(shortened),
+                reason = cause.reason.description(),
+                member = cause.member_id.as_deref().map(truncate_for_log),
+                client_reason = cause.client_reason.as_deref().map(truncate_for_log),
                 "preparing to rebalance"
             ),
             Self::RebalanceCompleted => metrics.group_rebalances.inc(),
-            Self::ConsumerRebalance => metrics.consumer_group_rebalances.inc(),
+            Self::ConsumerEpochBumped => metrics.consumer_group_rebalances.inc(),
             Self::OffsetsCommitted { count } => metrics.offset_commits.inc_by(count as u64),
             Self::OffsetsDeleted { count } => metrics.offset_deletions.inc_by(count as u64),
             Self::OffsetsExpired { count } => metrics.offset_expirations.inc_by(count as u64),
@@ -105,6 +105,6 @@ impl Event for GroupEffect {
     }
 }
 
-fn shortened(text: &str) -> &str {
+fn truncate_for_log(text: &str) -> &str {
     text.char_indices().nth(TEXT_CHARS_MAX).map_or(text, |(end, _)| &text[..end])
 }

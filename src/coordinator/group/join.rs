@@ -3,9 +3,9 @@
 use uuid::Uuid;
 
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
-use super::events::Reason;
-use super::live::{Live, Member};
-use super::machine::{GroupAnswer, LiveGroups, Turn};
+use super::events::RebalanceReason;
+use super::live::{ClassicGroup, ClassicMember};
+use super::machine::{GroupAnswer, ClassicGroups, GroupDecider};
 use super::record::{GroupRecord, NAME_BYTES_MAX};
 use super::types::{ClassicGroupState, InstanceId, JoinParams, JoinGroupError, JoinResult, MemberId};
 use crate::env::Random;
@@ -14,75 +14,75 @@ use crate::env::Random;
 /// and a client that gave up would otherwise stay forever. Kafka's fixed 5 minutes.
 const NEW_MEMBER_TIMEOUT_MS: i32 = 5 * 60 * 1000;
 
-impl Turn<'_> {
-    pub fn decide_join(&mut self, groups: &mut LiveGroups, ask: JoinParams) {
+impl GroupDecider<'_> {
+    pub fn decide_join(&mut self, groups: &mut ClassicGroups, ask: JoinParams) {
         let id = ask.group_id.clone();
-        if !names_fit(&ask) {
-            return self.refuse_join(ask.member_id, GroupClientError::NameTooLong);
+        if !names_fit_in_record(&ask) {
+            return self.reject_join(ask.member_id, GroupClientError::NameTooLong);
         }
-        if let Some(group) = self.state.other(&id) {
-            if !group.makes_room() {
-                return self.refuse_join(MemberId::default(), GroupClientError::InconsistentProtocol);
+        if let Some(group) = self.state.unsupported_group(&id) {
+            if !group.is_replaceable_by_classic() {
+                return self.reject_join(MemberId::default(), GroupClientError::InconsistentProtocol);
             }
             if ask.member_id.is_empty()
-                && let Err(error) = self.write(group.tombstones(&id).collect())
+                && let Err(error) = self.try_add_records(group.tombstones(&id).collect())
             {
-                return self.refuse_join(ask.member_id, error);
+                return self.reject_join(ask.member_id, error);
             }
         }
-        let is_new_group = self.state.classic(&id).is_none();
-        if let Some(group) = self.state.consumer(&id).cloned() {
+        let is_new_group = self.state.classic_metadata(&id).is_none();
+        if let Some(group) = self.state.consumer_group(&id).cloned() {
             if !group.members.is_empty() {
-                return self.decide_join_consumer(groups, &group, ask);
+                return self.join_in_consumer_group(groups, &group, ask);
             }
             if ask.member_id.is_empty()
-                && let Err(error) = self.remove_consumer(&id, &group)
+                && let Err(error) = self.delete_empty_consumer_group(&id, &group)
             {
-                return self.refuse_join(ask.member_id, error);
+                return self.reject_join(ask.member_id, error);
             }
         }
         let written = self.decision.records.len();
         if is_new_group {
             if !ask.member_id.is_empty() {
-                return self.refuse_join(ask.member_id, GroupClientError::UnknownMember);
+                return self.reject_join(ask.member_id, GroupClientError::UnknownMember);
             }
-            let group = Live::new(id.clone(), self.cx.now_ms);
+            let group = ClassicGroup::new(id.clone(), self.cx.now_ms);
             groups.insert(id.clone(), Box::new(group));
         }
-        let Some(group) = self.live(groups, &id) else { return };
-        if !self.has_room(group, &ask.member_id) {
-            group.remove(&ask.member_id);
-            self.cancel_session(group, &ask.member_id);
-            let size_max = self.size_max();
-            self.refuse_join(MemberId::default(), GroupClientError::GroupFull { size_max });
+        let Some(group) = self.load_classic_group(groups, &id) else { return };
+        if !self.has_capacity_for(group, &ask.member_id) {
+            group.remove_member(&ask.member_id);
+            self.cancel_session_timer(group, &ask.member_id);
+            let size_max = self.classic_size_max();
+            self.reject_join(MemberId::default(), GroupClientError::GroupFull { size_max });
         } else if ask.member_id.is_empty() {
-            self.join_new(group, ask);
+            self.join_new_member(group, ask);
         } else {
-            self.join_known(group, ask);
+            self.join_existing_member(group, ask);
         }
         if is_new_group && self.decision.records.len() == written {
             // As in Kafka, a group is in the log from its first join on, whatever came of it.
-            let group = Live::new(id.clone(), self.cx.now_ms);
-            self.push(GroupRecord::group(id.clone(), group.metadata()));
+            let group = ClassicGroup::new(id.clone(), self.cx.now_ms);
+            self.add_record(GroupRecord::group(id.clone(), group.to_metadata()));
         }
-        self.settle(groups, &id);
+        self.unload_if_idle(groups, &id);
     }
 
-    fn refuse_join(&mut self, member_id: MemberId, error: impl Into<GroupError>) {
+    fn reject_join(&mut self, member_id: MemberId, error: impl Into<GroupError>) {
         let refused = JoinGroupError { member_id, error: error.into() };
-        self.answer(GroupAnswer::Join(Err(refused)));
+        self.respond(GroupAnswer::Join(Err(refused)));
     }
 
     /// `group.max.size`. While members gather it counts those that wait, so that of a group above
     /// the limit (it was lowered) the last ones to rejoin are kept out.
-    fn has_room(&self, group: &Live, member_id: &MemberId) -> bool {
-        let size_max = self.size_max();
+    fn has_capacity_for(&self, group: &ClassicGroup, member_id: &MemberId) -> bool {
+        let size_max = self.classic_size_max();
         let member = group.members.get(member_id);
         match group.state {
             ClassicGroupState::Empty => true,
             ClassicGroupState::PreparingRebalance => {
                 let waits = member.is_some_and(|member| member.awaiting_join.is_some());
-                waits || group.awaiting_join() < size_max
+                waits || group.awaiting_join_count() < size_max
             }
             ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => {
                 member.is_some() || group.members.len() < size_max
@@ -90,35 +90,35 @@ impl Turn<'_> {
         }
     }
 
-    fn join_new(&mut self, group: &mut Live, ask: JoinParams) {
-        if !group.supports(&ask.protocol_type, &ask.protocols) {
-            return self.refuse_join(MemberId::default(), GroupClientError::InconsistentProtocol);
+    fn join_new_member(&mut self, group: &mut ClassicGroup, ask: JoinParams) {
+        if !group.supports_protocols(&ask.protocol_type, &ask.protocols) {
+            return self.reject_join(MemberId::default(), GroupClientError::InconsistentProtocol);
         }
         let prefix = ask.group_instance_id.as_ref().unwrap_or(&ask.client_id);
         let uuid: Uuid = Random::seeded(self.cx.seed).uuid();
         let member_id = MemberId::from(format!("{prefix}-{uuid}"));
         match &ask.group_instance_id {
-            Some(instance) => match group.instances.get(instance).cloned() {
-                Some(replaced) => self.replace_static(group, ask, &replaced, member_id),
+            Some(instance) => match group.static_members.get(instance).cloned() {
+                Some(replaced) => self.replace_static_member(group, ask, &replaced, member_id),
                 None => self.add_member(group, ask, member_id),
             },
             None if ask.requires_member_id => {
                 group.pending_join.insert(member_id.clone());
-                self.arm_session_for(group, &member_id, ask.session_timeout_ms);
-                self.refuse_join(member_id, RetriableGroupError::MemberIdRequired);
+                self.arm_session_timer(group, &member_id, ask.session_timeout_ms);
+                self.reject_join(member_id, RetriableGroupError::MemberIdRequired);
             }
             None => self.add_member(group, ask, member_id),
         }
     }
 
-    fn add_member(&mut self, group: &mut Live, ask: JoinParams, member_id: MemberId) {
-        if let Some(initial) = &mut group.initial {
+    fn add_member(&mut self, group: &mut ClassicGroup, ask: JoinParams, member_id: MemberId) {
+        if let Some(initial) = &mut group.initial_delay {
             initial.is_extended = true;
         }
         if group.members.is_empty() {
             group.protocol_type = Some(ask.protocol_type.clone());
         }
-        group.add(Member {
+        group.add_member(ClassicMember {
             id: member_id.clone(),
             rebalance_timeout_ms: ask.rebalance_timeout_ms,
             session_timeout_ms: ask.session_timeout_ms,
@@ -131,24 +131,24 @@ impl Turn<'_> {
             awaiting_sync: None,
             is_new: true,
         });
-        self.arm_session_for(group, &member_id, NEW_MEMBER_TIMEOUT_MS);
-        let cause = Reason::Join.of(&member_id).with_client_reason(ask.reason.as_ref());
-        self.rebalance_or_complete(group, cause);
+        self.arm_session_timer(group, &member_id, NEW_MEMBER_TIMEOUT_MS);
+        let cause = RebalanceReason::Join.caused_by(&member_id).with_client_reason(ask.reason.as_ref());
+        self.prepare_or_complete_rebalance(group, cause);
     }
 
-    fn join_known(&mut self, group: &mut Live, ask: JoinParams) {
+    fn join_existing_member(&mut self, group: &mut ClassicGroup, ask: JoinParams) {
         let member_id = ask.member_id.clone();
-        if !group.supports(&ask.protocol_type, &ask.protocols) {
-            return self.refuse_join(member_id, GroupClientError::InconsistentProtocol);
+        if !group.supports_protocols(&ask.protocol_type, &ask.protocols) {
+            return self.reject_join(member_id, GroupClientError::InconsistentProtocol);
         }
         if group.pending_join.contains(&member_id) {
             if ask.group_instance_id.is_some() {
-                return self.refuse_join(member_id, GroupClientError::PendingMemberWithInstance);
+                return self.reject_join(member_id, GroupClientError::PendingMemberWithInstance);
             }
             return self.add_member(group, ask, member_id);
         }
-        if let Err(fault) = group.check_member(&member_id, ask.group_instance_id.as_ref()) {
-            return self.refuse_join(member_id, fault);
+        if let Err(fault) = group.validate_member(&member_id, ask.group_instance_id.as_ref()) {
+            return self.reject_join(member_id, fault);
         }
         let is_changed =
             group.members.get(&member_id).is_none_or(|member| member.protocols != ask.protocols);
@@ -158,33 +158,33 @@ impl Turn<'_> {
             // The leader rejoins when it has seen something that only it can see, such as new
             // partitions.
             ClassicGroupState::Stable => is_changed || group.is_leader(&member_id),
-            ClassicGroupState::Empty => return self.refuse_join(member_id, GroupClientError::UnknownMember),
+            ClassicGroupState::Empty => return self.reject_join(member_id, GroupClientError::UnknownMember),
         };
         if rejoins {
-            let reason = if is_changed { Reason::Subscription } else { Reason::LeaderRejoin };
-            let cause = reason.of(&member_id).with_client_reason(ask.reason.as_ref());
+            let reason = if is_changed { RebalanceReason::Subscription } else { RebalanceReason::LeaderRejoin };
+            let cause = reason.caused_by(&member_id).with_client_reason(ask.reason.as_ref());
 
-            self.rejoin(group, ask, &member_id);
-            self.rebalance_or_complete(group, cause);
+            self.rejoin_member(group, ask, &member_id);
+            self.prepare_or_complete_rebalance(group, cause);
         } else {
             // It did not get the answer; in a stable group it is a follower.
-            let joined = Self::joined(group, &member_id);
-            self.answer(GroupAnswer::Join(Ok(joined)));
+            let joined = Self::join_result(group, &member_id);
+            self.respond(GroupAnswer::Join(Ok(joined)));
         }
     }
 
     /// The member waits again, with what it now says of itself.
-    fn rejoin(&mut self, group: &mut Live, ask: JoinParams, member_id: &MemberId) {
+    fn rejoin_member(&mut self, group: &mut ClassicGroup, ask: JoinParams, member_id: &MemberId) {
         let timeouts_ms = (ask.session_timeout_ms, ask.rebalance_timeout_ms);
         let before = group.rejoin(member_id, ask.protocols, timeouts_ms, self.cx.ticket);
-        self.refuse_old_join(before, member_id);
+        self.reject_superseded_join(before, member_id);
     }
 
     /// A static member came back without its id (it restarted): it takes its place, its
     /// assignment and, if it led, the leadership over under a new id.
-    fn replace_static(
+    fn replace_static_member(
         &mut self,
-        group: &mut Live,
+        group: &mut ClassicGroup,
         ask: JoinParams,
         replaced: &MemberId,
         member_id: MemberId,
@@ -192,10 +192,10 @@ impl Turn<'_> {
         let before = group.clone();
         let Some(instance) = ask.group_instance_id.clone() else { return };
         let can_skip_assignment = ask.can_skip_assignment;
-        let cause = Reason::StaticRejoin.of(&member_id).with_client_reason(ask.reason.as_ref());
-        self.rename(group, &instance, replaced, member_id.clone());
-        self.arm_session(group, &member_id);
-        self.rejoin(group, ask, &member_id);
+        let cause = RebalanceReason::StaticRejoin.caused_by(&member_id).with_client_reason(ask.reason.as_ref());
+        self.change_member_id(group, &instance, replaced, member_id.clone());
+        self.renew_session(group, &member_id);
+        self.rejoin_member(group, ask, &member_id);
         match group.state {
             ClassicGroupState::PreparingRebalance => self.complete_if_all_joined(group),
             // The leader may already assign to the id that is gone.
@@ -205,23 +205,23 @@ impl Turn<'_> {
                 self.prepare_rebalance(group, cause);
             }
             ClassicGroupState::Stable => {
-                let record = GroupRecord::group(group.id.clone(), group.metadata());
-                if let Err(error) = self.write(vec![record]) {
+                let record = GroupRecord::group(group.id.clone(), group.to_metadata());
+                if let Err(error) = self.try_add_records(vec![record]) {
                     *group = before;
-                    self.arm_session(group, replaced);
-                    return self.refuse_join(MemberId::default(), error);
+                    self.renew_session(group, replaced);
+                    return self.reject_join(MemberId::default(), error);
                 }
-                group.take_join(&member_id);
-                let joined = Self::rejoined(group, &member_id, &before, can_skip_assignment);
-                self.answer(GroupAnswer::Join(Ok(joined)));
+                group.take_join_ticket(&member_id);
+                let joined = Self::static_rejoin_result(group, &member_id, &before, can_skip_assignment);
+                self.respond(GroupAnswer::Join(Ok(joined)));
             }
         }
     }
 
     /// Without a rebalance a leader must not assign: it is told so, or (before version 9) told
     /// that somebody else leads, by the id that it had before.
-    fn rejoined(group: &Live, member_id: &MemberId, before: &Live, can_skip: bool) -> JoinResult {
-        let joined = Self::joined(group, member_id);
+    fn static_rejoin_result(group: &ClassicGroup, member_id: &MemberId, before: &ClassicGroup, can_skip: bool) -> JoinResult {
+        let joined = Self::join_result(group, member_id);
         if can_skip {
             JoinResult { skip_assignment: group.is_leader(member_id), ..joined }
         } else {
@@ -231,38 +231,38 @@ impl Turn<'_> {
     }
 
     /// Gives a static member a new id; whoever still waits with the old one is fenced.
-    fn rename(&mut self, group: &mut Live, instance: &InstanceId, old: &MemberId, new: MemberId) {
+    fn change_member_id(&mut self, group: &mut ClassicGroup, instance: &InstanceId, old: &MemberId, new: MemberId) {
         let fenced = || GroupError::from(GroupClientError::FencedInstance);
-        if let Some(ticket) = group.take_join(old) {
+        if let Some(ticket) = group.take_join_ticket(old) {
             let refused = JoinGroupError { member_id: old.clone(), error: fenced() };
             self.decision.responses.push((ticket, GroupAnswer::Join(Err(refused))));
         }
         let leads = group.is_leader(old);
-        let Some(mut member) = group.remove(old) else { return };
-        self.cancel_session(group, old);
+        let Some(mut member) = group.remove_member(old) else { return };
+        self.cancel_session_timer(group, old);
         if let Some(ticket) = member.awaiting_sync.take() {
             self.decision.responses.push((ticket, GroupAnswer::Sync(Err(fenced()))));
         }
         member.id = new.clone();
         member.is_new = false;
-        group.add(member);
+        group.add_member(member);
         if leads {
             group.leader = Some(new.clone());
         }
-        group.instances.insert(instance.clone(), new);
+        group.static_members.insert(instance.clone(), new);
     }
 }
 
 /// Whether all that goes into the group's records can be written; ids made of the client's get
 /// a dash and a UUID.
-fn names_fit(ask: &JoinParams) -> bool {
-    const ADDED: usize = 37;
+fn names_fit_in_record(ask: &JoinParams) -> bool {
+    const MEMBER_ID_SUFFIX_BYTES: usize = 37;
     let instance = ask.group_instance_id.as_deref().unwrap_or_default();
     let protocols = ask.protocols.iter().map(|protocol| protocol.name.len());
     [
         ask.group_id.len(),
-        ask.client_id.len() + ADDED,
-        instance.len() + ADDED,
+        ask.client_id.len() + MEMBER_ID_SUFFIX_BYTES,
+        instance.len() + MEMBER_ID_SUFFIX_BYTES,
         ask.client_host.len(),
         ask.protocol_type.len(),
     ]

@@ -16,7 +16,7 @@ use crate::machine::Ticket;
 
 /// A member, from its first complete join until it leaves or times out.
 #[derive(Debug, Clone)]
-pub struct Member {
+pub struct ClassicMember {
     pub id: MemberId,
     pub group_instance_id: Option<InstanceId>,
     pub client_id: Arc<str>,
@@ -35,7 +35,7 @@ pub struct Member {
 
 /// How long the first rebalance of an empty group still waits for more members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct InitialDelay {
+pub struct InitialRebalanceDelay {
     /// Of the wait that runs now.
     pub delay_ms: i32,
     /// What may come after it.
@@ -46,7 +46,7 @@ pub struct InitialDelay {
 
 /// A group that has members or may get them.
 #[derive(Debug, Clone)]
-pub struct Live {
+pub struct ClassicGroup {
     pub id: GroupId,
     pub state: ClassicGroupState,
     pub generation_id: i32,
@@ -54,25 +54,25 @@ pub struct Live {
     pub protocol_name: Option<Arc<str>>,
     pub leader: Option<MemberId>,
     pub state_timestamp_ms: Option<i64>,
-    pub members: BTreeMap<MemberId, Member>,
+    pub members: BTreeMap<MemberId, ClassicMember>,
     /// Member ids of the static members.
-    pub instances: BTreeMap<InstanceId, MemberId>,
+    pub static_members: BTreeMap<InstanceId, MemberId>,
     /// Ids handed out with MEMBER_ID_REQUIRED that have not joined with it yet.
     pub pending_join: BTreeSet<MemberId>,
     /// Members of this generation that have not fetched their assignment.
     pub pending_sync: BTreeSet<MemberId>,
     /// Topics of all members; `None` where that is not known.
-    pub subscribed: Option<BTreeSet<TopicName>>,
+    pub subscribed_topics: Option<BTreeSet<TopicName>>,
     /// In the first rebalance of an empty group.
-    pub initial: Option<InitialDelay>,
+    pub initial_delay: Option<InitialRebalanceDelay>,
     /// How many members support each protocol.
-    supported: BTreeMap<Arc<str>, usize>,
-    awaiting_join: usize,
+    protocol_support: BTreeMap<Arc<str>, usize>,
+    awaiting_join_count: usize,
 }
 
-impl Live {
+impl ClassicGroup {
     /// The group that `metadata` tells of: stable with its members, or empty.
-    pub fn loaded(id: GroupId, metadata: &GroupMetadata) -> Self {
+    pub fn from_metadata(id: GroupId, metadata: &GroupMetadata) -> Self {
         let mut group = Self {
             id,
             state: metadata.state(),
@@ -82,31 +82,31 @@ impl Live {
             leader: metadata.leader.clone(),
             state_timestamp_ms: metadata.state_timestamp_ms,
             members: BTreeMap::new(),
-            instances: BTreeMap::new(),
+            static_members: BTreeMap::new(),
             pending_join: BTreeSet::new(),
             pending_sync: BTreeSet::new(),
-            subscribed: None,
-            initial: None,
-            supported: BTreeMap::new(),
-            awaiting_join: 0,
+            subscribed_topics: None,
+            initial_delay: None,
+            protocol_support: BTreeMap::new(),
+            awaiting_join_count: 0,
         };
         let protocol = metadata.protocol_name.clone().unwrap_or_default();
         for member in &metadata.members {
-            group.add(Member::loaded(member, protocol.clone()));
+            group.add_member(ClassicMember::from_metadata(member, protocol.clone()));
         }
-        group.subscribed = group.find_subscribed();
+        group.subscribed_topics = group.compute_subscribed_topics();
         group
     }
 
     /// A group that nobody has heard of.
     pub fn new(id: GroupId, now_ms: i64) -> Self {
         let state_timestamp_ms = Some(now_ms);
-        Self::loaded(id, &GroupMetadata { state_timestamp_ms, ..GroupMetadata::default() })
+        Self::from_metadata(id, &GroupMetadata { state_timestamp_ms, ..GroupMetadata::default() })
     }
 
     /// The group's record: what a coordinator that takes over will know. The members' metadata is
     /// that of the chosen protocol.
-    pub fn metadata(&self) -> GroupMetadata {
+    pub fn to_metadata(&self) -> GroupMetadata {
         let protocol = self.protocol_name.as_deref().unwrap_or_default();
         let members = self.members.values().map(|member| MemberMetadata {
             member_id: member.id.clone(),
@@ -133,7 +133,7 @@ impl Live {
         self.state == ClassicGroupState::Empty && self.pending_join.is_empty()
     }
 
-    pub fn enter(&mut self, state: ClassicGroupState, now_ms: i64) {
+    pub fn transition_to(&mut self, state: ClassicGroupState, now_ms: i64) {
         self.state = state;
         self.state_timestamp_ms = Some(now_ms);
     }
@@ -144,25 +144,25 @@ impl Live {
 
     /// Adds a member with its ticket, if it waits; the first one leads and brings the protocol
     /// type.
-    pub fn add(&mut self, member: Member) {
+    pub fn add_member(&mut self, member: ClassicMember) {
         if let Some(instance) = &member.group_instance_id {
-            self.instances.insert(instance.clone(), member.id.clone());
+            self.static_members.insert(instance.clone(), member.id.clone());
         }
         self.leader.get_or_insert_with(|| member.id.clone());
-        self.awaiting_join += usize::from(member.awaiting_join.is_some());
-        self.count_protocols(&member.protocols, 1);
+        self.awaiting_join_count += usize::from(member.awaiting_join.is_some());
+        self.update_protocol_support(&member.protocols, 1);
         self.pending_join.remove(&member.id);
         self.members.insert(member.id.clone(), member);
     }
 
     /// Forgets a member, joined or pending; another one leads if it led.
-    pub fn remove(&mut self, member_id: &str) -> Option<Member> {
+    pub fn remove_member(&mut self, member_id: &str) -> Option<ClassicMember> {
         let removed = self.members.remove(member_id);
         if let Some(member) = &removed {
-            self.count_protocols(&member.protocols, -1);
-            self.awaiting_join -= usize::from(member.awaiting_join.is_some());
+            self.update_protocol_support(&member.protocols, -1);
+            self.awaiting_join_count -= usize::from(member.awaiting_join.is_some());
             if let Some(instance) = &member.group_instance_id {
-                self.instances.remove(instance);
+                self.static_members.remove(instance);
             }
         }
         if self.is_leader(member_id) {
@@ -173,14 +173,14 @@ impl Live {
         removed
     }
 
-    fn count_protocols(&mut self, protocols: &[JoinProtocol], change: isize) {
+    fn update_protocol_support(&mut self, protocols: &[JoinProtocol], change: isize) {
         // Members are counted, so one that names a protocol twice counts once.
         let mut names = BTreeSet::new();
         for protocol in protocols.iter().filter(|protocol| names.insert(&protocol.name)) {
-            let count = self.supported.entry(protocol.name.clone()).or_default();
+            let count = self.protocol_support.entry(protocol.name.clone()).or_default();
             *count = count.saturating_add_signed(change);
             if *count == 0 {
-                self.supported.remove(&protocol.name);
+                self.protocol_support.remove(&protocol.name);
             }
         }
     }
@@ -195,29 +195,29 @@ impl Live {
         ticket: Ticket,
     ) -> Option<Ticket> {
         let mut member = self.members.remove(member_id)?;
-        self.count_protocols(&member.protocols, -1);
-        self.count_protocols(&protocols, 1);
+        self.update_protocol_support(&member.protocols, -1);
+        self.update_protocol_support(&protocols, 1);
         member.protocols = protocols;
         (member.session_timeout_ms, member.rebalance_timeout_ms) = timeouts_ms;
         let before = member.awaiting_join.replace(ticket);
-        self.awaiting_join += usize::from(before.is_none());
+        self.awaiting_join_count += usize::from(before.is_none());
         self.members.insert(member.id.clone(), member);
         before
     }
 
     /// Takes the ticket of a member that waits for its generation.
-    pub fn take_join(&mut self, member_id: &str) -> Option<Ticket> {
+    pub fn take_join_ticket(&mut self, member_id: &str) -> Option<Ticket> {
         let ticket = self.members.get_mut(member_id)?.awaiting_join.take();
-        self.awaiting_join -= usize::from(ticket.is_some());
+        self.awaiting_join_count -= usize::from(ticket.is_some());
         ticket
     }
 
-    pub fn awaiting_join(&self) -> usize {
-        self.awaiting_join
+    pub fn awaiting_join_count(&self) -> usize {
+        self.awaiting_join_count
     }
 
-    pub fn all_have_joined(&self) -> bool {
-        self.awaiting_join == self.members.len() && self.pending_join.is_empty()
+    pub fn have_all_members_joined(&self) -> bool {
+        self.awaiting_join_count == self.members.len() && self.pending_join.is_empty()
     }
 
     /// The longest of the members', so that nobody is thrown out early.
@@ -227,26 +227,26 @@ impl Live {
 
     /// Whether a joining member can be served: it speaks the group's protocol type, and at least
     /// one protocol that every member has.
-    pub fn supports(&self, protocol_type: &str, protocols: &[JoinProtocol]) -> bool {
+    pub fn supports_protocols(&self, protocol_type: &str, protocols: &[JoinProtocol]) -> bool {
         if self.state == ClassicGroupState::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();
         }
         self.protocol_type.as_deref() == Some(protocol_type)
-            && protocols.iter().any(|protocol| self.all_support(&protocol.name))
+            && protocols.iter().any(|protocol| self.is_supported_by_all(&protocol.name))
     }
 
-    fn all_support(&self, protocol: &str) -> bool {
-        self.supported.get(protocol).copied().unwrap_or(0) == self.members.len()
+    fn is_supported_by_all(&self, protocol: &str) -> bool {
+        self.protocol_support.get(protocol).copied().unwrap_or(0) == self.members.len()
     }
 
     /// Who is asking: by instance id first, so that a replaced static member learns of it.
-    pub fn check_member(
+    pub fn validate_member(
         &self,
         member_id: &str,
         group_instance_id: Option<&InstanceId>,
     ) -> Result<(), GroupClientError> {
         if let Some(instance) = group_instance_id {
-            let current = self.instances.get(instance).ok_or(GroupClientError::UnknownMember)?;
+            let current = self.static_members.get(instance).ok_or(GroupClientError::UnknownMember)?;
             if **current != *member_id {
                 return Err(GroupClientError::FencedInstance);
             }
@@ -254,7 +254,7 @@ impl Live {
         if self.members.contains_key(member_id) { Ok(()) } else { Err(GroupClientError::UnknownMember) }
     }
 
-    pub fn check_generation(&self, sent: i32) -> Result<(), GroupClientError> {
+    pub fn validate_generation(&self, sent: i32) -> Result<(), GroupClientError> {
         let current = self.generation_id;
         if sent == current { Ok(()) } else { Err(GroupClientError::IllegalGeneration { sent, current }) }
     }
@@ -262,7 +262,7 @@ impl Live {
     /// Keeps the leader if it has joined, else takes another one that has.
     /// - Returns false when nobody has.
     pub fn elect_leader(&mut self) -> bool {
-        let has_joined = |member: &Member| member.awaiting_join.is_some();
+        let has_joined = |member: &ClassicMember| member.awaiting_join.is_some();
         let leader = self.leader.as_ref().and_then(|id| self.members.get(id));
         match leader {
             None => false,
@@ -283,7 +283,7 @@ impl Live {
         let mut votes: Vec<(Arc<str>, usize)> = Vec::new();
         for member in self.members.values() {
             let mut names = member.protocols.iter().map(|protocol| &protocol.name);
-            let Some(vote) = names.find(|name| self.all_support(name)) else { continue };
+            let Some(vote) = names.find(|name| self.is_supported_by_all(name)) else { continue };
             match votes.iter_mut().find(|(name, _)| name == vote) {
                 Some((_, count)) => *count += 1,
                 None => votes.push((vote.clone(), 1)),
@@ -294,26 +294,26 @@ impl Live {
     }
 
     /// Counts the generation up: the members wait for their assignment, or the group is empty.
-    pub fn next_generation(&mut self, now_ms: i64) {
+    pub fn start_next_generation(&mut self, now_ms: i64) {
         self.generation_id += 1;
         let is_empty = self.members.is_empty();
         self.protocol_name = if is_empty { None } else { self.select_protocol() };
-        self.subscribed = self.find_subscribed();
+        self.subscribed_topics = self.compute_subscribed_topics();
         let state = if is_empty { ClassicGroupState::Empty } else { ClassicGroupState::CompletingRebalance };
-        self.enter(state, now_ms);
-        self.initial = None;
+        self.transition_to(state, now_ms);
+        self.initial_delay = None;
         self.pending_sync.clear();
     }
 
     /// Its members have come or changed by other ways than a rebalance.
-    pub fn find_subscribed_again(&mut self) {
-        self.subscribed = self.find_subscribed();
+    pub fn refresh_subscribed_topics(&mut self) {
+        self.subscribed_topics = self.compute_subscribed_topics();
     }
 
     /// Topics of all members by their metadata; `None` if the group is no consumers' group or
     /// one member's metadata cannot be read.
-    fn find_subscribed(&self) -> Option<BTreeSet<TopicName>> {
-        if !self.has_consumers() {
+    fn compute_subscribed_topics(&self) -> Option<BTreeSet<TopicName>> {
+        if !self.uses_consumer_protocol() {
             return None;
         }
         if self.members.is_empty() {
@@ -322,22 +322,22 @@ impl Live {
         let protocol = self.protocol_name.as_deref()?;
         let mut all = BTreeSet::new();
         for member in self.members.values() {
-            all.extend(subscription::topics(&member.metadata(protocol))?);
+            all.extend(subscription::parse_topics(&member.metadata(protocol))?);
         }
         Some(all)
     }
 
     /// Whether the members speak the consumer protocol.
-    pub fn has_consumers(&self) -> bool {
-        self.protocol_type.as_deref() == Some(subscription::CONSUMER)
+    pub fn uses_consumer_protocol(&self) -> bool {
+        self.protocol_type.as_deref() == Some(subscription::CONSUMER_PROTOCOL_TYPE)
     }
 
     /// Whether offsets of `topic` are in use. Where the topics are not known, a consumers' group
     /// uses them all, another one none.
     pub fn is_subscribed(&self, topic: &str) -> bool {
-        match &self.subscribed {
+        match &self.subscribed_topics {
             Some(topics) => topics.contains(topic),
-            None => self.has_consumers(),
+            None => self.uses_consumer_protocol(),
         }
     }
 
@@ -353,9 +353,9 @@ impl Live {
     }
 }
 
-impl Member {
+impl ClassicMember {
     /// Of a member in the log only the chosen protocol is known.
-    fn loaded(from: &MemberMetadata, protocol: Arc<str>) -> Self {
+    fn from_metadata(from: &MemberMetadata, protocol: Arc<str>) -> Self {
         Self {
             id: from.member_id.clone(),
             group_instance_id: from.group_instance_id.clone(),
@@ -378,7 +378,7 @@ impl Member {
     }
 
     /// Who waits for us need not send heartbeats, unless it is new.
-    pub fn is_excused(&self) -> bool {
+    pub fn is_exempt_from_heartbeats(&self) -> bool {
         !self.is_new && (self.awaiting_join.is_some() || self.awaiting_sync.is_some())
     }
 }

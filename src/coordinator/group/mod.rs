@@ -35,17 +35,17 @@ mod timers;
 mod types;
 
 pub use coordinator::{GroupCoordinator, GroupEffectHandler};
-pub use describe::ListFilter;
+pub use describe::ListGroupsFilter;
 pub use error::{GroupClientError, GroupError, RetriableGroupError};
 pub use machine::{
-    GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupWorld, Progress, Soft,
+    GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupWorld, DeletionProgress, GroupSoftState,
 };
 pub use record::GroupRecord;
-pub use state::{CommittedOffset, GroupMetadata, Groups, Kept, MemberMetadata, OffsetKey};
+pub use state::{CommittedOffset, GroupMetadata, GroupMachine, StoredGroup, MemberMetadata, OffsetKey};
 pub use types::{
     CLASSIC_TYPE, CONSUMER_TYPE, OffsetCommitPartition, OffsetCommitTopic, ClassicMemberDescription, ClassicGroupDescription,
     OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, GroupId, ClassicGroupState, HeartbeatParams, InstanceId,
     JoinParams, JoinGroupError, JoinResult, JoinedMember, LeaveParams, LeavingMember, MemberLeaveResult,
-    ListGroupsParams, ListedGroup, MemberId, OffsetCommitParams, OffsetDeleteParams, OffsetFetchParams, OffsetTransaction,
-    JoinProtocol, SyncParams, Synced, OffsetTopicResult,
+    ListGroupsParams, GroupListing, MemberId, OffsetCommitParams, OffsetDeleteParams, OffsetFetchParams, OffsetTransaction,
+    JoinProtocol, SyncParams, SyncResult, OffsetTopicResult,
 };

@@ -5,10 +5,10 @@ use std::future::ready;
 
 use indexmap::map::{Entry, IndexMap};
 
-use super::coordinator::{GroupCoordinator, check_group_id, unanswered};
+use super::coordinator::{GroupCoordinator, validate_group_id, to_group_error};
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
 use super::machine::{GroupAnswer, GroupRequest};
-use super::state::{Groups, OffsetKey};
+use super::state::{GroupMachine, OffsetKey};
 use super::types::{
     OffsetCommitTopic, OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, OffsetCommitParams, OffsetDeleteParams,
     OffsetFetchParams, OffsetTransaction, OffsetTopicResult,
@@ -22,7 +22,7 @@ impl GroupCoordinator {
     /// OffsetCommit: an outcome for each partition; topics that are not there come first, as Kafka
     /// has it. What the group itself refuses, it refuses for every partition that is there.
     pub async fn commit_offsets(&self, ask: OffsetCommitParams) -> Vec<OffsetTopicResult> {
-        self.counted(self.commit(ask, ready(Ok(None))).await)
+        self.report_commits(self.resolve_and_commit(ask, ready(Ok(None))).await)
     }
 
     /// TxnOffsetCommit, answered as [`Self::commit_offsets`]. What is committed counts once its
@@ -35,13 +35,13 @@ impl GroupCoordinator {
     ) -> Vec<OffsetTopicResult> {
         let group_id = ask.group_id.clone();
         let admitted = async move {
-            check_group_id(&group_id)?;
+            validate_group_id(&group_id)?;
             Ok(Some(admitted.await?))
         };
-        self.counted(self.commit(ask, admitted).await)
+        self.report_commits(self.resolve_and_commit(ask, admitted).await)
     }
 
-    async fn commit(
+    async fn resolve_and_commit(
         &self,
         mut ask: OffsetCommitParams,
         transaction: impl Future<Output = Result<Option<OffsetTransaction>, GroupError>> + Send,
@@ -50,7 +50,7 @@ impl GroupCoordinator {
         let mut outcomes = Vec::new();
         let mut known = Vec::with_capacity(ask.topics.len());
         for topic in std::mem::take(&mut ask.topics) {
-            match split_commit(&image, topic, ask.by_topic_id) {
+            match split_off_unknown_partitions(&image, topic, ask.by_topic_id) {
                 Ok((is_there, None)) => known.push(is_there),
                 Ok((is_there, Some(unknown))) => {
                     outcomes.push(unknown);
@@ -60,24 +60,24 @@ impl GroupCoordinator {
             }
         }
         if known.is_empty() {
-            return merge(outcomes, Vec::new());
+            return merge_results(outcomes, Vec::new());
         }
         ask.topics = known;
-        let sent: Vec<(TopicId, TopicName, Vec<i32>)> = ask.topics.iter().map(named).collect();
+        let sent: Vec<(TopicId, TopicName, Vec<i32>)> = ask.topics.iter().map(topic_partitions).collect();
         let committed = match transaction.await {
-            Ok(transaction) => self.commit_known(OffsetCommitParams { transaction, ..ask }).await,
+            Ok(transaction) => self.submit_commit(OffsetCommitParams { transaction, ..ask }).await,
             Err(error) => Err(error),
         };
         let committed = committed.unwrap_or_else(|error| {
-            let refuse = |(id, name, partitions)| refused(id, name, partitions, &error);
+            let refuse = |(id, name, partitions)| reject_partitions(id, name, partitions, &error);
             sent.into_iter().map(refuse).collect()
         });
-        merge(outcomes, committed)
+        merge_results(outcomes, committed)
     }
 
-    async fn commit_known(&self, ask: OffsetCommitParams) -> Result<Vec<OffsetTopicResult>, GroupError> {
+    async fn submit_commit(&self, ask: OffsetCommitParams) -> Result<Vec<OffsetTopicResult>, GroupError> {
         self.check_memory(&ask.group_id, |groups| adds_offsets(groups, &ask))?;
-        match self.ask(&ask.group_id.clone(), GroupRequest::Commit(ask)).await? {
+        match self.submit(&ask.group_id.clone(), GroupRequest::Commit(ask)).await? {
             GroupAnswer::Commit(outcome) => outcome,
             other => mismatched(&other),
         }
@@ -93,7 +93,7 @@ impl GroupCoordinator {
         partition: i32,
         end: TxnEnd,
     ) -> impl Future<Output = Result<(), GroupError>> + Send + use<> {
-        let ended = self.ask_at(partition, GroupRequest::EndTransaction(end));
+        let ended = self.submit_to_partition(partition, GroupRequest::EndTransaction(end));
         async move {
             match ended.await? {
                 GroupAnswer::EndTransaction => Ok(()),
@@ -109,22 +109,22 @@ impl GroupCoordinator {
         if let Some(topics) = ask.topics {
             let mut known = Vec::with_capacity(topics.len());
             for topic in topics {
-                match resolve(&image, topic.id, &topic.name, ask.by_topic_id) {
+                match resolve_topic_name(&image, topic.id, &topic.name, ask.by_topic_id) {
                     Some(name) => known.push(OffsetFetchTopic { name, ..topic }),
-                    None => unknown.push(unknown_fetch(topic)),
+                    None => unknown.push(reject_unknown_topic_id(topic)),
                 }
             }
             asked = Some(known);
         }
-        let shard = self.shard(&ask.group_id)?;
+        let shard = self.shard_for_group(&ask.group_id)?;
         let fetch = shard.read(|groups| {
-            if let Some(group) = groups.consumer(&ask.group_id) {
-                group.check_fetch(&ask.group_id, ask.member_id.as_ref(), ask.member_epoch)?;
+            if let Some(group) = groups.consumer_group(&ask.group_id) {
+                group.validate_offset_fetch(&ask.group_id, ask.member_id.as_ref(), ask.member_epoch)?;
             }
-            Ok(groups.fetch(&ask.group_id, asked.as_deref(), ask.require_stable))
+            Ok(groups.fetch_offsets(&ask.group_id, asked.as_deref(), ask.require_stable))
         });
         let fetched: Result<_, GroupError> =
-            fetch.await.map_err(|error| match unanswered(&error) {
+            fetch.await.map_err(|error| match to_group_error(&error) {
                 // Consumers before 3.9 do not know the other code here and would give up.
                 GroupError::Retriable(RetriableGroupError::NotAvailable) => RetriableGroupError::NotCoordinator.into(),
                 error => error,
@@ -146,7 +146,7 @@ impl GroupCoordinator {
         &self,
         mut ask: OffsetDeleteParams,
     ) -> Result<Vec<OffsetTopicResult>, GroupError> {
-        check_group_id(&ask.group_id)?;
+        validate_group_id(&ask.group_id)?;
         let image = self.image();
         let (mut outcomes, mut known) = (Vec::new(), Vec::new());
         for (name, partitions) in std::mem::take(&mut ask.topics) {
@@ -155,30 +155,30 @@ impl GroupCoordinator {
             let (there, missing): (Vec<i32>, Vec<i32>) = partitions.into_iter().partition(is_there);
             if !missing.is_empty() {
                 let error = GroupClientError::UnknownTopicOrPartition.into();
-                outcomes.push(refused(TopicId::NONE, name.clone(), missing, &error));
+                outcomes.push(reject_partitions(TopicId::NONE, name.clone(), missing, &error));
             }
             if !there.is_empty() {
                 known.push((name, there));
             }
         }
         ask.topics = known;
-        match self.ask(&ask.group_id.clone(), GroupRequest::DeleteOffsets(ask)).await? {
-            GroupAnswer::DeleteOffsets(deleted) => Ok(merge(outcomes, deleted?)),
+        match self.submit(&ask.group_id.clone(), GroupRequest::DeleteOffsets(ask)).await? {
+            GroupAnswer::DeleteOffsets(deleted) => Ok(merge_results(outcomes, deleted?)),
             other => mismatched(&other),
         }
     }
 }
 
 /// Whether the commit names a partition for which its group has no offset yet.
-fn adds_offsets(groups: &Groups, ask: &OffsetCommitParams) -> bool {
+fn adds_offsets(groups: &GroupMachine, ask: &OffsetCommitParams) -> bool {
     ask.topics.iter().any(|topic| {
         let key = |partition| OffsetKey::new(ask.group_id.clone(), topic.name.clone(), partition);
-        topic.partitions.iter().any(|sent| groups.committed(&key(sent.partition)).is_none())
+        topic.partitions.iter().any(|sent| groups.committed_offset(&key(sent.partition)).is_none())
     })
 }
 
 /// The name of a topic that was asked for by id or by name; `None` for an id that no topic has.
-fn resolve(image: &Image, id: TopicId, name: &TopicName, by_id: bool) -> Option<TopicName> {
+fn resolve_topic_name(image: &Image, id: TopicId, name: &TopicName, by_id: bool) -> Option<TopicName> {
     if !by_id {
         return Some(name.clone());
     }
@@ -186,46 +186,46 @@ fn resolve(image: &Image, id: TopicId, name: &TopicName, by_id: bool) -> Option<
 }
 
 /// Parts the partitions that are there from those that are not. An error: none is.
-fn split_commit(
+fn split_off_unknown_partitions(
     image: &Image,
     topic: OffsetCommitTopic,
     by_id: bool,
 ) -> Result<(OffsetCommitTopic, Option<OffsetTopicResult>), OffsetTopicResult> {
-    let (id, _, all) = named(&topic);
-    let Some(name) = resolve(image, id, &topic.name, by_id) else {
-        return Err(refused(id, topic.name, all, &GroupClientError::UnknownTopicId(id).into()));
+    let (id, _, all) = topic_partitions(&topic);
+    let Some(name) = resolve_topic_name(image, id, &topic.name, by_id) else {
+        return Err(reject_partitions(id, topic.name, all, &GroupClientError::UnknownTopicId(id).into()));
     };
     let error = GroupClientError::UnknownTopicOrPartition.into();
-    let Some(found) = image.topic(&name) else { return Err(refused(id, name, all, &error)) };
+    let Some(found) = image.topic(&name) else { return Err(reject_partitions(id, name, all, &error)) };
     let (there, missing): (Vec<_>, Vec<_>) =
         topic.partitions.into_iter().partition(|sent| found.partition(sent.partition).is_some());
     let missing: Vec<i32> = missing.iter().map(|sent| sent.partition).collect();
-    let unknown = (!missing.is_empty()).then(|| refused(id, name.clone(), missing, &error));
+    let unknown = (!missing.is_empty()).then(|| reject_partitions(id, name.clone(), missing, &error));
     // Kafka 4.4 keeps the id with an offset that is committed by name, too.
     Ok((OffsetCommitTopic { id: found.id, name, partitions: there }, unknown))
 }
 
-fn named(topic: &OffsetCommitTopic) -> (TopicId, TopicName, Vec<i32>) {
+fn topic_partitions(topic: &OffsetCommitTopic) -> (TopicId, TopicName, Vec<i32>) {
     let partitions = topic.partitions.iter().map(|sent| sent.partition).collect();
     (topic.id, topic.name.clone(), partitions)
 }
 
-fn refused(id: TopicId, name: TopicName, partitions: Vec<i32>, error: &GroupError) -> OffsetTopicResult {
+fn reject_partitions(id: TopicId, name: TopicName, partitions: Vec<i32>, error: &GroupError) -> OffsetTopicResult {
     let refuse = |partition| (partition, Err(error.clone()));
     OffsetTopicResult { id, name, partitions: partitions.into_iter().map(refuse).collect() }
 }
 
-fn unknown_fetch(topic: OffsetFetchTopic) -> FetchedTopicOffsets {
+fn reject_unknown_topic_id(topic: OffsetFetchTopic) -> FetchedTopicOffsets {
     let partitions = topic.partitions.iter().map(|partition| FetchedOffset {
         result: Err(GroupClientError::UnknownTopicId(topic.id).into()),
-        ..FetchedOffset::of(*partition, None)
+        ..FetchedOffset::new(*partition, None)
     });
     FetchedTopicOffsets { id: topic.id, partitions: partitions.collect(), name: topic.name }
 }
 
 /// One entry for each topic, with its refused partitions first. Where none was refused Kafka leaves
 /// the entries as they were asked for, even two of the same topic.
-fn merge(refused: Vec<OffsetTopicResult>, decided: Vec<OffsetTopicResult>) -> Vec<OffsetTopicResult> {
+fn merge_results(refused: Vec<OffsetTopicResult>, decided: Vec<OffsetTopicResult>) -> Vec<OffsetTopicResult> {
     if refused.is_empty() {
         return decided;
     }

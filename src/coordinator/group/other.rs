@@ -10,12 +10,12 @@ use crate::protocol::records::group::{UnsupportedGroupRecord, UnsupportedGroupTy
 
 /// A group by the keys of its records.
 #[derive(Debug, Clone)]
-pub struct OtherGroup {
+pub struct UnsupportedGroup {
     kind: UnsupportedGroupType,
     keys: OrdSet<Bytes>,
 }
 
-impl OtherGroup {
+impl UnsupportedGroup {
     pub fn new(kind: UnsupportedGroupType) -> Self {
         Self { kind, keys: OrdSet::new() }
     }
@@ -39,7 +39,7 @@ impl OtherGroup {
 
     /// Whether a classic member may take the group over, with its offsets: as in Kafka, where a
     /// streams group has no members.
-    pub fn makes_room(&self) -> bool {
+    pub fn is_replaceable_by_classic(&self) -> bool {
         self.kind == UnsupportedGroupType::Streams
     }
 
@@ -48,7 +48,7 @@ impl OtherGroup {
         let (kind, group_id) = (self.kind, group_id.clone());
         let tombstone = move |key: Bytes| {
             let group_id = group_id.clone();
-            GroupRecord::Other(UnsupportedGroupRecord { kind, group_id, key, value: None })
+            GroupRecord::Unsupported(UnsupportedGroupRecord { kind, group_id, key, value: None })
         };
         self.keys.clone().into_iter().map(tombstone)
     }

@@ -6,7 +6,7 @@ use super::consumer::ConsumerChange;
 use super::state::{CommittedOffset, GroupMetadata, MemberMetadata, OffsetKey};
 use super::types::{GroupId, MemberId};
 use crate::common::{NO_TIMESTAMP, TopicId};
-use crate::coordinator::decided;
+use crate::coordinator::expect_encoded;
 use crate::machine::{JournalRecord, Record};
 use crate::protocol::records::group as stored;
 
@@ -26,7 +26,7 @@ pub enum GroupRecord {
         value: Option<CommittedOffset>,
     },
     /// Of a group that is kept, but not served.
-    Other(stored::UnsupportedGroupRecord),
+    Unsupported(stored::UnsupportedGroupRecord),
 }
 
 /// Longest name that a record can hold, in bytes (two bytes of length).
@@ -46,25 +46,25 @@ impl GroupRecord {
     }
 
     /// An upper bound of its size in a batch, found without encoding it.
-    pub fn bytes_at_most(&self) -> usize {
+    pub fn size_bytes_max(&self) -> usize {
         /// What the batch puts around a record, fields of fixed size, and length fields.
-        const AROUND: usize = 30 + 64;
-        const AROUND_MEMBER: usize = 32;
+        const RECORD_OVERHEAD_BYTES: usize = 30 + 64;
+        const MEMBER_OVERHEAD_BYTES: usize = 32;
         let text = |text: &Option<Arc<str>>| text.as_ref().map_or(0, |text| text.len());
-        AROUND
+        RECORD_OVERHEAD_BYTES
             + match self {
                 Self::Offset { key, value } => {
                     let metadata = value.as_ref().map_or(0, |value| value.metadata.len());
                     key.group_id.len() + key.topic.len() + metadata
                 }
-                Self::Consumer { group_id, change } => group_id.len() + change.bytes_at_most(),
-                Self::Other(record) => {
+                Self::Consumer { group_id, change } => group_id.len() + change.size_bytes_max(),
+                Self::Unsupported(record) => {
                     record.key.len() + record.value.as_ref().map_or(0, |value| value.len())
                 }
                 Self::Group { group_id, value: None } => group_id.len(),
                 Self::Group { group_id, value: Some(value) } => {
                     let members = value.members.iter().map(|member| {
-                        AROUND_MEMBER
+                        MEMBER_OVERHEAD_BYTES
                             + member.member_id.len()
                             + text(&member.group_instance_id)
                             + member.client_id.len()
@@ -88,7 +88,7 @@ impl GroupRecord {
             Self::Consumer { group_id, change } => {
                 stored::GroupRecord::Consumer(change.to_stored(group_id))
             }
-            Self::Other(record) => stored::GroupRecord::Unsupported(record.clone()),
+            Self::Unsupported(record) => stored::GroupRecord::Unsupported(record.clone()),
             Self::Offset { key, value } => {
                 let key = stored::OffsetCommitKey {
                     group: key.group_id.clone(),
@@ -103,7 +103,7 @@ impl GroupRecord {
 
 impl Record for GroupRecord {
     fn encode(&self) -> JournalRecord {
-        decided(self.to_stored().encode())
+        expect_encoded(self.to_stored().encode())
     }
 
     fn decode(record: &JournalRecord) -> Result<Option<Self>, String> {
@@ -122,7 +122,7 @@ impl Record for GroupRecord {
                 let (group_id, change) = ConsumerChange::from_stored(record);
                 Some(Self::Consumer { group_id, change })
             }
-            stored::GroupRecord::Unsupported(record) => Some(Self::Other(record)),
+            stored::GroupRecord::Unsupported(record) => Some(Self::Unsupported(record)),
             stored::GroupRecord::Unknown { .. } => None,
         })
     }
@@ -148,7 +148,7 @@ impl From<stored::OffsetCommitValue> for CommittedOffset {
             leader_epoch: value.leader_epoch,
             metadata: value.metadata,
             commit_timestamp_ms: value.commit_timestamp,
-            expire_timestamp_ms: known(value.expire_timestamp),
+            expire_timestamp_ms: optional_timestamp(value.expire_timestamp),
             topic_id: TopicId(value.topic_id),
         }
     }
@@ -184,7 +184,7 @@ impl From<stored::GroupMetadataValue> for GroupMetadata {
             generation_id: value.generation,
             protocol_name: value.protocol,
             leader: value.leader,
-            state_timestamp_ms: known(value.current_state_timestamp),
+            state_timestamp_ms: optional_timestamp(value.current_state_timestamp),
             members: value.members.into_iter().map(Into::into).collect(),
         }
     }
@@ -211,6 +211,6 @@ impl From<stored::MemberMetadata> for MemberMetadata {
 }
 
 /// -1 stands for "not known" in Kafka's timestamps.
-fn known(timestamp_ms: i64) -> Option<i64> {
+fn optional_timestamp(timestamp_ms: i64) -> Option<i64> {
     (timestamp_ms != NO_TIMESTAMP).then_some(timestamp_ms)
 }

@@ -7,7 +7,7 @@ use imbl::{OrdMap, OrdSet};
 
 use super::consumer::{ConsumerChange, ConsumerGroup};
 use super::error::RetriableGroupError;
-use super::other::OtherGroup;
+use super::other::UnsupportedGroup;
 use super::record::GroupRecord;
 use super::types::{
     OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, GroupId, ClassicGroupState, InstanceId, MemberId,
@@ -19,21 +19,21 @@ use crate::protocol::records::group::UnsupportedGroupRecord;
 /// The groups of one partition of `__consumer_offsets`, as far as they are durable: offsets, and
 /// each group's last finished generation. A rebalance under way is soft, as in Kafka.
 #[derive(Debug, Clone, Default)]
-pub struct Groups {
-    groups: OrdMap<GroupId, Kept>,
-    offsets: OrdMap<OffsetKey, Arc<Committed>>,
+pub struct GroupMachine {
+    groups: OrdMap<GroupId, StoredGroup>,
+    offsets: OrdMap<OffsetKey, Arc<StoredOffset>>,
     /// Offsets committed in transactions that are not finished, by producer.
-    pending: OrdMap<(ProducerId, OffsetKey), Arc<Committed>>,
+    pending_offsets: OrdMap<(ProducerId, OffsetKey), Arc<StoredOffset>>,
     /// The keys of `pending` by offset.
-    open: OrdSet<(OffsetKey, ProducerId)>,
+    pending_by_key: OrdSet<(OffsetKey, ProducerId)>,
 }
 
 /// A group by its kind.
 #[derive(Debug, Clone)]
-pub enum Kept {
+pub enum StoredGroup {
     Classic(Arc<GroupMetadata>),
     Consumer(Arc<ConsumerGroup>),
-    Other(OtherGroup),
+    Unsupported(UnsupportedGroup),
 }
 
 /// A classic group's last record.
@@ -88,39 +88,39 @@ pub struct CommittedOffset {
 
 /// A committed offset and where its record stands.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Committed {
+pub struct StoredOffset {
     pub value: CommittedOffset,
-    at: Position,
+    position: Position,
 }
 
-impl Groups {
+impl GroupMachine {
     pub(super) fn apply(&mut self, entry: ReplayEntry<&GroupRecord>, at: Position) {
         match (entry.kind, entry.record) {
-            (EntryKind::Marker { producer_id, commit, .. }, _) => self.end(producer_id, commit),
+            (EntryKind::Marker { producer_id, commit, .. }, _) => self.complete_transaction(producer_id, commit),
             (_, None) => {}
             (_, Some(GroupRecord::Group { group_id, value })) => match value {
                 Some(metadata) => {
-                    self.groups.insert(group_id.clone(), Kept::Classic(metadata.clone()));
+                    self.groups.insert(group_id.clone(), StoredGroup::Classic(metadata.clone()));
                 }
-                None if self.classic(group_id).is_some() => {
+                None if self.classic_metadata(group_id).is_some() => {
                     self.groups.remove(group_id);
                 }
                 None => {}
             },
             (_, Some(GroupRecord::Consumer { group_id, change })) => {
-                self.apply_consumer(group_id, change);
+                self.apply_consumer_change(group_id, change);
             }
-            (_, Some(GroupRecord::Other(record))) => self.apply_other(record),
-            (_, Some(GroupRecord::Offset { key, value: None })) => self.forget(key),
+            (_, Some(GroupRecord::Unsupported(record))) => self.apply_unsupported(record),
+            (_, Some(GroupRecord::Offset { key, value: None })) => self.remove_offset(key),
             (kind, Some(GroupRecord::Offset { key, value: Some(value) })) => {
                 // A commit makes its group: an empty one, without a protocol.
                 if !self.groups.contains_key(&key.group_id) {
-                    self.groups.insert(key.group_id.clone(), Kept::Classic(Arc::default()));
+                    self.groups.insert(key.group_id.clone(), StoredGroup::Classic(Arc::default()));
                 }
-                let committed = Arc::new(Committed { value: value.clone(), at });
+                let committed = Arc::new(StoredOffset { value: value.clone(), position: at });
                 if let EntryKind::Transactional { producer_id, .. } = kind {
-                    self.pending.insert((producer_id, key.clone()), committed);
-                    self.open.insert((key.clone(), producer_id));
+                    self.pending_offsets.insert((producer_id, key.clone()), committed);
+                    self.pending_by_key.insert((key.clone(), producer_id));
                 } else {
                     self.put_offset(key, committed);
                 }
@@ -130,49 +130,49 @@ impl Groups {
 
     /// A consumer group is there from its first record that is no tombstone on, in the place of a
     /// classic one that only kept offsets, and until its epoch is removed.
-    fn apply_consumer(&mut self, group_id: &GroupId, change: &ConsumerChange) {
-        if let Some(Kept::Consumer(group)) = self.groups.get_mut(group_id) {
+    fn apply_consumer_change(&mut self, group_id: &GroupId, change: &ConsumerChange) {
+        if let Some(StoredGroup::Consumer(group)) = self.groups.get_mut(group_id) {
             if matches!(change, ConsumerChange::Epoch(None)) {
                 self.groups.remove(group_id);
             } else {
                 Arc::make_mut(group).apply(change);
             }
-        } else if !change.removes() {
+        } else if !change.is_tombstone() {
             let mut group = ConsumerGroup::default();
             group.apply(change);
-            self.groups.insert(group_id.clone(), Kept::Consumer(Arc::new(group)));
+            self.groups.insert(group_id.clone(), StoredGroup::Consumer(Arc::new(group)));
         }
     }
 
     /// Takes the place of a classic group that only kept offsets.
-    fn apply_other(&mut self, record: &UnsupportedGroupRecord) {
+    fn apply_unsupported(&mut self, record: &UnsupportedGroupRecord) {
         let mut group = match self.groups.get(&record.group_id) {
-            Some(Kept::Other(group)) => group.clone(),
+            Some(StoredGroup::Unsupported(group)) => group.clone(),
             _ if record.value.is_none() => return,
-            _ => OtherGroup::new(record.kind),
+            _ => UnsupportedGroup::new(record.kind),
         };
         if group.apply(record) {
-            self.groups.insert(record.group_id.clone(), Kept::Other(group));
+            self.groups.insert(record.group_id.clone(), StoredGroup::Unsupported(group));
         } else {
             self.groups.remove(&record.group_id);
         }
     }
 
     /// A transaction is over: its offsets count, or are dropped.
-    fn end(&mut self, producer_id: ProducerId, commit: bool) {
-        let first = (producer_id, OffsetKey::first_of("".into()));
+    fn complete_transaction(&mut self, producer_id: ProducerId, commit: bool) {
+        let first = (producer_id, OffsetKey::min_for_group("".into()));
         let ended: Vec<_> = self
-            .pending
+            .pending_offsets
             .range(first..)
             .take_while(|((producer, _), _)| *producer == producer_id)
             .map(|((_, key), committed)| (key.clone(), committed.clone()))
             .collect();
         for (key, committed) in ended {
-            self.open.remove(&(key.clone(), producer_id));
-            self.pending.remove(&(producer_id, key.clone()));
+            self.pending_by_key.remove(&(key.clone(), producer_id));
+            self.pending_offsets.remove(&(producer_id, key.clone()));
             // A plain commit that came later stays; the log may have lost one in between to
             // compaction, so only the records' places tell.
-            let is_newer = self.offsets.get(&key).is_none_or(|old| old.at < committed.at);
+            let is_newer = self.offsets.get(&key).is_none_or(|old| old.position < committed.position);
             if commit && is_newer {
                 self.put_offset(&key, committed);
             }
@@ -181,7 +181,7 @@ impl Groups {
 
     /// A new key shares its names with its neighbour. Each record of the log brings copies of its
     /// own, with which offsets would take more memory after a restart than before it.
-    fn put_offset(&mut self, key: &OffsetKey, committed: Arc<Committed>) {
+    fn put_offset(&mut self, key: &OffsetKey, committed: Arc<StoredOffset>) {
         if let Some(old) = self.offsets.get_mut(key) {
             *old = committed;
             return;
@@ -196,86 +196,86 @@ impl Groups {
         self.offsets.insert(key, committed);
     }
 
-    fn forget(&mut self, key: &OffsetKey) {
+    fn remove_offset(&mut self, key: &OffsetKey) {
         self.offsets.remove(key);
-        let producers: Vec<_> = self.producers_of(key).collect();
+        let producers: Vec<_> = self.pending_producers(key).collect();
         for producer_id in producers {
-            self.open.remove(&(key.clone(), producer_id));
-            self.pending.remove(&(producer_id, key.clone()));
+            self.pending_by_key.remove(&(key.clone(), producer_id));
+            self.pending_offsets.remove(&(producer_id, key.clone()));
         }
     }
 
-    fn producers_of(&self, key: &OffsetKey) -> impl Iterator<Item = ProducerId> {
+    fn pending_producers(&self, key: &OffsetKey) -> impl Iterator<Item = ProducerId> {
         let range = (key.clone(), ProducerId(i64::MIN))..=(key.clone(), ProducerId(i64::MAX));
-        self.open.range(range).map(|(_, producer)| *producer)
+        self.pending_by_key.range(range).map(|(_, producer)| *producer)
     }
 
     pub fn has_group(&self, group_id: &str) -> bool {
         self.groups.contains_key(group_id)
     }
 
-    pub fn classic(&self, group_id: &str) -> Option<&Arc<GroupMetadata>> {
+    pub fn classic_metadata(&self, group_id: &str) -> Option<&Arc<GroupMetadata>> {
         match self.groups.get(group_id)? {
-            Kept::Classic(metadata) => Some(metadata),
-            Kept::Consumer(_) | Kept::Other(_) => None,
+            StoredGroup::Classic(metadata) => Some(metadata),
+            StoredGroup::Consumer(_) | StoredGroup::Unsupported(_) => None,
         }
     }
 
-    pub fn consumer(&self, group_id: &str) -> Option<&Arc<ConsumerGroup>> {
+    pub fn consumer_group(&self, group_id: &str) -> Option<&Arc<ConsumerGroup>> {
         match self.groups.get(group_id)? {
-            Kept::Consumer(group) => Some(group),
-            Kept::Classic(_) | Kept::Other(_) => None,
+            StoredGroup::Consumer(group) => Some(group),
+            StoredGroup::Classic(_) | StoredGroup::Unsupported(_) => None,
         }
     }
 
     /// A group that is kept, but not served.
-    pub fn other(&self, group_id: &str) -> Option<&OtherGroup> {
+    pub fn unsupported_group(&self, group_id: &str) -> Option<&UnsupportedGroup> {
         match self.groups.get(group_id)? {
-            Kept::Other(group) => Some(group),
-            Kept::Classic(_) | Kept::Consumer(_) => None,
+            StoredGroup::Unsupported(group) => Some(group),
+            StoredGroup::Classic(_) | StoredGroup::Consumer(_) => None,
         }
     }
 
     /// Groups in order of their ids, from `first` on.
-    pub fn groups_from(&self, first: GroupId) -> impl Iterator<Item = (&GroupId, &Kept)> {
+    pub fn groups_from(&self, first: GroupId) -> impl Iterator<Item = (&GroupId, &StoredGroup)> {
         self.groups.range(first..)
     }
 
-    pub fn committed(&self, key: &OffsetKey) -> Option<&CommittedOffset> {
+    pub fn committed_offset(&self, key: &OffsetKey) -> Option<&CommittedOffset> {
         self.offsets.get(key).map(|committed| &committed.value)
     }
 
     /// Whether a transaction that is not finished commits this offset.
     pub fn is_pending(&self, key: &OffsetKey) -> bool {
-        self.producers_of(key).next().is_some()
+        self.pending_producers(key).next().is_some()
     }
 
     /// All offsets of a group, in order of topic and partition.
-    pub fn offsets_of(
+    pub fn group_offsets(
         &self,
         group_id: &GroupId,
     ) -> impl Iterator<Item = (&OffsetKey, &CommittedOffset)> {
-        let range = self.offsets.range(OffsetKey::all_of(group_id));
+        let range = self.offsets.range(OffsetKey::range_from_group(group_id));
         range
             .take_while(|(key, _)| key.group_id == *group_id)
             .map(|(key, committed)| (key, &committed.value))
     }
 
     /// Offsets of a group that unfinished transactions commit; one may come more than once.
-    pub fn pending_of(&self, group_id: &GroupId) -> impl Iterator<Item = &OffsetKey> {
-        let first = (OffsetKey::first_of(group_id.clone()), ProducerId(i64::MIN));
-        let range = self.open.range(first..).map(|(key, _)| key);
+    pub fn pending_offset_keys(&self, group_id: &GroupId) -> impl Iterator<Item = &OffsetKey> {
+        let first = (OffsetKey::min_for_group(group_id.clone()), ProducerId(i64::MIN));
+        let range = self.pending_by_key.range(first..).map(|(key, _)| key);
         range.take_while(|key| key.group_id == *group_id)
     }
 
     /// Every key with a committed or pending offset; one that has both comes twice.
-    pub fn all_keys(&self) -> impl Iterator<Item = &OffsetKey> {
-        self.offsets.keys().chain(self.open.iter().map(|(key, _)| key))
+    pub fn all_offset_keys(&self) -> impl Iterator<Item = &OffsetKey> {
+        self.offsets.keys().chain(self.pending_by_key.iter().map(|(key, _)| key))
     }
 
     /// Offsets asked for, one entry each, in the order asked for; `topics: None` asks for all.
     /// - `require_stable`: where a transaction is open the entry fails with [`NotNow::UnstableOffset`].
-    pub fn fetch(
+    pub fn fetch_offsets(
         &self,
         group_id: &GroupId,
         topics: Option<&[OffsetFetchTopic]>,
@@ -284,7 +284,7 @@ impl Groups {
         // Offsets of a group that is gone may linger in the log; nobody sees them.
         let exists = self.groups.contains_key(group_id);
         let Some(topics) = topics else {
-            return if exists { self.fetch_all(group_id, require_stable) } else { Vec::new() };
+            return if exists { self.fetch_all_offsets(group_id, require_stable) } else { Vec::new() };
         };
         let fetch = |topic: &OffsetFetchTopic| FetchedTopicOffsets {
             id: topic.id,
@@ -297,21 +297,21 @@ impl Groups {
                     if require_stable && exists && self.is_pending(&key) {
                         return FetchedOffset::unstable(*partition);
                     }
-                    let committed = self.committed(&key).filter(|c| exists && c.fits(topic.id));
-                    FetchedOffset::of(*partition, committed)
+                    let committed = self.committed_offset(&key).filter(|c| exists && c.matches_topic_id(topic.id));
+                    FetchedOffset::new(*partition, committed)
                 })
                 .collect(),
         };
         topics.iter().map(fetch).collect()
     }
 
-    fn fetch_all(&self, group_id: &GroupId, require_stable: bool) -> Vec<FetchedTopicOffsets> {
+    fn fetch_all_offsets(&self, group_id: &GroupId, require_stable: bool) -> Vec<FetchedTopicOffsets> {
         let mut topics: Vec<FetchedTopicOffsets> = Vec::new();
-        for (key, committed) in self.offsets_of(group_id) {
+        for (key, committed) in self.group_offsets(group_id) {
             let partition = if require_stable && self.is_pending(key) {
                 FetchedOffset::unstable(key.partition)
             } else {
-                FetchedOffset::of(key.partition, Some(committed))
+                FetchedOffset::new(key.partition, Some(committed))
             };
             match topics.last_mut() {
                 Some(topic) if topic.name == key.topic => topic.partitions.push(partition),
@@ -326,11 +326,11 @@ impl Groups {
     }
 
     #[cfg(test)]
-    pub fn groups_count(&self) -> usize {
+    pub fn group_count(&self) -> usize {
         self.groups.len()
     }
 
-    pub fn offsets_count(&self) -> usize {
+    pub fn offset_count(&self) -> usize {
         self.offsets.len()
     }
 }
@@ -347,24 +347,24 @@ impl OffsetKey {
         Self { group_id, topic, partition }
     }
 
-    fn first_of(group_id: GroupId) -> Self {
+    fn min_for_group(group_id: GroupId) -> Self {
         Self::new(group_id, "".into(), i32::MIN)
     }
 
-    fn all_of(group_id: &GroupId) -> std::ops::RangeFrom<Self> {
-        Self::first_of(group_id.clone())..
+    fn range_from_group(group_id: &GroupId) -> std::ops::RangeFrom<Self> {
+        Self::min_for_group(group_id.clone())..
     }
 }
 
 impl CommittedOffset {
     /// Whether it was committed for the topic with this id, as far as both are known.
-    fn fits(&self, topic_id: TopicId) -> bool {
+    fn matches_topic_id(&self, topic_id: TopicId) -> bool {
         self.topic_id == topic_id || self.topic_id == TopicId::NONE || topic_id == TopicId::NONE
     }
 }
 
 impl FetchedOffset {
-    pub(super) fn of(partition: i32, committed: Option<&CommittedOffset>) -> Self {
+    pub(super) fn new(partition: i32, committed: Option<&CommittedOffset>) -> Self {
         let (offset, leader_epoch, metadata) = match committed {
             Some(c) => (c.offset, c.leader_epoch, c.metadata.clone()),
             None => (NO_OFFSET, -1, "".into()),
@@ -373,6 +373,6 @@ impl FetchedOffset {
     }
 
     fn unstable(partition: i32) -> Self {
-        Self { result: Err(RetriableGroupError::UnstableOffset.into()), ..Self::of(partition, None) }
+        Self { result: Err(RetriableGroupError::UnstableOffset.into()), ..Self::new(partition, None) }
     }
 }

@@ -5,27 +5,27 @@ use crate::common::TopicName;
 use crate::protocol::text::decode_lossy;
 
 /// Protocol type of consumers; groups of other types (Connect) have metadata of their own.
-pub const CONSUMER: &str = "consumer";
+pub const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
 /// Topics of a `ConsumerProtocolSubscription`: int16 version, then version 0's fields (topics,
 /// nullable user data), which every later version begins with.
 /// - Returns `None` where the bytes are not that.
-pub fn topics(mut metadata: &[u8]) -> Option<Vec<TopicName>> {
+pub fn parse_topics(mut metadata: &[u8]) -> Option<Vec<TopicName>> {
     let bytes = &mut metadata;
-    let _version = take::<2>(bytes)?;
-    let count = i32::from_be_bytes(take(bytes)?);
+    let _version = take_bytes::<2>(bytes)?;
+    let count = i32::from_be_bytes(take_bytes(bytes)?);
     let mut topics = Vec::new();
     for _ in 0..usize::try_from(count).ok()? {
-        let size = usize::try_from(i16::from_be_bytes(take(bytes)?)).ok()?;
+        let size = usize::try_from(i16::from_be_bytes(take_bytes(bytes)?)).ok()?;
         let (name, rest) = bytes.split_at_checked(size)?;
         topics.push(TopicName::from(decode_lossy(name)));
         *bytes = rest;
     }
-    let user_data = i32::from_be_bytes(take(bytes)?);
+    let user_data = i32::from_be_bytes(take_bytes(bytes)?);
     (user_data < 0 || bytes.len() >= user_data as usize).then_some(topics)
 }
 
-fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
+fn take_bytes<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
     let (first, rest) = bytes.split_first_chunk::<N>()?;
     *bytes = rest;
     Some(*first)
@@ -50,7 +50,7 @@ mod tests {
             (b"\0\0\0\0\0\x01\0\x01\xff\xff\xff\xff\xff",         Some(&["\u{fffd}"])), // not UTF-8
         ];
         for (bytes, expected) in table {
-            let got = topics(bytes);
+            let got = parse_topics(bytes);
             let got: Option<Vec<&str>> = got.as_ref().map(|t| t.iter().map(|n| &**n).collect());
             assert_eq!(got.as_deref(), expected, "{bytes:?}");
         }

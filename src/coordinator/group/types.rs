@@ -90,7 +90,7 @@ pub struct SyncParams {
 
 /// A member's assignment, byte for byte what the leader sent; empty when it sent none.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Synced {
+pub struct SyncResult {
     pub protocol_type: Option<Arc<str>>,
     pub protocol_name: Option<Arc<str>>,
     pub assignment: Bytes,
@@ -150,7 +150,7 @@ pub struct OffsetCommitParams {
 
 impl OffsetCommitParams {
     /// It names neither a member nor an instance.
-    pub fn is_nameless(&self) -> bool {
+    pub fn is_anonymous(&self) -> bool {
         self.member_id.is_empty() && self.group_instance_id.is_none()
     }
 }
@@ -264,7 +264,7 @@ pub struct ListGroupsParams {
 
 /// A group as ListGroups shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ListedGroup {
+pub struct GroupListing {
     pub group_id: GroupId,
     pub protocol_type: Arc<str>,
     /// Kafka's name of it.

@@ -16,7 +16,7 @@ use regex::{Regex, RegexBuilder};
 const DEPTH_MAX: u32 = 1000;
 /// Levels that the translation adds: the anchors around the whole, the flags and brackets around a
 /// class.
-const DEPTH_ADDED: u32 = 12;
+const TRANSLATION_DEPTH: u32 = 12;
 
 /// The characters of the names that an expression will be tried on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub(super) enum Alphabet {
 /// What is wrong with an expression. Kafka passes RE2/J's words on to the client, so these are
 /// they, but for the last two, which are limits of our own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum PatternFault {
+pub enum PatternError {
     #[error("invalid character class range")]
     ClassRange,
     #[error("invalid escape sequence")]
@@ -64,13 +64,13 @@ pub enum PatternFault {
 ///
 /// # Errors
 /// The first [`PatternFault`] from the left.
-pub(super) fn compile(pattern: &str, alphabet: Alphabet) -> Result<Regex, PatternFault> {
+pub(super) fn compile(pattern: &str, alphabet: Alphabet) -> Result<Regex, PatternError> {
     let whole = format!(r"\A(?:{})\z", translation::translate(pattern, alphabet)?);
-    let compiled = RegexBuilder::new(&whole).nest_limit(DEPTH_MAX + DEPTH_ADDED).build();
+    let compiled = RegexBuilder::new(&whole).nest_limit(DEPTH_MAX + TRANSLATION_DEPTH).build();
     compiled.map_err(|error| match error {
         // A translation is well-formed, so its depth is all that the crate's parser can object to.
-        regex::Error::Syntax(_) => PatternFault::TooDeep,
-        _ => PatternFault::TooLarge,
+        regex::Error::Syntax(_) => PatternError::TooDeep,
+        _ => PatternError::TooLarge,
     })
 }
 
@@ -78,7 +78,7 @@ pub(super) fn compile(pattern: &str, alphabet: Alphabet) -> Result<Regex, Patter
 ///
 /// # Errors
 /// What the coordinator would refuse it for.
-pub fn check_subscription_pattern(pattern: &str) -> Result<(), PatternFault> {
+pub fn check_subscription_pattern(pattern: &str) -> Result<(), PatternError> {
     compile(pattern, Alphabet::Ascii).map(drop)
 }
 
@@ -87,5 +87,5 @@ pub fn check_subscription_pattern(pattern: &str) -> Result<(), PatternFault> {
 pub fn fuzz(data: &[u8]) {
     // Too short to be too deep in earnest.
     let pattern = String::from_utf8_lossy(&data[..data.len().min(200)]);
-    assert_ne!(compile(&pattern, Alphabet::Ascii).err(), Some(PatternFault::TooDeep), "{pattern}");
+    assert_ne!(compile(&pattern, Alphabet::Ascii).err(), Some(PatternError::TooDeep), "{pattern}");
 }

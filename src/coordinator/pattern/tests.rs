@@ -1,7 +1,7 @@
 //! The expectations of the tables are what RE2/J 1.8 answers, the version in Kafka 4.4.
 
-use super::PatternFault::*;
-use super::{Alphabet, PatternFault, compile};
+use super::PatternError::*;
+use super::{Alphabet, PatternError, compile};
 
 #[test]
 fn an_expression_matches_the_names_that_it_matches_in_re2j() {
@@ -60,9 +60,9 @@ fn an_expression_matches_the_names_that_it_matches_in_re2j() {
 }
 
 #[test]
-fn what_re2j_refuses_is_refused_for_the_same_reason() {
+fn invalid_patterns_fail_with_the_same_error_as_in_re2j() {
     #[rustfmt::skip]
-    let table: [(PatternFault, &[&str]); 12] = [
+    let table: [(PatternError, &[&str]); 12] = [
         (ClassRange,         &[r"[z-a]", r"[a--b]", r"[[:foo:]]", r"[[:]", r"\p{Alpha}", r"\p{latin}", r"\p{L", r"\p"]),
         (Escape,             &[r"(a)\1", r"\8", r"\Z", r"\E", r"\C", r"\u006f", r"\x6", r"\x{110000}", r"[.-\w]", r"[\b]", r"[\Qa\E]"]),
         (GroupName,          &[r"(?P<>a)", r"(?<a.b>a)", r"(?<=a)b", r"(?<!a)b"]),
@@ -84,7 +84,7 @@ fn what_re2j_refuses_is_refused_for_the_same_reason() {
 }
 
 #[test]
-fn groups_may_stand_in_each_other_a_thousand_deep() {
+fn groups_may_nest_a_thousand_deep() {
     let nested = |depth: usize, end: &str| {
         let pattern = format!(r"{}(?i)x|y[\w.]+{}", "(".repeat(depth), end.repeat(depth));
         compile(&pattern, Alphabet::Ascii).map(|regex| regex.is_match("ya"))
@@ -96,14 +96,14 @@ fn groups_may_stand_in_each_other_a_thousand_deep() {
 }
 
 #[test]
-fn the_price_limit_leaves_room_for_the_longest_name_of_a_topic() {
+fn the_size_limit_allows_matching_the_longest_topic_name() {
     let any_name = compile(r"[\pL\pN._-]{1,1000}", Alphabet::Ascii).unwrap();
     assert!(any_name.is_match(&"a".repeat(249)));
     assert_eq!(compile("(a{1000}){1000}", Alphabet::Ascii).err(), Some(TooLarge));
 }
 
 #[test]
-fn case_is_ignored_in_some_wide_classes_but_not_in_a_thousand() {
+fn case_folding_of_wide_classes_is_limited() {
     for class in [r"\p{Any}", r"\pL", r"[B-\x{10ffff}]"] {
         let fault = |count| compile(&format!("(?i){}", class.repeat(count)), Alphabet::Ascii).err();
         assert_eq!((fault(2), fault(1000)), (None, Some(TooLarge)), "{class}");

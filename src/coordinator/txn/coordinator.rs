@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicI16, Ordering};
 use arc_swap::ArcSwap;
 
 use super::error::{RetriableTxnError, TxnCoordinatorError};
-use super::machine::{TxnAnswer, TxnConfig, TxnEffect, TxnRequest, TxnWorld};
-use super::markers::{MarkerWriter, Owed};
+use super::machine::{TxnAnswer, TxnConfig, TxnEffect, TxnRequest, TxnInputs};
+use super::markers::{MarkerWriter, MarkerQueue};
 use super::state::Transactions;
 use super::types::{
     AddPartitionsParams, TxnDescription, EndTxnParams, InitProducerIdParams, TxnListing, ProducerIdAndEpoch, TxnFilter,
@@ -32,15 +32,15 @@ pub type ProducerIdSource =
 /// The transaction coordinator of one broker. Cloning shares it.
 #[derive(Clone)]
 pub struct TxnCoordinator {
-    pub(super) shared: Arc<Shared>,
+    pub(super) inner: Arc<TxnCoordinatorInner>,
 }
 
-pub(super) struct Shared {
+pub(super) struct TxnCoordinatorInner {
     pub env: Env,
-    world: Arc<ArcSwap<TxnWorld>>,
+    inputs: Arc<ArcSwap<TxnInputs>>,
     image: ArcSwap<Image>,
-    fresh: ProducerIdSource,
-    pub owed: Arc<Owed>,
+    producer_ids: ProducerIdSource,
+    pub marker_queue: Arc<MarkerQueue>,
     shards: Shards<Transactions>,
 }
 
@@ -54,13 +54,13 @@ impl TxnCoordinator {
         fresh: ProducerIdSource,
         writer: Arc<dyn MarkerWriter>,
     ) -> Self {
-        let world = TxnWorld { config, version: AtomicI16::new(0) };
+        let world = TxnInputs { config, transaction_version: AtomicI16::new(0) };
         let world = Arc::new(ArcSwap::from_pointee(world));
         let shards = Shards::new(TXN_TOPIC, broker_id, journals);
-        let (image, owed) = (ArcSwap::default(), Arc::new(Owed::default()));
-        let shared = Shared { env: env.clone(), world, image, fresh, owed: owed.clone(), shards };
-        let coordinator = Self { shared: Arc::new(shared) };
-        let sending = owed.send(Arc::downgrade(&coordinator.shared), writer);
+        let (image, owed) = (ArcSwap::default(), Arc::new(MarkerQueue::default()));
+        let shared = TxnCoordinatorInner { env: env.clone(), inputs: world, image, producer_ids: fresh, marker_queue: owed.clone(), shards };
+        let coordinator = Self { inner: Arc::new(shared) };
+        let sending = owed.run_sender(Arc::downgrade(&coordinator.inner), writer);
         env.tasks.spawn_data(sending);
         coordinator
     }
@@ -68,25 +68,25 @@ impl TxnCoordinator {
     /// The partition of `__transaction_state` that keeps the id, whether or not the topic is there
     /// yet.
     pub fn coordinator_partition(&self, id: &str) -> i32 {
-        let image = self.shared.image.load();
+        let image = self.inner.image.load();
         let partitions = image.topic(TXN_TOPIC).map(|topic| topic.partition_count());
-        let planned = self.shared.world.load().config.load().state_log_num_partitions;
+        let planned = self.inner.inputs.load().config.load().state_log_num_partitions;
         partition_for(id, partitions.unwrap_or(planned))
     }
 
     /// The machine that keeps the id, if this broker has it.
     pub(super) fn shard(&self, id: &str) -> Option<Arc<Runtime<Transactions>>> {
-        self.shared.shards.get(self.coordinator_partition(id))
+        self.inner.shards.get(self.coordinator_partition(id))
     }
 
-    async fn ask(
+    async fn submit(
         &self,
         id: &TransactionalId,
         request: TxnRequest,
     ) -> Result<TxnAnswer, TxnCoordinatorError> {
-        request.check(&self.shared.world.load().config.load())?;
+        request.check(&self.inner.inputs.load().config.load())?;
         let shard = self.shard(id).ok_or(RetriableTxnError::NotCoordinator)?;
-        shard.submit(request).await.map(|(answer, _)| answer).map_err(|error| unanswered(&error))
+        shard.submit(request).await.map(|(answer, _)| answer).map_err(|error| map_submit_error(&error))
     }
 
     /// InitProducerId of a transactional id: who the client is from now on.
@@ -95,9 +95,9 @@ impl TxnCoordinator {
     /// [`TxnRefusal`]; nothing has changed, but that a transaction before may now be aborted.
     pub async fn init_producer_id(&self, mut ask: InitProducerIdParams) -> Result<ProducerIdAndEpoch, TxnCoordinatorError> {
         loop {
-            match self.ask(&ask.transactional_id, TxnRequest::Init(ask.clone())).await? {
+            match self.submit(&ask.transactional_id, TxnRequest::Init(ask.clone())).await? {
                 TxnAnswer::Init(outcome) => return Ok(outcome?),
-                TxnAnswer::NeedsProducerId => ask.new_producer_id = Some(self.fresh().await?),
+                TxnAnswer::NeedsProducerId => ask.new_producer_id = Some(self.allocate_producer_id().await?),
                 other => mismatched(&other),
             }
         }
@@ -108,7 +108,7 @@ impl TxnCoordinator {
     /// # Errors
     /// [`TxnRefusal`]; nothing has changed.
     pub async fn add_partitions(&self, ask: AddPartitionsParams) -> Result<(), TxnCoordinatorError> {
-        match self.ask(&ask.transactional_id.clone(), TxnRequest::Add(ask)).await? {
+        match self.submit(&ask.transactional_id.clone(), TxnRequest::Add(ask)).await? {
             TxnAnswer::Add(outcome) => Ok(outcome?),
             other => mismatched(&other),
         }
@@ -122,7 +122,7 @@ impl TxnCoordinator {
         &self,
         ask: VerifyPartitionsParams,
     ) -> Result<Vec<(TopicPartition, bool)>, TxnCoordinatorError> {
-        match self.ask(&ask.transactional_id.clone(), TxnRequest::Verify(ask)).await? {
+        match self.submit(&ask.transactional_id.clone(), TxnRequest::Verify(ask)).await? {
             TxnAnswer::Verify(outcome) => Ok(outcome?),
             other => mismatched(&other),
         }
@@ -135,9 +135,9 @@ impl TxnCoordinator {
     /// [`TxnRefusal`]; nothing has changed.
     pub async fn end_txn(&self, mut ask: EndTxnParams) -> Result<Option<ProducerIdAndEpoch>, TxnCoordinatorError> {
         loop {
-            match self.ask(&ask.transactional_id, TxnRequest::End(ask.clone())).await? {
+            match self.submit(&ask.transactional_id, TxnRequest::End(ask.clone())).await? {
                 TxnAnswer::End(outcome) => return Ok(outcome?),
-                TxnAnswer::NeedsProducerId => ask.new_producer_id = Some(self.fresh().await?),
+                TxnAnswer::NeedsProducerId => ask.new_producer_id = Some(self.allocate_producer_id().await?),
                 other => mismatched(&other),
             }
         }
@@ -148,7 +148,7 @@ impl TxnCoordinator {
     /// # Errors
     /// [`TxnRefusal`].
     pub async fn describe(&self, id: &TransactionalId) -> Result<TxnDescription, TxnCoordinatorError> {
-        match self.ask(id, TxnRequest::Describe(id.clone())).await? {
+        match self.submit(id, TxnRequest::Describe(id.clone())).await? {
             TxnAnswer::Describe(outcome) => Ok(outcome?),
             other => mismatched(&other),
         }
@@ -160,11 +160,11 @@ impl TxnCoordinator {
     /// [`NotNow`]: a partition is still being loaded.
     pub async fn list(&self, filter: TxnFilter) -> Result<Vec<TxnListing>, TxnCoordinatorError> {
         let (filter, mut listed) = (Arc::new(filter), Vec::new());
-        for shard in self.shared.shards.all().values() {
+        for shard in self.inner.shards.all().values() {
             match shard.submit(TxnRequest::List(filter.clone())).await {
                 Ok((TxnAnswer::List(found), _)) => listed.extend(found),
                 Ok((other, _)) => mismatched(&other),
-                Err(error) => match unanswered(&error) {
+                Err(error) => match map_submit_error(&error) {
                     TxnCoordinatorError::Retriable(RetriableTxnError::NotCoordinator) => {}
                     error => return Err(error),
                 },
@@ -173,28 +173,28 @@ impl TxnCoordinator {
         Ok(listed)
     }
 
-    async fn fresh(&self) -> Result<ProducerId, TxnCoordinatorError> {
-        Ok((self.shared.fresh)().await.ok_or(RetriableTxnError::Loading)?)
+    async fn allocate_producer_id(&self) -> Result<ProducerId, TxnCoordinatorError> {
+        Ok((self.inner.producer_ids)().await.ok_or(RetriableTxnError::Loading)?)
     }
 
     /// No decision after this.
     pub fn stop(&self) {
-        self.shared.shards.stop();
+        self.inner.shards.stop();
     }
 }
 
 impl MetadataSubscriber for TxnCoordinator {
     fn on_metadata_update(&self, delta: &MetadataDelta) {
         let level = delta.after.feature_level(TXN_FEATURE);
-        self.shared.world.load().version.store(level, Ordering::Relaxed);
-        self.shared.image.store(delta.after.clone());
-        self.shared.shards.follow(delta, |journal| self.shared.start(journal));
+        self.inner.inputs.load().transaction_version.store(level, Ordering::Relaxed);
+        self.inner.image.store(delta.after.clone());
+        self.inner.shards.apply_delta(delta, |journal| self.inner.start_shard(journal));
     }
 }
 
-impl Shared {
-    fn start(&self, journal: Arc<dyn Journal>) -> Runtime<Transactions> {
-        let (env, world, owed) = (self.env.clone(), self.world.clone(), self.owed.clone());
+impl TxnCoordinatorInner {
+    fn start_shard(&self, journal: Arc<dyn Journal>) -> Runtime<Transactions> {
+        let (env, world, owed) = (self.env.clone(), self.inputs.clone(), self.marker_queue.clone());
         let on_effect =
             Box::new(move |TxnEffect::WriteMarkers(markers), _epoch| owed.push(markers));
         let runtime = Runtime::new(Transactions::default(), journal, env, world, on_effect);
@@ -204,7 +204,7 @@ impl Shared {
 }
 
 /// What it means that a machine gave no answer; as for groups.
-fn unanswered(error: &SubmitError) -> TxnCoordinatorError {
+fn map_submit_error(error: &SubmitError) -> TxnCoordinatorError {
     let not_now = match error {
         SubmitError::NotReady(NotReadyError::NotEnoughReplicas) => RetriableTxnError::NotAvailable,
         SubmitError::NotReady(NotReadyError::NotLeader | NotReadyError::Storage)

@@ -1,16 +1,16 @@
 //! DescribeTransactions and ListTransactions.
 
 use super::error::TxnError;
-use super::machine::Turn;
-use super::state::Txn;
+use super::machine::TxnDecider;
+use super::state::TxnMetadata;
 use super::types::{TxnDescription, TxnListing, TxnFilter};
 use crate::common::TransactionalId;
 
-impl Turn<'_> {
+impl TxnDecider<'_> {
     pub fn describe(&self, id: &TransactionalId) -> Result<TxnDescription, TxnError> {
         let txn = self.state.get(id).ok_or(TxnError::TransactionalIdNotFound)?;
         Ok(TxnDescription {
-            producer: txn.owner,
+            producer: txn.producer,
             state: txn.state,
             timeout_ms: txn.timeout_ms,
             start_ms: txn.start_ms,
@@ -19,16 +19,16 @@ impl Turn<'_> {
     }
 
     pub fn list(&self, filter: &TxnFilter) -> Vec<TxnListing> {
-        let wanted = self.state.iter().filter(|(id, (txn, _))| self.is_wanted(id, txn, filter));
+        let wanted = self.state.iter().filter(|(id, (txn, _))| self.matches_filter(id, txn, filter));
         let listed = wanted.map(|(id, (txn, _))| TxnListing {
             transactional_id: id.clone(),
-            producer_id: txn.owner.id,
+            producer_id: txn.producer.id,
             state: txn.state,
         });
         listed.collect()
     }
 
-    fn is_wanted(&self, id: &str, txn: &Txn, filter: &TxnFilter) -> bool {
+    fn matches_filter(&self, id: &str, txn: &TxnMetadata, filter: &TxnFilter) -> bool {
         let TxnFilter { states, producer_ids, longer_than_ms, pattern } = filter;
         let is_long = *longer_than_ms < 0 || self.cx.now_ms - txn.start_ms > *longer_than_ms;
         let has_state = states.as_ref().is_none_or(|states| states.contains(&txn.state));
@@ -36,6 +36,6 @@ impl Turn<'_> {
         is_long
             && has_name
             && has_state
-            && (producer_ids.is_empty() || producer_ids.contains(&txn.owner.id))
+            && (producer_ids.is_empty() || producer_ids.contains(&txn.producer.id))
     }
 }

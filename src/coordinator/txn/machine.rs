@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 
 use super::error::TxnError;
 use super::record::TxnRecord;
-use super::state::{Transactions, Txn};
+use super::state::{Transactions, TxnMetadata};
 use super::sweep::{Sweep, SweepKind};
 use super::types::{
     AddPartitionsParams, TransactionVersion, TxnDescription, EndTxnParams, InitProducerIdParams, TxnListing, TxnMarkers, ProducerIdAndEpoch,
@@ -23,10 +23,10 @@ pub use crate::config::TxnKeys as TxnConfig;
 
 /// What decisions look at beside the transactions.
 #[derive(Debug)]
-pub struct TxnWorld {
+pub struct TxnInputs {
     pub config: Arc<ArcSwap<TxnConfig>>,
     /// Level of `transaction.version`: what the coordinator itself goes by.
-    pub version: AtomicI16,
+    pub transaction_version: AtomicI16,
 }
 
 /// What one partition's machine is asked.
@@ -92,37 +92,37 @@ pub enum TxnEffect {
 
 /// What a failover loses.
 #[derive(Debug)]
-pub struct Soft {
+pub struct TxnSoftState {
     /// The epoch that a producer had before its current one, if it asked for that one itself.
     pub(super) last_epochs: BTreeMap<TransactionalId, ProducerEpoch>,
     pub(super) sweeps: [Sweep; 2],
 }
 
-pub(super) type Cx<'a> = Context<'a, TxnWorld>;
+pub(super) type TxnContext<'a> = Context<'a, TxnInputs>;
 
 impl Machine for Transactions {
-    type Inputs = TxnWorld;
+    type Inputs = TxnInputs;
     type Request = TxnRequest;
     type Response = TxnAnswer;
     type Record = TxnRecord;
     type Effect = TxnEffect;
-    type SoftState = Soft;
+    type SoftState = TxnSoftState;
 
     /// Whatever is prepared still owes its markers.
-    fn on_elected(&self, cx: &Cx<'_>) -> (Soft, Decision<Self>) {
+    fn on_elected(&self, cx: &TxnContext<'_>) -> (TxnSoftState, Decision<Self>) {
         let config = cx.inputs.config.load();
-        let sweeps = SweepKind::ALL.map(|kind| Sweep::begin(kind, &config, cx.now));
-        let mut soft = Soft { last_epochs: BTreeMap::new(), sweeps };
-        let mut turn = Turn::new(self, &mut soft, cx);
+        let sweeps = SweepKind::ALL.map(|kind| Sweep::new(kind, &config, cx.now));
+        let mut soft = TxnSoftState { last_epochs: BTreeMap::new(), sweeps };
+        let mut turn = TxnDecider::new(self, &mut soft, cx);
         for (id, (txn, at)) in self.iter() {
-            turn.owe_markers(id, txn, *at);
+            turn.schedule_markers(id, txn, *at);
         }
         let decision = turn.decision;
         (soft, decision)
     }
 
-    fn decide(&self, soft: &mut Soft, request: TxnRequest, cx: &Cx<'_>) -> Decision<Self> {
-        let mut turn = Turn::new(self, soft, cx);
+    fn decide(&self, soft: &mut TxnSoftState, request: TxnRequest, cx: &TxnContext<'_>) -> Decision<Self> {
+        let mut turn = TxnDecider::new(self, soft, cx);
         let answer = match request {
             TxnRequest::Init(ask) => Some(turn.decide_init(&ask)),
             TxnRequest::Add(ask) => Some(TxnAnswer::Add(turn.add(ask))),
@@ -149,50 +149,50 @@ impl Machine for Transactions {
         self.apply(entry.expect_plain(), at);
     }
 
-    fn expired_timers(&self, soft: &mut Soft, cx: &Cx<'_>) -> Vec<TxnRequest> {
-        let due = soft.sweeps.iter().filter(|sweep| sweep.at <= cx.now);
+    fn expired_timers(&self, soft: &mut TxnSoftState, cx: &TxnContext<'_>) -> Vec<TxnRequest> {
+        let due = soft.sweeps.iter().filter(|sweep| sweep.deadline <= cx.now);
         due.map(|sweep| TxnRequest::Sweep(sweep.kind)).collect()
     }
 
-    fn next_deadline(&self, soft: &Soft) -> Option<Instant> {
-        soft.sweeps.iter().map(|sweep| sweep.at).min()
+    fn next_deadline(&self, soft: &TxnSoftState) -> Option<Instant> {
+        soft.sweeps.iter().map(|sweep| sweep.deadline).min()
     }
 }
 
 /// One decision in the making.
-pub(super) struct Turn<'a> {
+pub(super) struct TxnDecider<'a> {
     pub state: &'a Transactions,
-    pub soft: &'a mut Soft,
+    pub soft: &'a mut TxnSoftState,
     pub config: Arc<TxnConfig>,
-    pub cx: &'a Cx<'a>,
+    pub cx: &'a TxnContext<'a>,
     pub decision: Decision<Transactions>,
     /// Upper bound of the batch that the decision's records make.
     batch_bytes: usize,
 }
 
-impl<'a> Turn<'a> {
-    fn new(state: &'a Transactions, soft: &'a mut Soft, cx: &'a Cx<'a>) -> Self {
+impl<'a> TxnDecider<'a> {
+    fn new(state: &'a Transactions, soft: &'a mut TxnSoftState, cx: &'a TxnContext<'a>) -> Self {
         let config = cx.inputs.config.load_full();
         let batch_bytes = JournalBatch::HEADER_BYTES;
         Self { state, soft, config, cx, decision: Decision::default(), batch_bytes }
     }
 
     /// The level of `transaction.version` that the coordinator goes by itself.
-    pub fn version(&self) -> TransactionVersion {
-        TransactionVersion(self.cx.inputs.version.load(Ordering::Relaxed))
+    pub fn transaction_version(&self) -> TransactionVersion {
+        TransactionVersion(self.cx.inputs.transaction_version.load(Ordering::Relaxed))
     }
 
     /// The transaction of an id and a producer that must be the current one.
-    pub fn owned(&self, id: &TransactionalId, owner: ProducerIdAndEpoch) -> Result<&'a Arc<Txn>, TxnError> {
-        let txn = self.state.get(id).filter(|txn| txn.owner.id == owner.id);
+    pub fn txn_for_producer(&self, id: &TransactionalId, owner: ProducerIdAndEpoch) -> Result<&'a Arc<TxnMetadata>, TxnError> {
+        let txn = self.state.get(id).filter(|txn| txn.producer.id == owner.id);
         let txn = txn.ok_or(TxnError::InvalidProducerIdMapping)?;
-        if txn.owner == owner { Ok(txn) } else { Err(TxnError::ProducerFenced) }
+        if txn.producer == owner { Ok(txn) } else { Err(TxnError::ProducerFenced) }
     }
 
     /// Until a transaction is complete nobody else is judged by it: its client may be another producer
     /// from then on, and be told so already.
-    pub fn check_complete(&self, id: &TransactionalId) -> Result<(), TxnError> {
-        let txn = self.state.get(id).filter(|txn| txn.state.prepared().is_some());
+    pub fn check_not_completing(&self, id: &TransactionalId) -> Result<(), TxnError> {
+        let txn = self.state.get(id).filter(|txn| txn.state.prepared_result().is_some());
         if txn.is_some() { Err(TxnError::ConcurrentTransactions) } else { Ok(()) }
     }
 
@@ -200,10 +200,10 @@ impl<'a> Turn<'a> {
     ///
     /// # Errors
     /// [`TxnError::TooLarge`]: nothing was added.
-    pub fn write(&mut self, id: &TransactionalId, txn: Option<Txn>) -> Result<Position, TxnError> {
+    pub fn write(&mut self, id: &TransactionalId, txn: Option<TxnMetadata>) -> Result<Position, TxnError> {
         let record = TxnRecord { transactional_id: id.clone(), value: txn.map(Arc::new) };
         let (bytes_max, bytes) =
-            (self.cx.batch_bytes_max, self.batch_bytes + record.bytes_at_most());
+            (self.cx.batch_bytes_max, self.batch_bytes + record.size_bytes_max());
         if bytes > bytes_max {
             return Err(TxnError::TooLarge { bytes, bytes_max });
         }
@@ -214,16 +214,16 @@ impl<'a> Turn<'a> {
     }
 
     /// Tells who writes markers what a prepared transaction owes; others owe nothing.
-    pub fn owe_markers(&mut self, id: &TransactionalId, txn: &Txn, at: Position) {
-        let Some(commit) = txn.state.prepared() else { return };
+    pub fn schedule_markers(&mut self, id: &TransactionalId, txn: &TxnMetadata, at: Position) {
+        let Some(commit) = txn.state.prepared_result() else { return };
         self.decision.effects.push(TxnEffect::WriteMarkers(TxnMarkers {
             transactional_id: id.clone(),
-            at,
-            producer: txn.owner,
+            prepare_position: at,
+            producer: txn.producer,
             commit,
             partitions: txn.partitions.clone(),
             coordinator_epoch: self.cx.epoch,
-            client_version: txn.client,
+            client_version: txn.client_version,
         }));
     }
 }

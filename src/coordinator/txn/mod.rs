@@ -22,10 +22,10 @@ mod types;
 
 pub use coordinator::{ProducerIdSource, TxnCoordinator};
 pub use error::{RetriableTxnError, TxnError, TxnCoordinatorError};
-pub use machine::{TxnAnswer, TxnConfig, TxnEffect, TxnRequest, TxnWorld};
+pub use machine::{TxnAnswer, TxnConfig, TxnEffect, TxnRequest, TxnInputs};
 pub use markers::{MarkerWriter, PartitionsToRetry};
 pub use record::TxnRecord;
-pub use state::{Transactions, Txn};
+pub use state::{Transactions, TxnMetadata};
 pub use types::{
     AddPartitionsParams, TransactionVersion, TxnDescription, EndTxnParams, InitProducerIdParams, TxnListing, TxnMarkers, ProducerIdAndEpoch,
     TxnFilter, TxnState, VerifyPartitionsParams, partitions_by_topic,

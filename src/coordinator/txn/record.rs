@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use imbl::OrdSet;
 
-use super::state::Txn;
+use super::state::TxnMetadata;
 use super::types::{TransactionVersion, ProducerIdAndEpoch, TxnState, partitions_by_topic};
 use crate::common::{ProducerId, TopicPartition, TransactionalId};
-use crate::coordinator::decided;
+use crate::coordinator::expect_encoded;
 use crate::machine::{JournalRecord, Record};
 use crate::protocol::records::txn as stored;
 
@@ -15,20 +15,20 @@ use crate::protocol::records::txn as stored;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TxnRecord {
     pub transactional_id: TransactionalId,
-    pub value: Option<Arc<Txn>>,
+    pub value: Option<Arc<TxnMetadata>>,
 }
 
 impl TxnRecord {
     /// An upper bound of its size in a batch, found without encoding it.
-    pub fn bytes_at_most(&self) -> usize {
+    pub fn size_bytes_max(&self) -> usize {
         /// What the batch puts around a record, fields of fixed size, tags.
-        const AROUND: usize = 128;
+        const RECORD_OVERHEAD_BYTES: usize = 128;
         /// A topic's lengths and tags, and a partition's number.
-        const AROUND_PARTITION: usize = 16;
+        const PARTITION_OVERHEAD_BYTES: usize = 16;
         let partitions = self.value.as_ref().map(|txn| {
-            txn.partitions.iter().map(|one| one.topic.len() + AROUND_PARTITION).sum::<usize>()
+            txn.partitions.iter().map(|one| one.topic.len() + PARTITION_OVERHEAD_BYTES).sum::<usize>()
         });
-        AROUND + self.transactional_id.len() + partitions.unwrap_or(0)
+        RECORD_OVERHEAD_BYTES + self.transactional_id.len() + partitions.unwrap_or(0)
     }
 }
 
@@ -36,7 +36,7 @@ impl Record for TxnRecord {
     fn encode(&self) -> JournalRecord {
         let key = stored::TransactionLogKey { transactional_id: self.transactional_id.clone() };
         let value = self.value.as_deref().map(Into::into);
-        decided(stored::TransactionRecord::Transaction(key, value).encode())
+        expect_encoded(stored::TransactionRecord::Transaction(key, value).encode())
     }
 
     fn decode(record: &JournalRecord) -> Result<Option<Self>, String> {
@@ -44,7 +44,7 @@ impl Record for TxnRecord {
         let found = stored::TransactionRecord::decode(key, record.value.as_deref());
         match found.map_err(|error| error.to_string())? {
             stored::TransactionRecord::Transaction(key, value) => {
-                let value = value.map(Txn::try_from).transpose()?.map(Arc::new);
+                let value = value.map(TxnMetadata::try_from).transpose()?.map(Arc::new);
                 Ok(Some(Self { transactional_id: key.transactional_id, value }))
             }
             stored::TransactionRecord::Unknown { .. } => Ok(None),
@@ -52,30 +52,30 @@ impl Record for TxnRecord {
     }
 }
 
-impl From<&Txn> for stored::TransactionLogValue {
-    fn from(txn: &Txn) -> Self {
+impl From<&TxnMetadata> for stored::TransactionLogValue {
+    fn from(txn: &TxnMetadata) -> Self {
         let topics = partitions_by_topic(&txn.partitions).into_iter().map(|(topic, partition_ids)| {
             stored::PartitionsSchema { topic: topic.clone(), partition_ids }
         });
         // Kafka has no list where no transaction can have partitions.
         let has_list = txn.state != TxnState::Empty;
         Self {
-            producer_id: txn.owner.id.0,
+            producer_id: txn.producer.id.0,
             previous_producer_id: txn.previous_producer_id.0,
             next_producer_id: txn.next_producer_id.0,
-            producer_epoch: txn.owner.epoch.0,
+            producer_epoch: txn.producer.epoch.0,
             transaction_timeout_ms: txn.timeout_ms,
             transaction_status: txn.state as i8,
             transaction_partitions: has_list.then(|| topics.collect()),
             transaction_last_update_timestamp_ms: txn.last_update_ms,
             transaction_start_timestamp_ms: txn.start_ms,
-            client_transaction_version: txn.client.0,
+            client_transaction_version: txn.client_version.0,
             ..Self::default()
         }
     }
 }
 
-impl TryFrom<stored::TransactionLogValue> for Txn {
+impl TryFrom<stored::TransactionLogValue> for TxnMetadata {
     type Error = String;
 
     fn try_from(value: stored::TransactionLogValue) -> Result<Self, String> {
@@ -88,7 +88,7 @@ impl TryFrom<stored::TransactionLogValue> for Txn {
             partitions.extend(all.map(|index| TopicPartition::new(name.clone(), index)));
         }
         Ok(Self {
-            owner: ProducerIdAndEpoch::new(value.producer_id, value.producer_epoch),
+            producer: ProducerIdAndEpoch::new(value.producer_id, value.producer_epoch),
             previous_producer_id: ProducerId(value.previous_producer_id),
             next_producer_id: ProducerId(value.next_producer_id),
             timeout_ms: value.transaction_timeout_ms,
@@ -96,7 +96,7 @@ impl TryFrom<stored::TransactionLogValue> for Txn {
             partitions,
             start_ms: value.transaction_start_timestamp_ms,
             last_update_ms: value.transaction_last_update_timestamp_ms,
-            client: TransactionVersion(value.client_transaction_version),
+            client_version: TransactionVersion(value.client_transaction_version),
         })
     }
 }

@@ -13,13 +13,13 @@ use crate::machine::Position;
 #[derive(Debug, Clone, Default)]
 pub struct Transactions {
     /// And where its record stands.
-    by_id: OrdMap<TransactionalId, (Arc<Txn>, Position)>,
+    by_id: OrdMap<TransactionalId, (Arc<TxnMetadata>, Position)>,
 }
 
 /// A transactional id's last record.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Txn {
-    pub owner: ProducerIdAndEpoch,
+pub struct TxnMetadata {
+    pub producer: ProducerIdAndEpoch,
     /// The producer id in the record before.
     pub previous_producer_id: ProducerId,
     /// What the client goes on with once a prepared transaction is complete, its epochs being used up.
@@ -30,14 +30,14 @@ pub struct Txn {
     /// -1: none has begun.
     pub start_ms: i64,
     pub last_update_ms: i64,
-    pub client: TransactionVersion,
+    pub client_version: TransactionVersion,
 }
 
-impl Txn {
+impl TxnMetadata {
     /// Of an id that was never seen.
     pub fn new(producer_id: ProducerId) -> Self {
         Self {
-            owner: ProducerIdAndEpoch { id: producer_id, epoch: ProducerEpoch::NONE },
+            producer: ProducerIdAndEpoch { id: producer_id, epoch: ProducerEpoch::NONE },
             previous_producer_id: ProducerId::NONE,
             next_producer_id: ProducerId::NONE,
             timeout_ms: 0,
@@ -45,36 +45,36 @@ impl Txn {
             partitions: OrdSet::new(),
             start_ms: NO_TIMESTAMP,
             last_update_ms: NO_TIMESTAMP,
-            client: TransactionVersion::default(),
+            client_version: TransactionVersion::default(),
         }
     }
 
     /// The record that follows this one; what does not change is taken over.
-    pub fn to(&self, state: TxnState, now_ms: i64) -> Self {
-        let previous_producer_id = self.owner.id;
+    pub fn transition_to(&self, state: TxnState, now_ms: i64) -> Self {
+        let previous_producer_id = self.producer.id;
         Self { state, previous_producer_id, last_update_ms: now_ms, ..self.clone() }
     }
 }
 
 impl Transactions {
-    pub(super) fn get(&self, id: &str) -> Option<&Arc<Txn>> {
+    pub(super) fn get(&self, id: &str) -> Option<&Arc<TxnMetadata>> {
         self.by_id.get(id).map(|(txn, _)| txn)
     }
 
     /// The transaction whose record stands at `at`, if it is still the id's newest.
-    pub(super) fn at(&self, id: &str, at: Position) -> Option<&Arc<Txn>> {
+    pub(super) fn get_at_position(&self, id: &str, at: Position) -> Option<&Arc<TxnMetadata>> {
         self.by_id.get(id).filter(|(_, stands)| *stands == at).map(|(txn, _)| txn)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&TransactionalId, &(Arc<Txn>, Position))> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&TransactionalId, &(Arc<TxnMetadata>, Position))> {
         self.by_id.iter()
     }
 
     /// From `first` on.
-    pub(super) fn from(
+    pub(super) fn iter_from(
         &self,
         first: TransactionalId,
-    ) -> impl Iterator<Item = (&TransactionalId, &Arc<Txn>)> {
+    ) -> impl Iterator<Item = (&TransactionalId, &Arc<TxnMetadata>)> {
         self.by_id.range(first..).map(|(id, (txn, _))| (id, txn))
     }
 

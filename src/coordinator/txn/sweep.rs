@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use super::machine::{Turn, TxnConfig};
-use super::state::Txn;
+use super::machine::{TxnDecider, TxnConfig};
+use super::state::TxnMetadata;
 use super::types::TxnState;
 use crate::common::TransactionalId;
 use crate::env::Instant;
 
 /// Transactional ids looked at in one decision.
-const LOOKED_AT_MAX: usize = 1_000;
+const IDS_PER_STEP_MAX: usize = 1_000;
 /// A transaction with this time limit is never aborted by time.
 const NO_TIMEOUT_MS: i32 = i32::MAX;
 
@@ -38,39 +38,39 @@ impl SweepKind {
 #[derive(Debug)]
 pub struct Sweep {
     pub kind: SweepKind,
-    pub at: Instant,
+    pub deadline: Instant,
     /// Where the running one goes on.
-    from: Option<TransactionalId>,
+    resume_from: Option<TransactionalId>,
 }
 
 impl Sweep {
-    pub fn begin(kind: SweepKind, config: &TxnConfig, now: Instant) -> Self {
-        Self { kind, at: now + kind.interval(config), from: None }
+    pub fn new(kind: SweepKind, config: &TxnConfig, now: Instant) -> Self {
+        Self { kind, deadline: now + kind.interval(config), resume_from: None }
     }
 }
 
-impl Turn<'_> {
+impl TxnDecider<'_> {
     /// One bounded step of a search.
     pub fn sweep(&mut self, kind: SweepKind) {
-        let first = self.soft.sweeps[kind as usize].from.take().unwrap_or_default();
+        let first = self.soft.sweeps[kind as usize].resume_from.take().unwrap_or_default();
         let state = self.state;
         let mut next = None;
-        for (seen, (id, txn)) in state.from(first).enumerate() {
-            if seen == LOOKED_AT_MAX || !self.end_by_time(kind, id, txn) {
+        for (seen, (id, txn)) in state.iter_from(first).enumerate() {
+            if seen == IDS_PER_STEP_MAX || !self.sweep_id(kind, id, txn) {
                 next = Some(id.clone());
                 break;
             }
         }
         let wait = if next.is_some() { Duration::ZERO } else { kind.interval(&self.config) };
-        self.soft.sweeps[kind as usize] = Sweep { kind, at: self.cx.now + wait, from: next };
+        self.soft.sweeps[kind as usize] = Sweep { kind, deadline: self.cx.now + wait, resume_from: next };
     }
 
     /// Whether this decision's batch had room for what time does to the id, if anything.
-    fn end_by_time(&mut self, kind: SweepKind, id: &TransactionalId, txn: &Txn) -> bool {
+    fn sweep_id(&mut self, kind: SweepKind, id: &TransactionalId, txn: &TxnMetadata) -> bool {
         let is_first = self.decision.records.is_empty();
         let outcome = match kind {
-            SweepKind::Abort if self.is_late(txn) => self.fence(id, txn),
-            SweepKind::Expire if self.is_unused(txn) => {
+            SweepKind::Abort if self.is_timed_out(txn) => self.fence_and_abort(id, txn),
+            SweepKind::Expire if self.is_expired(txn) => {
                 self.soft.last_epochs.remove(id);
                 self.write(id, None).map(drop)
             }
@@ -80,13 +80,13 @@ impl Turn<'_> {
         outcome.is_ok() || is_first
     }
 
-    fn is_late(&self, txn: &Txn) -> bool {
+    fn is_timed_out(&self, txn: &TxnMetadata) -> bool {
         txn.state == TxnState::Ongoing
             && txn.timeout_ms != NO_TIMEOUT_MS
             && txn.start_ms + i64::from(txn.timeout_ms) < self.cx.now_ms
     }
 
-    fn is_unused(&self, txn: &Txn) -> bool {
+    fn is_expired(&self, txn: &TxnMetadata) -> bool {
         let may_go = matches!(
             txn.state,
             TxnState::Empty | TxnState::CompleteCommit | TxnState::CompleteAbort

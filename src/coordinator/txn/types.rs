@@ -6,7 +6,7 @@ use imbl::OrdSet;
 use regex::Regex;
 
 use crate::common::{ProducerEpoch, ProducerId, TopicName, TopicPartition, TransactionalId};
-use crate::coordinator::pattern::{Alphabet, PatternFault, compile};
+use crate::coordinator::pattern::{Alphabet, PatternError, compile};
 use crate::machine::Position;
 
 /// A producer in one of its incarnations.
@@ -24,25 +24,25 @@ impl ProducerIdAndEpoch {
     /// The last epoch that a client may have; the one above it is left for fencing.
     const LAST_EPOCH: i16 = i16::MAX - 1;
 
-    pub fn is_exhausted(self) -> bool {
+    pub fn is_epoch_exhausted(self) -> bool {
         self.epoch.0 >= Self::LAST_EPOCH
     }
 
-    pub fn is_last(self) -> bool {
+    pub fn is_last_epoch(self) -> bool {
         self.epoch.0 == Self::LAST_EPOCH
     }
 
     /// It was fenced in its last epoch; no client may go on as this one.
-    pub fn is_spent(self) -> bool {
+    pub fn is_past_last_epoch(self) -> bool {
         self.epoch.0 > Self::LAST_EPOCH
     }
 
     /// The next incarnation; the highest epoch has none.
-    pub fn bumped(self) -> Self {
+    pub fn with_bumped_epoch(self) -> Self {
         Self { epoch: ProducerEpoch(self.epoch.0.saturating_add(1)), ..self }
     }
 
-    pub fn precedes(self, other: Self) -> bool {
+    pub fn is_one_epoch_before(self, other: Self) -> bool {
         self.epoch.0.checked_add(1) == Some(other.epoch.0)
     }
 }
@@ -85,7 +85,7 @@ impl TxnState {
     }
 
     /// What its markers say, while they are owed.
-    pub fn prepared(self) -> Option<bool> {
+    pub fn prepared_result(self) -> Option<bool> {
         match self {
             Self::PrepareCommit => Some(true),
             Self::PrepareAbort => Some(false),
@@ -94,12 +94,12 @@ impl TxnState {
     }
 
     /// Of a transaction that is to end.
-    pub fn prepare(commit: bool) -> Self {
+    pub fn for_prepare(commit: bool) -> Self {
         if commit { Self::PrepareCommit } else { Self::PrepareAbort }
     }
 
     /// Of a transaction whose markers are all written.
-    pub fn complete(commit: bool) -> Self {
+    pub fn for_complete(commit: bool) -> Self {
         if commit { Self::CompleteCommit } else { Self::CompleteAbort }
     }
 }
@@ -113,7 +113,7 @@ impl TransactionVersion {
     pub const V2: Self = Self(2);
 
     /// Each end of a transaction gives the client a new epoch (KIP-890).
-    pub fn bumps_epoch(self) -> bool {
+    pub fn supports_epoch_bump(self) -> bool {
         self.0 >= 2
     }
 }
@@ -162,7 +162,7 @@ pub struct EndTxnParams {
 pub struct TxnMarkers {
     pub transactional_id: TransactionalId,
     /// Where the record stands that prepared it: no other transaction has that one.
-    pub at: Position,
+    pub prepare_position: Position,
     pub producer: ProducerIdAndEpoch,
     pub commit: bool,
     pub partitions: OrdSet<TopicPartition>,
@@ -187,7 +187,7 @@ pub struct TxnFilter {
 impl TxnFilter {
     /// # Errors
     /// What is wrong with the expression.
-    pub fn compile_pattern(text: &str) -> Result<Regex, PatternFault> {
+    pub fn compile_pattern(text: &str) -> Result<Regex, PatternError> {
         compile(text, Alphabet::Unicode)
     }
 }

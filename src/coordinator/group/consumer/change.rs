@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::state::{
-    Assignment, ClassicSide, Current, GroupEpoch, MemberState, Owned, ResolvedRegex, Subscription,
+    Assignment, ClassicMemberSettings, CurrentAssignment, GroupEpoch, MemberState, OwnedPartitions, ResolvedRegex, MemberSubscription,
     TargetEpoch,
 };
 use crate::common::TopicId;
@@ -19,15 +19,15 @@ pub enum ConsumerChange {
     PartitionMetadata {
         exists: bool,
     },
-    Member(MemberId, Option<Arc<Subscription>>),
+    Member(MemberId, Option<Arc<MemberSubscription>>),
     TargetEpoch(Option<TargetEpoch>),
     Target(MemberId, Option<Arc<Assignment>>),
-    Current(MemberId, Option<Arc<Current>>),
+    Current(MemberId, Option<Arc<CurrentAssignment>>),
     Regex(Arc<str>, Option<Arc<ResolvedRegex>>),
 }
 
 impl ConsumerChange {
-    pub fn removes(&self) -> bool {
+    pub fn is_tombstone(&self) -> bool {
         match self {
             Self::Epoch(value) => value.is_none(),
             Self::PartitionMetadata { exists } => !exists,
@@ -40,17 +40,17 @@ impl ConsumerChange {
     }
 
     /// An upper bound of key and value without the group's id, found without encoding them.
-    pub fn bytes_at_most(&self) -> usize {
-        const LENGTHS: usize = 5;
-        const UUID: usize = 16;
-        let text = |text: &Option<Arc<str>>| LENGTHS + text.as_ref().map_or(0, |text| text.len());
+    pub fn size_bytes_max(&self) -> usize {
+        const LENGTH_BYTES: usize = 5;
+        const UUID_BYTES: usize = 16;
+        let text = |text: &Option<Arc<str>>| LENGTH_BYTES + text.as_ref().map_or(0, |text| text.len());
         match self {
             Self::Epoch(_) | Self::PartitionMetadata { .. } | Self::TargetEpoch(_) => 0,
             Self::Member(id, about) => {
                 let about = about.as_ref().map_or(0, |about| {
-                    let topics = about.topics.iter().map(|topic| LENGTHS + topic.len());
+                    let topics = about.topics.iter().map(|topic| LENGTH_BYTES + topic.len());
                     let classic = about.classic.iter().flat_map(|classic| &classic.protocols);
-                    let protocols = classic.map(|p| 2 * LENGTHS + p.name.len() + p.metadata.len());
+                    let protocols = classic.map(|p| 2 * LENGTH_BYTES + p.name.len() + p.metadata.len());
                     let names = [&about.instance_id, &about.rack_id, &about.assignor];
                     let names: usize = names.into_iter().map(text).sum();
                     let client = about.client_id.len() + about.client_host.len();
@@ -61,16 +61,16 @@ impl ConsumerChange {
             }
             Self::Target(id, target) => {
                 let topics = target.iter().flat_map(|target| target.values());
-                id.len() + topics.map(|p| UUID + 2 * LENGTHS + 4 * p.len()).sum::<usize>()
+                id.len() + topics.map(|p| UUID_BYTES + 2 * LENGTH_BYTES + 4 * p.len()).sum::<usize>()
             }
             Self::Current(id, current) => {
                 let owned =
                     current.iter().flat_map(|c| c.assigned.values().chain(c.revoking.values()));
-                id.len() + owned.map(|p| UUID + 4 * LENGTHS + 8 * p.len()).sum::<usize>()
+                id.len() + owned.map(|p| UUID_BYTES + 4 * LENGTH_BYTES + 8 * p.len()).sum::<usize>()
             }
             Self::Regex(regex, resolved) => {
                 let topics = resolved.iter().flat_map(|resolved| &resolved.topics);
-                regex.len() + topics.map(|topic| LENGTHS + topic.len()).sum::<usize>()
+                regex.len() + topics.map(|topic| LENGTH_BYTES + topic.len()).sum::<usize>()
             }
         }
     }
@@ -180,8 +180,8 @@ impl ConsumerChange {
     }
 }
 
-impl From<&Subscription> for stored::ConsumerGroupMemberMetadataValue {
-    fn from(about: &Subscription) -> Self {
+impl From<&MemberSubscription> for stored::ConsumerGroupMemberMetadataValue {
+    fn from(about: &MemberSubscription) -> Self {
         let classic = about.classic.as_ref().map(|classic| {
             let protocol = |p: &JoinProtocol| stored::ClassicProtocol {
                 name: p.name.clone(),
@@ -206,13 +206,13 @@ impl From<&Subscription> for stored::ConsumerGroupMemberMetadataValue {
     }
 }
 
-impl From<stored::ConsumerGroupMemberMetadataValue> for Subscription {
+impl From<stored::ConsumerGroupMemberMetadataValue> for MemberSubscription {
     fn from(value: stored::ConsumerGroupMemberMetadataValue) -> Self {
         let classic = value.classic_member_metadata.map(|classic| {
             let protocols = classic.supported_protocols.into_iter();
             let protocols = protocols.map(|p| JoinProtocol { name: p.name, metadata: p.metadata });
             let session_timeout_ms = classic.session_timeout_ms;
-            ClassicSide { session_timeout_ms, protocols: protocols.collect() }
+            ClassicMemberSettings { session_timeout_ms, protocols: protocols.collect() }
         });
         Self {
             instance_id: value.instance_id,
@@ -228,8 +228,8 @@ impl From<stored::ConsumerGroupMemberMetadataValue> for Subscription {
     }
 }
 
-impl From<&Current> for stored::ConsumerGroupCurrentMemberAssignmentValue {
-    fn from(current: &Current) -> Self {
+impl From<&CurrentAssignment> for stored::ConsumerGroupCurrentMemberAssignmentValue {
+    fn from(current: &CurrentAssignment) -> Self {
         Self {
             member_epoch: current.epoch,
             previous_member_epoch: current.previous_epoch,
@@ -240,7 +240,7 @@ impl From<&Current> for stored::ConsumerGroupCurrentMemberAssignmentValue {
     }
 }
 
-impl From<stored::ConsumerGroupCurrentMemberAssignmentValue> for Current {
+impl From<stored::ConsumerGroupCurrentMemberAssignmentValue> for CurrentAssignment {
     fn from(value: stored::ConsumerGroupCurrentMemberAssignmentValue) -> Self {
         let state = match value.state {
             0 => MemberState::Stable,
@@ -260,7 +260,7 @@ impl From<stored::ConsumerGroupCurrentMemberAssignmentValue> for Current {
     }
 }
 
-fn owned_to_stored(owned: &Owned) -> Vec<stored::TopicPartitions> {
+fn owned_to_stored(owned: &OwnedPartitions) -> Vec<stored::TopicPartitions> {
     let topics = owned.iter().map(|(topic, partitions)| stored::TopicPartitions {
         topic_id: topic.0,
         partitions: partitions.keys().copied().collect(),
@@ -269,7 +269,7 @@ fn owned_to_stored(owned: &Owned) -> Vec<stored::TopicPartitions> {
     topics.collect()
 }
 
-fn owned_from_stored(topics: Vec<stored::TopicPartitions>, epoch: i32) -> Owned {
+fn owned_from_stored(topics: Vec<stored::TopicPartitions>, epoch: i32) -> OwnedPartitions {
     let topics = topics.into_iter().map(|topic| {
         let count = topic.partitions.len();
         let epochs = topic.assignment_epochs.filter(|epochs| epochs.len() == count);
@@ -281,7 +281,7 @@ fn owned_from_stored(topics: Vec<stored::TopicPartitions>, epoch: i32) -> Owned 
 }
 
 /// Without the epochs.
-pub fn partitions_of(owned: &Owned) -> Assignment {
+pub fn without_epochs(owned: &OwnedPartitions) -> Assignment {
     let topics = owned
         .iter()
         .map(|(topic, partitions)| (*topic, partitions.keys().copied().collect::<BTreeSet<i32>>()));

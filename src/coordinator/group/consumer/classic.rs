@@ -6,23 +6,23 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::fence::check_instance;
-use super::heartbeat::{replace, unknown};
+use super::fence::validate_instance_owner;
+use super::heartbeat::{replace_static_member, unknown_member_error};
 use super::state::{
-    Assignment, ClassicSide, ConsumerGroup, ConsumerMember, MemberState, Subscription,
+    Assignment, ClassicMemberSettings, ConsumerGroup, ConsumerMember, MemberState, MemberSubscription,
 };
-use super::step::Work;
+use super::step::GroupDraft;
 use super::types::ConsumerGroupError;
 use crate::common::format_uuid;
 use crate::config::MigrationPolicy;
 use crate::coordinator::group::error::{GroupClientError, GroupError, RetriableGroupError};
-use crate::coordinator::group::events::Reason;
-use crate::coordinator::group::machine::{GroupAnswer, LiveGroups, Turn};
-use crate::coordinator::group::subscription::CONSUMER;
-use crate::coordinator::group::timers::Timer;
+use crate::coordinator::group::events::RebalanceReason;
+use crate::coordinator::group::machine::{GroupAnswer, ClassicGroups, GroupDecider};
+use crate::coordinator::group::subscription::CONSUMER_PROTOCOL_TYPE;
+use crate::coordinator::group::timers::GroupTimer;
 use crate::coordinator::group::types::{
     GroupId, HeartbeatParams, InstanceId, JoinParams, JoinGroupError, JoinResult, LeaveParams, LeavingMember,
-    MemberLeaveResult, MemberId, SyncParams, Synced,
+    MemberLeaveResult, MemberId, SyncParams, SyncResult,
 };
 use crate::env::Random;
 use crate::metadata::Image;
@@ -30,11 +30,11 @@ use crate::protocol::records::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, TopicPartition,
 };
 
-impl Turn<'_> {
+impl GroupDecider<'_> {
     /// JoinGroup by a member of a consumer group: it is told its epoch, never others.
-    pub fn decide_join_consumer(
+    pub fn join_in_consumer_group(
         &mut self,
-        groups: &mut LiveGroups,
+        groups: &mut ClassicGroups,
         group: &ConsumerGroup,
         ask: JoinParams,
     ) {
@@ -42,17 +42,17 @@ impl Turn<'_> {
             true => format_uuid(Random::seeded(self.cx.seed).uuid()).into(),
             false => ask.member_id.clone(),
         };
-        let outcome = self.join_consumer(groups, group, ask, &member_id).map_err(|error| {
+        let outcome = self.join_classic_member(groups, group, ask, &member_id).map_err(|error| {
             // As Kafka has it: no id with another refusal, not even the one that came.
             let needs_id = error == RetriableGroupError::MemberIdRequired.into();
             JoinGroupError { member_id: if needs_id { member_id } else { "".into() }, error }
         });
-        self.answer(GroupAnswer::Join(outcome));
+        self.respond(GroupAnswer::Join(outcome));
     }
 
-    fn join_consumer(
+    fn join_classic_member(
         &mut self,
-        groups: &mut LiveGroups,
+        groups: &mut ClassicGroups,
         group: &ConsumerGroup,
         ask: JoinParams,
         member_id: &MemberId,
@@ -61,8 +61,8 @@ impl Turn<'_> {
             return Err(GroupClientError::InconsistentProtocol.into());
         }
         let instance = ask.group_instance_id.as_ref();
-        self.check_room(group, member_id, instance)?;
-        if !supports(group, &ask) {
+        self.check_capacity(group, member_id, instance)?;
+        if !supports_protocols(group, &ask) {
             return Err(GroupClientError::InconsistentProtocol.into());
         }
         if ask.requires_member_id && ask.member_id.is_empty() && instance.is_none() {
@@ -73,106 +73,106 @@ impl Turn<'_> {
             .map_err(|_| GroupClientError::InconsistentProtocol)?;
         let replaced = instance.and_then(|instance| group.static_member(instance));
         let downgrades =
-            replaced.is_some_and(|(_, member)| self.may_downgrade_without(group, member));
-        let mut work = Work::on(&ask.group_id, group);
-        let cause = work.cause_by(member_id).with_client_reason(ask.reason.as_ref());
-        let before = enter(&mut work, &ask, member_id)?;
+            replaced.is_some_and(|(_, member)| self.can_downgrade_by_replacing(group, member));
+        let mut work = GroupDraft::new(&ask.group_id, group);
+        let cause = work.rebalance_cause(member_id).with_client_reason(ask.reason.as_ref());
+        let before = get_or_create_member(&mut work, &ask, member_id)?;
         let (session_ms, rebalance_ms) = (ask.session_timeout_ms, ask.rebalance_timeout_ms);
-        let owned = by_id(&wanted.owned_partitions, &self.image);
-        let about = told(&before.subscription, ask, wanted);
-        let changed = self.subscribe(&mut work, member_id, &before.subscription, about)?;
-        self.renew_epoch(&mut work, changed.subscription.then(|| cause.clone()));
+        let owned = resolve_topic_ids(&wanted.owned_partitions, &self.image);
+        let about = merge_subscription(&before.subscription, ask, wanted);
+        let changed = self.update_subscription(&mut work, member_id, &before.subscription, about)?;
+        self.update_group_epoch(&mut work, changed.topics_changed.then(|| cause.clone()));
         if downgrades {
             let is_stale = work.group.target_epoch.epoch < work.group.epoch.epoch;
             if !is_stale {
-                self.reconcile(&mut work, member_id, changed.subscription, Some(&owned))?;
+                self.reconcile_member(&mut work, member_id, changed.topics_changed, Some(&owned))?;
             }
-            let generation_id = epoch_of(&work.group, member_id);
-            self.convert_to_classic(groups, work, &BTreeSet::new(), is_stale.then_some(cause))?;
-            return Ok(joined(member_id, generation_id, &first.name));
+            let generation_id = member_generation(&work.group, member_id);
+            self.downgrade_to_classic_group(groups, work, &BTreeSet::new(), is_stale.then_some(cause))?;
+            return Ok(join_result(member_id, generation_id, &first.name));
         }
-        self.renew_target(&mut work)?;
-        self.reconcile(&mut work, member_id, changed.subscription, Some(&owned))?;
-        self.finish(groups, &mut work)?;
+        self.update_target_assignment(&mut work)?;
+        self.reconcile_member(&mut work, member_id, changed.topics_changed, Some(&owned))?;
+        self.write_draft(groups, &mut work)?;
         let id = &work.id;
-        self.timers.cancel(&Timer::ClassicJoin(id.clone(), member_id.clone()));
-        self.arm_member(Timer::Session, id, member_id, session_ms);
-        self.arm_member(Timer::ClassicSync, id, member_id, rebalance_ms);
-        Ok(joined(member_id, epoch_of(&work.group, member_id), &first.name))
+        self.timers.cancel(&GroupTimer::ClassicJoin(id.clone(), member_id.clone()));
+        self.arm_member_timer(GroupTimer::Session, id, member_id, session_ms);
+        self.arm_member_timer(GroupTimer::ClassicSync, id, member_id, rebalance_ms);
+        Ok(join_result(member_id, member_generation(&work.group, member_id), &first.name))
     }
 
     /// SyncGroup: what the member has now.
-    pub fn sync_consumer(
+    pub fn sync_in_consumer_group(
         &mut self,
         group: &ConsumerGroup,
         ask: SyncParams,
-    ) -> Result<Synced, GroupError> {
+    ) -> Result<SyncResult, GroupError> {
         let instance = ask.group_instance_id.as_ref();
         let (member, classic) =
-            classic_member(group, &ask.group_id, &ask.member_id, instance, ask.generation_id)?;
+            validate_classic_member(group, &ask.group_id, &ask.member_id, instance, ask.generation_id)?;
         let first = classic.protocols.first().ok_or(GroupClientError::InconsistentProtocol)?;
-        let fits_type = ask.protocol_type.as_deref().is_none_or(|sent| sent == CONSUMER);
+        let fits_type = ask.protocol_type.as_deref().is_none_or(|sent| sent == CONSUMER_PROTOCOL_TYPE);
         if !fits_type || ask.protocol_name.as_ref().is_some_and(|sent| *sent != first.name) {
             return Err(GroupClientError::InconsistentProtocol.into());
         }
         let is_behind = group.target_epoch.epoch > member.current.epoch;
         if is_behind && member.current.state != MemberState::Unrevoked {
-            self.ask_to_join(&ask.group_id, &ask.member_id, member);
+            self.arm_rejoin_timer(&ask.group_id, &ask.member_id, member);
             return Err(RetriableGroupError::RebalanceInProgress.into());
         }
-        self.timers.cancel(&Timer::ClassicSync(ask.group_id.clone(), ask.member_id.clone()));
-        self.arm_member(Timer::Session, &ask.group_id, &ask.member_id, classic.session_timeout_ms);
-        let assigned = super::change::partitions_of(&member.current.assigned);
-        Ok(Synced {
-            assignment: to_bytes(&assigned, &first.metadata, &self.image)?,
+        self.timers.cancel(&GroupTimer::ClassicSync(ask.group_id.clone(), ask.member_id.clone()));
+        self.arm_member_timer(GroupTimer::Session, &ask.group_id, &ask.member_id, classic.session_timeout_ms);
+        let assigned = super::change::without_epochs(&member.current.assigned);
+        Ok(SyncResult {
+            assignment: encode_assignment(&assigned, &first.metadata, &self.image)?,
             protocol_type: ask.protocol_type,
             protocol_name: ask.protocol_name,
         })
     }
 
     /// Heartbeat: a member that could take a step is told to join again.
-    pub fn heartbeat_consumer(
+    pub fn heartbeat_in_consumer_group(
         &mut self,
         group: &ConsumerGroup,
         ask: &HeartbeatParams,
     ) -> Result<(), GroupError> {
         let instance = ask.group_instance_id.as_ref();
         let (member, classic) =
-            classic_member(group, &ask.group_id, &ask.member_id, instance, ask.generation_id)?;
-        self.arm_member(Timer::Session, &ask.group_id, &ask.member_id, classic.session_timeout_ms);
+            validate_classic_member(group, &ask.group_id, &ask.member_id, instance, ask.generation_id)?;
+        self.arm_member_timer(GroupTimer::Session, &ask.group_id, &ask.member_id, classic.session_timeout_ms);
         let can_move = match member.current.state {
             MemberState::Unrevoked => true,
-            MemberState::Unreleased => !waits_for_others(group, &ask.member_id, member),
+            MemberState::Unreleased => !has_unreleased_partitions(group, &ask.member_id, member),
             MemberState::Stable | MemberState::Unknown => false,
         };
         if can_move || member.current.epoch < group.target_epoch.epoch {
-            self.ask_to_join(&ask.group_id, &ask.member_id, member);
+            self.arm_rejoin_timer(&ask.group_id, &ask.member_id, member);
             return Err(RetriableGroupError::RebalanceInProgress.into());
         }
         Ok(())
     }
 
     /// From the first time that it is asked to, a member has its rebalance timeout to join.
-    fn ask_to_join(&mut self, group: &GroupId, id: &MemberId, member: &ConsumerMember) {
-        if !self.timers.has(&Timer::ClassicJoin(group.clone(), id.clone())) {
-            self.arm_member(Timer::ClassicJoin, group, id, member.subscription.rebalance_timeout_ms);
+    fn arm_rejoin_timer(&mut self, group: &GroupId, id: &MemberId, member: &ConsumerMember) {
+        if !self.timers.is_armed(&GroupTimer::ClassicJoin(group.clone(), id.clone())) {
+            self.arm_member_timer(GroupTimer::ClassicJoin, group, id, member.subscription.rebalance_timeout_ms);
         }
     }
 
     /// LeaveGroup.
-    pub fn leave_as_classic(
+    pub fn leave_in_consumer_group(
         &mut self,
-        groups: &mut LiveGroups,
+        groups: &mut ClassicGroups,
         group: &ConsumerGroup,
         ask: LeaveParams,
     ) {
         let (mut gone, mut cause) = (BTreeSet::new(), None);
         let mut left = Vec::with_capacity(ask.members.len());
         for member in ask.members {
-            let outcome = match leaving(group, &member, &ask.group_id) {
+            let outcome = match resolve_leaving_member(group, &member, &ask.group_id) {
                 Ok(id) => {
                     cause.get_or_insert_with(|| {
-                        Reason::Leave.of(&id).with_client_reason(member.reason.as_ref())
+                        RebalanceReason::Leave.caused_by(&id).with_client_reason(member.reason.as_ref())
                     });
                     gone.insert(id);
                     Ok(())
@@ -182,16 +182,16 @@ impl Turn<'_> {
             left.push(MemberLeaveResult { member, result: outcome });
         }
         if let Some(cause) = cause
-            && let Err(error) = self.fence(groups, Work::on(&ask.group_id, group), &gone, cause)
+            && let Err(error) = self.fence_members(groups, GroupDraft::new(&ask.group_id, group), &gone, cause)
         {
             let failed = left.iter_mut().filter(|member| member.result.is_ok());
             failed.for_each(|member| member.result = Err(error.clone()));
         }
-        self.answer(GroupAnswer::Leave(left));
+        self.respond(GroupAnswer::Leave(left));
     }
 }
 
-fn leaving(
+fn resolve_leaving_member(
     group: &ConsumerGroup,
     leaving: &LeavingMember,
     group_id: &GroupId,
@@ -199,7 +199,7 @@ fn leaving(
     let id = &leaving.member_id;
     match &leaving.group_instance_id {
         None if group.members.contains_key(id) => Ok(id.clone()),
-        None => Err(unknown(id, group_id).into()),
+        None => Err(unknown_member_error(id, group_id).into()),
         Some(instance) => {
             let found = group.static_member(instance);
             let (owner, _) = found.ok_or(GroupClientError::UnknownMember)?;
@@ -212,15 +212,15 @@ fn leaving(
 }
 
 /// The member's epoch is its generation.
-fn epoch_of(group: &ConsumerGroup, id: &MemberId) -> i32 {
+fn member_generation(group: &ConsumerGroup, id: &MemberId) -> i32 {
     group.members.get(id).map_or(0, |member| member.current.epoch)
 }
 
-fn joined(member_id: &MemberId, generation_id: i32, protocol: &std::sync::Arc<str>) -> JoinResult {
+fn join_result(member_id: &MemberId, generation_id: i32, protocol: &std::sync::Arc<str>) -> JoinResult {
     JoinResult {
         member_id: member_id.clone(),
         generation_id,
-        protocol_type: Some(CONSUMER.into()),
+        protocol_type: Some(CONSUMER_PROTOCOL_TYPE.into()),
         protocol_name: Some(protocol.clone()),
         leader: MemberId::default(),
         skip_assignment: false,
@@ -229,35 +229,35 @@ fn joined(member_id: &MemberId, generation_id: i32, protocol: &std::sync::Arc<st
 }
 
 /// Whether it speaks the consumer protocol, with an assignor that all classic members have.
-fn supports(group: &ConsumerGroup, ask: &JoinParams) -> bool {
+fn supports_protocols(group: &ConsumerGroup, ask: &JoinParams) -> bool {
     let classic = || group.members.values().filter_map(|member| member.subscription.classic.as_ref());
     let all_have = |name| classic().all(|side| side.protocols.iter().any(|p| p.name == name));
-    *ask.protocol_type == *CONSUMER
+    *ask.protocol_type == *CONSUMER_PROTOCOL_TYPE
         && ask.protocols.iter().any(|protocol| all_have(protocol.name.clone()))
 }
 
-fn enter(work: &mut Work, ask: &JoinParams, id: &MemberId) -> Result<ConsumerMember, GroupError> {
+fn get_or_create_member(work: &mut GroupDraft, ask: &JoinParams, id: &MemberId) -> Result<ConsumerMember, GroupError> {
     let known = work.group.members.get(id).cloned().unwrap_or_default();
     let Some(instance) = &ask.group_instance_id else { return Ok(known) };
     let found = work.group.static_member(instance).map(|(id, member)| (id.clone(), member.clone()));
     match found {
         None if ask.member_id.is_empty() => Ok(known),
         None => Err(ConsumerGroupError::UnknownInstance(instance.clone()).into()),
-        Some((owner, member)) if ask.member_id.is_empty() => Ok(replace(work, &owner, &member, id)),
+        Some((owner, member)) if ask.member_id.is_empty() => Ok(replace_static_member(work, &owner, &member, id)),
         Some((owner, member)) => {
-            check_instance(id, instance, &owner)?;
+            validate_instance_owner(id, instance, &owner)?;
             Ok(member)
         }
     }
 }
 
-fn told(
-    before: &Subscription,
+fn merge_subscription(
+    before: &MemberSubscription,
     ask: JoinParams,
     wanted: ConsumerProtocolSubscription,
-) -> Subscription {
+) -> MemberSubscription {
     let rack_id = wanted.rack_id.filter(|rack| !rack.is_empty());
-    Subscription {
+    MemberSubscription {
         instance_id: ask.group_instance_id.or_else(|| before.instance_id.clone()),
         rack_id: rack_id.or_else(|| before.rack_id.clone()),
         client_id: ask.client_id,
@@ -269,7 +269,7 @@ fn told(
             timeout_ms => timeout_ms,
         },
         assignor: before.assignor.clone(),
-        classic: Some(ClassicSide {
+        classic: Some(ClassicMemberSettings {
             session_timeout_ms: ask.session_timeout_ms,
             protocols: ask.protocols,
         }),
@@ -277,18 +277,18 @@ fn told(
 }
 
 /// A member that speaks the classic protocol, in the generation that it says.
-fn classic_member<'g>(
+fn validate_classic_member<'g>(
     group: &'g ConsumerGroup,
     group_id: &GroupId,
     id: &MemberId,
     instance: Option<&InstanceId>,
     generation_id: i32,
-) -> Result<(&'g ConsumerMember, &'g ClassicSide), GroupError> {
+) -> Result<(&'g ConsumerMember, &'g ClassicMemberSettings), GroupError> {
     let member = match instance {
-        None => group.members.get(id).ok_or_else(|| unknown(id, group_id))?,
+        None => group.members.get(id).ok_or_else(|| unknown_member_error(id, group_id))?,
         Some(instance) => {
             let found = group.static_member(instance).ok_or(GroupClientError::UnknownMember)?;
-            check_instance(id, instance, found.0)?;
+            validate_instance_owner(id, instance, found.0)?;
             found.1
         }
     };
@@ -301,8 +301,8 @@ fn classic_member<'g>(
 }
 
 /// Whether something that the member is to have is still with somebody else.
-fn waits_for_others(group: &ConsumerGroup, id: &MemberId, member: &ConsumerMember) -> bool {
-    let target = group.target_of(id);
+fn has_unreleased_partitions(group: &ConsumerGroup, id: &MemberId, member: &ConsumerMember) -> bool {
+    let target = group.target_assignment(id);
     target.iter().any(|(topic, partitions)| {
         let assigned = member.current.assigned.get(topic);
         let is_missing = |p: &&i32| assigned.is_none_or(|assigned| !assigned.contains_key(p));
@@ -311,7 +311,7 @@ fn waits_for_others(group: &ConsumerGroup, id: &MemberId, member: &ConsumerMembe
 }
 
 /// Partitions of topics that are there.
-pub fn by_id(topics: &[TopicPartition], image: &Image) -> Assignment {
+pub fn resolve_topic_ids(topics: &[TopicPartition], image: &Image) -> Assignment {
     let topics = topics.iter().filter_map(|topic| {
         let partitions = topic.partitions.iter().copied().collect();
         Some((image.topics().id(&topic.topic)?, partitions))
@@ -323,7 +323,7 @@ pub fn by_id(topics: &[TopicPartition], image: &Image) -> Assignment {
 ///
 /// # Errors
 /// [`ClientFault::InconsistentProtocol`]: the metadata is not a consumer's.
-pub fn to_bytes(
+pub fn encode_assignment(
     assignment: &Assignment,
     metadata: &[u8],
     image: &Image,

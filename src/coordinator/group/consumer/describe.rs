@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::change::partitions_of;
-use super::heartbeat::find;
+use super::change::without_epochs;
+use super::heartbeat::find_consumer_group;
 use super::state::{Assignment, ConsumerGroup, ConsumerMember};
 use crate::common::{TopicId, TopicName};
-use crate::coordinator::group::machine::{GroupAnswer, Turn};
+use crate::coordinator::group::machine::{GroupAnswer, GroupDecider};
 use crate::coordinator::group::types::{GroupId, MemberId};
 use crate::metadata::Image;
 
@@ -39,23 +39,23 @@ pub struct AssignedTopic {
     pub partitions: Vec<i32>,
 }
 
-impl Turn<'_> {
+impl GroupDecider<'_> {
     pub fn decide_describe_consumer(&mut self, id: &GroupId) {
-        let outcome = find(self.state, id).map(|group| self.describe_consumer(group));
-        self.answer(GroupAnswer::DescribeConsumer(outcome));
+        let outcome = find_consumer_group(self.state, id).map(|group| self.describe_consumer_group(group));
+        self.respond(GroupAnswer::DescribeConsumer(outcome));
     }
 
-    fn describe_consumer(&self, group: &ConsumerGroup) -> ConsumerGroupDescription {
+    fn describe_consumer_group(&self, group: &ConsumerGroup) -> ConsumerGroupDescription {
         let members = group.members.iter().map(|(id, member)| {
-            let mut assigned = partitions_of(&member.current.assigned);
-            for (topic, partitions) in partitions_of(&member.current.revoking) {
+            let mut assigned = without_epochs(&member.current.assigned);
+            for (topic, partitions) in without_epochs(&member.current.revoking) {
                 assigned.entry(topic).or_default().extend(partitions);
             }
             ConsumerMemberDescription {
                 id: id.clone(),
                 member: member.clone(),
-                assigned: named(&assigned, &self.image),
-                target: named(&group.target_of(id), &self.image),
+                assigned: with_topic_names(&assigned, &self.image),
+                target: with_topic_names(&group.target_assignment(id), &self.image),
             }
         });
         ConsumerGroupDescription {
@@ -68,7 +68,7 @@ impl Turn<'_> {
     }
 }
 
-fn named(assignment: &Assignment, image: &Image) -> Vec<AssignedTopic> {
+fn with_topic_names(assignment: &Assignment, image: &Image) -> Vec<AssignedTopic> {
     let topics = assignment.iter().filter_map(|(id, partitions)| {
         let topic = image.topics().by_id(*id)?;
         let partitions = partitions.iter().copied().collect();

@@ -2,45 +2,45 @@
 
 use std::sync::Arc;
 
-use super::change::{ConsumerChange, partitions_of};
-use super::fence::check_instance;
-use super::state::{Assignment, ConsumerGroup, ConsumerMember, Current, MemberState, Subscription};
-use super::step::Work;
+use super::change::{ConsumerChange, without_epochs};
+use super::fence::validate_instance_owner;
+use super::state::{Assignment, ConsumerGroup, ConsumerMember, CurrentAssignment, MemberState, MemberSubscription};
+use super::step::GroupDraft;
 use super::types::{
-    ConsumerGroupError, ConsumerHeartbeatParams, ConsumerHeartbeatResult, JOINS, LEAVES, LEAVES_FOR_A_WHILE,
+    ConsumerGroupError, ConsumerHeartbeatParams, ConsumerHeartbeatResult, JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH,
 };
 use super::{assignor::Assignor, regex};
 use crate::common::format_uuid;
 use crate::config::GroupSettings;
 use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::events::Reason;
-use crate::coordinator::group::machine::{GroupAnswer, GroupConfig, GroupEffect, LiveGroups, Turn};
-use crate::coordinator::group::state::Groups;
-use crate::coordinator::group::timers::Timer;
+use crate::coordinator::group::events::RebalanceReason;
+use crate::coordinator::group::machine::{GroupAnswer, GroupConfig, GroupEffect, ClassicGroups, GroupDecider};
+use crate::coordinator::group::state::GroupMachine;
+use crate::coordinator::group::timers::GroupTimer;
 use crate::coordinator::group::types::{GroupId, ClassicGroupState, InstanceId, MemberId};
 use crate::env::Random;
 use crate::metadata::ConfigResource;
 
 /// Regular expressions of a group are looked up again at most this often.
-const REFRESH_MS: i64 = 10_000;
+const REGEX_REFRESH_MIN_INTERVAL_MS: i64 = 10_000;
 
 /// What a heartbeat changed of what its group is subscribed to.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Changed {
-    pub subscription: bool,
+pub struct SubscriptionUpdate {
+    pub topics_changed: bool,
     /// The group needs a new target for it.
-    pub bumps: bool,
+    pub needs_epoch_bump: bool,
 }
 
 /// What is wrong with the request itself, whatever the group says.
 ///
 /// # Errors
 /// [`ConsumerFault::InvalidRequest`], [`ConsumerFault::UnsupportedAssignor`].
-pub fn check(ask: &ConsumerHeartbeatParams, config: &GroupConfig) -> Result<(), ConsumerGroupError> {
+pub fn validate_heartbeat(ask: &ConsumerHeartbeatParams, config: &GroupConfig) -> Result<(), ConsumerGroupError> {
     let is_blank = |text: &str| text.trim().is_empty();
     let is_blank_option = |text: &Option<Arc<str>>| text.as_deref().is_some_and(is_blank);
     let invalid = |why| Err(ConsumerGroupError::InvalidRequest(why));
-    let needs_id = ask.requires_member_id || ask.member_epoch > JOINS || ask.member_epoch == LEAVES;
+    let needs_id = ask.requires_member_id || ask.member_epoch > JOIN_EPOCH || ask.member_epoch == LEAVE_EPOCH;
     if needs_id && is_blank(&ask.member_id) {
         return invalid("MemberId can't be empty.");
     }
@@ -54,25 +54,25 @@ pub fn check(ask: &ConsumerHeartbeatParams, config: &GroupConfig) -> Result<(), 
         return invalid("RackId can't be empty.");
     }
     match ask.member_epoch {
-        JOINS if ask.rebalance_timeout_ms == -1 => {
+        JOIN_EPOCH if ask.rebalance_timeout_ms == -1 => {
             return invalid("RebalanceTimeoutMs must be provided in first request.");
         }
-        JOINS if ask.owned.as_ref().is_none_or(|owned| !owned.is_empty()) => {
+        JOIN_EPOCH if ask.owned.as_ref().is_none_or(|owned| !owned.is_empty()) => {
             return invalid("TopicPartitions must be empty when (re-)joining.");
         }
-        JOINS if ask.topics.is_none() && ask.regex.is_none() => {
+        JOIN_EPOCH if ask.topics.is_none() && ask.regex.is_none() => {
             return invalid(
                 "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.",
             );
         }
-        LEAVES_FOR_A_WHILE if ask.instance_id.is_none() => {
+        STATIC_LEAVE_EPOCH if ask.instance_id.is_none() => {
             return invalid("InstanceId can't be null.");
         }
-        epoch if epoch < LEAVES_FOR_A_WHILE => return invalid("MemberEpoch is invalid."),
+        epoch if epoch < STATIC_LEAVE_EPOCH => return invalid("MemberEpoch is invalid."),
         _ => {}
     }
     let Some(sent) = &ask.assignor else { return Ok(()) };
-    let known = config.consumer_assignors.iter().map(|name| match Assignor::named(name) {
+    let known = config.consumer_assignors.iter().map(|name| match Assignor::from_name(name) {
         Some(assignor) => assignor.name(),
         None => name,
     });
@@ -84,64 +84,64 @@ pub fn check(ask: &ConsumerHeartbeatParams, config: &GroupConfig) -> Result<(), 
     Err(ConsumerGroupError::UnsupportedAssignor { sent: sent.clone(), supported })
 }
 
-impl Turn<'_> {
-    pub fn decide_consumer_heartbeat(&mut self, groups: &mut LiveGroups, ask: &ConsumerHeartbeatParams) {
+impl GroupDecider<'_> {
+    pub fn decide_consumer_heartbeat(&mut self, groups: &mut ClassicGroups, ask: &ConsumerHeartbeatParams) {
         let outcome = match ask.member_epoch {
-            LEAVES | LEAVES_FOR_A_WHILE => self.leave_consumer(groups, ask),
-            _ => self.beat(groups, ask),
+            LEAVE_EPOCH | STATIC_LEAVE_EPOCH => self.handle_leave_heartbeat(groups, ask),
+            _ => self.handle_heartbeat(groups, ask),
         };
-        self.answer(GroupAnswer::ConsumerHeartbeat(outcome));
+        self.respond(GroupAnswer::ConsumerHeartbeat(outcome));
     }
 
     /// The group's own settings, or the broker's.
-    pub fn settings(&self, id: &GroupId) -> GroupSettings {
+    pub fn group_settings(&self, id: &GroupId) -> GroupSettings {
         let own = self.image.configs(&ConfigResource::group(id.clone()));
         GroupSettings::resolve(own.map(|own| &**own), &self.config)
     }
 
-    fn beat(
+    fn handle_heartbeat(
         &mut self,
-        groups: &mut LiveGroups,
+        groups: &mut ClassicGroups,
         ask: &ConsumerHeartbeatParams,
     ) -> Result<ConsumerHeartbeatResult, GroupError> {
-        let mut work = self.open(groups, &ask.group_id, ask.member_epoch == JOINS)?;
-        self.check_room(&work.group, &ask.member_id, ask.instance_id.as_ref())?;
+        let mut work = self.open_draft(groups, &ask.group_id, ask.member_epoch == JOIN_EPOCH)?;
+        self.check_capacity(&work.group, &ask.member_id, ask.instance_id.as_ref())?;
         let member_id = match ask.member_id.is_empty() {
             true => format_uuid(Random::seeded(self.cx.seed).uuid()).into(),
             false => ask.member_id.clone(),
         };
-        let cause = work.cause_by(&member_id);
-        let before = enter(&mut work, ask, &member_id)?;
-        let about = told(&before.subscription, ask);
-        let changed = self.subscribe(&mut work, &member_id, &before.subscription, about)?;
-        self.renew_epoch(&mut work, changed.bumps.then_some(cause));
-        self.renew_target(&mut work)?;
-        self.reconcile(&mut work, &member_id, changed.subscription, ask.owned.as_ref())?;
-        self.finish(groups, &mut work)?;
-        let settings = self.settings(&work.id);
-        self.arm_member(Timer::Session, &work.id, &member_id, settings.session_timeout_ms);
+        let cause = work.rebalance_cause(&member_id);
+        let before = get_or_create_member(&mut work, ask, &member_id)?;
+        let about = merge_subscription(&before.subscription, ask);
+        let changed = self.update_subscription(&mut work, &member_id, &before.subscription, about)?;
+        self.update_group_epoch(&mut work, changed.needs_epoch_bump.then_some(cause));
+        self.update_target_assignment(&mut work)?;
+        self.reconcile_member(&mut work, &member_id, changed.topics_changed, ask.owned.as_ref())?;
+        self.write_draft(groups, &mut work)?;
+        let settings = self.group_settings(&work.id);
+        self.arm_member_timer(GroupTimer::Session, &work.id, &member_id, settings.session_timeout_ms);
         let member = work.group.members.get(&member_id).cloned().unwrap_or_default();
-        self.watch_revocation(&work.id, &member_id, &before.current, &member);
+        self.update_revocation_timer(&work.id, &member_id, &before.current, &member);
         let is_full = ask.rebalance_timeout_ms != -1
             && (ask.topics.is_some() || ask.regex.is_some())
             && ask.owned.is_some();
-        let is_told = ask.member_epoch == JOINS
+        let is_told = ask.member_epoch == JOIN_EPOCH
             || is_full
             || before.current.assigned != member.current.assigned;
         Ok(ConsumerHeartbeatResult {
             member_id,
             member_epoch: member.current.epoch,
             heartbeat_interval_ms: settings.heartbeat_interval_ms,
-            assignment: is_told.then(|| partitions_of(&member.current.assigned)),
+            assignment: is_told.then(|| without_epochs(&member.current.assigned)),
         })
     }
 
     /// The time to give partitions back runs while a member is to do so.
-    pub fn watch_revocation(
+    pub fn update_revocation_timer(
         &mut self,
         group_id: &GroupId,
         member_id: &MemberId,
-        before: &Current,
+        before: &CurrentAssignment,
         member: &ConsumerMember,
     ) {
         if *before == *member.current || member.subscription.classic.is_some() {
@@ -149,40 +149,40 @@ impl Turn<'_> {
         }
         if member.current.state == MemberState::Unrevoked {
             let timeout_ms = member.subscription.rebalance_timeout_ms;
-            self.arm_member(Timer::Revoke, group_id, member_id, timeout_ms);
+            self.arm_member_timer(GroupTimer::Revocation, group_id, member_id, timeout_ms);
         } else {
-            self.timers.cancel(&Timer::Revoke(group_id.clone(), member_id.clone()));
+            self.timers.cancel(&GroupTimer::Revocation(group_id.clone(), member_id.clone()));
         }
     }
 
     /// The group to work on: one that is there, or a new one for a member that joins. An empty
     /// classic group makes room, one with members is converted.
-    fn open(
+    fn open_draft(
         &mut self,
-        groups: &mut LiveGroups,
+        groups: &mut ClassicGroups,
         id: &GroupId,
         joins: bool,
-    ) -> Result<Work, GroupError> {
-        if let Some(group) = self.state.consumer(id) {
-            return Ok(Work::on(id, group));
+    ) -> Result<GroupDraft, GroupError> {
+        if let Some(group) = self.state.consumer_group(id) {
+            return Ok(GroupDraft::new(id, group));
         }
         if !self.state.has_group(id) {
             return match joins {
-                true => Ok(Work::on(id, &ConsumerGroup::default())),
-                false => Err(not_found(format!("Consumer group {id} not found."))),
+                true => Ok(GroupDraft::new(id, &ConsumerGroup::default())),
+                false => Err(not_found_error(format!("Consumer group {id} not found."))),
             };
         }
-        if !joins || self.state.other(id).is_some() {
-            return Err(not_found(format!("Group {id} is not a consumer group.")));
+        if !joins || self.state.unsupported_group(id).is_some() {
+            return Err(not_found_error(format!("Group {id} is not a consumer group.")));
         }
         match groups.get(id).is_some_and(|group| group.state != ClassicGroupState::Empty) {
-            true => self.upgrade(groups, id),
-            false => Ok(Work::instead_of_classic(id)),
+            true => self.upgrade_to_consumer_group(groups, id),
+            false => Ok(GroupDraft::replacing_classic(id)),
         }
     }
 
     /// `group.consumer.max.size` holds for those that are not members yet.
-    pub fn check_room(
+    pub fn check_capacity(
         &self,
         group: &ConsumerGroup,
         member_id: &MemberId,
@@ -198,13 +198,13 @@ impl Turn<'_> {
     }
 
     /// Takes in what a member now says of itself.
-    pub fn subscribe(
+    pub fn update_subscription(
         &mut self,
-        work: &mut Work,
+        work: &mut GroupDraft,
         id: &MemberId,
-        before: &Subscription,
-        about: Subscription,
-    ) -> Result<Changed, GroupError> {
+        before: &MemberSubscription,
+        about: MemberSubscription,
+    ) -> Result<SubscriptionUpdate, GroupError> {
         let names_changed = before.topics != about.topics;
         let (old, new) = (before.regex.clone(), about.regex.clone());
         let mut assignor_changed = false;
@@ -213,31 +213,31 @@ impl Turn<'_> {
             work.push(ConsumerChange::Member(id.clone(), Some(Arc::new(about))));
             assignor_changed = assignor != self.assignor_name(&work.group);
         }
-        let is_resolved = self.follow_regexes(work, &old, &new)?;
-        Ok(Changed {
-            subscription: names_changed || old != new,
-            bumps: names_changed || is_resolved || assignor_changed,
+        let is_resolved = self.update_regexes(work, &old, &new)?;
+        Ok(SubscriptionUpdate {
+            topics_changed: names_changed || old != new,
+            needs_epoch_bump: names_changed || is_resolved || assignor_changed,
         })
     }
 
     /// A member goes from one regular expression to another; either may be none. Asks for those
     /// of the group to be resolved where that is due. Returns whether the topics of the new one
     /// are known already.
-    fn follow_regexes(
+    fn update_regexes(
         &mut self,
-        work: &mut Work,
+        work: &mut GroupDraft,
         old: &Arc<str>,
         new: &Arc<str>,
     ) -> Result<bool, ConsumerGroupError> {
         let (mut is_resolved, mut is_due) = (false, false);
         if old != new {
-            if !old.is_empty() && work.group.subscribers(old) == 0 {
+            if !old.is_empty() && work.group.regex_subscriber_count(old) == 0 {
                 work.push(ConsumerChange::Regex(old.clone(), None));
             }
             if new.is_empty() {
                 is_resolved = true;
-            } else if work.group.subscribers(new) == 1 {
-                regex::check(new)?;
+            } else if work.group.regex_subscriber_count(new) == 1 {
+                regex::validate_regex(new)?;
                 is_due = true;
             } else {
                 is_resolved = work.group.regexes.contains_key(new);
@@ -247,18 +247,18 @@ impl Turn<'_> {
         if regexes.len() == 0 {
             return Ok(is_resolved);
         }
-        let watch = self.watches.entry(work.id.clone()).or_default();
+        let watch = self.topic_watches.entry(work.id.clone()).or_default();
         if watch.is_resolving {
             return Ok(is_resolved);
         }
         let last = work.group.regexes.values().next();
-        if last.is_some_and(|last| self.cx.now_ms <= last.timestamp_ms + REFRESH_MS) {
+        if last.is_some_and(|last| self.cx.now_ms <= last.timestamp_ms + REGEX_REFRESH_MIN_INTERVAL_MS) {
             return Ok(is_resolved);
         }
         let refresh_ms = i64::from(self.config.consumer_regex_refresh_interval_ms);
         is_due |= regexes.len() != work.group.regexes.len();
         is_due |= last.is_none_or(|last| {
-            last.version < self.topics_made_at || self.cx.now_ms > last.timestamp_ms + refresh_ms
+            last.version < self.last_topic_creation_offset || self.cx.now_ms > last.timestamp_ms + refresh_ms
         });
         if is_due {
             watch.is_resolving = true;
@@ -269,58 +269,58 @@ impl Turn<'_> {
     }
 
     /// Regular expressions of a group have been resolved aside.
-    pub fn decide_resolved(
+    pub fn store_resolved_regexes(
         &mut self,
-        groups: &mut LiveGroups,
+        groups: &mut ClassicGroups,
         id: &GroupId,
         resolved: Vec<(Arc<str>, Arc<super::ResolvedRegex>)>,
     ) {
-        self.watches.entry(id.clone()).or_default().is_resolving = false;
-        let Some(group) = self.state.consumer(id) else { return };
-        let mut work = Work::on(id, group);
+        self.topic_watches.entry(id.clone()).or_default().is_resolving = false;
+        let Some(group) = self.state.consumer_group(id) else { return };
+        let mut work = GroupDraft::new(id, group);
         let mut bump = false;
-        for (regex, resolved) in resolved.into_iter().filter(|(r, _)| group.subscribers(r) > 0) {
+        for (regex, resolved) in resolved.into_iter().filter(|(r, _)| group.regex_subscriber_count(r) > 0) {
             bump |= match group.regexes.get(&regex) {
                 Some(before) => before.topics != resolved.topics,
                 None => !resolved.topics.is_empty(),
             };
             work.push(ConsumerChange::Regex(regex, Some(resolved)));
         }
-        self.renew_epoch(&mut work, bump.then(|| Reason::Topics.into()));
+        self.update_group_epoch(&mut work, bump.then(|| RebalanceReason::Topics.into()));
         // What fits no batch is asked for again with the next refresh.
-        let _ = self.finish(groups, &mut work);
+        let _ = self.write_draft(groups, &mut work);
     }
 }
 
-pub fn not_found(text: String) -> GroupError {
+pub fn not_found_error(text: String) -> GroupError {
     ConsumerGroupError::GroupNotFound(text).into()
 }
 
 /// # Errors
 /// [`ConsumerFault::GroupNotFound`]: there is no such group, or it is a classic one.
-pub fn find<'g>(groups: &'g Groups, id: &GroupId) -> Result<&'g ConsumerGroup, GroupError> {
-    match groups.consumer(id) {
+pub fn find_consumer_group<'g>(groups: &'g GroupMachine, id: &GroupId) -> Result<&'g ConsumerGroup, GroupError> {
+    match groups.consumer_group(id) {
         Some(group) => Ok(group),
         None if groups.has_group(id) => {
-            Err(not_found(format!("Group {id} is not a consumer group.")))
+            Err(not_found_error(format!("Group {id} is not a consumer group.")))
         }
-        None => Err(not_found(format!("Group {id} not found."))),
+        None => Err(not_found_error(format!("Group {id} not found."))),
     }
 }
 
 /// The member as the group knows it by now; of a new one nothing is known. A static member takes
 /// the place of the one that left under its instance id.
-fn enter(
-    work: &mut Work,
+fn get_or_create_member(
+    work: &mut GroupDraft,
     ask: &ConsumerHeartbeatParams,
     id: &MemberId,
 ) -> Result<ConsumerMember, ConsumerGroupError> {
-    let joins = ask.member_epoch == JOINS;
+    let joins = ask.member_epoch == JOIN_EPOCH;
     let Some(instance) = &ask.instance_id else {
         let Some(member) = work.group.members.get(id) else {
-            return joins.then(ConsumerMember::default).ok_or_else(|| unknown(id, &work.id));
+            return joins.then(ConsumerMember::default).ok_or_else(|| unknown_member_error(id, &work.id));
         };
-        check_epoch(&member.current, ask)?;
+        validate_member_epoch(&member.current, ask)?;
         return Ok(member.clone());
     };
     let known = work.group.static_member(instance).map(|(id, member)| (id.clone(), member.clone()));
@@ -331,41 +331,41 @@ fn enter(
         return Ok(work.group.members.get(id).cloned().unwrap_or_default());
     };
     if joins {
-        if member.subscription.classic.is_none() && member.current.epoch != LEAVES_FOR_A_WHILE {
+        if member.subscription.classic.is_none() && member.current.epoch != STATIC_LEAVE_EPOCH {
             let (member, instance) = (id.clone(), instance.clone());
             return Err(ConsumerGroupError::InstanceUnreleased { member, instance, owner });
         }
-        return Ok(replace(work, &owner, &member, id));
+        return Ok(replace_static_member(work, &owner, &member, id));
     }
-    check_instance(id, instance, &owner)?;
-    check_epoch(&member.current, ask)?;
+    validate_instance_owner(id, instance, &owner)?;
+    validate_member_epoch(&member.current, ask)?;
     Ok(member)
 }
 
 /// A static member goes on under a new id, with all that the old one had.
-pub fn replace(
-    work: &mut Work,
+pub fn replace_static_member(
+    work: &mut GroupDraft,
     old: &MemberId,
     member: &ConsumerMember,
     new: &MemberId,
 ) -> ConsumerMember {
-    let target = work.group.target_of(old);
+    let target = work.group.target_assignment(old);
     work.remove_member(old);
     let current =
-        Arc::new(Current { epoch: 0, previous_epoch: 0, ..Current::clone(&member.current) });
+        Arc::new(CurrentAssignment { epoch: 0, previous_epoch: 0, ..CurrentAssignment::clone(&member.current) });
     work.push(ConsumerChange::Member(new.clone(), Some(member.subscription.clone())));
     work.push(ConsumerChange::Target(new.clone(), Some(target)));
     work.push(ConsumerChange::Current(new.clone(), Some(current.clone())));
     ConsumerMember { subscription: member.subscription.clone(), current }
 }
 
-pub fn unknown(member: &MemberId, group: &GroupId) -> ConsumerGroupError {
+pub fn unknown_member_error(member: &MemberId, group: &GroupId) -> ConsumerGroupError {
     ConsumerGroupError::UnknownMember { member: member.clone(), group: group.clone() }
 }
 
 /// The epoch before the current one will do if the answer with the current one may have been
 /// lost: the member owns nothing that it was not given.
-fn check_epoch(current: &Current, ask: &ConsumerHeartbeatParams) -> Result<(), ConsumerGroupError> {
+fn validate_member_epoch(current: &CurrentAssignment, ask: &ConsumerHeartbeatParams) -> Result<(), ConsumerGroupError> {
     let sent = ask.member_epoch;
     let is_subset = |owned: &Assignment| {
         owned.iter().all(|(topic, partitions)| {
@@ -374,21 +374,21 @@ fn check_epoch(current: &Current, ask: &ConsumerHeartbeatParams) -> Result<(), C
         })
     };
     let is_retry = || sent == current.previous_epoch && ask.owned.as_ref().is_some_and(is_subset);
-    if sent == JOINS || sent == current.epoch || sent < current.epoch && is_retry() {
+    if sent == JOIN_EPOCH || sent == current.epoch || sent < current.epoch && is_retry() {
         return Ok(());
     }
     Err(ConsumerGroupError::Fenced { sent, current: current.epoch })
 }
 
 /// What the member has told by now.
-fn told(before: &Subscription, ask: &ConsumerHeartbeatParams) -> Subscription {
+fn merge_subscription(before: &MemberSubscription, ask: &ConsumerHeartbeatParams) -> MemberSubscription {
     let or_before =
         |new: &Option<Arc<str>>, before: &Option<Arc<str>>| new.clone().or_else(|| before.clone());
     let rebalance_timeout_ms = match ask.rebalance_timeout_ms {
         -1 => before.rebalance_timeout_ms,
         timeout => timeout,
     };
-    Subscription {
+    MemberSubscription {
         instance_id: or_before(&ask.instance_id, &before.instance_id),
         rack_id: or_before(&ask.rack_id, &before.rack_id),
         client_id: ask.client_id.clone(),

@@ -23,13 +23,13 @@ mod types;
 pub use change::ConsumerChange;
 pub use convert::tombstones;
 pub use describe::{ConsumerMemberDescription, ConsumerGroupDescription, AssignedTopic};
-pub use heartbeat::check;
-pub use regex::resolve;
+pub use heartbeat::validate_heartbeat;
+pub use regex::resolve_regexes;
 pub use state::{
-    Assignment, ClassicSide, ConsumerGroup, ConsumerMember, Current, GroupEpoch, MemberState,
-    Owned, ResolvedRegex, Subscription, TargetEpoch,
+    Assignment, ClassicMemberSettings, ConsumerGroup, ConsumerMember, CurrentAssignment, GroupEpoch, MemberState,
+    OwnedPartitions, ResolvedRegex, MemberSubscription, TargetEpoch,
 };
-pub use step::Watches;
+pub use step::TopicWatches;
 pub use types::{
-    ConsumerGroupError, ConsumerHeartbeatParams, ConsumerHeartbeatResult, JOINS, LEAVES, LEAVES_FOR_A_WHILE,
+    ConsumerGroupError, ConsumerHeartbeatParams, ConsumerHeartbeatResult, JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH,
 };

@@ -4,12 +4,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::state::{Assignment, Current, MemberState, Owned};
+use super::state::{Assignment, CurrentAssignment, MemberState, OwnedPartitions};
 use super::types::ConsumerGroupError;
 use crate::common::TopicId;
 
 /// What one step depends on beside the member.
-pub struct Step<'a> {
+pub struct Reconciler<'a> {
     pub target_epoch: i32,
     pub target: &'a Assignment,
     /// Topics that the member is subscribed to now, which the target may be older than.
@@ -21,34 +21,34 @@ pub struct Step<'a> {
     pub has_owner: &'a dyn Fn(TopicId, i32) -> bool,
 }
 
-impl Step<'_> {
+impl Reconciler<'_> {
     /// The member after the step; the same one if it cannot move.
     ///
     /// # Errors
     /// [`ConsumerFault::Fenced`]: a member in a state that is not known must start anew.
-    pub fn from(&self, member: &Current) -> Result<Current, ConsumerGroupError> {
+    pub fn reconcile(&self, member: &CurrentAssignment) -> Result<CurrentAssignment, ConsumerGroupError> {
         Ok(match member.state {
             MemberState::Stable if member.epoch != self.target_epoch => {
-                self.next(member, member.epoch)
+                self.move_towards_target(member, member.epoch)
             }
-            MemberState::Stable if self.subscription_changed => self.unsubscribed(member),
+            MemberState::Stable if self.subscription_changed => self.revoke_unsubscribed_topics(member),
             MemberState::Stable => member.clone(),
             MemberState::Unrevoked if self.still_owns(&member.revoking) => {
                 match self.subscription_changed {
-                    true => self.unsubscribed(member),
+                    true => self.revoke_unsubscribed_topics(member),
                     false => member.clone(),
                 }
             }
-            MemberState::Unrevoked | MemberState::Unreleased => self.next(member, member.epoch),
+            MemberState::Unrevoked | MemberState::Unreleased => self.move_towards_target(member, member.epoch),
             MemberState::Unknown if self.owned.is_none_or(|owned| !owned.is_empty()) => {
                 return Err(ConsumerGroupError::UnknownState);
             }
-            MemberState::Unknown => self.next(member, self.target_epoch),
+            MemberState::Unknown => self.move_towards_target(member, self.target_epoch),
         })
     }
 
     /// Whether the member has not said that it gave all of `revoking` back.
-    fn still_owns(&self, revoking: &Owned) -> bool {
+    fn still_owns(&self, revoking: &OwnedPartitions) -> bool {
         let Some(owned) = self.owned else { return true };
         owned.iter().any(|(topic, partitions)| {
             let revoking = revoking.get(topic);
@@ -58,12 +58,12 @@ impl Step<'_> {
 
     /// The member has changed its subscription: what it no longer wants it gives back, without
     /// waiting for the next target.
-    fn unsubscribed(&self, member: &Current) -> Current {
+    fn revoke_unsubscribed_topics(&self, member: &CurrentAssignment) -> CurrentAssignment {
         let is_kept = |topic: &TopicId| self.subscribed.contains(topic);
         if member.assigned.keys().all(is_kept) {
             return member.clone();
         }
-        let (mut assigned, mut revoking) = (Owned::new(), member.revoking.clone());
+        let (mut assigned, mut revoking) = (OwnedPartitions::new(), member.revoking.clone());
         for (topic, partitions) in &member.assigned {
             if is_kept(topic) {
                 assigned.insert(*topic, partitions.clone());
@@ -75,12 +75,12 @@ impl Step<'_> {
             true => (MemberState::Unrevoked, revoking),
             false => (member.state, member.revoking.clone()),
         };
-        Current { state, assigned, revoking, ..at(member, member.epoch) }
+        CurrentAssignment { state, assigned, revoking, ..empty_at_epoch(member, member.epoch) }
     }
 
-    fn next(&self, member: &Current, epoch: i32) -> Current {
+    fn move_towards_target(&self, member: &CurrentAssignment, epoch: i32) -> CurrentAssignment {
         let nothing = BTreeSet::new();
-        let (mut assigned, mut revoking) = (Owned::new(), Owned::new());
+        let (mut assigned, mut revoking) = (OwnedPartitions::new(), OwnedPartitions::new());
         for (topic, has) in &member.assigned {
             let wanted = self.target.get(topic).filter(|_| self.subscribed.contains(topic));
             let wanted = wanted.unwrap_or(&nothing);
@@ -90,11 +90,11 @@ impl Step<'_> {
             revoking.extend((!given_back.is_empty()).then_some((*topic, given_back)));
         }
         if !revoking.is_empty() && self.still_owns(&revoking) {
-            return Current {
+            return CurrentAssignment {
                 state: MemberState::Unrevoked,
                 assigned,
                 revoking,
-                ..at(member, epoch)
+                ..empty_at_epoch(member, epoch)
             };
         }
         let mut waits = false;
@@ -115,12 +115,12 @@ impl Step<'_> {
             }
         }
         let state = if waits { MemberState::Unreleased } else { MemberState::Stable };
-        Current { state, assigned, revoking: Owned::new(), ..at(member, self.target_epoch) }
+        CurrentAssignment { state, assigned, revoking: OwnedPartitions::new(), ..empty_at_epoch(member, self.target_epoch) }
     }
 }
 
 /// The member in `epoch`, without partitions.
-fn at(member: &Current, epoch: i32) -> Current {
-    let (assigned, revoking) = (Owned::new(), Owned::new());
-    Current { epoch, previous_epoch: member.epoch, state: member.state, assigned, revoking }
+fn empty_at_epoch(member: &CurrentAssignment, epoch: i32) -> CurrentAssignment {
+    let (assigned, revoking) = (OwnedPartitions::new(), OwnedPartitions::new());
+    CurrentAssignment { epoch, previous_epoch: member.epoch, state: member.state, assigned, revoking }
 }

@@ -12,13 +12,13 @@ use crate::metadata::Image;
 
 /// # Errors
 /// [`ConsumerFault::InvalidRegex`].
-pub fn check(regex: &str) -> Result<(), ConsumerGroupError> {
+pub fn validate_regex(regex: &str) -> Result<(), ConsumerGroupError> {
     let invalid = |why| ConsumerGroupError::InvalidRegex { regex: regex.to_owned(), why };
     compile(regex, Alphabet::Ascii).map(drop).map_err(invalid)
 }
 
 /// The topics that each of `regexes` stands for in `image`; none for one that is invalid.
-pub fn resolve(
+pub fn resolve_regexes(
     regexes: &[Arc<str>],
     image: &Image,
     now_ms: i64,
@@ -42,9 +42,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_is_told_in_kafka_s_words_what_is_wrong_with_its_expression() {
+    fn invalid_regex_is_rejected_with_the_kafka_message() {
         assert_eq!(
-            check("[").unwrap_err().to_string(),
+            validate_regex("[").unwrap_err().to_string(),
             "SubscribedTopicRegex `[` is not a valid regular expression: missing closing ]."
         );
     }

@@ -12,11 +12,11 @@ use crate::coordinator::group::types::{InstanceId, MemberId, JoinProtocol};
 /// Partitions by topic.
 pub type Assignment = BTreeMap<TopicId, BTreeSet<i32>>;
 /// Partitions by topic, each with the epoch since which a member has it.
-pub type Owned = BTreeMap<TopicId, BTreeMap<i32, i32>>;
+pub type OwnedPartitions = BTreeMap<TopicId, BTreeMap<i32, i32>>;
 
 /// What a member says of itself; an empty `regex` is none.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Subscription {
+pub struct MemberSubscription {
     pub instance_id: Option<InstanceId>,
     pub rack_id: Option<Arc<str>>,
     pub client_id: Arc<str>,
@@ -26,12 +26,12 @@ pub struct Subscription {
     pub rebalance_timeout_ms: i32,
     pub assignor: Option<Arc<str>>,
     /// Of a member that speaks the classic protocol.
-    pub classic: Option<ClassicSide>,
+    pub classic: Option<ClassicMemberSettings>,
 }
 
 /// What only a classic member has.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ClassicSide {
+pub struct ClassicMemberSettings {
     pub session_timeout_ms: i32,
     /// In order of preference.
     pub protocols: Vec<JoinProtocol>,
@@ -52,24 +52,24 @@ pub enum MemberState {
 
 /// What a member has.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Current {
+pub struct CurrentAssignment {
     /// -1: it has left; -2: a static member that will be back.
     pub epoch: i32,
     pub previous_epoch: i32,
     pub state: MemberState,
-    pub assigned: Owned,
+    pub assigned: OwnedPartitions,
     /// What it is to give back.
-    pub revoking: Owned,
+    pub revoking: OwnedPartitions,
 }
 
-impl Default for Current {
+impl Default for CurrentAssignment {
     fn default() -> Self {
-        let (assigned, revoking) = (Owned::new(), Owned::new());
+        let (assigned, revoking) = (OwnedPartitions::new(), OwnedPartitions::new());
         Self { epoch: 0, previous_epoch: -1, state: MemberState::Stable, assigned, revoking }
     }
 }
 
-impl Current {
+impl CurrentAssignment {
     pub fn is_reconciled_to(&self, target_epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == target_epoch
     }
@@ -78,8 +78,8 @@ impl Current {
 /// A member: the last of its two records.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ConsumerMember {
-    pub subscription: Arc<Subscription>,
-    pub current: Arc<Current>,
+    pub subscription: Arc<MemberSubscription>,
+    pub current: Arc<CurrentAssignment>,
 }
 
 /// Of a new group; 0 would tell a member to join.
@@ -118,11 +118,11 @@ pub struct ConsumerGroup {
     pub targets: OrdMap<MemberId, Arc<Assignment>>,
     pub regexes: OrdMap<Arc<str>, Arc<ResolvedRegex>>,
     /// Member ids of the static members; follows from `members`.
-    instances: OrdMap<InstanceId, MemberId>,
+    static_members: OrdMap<InstanceId, MemberId>,
     /// How many members subscribe by each regular expression; follows from `members`.
-    subscribers: OrdMap<Arc<str>, usize>,
+    regex_subscribers: OrdMap<Arc<str>, usize>,
     /// Epoch of the member that has a partition, or is to give it back; follows from `members`.
-    owners: OrdMap<(TopicId, i32), i32>,
+    partition_epochs: OrdMap<(TopicId, i32), i32>,
     /// A record of Kafka before 4.1 that is to go.
     pub has_partition_metadata: bool,
 }
@@ -136,9 +136,9 @@ impl Default for ConsumerGroup {
             members: OrdMap::new(),
             targets: OrdMap::new(),
             regexes: OrdMap::new(),
-            instances: OrdMap::new(),
-            subscribers: OrdMap::new(),
-            owners: OrdMap::new(),
+            static_members: OrdMap::new(),
+            regex_subscribers: OrdMap::new(),
+            partition_epochs: OrdMap::new(),
             has_partition_metadata: false,
         }
     }
@@ -150,8 +150,8 @@ impl ConsumerGroup {
         match change {
             ConsumerChange::Epoch(epoch) => self.epoch = epoch.unwrap_or(self.epoch),
             ConsumerChange::PartitionMetadata { exists } => self.has_partition_metadata = *exists,
-            ConsumerChange::Member(id, Some(about)) => self.set_about(id, about),
-            ConsumerChange::Member(id, None) => self.remove(id),
+            ConsumerChange::Member(id, Some(about)) => self.set_subscription(id, about),
+            ConsumerChange::Member(id, None) => self.remove_member(id),
             ConsumerChange::TargetEpoch(epoch) => self.target_epoch = epoch.unwrap_or_default(),
             ConsumerChange::Target(id, Some(target)) => {
                 self.targets.insert(id.clone(), target.clone());
@@ -160,10 +160,10 @@ impl ConsumerGroup {
                 self.targets.remove(id);
             }
             ConsumerChange::Current(id, current) => match current {
-                Some(current) => self.set_current(id, current.clone()),
+                Some(current) => self.set_current_assignment(id, current.clone()),
                 None if self.members.contains_key(id) => {
-                    let gone = Current { epoch: -1, previous_epoch: -1, ..Current::default() };
-                    self.set_current(id, Arc::new(gone));
+                    let gone = CurrentAssignment { epoch: -1, previous_epoch: -1, ..CurrentAssignment::default() };
+                    self.set_current_assignment(id, Arc::new(gone));
                 }
                 None => {}
             },
@@ -176,72 +176,72 @@ impl ConsumerGroup {
         }
     }
 
-    fn set_about(&mut self, id: &MemberId, about: &Arc<Subscription>) {
+    fn set_subscription(&mut self, id: &MemberId, about: &Arc<MemberSubscription>) {
         let member = self.members.entry(id.clone()).or_default();
         let before = std::mem::replace(&mut member.subscription, about.clone());
         if let Some(instance) = &before.instance_id {
-            self.instances.remove(instance);
+            self.static_members.remove(instance);
         }
         if let Some(instance) = &about.instance_id {
-            self.instances.insert(instance.clone(), id.clone());
+            self.static_members.insert(instance.clone(), id.clone());
         }
-        self.unsubscribe(&before.regex);
+        self.remove_regex_subscriber(&before.regex);
         if !about.regex.is_empty() {
-            *self.subscribers.entry(about.regex.clone()).or_default() += 1;
+            *self.regex_subscribers.entry(about.regex.clone()).or_default() += 1;
         }
     }
 
     /// One member less subscribes by `regex`.
-    fn unsubscribe(&mut self, regex: &Arc<str>) {
-        match self.subscribers.get_mut(regex) {
+    fn remove_regex_subscriber(&mut self, regex: &Arc<str>) {
+        match self.regex_subscribers.get_mut(regex) {
             Some(count) if *count > 1 => *count -= 1,
-            _ => drop(self.subscribers.remove(regex)),
+            _ => drop(self.regex_subscribers.remove(regex)),
         }
     }
 
-    fn set_current(&mut self, id: &MemberId, current: Arc<Current>) {
+    fn set_current_assignment(&mut self, id: &MemberId, current: Arc<CurrentAssignment>) {
         let member = self.members.entry(id.clone()).or_default();
         let before = std::mem::replace(&mut member.current, current.clone());
-        self.disown(&before);
+        self.release_partitions(&before);
         for (topic, partitions) in current.assigned.iter().chain(&current.revoking) {
             for partition in partitions.keys() {
-                self.owners.insert((*topic, *partition), current.epoch);
+                self.partition_epochs.insert((*topic, *partition), current.epoch);
             }
         }
     }
 
     /// Forgets what `member` has, unless somebody has got it meanwhile.
-    fn disown(&mut self, member: &Current) {
+    fn release_partitions(&mut self, member: &CurrentAssignment) {
         for (topic, partitions) in member.assigned.iter().chain(&member.revoking) {
             for partition in partitions.keys() {
                 let key = (*topic, *partition);
-                if self.owners.get(&key) == Some(&member.epoch) {
-                    self.owners.remove(&key);
+                if self.partition_epochs.get(&key) == Some(&member.epoch) {
+                    self.partition_epochs.remove(&key);
                 }
             }
         }
     }
 
-    fn remove(&mut self, id: &MemberId) {
+    fn remove_member(&mut self, id: &MemberId) {
         let Some(member) = self.members.remove(id) else { return };
-        self.disown(&member.current);
-        self.unsubscribe(&member.subscription.regex);
+        self.release_partitions(&member.current);
+        self.remove_regex_subscriber(&member.subscription.regex);
         // Who replaced it may carry its instance id by now.
         if let Some(instance) = &member.subscription.instance_id
-            && self.instances.get(instance) == Some(id)
+            && self.static_members.get(instance) == Some(id)
         {
-            self.instances.remove(instance);
+            self.static_members.remove(instance);
         }
     }
 
     pub fn static_member(&self, instance: &str) -> Option<(&MemberId, &ConsumerMember)> {
-        let id = self.instances.get(instance)?;
+        let id = self.static_members.get(instance)?;
         self.members.get_key_value(id)
     }
 
     /// Whether a member has the partition or is yet to give it back.
     pub fn has_owner(&self, topic: TopicId, partition: i32) -> bool {
-        self.owners.contains_key(&(topic, partition))
+        self.partition_epochs.contains_key(&(topic, partition))
     }
 
     /// Kafka's name of the group's state.
@@ -259,7 +259,7 @@ impl ConsumerGroup {
     }
 
     /// Topics of all members, those that their regular expressions stand for included.
-    pub fn subscribed(&self) -> BTreeSet<TopicName> {
+    pub fn subscribed_topics(&self) -> BTreeSet<TopicName> {
         let named = self.members.values().flat_map(|member| &member.subscription.topics);
         let matched = self.regexes.values().flat_map(|resolved| &resolved.topics);
         named.chain(matched).cloned().collect()
@@ -271,20 +271,20 @@ impl ConsumerGroup {
     }
 
     /// The topics of one member.
-    pub fn topics_of(&self, about: &Subscription) -> BTreeSet<TopicName> {
+    pub fn member_topics(&self, about: &MemberSubscription) -> BTreeSet<TopicName> {
         let resolved = self.regexes.get(&about.regex);
         let matched = resolved.into_iter().flat_map(|resolved| &resolved.topics);
         about.topics.iter().chain(matched).cloned().collect()
     }
 
     /// How many members subscribe by `regex`.
-    pub fn subscribers(&self, regex: &str) -> usize {
-        self.subscribers.get(regex).copied().unwrap_or(0)
+    pub fn regex_subscriber_count(&self, regex: &str) -> usize {
+        self.regex_subscribers.get(regex).copied().unwrap_or(0)
     }
 
     /// The regular expressions that members subscribe by.
     pub fn subscribed_regexes(&self) -> impl ExactSizeIterator<Item = &Arc<str>> {
-        self.subscribers.keys()
+        self.regex_subscribers.keys()
     }
 
     /// The assignor that most members ask for, if any asks for one.
@@ -297,12 +297,12 @@ impl ConsumerGroup {
     }
 
     /// What a member is to have.
-    pub fn target_of(&self, id: &MemberId) -> Arc<Assignment> {
+    pub fn target_assignment(&self, id: &MemberId) -> Arc<Assignment> {
         self.targets.get(id).cloned().unwrap_or_default()
     }
 
     /// How many members speak the classic protocol.
-    pub fn classic_members(&self) -> usize {
+    pub fn classic_member_count(&self) -> usize {
         self.members.values().filter(|member| member.subscription.classic.is_some()).count()
     }
 }

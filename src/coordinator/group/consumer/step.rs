@@ -5,56 +5,56 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::change::ConsumerChange;
-use super::state::{Assignment, ConsumerGroup, GroupEpoch, Subscription, TargetEpoch};
+use super::state::{Assignment, ConsumerGroup, GroupEpoch, MemberSubscription, TargetEpoch};
 use super::types::ConsumerGroupError;
 use super::{assignor, hash, reconcile};
 use crate::common::{Offset, TopicId};
 use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::events::{Cause, Reason, Rebalance};
-use crate::coordinator::group::machine::{GroupEffect, LiveGroups, Turn};
+use crate::coordinator::group::events::{RebalanceCause, RebalanceReason, RebalanceStart};
+use crate::coordinator::group::machine::{GroupEffect, ClassicGroups, GroupDecider};
 use crate::coordinator::group::record::GroupRecord;
-use crate::coordinator::group::timers::Timer;
+use crate::coordinator::group::timers::GroupTimer;
 use crate::coordinator::group::types::{CONSUMER_TYPE, GroupId, MemberId};
 
 /// What a coordinator remembers of a consumer group beside its records.
 #[derive(Debug, Default)]
-pub struct Watch {
+pub struct TopicWatch {
     /// End offset of the image that the group's topics were last compared with.
-    pub checked: Option<Offset>,
+    pub checked_image_offset: Option<Offset>,
     /// Its regular expressions are being resolved.
     pub is_resolving: bool,
 }
 
-pub type Watches = BTreeMap<GroupId, Watch>;
+pub type TopicWatches = BTreeMap<GroupId, TopicWatch>;
 
 /// The copy of the group with the records that made it.
-pub struct Work {
+pub struct GroupDraft {
     pub id: GroupId,
     pub group: ConsumerGroup,
     records: Vec<GroupRecord>,
-    checked: Option<Offset>,
+    checked_image_offset: Option<Offset>,
     /// Told only if the records are written.
     pub effects: Vec<GroupEffect>,
     /// The group was a classic one until now.
     pub was_classic: bool,
 }
 
-impl Work {
-    pub fn on(id: &GroupId, group: &ConsumerGroup) -> Self {
+impl GroupDraft {
+    pub fn new(id: &GroupId, group: &ConsumerGroup) -> Self {
         let (id, group) = (id.clone(), group.clone());
         Self {
             id,
             group,
             records: Vec::new(),
-            checked: None,
+            checked_image_offset: None,
             effects: Vec::new(),
             was_classic: false,
         }
     }
 
     /// A group that takes the place of a classic one.
-    pub fn instead_of_classic(id: &GroupId) -> Self {
-        let mut work = Self::on(id, &ConsumerGroup::default());
+    pub fn replacing_classic(id: &GroupId) -> Self {
+        let mut work = Self::new(id, &ConsumerGroup::default());
         work.records.push(GroupRecord::group_tombstone(id.clone()));
         work.was_classic = true;
         work
@@ -66,20 +66,20 @@ impl Work {
     }
 
     /// Begins a rebalance.
-    pub fn raise_epoch(&mut self, metadata_hash: i64, cause: Cause) {
+    pub fn bump_epoch(&mut self, metadata_hash: i64, cause: RebalanceCause) {
         let (group_id, epoch) = (self.id.clone(), self.group.epoch.epoch + 1);
         self.push(ConsumerChange::Epoch(Some(GroupEpoch { epoch, metadata_hash })));
-        let rebalance = Rebalance { group_id, protocol: CONSUMER_TYPE, epoch, cause };
-        self.effects.push(GroupEffect::Rebalance(rebalance));
+        let rebalance = RebalanceStart { group_id, protocol: CONSUMER_TYPE, epoch, cause };
+        self.effects.push(GroupEffect::RebalanceStarted(rebalance));
     }
 
     /// The cause of the rebalance, should what this member is about to say begin one.
-    pub fn cause_by(&self, id: &MemberId) -> Cause {
-        if self.group.members.contains_key(id) { Reason::Subscription } else { Reason::Join }.of(id)
+    pub fn rebalance_cause(&self, id: &MemberId) -> RebalanceCause {
+        if self.group.members.contains_key(id) { RebalanceReason::Subscription } else { RebalanceReason::Join }.caused_by(id)
     }
 
     /// A record that is not of the consumer group.
-    pub fn push_other(&mut self, record: GroupRecord) {
+    pub fn push_classic_record(&mut self, record: GroupRecord) {
         self.records.push(record);
     }
 
@@ -90,59 +90,59 @@ impl Work {
     }
 }
 
-impl Turn<'_> {
+impl GroupDecider<'_> {
     /// Puts the records into the decision.
     ///
     /// # Errors
     /// [`GroupError::TooLarge`]: nothing has changed.
-    pub fn finish(&mut self, groups: &mut LiveGroups, work: &mut Work) -> Result<(), GroupError> {
-        self.write(std::mem::take(&mut work.records))?;
+    pub fn write_draft(&mut self, groups: &mut ClassicGroups, work: &mut GroupDraft) -> Result<(), GroupError> {
+        self.try_add_records(std::mem::take(&mut work.records))?;
         self.decision.effects.append(&mut work.effects);
         if work.was_classic {
-            self.forget(groups, &work.id);
+            self.unload_classic_group(groups, &work.id);
             for (id, member) in &work.group.members {
                 let Some(classic) = &member.subscription.classic else { continue };
-                self.arm_member(Timer::Session, &work.id, id, classic.session_timeout_ms);
+                self.arm_member_timer(GroupTimer::Session, &work.id, id, classic.session_timeout_ms);
             }
         }
-        if let Some(checked) = work.checked {
-            self.watches.entry(work.id.clone()).or_default().checked = Some(checked);
+        if let Some(checked) = work.checked_image_offset {
+            self.topic_watches.entry(work.id.clone()).or_default().checked_image_offset = Some(checked);
         }
         Ok(())
     }
 
     /// Compares the group with the image where that is due; the group's epoch goes up if its
     /// topics have changed, or for the `cause` that is given.
-    pub fn renew_epoch(&mut self, work: &mut Work, cause: Option<Cause>) {
-        let checked = self.watches.get(&work.id).and_then(|watch| watch.checked);
+    pub fn update_group_epoch(&mut self, work: &mut GroupDraft, cause: Option<RebalanceCause>) {
+        let checked = self.topic_watches.get(&work.id).and_then(|watch| watch.checked_image_offset);
         if cause.is_none() && checked == Some(self.image.end_offset) {
             return;
         }
-        let metadata_hash = hash::of_topics(&work.group.subscribed(), &self.image);
+        let metadata_hash = hash::hash_topics(&work.group.subscribed_topics(), &self.image);
         if cause.is_some() || metadata_hash != work.group.epoch.metadata_hash {
-            work.raise_epoch(metadata_hash, cause.unwrap_or(Reason::Topics.into()));
-            work.effects.push(GroupEffect::ConsumerRebalance);
+            work.bump_epoch(metadata_hash, cause.unwrap_or(RebalanceReason::Topics.into()));
+            work.effects.push(GroupEffect::ConsumerEpochBumped);
         }
         if work.group.has_partition_metadata {
             work.push(ConsumerChange::PartitionMetadata { exists: false });
         }
-        work.checked = Some(self.image.end_offset);
+        work.checked_image_offset = Some(self.image.end_offset);
     }
 
     /// A new target for the group's epoch, unless the last one is too fresh: a rebalance that many
     /// members join costs one assignment per interval (KIP-1263).
-    pub fn renew_target(&mut self, work: &mut Work) -> Result<(), GroupError> {
+    pub fn update_target_assignment(&mut self, work: &mut GroupDraft) -> Result<(), GroupError> {
         let (epoch, last) = (work.group.epoch.epoch, work.group.target_epoch);
         if last.epoch >= epoch {
             return Ok(());
         }
-        let interval_ms = i64::from(self.settings(&work.id).assignment_interval_ms);
+        let interval_ms = i64::from(self.group_settings(&work.id).assignment_interval_ms);
         let next_ms = last.timestamp_ms.saturating_add(interval_ms);
         if last.timestamp_ms != 0 && self.cx.now_ms < next_ms {
             return Ok(());
         }
-        let assignor = self.assignor_of(&work.group)?;
-        let spec = self.assignor_view(&work.group);
+        let assignor = self.select_assignor(&work.group)?;
+        let spec = self.group_spec(&work.group);
         for (member, target) in spec.members.iter().zip(assignor.assign(&spec)) {
             if work.group.targets.get(&member.id).is_none_or(|before| **before != target) {
                 work.push(ConsumerChange::Target(member.id.clone(), Some(Arc::new(target))));
@@ -154,9 +154,9 @@ impl Turn<'_> {
     }
 
     /// The assignor that most members want, else the broker's first.
-    fn assignor_of(&self, group: &ConsumerGroup) -> Result<assignor::Assignor, ConsumerGroupError> {
+    fn select_assignor(&self, group: &ConsumerGroup) -> Result<assignor::Assignor, ConsumerGroupError> {
         let name = self.assignor_name(group);
-        assignor::Assignor::named(&name)
+        assignor::Assignor::from_name(&name)
             .ok_or_else(|| ConsumerGroupError::Assignor(format!("there is no assignor {name}")))
     }
 
@@ -164,30 +164,30 @@ impl Turn<'_> {
     pub fn assignor_name(&self, group: &ConsumerGroup) -> Arc<str> {
         let first = || self.config.consumer_assignors.first().map(|name| Arc::from(&**name));
         let name = group.preferred_assignor().cloned().or_else(first).unwrap_or_default();
-        assignor::Assignor::named(&name).map_or(name, |assignor| assignor.name().into())
+        assignor::Assignor::from_name(&name).map_or(name, |assignor| assignor.name().into())
     }
 
-    fn assignor_view(&self, group: &ConsumerGroup) -> assignor::Group {
+    fn group_spec(&self, group: &ConsumerGroup) -> assignor::GroupSpec {
         let mut partitions = BTreeMap::new();
         let members = group.members.iter().map(|(id, member)| {
-            let topics = self.topic_ids(group, &member.subscription);
+            let topics = self.subscribed_topic_ids(group, &member.subscription);
             for topic in topics.iter().filter_map(|id| self.image.topics().by_id(*id)) {
                 partitions.insert(topic.id, topic.partition_count());
             }
-            assignor::Member {
+            assignor::MemberSpec {
                 id: id.clone(),
                 instance_id: member.subscription.instance_id.clone(),
                 topics,
-                target: group.target_of(id),
+                target: group.target_assignment(id),
             }
         });
         let members = members.collect();
-        assignor::Group { members, partitions }
+        assignor::GroupSpec { members, partition_counts: partitions }
     }
 
     /// Topics of a member that are there.
-    fn topic_ids(&self, group: &ConsumerGroup, about: &Subscription) -> BTreeSet<TopicId> {
-        let names = group.topics_of(about);
+    fn subscribed_topic_ids(&self, group: &ConsumerGroup, about: &MemberSubscription) -> BTreeSet<TopicId> {
+        let names = group.member_topics(about);
         names.iter().filter_map(|name| self.image.topics().id(name)).collect()
     }
 
@@ -195,9 +195,9 @@ impl Turn<'_> {
     ///
     /// # Errors
     /// [`ConsumerFault::UnknownState`].
-    pub fn reconcile(
+    pub fn reconcile_member(
         &mut self,
-        work: &mut Work,
+        work: &mut GroupDraft,
         id: &MemberId,
         subscription_changed: bool,
         owned: Option<&Assignment>,
@@ -207,15 +207,15 @@ impl Turn<'_> {
         if !subscription_changed && member.current.is_reconciled_to(target_epoch) {
             return Ok(());
         }
-        let step = reconcile::Step {
+        let step = reconcile::Reconciler {
             target_epoch,
-            target: &work.group.target_of(id),
-            subscribed: &self.topic_ids(&work.group, &member.subscription),
+            target: &work.group.target_assignment(id),
+            subscribed: &self.subscribed_topic_ids(&work.group, &member.subscription),
             subscription_changed,
             owned,
             has_owner: &|topic, partition| work.group.has_owner(topic, partition),
         };
-        let next = step.from(&member.current)?;
+        let next = step.reconcile(&member.current)?;
         if next != *member.current {
             work.push(ConsumerChange::Current(id.clone(), Some(Arc::new(next))));
         }

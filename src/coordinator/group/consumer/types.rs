@@ -5,12 +5,12 @@ use std::sync::Arc;
 use super::state::Assignment;
 use crate::common::TopicName;
 use crate::coordinator::group::types::{GroupId, InstanceId, MemberId};
-use crate::coordinator::pattern::PatternFault;
+use crate::coordinator::pattern::PatternError;
 
 /// Member epochs that are no epochs.
-pub const JOINS: i32 = 0;
-pub const LEAVES: i32 = -1;
-pub const LEAVES_FOR_A_WHILE: i32 = -2;
+pub const JOIN_EPOCH: i32 = 0;
+pub const LEAVE_EPOCH: i32 = -1;
+pub const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// ConsumerGroupHeartbeat (key 68); `None` is "as before".
 #[derive(Debug, Clone)]
@@ -54,7 +54,7 @@ pub enum ConsumerGroupError {
     #[error("ServerAssignor {sent} is not supported. Supported assignors: {supported}.")]
     UnsupportedAssignor { sent: Arc<str>, supported: String },
     #[error("SubscribedTopicRegex `{regex}` is not a valid regular expression: {why}.")]
-    InvalidRegex { regex: String, why: PatternFault },
+    InvalidRegex { regex: String, why: PatternError },
     #[error("{0}")]
     GroupNotFound(String),
     #[error("Member {member} is not a member of group {group}.")]

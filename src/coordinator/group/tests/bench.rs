@@ -19,34 +19,34 @@ use crate::metadata::Image;
 pub const START_MS: i64 = 1_700_000_000_000;
 
 /// Asks, and remembers what was answered and written.
-pub struct Bench {
+pub struct GroupFixture {
     pub config: GroupConfig,
     pub image: Arc<Image>,
-    pub groups: Groups,
-    pub soft: Soft,
+    pub machine: GroupMachine,
+    pub soft: GroupSoftState,
     pub log: Vec<GroupRecord>,
     pub effects: Vec<GroupEffect>,
     pub batch_bytes_max: usize,
-    answers: BTreeMap<Ticket, GroupAnswer>,
+    responses: BTreeMap<Ticket, GroupAnswer>,
     now: Duration,
     last_ticket: u64,
 }
 
-impl Bench {
+impl GroupFixture {
     pub fn new() -> Self {
-        Self::with(config())
+        Self::with_config(default_config())
     }
 
-    pub fn with(config: GroupConfig) -> Self {
+    pub fn with_config(config: GroupConfig) -> Self {
         let mut bench = Self {
             config,
             image: Arc::default(),
-            groups: Groups::default(),
-            soft: Soft::default(),
+            machine: GroupMachine::default(),
+            soft: GroupSoftState::default(),
             log: Vec::new(),
             effects: Vec::new(),
             batch_bytes_max: 1 << 20,
-            answers: BTreeMap::new(),
+            responses: BTreeMap::new(),
             now: Duration::ZERO,
             last_ticket: 0,
         };
@@ -60,7 +60,7 @@ impl Bench {
 
     fn decide(
         &mut self,
-        decide: impl FnOnce(&Groups, &mut Soft, &Context<'_, GroupWorld>) -> Decision<Groups>,
+        decide: impl FnOnce(&GroupMachine, &mut GroupSoftState, &Context<'_, GroupWorld>) -> Decision<GroupMachine>,
     ) -> Ticket {
         let world = GroupWorld::new(Arc::new(ArcSwap::from_pointee(self.config.clone())));
         world.image.store(self.image.clone());
@@ -76,12 +76,12 @@ impl Bench {
             batch_bytes_max: self.batch_bytes_max,
             inputs: &world,
         };
-        let decision = decide(&self.groups, &mut self.soft, &cx);
-        assert!(decision.records.len() <= Decision::<Groups>::RECORDS_MAX);
+        let decision = decide(&self.machine, &mut self.soft, &cx);
+        assert!(decision.records.len() <= Decision::<GroupMachine>::RECORDS_MAX);
         let mut bytes = 61;
         let kind = decision.mode.entry_kind();
         for record in decision.records {
-            bytes += assert_round_trip(&record, record.bytes_at_most());
+            bytes += assert_round_trip(&record, record.size_bytes_max());
             self.replay(kind, Some(record));
         }
         if let AppendMode::Marker(_) = decision.mode {
@@ -89,7 +89,7 @@ impl Bench {
         }
         assert!(bytes <= self.batch_bytes_max, "{bytes} bytes in a batch");
         for (ticket, answer) in decision.responses {
-            let before = self.answers.insert(ticket, answer);
+            let before = self.responses.insert(ticket, answer);
             assert!(before.is_none(), "{ticket:?} is answered twice: {before:?}");
         }
         self.effects.extend(decision.effects);
@@ -99,28 +99,28 @@ impl Bench {
     /// One entry of the log, as a coordinator meets it that loads or appends.
     pub fn replay(&mut self, kind: EntryKind, record: Option<GroupRecord>) {
         let at = Position(self.log.len() as i64);
-        self.groups.replay(ReplayEntry { kind, record: record.as_ref() }, at);
+        self.machine.replay(ReplayEntry { kind, record: record.as_ref() }, at);
         self.log.extend(record);
     }
 
-    pub fn ask(&mut self, request: GroupRequest) -> Ticket {
+    pub fn submit(&mut self, request: GroupRequest) -> Ticket {
         self.decide(|groups, soft, cx| groups.decide(soft, request, cx))
     }
 
     /// What was answered by now, once.
-    pub fn take(&mut self, ticket: Ticket) -> Option<GroupAnswer> {
-        self.answers.remove(&ticket)
+    pub fn take_response(&mut self, ticket: Ticket) -> Option<GroupAnswer> {
+        self.responses.remove(&ticket)
     }
 
-    pub fn now(&mut self, request: GroupRequest) -> GroupAnswer {
-        let ticket = self.ask(request);
-        self.take(ticket).expect("an answer at once")
+    pub fn call(&mut self, request: GroupRequest) -> GroupAnswer {
+        let ticket = self.submit(request);
+        self.take_response(ticket).expect("an answer at once")
     }
 
     /// Time passes; deadlines are met in their order.
-    pub fn pass_ms(&mut self, ms: u64) {
+    pub fn advance_ms(&mut self, ms: u64) {
         let until = self.now + Duration::from_millis(ms);
-        while let Some(due) = self.groups.next_deadline(&self.soft).filter(|due| due.0 <= until) {
+        while let Some(due) = self.machine.next_deadline(&self.soft).filter(|due| due.0 <= until) {
             self.now = self.now.max(due.0);
             let mut passed = Vec::new();
             self.decide(|groups, soft, cx| {
@@ -128,7 +128,7 @@ impl Bench {
                 Decision::default()
             });
             for request in passed {
-                self.ask(request);
+                self.submit(request);
             }
         }
         self.now = until;
@@ -136,7 +136,7 @@ impl Bench {
 
     /// Another coordinator takes over, with what is in the log.
     pub fn fail_over(&mut self) {
-        let mut soft = Soft::default();
+        let mut soft = GroupSoftState::default();
         self.decide(|groups, _, cx| {
             let (elected, decision) = groups.on_elected(cx);
             soft = elected;
@@ -146,18 +146,18 @@ impl Bench {
     }
 
     pub fn join(&mut self, ask: JoinParams) -> Ticket {
-        self.ask(GroupRequest::Join(ask))
+        self.submit(GroupRequest::Join(ask))
     }
 
-    pub fn joined(&mut self, ticket: Ticket) -> JoinResult {
-        match self.take(ticket) {
+    pub fn expect_joined(&mut self, ticket: Ticket) -> JoinResult {
+        match self.take_response(ticket) {
             Some(GroupAnswer::Join(Ok(joined))) => joined,
             other => panic!("not joined: {other:?}"),
         }
     }
 
-    pub fn join_refused(&mut self, ticket: Ticket) -> JoinGroupError {
-        match self.take(ticket) {
+    pub fn expect_join_error(&mut self, ticket: Ticket) -> JoinGroupError {
+        match self.take_response(ticket) {
             Some(GroupAnswer::Join(Err(refused))) => refused,
             other => panic!("not refused: {other:?}"),
         }
@@ -166,7 +166,7 @@ impl Bench {
     /// A member of version 4 and later: gets its id, then waits with it.
     pub fn join_with_id(&mut self, ask: JoinParams) -> (MemberId, Ticket) {
         let ticket = self.join(ask.clone());
-        let refused = self.join_refused(ticket);
+        let refused = self.expect_join_error(ticket);
         assert_eq!(refused.error, RetriableGroupError::MemberIdRequired.into());
         let member_id = refused.member_id;
         let ticket = self.join(JoinParams { member_id: member_id.clone(), ..ask });
@@ -177,28 +177,28 @@ impl Bench {
         let own = |(id, bytes): &(&MemberId, &'static [u8])| {
             (MemberId::clone(id), Bytes::from_static(bytes))
         };
-        self.ask(GroupRequest::Sync(SyncParams {
+        self.submit(GroupRequest::Sync(SyncParams {
             assignments: assignments.iter().map(own).collect(),
             ..sync_as(&joined.member_id, joined.generation_id)
         }))
     }
 
-    pub fn synced(&mut self, ticket: Ticket) -> Bytes {
-        match self.take(ticket) {
+    pub fn expect_synced(&mut self, ticket: Ticket) -> Bytes {
+        match self.take_response(ticket) {
             Some(GroupAnswer::Sync(Ok(synced))) => synced.assignment,
             other => panic!("not synced: {other:?}"),
         }
     }
 
     /// `members` dynamic members of group `g`, stable; the leader first.
-    pub fn stable(&mut self, members: usize) -> Vec<JoinResult> {
+    pub fn create_stable_group(&mut self, members: usize) -> Vec<JoinResult> {
         let tickets: Vec<Ticket> =
-            (0..members).map(|_| self.join_with_id(consumer("")).1).collect();
-        self.pass_ms(10_000);
-        let mut joined: Vec<JoinResult> = tickets.into_iter().map(|t| self.joined(t)).collect();
+            (0..members).map(|_| self.join_with_id(join_as("")).1).collect();
+        self.advance_ms(10_000);
+        let mut joined: Vec<JoinResult> = tickets.into_iter().map(|t| self.expect_joined(t)).collect();
         joined.sort_by_key(|member| member.member_id != member.leader);
         let synced: Vec<Ticket> = joined.iter().map(|member| self.sync(member, &[])).collect();
-        synced.into_iter().for_each(|ticket| drop(self.synced(ticket)));
+        synced.into_iter().for_each(|ticket| drop(self.expect_synced(ticket)));
         joined
     }
 
@@ -209,11 +209,11 @@ impl Bench {
             member_id: member_id.into(),
             group_instance_id: None,
         };
-        short(&self.now(GroupRequest::Heartbeat(ask)))
+        summarize(&self.call(GroupRequest::Heartbeat(ask)))
     }
 
     pub fn describe(&mut self, group_id: &str) -> Result<ClassicGroupDescription, GroupError> {
-        match self.now(GroupRequest::Describe(group_id.into())) {
+        match self.call(GroupRequest::Describe(group_id.into())) {
             GroupAnswer::Describe(outcome) => outcome,
             other => panic!("{other:?}"),
         }
@@ -224,12 +224,12 @@ impl Bench {
     }
 
     pub fn commit(&mut self, ask: OffsetCommitParams) -> String {
-        short(&self.now(GroupRequest::Commit(ask)))
+        summarize(&self.call(GroupRequest::Commit(ask)))
     }
 
     /// Committed offsets of `g`, as `topic-partition=offset`.
     pub fn offsets(&self) -> Vec<String> {
-        let all = self.groups.fetch(&"g".into(), None, false);
+        let all = self.machine.fetch_offsets(&"g".into(), None, false);
         let one = |topic: &FetchedTopicOffsets| {
             let name = topic.name.clone();
             let all = topic.partitions.iter();
@@ -239,7 +239,7 @@ impl Bench {
     }
 
     /// The last record written for `g`'s members.
-    pub fn last_group(&self) -> &GroupMetadata {
+    pub fn last_group_record(&self) -> &GroupMetadata {
         let last = self.log.iter().rev().find_map(|record| match record {
             GroupRecord::Group { value: Some(metadata), .. } => Some(&**metadata),
             _ => None,
@@ -249,12 +249,12 @@ impl Bench {
 }
 
 /// Kafka's defaults.
-pub fn config() -> GroupConfig {
+pub fn default_config() -> GroupConfig {
     BrokerConfig::default().group
 }
 
 /// A dynamic consumer of topic `t`, as JoinGroup 9 sends it.
-pub fn consumer(member_id: &str) -> JoinParams {
+pub fn join_as(member_id: &str) -> JoinParams {
     JoinParams {
         group_id: "g".into(),
         member_id: member_id.into(),
@@ -272,8 +272,8 @@ pub fn consumer(member_id: &str) -> JoinParams {
 }
 
 /// A static consumer.
-pub fn instance(member_id: &str, instance: &str) -> JoinParams {
-    JoinParams { group_instance_id: Some(instance.into()), ..consumer(member_id) }
+pub fn static_join_as(member_id: &str, instance: &str) -> JoinParams {
+    JoinParams { group_instance_id: Some(instance.into()), ..join_as(member_id) }
 }
 
 pub fn sync_as(member_id: &str, generation_id: i32) -> SyncParams {
@@ -315,7 +315,7 @@ pub fn commit_as(member_id: &str, generation_id: i32, offset: i64) -> OffsetComm
     }
 }
 
-pub fn leaving(member_id: &str, instance: Option<&str>) -> LeavingMember {
+pub fn leaving_member(member_id: &str, instance: Option<&str>) -> LeavingMember {
     LeavingMember {
         member_id: member_id.into(),
         group_instance_id: instance.map(Into::into),
@@ -323,32 +323,32 @@ pub fn leaving(member_id: &str, instance: Option<&str>) -> LeavingMember {
     }
 }
 
-pub fn leave(members: Vec<LeavingMember>) -> GroupRequest {
+pub fn leave_request(members: Vec<LeavingMember>) -> GroupRequest {
     GroupRequest::Leave(LeaveParams { group_id: "g".into(), members })
 }
 
 /// An answer in a word.
-pub fn short(answer: &GroupAnswer) -> String {
+pub fn summarize(answer: &GroupAnswer) -> String {
     let all = |outcomes: &[OffsetTopicResult]| {
         let each = outcomes.iter().flat_map(|topic| &topic.partitions);
-        each.map(|(_, outcome)| word(outcome)).collect::<Vec<_>>().join(" ")
+        each.map(|(_, outcome)| result_label(outcome)).collect::<Vec<_>>().join(" ")
     };
     match answer {
         GroupAnswer::Join(outcome) => {
-            word(&outcome.as_ref().map(|_| ()).map_err(|refused| refused.error.clone()))
+            result_label(&outcome.as_ref().map(|_| ()).map_err(|refused| refused.error.clone()))
         }
-        GroupAnswer::Sync(outcome) => word(&outcome.as_ref().map(|_| ()).map_err(Clone::clone)),
-        GroupAnswer::Heartbeat(outcome) => word(outcome),
+        GroupAnswer::Sync(outcome) => result_label(&outcome.as_ref().map(|_| ()).map_err(Clone::clone)),
+        GroupAnswer::Heartbeat(outcome) => result_label(outcome),
         GroupAnswer::Leave(left) => {
-            left.iter().map(|member| word(&member.result)).collect::<Vec<_>>().join(" ")
+            left.iter().map(|member| result_label(&member.result)).collect::<Vec<_>>().join(" ")
         }
         GroupAnswer::Commit(outcome) | GroupAnswer::DeleteOffsets(outcome) => match outcome {
             Ok(outcomes) => all(outcomes),
-            Err(error) => word(&Err(error.clone())),
+            Err(error) => result_label(&Err(error.clone())),
         },
-        GroupAnswer::Delete(outcome) => word(&outcome.as_ref().map(|_| ()).map_err(Clone::clone)),
+        GroupAnswer::Delete(outcome) => result_label(&outcome.as_ref().map(|_| ()).map_err(Clone::clone)),
         GroupAnswer::ConsumerHeartbeat(outcome) => {
-            word(&outcome.as_ref().map(|_| ()).map_err(Clone::clone))
+            result_label(&outcome.as_ref().map(|_| ()).map_err(Clone::clone))
         }
         GroupAnswer::EndTransaction => "ok".to_owned(),
         GroupAnswer::Describe(_)
@@ -358,7 +358,7 @@ pub fn short(answer: &GroupAnswer) -> String {
     }
 }
 
-fn word(outcome: &Result<(), GroupError>) -> String {
+fn result_label(outcome: &Result<(), GroupError>) -> String {
     let word = match outcome {
         Ok(()) => "ok",
         Err(GroupError::TooLarge { .. }) => "too large",

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use arc_swap::ArcSwap;
 
 use super::super::*;
-use super::bench::config;
+use super::bench::default_config;
 use crate::common::BrokerId;
 use crate::env::Env;
 use crate::machine::testing::{MemoryJournal, simulated_env};
@@ -15,31 +15,31 @@ use crate::metadata::{MetadataDelta, GROUP_TOPIC, Image, MetadataSubscriber};
 use crate::protocol::records::metadata as records;
 use records::MetadataRecord;
 
-const HERE: BrokerId = BrokerId(1);
+const LOCAL_BROKER: BrokerId = BrokerId(1);
 
-type Made = Arc<Mutex<BTreeMap<i32, Arc<MemoryJournal>>>>;
+type MemoryJournals = Arc<Mutex<BTreeMap<i32, Arc<MemoryJournal>>>>;
 
-pub struct Cluster {
+pub struct CoordinatorFixture {
     pub env: Env,
     pub coordinator: GroupCoordinator,
     config: GroupConfig,
-    journals: Made,
+    journals: MemoryJournals,
     image: Arc<Image>,
 }
 
-impl Cluster {
+impl CoordinatorFixture {
     /// `__consumer_offsets` with two partitions here and one elsewhere, topic `t` with one.
     pub async fn start() -> Self {
-        Self::with(simulated_env(1), config(), 1).await
+        Self::start_with(simulated_env(1), default_config(), 1).await
     }
 
     /// As [`Cluster::start`]; topic `t` has `partitions`.
-    pub async fn with(env: Env, config: GroupConfig, partitions: usize) -> Self {
-        let journals = Made::default();
-        let coordinator = coordinator(&env, &config, &journals);
+    pub async fn start_with(env: Env, config: GroupConfig, partitions: usize) -> Self {
+        let journals = MemoryJournals::default();
+        let coordinator = new_coordinator(&env, &config, &journals);
         let mut cluster = Self { env, coordinator, config, journals, image: Arc::default() };
-        cluster.add(GROUP_TOPIC, 1, &[1, 1, 2]);
-        cluster.add("t", 2, &vec![1; partitions]);
+        cluster.add_topic(GROUP_TOPIC, 1, &[1, 1, 2]);
+        cluster.add_topic("t", 2, &vec![1; partitions]);
         cluster.settle().await;
         cluster
     }
@@ -47,7 +47,7 @@ impl Cluster {
     /// The coordinator is gone with all that it had in memory, and another one begins.
     pub fn restart(&mut self) {
         self.coordinator.stop();
-        self.coordinator = coordinator(&self.env, &self.config, &self.journals);
+        self.coordinator = new_coordinator(&self.env, &self.config, &self.journals);
         self.coordinator.on_metadata_update(&MetadataDelta::between(Arc::default(), self.image.clone()));
     }
 
@@ -68,7 +68,7 @@ impl Cluster {
     }
 
     /// A topic with a partition on each of `brokers`.
-    pub fn add(&mut self, name: &str, id: u128, brokers: &[i32]) {
+    pub fn add_topic(&mut self, name: &str, id: u128, brokers: &[i32]) {
         self.publish(&topic_records(name, id, brokers));
     }
 
@@ -77,7 +77,7 @@ impl Cluster {
     }
 
     /// A group id that partition `partition` of three keeps.
-    pub fn group_in(&self, partition: i32) -> GroupId {
+    pub fn group_id_for_partition(&self, partition: i32) -> GroupId {
         let mut ids = (0..).map(|n| GroupId::from(format!("g{n}")));
         let id = ids.find(|id| self.coordinator.coordinator_partition(id) == partition);
         id.expect("some group falls there")
@@ -103,7 +103,7 @@ pub fn topic_records(name: &str, id: u128, brokers: &[i32]) -> Vec<MetadataRecor
     std::iter::once(topic.into()).chain(partitions).collect()
 }
 
-fn coordinator(env: &Env, config: &GroupConfig, journals: &Made) -> GroupCoordinator {
+fn new_coordinator(env: &Env, config: &GroupConfig, journals: &MemoryJournals) -> GroupCoordinator {
     let made = journals.clone();
     let make = move |partition| {
         let mut made = made.lock().expect("no panic before");
@@ -113,7 +113,7 @@ fn coordinator(env: &Env, config: &GroupConfig, journals: &Made) -> GroupCoordin
     let config = Arc::new(ArcSwap::from_pointee(config.clone()));
     GroupCoordinator::new(
         env.clone(),
-        HERE,
+        LOCAL_BROKER,
         config,
         Box::new(make),
         Arc::new(|_| {}),

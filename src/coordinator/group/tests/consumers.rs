@@ -20,7 +20,7 @@ fn topic_id(n: u128) -> TopicId {
 }
 
 /// Topics `t1`, `t2`, … with so many partitions.
-pub fn image(partitions: &[i32]) -> Arc<Image> {
+pub fn image_with_topics(partitions: &[i32]) -> Arc<Image> {
     let mut image = Image::default();
     for (n, count) in (FIRST_TOPIC..).zip(partitions) {
         for record in topic_records(&format!("t{n}"), n, &vec![1; *count as usize]) {
@@ -31,14 +31,14 @@ pub fn image(partitions: &[i32]) -> Arc<Image> {
     Arc::new(image)
 }
 
-pub fn bench(partitions: &[i32]) -> Bench {
-    let mut bench = Bench::with(GroupConfig { consumer_assignment_interval_ms: 0, ..config() });
-    bench.image = image(partitions);
+pub fn fixture_with_topics(partitions: &[i32]) -> GroupFixture {
+    let mut bench = GroupFixture::with_config(GroupConfig { consumer_assignment_interval_ms: 0, ..default_config() });
+    bench.image = image_with_topics(partitions);
     bench
 }
 
 /// The first heartbeat of a member that reads `topics`.
-pub fn joining(id: &str, topics: &[&str]) -> ConsumerHeartbeatParams {
+pub fn first_heartbeat(id: &str, topics: &[&str]) -> ConsumerHeartbeatParams {
     ConsumerHeartbeatParams {
         group_id: "g".into(),
         member_id: id.into(),
@@ -57,24 +57,24 @@ pub fn joining(id: &str, topics: &[&str]) -> ConsumerHeartbeatParams {
 }
 
 /// A heartbeat that says nothing new.
-pub fn beating(id: &str, epoch: i32) -> ConsumerHeartbeatParams {
+pub fn heartbeat(id: &str, epoch: i32) -> ConsumerHeartbeatParams {
     ConsumerHeartbeatParams {
         member_epoch: epoch,
         rebalance_timeout_ms: -1,
         topics: None,
         owned: None,
-        ..joining(id, &[])
+        ..first_heartbeat(id, &[])
     }
 }
 
-fn owning(id: &str, epoch: i32, owned: &[(u128, &[i32])]) -> ConsumerHeartbeatParams {
+fn heartbeat_owning(id: &str, epoch: i32, owned: &[(u128, &[i32])]) -> ConsumerHeartbeatParams {
     let topic = |(n, partitions): &(u128, &[i32])| {
         (topic_id(*n), partitions.iter().copied().collect::<BTreeSet<i32>>())
     };
-    ConsumerHeartbeatParams { owned: Some(owned.iter().map(topic).collect()), ..beating(id, epoch) }
+    ConsumerHeartbeatParams { owned: Some(owned.iter().map(topic).collect()), ..heartbeat(id, epoch) }
 }
 
-fn shown(assignment: &Assignment) -> String {
+fn format_assignment(assignment: &Assignment) -> String {
     let topic = |(id, partitions): (&TopicId, &BTreeSet<i32>)| {
         let partitions: Vec<String> = partitions.iter().map(ToString::to_string).collect();
         format!("t{}:{}", id.0.as_u128(), partitions.join(","))
@@ -83,132 +83,132 @@ fn shown(assignment: &Assignment) -> String {
 }
 
 /// Epoch and assignment in a word, or the refusal.
-pub fn beat(bench: &mut Bench, ask: ConsumerHeartbeatParams) -> String {
-    match bench.now(GroupRequest::ConsumerHeartbeat(ask)) {
+pub fn send(bench: &mut GroupFixture, ask: ConsumerHeartbeatParams) -> String {
+    match bench.call(GroupRequest::ConsumerHeartbeat(ask)) {
         GroupAnswer::ConsumerHeartbeat(Ok(told)) => match &told.assignment {
-            Some(assignment) => format!("{} [{}]", told.member_epoch, shown(assignment)),
+            Some(assignment) => format!("{} [{}]", told.member_epoch, format_assignment(assignment)),
             None => told.member_epoch.to_string(),
         },
-        other => short(&other),
+        other => summarize(&other),
     }
 }
 
-fn describe(bench: &mut Bench) -> ConsumerGroupDescription {
-    match bench.now(GroupRequest::DescribeConsumer("g".into())) {
+fn describe(bench: &mut GroupFixture) -> ConsumerGroupDescription {
+    match bench.call(GroupRequest::DescribeConsumer("g".into())) {
         GroupAnswer::DescribeConsumer(Ok(group)) => group,
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn partitions_go_from_one_member_to_another_only_when_they_were_given_back() {
-    let mut bench = bench(&[4]);
-    assert_eq!(beat(&mut bench, joining("a", &["t1"])), "2 [t1:0,1,2,3]");
-    assert_eq!(beat(&mut bench, joining("b", &["t1"])), "3 []", "a still has all");
+fn partitions_are_reassigned_only_after_they_are_revoked() {
+    let mut bench = fixture_with_topics(&[4]);
+    assert_eq!(send(&mut bench, first_heartbeat("a", &["t1"])), "2 [t1:0,1,2,3]");
+    assert_eq!(send(&mut bench, first_heartbeat("b", &["t1"])), "3 []", "a still has all");
     assert_eq!(describe(&mut bench).state, "Reconciling");
-    assert_eq!(beat(&mut bench, beating("a", 2)), "2 [t1:0,1]", "it is to give 2 and 3 back");
-    assert_eq!(beat(&mut bench, beating("b", 3)), "3", "a has not given them back");
-    assert_eq!(beat(&mut bench, owning("a", 2, &[(1, &[0, 1])])), "3");
-    assert_eq!(beat(&mut bench, beating("b", 3)), "3 [t1:2,3]");
+    assert_eq!(send(&mut bench, heartbeat("a", 2)), "2 [t1:0,1]", "it is to give 2 and 3 back");
+    assert_eq!(send(&mut bench, heartbeat("b", 3)), "3", "a has not given them back");
+    assert_eq!(send(&mut bench, heartbeat_owning("a", 2, &[(1, &[0, 1])])), "3");
+    assert_eq!(send(&mut bench, heartbeat("b", 3)), "3 [t1:2,3]");
     assert_eq!(describe(&mut bench).state, "Stable");
     let before = bench.log.len();
-    assert_eq!(beat(&mut bench, beating("a", 3)), "3");
+    assert_eq!(send(&mut bench, heartbeat("a", 3)), "3");
     assert_eq!(bench.log.len(), before, "a quiet group writes nothing");
 }
 
 #[test]
-fn a_member_that_does_not_give_back_in_time_or_is_silent_is_fenced() {
-    let mut bench = bench(&[2]);
-    beat(&mut bench, joining("a", &["t1"]));
-    beat(&mut bench, joining("b", &["t1"]));
-    assert_eq!(beat(&mut bench, beating("a", 2)), "2 [t1:0]");
+fn member_is_fenced_after_revocation_or_session_timeout() {
+    let mut bench = fixture_with_topics(&[2]);
+    send(&mut bench, first_heartbeat("a", &["t1"]));
+    send(&mut bench, first_heartbeat("b", &["t1"]));
+    assert_eq!(send(&mut bench, heartbeat("a", 2)), "2 [t1:0]");
     for _ in 0..3 {
-        bench.pass_ms(19_000);
-        assert_eq!(beat(&mut bench, beating("a", 2)), "2", "still alive, still has both");
-        beat(&mut bench, beating("b", 3));
+        bench.advance_ms(19_000);
+        assert_eq!(send(&mut bench, heartbeat("a", 2)), "2", "still alive, still has both");
+        send(&mut bench, heartbeat("b", 3));
     }
-    bench.pass_ms(4_000);
-    assert_eq!(beat(&mut bench, beating("a", 2)), "unknown member", "after 60 s");
-    assert_eq!(beat(&mut bench, beating("b", 3)), "4 [t1:0,1]");
-    bench.pass_ms(45_000);
-    assert_eq!(beat(&mut bench, beating("b", 4)), "unknown member", "after 45 s of silence");
+    bench.advance_ms(4_000);
+    assert_eq!(send(&mut bench, heartbeat("a", 2)), "unknown member", "after 60 s");
+    assert_eq!(send(&mut bench, heartbeat("b", 3)), "4 [t1:0,1]");
+    bench.advance_ms(45_000);
+    assert_eq!(send(&mut bench, heartbeat("b", 4)), "unknown member", "after 45 s of silence");
     assert_eq!(describe(&mut bench).state, "Empty");
 }
 
 #[test]
-fn epochs_that_are_not_the_member_s_are_fenced() {
-    let mut bench = bench(&[2]);
-    beat(&mut bench, joining("a", &["t1"]));
-    beat(&mut bench, joining("b", &["t1"]));
-    beat(&mut bench, beating("a", 2));
-    assert_eq!(beat(&mut bench, owning("a", 2, &[(1, &[0])])), "3");
+fn heartbeat_with_a_wrong_member_epoch_is_fenced() {
+    let mut bench = fixture_with_topics(&[2]);
+    send(&mut bench, first_heartbeat("a", &["t1"]));
+    send(&mut bench, first_heartbeat("b", &["t1"]));
+    send(&mut bench, heartbeat("a", 2));
+    assert_eq!(send(&mut bench, heartbeat_owning("a", 2, &[(1, &[0])])), "3");
     #[rustfmt::skip]
     let table = [
-        (beating("a", 4),                  "fenced epoch"),
-        (beating("a", 2),                  "fenced epoch"),
-        (owning("a", 2, &[(1, &[0, 1])]),  "fenced epoch"),
-        (owning("a", 2, &[(1, &[0])]),     "3"), // the answer was lost
-        (beating("nobody", 3),             "unknown member"),
-        (beating("a", -1),                 "-1"),
-        (beating("a", 3),                  "unknown member"),
+        (heartbeat("a", 4),                  "fenced epoch"),
+        (heartbeat("a", 2),                  "fenced epoch"),
+        (heartbeat_owning("a", 2, &[(1, &[0, 1])]),  "fenced epoch"),
+        (heartbeat_owning("a", 2, &[(1, &[0])]),     "3"), // the answer was lost
+        (heartbeat("nobody", 3),             "unknown member"),
+        (heartbeat("a", -1),                 "-1"),
+        (heartbeat("a", 3),                  "unknown member"),
     ];
     for (ask, expected) in table {
         let shown = format!("{ask:?}");
-        assert_eq!(beat(&mut bench, ask), expected, "{shown}");
+        assert_eq!(send(&mut bench, ask), expected, "{shown}");
     }
-    let other = ConsumerHeartbeatParams { group_id: "h".into(), ..beating("a", 1) };
-    assert_eq!(beat(&mut bench, other), "no group");
+    let other = ConsumerHeartbeatParams { group_id: "h".into(), ..heartbeat("a", 1) };
+    assert_eq!(send(&mut bench, other), "no group");
 }
 
 #[test]
-fn new_partitions_and_deleted_topics_are_assigned_at_the_next_heartbeat() {
-    let mut bench = bench(&[1, 1]);
-    assert_eq!(beat(&mut bench, joining("a", &["t1", "t2", "t3"])), "2 [t1:0 t2:0]");
-    bench.image = image(&[2, 1, 1]);
-    assert_eq!(beat(&mut bench, beating("a", 2)), "3 [t1:0,1 t2:0 t3:0]");
-    bench.image = image(&[2]);
-    assert_eq!(beat(&mut bench, beating("a", 3)), "3 [t1:0,1]", "to be given back first");
-    assert_eq!(beat(&mut bench, owning("a", 3, &[(1, &[0, 1])])), "4");
+fn topic_changes_take_effect_at_the_next_heartbeat() {
+    let mut bench = fixture_with_topics(&[1, 1]);
+    assert_eq!(send(&mut bench, first_heartbeat("a", &["t1", "t2", "t3"])), "2 [t1:0 t2:0]");
+    bench.image = image_with_topics(&[2, 1, 1]);
+    assert_eq!(send(&mut bench, heartbeat("a", 2)), "3 [t1:0,1 t2:0 t3:0]");
+    bench.image = image_with_topics(&[2]);
+    assert_eq!(send(&mut bench, heartbeat("a", 3)), "3 [t1:0,1]", "to be given back first");
+    assert_eq!(send(&mut bench, heartbeat_owning("a", 3, &[(1, &[0, 1])])), "4");
 }
 
 #[test]
-fn a_change_of_topics_takes_what_is_no_longer_wanted_at_once() {
-    let mut bench = bench(&[2, 2]);
-    beat(&mut bench, joining("a", &["t1", "t2"]));
-    let fewer = ConsumerHeartbeatParams { topics: Some(vec!["t1".into()]), ..beating("a", 2) };
-    assert_eq!(beat(&mut bench, fewer), "2 [t1:0,1]");
-    assert_eq!(beat(&mut bench, owning("a", 2, &[(1, &[0, 1])])), "3");
+fn unsubscribed_topics_are_revoked_immediately() {
+    let mut bench = fixture_with_topics(&[2, 2]);
+    send(&mut bench, first_heartbeat("a", &["t1", "t2"]));
+    let fewer = ConsumerHeartbeatParams { topics: Some(vec!["t1".into()]), ..heartbeat("a", 2) };
+    assert_eq!(send(&mut bench, fewer), "2 [t1:0,1]");
+    assert_eq!(send(&mut bench, heartbeat_owning("a", 2, &[(1, &[0, 1])])), "3");
 }
 
 #[test]
-fn assignments_come_at_most_once_in_an_interval() {
-    let mut bench = bench(&[2]);
+fn target_assignment_is_computed_at_most_once_per_interval() {
+    let mut bench = fixture_with_topics(&[2]);
     bench.config.consumer_assignment_interval_ms = 1_000;
-    assert_eq!(beat(&mut bench, joining("a", &["t1"])), "2 [t1:0,1]");
-    assert_eq!(beat(&mut bench, joining("b", &["t1"])), "2 []", "too early for another one");
+    assert_eq!(send(&mut bench, first_heartbeat("a", &["t1"])), "2 [t1:0,1]");
+    assert_eq!(send(&mut bench, first_heartbeat("b", &["t1"])), "2 []", "too early for another one");
     assert_eq!(describe(&mut bench).state, "Assigning");
-    assert_eq!(beat(&mut bench, beating("a", 2)), "2");
-    bench.pass_ms(1_000);
-    assert_eq!(beat(&mut bench, beating("a", 2)), "2 [t1:0]");
-    assert_eq!(beat(&mut bench, beating("b", 2)), "3");
+    assert_eq!(send(&mut bench, heartbeat("a", 2)), "2");
+    bench.advance_ms(1_000);
+    assert_eq!(send(&mut bench, heartbeat("a", 2)), "2 [t1:0]");
+    assert_eq!(send(&mut bench, heartbeat("b", 2)), "3");
 }
 
 #[test]
-fn the_assignor_that_most_members_ask_for_is_taken() {
-    let mut bench = bench(&[2, 2]);
+fn group_uses_the_assignor_that_most_members_request() {
+    let mut bench = fixture_with_topics(&[2, 2]);
     let asks = |id: &str, assignor: &str| ConsumerHeartbeatParams {
         assignor: Some(assignor.into()),
-        ..joining(id, &["t1", "t2"])
+        ..first_heartbeat(id, &["t1", "t2"])
     };
-    beat(&mut bench, asks("a", "range"));
+    send(&mut bench, asks("a", "range"));
     assert_eq!(&*describe(&mut bench).assignor, "range");
-    beat(&mut bench, beating("a", 2));
-    beat(&mut bench, joining("b", &["t1", "t2"]));
+    send(&mut bench, heartbeat("a", 2));
+    send(&mut bench, first_heartbeat("b", &["t1", "t2"]));
     let targets: Vec<String> =
-        bench.groups.consumer("g").unwrap().targets.values().map(|t| shown(t)).collect();
+        bench.machine.consumer_group("g").unwrap().targets.values().map(|t| format_assignment(t)).collect();
     assert_eq!(targets, ["t1:0 t2:0", "t1:1 t2:1"]);
     let checked =
-        |ask: &ConsumerHeartbeatParams| check(ask, &config()).map_err(|fault| fault.to_string());
+        |ask: &ConsumerHeartbeatParams| validate_heartbeat(ask, &default_config()).map_err(|fault| fault.to_string());
     assert_eq!(
         checked(&asks("a", "sticky")).unwrap_err(),
         "ServerAssignor sticky is not supported. Supported assignors: uniform, range."
@@ -216,8 +216,8 @@ fn the_assignor_that_most_members_ask_for_is_taken() {
 }
 
 #[test]
-fn requests_that_can_never_be_right_are_refused_with_kafka_s_words() {
-    let join = || joining("a", &["t1"]);
+fn invalid_heartbeats_are_rejected_with_the_kafka_messages() {
+    let join = || first_heartbeat("a", &["t1"]);
     #[rustfmt::skip]
     let table = [
         (ConsumerHeartbeatParams { member_id: "".into(), ..join() },                 "MemberId can't be empty."),
@@ -231,54 +231,54 @@ fn requests_that_can_never_be_right_are_refused_with_kafka_s_words() {
         (ConsumerHeartbeatParams { member_epoch: -3, ..join() },                     "MemberEpoch is invalid."),
     ];
     for (ask, expected) in table {
-        assert_eq!(check(&ask, &config()).unwrap_err().to_string(), expected);
+        assert_eq!(validate_heartbeat(&ask, &default_config()).unwrap_err().to_string(), expected);
     }
     let old = ConsumerHeartbeatParams { member_id: "".into(), requires_member_id: false, ..join() };
-    assert_eq!(check(&old, &config()), Ok(()), "version 0 is given an id");
+    assert_eq!(validate_heartbeat(&old, &default_config()), Ok(()), "version 0 is given an id");
 }
 
 #[test]
-fn a_static_member_that_comes_back_takes_its_place_and_its_partitions() {
-    let mut bench = bench(&[2]);
+fn returning_static_member_keeps_its_partitions() {
+    let mut bench = fixture_with_topics(&[2]);
     let instance = |ask| ConsumerHeartbeatParams { instance_id: Some("i".into()), ..ask };
-    assert_eq!(beat(&mut bench, instance(joining("a", &["t1"]))), "2 [t1:0,1]");
-    assert_eq!(beat(&mut bench, instance(joining("b", &["t1"]))), "unreleased");
-    assert_eq!(beat(&mut bench, instance(beating("b", 2))), "fenced");
-    assert_eq!(beat(&mut bench, instance(beating("a", -2))), "-2");
-    assert_eq!(beat(&mut bench, instance(joining("b", &["t1"]))), "2 [t1:0,1]", "no rebalance");
-    assert_eq!(beat(&mut bench, instance(beating("a", 2))), "fenced");
-    let stranger = ConsumerHeartbeatParams { instance_id: Some("j".into()), ..beating("a", 2) };
-    assert_eq!(beat(&mut bench, stranger), "unknown member");
+    assert_eq!(send(&mut bench, instance(first_heartbeat("a", &["t1"]))), "2 [t1:0,1]");
+    assert_eq!(send(&mut bench, instance(first_heartbeat("b", &["t1"]))), "unreleased");
+    assert_eq!(send(&mut bench, instance(heartbeat("b", 2))), "fenced");
+    assert_eq!(send(&mut bench, instance(heartbeat("a", -2))), "-2");
+    assert_eq!(send(&mut bench, instance(first_heartbeat("b", &["t1"]))), "2 [t1:0,1]", "no rebalance");
+    assert_eq!(send(&mut bench, instance(heartbeat("a", 2))), "fenced");
+    let stranger = ConsumerHeartbeatParams { instance_id: Some("j".into()), ..heartbeat("a", 2) };
+    assert_eq!(send(&mut bench, stranger), "unknown member");
     assert_eq!(describe(&mut bench).members.len(), 1);
 }
 
 #[test]
-fn a_regular_expression_is_resolved_aside_and_again_when_topics_come() {
-    let mut bench = bench(&[1, 1]);
+fn regex_is_resolved_by_an_effect_and_dropped_when_unused() {
+    let mut bench = fixture_with_topics(&[1, 1]);
     // The first assignment does not wait for it.
     bench.config.consumer_assignment_interval_ms = 1_000;
     let by =
         |regex: &str, ask| ConsumerHeartbeatParams { regex: Some(regex.into()), topics: None, ..ask };
-    assert_eq!(beat(&mut bench, by("t[", joining("a", &[]))), "regex");
-    assert_eq!(beat(&mut bench, by("t.*", joining("a", &[]))), "1 []");
+    assert_eq!(send(&mut bench, by("t[", first_heartbeat("a", &[]))), "regex");
+    assert_eq!(send(&mut bench, by("t.*", first_heartbeat("a", &[]))), "1 []");
     let asked = bench.effects.pop();
     let Some(GroupEffect::ResolveRegexes { group_id, regexes }) = asked else {
         panic!("{asked:?}")
     };
-    let resolved = resolve(&regexes, &bench.image, bench.now_ms());
-    bench.ask(GroupRequest::RegexesResolved(group_id, resolved));
-    assert_eq!(beat(&mut bench, beating("a", 1)), "2 [t1:0 t2:0]");
-    bench.pass_ms(1_000);
+    let resolved = resolve_regexes(&regexes, &bench.image, bench.now_ms());
+    bench.submit(GroupRequest::RegexesResolved(group_id, resolved));
+    assert_eq!(send(&mut bench, heartbeat("a", 1)), "2 [t1:0 t2:0]");
+    bench.advance_ms(1_000);
     let none =
-        ConsumerHeartbeatParams { regex: Some("".into()), topics: Some(vec![]), ..beating("a", 2) };
-    assert_eq!(beat(&mut bench, none), "2 []");
-    assert!(bench.groups.consumer("g").unwrap().regexes.is_empty());
+        ConsumerHeartbeatParams { regex: Some("".into()), topics: Some(vec![]), ..heartbeat("a", 2) };
+    assert_eq!(send(&mut bench, none), "2 []");
+    assert!(bench.machine.consumer_group("g").unwrap().regexes.is_empty());
 }
 
 #[test]
-fn offsets_are_committed_and_read_with_the_member_s_epoch() {
-    let mut bench = bench(&[2]);
-    beat(&mut bench, joining("a", &["t1"]));
+fn offset_commit_and_fetch_validate_the_member_epoch() {
+    let mut bench = fixture_with_topics(&[2]);
+    send(&mut bench, first_heartbeat("a", &["t1"]));
     let commit = |member: &str, epoch: i32| {
         let mut ask = commit_as(member, epoch, 5);
         ask.topics[0].id = topic_id(1);
@@ -304,27 +304,27 @@ fn offsets_are_committed_and_read_with_the_member_s_epoch() {
         let ask = OffsetCommitParams { supports_group_not_found: knows_group_not_found, ..commit(member, epoch) };
         assert_eq!(bench.commit(in_transaction(ask)), expected, "{member} {epoch}");
     }
-    beat(&mut bench, joining("b", &["t1"]));
-    beat(&mut bench, beating("a", 2));
-    beat(&mut bench, owning("a", 2, &[(1, &[0])]));
+    send(&mut bench, first_heartbeat("b", &["t1"]));
+    send(&mut bench, heartbeat("a", 2));
+    send(&mut bench, heartbeat_owning("a", 2, &[(1, &[0])]));
     assert_eq!(bench.commit(commit("a", 2)), "ok", "an older epoch, but it has had 0 since then");
-    let group = bench.groups.consumer("g").unwrap();
+    let group = bench.machine.consumer_group("g").unwrap();
     let id = "g".into();
-    assert!(group.check_fetch(&id, Some(&"a".into()), 3).is_ok());
-    assert!(group.check_fetch(&id, Some(&"a".into()), 2).is_err());
-    assert!(group.check_fetch(&id, None, -1).is_ok(), "an administrator");
-    beat(&mut bench, beating("a", -1));
-    beat(&mut bench, beating("b", -1));
+    assert!(group.validate_offset_fetch(&id, Some(&"a".into()), 3).is_ok());
+    assert!(group.validate_offset_fetch(&id, Some(&"a".into()), 2).is_err());
+    assert!(group.validate_offset_fetch(&id, None, -1).is_ok(), "an administrator");
+    send(&mut bench, heartbeat("a", -1));
+    send(&mut bench, heartbeat("b", -1));
     assert_eq!(bench.commit(commit("", -1)), "ok", "nobody is left");
 }
 
 #[test]
 fn a_commit_with_an_older_epoch_is_written_whole_or_not_at_all() {
-    let mut bench = bench(&[2]);
-    beat(&mut bench, joining("a", &["t1"]));
-    beat(&mut bench, joining("b", &["t1"]));
-    beat(&mut bench, beating("a", 2));
-    beat(&mut bench, owning("a", 2, &[(1, &[0])]));
+    let mut bench = fixture_with_topics(&[2]);
+    send(&mut bench, first_heartbeat("a", &["t1"]));
+    send(&mut bench, first_heartbeat("b", &["t1"]));
+    send(&mut bench, heartbeat("a", 2));
+    send(&mut bench, heartbeat_owning("a", 2, &[(1, &[0])]));
     let commit = |epoch: i32, partitions: &[i32]| {
         let mut ask = commit_as("a", epoch, 5);
         let sent = &ask.topics[0].partitions[0];
@@ -352,35 +352,35 @@ fn a_commit_with_an_older_epoch_is_written_whole_or_not_at_all() {
 }
 
 #[test]
-fn a_member_that_meets_a_group_in_its_first_rebalance_is_not_told_the_epoch_of_joining() {
-    let mut bench = bench(&[2]);
-    let (_, waits) = bench.join_with_id(classic(""));
-    let by_regex = ConsumerHeartbeatParams { regex: Some("t.*".into()), ..joining("new", &[]) };
-    assert_eq!(beat(&mut bench, by_regex), "1 []");
-    assert!(bench.take(waits).is_some(), "the classic member joins anew");
+fn upgrade_during_the_first_rebalance_does_not_return_epoch_zero() {
+    let mut bench = fixture_with_topics(&[2]);
+    let (_, waits) = bench.join_with_id(classic_join_as(""));
+    let by_regex = ConsumerHeartbeatParams { regex: Some("t.*".into()), ..first_heartbeat("new", &[]) };
+    assert_eq!(send(&mut bench, by_regex), "1 []");
+    assert!(bench.take_response(waits).is_some(), "the classic member joins anew");
 }
 
 /// A classic consumer of topic `t1`.
-pub fn classic(id: &str) -> JoinParams {
+pub fn classic_join_as(id: &str) -> JoinParams {
     let metadata = b"\0\x01\0\0\0\x01\0\x02t1\xff\xff\xff\xff\0\0\0\0";
     let metadata = bytes::Bytes::from_static(metadata);
-    JoinParams { protocols: vec![JoinProtocol { name: "range".into(), metadata }], ..consumer(id) }
+    JoinParams { protocols: vec![JoinProtocol { name: "range".into(), metadata }], ..join_as(id) }
 }
 
 #[test]
 fn a_classic_group_is_converted_when_a_consumer_joins_and_back_when_it_leaves() {
-    let mut bench = bench(&[2]);
-    bench.image = image(&[2]);
-    let (member, ticket) = bench.join_with_id(classic(""));
-    bench.pass_ms(10_000);
-    let joined = bench.joined(ticket);
+    let mut bench = fixture_with_topics(&[2]);
+    bench.image = image_with_topics(&[2]);
+    let (member, ticket) = bench.join_with_id(classic_join_as(""));
+    bench.advance_ms(10_000);
+    let joined = bench.expect_joined(ticket);
     let all = b"\0\x01\0\0\0\x01\0\x02t1\0\0\0\x02\0\0\0\0\0\0\0\x01\xff\xff\xff\xff";
     let ticket = bench.sync(&joined, &[(&member, all)]);
-    bench.synced(ticket);
+    bench.expect_synced(ticket);
     bench.config.consumer_migration_policy = crate::config::MigrationPolicy::Disabled;
-    assert_eq!(beat(&mut bench, joining("new", &["t1"])), "no group", "not with this policy");
+    assert_eq!(send(&mut bench, first_heartbeat("new", &["t1"])), "no group", "not with this policy");
     bench.config.consumer_migration_policy = crate::config::MigrationPolicy::Bidirectional;
-    assert_eq!(beat(&mut bench, joining("new", &["t1"])), "2 []");
+    assert_eq!(send(&mut bench, first_heartbeat("new", &["t1"])), "2 []");
     assert_eq!(bench.heartbeat(&member, 1), "rebalance");
     // It joins with what it has, then without what it is to give back.
     let rejoin = |owned: &'static [u8]| JoinParams {
@@ -388,33 +388,33 @@ fn a_classic_group_is_converted_when_a_consumer_joins_and_back_when_it_leaves() 
             name: "range".into(),
             metadata: bytes::Bytes::from_static(owned),
         }],
-        ..consumer(&member)
+        ..join_as(&member)
     };
     let both =
         b"\0\x01\0\0\0\x01\0\x02t1\xff\xff\xff\xff\0\0\0\x01\0\x02t1\0\0\0\x02\0\0\0\0\0\0\0\x01";
     let ticket = bench.join(rejoin(both));
-    let joined = bench.joined(ticket);
+    let joined = bench.expect_joined(ticket);
     assert_eq!((joined.generation_id, &*joined.leader), (1, ""));
     let ticket = bench.sync(&joined, &[]);
     let one = b"\0\x01\0\0\0\x01\0\x02t1\0\0\0\x01\0\0\0\0\xff\xff\xff\xff";
-    assert_eq!(&bench.synced(ticket)[..], one);
+    assert_eq!(&bench.expect_synced(ticket)[..], one);
     let first = b"\0\x01\0\0\0\x01\0\x02t1\xff\xff\xff\xff\0\0\0\x01\0\x02t1\0\0\0\x01\0\0\0\0";
     let ticket = bench.join(rejoin(first));
-    assert_eq!(bench.joined(ticket).generation_id, 2);
-    assert_eq!(beat(&mut bench, beating("new", 2)), "2 [t1:1]");
+    assert_eq!(bench.expect_joined(ticket).generation_id, 2);
+    assert_eq!(send(&mut bench, heartbeat("new", 2)), "2 [t1:1]");
     assert_eq!(bench.describe("g").unwrap_err().to_string(), "Group g is not a classic group.");
-    assert_eq!(beat(&mut bench, beating("new", -1)), "-1");
+    assert_eq!(send(&mut bench, heartbeat("new", -1)), "-1");
     assert_eq!(bench.state(), "PreparingRebalance", "only the classic member is left");
     assert_eq!(bench.heartbeat(&member, 2), "rebalance");
 }
 
 #[test]
-fn a_classic_member_that_does_not_fit_is_refused_without_an_id() {
-    let mut bench = bench(&[1]);
-    beat(&mut bench, joining("a", &["t1"]));
-    let stranger = JoinParams { protocol_type: "connect".into(), ..consumer("m") };
+fn incompatible_classic_member_is_rejected_without_a_member_id() {
+    let mut bench = fixture_with_topics(&[1]);
+    send(&mut bench, first_heartbeat("a", &["t1"]));
+    let stranger = JoinParams { protocol_type: "connect".into(), ..join_as("m") };
     let ticket = bench.join(stranger);
-    let refused = bench.join_refused(ticket);
+    let refused = bench.expect_join_error(ticket);
     assert_eq!(
         (&*refused.member_id, refused.error),
         ("", GroupClientError::InconsistentProtocol.into())
@@ -422,35 +422,35 @@ fn a_classic_member_that_does_not_fit_is_refused_without_an_id() {
 }
 
 #[test]
-fn a_new_coordinator_knows_all_and_gives_everybody_a_session() {
-    let mut bench = bench(&[4]);
-    beat(&mut bench, joining("a", &["t1"]));
-    beat(&mut bench, joining("b", &["t1"]));
-    beat(&mut bench, beating("a", 2));
-    bench.pass_ms(30_000);
+fn failover_restores_the_group_and_renews_all_sessions() {
+    let mut bench = fixture_with_topics(&[4]);
+    send(&mut bench, first_heartbeat("a", &["t1"]));
+    send(&mut bench, first_heartbeat("b", &["t1"]));
+    send(&mut bench, heartbeat("a", 2));
+    bench.advance_ms(30_000);
     bench.fail_over();
-    bench.pass_ms(30_000);
-    assert_eq!(beat(&mut bench, beating("b", 3)), "3");
-    assert_eq!(beat(&mut bench, owning("a", 2, &[(1, &[0, 1])])), "3");
-    assert_eq!(beat(&mut bench, beating("b", 3)), "3 [t1:2,3]");
-    bench.pass_ms(45_000);
+    bench.advance_ms(30_000);
+    assert_eq!(send(&mut bench, heartbeat("b", 3)), "3");
+    assert_eq!(send(&mut bench, heartbeat_owning("a", 2, &[(1, &[0, 1])])), "3");
+    assert_eq!(send(&mut bench, heartbeat("b", 3)), "3 [t1:2,3]");
+    bench.advance_ms(45_000);
     assert_eq!(describe(&mut bench).state, "Empty");
-    let deleted = short(&bench.now(GroupRequest::Delete("g".into())));
+    let deleted = summarize(&bench.call(GroupRequest::Delete("g".into())));
     assert_eq!(deleted, "ok");
-    assert!(bench.soft.watches.is_empty(), "nothing is remembered of it");
-    assert!(!bench.groups.has_group("g"));
+    assert!(bench.soft.topic_watches.is_empty(), "nothing is remembered of it");
+    assert!(!bench.machine.has_group("g"));
 }
 
 #[test]
-fn an_empty_group_changes_its_kind_and_keeps_its_offsets() {
-    let mut bench = bench(&[1]);
+fn empty_group_changes_its_type_and_keeps_its_offsets() {
+    let mut bench = fixture_with_topics(&[1]);
     assert_eq!(bench.commit(commit_as("", -1, 7)), "ok");
-    assert_eq!(beat(&mut bench, joining("a", &["t1"])), "2 [t1:0]");
+    assert_eq!(send(&mut bench, first_heartbeat("a", &["t1"])), "2 [t1:0]");
     assert_eq!(bench.offsets(), ["t-0=7"]);
-    assert_eq!(beat(&mut bench, beating("a", -1)), "-1");
-    let ticket = bench.join_with_id(consumer("")).1;
-    bench.pass_ms(10_000);
-    bench.joined(ticket);
+    assert_eq!(send(&mut bench, heartbeat("a", -1)), "-1");
+    let ticket = bench.join_with_id(join_as("")).1;
+    bench.advance_ms(10_000);
+    bench.expect_joined(ticket);
     assert_eq!(bench.state(), "CompletingRebalance");
     assert_eq!(bench.offsets(), ["t-0=7"]);
 }

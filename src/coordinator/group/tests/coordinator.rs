@@ -2,17 +2,17 @@
 
 use super::super::*;
 use super::bench::*;
-use super::cluster::Cluster;
+use super::cluster::CoordinatorFixture;
 use crate::common::TopicId;
 use crate::machine::testing::on_virtual_time;
 use crate::machine::{NotReadyError, Record};
 use crate::protocol::records::metadata as records;
 use records::MetadataRecord;
 
-impl Cluster {
+impl CoordinatorFixture {
     async fn commit(&self, ask: OffsetCommitParams) -> Vec<String> {
         let outcomes = self.coordinator.commit_offsets(ask).await;
-        let one = |topic: &OffsetTopicResult| short(&GroupAnswer::Commit(Ok(vec![topic.clone()])));
+        let one = |topic: &OffsetTopicResult| summarize(&GroupAnswer::Commit(Ok(vec![topic.clone()])));
         outcomes.iter().map(|topic| format!("{}: {}", topic.name, one(topic))).collect()
     }
 }
@@ -34,11 +34,11 @@ fn counts(coordinator: &GroupCoordinator) -> (usize, usize) {
 }
 
 #[test]
-fn groups_of_partitions_elsewhere_are_not_coordinated_here() {
+fn groups_on_another_broker_get_not_coordinator() {
     on_virtual_time(async {
-        let cluster = Cluster::start().await;
+        let cluster = CoordinatorFixture::start().await;
         for (partition, outcome) in [(0, "ok"), (1, "ok"), (2, "not coordinator")] {
-            let group_id = cluster.group_in(partition);
+            let group_id = cluster.group_id_for_partition(partition);
             let ask = OffsetCommitParams { group_id, ..commit_as("", -1, 1) };
             assert_eq!(cluster.commit(ask).await, [format!("t: {outcome}")]);
         }
@@ -50,14 +50,14 @@ fn groups_of_partitions_elsewhere_are_not_coordinated_here() {
 }
 
 #[test]
-fn leadership_that_comes_and_goes_is_answered_by_the_code_that_sends_clients_on() {
+fn leadership_changes_produce_retriable_errors() {
     on_virtual_time(async {
-        let cluster = Cluster::start().await;
-        let group_id = cluster.group_in(0);
+        let cluster = CoordinatorFixture::start().await;
+        let group_id = cluster.group_id_for_partition(0);
         let commit = || OffsetCommitParams { group_id: group_id.clone(), ..commit_as("", -1, 1) };
         assert_eq!(cluster.commit(commit()).await, ["t: ok"]);
         let join =
-            JoinParams { group_id: group_id.clone(), requires_member_id: false, ..consumer("") };
+            JoinParams { group_id: group_id.clone(), requires_member_id: false, ..join_as("") };
         let coordinator = cluster.coordinator.clone();
         let waiting = cluster.env.tasks.spawn_data(async move {
             let joined = coordinator.join_group(join).await;
@@ -89,10 +89,10 @@ fn leadership_that_comes_and_goes_is_answered_by_the_code_that_sends_clients_on(
 
 /// C051: partitions that are not there are refused one by one, the others are kept.
 #[test]
-fn topics_are_looked_up_before_the_group_is_asked() {
+fn commit_resolves_topics_before_it_validates_the_member() {
     on_virtual_time(async {
-        let cluster = Cluster::start().await;
-        let group_id = cluster.group_in(0);
+        let cluster = CoordinatorFixture::start().await;
+        let group_id = cluster.group_id_for_partition(0);
         let (none, t, other) =
             (TopicId::NONE, TopicId(uuid::Uuid::from_u128(2)), TopicId(uuid::Uuid::from_u128(9)));
         #[rustfmt::skip]
@@ -132,8 +132,8 @@ fn topics_are_looked_up_before_the_group_is_asked() {
 #[test]
 fn offsets_are_fetched_by_name_and_by_id() {
     on_virtual_time(async {
-        let cluster = Cluster::start().await;
-        let group_id = cluster.group_in(0);
+        let cluster = CoordinatorFixture::start().await;
+        let group_id = cluster.group_id_for_partition(0);
         cluster.commit(OffsetCommitParams { group_id: group_id.clone(), ..commit_as("", -1, 5) }).await;
         let (t, other) = (TopicId(uuid::Uuid::from_u128(2)), TopicId(uuid::Uuid::from_u128(9)));
         let asked = |id, name: &str| OffsetFetchTopic { id, name: name.into(), partitions: vec![0] };
@@ -168,16 +168,16 @@ fn offsets_are_fetched_by_name_and_by_id() {
 }
 
 #[test]
-fn what_is_wrong_with_the_request_itself_is_refused_before_the_group_is_looked_for() {
+fn invalid_requests_are_rejected_before_the_group_lookup() {
     on_virtual_time(async {
-        let cluster = Cluster::start().await;
+        let cluster = CoordinatorFixture::start().await;
         let join = |ask: JoinParams| cluster.coordinator.join_group(ask);
         let refused =
             |error: GroupClientError| Err(JoinGroupError { member_id: "m".into(), error: error.into() });
-        let no_group = JoinParams { group_id: "".into(), session_timeout_ms: 1, ..consumer("m") };
+        let no_group = JoinParams { group_id: "".into(), session_timeout_ms: 1, ..join_as("m") };
         assert_eq!(join(no_group).await, refused(GroupClientError::InvalidGroupId));
         for sent_ms in [5_999, 1_800_001] {
-            let ask = JoinParams { session_timeout_ms: sent_ms, ..consumer("m") };
+            let ask = JoinParams { session_timeout_ms: sent_ms, ..join_as("m") };
             let (min_ms, max_ms) = (6_000, 1_800_000);
             let error = GroupClientError::InvalidSessionTimeout { sent_ms, min_ms, max_ms };
             assert_eq!(join(ask).await, refused(error));
@@ -190,13 +190,13 @@ fn what_is_wrong_with_the_request_itself_is_refused_before_the_group_is_looked_f
 }
 
 #[test]
-fn offsets_of_a_topic_that_is_deleted_are_forgotten_and_a_group_is_deleted_whole() {
+fn deleting_a_topic_or_a_group_deletes_its_offsets() {
     on_virtual_time(async {
-        let mut cluster = Cluster::start().await;
-        cluster.add("u", 3, &[1]);
+        let mut cluster = CoordinatorFixture::start().await;
+        cluster.add_topic("u", 3, &[1]);
         for partition in [0, 1] {
             let ask = OffsetCommitParams {
-                group_id: cluster.group_in(partition),
+                group_id: cluster.group_id_for_partition(partition),
                 topics: vec![topic(TopicId::NONE, "t", &[0]), topic(TopicId::NONE, "u", &[0])],
                 ..commit_as("", -1, 1)
             };
@@ -208,13 +208,13 @@ fn offsets_of_a_topic_that_is_deleted_are_forgotten_and_a_group_is_deleted_whole
         cluster.settle().await;
         assert_eq!(counts(&cluster.coordinator), (2, 2));
         let delete = OffsetDeleteParams {
-            group_id: cluster.group_in(1),
+            group_id: cluster.group_id_for_partition(1),
             topics: vec![("u".into(), vec![0]), ("t".into(), vec![0, 4]), ("u".into(), vec![1])],
         };
         let deleted = cluster.coordinator.delete_offsets(delete).await;
         assert_eq!(deleted.as_ref().map(Vec::len), Ok(2), "one entry for each topic");
-        assert_eq!(short(&GroupAnswer::DeleteOffsets(deleted)), "no topic no topic no topic ok");
-        let ids = vec![cluster.group_in(0), "nobody".into()];
+        assert_eq!(summarize(&GroupAnswer::DeleteOffsets(deleted)), "no topic no topic no topic ok");
+        let ids = vec![cluster.group_id_for_partition(0), "nobody".into()];
         let deleted = cluster.coordinator.delete_groups([ids.clone(), ids].concat()).await;
         assert_eq!(deleted.len(), 2, "a group that is named twice is answered once");
         assert_eq!(deleted[0].1, Ok(()));
@@ -225,9 +225,9 @@ fn offsets_of_a_topic_that_is_deleted_are_forgotten_and_a_group_is_deleted_whole
 }
 
 #[test]
-fn the_number_of_partitions_is_the_topic_s_or_as_long_as_there_is_none_the_planned_one() {
+fn routing_uses_the_configured_partition_count_without_an_offsets_topic() {
     on_virtual_time(async {
-        let mut cluster = Cluster::start().await;
+        let mut cluster = CoordinatorFixture::start().await;
         assert_eq!(cluster.coordinator.coordinator_partition("my-group"), 1_906_497_762 % 3);
         let topic_id = uuid::Uuid::from_u128(1);
         cluster.publish(&[MetadataRecord::RemoveTopic(records::RemoveTopicRecord { topic_id })]);

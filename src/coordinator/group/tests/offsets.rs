@@ -11,7 +11,7 @@ fn topic(name: &str, partitions: &[i32]) -> OffsetFetchTopic {
 }
 
 /// (partition, offset, metadata, outcome is ok) of each topic.
-fn fetched(topics: &[FetchedTopicOffsets]) -> Vec<(String, i32, i64, String, bool)> {
+fn to_rows(topics: &[FetchedTopicOffsets]) -> Vec<(String, i32, i64, String, bool)> {
     let one = |topic: &FetchedTopicOffsets| {
         let name = topic.name.to_string();
         let all = topic.partitions.iter();
@@ -25,8 +25,8 @@ fn fetched(topics: &[FetchedTopicOffsets]) -> Vec<(String, i32, i64, String, boo
 
 /// C051: offsets may go back, be negative, and come without a group.
 #[test]
-fn a_commit_keeps_what_it_is_told() {
-    let mut bench = Bench::new();
+fn commit_stores_any_offset() {
+    let mut bench = GroupFixture::new();
     for offset in [5, 2, -1, 7] {
         assert_eq!(bench.commit(commit_as("", -1, offset)), "ok");
         assert_eq!(bench.offsets(), [format!("t-0={offset}")]);
@@ -36,8 +36,8 @@ fn a_commit_keeps_what_it_is_told() {
 }
 
 #[test]
-fn long_metadata_is_refused_for_its_partition_only() {
-    let mut bench = Bench::new();
+fn long_metadata_is_rejected_for_its_partition_only() {
+    let mut bench = GroupFixture::new();
     // (characters, how many, outcome); a pair of UTF-16 units counts as two.
     #[rustfmt::skip]
     let table = [("x", 4_096, "ok"), ("x", 4_097, "metadata"), ("é", 4_096, "ok"), ("😀", 2_048, "ok"), ("😀", 2_049, "metadata")];
@@ -52,22 +52,22 @@ fn long_metadata_is_refused_for_its_partition_only() {
 
 /// C048: an entry for each partition asked for.
 #[test]
-fn a_fetch_answers_for_every_partition_asked() {
-    let mut bench = Bench::new();
+fn fetch_returns_every_requested_partition() {
+    let mut bench = GroupFixture::new();
     bench.commit(commit_as("", -1, 3));
     let asked = [topic("t", &[0, 1]), topic("ghost", &[7])];
     let missing = |name: &str, partition| (name.to_owned(), partition, -1, String::new(), true);
     let committed = ("t".to_owned(), 0, 3, "m".to_owned(), true);
-    let got = bench.groups.fetch(&"g".into(), Some(&asked), true);
-    assert_eq!(fetched(&got), [committed.clone(), missing("t", 1), missing("ghost", 7)]);
-    assert_eq!(fetched(&bench.groups.fetch(&"g".into(), None, false)), [committed]);
-    let got = bench.groups.fetch(&"h".into(), Some(&asked[..1]), false);
-    assert_eq!(fetched(&got), [missing("t", 0), missing("t", 1)]);
-    assert_eq!(bench.groups.fetch(&"h".into(), None, false), []);
+    let got = bench.machine.fetch_offsets(&"g".into(), Some(&asked), true);
+    assert_eq!(to_rows(&got), [committed.clone(), missing("t", 1), missing("ghost", 7)]);
+    assert_eq!(to_rows(&bench.machine.fetch_offsets(&"g".into(), None, false)), [committed]);
+    let got = bench.machine.fetch_offsets(&"h".into(), Some(&asked[..1]), false);
+    assert_eq!(to_rows(&got), [missing("t", 0), missing("t", 1)]);
+    assert_eq!(bench.machine.fetch_offsets(&"h".into(), None, false), []);
 }
 
 #[test]
-fn an_offset_of_another_topic_of_the_same_name_is_not_given() {
+fn fetch_hides_offsets_committed_for_another_topic_id() {
     let (old, new) = (TopicId(uuid::Uuid::from_u128(1)), TopicId(uuid::Uuid::from_u128(2)));
     #[rustfmt::skip]
     let table = [
@@ -78,111 +78,111 @@ fn an_offset_of_another_topic_of_the_same_name_is_not_given() {
         (TopicId::NONE,   new,           1),
     ];
     for (committed, asked, offset) in table {
-        let mut bench = Bench::new();
+        let mut bench = GroupFixture::new();
         let mut ask = commit_as("", -1, 1);
         ask.topics[0].id = committed;
         bench.commit(ask);
         let topics = [OffsetFetchTopic { id: asked, ..topic("t", &[0]) }];
-        let got = bench.groups.fetch(&"g".into(), Some(&topics), false);
+        let got = bench.machine.fetch_offsets(&"g".into(), Some(&topics), false);
         assert_eq!(got[0].partitions[0].offset, offset, "{committed} {asked}");
     }
 }
 
 #[test]
-fn retention_counts_from_what_the_group_was_last_used_for() {
+fn retention_starts_at_the_commit_or_when_the_group_becomes_empty() {
     // Offsets are committed on day 0 for t (subscribed) and u (not); members leave on day 3.
-    let commit_both = |bench: &mut Bench, member_id: &str, generation_id| {
+    let commit_both = |bench: &mut GroupFixture, member_id: &str, generation_id| {
         let mut ask = commit_as(member_id, generation_id, 1);
         let other = OffsetCommitTopic { name: "u".into(), ..ask.topics[0].clone() };
         ask.topics.push(other);
         assert_eq!(bench.commit(ask), "ok ok");
     };
     // A group without members ever: from the commit.
-    let mut bench = Bench::new();
+    let mut bench = GroupFixture::new();
     commit_both(&mut bench, "", -1);
-    bench.pass_ms(7 * DAY_MS - 1_000);
+    bench.advance_ms(7 * DAY_MS - 1_000);
     assert_eq!(bench.offsets().len(), 2);
-    bench.pass_ms(601_000);
+    bench.advance_ms(601_000);
     assert_eq!((bench.offsets().len(), bench.state()), (0, "Dead"));
     assert!(bench.effects.contains(&GroupEffect::OffsetsExpired { count: 2 }));
     // A stable group of consumers: what it does not subscribe to, from the commit.
-    let mut bench = Bench::new();
-    let member = bench.stable(1).remove(0);
+    let mut bench = GroupFixture::new();
+    let member = bench.create_stable_group(1).remove(0);
     commit_both(&mut bench, &member.member_id, 1);
     for _ in 0..8 * 2_160 {
-        bench.pass_ms(40_000);
+        bench.advance_ms(40_000);
         bench.heartbeat(&member.member_id, 1);
     }
     assert_eq!((bench.offsets(), bench.state()), (vec!["t-0=1".to_owned()], "Stable"));
     // Then without its member: from when it left.
-    bench.pass_ms(7 * DAY_MS);
+    bench.advance_ms(7 * DAY_MS);
     assert_eq!((bench.offsets().len(), bench.state()), (1, "Empty"));
-    bench.pass_ms(650_000);
+    bench.advance_ms(650_000);
     assert_eq!((bench.offsets().len(), bench.state()), (0, "Dead"));
 }
 
 #[test]
 fn groups_of_other_protocols_keep_all_offsets_while_they_have_members() {
-    let mut bench = Bench::new();
+    let mut bench = GroupFixture::new();
     let connect = JoinParams {
         protocol_type: "connect".into(),
         session_timeout_ms: 1_800_000,
-        ..consumer("")
+        ..join_as("")
     };
     let ticket = bench.join_with_id(connect).1;
-    bench.pass_ms(10_000);
-    let member = bench.joined(ticket);
+    bench.advance_ms(10_000);
+    let member = bench.expect_joined(ticket);
     let ticket = bench.sync(&member, &[]);
-    bench.synced(ticket);
+    bench.expect_synced(ticket);
     bench.commit(commit_as(&member.member_id, 1, 1));
     for _ in 0..8 * 96 {
-        bench.pass_ms(900_000);
+        bench.advance_ms(900_000);
         bench.heartbeat(&member.member_id, 1);
     }
     assert_eq!(bench.offsets(), ["t-0=1"]);
     let delete = OffsetDeleteParams { group_id: "g".into(), topics: vec![("t".into(), vec![0])] };
-    assert_eq!(short(&bench.now(GroupRequest::DeleteOffsets(delete))), "not empty");
+    assert_eq!(summarize(&bench.call(GroupRequest::DeleteOffsets(delete))), "not empty");
 }
 
 #[test]
-fn a_retention_of_the_client_s_own_goes_before_the_broker_s() {
-    let mut bench = Bench::new();
+fn client_retention_overrides_broker_retention() {
+    let mut bench = GroupFixture::new();
     let ask = OffsetCommitParams { retention_ms: Some(60_000), ..commit_as("", -1, 1) };
     bench.commit(ask);
-    bench.pass_ms(599_000);
+    bench.advance_ms(599_000);
     assert_eq!(bench.offsets().len(), 1, "looked for every ten minutes");
-    bench.pass_ms(1_000);
+    bench.advance_ms(1_000);
     assert_eq!((bench.offsets().len(), bench.state()), (0, "Dead"));
 }
 
 #[test]
-fn expiry_goes_on_in_bounded_steps_until_all_is_seen() {
-    let config = GroupConfig { offsets_retention_minutes: 1, ..config() };
-    let mut bench = Bench::with(config);
+fn expiry_scans_all_groups_in_bounded_steps() {
+    let config = GroupConfig { offsets_retention_minutes: 1, ..default_config() };
+    let mut bench = GroupFixture::with_config(config);
     for group in 0..2_500 {
         let group_id = format!("g{group}").into();
         bench.commit(OffsetCommitParams { group_id, ..commit_as("", -1, 1) });
     }
     bench.batch_bytes_max = 10_000;
-    bench.pass_ms(600_000);
-    assert_eq!((bench.groups.groups_count(), bench.groups.offsets_count()), (0, 0));
+    bench.advance_ms(600_000);
+    assert_eq!((bench.machine.group_count(), bench.machine.offset_count()), (0, 0));
 }
 
 #[test]
-fn a_pending_id_does_not_keep_an_empty_group() {
-    let mut bench = Bench::new();
-    let ask = JoinParams { session_timeout_ms: 1_800_000, ..consumer("") };
+fn empty_group_expires_despite_a_pending_member() {
+    let mut bench = GroupFixture::new();
+    let ask = JoinParams { session_timeout_ms: 1_800_000, ..join_as("") };
     let ticket = bench.join(ask);
-    let member_id = bench.join_refused(ticket).member_id;
-    bench.pass_ms(600_000);
+    let member_id = bench.expect_join_error(ticket).member_id;
+    bench.advance_ms(600_000);
     assert_eq!(bench.state(), "Dead");
-    let ticket = bench.join(consumer(&member_id));
-    assert_eq!(bench.join_refused(ticket).error, GroupClientError::UnknownMember.into());
+    let ticket = bench.join(join_as(&member_id));
+    assert_eq!(bench.expect_join_error(ticket).error, GroupClientError::UnknownMember.into());
 }
 
 #[test]
 fn a_group_with_more_offsets_than_fit_a_batch_is_deleted_in_steps() {
-    let mut bench = Bench::new();
+    let mut bench = GroupFixture::new();
     let mut ask = commit_as("", -1, 1);
     let one = ask.topics[0].partitions[0].clone();
     ask.topics[0].partitions =
@@ -191,7 +191,7 @@ fn a_group_with_more_offsets_than_fit_a_batch_is_deleted_in_steps() {
     bench.batch_bytes_max = 2_000;
     assert_eq!(bench.commit(ask), "too large");
     let mut steps = 1;
-    while bench.now(GroupRequest::Delete("g".into())) == GroupAnswer::Delete(Ok(Progress::More)) {
+    while bench.call(GroupRequest::Delete("g".into())) == GroupAnswer::Delete(Ok(DeletionProgress::Partial)) {
         steps += 1;
     }
     assert!(steps > 1);
@@ -199,24 +199,24 @@ fn a_group_with_more_offsets_than_fit_a_batch_is_deleted_in_steps() {
 }
 
 #[test]
-fn offsets_of_a_deleted_topic_go_and_the_others_stay() {
-    let mut bench = Bench::new();
+fn topic_deletion_removes_only_the_offsets_of_that_topic() {
+    let mut bench = GroupFixture::new();
     for (group, name) in [("g", "t"), ("g", "u"), ("h", "t")] {
         let mut ask = OffsetCommitParams { group_id: group.into(), ..commit_as("", -1, 1) };
         ask.topics[0].name = name.into();
         bench.commit(ask);
     }
-    let answer = bench.now(GroupRequest::TopicsDeleted(vec!["t".into()]));
-    assert_eq!(answer, GroupAnswer::TopicsDeleted(Progress::Done));
+    let answer = bench.call(GroupRequest::TopicsDeleted(vec!["t".into()]));
+    assert_eq!(answer, GroupAnswer::TopicsDeleted(DeletionProgress::Done));
     assert_eq!(bench.offsets(), ["u-0=1"]);
-    assert_eq!(bench.groups.offsets_count(), 1);
+    assert_eq!(bench.machine.offset_count(), 1);
 }
 
 /// C045: what tools see.
 #[test]
 fn groups_are_listed_by_state_and_type() {
-    let mut bench = Bench::new();
-    bench.stable(1);
+    let mut bench = GroupFixture::new();
+    bench.create_stable_group(1);
     bench.commit(OffsetCommitParams { group_id: "simple".into(), ..commit_as("", -1, 1) });
     #[rustfmt::skip]
     let table: [(&[&str], &[&str], &[&str]); 8] = [
@@ -232,7 +232,7 @@ fn groups_are_listed_by_state_and_type() {
     for (states, types, expected) in table {
         let own = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
         let ask = ListGroupsParams { states: own(states), types: own(types) };
-        let GroupAnswer::List(listed) = bench.now(GroupRequest::List((&ask).into())) else {
+        let GroupAnswer::List(listed) = bench.call(GroupRequest::List((&ask).into())) else {
             panic!("a list is expected");
         };
         let shown: Vec<String> = listed
@@ -244,12 +244,12 @@ fn groups_are_listed_by_state_and_type() {
 }
 
 #[test]
-fn metadata_is_described_while_the_group_is_stable_and_assignments_as_long_as_they_hold() {
-    let mut bench = Bench::new();
-    let ticket = bench.join_with_id(consumer("")).1;
-    bench.pass_ms(10_000);
-    let member = bench.joined(ticket);
-    let show = |bench: &mut Bench| {
+fn describe_shows_member_metadata_only_while_the_group_is_stable() {
+    let mut bench = GroupFixture::new();
+    let ticket = bench.join_with_id(join_as("")).1;
+    bench.advance_ms(10_000);
+    let member = bench.expect_joined(ticket);
+    let show = |bench: &mut GroupFixture| {
         let group = bench.describe("g").expect("a group");
         let m = group.members[0].clone();
         let sizes = (m.metadata.len(), m.assignment.len());
@@ -257,9 +257,9 @@ fn metadata_is_described_while_the_group_is_stable_and_assignments_as_long_as_th
     };
     assert_eq!(show(&mut bench), ("CompletingRebalance", String::new(), (0, 0)));
     let ticket = bench.sync(&member, &[(&member.member_id, b"abc")]);
-    bench.synced(ticket);
+    bench.expect_synced(ticket);
     assert_eq!(show(&mut bench), ("Stable", "range".to_owned(), (17, 3)));
-    bench.join_with_id(consumer(""));
+    bench.join_with_id(join_as(""));
     assert_eq!(show(&mut bench).2.0, 0);
     assert_eq!(bench.describe("g").map(|g| g.state), Ok(ClassicGroupState::PreparingRebalance));
     assert_eq!(bench.describe("h"), Err(GroupClientError::GroupNotFound("h".to_owned()).into()));
@@ -268,8 +268,8 @@ fn metadata_is_described_while_the_group_is_stable_and_assignments_as_long_as_th
 /// C054: other programs read these records.
 #[test]
 fn records_are_those_that_kafka_writes() {
-    let mut bench = Bench::new();
-    let member = bench.stable(1).remove(0);
+    let mut bench = GroupFixture::new();
+    let member = bench.create_stable_group(1).remove(0);
     bench.commit(commit_as(&member.member_id, 1, 5));
     let [
         GroupRecord::Group { value: Some(first), .. },

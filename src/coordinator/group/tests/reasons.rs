@@ -3,16 +3,16 @@
 use std::io::{Read, Seek};
 use std::sync::Arc;
 
-use super::super::events::{Reason, Rebalance};
+use super::super::events::{RebalanceReason, RebalanceStart};
 use super::super::*;
 use super::bench::*;
-use super::consumers::{beat, beating, bench, classic, image, joining};
+use super::consumers::{send, heartbeat, fixture_with_topics, classic_join_as, image_with_topics, first_heartbeat};
 use crate::telemetry::{Event, Metrics};
 
 /// The rebalances since the last look: protocol, epoch, reason, member and the client's reason.
-fn told(bench: &mut Bench) -> Vec<String> {
+fn take_rebalances(bench: &mut GroupFixture) -> Vec<String> {
     let shown = |effect| {
-        let GroupEffect::Rebalance(Rebalance { protocol, epoch, cause, .. }) = effect else {
+        let GroupEffect::RebalanceStarted(RebalanceStart { protocol, epoch, cause, .. }) = effect else {
             return None;
         };
         let [member, said] = [cause.member_id, cause.client_reason].map(Option::unwrap_or_default);
@@ -22,19 +22,19 @@ fn told(bench: &mut Bench) -> Vec<String> {
 }
 
 #[test]
-fn a_classic_group_tells_what_began_each_rebalance() {
-    type Step = fn(&mut Bench, &str);
-    let rejoin: Step = |bench, id| {
-        bench.join(JoinParams { reason: Some("asked to".into()), ..consumer(id) });
+fn classic_group_reports_the_cause_of_each_rebalance() {
+    type Trigger = fn(&mut GroupFixture, &str);
+    let rejoin: Trigger = |bench, id| {
+        bench.join(JoinParams { reason: Some("asked to".into()), ..join_as(id) });
     };
-    let change: Step = |bench, id| {
-        bench.join(JoinParams { protocols: vec![protocol("x"), protocol("range")], ..consumer(id) });
+    let change: Trigger = |bench, id| {
+        bench.join(JoinParams { protocols: vec![protocol("x"), protocol("range")], ..join_as(id) });
     };
-    let go: Step = |bench, id| {
-        let member = LeavingMember { reason: Some("closing".into()), ..leaving(id, None) };
-        bench.now(leave(vec![leaving("stranger", None), member]));
+    let go: Trigger = |bench, id| {
+        let member = LeavingMember { reason: Some("closing".into()), ..leaving_member(id, None) };
+        bench.call(leave_request(vec![leaving_member("stranger", None), member]));
     };
-    let silence: Step = |bench, _| bench.pass_ms(46_000);
+    let silence: Trigger = |bench, _| bench.advance_ms(46_000);
     let table = [
         (3, rejoin, "LeaderRejoin", " asked to"),
         (3, change, "Subscription", ""),
@@ -42,75 +42,75 @@ fn a_classic_group_tells_what_began_each_rebalance() {
         (1, silence, "SessionTimeout", ""),
     ];
     for (members, step, reason, said) in table {
-        let mut bench = bench(&[]);
-        let leader = bench.stable(members)[0].member_id.clone();
-        assert_eq!(told(&mut bench), [format!("classic 1 Join {leader}")], "once for all members");
+        let mut bench = fixture_with_topics(&[]);
+        let leader = bench.create_stable_group(members)[0].member_id.clone();
+        assert_eq!(take_rebalances(&mut bench), [format!("classic 1 Join {leader}")], "once for all members");
         step(&mut bench, &leader);
-        assert_eq!(told(&mut bench), [format!("classic 2 {reason} {leader}{said}")]);
+        assert_eq!(take_rebalances(&mut bench), [format!("classic 2 {reason} {leader}{said}")]);
     }
 }
 
 #[test]
-fn a_classic_group_tells_why_a_rebalance_has_to_begin_again() {
-    type Step = fn(&mut Bench, &JoinResult);
-    let silence: Step = |bench, _| bench.pass_ms(20_000);
-    let restart: Step = |bench, _| {
-        bench.join(instance("", "i"));
+fn classic_group_reports_why_a_rebalance_restarts() {
+    type Trigger = fn(&mut GroupFixture, &JoinResult);
+    let silence: Trigger = |bench, _| bench.advance_ms(20_000);
+    let restart: Trigger = |bench, _| {
+        bench.join(static_join_as("", "i"));
     };
-    let overflow: Step = |bench, leader| {
+    let overflow: Trigger = |bench, leader| {
         bench.batch_bytes_max = 1_000;
         bench.sync(leader, &[(&leader.member_id, &[0; 2_000])]);
     };
     let table =
         [(silence, "SyncTimeout"), (restart, "StaticRejoin"), (overflow, "AssignmentTooLarge")];
     for (step, reason) in table {
-        let mut bench = Bench::new();
-        let ticket = bench.join(JoinParams { rebalance_timeout_ms: 20_000, ..instance("", "i") });
-        bench.pass_ms(10_000);
-        let leader = bench.joined(ticket);
+        let mut bench = GroupFixture::new();
+        let ticket = bench.join(JoinParams { rebalance_timeout_ms: 20_000, ..static_join_as("", "i") });
+        bench.advance_ms(10_000);
+        let leader = bench.expect_joined(ticket);
         step(&mut bench, &leader);
-        let told = told(&mut bench);
+        let told = take_rebalances(&mut bench);
         let expected = format!("classic 2 {reason} i-");
         assert!(matches!(&told[..], [_, line] if line.starts_with(&expected)), "{told:?}");
     }
 }
 
 #[test]
-fn a_group_above_a_lowered_limit_tells_so() {
-    let mut bench = Bench::new();
-    bench.stable(3);
+fn group_above_a_lowered_size_limit_reports_that_reason() {
+    let mut bench = GroupFixture::new();
+    bench.create_stable_group(3);
     bench.config.max_size = 2;
     bench.fail_over();
-    assert_eq!(told(&mut bench)[1..], ["classic 2 GroupTooLarge"]);
+    assert_eq!(take_rebalances(&mut bench)[1..], ["classic 2 GroupTooLarge"]);
 }
 
 #[test]
-fn a_consumer_group_tells_which_deadline_a_member_missed() {
-    let hasty = || JoinParams { rebalance_timeout_ms: 5_000, ..classic("old") };
-    let keeps_partitions = |bench: &mut Bench| {
-        beat(bench, joining("b", &["t1"]));
+fn consumer_group_reports_which_deadline_a_member_missed() {
+    let hasty = || JoinParams { rebalance_timeout_ms: 5_000, ..classic_join_as("old") };
+    let keeps_partitions = |bench: &mut GroupFixture| {
+        send(bench, first_heartbeat("b", &["t1"]));
         for _ in 0..2 {
-            beat(bench, beating("a", 2));
-            beat(bench, beating("b", 3));
-            bench.pass_ms(29_000);
+            send(bench, heartbeat("a", 2));
+            send(bench, heartbeat("b", 3));
+            bench.advance_ms(29_000);
         }
     };
-    let never_syncs = |bench: &mut Bench| {
+    let never_syncs = |bench: &mut GroupFixture| {
         bench.join(hasty());
     };
-    let never_rejoins = |bench: &mut Bench| {
+    let never_rejoins = |bench: &mut GroupFixture| {
         let ticket = bench.join(hasty());
-        let joined = bench.joined(ticket);
+        let joined = bench.expect_joined(ticket);
         bench.sync(&joined, &[]);
-        beat(bench, joining("b", &["t1"]));
+        send(bench, first_heartbeat("b", &["t1"]));
         bench.heartbeat("old", joined.generation_id);
     };
-    let last_after = |step: &dyn Fn(&mut Bench)| {
-        let mut bench = bench(&[2]);
-        beat(&mut bench, joining("a", &["t1"]));
+    let last_after = |step: &dyn Fn(&mut GroupFixture)| {
+        let mut bench = fixture_with_topics(&[2]);
+        send(&mut bench, first_heartbeat("a", &["t1"]));
         step(&mut bench);
-        bench.pass_ms(6_000);
-        told(&mut bench).pop().unwrap()
+        bench.advance_ms(6_000);
+        take_rebalances(&mut bench).pop().unwrap()
     };
     assert_eq!(last_after(&keeps_partitions), "consumer 4 RevocationTimeout a");
     assert_eq!(last_after(&never_syncs), "consumer 4 SyncTimeout old");
@@ -118,55 +118,55 @@ fn a_consumer_group_tells_which_deadline_a_member_missed() {
 }
 
 #[test]
-fn only_offsets_that_were_there_count_as_deleted() {
-    let (mut bench, metrics) = (Bench::new(), Metrics::new());
+fn only_existing_offsets_count_as_deleted() {
+    let (mut bench, metrics) = (GroupFixture::new(), Metrics::new());
     bench.commit(commit_as("", -1, 1));
     for _ in 0..2 {
         let topics = vec![("t".into(), vec![0, 7])];
-        bench.now(GroupRequest::DeleteOffsets(OffsetDeleteParams { group_id: "g".into(), topics }));
+        bench.call(GroupRequest::DeleteOffsets(OffsetDeleteParams { group_id: "g".into(), topics }));
         bench.effects.drain(..).for_each(|effect| effect.emit(&metrics));
         assert_eq!(metrics.offset_deletions.get(), 1);
     }
 }
 
 #[test]
-fn a_consumer_group_tells_why_its_epoch_went_up() {
-    let mut bench = bench(&[2, 2]);
-    beat(&mut bench, joining("a", &["t1"]));
-    beat(&mut bench, beating("a", 2));
-    beat(&mut bench, joining("a", &["t1", "t2"]));
-    bench.image = image(&[2, 3]);
-    beat(&mut bench, beating("a", 3));
-    beat(&mut bench, joining("b", &["t1"]));
-    beat(&mut bench, beating("b", -1));
-    bench.pass_ms(46_000);
+fn consumer_group_reports_the_cause_of_each_epoch_bump() {
+    let mut bench = fixture_with_topics(&[2, 2]);
+    send(&mut bench, first_heartbeat("a", &["t1"]));
+    send(&mut bench, heartbeat("a", 2));
+    send(&mut bench, first_heartbeat("a", &["t1", "t2"]));
+    bench.image = image_with_topics(&[2, 3]);
+    send(&mut bench, heartbeat("a", 3));
+    send(&mut bench, first_heartbeat("b", &["t1"]));
+    send(&mut bench, heartbeat("b", -1));
+    bench.advance_ms(46_000);
     let expected =
         ["2 Join a", "3 Subscription a", "4 Topics", "5 Join b", "6 Leave b", "7 SessionTimeout a"];
-    assert_eq!(told(&mut bench), expected.map(|line| format!("consumer {line}")));
+    assert_eq!(take_rebalances(&mut bench), expected.map(|line| format!("consumer {line}")));
 }
 
 #[test]
-fn a_group_that_becomes_classic_tells_one_rebalance() {
-    let mut bench = bench(&[2]);
-    beat(&mut bench, joining("a", &["t1"]));
-    bench.join(classic("old"));
-    beat(&mut bench, beating("a", -1));
-    assert_eq!(told(&mut bench), ["consumer 2 Join a", "consumer 3 Join old", "classic 4 Leave a"]);
+fn downgrade_reports_a_single_rebalance() {
+    let mut bench = fixture_with_topics(&[2]);
+    send(&mut bench, first_heartbeat("a", &["t1"]));
+    bench.join(classic_join_as("old"));
+    send(&mut bench, heartbeat("a", -1));
+    assert_eq!(take_rebalances(&mut bench), ["consumer 2 Join a", "consumer 3 Join old", "classic 4 Leave a"]);
 }
 
 #[test]
-fn whatever_clients_write_stays_inside_one_short_line() {
+fn client_strings_are_escaped_and_truncated_in_the_log() {
     let long = "é".repeat(30_000);
     for text in ["a\nERROR b", "a\r\u{1b}[2J\u{85}", "\" epoch=9 \"", &long] {
         let file = Arc::new(tempfile::tempfile().unwrap());
         let log = tracing_subscriber::fmt().with_ansi(false).with_writer(file.clone()).finish();
         let text: Arc<str> = text.into();
-        let cause = Reason::Join.of(&text).with_client_reason(Some(&text));
+        let cause = RebalanceReason::Join.caused_by(&text).with_client_reason(Some(&text));
         let rebalance =
-            Rebalance { group_id: text.clone(), protocol: CLASSIC_TYPE, epoch: 1, cause };
+            RebalanceStart { group_id: text.clone(), protocol: CLASSIC_TYPE, epoch: 1, cause };
         // With only one subscriber, `tracing` lets another test's thread switch this line off.
         let _second = tracing::Dispatch::new(tracing_subscriber::registry());
-        let tell = || GroupEffect::Rebalance(rebalance).emit(&Metrics::new());
+        let tell = || GroupEffect::RebalanceStarted(rebalance).emit(&Metrics::new());
         tracing::subscriber::with_default(log, tell);
         let mut line = String::new();
         (&*file).rewind().and_then(|()| (&*file).read_to_string(&mut line)).unwrap();

@@ -8,41 +8,41 @@ const STATES: [&str; 6] =
     ["Dead", "Empty", "Pending", "PreparingRebalance", "CompletingRebalance", "Stable"];
 
 /// A bench with group `g` in `state`, and the id and generation of its member.
-fn group_in(state: &str) -> (Bench, MemberId, i32) {
-    let mut bench = Bench::new();
+fn fixture_in_state(state: &str) -> (GroupFixture, MemberId, i32) {
+    let mut bench = GroupFixture::new();
     let nobody = MemberId::from("nobody");
     match state {
         "Dead" => (bench, nobody, 0),
         "Empty" => {
-            let member = bench.stable(1).remove(0);
-            bench.now(leave(vec![leaving(&member.member_id, None)]));
+            let member = bench.create_stable_group(1).remove(0);
+            bench.call(leave_request(vec![leaving_member(&member.member_id, None)]));
             (bench, nobody, 2)
         }
         "Pending" => {
-            let ticket = bench.join(consumer(""));
-            let member_id = bench.join_refused(ticket).member_id;
+            let ticket = bench.join(join_as(""));
+            let member_id = bench.expect_join_error(ticket).member_id;
             (bench, member_id, 0)
         }
         "PreparingRebalance" => {
-            let member = bench.stable(1).remove(0);
-            bench.join_with_id(consumer(""));
+            let member = bench.create_stable_group(1).remove(0);
+            bench.join_with_id(join_as(""));
             (bench, member.member_id, 1)
         }
         "CompletingRebalance" => {
-            let ticket = bench.join_with_id(consumer("")).1;
-            bench.pass_ms(10_000);
-            let member = bench.joined(ticket);
+            let ticket = bench.join_with_id(join_as("")).1;
+            bench.advance_ms(10_000);
+            let member = bench.expect_joined(ticket);
             (bench, member.member_id, 1)
         }
         _ => {
-            let member = bench.stable(1).remove(0);
+            let member = bench.create_stable_group(1).remove(0);
             (bench, member.member_id, 1)
         }
     }
 }
 
 #[test]
-fn every_state_answers_as_kafka_does() {
+fn responses_match_kafka_in_every_state() {
     type Ask = fn(&str, i32) -> GroupRequest;
     fn other(_: &str, generation_id: i32) -> GroupRequest {
         GroupRequest::Heartbeat(beat("other", generation_id))
@@ -72,33 +72,33 @@ fn every_state_answers_as_kafka_does() {
         ("old commit",          |m, g| GroupRequest::Commit(commit_as(m, g - 1, 1)),        ["ok",             "unknown member", "ok",             "generation",     "generation",     "generation"]),
         ("simple commit",       |_, _| GroupRequest::Commit(commit_as("", -1, 1)),          ["ok",             "ok",             "ok",             "unknown member", "unknown member", "unknown member"]),
         ("odd commit",          |m, _| GroupRequest::Commit(commit_as(m, -1, 1)),           ["ok",             "ok",             "ok",             "generation",     "generation",     "generation"]),
-        ("leave",               |m, _| leave(vec![leaving(m, None)]),                       ["unknown member", "unknown member", "ok",             "ok",             "ok",             "ok"]),
-        ("leave nobody",        |_, _| leave(vec![leaving("", None)]),                      ["unknown member", "unknown member", "unknown member", "unknown member", "unknown member", "unknown member"]),
-        ("leave instance",      |_, _| leave(vec![leaving("", Some("i"))]),                 ["unknown member", "unknown member", "unknown member", "unknown member", "unknown member", "unknown member"]),
+        ("leave",               |m, _| leave_request(vec![leaving_member(m, None)]),                       ["unknown member", "unknown member", "ok",             "ok",             "ok",             "ok"]),
+        ("leave nobody",        |_, _| leave_request(vec![leaving_member("", None)]),                      ["unknown member", "unknown member", "unknown member", "unknown member", "unknown member", "unknown member"]),
+        ("leave instance",      |_, _| leave_request(vec![leaving_member("", Some("i"))]),                 ["unknown member", "unknown member", "unknown member", "unknown member", "unknown member", "unknown member"]),
         ("delete",              |_, _| GroupRequest::Delete("g".into()),                    ["no group",       "ok",             "ok",             "not empty",      "not empty",      "not empty"]),
         ("delete offset of t",  |_, _| delete_offset("t"),                                  ["no group",       "ok",             "ok",             "subscribed",     "subscribed",     "subscribed"]),
         ("delete offset of u",  |_, _| delete_offset("u"),                                  ["no group",       "ok",             "ok",             "ok",             "ok",             "ok"]),
-        ("unknown id joins",    |_, _| GroupRequest::Join(consumer("other")),               ["unknown member", "unknown member", "unknown member", "unknown member", "unknown member", "unknown member"]),
-        ("instance unknown",    |m, _| GroupRequest::Join(instance(m, "i")),                ["unknown member", "unknown member", "pending with instance", "unknown member", "unknown member", "unknown member"]),
-        ("a new one joins",     |_, _| GroupRequest::Join(consumer("")),                    ["id required",    "id required",    "id required",    "id required",    "id required",    "id required"]),
+        ("unknown id joins",    |_, _| GroupRequest::Join(join_as("other")),               ["unknown member", "unknown member", "unknown member", "unknown member", "unknown member", "unknown member"]),
+        ("instance unknown",    |m, _| GroupRequest::Join(static_join_as(m, "i")),                ["unknown member", "unknown member", "pending with instance", "unknown member", "unknown member", "unknown member"]),
+        ("a new one joins",     |_, _| GroupRequest::Join(join_as("")),                    ["id required",    "id required",    "id required",    "id required",    "id required",    "id required"]),
     ];
     for (name, ask, answers) in table {
         for (state, expected) in STATES.iter().zip(answers) {
-            let (mut bench, member_id, generation_id) = group_in(state);
+            let (mut bench, member_id, generation_id) = fixture_in_state(state);
             let shown = if *state == "Pending" { "Empty" } else { state };
             assert_eq!(bench.state(), shown);
-            let answer = bench.now(ask(&member_id, generation_id));
-            assert_eq!(short(&answer), expected, "{name} in {state}");
+            let answer = bench.call(ask(&member_id, generation_id));
+            assert_eq!(summarize(&answer), expected, "{name} in {state}");
         }
     }
 }
 
 #[test]
-fn another_protocol_type_or_none_in_common_is_refused_wherever_there_are_members() {
-    let other_type = || JoinParams { protocol_type: "connect".into(), ..consumer("") };
-    let other_name = || JoinParams { protocols: vec![protocol("sticky")], ..consumer("") };
-    let no_type = || JoinParams { protocol_type: "".into(), ..consumer("") };
-    let no_protocol = || JoinParams { protocols: Vec::new(), ..consumer("") };
+fn group_with_members_rejects_incompatible_protocols() {
+    let other_type = || JoinParams { protocol_type: "connect".into(), ..join_as("") };
+    let other_name = || JoinParams { protocols: vec![protocol("sticky")], ..join_as("") };
+    let no_type = || JoinParams { protocol_type: "".into(), ..join_as("") };
+    let no_protocol = || JoinParams { protocols: Vec::new(), ..join_as("") };
     for state in STATES {
         let is_empty = ["Dead", "Empty", "Pending"].contains(&state);
         let expected = if is_empty { "id required" } else { "protocol" };
@@ -108,31 +108,31 @@ fn another_protocol_type_or_none_in_common_is_refused_wherever_there_are_members
             (no_type(), "protocol"),
             (no_protocol(), "protocol"),
         ] {
-            let mut bench = group_in(state).0;
-            assert_eq!(short(&bench.now(GroupRequest::Join(ask))), expected, "in {state}");
+            let mut bench = fixture_in_state(state).0;
+            assert_eq!(summarize(&bench.call(GroupRequest::Join(ask))), expected, "in {state}");
         }
     }
 }
 
 #[test]
-fn refusals_write_nothing_but_the_record_of_a_group_first_heard_of() {
+fn rejected_requests_write_only_the_first_record_of_a_new_group() {
     for state in STATES {
-        let (mut bench, member_id, generation_id) = group_in(state);
+        let (mut bench, member_id, generation_id) = fixture_in_state(state);
         let before = bench.log.len();
         bench.heartbeat("other", generation_id);
-        bench.now(GroupRequest::Sync(sync_as(&member_id, generation_id + 1)));
-        bench.now(GroupRequest::Join(consumer("other")));
-        bench.now(leave(vec![leaving("other", None)]));
+        bench.call(GroupRequest::Sync(sync_as(&member_id, generation_id + 1)));
+        bench.call(GroupRequest::Join(join_as("other")));
+        bench.call(leave_request(vec![leaving_member("other", None)]));
         assert_eq!(bench.log.len(), before, "{state}");
-        let nothing = JoinParams { protocols: Vec::new(), ..consumer("") };
-        bench.now(GroupRequest::Join(nothing));
+        let nothing = JoinParams { protocols: Vec::new(), ..join_as("") };
+        bench.call(GroupRequest::Join(nothing));
         let is_first = usize::from(state == "Dead");
         assert_eq!(bench.log.len(), before + is_first, "{state}");
     }
 }
 
 #[test]
-fn sync_may_name_the_protocol_and_then_it_must_be_the_group_s() {
+fn sync_validates_the_protocol_if_it_is_given() {
     #[rustfmt::skip]
     let table = [
         (None,             None,          "ok"),
@@ -141,12 +141,12 @@ fn sync_may_name_the_protocol_and_then_it_must_be_the_group_s() {
         (Some("consumer"), Some("other"), "protocol"),
     ];
     for (protocol_type, name, expected) in table {
-        let (mut bench, member_id, generation_id) = group_in("Stable");
-        let answer = bench.now(GroupRequest::Sync(SyncParams {
+        let (mut bench, member_id, generation_id) = fixture_in_state("Stable");
+        let answer = bench.call(GroupRequest::Sync(SyncParams {
             protocol_type: protocol_type.map(Into::into),
             protocol_name: name.map(Into::into),
             ..sync_as(&member_id, generation_id)
         }));
-        assert_eq!(short(&answer), expected, "{protocol_type:?} {name:?}");
+        assert_eq!(summarize(&answer), expected, "{protocol_type:?} {name:?}");
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 
-use super::super::machine::{Soft, TxnWorld};
+use super::super::machine::{TxnSoftState, TxnInputs};
 use super::super::*;
 use crate::common::{ProducerId, TopicPartition};
 use crate::config::BrokerConfig;
@@ -22,50 +22,50 @@ pub fn config() -> TxnConfig {
 }
 
 /// Asks, and remembers what was written and is owed.
-pub struct Bench {
+pub struct TxnFixture {
     pub txns: Transactions,
-    soft: Soft,
+    soft: TxnSoftState,
     pub log: Vec<TxnRecord>,
-    pub owed: Vec<TxnMarkers>,
+    pub pending_markers: Vec<TxnMarkers>,
     pub batch_bytes_max: usize,
-    world: TxnWorld,
+    inputs: TxnInputs,
     pub epoch: i32,
     now: Duration,
     next_producer_id: i64,
 }
 
-impl Bench {
+impl TxnFixture {
     /// - `version`: the level of `transaction.version`.
     pub fn new(version: i16) -> Self {
         let config = Arc::new(ArcSwap::from_pointee(config()));
-        let world = TxnWorld { config, version: AtomicI16::new(version) };
+        let world = TxnInputs { config, transaction_version: AtomicI16::new(version) };
         let txns = Transactions::default();
         let (soft, _) = txns.on_elected(&context(&world, Duration::ZERO, 1, 0));
         let (log, owed, now) = (Vec::new(), Vec::new(), Duration::ZERO);
         let (batch_bytes_max, epoch, next_producer_id) = (1 << 20, 1, 1000);
-        Self { txns, soft, log, owed, batch_bytes_max, world, epoch, now, next_producer_id }
+        Self { txns, soft, log, pending_markers: owed, batch_bytes_max, inputs: world, epoch, now, next_producer_id }
     }
 
-    fn take_up(&mut self, decision: Decision<Transactions>) -> Option<TxnAnswer> {
+    fn apply_decision(&mut self, decision: Decision<Transactions>) -> Option<TxnAnswer> {
         let mut bytes = 61;
         for record in decision.records {
-            bytes += assert_round_trip(&record, record.bytes_at_most());
+            bytes += assert_round_trip(&record, record.size_bytes_max());
             let at = Position(self.log.len() as i64);
             self.txns.replay(ReplayEntry::from_record(&record), at);
             self.log.push(record);
         }
         assert!(bytes <= self.batch_bytes_max, "{bytes} bytes in a batch");
         let owed = decision.effects.into_iter().map(|TxnEffect::WriteMarkers(owed)| owed);
-        self.owed.extend(owed);
+        self.pending_markers.extend(owed);
         assert!(decision.responses.len() <= 1, "{:?}", decision.responses);
         decision.responses.into_iter().next().map(|(_, answer)| answer)
     }
 
-    pub fn ask(&mut self, request: TxnRequest) -> Option<TxnAnswer> {
-        let mut cx = context(&self.world, self.now, self.epoch, self.log.len());
+    pub fn submit(&mut self, request: TxnRequest) -> Option<TxnAnswer> {
+        let mut cx = context(&self.inputs, self.now, self.epoch, self.log.len());
         cx.batch_bytes_max = self.batch_bytes_max;
         let decision = self.txns.decide(&mut self.soft, request, &cx);
-        self.take_up(decision)
+        self.apply_decision(decision)
     }
 
     /// Another leader: what was soft is gone, the state comes out of the log.
@@ -79,20 +79,20 @@ impl Bench {
         };
         assert_eq!(all(&txns), all(&self.txns), "the state is what the log says");
         self.epoch += 1;
-        self.owed.clear();
-        let cx = context(&self.world, self.now, self.epoch, self.log.len());
+        self.pending_markers.clear();
+        let cx = context(&self.inputs, self.now, self.epoch, self.log.len());
         let (soft, decision) = txns.on_elected(&cx);
         (self.txns, self.soft) = (txns, soft);
-        self.take_up(decision);
+        self.apply_decision(decision);
     }
 
     pub fn advance(&mut self, by: Duration) {
         let end = self.now + by;
         while let Some(next) = self.txns.next_deadline(&self.soft).filter(|next| next.0 <= end) {
             self.now = self.now.max(next.0);
-            let cx = context(&self.world, self.now, self.epoch, self.log.len());
+            let cx = context(&self.inputs, self.now, self.epoch, self.log.len());
             for request in self.txns.expired_timers(&mut self.soft, &cx) {
-                self.ask(request);
+                self.submit(request);
             }
         }
         self.now = end;
@@ -105,10 +105,10 @@ impl Bench {
     pub fn init_as(&mut self, expected: Option<ProducerIdAndEpoch>, timeout_ms: i32) -> Result<ProducerIdAndEpoch, TxnError> {
         let mut ask =
             InitProducerIdParams { transactional_id: ID.into(), timeout_ms, expected_producer: expected, new_producer_id: None };
-        let mut answer = self.ask(TxnRequest::Init(ask.clone()));
+        let mut answer = self.submit(TxnRequest::Init(ask.clone()));
         if answer == Some(TxnAnswer::NeedsProducerId) {
-            ask.new_producer_id = Some(self.fresh());
-            answer = self.ask(TxnRequest::Init(ask));
+            ask.new_producer_id = Some(self.allocate_producer_id());
+            answer = self.submit(TxnRequest::Init(ask));
         }
         match answer {
             Some(TxnAnswer::Init(outcome)) => outcome,
@@ -116,7 +116,7 @@ impl Bench {
         }
     }
 
-    fn fresh(&mut self) -> ProducerId {
+    fn allocate_producer_id(&mut self) -> ProducerId {
         self.next_producer_id += 1;
         ProducerId(self.next_producer_id)
     }
@@ -125,7 +125,7 @@ impl Bench {
         let partitions = [TopicPartition::new("t", partition)].into_iter().collect();
         let client = TransactionVersion(client);
         let ask = AddPartitionsParams { transactional_id: ID.into(), producer: owner, partitions, client_version: client };
-        match self.ask(TxnRequest::Add(ask)) {
+        match self.submit(TxnRequest::Add(ask)) {
             Some(TxnAnswer::Add(outcome)) => outcome,
             other => panic!("{other:?}"),
         }
@@ -139,10 +139,10 @@ impl Bench {
     ) -> Result<Option<ProducerIdAndEpoch>, TxnError> {
         let (transactional_id, client) = (ID.into(), TransactionVersion(client));
         let mut ask = EndTxnParams { transactional_id, producer: owner, commit, client_version: client, new_producer_id: None };
-        let mut answer = self.ask(TxnRequest::End(ask.clone()));
+        let mut answer = self.submit(TxnRequest::End(ask.clone()));
         if answer == Some(TxnAnswer::NeedsProducerId) {
-            ask.new_producer_id = Some(self.fresh());
-            answer = self.ask(TxnRequest::End(ask));
+            ask.new_producer_id = Some(self.allocate_producer_id());
+            answer = self.submit(TxnRequest::End(ask));
         }
         match answer {
             Some(TxnAnswer::End(outcome)) => outcome,
@@ -152,14 +152,14 @@ impl Bench {
 
     /// Writes the oldest markers that are owed, and says so.
     pub fn write_markers(&mut self) -> TxnMarkers {
-        let markers = self.owed.remove(0);
-        let written = TxnRequest::Written(markers.transactional_id.clone(), markers.at);
-        assert_eq!(self.ask(written), Some(TxnAnswer::Written));
+        let markers = self.pending_markers.remove(0);
+        let written = TxnRequest::Written(markers.transactional_id.clone(), markers.prepare_position);
+        assert_eq!(self.submit(written), Some(TxnAnswer::Written));
         markers
     }
 
-    pub fn owner(&self) -> ProducerIdAndEpoch {
-        self.txns.get(ID).expect("is known").owner
+    pub fn producer(&self) -> ProducerIdAndEpoch {
+        self.txns.get(ID).expect("is known").producer
     }
 
     pub fn state(&self) -> TxnState {
@@ -167,10 +167,10 @@ impl Bench {
     }
 
     /// Puts an epoch into the newest record, as if it had taken that many transactions.
-    pub fn age_to(&mut self, epoch: i16) -> ProducerIdAndEpoch {
-        let mut txn = Txn::clone(self.txns.get(ID).expect("is known"));
-        txn.owner.epoch.0 = epoch;
-        let owner = txn.owner;
+    pub fn set_producer_epoch(&mut self, epoch: i16) -> ProducerIdAndEpoch {
+        let mut txn = TxnMetadata::clone(self.txns.get(ID).expect("is known"));
+        txn.producer.epoch.0 = epoch;
+        let owner = txn.producer;
         let record = TxnRecord { transactional_id: ID.into(), value: Some(Arc::new(txn)) };
         self.txns.replay(ReplayEntry::from_record(&record), Position(self.log.len() as i64));
         self.log.push(record);
@@ -178,7 +178,7 @@ impl Bench {
     }
 }
 
-fn context(world: &TxnWorld, now: Duration, epoch: i32, end: usize) -> Context<'_, TxnWorld> {
+fn context(world: &TxnInputs, now: Duration, epoch: i32, end: usize) -> Context<'_, TxnInputs> {
     Context {
         now_ms: START_MS + now.as_millis() as i64,
         now: Instant(now),

@@ -18,14 +18,14 @@ use crate::protocol::records::metadata::{PartitionRecord, TopicRecord};
 
 /// Partitions that take markers, or do not.
 #[derive(Default)]
-struct Partitions {
-    refuse: Mutex<BTreeSet<TopicPartition>>,
+struct FakeMarkerWriter {
+    unavailable: Mutex<BTreeSet<TopicPartition>>,
     written: Mutex<Vec<TopicPartition>>,
 }
 
-impl MarkerWriter for Partitions {
+impl MarkerWriter for FakeMarkerWriter {
     fn write(&self, markers: Arc<[TxnMarkers]>) -> Pin<Box<dyn Future<Output = PartitionsToRetry> + Send>> {
-        let refuse = self.refuse.lock().unwrap();
+        let refuse = self.unavailable.lock().unwrap();
         let left = markers.iter().map(|one| {
             let (left, written): (Vec<_>, Vec<_>) =
                 one.partitions.iter().cloned().partition(|partition| refuse.contains(partition));
@@ -37,18 +37,18 @@ impl MarkerWriter for Partitions {
     }
 }
 
-struct Cluster {
+struct TxnCoordinatorFixture {
     env: Env,
     txns: TxnCoordinator,
     journal: Arc<MemoryJournal>,
-    partitions: Arc<Partitions>,
+    writer: Arc<FakeMarkerWriter>,
 }
 
-impl Cluster {
+impl TxnCoordinatorFixture {
     /// `__transaction_state` with one partition, which is led here.
     async fn start() -> Self {
         let (env, journal) = (simulated_env(1), MemoryJournal::new());
-        let (partitions, of_txns) = (Arc::<Partitions>::default(), journal.clone());
+        let (partitions, of_txns) = (Arc::<FakeMarkerWriter>::default(), journal.clone());
         let config = Arc::new(ArcSwap::from_pointee(config()));
         let journals = Box::new(move |_| Some(of_txns.clone() as Arc<dyn Journal>));
         let fresh: ProducerIdSource = Arc::new(|| Box::pin(async { Some(ProducerId(1_001)) }));
@@ -69,12 +69,12 @@ impl Cluster {
         image.apply(&topic.into(), Position(0));
         image.apply(&partition.into(), Position(1));
         txns.on_metadata_update(&MetadataDelta::between(Arc::default(), Arc::new(image)));
-        let cluster = Self { env, txns, journal, partitions };
-        cluster.pass(1).await;
+        let cluster = Self { env, txns, journal, writer: partitions };
+        cluster.advance_ms(1).await;
         cluster
     }
 
-    async fn pass(&self, ms: u64) {
+    async fn advance_ms(&self, ms: u64) {
         self.env.clock.sleep(Duration::from_millis(ms)).await;
     }
 
@@ -100,24 +100,24 @@ impl Cluster {
 
 /// Clients before KIP-890 keep their epoch: a second marker would end their next transaction.
 #[test]
-fn a_machine_that_is_rebuilt_has_no_marker_written_twice() {
+fn rebuilding_the_machine_does_not_duplicate_markers() {
     on_virtual_time(async {
-        let cluster = Cluster::start().await;
+        let cluster = TxnCoordinatorFixture::start().await;
         let me = cluster.init(ID).await.unwrap();
         cluster.add(me, &[0, 1]).await.unwrap();
         let slow = TopicPartition::new("t", 1);
-        cluster.partitions.refuse.lock().unwrap().insert(slow.clone());
+        cluster.writer.unavailable.lock().unwrap().insert(slow.clone());
         cluster.commit(me).await.unwrap();
-        cluster.pass(50).await;
+        cluster.advance_ms(50).await;
         cluster.journal.fail_next_append(JournalError::Storage("full".into()));
         assert_eq!(cluster.init("other").await, Err(RetriableTxnError::NotCoordinator.into()));
-        cluster.pass(120).await;
-        cluster.partitions.refuse.lock().unwrap().clear();
+        cluster.advance_ms(120).await;
+        cluster.writer.unavailable.lock().unwrap().clear();
         while cluster.add(me, &[1]).await.is_err() {
-            cluster.pass(1).await;
+            cluster.advance_ms(1).await;
         }
-        cluster.pass(1_000).await;
-        let written = cluster.partitions.written.lock().unwrap().clone();
+        cluster.advance_ms(1_000).await;
+        let written = cluster.writer.written.lock().unwrap().clone();
         assert_eq!(written.iter().filter(|partition| **partition == slow).count(), 1);
         cluster.txns.stop();
     });
@@ -125,24 +125,24 @@ fn a_machine_that_is_rebuilt_has_no_marker_written_twice() {
 
 /// Whoever sends the markers hands them on when the leadership does.
 #[test]
-fn markers_are_written_by_the_leader_that_comes_back() {
+fn markers_are_written_once_after_leadership_returns() {
     on_virtual_time(async {
-        let cluster = Cluster::start().await;
+        let cluster = TxnCoordinatorFixture::start().await;
         let me = cluster.init(ID).await.unwrap();
         cluster.add(me, &[0]).await.unwrap();
         let slow = TopicPartition::new("t", 0);
-        cluster.partitions.refuse.lock().unwrap().insert(slow);
+        cluster.writer.unavailable.lock().unwrap().insert(slow);
         cluster.commit(me).await.unwrap();
         for epoch in 2..6 {
-            cluster.pass(70).await;
+            cluster.advance_ms(70).await;
             cluster.journal.resign(epoch * 2);
-            cluster.pass(70).await;
+            cluster.advance_ms(70).await;
             cluster.journal.become_leader(epoch * 2 + 1);
         }
-        cluster.partitions.refuse.lock().unwrap().clear();
-        cluster.pass(200).await;
+        cluster.writer.unavailable.lock().unwrap().clear();
+        cluster.advance_ms(200).await;
         assert_eq!(cluster.add(me, &[0]).await, Ok(()));
-        assert_eq!(cluster.partitions.written.lock().unwrap().len(), 1);
+        assert_eq!(cluster.writer.written.lock().unwrap().len(), 1);
         cluster.txns.stop();
     });
 }

@@ -13,20 +13,20 @@ use TxnError::{
     ProducerFenced,
 };
 use TxnState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
-use bench::{Bench, ID};
+use bench::{TxnFixture, ID};
 
 const LAST_EPOCH: i16 = i16::MAX - 1;
 
-fn owner(id: i64, epoch: i16) -> ProducerIdAndEpoch {
+fn id_and_epoch(id: i64, epoch: i16) -> ProducerIdAndEpoch {
     ProducerIdAndEpoch::new(id, epoch)
 }
 
 #[test]
-fn a_transaction_goes_from_init_to_commit_and_to_the_next() {
+fn a_producer_commits_one_transaction_and_aborts_the_next() {
     for client in [0, 1] {
-        let mut bench = Bench::new(client);
+        let mut bench = TxnFixture::new(client);
         let me = bench.init().unwrap();
-        assert_eq!((me, bench.state()), (owner(1001, 0), Empty));
+        assert_eq!((me, bench.state()), (id_and_epoch(1001, 0), Empty));
         bench.add(me, client, 0).unwrap();
         bench.add(me, client, 1).unwrap();
         assert_eq!(bench.state(), Ongoing);
@@ -49,12 +49,12 @@ fn a_transaction_goes_from_init_to_commit_and_to_the_next() {
 }
 
 #[test]
-fn each_end_gives_a_client_of_version_2_a_new_epoch_that_its_markers_carry() {
-    let mut bench = Bench::new(2);
+fn end_txn_v2_bumps_the_epoch_and_the_markers_carry_it() {
+    let mut bench = TxnFixture::new(2);
     let me = bench.init().unwrap();
     bench.add(me, 2, 0).unwrap();
     let next = bench.end(me, 2, true).unwrap().unwrap();
-    assert_eq!(next, owner(me.id.0, 1));
+    assert_eq!(next, id_and_epoch(me.id.0, 1));
     assert_eq!(bench.end(me, 2, true), Err(ConcurrentTransactions), "asked again");
     assert_eq!(bench.write_markers().producer, next);
     assert_eq!(bench.end(me, 2, true), Ok(Some(next)), "asked again, late");
@@ -66,25 +66,25 @@ fn each_end_gives_a_client_of_version_2_a_new_epoch_that_its_markers_carry() {
 }
 
 #[test]
-fn a_client_of_version_2_may_abort_what_has_not_begun() {
-    let mut bench = Bench::new(2);
+fn a_v2_client_may_abort_without_an_ongoing_transaction() {
+    let mut bench = TxnFixture::new(2);
     let me = bench.init().unwrap();
     assert_eq!(bench.end(me, 2, true), Err(InvalidTxnState));
     let next = bench.end(me, 2, false).unwrap().unwrap();
     assert_eq!(bench.write_markers().partitions.len(), 0);
-    assert_eq!((next, bench.state()), (owner(me.id.0, 1), CompleteAbort));
+    assert_eq!((next, bench.state()), (id_and_epoch(me.id.0, 1), CompleteAbort));
     let again = bench.end(next, 2, false).unwrap().unwrap();
-    assert_eq!(again, owner(me.id.0, 2), "not a retry, but the next one");
+    assert_eq!(again, id_and_epoch(me.id.0, 2), "not a retry, but the next one");
     bench.write_markers();
-    let mut bench = Bench::new(0);
+    let mut bench = TxnFixture::new(0);
     let me = bench.init().unwrap();
     assert_eq!(bench.end(me, 0, false), Err(InvalidTxnState), "older clients may not");
 }
 
 /// State, who asks, what, and what is answered; `me` is (1001, 5).
 #[test]
-fn an_end_is_answered_by_state_and_epoch() {
-    type Begin = fn(&mut Bench, ProducerIdAndEpoch);
+fn the_end_txn_response_depends_on_state_and_epoch() {
+    type Begin = fn(&mut TxnFixture, ProducerIdAndEpoch);
     let begin: [(&str, Begin); 4] = [
         ("empty", |_, _| {}),
         ("ongoing", |bench, me| bench.add(me, 0, 0).unwrap()),
@@ -112,19 +112,19 @@ fn an_end_is_answered_by_state_and_epoch() {
         (3, 1001, 5, true,  state), (3, 1001, 5, false, done),  (3, 1001, 6, false, fenced),
     ];
     for (at, id, epoch, commit, answer) in table {
-        let mut bench = Bench::new(0);
+        let mut bench = TxnFixture::new(0);
         bench.init().unwrap();
-        let me = bench.age_to(5);
+        let me = bench.set_producer_epoch(5);
         begin[at].1(&mut bench, me);
-        let got = bench.end(owner(id, epoch), 0, commit);
+        let got = bench.end(id_and_epoch(id, epoch), 0, commit);
         assert_eq!(got, answer, "{}, ({id}, {epoch}), commit: {commit}", begin[at].0);
     }
 }
 
 #[test]
-fn who_takes_an_id_over_fences_the_other_and_its_open_transaction() {
+fn a_new_producer_fences_the_old_one_and_aborts_its_transaction() {
     for (version, late) in [(0, ProducerFenced), (2, ConcurrentTransactions)] {
-        let mut bench = Bench::new(version);
+        let mut bench = TxnFixture::new(version);
         let old = bench.init().unwrap();
         bench.add(old, version, 0).unwrap();
         assert_eq!(bench.init(), Err(ConcurrentTransactions), "it is aborted first");
@@ -134,7 +134,7 @@ fn who_takes_an_id_over_fences_the_other_and_its_open_transaction() {
         let markers = bench.write_markers();
         assert_eq!((markers.commit, markers.producer.epoch.0), (false, 1));
         let new = bench.init().unwrap();
-        assert_eq!(new, owner(old.id.0, 2));
+        assert_eq!(new, id_and_epoch(old.id.0, 2));
         assert_eq!(bench.end(old, version, true), Err(ProducerFenced));
         assert_eq!(bench.add(old, version, 0), Err(ProducerFenced));
         bench.add(new, version, 0).unwrap();
@@ -142,45 +142,45 @@ fn who_takes_an_id_over_fences_the_other_and_its_open_transaction() {
 }
 
 #[test]
-fn a_client_goes_on_after_an_error_under_the_epoch_that_it_names() {
-    let mut bench = Bench::new(0);
-    let me = bench.init_as(Some(owner(55, 3)), 60_000).unwrap();
-    assert_eq!(me, owner(1001, 0), "an id that nobody knows any more");
+fn a_client_can_bump_its_own_epoch_and_retry_the_bump() {
+    let mut bench = TxnFixture::new(0);
+    let me = bench.init_as(Some(id_and_epoch(55, 3)), 60_000).unwrap();
+    assert_eq!(me, id_and_epoch(1001, 0), "an id that nobody knows any more");
     let next = bench.init_as(Some(me), 60_000).unwrap();
-    assert_eq!(next, owner(1001, 1));
+    assert_eq!(next, id_and_epoch(1001, 1));
     assert_eq!(bench.init_as(Some(me), 60_000), Ok(next), "asked again, the answer was lost");
     bench.init().unwrap();
     assert_eq!(bench.init_as(Some(next), 60_000), Err(ProducerFenced), "another took it over");
-    assert_eq!(bench.init_as(Some(owner(7, 0)), 60_000), Err(ProducerFenced));
+    assert_eq!(bench.init_as(Some(id_and_epoch(7, 0)), 60_000), Err(ProducerFenced));
 }
 
 #[test]
-fn an_epoch_that_is_used_up_is_followed_by_another_producer_id() {
-    let mut bench = Bench::new(0);
+fn an_exhausted_epoch_rotates_the_producer_id() {
+    let mut bench = TxnFixture::new(0);
     bench.init().unwrap();
-    let last = bench.age_to(LAST_EPOCH);
+    let last = bench.set_producer_epoch(LAST_EPOCH);
     let new = bench.init_as(Some(last), 60_000).unwrap();
-    assert_eq!(new, owner(1002, 0));
+    assert_eq!(new, id_and_epoch(1002, 0));
     assert_eq!(bench.add(last, 0, 0), Err(InvalidProducerIdMapping));
     assert_eq!(bench.init_as(Some(last), 60_000), Ok(new), "asked again, the answer was lost");
 
-    let mut bench = Bench::new(2);
+    let mut bench = TxnFixture::new(2);
     bench.init().unwrap();
-    let last = bench.age_to(LAST_EPOCH);
+    let last = bench.set_producer_epoch(LAST_EPOCH);
     bench.add(last, 2, 0).unwrap();
     let next = bench.end(last, 2, true).unwrap().unwrap();
-    assert_eq!(next, owner(1002, 0));
-    assert_eq!(bench.write_markers().producer, owner(1001, i16::MAX), "the markers are the old one's");
+    assert_eq!(next, id_and_epoch(1002, 0));
+    assert_eq!(bench.write_markers().producer, id_and_epoch(1001, i16::MAX), "the markers are the old one's");
     assert_eq!(bench.end(last, 2, true), Ok(Some(next)), "asked again, late");
     bench.add(next, 2, 0).unwrap();
 }
 
 /// It is told who it is from now on before the coordinator is through with who it was.
 #[test]
-fn a_producer_with_another_id_waits_until_the_transaction_before_is_complete() {
-    let mut bench = Bench::new(2);
+fn a_rotated_producer_id_waits_for_the_previous_transaction() {
+    let mut bench = TxnFixture::new(2);
     bench.init().unwrap();
-    let last = bench.age_to(LAST_EPOCH);
+    let last = bench.set_producer_epoch(LAST_EPOCH);
     bench.add(last, 2, 0).unwrap();
     let next = bench.end(last, 2, true).unwrap().unwrap();
     assert_eq!(bench.add(next, 2, 0), Err(ConcurrentTransactions));
@@ -192,21 +192,21 @@ fn a_producer_with_another_id_waits_until_the_transaction_before_is_complete() {
 
 /// The epoch above the last one is for fencing: who had it could not be fenced any more.
 #[test]
-fn a_producer_that_was_fenced_in_its_last_epoch_goes_on_under_another_id() {
-    let ways: [fn(&mut Bench, ProducerIdAndEpoch) -> ProducerIdAndEpoch; 2] = [
+fn a_producer_fenced_in_its_last_epoch_gets_a_new_id() {
+    let ways: [fn(&mut TxnFixture, ProducerIdAndEpoch) -> ProducerIdAndEpoch; 2] = [
         |bench, me| bench.init_as(Some(me), 15_000).unwrap(),
         |bench, me| bench.end(me, 2, false).unwrap().unwrap(),
     ];
     for go_on in ways {
-        let mut bench = Bench::new(2);
+        let mut bench = TxnFixture::new(2);
         bench.init_as(None, 15_000).unwrap();
-        let last = bench.age_to(LAST_EPOCH);
+        let last = bench.set_producer_epoch(LAST_EPOCH);
         bench.add(last, 2, 0).unwrap();
         bench.advance(Duration::from_secs(30));
-        assert_eq!(bench.write_markers().producer, owner(1001, i16::MAX));
+        assert_eq!(bench.write_markers().producer, id_and_epoch(1001, i16::MAX));
         let new = go_on(&mut bench, last);
-        assert_eq!(new, owner(1002, 0));
-        while !bench.owed.is_empty() {
+        assert_eq!(new, id_and_epoch(1002, 0));
+        while !bench.pending_markers.is_empty() {
             bench.write_markers();
         }
         assert_eq!(go_on(&mut bench, last), new, "asked again, the answer was lost");
@@ -217,19 +217,19 @@ fn a_producer_that_was_fenced_in_its_last_epoch_goes_on_under_another_id() {
 #[test]
 fn an_open_transaction_of_the_last_epoch_can_be_fenced() {
     for version in [0, 2] {
-        let mut bench = Bench::new(version);
+        let mut bench = TxnFixture::new(version);
         bench.init().unwrap();
-        let last = bench.age_to(LAST_EPOCH);
+        let last = bench.set_producer_epoch(LAST_EPOCH);
         bench.add(last, version, 0).unwrap();
         assert_eq!(bench.init(), Err(ConcurrentTransactions));
-        assert_eq!(bench.write_markers().producer, owner(1001, i16::MAX));
-        assert_eq!(bench.init(), Ok(owner(1002, 0)));
+        assert_eq!(bench.write_markers().producer, id_and_epoch(1001, i16::MAX));
+        assert_eq!(bench.init(), Ok(id_and_epoch(1002, 0)));
     }
 }
 
 #[test]
 fn a_transaction_that_is_open_for_too_long_is_aborted() {
-    let mut bench = Bench::new(2);
+    let mut bench = TxnFixture::new(2);
     let me = bench.init_as(None, 15_000).unwrap();
     bench.advance(Duration::from_secs(3600));
     assert_eq!(bench.state(), Empty, "none is open");
@@ -245,9 +245,9 @@ fn a_transaction_that_is_open_for_too_long_is_aborted() {
 }
 
 #[test]
-fn an_id_that_nobody_uses_is_forgotten() {
+fn an_idle_transactional_id_expires() {
     let week = Duration::from_secs(7 * 86_400);
-    let mut bench = Bench::new(0);
+    let mut bench = TxnFixture::new(0);
     let me = bench.init().unwrap();
     bench.add(me, 0, 0).unwrap();
     bench.end(me, 0, true).unwrap();
@@ -259,42 +259,42 @@ fn an_id_that_nobody_uses_is_forgotten() {
     bench.advance(Duration::from_secs(3601));
     assert_eq!(bench.txns.count(), 0);
     assert_eq!(bench.add(me, 0, 0), Err(InvalidProducerIdMapping));
-    assert_eq!(bench.init(), Ok(owner(1002, 0)));
+    assert_eq!(bench.init(), Ok(id_and_epoch(1002, 0)));
 }
 
 /// Every state, a new leader in each: nothing that was prepared ends otherwise, or twice.
 #[test]
-fn a_new_leader_owes_the_markers_of_all_that_is_prepared() {
+fn a_new_leader_resends_the_markers_of_prepared_transactions() {
     for client in [0, 2] {
-        let mut bench = Bench::new(client);
+        let mut bench = TxnFixture::new(client);
         bench.fail_over();
         let me = bench.init().unwrap();
         bench.fail_over();
         bench.add(me, client, 0).unwrap();
         bench.fail_over();
-        assert_eq!((bench.state(), bench.owed.len()), (Ongoing, 0));
+        assert_eq!((bench.state(), bench.pending_markers.len()), (Ongoing, 0));
         bench.end(me, client, true).unwrap();
-        let before = bench.owed.clone();
+        let before = bench.pending_markers.clone();
         bench.fail_over();
         let again: Vec<TxnMarkers> =
             before.into_iter().map(|owed| TxnMarkers { coordinator_epoch: 5, ..owed }).collect();
-        assert_eq!(bench.owed, again);
+        assert_eq!(bench.pending_markers, again);
         let written = bench.write_markers();
         bench.fail_over();
-        assert_eq!((bench.state(), bench.owed.len()), (CompleteCommit, 0));
-        bench.ask(TxnRequest::Written(ID.into(), written.at));
+        assert_eq!((bench.state(), bench.pending_markers.len()), (CompleteCommit, 0));
+        bench.submit(TxnRequest::Written(ID.into(), written.prepare_position));
         assert_eq!(bench.log.len(), 4, "said twice it changes nothing");
     }
 }
 
 #[test]
-fn brokers_are_told_whether_a_partition_is_in_the_open_transaction() {
-    let mut bench = Bench::new(2);
+fn verification_reports_whether_a_partition_is_in_the_transaction() {
+    let mut bench = TxnFixture::new(2);
     let me = bench.init().unwrap();
-    let verify = |bench: &mut Bench, owner| {
+    let verify = |bench: &mut TxnFixture, owner| {
         let partitions = vec![TopicPartition::new("t", 0), TopicPartition::new("t", 9)];
         let ask = VerifyPartitionsParams { transactional_id: ID.into(), producer: owner, partitions };
-        match bench.ask(TxnRequest::Verify(ask)) {
+        match bench.submit(TxnRequest::Verify(ask)) {
             Some(TxnAnswer::Verify(found)) => {
                 found.map(|found| found.into_iter().map(|(_, is_in)| is_in).collect::<Vec<_>>())
             }
@@ -304,19 +304,19 @@ fn brokers_are_told_whether_a_partition_is_in_the_open_transaction() {
     assert_eq!(verify(&mut bench, me), Ok(vec![false, false]));
     bench.add(me, 2, 0).unwrap();
     assert_eq!(verify(&mut bench, me), Ok(vec![true, false]));
-    assert_eq!(verify(&mut bench, me.bumped()), Err(ProducerFenced));
-    assert_eq!(verify(&mut bench, owner(7, 0)), Err(InvalidProducerIdMapping));
+    assert_eq!(verify(&mut bench, me.with_bumped_epoch()), Err(ProducerFenced));
+    assert_eq!(verify(&mut bench, id_and_epoch(7, 0)), Err(InvalidProducerIdMapping));
     let next = bench.end(me, 2, true).unwrap().unwrap();
     assert_eq!(verify(&mut bench, next), Err(ConcurrentTransactions));
 }
 
 #[test]
 fn transactions_are_listed_by_state_producer_and_age() {
-    let mut bench = Bench::new(0);
+    let mut bench = TxnFixture::new(0);
     let me = bench.init().unwrap();
     bench.add(me, 0, 3).unwrap();
     bench.advance(Duration::from_secs(1));
-    let listed = |bench: &mut Bench, states: Option<&[TxnState]>, ids: &[i64], longer_than_ms| {
+    let listed = |bench: &mut TxnFixture, states: Option<&[TxnState]>, ids: &[i64], longer_than_ms| {
         let producer_ids = ids.iter().copied().map(ProducerId).collect();
         let filter = TxnFilter {
             states: states.map(|states| states.iter().copied().collect()),
@@ -324,7 +324,7 @@ fn transactions_are_listed_by_state_producer_and_age() {
             longer_than_ms,
             pattern: None,
         };
-        match bench.ask(TxnRequest::List(filter.into())) {
+        match bench.submit(TxnRequest::List(filter.into())) {
             Some(TxnAnswer::List(listed)) => listed.len(),
             other => panic!("{other:?}"),
         }
@@ -345,7 +345,7 @@ fn transactions_are_listed_by_state_producer_and_age() {
         let got = listed(&mut bench, states, ids, longer_than_ms);
         assert_eq!(got, count, "{states:?} {ids:?} {longer_than_ms}");
     }
-    let ask = |bench: &mut Bench, id: &str| match bench.ask(TxnRequest::Describe(id.into())) {
+    let ask = |bench: &mut TxnFixture, id: &str| match bench.submit(TxnRequest::Describe(id.into())) {
         Some(TxnAnswer::Describe(outcome)) => outcome,
         other => panic!("{other:?}"),
     };
@@ -356,7 +356,7 @@ fn transactions_are_listed_by_state_producer_and_age() {
 }
 
 #[test]
-fn some_requests_are_wrong_whoever_is_asked() {
+fn empty_ids_and_invalid_timeouts_are_rejected_before_routing() {
     let config = bench::config();
     let init = |id: &str, timeout_ms| {
         let (transactional_id, expected, fresh) = (id.into(), None, None);
@@ -375,15 +375,15 @@ fn some_requests_are_wrong_whoever_is_asked() {
 }
 
 #[test]
-fn what_fits_no_record_is_refused_and_changes_nothing() {
-    let mut bench = Bench::new(2);
+fn an_oversized_transaction_is_rejected_and_changes_nothing() {
+    let mut bench = TxnFixture::new(2);
     let me = bench.init().unwrap();
     bench.add(me, 2, 0).unwrap();
     let id: TransactionalId = ID.into();
     let partitions = (0..100_000).map(|index| TopicPartition::new("t", index)).collect();
     let client = TransactionVersion(2);
     let ask = AddPartitionsParams { transactional_id: id, producer: me, partitions, client_version: client };
-    let answer = bench.ask(TxnRequest::Add(ask));
+    let answer = bench.submit(TxnRequest::Add(ask));
     assert!(matches!(answer, Some(TxnAnswer::Add(Err(TxnError::TooLarge { .. })))), "{answer:?}");
     bench.end(me, 2, true).unwrap();
     assert_eq!(bench.write_markers().partitions.len(), 1);

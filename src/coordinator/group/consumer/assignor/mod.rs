@@ -13,7 +13,7 @@ use crate::coordinator::group::types::{InstanceId, MemberId};
 
 /// A member as an assignor sees it.
 #[derive(Debug, Clone)]
-pub struct Member {
+pub struct MemberSpec {
     pub id: MemberId,
     pub instance_id: Option<InstanceId>,
     /// Those that are there.
@@ -24,11 +24,11 @@ pub struct Member {
 
 /// What an assignor works with.
 #[derive(Debug, Clone, Default)]
-pub struct Group {
+pub struct GroupSpec {
     /// In order of their ids.
-    pub members: Vec<Member>,
+    pub members: Vec<MemberSpec>,
     /// How many partitions each subscribed topic has.
-    pub partitions: BTreeMap<TopicId, i32>,
+    pub partition_counts: BTreeMap<TopicId, i32>,
 }
 
 /// An assignor of the broker (`group.consumer.assignors`).
@@ -42,7 +42,7 @@ pub enum Assignor {
 
 impl Assignor {
     /// The one with Kafka's name, or the name of its class.
-    pub fn named(name: &str) -> Option<Self> {
+    pub fn from_name(name: &str) -> Option<Self> {
         match name {
             "uniform" | "org.apache.kafka.coordinator.group.assignor.UniformAssignor" => {
                 Some(Self::Uniform)
@@ -62,7 +62,7 @@ impl Assignor {
     }
 
     /// What each member is to have, in the order of `group.members`.
-    pub fn assign(self, group: &Group) -> Vec<Assignment> {
+    pub fn assign(self, group: &GroupSpec) -> Vec<Assignment> {
         match self {
             Self::Uniform => uniform::assign(group),
             Self::Range => range::assign(group),

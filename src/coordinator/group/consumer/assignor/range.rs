@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use super::{Assignment, Group, Member};
+use super::{Assignment, GroupSpec, MemberSpec};
 use crate::common::TopicId;
 
-pub fn assign(group: &Group) -> Vec<Assignment> {
+pub fn assign(group: &GroupSpec) -> Vec<Assignment> {
     let mut order: Vec<usize> = (0..group.members.len()).collect();
     // Static members first, by their lasting names.
     order.sort_by_key(|at| {
-        let Member { instance_id, id, .. } = &group.members[*at];
+        let MemberSpec { instance_id, id, .. } = &group.members[*at];
         (instance_id.is_none(), instance_id.clone(), id.clone())
     });
     let mut subscribers: BTreeMap<TopicId, Vec<usize>> = BTreeMap::new();
@@ -20,7 +20,7 @@ pub fn assign(group: &Group) -> Vec<Assignment> {
     }
     let mut assigned = vec![Assignment::new(); group.members.len()];
     for (topic, members) in subscribers {
-        let partitions = group.partitions.get(&topic).copied().unwrap_or(0);
+        let partitions = group.partition_counts.get(&topic).copied().unwrap_or(0);
         let count = members.len() as i32;
         let (each, extra) = (partitions / count, partitions % count);
         let mut next = 0;

@@ -9,20 +9,20 @@ fn topic(n: u128) -> TopicId {
 }
 
 /// Members of `(id, topics)`, and the partitions of topics 1, 2, ….
-fn group(members: &[(&str, &[u128])], partitions: &[i32]) -> Group {
-    let member = |(id, topics): &(&str, &[u128])| Member {
+fn group(members: &[(&str, &[u128])], partitions: &[i32]) -> GroupSpec {
+    let member = |(id, topics): &(&str, &[u128])| MemberSpec {
         id: (*id).into(),
         instance_id: None,
         topics: topics.iter().map(|n| topic(*n)).collect(),
         target: Arc::default(),
     };
-    Group {
+    GroupSpec {
         members: members.iter().map(member).collect(),
-        partitions: (1..).map(topic).zip(partitions.iter().copied()).collect(),
+        partition_counts: (1..).map(topic).zip(partitions.iter().copied()).collect(),
     }
 }
 
-fn shown(assigned: &[Assignment]) -> Vec<String> {
+fn format_assignments(assigned: &[Assignment]) -> Vec<String> {
     let one = |(topic, partitions): (&TopicId, &BTreeSet<i32>)| {
         let partitions: Vec<String> = partitions.iter().map(ToString::to_string).collect();
         format!("{}:{}", topic.0.as_u128(), partitions.join(","))
@@ -32,37 +32,37 @@ fn shown(assigned: &[Assignment]) -> Vec<String> {
 }
 
 #[test]
-fn range_cuts_every_topic_alike() {
+fn range_splits_every_topic_the_same_way() {
     let alike = group(&[("a", &[1, 2]), ("b", &[1, 2]), ("c", &[1])], &[5, 2]);
-    assert_eq!(shown(&Assignor::Range.assign(&alike)), ["1:0,1 2:0", "1:2,3 2:1", "1:4"]);
+    assert_eq!(format_assignments(&Assignor::Range.assign(&alike)), ["1:0,1 2:0", "1:2,3 2:1", "1:4"]);
     let mut with_static = alike;
     with_static.members[2].instance_id = Some("i".into());
     let assigned = Assignor::Range.assign(&with_static);
-    assert_eq!(shown(&assigned), ["1:2,3 2:0", "1:4 2:1", "1:0,1"], "static members first");
+    assert_eq!(format_assignments(&assigned), ["1:2,3 2:0", "1:4 2:1", "1:0,1"], "static members first");
 }
 
 #[test]
-fn uniform_is_even_over_topics() {
+fn uniform_balances_across_topics() {
     let alike = group(&[("a", &[1, 2]), ("b", &[1, 2])], &[3, 2]);
-    assert_eq!(shown(&Assignor::Uniform.assign(&alike)), ["1:0,1,2", "2:0,1"]);
+    assert_eq!(format_assignments(&Assignor::Uniform.assign(&alike)), ["1:0,1,2", "2:0,1"]);
     let mixed = group(&[("a", &[1]), ("b", &[1, 2])], &[4, 2]);
-    assert_eq!(shown(&Assignor::Uniform.assign(&mixed)), ["1:0,1,2", "1:3 2:0,1"]);
+    assert_eq!(format_assignments(&Assignor::Uniform.assign(&mixed)), ["1:0,1,2", "1:3 2:0,1"]);
 }
 
 #[test]
-fn uniform_moves_no_more_than_it_must() {
+fn uniform_moves_as_few_partitions_as_possible() {
     let mut three = group(&[("a", &[1]), ("b", &[1])], &[6]);
     let first = Assignor::Uniform.assign(&three);
     for (member, target) in three.members.iter_mut().zip(first) {
         member.target = Arc::new(target);
     }
     let one = three.members[0].clone();
-    three.members.push(Member { id: "c".into(), target: Arc::default(), ..one });
-    assert_eq!(shown(&Assignor::Uniform.assign(&three)), ["1:0,1", "1:3,4", "1:2,5"]);
+    three.members.push(MemberSpec { id: "c".into(), target: Arc::default(), ..one });
+    assert_eq!(format_assignments(&Assignor::Uniform.assign(&three)), ["1:0,1", "1:3,4", "1:2,5"]);
 }
 
 /// Groups of 1 to 6 members over 4 topics, with targets that may be outdated in every way.
-fn groups() -> impl Strategy<Value = Group> {
+fn any_group() -> impl Strategy<Value = GroupSpec> {
     let topics = proptest::collection::btree_set(1u128..5, 0..4);
     let target = proptest::collection::btree_set((1u128..6, 0i32..8), 0..12);
     let members = proptest::collection::vec((topics, target), 1..7);
@@ -78,15 +78,15 @@ fn groups() -> impl Strategy<Value = Group> {
             }
             let topics = topics.into_iter().map(topic).collect();
             let id = MemberId::from(format!("m{n}"));
-            Member { id, instance_id: None, topics, target: Arc::new(target) }
+            MemberSpec { id, instance_id: None, topics, target: Arc::new(target) }
         });
-        Group { members: members.collect(), partitions }
+        GroupSpec { members: members.collect(), partition_counts: partitions }
     })
 }
 
 proptest! {
     #[test]
-    fn every_partition_has_one_owner_that_wants_it(group in groups()) {
+    fn every_partition_is_assigned_to_exactly_one_subscriber(group in any_group()) {
         for assignor in [Assignor::Uniform, Assignor::Range] {
             let assigned = assignor.assign(&group);
             let mut owned = BTreeSet::new();
@@ -95,21 +95,21 @@ proptest! {
                     prop_assert!(member.topics.contains(topic), "{assignor:?} {topic}");
                     prop_assert!(!partitions.is_empty());
                     for partition in partitions {
-                        prop_assert!((0..group.partitions[topic]).contains(partition));
+                        prop_assert!((0..group.partition_counts[topic]).contains(partition));
                         prop_assert!(owned.insert((*topic, *partition)), "{topic}-{partition} twice");
                     }
                 }
             }
             let wanted: BTreeSet<TopicId> =
                 group.members.iter().flat_map(|member| member.topics.clone()).collect();
-            let all = wanted.iter().map(|topic| group.partitions[topic] as usize).sum::<usize>();
+            let all = wanted.iter().map(|topic| group.partition_counts[topic] as usize).sum::<usize>();
             prop_assert_eq!(owned.len(), all);
         }
     }
 
     /// Asked again with its own answer it gives the same one.
     #[test]
-    fn uniform_rests_where_it_is(group in groups()) {
+    fn uniform_does_not_change_its_own_assignment(group in any_group()) {
         let assigned = Assignor::Uniform.assign(&group);
         let mut again = group.clone();
         for (member, target) in again.members.iter_mut().zip(&assigned) {
@@ -119,7 +119,7 @@ proptest! {
     }
 
     #[test]
-    fn uniform_differs_by_one_where_all_subscribe_alike(group in groups()) {
+    fn uniform_sizes_differ_by_at_most_one_for_equal_subscriptions(group in any_group()) {
         let mut alike = group;
         let topics = alike.members[0].topics.clone();
         alike.members.iter_mut().for_each(|member| member.topics = topics.clone());

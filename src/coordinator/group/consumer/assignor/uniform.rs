@@ -4,39 +4,39 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Assignment, Group};
+use super::{Assignment, GroupSpec};
 use crate::common::TopicId;
 
 /// Rounds over all topics; the moves of one topic can make others uneven again.
 const ROUNDS_MAX: usize = 16;
 
-pub fn assign(group: &Group) -> Vec<Assignment> {
-    let mut shares = Shares::kept(group);
+pub fn assign(group: &GroupSpec) -> Vec<Assignment> {
+    let mut shares = AssignmentBuilder::from_current_targets(group);
     let is_alike = group.members.windows(2).all(|pair| pair[0].topics == pair[1].topics);
     if is_alike {
-        shares.even_out(group);
+        shares.balance_homogeneous(group);
     } else {
-        shares.fill(group);
-        shares.balance(group);
+        shares.assign_remaining(group);
+        shares.balance_heterogeneous(group);
     }
     shares.assigned
 }
 
 /// The assignment in the making.
-struct Shares {
+struct AssignmentBuilder {
     assigned: Vec<Assignment>,
     sizes: Vec<usize>,
     /// By topic and partition, who has it.
     owners: BTreeMap<TopicId, Vec<Option<usize>>>,
 }
 
-impl Shares {
+impl AssignmentBuilder {
     /// What every member has of what it may have.
-    fn kept(group: &Group) -> Self {
+    fn from_current_targets(group: &GroupSpec) -> Self {
         let nobody = |count: &i32| vec![None; usize::try_from(*count).unwrap_or(0)];
         let wanted: BTreeSet<&TopicId> =
             group.members.iter().flat_map(|member| &member.topics).collect();
-        let wanted = group.partitions.iter().filter(|(topic, _)| wanted.contains(topic));
+        let wanted = group.partition_counts.iter().filter(|(topic, _)| wanted.contains(topic));
         let owners = wanted.map(|(topic, count)| (*topic, nobody(count)));
         let members = group.members.len();
         let mut shares = Self {
@@ -49,7 +49,7 @@ impl Shares {
             for (topic, partitions) in member.target.iter().filter(wanted) {
                 for partition in partitions {
                     if shares.owner(*topic, *partition) == Some(None) {
-                        shares.give(*topic, *partition, at);
+                        shares.assign(*topic, *partition, at);
                     }
                 }
             }
@@ -63,7 +63,7 @@ impl Shares {
         self.owners.get(&topic)?.get(partition).copied()
     }
 
-    fn give(&mut self, topic: TopicId, partition: i32, to: usize) {
+    fn assign(&mut self, topic: TopicId, partition: i32, to: usize) {
         if let Some(owner) = self.owners.get_mut(&topic).and_then(|o| o.get_mut(partition as usize))
         {
             *owner = Some(to);
@@ -72,7 +72,7 @@ impl Shares {
         }
     }
 
-    fn take(&mut self, topic: TopicId, partition: i32, from: usize) {
+    fn unassign(&mut self, topic: TopicId, partition: i32, from: usize) {
         if let Some(partitions) = self.assigned[from].get_mut(&topic)
             && partitions.remove(&partition)
         {
@@ -87,7 +87,7 @@ impl Shares {
         }
     }
 
-    fn free(&self) -> Vec<(TopicId, i32)> {
+    fn unassigned_partitions(&self) -> Vec<(TopicId, i32)> {
         let topics = self.owners.iter();
         let free = topics.flat_map(|(topic, owners)| {
             let free = (0..).zip(owners).filter(|(_, owner)| owner.is_none());
@@ -98,7 +98,7 @@ impl Shares {
 
     /// All subscribe alike: everyone gets the same number, some one more; who has more already
     /// keeps it.
-    fn even_out(&mut self, group: &Group) {
+    fn balance_homogeneous(&mut self, group: &GroupSpec) {
         let members = group.members.len();
         let total: usize = self.owners.values().map(Vec::len).sum();
         let (each, mut extra) = (total / members, total % members);
@@ -115,35 +115,35 @@ impl Shares {
             let all =
                 all.flat_map(|(topic, partitions)| partitions.iter().rev().map(|p| (*topic, *p)));
             for (topic, partition) in all.take(surplus).collect::<Vec<_>>() {
-                self.take(topic, partition, at);
+                self.unassign(topic, partition, at);
             }
         }
-        let mut free = self.free().into_iter();
+        let mut free = self.unassigned_partitions().into_iter();
         for (at, quota) in quotas.into_iter().enumerate() {
             let missing = quota.saturating_sub(self.sizes[at]);
             for (topic, partition) in free.by_ref().take(missing) {
-                self.give(topic, partition, at);
+                self.assign(topic, partition, at);
             }
         }
     }
 
     /// Gives free partitions to the subscribers that have least; topics with few subscribers for
     /// their partitions first.
-    fn fill(&mut self, group: &Group) {
-        for (topic, subscribers) in by_need(group) {
+    fn assign_remaining(&mut self, group: &GroupSpec) {
+        for (topic, subscribers) in topics_by_load(group) {
             let mut by_size: BTreeSet<(usize, usize)> =
                 subscribers.iter().map(|at| (self.sizes[*at], *at)).collect();
             let owners = self.owners.get(&topic).cloned().unwrap_or_default();
             for (partition, _) in (0..).zip(owners).filter(|(_, owner)| owner.is_none()) {
                 let Some((_, least)) = by_size.pop_first() else { break };
-                self.give(topic, partition, least);
+                self.assign(topic, partition, least);
                 by_size.insert((self.sizes[least], least));
             }
         }
     }
 
-    fn balance(&mut self, group: &Group) {
-        let topics = by_need(group);
+    fn balance_heterogeneous(&mut self, group: &GroupSpec) {
+        let topics = topics_by_load(group);
         for _ in 0..ROUNDS_MAX {
             let mut moved = false;
             for (topic, subscribers) in &topics {
@@ -170,8 +170,8 @@ impl Shares {
             // Who has none of this topic has nothing to give here.
             let Some(partition) = last else { continue };
             by_size.remove(&(least, to));
-            self.take(topic, partition, from);
-            self.give(topic, partition, to);
+            self.unassign(topic, partition, from);
+            self.assign(topic, partition, to);
             by_size.extend([(self.sizes[from], from), (self.sizes[to], to)]);
             moved = true;
         }
@@ -180,14 +180,14 @@ impl Shares {
 }
 
 /// Topics with their subscribers: those first where each subscriber has most to take.
-fn by_need(group: &Group) -> Vec<(TopicId, Vec<usize>)> {
+fn topics_by_load(group: &GroupSpec) -> Vec<(TopicId, Vec<usize>)> {
     let mut subscribers: BTreeMap<TopicId, Vec<usize>> = BTreeMap::new();
     for (at, member) in group.members.iter().enumerate() {
         for topic in &member.topics {
             subscribers.entry(*topic).or_default().push(at);
         }
     }
-    let count = |topic: &TopicId| group.partitions.get(topic).copied().unwrap_or(0) as usize;
+    let count = |topic: &TopicId| group.partition_counts.get(topic).copied().unwrap_or(0) as usize;
     let mut topics: Vec<_> = subscribers.into_iter().collect();
     // Partitions per subscriber, compared without division.
     topics.sort_by(|(a, few), (b, many)| {

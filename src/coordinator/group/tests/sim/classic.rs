@@ -4,40 +4,40 @@ use bytes::Bytes;
 
 use super::super::super::consumer::ConsumerGroupError;
 use super::super::super::*;
-use super::super::bench::{consumer, leaving, sync_as};
-use super::member::{Member, Plan};
-use super::{PARTITIONS, REBALANCE_MS, SESSION_MS};
+use super::super::bench::{join_as, leaving_member, sync_as};
+use super::member::{SimMember, ProtocolMix};
+use super::{PARTITIONS, REBALANCE_TIMEOUT_MS, SESSION_TIMEOUT_MS};
 use crate::protocol::records::consumer_protocol::{ConsumerProtocolAssignment, TopicPartition};
 
 /// How a generation ended for a member.
-enum After {
-    Rejoins,
+enum GenerationEnd {
+    Rejoin,
     /// It is not known any more.
-    Forgotten,
-    Vanishes,
+    Evicted,
+    Crash,
 }
 
-impl Member {
-    pub async fn live_classic(&self) {
+impl SimMember {
+    pub async fn run_classic_session(&self) {
         let mut member_id = MemberId::from("");
         for _ in 0..3 + self.random.below(8) {
-            self.give_up();
-            let coordinator = self.lab.coordinator();
-            let joining = coordinator.join_group(self.join(&member_id));
-            let Some(outcome) = self.answer("a join", joining).await else { continue };
-            self.note(&format!("join {outcome:?}"));
+            self.release_partitions();
+            let coordinator = self.sim.coordinator();
+            let joining = coordinator.join_group(self.join_params(&member_id));
+            let Some(outcome) = self.await_response("a join", joining).await else { continue };
+            self.trace(&format!("join {outcome:?}"));
             match outcome {
                 Ok(joined) => {
                     member_id = joined.member_id.clone();
-                    match self.live_generation(&joined).await {
-                        After::Rejoins => {}
-                        After::Forgotten => member_id = "".into(),
-                        After::Vanishes => return,
+                    match self.run_generation(&joined).await {
+                        GenerationEnd::Rejoin => {}
+                        GenerationEnd::Evicted => member_id = "".into(),
+                        GenerationEnd::Crash => return,
                     }
                 }
                 Err(JoinGroupError { member_id: given, error }) => match error {
                     GroupError::Retriable(RetriableGroupError::MemberIdRequired) => member_id = given,
-                    GroupError::Retriable(_) => self.pause_below(300).await,
+                    GroupError::Retriable(_) => self.sleep_up_to_ms(300).await,
                     // A join whose answer it did not hear has its instance id.
                     GroupError::Client(
                         GroupClientError::FencedInstance | GroupClientError::UnknownMember,
@@ -49,59 +49,59 @@ impl Member {
                 },
             }
         }
-        self.give_up();
-        if !member_id.is_empty() && self.chance(2) {
+        self.release_partitions();
+        if !member_id.is_empty() && self.one_in(2) {
             self.leave(&member_id).await;
         }
     }
 
-    fn join(&self, member_id: &MemberId) -> JoinParams {
+    fn join_params(&self, member_id: &MemberId) -> JoinParams {
         JoinParams {
             group_id: self.group_id.clone(),
             group_instance_id: self.instance_id.clone(),
-            session_timeout_ms: SESSION_MS,
-            rebalance_timeout_ms: REBALANCE_MS,
-            ..consumer(member_id)
+            session_timeout_ms: SESSION_TIMEOUT_MS,
+            rebalance_timeout_ms: REBALANCE_TIMEOUT_MS,
+            ..join_as(member_id)
         }
     }
 
-    async fn live_generation(&self, joined: &JoinResult) -> After {
+    async fn run_generation(&self, joined: &JoinResult) -> GenerationEnd {
         match self.random.below(12) {
             0 => {
-                self.pause_below(15_000).await;
-                return if self.chance(2) { After::Rejoins } else { After::Vanishes };
+                self.sleep_up_to_ms(15_000).await;
+                return if self.one_in(2) { GenerationEnd::Rejoin } else { GenerationEnd::Crash };
             }
-            1 => self.sync_wrongly(joined).await,
+            1 => self.sync_with_future_generation(joined).await,
             _ => {}
         }
-        let coordinator = self.lab.coordinator();
-        let syncing = coordinator.sync_group(self.sync(joined, joined.generation_id));
-        let Some(outcome) = self.answer("a sync", syncing).await else { return After::Rejoins };
-        self.note(&format!("sync {outcome:?}"));
+        let coordinator = self.sim.coordinator();
+        let syncing = coordinator.sync_group(self.sync_params(joined, joined.generation_id));
+        let Some(outcome) = self.await_response("a sync", syncing).await else { return GenerationEnd::Rejoin };
+        self.trace(&format!("sync {outcome:?}"));
         let synced = match outcome {
             Ok(synced) => synced,
-            Err(GroupError::Retriable(_)) => return After::Rejoins,
+            Err(GroupError::Retriable(_)) => return GenerationEnd::Rejoin,
             Err(GroupError::Client(GroupClientError::IllegalGeneration { .. })) => {
-                return After::Rejoins;
+                return GenerationEnd::Rejoin;
             }
-            Err(GroupError::Client(GroupClientError::UnknownMember)) => return After::Forgotten,
+            Err(GroupError::Client(GroupClientError::UnknownMember)) => return GenerationEnd::Evicted,
             Err(error) => panic!("sync of {} in {}: {error:?}", self.id, self.group_id),
         };
-        let partitions = partitions_of(&synced.assignment);
-        self.lab.model().take_up(self.id, &self.group_id, &partitions);
-        self.read(joined, &partitions).await
+        let partitions = decode_assignment(&synced.assignment);
+        self.sim.model().acquire(self.id, &self.group_id, &partitions);
+        self.consume(joined, &partitions).await
     }
 
-    async fn sync_wrongly(&self, joined: &JoinResult) {
-        let ask = self.sync(joined, joined.generation_id + 1);
-        let coordinator = self.lab.coordinator();
-        let Some(outcome) = self.answer("a wrong sync", coordinator.sync_group(ask)).await else {
+    async fn sync_with_future_generation(&self, joined: &JoinResult) {
+        let ask = self.sync_params(joined, joined.generation_id + 1);
+        let coordinator = self.sim.coordinator();
+        let Some(outcome) = self.await_response("a wrong sync", coordinator.sync_group(ask)).await else {
             return;
         };
         assert!(outcome.is_err(), "a sync of a generation to come: {outcome:?}");
     }
 
-    fn sync(&self, joined: &JoinResult, generation_id: i32) -> SyncParams {
+    fn sync_params(&self, joined: &JoinResult, generation_id: i32) -> SyncParams {
         let all: Vec<i32> = (0..PARTITIONS as i32).collect();
         let count = joined.members.len();
         let share = |at: usize| all.iter().copied().skip(at).step_by(count).collect::<Vec<_>>();
@@ -111,21 +111,21 @@ impl Member {
             group_id: self.group_id.clone(),
             group_instance_id: self.instance_id.clone(),
             assignments: members
-                .map(|(at, member)| (member.member_id.clone(), assignment(&share(at))))
+                .map(|(at, member)| (member.member_id.clone(), encode_assignment(&share(at))))
                 .collect(),
             ..sync_as(&joined.member_id, generation_id)
         }
     }
 
     /// Reads its partitions, with a heartbeat now and then.
-    async fn read(&self, joined: &JoinResult, partitions: &[i32]) -> After {
+    async fn consume(&self, joined: &JoinResult, partitions: &[i32]) -> GenerationEnd {
         let mut is_in_time = true;
         for _ in 0..self.random.below(25) {
-            self.lab.sleep_ms(300 + self.random.below(1_000)).await;
-            if self.chance(25) {
-                self.give_up();
+            self.sim.sleep_ms(300 + self.random.below(1_000)).await;
+            if self.one_in(25) {
+                self.release_partitions();
                 is_in_time = false;
-                self.pause_below(15_000).await;
+                self.sleep_up_to_ms(15_000).await;
             }
             let ask = HeartbeatParams {
                 group_id: self.group_id.clone(),
@@ -133,44 +133,44 @@ impl Member {
                 member_id: joined.member_id.clone(),
                 group_instance_id: self.instance_id.clone(),
             };
-            let coordinator = self.lab.coordinator();
-            let beat = self.answer("a heartbeat", coordinator.heartbeat(ask)).await;
-            self.note(&format!("heartbeat {beat:?}"));
+            let coordinator = self.sim.coordinator();
+            let beat = self.await_response("a heartbeat", coordinator.heartbeat(ask)).await;
+            self.trace(&format!("heartbeat {beat:?}"));
             match beat {
                 Some(Ok(())) => {}
                 // It may have been told to join again.
                 None => is_in_time = false,
                 Some(Err(GroupError::Retriable(RetriableGroupError::RebalanceInProgress))) => {
-                    return After::Rejoins;
+                    return GenerationEnd::Rejoin;
                 }
                 Some(Err(GroupError::Retriable(_))) => {}
                 // A group that changes its kind may be ahead of its members.
                 Some(Err(GroupError::Client(GroupClientError::IllegalGeneration { .. })))
-                    if self.plan == Plan::Mixed =>
+                    if self.protocols == ProtocolMix::Mixed =>
                 {
-                    return After::Rejoins;
+                    return GenerationEnd::Rejoin;
                 }
                 Some(Err(error)) => {
                     assert!(!is_in_time, "{} of {} is out: {error}", self.id, self.group_id);
-                    return After::Forgotten;
+                    return GenerationEnd::Evicted;
                 }
             }
-            self.commit_or_look(&joined.member_id, joined.generation_id, partitions).await;
+            self.commit_or_verify_offset(&joined.member_id, joined.generation_id, partitions).await;
         }
-        if self.chance(2) { After::Rejoins } else { After::Vanishes }
+        if self.one_in(2) { GenerationEnd::Rejoin } else { GenerationEnd::Crash }
     }
 
     async fn leave(&self, member_id: &MemberId) {
-        let member = leaving(member_id, self.instance_id.as_deref());
+        let member = leaving_member(member_id, self.instance_id.as_deref());
         let ask = LeaveParams { group_id: self.group_id.clone(), members: vec![member] };
-        let coordinator = self.lab.coordinator();
-        let left = self.answer("a leave", coordinator.leave_group(ask)).await;
-        self.note(&format!("leave {left:?}"));
+        let coordinator = self.sim.coordinator();
+        let left = self.await_response("a leave", coordinator.leave_group(ask)).await;
+        self.trace(&format!("leave {left:?}"));
     }
 }
 
 /// Partitions of topic `t`, as a leader tells them.
-fn assignment(partitions: &[i32]) -> Bytes {
+fn encode_assignment(partitions: &[i32]) -> Bytes {
     let partitions = TopicPartition { topic: "t".into(), partitions: partitions.to_vec() };
     let assigned_partitions = vec![partitions];
     let assignment = ConsumerProtocolAssignment { assigned_partitions, user_data: None };
@@ -178,7 +178,7 @@ fn assignment(partitions: &[i32]) -> Bytes {
 }
 
 /// The partitions of topic `t`, as a member reads them; a leader may have told none.
-fn partitions_of(assignment: &[u8]) -> Vec<i32> {
+fn decode_assignment(assignment: &[u8]) -> Vec<i32> {
     if assignment.is_empty() {
         return Vec::new();
     }

@@ -1,64 +1,64 @@
 //! A member that speaks the consumer protocol (KIP-848).
 
 use super::super::super::consumer::{
-    Assignment, ConsumerGroupError, ConsumerHeartbeatParams, ConsumerHeartbeatResult, LEAVES, LEAVES_FOR_A_WHILE,
+    Assignment, ConsumerGroupError, ConsumerHeartbeatParams, ConsumerHeartbeatResult, LEAVE_EPOCH, STATIC_LEAVE_EPOCH,
 };
 use super::super::super::*;
-use super::REBALANCE_MS;
-use super::member::Member;
+use super::REBALANCE_TIMEOUT_MS;
+use super::member::SimMember;
 use crate::common::TopicId;
 
 /// What a member knows of itself.
-struct Known {
+struct SimConsumerState {
     member_id: MemberId,
     epoch: i32,
     owned: Vec<i32>,
     /// The coordinator may not know what this member last said, or the member not its answer.
-    says_all: bool,
+    needs_full_heartbeat: bool,
     /// It may be put out: it was silent, or did not hear an answer.
-    is_late: bool,
+    may_be_fenced: bool,
 }
 
-impl Member {
-    pub async fn live_consumer(&self) {
-        let mut known = Known {
+impl SimMember {
+    pub async fn run_consumer_session(&self) {
+        let mut known = SimConsumerState {
             member_id: self.random.uuid().to_string().into(),
             epoch: 0,
             owned: Vec::new(),
-            says_all: true,
-            is_late: false,
+            needs_full_heartbeat: true,
+            may_be_fenced: false,
         };
-        let by_regex = self.chance(4);
+        let by_regex = self.one_in(4);
         for _ in 0..3 + self.random.below(40) {
-            let ask = self.heartbeat(&known, by_regex);
-            let coordinator = self.lab.coordinator();
-            let beat = self.answer("a heartbeat", coordinator.consumer_heartbeat(ask)).await;
-            self.note(&format!("heartbeat {beat:?}"));
+            let ask = self.heartbeat_params(&known, by_regex);
+            let coordinator = self.sim.coordinator();
+            let beat = self.await_response("a heartbeat", coordinator.consumer_heartbeat(ask)).await;
+            self.trace(&format!("heartbeat {beat:?}"));
             match beat {
-                Some(Ok(told)) => self.follow(&mut known, told),
+                Some(Ok(told)) => self.apply_response(&mut known, told),
                 None | Some(Err(GroupError::Retriable(_))) => {
-                    (known.says_all, known.is_late) = (true, true);
+                    (known.needs_full_heartbeat, known.may_be_fenced) = (true, true);
                 }
                 Some(Err(error)) => {
-                    if !self.begins_anew(&mut known, &error) {
+                    if !self.reset_after_error(&mut known, &error) {
                         return;
                     }
                 }
             }
-            self.commit_or_look(&known.member_id, known.epoch, &known.owned).await;
-            self.lab.sleep_ms(100 + self.random.below(1_200)).await;
-            if self.chance(25) {
-                self.give_up();
-                (known.owned, known.says_all, known.is_late) = (Vec::new(), true, true);
-                self.pause_below(15_000).await;
+            self.commit_or_verify_offset(&known.member_id, known.epoch, &known.owned).await;
+            self.sim.sleep_ms(100 + self.random.below(1_200)).await;
+            if self.one_in(25) {
+                self.release_partitions();
+                (known.owned, known.needs_full_heartbeat, known.may_be_fenced) = (Vec::new(), true, true);
+                self.sleep_up_to_ms(15_000).await;
             }
         }
-        self.give_up();
-        self.leave_or_vanish(&known).await;
+        self.release_partitions();
+        self.leave_or_crash(&known).await;
     }
 
-    fn heartbeat(&self, known: &Known, by_regex: bool) -> ConsumerHeartbeatParams {
-        let Known { says_all, .. } = *known;
+    fn heartbeat_params(&self, known: &SimConsumerState, by_regex: bool) -> ConsumerHeartbeatParams {
+        let SimConsumerState { needs_full_heartbeat: says_all, .. } = *known;
         let owned: Assignment = match known.owned.is_empty() {
             true => Assignment::new(),
             false => [(topic_t(), known.owned.iter().copied().collect())].into(),
@@ -70,7 +70,7 @@ impl Member {
             member_epoch: known.epoch,
             instance_id: self.instance_id.clone(),
             rack_id: None,
-            rebalance_timeout_ms: if says_all { REBALANCE_MS } else { -1 },
+            rebalance_timeout_ms: if says_all { REBALANCE_TIMEOUT_MS } else { -1 },
             topics: says_all.then_some(topics),
             regex: (says_all && by_regex).then(|| "t.*".into()),
             assignor: None,
@@ -81,23 +81,23 @@ impl Member {
         }
     }
 
-    fn follow(&self, known: &mut Known, told: ConsumerHeartbeatResult) {
+    fn apply_response(&self, known: &mut SimConsumerState, told: ConsumerHeartbeatResult) {
         let (before, epoch) = (known.epoch, told.member_epoch);
         assert!(epoch >= before, "{}: its epoch goes from {before} to {epoch}", self.id);
         known.epoch = epoch;
-        (known.says_all, known.is_late) = (false, false);
+        (known.needs_full_heartbeat, known.may_be_fenced) = (false, false);
         let Some(assignment) = told.assignment else { return };
         let target = assignment.get(&topic_t());
         let target: Vec<i32> = target.into_iter().flatten().copied().collect();
         let new: Vec<i32> = target.iter().copied().filter(|p| !known.owned.contains(p)).collect();
-        let mut model = self.lab.model();
-        model.give_up_all_but(self.id, &target);
-        model.take_up(self.id, &self.group_id, &new);
+        let mut model = self.sim.model();
+        model.release_all_except(self.id, &target);
+        model.acquire(self.id, &self.group_id, &new);
         known.owned = target;
     }
 
     /// Whether a refused member may.
-    fn begins_anew(&self, known: &mut Known, error: &GroupError) -> bool {
+    fn reset_after_error(&self, known: &mut SimConsumerState, error: &GroupError) -> bool {
         use ConsumerGroupError::*;
         let GroupError::Consumer(fault) = error else {
             panic!("{} of {}: {error:?}", self.id, self.group_id);
@@ -110,25 +110,25 @@ impl Member {
             | UnknownMember { .. }
             | UnknownState
             | UnknownInstance(_) => {
-                assert!(known.is_late, "{} of {} is out: {error}", self.id, self.group_id);
-                self.give_up();
-                (known.epoch, known.owned, known.says_all) = (0, Vec::new(), true);
+                assert!(known.may_be_fenced, "{} of {} is out: {error}", self.id, self.group_id);
+                self.release_partitions();
+                (known.epoch, known.owned, known.needs_full_heartbeat) = (0, Vec::new(), true);
                 true
             }
             _ => panic!("{} of {}: {error:?}", self.id, self.group_id),
         }
     }
 
-    async fn leave_or_vanish(&self, known: &Known) {
+    async fn leave_or_crash(&self, known: &SimConsumerState) {
         let member_epoch = match self.random.below(3) {
             0 => return,
-            1 if self.instance_id.is_some() => LEAVES_FOR_A_WHILE,
-            _ => LEAVES,
+            1 if self.instance_id.is_some() => STATIC_LEAVE_EPOCH,
+            _ => LEAVE_EPOCH,
         };
-        let ask = ConsumerHeartbeatParams { member_epoch, ..self.heartbeat(known, false) };
-        let coordinator = self.lab.coordinator();
-        let left = self.answer("a leave", coordinator.consumer_heartbeat(ask)).await;
-        self.note(&format!("leave {left:?}"));
+        let ask = ConsumerHeartbeatParams { member_epoch, ..self.heartbeat_params(known, false) };
+        let coordinator = self.sim.coordinator();
+        let left = self.await_response("a leave", coordinator.consumer_heartbeat(ask)).await;
+        self.trace(&format!("leave {left:?}"));
     }
 }
 

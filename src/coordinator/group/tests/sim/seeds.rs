@@ -1,12 +1,12 @@
 //! Which seeds run when.
 
-use super::{Outcome, run};
+use super::{GroupSimStats, run_seed};
 use crate::env::seeds;
 
-fn run_all(seeds: std::ops::Range<u64>) -> Outcome {
-    let mut all = Outcome::default();
-    for outcome in seeds::run_each(seeds, run) {
-        all.taken_up += outcome.taken_up;
+fn run_seeds(seeds: std::ops::Range<u64>) -> GroupSimStats {
+    let mut all = GroupSimStats::default();
+    for outcome in seeds::run_each(seeds, run_seed) {
+        all.assignments += outcome.assignments;
         all.commits += outcome.commits;
         all.failovers += outcome.failovers;
     }
@@ -14,17 +14,17 @@ fn run_all(seeds: std::ops::Range<u64>) -> Outcome {
 }
 
 #[test]
-fn no_seed_of_0_to_249_breaks_a_promise() {
-    let all = run_all(0..250);
+fn invariants_hold_for_seeds_0_to_249() {
+    let all = run_seeds(0..250);
     // A simulation that does nothing shows nothing.
-    let did = [all.taken_up, all.commits, all.failovers];
+    let did = [all.assignments, all.commits, all.failovers];
     assert!(did.iter().all(|count| *count >= 250), "{all:?}");
 }
 
 #[test]
-fn a_seed_replays_decision_for_decision() {
+fn the_same_seed_produces_the_same_run() {
     for seed in 2_000..2_010 {
-        assert_eq!(run(seed), run(seed), "seed {seed}");
+        assert_eq!(run_seed(seed), run_seed(seed), "seed {seed}");
     }
 }
 
@@ -33,9 +33,9 @@ fn a_seed_replays_decision_for_decision() {
 fn simulation_of_many_groups() {
     let seeds = seeds::from_env();
     let (first, count) = (seeds.start, seeds.end - seeds.start);
-    let all = run_all(seeds);
+    let all = run_seeds(seeds);
     println!(
         "simulation of groups: {count} seeds from {first}, {} assignments, {} commits, {} failovers",
-        all.taken_up, all.commits, all.failovers
+        all.assignments, all.commits, all.failovers
     );
 }
