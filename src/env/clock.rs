@@ -27,23 +27,23 @@ impl Sub for Instant {
 #[derive(Clone)]
 pub struct Clock {
     base: tokio::time::Instant,
-    wall: Wall,
+    wall: WallClock,
 }
 
 #[derive(Clone)]
-enum Wall {
+enum WallClock {
     System,
     Simulated { base_ms: i64 },
 }
 
 impl Clock {
     pub fn real() -> Self {
-        Self { base: tokio::time::Instant::now(), wall: Wall::System }
+        Self { base: tokio::time::Instant::now(), wall: WallClock::System }
     }
 
     /// Starts at `base_ms` of wall time and moves only as tokio's (paused) clock does.
     pub fn simulated(base_ms: i64) -> Self {
-        Self { base: tokio::time::Instant::now(), wall: Wall::Simulated { base_ms } }
+        Self { base: tokio::time::Instant::now(), wall: WallClock::Simulated { base_ms } }
     }
 
     pub fn now(&self) -> Instant {
@@ -53,11 +53,11 @@ impl Clock {
     /// Milliseconds since the Unix epoch.
     pub fn wall_ms(&self) -> i64 {
         match self.wall {
-            Wall::System => {
+            WallClock::System => {
                 let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
                 i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
             }
-            Wall::Simulated { base_ms } => base_ms + self.now().0.as_millis() as i64,
+            WallClock::Simulated { base_ms } => base_ms + self.now().0.as_millis() as i64,
         }
     }
 

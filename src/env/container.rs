@@ -9,7 +9,7 @@ use super::Files;
 /// Version 1 of control groups shows "no limit" as a number near `i64::MAX`.
 const UNLIMITED_BYTES: u64 = 1 << 60;
 
-fn text(files: &Files, path: impl AsRef<Path>) -> String {
+fn read_text(files: &Files, path: impl AsRef<Path>) -> String {
     String::from_utf8_lossy(&files.read(path.as_ref()).unwrap_or_default()).into_owned()
 }
 
@@ -24,21 +24,21 @@ pub fn memory_limit(files: &Files) -> Option<u64> {
         };
         // In a container the group itself may be mounted as the root, which is the last ancestor.
         let paths = Path::new(group).ancestors().map(|it| Path::new(root).join(it).join(name));
-        paths.filter_map(|path| text(files, path).trim().parse::<u64>().ok()).min()
+        paths.filter_map(|path| read_text(files, path).trim().parse::<u64>().ok()).min()
     };
-    let lowest = text(files, "/proc/self/cgroup").lines().filter_map(limit_of).min();
+    let lowest = read_text(files, "/proc/self/cgroup").lines().filter_map(limit_of).min();
     lowest.filter(|bytes| *bytes < UNLIMITED_BYTES)
 }
 
 pub fn mount_points(files: &Files) -> Vec<PathBuf> {
-    let mounts = text(files, "/proc/self/mounts");
+    let mounts = read_text(files, "/proc/self/mounts");
     mounts.lines().filter_map(|line| line.split(' ').nth(1)).map(PathBuf::from).collect()
 }
 
 /// Whether a route leads over `address`. Networks can be joined at any time, so this reads afresh.
 pub fn is_gateway(files: &Files, address: IpAddr) -> bool {
     let gateways = |path: &str, column: usize| -> Vec<u128> {
-        let routes = text(files, path);
+        let routes = read_text(files, path);
         let fields = routes.lines().filter_map(|line| line.split_whitespace().nth(column));
         fields.filter_map(|field| u128::from_str_radix(field, 16).ok()).collect()
     };
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lowest_limit_on_the_way_to_the_root_counts() {
+    fn memory_limit_is_the_lowest_among_the_cgroup_and_its_ancestors() {
         let v1 = "/sys/fs/cgroup/memory/memory.limit_in_bytes";
         #[rustfmt::skip]
         let table = [

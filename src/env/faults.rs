@@ -17,45 +17,45 @@ pub enum FileOp {
 }
 
 impl FileOp {
-    fn meets(self, call: Self) -> bool {
+    fn matches(self, call: Self) -> bool {
         self == call || (self == Self::Sync && call == Self::SyncData)
     }
 }
 
-struct Fault {
-    on: FileOp,
+struct InjectedFault {
+    op: FileOp,
     /// Calls that still succeed before this one fails, once.
-    spare: u64,
+    calls_to_skip: u64,
     errno: i32,
 }
 
 /// Those that are still to come.
 #[derive(Default)]
-pub(super) struct Faults {
-    coming: Vec<Fault>,
+pub(super) struct FaultInjector {
+    pending: Vec<InjectedFault>,
     /// Since the last crash or kill.
-    pub hit: u64,
+    pub hit_count: u64,
 }
 
-impl Faults {
+impl FaultInjector {
     pub fn add(&mut self, on: FileOp, spare: u64, errno: i32) {
-        self.coming.push(Fault { on, spare, errno });
+        self.pending.push(InjectedFault { op: on, calls_to_skip: spare, errno });
     }
 
     /// A call is made.
     ///
     /// # Errors
     /// It fails.
-    pub fn meet(&mut self, call: FileOp) -> io::Result<()> {
+    pub fn intercept(&mut self, call: FileOp) -> io::Result<()> {
         let mut hit = None;
-        for (at, fault) in self.coming.iter_mut().enumerate().filter(|(_, f)| f.on.meets(call)) {
-            match fault.spare.checked_sub(1) {
-                Some(spare) => fault.spare = spare,
+        for (at, fault) in self.pending.iter_mut().enumerate().filter(|(_, f)| f.op.matches(call)) {
+            match fault.calls_to_skip.checked_sub(1) {
+                Some(spare) => fault.calls_to_skip = spare,
                 None => hit = Some(at),
             }
         }
         let Some(at) = hit else { return Ok(()) };
-        self.hit += 1;
-        Err(io::Error::from_raw_os_error(self.coming.remove(at).errno))
+        self.hit_count += 1;
+        Err(io::Error::from_raw_os_error(self.pending.remove(at).errno))
     }
 }

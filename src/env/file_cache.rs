@@ -14,14 +14,14 @@ use tokio::sync::Semaphore;
 use super::{File, Tasks};
 
 /// Bytes between two looks of [`File::is_cached`]: less than the kernel reads ahead.
-const PROBE_BYTES: usize = 64 << 10;
+const PROBE_INTERVAL_BYTES: usize = 64 << 10;
 /// Read at a time to bring a file into the page cache; it is on the stack. The kernel reads ahead, in
 /// larger pages than after `fadvise`, which costs three times the CPU.
-const READ_BYTES: usize = 64 << 10;
+const PREFETCH_CHUNK_BYTES: usize = 64 << 10;
 /// Threads that read from disks for clients at once, which bounds what they take of memory.
-const TURNS: usize = 16;
+const CONCURRENT_READS_MAX: usize = 16;
 /// What `statfs` says of a tmpfs.
-const TMPFS: u64 = 0x0102_1994;
+const TMPFS_MAGIC: u64 = 0x0102_1994;
 
 impl File {
     /// Whether reading or sending these bytes will hardly wait for the disk; `None`: the file
@@ -29,13 +29,13 @@ impl File {
     pub fn is_cached(&self, position: u64, count: usize) -> Option<bool> {
         let Self::Real(file) = self else { return Some(true) };
         let last = position + count.saturating_sub(1) as u64;
-        for at in (position..last).step_by(PROBE_BYTES).chain([last]).take_while(|_| count > 0) {
+        for at in (position..last).step_by(PROBE_INTERVAL_BYTES).chain([last]).take_while(|_| count > 0) {
             let mut byte = [0];
             let buffers = &mut [IoSliceMut::new(&mut byte)];
             match rustix::io::preadv2(file, buffers, at, ReadWriteFlags::NOWAIT) {
                 Ok(1) => {}
                 Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => {
-                    let is_memory = fstatfs(file).is_ok_and(|found| found.f_type as u64 == TMPFS);
+                    let is_memory = fstatfs(file).is_ok_and(|found| found.f_type as u64 == TMPFS_MAGIC);
                     return is_memory.then_some(true);
                 }
                 _ => return Some(false),
@@ -95,7 +95,7 @@ impl std::fmt::Debug for FileSlice {
 /// order of asking, and an account of what answers hold in memory. One per node.
 pub struct DiskReaders {
     tasks: Tasks,
-    turns: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     copied_bytes: AtomicUsize,
     copied_bytes_max: usize,
 }
@@ -103,8 +103,8 @@ pub struct DiskReaders {
 impl DiskReaders {
     /// - `copied_bytes_max`: what records that were copied for unsent answers may take together.
     pub fn new(tasks: Tasks, copied_bytes_max: usize) -> Arc<Self> {
-        let turns = Arc::new(Semaphore::new(TURNS));
-        Arc::new(Self { tasks, turns, copied_bytes: AtomicUsize::new(0), copied_bytes_max })
+        let turns = Arc::new(Semaphore::new(CONCURRENT_READS_MAX));
+        Arc::new(Self { tasks, permits: turns, copied_bytes: AtomicUsize::new(0), copied_bytes_max })
     }
 
     /// Does what may wait for a disk, when it is its turn. `None`: it panicked, or the node stops.
@@ -112,7 +112,7 @@ impl DiskReaders {
         &self,
         work: impl FnOnce() -> R + Send + 'static,
     ) -> Option<R> {
-        let turn = self.turns.clone().acquire_owned().await.ok()?;
+        let turn = self.permits.clone().acquire_owned().await.ok()?;
         let in_turn = move || {
             let done = work();
             drop(turn);
@@ -126,16 +126,16 @@ impl DiskReaders {
     /// # Errors
     /// What the system says of the first that cannot be read.
     pub async fn prefetch(self: Arc<Self>, slices: Vec<FileSlice>) -> io::Result<()> {
-        self.run(move || load(&slices)).await.unwrap_or(Ok(()))
+        self.run(move || read_into_page_cache(&slices)).await.unwrap_or(Ok(()))
     }
 
     /// Room for a copy of so many bytes, which an answer holds until it is sent; `None`: answers
     /// hold as much as they may.
-    pub fn try_reserve(self: &Arc<Self>, size_bytes: usize) -> Option<Room> {
+    pub fn try_reserve(self: &Arc<Self>, size_bytes: usize) -> Option<CopyReservation> {
         let fits =
             |held: usize| Some(held + size_bytes).filter(|held| *held <= self.copied_bytes_max);
         self.copied_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits).ok()?;
-        Some(Room { readers: self.clone(), size_bytes })
+        Some(CopyReservation { readers: self.clone(), size_bytes })
     }
 
     /// Bytes that answers hold now.
@@ -145,41 +145,41 @@ impl DiskReaders {
 }
 
 /// Memory that an answer may take; dropping it gives it back.
-pub struct Room {
+pub struct CopyReservation {
     readers: Arc<DiskReaders>,
     size_bytes: usize,
 }
 
-impl Room {
+impl CopyReservation {
     /// The same bytes; the room is taken until the last clone of them is dropped.
     pub fn attach(self, bytes: Bytes) -> Bytes {
-        Bytes::from_owner(Kept { bytes, _room: self })
+        Bytes::from_owner(ReservedBytes { bytes, _reservation: self })
     }
 }
 
-impl Drop for Room {
+impl Drop for CopyReservation {
     fn drop(&mut self) {
         self.readers.copied_bytes.fetch_sub(self.size_bytes, Ordering::Relaxed);
     }
 }
 
-struct Kept {
+struct ReservedBytes {
     bytes: Bytes,
-    _room: Room,
+    _reservation: CopyReservation,
 }
 
-impl AsRef<[u8]> for Kept {
+impl AsRef<[u8]> for ReservedBytes {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-fn load(slices: &[FileSlice]) -> io::Result<()> {
-    let mut buffer = [0; READ_BYTES];
+fn read_into_page_cache(slices: &[FileSlice]) -> io::Result<()> {
+    let mut buffer = [0; PREFETCH_CHUNK_BYTES];
     for slice in slices {
         let end = slice.position + slice.size_bytes as u64;
-        for at in (slice.position..end).step_by(READ_BYTES) {
-            let count = (end - at).min(READ_BYTES as u64) as usize;
+        for at in (slice.position..end).step_by(PREFETCH_CHUNK_BYTES) {
+            let count = (end - at).min(PREFETCH_CHUNK_BYTES as u64) as usize;
             // A file that has become shorter is found out when it is sent.
             slice.file.read_at(&mut buffer[..count], at)?;
         }
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn readers_wait_their_turn_and_all_get_it() {
+    async fn all_reads_complete_within_the_concurrency_limit() {
         let readers = DiskReaders::new(Tasks::current(), COPIED_BYTES_MAX);
         let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(0)));
         let reads = (0..500).map(|number| {
@@ -222,13 +222,13 @@ mod tests {
         for (number, read) in reads.collect::<Vec<_>>().into_iter().enumerate() {
             assert_eq!(read.await.unwrap(), Some(number));
         }
-        assert!((1..=TURNS).contains(&*most.lock().unwrap()));
+        assert!((1..=CONCURRENT_READS_MAX).contains(&*most.lock().unwrap()));
         assert_eq!(readers.run(|| panic!("a read breaks")).await, None::<()>);
-        assert_eq!(readers.turns.available_permits(), TURNS);
+        assert_eq!(readers.permits.available_permits(), CONCURRENT_READS_MAX);
     }
 
     #[tokio::test]
-    async fn copies_are_counted_until_their_last_clone_is_gone() {
+    async fn copies_are_counted_until_their_last_clone_is_dropped() {
         let readers = DiskReaders::new(Tasks::current(), COPIED_BYTES_MAX);
         let kept = readers.try_reserve(COPIED_BYTES_MAX - 10).unwrap().attach(Bytes::from_static(b"kept"));
         assert!(readers.try_reserve(11).is_none());
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_system_that_cannot_tell_does_not_say_that_nothing_is_cached() {
+    async fn unsupported_cache_probe_is_not_reported_as_a_miss() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("written");
         Files::Real.write(&path, &[7; 300_000]).unwrap();

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::files_sim::{SimFile, SimFiles};
-use super::shortage::{is_resource_shortage, not_synced};
+use super::shortage::{is_resource_shortage, fatal_sync_error};
 use super::tasks::try_map_parallel;
 
 /// Calls of fsync that run side by side in [`Files::sync_many`]: the file system then commits
@@ -233,7 +233,7 @@ impl Files {
     /// was [short](super::is_shortage) of something to begin with.
     pub fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let try_once = || match self {
-            Self::Real => fs::File::open(dir)?.sync_all().map_err(not_synced),
+            Self::Real => fs::File::open(dir)?.sync_all().map_err(fatal_sync_error),
             Self::Sim(sim) => sim.sync_dir(dir),
         };
         for pause_ms in [1, 2, 4, 8, 16] {
@@ -253,7 +253,7 @@ impl Files {
     pub fn file_size(&self, path: &Path) -> io::Result<u64> {
         match self {
             Self::Real => fs::metadata(path).map(|metadata| metadata.len()),
-            Self::Sim(sim) => sim.size_of(path),
+            Self::Sim(sim) => sim.file_size(path),
         }
     }
 
@@ -436,7 +436,7 @@ impl File {
     /// What the system says; never to be retried, the kernel may have dropped the pages.
     pub fn sync_data(&self) -> io::Result<()> {
         match self {
-            Self::Real(file) => file.sync_data().map_err(not_synced),
+            Self::Real(file) => file.sync_data().map_err(fatal_sync_error),
             Self::Sim(file) => file.sync_data(),
         }
     }

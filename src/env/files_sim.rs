@@ -10,64 +10,64 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::watch;
 
-use super::faults::{FileOp, Faults};
+use super::faults::{FileOp, FaultInjector};
 use super::files::{DirEntry, OpenMode};
 use super::random::Random;
-use super::shortage::not_synced;
+use super::shortage::fatal_sync_error;
 use super::trace::TraceHash;
 
 /// A crash tears a write at these borders, as a disk does.
 const SECTOR_BYTES: usize = 512;
-const ROOT: usize = 0;
+const ROOT_INODE: usize = 0;
 const ENOSPC: i32 = 28;
 
 /// A file system in memory. Cloning shares it.
 #[derive(Clone)]
-pub struct SimFiles(Arc<Mutex<State>>);
+pub struct SimFiles(Arc<Mutex<SimDisk>>);
 
 /// How often the disk was asked so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct SimCounts {
+pub struct FileOpCounts {
     pub writes: u64,
     pub syncs: u64,
-    pub names: u64,
+    pub dir_changes: u64,
     pub opens: u64,
 }
 
-struct State {
+struct SimDisk {
     /// Handles and locks of an earlier life are stale.
-    life: u64,
+    generation: u64,
     inodes: Vec<Inode>,
     locks: Vec<PathBuf>,
-    faults: Faults,
-    counts: SimCounts,
+    faults: FaultInjector,
+    counts: FileOpCounts,
     modified_ms: BTreeMap<usize, i64>,
     free_bytes: u64,
     /// Calls that change something until the power goes.
-    power_for: Option<u64>,
+    calls_until_power_loss: Option<u64>,
     /// The power has gone: every call fails until [`SimFiles::crash`] or [`SimFiles::kill`].
-    dead: watch::Sender<bool>,
+    powered_off: watch::Sender<bool>,
     is_full: bool,
     trace: TraceHash,
 }
 
 enum Inode {
-    Dir { names: Names, durable: Names, pending: Vec<NameChange> },
-    File { content: Vec<u8>, durable: Vec<u8>, pending: Vec<Change> },
+    Dir { names: DirEntries, durable: DirEntries, pending: Vec<DirChange> },
+    File { content: Vec<u8>, durable: Vec<u8>, pending: Vec<FileChange> },
 }
 
-type Names = BTreeMap<String, usize>;
+type DirEntries = BTreeMap<String, usize>;
 
 /// One atomic change of a directory: names set or removed (a rename is both).
-type NameChange = Vec<(String, Option<usize>)>;
+type DirChange = Vec<(String, Option<usize>)>;
 
 #[derive(Clone)]
-enum Change {
+enum FileChange {
     Write { position: usize, bytes: Vec<u8> },
     SetLen(usize),
 }
 
-impl Change {
+impl FileChange {
     fn apply(&self, content: &mut Vec<u8>) {
         match self {
             Self::Write { position, bytes } => {
@@ -83,7 +83,7 @@ impl Change {
 
     /// What of this change a crash leaves: all, nothing, a prefix, or some sectors. A sector that
     /// is lost keeps what the disk had there, zeros behind the end of the file.
-    fn torn(self, random: &Random) -> Vec<Self> {
+    fn tear(self, random: &Random) -> Vec<Self> {
         let (position, bytes) = match self {
             Self::Write { position, bytes } => (position, bytes),
             Self::SetLen(_) => return Vec::from_iter((random.below(2) == 0).then_some(self)),
@@ -109,7 +109,7 @@ impl Change {
     }
 }
 
-fn apply_names(names: &mut Names, change: &NameChange) {
+fn apply_dir_change(names: &mut DirEntries, change: &DirChange) {
     for (name, target) in change {
         match target {
             Some(inode) => names.insert(name.clone(), *inode),
@@ -120,17 +120,17 @@ fn apply_names(names: &mut Names, change: &NameChange) {
 
 impl Default for SimFiles {
     fn default() -> Self {
-        let root = Inode::Dir { names: Names::new(), durable: Names::new(), pending: Vec::new() };
-        Self(Arc::new(Mutex::new(State {
-            life: 0,
+        let root = Inode::Dir { names: DirEntries::new(), durable: DirEntries::new(), pending: Vec::new() };
+        Self(Arc::new(Mutex::new(SimDisk {
+            generation: 0,
             inodes: vec![root],
             locks: Vec::new(),
-            faults: Faults::default(),
-            counts: SimCounts::default(),
+            faults: FaultInjector::default(),
+            counts: FileOpCounts::default(),
             modified_ms: BTreeMap::new(),
             free_bytes: u64::MAX,
-            power_for: None,
-            dead: watch::Sender::new(false),
+            calls_until_power_loss: None,
+            powered_off: watch::Sender::new(false),
             is_full: false,
             trace: TraceHash::default(),
         })))
@@ -144,17 +144,17 @@ impl SimFiles {
     pub fn crash(&self, seed: u64) {
         let mut state = self.state();
         let random = Random::seeded(seed);
-        state.begin_life();
+        state.restart();
         for inode in &mut state.inodes {
             match inode {
                 Inode::Dir { names, durable, pending } => {
                     let kept = random.below(pending.len() as u64 + 1) as usize;
-                    pending[..kept].iter().for_each(|change| apply_names(durable, change));
+                    pending[..kept].iter().for_each(|change| apply_dir_change(durable, change));
                     pending.clear();
                     names.clone_from(durable);
                 }
                 Inode::File { content, durable, pending } => {
-                    let kept = pending.drain(..).flat_map(|change| change.torn(&random));
+                    let kept = pending.drain(..).flat_map(|change| change.tear(&random));
                     kept.for_each(|change| change.apply(durable));
                     content.clone_from(durable);
                 }
@@ -164,22 +164,22 @@ impl SimFiles {
 
     /// `kill -9` of the process: the page cache stays, open files and locks are gone.
     pub fn kill(&self) {
-        self.state().begin_life();
+        self.state().restart();
     }
 
     /// The power goes at the call after `spare` more that write, sync or change a name: that call
     /// fails with half of it done, and so does every one after it.
     pub fn lose_power_after(&self, spare: u64) {
-        self.state().power_for = Some(spare);
+        self.state().calls_until_power_loss = Some(spare);
     }
 
     pub fn has_power(&self) -> bool {
-        !*self.state().dead.borrow()
+        !*self.state().powered_off.borrow()
     }
 
     /// Resolves when the power has gone.
     pub async fn power_lost(&self) {
-        let mut dead = self.state().dead.subscribe();
+        let mut dead = self.state().powered_off.subscribe();
         // The sender lives in `self`, so waiting cannot fail.
         let _ = dead.wait_for(|dead| *dead).await;
     }
@@ -191,7 +191,7 @@ impl SimFiles {
 
     /// Calls that failed by [`SimFiles::fail`] or for lack of space since the last crash or kill.
     pub fn faults_hit(&self) -> u64 {
-        self.state().faults.hit
+        self.state().faults.hit_count
     }
 
     /// A hash of all that was written, synced and named so far, in order.
@@ -210,104 +210,104 @@ impl SimFiles {
         self.state().free_bytes = free_bytes;
     }
 
-    pub fn counts(&self) -> SimCounts {
+    pub fn counts(&self) -> FileOpCounts {
         self.state().counts
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, SimDisk> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn not_found(path: &Path) -> io::Error {
+fn not_found_error(path: &Path) -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, format!("{}: no such file", path.display()))
 }
 
-fn stale() -> io::Error {
+fn stale_handle_error() -> io::Error {
     io::Error::other("the handle is of before the crash")
 }
 
-impl State {
-    fn begin_life(&mut self) {
-        self.life += 1;
+impl SimDisk {
+    fn restart(&mut self) {
+        self.generation += 1;
         self.locks.clear();
-        self.faults = Faults::default();
-        self.power_for = None;
-        self.dead.send_replace(false);
+        self.faults = FaultInjector::default();
+        self.calls_until_power_loss = None;
+        self.powered_off.send_replace(false);
     }
 
-    fn alive(&self) -> io::Result<()> {
-        if *self.dead.borrow() { Err(stale()) } else { Ok(()) }
+    fn check_power(&self) -> io::Result<()> {
+        if *self.powered_off.borrow() { Err(stale_handle_error()) } else { Ok(()) }
     }
 
-    fn check(&mut self, on: FileOp, needs_room: bool) -> io::Result<()> {
-        self.alive()?;
-        match self.power_for {
+    fn begin_op(&mut self, on: FileOp, needs_room: bool) -> io::Result<()> {
+        self.check_power()?;
+        match self.calls_until_power_loss {
             None => {}
             Some(0) => {
-                self.life += 1;
-                self.dead.send_replace(true);
-                return Err(stale());
+                self.generation += 1;
+                self.powered_off.send_replace(true);
+                return Err(stale_handle_error());
             }
-            Some(spare) => self.power_for = Some(spare - 1),
+            Some(spare) => self.calls_until_power_loss = Some(spare - 1),
         }
         if self.is_full && needs_room {
-            self.faults.hit += 1;
+            self.faults.hit_count += 1;
             return Err(io::Error::from_raw_os_error(ENOSPC));
         }
         match on {
             FileOp::Write => self.counts.writes += 1,
             FileOp::Sync | FileOp::SyncData => self.counts.syncs += 1,
-            FileOp::DirChange => self.counts.names += 1,
+            FileOp::DirChange => self.counts.dir_changes += 1,
             FileOp::Open => {}
         }
-        self.faults.meet(on)
+        self.faults.intercept(on)
     }
 
     /// For what is opened. It changes nothing, so that the power does not go here.
     fn take_descriptor(&mut self) -> io::Result<()> {
-        self.alive()?;
-        self.faults.meet(FileOp::Open)
+        self.check_power()?;
+        self.faults.intercept(FileOp::Open)
     }
 
     fn find(&self, path: &Path) -> io::Result<usize> {
-        self.alive()?;
-        let mut at = ROOT;
+        self.check_power()?;
+        let mut at = ROOT_INODE;
         for component in path.components() {
             let Component::Normal(name) = component else { continue };
-            let Inode::Dir { names, .. } = &self.inodes[at] else { return Err(not_found(path)) };
-            at = *names.get(&*name.to_string_lossy()).ok_or_else(|| not_found(path))?;
+            let Inode::Dir { names, .. } = &self.inodes[at] else { return Err(not_found_error(path)) };
+            at = *names.get(&*name.to_string_lossy()).ok_or_else(|| not_found_error(path))?;
         }
         Ok(at)
     }
 
     /// The directory that holds `path`, and the name in it.
     fn parent(&self, path: &Path) -> io::Result<(usize, String)> {
-        let name = path.file_name().ok_or_else(|| not_found(path))?;
+        let name = path.file_name().ok_or_else(|| not_found_error(path))?;
         let dir = self.find(path.parent().unwrap_or(Path::new("")))?;
         Ok((dir, name.to_string_lossy().into_owned()))
     }
 
-    fn rename_in(&mut self, dir: usize, change: NameChange) -> io::Result<()> {
+    fn change_dir(&mut self, dir: usize, change: DirChange) -> io::Result<()> {
         for (name, target) in &change {
             self.trace.update(name.as_bytes());
             self.trace.update(&[u8::from(target.is_some())]);
         }
         // A rename needs none, and a removal gives some.
         let needs_room = matches!(change.as_slice(), [(_, Some(_))]);
-        self.check(FileOp::DirChange, needs_room)?;
+        self.begin_op(FileOp::DirChange, needs_room)?;
         let Inode::Dir { names, pending, .. } = &mut self.inodes[dir] else {
             return Err(io::Error::from(io::ErrorKind::NotADirectory));
         };
-        apply_names(names, &change);
+        apply_dir_change(names, &change);
         pending.push(change);
         Ok(())
     }
 
-    fn make(&mut self, path: &Path, inode: Inode) -> io::Result<usize> {
+    fn create(&mut self, path: &Path, inode: Inode) -> io::Result<usize> {
         let (dir, name) = self.parent(path)?;
         let made = self.inodes.len();
-        self.rename_in(dir, vec![(name, Some(made))])?;
+        self.change_dir(dir, vec![(name, Some(made))])?;
         self.inodes.push(inode);
         Ok(made)
     }
@@ -318,15 +318,15 @@ impl State {
             Inode::Dir { .. } => FileOp::Sync,
             Inode::File { .. } => FileOp::SyncData,
         };
-        let failed = self.check(on, false);
-        if self.alive().is_err() {
+        let failed = self.begin_op(on, false);
+        if self.check_power().is_err() {
             return failed;
         }
         match &mut self.inodes[inode] {
             Inode::Dir { durable, pending, .. } => {
                 let pending = std::mem::take(pending);
                 if failed.is_ok() {
-                    pending.iter().for_each(|change| apply_names(durable, change));
+                    pending.iter().for_each(|change| apply_dir_change(durable, change));
                 }
             }
             Inode::File { durable, pending, .. } => {
@@ -339,21 +339,21 @@ impl State {
         failed
     }
 
-    fn change(&mut self, inode: usize, mut change: Change) -> io::Result<()> {
+    fn change_file(&mut self, inode: usize, mut change: FileChange) -> io::Result<()> {
         self.trace.update(&inode.to_be_bytes());
         match &change {
-            Change::Write { position, bytes } => {
+            FileChange::Write { position, bytes } => {
                 self.trace.update(&position.to_be_bytes());
                 self.trace.update(bytes);
             }
-            Change::SetLen(size) => self.trace.update(&size.to_be_bytes()),
+            FileChange::SetLen(size) => self.trace.update(&size.to_be_bytes()),
         }
-        let needs_room = matches!(change, Change::Write { .. });
-        let failed = self.check(FileOp::Write, needs_room);
+        let needs_room = matches!(change, FileChange::Write { .. });
+        let failed = self.begin_op(FileOp::Write, needs_room);
         if failed.is_err() {
             match &mut change {
-                Change::Write { bytes, .. } => bytes.truncate(bytes.len() / 2),
-                Change::SetLen(_) => return failed,
+                FileChange::Write { bytes, .. } => bytes.truncate(bytes.len() / 2),
+                FileChange::SetLen(_) => return failed,
             }
         }
         let Inode::File { content, pending, .. } = &mut self.inodes[inode] else {
@@ -385,15 +385,15 @@ impl SimFiles {
             (Ok(inode), _) => inode,
             (Err(_), OpenMode::Create | OpenMode::CreateNew) => {
                 let (content, durable) = (Vec::new(), Vec::new());
-                state.make(path, Inode::File { content, durable, pending: Vec::new() })?
+                state.create(path, Inode::File { content, durable, pending: Vec::new() })?
             }
             (Err(error), _) => return Err(error),
         };
         state.content(inode)?;
-        Ok(SimFile { files: self.clone(), inode, life: state.life })
+        Ok(SimFile { files: self.clone(), inode, generation: state.generation })
     }
 
-    pub(super) fn size_of(&self, path: &Path) -> io::Result<u64> {
+    pub(super) fn file_size(&self, path: &Path) -> io::Result<u64> {
         let state = self.state();
         state.content(state.find(path)?).map(|content| content.len() as u64)
     }
@@ -431,8 +431,8 @@ impl SimFiles {
         ancestors.reverse();
         for path in ancestors.into_iter().filter(|path| path.file_name().is_some()) {
             if state.find(path).is_err() {
-                let (names, durable) = (Names::new(), Names::new());
-                state.make(path, Inode::Dir { names, durable, pending: Vec::new() })?;
+                let (names, durable) = (DirEntries::new(), DirEntries::new());
+                state.create(path, Inode::Dir { names, durable, pending: Vec::new() })?;
             }
         }
         Ok(())
@@ -443,10 +443,10 @@ impl SimFiles {
         let moved = state.find(from)?;
         let ((from_dir, from_name), (to_dir, to_name)) = (state.parent(from)?, state.parent(to)?);
         if from_dir == to_dir {
-            return state.rename_in(to_dir, vec![(from_name, None), (to_name, Some(moved))]);
+            return state.change_dir(to_dir, vec![(from_name, None), (to_name, Some(moved))]);
         }
-        state.rename_in(to_dir, vec![(to_name, Some(moved))])?;
-        state.rename_in(from_dir, vec![(from_name, None)])
+        state.change_dir(to_dir, vec![(to_name, Some(moved))])?;
+        state.change_dir(from_dir, vec![(from_name, None)])
     }
 
     /// A file, or a directory with all that is in it.
@@ -454,13 +454,13 @@ impl SimFiles {
         let mut state = self.state();
         state.find(path)?;
         let (dir, name) = state.parent(path)?;
-        state.rename_in(dir, vec![(name, None)])
+        state.change_dir(dir, vec![(name, None)])
     }
 
     pub(super) fn free_bytes(&self) -> u64 {
         let mut state = self.state();
         if state.is_full {
-            state.faults.hit += 1;
+            state.faults.hit_count += 1;
             return 0;
         }
         state.free_bytes
@@ -474,7 +474,7 @@ impl SimFiles {
         let mut state = self.state();
         state.take_descriptor()?;
         let inode = state.find(dir)?;
-        state.sync(inode).map_err(not_synced)
+        state.sync(inode).map_err(fatal_sync_error)
     }
 
     pub(super) fn lock(&self, path: &Path) -> io::Result<SimLock> {
@@ -484,7 +484,7 @@ impl SimFiles {
             return Err(io::Error::from(io::ErrorKind::WouldBlock));
         }
         state.locks.push(path.to_owned());
-        Ok(SimLock { files: self.clone(), path: path.to_owned(), life: state.life })
+        Ok(SimLock { files: self.clone(), path: path.to_owned(), generation: state.generation })
     }
 }
 
@@ -492,20 +492,20 @@ impl SimFiles {
 pub struct SimLock {
     files: SimFiles,
     path: PathBuf,
-    life: u64,
+    generation: u64,
 }
 
 impl SimLock {
     /// No crash has taken it.
     pub(super) fn is_current(&self) -> bool {
-        self.files.state().life == self.life
+        self.files.state().generation == self.generation
     }
 }
 
 impl Drop for SimLock {
     fn drop(&mut self) {
         let mut state = self.files.state();
-        if state.life == self.life {
+        if state.generation == self.generation {
             state.locks.retain(|held| *held != self.path);
         }
     }
@@ -515,7 +515,7 @@ impl Drop for SimLock {
 pub struct SimFile {
     files: SimFiles,
     inode: usize,
-    life: u64,
+    generation: u64,
 }
 
 impl std::fmt::Debug for SimFile {
@@ -525,9 +525,9 @@ impl std::fmt::Debug for SimFile {
 }
 
 impl SimFile {
-    fn state(&self) -> io::Result<MutexGuard<'_, State>> {
+    fn state(&self) -> io::Result<MutexGuard<'_, SimDisk>> {
         let state = self.files.state();
-        if state.life == self.life { Ok(state) } else { Err(stale()) }
+        if state.generation == self.generation { Ok(state) } else { Err(stale_handle_error()) }
     }
 
     /// Bytes read; fewer than asked at the end of the file.
@@ -541,12 +541,12 @@ impl SimFile {
     }
 
     pub(super) fn write_all_at(&self, parts: &[&[u8]], position: u64) -> io::Result<()> {
-        let change = Change::Write { position: position as usize, bytes: parts.concat() };
-        self.state()?.change(self.inode, change)
+        let change = FileChange::Write { position: position as usize, bytes: parts.concat() };
+        self.state()?.change_file(self.inode, change)
     }
 
     pub(super) fn set_len(&self, size_bytes: u64) -> io::Result<()> {
-        self.state()?.change(self.inode, Change::SetLen(size_bytes as usize))
+        self.state()?.change_file(self.inode, FileChange::SetLen(size_bytes as usize))
     }
 
     pub(super) fn size_bytes(&self) -> io::Result<u64> {
@@ -554,7 +554,7 @@ impl SimFile {
     }
 
     pub(super) fn sync_data(&self) -> io::Result<()> {
-        self.state()?.sync(self.inode).map_err(not_synced)
+        self.state()?.sync(self.inode).map_err(fatal_sync_error)
     }
 }
 

@@ -5,7 +5,7 @@ use crate::env::{File, Files, is_resource_shortage};
 
 const DIR: &str = "/data";
 
-fn disk() -> (SimFiles, Files) {
+fn sim_disk() -> (SimFiles, Files) {
     let sim = SimFiles::default();
     let files = Files::Sim(sim.clone());
     files.create_dir_all(Path::new(DIR)).unwrap();
@@ -17,17 +17,17 @@ fn path(name: &str) -> PathBuf {
     Path::new(DIR).join(name)
 }
 
-fn make(files: &Files, name: &str, content: &[u8]) -> File {
+fn create_file(files: &Files, name: &str, content: &[u8]) -> File {
     let file = files.open(&path(name), OpenMode::CreateNew).unwrap();
     file.write_all_at(&[content], 0).unwrap();
     file
 }
 
 #[test]
-fn what_was_synced_with_its_name_survives_every_crash() {
+fn synced_file_in_a_synced_directory_survives_every_crash() {
     for seed in 0..64 {
-        let (sim, files) = disk();
-        let file = make(&files, "a", b"safe");
+        let (sim, files) = sim_disk();
+        let file = create_file(&files, "a", b"safe");
         file.sync_data().unwrap();
         files.sync_dir(Path::new(DIR)).unwrap();
         file.write_all_at(&[b"more"], 4).unwrap();
@@ -37,10 +37,10 @@ fn what_was_synced_with_its_name_survives_every_crash() {
 }
 
 #[test]
-fn what_was_not_synced_is_sometimes_lost_and_sometimes_kept() {
+fn unsynced_writes_may_be_lost_torn_or_retained() {
     let outcomes = (0..64).map(|seed| {
-        let (sim, files) = disk();
-        make(&files, "a", &[7; 2_000]);
+        let (sim, files) = sim_disk();
+        create_file(&files, "a", &[7; 2_000]);
         files.sync_dir(Path::new(DIR)).unwrap();
         sim.crash(seed);
         files.read(&path("a")).unwrap()
@@ -52,10 +52,10 @@ fn what_was_not_synced_is_sometimes_lost_and_sometimes_kept() {
 
 #[test]
 fn a_kill_keeps_the_page_cache_and_frees_the_lock() {
-    let (sim, files) = disk();
+    let (sim, files) = sim_disk();
     let lock = files.lock(&path(".lock")).unwrap();
     assert!(files.lock(&path(".lock")).is_err());
-    let file = make(&files, "a", b"cached");
+    let file = create_file(&files, "a", b"cached");
     sim.kill();
     assert_eq!(files.read(&path("a")).unwrap(), b"cached");
     assert!(file.write_all_at(&[b"x"], 0).is_err(), "a handle of before is stale");
@@ -69,7 +69,7 @@ fn a_kill_keeps_the_page_cache_and_frees_the_lock() {
 #[test]
 fn atomic_replacement_leaves_old_or_new() {
     let seen = (0..64).map(|seed| {
-        let (sim, files) = disk();
+        let (sim, files) = sim_disk();
         files.write_atomic(&path("a"), b"old").unwrap();
         sim.inject_fault(FileOp::Sync, 1, 5); // the directory's fsync: the rename may be lost
         assert!(files.write_atomic(&path("a"), b"new").is_err());
@@ -83,8 +83,8 @@ fn atomic_replacement_leaves_old_or_new() {
 
 #[test]
 fn faults_hit_the_nth_call_once_and_tear_writes() {
-    let (sim, files) = disk();
-    let file = make(&files, "a", b"");
+    let (sim, files) = sim_disk();
+    let file = create_file(&files, "a", b"");
     sim.inject_fault(FileOp::Write, 1, 28);
     file.write_all_at(&[b"ab", b"cd"], 0).unwrap();
     let error = file.write_all_at(&[b"efgh"], 4).unwrap_err();
@@ -95,9 +95,9 @@ fn faults_hit_the_nth_call_once_and_tear_writes() {
 }
 
 #[test]
-fn a_failed_fsync_loses_what_it_should_have_saved() {
-    let (sim, files) = disk();
-    let file = make(&files, "a", b"lost");
+fn failed_fsync_drops_the_pending_writes() {
+    let (sim, files) = sim_disk();
+    let file = create_file(&files, "a", b"lost");
     files.sync_dir(Path::new(DIR)).unwrap();
     sim.inject_fault(FileOp::Sync, 0, 5);
     assert!(file.sync_data().is_err());
@@ -107,9 +107,9 @@ fn a_failed_fsync_loses_what_it_should_have_saved() {
 }
 
 #[test]
-fn without_a_descriptor_nothing_happens_and_no_failed_fsync_passes_for_that() {
-    let (sim, files) = disk();
-    let file = make(&files, "a", b"whole");
+fn failed_open_is_a_resource_shortage_but_failed_fsync_is_not() {
+    let (sim, files) = sim_disk();
+    let file = create_file(&files, "a", b"whole");
     for errno in [24, 12, 4] {
         sim.inject_fault(FileOp::Open, 0, errno);
         assert!(is_resource_shortage(&files.open(&path("b"), OpenMode::Create).err().unwrap()));
@@ -129,9 +129,9 @@ fn without_a_descriptor_nothing_happens_and_no_failed_fsync_passes_for_that() {
 }
 
 #[test]
-fn both_sides_of_the_door_do_the_same() {
+fn real_and_simulated_files_behave_alike() {
     let real = tempfile::tempdir().unwrap();
-    let (_, sim) = disk();
+    let (_, sim) = sim_disk();
     for (files, dir) in [(Files::Real, real.path()), (sim, Path::new(DIR))] {
         let file = files.open(&dir.join("b"), OpenMode::Create).unwrap();
         file.write_all_at(&[b"01", b"", b"2345", b"67", b"89"], 0).unwrap();

@@ -15,17 +15,17 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The share of a memory ceiling that state may take. The default has no limit. Cloning shares it.
 #[derive(Clone, Default)]
-pub struct Headroom(Option<Arc<Meter>>);
+pub struct Headroom(Option<Arc<MemoryMeter>>);
 
-struct Meter {
+struct MemoryMeter {
     env: Env,
     limit_bytes: u64,
     in_flight_bytes: Box<dyn Fn() -> usize + Send + Sync>,
-    sample: Mutex<Sample>,
+    sample: Mutex<MemorySample>,
 }
 
 #[derive(Default)]
-struct Sample {
+struct MemorySample {
     state_bytes: u64,
     last_reading: Option<Instant>,
     last_trim: Option<Instant>,
@@ -40,7 +40,7 @@ impl Headroom {
         in_flight_bytes: impl Fn() -> usize + Send + Sync + 'static,
     ) -> Self {
         let (in_flight_bytes, sample) = (Box::new(in_flight_bytes), Mutex::default());
-        Self(Some(Arc::new(Meter { env, limit_bytes, in_flight_bytes, sample })))
+        Self(Some(Arc::new(MemoryMeter { env, limit_bytes, in_flight_bytes, sample })))
     }
 
     pub fn is_exhausted(&self) -> bool {
@@ -59,10 +59,10 @@ impl Headroom {
     }
 }
 
-impl Meter {
+impl MemoryMeter {
     fn fits(&self, bytes: u64, limit_bytes: u64) -> bool {
         let mut sample = self.sample();
-        let fits = |sample: &Sample| sample.state_bytes.saturating_add(bytes) <= limit_bytes;
+        let fits = |sample: &MemorySample| sample.state_bytes.saturating_add(bytes) <= limit_bytes;
         if !fits(&sample) && self.is_due(&mut sample.last_trim, TRIM_INTERVAL) {
             heap::trim();
             sample.state_bytes = self.measure();
@@ -81,7 +81,7 @@ impl Meter {
         false
     }
 
-    fn sample(&self) -> MutexGuard<'_, Sample> {
+    fn sample(&self) -> MutexGuard<'_, MemorySample> {
         let mut sample = self.sample.lock().unwrap_or_else(PoisonError::into_inner);
         if self.is_due(&mut sample.last_reading, SAMPLE_INTERVAL) {
             sample.state_bytes = self.measure();

@@ -9,10 +9,10 @@ use super::{Env, Files};
 /// Up to this ceiling, memory is saved at some cost in speed.
 pub const LOW_CEILING_BYTES: u64 = 1 << 30;
 /// A process of this size has nothing worth giving back.
-const SMALL_KIB: u64 = 32 << 10;
-const PAUSE: Duration = Duration::from_secs(5);
+const TRIM_THRESHOLD_KIB: u64 = 32 << 10;
+const TRIM_INTERVAL: Duration = Duration::from_secs(5);
 /// While what there is stays in use, it is looked at less and less.
-const PAUSE_MAX: Duration = Duration::from_secs(80);
+const TRIM_INTERVAL_MAX: Duration = Duration::from_secs(80);
 
 #[cfg(target_env = "gnu")]
 const M_ARENA_MAX: std::ffi::c_int = -8;
@@ -74,22 +74,22 @@ pub fn can_allocate(bytes: usize) -> bool {
 
 /// Gives back what was freed, from time to time; never returns.
 pub async fn trim_periodically(env: &Env) {
-    let mut pause = PAUSE;
+    let mut pause = TRIM_INTERVAL;
     loop {
         env.clock.sleep(pause).await;
         let before = resident_kib(&env.files);
         let mut after = before;
-        if before > SMALL_KIB {
+        if before > TRIM_THRESHOLD_KIB {
             let _ = env.tasks.spawn_blocking(trim).await;
             after = resident_kib(&env.files);
         }
-        pause = next_pause(pause, before, after);
+        pause = next_trim_interval(pause, before, after);
     }
 }
 
-fn next_pause(pause: Duration, before_kib: u64, after_kib: u64) -> Duration {
-    let is_in_use = before_kib > SMALL_KIB && after_kib > before_kib - before_kib / 16;
-    if is_in_use { (2 * pause).min(PAUSE_MAX) } else { PAUSE }
+fn next_trim_interval(pause: Duration, before_kib: u64, after_kib: u64) -> Duration {
+    let is_in_use = before_kib > TRIM_THRESHOLD_KIB && after_kib > before_kib - before_kib / 16;
+    if is_in_use { (2 * pause).min(TRIM_INTERVAL_MAX) } else { TRIM_INTERVAL }
 }
 
 fn resident_kib(files: &Files) -> u64 {
@@ -114,9 +114,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_comes_less_often_only_while_nothing_is_given_back() {
+    fn trimming_backs_off_only_while_it_releases_nothing() {
         let seconds = |pause, before_mib: u64, after_mib: u64| {
-            next_pause(Duration::from_secs(pause), before_mib << 10, after_mib << 10).as_secs()
+            next_trim_interval(Duration::from_secs(pause), before_mib << 10, after_mib << 10).as_secs()
         };
         assert_eq!(seconds(5, 12, 12), 5, "small");
         assert_eq!(seconds(5, 300, 299), 10);
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn the_system_says_how_large_the_process_is() {
+    fn resident_size_is_read_from_procfs() {
         assert!(resident_kib(&Files::Real) > 1024);
         assert_eq!(malloc_trim(0) & !1, 0);
     }
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_room_for_a_little_and_none_for_more_than_there_can_be() {
+    fn can_allocate_accepts_small_sizes_and_rejects_impossible_ones() {
         assert!(can_allocate(1 << 20) && !can_allocate(1 << 60));
     }
 }

@@ -34,7 +34,7 @@ pub use clock::{Clock, Instant};
 pub use faults::FileOp;
 pub use file_cache::{DiskReaders, FileSlice};
 pub use files::{DirEntry, File, Files, OpenMode, DiskSpace};
-pub use files_sim::{SimCounts, SimFiles};
+pub use files_sim::{FileOpCounts, SimFiles};
 pub use headroom::Headroom;
 pub use lock::FileLock;
 pub use net::{BoundSocket, Listener, Net, Stream};

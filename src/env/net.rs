@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, Interest, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::FileSlice;
-use super::net_sim::{SimBound, SimListener, SimNet};
+use super::net_sim::{SimBoundSocket, SimListener, SimNet};
 
 /// How sockets are made.
 #[derive(Clone)]
@@ -36,7 +36,7 @@ impl Default for Net {
 /// An address that is taken but does not accept yet: the port is known, clients are refused.
 pub enum BoundSocket {
     Real { socket: Socket, backlog: u32 },
-    Sim(SimBound),
+    Sim(SimBoundSocket),
 }
 
 impl Net {
@@ -236,7 +236,7 @@ impl Stream {
         count: usize,
     ) -> Poll<io::Result<usize>> {
         ready!(self.poll_writable(cx))?;
-        let mut bytes = vec![0; count.min(COPY_BYTES)];
+        let mut bytes = vec![0; count.min(COPY_CHUNK_BYTES)];
         slice.file.read_exact_at(&mut bytes, slice.position)?;
         Pin::new(self).poll_write(cx, &bytes)
     }
@@ -251,7 +251,7 @@ impl Stream {
 }
 
 /// Without `sendfile`: so much is read for one write.
-const COPY_BYTES: usize = 64 << 10;
+const COPY_CHUNK_BYTES: usize = 64 << 10;
 
 /// Runs `io` while the socket can be written to.
 fn poll_io(
@@ -329,7 +329,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_connection_asks_from_time_to_time_whether_its_peer_is_there() {
+    async fn accepted_connections_have_keepalive_and_nodelay() {
         let net = Net::default();
         let bound = net.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = bound.local_addr().unwrap().to_string();

@@ -11,21 +11,21 @@ use tokio::sync::mpsc;
 use super::net::Stream;
 
 /// Bytes that a stream holds each way.
-const STREAM_BYTES: usize = 1 << 16;
-const FIRST_FREE_PORT: u16 = 32_768;
+const STREAM_BUFFER_BYTES: usize = 1 << 16;
+const FIRST_EPHEMERAL_PORT: u16 = 32_768;
 
-type Calls = mpsc::UnboundedSender<(Stream, SocketAddr)>;
+type AcceptQueue = mpsc::UnboundedSender<(Stream, SocketAddr)>;
 
 /// The machine's ports. Cloning shares them.
 #[derive(Clone, Default)]
-pub struct SimNet(Arc<Mutex<Ports>>);
+pub struct SimNet(Arc<Mutex<SimPorts>>);
 
 #[derive(Default)]
-struct Ports {
+struct SimPorts {
     /// `None`: taken, not open.
-    taken: BTreeMap<u16, Option<Calls>>,
+    bound: BTreeMap<u16, Option<AcceptQueue>>,
     /// Ports given to clients so far.
-    connected: u16,
+    last_client_port: u16,
 }
 
 impl SimNet {
@@ -34,76 +34,76 @@ impl SimNet {
         SocketAddr::new(host.parse().unwrap_or(Ipv4Addr::LOCALHOST.into()), port)
     }
 
-    pub(super) fn bind(&self, mut address: SocketAddr) -> io::Result<SimBound> {
+    pub(super) fn bind(&self, mut address: SocketAddr) -> io::Result<SimBoundSocket> {
         let mut ports = self.ports();
         if address.port() == 0 {
-            let free = (FIRST_FREE_PORT..).find(|port| !ports.taken.contains_key(port));
+            let free = (FIRST_EPHEMERAL_PORT..).find(|port| !ports.bound.contains_key(port));
             address.set_port(free.ok_or(io::ErrorKind::AddrInUse)?);
         }
-        if ports.taken.contains_key(&address.port()) {
+        if ports.bound.contains_key(&address.port()) {
             return Err(io::ErrorKind::AddrInUse.into());
         }
-        ports.taken.insert(address.port(), None);
-        Ok(SimBound { net: self.clone(), address })
+        ports.bound.insert(address.port(), None);
+        Ok(SimBoundSocket { net: self.clone(), address })
     }
 
     pub(super) fn connect(&self, address: &str) -> io::Result<Stream> {
         let port = address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
         let port: u16 = port.ok_or(io::ErrorKind::InvalidInput)?;
         let mut ports = self.ports();
-        let own_port = ports.connected.wrapping_add(1);
-        let Some(Some(calls)) = ports.taken.get(&port) else {
+        let own_port = ports.last_client_port.wrapping_add(1);
+        let Some(Some(calls)) = ports.bound.get(&port) else {
             return Err(io::ErrorKind::ConnectionRefused.into());
         };
-        let (near, far) = Stream::pair(STREAM_BYTES);
+        let (near, far) = Stream::pair(STREAM_BUFFER_BYTES);
         let peer = Self::address("", own_port);
         calls.send((far, peer)).map_err(|_| io::ErrorKind::ConnectionRefused)?;
-        ports.connected = own_port;
+        ports.last_client_port = own_port;
         Ok(near)
     }
 
-    fn ports(&self) -> MutexGuard<'_, Ports> {
+    fn ports(&self) -> MutexGuard<'_, SimPorts> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A taken port; given back when dropped.
-pub struct SimBound {
+pub struct SimBoundSocket {
     net: SimNet,
     address: SocketAddr,
 }
 
-impl SimBound {
+impl SimBoundSocket {
     pub(super) fn address(&self) -> SocketAddr {
         self.address
     }
 
     pub(super) fn listen(self) -> SimListener {
         let (sender, calls) = mpsc::unbounded_channel();
-        self.net.ports().taken.insert(self.address.port(), Some(sender));
-        SimListener { bound: self, calls: tokio::sync::Mutex::new(calls) }
+        self.net.ports().bound.insert(self.address.port(), Some(sender));
+        SimListener { socket: self, incoming: tokio::sync::Mutex::new(calls) }
     }
 }
 
-impl Drop for SimBound {
+impl Drop for SimBoundSocket {
     fn drop(&mut self) {
-        self.net.ports().taken.remove(&self.address.port());
+        self.net.ports().bound.remove(&self.address.port());
     }
 }
 
 /// An open port.
 pub struct SimListener {
-    bound: SimBound,
-    calls: tokio::sync::Mutex<mpsc::UnboundedReceiver<(Stream, SocketAddr)>>,
+    socket: SimBoundSocket,
+    incoming: tokio::sync::Mutex<mpsc::UnboundedReceiver<(Stream, SocketAddr)>>,
 }
 
 impl SimListener {
     pub(super) fn address(&self) -> SocketAddr {
-        self.bound.address
+        self.socket.address
     }
 
     pub(super) async fn accept(&self) -> io::Result<(Stream, SocketAddr)> {
-        let call = self.calls.lock().await.recv().await;
+        let call = self.incoming.lock().await.recv().await;
         // The sender stays among the ports for as long as the listener lives.
         call.ok_or_else(|| io::ErrorKind::NotConnected.into())
     }
@@ -116,7 +116,7 @@ mod tests {
     use crate::env::{Net, SimNet};
 
     #[tokio::test]
-    async fn a_port_is_taken_then_open_then_free_again() {
+    async fn port_is_bound_then_listening_then_released() {
         let net = Net::Sim(SimNet::default());
         let bound = net.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = bound.local_addr().unwrap();

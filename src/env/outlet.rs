@@ -15,47 +15,47 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 
 /// Bytes that may wait for the reader.
-const ROOM_BYTES: usize = 1 << 20;
+const QUEUE_BYTES_MAX: usize = 1 << 20;
 /// What a line costs beside its bytes.
-const LINE_BYTES: usize = size_of::<Vec<u8>>();
+const LINE_OVERHEAD_BYTES: usize = size_of::<Vec<u8>>();
 /// A pipe takes as much whole or not at all, so that the lines of several processes do not mix.
-const AT_ONCE_BYTES: usize = 4096;
+const ATOMIC_WRITE_BYTES: usize = 4096;
 /// How long a writer waits for a reader that has kept up until now.
-const PATIENCE: Duration = Duration::from_millis(50);
+const WRITE_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// A stream of lines that holds nobody up. Cloning shares it.
 #[derive(Clone)]
-pub struct BackgroundWriter(Arc<Shared>);
+pub struct BackgroundWriter(Arc<LineChannel>);
 
 #[derive(Default)]
-struct Shared {
-    queue: Mutex<Queue>,
-    arrived: Condvar,
-    written: Condvar,
+struct LineChannel {
+    queue: Mutex<LineQueue>,
+    line_queued: Condvar,
+    lines_written: Condvar,
 }
 
 #[derive(Default)]
-struct Queue {
+struct LineQueue {
     lines: VecDeque<Vec<u8>>,
     /// Of `lines`, each with its [`LINE_BYTES`].
-    bytes: usize,
+    size_bytes: usize,
     /// Lines taken in since the start, and those of them that are written or given up.
-    taken: u64,
-    done: u64,
+    enqueued_lines: u64,
+    completed_lines: u64,
     /// Lines that found no room and were not told of yet. Until they are, no other is taken, so that
     /// the log has one gap, with its size where it is.
-    lost: u64,
+    dropped_lines: u64,
     /// Somebody has waited in vain, and nobody does again before all is written.
-    is_behind: bool,
+    is_reader_slow: bool,
 }
 
-impl Queue {
-    fn has_room_for(&self, line: &[u8]) -> bool {
-        self.lines.is_empty() || self.bytes + line.len() + LINE_BYTES <= ROOM_BYTES
+impl LineQueue {
+    fn has_capacity_for(&self, line: &[u8]) -> bool {
+        self.lines.is_empty() || self.size_bytes + line.len() + LINE_OVERHEAD_BYTES <= QUEUE_BYTES_MAX
     }
 
-    fn is_told(&self) -> bool {
-        self.done == self.taken && self.lost == 0
+    fn is_drained(&self) -> bool {
+        self.completed_lines == self.enqueued_lines && self.dropped_lines == 0
     }
 }
 
@@ -70,109 +70,109 @@ impl BackgroundWriter {
         stream: impl AsFd + Send + 'static,
         tell_lost: impl Fn(u64) + Send + 'static,
     ) -> io::Result<Self> {
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(LineChannel::default());
         let mine = shared.clone();
-        let carry = move || mine.carry(&stream, &tell_lost);
+        let carry = move || mine.run_writer(&stream, &tell_lost);
         let builder = std::thread::Builder::new().name(name.to_owned()).stack_size(256 << 10);
         builder.spawn(carry).map(|_| Self(shared))
     }
 
     /// Hands a line over, with its end. One that finds no room is counted instead.
     pub fn write(&self, line: &[u8]) {
-        drop(self.0.take(line));
+        drop(self.0.enqueue(line));
     }
 
     /// As [`Outlet::write`], for what may be the last word of the process: returns when it is
     /// written, as long as the reader keeps up.
     pub fn write_through(&self, line: &[u8]) {
-        let queue = self.0.take(line);
-        let mine = queue.taken;
-        drop(self.0.wait_briefly(queue, |queue| queue.done >= mine));
+        let queue = self.0.enqueue(line);
+        let mine = queue.enqueued_lines;
+        drop(self.0.wait_briefly(queue, |queue| queue.completed_lines >= mine));
     }
 
     /// Returns when all is written, or after `patience`.
     pub fn flush(&self, patience: Duration) {
-        let waits = |queue: &mut Queue| !queue.is_told();
-        drop(self.0.written.wait_timeout_while(self.0.lock(), patience, waits));
+        let waits = |queue: &mut LineQueue| !queue.is_drained();
+        drop(self.0.lines_written.wait_timeout_while(self.0.lock(), patience, waits));
     }
 }
 
-impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Queue> {
+impl LineChannel {
+    fn lock(&self) -> MutexGuard<'_, LineQueue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn take(&self, line: &[u8]) -> MutexGuard<'_, Queue> {
+    fn enqueue(&self, line: &[u8]) -> MutexGuard<'_, LineQueue> {
         let mut queue = self.lock();
-        if queue.lost == 0 {
-            queue = self.wait_briefly(queue, |queue| queue.has_room_for(line));
+        if queue.dropped_lines == 0 {
+            queue = self.wait_briefly(queue, |queue| queue.has_capacity_for(line));
         }
-        if queue.lost > 0 || !queue.has_room_for(line) {
-            queue.lost += 1;
+        if queue.dropped_lines > 0 || !queue.has_capacity_for(line) {
+            queue.dropped_lines += 1;
             return queue;
         }
-        queue.bytes += line.len() + LINE_BYTES;
+        queue.size_bytes += line.len() + LINE_OVERHEAD_BYTES;
         queue.lines.push_back(line.to_vec());
-        queue.taken += 1;
-        self.arrived.notify_one();
+        queue.enqueued_lines += 1;
+        self.line_queued.notify_one();
         queue
     }
 
     fn wait_briefly<'a>(
         &self,
-        queue: MutexGuard<'a, Queue>,
-        is_so: impl Fn(&Queue) -> bool,
-    ) -> MutexGuard<'a, Queue> {
-        let waits = |queue: &mut Queue| !queue.is_behind && !is_so(queue);
-        let waited = self.written.wait_timeout_while(queue, PATIENCE, waits);
+        queue: MutexGuard<'a, LineQueue>,
+        is_so: impl Fn(&LineQueue) -> bool,
+    ) -> MutexGuard<'a, LineQueue> {
+        let waits = |queue: &mut LineQueue| !queue.is_reader_slow && !is_so(queue);
+        let waited = self.lines_written.wait_timeout_while(queue, WRITE_TIMEOUT, waits);
         let (mut queue, outcome) = waited.unwrap_or_else(PoisonError::into_inner);
         if outcome.timed_out() {
-            queue.is_behind = true;
-            self.written.notify_all();
+            queue.is_reader_slow = true;
+            self.lines_written.notify_all();
         }
         queue
     }
 
     /// The life of the thread.
-    fn carry(&self, stream: &impl AsFd, tell_lost: &impl Fn(u64)) {
+    fn run_writer(&self, stream: &impl AsFd, tell_lost: &impl Fn(u64)) {
         let (mut bytes, mut refused) = (Vec::new(), 0);
         loop {
-            let lines = self.next(&mut bytes, tell_lost);
+            let lines = self.next_chunk(&mut bytes, tell_lost);
             // A stream that takes nothing (closed, a full disk) is told of it when it does again.
             match write_all(stream, &bytes) {
-                Ok(()) => self.lock().lost += std::mem::take(&mut refused),
+                Ok(()) => self.lock().dropped_lines += std::mem::take(&mut refused),
                 Err(_) => refused += lines,
             }
-            self.lock().done += lines;
-            self.written.notify_all();
+            self.lock().completed_lines += lines;
+            self.lines_written.notify_all();
         }
     }
 
     /// Waits for lines and takes as many as go out at once.
-    fn next(&self, bytes: &mut Vec<u8>, tell_lost: &impl Fn(u64)) -> u64 {
+    fn next_chunk(&self, bytes: &mut Vec<u8>, tell_lost: &impl Fn(u64)) -> u64 {
         bytes.clear();
         let mut queue = self.lock();
         while queue.lines.is_empty() {
-            if queue.lost > 0 {
-                let lost = std::mem::take(&mut queue.lost);
+            if queue.dropped_lines > 0 {
+                let lost = std::mem::take(&mut queue.dropped_lines);
                 // Nobody waits for this thread, nor does it for itself.
-                queue.is_behind = true;
+                queue.is_reader_slow = true;
                 drop(queue);
                 tell_lost(lost);
-                self.written.notify_all();
+                self.lines_written.notify_all();
                 queue = self.lock();
                 continue;
             }
-            queue.is_behind = false;
-            queue = self.arrived.wait(queue).unwrap_or_else(PoisonError::into_inner);
+            queue.is_reader_slow = false;
+            queue = self.line_queued.wait(queue).unwrap_or_else(PoisonError::into_inner);
         }
         let mut lines = 0;
         while let Some(line) = queue.lines.pop_front() {
-            if !bytes.is_empty() && bytes.len() + line.len() > AT_ONCE_BYTES {
+            if !bytes.is_empty() && bytes.len() + line.len() > ATOMIC_WRITE_BYTES {
                 queue.lines.push_front(line);
                 break;
             }
-            queue.bytes -= line.len() + LINE_BYTES;
+            queue.size_bytes -= line.len() + LINE_OVERHEAD_BYTES;
             bytes.extend_from_slice(&line);
             lines += 1;
         }

@@ -6,15 +6,15 @@ use std::sync::mpsc;
 use super::*;
 
 /// Longer than any wait here takes, unless it lasts for ever.
-const FOR_EVER: Duration = Duration::from_secs(60);
+const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 
-fn outlet() -> (BackgroundWriter, PipeReader) {
+fn piped_writer() -> (BackgroundWriter, PipeReader) {
     let (reader, writer) = pipe().unwrap();
-    (to(writer), reader)
+    (writer_to(writer), reader)
 }
 
 /// As in the process: the loss is told in a line of the same stream, as an error.
-fn to(stream: impl AsFd + Send + 'static) -> BackgroundWriter {
+fn writer_to(stream: impl AsFd + Send + 'static) -> BackgroundWriter {
     let (tell, me) = mpsc::channel::<BackgroundWriter>();
     let outlet = BackgroundWriter::new("outlet", stream, move |lost| {
         let me = me.recv().unwrap();
@@ -45,10 +45,10 @@ fn read_until(reader: &mut PipeReader, last: &str) -> Vec<String> {
 
 #[test]
 fn a_reader_that_keeps_up_gets_every_line_whole_and_in_order() {
-    let (outlet, mut reader) = outlet();
+    let (outlet, mut reader) = piped_writer();
     let reader = std::thread::Builder::new().spawn(move || read_until(&mut reader, "end"));
     // Several times what may wait.
-    let count = 5 * ROOM_BYTES / line(0).len();
+    let count = 5 * QUEUE_BYTES_MAX / line(0).len();
     (0..count).for_each(|number| outlet.write(line(number).as_bytes()));
     outlet.write_through(b"end\n");
     let lines = reader.unwrap().join().unwrap();
@@ -57,8 +57,8 @@ fn a_reader_that_keeps_up_gets_every_line_whole_and_in_order() {
 }
 
 #[test]
-fn a_line_written_through_is_in_the_pipe_when_the_writer_goes_on() {
-    let (outlet, mut reader) = outlet();
+fn write_through_delivers_the_line_after_earlier_ones() {
+    let (outlet, mut reader) = piped_writer();
     outlet.write(b"first\n");
     outlet.write_through(b"last words\n");
     let mut bytes = [0; 64];
@@ -72,47 +72,47 @@ fn a_line_written_through_is_in_the_pipe_when_the_writer_goes_on() {
 }
 
 #[test]
-fn with_a_stuck_reader_writers_go_on_and_the_gap_is_told_where_it_is() {
-    let (outlet, mut reader) = outlet();
+fn stalled_reader_does_not_block_callers_and_the_gap_is_reported_in_place() {
+    let (outlet, mut reader) = piped_writer();
     // Far more than the pipe and the queue hold; it would not come to an end if each one waited.
-    let count = 10 * ROOM_BYTES / line(0).len();
+    let count = 10 * QUEUE_BYTES_MAX / line(0).len();
     (0..count).for_each(|number| outlet.write_through(line(number).as_bytes()));
     outlet.flush(Duration::ZERO);
-    let held = outlet.0.lock().bytes;
-    assert!(held <= ROOM_BYTES, "{held} bytes wait");
+    let held = outlet.0.lock().size_bytes;
+    assert!(held <= QUEUE_BYTES_MAX, "{held} bytes wait");
 
     let lines = read_until(&mut reader, "lost");
     let (told, kept) = lines.split_last().unwrap();
     assert_eq!(*told, format!("lost {}", count - kept.len()));
     assert!(kept.iter().enumerate().all(|(number, got)| *got == line(number).trim_end()));
 
-    outlet.flush(FOR_EVER);
+    outlet.flush(LONG_TIMEOUT);
     outlet.write(b"after\n");
     assert_eq!(read_until(&mut reader, "after"), ["after"]);
 }
 
 #[test]
-fn a_closed_reader_or_a_full_disk_holds_nobody_up() {
+fn closed_pipe_or_full_disk_does_not_block_callers() {
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
     let (closed, writer) = pipe().unwrap();
     drop(closed);
-    for outlet in [to(full), to(writer)] {
+    for outlet in [writer_to(full), writer_to(writer)] {
         (0..1000).for_each(|number| outlet.write(line(number).as_bytes()));
         outlet.write_through(b"end\n");
-        outlet.flush(FOR_EVER);
-        assert!(outlet.0.lock().is_told());
+        outlet.flush(LONG_TIMEOUT);
+        assert!(outlet.0.lock().is_drained());
     }
 }
 
 #[test]
-fn a_stream_that_does_not_wait_loses_nothing() {
+fn nonblocking_stream_loses_no_lines() {
     let (mut reader, writer) = pipe().unwrap();
     let flags = rustix::fs::fcntl_getfl(&writer).unwrap();
     rustix::fs::fcntl_setfl(&writer, flags | rustix::fs::OFlags::NONBLOCK).unwrap();
     let mut full = writer.try_clone().unwrap();
     while full.write(&[b'x'; 1024]).is_ok() {}
     full.write_all(b"\n").unwrap_err();
-    let outlet = to(writer);
+    let outlet = writer_to(writer);
     outlet.write(b"\nend\n");
     let lines = read_until(&mut reader, "end");
     assert!(lines.len() == 2 && lines[0].bytes().all(|byte| byte == b'x'));

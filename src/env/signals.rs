@@ -54,7 +54,7 @@ impl Signals {
         // Started with `nohup` the process outlives its terminal, as a JVM does.
         let status = files.read("/proc/self/status".as_ref()).unwrap_or_default();
         let stays = is_ignored(&String::from_utf8_lossy(&status), TerminationSignal::HangUp);
-        outlive_quit()?;
+        ignore_sigquit()?;
         Ok(Self::Real {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
@@ -97,7 +97,7 @@ impl Signals {
 
 /// A JVM answers SIGQUIT with a list of its threads and lives on, and so operators send it to a broker
 /// that seems to hang. There is no such list here, but nothing ends either.
-fn outlive_quit() -> io::Result<()> {
+fn ignore_sigquit() -> io::Result<()> {
     // What was taken from the system once is not given back.
     signal(SignalKind::quit()).map(drop)
 }
@@ -114,15 +114,15 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn who_asks_a_jvm_for_its_threads_does_not_end_the_broker() {
+    async fn sigquit_does_not_terminate_the_process() {
         use rustix::process::{Signal, getpid, kill_process};
-        outlive_quit().unwrap();
+        ignore_sigquit().unwrap();
         kill_process(getpid(), Signal::QUIT).unwrap();
         assert!(signal(SignalKind::quit()).is_ok());
     }
 
     #[test]
-    fn a_signal_is_ignored_where_the_system_says_so() {
+    fn ignored_signals_are_read_from_the_procfs_mask() {
         #[rustfmt::skip]
         let table = [
             // status                                            hang-up  terminate

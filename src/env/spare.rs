@@ -8,65 +8,65 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 /// Work that the pool has a thread for begins sooner.
-const STUCK_AFTER: Duration = Duration::from_millis(20);
+const STALL_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// Who gives work to the pool. Nobody stands by any more once it is dropped, so that the runtime can
 /// end.
-pub(super) struct Spare(Arc<Pool>);
+pub(super) struct StandbyThread(Arc<PoolMonitor>);
 
 #[derive(Default)]
-struct Pool {
-    work: Mutex<Work>,
+struct PoolMonitor {
+    backlog: Mutex<PoolBacklog>,
     changed: Condvar,
 }
 
 #[derive(Default)]
-struct Work {
+struct PoolBacklog {
     /// Given to the pool, and not yet begun.
-    waiting: usize,
-    begun: u64,
-    closed: bool,
+    queued_jobs: usize,
+    started_jobs: u64,
+    is_closed: bool,
 }
 
 /// One piece of work until it begins.
-pub(super) struct Waiting(Arc<Pool>);
+pub(super) struct QueuedJobGuard(Arc<PoolMonitor>);
 
-impl Drop for Waiting {
+impl Drop for QueuedJobGuard {
     fn drop(&mut self) {
         let mut work = self.0.lock();
-        work.waiting -= 1;
-        work.begun += 1;
+        work.queued_jobs -= 1;
+        work.started_jobs += 1;
     }
 }
 
-impl Drop for Spare {
+impl Drop for StandbyThread {
     fn drop(&mut self) {
-        self.0.lock().closed = true;
+        self.0.lock().is_closed = true;
         self.0.changed.notify_one();
     }
 }
 
-impl Spare {
+impl StandbyThread {
     /// Stands by in the pool of `runtime`.
     pub fn start(runtime: &Handle) -> Self {
-        let pool = Arc::new(Pool::default());
+        let pool = Arc::new(PoolMonitor::default());
         pool.clone().stand_by(runtime.clone());
         Self(pool)
     }
 
     /// To be dropped when the work begins.
-    pub fn one_more(&self) -> Waiting {
-        self.0.lock().waiting += 1;
+    pub fn register_job(&self) -> QueuedJobGuard {
+        self.0.lock().queued_jobs += 1;
         self.0.changed.notify_one();
-        Waiting(self.0.clone())
+        QueuedJobGuard(self.0.clone())
     }
 }
 
-impl Pool {
+impl PoolMonitor {
     fn stand_by(self: Arc<Self>, runtime: Handle) {
         let pool = runtime.clone();
         pool.spawn_blocking(move || {
-            if self.is_needed() {
+            if self.wait_for_stall() {
                 // Behind all that waits; this thread takes it up, should there be no other.
                 self.stand_by(runtime);
             }
@@ -74,27 +74,27 @@ impl Pool {
     }
 
     /// Returns when there was work for a while and none of it began; false: it is over.
-    fn is_needed(&self) -> bool {
+    fn wait_for_stall(&self) -> bool {
         let mut work = self.lock();
         loop {
-            while work.waiting == 0 && !work.closed {
+            while work.queued_jobs == 0 && !work.is_closed {
                 work = self.changed.wait(work).unwrap_or_else(PoisonError::into_inner);
             }
-            if work.closed {
+            if work.is_closed {
                 return false;
             }
-            let begun = work.begun;
+            let begun = work.started_jobs;
             drop(work);
-            std::thread::sleep(STUCK_AFTER);
+            std::thread::sleep(STALL_TIMEOUT);
             work = self.lock();
-            if work.waiting > 0 && work.begun == begun {
+            if work.queued_jobs > 0 && work.started_jobs == begun {
                 return true;
             }
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Work> {
-        self.work.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, PoolBacklog> {
+        self.backlog.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -104,12 +104,12 @@ mod tests {
     use tokio::runtime::Builder;
 
     #[test]
-    fn work_begins_though_all_other_threads_are_busy_for_ever() {
+    fn jobs_start_even_if_all_other_threads_are_blocked() {
         // A pool that may have two threads stands for a system that starts no more.
         let runtime = Builder::new_current_thread().max_blocking_threads(2).build().unwrap();
-        let spare = Spare::start(runtime.handle());
+        let spare = StandbyThread::start(runtime.handle());
         let submit = |work: Box<dyn FnOnce() + Send>| {
-            let waiting = spare.one_more();
+            let waiting = spare.register_job();
             runtime.spawn_blocking(move || {
                 drop(waiting);
                 work();

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::random::Random;
-use super::spare::Spare;
+use super::spare::StandbyThread;
 
 const BLOCKING_DELAY_US_MAX: u64 = 3_000;
 
@@ -23,27 +23,27 @@ const BLOCKING_DELAY_US_MAX: u64 = 3_000;
 pub struct Tasks {
     data: Handle,
     control: Handle,
-    counts: Arc<Counts>,
-    process: Process,
+    counts: Arc<TaskCounts>,
+    process: ProcessMode,
     /// Of a process that lives on when the system starts no more threads for it.
-    spare: Option<Arc<Spare>>,
+    standby: Option<Arc<StandbyThread>>,
 }
 
 #[derive(Default)]
-struct Counts {
+struct TaskCounts {
     running: AtomicUsize,
     panicked: AtomicUsize,
 }
 
 #[derive(Clone)]
-enum Process {
+enum ProcessMode {
     Real,
     Simulated(Arc<watch::Sender<bool>>, Random),
 }
 
-struct Counted(Arc<Counts>);
+struct RunningTaskGuard(Arc<TaskCounts>);
 
-impl Drop for Counted {
+impl Drop for RunningTaskGuard {
     fn drop(&mut self) {
         self.0.running.fetch_sub(1, Ordering::Relaxed);
         if std::thread::panicking() {
@@ -55,51 +55,51 @@ impl Drop for Counted {
 impl Tasks {
     /// Of the whole process.
     pub fn new(data: Handle, control: Handle) -> Self {
-        let spare = Some(Arc::new(Spare::start(&data)));
-        Self { data, control, counts: Arc::default(), process: Process::Real, spare }
+        let spare = Some(Arc::new(StandbyThread::start(&data)));
+        Self { data, control, counts: Arc::default(), process: ProcessMode::Real, standby: spare }
     }
 
     /// Both kinds on the runtime this is called in: for tests and tools.
     pub fn current() -> Self {
         let (data, control) = (Handle::current(), Handle::current());
-        Self { data, control, counts: Arc::default(), process: Process::Real, spare: None }
+        Self { data, control, counts: Arc::default(), process: ProcessMode::Real, standby: None }
     }
 
     /// As [`Tasks::current`], without threads: what would block runs in a task's turn.
     /// It begins up to [`BLOCKING_DELAY_US_MAX`] later, as on a pool that is busy.
     pub fn simulated(random: Random) -> Self {
-        let process = Process::Simulated(Arc::new(watch::Sender::new(false)), random);
+        let process = ProcessMode::Simulated(Arc::new(watch::Sender::new(false)), random);
         Self { process, ..Self::current() }
     }
 
     /// False where time is virtual: it would run away while a thread works.
     pub fn has_threads(&self) -> bool {
-        matches!(self.process, Process::Real)
+        matches!(self.process, ProcessMode::Real)
     }
 
     /// Ends the process at once, as `kill -9` would. Simulated, it returns, and only the test
     /// knows that nothing of what follows ever happened.
     pub fn abort_process(&self) {
         match &self.process {
-            Process::Real => std::process::abort(),
-            Process::Simulated(ended, _) => _ = ended.send_replace(true),
+            ProcessMode::Real => std::process::abort(),
+            ProcessMode::Simulated(ended, _) => _ = ended.send_replace(true),
         }
     }
 
     /// Whether the simulated process has ended.
     pub fn is_aborted(&self) -> bool {
         match &self.process {
-            Process::Real => false,
-            Process::Simulated(ended, _) => *ended.borrow(),
+            ProcessMode::Real => false,
+            ProcessMode::Simulated(ended, _) => *ended.borrow(),
         }
     }
 
     /// Resolves when the simulated process has ended.
     pub async fn wait_for_abort(&self) {
         match &self.process {
-            Process::Real => std::future::pending().await,
+            ProcessMode::Real => std::future::pending().await,
             // The sender lives in `self`, so waiting cannot fail.
-            Process::Simulated(ended, _) => _ = ended.subscribe().wait_for(|ended| *ended).await,
+            ProcessMode::Simulated(ended, _) => _ = ended.subscribe().wait_for(|ended| *ended).await,
         }
     }
 
@@ -122,7 +122,7 @@ impl Tasks {
         F: Future<Output: Send + 'static> + Send + 'static,
     {
         self.counts.running.fetch_add(1, Ordering::Relaxed);
-        let counted = Counted(self.counts.clone());
+        let counted = RunningTaskGuard(self.counts.clone());
         // In place the task would have room for the work twice: given to it, and awaited.
         let work = Box::pin(work);
         runtime.spawn(async move {
@@ -137,14 +137,14 @@ impl Tasks {
         work: impl FnOnce() -> R + Send + 'static,
     ) -> JoinHandle<R> {
         match &self.process {
-            Process::Real => {
-                let waiting = self.spare.as_ref().map(|spare| spare.one_more());
+            ProcessMode::Real => {
+                let waiting = self.standby.as_ref().map(|spare| spare.register_job());
                 self.data.spawn_blocking(move || {
                     drop(waiting);
                     work()
                 })
             }
-            Process::Simulated(_, random) => {
+            ProcessMode::Simulated(_, random) => {
                 let delay_us = random.below(BLOCKING_DELAY_US_MAX);
                 self.spawn_data(async move {
                     tokio::time::sleep(Duration::from_micros(delay_us)).await;
@@ -232,7 +232,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     #[test]
-    fn each_item_is_done_once_and_the_answers_keep_their_order() {
+    fn each_item_is_mapped_once_and_results_keep_their_order() {
         for threads in [0, 1, 2, 7] {
             let done = try_map_parallel(threads, (0..100).collect(), |n: i32| Ok::<_, ()>(n * 2));
             assert_eq!(done, Ok((0..100).map(|n| n * 2).collect()), "{threads} threads");
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn as_many_threads_work_at_once_as_are_asked_for() {
+    fn the_requested_number_of_threads_run_concurrently() {
         // Nobody goes on before three are there.
         let three = Barrier::new(3);
         let done = try_map_parallel(3, vec![(); 3], |()| Ok::<_, ()>(three.wait().is_leader()));
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_error_ends_it() {
+    fn the_first_error_stops_further_work() {
         for threads in [1, 2] {
             let begun = AtomicUsize::new(0);
             let done = try_map_parallel(threads, (0..1000).collect(), |n: i32| {
