@@ -4,10 +4,10 @@
 //! (`compat-tests/fuzz` has one; the tests below replay findings and mutate good input).
 
 /// Its name, and what takes the bytes.
-pub type Target = (&'static str, fn(&[u8]));
+pub type FuzzTarget = (&'static str, fn(&[u8]));
 
 /// All of them.
-pub const TARGETS: &[Target] = &[
+pub const TARGETS: &[FuzzTarget] = &[
     ("requests", crate::protocol::fuzz::requests),
     ("batches", crate::protocol::fuzz::batches),
     ("group_records", crate::protocol::fuzz::group_records),
@@ -35,7 +35,7 @@ mod tests {
 
     /// Inputs that once broke a target: `compat-tests/fuzz/findings/<target>/…`.
     #[test]
-    fn findings_stay_mended() {
+    fn past_findings_no_longer_panic() {
         let findings = Path::new(env!("CARGO_MANIFEST_DIR")).join("compat-tests/fuzz/findings");
         for (name, run) in TARGETS {
             let dir = findings.join(name);
@@ -45,7 +45,7 @@ mod tests {
         }
     }
 
-    const STEPS: usize = 1_000;
+    const MUTATIONS_PER_TARGET: usize = 1_000;
 
     /// A short walk without an engine, so that a broken target shows in every test run.
     #[test]
@@ -53,7 +53,7 @@ mod tests {
         for (name, run) in TARGETS {
             let random = Random::seeded(name.len() as u64);
             let mut bytes: Vec<u8> = Vec::new();
-            for _ in 0..STEPS {
+            for _ in 0..MUTATIONS_PER_TARGET {
                 match random.below(8) {
                     0 => bytes.truncate(random.below(bytes.len() as u64 + 1) as usize),
                     1 => bytes.extend((0..random.below(40)).map(|_| random.next_u64() as u8)),
