@@ -14,68 +14,68 @@ use tokio::sync::oneshot;
 use crate::env::Stream;
 
 /// Above this the oldest connection is closed for a new one, so that whoever asks is answered.
-const GUESTS_MAX: usize = 16;
+const CONNECTIONS_MAX: usize = 16;
 
 /// The connections that are open, the oldest first.
 #[derive(Default)]
-pub struct Guests(VecDeque<oneshot::Sender<Infallible>>);
+pub struct HttpConnections(VecDeque<oneshot::Sender<Infallible>>);
 
-impl Guests {
-    pub fn admit(&mut self, stream: Stream) -> Guest {
+impl HttpConnections {
+    pub fn register(&mut self, stream: Stream) -> HttpConnection {
         self.0.retain(|guest| !guest.is_closed());
-        while self.0.len() >= GUESTS_MAX {
+        while self.0.len() >= CONNECTIONS_MAX {
             self.0.pop_front();
         }
         let (stays, told) = oneshot::channel();
         self.0.push_back(stays);
-        Guest { stream, told: Some(told) }
+        HttpConnection { stream, eviction: Some(told) }
     }
 }
 
 /// One connection; it ends when its place is needed.
-pub struct Guest {
+pub struct HttpConnection {
     stream: Stream,
     /// Closed when it has to go; `None`: it was told.
-    told: Option<oneshot::Receiver<Infallible>>,
+    eviction: Option<oneshot::Receiver<Infallible>>,
 }
 
-impl Guest {
+impl HttpConnection {
     /// # Errors
     /// `ConnectionAborted` when the place is needed.
-    fn stays(&mut self, cx: &mut Context<'_>) -> io::Result<&mut Stream> {
-        if let Some(told) = &mut self.told
+    fn stream_unless_evicted(&mut self, cx: &mut Context<'_>) -> io::Result<&mut Stream> {
+        if let Some(told) = &mut self.eviction
             && Pin::new(told).poll(cx).is_ready()
         {
-            self.told = None;
+            self.eviction = None;
         }
-        match self.told {
+        match self.eviction {
             Some(_) => Ok(&mut self.stream),
             None => Err(io::ErrorKind::ConnectionAborted.into()),
         }
     }
 }
 
-impl AsyncRead for Guest {
+impl AsyncRead for HttpConnection {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(self.get_mut().stays(cx)?).poll_read(cx, buf)
+        Pin::new(self.get_mut().stream_unless_evicted(cx)?).poll_read(cx, buf)
     }
 }
 
-impl AsyncWrite for Guest {
+impl AsyncWrite for HttpConnection {
     fn poll_write(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(self.get_mut().stays(cx)?).poll_write(cx, buf)
+        Pin::new(self.get_mut().stream_unless_evicted(cx)?).poll_write(cx, buf)
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(self.get_mut().stays(cx)?).poll_flush(cx)
+        Pin::new(self.get_mut().stream_unless_evicted(cx)?).poll_flush(cx)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -90,13 +90,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_oldest_connections_make_room_for_new_ones() {
-        let mut guests = Guests::default();
+    async fn oldest_connection_is_evicted_at_the_limit() {
+        let mut guests = HttpConnections::default();
         let mut connect = || {
             let (near, far) = Stream::pair(100);
-            (near, guests.admit(far))
+            (near, guests.register(far))
         };
-        let mut open: Vec<_> = (0..GUESTS_MAX).map(|_| connect()).collect();
+        let mut open: Vec<_> = (0..CONNECTIONS_MAX).map(|_| connect()).collect();
         // Who has gone makes room first.
         open.remove(3);
         let (_near, mut newest) = connect();

@@ -21,8 +21,8 @@ use tokio::task::JoinHandle;
 
 use crate::env::{Env, Listener};
 use crate::telemetry::Metrics;
-use guests::{Guest, Guests};
-use scrapes::Scrapes;
+use guests::{HttpConnection, HttpConnections};
+use scrapes::MetricsRenderer;
 
 /// How the node is, as `/health` tells it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,12 +34,12 @@ pub struct Health {
 }
 
 /// Asks the node how it is; called for each request, so it must not wait.
-pub type Probe = Arc<dyn Fn() -> Health + Send + Sync>;
+pub type HealthProbe = Arc<dyn Fn() -> Health + Send + Sync>;
 
 #[derive(Clone)]
-struct Shared {
-    scrapes: Arc<Scrapes>,
-    probe: Probe,
+struct HttpContext {
+    renderer: Arc<MetricsRenderer>,
+    probe: HealthProbe,
 }
 
 /// A running HTTP server.
@@ -50,14 +50,14 @@ pub struct HttpServer {
 }
 
 /// Waiting after an accept that failed for lack of descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Serves on the control runtime until [`Server::close`].
-pub fn serve(listener: Listener, env: &Env, metrics: Arc<Metrics>, probe: Probe) -> HttpServer {
+pub fn serve(listener: Listener, env: &Env, metrics: Arc<Metrics>, probe: HealthProbe) -> HttpServer {
     let (stop, stopped) = oneshot::channel::<Infallible>();
-    let scrapes = Arc::new(Scrapes::new(metrics, env.tasks.clone()));
-    let router = router(Shared { scrapes, probe });
-    let incoming = Incoming { listener, env: env.clone(), guests: Guests::default() };
+    let scrapes = Arc::new(MetricsRenderer::new(metrics, env.tasks.clone()));
+    let router = router(HttpContext { renderer: scrapes, probe });
+    let incoming = HttpListener { listener, env: env.clone(), connections: HttpConnections::default() };
     let task = env.tasks.spawn_control(async move {
         let until_dropped = async move {
             let _ = stopped.await;
@@ -81,19 +81,19 @@ impl HttpServer {
     }
 }
 
-fn router(shared: Shared) -> Router {
-    Router::new().route("/health", get(health)).route("/metrics", get(metrics)).with_state(shared)
+fn router(shared: HttpContext) -> Router {
+    Router::new().route("/health", get(handle_health)).route("/metrics", get(handle_metrics)).with_state(shared)
 }
 
-async fn health(State(shared): State<Shared>) -> Response {
+async fn handle_health(State(shared): State<HttpContext>) -> Response {
     let Health { is_ready, phase } = (shared.probe)();
     let status = if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let body = format!("{{\"ready\":{is_ready},\"phase\":\"{phase}\"}}\n");
     (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
-async fn metrics(State(shared): State<Shared>) -> Response {
-    match shared.scrapes.page().await {
+async fn handle_metrics(State(shared): State<HttpContext>) -> Response {
+    match shared.renderer.render().await {
         Ok(text) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
             .into_response(),
         Err(error) => {
@@ -103,23 +103,23 @@ async fn metrics(State(shared): State<Shared>) -> Response {
 }
 
 /// The door's listener in the shape that axum takes.
-struct Incoming {
+struct HttpListener {
     listener: Listener,
     env: Env,
-    guests: Guests,
+    connections: HttpConnections,
 }
 
-impl axum::serve::Listener for Incoming {
-    type Io = Guest;
+impl axum::serve::Listener for HttpListener {
+    type Io = HttpConnection;
     type Addr = SocketAddr;
 
-    async fn accept(&mut self) -> (Guest, SocketAddr) {
+    async fn accept(&mut self) -> (HttpConnection, SocketAddr) {
         loop {
             match self.listener.accept().await {
-                Ok((stream, peer)) => return (self.guests.admit(stream), peer),
+                Ok((stream, peer)) => return (self.connections.register(stream), peer),
                 Err(error) => {
                     tracing::debug!(%error, "HTTP connection not accepted");
-                    self.env.clock.sleep(ACCEPT_PAUSE).await;
+                    self.env.clock.sleep(ACCEPT_BACKOFF).await;
                 }
             }
         }
@@ -134,9 +134,9 @@ impl axum::serve::Listener for Incoming {
 mod tests {
     use super::*;
 
-    fn shared(health: Health) -> State<Shared> {
-        let scrapes = Arc::new(Scrapes::new(Arc::default(), crate::env::Tasks::current()));
-        State(Shared { scrapes, probe: Arc::new(move || health) })
+    fn context_with(health: Health) -> State<HttpContext> {
+        let scrapes = Arc::new(MetricsRenderer::new(Arc::default(), crate::env::Tasks::current()));
+        State(HttpContext { renderer: scrapes, probe: Arc::new(move || health) })
     }
 
     async fn body(response: Response) -> String {
@@ -145,14 +145,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn health_is_a_status_and_a_phase() {
+    async fn health_reports_readiness_and_phase() {
         #[rustfmt::skip]
         let table = [
             (Health { is_ready: true,  phase: "running"  }, 200, "{\"ready\":true,\"phase\":\"running\"}\n"),
             (Health { is_ready: false, phase: "draining" }, 503, "{\"ready\":false,\"phase\":\"draining\"}\n"),
         ];
         for (state, status, text) in table {
-            let response = health(shared(state)).await;
+            let response = handle_health(context_with(state)).await;
             assert_eq!(response.status().as_u16(), status, "{state:?}");
             assert_eq!(body(response).await, text);
         }
@@ -160,7 +160,7 @@ mod tests {
 
     #[tokio::test]
     async fn metrics_are_in_prometheus_text_form() {
-        let response = metrics(shared(Health { is_ready: true, phase: "running" })).await;
+        let response = handle_metrics(context_with(Health { is_ready: true, phase: "running" })).await;
         let kind = response.headers()[header::CONTENT_TYPE].to_str().unwrap().to_owned();
         assert!(kind.starts_with("text/plain; version=0.0.4"), "{kind}");
         assert!(body(response).await.contains("# TYPE ottla_frames_refused_total counter"));

@@ -11,29 +11,29 @@ use tokio::task::JoinError;
 use crate::env::Tasks;
 use crate::telemetry::Metrics;
 
-pub struct Scrapes {
+pub struct MetricsRenderer {
     metrics: Arc<Metrics>,
     tasks: Tasks,
     /// Held by the thread that makes a page, even if its scraper has gone.
-    turn: Arc<Mutex<()>>,
+    render_lock: Arc<Mutex<()>>,
     /// The page that has not been begun yet, which all who are waiting will share.
-    next: ArcSwap<OnceLock<Bytes>>,
+    next_page: ArcSwap<OnceLock<Bytes>>,
 }
 
-impl Scrapes {
+impl MetricsRenderer {
     pub fn new(metrics: Arc<Metrics>, tasks: Tasks) -> Self {
-        Self { metrics, tasks, turn: Arc::default(), next: ArcSwap::default() }
+        Self { metrics, tasks, render_lock: Arc::default(), next_page: ArcSwap::default() }
     }
 
     /// A page that was begun after this call. It is not made on the control runtime: with a hundred
     /// thousand partitions the controller would stand still for a second at each scrape.
-    pub async fn page(&self) -> Result<Bytes, JoinError> {
-        let page = self.next.load_full();
-        let turn = self.turn.clone().lock_owned().await;
+    pub async fn render(&self) -> Result<Bytes, JoinError> {
+        let page = self.next_page.load_full();
+        let turn = self.render_lock.clone().lock_owned().await;
         if let Some(text) = page.get() {
             return Ok(text.clone());
         }
-        self.next.store(Arc::default());
+        self.next_page.store(Arc::default());
         let metrics = self.metrics.clone();
         let work = move || {
             let _turn = turn;
@@ -49,20 +49,20 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::telemetry::Reading;
+    use crate::telemetry::ScrapedMetric;
 
     #[tokio::test]
-    async fn scrapers_that_wait_share_one_fresh_page_and_those_that_give_up_cost_none() {
-        let scrapes = Scrapes::new(Arc::default(), Tasks::current());
+    async fn waiting_scrapes_share_one_fresh_page_and_cancelled_scrapes_render_none() {
+        let scrapes = MetricsRenderer::new(Arc::default(), Tasks::current());
         let ((release, held), mut pages) = (std::sync::mpsc::channel::<()>(), 0);
         scrapes.metrics.on_scrape(move |page| {
             // The time runs out only if the page is made on the runtime's own thread.
             let _ = held.recv_timeout(Duration::from_secs(60));
             pages += 1;
-            page.put(Reading::Leaders, pages);
+            page.put(ScrapedMetric::Leaders, pages);
         });
         let ask = |_| {
-            let mut page = Box::pin(scrapes.page());
+            let mut page = Box::pin(scrapes.render());
             assert!(page.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
             page
         };
@@ -74,6 +74,6 @@ mod tests {
         for page in waiting {
             assert!(text(page.await).contains("leadercount 2\n"));
         }
-        assert!(text(scrapes.page().await).contains("leadercount 3\n"));
+        assert!(text(scrapes.render().await).contains("leadercount 3\n"));
     }
 }
