@@ -151,8 +151,8 @@ pub enum JournalError {
     NotLeader { epoch: i32 },
     #[error("the journal ends at {actual}, the decision was made at {expected}")]
     OffsetMismatch { expected: Offset, actual: Offset },
-    #[error("a batch of {found} records, at most {most} are allowed")]
-    TooManyRecords { found: usize, most: usize },
+    #[error("a batch of {count} records, at most {count_max} are allowed")]
+    TooManyRecords { count: usize, count_max: usize },
     #[error("a batch of {size_bytes} bytes, at most {bytes_max} are allowed")]
     TooLarge { size_bytes: usize, bytes_max: usize },
     #[error("storage: {0}")]

@@ -80,9 +80,9 @@ pub(crate) struct Adder {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Added(pub i64);
+pub(crate) struct AddRecord(pub i64);
 
-impl Record for Added {
+impl Record for AddRecord {
     fn encode(&self) -> JournalRecord {
         JournalRecord { key: None, value: Some(Bytes::from(self.0.to_string())) }
     }
@@ -100,97 +100,97 @@ impl Record for Added {
 pub(crate) enum AdderRequest {
     Add(i64),
     /// Says what the sum is; writes nothing.
-    Look,
+    Get,
     /// Waits for the next `Free`.
     Park,
-    Free,
+    Unpark,
     /// Adds one after so many milliseconds, with an effect.
-    Later(u64),
+    IncrementAfterMs(u64),
     Tick,
     Panic,
 }
 
 #[derive(Default)]
-pub(crate) struct Waiting {
+pub(crate) struct AdderSoftState {
     parked: Vec<Ticket>,
-    alarms: Vec<Instant>,
+    deadlines: Vec<Instant>,
 }
 
 impl Machine for Adder {
     type Inputs = i64;
     type Request = AdderRequest;
     type Response = i64;
-    type Record = Added;
+    type Record = AddRecord;
     type Effect = i64;
-    type SoftState = Waiting;
+    type SoftState = AdderSoftState;
 
-    fn on_elected(&self, _: &Context<'_, i64>) -> (Waiting, Decision<Self>) {
+    fn on_elected(&self, _: &Context<'_, i64>) -> (AdderSoftState, Decision<Self>) {
         let effects = vec![-self.sum];
-        (Waiting::default(), Decision { effects, ..Decision::default() })
+        (AdderSoftState::default(), Decision { effects, ..Decision::default() })
     }
 
-    fn decide(&self, soft: &mut Waiting, ask: AdderRequest, cx: &Context<'_, i64>) -> Decision<Self> {
+    fn decide(&self, soft: &mut AdderSoftState, ask: AdderRequest, cx: &Context<'_, i64>) -> Decision<Self> {
         match ask {
             AdderRequest::Add(n) => {
                 let n = n * *cx.inputs;
-                Decision::done(vec![Added(n)], cx.ticket, self.sum + n)
+                Decision::done(vec![AddRecord(n)], cx.ticket, self.sum + n)
             }
-            AdderRequest::Look => Decision::answer(cx.ticket, self.sum),
+            AdderRequest::Get => Decision::answer(cx.ticket, self.sum),
             AdderRequest::Park => {
                 soft.parked.push(cx.ticket);
                 Decision::park()
             }
-            AdderRequest::Free => {
-                let mut decision = Decision::done(vec![Added(1)], cx.ticket, 0);
+            AdderRequest::Unpark => {
+                let mut decision = Decision::done(vec![AddRecord(1)], cx.ticket, 0);
                 let parked = soft.parked.drain(..).map(|ticket| (ticket, self.sum + 1));
                 decision.responses.extend(parked);
                 decision
             }
-            AdderRequest::Later(wait_ms) => {
-                soft.alarms.push(cx.now + Duration::from_millis(wait_ms));
+            AdderRequest::IncrementAfterMs(wait_ms) => {
+                soft.deadlines.push(cx.now + Duration::from_millis(wait_ms));
                 Decision::answer(cx.ticket, 0)
             }
             AdderRequest::Tick => {
                 let effects = vec![self.sum + 1];
-                Decision { records: vec![Added(1)], effects, ..Decision::default() }
+                Decision { records: vec![AddRecord(1)], effects, ..Decision::default() }
             }
             AdderRequest::Panic => panic!("a mistake in decide"),
         }
     }
 
-    fn replay(&mut self, entry: ReplayEntry<&Added>, _: Position) {
+    fn replay(&mut self, entry: ReplayEntry<&AddRecord>, _: Position) {
         match entry.record {
             Some(added) => self.sum += added.0,
             None => self.markers += 1,
         }
     }
 
-    fn expired_timers(&self, soft: &mut Waiting, cx: &Context<'_, i64>) -> Vec<AdderRequest> {
-        let due = soft.alarms.iter().filter(|alarm| **alarm <= cx.now).count();
-        soft.alarms.retain(|alarm| *alarm > cx.now);
+    fn expired_timers(&self, soft: &mut AdderSoftState, cx: &Context<'_, i64>) -> Vec<AdderRequest> {
+        let due = soft.deadlines.iter().filter(|alarm| **alarm <= cx.now).count();
+        soft.deadlines.retain(|alarm| *alarm > cx.now);
         vec![AdderRequest::Tick; due]
     }
 
-    fn next_deadline(&self, soft: &Waiting) -> Option<Instant> {
-        soft.alarms.iter().min().copied()
+    fn next_deadline(&self, soft: &AdderSoftState) -> Option<Instant> {
+        soft.deadlines.iter().min().copied()
     }
 }
 
 /// A runtime whose task runs, once it leads.
-struct Stand {
+struct RuntimeFixture {
     journal: Arc<MemoryJournal>,
     runtime: Runtime<Adder>,
     effects: Arc<Mutex<Vec<(i64, i32)>>>,
 }
 
-impl Stand {
+impl RuntimeFixture {
     async fn new() -> Self {
-        let stand = Self::over(MemoryJournal::new());
+        let stand = Self::with_journal(MemoryJournal::new());
         stand.runtime.wait_until_leading().await.expect("leads");
         stand
     }
 
-    fn over(journal: Arc<MemoryJournal>) -> Self {
+    fn with_journal(journal: Arc<MemoryJournal>) -> Self {
         let (env, effects) = (simulated_env(1), Arc::new(Mutex::new(Vec::new())));
         let (told, world) = (effects.clone(), Arc::new(ArcSwap::from_pointee(1)));
         let on_effect = move |effect, epoch| told.lock().expect("effects").push((effect, epoch));
@@ -207,14 +207,14 @@ impl Stand {
 }
 
 /// Lets every task run until all of them wait.
-async fn settle() {
+async fn run_until_idle() {
     for _ in 0..20 {
         tokio::task::yield_now().await;
     }
 }
 
 /// The answer if it is there without another task having run.
-fn at_once<M: Machine>(asked: super::Asked<M>) -> Option<Result<(M::Response, i64), SubmitError>> {
+fn poll_once<M: Machine>(asked: super::ResponseFuture<M>) -> Option<Result<(M::Response, i64), SubmitError>> {
     use std::future::Future;
     let mut asked = std::pin::pin!(asked);
     let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
@@ -225,29 +225,29 @@ fn at_once<M: Machine>(asked: super::Asked<M>) -> Option<Result<(M::Response, i6
 }
 
 #[test]
-fn memory_journal_keeps_the_laws_of_journals() {
+fn memory_journal_satisfies_the_journal_contract() {
     on_virtual_time(assert_journal_contract(MemoryJournal::new()));
 }
 
 #[test]
-fn what_is_committed_at_once_is_answered_without_a_task() {
+fn an_immediately_committed_response_is_ready_at_the_first_poll() {
     on_virtual_time(async {
-        let stand = Stand::new().await;
-        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Add(2))), Some(Ok((2, 1))));
-        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Add(3))), Some(Ok((5, 2))));
-        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Look)), Some(Ok((5, 2))));
+        let stand = RuntimeFixture::new().await;
+        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Add(2))), Some(Ok((2, 1))));
+        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Add(3))), Some(Ok((5, 2))));
+        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Ok((5, 2))));
     });
 }
 
 #[test]
-fn an_answer_without_records_waits_for_the_state_it_was_decided_on() {
+fn a_read_only_response_waits_for_earlier_writes_to_commit() {
     on_virtual_time(async {
-        let stand = Stand::new().await;
+        let stand = RuntimeFixture::new().await;
         stand.journal.hold_commits();
         let added = stand.runtime.submit(AdderRequest::Add(2));
-        let mut looked = Box::pin(stand.runtime.submit(AdderRequest::Look));
+        let mut looked = Box::pin(stand.runtime.submit(AdderRequest::Get));
         let mut read = Box::pin(stand.runtime.read(|tally| tally.sum));
-        settle().await;
+        run_until_idle().await;
         let pending = Duration::from_secs(1);
         let clock = simulated_env(1).clock;
         let deadline = clock.deadline_in(pending);
@@ -261,56 +261,56 @@ fn an_answer_without_records_waits_for_the_state_it_was_decided_on() {
 }
 
 #[test]
-fn a_later_decision_answers_parked_tickets() {
+fn a_later_decision_responds_to_parked_requests() {
     on_virtual_time(async {
-        let stand = Stand::new().await;
+        let stand = RuntimeFixture::new().await;
         let (first, second) = (stand.runtime.submit(AdderRequest::Park), stand.runtime.submit(AdderRequest::Park));
-        settle().await;
-        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Free)), Some(Ok((0, 1))));
+        run_until_idle().await;
+        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Unpark)), Some(Ok((0, 1))));
         assert_eq!((first.await, second.await), (Ok((1, 1)), Ok((1, 1))));
     });
 }
 
 #[test]
-fn a_dropped_asker_gives_its_ticket_up_and_its_decision_stands() {
+fn dropping_the_future_removes_the_waiter_but_keeps_the_decision() {
     on_virtual_time(async {
-        let stand = Stand::new().await;
+        let stand = RuntimeFixture::new().await;
         let (gone, stays) = (stand.runtime.submit(AdderRequest::Park), stand.runtime.submit(AdderRequest::Park));
         drop(gone);
         assert_eq!(stand.runtime.core.lock().waiters.len(), 1);
         stand.journal.hold_commits();
         drop(stand.runtime.submit(AdderRequest::Add(4)));
-        drop(stand.runtime.submit(AdderRequest::Free));
+        drop(stand.runtime.submit(AdderRequest::Unpark));
         stand.journal.commit_to(2);
         assert_eq!(stays.await, Ok((5, 2)));
-        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Look)), Some(Ok((5, 2))));
+        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Ok((5, 2))));
         assert!(stand.runtime.core.lock().waiters.is_empty());
     });
 }
 
 #[test]
-fn a_journal_that_is_not_ready_refuses_and_nothing_changes() {
+fn requests_are_rejected_while_the_journal_is_not_ready() {
     on_virtual_time(async {
-        let stand = Stand::new().await;
+        let stand = RuntimeFixture::new().await;
         for refusal in [NotReadyError::NotEnoughReplicas, NotReadyError::Storage] {
             stand.journal.set_not_ready(Some(refusal.clone()));
-            let outcome = at_once(stand.runtime.submit(AdderRequest::Add(1)));
+            let outcome = poll_once(stand.runtime.submit(AdderRequest::Add(1)));
             assert_eq!(outcome, Some(Err(SubmitError::NotReady(refusal))));
         }
         stand.journal.set_not_ready(None);
-        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Look)), Some(Ok((0, 0))));
+        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Ok((0, 0))));
     });
 }
 
 #[test]
-fn lost_leadership_drops_the_tickets_and_a_new_one_loads_the_journal() {
+fn losing_leadership_interrupts_requests_and_regaining_it_reloads() {
     on_virtual_time(async {
-        let stand = Stand::new().await;
+        let stand = RuntimeFixture::new().await;
         let done = stand.runtime.submit(AdderRequest::Add(1));
         stand.journal.hold_commits();
         let (unknown, parked) = (stand.runtime.submit(AdderRequest::Add(2)), stand.runtime.submit(AdderRequest::Park));
         stand.journal.resign(2);
-        let refused = at_once(stand.runtime.submit(AdderRequest::Look));
+        let refused = poll_once(stand.runtime.submit(AdderRequest::Get));
         assert_eq!(refused, Some(Err(SubmitError::NotReady(NotReadyError::NotLeader))));
         assert_eq!(done.await, Ok((1, 1)));
         assert_eq!((unknown.await, parked.await), (Err(SubmitError::Interrupted), Err(SubmitError::Interrupted)));
@@ -318,77 +318,77 @@ fn lost_leadership_drops_the_tickets_and_a_new_one_loads_the_journal() {
 
         stand.journal.truncate_to(1);
         stand.journal.become_leader(3);
-        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Look)), Some(Err(SubmitError::Loading)));
+        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Err(SubmitError::Loading)));
         assert_eq!(stand.runtime.wait_until_leading().await, Ok(3));
-        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Look)), Some(Ok((1, 1))));
-        settle().await;
+        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Ok((1, 1))));
+        run_until_idle().await;
         assert_eq!(stand.effects(), [(0, 1), (-1, 3)], "the effect owed is issued again");
     });
 }
 
 #[test]
-fn a_leadership_renewed_unseen_loads_again() {
+fn a_leadership_change_between_two_polls_triggers_a_reload() {
     on_virtual_time(async {
-        let stand = Stand::new().await;
+        let stand = RuntimeFixture::new().await;
         stand.journal.hold_commits();
         let unknown = stand.runtime.submit(AdderRequest::Add(2));
-        settle().await;
+        run_until_idle().await;
         stand.journal.truncate_to(0);
         stand.journal.resign(1);
         stand.journal.become_leader(1);
         assert_eq!(unknown.await, Err(SubmitError::Interrupted));
         stand.runtime.wait_until_leading().await.expect("leads again");
-        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Look)), Some(Ok((0, 0))));
+        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Ok((0, 0))));
     });
 }
 
 #[test]
 fn a_failure_after_the_decision_rebuilds_the_machine() {
     on_virtual_time(async {
-        let stand = Stand::new().await;
+        let stand = RuntimeFixture::new().await;
         let parked = stand.runtime.submit(AdderRequest::Park);
-        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Add(7))), Some(Ok((7, 1))));
+        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Add(7))), Some(Ok((7, 1))));
         stand.journal.fail_next_append(JournalError::Storage("no space".into()));
-        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Add(1))), Some(Err(SubmitError::Interrupted)));
-        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Look)), Some(Err(SubmitError::Loading)));
+        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Add(1))), Some(Err(SubmitError::Interrupted)));
+        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Err(SubmitError::Loading)));
         assert_eq!(parked.await, Err(SubmitError::Interrupted));
         stand.runtime.wait_until_leading().await.expect("leads again");
-        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Look)), Some(Ok((7, 1))));
+        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Ok((7, 1))));
     });
 }
 
 #[test]
 fn a_panic_in_a_decision_rebuilds_the_machine() {
     on_virtual_time(async {
-        let stand = Stand::new().await;
+        let stand = RuntimeFixture::new().await;
         let parked = stand.runtime.submit(AdderRequest::Park);
         let asking = std::panic::AssertUnwindSafe(|| drop(stand.runtime.submit(AdderRequest::Panic)));
         std::panic::catch_unwind(asking).expect_err("the panic is the asker's");
-        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Look)), Some(Err(SubmitError::Loading)));
+        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Err(SubmitError::Loading)));
         assert_eq!(parked.await, Err(SubmitError::Interrupted));
         stand.runtime.wait_until_leading().await.expect("leads again");
     });
 }
 
 #[test]
-fn what_falls_due_is_decided_and_its_effect_follows_the_commit() {
+fn timers_fire_and_their_effects_follow_the_commit() {
     on_virtual_time(async {
-        let stand = Stand::new().await;
+        let stand = RuntimeFixture::new().await;
         let clock = simulated_env(1).clock;
-        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Later(500))), Some(Ok((0, 0))));
-        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Later(300))), Some(Ok((0, 0))));
+        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::IncrementAfterMs(500))), Some(Ok((0, 0))));
+        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::IncrementAfterMs(300))), Some(Ok((0, 0))));
         clock.sleep(Duration::from_millis(299)).await;
-        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Look)), Some(Ok((0, 0))));
+        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Ok((0, 0))));
         clock.sleep(Duration::from_millis(2)).await;
-        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Look)), Some(Ok((1, 1))));
-        settle().await;
+        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Ok((1, 1))));
+        run_until_idle().await;
         assert_eq!(stand.effects(), [(0, 1), (1, 1)]);
         stand.journal.hold_commits();
         clock.sleep(Duration::from_millis(300)).await;
         assert_eq!(stand.journal.entries().len(), 2);
         assert_eq!(stand.effects().len(), 2, "an effect of what may be lost");
         stand.journal.commit_to(2);
-        settle().await;
+        run_until_idle().await;
         assert_eq!(stand.effects(), [(0, 1), (1, 1), (2, 1)]);
     });
 }
@@ -402,23 +402,23 @@ fn markers_are_replayed_and_unknown_record_types_skipped() {
             Some(JournalRecord { key: None, value })
         };
         let (producer_id, producer_epoch) = Default::default();
-        journal.put(EntryKind::Transactional { producer_id, producer_epoch }, of("5"));
-        journal.put(EntryKind::Plain, of("of a later version"));
-        journal.put(EntryKind::Marker { producer_id, producer_epoch, commit: true }, None);
-        let stand = Stand::over(journal);
+        journal.preload(EntryKind::Transactional { producer_id, producer_epoch }, of("5"));
+        journal.preload(EntryKind::Plain, of("of a later version"));
+        journal.preload(EntryKind::Marker { producer_id, producer_epoch, commit: true }, None);
+        let stand = RuntimeFixture::with_journal(journal);
         stand.runtime.wait_until_leading().await.expect("leads");
         assert_eq!(stand.runtime.read(|tally| (tally.sum, tally.markers)).await, Ok((5, 1)));
-        assert_eq!(at_once(stand.runtime.submit(AdderRequest::Look)), Some(Ok((5, 3))));
+        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Ok((5, 3))));
     });
 }
 
 #[test]
-fn a_load_starts_from_the_state_that_the_origin_has() {
+fn a_load_starts_from_the_snapshot() {
     on_virtual_time(async {
         let journal = MemoryJournal::new();
         for number in ["1", "2", "3"] {
             let value = Some(Bytes::from(number));
-            journal.put(EntryKind::Plain, Some(JournalRecord { key: None, value }));
+            journal.preload(EntryKind::Plain, Some(JournalRecord { key: None, value }));
         }
         let (env, world) = (simulated_env(1), Arc::new(ArcSwap::from_pointee(1)));
         let origin = Box::new(|| (Adder { sum: 100, markers: 0 }, 2));
@@ -426,31 +426,31 @@ fn a_load_starts_from_the_state_that_the_origin_has() {
             Runtime::with_snapshot_source(origin, journal, env.clone(), world, Box::new(|_, _| {}));
         env.tasks.spawn_control(runtime.run());
         runtime.wait_until_leading().await.expect("leads");
-        assert_eq!(runtime.submit(AdderRequest::Look).await, Ok((103, 3)));
+        assert_eq!(runtime.submit(AdderRequest::Get).await, Ok((103, 3)));
     });
 }
 
 #[test]
-fn a_record_that_must_be_known_and_is_not_breaks_the_runtime() {
+fn an_undecodable_record_breaks_the_runtime() {
     on_virtual_time(async {
         let journal = MemoryJournal::new();
-        journal.put(EntryKind::Plain, Some(JournalRecord::default()));
-        let stand = Stand::over(journal);
+        journal.preload(EntryKind::Plain, Some(JournalRecord::default()));
+        let stand = RuntimeFixture::with_journal(journal);
         let refused = SubmitError::NotReady(NotReadyError::Storage);
         assert_eq!(stand.runtime.wait_until_leading().await, Err(refused.clone()));
-        assert_eq!(stand.runtime.submit(AdderRequest::Look).await, Err(refused));
+        assert_eq!(stand.runtime.submit(AdderRequest::Get).await, Err(refused));
     });
 }
 
 #[test]
 fn a_stopped_runtime_decides_nothing_and_its_task_ends() {
     on_virtual_time(async {
-        let stand = Stand::new().await;
+        let stand = RuntimeFixture::new().await;
         let parked = stand.runtime.submit(AdderRequest::Park);
         stand.runtime.stop();
         assert_eq!(parked.await, Err(SubmitError::Interrupted));
         assert_eq!(stand.runtime.submit(AdderRequest::Add(1)).await, Err(SubmitError::Interrupted));
-        settle().await;
+        run_until_idle().await;
         assert_eq!(stand.runtime.core.env.tasks.running_count(), 0);
         assert!(stand.journal.entries().is_empty());
     });

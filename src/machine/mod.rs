@@ -20,7 +20,7 @@ pub use journal::{
     JournalBatch, CommitSink, ReplayEntry, EntryKind, Journal, JournalError, JournalRecord, Leadership,
     NotReadyError, Position, JournalProducerError, JournalEntry, AppendMode,
 };
-pub use runtime::{SubmitError, Asked, OnEffect, Origin, Runtime, RuntimeState};
+pub use runtime::{SubmitError, ResponseFuture, EffectHandler, SnapshotSource, Runtime, RuntimeState};
 
 use crate::env::Instant;
 

@@ -9,7 +9,7 @@ use std::task::{Context as PollContext, Poll};
 use arc_swap::ArcSwap;
 use tokio::sync::{Notify, oneshot, watch};
 
-use super::leading::{Inner, Outcome, Phase, Released};
+use super::leading::{RuntimeInner, SubmitResult, MachinePhase, Completions};
 use super::{Journal, Machine, NotReadyError, JournalProducerError, Ticket};
 use crate::common::Offset;
 use crate::env::{Env, Random};
@@ -49,28 +49,28 @@ pub enum RuntimeState {
 
 /// Receives effects in the order of their decisions, each after its commit, with the epoch it was
 /// decided under. Called by the runtime's task without a lock; must not block.
-pub type OnEffect<E> = Box<dyn Fn(E, i32) + Send + Sync>;
+pub type EffectHandler<E> = Box<dyn Fn(E, i32) + Send + Sync>;
 
 /// The state that a load starts from, and the first offset that is not in it yet.
-pub type Origin<M> = Box<dyn Fn() -> (M, Offset) + Send + Sync>;
+pub type SnapshotSource<M> = Box<dyn Fn() -> (M, Offset) + Send + Sync>;
 
 /// One machine over one journal. Dropping it stops it.
 pub struct Runtime<M: Machine> {
-    pub(super) core: Arc<Core<M>>,
+    pub(super) core: Arc<RuntimeCore<M>>,
 }
 
-pub(super) struct Core<M: Machine> {
+pub(super) struct RuntimeCore<M: Machine> {
     /// What every load starts from.
-    pub origin: Origin<M>,
+    pub snapshot_source: SnapshotSource<M>,
     pub journal: Arc<dyn Journal>,
     pub env: Env,
-    pub world: Arc<ArcSwap<M::Inputs>>,
-    pub on_effect: OnEffect<M::Effect>,
+    pub inputs: Arc<ArcSwap<M::Inputs>>,
+    pub on_effect: EffectHandler<M::Effect>,
     pub leadership: watch::Receiver<super::Leadership>,
     pub committed: watch::Receiver<Offset>,
-    pub inner: Mutex<Inner<M>>,
+    pub inner: Mutex<RuntimeInner<M>>,
     /// Tells the task to look again: something is held, due earlier, failed or stopped.
-    pub wake: Notify,
+    pub wake_driver: Notify,
     pub state: watch::Sender<RuntimeState>,
 }
 
@@ -84,7 +84,7 @@ impl<M: Machine> Runtime<M> {
         journal: Arc<dyn Journal>,
         env: Env,
         world: Arc<ArcSwap<M::Inputs>>,
-        on_effect: OnEffect<M::Effect>,
+        on_effect: EffectHandler<M::Effect>,
     ) -> Self {
         let from = journal.clone();
         let origin = Box::new(move || (machine.clone(), from.start_offset()));
@@ -94,23 +94,23 @@ impl<M: Machine> Runtime<M> {
     /// A machine whose older records are not in the journal any more: each load starts from what
     /// `origin` has then (the controller's: the committed image).
     pub fn with_snapshot_source(
-        origin: Origin<M>,
+        origin: SnapshotSource<M>,
         journal: Arc<dyn Journal>,
         env: Env,
         world: Arc<ArcSwap<M::Inputs>>,
-        on_effect: OnEffect<M::Effect>,
+        on_effect: EffectHandler<M::Effect>,
     ) -> Self {
         let seeds = Random::seeded(env.random.next_u64());
-        let core = Core {
-            origin,
+        let core = RuntimeCore {
+            snapshot_source: origin,
             leadership: journal.leadership(),
             committed: journal.committed(),
             journal,
             env,
-            world,
+            inputs: world,
             on_effect,
-            inner: Mutex::new(Inner::new(seeds)),
-            wake: Notify::new(),
+            inner: Mutex::new(RuntimeInner::new(seeds)),
+            wake_driver: Notify::new(),
             state: watch::channel(RuntimeState::Idle).0,
         };
         Self { core: Arc::new(core) }
@@ -128,36 +128,36 @@ impl<M: Machine> Runtime<M> {
     ///
     /// Resolves to the answer and the journal's end when it was decided: the answer tells of all
     /// records below that offset and of no other.
-    pub fn submit(&self, request: M::Request) -> Asked<M> {
+    pub fn submit(&self, request: M::Request) -> ResponseFuture<M> {
         let core = &self.core;
-        let world = core.world.load();
+        let world = core.inputs.load();
         let mut inner = core.lock();
-        if let Err(error) = core.may_decide(&inner) {
-            return Asked::done(Err(error));
+        if let Err(error) = core.check_writable(&inner) {
+            return ResponseFuture::ready(Err(error));
         }
-        let ticket = inner.ticket();
-        let decided = core.step(&mut inner, &world, ticket, |machine, soft, cx| {
+        let ticket = inner.next_ticket();
+        let decided = core.run_decision(&mut inner, &world, ticket, |machine, soft, cx| {
             machine.decide(soft, request, cx)
         });
         if let Err(fault) = decided {
-            return Asked::done(Err(fault.into()));
+            return ResponseFuture::ready(Err(fault.into()));
         }
-        let mut released = inner.settle(*core.committed.borrow());
-        let own = released.take(ticket);
+        let mut released = inner.complete_up_to(*core.committed.borrow());
+        let own = released.take_unclaimed(ticket);
         let asked = match own {
-            Some(outcome) => Asked::done(outcome),
+            Some(outcome) => ResponseFuture::ready(outcome),
             None if inner.is_leading() => {
                 let (sender, answer) = oneshot::channel();
                 inner.waiters.insert(ticket, sender);
-                Asked { state: AskedState::Waiting { ticket, answer, core: core.clone() } }
+                ResponseFuture { state: ResponseState::Pending { ticket, receiver: answer, core: core.clone() } }
             }
-            None => Asked::done(Err(SubmitError::Interrupted)),
+            None => ResponseFuture::ready(Err(SubmitError::Interrupted)),
         };
-        let wake = inner.task_must_look();
+        let wake = inner.should_wake_driver();
         drop(inner);
         released.send();
         if wake {
-            core.wake.notify_one();
+            core.wake_driver.notify_one();
         }
         asked
     }
@@ -167,7 +167,7 @@ impl<M: Machine> Runtime<M> {
     /// # Errors
     /// As for [`Runtime::ask`].
     pub async fn read<R>(&self, look: impl FnOnce(&M) -> R) -> Result<R, SubmitError> {
-        let (found, committed) = self.look(look)?;
+        let (found, committed) = self.read_uncommitted(look)?;
         match committed {
             None => Ok(found),
             Some(committed) => committed.await.map(|()| found).map_err(|_| SubmitError::Interrupted),
@@ -180,27 +180,27 @@ impl<M: Machine> Runtime<M> {
     /// As for [`Runtime::ask`].
     pub fn peek<R>(&self, look: impl FnOnce(&M, &M::SoftState) -> R) -> Result<R, SubmitError> {
         let inner = self.core.lock();
-        self.core.is_current(&inner)?;
-        let Phase::Leading(leading) = &inner.phase else { return Err(SubmitError::Loading) };
+        self.core.check_loaded(&inner)?;
+        let MachinePhase::Leading(leading) = &inner.phase else { return Err(SubmitError::Loading) };
         Ok(look(&leading.machine, &leading.soft))
     }
 
     /// What [`Runtime::read`] found, and what to wait for if its state is not committed yet.
-    fn look<R>(
+    fn read_uncommitted<R>(
         &self,
         look: impl FnOnce(&M) -> R,
     ) -> Result<(R, Option<oneshot::Receiver<()>>), SubmitError> {
         let core = &self.core;
         let mut inner = core.lock();
-        core.is_current(&inner)?;
-        let Phase::Leading(leading) = &inner.phase else { return Err(SubmitError::Loading) };
-        let (found, end) = (look(&leading.machine), leading.end);
+        core.check_loaded(&inner)?;
+        let MachinePhase::Leading(leading) = &inner.phase else { return Err(SubmitError::Loading) };
+        let (found, end) = (look(&leading.machine), leading.end_offset);
         if end <= *core.committed.borrow() {
             return Ok((found, None));
         }
-        let committed = inner.hold_read(end);
+        let committed = inner.defer_read(end);
         drop(inner);
-        core.wake.notify_one();
+        core.wake_driver.notify_one();
         Ok((found, Some(committed)))
     }
 
@@ -227,8 +227,8 @@ impl<M: Machine> Runtime<M> {
 
     /// No decision after this; whoever waits gets [`AskError::Lost`].
     pub fn stop(&self) {
-        self.core.leave(Phase::Stopped, RuntimeState::Stopped);
-        self.core.wake.notify_one();
+        self.core.unload(MachinePhase::Stopped, RuntimeState::Stopped);
+        self.core.wake_driver.notify_one();
     }
 }
 
@@ -238,49 +238,49 @@ impl<M: Machine> Drop for Runtime<M> {
     }
 }
 
-impl<M: Machine> Core<M> {
+impl<M: Machine> RuntimeCore<M> {
     /// A panic under the lock may have left half a change behind, so that counts as a failure
     /// after the decision: the machine is dropped.
-    pub fn lock(&self) -> MutexGuard<'_, Inner<M>> {
+    pub fn lock(&self) -> MutexGuard<'_, RuntimeInner<M>> {
         match self.inner.lock() {
             Ok(inner) => inner,
             Err(poisoned) => {
                 self.inner.clear_poison();
                 let mut inner = poisoned.into_inner();
                 self.fail(&mut inner);
-                self.wake.notify_one();
+                self.wake_driver.notify_one();
                 inner
             }
         }
     }
 
     /// Whether the loaded state is that of the current leadership.
-    fn is_current(&self, inner: &Inner<M>) -> Result<(), SubmitError> {
+    fn check_loaded(&self, inner: &RuntimeInner<M>) -> Result<(), SubmitError> {
         let leadership = *self.leadership.borrow();
         match &inner.phase {
-            Phase::Stopped => Err(SubmitError::Interrupted),
-            Phase::Broken => Err(NotReadyError::Storage.into()),
+            MachinePhase::Stopped => Err(SubmitError::Interrupted),
+            MachinePhase::Broken => Err(NotReadyError::Storage.into()),
             _ if !leadership.is_leader => Err(NotReadyError::NotLeader.into()),
-            Phase::Leading(leading) if leading.epoch == leadership.epoch => Ok(()),
-            Phase::Leading(_) | Phase::Idle | Phase::Loading | Phase::Failed => {
+            MachinePhase::Leading(leading) if leading.epoch == leadership.epoch => Ok(()),
+            MachinePhase::Leading(_) | MachinePhase::Idle | MachinePhase::Loading | MachinePhase::Failed => {
                 Err(SubmitError::Loading)
             }
         }
     }
 
-    fn may_decide(&self, inner: &Inner<M>) -> Result<(), SubmitError> {
-        self.is_current(inner)?;
+    fn check_writable(&self, inner: &RuntimeInner<M>) -> Result<(), SubmitError> {
+        self.check_loaded(inner)?;
         Ok(self.journal.check_ready()?)
     }
 
     /// Drops the machine for `phase`; what is committed is still answered, the rest is lost.
-    pub fn leave(&self, phase: Phase<M>, state: RuntimeState) {
+    pub fn unload(&self, phase: MachinePhase<M>, state: RuntimeState) {
         let mut inner = self.lock();
-        if matches!(inner.phase, Phase::Stopped) {
+        if matches!(inner.phase, MachinePhase::Stopped) {
             return;
         }
-        let released = inner.settle(*self.committed.borrow());
-        let lost = inner.leave(phase);
+        let released = inner.complete_up_to(*self.committed.borrow());
+        let lost = inner.unload(phase);
         self.state.send_if_modified(|now| std::mem::replace(now, state) != state);
         drop(inner);
         released.send();
@@ -290,48 +290,48 @@ impl<M: Machine> Core<M> {
 
 /// The answer to come; see [`Runtime::ask`].
 #[must_use = "the answer goes nowhere when this is dropped"]
-pub struct Asked<M: Machine> {
-    state: AskedState<M>,
+pub struct ResponseFuture<M: Machine> {
+    state: ResponseState<M>,
 }
 
-enum AskedState<M: Machine> {
-    Done(Option<Outcome<M>>),
-    Waiting { ticket: Ticket, answer: oneshot::Receiver<Outcome<M>>, core: Arc<Core<M>> },
+enum ResponseState<M: Machine> {
+    Ready(Option<SubmitResult<M>>),
+    Pending { ticket: Ticket, receiver: oneshot::Receiver<SubmitResult<M>>, core: Arc<RuntimeCore<M>> },
 }
 
-impl<M: Machine> Asked<M> {
-    fn done(outcome: Outcome<M>) -> Self {
-        Self { state: AskedState::Done(Some(outcome)) }
+impl<M: Machine> ResponseFuture<M> {
+    fn ready(outcome: SubmitResult<M>) -> Self {
+        Self { state: ResponseState::Ready(Some(outcome)) }
     }
 }
 
-impl<M: Machine> Unpin for Asked<M> {}
+impl<M: Machine> Unpin for ResponseFuture<M> {}
 
-impl<M: Machine> Future for Asked<M> {
-    type Output = Outcome<M>;
+impl<M: Machine> Future for ResponseFuture<M> {
+    type Output = SubmitResult<M>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut PollContext<'_>) -> Poll<Self::Output> {
         match &mut self.state {
-            AskedState::Done(outcome) => Poll::Ready(outcome.take().unwrap_or(Err(SubmitError::Interrupted))),
-            AskedState::Waiting { answer, .. } => {
+            ResponseState::Ready(outcome) => Poll::Ready(outcome.take().unwrap_or(Err(SubmitError::Interrupted))),
+            ResponseState::Pending { receiver: answer, .. } => {
                 Pin::new(answer).poll(cx).map(|got| got.unwrap_or(Err(SubmitError::Interrupted)))
             }
         }
     }
 }
 
-impl<M: Machine> Drop for Asked<M> {
+impl<M: Machine> Drop for ResponseFuture<M> {
     fn drop(&mut self) {
-        if let AskedState::Waiting { ticket, core, .. } = &self.state {
+        if let ResponseState::Pending { ticket, core, .. } = &self.state {
             core.lock().waiters.remove(ticket);
         }
     }
 }
 
-impl<M: Machine> Released<M> {
+impl<M: Machine> Completions<M> {
     /// Wakes the askers; to be called without the lock.
     pub fn send(self) {
-        for (sender, outcome) in self.answers {
+        for (sender, outcome) in self.responses {
             // An asker that went away needs no answer.
             let _ = sender.send(outcome);
         }

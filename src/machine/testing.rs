@@ -24,28 +24,28 @@ pub(crate) fn assert_round_trip<R: Record + PartialEq>(record: &R, foretold: usi
 
 /// Starts empty, leading epoch 1, and commits each batch as it is appended.
 pub(crate) struct MemoryJournal {
-    inner: Mutex<Inner>,
+    inner: Mutex<MemoryLog>,
     leadership: watch::Sender<Leadership>,
     committed: watch::Sender<Offset>,
 }
 
-struct Inner {
+struct MemoryLog {
     entries: Vec<JournalEntry>,
-    end: Offset,
-    commits_at_once: bool,
-    refusal: Option<NotReadyError>,
-    failure: Option<JournalError>,
+    end_offset: Offset,
+    auto_commit: bool,
+    not_ready: Option<NotReadyError>,
+    next_append_error: Option<JournalError>,
     batch_bytes_max: usize,
 }
 
 impl MemoryJournal {
     pub fn new() -> Arc<Self> {
-        let inner = Inner {
+        let inner = MemoryLog {
             entries: Vec::new(),
-            end: 0,
-            commits_at_once: true,
-            refusal: None,
-            failure: None,
+            end_offset: 0,
+            auto_commit: true,
+            not_ready: None,
+            next_append_error: None,
             batch_bytes_max: 1 << 20,
         };
         Arc::new(Self {
@@ -55,13 +55,13 @@ impl MemoryJournal {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, MemoryLog> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// From now on only [`MemoryJournal::commit_to`] commits.
     pub fn hold_commits(&self) {
-        self.lock().commits_at_once = false;
+        self.lock().auto_commit = false;
     }
 
     /// Commits all below `end`.
@@ -81,29 +81,29 @@ impl MemoryJournal {
 
     /// What [`Journal::ready`] says from now on.
     pub fn set_not_ready(&self, refusal: Option<NotReadyError>) {
-        self.lock().refusal = refusal;
+        self.lock().not_ready = refusal;
     }
 
     /// The next append fails and writes nothing.
     pub fn fail_next_append(&self, error: JournalError) {
-        self.lock().failure = Some(error);
+        self.lock().next_append_error = Some(error);
     }
 
     /// Loses what stands at `end` and above, as a new leader's log does.
     pub fn truncate_to(&self, end: Offset) {
         let mut inner = self.lock();
         inner.entries.retain(|entry| entry.position.0 < end);
-        inner.end = end;
+        inner.end_offset = end;
     }
 
     /// Writes and commits one entry beside the runtime, as end markers and TxnOffsetCommit do; to
     /// be called before the journal is loaded.
-    pub fn put(&self, kind: EntryKind, record: Option<JournalRecord>) {
+    pub fn preload(&self, kind: EntryKind, record: Option<JournalRecord>) {
         let mut inner = self.lock();
-        let position = Position(inner.end);
+        let position = Position(inner.end_offset);
         inner.entries.push(JournalEntry { position, kind, record });
-        inner.end += 1;
-        self.committed.send_replace(inner.end);
+        inner.end_offset += 1;
+        self.committed.send_replace(inner.end_offset);
     }
 
     pub fn entries(&self) -> Vec<JournalEntry> {
@@ -120,7 +120,7 @@ impl Journal for MemoryJournal {
         if !self.leadership.borrow().is_leader {
             return Err(NotReadyError::NotLeader);
         }
-        self.lock().refusal.clone().map_or(Ok(()), Err)
+        self.lock().not_ready.clone().map_or(Ok(()), Err)
     }
 
     fn append(
@@ -130,14 +130,14 @@ impl Journal for MemoryJournal {
         batch: JournalBatch,
     ) -> Result<Offset, JournalError> {
         let mut inner = self.lock();
-        if let Some(error) = inner.failure.take() {
+        if let Some(error) = inner.next_append_error.take() {
             return Err(error);
         }
         if *self.leadership.borrow() != (Leadership { epoch, is_leader: true }) {
             return Err(JournalError::NotLeader { epoch });
         }
-        if inner.end != expected_base {
-            return Err(JournalError::OffsetMismatch { expected: expected_base, actual: inner.end });
+        if inner.end_offset != expected_base {
+            return Err(JournalError::OffsetMismatch { expected: expected_base, actual: inner.end_offset });
         }
         let size_bytes = batch.size_bytes();
         if size_bytes > inner.batch_bytes_max {
@@ -146,14 +146,14 @@ impl Journal for MemoryJournal {
         let kind = batch.mode.entry_kind();
         let marker = matches!(batch.mode, AppendMode::Marker(_)).then_some(None);
         for record in batch.records.into_iter().map(Some).chain(marker) {
-            let position = Position(inner.end);
+            let position = Position(inner.end_offset);
             inner.entries.push(JournalEntry { position, kind, record });
-            inner.end += 1;
+            inner.end_offset += 1;
         }
-        if inner.commits_at_once {
-            self.committed.send_replace(inner.end);
+        if inner.auto_commit {
+            self.committed.send_replace(inner.end_offset);
         }
-        Ok(inner.end)
+        Ok(inner.end_offset)
     }
 
     fn committed(&self) -> watch::Receiver<Offset> {
@@ -161,7 +161,7 @@ impl Journal for MemoryJournal {
     }
 
     fn end_offset(&self) -> Offset {
-        self.lock().end
+        self.lock().end_offset
     }
 
     fn start_offset(&self) -> Offset {
