@@ -6,7 +6,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::image::{
-    BrokerRegistration, ConfigResourceType, ConfigResource, Endpoint, FeatureRange, Image, PartitionRegistration, ProducerIdBlock,
+    BrokerRegistration, ConfigResourceType, ConfigResource, Endpoint, FeatureRange, Image, PartitionRegistration, ProducerIdsImage,
     TopicImage,
 };
 use crate::common::{BrokerId, LeaderEpoch, TopicId};
@@ -30,32 +30,32 @@ impl Image {
     /// Applies a record of a snapshot, which has no offset of its own.
     pub fn apply_record(&mut self, record: &MetadataRecord) {
         match record {
-            MetadataRecord::RegisterBroker(record) => self.register(record),
+            MetadataRecord::RegisterBroker(record) => self.register_broker(record),
             MetadataRecord::UnregisterBroker(record) => {
-                self.broker_of(record.broker_id, record.broker_epoch);
+                self.broker_mut(record.broker_id, record.broker_epoch);
                 self.brokers.remove(&BrokerId(record.broker_id));
             }
             MetadataRecord::FenceBroker(record) => {
-                self.broker_of(record.id, record.epoch).is_fenced = true;
+                self.broker_mut(record.id, record.epoch).is_fenced = true;
             }
             MetadataRecord::UnfenceBroker(record) => {
-                self.broker_of(record.id, record.epoch).is_fenced = false;
+                self.broker_mut(record.id, record.epoch).is_fenced = false;
             }
             MetadataRecord::BrokerRegistrationChange(record) => self.change_registration(record),
             MetadataRecord::Topic(record) => self.add_topic(record),
             MetadataRecord::RemoveTopic(record) => self.remove_topic(TopicId(record.topic_id)),
             MetadataRecord::Partition(record) => {
-                let partition = Arc::new(partition_of(record));
-                let topic = self.topic_of(record.topic_id, record.partition_id);
+                let partition = Arc::new(partition_from_record(record));
+                let topic = self.topic_mut(record.topic_id, record.partition_id);
                 topic.partitions.insert(record.partition_id, partition);
             }
             MetadataRecord::PartitionChange(record) => {
-                let topic = self.topic_of(record.topic_id, record.partition_id);
+                let topic = self.topic_mut(record.topic_id, record.partition_id);
                 let partition = topic.partitions.get_mut(&record.partition_id);
                 crate::invariant!(partition.is_some(), "{record:?} of an unknown partition");
-                partition.into_iter().for_each(|it| change(Arc::make_mut(it), record));
+                partition.into_iter().for_each(|it| apply_partition_change(Arc::make_mut(it), record));
             }
-            MetadataRecord::Config(record) => self.configure(record),
+            MetadataRecord::Config(record) => self.apply_config(record),
             MetadataRecord::FeatureLevel(record) => {
                 match record.feature_level {
                     0 => self.features.remove(&record.name),
@@ -63,10 +63,10 @@ impl Image {
                 };
             }
             MetadataRecord::ProducerIds(record) => {
-                self.producer_ids = Some(ProducerIdBlock {
+                self.producer_ids = Some(ProducerIdsImage {
                     broker: BrokerId(record.broker_id),
                     broker_epoch: record.broker_epoch,
-                    next: record.next_producer_id,
+                    next_producer_id: record.next_producer_id,
                 });
             }
             MetadataRecord::NoOp(_) => {}
@@ -74,7 +74,7 @@ impl Image {
         }
     }
 
-    fn register(&mut self, record: &records::RegisterBrokerRecord) {
+    fn register_broker(&mut self, record: &records::RegisterBrokerRecord) {
         let id = BrokerId(record.broker_id);
         let endpoint = |it: &records::BrokerEndpoint| Endpoint {
             name: it.name.clone(),
@@ -103,7 +103,7 @@ impl Image {
     }
 
     fn change_registration(&mut self, record: &records::BrokerRegistrationChangeRecord) {
-        let broker = self.broker_of(record.broker_id, record.broker_epoch);
+        let broker = self.broker_mut(record.broker_id, record.broker_epoch);
         match record.fenced {
             0 => {}
             change => broker.is_fenced = change > 0,
@@ -122,10 +122,10 @@ impl Image {
     fn add_topic(&mut self, record: &records::TopicRecord) {
         let id = TopicId(record.topic_id);
         let name: Arc<str> = record.name.clone();
-        crate::invariant!(!self.topics.ids.contains_key(&name), "topic {name} is created twice");
+        crate::invariant!(!self.topics.ids_by_name.contains_key(&name), "topic {name} is created twice");
         crate::invariant!(!self.topics.by_id.contains_key(&id), "topic id {id} is given twice");
         let topic = TopicImage { name: name.clone(), id, partitions: Default::default() };
-        self.topics.ids.insert(name, id);
+        self.topics.ids_by_name.insert(name, id);
         self.topics.by_id.insert(id, Arc::new(topic));
     }
 
@@ -134,12 +134,12 @@ impl Image {
         let topic = self.topics.by_id.remove(&id);
         crate::invariant!(topic.is_some(), "unknown topic {id} is removed");
         if let Some(topic) = topic {
-            self.topics.ids.remove(&topic.name);
+            self.topics.ids_by_name.remove(&topic.name);
             self.configs.remove(&ConfigResource::topic(topic.name.clone()));
         }
     }
 
-    fn configure(&mut self, record: &records::ConfigRecord) {
+    fn apply_config(&mut self, record: &records::ConfigRecord) {
         let kind = ConfigResourceType::from_number(record.resource_type);
         crate::invariant!(kind.is_some(), "{record:?} is for an unknown kind of resource");
         let Some(kind) = kind else { return };
@@ -160,8 +160,8 @@ impl Image {
     /// - `topic`: empty for all.
     fn clear_elr(&mut self, topic: &str) {
         let named: Vec<TopicId> = match topic {
-            "" => self.topics.ids.values().copied().collect(),
-            name => self.topics.ids.get(name).copied().into_iter().collect(),
+            "" => self.topics.ids_by_name.values().copied().collect(),
+            name => self.topics.ids_by_name.get(name).copied().into_iter().collect(),
         };
         let has_elr = |(index, it): (&i32, &Arc<PartitionRegistration>)| {
             (!it.elr.is_empty() || !it.last_known_elr.is_empty()).then_some(*index)
@@ -170,7 +170,7 @@ impl Image {
             let Some(topic) = self.topics.by_id.get(&id) else { continue };
             let indexes: Vec<i32> = topic.partitions.iter().filter_map(has_elr).collect();
             for index in indexes {
-                let partition = self.topic_of(id.0, index).partitions.get_mut(&index);
+                let partition = self.topic_mut(id.0, index).partitions.get_mut(&index);
                 if let Some(partition) = partition.map(Arc::make_mut) {
                     partition.elr.clear();
                     partition.last_known_elr.clear();
@@ -179,7 +179,7 @@ impl Image {
         }
     }
 
-    fn broker_of(&mut self, id: i32, epoch: i64) -> &mut BrokerRegistration {
+    fn broker_mut(&mut self, id: i32, epoch: i64) -> &mut BrokerRegistration {
         match self.brokers.get_mut(&BrokerId(id)) {
             Some(broker) if broker.epoch == epoch => Arc::make_mut(broker),
             found => crate::common::broken_invariant(
@@ -190,7 +190,7 @@ impl Image {
         }
     }
 
-    fn topic_of(&mut self, id: Uuid, partition: i32) -> &mut TopicImage {
+    fn topic_mut(&mut self, id: Uuid, partition: i32) -> &mut TopicImage {
         match self.topics.by_id.get_mut(&TopicId(id)) {
             Some(topic) => Arc::make_mut(topic),
             None => crate::common::broken_invariant(
@@ -202,19 +202,19 @@ impl Image {
     }
 }
 
-fn partition_of(record: &records::PartitionRecord) -> PartitionRegistration {
+fn partition_from_record(record: &records::PartitionRecord) -> PartitionRegistration {
     let mut partition = PartitionRegistration {
-        replicas: ids(&record.replicas),
-        isr: ids(&record.isr),
-        removing_replicas: ids(&record.removing_replicas),
-        adding_replicas: ids(&record.adding_replicas),
-        leader: leader(record.leader),
+        replicas: to_broker_ids(&record.replicas),
+        isr: to_broker_ids(&record.isr),
+        removing_replicas: to_broker_ids(&record.removing_replicas),
+        adding_replicas: to_broker_ids(&record.adding_replicas),
+        leader: to_leader_id(record.leader),
         leader_epoch: LeaderEpoch(record.leader_epoch),
         partition_epoch: record.partition_epoch,
         is_recovering: record.leader_recovery_state == 1,
         directories: record.directories.clone(),
-        elr: ids(record.eligible_leader_replicas.as_deref().unwrap_or_default()),
-        last_known_elr: ids(record.last_known_elr.as_deref().unwrap_or_default()),
+        elr: to_broker_ids(record.eligible_leader_replicas.as_deref().unwrap_or_default()),
+        last_known_elr: to_broker_ids(record.last_known_elr.as_deref().unwrap_or_default()),
     };
     // Records before version 1 name no directories.
     partition.directories.resize(partition.replicas.len(), Uuid::nil());
@@ -223,10 +223,10 @@ fn partition_of(record: &records::PartitionRecord) -> PartitionRegistration {
 
 /// Every change counts the partition epoch; one that names a leader, the same one included,
 /// counts the leader epoch too.
-fn change(partition: &mut PartitionRegistration, record: &records::PartitionChangeRecord) {
+fn apply_partition_change(partition: &mut PartitionRegistration, record: &records::PartitionChangeRecord) {
     let set = |field: &mut Vec<BrokerId>, new: &Option<Vec<i32>>| {
         if let Some(new) = new {
-            *field = ids(new);
+            *field = to_broker_ids(new);
         }
     };
     set(&mut partition.isr, &record.isr);
@@ -240,7 +240,7 @@ fn change(partition: &mut PartitionRegistration, record: &records::PartitionChan
     }
     partition.directories.resize(partition.replicas.len(), Uuid::nil());
     if record.leader != LEADER_UNCHANGED {
-        partition.leader = leader(record.leader);
+        partition.leader = to_leader_id(record.leader);
         partition.leader_epoch = LeaderEpoch(partition.leader_epoch.0 + 1);
     }
     if record.leader_recovery_state != -1 {
@@ -249,10 +249,10 @@ fn change(partition: &mut PartitionRegistration, record: &records::PartitionChan
     partition.partition_epoch += 1;
 }
 
-fn leader(id: i32) -> Option<BrokerId> {
+fn to_leader_id(id: i32) -> Option<BrokerId> {
     (id != NO_LEADER).then_some(BrokerId(id))
 }
 
-fn ids(numbers: &[i32]) -> Vec<BrokerId> {
+fn to_broker_ids(numbers: &[i32]) -> Vec<BrokerId> {
     numbers.iter().copied().map(BrokerId).collect()
 }

@@ -35,7 +35,7 @@ impl MetadataDelta {
     /// Topics that are there only after the step, by id. A topic deleted and created again under
     /// its old name is both created and deleted, under two ids.
     pub fn created_topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
-        self.topics().filter_map(|item| match item {
+        self.topic_diffs().filter_map(|item| match item {
             DiffItem::Add(_, topic) => Some(topic),
             DiffItem::Update { .. } | DiffItem::Remove(..) => None,
         })
@@ -43,7 +43,7 @@ impl MetadataDelta {
 
     /// Topics that were there only before the step, as they were.
     pub fn deleted_topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
-        self.topics().filter_map(|item| match item {
+        self.topic_diffs().filter_map(|item| match item {
             DiffItem::Remove(_, topic) => Some(topic),
             DiffItem::Update { .. } | DiffItem::Add(..) => None,
         })
@@ -52,9 +52,9 @@ impl MetadataDelta {
     /// Partitions that are new or differ, those of created topics included; by topic id, then
     /// index. Partitions of deleted topics are not here.
     pub fn changed_partitions(&self) -> impl Iterator<Item = PartitionChange<'_>> {
-        self.topics().flat_map(|item| match item {
-            DiffItem::Add(_, topic) => changes(None, topic),
-            DiffItem::Update { old: (_, before), new: (_, topic) } => changes(Some(before), topic),
+        self.topic_diffs().flat_map(|item| match item {
+            DiffItem::Add(_, topic) => diff_partitions(None, topic),
+            DiffItem::Update { old: (_, before), new: (_, topic) } => diff_partitions(Some(before), topic),
             DiffItem::Remove(..) => Vec::new(),
         })
     }
@@ -69,7 +69,7 @@ impl MetadataDelta {
     }
 
     /// Brokers that registered, left or differ: (id, before, after).
-    pub fn brokers(
+    pub fn changed_brokers(
         &self,
     ) -> impl Iterator<Item = (BrokerId, Option<&Arc<BrokerRegistration>>, Option<&Arc<BrokerRegistration>>)> {
         self.before.brokers.diff(&self.after.brokers).map(|item| match item {
@@ -86,14 +86,14 @@ impl MetadataDelta {
         self.before.features != self.after.features
     }
 
-    fn topics(&self) -> impl Iterator<Item = TopicDiff<'_>> {
+    fn topic_diffs(&self) -> impl Iterator<Item = TopicDiff<'_>> {
         self.before.topics.by_id.diff(&self.after.topics.by_id)
     }
 }
 
 type TopicDiff<'a> = DiffItem<'a, 'a, crate::common::TopicId, Arc<TopicImage>>;
 
-fn changes<'a>(before: Option<&'a Arc<TopicImage>>, topic: &'a Arc<TopicImage>) -> Vec<PartitionChange<'a>> {
+fn diff_partitions<'a>(before: Option<&'a Arc<TopicImage>>, topic: &'a Arc<TopicImage>) -> Vec<PartitionChange<'a>> {
     let all = |(index, after): (&i32, &'a Arc<PartitionRegistration>)| PartitionChange {
         topic,
         index: *index,

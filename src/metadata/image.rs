@@ -20,22 +20,22 @@ pub struct Image {
     pub(super) topics: TopicsImage,
     pub(super) configs: OrdMap<ConfigResource, Arc<Configs>>,
     pub(super) features: OrdMap<Arc<str>, i16>,
-    pub(super) producer_ids: Option<ProducerIdBlock>,
+    pub(super) producer_ids: Option<ProducerIdsImage>,
 }
 
 /// The last block of producer ids handed out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct ProducerIdBlock {
+pub(super) struct ProducerIdsImage {
     pub broker: BrokerId,
     pub broker_epoch: i64,
-    pub next: i64,
+    pub next_producer_id: i64,
 }
 
 /// Topics by id and by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TopicsImage {
     pub(super) by_id: OrdMap<TopicId, Arc<TopicImage>>,
-    pub(super) ids: OrdMap<TopicName, TopicId>,
+    pub(super) ids_by_name: OrdMap<TopicName, TopicId>,
 }
 
 /// A registered broker (`RegisterBrokerRecord` and what changed it since).
@@ -197,7 +197,7 @@ impl Image {
 
     /// Shorthand for [`Topics::named`].
     pub fn topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
-        self.topics.named(name)
+        self.topics.by_name(name)
     }
 
     /// A resource's own settings; `None` when it has none.
@@ -227,17 +227,17 @@ impl Image {
 
     /// The first producer id that was never handed out.
     pub fn next_producer_id(&self) -> i64 {
-        self.producer_ids.map_or(0, |block| block.next)
+        self.producer_ids.map_or(0, |block| block.next_producer_id)
     }
 }
 
 impl TopicsImage {
-    pub fn named(&self, name: &str) -> Option<&Arc<TopicImage>> {
-        self.by_id.get(self.ids.get(name)?)
+    pub fn by_name(&self, name: &str) -> Option<&Arc<TopicImage>> {
+        self.by_id.get(self.ids_by_name.get(name)?)
     }
 
     pub fn id(&self, name: &str) -> Option<TopicId> {
-        self.ids.get(name).copied()
+        self.ids_by_name.get(name).copied()
     }
 
     pub fn by_id(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
@@ -246,12 +246,12 @@ impl TopicsImage {
 
     /// By name, ascending.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
-        self.ids.values().filter_map(|id| self.by_id.get(id))
+        self.ids_by_name.values().filter_map(|id| self.by_id.get(id))
     }
 
     /// Names, ascending.
     pub fn names(&self) -> impl Iterator<Item = &TopicName> {
-        self.ids.keys()
+        self.ids_by_name.keys()
     }
 
     pub fn len(&self) -> usize {

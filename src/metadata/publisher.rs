@@ -37,7 +37,7 @@ pub struct PublishError {
 /// Holds this broker's image.
 pub struct Publisher {
     image: ArcSwap<Image>,
-    applied: watch::Sender<Offset>,
+    applied_offset: watch::Sender<Offset>,
     failure: watch::Sender<Option<PublishError>>,
     subscribers: Mutex<Vec<Box<dyn MetadataSubscriber>>>,
 }
@@ -53,7 +53,7 @@ impl Publisher {
     pub fn new() -> Self {
         Self {
             image: ArcSwap::default(),
-            applied: watch::Sender::new(0),
+            applied_offset: watch::Sender::new(0),
             failure: watch::Sender::default(),
             subscribers: Mutex::default(),
         }
@@ -89,13 +89,13 @@ impl Publisher {
                 entry.position,
                 after.end_offset
             );
-            match entry.record.as_ref().map(|record| decoded(record, entry.position.0)) {
+            match entry.record.as_ref().map(|record| decode_record(record, entry.position.0)) {
                 Some(Ok(Some(record))) => after.apply(&record, entry.position),
                 Some(Err(error)) => return Err(error),
                 Some(Ok(None)) | None => after.end_offset = entry.position.0 + 1,
             }
         }
-        self.show(&subscribers, before, after);
+        self.notify_and_store(&subscribers, before, after);
         Ok(())
     }
 
@@ -104,7 +104,7 @@ impl Publisher {
     ///
     /// # Errors
     /// [`PublishError`]; nothing is published then.
-    pub fn replace(
+    pub fn publish_snapshot(
         &self,
         end_offset: Offset,
         records: &[JournalRecord],
@@ -112,12 +112,12 @@ impl Publisher {
         let subscribers = self.subscribers.lock().unwrap_or_else(PoisonError::into_inner);
         let mut after = Image::default();
         for record in records {
-            if let Some(record) = decoded(record, end_offset)? {
+            if let Some(record) = decode_record(record, end_offset)? {
                 after.apply_record(&record);
             }
         }
         after.end_offset = end_offset;
-        self.show(&subscribers, self.image.load_full(), after);
+        self.notify_and_store(&subscribers, self.image.load_full(), after);
         Ok(())
     }
 
@@ -127,13 +127,13 @@ impl Publisher {
     }
 
     /// The image now, for a short look without counting a reference.
-    pub fn look(&self) -> Guard<Arc<Image>> {
+    pub fn borrow_image(&self) -> Guard<Arc<Image>> {
         self.image.load()
     }
 
     /// The first offset not applied; it moves after image and subscribers did.
     pub fn applied_offset(&self) -> watch::Receiver<Offset> {
-        self.applied.subscribe()
+        self.applied_offset.subscribe()
     }
 
     /// Set once the metadata log held what this version cannot read. The image stays as it was
@@ -142,7 +142,7 @@ impl Publisher {
         self.failure.subscribe()
     }
 
-    fn unless_failed(&self, step: impl FnOnce() -> Result<(), PublishError>) {
+    fn run_unless_failed(&self, step: impl FnOnce() -> Result<(), PublishError>) {
         if self.failure.borrow().is_none()
             && let Err(error) = step()
         {
@@ -151,7 +151,7 @@ impl Publisher {
         }
     }
 
-    fn show(&self, subscribers: &[Box<dyn MetadataSubscriber>], before: Arc<Image>, after: Image) {
+    fn notify_and_store(&self, subscribers: &[Box<dyn MetadataSubscriber>], before: Arc<Image>, after: Image) {
         if before.end_offset == after.end_offset {
             return;
         }
@@ -159,32 +159,32 @@ impl Publisher {
         subscribers.iter().for_each(|subscriber| subscriber.on_metadata_update(&delta));
         let end_offset = delta.after.end_offset;
         self.image.store(delta.after);
-        self.applied.send_replace(end_offset);
+        self.applied_offset.send_replace(end_offset);
     }
 }
 
 impl CommitSink for Publisher {
     fn on_commit(&self, entries: &[JournalEntry]) {
-        self.unless_failed(|| self.publish(entries));
+        self.run_unless_failed(|| self.publish(entries));
     }
 
     fn snapshot(&self) -> Vec<JournalRecord> {
-        self.look().to_records().map(|record| Record::encode(&record)).collect()
+        self.borrow_image().to_records().map(|record| Record::encode(&record)).collect()
     }
 
     fn install_snapshot(&self, records: &[JournalRecord], end: Offset) {
-        self.unless_failed(|| self.replace(end, records));
+        self.run_unless_failed(|| self.publish_snapshot(end, records));
     }
 }
 
-fn decoded(record: &JournalRecord, offset: Offset) -> Result<Option<MetadataRecord>, PublishError> {
+fn decode_record(record: &JournalRecord, offset: Offset) -> Result<Option<MetadataRecord>, PublishError> {
     let decoded = <MetadataRecord as Record>::decode(record);
     decoded.map_err(|reason| PublishError { offset, reason })
 }
 
 /// For tests of what follows: an image of `records` at offsets from 0.
 #[cfg(test)]
-pub(crate) fn image_of(records: &[MetadataRecord]) -> Image {
+pub(crate) fn image_from_records(records: &[MetadataRecord]) -> Image {
     let mut image = Image::default();
     for (at, record) in records.iter().enumerate() {
         image.apply(record, crate::machine::Position(at as Offset));

@@ -40,7 +40,7 @@ impl Image {
             MetadataRecord::ProducerIds(records::ProducerIdsRecord {
                 broker_id: block.broker.0,
                 broker_epoch: block.broker_epoch,
-                next_producer_id: block.next,
+                next_producer_id: block.next_producer_id,
             })
         });
         first.chain(others).chain(brokers).chain(topics).chain(configs).chain(producer_ids)
@@ -91,14 +91,14 @@ impl TopicImage {
 impl PartitionRegistration {
     /// Its record as partition `index` of the topic with `topic_id`.
     pub fn to_record(&self, topic_id: uuid::Uuid, index: i32) -> records::PartitionRecord {
-        let some = |ids: &[BrokerId]| (!ids.is_empty()).then(|| numbers(ids));
+        let some = |ids: &[BrokerId]| (!ids.is_empty()).then(|| to_raw_ids(ids));
         records::PartitionRecord {
             partition_id: index,
             topic_id,
-            replicas: numbers(&self.replicas),
-            isr: numbers(&self.isr),
-            removing_replicas: numbers(&self.removing_replicas),
-            adding_replicas: numbers(&self.adding_replicas),
+            replicas: to_raw_ids(&self.replicas),
+            isr: to_raw_ids(&self.isr),
+            removing_replicas: to_raw_ids(&self.removing_replicas),
+            adding_replicas: to_raw_ids(&self.adding_replicas),
             leader: self.leader.map_or(NO_LEADER, |id| id.0),
             leader_recovery_state: i8::from(self.is_recovering),
             leader_epoch: self.leader_epoch.0,
@@ -110,7 +110,7 @@ impl PartitionRegistration {
     }
 }
 
-fn numbers(ids: &[BrokerId]) -> Vec<i32> {
+fn to_raw_ids(ids: &[BrokerId]) -> Vec<i32> {
     ids.iter().map(|id| id.0).collect()
 }
 

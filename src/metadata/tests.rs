@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use uuid::Uuid;
 
-use super::publisher::image_of;
+use super::publisher::image_from_records;
 use super::*;
 use crate::common::{BrokerId, LeaderEpoch, TopicId};
 use crate::machine::{CommitSink, EntryKind, JournalRecord, Position, JournalEntry, Record};
@@ -75,7 +75,7 @@ pub(crate) fn config(
 
 /// One step of a random history; numbers pick among what there is.
 #[derive(Debug, Clone)]
-enum Step {
+enum HistoryStep {
     Register(i32),
     Fence(i32, bool),
     Topic(usize, i32),
@@ -86,26 +86,26 @@ enum Step {
     ProducerIds(i64),
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn any_step() -> impl Strategy<Value = HistoryStep> {
     prop_oneof![
-        (0..4).prop_map(Step::Register),
-        (0..4, any::<bool>()).prop_map(|(id, on)| Step::Fence(id, on)),
-        (0..20usize, 1..70).prop_map(|(name, partitions)| Step::Topic(name, partitions)),
-        (0..20usize).prop_map(Step::Remove),
-        (0..20usize, 0..70).prop_map(|(name, index)| Step::Shrink(name, index)),
-        (0..20usize, 0..3usize, any::<bool>()).prop_map(|(a, b, c)| Step::Config(a, b, c)),
-        (0..3usize, 0..3i16).prop_map(|(name, level)| Step::Feature(name, level)),
-        (0..9_000i64).prop_map(Step::ProducerIds),
+        (0..4).prop_map(HistoryStep::Register),
+        (0..4, any::<bool>()).prop_map(|(id, on)| HistoryStep::Fence(id, on)),
+        (0..20usize, 1..70).prop_map(|(name, partitions)| HistoryStep::Topic(name, partitions)),
+        (0..20usize).prop_map(HistoryStep::Remove),
+        (0..20usize, 0..70).prop_map(|(name, index)| HistoryStep::Shrink(name, index)),
+        (0..20usize, 0..3usize, any::<bool>()).prop_map(|(a, b, c)| HistoryStep::Config(a, b, c)),
+        (0..3usize, 0..3i16).prop_map(|(name, level)| HistoryStep::Feature(name, level)),
+        (0..9_000i64).prop_map(HistoryStep::ProducerIds),
     ]
 }
 
 /// The records of `step` on `image`; none where it makes no sense.
-fn records_of(image: &Image, step: &Step) -> Vec<MetadataRecord> {
+fn step_records(image: &Image, step: &HistoryStep) -> Vec<MetadataRecord> {
     let at = image.end_offset;
     let known = |name: &usize| image.topic(&format!("topic-{name}"));
     match step {
-        Step::Register(id) => vec![broker(*id, at)],
-        Step::Fence(id, on) => match image.broker(BrokerId(*id)) {
+        HistoryStep::Register(id) => vec![broker(*id, at)],
+        HistoryStep::Fence(id, on) => match image.broker(BrokerId(*id)) {
             Some(broker) if *on => vec![MetadataRecord::FenceBroker(records::FenceBrokerRecord {
                 id: *id,
                 epoch: broker.epoch,
@@ -116,16 +116,16 @@ fn records_of(image: &Image, step: &Step) -> Vec<MetadataRecord> {
             })],
             None => Vec::new(),
         },
-        Step::Topic(name, partitions) if known(name).is_none() => {
+        HistoryStep::Topic(name, partitions) if known(name).is_none() => {
             let id = (at as u128 + 1) << 32;
             let partitions = (0..*partitions).map(|index| partition(id, index, &[1, 2, 3]));
             std::iter::once(topic(&format!("topic-{name}"), id)).chain(partitions).collect()
         }
-        Step::Topic(..) => Vec::new(),
-        Step::Remove(name) => known(name).map_or(Vec::new(), |topic| {
+        HistoryStep::Topic(..) => Vec::new(),
+        HistoryStep::Remove(name) => known(name).map_or(Vec::new(), |topic| {
             vec![MetadataRecord::RemoveTopic(records::RemoveTopicRecord { topic_id: topic.id.0 })]
         }),
-        Step::Shrink(name, index) => {
+        HistoryStep::Shrink(name, index) => {
             let Some(topic) = known(name).filter(|it| it.partition(*index).is_some()) else {
                 return Vec::new();
             };
@@ -137,18 +137,18 @@ fn records_of(image: &Image, step: &Step) -> Vec<MetadataRecord> {
                 ..change
             })]
         }
-        Step::Config(name, key, set) => {
+        HistoryStep::Config(name, key, set) => {
             let (name, key) = (format!("topic-{name}"), format!("key-{key}"));
             vec![config(ConfigResourceType::Topic, &name, &key, set.then_some("value"))]
         }
-        Step::Feature(name, level) => {
+        HistoryStep::Feature(name, level) => {
             let name = ["metadata.version", "group.version", "a.version"][*name].into();
             vec![MetadataRecord::FeatureLevel(records::FeatureLevelRecord {
                 name,
                 feature_level: *level,
             })]
         }
-        Step::ProducerIds(next) => vec![MetadataRecord::ProducerIds(records::ProducerIdsRecord {
+        HistoryStep::ProducerIds(next) => vec![MetadataRecord::ProducerIds(records::ProducerIdsRecord {
             broker_id: 1,
             broker_epoch: 2,
             next_producer_id: *next,
@@ -156,17 +156,17 @@ fn records_of(image: &Image, step: &Step) -> Vec<MetadataRecord> {
     }
 }
 
-fn run(image: &mut Image, steps: &[Step]) {
+fn apply_steps(image: &mut Image, steps: &[HistoryStep]) {
     for step in steps {
-        for record in records_of(image, step) {
+        for record in step_records(image, step) {
             image.apply(&record, Position(image.end_offset));
         }
     }
 }
 
-type Flat = BTreeSet<(TopicId, i32, String)>;
+type FlatPartitions = BTreeSet<(TopicId, i32, String)>;
 
-fn flat(image: &Image) -> Flat {
+fn flatten_partitions(image: &Image) -> FlatPartitions {
     let partitions = |topic: &Arc<TopicImage>| {
         let (id, partitions) = (topic.id, topic.partitions.clone());
         partitions.into_iter().map(move |(index, it)| (id, index, format!("{it:?}")))
@@ -179,9 +179,9 @@ proptest! {
 
     /// A snapshot loses nothing, and records survive their encoding.
     #[test]
-    fn an_image_is_its_records(steps in prop::collection::vec(step(), 0..80)) {
+    fn an_image_round_trips_through_its_records(steps in prop::collection::vec(any_step(), 0..80)) {
         let mut image = Image::default();
-        run(&mut image, &steps);
+        apply_steps(&mut image, &steps);
         let mut again = Image::default();
         for record in image.to_records() {
             let decoded = <MetadataRecord as Record>::decode(&Record::encode(&record));
@@ -195,24 +195,24 @@ proptest! {
     /// What a delta names, applied to the old partitions, gives the new ones, and names no
     /// partition that stayed as it was.
     #[test]
-    fn a_delta_is_the_difference(
-        first in prop::collection::vec(step(), 0..60),
-        then in prop::collection::vec(step(), 0..20),
+    fn a_delta_lists_exactly_the_changes(
+        first in prop::collection::vec(any_step(), 0..60),
+        then in prop::collection::vec(any_step(), 0..20),
     ) {
         let mut before = Image::default();
-        run(&mut before, &first);
+        apply_steps(&mut before, &first);
         let mut after = before.clone();
-        run(&mut after, &then);
-        let (old, new) = (flat(&before), flat(&after));
+        apply_steps(&mut after, &then);
+        let (old, new) = (flatten_partitions(&before), flatten_partitions(&after));
         let delta = MetadataDelta::between(Arc::new(before), Arc::new(after));
         let gone: BTreeSet<_> = delta.deleted_topics().map(|topic| topic.id).collect();
-        let named: Flat = delta.changed_partitions()
+        let named: FlatPartitions = delta.changed_partitions()
             .map(|change| (change.topic.id, change.index, format!("{:?}", change.after)))
             .collect();
         prop_assert_eq!(&named, &new.difference(&old).cloned().collect());
         let keys: BTreeSet<_> = named.iter().map(|(id, index, _)| (*id, *index)).collect();
         let stay = |it: &&(TopicId, i32, String)| !gone.contains(&it.0) && !keys.contains(&(it.0, it.1));
-        prop_assert_eq!(old.iter().filter(stay).cloned().chain(named).collect::<Flat>(), new);
+        prop_assert_eq!(old.iter().filter(stay).cloned().chain(named).collect::<FlatPartitions>(), new);
         let created: Vec<_> = delta.created_topics().map(|topic| topic.id).collect();
         prop_assert!(created.iter().all(|id| delta.before.topics().by_id(*id).is_none()));
         for (resource, _) in delta.after.all_configs() {
@@ -223,7 +223,7 @@ proptest! {
 }
 
 #[test]
-fn a_change_counts_the_epochs_of_what_it_changes() {
+fn a_partition_change_bumps_the_leader_epoch_only_if_it_names_a_leader() {
     let unset = change(1, 0);
     #[rustfmt::skip] // columns
     let table = [
@@ -234,7 +234,7 @@ fn a_change_counts_the_epochs_of_what_it_changes() {
         ("no leader",  records::PartitionChangeRecord { leader: -1, ..unset.clone() },              None,    1, 1, 2),
     ];
     for (what, change, leader, leader_epoch, partition_epoch, isr) in table {
-        let image = image_of(&[
+        let image = image_from_records(&[
             topic("t", 1),
             partition(1, 0, &[1, 2]),
             MetadataRecord::PartitionChange(change),
@@ -248,8 +248,8 @@ fn a_change_counts_the_epochs_of_what_it_changes() {
 }
 
 #[test]
-fn a_removed_topic_takes_its_configs_along() {
-    let image = image_of(&[
+fn removing_a_topic_removes_its_configs() {
+    let image = image_from_records(&[
         topic("t", 1),
         partition(1, 0, &[1]),
         config(ConfigResourceType::Topic, "t", "retention.ms", Some("1")),
@@ -263,8 +263,8 @@ fn a_removed_topic_takes_its_configs_along() {
 
 #[test]
 #[should_panic(expected = "broken")]
-fn a_record_for_an_unknown_topic_is_a_broken_log() {
-    image_of(&[partition(1, 0, &[1])]);
+fn a_record_for_an_unknown_topic_breaks_an_invariant() {
+    image_from_records(&[partition(1, 0, &[1])]);
 }
 
 fn entries(from: i64, records: &[MetadataRecord]) -> Vec<JournalEntry> {
@@ -277,7 +277,7 @@ fn entries(from: i64, records: &[MetadataRecord]) -> Vec<JournalEntry> {
 }
 
 #[test]
-fn subscribers_are_told_in_order_before_readers_see_it() {
+fn subscribers_are_notified_in_order_before_readers_see_the_image() {
     let publisher = Arc::new(Publisher::new());
     let told = Arc::new(Mutex::new(Vec::new()));
     for name in ["first", "second"] {
@@ -303,7 +303,7 @@ fn subscribers_are_told_in_order_before_readers_see_it() {
 }
 
 #[test]
-fn a_snapshot_is_told_as_the_difference_and_a_late_subscriber_gets_all() {
+fn a_snapshot_is_published_as_a_delta_and_a_late_subscriber_catches_up() {
     let publisher = Publisher::new();
     publisher.publish(&entries(0, &[topic("a", 1), topic("b", 2)])).unwrap();
     let told = Arc::new(Mutex::new(Vec::new()));
@@ -315,7 +315,7 @@ fn a_snapshot_is_told_as_the_difference_and_a_late_subscriber_gets_all() {
             (names(delta.created_topics().collect()), names(delta.deleted_topics().collect()));
         sink.lock().unwrap().push(names);
     });
-    let other = image_of(&[topic("b", 2), topic("c", 3)]);
+    let other = image_from_records(&[topic("b", 2), topic("c", 3)]);
     let records: Vec<_> = other.to_records().map(|record| Record::encode(&record)).collect();
     CommitSink::install_snapshot(&publisher, &records, 10);
     let expected = [
@@ -341,7 +341,7 @@ fn a_record_of_an_unknown_type_publishes_nothing() {
 }
 
 #[test]
-fn eligible_leader_replicas_are_cleared_of_one_topic_or_of_all() {
+fn clear_elr_applies_to_one_topic_or_to_all() {
     let with_elr = |topic| {
         let (elr, last) = (Some(vec![2]), Some(vec![1]));
         MetadataRecord::PartitionChange(records::PartitionChangeRecord {
