@@ -23,7 +23,7 @@ pub enum AdvertisedHost {
 /// A client on the container's host comes through a mapped port, and may have no route to the
 /// container's own address. It appears as the gateway, or with rootless engines as the container
 /// itself. Every other client has just reached `local`.
-pub(super) fn host_for(peer: IpAddr, local: IpAddr, files: &Files) -> Arc<str> {
+pub(super) fn choose_host(peer: IpAddr, local: IpAddr, files: &Files) -> Arc<str> {
     let is_host = peer == local
         || peer.is_loopback()
         || peer == DOCKER_DESKTOP_HOST
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_host_is_told_localhost_and_a_neighbour_the_address_that_it_reached() {
+    fn the_container_host_gets_localhost_and_other_clients_the_address_they_reached() {
         let gateway = u32::from_ne_bytes([192, 0, 2, 1]);
         let v4 = format!("Iface\tDestination\tGateway\neth0\t00000000\t{gateway:08X}\t0003\n");
         let v6 = format!("{0:032} 00 {0:032} 00 20010db8{1:024} 00000400 eth0\n", 0, 1);
@@ -52,7 +52,7 @@ mod tests {
             ("2001:db8::8",  "2001:db8::7",  "2001:db8::7"),
         ];
         for (peer, local, host) in table {
-            assert_eq!(&*host_for(peer.parse().unwrap(), local.parse().unwrap(), &files), host);
+            assert_eq!(&*choose_host(peer.parse().unwrap(), local.parse().unwrap(), &files), host);
         }
     }
 }

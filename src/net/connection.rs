@@ -12,12 +12,12 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use super::admission::{Admitted, Refused, admit};
-use super::events::{ConnectionClosed, FrameRefused, HandlerPanicked, WarningRateLimits};
+use super::admission::{ValidatedRequest, InvalidFrameError, validate_frame};
+use super::events::{ConnectionClosed, FrameRejected, HandlerPanicked, WarningRateLimits};
 use super::frames::FrameBuffer;
 use super::limits::ConnectionSettings;
-use super::memory::{Charge, MemoryPool, SMALL_BYTES};
-use super::outbound::Outbound;
+use super::memory::{MemoryCharge, MemoryPool, SMALL_BYTES};
+use super::outbound::ResponseQueue;
 use super::panics::catch_panic;
 use super::{CloseReason, IncomingRequest, ListenerInfo, RequestProgress, Reply, Service, ShutdownSignal};
 use crate::env::{Env, Instant, Stream};
@@ -25,23 +25,23 @@ use crate::protocol::api::ApiKey;
 use crate::protocol::wire::ResponseChunk;
 use crate::security::Session;
 use crate::telemetry::{Event as _, Metrics};
-use waiting::{Arriving, BoxedTimer, Event, timer_at};
+use waiting::{FrameReservation, BoxedTimer, ConnectionEvent, timer_at};
 
 /// Frames and bytes taken in one turn, before other tasks get theirs.
 const FRAMES_PER_TURN: usize = 64;
 const BYTES_PER_TURN: usize = 1 << 20;
 /// And how long, when each of them is much work.
-const TURN: Duration = Duration::from_millis(1);
+const TIME_PER_TURN: Duration = Duration::from_millis(1);
 /// Produces of one connection that may await their acknowledgement together.
-const ACKS_MAX: usize = 64;
+const PENDING_ACKS_MAX: usize = 64;
 /// Unwritten answers above which nothing new is started.
 const UNSENT_BYTES_MAX: usize = 1 << 20;
 
 /// The answer to a Produce that is not acknowledged yet, or that one before it is not.
-struct Due {
+struct PendingReply {
     reply: Pin<Box<dyn Future<Output = Reply> + Send>>,
     /// For the frame, which the answer is made from; a slow disk has many of them wait.
-    _frame: Option<Charge>,
+    _frame_charge: Option<MemoryCharge>,
 }
 
 /// What the connections of a node share.
@@ -61,13 +61,13 @@ pub struct NetworkContext {
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
-enum End {
+enum DisconnectReason {
     #[error("closed by the peer")]
     PeerClosed,
     #[error("idle for longer than connections.max.idle.ms")]
     Idle,
     #[error("the broker stops")]
-    Stopping,
+    Shutdown,
     #[error(transparent)]
     Closed(#[from] CloseReason),
     #[error(transparent)]
@@ -76,11 +76,11 @@ enum End {
 
 /// What may still come in.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Input {
+enum InputState {
     Open,
     /// What has arrived already: the broker stops, or the peer takes no answers any more.
-    Arrived,
-    Over,
+    Draining,
+    Closed,
 }
 
 pub struct Connection<S> {
@@ -89,24 +89,24 @@ pub struct Connection<S> {
     listener: Arc<ListenerInfo>,
     session: Session,
     service: Arc<S>,
-    shared: Arc<NetworkContext>,
+    context: Arc<NetworkContext>,
     inbound: FrameBuffer,
-    input: Input,
-    outbound: Outbound,
+    input: InputState,
+    outbound: ResponseQueue,
     /// Pays for what is in `outbound`, above a small amount.
-    unsent: Option<Charge>,
+    unsent_charge: Option<MemoryCharge>,
     /// One answer was given up, so none may leave after it.
-    is_mute: bool,
-    acks: VecDeque<Due>,
+    discards_responses: bool,
+    pending_acks: VecDeque<PendingReply>,
     /// The large frame at the front, until its turn comes.
-    arriving: Option<Arriving>,
+    reservation: Option<FrameReservation>,
     last_active: Instant,
-    muted_until: Option<Instant>,
+    throttled_until: Option<Instant>,
     timer: BoxedTimer,
-    stop: BoxedTimer,
-    stopping: bool,
+    shutdown_signal: BoxedTimer,
+    is_shutting_down: bool,
     /// Why it ends, once what was received is worked off.
-    ending: End,
+    disconnect_reason: DisconnectReason,
 }
 
 impl<S: Service> Connection<S> {
@@ -126,26 +126,26 @@ impl<S: Service> Connection<S> {
             listener,
             service,
             inbound: FrameBuffer::default(),
-            input: Input::Open,
-            outbound: Outbound::default(),
-            unsent: None,
-            is_mute: false,
-            acks: VecDeque::new(),
-            arriving: None,
+            input: InputState::Open,
+            outbound: ResponseQueue::default(),
+            unsent_charge: None,
+            discards_responses: false,
+            pending_acks: VecDeque::new(),
+            reservation: None,
             last_active: now,
-            muted_until: None,
+            throttled_until: None,
             timer: timer_at(&shared, now + shared.limits.idle_timeout),
-            stop: Box::pin(async move { stop.triggered().await }),
-            stopping: false,
-            ending: End::PeerClosed,
-            shared,
+            shutdown_signal: Box::pin(async move { stop.triggered().await }),
+            is_shutting_down: false,
+            disconnect_reason: DisconnectReason::PeerClosed,
+            context: shared,
         }
     }
 
     /// Serves until either side ends it.
     pub async fn run(mut self) {
         let Err(mut end) = self.serve().await;
-        if matches!(end, End::Closed(_)) {
+        if matches!(end, DisconnectReason::Closed(_)) {
             // What was answered before still goes out.
             let last = async {
                 self.finish_acks().await?;
@@ -157,121 +157,121 @@ impl<S: Service> Connection<S> {
             listener: &self.listener.name,
             peer: self.peer,
             reason: &end.to_string(),
-            idle: matches!(end, End::Idle),
+            was_idle: matches!(end, DisconnectReason::Idle),
         };
-        closed.emit(&self.shared.metrics);
+        closed.emit(&self.context.metrics);
     }
 
-    async fn serve(&mut self) -> Result<std::convert::Infallible, End> {
+    async fn serve(&mut self) -> Result<std::convert::Infallible, DisconnectReason> {
         loop {
-            if self.input == Input::Arrived {
-                self.take_arrived().await;
+            if self.input == InputState::Draining {
+                self.drain_socket().await;
             }
-            if self.turn().await? {
+            if self.run_turn().await? {
                 self.flush().await?;
-                self.make_way().await?;
+                self.yield_turn().await?;
                 continue;
             }
             match self.input {
-                Input::Open => self.wait().await?,
-                Input::Arrived => {}
-                Input::Over => {
+                InputState::Open => self.wait_for_event().await?,
+                InputState::Draining => {}
+                InputState::Closed => {
                     self.finish_acks().await?;
                     self.flush().await?;
-                    return Err(std::mem::replace(&mut self.ending, End::PeerClosed));
+                    return Err(std::mem::replace(&mut self.disconnect_reason, DisconnectReason::PeerClosed));
                 }
             }
         }
     }
 
     /// Starts the requests that are complete in the buffer; true when a further turn has work.
-    async fn turn(&mut self) -> Result<bool, End> {
+    async fn run_turn(&mut self) -> Result<bool, DisconnectReason> {
         // A turn begins right after an event, which has read the clock.
         let (begun, mut started_bytes) = (self.last_active, 0);
         for _ in 0..FRAMES_PER_TURN {
-            if self.input == Input::Open && self.muted() {
+            if self.input == InputState::Open && self.is_throttled() {
                 return Ok(false);
             }
-            if started_bytes > BYTES_PER_TURN || self.owes_much() {
+            if started_bytes > BYTES_PER_TURN || self.has_response_backlog() {
                 return Ok(true);
             }
-            if started_bytes > 0 && self.shared.env.clock.now() - begun >= TURN {
+            if started_bytes > 0 && self.context.env.clock.now() - begun >= TIME_PER_TURN {
                 return Ok(true);
             }
-            let frame = match self.inbound.next_frame(self.shared.limits.frame_bytes_max) {
+            let frame = match self.inbound.next_frame(self.context.limits.frame_bytes_max) {
                 Ok(Some(frame)) => frame,
                 Ok(None) => return Ok(false),
                 Err(error) => {
                     let reason = error.to_string();
-                    return Err(self.refuse(&Refused { api_key: None, version: None, reason }));
+                    return Err(self.reject_frame(&InvalidFrameError { api_key: None, version: None, reason }));
                 }
             };
             started_bytes += frame.len();
-            let paid = self.arriving.take().and_then(Arriving::paid);
-            let charge = paid.unwrap_or_else(|| self.shared.frame_memory.take(frame.len()));
-            let admitted = admit(frame, self.shared.limits.decoded_bytes_max)
-                .map_err(|refused| self.refuse(&refused))?;
-            self.start(admitted, charge).await?;
+            let paid = self.reservation.take().and_then(FrameReservation::into_charge);
+            let charge = paid.unwrap_or_else(|| self.context.frame_memory.force_charge(frame.len()));
+            let admitted = validate_frame(frame, self.context.limits.decoded_bytes_max)
+                .map_err(|refused| self.reject_frame(&refused))?;
+            self.start_request(admitted, charge).await?;
         }
         Ok(true)
     }
 
     /// Whether the peer has to take answers before anything new is started.
-    fn owes_much(&self) -> bool {
-        self.outbound.bytes() > UNSENT_BYTES_MAX
-            || self.unsent.is_some() && self.shared.response_memory.is_full()
+    fn has_response_backlog(&self) -> bool {
+        self.outbound.unsent_bytes() > UNSENT_BYTES_MAX
+            || self.unsent_charge.is_some() && self.context.response_memory.is_full()
     }
 
-    fn refuse(&self, refused: &Refused) -> End {
-        let told = FrameRefused {
+    fn reject_frame(&self, refused: &InvalidFrameError) -> DisconnectReason {
+        let told = FrameRejected {
             peer: self.peer,
             api_key: refused.api_key,
             version: refused.version,
             reason: &refused.reason,
-            limits: &self.shared.warn_limits,
-            now: self.shared.env.clock.now(),
+            limits: &self.context.warn_limits,
+            now: self.context.env.clock.now(),
         };
-        told.emit(&self.shared.metrics);
+        told.emit(&self.context.metrics);
         CloseReason::BadRequest(refused.reason.clone()).into()
     }
 
-    fn muted(&mut self) -> bool {
-        self.muted_until = self.muted_until.filter(|until| *until > self.shared.env.clock.now());
-        self.muted_until.is_some()
+    fn is_throttled(&mut self) -> bool {
+        self.throttled_until = self.throttled_until.filter(|until| *until > self.context.env.clock.now());
+        self.throttled_until.is_some()
     }
 
-    async fn start(&mut self, admitted: Admitted, frame: Charge) -> Result<(), End> {
+    async fn start_request(&mut self, admitted: ValidatedRequest, frame: MemoryCharge) -> Result<(), DisconnectReason> {
         let key = admitted.header.key;
         let is_produce = key == ApiKey::Produce;
-        if !self.acks.is_empty() && (!is_produce || self.acks.len() >= ACKS_MAX) {
+        if !self.pending_acks.is_empty() && (!is_produce || self.pending_acks.len() >= PENDING_ACKS_MAX) {
             self.finish_acks().await?;
         }
         let decoded = self.charge_decoded(admitted.decoded_bytes).await?;
         let incoming = IncomingRequest {
             header: admitted.header,
             body: admitted.body,
-            is_version_supported: admitted.version_known,
+            is_version_supported: admitted.is_version_supported,
             peer: self.peer,
             listener: self.listener.clone(),
             session: self.session.clone(),
         };
         let mut charges = Some((frame, decoded));
-        let progress = self.call(incoming, &mut charges).await?;
+        let progress = self.call_service(incoming, &mut charges).await?;
         let frame = charges.map(|(frame, _)| frame);
         match progress {
-            Ok(RequestProgress::Done(reply)) if self.acks.is_empty() => self.take_reply(reply),
+            Ok(RequestProgress::Done(reply)) if self.pending_acks.is_empty() => self.enqueue_reply(reply),
             Ok(RequestProgress::Done(reply)) => {
                 let reply = Box::pin(std::future::ready(reply));
-                self.acks.push_back(Due { reply, _frame: None });
+                self.pending_acks.push_back(PendingReply { reply, _frame_charge: None });
                 Ok(())
             }
             Ok(RequestProgress::AwaitingAcks(reply)) => {
-                self.acks.push_back(Due { reply, _frame: frame });
+                self.pending_acks.push_back(PendingReply { reply, _frame_charge: frame });
                 Ok(())
             }
             Err(panic) => {
                 let told = HandlerPanicked { api_key: key.name(), panic: &panic };
-                told.emit(&self.shared.metrics);
+                told.emit(&self.context.metrics);
                 Err(CloseReason::Panicked.into())
             }
         }
@@ -279,11 +279,11 @@ impl<S: Service> Connection<S> {
 
     /// Waits for the memory that a decoded request takes. Earlier answers leave meanwhile: what they
     /// hold, and their turn at the disk, others may be waiting for.
-    async fn charge_decoded(&mut self, bytes: usize) -> Result<Charge, End> {
+    async fn charge_decoded(&mut self, bytes: usize) -> Result<MemoryCharge, DisconnectReason> {
         if bytes <= SMALL_BYTES {
-            return Ok(self.shared.decoded_memory.take(bytes));
+            return Ok(self.context.decoded_memory.force_charge(bytes));
         }
-        let memory = self.shared.decoded_memory.clone();
+        let memory = self.context.decoded_memory.clone();
         let mut charging = pin!(memory.charge(bytes));
         loop {
             let event = poll_fn(|cx| match charging.as_mut().poll(cx) {
@@ -292,70 +292,70 @@ impl<S: Service> Connection<S> {
             });
             match event.await {
                 Ok(charge) => return Ok(charge),
-                Err(event) => self.handle_at_work(event)?,
+                Err(event) => self.handle_event_while_busy(event)?,
             }
         }
     }
 
     /// Runs the request to its progress; meanwhile earlier answers leave and the peer is watched.
     /// - `charges`: for the request's memory; given back early where it waits for others.
-    async fn call(
+    async fn call_service(
         &mut self,
         incoming: IncomingRequest,
-        charges: &mut Option<(Charge, Charge)>,
-    ) -> Result<Result<RequestProgress, String>, End> {
-        let waits_for_others = waits_for_others(incoming.header.key);
+        charges: &mut Option<(MemoryCharge, MemoryCharge)>,
+    ) -> Result<Result<RequestProgress, String>, DisconnectReason> {
+        let waits_for_others = waits_for_other_clients(incoming.header.key);
         let service = self.service.clone();
         let mut call = pin!(service.call(incoming));
         let mut call = pin!(catch_panic(call.as_mut()));
         loop {
             let event = poll_fn(|cx| {
                 if let Poll::Ready(progress) = call.as_mut().poll(cx) {
-                    return Poll::Ready(Event::Called(progress));
+                    return Poll::Ready(ConnectionEvent::CallFinished(progress));
                 }
                 if waits_for_others {
                     // It may be long, and others need the memory to start.
                     *charges = None;
-                    if self.is_mute || self.stopping {
-                        return Poll::Ready(Event::GivenUp);
+                    if self.discards_responses || self.is_shutting_down {
+                        return Poll::Ready(ConnectionEvent::CallAbandoned);
                     }
                 }
                 self.poll_event(cx)
             });
             match event.await {
-                Event::Called(progress) => return Ok(progress),
-                Event::GivenUp => {
-                    self.is_mute = true;
+                ConnectionEvent::CallFinished(progress) => return Ok(progress),
+                ConnectionEvent::CallAbandoned => {
+                    self.discards_responses = true;
                     return Ok(Ok(RequestProgress::Done(Reply::NoResponse)));
                 }
-                event => self.handle_at_work(event)?,
+                event => self.handle_event_while_busy(event)?,
             }
         }
     }
 
-    fn take_reply(&mut self, reply: Reply) -> Result<(), End> {
+    fn enqueue_reply(&mut self, reply: Reply) -> Result<(), DisconnectReason> {
         match reply {
-            Reply::Frame { .. } if self.is_mute => Ok(()),
+            Reply::Frame { .. } if self.discards_responses => Ok(()),
             Reply::Frame { head, rest, throttle } => {
                 let mut in_memory = head.len();
                 self.outbound.push(ResponseChunk::Bytes(head));
                 for piece in rest {
                     if let ResponseChunk::Bytes(bytes) = &piece {
                         in_memory += bytes.len();
-                    } else if let Some(most) = self.shared.limits.sendfile_connections_max
-                        && self.shared.shutdown.connection_count() > most
+                    } else if let Some(most) = self.context.limits.sendfile_connections_max
+                        && self.context.shutdown.connection_count() > most
                     {
-                        self.outbound.copy_files(&self.stream);
+                        self.outbound.disable_sendfile(&self.stream);
                     }
                     self.outbound.push(piece);
                 }
-                match &mut self.unsent {
+                match &mut self.unsent_charge {
                     Some(unsent) => unsent.add(in_memory),
-                    None if self.outbound.bytes() <= SMALL_BYTES => {}
-                    None => self.unsent = Some(self.shared.response_memory.take(in_memory)),
+                    None if self.outbound.unsent_bytes() <= SMALL_BYTES => {}
+                    None => self.unsent_charge = Some(self.context.response_memory.force_charge(in_memory)),
                 }
                 if !throttle.is_zero() {
-                    self.muted_until = Some(self.shared.env.clock.now() + throttle);
+                    self.throttled_until = Some(self.context.env.clock.now() + throttle);
                 }
                 Ok(())
             }
@@ -367,7 +367,7 @@ impl<S: Service> Connection<S> {
 
 /// Requests whose answer is due when other clients do something. Nobody needs it when the peer is
 /// gone or the broker stops; what they have changed by then stays. All others are run to their end.
-fn waits_for_others(key: ApiKey) -> bool {
+fn waits_for_other_clients(key: ApiKey) -> bool {
     matches!(key, ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup)
 }
 

@@ -18,25 +18,25 @@ use super::*;
 use crate::env::{Clock, Files, Net, Random, Tasks};
 
 /// What became of a request, in the order it happened.
-type Events = Arc<Mutex<Vec<String>>>;
+type EventLog = Arc<Mutex<Vec<String>>>;
 /// Answers by correlation id: those not in the list are given at once.
-type Held = Arc<Mutex<Vec<(i32, oneshot::Receiver<()>)>>>;
+type HeldRequests = Arc<Mutex<Vec<(i32, oneshot::Receiver<()>)>>>;
 
 /// The id of a request that the service panics on.
-const BREAKING: i32 = -1;
+const PANICKING_ID: i32 = -1;
 /// Of one that is a turn's work.
-const LABORIOUS: i32 = -2;
+const SLOW_ID: i32 = -2;
 
-struct Fake {
-    events: Events,
-    held: Held,
+struct FakeService {
+    events: EventLog,
+    held: HeldRequests,
     /// What an answer to Metadata has after its head.
     metadata: Bytes,
 }
 
-impl Fake {
-    fn answer(&self, incoming: &IncomingRequest) -> Reply {
-        let mut reply = answer_of(incoming.header.correlation_id);
+impl FakeService {
+    fn reply_to(&self, incoming: &IncomingRequest) -> Reply {
+        let mut reply = empty_reply(incoming.header.correlation_id);
         if let Reply::Frame { rest, .. } = &mut reply
             && incoming.header.key == ApiKey::Metadata
         {
@@ -47,29 +47,29 @@ impl Fake {
 }
 
 /// Tells when a request is given up.
-struct Dropped(Events, i32);
+struct DropRecorder(EventLog, i32);
 
-impl Drop for Dropped {
+impl Drop for DropRecorder {
     fn drop(&mut self) {
         self.0.lock().expect("events").push(format!("dropped {}", self.1));
     }
 }
 
-fn answer_of(id: i32) -> Reply {
+fn empty_reply(id: i32) -> Reply {
     let mut head = BytesMut::new();
     head.put_i32(4);
     head.put_i32(id);
     Reply::Frame { head: head.freeze(), rest: Vec::new(), throttle: Duration::ZERO }
 }
 
-impl Service for Fake {
+impl Service for FakeService {
     async fn call(&self, incoming: IncomingRequest) -> RequestProgress {
         let id = incoming.header.correlation_id;
         self.events.lock().expect("events").push(format!("started {id}"));
-        assert!(id != BREAKING, "the service is asked to break");
-        if id == LABORIOUS {
+        assert!(id != PANICKING_ID, "the service is asked to break");
+        if id == SLOW_ID {
             let clock = Clock::real();
-            while clock.now().0 < TURN {}
+            while clock.now().0 < TIME_PER_TURN {}
         }
         let held = {
             let mut held = self.held.lock().expect("held");
@@ -80,29 +80,29 @@ impl Service for Fake {
         if wants_no_answer {
             return RequestProgress::Done(Reply::NoResponse);
         }
-        let Some(held) = held else { return RequestProgress::Done(self.answer(&incoming)) };
-        let dropped = Dropped(self.events.clone(), id);
+        let Some(held) = held else { return RequestProgress::Done(self.reply_to(&incoming)) };
+        let dropped = DropRecorder(self.events.clone(), id);
         if incoming.header.key == ApiKey::Produce {
             return RequestProgress::AwaitingAcks(Box::pin(async move {
                 let _ = held.await;
                 std::mem::forget(dropped);
-                answer_of(id)
+                empty_reply(id)
             }));
         }
         let _ = held.await;
         std::mem::forget(dropped);
-        RequestProgress::Done(self.answer(&incoming))
+        RequestProgress::Done(self.reply_to(&incoming))
     }
 }
 
-struct Client {
+struct TestClient {
     stream: Stream,
-    events: Events,
-    held: Held,
+    events: EventLog,
+    held: HeldRequests,
     connection: JoinHandle<()>,
 }
 
-fn shared() -> Arc<NetworkContext> {
+fn test_context() -> Arc<NetworkContext> {
     let env = Env {
         clock: Clock::simulated(0),
         random: Random::seeded(1),
@@ -128,35 +128,35 @@ fn shared() -> Arc<NetworkContext> {
     })
 }
 
-fn connect() -> Client {
-    connect_to(&shared())
+fn connect() -> TestClient {
+    connect_to(&test_context())
 }
 
-fn connect_to(shared: &Arc<NetworkContext>) -> Client {
-    connect_by(Stream::pair(1 << 16), shared)
+fn connect_to(shared: &Arc<NetworkContext>) -> TestClient {
+    connect_over(Stream::pair(1 << 16), shared)
 }
 
 /// - `streams`: the client's end, then the broker's.
-fn connect_by((ours, theirs): (Stream, Stream), shared: &Arc<NetworkContext>) -> Client {
-    let (events, held) = (Events::default(), Held::default());
+fn connect_over((ours, theirs): (Stream, Stream), shared: &Arc<NetworkContext>) -> TestClient {
+    let (events, held) = (EventLog::default(), HeldRequests::default());
     let info = Arc::new(ListenerInfo {
         name: "PLAINTEXT".into(),
         is_controller: false,
         host: Default::default(),
     });
     let metadata = Bytes::from(vec![0; METADATA_BYTES]);
-    let service = Arc::new(Fake { events: events.clone(), held: held.clone(), metadata });
+    let service = Arc::new(FakeService { events: events.clone(), held: held.clone(), metadata });
     let peer = SocketAddr::from(([127, 0, 0, 1], 1));
     let connection = Connection::new(theirs, peer, info, service, shared.clone());
     let connection = tokio::task::spawn_local(connection.run());
-    Client { stream: ours, events, held, connection }
+    TestClient { stream: ours, events, held, connection }
 }
 
 /// Of a cluster with some thousand topics.
 const METADATA_BYTES: usize = 600 << 10;
 
 /// A whole frame.
-fn request(key: ApiKey, id: i32, body: &[u8]) -> BytesMut {
+fn request_frame(key: ApiKey, id: i32, body: &[u8]) -> BytesMut {
     let version: i16 = match key {
         ApiKey::Produce => 3,
         ApiKey::Fetch => 4,
@@ -173,7 +173,7 @@ fn request(key: ApiKey, id: i32, body: &[u8]) -> BytesMut {
 }
 
 /// One of each shape.
-fn small(key: ApiKey, id: i32) -> BytesMut {
+fn minimal_request(key: ApiKey, id: i32) -> BytesMut {
     let body: &[u8] = match key {
         // No transactional id, acks -1, timeout 0, no topics.
         ApiKey::Produce => b"\xff\xff\xff\xff\0\0\0\0\0\0\0\0",
@@ -189,15 +189,15 @@ fn small(key: ApiKey, id: i32) -> BytesMut {
         ApiKey::SyncGroup => &body[..12],
         _ => body,
     };
-    request(key, id, body)
+    request_frame(key, id, body)
 }
 
 /// A Produce with acks=0 of one topic and partition, with so many bytes of records.
-fn unanswered(id: i32, records_bytes: usize) -> BytesMut {
+fn produce_without_acks(id: i32, records_bytes: usize) -> BytesMut {
     produce(id, 0, records_bytes)
 }
 
-fn acked(id: i32, records_bytes: usize) -> BytesMut {
+fn produce_with_acks(id: i32, records_bytes: usize) -> BytesMut {
     produce(id, -1, records_bytes)
 }
 
@@ -208,10 +208,10 @@ fn produce(id: i32, acks: i16, records_bytes: usize) -> BytesMut {
     body.put_slice(b"\0\0\0\0\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\0");
     body.put_i32(records_bytes as i32);
     body.put_bytes(7, records_bytes);
-    request(ApiKey::Produce, id, &body)
+    request_frame(ApiKey::Produce, id, &body)
 }
 
-impl Client {
+impl TestClient {
     /// Requests with these ids will wait until their sender is used.
     fn hold(&self, id: i32) -> oneshot::Sender<()> {
         let (sender, receiver) = oneshot::channel();
@@ -220,21 +220,21 @@ impl Client {
     }
 
     async fn send(&mut self, key: ApiKey, id: i32) {
-        self.write(&small(key, id)).await;
+        self.write(&minimal_request(key, id)).await;
     }
 
     async fn write(&mut self, bytes: &[u8]) {
         self.stream.write_all(bytes).await.expect("open connection");
     }
 
-    async fn answer(&mut self) -> i32 {
+    async fn read_response_id(&mut self) -> i32 {
         let mut frame = [0; 8];
         self.stream.read_exact(&mut frame).await.expect("an answer");
         i32::from_be_bytes([frame[4], frame[5], frame[6], frame[7]])
     }
 
     /// What happened once everybody had a turn.
-    async fn events(&self) -> Vec<String> {
+    async fn take_events(&self) -> Vec<String> {
         tokio::time::advance(Duration::from_millis(1)).await;
         for _ in 0..20 {
             tokio::task::yield_now().await;
@@ -244,13 +244,13 @@ impl Client {
 }
 
 /// Runs `test` on one thread in real time, which it does not look at.
-fn with_sockets(test: impl Future<Output = ()>) {
+fn run_in_real_time(test: impl Future<Output = ()>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     tokio::task::LocalSet::new().block_on(&runtime.expect("runtime"), test);
 }
 
 /// Runs `test` on one thread with paused time.
-fn simulated(test: impl Future<Output = ()>) {
+fn run_in_paused_time(test: impl Future<Output = ()>) {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build();
     tokio::task::LocalSet::new().block_on(&runtime.expect("runtime"), test);
@@ -258,74 +258,74 @@ fn simulated(test: impl Future<Output = ()>) {
 
 #[test]
 fn a_request_starts_when_all_earlier_ones_are_answered() {
-    simulated(async {
+    run_in_paused_time(async {
         let mut client = connect();
         let first = client.hold(1);
         client.send(ApiKey::ApiVersions, 1).await;
         client.send(ApiKey::ApiVersions, 2).await;
-        assert_eq!(client.events().await, ["started 1"]);
+        assert_eq!(client.take_events().await, ["started 1"]);
         first.send(()).expect("waiting");
-        assert_eq!((client.answer().await, client.answer().await), (1, 2));
-        assert_eq!(client.events().await, ["started 2"]);
+        assert_eq!((client.read_response_id().await, client.read_response_id().await), (1, 2));
+        assert_eq!(client.take_events().await, ["started 2"]);
     });
 }
 
 #[test]
-fn a_produce_starts_beside_produces_that_await_acknowledgement_and_nothing_else_does() {
-    simulated(async {
+fn only_produce_starts_while_acknowledgements_are_pending() {
+    run_in_paused_time(async {
         let mut client = connect();
         let (first, second) = (client.hold(1), client.hold(2));
         client.send(ApiKey::Produce, 1).await;
         client.send(ApiKey::Produce, 2).await;
         client.send(ApiKey::ApiVersions, 3).await;
-        assert_eq!(client.events().await, ["started 1", "started 2"]);
+        assert_eq!(client.take_events().await, ["started 1", "started 2"]);
         second.send(()).expect("waiting");
-        assert!(client.events().await.is_empty(), "the answer of 2 waits for that of 1");
+        assert!(client.take_events().await.is_empty(), "the answer of 2 waits for that of 1");
         first.send(()).expect("waiting");
-        let answers = (client.answer().await, client.answer().await, client.answer().await);
+        let answers = (client.read_response_id().await, client.read_response_id().await, client.read_response_id().await);
         assert_eq!(answers, (1, 2, 3));
     });
 }
 
 #[test]
-fn a_panic_or_a_bad_frame_closes_the_connection_after_earlier_answers() {
-    simulated(async {
+fn a_panic_or_a_bad_frame_closes_the_connection_after_earlier_responses() {
+    run_in_paused_time(async {
         for bad in ["panic", "frame"] {
             let mut client = connect();
             client.send(ApiKey::ApiVersions, 1).await;
             match bad {
-                "panic" => client.send(ApiKey::ApiVersions, BREAKING).await,
+                "panic" => client.send(ApiKey::ApiVersions, PANICKING_ID).await,
                 _ => client.stream.write_all(b"GET / HTTP/1.1\r\n").await.expect("open"),
             }
-            assert_eq!(client.answer().await, 1, "{bad}");
+            assert_eq!(client.read_response_id().await, 1, "{bad}");
             assert_eq!(client.stream.read(&mut [0]).await.expect("end"), 0, "{bad}");
         }
     });
 }
 
 #[test]
-fn a_silent_connection_is_closed_at_the_idle_limit_and_a_waiting_request_is_not_silence() {
-    simulated(async {
+fn an_idle_connection_is_closed_unless_a_request_is_outstanding() {
+    run_in_paused_time(async {
         let mut client = connect();
         let held = client.hold(1);
         client.send(ApiKey::ApiVersions, 1).await;
-        client.events().await;
+        client.take_events().await;
         tokio::time::advance(Duration::from_secs(601)).await;
-        assert!(client.events().await.is_empty());
+        assert!(client.take_events().await.is_empty());
         held.send(()).expect("still waiting");
-        assert_eq!(client.answer().await, 1);
+        assert_eq!(client.read_response_id().await, 1);
         for _ in 0..2 {
-            client.events().await;
+            client.take_events().await;
             tokio::time::advance(Duration::from_secs(601)).await;
         }
-        client.events().await;
+        client.take_events().await;
         assert_eq!(client.stream.read(&mut [0]).await.expect("end"), 0);
     });
 }
 
 #[test]
 fn many_frames_in_one_write_are_all_answered_in_order() {
-    simulated(async {
+    run_in_paused_time(async {
         let mut client = connect();
         let mut bytes = BytesMut::new();
         for id in 0..200 {
@@ -336,7 +336,7 @@ fn many_frames_in_one_write_are_all_answered_in_order() {
         let bytes: Bytes = bytes.freeze();
         client.stream.write_all(&bytes).await.expect("open connection");
         for id in 0..200 {
-            assert_eq!(client.answer().await, id);
+            assert_eq!(client.read_response_id().await, id);
         }
     });
 }

@@ -43,7 +43,7 @@ impl Event for AcceptFailed<'_> {
 }
 
 /// Over `max.connections.per.ip`; closed at once, as Kafka does. So is one over the memory ceiling.
-pub struct ConnectionRefused<'a> {
+pub struct ConnectionRejected<'a> {
     pub limit: &'a str,
     pub listener: &'a str,
     pub peer: SocketAddr,
@@ -51,7 +51,7 @@ pub struct ConnectionRefused<'a> {
     pub now: Instant,
 }
 
-impl Event for ConnectionRefused<'_> {
+impl Event for ConnectionRejected<'_> {
     fn emit(self, metrics: &Metrics) {
         metrics.connections_refused.with_label_values(&[self.listener]).inc();
         if let Some(suppressed) = self.limits.connections.try_acquire(self.now.0) {
@@ -79,14 +79,14 @@ pub struct ConnectionClosed<'a> {
     pub listener: &'a str,
     pub peer: SocketAddr,
     pub reason: &'a str,
-    pub idle: bool,
+    pub was_idle: bool,
 }
 
 impl Event for ConnectionClosed<'_> {
     fn emit(self, metrics: &Metrics) {
         metrics.connections.with_label_values(&[self.listener]).dec();
         metrics.connections_closed.with_label_values(&[self.listener]).inc();
-        if self.idle {
+        if self.was_idle {
             metrics.connections_idle_closed.inc();
         }
         debug!(self.listener, peer = %self.peer, self.reason, "connection closed");
@@ -94,7 +94,7 @@ impl Event for ConnectionClosed<'_> {
 }
 
 /// A frame that is no request, or one that no budget would hold; its connection is closed.
-pub struct FrameRefused<'a> {
+pub struct FrameRejected<'a> {
     pub peer: SocketAddr,
     pub api_key: Option<i16>,
     pub version: Option<i16>,
@@ -103,7 +103,7 @@ pub struct FrameRefused<'a> {
     pub now: Instant,
 }
 
-impl Event for FrameRefused<'_> {
+impl Event for FrameRejected<'_> {
     fn emit(self, metrics: &Metrics) {
         metrics.frames_refused.inc();
         if let Some(suppressed) = self.limits.frames.try_acquire(self.now.0) {

@@ -17,14 +17,14 @@ use crate::env::heap;
 const STEP_BYTES: usize = 16 << 10;
 const STEP_BYTES_MAX: usize = 120 << 10;
 /// So much more is not there for sure.
-const LARGE_BYTES: usize = 1 << 20;
+const CHECKED_ALLOCATION_BYTES: usize = 1 << 20;
 /// The largest frame that gets its memory at once; producers send 1 MB unless told otherwise.
-const BELIEVED_BYTES_MAX: usize = 2 << 20;
+const TRUSTED_BYTES_MAX: usize = 2 << 20;
 const SIZE_FIELD_BYTES: usize = 4;
 
 /// A length field that no Kafka client would send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum FrameError {
+pub enum FrameSizeError {
     #[error("frame size {0} is not positive")]
     NotPositive(i32),
     #[error(
@@ -40,7 +40,7 @@ pub struct FrameBuffer {
     step_bytes: usize,
     small_bytes: usize,
     /// Twice the largest frame so far. Growing a buffer step by step copies it and faults its pages in.
-    believed_bytes: usize,
+    trusted_bytes: usize,
 }
 
 impl Default for FrameBuffer {
@@ -49,7 +49,7 @@ impl Default for FrameBuffer {
             bytes: BytesMut::new(),
             step_bytes: STEP_BYTES,
             small_bytes: SMALL_BYTES,
-            believed_bytes: 0,
+            trusted_bytes: 0,
         }
     }
 }
@@ -65,7 +65,7 @@ impl FrameBuffer {
     pub fn set_crowded(&mut self, is_crowded: bool) {
         self.small_bytes = if is_crowded { STEP_BYTES } else { SMALL_BYTES };
         if is_crowded {
-            (self.step_bytes, self.believed_bytes) = (STEP_BYTES, BELIEVED_BYTES_MAX);
+            (self.step_bytes, self.trusted_bytes) = (STEP_BYTES, TRUSTED_BYTES_MAX);
         }
     }
 
@@ -79,18 +79,18 @@ impl FrameBuffer {
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
         // A buffer that has doubled has room for much of the next frame, which is not paid for.
-        let most = self.front_bytes().saturating_sub(self.len()) + 2 * self.small_bytes;
-        let space = self.space()?;
+        let most = self.front_frame_bytes().saturating_sub(self.len()) + 2 * self.small_bytes;
+        let space = self.reserve_space()?;
         let free = most.min(space.capacity() - space.len());
         let mut space = space.limit(most);
         let read = std::pin::pin!(stream.read_buf(&mut space));
         let read = ready!(read.poll(cx))?;
-        self.fit_step(free, read);
+        self.adjust_step(free, read);
         Poll::Ready(Ok(read))
     }
 
     /// The next step, after `read` bytes of `free` space were filled.
-    fn fit_step(&mut self, free: usize, read: usize) {
+    fn adjust_step(&mut self, free: usize, read: usize) {
         if read == free {
             self.step_bytes = (2 * self.step_bytes).min(STEP_BYTES_MAX);
         } else if read < self.step_bytes / 4 {
@@ -106,12 +106,12 @@ impl FrameBuffer {
 
     /// Whether the frame at the front has arrived, or can be refused without waiting for it.
     pub fn has_frame(&self, max_bytes: i32) -> bool {
-        self.front_bytes() <= self.len()
+        self.front_frame_bytes() <= self.len()
             || self.claimed_bytes().is_some_and(|size| size > max_bytes)
     }
 
     /// Of the frame at the front with its size field, as far as that is known.
-    fn front_bytes(&self) -> usize {
+    fn front_frame_bytes(&self) -> usize {
         SIZE_FIELD_BYTES + self.claimed_bytes().map_or(0, |size| size.max(0) as usize)
     }
 
@@ -120,10 +120,10 @@ impl FrameBuffer {
     ///
     /// # Errors
     /// The system has no memory for it: this connection has to go, not the node.
-    fn space(&mut self) -> io::Result<&mut BytesMut> {
-        let (held, whole) = (self.bytes.len(), self.front_bytes());
+    fn reserve_space(&mut self) -> io::Result<&mut BytesMut> {
+        let (held, whole) = (self.bytes.len(), self.front_frame_bytes());
         let missing = whole.saturating_sub(held);
-        if missing > 0 && whole > self.small_bytes && whole <= self.believed_bytes {
+        if missing > 0 && whole > self.small_bytes && whole <= self.trusted_bytes {
             if self.bytes.capacity() < whole {
                 // With the size of the next frame and no more of it, so that it is not copied either.
                 let mut fitting = BytesMut::with_capacity(whole + SIZE_FIELD_BYTES);
@@ -132,7 +132,7 @@ impl FrameBuffer {
             }
         } else if self.bytes.capacity() - held < self.step_bytes / 4 {
             let more = held.min(missing).max(self.step_bytes);
-            if more >= LARGE_BYTES && !heap::can_allocate(held + more) {
+            if more >= CHECKED_ALLOCATION_BYTES && !heap::can_allocate(held + more) {
                 return Err(io::ErrorKind::OutOfMemory.into());
             }
             self.bytes.reserve(more);
@@ -159,13 +159,13 @@ impl FrameBuffer {
     ///
     /// # Errors
     /// [`FrameError`] as soon as the size field is there; nothing after it can be trusted.
-    pub fn next_frame(&mut self, max_bytes: i32) -> Result<Option<Bytes>, FrameError> {
+    pub fn next_frame(&mut self, max_bytes: i32) -> Result<Option<Bytes>, FrameSizeError> {
         let Some(size) = self.claimed_bytes() else { return Ok(None) };
         if size <= 0 {
-            return Err(FrameError::NotPositive(size));
+            return Err(FrameSizeError::NotPositive(size));
         }
         if size > max_bytes {
-            return Err(FrameError::TooLarge { size, max: max_bytes });
+            return Err(FrameSizeError::TooLarge { size, max: max_bytes });
         }
         let whole = SIZE_FIELD_BYTES + size as usize;
         if self.bytes.len() < whole {
@@ -174,7 +174,7 @@ impl FrameBuffer {
         self.bytes.advance(SIZE_FIELD_BYTES);
         let frame = self.bytes.split_to(size as usize).freeze();
         if whole > self.small_bytes {
-            self.believed_bytes = self.believed_bytes.max(2 * whole).min(BELIEVED_BYTES_MAX);
+            self.trusted_bytes = self.trusted_bytes.max(2 * whole).min(TRUSTED_BYTES_MAX);
             // The next one is likely to be large too, and its first step will be copied.
             self.step_bytes = STEP_BYTES;
             if self.bytes.len() < frame.len() {
@@ -196,7 +196,7 @@ mod tests {
     fn buffer_of(bytes: &[u8]) -> FrameBuffer {
         let mut buffer = FrameBuffer::default();
         for chunk in bytes.chunks(3) {
-            buffer.space().unwrap().put_slice(chunk);
+            buffer.reserve_space().unwrap().put_slice(chunk);
         }
         buffer
     }
@@ -211,13 +211,13 @@ mod tests {
     }
 
     #[test]
-    fn silly_sizes_are_refused_before_a_byte_of_the_body_arrives() {
+    fn invalid_sizes_are_rejected_before_the_body_arrives() {
         #[rustfmt::skip]
         let table = [
-            (*b"GET ",    FrameError::TooLarge { size: 0x4745_5420, max: 100 }),
-            ([0; 4],      FrameError::NotPositive(0)),
-            ([0xff; 4],   FrameError::NotPositive(-1)),
-            ([0, 0, 0, 101], FrameError::TooLarge { size: 101, max: 100 }),
+            (*b"GET ",    FrameSizeError::TooLarge { size: 0x4745_5420, max: 100 }),
+            ([0; 4],      FrameSizeError::NotPositive(0)),
+            ([0xff; 4],   FrameSizeError::NotPositive(-1)),
+            ([0, 0, 0, 101], FrameSizeError::TooLarge { size: 101, max: 100 }),
         ];
         for (bytes, error) in table {
             assert_eq!(buffer_of(&bytes).next_frame(100), Err(error));
@@ -225,17 +225,17 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_connection_reads_in_larger_steps_and_a_quiet_one_goes_back() {
+    fn the_read_size_grows_when_busy_and_shrinks_when_quiet() {
         let mut buffer = FrameBuffer::default();
-        let full = |buffer: &mut FrameBuffer| buffer.fit_step(buffer.step_bytes, buffer.step_bytes);
+        let full = |buffer: &mut FrameBuffer| buffer.adjust_step(buffer.step_bytes, buffer.step_bytes);
         (0..9).for_each(|_| full(&mut buffer));
         assert_eq!(buffer.step_bytes, STEP_BYTES_MAX);
-        (0..9).for_each(|_| buffer.fit_step(STEP_BYTES, 100));
+        (0..9).for_each(|_| buffer.adjust_step(STEP_BYTES, 100));
         assert_eq!(buffer.step_bytes, STEP_BYTES);
     }
 
     #[test]
-    fn the_begin_of_a_frame_does_not_keep_the_memory_of_the_one_before() {
+    fn a_partial_frame_does_not_retain_the_previous_frames_memory() {
         let large = [&(1_i32 << 20).to_be_bytes()[..], &[7; 1 << 20]].concat();
         let mut buffer = FrameBuffer::default();
         // Read as the last of it comes, with what follows.
@@ -247,7 +247,7 @@ mod tests {
             Ok(Some(1 << 20))
         );
         assert!(buffer.bytes.capacity() <= SMALL_BYTES, "{}", buffer.bytes.capacity());
-        buffer.space().unwrap().put_u8(9);
+        buffer.reserve_space().unwrap().put_u8(9);
         assert_eq!(buffer.next_frame(100), Ok(Some(Bytes::from_static(&[8, 9]))));
     }
 
@@ -282,12 +282,12 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_far_above_what_was_sent_before_takes_no_memory() {
+    fn a_claimed_size_far_above_earlier_frames_allocates_nothing() {
         for (sent, claimed) in [(10, 100_000), (100_000, 300_000), (3 << 20, 3 << 20)] {
             let mut buffer = FrameBuffer::default();
             receive(&mut buffer, &frame_of(sent));
             receive(&mut buffer, &frame_of(claimed)[..9]);
-            assert!(buffer.space().unwrap().capacity() <= STEP_BYTES, "{claimed} after {sent}");
+            assert!(buffer.reserve_space().unwrap().capacity() <= STEP_BYTES, "{claimed} after {sent}");
         }
     }
 
@@ -295,11 +295,11 @@ mod tests {
     fn a_claimed_size_takes_no_memory() {
         let mut buffer = buffer_of(&[0x05, 0, 0, 0, 1, 2, 3]);
         assert_eq!(buffer.next_frame(100 << 20), Ok(None));
-        assert!(buffer.space().unwrap().capacity() <= STEP_BYTES);
+        assert!(buffer.reserve_space().unwrap().capacity() <= STEP_BYTES);
     }
 
     #[test]
-    fn little_is_read_beyond_the_frame_that_is_paid_for() {
+    fn read_ahead_beyond_the_reserved_frame_is_bounded() {
         let mut cx = Context::from_waker(std::task::Waker::noop());
         for (is_crowded, size, most) in [(false, 600_000, 128 << 10), (true, 60_000, 16 << 10)] {
             let sent = [&i32::to_be_bytes(size)[..], &vec![0; size as usize]].concat().repeat(9);

@@ -59,23 +59,23 @@ pub struct ConnectionLimits {
 
 /// Counts the connections of a node and keeps them within their [`ConnectionLimits`].
 pub struct ConnectionQuotas {
-    state: Mutex<State>,
+    state: Mutex<ConnectionQuotaState>,
     /// A connection has ended, or the limits have changed.
     vacancy: Notify,
 }
 
-struct State {
+struct ConnectionQuotaState {
     limits: ConnectionLimits,
     /// The broker and the controller, by `is_controller`: in Kafka each counts for itself.
-    roles: [Usage; 2],
+    roles: [ConnectionUsage; 2],
     by_ip: HashMap<(bool, IpAddr), usize>,
-    listeners: HashMap<Arc<str>, Usage>,
+    listeners: HashMap<Arc<str>, ConnectionUsage>,
     /// The number of connections at which the log last said that no more fit.
     warned_at: Option<usize>,
 }
 
 #[derive(Default)]
-struct Usage {
+struct ConnectionUsage {
     count: usize,
     creations: TokenBucket,
 }
@@ -90,19 +90,19 @@ pub struct ConnectionSlot {
 impl ConnectionQuotas {
     pub fn new(limits: ConnectionLimits) -> Arc<Self> {
         let (roles, by_ip, listeners) = Default::default();
-        let state = Mutex::new(State { limits, roles, by_ip, listeners, warned_at: None });
+        let state = Mutex::new(ConnectionQuotaState { limits, roles, by_ip, listeners, warned_at: None });
         Arc::new(Self { state, vacancy: Notify::new() })
     }
 
     pub fn configure(&self, limits: ConnectionLimits) {
-        self.state().limits = limits;
+        self.lock_state().limits = limits;
         self.vacancy.notify_waiters();
     }
 
     /// Whether the memory ceiling has room for another connection.
     pub fn has_memory(&self, is_local: bool) -> bool {
-        let state = self.state();
-        state.total() < state.limits.memory.saturating_add(if is_local { LOCAL_RESERVE } else { 0 })
+        let state = self.lock_state();
+        state.total_connections() < state.limits.memory.saturating_add(if is_local { LOCAL_RESERVE } else { 0 })
     }
 
     /// Waits until the rates and counts allow another connection, as Kafka's acceptor does. Returns
@@ -113,18 +113,18 @@ impl ConnectionQuotas {
         ip: IpAddr,
         clock: &Clock,
     ) -> Option<ConnectionSlot> {
-        let delay = self.state().record_creation(listener, clock.now().0);
+        let delay = self.lock_state().record_creation(listener, clock.now().0);
         if !delay.is_zero() {
             clock.sleep(delay).await;
         }
         loop {
             let vacancy = self.vacancy.notified();
             {
-                let mut state = self.state();
+                let mut state = self.lock_state();
                 let Some(set_by) = state.limit_reached(listener) else {
                     let slot =
                         || ConnectionSlot { quotas: self.clone(), listener: listener.clone(), ip };
-                    return state.enter(listener, ip).then(slot);
+                    return state.try_register(listener, ip).then(slot);
                 };
                 state.warn_once(set_by);
             }
@@ -132,18 +132,18 @@ impl ConnectionQuotas {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn lock_state(&self) -> MutexGuard<'_, ConnectionQuotaState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl State {
-    fn total(&self) -> usize {
+impl ConnectionQuotaState {
+    fn total_connections(&self) -> usize {
         self.roles.iter().map(|role| role.count).sum()
     }
 
     /// What a connection of this listener is counted in, each with the limit that it has to keep.
-    fn usages(&mut self, listener: &ListenerInfo) -> [(&mut Usage, Option<ConnectionLimit>); 2] {
+    fn usages(&mut self, listener: &ListenerInfo) -> [(&mut ConnectionUsage, Option<ConnectionLimit>); 2] {
         let (limits, name) = (&self.limits, &listener.name);
         let own = limits.listeners.get(name).copied().unwrap_or(limits.broker);
         let shared = (limits.protected_listener.as_ref() != Some(name)).then_some(limits.broker);
@@ -162,7 +162,7 @@ impl State {
 
     /// The setting that allows no further connection now, if there is one.
     fn limit_reached(&mut self, listener: &ListenerInfo) -> Option<&'static str> {
-        if self.total() >= self.limits.descriptors {
+        if self.total_connections() >= self.limits.descriptors {
             return Some("ulimit -n");
         }
         let mut usages = self.usages(listener).into_iter();
@@ -172,7 +172,7 @@ impl State {
     }
 
     fn warn_once(&mut self, set_by: &str) {
-        let connections = self.total();
+        let connections = self.total_connections();
         if self.warned_at.replace(connections).is_none() {
             tracing::warn!(
                 connections,
@@ -182,7 +182,7 @@ impl State {
         }
     }
 
-    fn enter(&mut self, listener: &ListenerInfo, ip: IpAddr) -> bool {
+    fn try_register(&mut self, listener: &ListenerInfo, ip: IpAddr) -> bool {
         let max = self.limits.per_ip_overrides.get(&ip).copied().unwrap_or(self.limits.per_ip);
         let count = self.by_ip.get(&(listener.is_controller, ip)).copied().unwrap_or_default();
         if count >= max {
@@ -191,7 +191,7 @@ impl State {
         self.by_ip.insert((listener.is_controller, ip), count + 1);
         self.usages(listener).into_iter().for_each(|(usage, _)| usage.count += 1);
         // At the limit each one that ends lets one in, so the warning waits until many have gone.
-        let total = self.total();
+        let total = self.total_connections();
         self.warned_at.take_if(|full| total < *full - *full / 8);
         true
     }
@@ -199,7 +199,7 @@ impl State {
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        let mut state = self.quotas.state();
+        let mut state = self.quotas.lock_state();
         let key = (self.listener.is_controller, self.ip);
         if let Some(count @ 2..) = state.by_ip.remove(&key) {
             state.by_ip.insert(key, count - 1);

@@ -7,27 +7,27 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::advertising::{AdvertisedHost, host_for};
+use super::advertising::{AdvertisedHost, choose_host};
 use super::connection::{Connection, NetworkContext};
-use super::events::{AcceptFailed, ConnectionAccepted, ConnectionRefused};
+use super::events::{AcceptFailed, ConnectionAccepted, ConnectionRejected};
 use super::limits::ConnectionQuotas;
 use super::{ListenerInfo, Service};
 use crate::env::{Env, Files, Listener, Stream};
 use crate::telemetry::Event as _;
 
 /// Pause after a failed accept (`EMFILE` passes when a connection ends).
-const ACCEPT_RETRY: Duration = Duration::from_millis(20);
+const ACCEPT_RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// Tells connections to end, and tells when they have.
 #[derive(Clone)]
 pub struct ShutdownSignal {
-    phase: watch::Sender<bool>,
-    open: watch::Sender<usize>,
+    is_triggered: watch::Sender<bool>,
+    open_connections: watch::Sender<usize>,
 }
 
 impl Default for ShutdownSignal {
     fn default() -> Self {
-        Self { phase: watch::Sender::new(false), open: watch::Sender::new(0) }
+        Self { is_triggered: watch::Sender::new(false), open_connections: watch::Sender::new(0) }
     }
 }
 
@@ -35,38 +35,38 @@ impl ShutdownSignal {
     /// A stop for one listener alone, whose connections are counted in this one.
     #[must_use]
     pub fn for_listener(&self) -> Self {
-        Self { phase: watch::Sender::new(false), open: self.open.clone() }
+        Self { is_triggered: watch::Sender::new(false), open_connections: self.open_connections.clone() }
     }
 
     /// Nothing new is accepted or started; Produces in flight still get their answers.
     pub fn trigger(&self) {
-        self.phase.send_replace(true);
+        self.is_triggered.send_replace(true);
     }
 
     /// Ends when [`Stop::begin`] was called.
     pub async fn triggered(&self) {
         // The sender lives in `self`, so waiting cannot fail.
-        let _ = self.phase.subscribe().wait_for(|begun| *begun).await;
+        let _ = self.is_triggered.subscribe().wait_for(|begun| *begun).await;
     }
 
     /// Ends when no connection is open.
     pub async fn drained(&self) {
-        let _ = self.open.subscribe().wait_for(|open| *open == 0).await;
+        let _ = self.open_connections.subscribe().wait_for(|open| *open == 0).await;
     }
 
     pub fn connection_count(&self) -> usize {
-        *self.open.borrow()
+        *self.open_connections.borrow()
     }
 
-    fn enter(&self) -> OpenConnection {
-        self.open.send_modify(|open| *open += 1);
-        OpenConnection(self.open.clone())
+    fn track_connection(&self) -> OpenConnectionGuard {
+        self.open_connections.send_modify(|open| *open += 1);
+        OpenConnectionGuard(self.open_connections.clone())
     }
 }
 
-struct OpenConnection(watch::Sender<usize>);
+struct OpenConnectionGuard(watch::Sender<usize>);
 
-impl Drop for OpenConnection {
+impl Drop for OpenConnectionGuard {
     fn drop(&mut self) {
         self.0.send_modify(|open| *open -= 1);
     }
@@ -103,7 +103,7 @@ pub async fn serve<S: Service>(
                 let (listener, limits) = (&info.name, &shared.warn_limits);
                 let now = shared.env.clock.now();
                 AcceptFailed { listener, error: &error, limits, now }.emit(&shared.metrics);
-                shared.env.clock.sleep(ACCEPT_RETRY).await;
+                shared.env.clock.sleep(ACCEPT_RETRY_BACKOFF).await;
                 continue;
             }
         };
@@ -112,14 +112,14 @@ pub async fn serve<S: Service>(
             Err(limit) => {
                 let (listener, limits) = (&info.name, &shared.warn_limits);
                 let now = shared.env.clock.now();
-                ConnectionRefused { limit, listener, peer, limits, now }.emit(&shared.metrics);
+                ConnectionRejected { limit, listener, peer, limits, now }.emit(&shared.metrics);
                 continue;
             }
         };
         ConnectionAccepted { listener: &info.name, peer }.emit(&shared.metrics);
-        let view = client_view(&info, &stream, peer.ip(), &shared.env.files);
+        let view = listener_info_for_client(&info, &stream, peer.ip(), &shared.env.files);
         let connection = Connection::new(stream, peer, view, service.clone(), shared.clone());
-        let open = shared.shutdown.enter();
+        let open = shared.shutdown.track_connection();
         spawn(&shared.env, info.is_controller, async move {
             connection.run().await;
             drop((slot, open));
@@ -128,7 +128,7 @@ pub async fn serve<S: Service>(
 }
 
 /// The listener as one client sees it.
-fn client_view(
+fn listener_info_for_client(
     info: &Arc<ListenerInfo>,
     stream: &Stream,
     peer: IpAddr,
@@ -137,7 +137,7 @@ fn client_view(
     if info.host == AdvertisedHost::PerClient
         && let Some(local) = stream.local_ip()
     {
-        let host = AdvertisedHost::Chosen(host_for(peer, local, files));
+        let host = AdvertisedHost::Chosen(choose_host(peer, local, files));
         return Arc::new(ListenerInfo { host, ..ListenerInfo::clone(info) });
     }
     info.clone()

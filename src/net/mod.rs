@@ -33,7 +33,7 @@ pub use connection::NetworkContext;
 pub use events::WarningRateLimits;
 pub use limits::{ConnectionLimit, ConnectionLimits, ConnectionQuotas, ConnectionSettings};
 pub use listener::{ShutdownSignal, serve};
-pub use memory::{Charge, MemoryPool};
+pub use memory::{MemoryCharge, MemoryPool};
 
 /// The listener that a request came in by; its name picks the endpoints that answers name.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -17,22 +17,22 @@ const SLICES_MAX: usize = 64;
 
 /// Bytes of files that are made sure of at a time before they are sent: what a slow peer has the
 /// page cache hold for it. Consumers ask for as much unless told otherwise: one call sends it.
-const CACHED_BYTES: usize = 1 << 20;
+const PREFETCH_BYTES: usize = 1 << 20;
 /// Slices that are made sure of at a time.
-const CACHED_SLICES: usize = 64;
+const PREFETCH_SLICES: usize = 64;
 /// In the place of [`CACHED_BYTES`] where memory is short.
-const COPIED_BYTES: usize = 256 << 10;
+const COPY_PREFETCH_BYTES: usize = 256 << 10;
 /// Kafka's default for `socket.send.buffer.bytes`.
 const SEND_BUFFER_BYTES: usize = 100 << 10;
 
-type Loading = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
+type PageCacheLoad = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
 
 /// Whole frames on their way out, in order. Records of files are not held: they are sent from the
 /// page cache, and what may have to come from a disk is brought there just before, by others.
 #[derive(Default)]
-pub struct Outbound {
+pub struct ResponseQueue {
     pieces: VecDeque<ResponseChunk>,
-    bytes: usize,
+    unsent_bytes: usize,
     /// Bytes of the next files that are in the page cache.
     cached_bytes: usize,
     /// The peer was waited for, for as long as it liked.
@@ -40,21 +40,21 @@ pub struct Outbound {
     /// It was since `cached_bytes` were: they may be there no more.
     is_stale: bool,
     /// Brings `cached_bytes` there.
-    loading: Option<Loading>,
+    loading: Option<PageCacheLoad>,
     copies_files: bool,
 }
 
-impl Outbound {
+impl ResponseQueue {
     /// Does without `sendfile` from now on. The kernel cannot drop the pages that it has sent that
     /// way until the peer has them, so that slow consumers would fill a small container with them.
-    pub fn copy_files(&mut self, stream: &Stream) {
+    pub fn disable_sendfile(&mut self, stream: &Stream) {
         if !std::mem::replace(&mut self.copies_files, true) {
             stream.limit_send_buffer(SEND_BUFFER_BYTES);
         }
     }
 
     pub fn push(&mut self, piece: ResponseChunk) {
-        self.bytes += piece.size_bytes();
+        self.unsent_bytes += piece.size_bytes();
         self.pieces.push_back(piece);
     }
 
@@ -63,8 +63,8 @@ impl Outbound {
     }
 
     /// Bytes not written yet.
-    pub fn bytes(&self) -> usize {
-        self.bytes
+    pub fn unsent_bytes(&self) -> usize {
+        self.unsent_bytes
     }
 
     /// Writes what the peer takes now; `Ready` once something was written or all is out.
@@ -123,7 +123,7 @@ impl Outbound {
         stream: &mut Stream,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
-        let count = ready!(self.poll_cached(stream, cx))?;
+        let count = ready!(self.poll_prefetch(stream, cx))?;
         let Some(ResponseChunk::File(slice)) = self.pieces.front() else { return Poll::Ready(Ok(0)) };
         let sent = match self.copies_files {
             true => stream.poll_copy_file(cx, slice, count),
@@ -138,7 +138,7 @@ impl Outbound {
     }
 
     /// How much of the file at the front can be sent without waiting for a disk, once some can.
-    fn poll_cached(&mut self, stream: &Stream, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+    fn poll_prefetch(&mut self, stream: &Stream, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         if let Some(loading) = &mut self.loading {
             let loaded = ready!(loading.as_mut().poll(cx));
             self.loading = None;
@@ -155,7 +155,7 @@ impl Outbound {
         }
         // For a peer that takes nothing nothing is read.
         ready!(stream.poll_writable(cx))?;
-        let step_bytes = if self.copies_files { COPIED_BYTES } else { CACHED_BYTES };
+        let step_bytes = if self.copies_files { COPY_PREFETCH_BYTES } else { PREFETCH_BYTES };
         let slices = self.next_slices(if was_cached { self.cached_bytes } else { step_bytes });
         // Where nobody can tell, what was read is taken to be there still.
         let is_there =
@@ -163,8 +163,8 @@ impl Outbound {
         let loading = (!slices.iter().all(is_there)).then(|| readers.clone());
         self.cached_bytes = slices.iter().map(|slice| slice.size_bytes).sum();
         self.is_stale = false;
-        self.loading = loading.map(|readers| Box::pin(readers.prefetch(slices)) as Loading);
-        self.poll_cached(stream, cx)
+        self.loading = loading.map(|readers| Box::pin(readers.prefetch(slices)) as PageCacheLoad);
+        self.poll_prefetch(stream, cx)
     }
 
     /// The next bytes of files, `bytes_max` of them.
@@ -179,11 +179,11 @@ impl Outbound {
             left -= size_bytes;
             (size_bytes > 0).then(|| FileSlice { size_bytes, ..slice.clone() })
         });
-        next.take(CACHED_SLICES).collect()
+        next.take(PREFETCH_SLICES).collect()
     }
 
     fn advance(&mut self, mut written: usize) {
-        self.bytes -= written;
+        self.unsent_bytes -= written;
         while let Some(front) = self.pieces.front_mut() {
             if written < front.size_bytes() {
                 match front {
@@ -211,14 +211,14 @@ mod tests {
     use crate::env::{DiskReaders, File, Files, OpenMode, Tasks};
 
     /// Writes all; what the peer read, and how it ended.
-    async fn send(mut outbound: Outbound, pipe_bytes: usize) -> (Vec<u8>, io::Result<()>) {
+    async fn send(mut outbound: ResponseQueue, pipe_bytes: usize) -> (Vec<u8>, io::Result<()>) {
         let (mut ours, mut theirs) = Stream::pair(pipe_bytes);
         let write = async {
             let mut ended = Ok(());
             while ended.is_ok() && !outbound.is_empty() {
                 ended = std::future::poll_fn(|cx| outbound.poll_write(&mut ours, cx)).await;
             }
-            assert!(ended.is_err() || outbound.bytes() == 0);
+            assert!(ended.is_err() || outbound.unsent_bytes() == 0);
             drop(ours);
             ended
         };
@@ -232,25 +232,25 @@ mod tests {
         Arc::new(files.open(Path::new(path), OpenMode::Read).unwrap())
     }
 
-    fn cold(file: &Arc<File>, position: u64, size_bytes: usize) -> ResponseChunk {
+    fn cold_piece(file: &Arc<File>, position: u64, size_bytes: usize) -> ResponseChunk {
         let readers = Some(DiskReaders::new(Tasks::current(), 16 << 20));
         let slice = FileSlice::new(file.clone(), position, size_bytes);
         ResponseChunk::File(FileSlice { is_cold: true, readers, ..slice })
     }
 
     #[tokio::test]
-    async fn pieces_leave_whole_and_in_order_through_a_narrow_pipe() {
+    async fn partial_writes_deliver_all_pieces_in_order() {
         let files = Files::Sim(Default::default());
         let stored: Vec<u8> = (0..=255).collect();
         files.write(Path::new("/stored"), &stored).unwrap();
         let file = open(&files, "/stored");
-        let mut outbound = Outbound::default();
+        let mut outbound = ResponseQueue::default();
         let mut expected = Vec::new();
         for n in 0..200u8 {
             let (position, size_bytes) = (u64::from(n), n as usize % 7 + 1);
             match n % 3 {
                 0 => outbound.push(ResponseChunk::File(FileSlice::new(file.clone(), position, size_bytes))),
-                1 => outbound.push(cold(&file, position, size_bytes)),
+                1 => outbound.push(cold_piece(&file, position, size_bytes)),
                 _ => outbound.push(ResponseChunk::Bytes(Bytes::from(vec![n; size_bytes]))),
             }
             match n % 3 {
@@ -274,8 +274,8 @@ mod tests {
         let (mut ours, _) = listener.accept().await.unwrap();
         let file = Arc::new(File::Real(tempfile::tempfile().unwrap()));
         file.write_all_at(&[b"a"], 0).unwrap();
-        let mut outbound = Outbound::default();
-        outbound.copy_files(&ours);
+        let mut outbound = ResponseQueue::default();
+        outbound.disable_sendfile(&ours);
         outbound.push(ResponseChunk::File(FileSlice::new(file.clone(), 0, 1)));
         std::future::poll_fn(|cx| outbound.poll_write(&mut ours, cx)).await.unwrap();
         file.write_all_at(&[b"b"], 0).unwrap();
@@ -284,12 +284,12 @@ mod tests {
 
     /// Those in `/proc` can be read, and their file system cannot tell what is cached.
     #[tokio::test]
-    async fn what_may_have_to_come_from_a_disk_is_read_by_others_first() {
+    async fn cold_records_are_prefetched_off_the_runtime_thread() {
         let stored = Files::Real.read(Path::new("/proc/version")).unwrap();
         let file = open(&Files::Real, "/proc/version");
-        let mut outbound = Outbound::default();
-        for _ in 0..3 * CACHED_SLICES {
-            outbound.push(cold(&file, 0, stored.len()));
+        let mut outbound = ResponseQueue::default();
+        for _ in 0..3 * PREFETCH_SLICES {
+            outbound.push(cold_piece(&file, 0, stored.len()));
             outbound.push(ResponseChunk::Bytes(Bytes::from_static(b"|")));
         }
         let (mut ours, _theirs) = Stream::pair(1 << 20);
@@ -302,11 +302,11 @@ mod tests {
         );
         let (got, ended) = send(outbound, 1000).await;
         assert!(ended.is_ok());
-        assert_eq!(got, [&stored[..], b"|"].concat().repeat(3 * CACHED_SLICES));
+        assert_eq!(got, [&stored[..], b"|"].concat().repeat(3 * PREFETCH_SLICES));
     }
 
     #[tokio::test]
-    async fn a_file_that_is_deleted_is_still_sent_and_one_that_is_cut_ends_the_connection() {
+    async fn a_deleted_file_is_still_sent_and_a_truncated_one_ends_the_connection() {
         for is_cold in [false, true] {
             let files = Files::Sim(Default::default());
             let stored: Vec<u8> = (0..200_000).map(|at| (at % 251) as u8).collect();
@@ -314,15 +314,15 @@ mod tests {
                 let path = Path::new("/stored");
                 files.write(path, &stored).unwrap();
                 let file = Arc::new(files.open(path, OpenMode::ReadWrite).unwrap());
-                let mut outbound = Outbound::default();
+                let mut outbound = ResponseQueue::default();
                 outbound.push(match is_cold {
-                    true => cold(&file, 0, stored.len()),
+                    true => cold_piece(&file, 0, stored.len()),
                     false => ResponseChunk::File(FileSlice::new(file.clone(), 0, stored.len())),
                 });
                 // Some of it is out when it happens.
                 let (mut ours, theirs) = Stream::pair(70_000);
                 std::future::poll_fn(|cx| outbound.poll_write(&mut ours, cx)).await.unwrap();
-                let sent = stored.len() - outbound.bytes();
+                let sent = stored.len() - outbound.unsent_bytes();
                 assert!(sent > 0 && sent <= 70_000);
                 drop(theirs);
                 match cut {

@@ -11,12 +11,12 @@ use std::pin::Pin;
 pub async fn catch_panic<F: Future>(mut work: Pin<&mut F>) -> Result<F::Output, String> {
     poll_fn(move |cx| match catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(cx))) {
         Ok(polled) => polled.map(Ok),
-        Err(panic) => std::task::Poll::Ready(Err(message(panic.as_ref()))),
+        Err(panic) => std::task::Poll::Ready(Err(panic_message(panic.as_ref()))),
     })
     .await
 }
 
-fn message(panic: &(dyn Any + Send)) -> String {
+fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(ToString::to_string);
     text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_else(|| "?".to_owned())
 }

@@ -2,9 +2,9 @@
 
 use super::*;
 
-const WAITING: [ApiKey; 3] = [ApiKey::Fetch, ApiKey::JoinGroup, ApiKey::SyncGroup];
+const WAITING_APIS: [ApiKey; 3] = [ApiKey::Fetch, ApiKey::JoinGroup, ApiKey::SyncGroup];
 
-fn started(ids: impl IntoIterator<Item = i32>) -> Vec<String> {
+fn start_events(ids: impl IntoIterator<Item = i32>) -> Vec<String> {
     ids.into_iter().map(|id| format!("started {id}")).collect()
 }
 
@@ -19,24 +19,24 @@ async fn tcp_pair() -> (Stream, Stream) {
 }
 
 #[test]
-fn a_client_that_has_sent_all_still_gets_every_answer_in_order() {
-    simulated(async {
-        for key in WAITING.into_iter().chain([ApiKey::Produce, ApiKey::ApiVersions]) {
+fn a_half_closed_client_still_gets_every_response_in_order() {
+    run_in_paused_time(async {
+        for key in WAITING_APIS.into_iter().chain([ApiKey::Produce, ApiKey::ApiVersions]) {
             let mut client = connect();
             let (first, second) = (client.hold(1), client.hold(2));
             for id in 1..=3 {
                 client.send(key, id).await;
             }
             // A frame that is cut off is dropped without a word.
-            client.write(&small(key, 4)[..9]).await;
+            client.write(&minimal_request(key, 4)[..9]).await;
             client.stream.shutdown().await.expect("open connection");
-            assert_eq!(client.events().await[0], "started 1", "{key}");
+            assert_eq!(client.take_events().await[0], "started 1", "{key}");
             tokio::time::advance(Duration::from_secs(601)).await;
             first.send(()).expect("waiting still");
-            client.events().await;
+            client.take_events().await;
             second.send(()).expect("waiting still");
             for id in 1..=3 {
-                assert_eq!(client.answer().await, id, "{key}");
+                assert_eq!(client.read_response_id().await, id, "{key}");
             }
             assert_eq!(client.stream.read(&mut [0]).await.expect("end"), 0, "{key}");
             client.connection.await.expect("it ended in order");
@@ -45,18 +45,18 @@ fn a_client_that_has_sent_all_still_gets_every_answer_in_order() {
 }
 
 #[test]
-fn what_a_producer_sent_before_it_closed_arrives_without_any_acks() {
-    simulated(async {
+fn produces_without_acks_are_processed_after_the_client_closes() {
+    run_in_paused_time(async {
         // Records of each request, how many requests.
         for (records_bytes, count) in [(10, 3000), (70_000, 100), (3 << 20, 5), (0, 1)] {
             for is_half in [true, false] {
                 let mut client = connect();
                 client.send(ApiKey::ApiVersions, 0).await;
                 for id in 1..=count {
-                    client.write(&unanswered(id, records_bytes)).await;
+                    client.write(&produce_without_acks(id, records_bytes)).await;
                 }
-                client.write(&unanswered(9999, 10)[..20]).await;
-                let Client { mut stream, events, connection, .. } = client;
+                client.write(&produce_without_acks(9999, 10)[..20]).await;
+                let TestClient { mut stream, events, connection, .. } = client;
                 if is_half {
                     stream.shutdown().await.expect("open connection");
                     connection.await.expect("it ended in order");
@@ -65,58 +65,58 @@ fn what_a_producer_sent_before_it_closed_arrives_without_any_acks() {
                     drop(stream);
                     connection.await.expect("it ended in order");
                 }
-                assert_eq!(*events.lock().expect("events"), started(0..=count), "{records_bytes}");
+                assert_eq!(*events.lock().expect("events"), start_events(0..=count), "{records_bytes}");
             }
         }
     });
 }
 
 #[test]
-fn what_arrived_before_a_reset_is_worked_off() {
-    with_sockets(async {
-        for waiting in WAITING.into_iter().map(Some).chain([None]) {
-            let mut client = connect_by(tcp_pair().await, &shared());
+fn requests_received_before_a_reset_are_processed() {
+    run_in_real_time(async {
+        for waiting in WAITING_APIS.into_iter().map(Some).chain([None]) {
+            let mut client = connect_over(tcp_pair().await, &test_context());
             let _held = client.hold(1);
             // In one write, so that all of it is there before the reset.
-            let mut sent = small(ApiKey::ApiVersions, 0);
-            sent.extend(waiting.map(|key| small(key, 1)).into_iter().flatten());
-            (2..200).for_each(|id| sent.extend(unanswered(id, 100)));
-            sent.extend(small(ApiKey::ApiVersions, 200));
-            sent.extend(unanswered(201, 100));
+            let mut sent = minimal_request(ApiKey::ApiVersions, 0);
+            sent.extend(waiting.map(|key| minimal_request(key, 1)).into_iter().flatten());
+            (2..200).for_each(|id| sent.extend(produce_without_acks(id, 100)));
+            sent.extend(minimal_request(ApiKey::ApiVersions, 200));
+            sent.extend(produce_without_acks(201, 100));
             client.write(&sent).await;
-            let Client { stream, events, connection, .. } = client;
+            let TestClient { stream, events, connection, .. } = client;
             if let Stream::Tcp(stream) = &stream {
                 // The answer to the first request lies there unread, so that closing resets.
                 stream.readable().await.expect("an answer");
             }
             drop(stream);
             connection.await.expect("it ended in order");
-            let mut expected = started(if waiting.is_some() { 0..2 } else { 0..1 });
+            let mut expected = start_events(if waiting.is_some() { 0..2 } else { 0..1 });
             expected.extend(waiting.map(|_| "dropped 1".to_owned()));
-            expected.extend(started(2..=201));
+            expected.extend(start_events(2..=201));
             assert_eq!(*events.lock().expect("events"), expected, "{waiting:?}");
         }
     });
 }
 
 #[test]
-fn a_stop_gives_up_what_waits_for_others_and_works_off_the_rest() {
-    simulated(async {
-        for key in WAITING.into_iter().chain([ApiKey::Produce, ApiKey::ApiVersions]) {
-            let shared = shared();
+fn shutdown_abandons_waiting_requests_and_completes_the_rest() {
+    run_in_paused_time(async {
+        for key in WAITING_APIS.into_iter().chain([ApiKey::Produce, ApiKey::ApiVersions]) {
+            let shared = test_context();
             let mut client = connect_to(&shared);
             let held = client.hold(1);
             client.send(key, 1).await;
             for id in 2..100 {
-                client.write(&unanswered(id, 100)).await;
+                client.write(&produce_without_acks(id, 100)).await;
             }
-            client.events().await;
+            client.take_events().await;
             shared.shutdown.trigger();
-            client.events().await;
-            let is_waited_for = !WAITING.contains(&key);
+            client.take_events().await;
+            let is_waited_for = !WAITING_APIS.contains(&key);
             assert_eq!(held.send(()).is_ok(), is_waited_for, "{key}");
             if is_waited_for {
-                assert_eq!(client.answer().await, 1, "{key}");
+                assert_eq!(client.read_response_id().await, 1, "{key}");
             }
             assert_eq!(client.stream.read(&mut [0]).await.expect("end"), 0, "{key}");
             client.connection.await.expect("it ended in order");
@@ -125,30 +125,30 @@ fn a_stop_gives_up_what_waits_for_others_and_works_off_the_rest() {
 }
 
 #[test]
-fn a_stop_takes_in_what_was_sent_before_it() {
-    simulated(async {
-        let shared = shared();
+fn shutdown_processes_requests_sent_before_it() {
+    run_in_paused_time(async {
+        let shared = test_context();
         let mut client = connect_to(&shared);
-        client.events().await;
+        client.take_events().await;
         for id in 0..100 {
-            client.write(&unanswered(id, 100)).await;
+            client.write(&produce_without_acks(id, 100)).await;
         }
         shared.shutdown.trigger();
         client.connection.await.expect("it ended in order");
-        assert_eq!(*client.events.lock().expect("events"), started(0..100));
+        assert_eq!(*client.events.lock().expect("events"), start_events(0..100));
     });
 }
 
 #[test]
-fn a_connection_may_be_silent_for_as_long_as_the_limit_says() {
-    simulated(async {
-        let mut shared = shared();
+fn a_very_long_idle_timeout_is_honoured() {
+    run_in_paused_time(async {
+        let mut shared = test_context();
         let never = Duration::from_secs(i32::MAX as u64);
         Arc::get_mut(&mut shared).expect("not shared yet").limits.idle_timeout = never;
         let mut client = connect_to(&shared);
-        client.events().await;
+        client.take_events().await;
         tokio::time::advance(Duration::from_secs(10 * 365 * 86_400)).await;
         client.send(ApiKey::ApiVersions, 1).await;
-        assert_eq!(client.answer().await, 1);
+        assert_eq!(client.read_response_id().await, 1);
     });
 }
