@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 
-use super::quorum::MetadataSide;
-use super::reconfigure::{Part, Reconfiguration};
+use super::quorum::ControllerServer;
+use super::reconfigure::{Reconfigurable, DynamicConfigPublisher};
 use crate::broker::LocalMarkerWriter;
 use crate::common::BrokerId;
 use crate::config::{BrokerConfig, GroupKeys, TxnKeys};
@@ -25,23 +25,23 @@ pub struct Coordinators {
     pub txns: Arc<TxnCoordinator>,
     pub markers: LocalMarkerWriter,
     pub producer_ids: Arc<ProducerIdAllocator>,
-    pub cells: Cells,
+    pub settings: DynamicSettings,
 }
 
 /// What the coordinators' settings are changed through.
 #[derive(Clone)]
-pub struct Cells {
+pub struct DynamicSettings {
     group: Arc<ArcSwap<GroupKeys>>,
     txn: Arc<ArcSwap<TxnKeys>>,
 }
 
-impl Cells {
-    pub fn subscribe(&self, reconfiguration: &mut Reconfiguration) {
+impl DynamicSettings {
+    pub fn subscribe(&self, reconfiguration: &mut DynamicConfigPublisher) {
         let Self { group, txn } = self.clone();
-        reconfiguration.subscribe(Part::Groups, move |changed| {
+        reconfiguration.subscribe(Reconfigurable::Groups, move |changed| {
             group.store(Arc::new(changed.config.group.clone()));
         });
-        reconfiguration.subscribe(Part::Transactions, move |changed| {
+        reconfiguration.subscribe(Reconfigurable::Transactions, move |changed| {
             txn.store(Arc::new(changed.config.txn.clone()));
         });
     }
@@ -52,7 +52,7 @@ impl Coordinators {
         env: &Env,
         config: &Arc<ArcSwap<BrokerConfig>>,
         headroom: &Headroom,
-        metadata: &MetadataSide,
+        metadata: &ControllerServer,
         (metrics, replicas): (&Arc<Metrics>, &Arc<Replicas>),
     ) -> Self {
         let now = config.load();
@@ -65,8 +65,8 @@ impl Coordinators {
             env.clone(),
             id,
             group.clone(),
-            journals(replicas, GROUP_TOPIC, codec.unwrap_or_default()),
-            told(metrics.clone()),
+            journal_provider(replicas, GROUP_TOPIC, codec.unwrap_or_default()),
+            group_effect_handler(metrics.clone()),
             headroom.clone(),
         ));
         let markers = LocalMarkerWriter {
@@ -81,19 +81,19 @@ impl Coordinators {
             env.clone(),
             id,
             txn.clone(),
-            journals(replicas, TXN_TOPIC, Compression::None),
-            fresh(producer_ids.clone()),
+            journal_provider(replicas, TXN_TOPIC, Compression::None),
+            producer_id_source(producer_ids.clone()),
             Arc::new(markers.clone()),
         ));
-        Self { groups, txns, markers, producer_ids, cells: Cells { group, txn } }
+        Self { groups, txns, markers, producer_ids, settings: DynamicSettings { group, txn } }
     }
 }
 
-fn told(metrics: Arc<Metrics>) -> GroupEffectHandler {
+fn group_effect_handler(metrics: Arc<Metrics>) -> GroupEffectHandler {
     Arc::new(move |effect| effect.emit(&metrics))
 }
 
-fn fresh(ids: Arc<ProducerIdAllocator>) -> ProducerIdSource {
+fn producer_id_source(ids: Arc<ProducerIdAllocator>) -> ProducerIdSource {
     Arc::new(move || {
         let ids = ids.clone();
         Box::pin(async move { ids.allocate().await.ok() })
@@ -101,7 +101,7 @@ fn fresh(ids: Arc<ProducerIdAllocator>) -> ProducerIdSource {
 }
 
 /// The partitions of a coordinator's topic, as its machines write to them.
-fn journals(replicas: &Arc<Replicas>, topic: &'static str, compression: Compression) -> JournalProvider {
+fn journal_provider(replicas: &Arc<Replicas>, topic: &'static str, compression: Compression) -> JournalProvider {
     let replicas = replicas.clone();
     Box::new(move |index| {
         let partition = replicas.partition(topic, index)?;
@@ -115,10 +115,10 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use crate::node::Node;
-    use crate::node::testing::Lab;
+    use crate::node::testing::TestHost;
 
     #[test]
-    fn a_transactional_producer_is_served_before_anybody_has_asked_for_a_coordinator() {
+    fn a_transactional_producer_is_served_before_any_find_coordinator_request() {
         // InitProducerId v0 for the id "x", with a timeout of 4096 ms.
         let request = b"\0\0\0\x11\0\x16\0\0\0\0\0\x01\xff\xff\0\x01x\0\0\x10\0";
         let error_code = async |node: &Node| {
@@ -128,6 +128,6 @@ mod tests {
             stream.read_exact(&mut [0; 12]).await.unwrap();
             stream.read_i16().await.unwrap()
         };
-        assert_eq!(Lab::new().start(&[("log.dirs", "/a")], error_code, false), Ok(0));
+        assert_eq!(TestHost::new().start(&[("log.dirs", "/a")], error_code, false), Ok(0));
     }
 }

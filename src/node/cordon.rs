@@ -7,7 +7,7 @@ use crate::controller::{CordonDirectoriesParams, supports_cordons};
 
 /// Brings the broker's registration in line with `cordoned.log.dirs`, now and after every change of
 /// the metadata.
-pub async fn start(broker: &Arc<Broker>) {
+pub async fn start_reporting(broker: &Arc<Broker>) {
     let mut applied = broker.publisher.applied_offset();
     report(broker).await;
     let follower = Arc::downgrade(broker);

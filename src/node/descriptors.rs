@@ -11,46 +11,46 @@
 use crate::env::descriptors;
 
 /// A node without clients has some thirty open; the rest is for HTTP and for files open for a moment.
-const ALWAYS: usize = 64;
+const RESERVED_PER_NODE: usize = 64;
 /// A flush syncs 32 files at once; the cleaner, a move and the checkpoints need one or two each.
-const OF_DIR: usize = 40;
+const RESERVED_PER_DIR: usize = 40;
 /// So many listeners are part of [`ALWAYS`]; more are taken from the share of connections.
 const LISTENERS_RESERVED: usize = 4;
 /// A socket for each family of addresses, each with a connection that waits to be let in.
-const OF_LISTENER: usize = 4;
+const DESCRIPTORS_PER_LISTENER: usize = 4;
 /// With fewer to share between clients and segments the node would do little but wait.
 const SHARED_MIN: usize = 24;
 
 /// Segments that may be open at once in each of `dirs` log directories.
 pub fn segments_max(dirs: usize) -> usize {
-    if let Some(reason) = too_few(dirs) {
+    if let Some(reason) = shortage_reason(dirs) {
         tracing::error!(reason, "the node may fail at any time");
     }
-    (shared(limit(), dirs) / 4 / dirs.max(1)).max(1)
+    (shared_count(limit(), dirs) / 4 / dirs.max(1)).max(1)
 }
 
 /// Connections that fit beside `dirs` log directories and the configured number of `listeners`.
 pub fn connections_max(dirs: usize, listeners: usize) -> usize {
-    connections_within(shared(limit(), dirs), listeners)
+    connections_within(shared_count(limit(), dirs), listeners)
 }
 
 /// The number of open listeners at which no further one is added.
 pub fn listeners_max(dirs: usize) -> usize {
-    listeners_within(shared(limit(), dirs))
+    listeners_within(shared_count(limit(), dirs))
 }
 
 fn connections_within(shared: usize, listeners: usize) -> usize {
     let further = listeners.min(listeners_within(shared)).saturating_sub(LISTENERS_RESERVED);
-    shared - shared / 4 - further * OF_LISTENER
+    shared - shared / 4 - further * DESCRIPTORS_PER_LISTENER
 }
 
 fn listeners_within(shared: usize) -> usize {
-    LISTENERS_RESERVED + shared / 8 / OF_LISTENER
+    LISTENERS_RESERVED + shared / 8 / DESCRIPTORS_PER_LISTENER
 }
 
 /// Why the process cannot work with the descriptors that the system allows it, if that is so.
-pub fn too_few(dirs: usize) -> Option<String> {
-    let (limit, least) = (limit(), reserve(dirs) + SHARED_MIN);
+pub fn shortage_reason(dirs: usize) -> Option<String> {
+    let (limit, least) = (limit(), reserved_count(dirs) + SHARED_MIN);
     (limit < least).then(|| {
         format!("the limit on open files (`ulimit -Hn`) is {limit}, at least {least} are needed")
     })
@@ -60,12 +60,12 @@ fn limit() -> usize {
     usize::try_from(descriptors::limit()).unwrap_or(usize::MAX)
 }
 
-fn reserve(dirs: usize) -> usize {
-    ALWAYS + OF_DIR * dirs.max(1)
+fn reserved_count(dirs: usize) -> usize {
+    RESERVED_PER_NODE + RESERVED_PER_DIR * dirs.max(1)
 }
 
-fn shared(limit: usize, dirs: usize) -> usize {
-    limit.saturating_sub(reserve(dirs)).max(SHARED_MIN)
+fn shared_count(limit: usize, dirs: usize) -> usize {
+    limit.saturating_sub(reserved_count(dirs)).max(SHARED_MIN)
 }
 
 #[cfg(test)]
@@ -73,26 +73,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_and_segments_never_get_what_is_kept_in_reserve() {
+    fn connections_and_segments_never_use_reserved_descriptors() {
         for limit in [128, 256, 1_024, 20_000, 1 << 20] {
             for dirs in [1, 2, 8] {
-                if limit < reserve(dirs) + SHARED_MIN {
+                if limit < reserved_count(dirs) + SHARED_MIN {
                     continue;
                 }
-                let shared = shared(limit, dirs);
+                let shared = shared_count(limit, dirs);
                 let (segments, connections) =
                     (shared / 4 / dirs * dirs, connections_within(shared, 2));
-                assert!(segments + connections + reserve(dirs) <= limit, "{limit}, {dirs}");
+                assert!(segments + connections + reserved_count(dirs) <= limit, "{limit}, {dirs}");
                 assert!(segments >= dirs.min(6) && connections >= 18, "{limit}, {dirs}");
             }
         }
     }
 
     #[test]
-    fn listeners_take_a_small_part_of_the_connections_however_many_are_asked_for() {
+    fn any_number_of_listeners_leaves_most_descriptors_to_connections() {
         for shared in [SHARED_MIN, 152, 920, 20_000] {
             let (usual, left) = (connections_within(shared, 2), connections_within(shared, 5_000));
-            let of_listeners = (listeners_within(shared) - LISTENERS_RESERVED) * OF_LISTENER;
+            let of_listeners = (listeners_within(shared) - LISTENERS_RESERVED) * DESCRIPTORS_PER_LISTENER;
             assert!(left + of_listeners <= usual && left > usual * 3 / 4, "{shared}");
         }
     }

@@ -22,10 +22,10 @@ pub struct OpenedDirs {
     /// At least one.
     pub dirs: Vec<LogDir>,
     /// Those that the system would not let us use, as absolute paths.
-    pub dead: Vec<String>,
-    pub metadata: quorum::Found,
+    pub offline: Vec<String>,
+    pub metadata: quorum::MetadataDir,
     /// What Kafka left, if these were its directories.
-    pub imported: Option<import::Imported>,
+    pub imported: Option<import::ImportedMetadata>,
 }
 
 /// The directory whose loss ends the process, since the metadata is in it.
@@ -35,20 +35,20 @@ fn metadata_parent(config: &BrokerConfig) -> PathBuf {
 }
 
 /// The log directories, held and looked at; dropped, they are as they were.
-struct Taken {
+struct LockedDirs {
     /// In the order of the configuration.
     dirs: Vec<LockedDir>,
     /// Those that the system would not let us use.
-    dead: Vec<(PathBuf, StorageError)>,
+    offline: Vec<(PathBuf, StorageError)>,
     /// Who uses them.
     identity: LogDirOwner,
 }
 
-impl Taken {
-    fn take(config: &BrokerConfig, env: &Env, parent: &Path) -> Result<Self, NodeError> {
+impl LockedDirs {
+    fn lock(config: &BrokerConfig, env: &Env, parent: &Path) -> Result<Self, NodeError> {
         let node_id = BrokerId(config.node.node_id);
         let identity = LogDirOwner { cluster_id: config.ottla.cluster_id.clone(), node_id };
-        let mut taken = Self { dirs: Vec::new(), dead: Vec::new(), identity };
+        let mut taken = Self { dirs: Vec::new(), offline: Vec::new(), identity };
         for path in config.log.directories().iter().map(PathBuf::from) {
             if taken.dirs.iter().any(|dir| dir.path() == path) {
                 // Once with a slash at its end, once without.
@@ -56,16 +56,16 @@ impl Taken {
             }
             match LockedDir::acquire(&env.files, &path, &taken.identity) {
                 Ok(dir) => taken.add(dir)?,
-                Err(error) if is_dead(&error) && path != parent => {
-                    taken.dead.push((path, error));
+                Err(error) if is_disk_failure(&error) && path != parent => {
+                    taken.offline.push((path, error));
                 }
                 Err(error) => return Err(error.into()),
             }
         }
-        match taken.dead.pop() {
+        match taken.offline.pop() {
             Some((_, error)) if taken.dirs.is_empty() => Err(error.into()),
             last => {
-                taken.dead.extend(last);
+                taken.offline.extend(last);
                 Ok(taken)
             }
         }
@@ -79,7 +79,7 @@ impl Taken {
         let is_copy = |other: &&LockedDir| id.is_some() && other.summary().directory_id == id;
         if let Some(other) = self.dirs.iter().find(is_copy) {
             let [one, other] = [other.path(), dir.path()].map(|path| path.display().to_string());
-            return Err(NodeError::SameDirectory { one, other });
+            return Err(NodeError::DuplicateDirectoryId { first: one, second: other });
         }
         self.dirs.push(dir);
         Ok(())
@@ -110,13 +110,13 @@ impl Taken {
     }
 
     /// What Kafka or its tool has left.
-    fn import(&self, files: &Files, parent: &Path) -> Result<Option<import::Imported>, NodeError> {
+    fn import(&self, files: &Files, parent: &Path) -> Result<Option<import::ImportedMetadata>, NodeError> {
         let found = |dir: &LockedDir| (dir.path().to_owned(), dir.summary().clone());
         let found: Vec<_> = self.dirs.iter().map(found).collect();
-        let mut imported = import::look(self.identity.node_id, files, parent, &found)?;
-        if let Some(import::Imported::Cluster(records)) = &mut imported {
+        let mut imported = import::read_kafka_metadata(self.identity.node_id, files, parent, &found)?;
+        if let Some(import::ImportedMetadata::Cluster(records)) = &mut imported {
             self.dirs.iter().try_for_each(check_message_format)?;
-            missing::mark(records, self.identity.node_id, &found);
+            missing::mark_lost_replicas(records, self.identity.node_id, &found);
         }
         Ok(imported)
     }
@@ -124,11 +124,11 @@ impl Taken {
     /// A directory without `meta.properties` is a new one, or one whose disk is not there: then the
     /// node had more than it has now.
     /// - `had`: what it registered last.
-    fn check_new(&self, had: &[Uuid]) -> Result<(), NodeError> {
+    fn check_no_disk_is_missing(&self, had: &[Uuid]) -> Result<(), NodeError> {
         let here: Vec<Uuid> = self.dirs.iter().filter_map(|dir| dir.summary().directory_id).collect();
         let missing = had.iter().filter(|id| !here.contains(id)).count();
         let new = self.dirs.iter().find(|dir| !dir.is_formatted());
-        match new.filter(|_| had.is_empty() || missing > self.dead.len()) {
+        match new.filter(|_| had.is_empty() || missing > self.offline.len()) {
             Some(new) => Err(NodeError::EmptyDirectory { dir: new.path().display().to_string() }),
             None => Ok(()),
         }
@@ -136,7 +136,7 @@ impl Taken {
 
     /// Metadata in a directory without `meta.properties` does not say which cluster it is of, but it
     /// names log directories. These are all of one cluster, so it is enough that it knows one.
-    fn check_known(&self, image: &Image, parent: &Path) -> Result<(), NodeError> {
+    fn check_same_cluster(&self, image: &Image, parent: &Path) -> Result<(), NodeError> {
         let is_here = |id: &Uuid| self.dirs.iter().any(|dir| dir.summary().directory_id == Some(*id));
         let registered = image.broker(self.identity.node_id).map(|node| node.log_dirs.to_vec());
         let mut known = registered.unwrap_or_default();
@@ -151,11 +151,11 @@ impl Taken {
         }
         // Beside a dead directory, a start that was killed may have made one and not registered it.
         let is_used =
-            |dir: &&LockedDir| dir.summary().has_logs || (dir.is_formatted() && self.dead.is_empty());
+            |dir: &&LockedDir| dir.summary().has_logs || (dir.is_formatted() && self.offline.is_empty());
         match self.dirs.iter().find(is_used) {
             Some(used) if !known.is_empty() && !known.iter().any(is_here) => {
                 let [dir, of] = [parent, used.path()].map(|path| path.display().to_string());
-                Err(NodeError::OtherMetadata { dir, of })
+                Err(NodeError::ForeignMetadata { dir, log_dir: of })
             }
             _ => Ok(()),
         }
@@ -169,7 +169,7 @@ impl Taken {
         options: &LogDirOptions,
         parent: &Path,
     ) -> Result<(Vec<LogDir>, Vec<String>), NodeError> {
-        let Self { dirs, mut dead, mut identity } = self;
+        let Self { dirs, offline: mut dead, mut identity } = self;
         let mut opened = Vec::with_capacity(dirs.len());
         let mut in_order: Vec<_> = dirs.into_iter().enumerate().collect();
         in_order.sort_by_key(|(_, dir)| dir.path() != parent);
@@ -180,7 +180,7 @@ impl Taken {
                     identity.cluster_id = Some(dir.cluster_id().to_owned());
                     opened.push((at, dir));
                 }
-                Err(error) if is_dead(&error) && path != parent => dead.push((path, error)),
+                Err(error) if is_disk_failure(&error) && path != parent => dead.push((path, error)),
                 Err(error) => return Err(error.into()),
             }
         }
@@ -200,7 +200,7 @@ impl Taken {
 
 /// Whether the node is to start without the directory. What the machine is short of ends the start
 /// instead, since the directory would stay offline long after it has passed.
-fn is_dead(error: &StorageError) -> bool {
+fn is_disk_failure(error: &StorageError) -> bool {
     matches!(error, StorageError::Disk(error) if !error.is_shortage())
 }
 
@@ -231,14 +231,14 @@ pub fn open(
     refuse: impl FnOnce(&Image) -> Result<(), NodeError>,
 ) -> Result<OpenedDirs, NodeError> {
     let parent = metadata_parent(config);
-    let taken = Taken::take(config, env, &parent)?;
+    let taken = LockedDirs::lock(config, env, &parent)?;
     let home = taken.dirs.iter().find(|dir| dir.path() == parent);
     let (is_beside, is_made) = (home.is_none(), home.is_some_and(LockedDir::is_formatted));
-    let mut metadata = quorum::Found::look(env, &parent, &taken.identity, is_beside)?;
+    let mut metadata = quorum::MetadataDir::inspect(env, &parent, &taken.identity, is_beside)?;
     if metadata.is_fresh() {
-        taken.check_unused(&env.files, &parent, is_made || metadata.is_begun())?;
-    } else if is_beside && !metadata.names_its_cluster() {
-        taken.check_known(&metadata.image(), &parent)?;
+        taken.check_unused(&env.files, &parent, is_made || metadata.is_prepared())?;
+    } else if is_beside && !metadata.has_cluster_id() {
+        taken.check_same_cluster(&metadata.image(), &parent)?;
     }
     let node = taken.identity.node_id;
     let imported = match metadata.is_fresh() {
@@ -246,12 +246,12 @@ pub fn open(
         false => None,
     };
     let mut image = metadata.image();
-    if let Some(import::Imported::Cluster(records)) = &imported {
+    if let Some(import::ImportedMetadata::Cluster(records)) = &imported {
         let image = Arc::make_mut(&mut image);
         records.iter().for_each(|record| image.apply_record(record));
     }
     match image.broker(node) {
-        Some(broker) => taken.check_new(&broker.log_dirs)?,
+        Some(broker) => taken.check_no_disk_is_missing(&broker.log_dirs)?,
         None if metadata.is_fresh() => taken.check_empty(&parent)?,
         // An operator took it out of the cluster: it registers again.
         None => {}
@@ -260,7 +260,7 @@ pub fn open(
 
     // From here on things change.
     let kafkas = image.broker(node).filter(|_| imported.is_some());
-    metadata.make_dir(env, kafkas.map(|broker| &**broker))?;
+    metadata.create(env, kafkas.map(|broker| &**broker))?;
     if is_beside || (is_made && metadata.is_fresh()) {
         // A new log directory syncs its own names.
         metadata.sync_parent(env)?;
@@ -268,20 +268,20 @@ pub fn open(
     let options = LogDirOptions {
         open_segments_max: descriptors::segments_max(config.log.directories().len()),
         reserve_bytes: config.ottla.disk_reserve_bytes.map(i64::unsigned_abs),
-        written_by_kafka: matches!(imported, Some(import::Imported::Cluster(_))),
+        written_by_kafka: matches!(imported, Some(import::ImportedMetadata::Cluster(_))),
     };
     let (dirs, dead) = taken.open(env, &options, &parent)?;
     if let Some(home) = dirs.iter().find(|dir| dir.path() == parent) {
-        metadata.is_on(home.directory_id());
+        metadata.set_directory_id(home.directory_id());
     }
-    Ok(OpenedDirs { dirs, dead, metadata, imported })
+    Ok(OpenedDirs { dirs, offline: dead, metadata, imported })
 }
 
 /// Opens the logs in all directories.
 ///
 /// # Errors
 /// [`NodeError`].
-pub fn replicas(
+pub fn open_replicas(
     (config, image): (&BrokerConfig, &Image),
     env: &Env,
     metrics: &Arc<Metrics>,
@@ -299,17 +299,17 @@ pub fn replicas(
             1
         },
         fetch_bytes_max: config.network.fetch_max_bytes,
-        memory: budget.replicas(),
+        memory: budget.replica_limits(),
         session_slots: super::session_slots(config),
-        directories: super::settings::directories(config),
+        directories: super::settings::directory_settings(config),
         unopened_dirs: dead_dirs,
-        on_dir_failed: Box::new(move |dir, was_last| end_without(&tasks, dir, was_last, &parent)),
+        on_dir_failed: Box::new(move |dir, was_last| abort_if_essential(&tasks, dir, was_last, &parent)),
     };
     Ok(Replicas::open(settings, env.clone(), metrics.clone(), dirs, last_epoch, image)?)
 }
 
 /// Goes on while there is a directory left, and the metadata.
-fn end_without(tasks: &Tasks, dir: &Path, was_last: bool, metadata: &Path) {
+fn abort_if_essential(tasks: &Tasks, dir: &Path, was_last: bool, metadata: &Path) {
     let which = match (was_last, dir == metadata) {
         (true, _) => "last",
         (false, true) => "metadata",
@@ -320,17 +320,17 @@ fn end_without(tasks: &Tasks, dir: &Path, was_last: bool, metadata: &Path) {
 }
 
 /// Moves replicas between directories and keeps the controller in the picture, until dropped.
-pub fn keep(
+pub fn run_directory_tasks(
     replicas: Arc<Replicas>,
     controller: &ControllerHandle,
     broker: BrokerId,
 ) -> impl Future<Output = ()> + use<> {
-    let tell_failed = tell_failed(controller.clone(), broker);
-    replicas.run_moves(assign(controller.clone(), broker), tell_failed)
+    let tell_failed = failure_reporter(controller.clone(), broker);
+    replicas.run_moves(assignment_reporter(controller.clone(), broker), tell_failed)
 }
 
 /// Tells the controller which directories this broker's replicas are in.
-fn assign(controller: ControllerHandle, broker: BrokerId) -> AssignDirsCallback {
+fn assignment_reporter(controller: ControllerHandle, broker: BrokerId) -> AssignDirsCallback {
     Box::new(move |replicas| {
         let controller = controller.clone();
         Box::pin(async move {
@@ -353,7 +353,7 @@ fn assign(controller: ControllerHandle, broker: BrokerId) -> AssignDirsCallback 
 }
 
 /// Tells the controller which directories of this broker have failed.
-fn tell_failed(controller: ControllerHandle, broker: BrokerId) -> ReportFailedDirsCallback {
+fn failure_reporter(controller: ControllerHandle, broker: BrokerId) -> ReportFailedDirsCallback {
     Box::new(move |failed| {
         let controller = controller.clone();
         Box::pin(async move {

@@ -9,28 +9,28 @@ use crate::common::Offset;
 use crate::controller::UnregisterBrokerParams;
 use crate::env::FileOp;
 use crate::machine::Record;
-use crate::node::testing::{Lab, NOW_MS, Settings, write};
+use crate::node::testing::{TestHost, NOW_MS, Settings, produce};
 use crate::protocol::batch::BatchBuilder;
 use crate::protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
 const PARTITIONS: i32 = 4;
 const OWN_METADATA: &str = "/a/__ottla_metadata";
 /// Of the topic `t`; `None`: offline.
-type Ends = [Option<Offset>; PARTITIONS as usize];
+type EndOffsets = [Option<Offset>; PARTITIONS as usize];
 
 /// What was done to the directories, how they are opened, and what is said of it.
-type Refused<'a> = (&'a dyn Fn(&Lab), Settings<'a>, &'a str);
+type RejectionCase<'a> = (&'a dyn Fn(&TestHost), Settings<'a>, &'a str);
 
-impl Lab {
+impl TestHost {
     /// Of topic `t`, after `count` records more in each partition that is online.
-    fn ends(&mut self, dirs: &str, count: usize) -> Ends {
+    fn produce_and_read_ends(&mut self, dirs: &str, count: usize) -> EndOffsets {
         let live = async |node: &Node| {
-            let mut ends = Ends::default();
+            let mut ends = EndOffsets::default();
             for partition in 0..PARTITIONS {
-                if end(node, partition).is_some() {
-                    write(node, partition, count).await;
+                if end_offset(node, partition).is_some() {
+                    produce(node, partition, count).await;
                 }
-                ends[partition as usize] = end(node, partition);
+                ends[partition as usize] = end_offset(node, partition);
             }
             ends
         };
@@ -38,11 +38,11 @@ impl Lab {
     }
 
     /// With `/a` and `/b`, and records in all partitions.
-    fn used(is_killed: bool) -> Self {
+    fn with_records(is_killed: bool) -> Self {
         let mut lab = Self::new();
         let live = async |node: &Node| {
             for partition in 0..PARTITIONS {
-                write(node, partition, 3).await;
+                produce(node, partition, 3).await;
             }
             // The controller is told where each of them is.
             node.env.clock.sleep(Duration::from_secs(2)).await;
@@ -52,8 +52,8 @@ impl Lab {
     }
 
     /// With the same logs, and the metadata as Kafka would have left it.
-    fn of_kafka() -> Self {
-        let mut lab = Self::used(true);
+    fn written_by_kafka() -> Self {
+        let mut lab = Self::with_records(true);
         let live = async |node: &Node| {
             let mut log = BatchBuilder::new(0);
             for record in node.broker.image().to_records() {
@@ -72,7 +72,7 @@ impl Lab {
     /// A lab of its own, with the same content.
     fn copy(&self) -> Self {
         let lab = Self::new();
-        for (path, content) in self.tree() {
+        for (path, content) in self.file_tree() {
             match content {
                 Some(content) => lab.files.write(&path, &content).unwrap(),
                 None => lab.files.create_dir_all(&path).unwrap(),
@@ -81,7 +81,7 @@ impl Lab {
         lab
     }
 
-    fn tree(&self) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
+    fn file_tree(&self) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
         let (mut tree, mut dirs) = (BTreeMap::new(), vec![PathBuf::from("/")]);
         while let Some(dir) = dirs.pop() {
             for entry in self.files.list(&dir).expect("listed") {
@@ -101,7 +101,7 @@ impl Lab {
     }
 }
 
-fn end(node: &Node, partition: i32) -> Option<Offset> {
+fn end_offset(node: &Node, partition: i32) -> Option<Offset> {
     let partition = node.broker.replicas.partition("t", partition)?;
     partition.offsets().ok().map(|offsets| offsets.log_end)
 }
@@ -111,30 +111,30 @@ fn a_refused_start_changes_nothing() {
     const BOTH: Settings<'_> = &[("log.dirs", "/a,/b")];
     const ALSO_NEW: Settings<'_> = &[("log.dirs", "/a,/b,/new")];
     let path = |text: &'static str| Path::new(text);
-    let none = |_: &Lab| {};
-    let empty_b = |lab: &Lab| {
+    let none = |_: &TestHost| {};
+    let empty_b = |lab: &TestHost| {
         lab.rename("/b", "/away");
         lab.files.create_dir_all(path("/b")).unwrap();
     };
-    let no_b = |lab: &Lab| lab.rename("/b", "/away");
-    let no_a = |lab: &Lab| lab.rename("/a", "/away");
-    let foreign = |lab: &Lab| {
+    let no_b = |lab: &TestHost| lab.rename("/b", "/away");
+    let no_a = |lab: &TestHost| lab.rename("/a", "/away");
+    let foreign = |lab: &TestHost| {
         lab.files.create_dir_all(path("/new")).unwrap();
         lab.files.write(path("/new/thesis.tex"), b"years of work").unwrap();
     };
-    let unreadable = |lab: &Lab| lab.files.write(path("/b/meta.properties"), b"x").unwrap();
-    let copied = |lab: &Lab| {
+    let unreadable = |lab: &TestHost| lab.files.write(path("/b/meta.properties"), b"x").unwrap();
+    let copied = |lab: &TestHost| {
         let meta = lab.files.read(path("/a/meta.properties")).unwrap();
         lab.files.write(path("/b/meta.properties"), &meta).unwrap();
     };
     let log = path("/a/__ottla_metadata/quorum.log");
-    let spoilt = |lab: &Lab| {
+    let spoilt = |lab: &TestHost| {
         let mut content = lab.files.read(log).unwrap();
         content[100] ^= 1;
         lab.files.write(log, &content).unwrap();
     };
-    let no_log = |lab: &Lab| lab.files.remove_file(log).unwrap();
-    let only_b = |lab: &Lab| {
+    let no_log = |lab: &TestHost| lab.files.remove_file(log).unwrap();
+    let only_b = |lab: &TestHost| {
         // What Kafka's tool leaves in every directory: the features of a cluster that is to begin.
         let level = FeatureLevelRecord { name: "metadata.version".into(), feature_level: 30 };
         let value = Record::encode(&MetadataRecord::from(level)).value;
@@ -142,9 +142,9 @@ fn a_refused_start_changes_nothing() {
         snapshot.push(0, None, value.as_deref(), &[]);
         lab.files.write(path("/b/bootstrap.checkpoint"), &snapshot.build()).unwrap();
     };
-    let no_disk = |lab: &Lab| lab.files.write(path("/new"), b"").unwrap();
+    let no_disk = |lab: &TestHost| lab.files.write(path("/new"), b"").unwrap();
     #[rustfmt::skip] // columns
-    let table: [Refused<'_>; 15] = [
+    let table: [RejectionCase<'_>; 15] = [
         (&none,       &[("log.dirs", "/a,/b"), ("ottla.cluster.id", "other")], "`/a` belongs to cluster"),
         (&none,       &[("log.dirs", "/a,/b"), ("node.id", "2")],              "`/a` belongs to node 1"),
         (&none,       &[("log.dirs", "/b,/a")],                                "is not in `/b`"),
@@ -162,14 +162,14 @@ fn a_refused_start_changes_nothing() {
         (&no_log,     ALSO_NEW,                                                "no metadata"),
     ];
     for is_killed in [false, true] {
-        let used = Lab::used(is_killed);
+        let used = TestHost::with_records(is_killed);
         for (change, settings, why) in &table {
             let mut lab = used.copy();
             change(&lab);
-            let before = lab.tree();
-            let said = lab.refusal(settings);
+            let before = lab.file_tree();
+            let said = lab.startup_error(settings);
             assert!(said.contains(why), "{settings:?}: {said}");
-            assert!(lab.tree() == before, "{settings:?}, killed: {is_killed}: {said}");
+            assert!(lab.file_tree() == before, "{settings:?}, killed: {is_killed}: {said}");
         }
     }
 }
@@ -177,62 +177,62 @@ fn a_refused_start_changes_nothing() {
 #[test]
 fn a_directory_that_is_in_use_is_refused_and_not_touched() {
     for held in ["/a/.lock", "/b/.lock", "/a/__ottla_metadata/.lock"] {
-        let mut lab = Lab::used(false);
+        let mut lab = TestHost::with_records(false);
         let other = lab.files.lock(held.as_ref()).unwrap();
-        let before = lab.tree();
-        let said = lab.refusal(&[("log.dirs", "/a,/b")]);
+        let before = lab.file_tree();
+        let said = lab.startup_error(&[("log.dirs", "/a,/b")]);
         assert!(said.contains("use"), "{held}: {said}");
-        assert!(lab.tree() == before, "{held}");
+        assert!(lab.file_tree() == before, "{held}");
         drop(other);
     }
 }
 
 #[test]
-fn topics_that_cannot_be_made_are_refused_before_anything_changes() {
+fn invalid_initial_topics_are_rejected_before_anything_changes() {
     for topic in ["a b", "u:1:3", ".."] {
-        let mut lab = Lab::used(false);
+        let mut lab = TestHost::with_records(false);
         lab.topic = topic;
-        let before = lab.tree();
-        let said = lab.refusal(&[("log.dirs", "/a,/b")]);
+        let before = lab.file_tree();
+        let said = lab.startup_error(&[("log.dirs", "/a,/b")]);
         assert!(said.starts_with("cannot create topic"), "{topic}: {said}");
-        assert!(lab.tree() == before, "{topic}");
+        assert!(lab.file_tree() == before, "{topic}");
     }
 }
 
 #[test]
-fn what_a_missing_directory_holds_is_offline_and_comes_back_whole() {
+fn partitions_of_a_missing_directory_are_offline_and_return_intact() {
     for is_killed in [false, true] {
-        let mut lab = Lab::used(is_killed);
+        let mut lab = TestHost::with_records(is_killed);
         for more in 0..3 {
-            let ends = lab.ends("/a", 1);
+            let ends = lab.produce_and_read_ends("/a", 1);
             let here = Some(4 + more);
             assert_eq!(ends, [here, None, here, None], "killed: {is_killed}");
         }
-        assert_eq!(lab.ends("/a,/b", 0), [Some(6), Some(3), Some(6), Some(3)]);
+        assert_eq!(lab.produce_and_read_ends("/a,/b", 0), [Some(6), Some(3), Some(6), Some(3)]);
     }
 }
 
 #[test]
-fn a_new_directory_may_be_added_and_the_first_ones_are_made_together() {
-    let mut lab = Lab::used(false);
-    assert_eq!(lab.ends("/a,/b,/c,/a/", 0), [Some(3); 4]);
+fn a_new_directory_is_accepted_unless_a_known_one_is_missing() {
+    let mut lab = TestHost::with_records(false);
+    assert_eq!(lab.produce_and_read_ends("/a,/b,/c,/a/", 0), [Some(3); 4]);
     assert!(lab.files.exists(Path::new("/c/meta.properties")));
     lab.rename("/c", "/away");
-    assert!(lab.refusal(&[("log.dirs", "/a,/b,/c")]).contains("`/c` is empty"));
+    assert!(lab.startup_error(&[("log.dirs", "/a,/b,/c")]).contains("`/c` is empty"));
     // The way out: once without it, then it is a new one.
-    lab.ends("/a,/b", 0);
-    assert_eq!(lab.ends("/a,/b,/c", 0), [Some(3); 4]);
+    lab.produce_and_read_ends("/a,/b", 0);
+    assert_eq!(lab.produce_and_read_ends("/a,/b,/c", 0), [Some(3); 4]);
 }
 
 #[test]
-fn a_first_start_that_was_killed_at_any_call_is_gone_on_with() {
+fn a_first_startup_killed_at_any_call_can_be_resumed() {
     for settings in [
         &[("log.dirs", "/a,/b,/c")][..],
         &[("log.dirs", "/a,/b"), ("metadata.log.dir", "/b")],
         &[("log.dirs", "/a,/b"), ("metadata.log.dir", "/m")],
     ] {
         for (calls, power_loss) in (0..40).flat_map(|calls| [(calls, false), (calls, true)]) {
-            let mut lab = Lab::new();
+            let mut lab = TestHost::new();
             for dir in ["/a", "/b", "/c", "/m"] {
                 lab.files.create_dir_all(Path::new(dir)).unwrap();
             }
@@ -249,13 +249,13 @@ fn a_first_start_that_was_killed_at_any_call_is_gone_on_with() {
 }
 
 #[test]
-fn a_first_start_on_kafkas_directories_that_was_killed_at_any_call_is_gone_on_with() {
-    let kafkas = Lab::of_kafka();
+fn an_import_from_kafka_killed_at_any_call_can_be_resumed() {
+    let kafkas = TestHost::written_by_kafka();
     for calls in 0.. {
         let mut lab = kafkas.copy();
         lab.disk.lose_power_after(calls);
         let is_whole = lab.start(&[("log.dirs", "/a,/b")], async |_| (), true).is_ok();
-        assert_eq!(lab.ends("/a,/b", 0), [Some(3); 4], "call {calls}");
+        assert_eq!(lab.produce_and_read_ends("/a,/b", 0), [Some(3); 4], "call {calls}");
         if is_whole {
             break;
         }
@@ -263,21 +263,21 @@ fn a_first_start_on_kafkas_directories_that_was_killed_at_any_call_is_gone_on_wi
 }
 
 #[test]
-fn a_broker_that_was_taken_out_of_the_cluster_keeps_all_and_registers_again() {
-    let mut lab = Lab::of_kafka();
+fn an_unregistered_broker_keeps_its_data_and_registers_again() {
+    let mut lab = TestHost::written_by_kafka();
     let take_out = async |node: &Node| {
         let ask = UnregisterBrokerParams { id: node.broker.id };
         node.broker.controller.submit(ask).await.expect("answered").expect("taken out");
     };
     lab.start(&[("log.dirs", "/a,/b")], take_out, false).expect("it starts");
-    assert_eq!(lab.ends("/a,/b", 0), [Some(3); 4]);
+    assert_eq!(lab.produce_and_read_ends("/a,/b", 0), [Some(3); 4]);
 }
 
 /// Kafka does not start beside a directory that it does not know.
 #[test]
 fn a_first_start_that_fails_leaves_directories_that_kafka_starts_from() {
     const FULL: i32 = 28;
-    let kafkas = Lab::of_kafka();
+    let kafkas = TestHost::written_by_kafka();
     for (on, most) in [(FileOp::Write, 40), (FileOp::DirChange, 40), (FileOp::Open, 200)] {
         let mut refused = 0;
         for calls in 0..most {
@@ -297,49 +297,49 @@ fn a_first_start_that_fails_leaves_directories_that_kafka_starts_from() {
 #[test]
 fn the_metadata_outlives_the_first_log_directory() {
     for metadata in ["/b", "/m"] {
-        let mut lab = Lab::new();
+        let mut lab = TestHost::new();
         let settings = [("log.dirs", "/a,/b"), ("metadata.log.dir", metadata)];
-        lab.start(&settings, async |node| write(node, 1, 3).await, false).expect("it starts");
+        lab.start(&settings, async |node| produce(node, 1, 3).await, false).expect("it starts");
         // Nothing can be made where a file is.
         lab.rename("/a", "/away");
         lab.files.write(Path::new("/a"), b"").unwrap();
-        let end = lab.start(&settings, async |node| end(node, 1), false);
+        let end = lab.start(&settings, async |node| end_offset(node, 1), false);
         assert_eq!(end, Ok(Some(3)), "{metadata}");
     }
 }
 
 #[test]
-fn messages_of_the_old_formats_are_refused_and_not_cut_off() {
+fn legacy_message_formats_are_rejected_and_not_truncated() {
     let message = crate::storage::legacy_message;
     let mut batch = BatchBuilder::new(3);
     batch.push(NOW_MS, None, Some(b"v"), &[]);
     let behind_a_batch = [batch.build().to_vec(), message(1, 22)].concat();
-    let kafkas = Lab::of_kafka();
+    let kafkas = TestHost::written_by_kafka();
     for segment in ["/a/t-0/00000000000000000000.log", "/b/t-3/00000000000000000003.log"] {
         for content in [message(0, 14), behind_a_batch.clone(), message(1, 200).repeat(3)] {
             let mut lab = kafkas.copy();
             lab.files.write(segment.as_ref(), &content).unwrap();
-            let before = lab.tree();
-            let said = lab.refusal(&[("log.dirs", "/a,/b")]);
+            let before = lab.file_tree();
+            let said = lab.startup_error(&[("log.dirs", "/a,/b")]);
             assert!(said.contains(segment) && said.contains("before Kafka 0.11"), "{said}");
-            assert!(lab.tree() == before, "{segment}");
+            assert!(lab.file_tree() == before, "{segment}");
         }
     }
     // A segment that Kafka had preallocated when it was killed.
     let mut lab = kafkas.copy();
     lab.files.write("/b/t-3/00000000000000000003.log".as_ref(), &[0; 4096]).unwrap();
-    assert_eq!(lab.ends("/a,/b", 0), [Some(3); 4]);
+    assert_eq!(lab.produce_and_read_ends("/a,/b", 0), [Some(3); 4]);
 }
 
 #[test]
 fn a_shortage_at_any_call_of_a_start_leaves_no_directory_offline() {
     const EMFILE: i32 = 24;
-    let used = Lab::used(false);
+    let used = TestHost::with_records(false);
     for calls in 0.. {
         let mut lab = used.copy();
         let disk = lab.disk.clone();
         disk.inject_fault(FileOp::Open, calls, EMFILE);
-        let live = async |node: &Node| ([end(node, 0), end(node, 1)], disk.faults_hit());
+        let live = async |node: &Node| ([end_offset(node, 0), end_offset(node, 1)], disk.faults_hit());
         let Ok((ends, hit)) = lab.start(&[("log.dirs", "/a,/b")], live, true) else { continue };
         assert_eq!(ends, [Some(3); 2], "call {calls}");
         if hit == 0 {
@@ -352,32 +352,32 @@ fn a_shortage_at_any_call_of_a_start_leaves_no_directory_offline() {
 fn the_metadata_of_another_cluster_is_refused_and_nothing_is_touched() {
     let with = |dirs, metadata| [("log.dirs", dirs), ("metadata.log.dir", metadata)];
     for is_killed in [false, true] {
-        let mut lab = Lab::new();
+        let mut lab = TestHost::new();
         for settings in [with("/a,/b", "/m"), with("/c", "/n")] {
             let live = async |node: &Node| {
-                write(node, 0, 3).await;
+                produce(node, 0, 3).await;
                 node.env.clock.sleep(Duration::from_secs(2)).await;
             };
             lab.start(&settings, live, is_killed).expect("it starts");
         }
-        let before = lab.tree();
+        let before = lab.file_tree();
         for settings in [with("/a,/b", "/n"), with("/b", "/n"), with("/c", "/m")] {
-            let said = lab.refusal(&settings);
+            let said = lab.startup_error(&settings);
             assert!(said.contains("another cluster"), "{settings:?}: {said}");
-            assert!(lab.tree() == before, "{settings:?}");
+            assert!(lab.file_tree() == before, "{settings:?}");
         }
         // A directory that was away at the last start is still known by its replicas.
         for (dirs, expected) in [("/b", None), ("/a", Some(3))] {
-            let found = lab.start(&with(dirs, "/m"), async |node| end(node, 0), false);
+            let found = lab.start(&with(dirs, "/m"), async |node| end_offset(node, 0), false);
             assert_eq!(found, Ok(expected), "{dirs}");
         }
     }
 }
 
 #[test]
-fn a_first_start_on_kafkas_directories_says_what_to_remove_before_it_makes_it() {
+fn an_import_logs_how_to_undo_it_before_it_creates_anything() {
     use std::io::{Read, Seek};
-    let kafkas = Lab::of_kafka();
+    let kafkas = TestHost::written_by_kafka();
     // With a single subscriber, the threads of other tests would decide which lines are wanted.
     let _second = tracing::Dispatch::new(tracing_subscriber::registry());
     for calls in 0.. {

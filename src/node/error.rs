@@ -19,8 +19,8 @@ pub enum NodeError {
     Http(Box<NodeError>),
     #[error("cannot resolve `{address}`: {source}")]
     Resolve { address: String, source: io::Error },
-    #[error("log directories `{one}` and `{other}` have the same id: one is a copy of the other")]
-    SameDirectory { one: String, other: String },
+    #[error("log directories `{first}` and `{second}` have the same id: one is a copy of the other")]
+    DuplicateDirectoryId { first: String, second: String },
     /// As where a disk is not mounted.
     #[error(
         "log directory `{dir}` is empty or missing, and one that this node had is not there: it may \
@@ -28,11 +28,11 @@ pub enum NodeError {
     )]
     EmptyDirectory { dir: String },
     #[error(
-        "log directory `{of}` is in use, but the metadata that belongs to it is not in `{dir}`"
+        "log directory `{log_dir}` is in use, but the metadata that belongs to it is not in `{dir}`"
     )]
-    NoMetadata { dir: String, of: String },
-    #[error("the metadata in `{dir}` is of another cluster: it does not know log directory `{of}`")]
-    OtherMetadata { dir: String, of: String },
+    NoMetadata { dir: String, log_dir: String },
+    #[error("the metadata in `{dir}` is of another cluster: it does not know log directory `{log_dir}`")]
+    ForeignMetadata { dir: String, log_dir: String },
     #[error("`{dir}`: {source}")]
     Directory { dir: String, source: io::Error },
     /// A directory of Kafka's that this version cannot take over; nothing in it was touched.
@@ -55,7 +55,7 @@ pub enum NodeError {
 impl NodeError {
     /// - `dir`: where the metadata should be.
     pub(super) fn no_metadata(dir: &Path, of: &Path) -> Self {
-        Self::NoMetadata { dir: dir.display().to_string(), of: of.display().to_string() }
+        Self::NoMetadata { dir: dir.display().to_string(), log_dir: of.display().to_string() }
     }
 
     /// With the way out, where there is one.
@@ -76,13 +76,13 @@ impl NodeError {
             }
             Self::Quorum(QuorumError::InUse { .. }) => failure
                 .hint("another Ottla uses this directory; stop it, or give another `--data-dir`"),
-            Self::Storage(StorageError::LogDir(fault)) => failure.hint(way_out(fault)),
-            Self::SameDirectory { .. } => failure.hint("leave the copy out of `log.dirs`"),
+            Self::Storage(StorageError::LogDir(fault)) => failure.hint(storage_hint(fault)),
+            Self::DuplicateDirectoryId { .. } => failure.hint("leave the copy out of `log.dirs`"),
             Self::EmptyDirectory { .. } => failure.hint(
                 "mount its disk; if it is a new one, leave it out of `log.dirs` for one start: what \
                  the missing one held is offline until that is back",
             ),
-            Self::NoMetadata { .. } | Self::OtherMetadata { .. } => {
+            Self::NoMetadata { .. } | Self::ForeignMetadata { .. } => {
                 failure.hint("mount its disk, or correct `metadata.log.dir` or `log.dirs`")
             }
             _ => failure,
@@ -90,7 +90,7 @@ impl NodeError {
     }
 }
 
-fn way_out(fault: &LogDirError) -> &'static str {
+fn storage_hint(fault: &LogDirError) -> &'static str {
     match fault {
         LogDirError::InUse { .. } => "stop the other process, or give another `--data-dir`",
         LogDirError::NotALogDirectory { .. } => "give an empty directory with `--data-dir`",

@@ -15,16 +15,16 @@ use crate::telemetry::Metrics;
 
 /// The HTTP port, taken but not open.
 pub struct HttpPort {
-    bound: BoundSocket,
+    socket: BoundSocket,
     address: SocketAddr,
 }
 
 impl HttpPort {
     /// Returns `None` where HTTP is switched off.
-    pub fn take(config: &BrokerConfig, env: &Env) -> Result<Option<Self>, NodeError> {
+    pub fn reserve(config: &BrokerConfig, env: &Env) -> Result<Option<Self>, NodeError> {
         let Ok(port) = u16::try_from(config.ottla.http_port) else { return Ok(None) };
         let taken =
-            Self::bind(port, config, env).or_else(|error| Self::replace(error, config, env));
+            Self::bind(port, config, env).or_else(|error| Self::fall_back_to_free_port(error, config, env));
         taken.map(Some)
     }
 
@@ -36,7 +36,7 @@ impl HttpPort {
     ) -> Result<(http::HttpServer, SocketAddr), NodeError> {
         // Two nodes that start together can both take a port; only one of them can open it.
         let (listener, address) =
-            self.listen().or_else(|error| Self::replace(error, config, env)?.listen())?;
+            self.listen().or_else(|error| Self::fall_back_to_free_port(error, config, env)?.listen())?;
         let draining = draining.clone();
         let probe = Arc::new(move || match draining.load(Ordering::Relaxed) {
             false => http::Health { is_ready: true, phase: "running" },
@@ -47,15 +47,15 @@ impl HttpPort {
 
     fn bind(port: u16, config: &BrokerConfig, env: &Env) -> Result<Self, NodeError> {
         let (mut bound, address) = listeners::bind(&config.ottla.http_host, port, env)?;
-        Ok(Self { bound: bound.swap_remove(0), address })
+        Ok(Self { socket: bound.swap_remove(0), address })
     }
 
     fn listen(self) -> Result<(Listener, SocketAddr), NodeError> {
         let failure = |source| NodeError::Bind { address: self.address.to_string(), source };
-        Ok((self.bound.listen().map_err(failure)?, self.address))
+        Ok((self.socket.listen().map_err(failure)?, self.address))
     }
 
-    fn replace(error: NodeError, config: &BrokerConfig, env: &Env) -> Result<Self, NodeError> {
+    fn fall_back_to_free_port(error: NodeError, config: &BrokerConfig, env: &Env) -> Result<Self, NodeError> {
         let is_in_use = matches!(&error, NodeError::Bind { source, .. } if source.kind() == ErrorKind::AddrInUse);
         if !is_in_use || config.is_explicit("ottla.http.port") {
             return Err(NodeError::Http(Box::new(error)));
@@ -71,12 +71,12 @@ impl HttpPort {
 mod tests {
     use super::*;
     use crate::config::{StartupSources, load};
-    use crate::node::testing::Lab;
+    use crate::node::testing::TestHost;
 
     #[test]
-    fn a_port_in_use_is_replaced_only_if_nobody_asked_for_it() {
+    fn only_the_default_port_falls_back_to_a_free_one() {
         let live = async |node: &crate::node::Node| {
-            let take = |config| HttpPort::take(&config, &node.env).map(Option::unwrap);
+            let take = |config| HttpPort::reserve(&config, &node.env).map(Option::unwrap);
             let [first, second] = [(); 2].map(|()| take(BrokerConfig::default()).unwrap());
             assert_eq!(first.address.port(), 9664);
             assert_ne!(second.address.port(), 9664);
@@ -88,6 +88,6 @@ mod tests {
                 "{message}"
             );
         };
-        Lab::new().start(&[("log.dirs", "/a")], live, false).unwrap();
+        TestHost::new().start(&[("log.dirs", "/a")], live, false).unwrap();
     }
 }

@@ -8,19 +8,19 @@ use crate::env::{Clock, TerminationSignal, Signals};
 
 /// One wish to end may come as several signals: a terminal that closes and its shell both send one,
 /// and so do programs that pass on what the whole group has got.
-const ONE_WISH: Duration = Duration::from_millis(300);
+const DUPLICATE_SIGNAL_WINDOW: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Phase {
-    Starts,
-    Serves,
+enum LifecyclePhase {
+    Starting,
+    Running,
     /// Asked to end.
-    Ends,
+    Stopping,
 }
 
 /// Known to the node, which works through it, and to the main thread, which waits for signals and is
 /// never held up by the node.
-pub struct Lifecycle(watch::Sender<Phase>);
+pub struct Lifecycle(watch::Sender<LifecyclePhase>);
 
 /// How it came to the end.
 #[derive(Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub enum ExitReason<T> {
 
 impl Default for Lifecycle {
     fn default() -> Self {
-        Self(watch::Sender::new(Phase::Starts))
+        Self(watch::Sender::new(LifecyclePhase::Starting))
     }
 }
 
@@ -43,9 +43,9 @@ impl Lifecycle {
     /// The start is over. False: the node is to stop and does not serve any more.
     pub fn mark_running(&self) -> bool {
         self.0.send_if_modified(|phase| {
-            let was_starting = *phase == Phase::Starts;
+            let was_starting = *phase == LifecyclePhase::Starting;
             if was_starting {
-                *phase = Phase::Serves;
+                *phase = LifecyclePhase::Running;
             }
             was_starting
         })
@@ -54,7 +54,7 @@ impl Lifecycle {
     /// Returns when the node is to stop.
     pub async fn wait_for_stop_request(&self) {
         // The sender lives in `self`, so waiting cannot fail.
-        let _ = self.0.subscribe().wait_for(|phase| *phase == Phase::Ends).await;
+        let _ = self.0.subscribe().wait_for(|phase| *phase == LifecyclePhase::Stopping).await;
     }
 
     /// Waits for the end.
@@ -74,7 +74,7 @@ impl Lifecycle {
             signal = signals.next() => signal,
         };
         let asked_at = clock.now();
-        if self.0.send_replace(Phase::Ends) == Phase::Starts && may_cut_start {
+        if self.0.send_replace(LifecyclePhase::Stopping) == LifecyclePhase::Starting && may_cut_start {
             return ExitReason::StartupInterrupted(signal);
         }
         loop {
@@ -82,7 +82,7 @@ impl Lifecycle {
                 biased;
                 outcome = &mut ended => return ExitReason::Finished(outcome),
                 signal = signals.next() => {
-                    if clock.now() - asked_at >= ONE_WISH {
+                    if clock.now() - asked_at >= DUPLICATE_SIGNAL_WINDOW {
                         return ExitReason::ShutdownInterrupted(signal);
                     }
                 }
@@ -101,7 +101,7 @@ mod tests {
     const NOW_MS: i64 = 1_700_000_000_000;
 
     #[tokio::test(start_paused = true)]
-    async fn a_signal_ends_a_start_at_once_a_stop_in_order_and_a_second_one_the_stop() {
+    async fn a_signal_interrupts_startup_or_begins_a_shutdown_that_a_second_interrupts() {
         /// When the node ends after it was asked to, in ms; `u64::MAX`: it hangs.
         const HANGS: u64 = u64::MAX;
         #[rustfmt::skip]

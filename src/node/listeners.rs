@@ -11,22 +11,22 @@ use crate::metadata::Endpoint;
 use crate::net::{AdvertisedHost, ListenerInfo};
 
 /// A port that is taken but not open.
-pub struct Taken {
+pub struct BoundListener {
     pub info: Arc<ListenerInfo>,
     /// One per address of the host's name: some clients try IPv6 first.
-    pub bound: Vec<BoundSocket>,
+    pub sockets: Vec<BoundSocket>,
     pub address: SocketAddr,
     pub endpoint: EndPoint,
 }
 
 /// Takes the ports of all listeners, the clients' first.
-pub fn take(config: &BrokerConfig, env: &Env) -> Result<Vec<Taken>, NodeError> {
+pub fn bind_all(config: &BrokerConfig, env: &Env) -> Result<Vec<BoundListener>, NodeError> {
     let all = config.listeners.client.iter().chain(&config.listeners.controller);
-    all.map(|endpoint| take_one(endpoint, config, env)).collect()
+    all.map(|endpoint| bind_listener(endpoint, config, env)).collect()
 }
 
 /// Takes the port of one of the listeners of `config`.
-pub fn take_one(endpoint: &EndPoint, config: &BrokerConfig, env: &Env) -> Result<Taken, NodeError> {
+pub fn bind_listener(endpoint: &EndPoint, config: &BrokerConfig, env: &Env) -> Result<BoundListener, NodeError> {
     let (listeners, port) = (&config.listeners, endpoint.port);
     let mut all = listeners.client.iter().chain(&listeners.controller);
     // Two listeners may share a port, one for each family of addresses.
@@ -41,7 +41,7 @@ pub fn take_one(endpoint: &EndPoint, config: &BrokerConfig, env: &Env) -> Result
             false => AdvertisedHost::Registered,
         };
     let info = ListenerInfo { name: endpoint.name.as_str().into(), is_controller, host };
-    Ok(Taken { info: Arc::new(info), bound, address, endpoint: endpoint.clone() })
+    Ok(BoundListener { info: Arc::new(info), sockets: bound, address, endpoint: endpoint.clone() })
 }
 
 /// Takes `host:port` with one socket at least. As in Java, `0.0.0.0` and the empty host are every
@@ -97,16 +97,16 @@ fn resolve(host: &str, port: u16, env: &Env) -> Result<Vec<SocketAddr>, NodeErro
 }
 
 /// What is told of the listeners, by name.
-pub struct Advertised {
-    pub to_clients: Vec<Endpoint>,
+pub struct AdvertisedEndpoints {
+    pub broker: Vec<Endpoint>,
     /// To those who ask the controllers.
-    pub of_controllers: Vec<Endpoint>,
+    pub controller: Vec<Endpoint>,
 }
 
 /// What is told of the listeners. The machine's own name is looked up once: that may take a while.
-pub fn advertised(config: &BrokerConfig, taken: &[Taken], env: &Env) -> Advertised {
-    let own_host = own_host(env);
-    let endpoint = |listener: &Taken| {
+pub fn advertised_endpoints(config: &BrokerConfig, taken: &[BoundListener], env: &Env) -> AdvertisedEndpoints {
+    let own_host = resolvable_host_name(env);
+    let endpoint = |listener: &BoundListener| {
         let port = listener.address.port();
         let (host, port) = config.listeners.advertised_for(&listener.info.name, port, &own_host)?;
         Some(Endpoint {
@@ -120,11 +120,11 @@ pub fn advertised(config: &BrokerConfig, taken: &[Taken], env: &Env) -> Advertis
         let listeners = taken.iter().filter(|one| one.info.is_controller == is_controller);
         listeners.filter_map(endpoint).collect()
     };
-    Advertised { to_clients: of(false), of_controllers: of(true) }
+    AdvertisedEndpoints { broker: of(false), controller: of(true) }
 }
 
 /// The machine's name, if the machine itself can resolve it.
-fn own_host(env: &Env) -> String {
+fn resolvable_host_name(env: &Env) -> String {
     let name = env.net.host_name();
     match env.net.resolve(&name, 0) {
         Ok(addresses) if !addresses.is_empty() => name,

@@ -10,7 +10,7 @@ use crate::replica::ReplicaMemoryLimits;
 /// The size of the account of frames where `queued.max.request.bytes` is not set.
 const FRAMES_BYTES_MAX: u64 = 256 << 20;
 const DECODED_BYTES_MAX: u64 = 128 << 20;
-const ANSWERS_BYTES_MAX: u64 = 64 << 20;
+const RESPONSES_BYTES_MAX: u64 = 64 << 20;
 /// What a partition takes in a fetch session, and in the Fetch that waits for it.
 const SESSION_PARTITION_BYTES: u64 = 640;
 /// Each thread that serves clients keeps some megabytes for the codecs.
@@ -60,26 +60,26 @@ impl MemoryBudget {
     }
 
     /// The account of frames that arrive or are served.
-    pub(super) fn frames(self, config: &BrokerConfig) -> MemoryPool {
+    pub(super) fn frame_pool(self, config: &BrokerConfig) -> MemoryPool {
         let setting = u64::try_from(config.network.queued_max_request_bytes).ok();
-        self.account(8, setting.filter(|bytes| *bytes > 0).unwrap_or(FRAMES_BYTES_MAX))
+        self.pool(8, setting.filter(|bytes| *bytes > 0).unwrap_or(FRAMES_BYTES_MAX))
     }
 
     /// The account of decoded requests.
-    pub(super) fn decoded(self) -> MemoryPool {
-        self.account(16, DECODED_BYTES_MAX)
+    pub(super) fn decoded_request_pool(self) -> MemoryPool {
+        self.pool(16, DECODED_BYTES_MAX)
     }
 
     /// The account of answers that their clients have not taken yet.
-    pub(super) fn answers(self) -> MemoryPool {
-        self.account(32, ANSWERS_BYTES_MAX)
+    pub(super) fn response_pool(self) -> MemoryPool {
+        self.pool(32, RESPONSES_BYTES_MAX)
     }
 
-    fn account(self, parts: u64, most: u64) -> MemoryPool {
+    fn pool(self, parts: u64, most: u64) -> MemoryPool {
         MemoryPool::new(self.share(parts, most) as usize)
     }
 
-    pub(super) fn replicas(self) -> ReplicaMemoryLimits {
+    pub(super) fn replica_limits(self) -> ReplicaMemoryLimits {
         let most = ReplicaMemoryLimits::default();
         let Some(ceiling) = self.ceiling_bytes else { return most };
         ReplicaMemoryLimits {
@@ -107,7 +107,7 @@ impl MemoryBudget {
         self.ceiling_bytes.map(|ceiling| FetchQuota::new(ceiling / 16))
     }
 
-    pub(super) fn crowd(self) -> Option<usize> {
+    pub(super) fn crowding_threshold(self) -> Option<usize> {
         self.ceiling_bytes.map(|ceiling| (ceiling / BYTES_PER_UNCROWDED_CONNECTION) as usize)
     }
 
@@ -116,12 +116,12 @@ impl MemoryBudget {
         low_ceiling.map(|ceiling| (ceiling / BYTES_PER_SENDFILE_CONNECTION) as usize)
     }
 
-    pub(super) fn connections(self) -> usize {
+    pub(super) fn connections_max(self) -> usize {
         self.share(BYTES_PER_CONNECTION, usize::MAX as u64) as usize
     }
 
     /// The cleaner's settings with a map of keys that fits. A smaller map only costs more passes.
-    pub(super) fn cleaner(self, config: &BrokerConfig) -> CleanerKeys {
+    pub(super) fn cleaner_config(self, config: &BrokerConfig) -> CleanerKeys {
         let dedupe_buffer_size = self.share(16, config.cleaner.dedupe_buffer_size as u64) as i64;
         CleanerKeys { dedupe_buffer_size, ..config.cleaner.clone() }
     }
@@ -134,8 +134,8 @@ impl MemoryBudget {
     }
 
     /// Logs the limits that clients can meet, unless the ceiling is so high that they will not.
-    pub(super) fn log(self, config: &BrokerConfig) {
-        let (request_bytes, connections) = (self.frame_bytes(config), self.connections());
+    pub(super) fn log_limits(self, config: &BrokerConfig) {
+        let (request_bytes, connections) = (self.frame_bytes(config), self.connections_max());
         if request_bytes < config.network.socket_request_max_bytes {
             let bytes = self.ceiling_bytes;
             tracing::info!(bytes, request_bytes, connections, "the memory ceiling lowers limits");

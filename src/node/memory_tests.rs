@@ -17,7 +17,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::Node;
-use super::testing::Lab;
+use super::testing::TestHost;
 use crate::controller::NewTopic;
 use crate::protocol::error::ErrorCode;
 
@@ -28,17 +28,17 @@ const POLICY: i16 = ErrorCode::PolicyViolation as i16;
 
 fn with_node(live: impl AsyncFnOnce(&Node)) {
     let settings = [("log.dirs", "/a"), ("ottla.memory.max.bytes", "33554432")];
-    Lab::new().start(&settings, live, false).unwrap();
+    TestHost::new().start(&settings, live, false).unwrap();
 }
 
-async fn set_size(node: &Node, mib: u64) {
+async fn set_resident_mib(node: &Node, mib: u64) {
     let status = format!("RssAnon:\t{} kB\n", mib << 10);
     node.env.files.create_dir_all("/proc/self".as_ref()).unwrap();
     node.env.files.write("/proc/self/status".as_ref(), status.as_bytes()).unwrap();
     node.env.clock.sleep(Duration::from_secs(1)).await;
 }
 
-async fn ask<R: Request>(node: &Node, request: R, version: i16) -> R::Response {
+async fn send<R: Request>(node: &Node, request: R, version: i16) -> R::Response {
     let header =
         RequestHeader::default().with_request_api_key(R::KEY).with_request_api_version(version);
     let mut frame = BytesMut::new();
@@ -58,7 +58,7 @@ async fn create(node: &Node, names: &[&'static str], partitions: i32) -> Vec<i16
     let topic =
         CreatableTopic::default().with_num_partitions(partitions).with_replication_factor(1);
     let topics = names.iter().map(|name| topic.clone().with_name(TopicName((*name).into())));
-    let answer = ask(node, CreateTopicsRequest::default().with_topics(topics.collect()), 7).await;
+    let answer = send(node, CreateTopicsRequest::default().with_topics(topics.collect()), 7).await;
     answer.topics.iter().map(|topic| topic.error_code).collect()
 }
 
@@ -66,9 +66,9 @@ async fn create(node: &Node, names: &[&'static str], partitions: i32) -> Vec<i16
 fn only_the_new_topics_of_a_request_are_refused() {
     with_node(async |node| {
         assert_eq!(create(node, &["t", "a"], 1400).await, [EXISTS, POLICY]);
-        set_size(node, 21).await;
+        set_resident_mib(node, 21).await;
         assert_eq!(create(node, &["t", "a"], 1).await, [EXISTS, POLICY]);
-        set_size(node, 17).await;
+        set_resident_mib(node, 17).await;
         assert_eq!(create(node, &["t", "a"], 1).await, [EXISTS, 0]);
     });
 }
@@ -78,7 +78,7 @@ fn partitions_count_while_they_are_being_created() {
     with_node(async |node| {
         let topics = [NewTopic { partitions: 1000, ..NewTopic::with_defaults("a") }];
         let first = node.broker.reserve_topics(&topics).unwrap();
-        set_size(node, 1).await;
+        set_resident_mib(node, 1).await;
         assert!(node.broker.reserve_topics(&topics).is_err());
         drop(first);
         assert!(node.broker.reserve_topics(&topics).is_ok());
@@ -88,7 +88,7 @@ fn partitions_count_while_they_are_being_created() {
 #[test]
 fn new_groups_wait_first_and_then_new_offsets_and_members() {
     with_node(async |node| {
-        ask(node, FindCoordinatorRequest::default().with_key("g".into()), 3).await;
+        send(node, FindCoordinatorRequest::default().with_key("g".into()), 3).await;
         #[rustfmt::skip]
         let table = [
             // MiB, group, partition and member, code
@@ -100,7 +100,7 @@ fn new_groups_wait_first_and_then_new_offsets_and_members() {
             (4,  "new", 0, 0),
         ];
         for (mib, group, index, code) in table {
-            set_size(node, mib).await;
+            set_resident_mib(node, mib).await;
             let partition = OffsetCommitRequestPartition::default().with_partition_index(index);
             let topic = OffsetCommitRequestTopic::default()
                 .with_name(TopicName("t".into()))
@@ -115,8 +115,8 @@ fn new_groups_wait_first_and_then_new_offsets_and_members() {
                 .with_subscribed_topic_names(Some(vec![TopicName("t".into())]))
                 .with_topic_partitions(Some(Vec::new()));
             let codes = [
-                ask(node, commit, 8).await.topics[0].partitions[0].error_code,
-                ask(node, join, 1).await.error_code,
+                send(node, commit, 8).await.topics[0].partitions[0].error_code,
+                send(node, join, 1).await.error_code,
             ];
             assert_eq!(codes, [code; 2], "{mib} MiB, {group} {index}");
         }
@@ -126,7 +126,7 @@ fn new_groups_wait_first_and_then_new_offsets_and_members() {
 #[test]
 fn new_transactional_ids_wait_first_and_then_idempotent_producers() {
     with_node(async |node| {
-        ask(node, FindCoordinatorRequest::default().with_key("x".into()).with_key_type(1), 3).await;
+        send(node, FindCoordinatorRequest::default().with_key("x".into()).with_key_type(1), 3).await;
         #[rustfmt::skip]
         let table = [
             (4,  Some("old"), 0),
@@ -137,17 +137,17 @@ fn new_transactional_ids_wait_first_and_then_idempotent_producers() {
             (4,  Some("new"), 0),
         ];
         for (mib, id, code) in table {
-            set_size(node, mib).await;
+            set_resident_mib(node, mib).await;
             let request = InitProducerIdRequest::default()
                 .with_transactional_id(id.map(|id| TransactionalId(id.into())))
                 .with_transaction_timeout_ms(60_000);
-            assert_eq!(ask(node, request, 4).await.error_code, code, "{mib} MiB, {id:?}");
+            assert_eq!(send(node, request, 4).await.error_code, code, "{mib} MiB, {id:?}");
         }
     });
 }
 
 #[test]
-fn a_fetch_without_room_to_wait_is_answered_early() {
+fn a_fetch_without_memory_to_wait_returns_early() {
     with_node(async |node| {
         let seconds_waited = async |count: i32| {
             let partitions =
@@ -160,7 +160,7 @@ fn a_fetch_without_room_to_wait_is_answered_early() {
                 .with_min_bytes(1)
                 .with_topics(vec![topic]);
             let start = node.env.clock.now();
-            assert_eq!(ask(node, request, 12).await.responses[0].partitions.len(), count as usize);
+            assert_eq!(send(node, request, 12).await.responses[0].partitions.len(), count as usize);
             (node.env.clock.now() - start).as_secs()
         };
         let (one, other, small) =
@@ -171,7 +171,7 @@ fn a_fetch_without_room_to_wait_is_answered_early() {
 }
 
 #[test]
-fn a_connection_without_room_is_closed_instead_of_holding_up_the_next() {
+fn a_connection_over_the_memory_limit_is_closed_instead_of_queued() {
     with_node(async |node| {
         let (mut streams, start) = (Vec::new(), node.env.clock.now());
         for _ in 0..=256 {

@@ -13,7 +13,7 @@ use crate::storage::LogDirSummary;
 
 /// Marks in `records` the partitions of `node` whose logs are in none of `dirs` and may be in another
 /// one.
-pub fn mark(records: &mut [MetadataRecord], node: BrokerId, dirs: &[(PathBuf, LogDirSummary)]) {
+pub fn mark_lost_replicas(records: &mut [MetadataRecord], node: BrokerId, dirs: &[(PathBuf, LogDirSummary)]) {
     let registered = records.iter().find_map(|record| match record {
         MetadataRecord::RegisterBroker(broker) if broker.broker_id == node.0 => {
             Some(broker.log_dirs.clone())
@@ -76,14 +76,14 @@ mod tests {
     }
 
     /// Of a directory with the log of `t-0` only; of each partition what is known then.
-    fn marked(log_dirs: &[u128], directory_id: Option<u128>) -> Vec<u128> {
+    fn directories_after_marking(log_dirs: &[u128], directory_id: Option<u128>) -> Vec<u128> {
         let mut records = records(log_dirs.iter().copied().map(Uuid::from_u128).collect());
         let found = LogDirSummary {
             directory_id: directory_id.map(Uuid::from_u128),
             partitions: [TopicPartition::new("t", 0)].into(),
             ..LogDirSummary::default()
         };
-        mark(&mut records, BrokerId(1), &[("/a".into(), found)]);
+        mark_lost_replicas(&mut records, BrokerId(1), &[("/a".into(), found)]);
         let directory = |record: &MetadataRecord| match record {
             MetadataRecord::Partition(it) => Some(it.directories.first().map_or(0, Uuid::as_u128)),
             _ => None,
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_is_nowhere_is_lost_unless_all_directories_are_here() {
+    fn a_missing_log_is_marked_lost_unless_all_directories_are_present() {
         const LOST: u128 = 2;
         #[rustfmt::skip]
         let table: [(&[u128], Option<u128>, [u128; 4]); 4] = [
@@ -103,7 +103,7 @@ mod tests {
             (&[500],       None,      [0, LOST, LOST, 700]),
         ];
         for (registered, here, directories) in table {
-            assert_eq!(marked(registered, here), directories, "{registered:?} {here:?}");
+            assert_eq!(directories_after_marking(registered, here), directories, "{registered:?} {here:?}");
         }
     }
 }

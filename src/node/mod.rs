@@ -51,8 +51,8 @@ use crate::telemetry::Metrics;
 
 use coordinators::Coordinators;
 use http_port::HttpPort;
-use ports::Ports;
-use reconfigure::{Part, Reconfiguration};
+use ports::SocketServer;
+use reconfigure::{Reconfigurable, DynamicConfigPublisher};
 
 pub use error::NodeError;
 pub use life::{ExitReason, Lifecycle};
@@ -68,14 +68,14 @@ const HTTP_GRACE: Duration = Duration::from_millis(10);
 pub struct Node {
     env: Env,
     broker: Arc<Broker>,
-    metadata: quorum::MetadataSide,
-    ports: Arc<Ports>,
+    metadata: quorum::ControllerServer,
+    socket_server: Arc<SocketServer>,
     http: Option<http::HttpServer>,
     draining: Arc<AtomicBool>,
     address: SocketAddr,
     ready_line: String,
     /// To be removed at the end (`--ephemeral`).
-    ephemeral: Option<PathBuf>,
+    ephemeral_dir: Option<PathBuf>,
 }
 
 impl Node {
@@ -87,32 +87,32 @@ impl Node {
         let NodeOptions { config, topics, is_ephemeral, .. } = run;
         let metrics = Arc::new(Metrics::new());
         let budget = MemoryBudget::from_config(&config, &env.files);
-        budget.log(&config);
-        let frames = budget.frames(&config);
+        budget.log_limits(&config);
+        let frames = budget.frame_pool(&config);
         let headroom = budget.headroom(&env, &frames);
-        let taken = listeners::take(&config, &env)?;
+        let taken = listeners::bind_all(&config, &env)?;
         let address = taken[0].address;
-        let http_port = HttpPort::take(&config, &env)?;
+        let http_port = HttpPort::reserve(&config, &env)?;
         let opened = dirs::open(&config, &env, |image| topics::check(&config, &topics, image))?;
-        let dirs::OpenedDirs { dirs, dead, metadata, imported } = opened;
+        let dirs::OpenedDirs { dirs, offline: dead, metadata, imported } = opened;
         let cluster_id: Arc<str> = dirs[0].cluster_id().into();
-        let told = listeners::advertised(&config, &taken, &env);
+        let told = listeners::advertised_endpoints(&config, &taken, &env);
         let ids = dirs.iter().map(LogDir::directory_id).collect();
         let mut registration =
-            quorum::registration(&config, told.to_clients.clone(), ids, env.random.uuid());
+            quorum::registration(&config, told.broker.clone(), ids, env.random.uuid());
         let metadata = quorum::start(&config, &env, metadata, &registration, imported).await?;
         let id = BrokerId(config.node.node_id);
-        let last_epoch = metadata.last_epoch(id);
+        let last_epoch = metadata.previous_broker_epoch(id);
         let image = metadata.publisher.image();
         // From here on there is one configuration: the live one.
         let config = Arc::new(settings::with_dynamic(&config, &image));
         let live = Arc::new(ArcSwap::new(config.clone()));
         let dirs = (dirs, dead);
-        let replicas = dirs::replicas((&config, &image), &env, &metrics, dirs, last_epoch, budget)?;
+        let replicas = dirs::open_replicas((&config, &image), &env, &metrics, dirs, last_epoch, budget)?;
         drop(image);
         let coordinators =
             Coordinators::new(&env, &live, &headroom, &metadata, (&metrics, &replicas));
-        let cleaner = LogCleaner::start(replicas.clone(), budget.cleaner(&config));
+        let cleaner = LogCleaner::start(replicas.clone(), budget.cleaner_config(&config));
         let port_changes = subscribe(&live, &metadata, (&replicas, cleaner), &coordinators, budget);
         if !metadata.is_fresh {
             registration.previous_broker_epoch =
@@ -134,7 +134,7 @@ impl Node {
             producer_ids: coordinators.producer_ids,
             controller: metadata.handle.clone(),
             quorum: metadata.quorum.clone(),
-            controller_endpoints: told.of_controllers,
+            controller_endpoints: told.controller,
             authorizer: Authorizer::default(),
             request_counters: RequestCounters::default(),
             headroom,
@@ -145,13 +145,13 @@ impl Node {
         let draining = Arc::new(AtomicBool::new(false));
         gauges::register(&broker, frames.clone(), draining.clone());
         start_housekeeping(&broker).await;
-        let ports = Ports::open(taken, &broker, budget, frames)?;
+        let ports = SocketServer::open(taken, &broker, budget, frames)?;
         let http = http_port.map(|port| port.open((&config, &env), &metrics, &draining));
         let (http, http_address) = http.transpose()?.unzip();
         ports.open_dynamic(port_changes);
-        let ready_line = ready_line(&broker, &told.to_clients, http_address, &config);
+        let ready_line = ready_line(&broker, &told.broker, http_address, &config);
         let ephemeral = is_ephemeral.then(|| PathBuf::from(&config.log.directories()[0]));
-        Ok(Self { env, broker, metadata, ports, http, draining, address, ready_line, ephemeral })
+        Ok(Self { env, broker, metadata, socket_server: ports, http, draining, address, ready_line, ephemeral_dir: ephemeral })
     }
 
     /// `ottla ready {…}`: the one line on stdout, for whoever started the node.
@@ -178,7 +178,7 @@ impl Node {
         let clock = &self.env.clock;
         let deadline = clock.deadline_in(grace);
         self.draining.store(true, Ordering::Relaxed);
-        let stop = self.ports.close();
+        let stop = self.socket_server.close();
         if clock.timeout_at(deadline, stop.drained()).await.is_none() {
             let connections = stop.connection_count();
             tracing::warn!(?grace, connections, "grace is over, stopping with work left");
@@ -196,7 +196,7 @@ impl Node {
         if let Ok(closed) = closed {
             closed.map_err(|error| NodeError::Storage(error.into()))?;
         }
-        if let Some(dir) = &self.ephemeral {
+        if let Some(dir) = &self.ephemeral_dir {
             let removed = self.env.files.remove_dir_all(dir);
             let dir = dir.display().to_string();
             removed.map_err(|source| NodeError::Directory { dir, source })?;
@@ -208,36 +208,36 @@ impl Node {
 async fn start_housekeeping(broker: &Arc<Broker>) {
     let Broker { env, replicas, .. } = &**broker;
     replicas.flush_recovered_logs().await;
-    env.tasks.spawn_data(replicas.clone().run_housekeeping(intervals(&broker.config.load())));
-    env.tasks.spawn_data(dirs::keep(replicas.clone(), &broker.controller, broker.id));
-    cordon::start(broker).await;
+    env.tasks.spawn_data(replicas.clone().run_housekeeping(housekeeping_intervals(&broker.config.load())));
+    env.tasks.spawn_data(dirs::run_directory_tasks(replicas.clone(), &broker.controller, broker.id));
+    cordon::start_reporting(broker).await;
 }
 
 /// Who lives by the metadata, in the fixed order: configs, replicas, coordinators. The ports open
 /// later: the result tells them of changes.
 fn subscribe(
     live: &Arc<ArcSwap<BrokerConfig>>,
-    metadata: &quorum::MetadataSide,
+    metadata: &quorum::ControllerServer,
     (replicas, cleaner): (&Arc<Replicas>, Arc<LogCleaner>),
     coordinators: &Coordinators,
     budget: MemoryBudget,
 ) -> Arc<Notify> {
-    let mut reconfiguration = Reconfiguration::new(live.clone());
-    coordinators.cells.subscribe(&mut reconfiguration);
-    reconfiguration.subscribe(Part::Cleaner, move |changed| {
-        cleaner.configure(budget.cleaner(changed.config));
+    let mut reconfiguration = DynamicConfigPublisher::new(live.clone());
+    coordinators.settings.subscribe(&mut reconfiguration);
+    reconfiguration.subscribe(Reconfigurable::Cleaner, move |changed| {
+        cleaner.configure(budget.cleaner_config(changed.config));
     });
     let configured = replicas.clone();
-    reconfiguration.subscribe(Part::TopicDefaults, move |changed| {
+    reconfiguration.subscribe(Reconfigurable::TopicDefaults, move |changed| {
         configured.set_topic_defaults(changed.config.topic_defaults.clone(), changed.image);
     });
     let configured = replicas.clone();
-    reconfiguration.subscribe(Part::Directories, move |changed| {
-        configured.configure_directories(settings::directories(changed.config));
+    reconfiguration.subscribe(Reconfigurable::Directories, move |changed| {
+        configured.configure_directories(settings::directory_settings(changed.config));
     });
     let port_changes = Arc::new(Notify::new());
     let ports = port_changes.clone();
-    reconfiguration.subscribe(Part::Ports, move |_| ports.notify_one());
+    reconfiguration.subscribe(Reconfigurable::SocketServer, move |_| ports.notify_one());
     reconfiguration.begin(&metadata.publisher);
     let following = replicas.clone();
     metadata.publisher.subscribe(move |delta: &MetadataDelta| following.apply_delta(delta));
@@ -252,7 +252,7 @@ fn session_slots(config: &BrokerConfig) -> usize {
     usize::try_from(slots).unwrap_or(0) / 8 * 8
 }
 
-fn intervals(config: &BrokerConfig) -> HousekeepingIntervals {
+fn housekeeping_intervals(config: &BrokerConfig) -> HousekeepingIntervals {
     let millis = |ms: i64| Duration::from_millis(ms.max(1) as u64);
     let flush = config.log.flush_scheduler_interval_ms;
     // Kafka does not repeat a task whose interval is not positive. All three checkpoints are written

@@ -6,25 +6,25 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
 use super::error::NodeError;
-use super::listeners::{self, Taken};
+use super::listeners::{self, BoundListener};
 use super::{MemoryBudget, descriptors, settings};
 use crate::broker::{Broker, Dispatcher};
 use crate::config::{BrokerConfig, EndPoint};
 use crate::net::{self, ConnectionQuotas, MemoryPool, ShutdownSignal, WarningRateLimits};
 
 /// The listeners that are open, and what their connections share.
-pub struct Ports {
+pub struct SocketServer {
     broker: Arc<Broker>,
     dispatch: Arc<Dispatcher>,
     quotas: Arc<ConnectionQuotas>,
     budget: MemoryBudget,
-    frames: MemoryPool,
-    decoded: MemoryPool,
-    answers: MemoryPool,
+    frame_pool: MemoryPool,
+    decoded_request_pool: MemoryPool,
+    response_pool: MemoryPool,
     /// Counts the connections of all listeners.
     stop: ShutdownSignal,
     /// `None` once the node stops.
-    open: Mutex<Option<Vec<OpenListener>>>,
+    listeners: Mutex<Option<Vec<OpenListener>>>,
 }
 
 struct OpenListener {
@@ -34,11 +34,11 @@ struct OpenListener {
     acceptors: Vec<JoinHandle<()>>,
 }
 
-impl Ports {
+impl SocketServer {
     /// Opens the ports: from here on a client that connects is served.
     /// - `taken`: the listeners of the static configuration.
     pub fn open(
-        taken: Vec<Taken>,
+        taken: Vec<BoundListener>,
         broker: &Arc<Broker>,
         budget: MemoryBudget,
         frames: MemoryPool,
@@ -47,16 +47,16 @@ impl Ports {
         let ports = Arc::new(Self {
             broker: broker.clone(),
             dispatch: Arc::new(Dispatcher::new(broker.clone())),
-            quotas: ConnectionQuotas::new(settings::connections(&config, &broker.env.net, budget)),
+            quotas: ConnectionQuotas::new(settings::connection_limits(&config, &broker.env.net, budget)),
             budget,
-            frames,
-            decoded: budget.decoded(),
-            answers: budget.answers(),
+            frame_pool: frames,
+            decoded_request_pool: budget.decoded_request_pool(),
+            response_pool: budget.response_pool(),
             stop: ShutdownSignal::default(),
-            open: Mutex::new(Some(Vec::new())),
+            listeners: Mutex::new(Some(Vec::new())),
         });
         for listener in taken {
-            if ports.stays(&listener.endpoint, listener.info.is_controller, &config) {
+            if ports.should_stay_open(&listener.endpoint, listener.info.is_controller, &config) {
                 ports.listen(listener, &config)?;
             }
         }
@@ -68,7 +68,7 @@ impl Ports {
     /// - `changes`: notified when the listeners or limits of the live configuration have changed.
     pub fn open_dynamic(self: &Arc<Self>, changes: Arc<Notify>) {
         self.open_added(&self.broker.config.load_full());
-        self.broker.env.tasks.spawn_data(self.clone().follow(changes));
+        self.broker.env.tasks.spawn_data(self.clone().apply_config_changes(changes));
     }
 
     /// Ends all listeners. The result tells when their connections have ended too.
@@ -78,7 +78,7 @@ impl Ports {
         &self.stop
     }
 
-    async fn follow(self: Arc<Self>, changes: Arc<Notify>) {
+    async fn apply_config_changes(self: Arc<Self>, changes: Arc<Notify>) {
         loop {
             tokio::select! {
                 biased;
@@ -95,7 +95,7 @@ impl Ports {
             }
             // Both look up host names, which may take seconds.
             let reconfigured = self.broker.env.tasks.spawn_blocking(move || {
-                ports.quotas.configure(settings::connections(
+                ports.quotas.configure(settings::connection_limits(
                     &config,
                     &ports.broker.env.net,
                     ports.budget,
@@ -110,7 +110,7 @@ impl Ports {
 
     /// A node registers its addresses once, at its start. As in Kafka, a listener that others are
     /// sent to therefore keeps its static address, whatever is set later.
-    fn stays(&self, endpoint: &EndPoint, is_controller: bool, config: &BrokerConfig) -> bool {
+    fn should_stay_open(&self, endpoint: &EndPoint, is_controller: bool, config: &BrokerConfig) -> bool {
         let listeners = &config.listeners;
         if listeners.client.contains(endpoint) || listeners.controller.contains(endpoint) {
             return true;
@@ -130,7 +130,7 @@ impl Ports {
     fn close_removed(&self, config: &BrokerConfig) -> Vec<OpenListener> {
         let mut open = self.listeners();
         let Some(open) = open.as_mut() else { return Vec::new() };
-        let removed = open.extract_if(.., |it| !self.stays(&it.endpoint, it.is_controller, config));
+        let removed = open.extract_if(.., |it| !self.should_stay_open(&it.endpoint, it.is_controller, config));
         removed.inspect(|listener| listener.stop.trigger()).collect()
     }
 
@@ -150,7 +150,7 @@ impl Ports {
                 );
                 return;
             }
-            let taken = listeners::take_one(endpoint, config, &self.broker.env);
+            let taken = listeners::bind_listener(endpoint, config, &self.broker.env);
             match taken.and_then(|taken| self.listen(taken, config)) {
                 Ok(()) => tracing::info!(listener = %endpoint, "listener opened"),
                 Err(error) => tracing::error!(listener = %endpoint, %error, "listener not opened"),
@@ -158,18 +158,18 @@ impl Ports {
         }
     }
 
-    fn listen(&self, taken: Taken, config: &BrokerConfig) -> Result<(), NodeError> {
-        let Taken { endpoint, info, bound, address } = taken;
+    fn listen(&self, taken: BoundListener, config: &BrokerConfig) -> Result<(), NodeError> {
+        let BoundListener { endpoint, info, sockets: bound, address } = taken;
         let sockets: Result<Vec<_>, _> = bound.into_iter().map(|bound| bound.listen()).collect();
         let sockets =
             sockets.map_err(|source| NodeError::Bind { address: address.to_string(), source })?;
         let stop = self.stop.for_listener();
         let shared = Arc::new(net::NetworkContext {
             env: self.broker.env.clone(),
-            limits: settings::connection(config, self.budget),
-            frame_memory: self.frames.clone(),
-            decoded_memory: self.decoded.clone(),
-            response_memory: self.answers.clone(),
+            limits: settings::per_connection_limits(config, self.budget),
+            frame_memory: self.frame_pool.clone(),
+            decoded_memory: self.decoded_request_pool.clone(),
+            response_memory: self.response_pool.clone(),
             metrics: self.broker.metrics.clone(),
             warn_limits: WarningRateLimits::default(),
             shutdown: stop.clone(),
@@ -187,6 +187,6 @@ impl Ports {
     }
 
     fn listeners(&self) -> MutexGuard<'_, Option<Vec<OpenListener>>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.listeners.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -7,7 +7,7 @@ use arc_swap::ArcSwap;
 use uuid::Uuid;
 
 use super::error::NodeError;
-use super::import::Imported;
+use super::import::ImportedMetadata;
 use crate::common::{BrokerId, Offset};
 use crate::config::BrokerConfig;
 use crate::controller::{
@@ -23,23 +23,23 @@ use crate::storage::{LogDirOwner, LogDirError, StorageError, LockedDir};
 pub use crate::config::METADATA_DIR_NAME as DIR_NAME;
 
 /// Records of one batch at most, of those that a log begins with.
-const FIRST_RECORDS: usize = 500;
+const BOOTSTRAP_BATCH_RECORDS_MAX: usize = 500;
 
 /// The running metadata side.
-pub struct MetadataSide {
+pub struct ControllerServer {
     pub quorum: Arc<Quorum>,
     pub controller: Arc<Runtime<Controller>>,
     pub handle: ControllerHandle,
     pub publisher: Arc<Publisher>,
     /// Whether this start made the cluster.
     pub is_fresh: bool,
-    _beside: Option<FileLock>,
-    _trial: Option<Trial>,
+    _parent_lock: Option<FileLock>,
+    _import_rollback: Option<ImportRollback>,
 }
 
-impl MetadataSide {
+impl ControllerServer {
     /// Of the broker's registration before this start; a fresh cluster has none.
-    pub fn last_epoch(&self, id: BrokerId) -> Option<i64> {
+    pub fn previous_broker_epoch(&self, id: BrokerId) -> Option<i64> {
         let image = self.publisher.image();
         let node = image.broker(id).filter(|_| !self.is_fresh);
         node.map(|node| node.epoch)
@@ -48,19 +48,19 @@ impl MetadataSide {
 
 /// The directory that a first start on Kafka's directories makes. Kafka does not start beside it, so
 /// it goes again unless this broker comes to register.
-struct Trial {
+struct ImportRollback {
     files: Files,
     dir: PathBuf,
     publisher: Arc<Publisher>,
     node: BrokerId,
     /// Of Kafka's registration.
-    incarnation: Uuid,
+    kafka_incarnation: Uuid,
 }
 
-impl Drop for Trial {
+impl Drop for ImportRollback {
     fn drop(&mut self) {
         let image = self.publisher.image();
-        let is_kafkas = |node: &Arc<BrokerRegistration>| node.incarnation_id == self.incarnation;
+        let is_kafkas = |node: &Arc<BrokerRegistration>| node.incarnation_id == self.kafka_incarnation;
         // Who has registered may have been taken out of the cluster since.
         if image.end_offset > 0 && !image.broker(self.node).is_some_and(is_kafkas) {
             return;
@@ -73,24 +73,24 @@ impl Drop for Trial {
 }
 
 /// The metadata as a start found it, held and read; dropped, the directory is as it was.
-pub struct Found {
+pub struct MetadataDir {
     parent: PathBuf,
     dir: PathBuf,
-    is_begun: bool,
+    is_prepared: bool,
     log: crate::quorum::QuorumStorage,
     publisher: Arc<Publisher>,
     /// Of the disk that it is on, where that has one.
     directory_id: Option<Uuid>,
     /// The directory that holds it, where that is no log directory: a broker of Kafka's holds it too.
-    beside: Option<LockedDir>,
-    trial: Option<Trial>,
+    dedicated_parent: Option<LockedDir>,
+    import_rollback: Option<ImportRollback>,
 }
 
-impl Found {
+impl MetadataDir {
     /// # Errors
     /// [`NodeError`]; a record that this version cannot read is one, since what the node does not
     /// understand it cannot serve.
-    pub fn look(
+    pub fn inspect(
         env: &Env,
         parent: &Path,
         identity: &LogDirOwner,
@@ -115,7 +115,7 @@ impl Found {
         check_features(&publisher.image())?;
         let directory_id = beside.as_ref().and_then(|dir| dir.summary().directory_id);
         let parent = parent.to_path_buf();
-        Ok(Self { parent, dir, is_begun, log, publisher, directory_id, beside, trial: None })
+        Ok(Self { parent, dir, is_prepared: is_begun, log, publisher, directory_id, dedicated_parent: beside, import_rollback: None })
     }
 
     /// Nothing was ever written.
@@ -124,13 +124,13 @@ impl Found {
     }
 
     /// Its place was made ready for it, by a start that was killed soon after, or by Kafka's tool.
-    pub fn is_begun(&self) -> bool {
-        self.is_begun
+    pub fn is_prepared(&self) -> bool {
+        self.is_prepared
     }
 
     /// It is in a directory of its own with a `meta.properties`, whose cluster id was checked.
-    pub fn names_its_cluster(&self) -> bool {
-        self.beside.is_some()
+    pub fn has_cluster_id(&self) -> bool {
+        self.dedicated_parent.is_some()
     }
 
     /// What the node stopped with.
@@ -139,7 +139,7 @@ impl Found {
     }
 
     /// The id of the disk that it is on.
-    pub fn is_on(&mut self, directory_id: Uuid) {
+    pub fn set_directory_id(&mut self, directory_id: Uuid) {
         self.directory_id = Some(directory_id);
     }
 
@@ -147,7 +147,7 @@ impl Found {
     ///
     /// # Errors
     /// [`NodeError::Directory`].
-    pub fn make_dir(&mut self, env: &Env, kafkas: Option<&BrokerRegistration>) -> Result<(), NodeError> {
+    pub fn create(&mut self, env: &Env, kafkas: Option<&BrokerRegistration>) -> Result<(), NodeError> {
         let dir = || self.dir.display().to_string();
         if kafkas.is_some() {
             // Said beforehand, since a signal ends a start at once and no `Trial` is dropped then.
@@ -159,12 +159,12 @@ impl Found {
         }
         let made = env.files.create_dir_all(&self.dir);
         made.map_err(|source| NodeError::Directory { dir: dir(), source })?;
-        self.trial = kafkas.map(|broker| Trial {
+        self.import_rollback = kafkas.map(|broker| ImportRollback {
             files: env.files.clone(),
             dir: self.dir.clone(),
             publisher: self.publisher.clone(),
             node: broker.id,
-            incarnation: broker.incarnation_id,
+            kafka_incarnation: broker.incarnation_id,
         });
         Ok(())
     }
@@ -201,17 +201,17 @@ fn check_features(image: &Image) -> Result<(), NodeError> {
 pub async fn start(
     config: &BrokerConfig,
     env: &Env,
-    found: Found,
+    found: MetadataDir,
     registration: &RegisterBrokerParams,
-    imported: Option<Imported>,
-) -> Result<MetadataSide, NodeError> {
-    let Found { dir, log, publisher, directory_id, beside, trial: _trial, .. } = found;
+    imported: Option<ImportedMetadata>,
+) -> Result<ControllerServer, NodeError> {
+    let MetadataDir { dir, log, publisher, directory_id, dedicated_parent: beside, import_rollback: _trial, .. } = found;
     // A log that is there knows whose it is.
     let directory_id = log.owner().map(|(_, id)| id).or(directory_id);
     let min_isr = config.topic_defaults.min_insync_replicas;
     let records = match imported {
-        Some(Imported::Cluster(records)) => records,
-        Some(Imported::Formatted(levels)) => bootstrap(registration, min_isr, &levels),
+        Some(ImportedMetadata::Cluster(records)) => records,
+        Some(ImportedMetadata::Formatted(levels)) => bootstrap(registration, min_isr, &levels),
         None => bootstrap(registration, min_isr, &default_feature_levels()),
     };
     let now_ms = env.clock.wall_ms();
@@ -221,8 +221,8 @@ pub async fn start(
         dir,
         node_id: registration.id,
         directory_id: directory_id.unwrap_or_else(|| env.random.uuid()),
-        address: address(config),
-        bootstrap_batches: records.chunks(FIRST_RECORDS).map(|part| encode_metadata_batch(part, now_ms)).collect(),
+        address: voter_address(config),
+        bootstrap_batches: records.chunks(BOOTSTRAP_BATCH_RECORDS_MAX).map(|part| encode_metadata_batch(part, now_ms)).collect(),
         write_mode: if env.tasks.has_threads() { WalWriteMode::DedicatedThread } else { WalWriteMode::Inline },
         on_fatal: Arc::new(move |error: &QuorumError| exit_on_fatal_error(error, &tasks)),
     };
@@ -238,15 +238,15 @@ pub async fn start(
     let runtime = controller::new_runtime(quorum.clone(), publisher.clone(), env.clone(), world);
     let controller = Arc::new(runtime);
     env.tasks.spawn_control(controller.run());
-    env.tasks.spawn_control(stop_when_unreadable(publisher.clone()));
+    env.tasks.spawn_control(abort_on_unreadable_record(publisher.clone()));
     controller.wait_until_leading().await?;
     let handle = ControllerHandle::new(controller.clone(), publisher.clone());
     let _beside = beside.and_then(LockedDir::into_lock);
-    Ok(MetadataSide { quorum, controller, handle, publisher, is_fresh, _beside, _trial })
+    Ok(ControllerServer { quorum, controller, handle, publisher, is_fresh, _parent_lock: _beside, _import_rollback: _trial })
 }
 
 /// A later record that cannot be read ends the process by name.
-async fn stop_when_unreadable(publisher: Arc<Publisher>) {
+async fn abort_on_unreadable_record(publisher: Arc<Publisher>) {
     let mut failure = publisher.failure();
     drop(publisher);
     if let Ok(error) = failure.wait_for(Option::is_some).await {
@@ -255,7 +255,7 @@ async fn stop_when_unreadable(publisher: Arc<Publisher>) {
     }
 }
 
-fn address(config: &BrokerConfig) -> String {
+fn voter_address(config: &BrokerConfig) -> String {
     let listener = config.listeners.controller.first().or(config.listeners.client.first());
     listener.map(|listener| format!("{}:{}", listener.host, listener.port)).unwrap_or_default()
 }

@@ -14,31 +14,31 @@ use crate::metadata::{MetadataDelta, Image, Publisher};
 
 /// What somebody holds a copy of, or has made something of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Part {
+pub enum Reconfigurable {
     Cleaner,
     Directories,
     Groups,
-    Ports,
+    SocketServer,
     Transactions,
     TopicDefaults,
 }
 
-impl Part {
+impl Reconfigurable {
     pub const ALL: &'static [Self] = &[
         Self::Cleaner,
         Self::Directories,
         Self::Groups,
-        Self::Ports,
+        Self::SocketServer,
         Self::Transactions,
         Self::TopicDefaults,
     ];
 
     /// Whether the two configurations differ in it.
-    fn differs(self, one: &BrokerConfig, other: &BrokerConfig) -> bool {
+    fn is_affected(self, one: &BrokerConfig, other: &BrokerConfig) -> bool {
         match self {
             Self::Cleaner => one.cleaner != other.cleaner,
-            Self::Directories => settings::directories(one) != settings::directories(other),
-            Self::Ports => {
+            Self::Directories => settings::directory_settings(one) != settings::directory_settings(other),
+            Self::SocketServer => {
                 one.network != other.network
                     || one.listeners != other.listeners
                     || one.listener_limits().ne(other.listener_limits())
@@ -51,31 +51,31 @@ impl Part {
 }
 
 /// The configuration after a change, and the metadata that brought it.
-pub struct Changed<'a> {
+pub struct ConfigUpdate<'a> {
     pub config: &'a BrokerConfig,
     pub image: &'a Image,
 }
 
-type Configure = Box<dyn Fn(&Changed<'_>) + Send + Sync>;
+type ReconfigureFn = Box<dyn Fn(&ConfigUpdate<'_>) + Send + Sync>;
 
 /// Keeps the live configuration, and those who hold something made of it.
-pub struct Reconfiguration {
-    live: Arc<ArcSwap<BrokerConfig>>,
-    subscribers: Vec<(Part, Configure)>,
+pub struct DynamicConfigPublisher {
+    live_config: Arc<ArcSwap<BrokerConfig>>,
+    subscribers: Vec<(Reconfigurable, ReconfigureFn)>,
 }
 
-impl Reconfiguration {
+impl DynamicConfigPublisher {
     /// - `live`: what all rooms read.
     pub fn new(live: Arc<ArcSwap<BrokerConfig>>) -> Self {
-        Self { live, subscribers: Vec::new() }
+        Self { live_config: live, subscribers: Vec::new() }
     }
 
     /// `configure` is called with each configuration that differs in `part` from the one before, on
     /// the thread that publishes metadata: it must not wait.
     pub fn subscribe(
         &mut self,
-        part: Part,
-        configure: impl Fn(&Changed<'_>) + Send + Sync + 'static,
+        part: Reconfigurable,
+        configure: impl Fn(&ConfigUpdate<'_>) + Send + Sync + 'static,
     ) {
         self.subscribers.push((part, Box::new(configure)));
     }
@@ -83,24 +83,24 @@ impl Reconfiguration {
     /// Takes up all changes from here on. Whoever subscribes to the metadata afterwards finds the
     /// configuration changed already.
     pub fn begin(self, publisher: &Publisher) {
-        for part in Part::ALL {
+        for part in Reconfigurable::ALL {
             let is_taken_up = self.subscribers.iter().any(|(of, _)| of == part);
             crate::invariant!(is_taken_up, "nobody takes up {part:?}");
         }
         publisher.subscribe(move |delta: &MetadataDelta| {
-            if settings::changes_brokers(delta) {
-                self.take_up(&delta.after);
+            if settings::has_broker_config_change(delta) {
+                self.apply(&delta.after);
             }
         });
     }
 
-    fn take_up(&self, image: &Image) {
-        let before = self.live.load_full();
+    fn apply(&self, image: &Image) {
+        let before = self.live_config.load_full();
         let config = Arc::new(settings::with_dynamic(&before, image));
-        self.live.store(config.clone());
-        let changed = Changed { config: &config, image };
+        self.live_config.store(config.clone());
+        let changed = ConfigUpdate { config: &config, image };
         for (part, configure) in &self.subscribers {
-            if part.differs(&before, &config) {
+            if part.is_affected(&before, &config) {
                 configure(&changed);
             }
         }
@@ -113,7 +113,7 @@ mod tests {
     use crate::config::{UpdateMode, ConfigKey, ConfigType, Validator, ConfigMap, honoured_keys};
 
     /// A value that is right, and not the one that holds.
-    fn another(key: &ConfigKey) -> String {
+    fn non_default_value(key: &ConfigKey) -> String {
         let now = key.default_text().unwrap_or("100000");
         match (key.validator, key.config_type) {
             (Validator::OneOf(words), _) => {
@@ -127,11 +127,11 @@ mod tests {
                 most if most > 1 << 30 => (most / 2).to_string(),
                 few => (few + 1).to_string(),
             },
-            _ => special(key.name).to_owned(),
+            _ => non_default_text(key.name).to_owned(),
         }
     }
 
-    fn special(name: &str) -> &'static str {
+    fn non_default_text(name: &str) -> &'static str {
         match name {
             "listeners" => "PLAINTEXT://localhost:9092,OTHER://localhost:9094",
             "max.connections.per.ip.overrides" => "127.0.0.1:7",
@@ -141,7 +141,7 @@ mod tests {
     }
 
     /// With it goes what it cannot stand without.
-    fn beside(name: &str) -> Vec<(&'static str, &'static str)> {
+    fn prerequisites(name: &str) -> Vec<(&'static str, &'static str)> {
         let map = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OTHER:PLAINTEXT";
         match name {
             "listeners" => vec![("listener.security.protocol.map", map)],
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn every_dynamic_setting_that_is_honoured_is_taken_up_by_somebody() {
+    fn every_honoured_dynamic_setting_reconfigures_a_component() {
         let before = BrokerConfig::default();
         let mut problems = Vec::new();
         for key in honoured_keys().filter(|key| key.update_mode != UpdateMode::ReadOnly) {
@@ -162,14 +162,14 @@ mod tests {
             ) {
                 continue;
             }
-            let beside = beside(key.name).into_iter().map(|(name, value)| (name, value.to_owned()));
+            let beside = prerequisites(key.name).into_iter().map(|(name, value)| (name, value.to_owned()));
             let own: ConfigMap = beside
-                .chain([(key.name, another(key))])
+                .chain([(key.name, non_default_value(key))])
                 .map(|(name, value)| (name.to_owned(), value))
                 .collect();
             let (after, left_out) = before.with_dynamic(&ConfigMap::new(), &own);
             problems.extend(left_out.iter().map(ToString::to_string));
-            if !Part::ALL.iter().any(|part| part.differs(&before, &after)) {
+            if !Reconfigurable::ALL.iter().any(|part| part.is_affected(&before, &after)) {
                 problems.push(format!("{}: nobody is told of it", key.name));
             }
         }

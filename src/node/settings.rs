@@ -13,22 +13,22 @@ use crate::net::{ConnectionLimit, ConnectionLimits, ConnectionSettings};
 use crate::replica::DirectorySettings;
 
 /// Longer than any connection lives.
-const NEVER: Duration = Duration::from_secs(i32::MAX as u64);
+const NO_IDLE_TIMEOUT: Duration = Duration::from_secs(i32::MAX as u64);
 
-pub fn connection(config: &BrokerConfig, budget: MemoryBudget) -> ConnectionSettings {
+pub fn per_connection_limits(config: &BrokerConfig, budget: MemoryBudget) -> ConnectionSettings {
     ConnectionSettings {
         frame_bytes_max: budget.frame_bytes(config),
         sendfile_connections_max: budget.sendfile_connections(),
-        crowded_threshold: budget.crowd(),
+        crowded_threshold: budget.crowding_threshold(),
         decoded_bytes_max: budget.decoded_request_bytes(),
         idle_timeout: match u64::try_from(config.network.connections_max_idle_ms) {
             Ok(idle_ms) => Duration::from_millis(idle_ms),
-            Err(_) => NEVER,
+            Err(_) => NO_IDLE_TIMEOUT,
         },
     }
 }
 
-pub fn connections(config: &BrokerConfig, net: &Net, budget: MemoryBudget) -> ConnectionLimits {
+pub fn connection_limits(config: &BrokerConfig, net: &Net, budget: MemoryBudget) -> ConnectionLimits {
     let network = &config.network;
     let overrides = network.connection_overrides().unwrap_or_default();
     let resolved = overrides.into_iter().flat_map(|(host, max)| {
@@ -50,7 +50,7 @@ pub fn connections(config: &BrokerConfig, net: &Net, budget: MemoryBudget) -> Co
             config.log.directories().len(),
             listeners.client.len() + listeners.controller.len(),
         ),
-        memory: budget.connections(),
+        memory: budget.connections_max(),
         broker: limit(
             [network.max_connections, network.max_connection_creation_rate].map(i64::from),
         ),
@@ -63,7 +63,7 @@ pub fn connections(config: &BrokerConfig, net: &Net, budget: MemoryBudget) -> Co
     }
 }
 
-pub fn directories(config: &BrokerConfig) -> DirectorySettings {
+pub fn directory_settings(config: &BrokerConfig) -> DirectorySettings {
     let log = &config.log;
     let (windows, seconds) = (log.move_quota_window_num, log.move_quota_window_size_seconds);
     DirectorySettings {
@@ -95,6 +95,6 @@ pub fn with_dynamic(config: &BrokerConfig, image: &Image) -> BrokerConfig {
 }
 
 /// Whether the step changes a config of brokers.
-pub fn changes_brokers(delta: &MetadataDelta) -> bool {
+pub fn has_broker_config_change(delta: &MetadataDelta) -> bool {
     delta.changed_configs().any(|resource| resource.kind == crate::metadata::ConfigResourceType::Broker)
 }

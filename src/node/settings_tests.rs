@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::Node;
-use super::testing::{Lab, Settings, write};
+use super::testing::{TestHost, Settings, produce};
 use crate::common::TopicPartition;
 use crate::controller::{AlterConfigsParams, ConfigEdit, ConfigEdits, Recipient};
 use crate::env::Stream;
@@ -18,8 +18,8 @@ const PROTOCOLS: (&str, &str) = (
     "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,EXTRA:PLAINTEXT,OTHER:PLAINTEXT",
 );
 
-fn on_node(settings: Settings<'_>, live: impl AsyncFnOnce(&Node)) {
-    Lab::new().start(&[&[DIRS], settings].concat(), live, false).unwrap();
+fn with_node(settings: Settings<'_>, live: impl AsyncFnOnce(&Node)) {
+    TestHost::new().start(&[&[DIRS], settings].concat(), live, false).unwrap();
 }
 
 async fn pause(node: &Node, seconds: u64) {
@@ -44,14 +44,14 @@ fn listeners_with(extra: &str) -> String {
 }
 
 #[derive(Debug, PartialEq)]
-enum Outcome {
+enum ProbeResult {
     Served,
     Waiting,
     Closed,
 }
 
 /// What becomes of an ApiVersions request within five seconds.
-async fn request(node: &Node, stream: &mut Stream) -> Outcome {
+async fn probe(node: &Node, stream: &mut Stream) -> ProbeResult {
     let exchange = async {
         stream.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff]).await?;
         let mut answer = vec![0; stream.read_u32().await? as usize];
@@ -59,33 +59,33 @@ async fn request(node: &Node, stream: &mut Stream) -> Outcome {
     };
     let clock = &node.env.clock;
     match clock.timeout_at(clock.deadline_in(Duration::from_secs(5)), exchange).await {
-        Some(Ok(_)) => Outcome::Served,
-        Some(Err(_)) => Outcome::Closed,
-        None => Outcome::Waiting,
+        Some(Ok(_)) => ProbeResult::Served,
+        Some(Err(_)) => ProbeResult::Closed,
+        None => ProbeResult::Waiting,
     }
 }
 
-async fn connect(node: &Node, port: u16, expected: Outcome) -> Stream {
+async fn connect(node: &Node, port: u16, expected: ProbeResult) -> Stream {
     let mut stream = node.env.net.connect(&format!("127.0.0.1:{port}")).await.expect("it listens");
-    assert_eq!(request(node, &mut stream).await, expected, "port {port}");
+    assert_eq!(probe(node, &mut stream).await, expected, "port {port}");
     stream
 }
 
 #[test]
 fn listeners_come_and_go_and_are_there_after_a_restart() {
-    let (mut lab, settings) = (Lab::new(), [DIRS, ADVERTISED, PROTOCOLS]);
+    let (mut lab, settings) = (TestHost::new(), [DIRS, ADVERTISED, PROTOCOLS]);
     let first_life = async |node: &Node| {
-        let mut bystander = connect(node, 9092, Outcome::Served).await;
+        let mut bystander = connect(node, 9092, ProbeResult::Served).await;
         set(node, "listeners", &listeners_with(",EXTRA://:9094")).await.unwrap();
-        let mut guest = connect(node, 9094, Outcome::Served).await;
+        let mut guest = connect(node, 9094, ProbeResult::Served).await;
         set(node, "listeners", &listeners_with(",OTHER://:9094")).await.unwrap();
-        assert_eq!(request(node, &mut guest).await, Outcome::Closed);
-        connect(node, 9094, Outcome::Served).await;
-        assert_eq!(request(node, &mut bystander).await, Outcome::Served);
+        assert_eq!(probe(node, &mut guest).await, ProbeResult::Closed);
+        connect(node, 9094, ProbeResult::Served).await;
+        assert_eq!(probe(node, &mut bystander).await, ProbeResult::Served);
     };
     lab.start(&settings, first_life, false).unwrap();
     let second_life = async |node: &Node| {
-        connect(node, 9094, Outcome::Served).await;
+        connect(node, 9094, ProbeResult::Served).await;
         set(node, "listeners", &listeners_with("")).await.unwrap();
         assert!(node.env.net.connect("127.0.0.1:9094").await.is_err());
     };
@@ -94,11 +94,11 @@ fn listeners_come_and_go_and_are_there_after_a_restart() {
 
 #[test]
 fn no_change_of_listeners_locks_clients_out() {
-    on_node(&[PROTOCOLS], async |node| {
+    with_node(&[PROTOCOLS], async |node| {
         let _in_use = node.env.net.bind("127.0.0.1:9094".parse().unwrap()).unwrap();
         set(node, "listeners", "PLAINTEXT://:7,CONTROLLER://:8,EXTRA://:9094").await.unwrap();
-        connect(node, 9092, Outcome::Served).await;
-        connect(node, 9093, Outcome::Served).await;
+        connect(node, 9092, ProbeResult::Served).await;
+        connect(node, 9093, ProbeResult::Served).await;
         let refusal = set(node, "listeners", &listeners_with("")).await.unwrap_err();
         assert!(refusal.contains("must be a subset of listeners"), "{refusal}");
     });
@@ -107,16 +107,16 @@ fn no_change_of_listeners_locks_clients_out() {
 #[test]
 fn a_connection_over_the_limit_waits_until_one_ends_or_the_limit_rises() {
     for key in ["max.connections", "listener.name.plaintext.max.connections"] {
-        on_node(&[], async |node| {
+        with_node(&[], async |node| {
             set(node, key, "1").await.unwrap();
-            let first = connect(node, 9092, Outcome::Served).await;
-            let mut second = connect(node, 9092, Outcome::Waiting).await;
-            let _of_controller = connect(node, 9093, Outcome::Served).await;
+            let first = connect(node, 9092, ProbeResult::Served).await;
+            let mut second = connect(node, 9092, ProbeResult::Waiting).await;
+            let _of_controller = connect(node, 9093, ProbeResult::Served).await;
             drop(first);
-            assert_eq!(request(node, &mut second).await, Outcome::Served);
-            let mut third = connect(node, 9092, Outcome::Waiting).await;
+            assert_eq!(probe(node, &mut second).await, ProbeResult::Served);
+            let mut third = connect(node, 9092, ProbeResult::Waiting).await;
             set(node, key, "2").await.unwrap();
-            assert_eq!(request(node, &mut third).await, Outcome::Served);
+            assert_eq!(probe(node, &mut third).await, ProbeResult::Served);
         });
     }
 }
@@ -124,37 +124,37 @@ fn a_connection_over_the_limit_waits_until_one_ends_or_the_limit_rises() {
 #[test]
 fn clients_cannot_fill_up_the_listener_of_brokers() {
     let listeners = listeners_with(",EXTRA://:9094");
-    on_node(&[PROTOCOLS, ("listeners", &listeners), ("max.connections", "1")], async |node| {
-        let _client = connect(node, 9094, Outcome::Served).await;
-        let _broker = connect(node, 9092, Outcome::Served).await;
-        connect(node, 9094, Outcome::Waiting).await;
+    with_node(&[PROTOCOLS, ("listeners", &listeners), ("max.connections", "1")], async |node| {
+        let _client = connect(node, 9094, ProbeResult::Served).await;
+        let _broker = connect(node, 9092, ProbeResult::Served).await;
+        connect(node, 9094, ProbeResult::Waiting).await;
     });
 }
 
 #[test]
 fn an_address_over_its_limit_is_turned_away() {
-    on_node(&[], async |node| {
-        let first = connect(node, 9092, Outcome::Served).await;
+    with_node(&[], async |node| {
+        let first = connect(node, 9092, ProbeResult::Served).await;
         set(node, "max.connections.per.ip", "1").await.unwrap();
-        connect(node, 9092, Outcome::Closed).await;
+        connect(node, 9092, ProbeResult::Closed).await;
         set(node, "max.connections.per.ip.overrides", "127.0.0.2:9,localhost:2").await.unwrap();
-        let _second = connect(node, 9092, Outcome::Served).await;
-        connect(node, 9092, Outcome::Closed).await;
+        let _second = connect(node, 9092, ProbeResult::Served).await;
+        connect(node, 9092, ProbeResult::Closed).await;
         drop(first);
         pause(node, 1).await;
-        connect(node, 9092, Outcome::Served).await;
+        connect(node, 9092, ProbeResult::Served).await;
     });
 }
 
 #[test]
 fn new_connections_keep_their_rate_after_a_burst_of_ten_seconds() {
     for prefix in ["", "listener.name.plaintext."] {
-        on_node(&[], async |node| {
+        with_node(&[], async |node| {
             set(node, &format!("{prefix}max.connection.creation.rate"), "5").await.unwrap();
             let start = node.env.clock.now();
             for seconds in [0.0, 10.0, 20.0] {
                 for _ in 0..50 {
-                    connect(node, 9092, Outcome::Served).await;
+                    connect(node, 9092, ProbeResult::Served).await;
                 }
                 assert_eq!((node.env.clock.now() - start).as_secs_f64().round(), seconds);
             }
@@ -177,7 +177,7 @@ fn changes_that_cannot_work_are_refused_with_the_reason() {
         ("cordoned.log.dirs",                           "/a,*", "must not contain other values"),
         ("config.providers",                            "file", "only at the start"),
     ];
-    on_node(&[], async |node| {
+    with_node(&[], async |node| {
         for (key, value, reason) in table {
             let refusal = set(node, key, value).await.expect_err(key);
             assert!(refusal.contains(reason), "{key}: {refusal}");
@@ -198,7 +198,7 @@ fn directories(node: &Node) -> Vec<(bool, usize)> {
 
 #[test]
 fn a_cordoned_directory_takes_no_new_replica() {
-    let (mut lab, key) = (Lab::new(), "cordoned.log.dirs");
+    let (mut lab, key) = (TestHost::new(), "cordoned.log.dirs");
     let first_life = async |node: &Node| {
         set(node, key, "/a").await.unwrap();
         create(node, "u:3").await.unwrap();
@@ -224,8 +224,8 @@ fn a_cordoned_directory_takes_no_new_replica() {
 fn a_move_keeps_its_throttle_until_that_is_lifted() {
     let key = "replica.alter.log.dirs.io.max.bytes.per.second";
     for rate in ["0", "100"] {
-        on_node(&[], async |node| {
-            write(node, 0, 1_000).await;
+        with_node(&[], async |node| {
+            produce(node, 0, 1_000).await;
             set(node, key, rate).await.unwrap();
             node.broker.replicas.move_replica(&TopicPartition::new("t", 0), "/b").unwrap();
             pause(node, 60).await;
@@ -245,12 +245,12 @@ fn a_log_is_synced_as_often_as_flush_ms_says() {
             ("log.initial.task.delay.ms", "1000"),
             ("log.flush.interval.ms", flush_ms),
         ];
-        on_node(&settings, async |node| {
+        with_node(&settings, async |node| {
             let (partition, mut syncs) = (node.broker.replicas.partition("t", 0).unwrap(), 0);
             // Half-way between two rounds.
             node.env.clock.sleep(Duration::from_millis(500)).await;
             for _ in 0..60 {
-                write(node, 0, 1).await;
+                produce(node, 0, 1).await;
                 pause(node, 1).await;
                 let is_synced = partition.with_log(|log| log.durable_until() == log.end_offset());
                 syncs += usize::from(is_synced.unwrap());
@@ -261,15 +261,15 @@ fn a_log_is_synced_as_often_as_flush_ms_says() {
 }
 
 #[test]
-fn an_interval_that_is_not_positive_does_not_mean_all_the_time() {
+fn a_non_positive_interval_does_not_run_its_task_continuously() {
     for (key, value, checkpoint_seconds) in [
         ("replica.high.watermark.checkpoint.interval.ms", "-1", 60),
         ("log.flush.offset.checkpoint.interval.ms", "0", 5),
         ("log.flush.start.offset.checkpoint.interval.ms", "0", 5),
         ("log.flush.scheduler.interval.ms", "0", 5),
     ] {
-        on_node(&[(key, value)], async |node| {
-            let every = super::intervals(&node.broker.config.load());
+        with_node(&[(key, value)], async |node| {
+            let every = super::housekeeping_intervals(&node.broker.config.load());
             assert_eq!((every.checkpoints.as_secs(), every.flush), (checkpoint_seconds, None));
         });
     }

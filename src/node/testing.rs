@@ -13,20 +13,20 @@ use crate::replica::{ProduceParams, ProduceResult, PartitionAppend};
 pub const NOW_MS: i64 = 1_700_000_000_000;
 
 #[derive(Clone)]
-pub struct Lab {
+pub struct TestHost {
     pub disk: SimFiles,
     pub files: Files,
-    starts: u64,
+    start_count: u64,
     /// To be made, if it is not there.
     pub topic: &'static str,
 }
 
 pub type Settings<'a> = &'a [(&'a str, &'a str)];
 
-impl Lab {
+impl TestHost {
     pub fn new() -> Self {
         let disk = SimFiles::default();
-        Self { files: Files::Sim(disk.clone()), disk, starts: 0, topic: "t:4" }
+        Self { files: Files::Sim(disk.clone()), disk, start_count: 0, topic: "t:4" }
     }
 
     /// One life of a node: what `live` says of it, or why it did not start.
@@ -36,8 +36,8 @@ impl Lab {
         live: impl AsyncFnOnce(&Node) -> T,
         is_killed: bool,
     ) -> Result<T, String> {
-        self.starts += 1;
-        let random = Random::seeded(self.starts);
+        self.start_count += 1;
+        let random = Random::seeded(self.start_count);
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().start_paused(true).build().expect("a runtime");
         let disk = self.disk.clone();
@@ -50,7 +50,7 @@ impl Lab {
                 random,
             };
             let life = async {
-                let node = Node::start(run(settings, self.topic), env).await;
+                let node = Node::start(node_options(settings, self.topic), env).await;
                 let node = node.map_err(|error| error.to_string())?;
                 let said = live(&node).await;
                 if !is_killed {
@@ -69,13 +69,13 @@ impl Lab {
         said
     }
 
-    pub fn refusal(&mut self, settings: Settings<'_>) -> String {
+    pub fn startup_error(&mut self, settings: Settings<'_>) -> String {
         let said = self.start(settings, async |_| (), false).err();
         said.unwrap_or_else(|| panic!("it starts: {settings:?}"))
     }
 }
 
-fn run(settings: Settings<'_>, topic: &str) -> NodeOptions {
+fn node_options(settings: Settings<'_>, topic: &str) -> NodeOptions {
     let keys = [
         ("listeners", "PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093"),
         ("ottla.http.port", "-1"),
@@ -91,7 +91,7 @@ fn run(settings: Settings<'_>, topic: &str) -> NodeOptions {
     NodeOptions { config, notices, topics, is_ephemeral: false, is_image: false }
 }
 
-pub async fn write(node: &Node, partition: i32, count: usize) {
+pub async fn produce(node: &Node, partition: i32, count: usize) {
     if count == 0 {
         return;
     }

@@ -7,7 +7,7 @@ use crate::config::{BrokerConfig, TopicConfig};
 use crate::controller::{CreateTopicsParams, NewTopic, PlacementError, ControllerError, check_topic_name};
 use crate::metadata::Image;
 
-fn refusal(name: &str, reason: impl ToString) -> NodeError {
+fn topic_error(name: &str, reason: impl ToString) -> NodeError {
     NodeError::Topic { name: name.to_owned(), reason: reason.to_string() }
 }
 
@@ -23,9 +23,9 @@ pub fn check(config: &BrokerConfig, topics: &[TopicSpec], image: &Image) -> Resu
             _ => Err(PlacementError::NotPositive),
         };
         let named = check_topic_name(&topic.name).map_err(ControllerError::from);
-        named.and(placed.map_err(ControllerError::from)).map_err(|error| refusal(&topic.name, error))?;
+        named.and(placed.map_err(ControllerError::from)).map_err(|error| topic_error(&topic.name, error))?;
         TopicConfig::resolve(&config.topic_defaults, &topic.configs)
-            .map_err(|error| refusal(&topic.name, error))?;
+            .map_err(|error| topic_error(&topic.name, error))?;
     }
     Ok(())
 }
@@ -36,11 +36,11 @@ pub async fn create(broker: &Broker, topics: Vec<TopicSpec>) -> Result<(), NodeE
     let topics: Vec<_> = missing.map(new_topic).collect();
     let Some(last) = topics.last() else { return Ok(()) };
     let _reservation =
-        broker.reserve_topics(&topics).map_err(|shortage| refusal(&last.name, shortage))?;
+        broker.reserve_topics(&topics).map_err(|shortage| topic_error(&last.name, shortage))?;
     for result in broker.controller.submit(CreateTopicsParams { topics, validate_only: false }).await? {
         match result.result {
             Ok(_) | Err(ControllerError::TopicExists(_)) => {}
-            Err(error) => return Err(refusal(&result.name, error)),
+            Err(error) => return Err(topic_error(&result.name, error)),
         }
     }
     Ok(())

@@ -4,44 +4,44 @@
 
 use std::time::Duration;
 
-use crate::telemetry::{MetricsPage, Reading};
+use crate::telemetry::{MetricsPage, ScrapedMetric};
 
 /// The recent time is at least this long, as in Kafka, however many scrape.
 const WINDOW: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
-pub struct Idleness {
-    older: Snapshot,
-    newer: Snapshot,
+pub struct IdleTracker {
+    older: BusyTimes,
+    newer: BusyTimes,
     /// A thread tells its busy time late, and a counter may not fall when it does.
-    idle_shown: Duration,
+    reported_idle_time: Duration,
 }
 
 #[derive(Default)]
-struct Snapshot {
+struct BusyTimes {
     at: Duration,
     busy: Vec<Duration>,
 }
 
-impl Idleness {
+impl IdleTracker {
     /// - `now`, `busy`: the time since the start, and how much of it each thread has worked.
     pub fn measure(&mut self, page: &mut MetricsPage, now: Duration, busy: Vec<Duration>) {
         if now >= self.newer.at + WINDOW {
-            let snapshot = Snapshot { at: now, busy: busy.clone() };
+            let snapshot = BusyTimes { at: now, busy: busy.clone() };
             self.older = std::mem::replace(&mut self.newer, snapshot);
         }
         let (threads, mut shares) = (busy.len().max(1) as u32, 0.0);
         for (thread, busy) in busy.iter().enumerate() {
             let before = self.older.busy.get(thread).copied().unwrap_or_default();
             let share = idle_share(busy.saturating_sub(before), now.saturating_sub(self.older.at));
-            page.put_labelled(Reading::ThreadIdle, &[&thread.to_string()], share);
+            page.put_labelled(ScrapedMetric::ThreadIdle, &[&thread.to_string()], share);
             shares += share;
         }
-        page.put(Reading::NetworkIdle, shares / f64::from(threads));
+        page.put(ScrapedMetric::NetworkIdle, shares / f64::from(threads));
         let mean_busy = busy.iter().sum::<Duration>() / threads;
-        self.idle_shown = self.idle_shown.max(now.saturating_sub(mean_busy));
-        page.put(Reading::HandlerIdle, idle_share(mean_busy, now));
-        page.put(Reading::HandlerIdleTime, self.idle_shown.as_nanos());
+        self.reported_idle_time = self.reported_idle_time.max(now.saturating_sub(mean_busy));
+        page.put(ScrapedMetric::HandlerIdle, idle_share(mean_busy, now));
+        page.put(ScrapedMetric::HandlerIdleTime, self.reported_idle_time.as_nanos());
     }
 }
 
@@ -65,7 +65,7 @@ mod tests {
             (120, [90, 60], 0.0, 0.375),
         ];
         let (metrics, mut idleness, mut rows) =
-            (Metrics::new(), Idleness::default(), table.into_iter());
+            (Metrics::new(), IdleTracker::default(), table.into_iter());
         metrics.on_scrape(move |page| {
             let (now, busy, ..) = rows.next().unwrap();
             idleness.measure(

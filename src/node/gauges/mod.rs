@@ -11,7 +11,7 @@ use crate::broker::Broker;
 use crate::common::BrokerId;
 use crate::metadata::{MetadataDelta, Image, PartitionRegistration};
 use crate::net::MemoryPool;
-use crate::telemetry::{Metrics, MetricsPage, Reading};
+use crate::telemetry::{Metrics, MetricsPage, ScrapedMetric};
 
 /// Kafka's numbers for a broker that serves and for one that stops.
 const RUNNING: i64 = 3;
@@ -28,17 +28,17 @@ pub fn register(broker: &Arc<Broker>, frames: MemoryPool, draining: Arc<AtomicBo
     });
     let started_ms = clock.wall_ms() - clock.now().0.as_millis() as i64;
     // The broker holds the metrics, so they may not hold it.
-    let (weak, mut idleness) = (Arc::downgrade(broker), idle::Idleness::default());
+    let (weak, mut idleness) = (Arc::downgrade(broker), idle::IdleTracker::default());
     broker.metrics.on_scrape(move |page| {
         let Some(broker) = weak.upgrade() else { return };
         let stops = draining.load(Ordering::Relaxed);
-        page.put(Reading::BrokerState, if stops { STOPPING } else { RUNNING });
-        page.put(Reading::StartTimeMs, started_ms);
-        page.put(Reading::StartTime, started_ms as f64 / 1e3);
-        page.put(Reading::RequestMemory, frames.used_bytes());
+        page.put(ScrapedMetric::BrokerState, if stops { STOPPING } else { RUNNING });
+        page.put(ScrapedMetric::StartTimeMs, started_ms);
+        page.put(ScrapedMetric::StartTime, started_ms as f64 / 1e3);
+        page.put(ScrapedMetric::RequestMemory, frames.used_bytes());
         let timeout_ms = broker.config.load().txn.max_timeout_ms;
         let late = broker.replicas.partitions_with_late_transactions(timeout_ms);
-        page.put(Reading::LateTransactions, late);
+        page.put(ScrapedMetric::LateTransactions, late);
         measure_cluster(page, &broker.publisher.image(), id);
         measure_quorum(page, &broker);
         broker.request_counters.report_metrics(page);
@@ -63,21 +63,21 @@ fn count_change(metrics: &Metrics, id: BrokerId, before: &PartitionRegistration,
 
 fn measure_cluster(page: &mut MetricsPage, image: &Image, id: BrokerId) {
     let (alive, all) = (image.alive_brokers().count(), image.brokers().count());
-    page.put(Reading::ActiveBrokers, alive);
-    page.put(Reading::FencedBrokers, all - alive);
-    page.put(Reading::Topics, image.topics().len());
+    page.put(ScrapedMetric::ActiveBrokers, alive);
+    page.put(ScrapedMetric::FencedBrokers, all - alive);
+    page.put(ScrapedMetric::Topics, image.topics().len());
     let count = |holds: &dyn Fn(&PartitionRegistration) -> bool| {
         let partitions = image.topics().iter().flat_map(|topic| topic.partitions.values());
         partitions.filter(|partition| holds(partition)).count()
     };
-    page.put(Reading::ClusterPartitions, count(&|_| true));
-    page.put(Reading::OfflinePartitions, count(&|one| one.leader.is_none()));
+    page.put(ScrapedMetric::ClusterPartitions, count(&|_| true));
+    page.put(ScrapedMetric::OfflinePartitions, count(&|one| one.leader.is_none()));
     let imbalance = count(&|one| one.leader.as_ref() != one.replicas.first());
-    page.put(Reading::PreferredReplicaImbalance, imbalance);
+    page.put(ScrapedMetric::PreferredReplicaImbalance, imbalance);
     let moves = |one: &PartitionRegistration| one.adding_replicas.len() + one.removing_replicas.len() > 0;
-    page.put(Reading::Reassigning, count(&|one| one.leader == Some(id) && moves(one)));
-    page.put(Reading::MetadataAppliedOffset, image.end_offset - 1);
-    page.put(Reading::MetadataVersion, image.feature_level("metadata.version"));
+    page.put(ScrapedMetric::Reassigning, count(&|one| one.leader == Some(id) && moves(one)));
+    page.put(ScrapedMetric::MetadataAppliedOffset, image.end_offset - 1);
+    page.put(ScrapedMetric::MetadataVersion, image.feature_level("metadata.version"));
 }
 
 /// This node is the quorum's only voter: either it leads or nobody does.
@@ -86,13 +86,13 @@ fn measure_quorum(page: &mut MetricsPage, broker: &Broker) {
     let committed = *broker.quorum.committed().borrow();
     let (state, leader) =
         if leadership.is_leader { ("leader", broker.id.0) } else { ("unattached", -1) };
-    page.put(Reading::ActiveController, u8::from(leadership.is_leader));
-    page.put_labelled(Reading::QuorumState, &[state], 1);
-    page.put(Reading::QuorumLeader, leader);
-    page.put(Reading::QuorumEpoch, leadership.epoch);
-    page.put(Reading::QuorumHighWatermark, committed);
-    page.put(Reading::QuorumEndOffset, broker.quorum.end_offset());
-    page.put(Reading::MetadataCommittedOffset, committed - 1);
+    page.put(ScrapedMetric::ActiveController, u8::from(leadership.is_leader));
+    page.put_labelled(ScrapedMetric::QuorumState, &[state], 1);
+    page.put(ScrapedMetric::QuorumLeader, leader);
+    page.put(ScrapedMetric::QuorumEpoch, leadership.epoch);
+    page.put(ScrapedMetric::QuorumHighWatermark, committed);
+    page.put(ScrapedMetric::QuorumEndOffset, broker.quorum.end_offset());
+    page.put(ScrapedMetric::MetadataCommittedOffset, committed - 1);
 }
 
 #[cfg(test)]
@@ -100,29 +100,29 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::node::{Node, testing::Lab};
+    use crate::node::{Node, testing::TestHost};
 
-    fn assert_shown(node: &Node, end: &str) {
+    fn assert_metric(node: &Node, end: &str) {
         assert!(node.broker.metrics.render().contains(&format!("_{end}\n")), "{end}");
     }
 
     #[test]
     fn cordoned_directories_are_named_and_counted() {
         let live = async |node: &Node| {
-            assert_shown(node, "cordonedlogdirectorycount 2");
+            assert_metric(node, "cordonedlogdirectorycount 2");
             for (path, value) in [("/a", 1), ("/b", 0), ("/c", 1)] {
-                assert_shown(
+                assert_metric(
                     node,
                     &format!("logdirectorycordoned{{logDirectory={path:?}}} {value}"),
                 );
             }
         };
         let settings = [("log.dirs", "/a,/b,/c"), ("cordoned.log.dirs", "/c,/a")];
-        Lab::new().start(&settings, live, false).unwrap();
+        TestHost::new().start(&settings, live, false).unwrap();
     }
 
     #[test]
-    fn errors_are_counted_though_the_producer_wants_no_answer() {
+    fn produce_errors_are_counted_with_acks_0() {
         let live = async |node: &Node| {
             for (topic, error) in [(b"t", "INVALID_RECORD"), (b"u", "UNKNOWN_TOPIC_OR_PARTITION")] {
                 // Produce v3 with acks=0 and no records for partition 0.
@@ -131,13 +131,13 @@ mod tests {
                 let mut stream = node.env.net.connect("127.0.0.1:9092").await.unwrap();
                 stream.write_all(&frame).await.unwrap();
                 assert!(stream.read_u8().await.is_err(), "the connection is closed");
-                assert_shown(
+                assert_metric(
                     node,
                     &format!(r#"errors_total{{error="{error}",request="Produce"}} 1"#),
                 );
             }
         };
-        Lab::new().start(&[("log.dirs", "/a")], live, false).unwrap();
+        TestHost::new().start(&[("log.dirs", "/a")], live, false).unwrap();
     }
 
     #[test]

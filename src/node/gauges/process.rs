@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::env::{Files, descriptors};
-use crate::telemetry::{MetricsPage, Reading};
+use crate::telemetry::{MetricsPage, ScrapedMetric};
 
 /// The unit of times in `/proc` (`USER_HZ`).
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -14,28 +14,28 @@ pub fn measure(page: &mut MetricsPage, files: &Files) {
         String::from_utf8_lossy(&files.read(&own.join(name)).unwrap_or_default()).into_owned()
     });
     for (reading, text, key, unit) in [
-        (Reading::ResidentMemory, &status, "VmRSS:", 1_024),
-        (Reading::VirtualMemory, &status, "VmSize:", 1_024),
-        (Reading::DiskReadBytes, &io, "read_bytes:", 1),
-        (Reading::DiskWriteBytes, &io, "write_bytes:", 1),
+        (ScrapedMetric::ResidentMemory, &status, "VmRSS:", 1_024),
+        (ScrapedMetric::VirtualMemory, &status, "VmSize:", 1_024),
+        (ScrapedMetric::DiskReadBytes, &io, "read_bytes:", 1),
+        (ScrapedMetric::DiskWriteBytes, &io, "write_bytes:", 1),
     ] {
         let line = text.lines().find_map(|line| line.strip_prefix(key));
-        if let Some(count) = line.and_then(|line| number(line, 0)) {
+        if let Some(count) = line.and_then(|line| nth_number(line, 0)) {
             page.put(reading, count * unit);
         }
     }
     // User and system time are counted from behind the program's name, which may hold anything.
     if let Some((_, fields)) = stat.rsplit_once(')')
-        && let Some((user, system)) = number(fields, 11).zip(number(fields, 12))
+        && let Some((user, system)) = nth_number(fields, 11).zip(nth_number(fields, 12))
     {
-        page.put(Reading::CpuTime, (user + system) as f64 / TICKS_PER_SECOND);
+        page.put(ScrapedMetric::CpuTime, (user + system) as f64 / TICKS_PER_SECOND);
     }
     if let Ok(open) = files.list(&own.join("fd")) {
-        page.put(Reading::OpenDescriptors, open.len());
+        page.put(ScrapedMetric::OpenDescriptors, open.len());
     }
-    page.put(Reading::DescriptorLimit, descriptors::limit());
+    page.put(ScrapedMetric::DescriptorLimit, descriptors::limit());
 }
 
-fn number(words: &str, at: usize) -> Option<u64> {
+fn nth_number(words: &str, at: usize) -> Option<u64> {
     words.split_whitespace().nth(at)?.parse().ok()
 }

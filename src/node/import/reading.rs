@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-use super::Imported;
-use super::others::Others;
+use super::ImportedMetadata;
+use super::others::UnsupportedMetadata;
 use crate::common::{BrokerId, Offset, varint};
 use crate::controller::{FEATURES, FeatureLevels, METADATA_FEATURE};
 use crate::metadata::{ConfigResourceType, Image};
@@ -13,28 +13,28 @@ use crate::protocol::records::metadata::{KafkaOnlyRecord, MetadataRecord};
 use crate::protocol::wire::DecodeError;
 
 /// The setting of a topic whose old records are elsewhere.
-const REMOTE: &str = "remote.storage.enable";
+const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
 
 /// What the log has said so far.
 #[derive(Default)]
-pub struct Reading {
+pub struct KafkaLogReplay {
     image: Image,
-    others: Others,
+    unsupported: UnsupportedMetadata,
     /// Those of a transaction that is not over.
-    open: Option<Vec<Found>>,
+    open_transaction: Option<Vec<KafkaLogRecord>>,
     /// When the newest batch was written, in milliseconds since the Unix epoch.
-    last_ms: i64,
+    last_timestamp_ms: i64,
 }
 
-enum Found {
-    Served(MetadataRecord),
-    Other(KafkaOnlyRecord),
+enum KafkaLogRecord {
+    Supported(MetadataRecord),
+    KafkaOnly(KafkaOnlyRecord),
 }
 
-impl Reading {
+impl KafkaLogReplay {
     /// Takes in the whole batches at the front of `content`; returns how many bytes they are.
     /// - `next`: the next offset to take; `None` for a snapshot, whose offsets mean nothing.
-    pub fn take(
+    pub fn replay_file(
         &mut self,
         content: &Bytes,
         mut next: Option<&mut Offset>,
@@ -47,7 +47,7 @@ impl Reading {
                 break;
             }
             at += bytes.len();
-            self.last_ms = self.last_ms.max(header.max_timestamp);
+            self.last_timestamp_ms = self.last_timestamp_ms.max(header.max_timestamp);
             if let Some(next) = &mut next {
                 if header.last_offset() < **next {
                     continue;
@@ -57,17 +57,17 @@ impl Reading {
                 }
                 **next = header.next_offset();
             }
-            self.take_batch(&header, &bytes, node)?;
+            self.replay_batch(&header, &bytes, node)?;
         }
         // What stands behind a bad batch was written after it, so that is no torn end. The bad
         // one's length may be what is damaged: the next one is looked for at every byte.
-        if (at + 1..content.len()).any(|from| begins_with_batch(&content[from..])) {
+        if (at + 1..content.len()).any(|from| starts_with_valid_batch(&content[from..])) {
             return Err(format!("damaged at byte {at}"));
         }
         Ok(at)
     }
 
-    fn take_batch(
+    fn replay_batch(
         &mut self,
         header: &BatchHeader,
         bytes: &Bytes,
@@ -79,25 +79,25 @@ impl Reading {
             if header.is_control() {
                 check_voters(&record.key.unwrap_or_default(), &value, node)?;
             } else {
-                self.take_record(&value)?;
+                self.replay_record(&value)?;
             }
         }
         Ok(())
     }
 
-    fn take_record(&mut self, value: &[u8]) -> Result<(), String> {
+    fn replay_record(&mut self, value: &[u8]) -> Result<(), String> {
         let record = match MetadataRecord::decode(value) {
-            Ok(record) => Found::Served(record),
+            Ok(record) => KafkaLogRecord::Supported(record),
             // The error of the second look names a type that neither knows.
             Err(DecodeError::UnknownKind { .. }) => {
-                Found::Other(KafkaOnlyRecord::decode(value).map_err(|error| error.to_string())?)
+                KafkaLogRecord::KafkaOnly(KafkaOnlyRecord::decode(value).map_err(|error| error.to_string())?)
             }
             Err(error) => return Err(error.to_string()),
         };
-        match (&record, &mut self.open) {
-            (Found::Other(KafkaOnlyRecord::BeginTransaction(_)), _) => self.open = Some(Vec::new()),
-            (Found::Other(KafkaOnlyRecord::AbortTransaction(_)), _) => self.open = None,
-            (Found::Other(KafkaOnlyRecord::EndTransaction(_)), open) => {
+        match (&record, &mut self.open_transaction) {
+            (KafkaLogRecord::KafkaOnly(KafkaOnlyRecord::BeginTransaction(_)), _) => self.open_transaction = Some(Vec::new()),
+            (KafkaLogRecord::KafkaOnly(KafkaOnlyRecord::AbortTransaction(_)), _) => self.open_transaction = None,
+            (KafkaLogRecord::KafkaOnly(KafkaOnlyRecord::EndTransaction(_)), open) => {
                 let ended = open.take().unwrap_or_default();
                 ended.iter().for_each(|record| self.apply(record));
             }
@@ -107,27 +107,27 @@ impl Reading {
         Ok(())
     }
 
-    fn apply(&mut self, record: &Found) {
+    fn apply(&mut self, record: &KafkaLogRecord) {
         match record {
-            Found::Served(record) => self.image.apply_record(record),
-            Found::Other(record) => self.others.apply(record),
+            KafkaLogRecord::Supported(record) => self.image.apply_record(record),
+            KafkaLogRecord::KafkaOnly(record) => self.unsupported.apply(record),
         }
     }
 
     /// Whether no cluster has begun yet.
-    pub fn is_blank(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.image.features().next().is_none() && self.image.brokers().next().is_none()
     }
 
     /// What a log of Ottla's begins with.
-    pub fn into_imported(self, node: BrokerId) -> Result<Imported, String> {
-        if let Some(others) = self.others.left(self.last_ms) {
+    pub fn into_imported(self, node: BrokerId) -> Result<ImportedMetadata, String> {
+        if let Some(others) = self.unsupported.describe_active(self.last_timestamp_ms) {
             return Err(format!("it has {others}, which this version does not know"));
         }
-        let levels = self.levels()?;
+        let levels = self.supported_feature_levels()?;
         let is_formatted = levels.contains_key(METADATA_FEATURE);
         if is_formatted && self.image.brokers().next().is_none() && self.image.topics().is_empty() {
-            return Ok(Imported::Formatted(levels));
+            return Ok(ImportedMetadata::Formatted(levels));
         }
         if self.image.broker(node).is_none() {
             return Err(format!("no broker {node} is registered in it: it is a controller's"));
@@ -136,12 +136,12 @@ impl Reading {
             return Err(format!("it is of a cluster with other brokers, {} is one", other.id));
         }
         self.check_configs()?;
-        self.warn_of_other_features(&levels);
+        self.warn_about_unsupported_features(&levels);
         let served = |record: &MetadataRecord| match record {
             MetadataRecord::FeatureLevel(record) => levels.contains_key(&*record.name),
             _ => true,
         };
-        Ok(Imported::Cluster(self.image.to_records().filter(served).collect()))
+        Ok(ImportedMetadata::Cluster(self.image.to_records().filter(served).collect()))
     }
 
     /// Settings that ask for what is not served: going on without it would lose something.
@@ -152,10 +152,10 @@ impl Reading {
                 return Err(format!("it has client metrics `{name}`, unknown to this version"));
             }
             let is_remote =
-                own.get(REMOTE).is_some_and(|on| on.trim().eq_ignore_ascii_case("true"));
+                own.get(REMOTE_STORAGE_ENABLE).is_some_and(|on| on.trim().eq_ignore_ascii_case("true"));
             if resource.kind == ConfigResourceType::Topic && is_remote {
                 return Err(format!(
-                    "topic `{name}` has `{REMOTE}`, and this version reads no remote storage"
+                    "topic `{name}` has `{REMOTE_STORAGE_ENABLE}`, and this version reads no remote storage"
                 ));
             }
         }
@@ -163,7 +163,7 @@ impl Reading {
     }
 
     /// Levels of the features that are served; the others are left out.
-    fn levels(&self) -> Result<FeatureLevels, String> {
+    fn supported_feature_levels(&self) -> Result<FeatureLevels, String> {
         let mut levels = FeatureLevels::new();
         for (name, level) in self.image.features() {
             match FEATURES.iter().find(|feature| *feature.name == **name) {
@@ -181,7 +181,7 @@ impl Reading {
     }
 
     /// Only a cluster that has run can have used them; formatting turns them on without being asked.
-    fn warn_of_other_features(&self, served: &FeatureLevels) {
+    fn warn_about_unsupported_features(&self, served: &FeatureLevels) {
         let others = self.image.features().filter(|(name, _)| !served.contains_key(&name[..]));
         let left: Vec<_> = others.map(|(name, level)| format!("{name}={level}")).collect();
         if !left.is_empty() {
@@ -193,7 +193,7 @@ impl Reading {
     }
 }
 
-fn begins_with_batch(bytes: &[u8]) -> bool {
+fn starts_with_valid_batch(bytes: &[u8]) -> bool {
     BatchHeader::parse(bytes).is_ok_and(|header| {
         bytes.get(..header.size_bytes()).is_some_and(|batch| compute_crc(batch) == header.crc)
     })

@@ -9,37 +9,37 @@ use crate::protocol::records::metadata::*;
 
 fn broker(id: i32) -> Vec<u8> {
     let record = RegisterBrokerRecord { broker_id: id, ..Default::default() };
-    value_of(record.into())
+    encode(record.into())
 }
 
 fn topic(name: &str, id: u128) -> Vec<u8> {
     let topic_id = uuid::Uuid::from_u128(id);
-    value_of(TopicRecord { name: name.into(), topic_id }.into())
+    encode(TopicRecord { name: name.into(), topic_id }.into())
 }
 
 fn feature(name: &str, feature_level: i16) -> Vec<u8> {
-    value_of(FeatureLevelRecord { name: name.into(), feature_level }.into())
+    encode(FeatureLevelRecord { name: name.into(), feature_level }.into())
 }
 
-fn value_of(record: MetadataRecord) -> Vec<u8> {
+fn encode(record: MetadataRecord) -> Vec<u8> {
     Record::encode(&record).value.unwrap_or_default().to_vec()
 }
 
-fn other(record: impl Into<KafkaOnlyRecord>) -> Vec<u8> {
+fn kafka_only(record: impl Into<KafkaOnlyRecord>) -> Vec<u8> {
     record.into().encode().unwrap().to_vec()
 }
 
 fn acl(id: u128) -> Vec<u8> {
-    other(AccessControlEntryRecord { id: uuid::Uuid::from_u128(id), ..Default::default() })
+    kafka_only(AccessControlEntryRecord { id: uuid::Uuid::from_u128(id), ..Default::default() })
 }
 
 fn password(name: &str, mechanism: i8) -> Vec<u8> {
-    other(UserScramCredentialRecord { name: name.into(), mechanism, ..Default::default() })
+    kafka_only(UserScramCredentialRecord { name: name.into(), mechanism, ..Default::default() })
 }
 
 fn token(id: &str, expiration_timestamp: i64) -> Vec<u8> {
     let token_id = id.into();
-    other(DelegationTokenRecord { token_id, expiration_timestamp, ..Default::default() })
+    kafka_only(DelegationTokenRecord { token_id, expiration_timestamp, ..Default::default() })
 }
 
 /// Of a user and a client, in either order.
@@ -48,7 +48,7 @@ fn quota(entities: [(&str, Option<&str>); 2], key: &str, remove: bool) -> Vec<u8
         entity_type: entity_type.into(),
         entity_name: entity_name.map(Into::into),
     });
-    other(ClientQuotaRecord { entity: entity.into(), key: key.into(), value: 1e3, remove })
+    kafka_only(ClientQuotaRecord { entity: entity.into(), key: key.into(), value: 1e3, remove })
 }
 
 fn config(kind: i8, resource: &str, name: &str, value: Option<&str>) -> Vec<u8> {
@@ -58,7 +58,7 @@ fn config(kind: i8, resource: &str, name: &str, value: Option<&str>) -> Vec<u8> 
         name: name.into(),
         value: value.map(Into::into),
     };
-    value_of(record.into())
+    encode(record.into())
 }
 
 fn control(kind: u8, body: &[u8]) -> Bytes {
@@ -74,7 +74,7 @@ fn batch(base: Offset, values: &[Vec<u8>]) -> Bytes {
 }
 
 /// Of a log with this content, or why not.
-fn imported(log: &[u8]) -> Result<Imported, String> {
+fn import_log(log: &[u8]) -> Result<ImportedMetadata, String> {
     let (files, dir) = (Files::Sim(SimFiles::default()), Path::new("/m"));
     files.create_dir_all(dir).unwrap();
     files.write(&dir.join("00000000000000000000.log"), log).unwrap();
@@ -84,8 +84,8 @@ fn imported(log: &[u8]) -> Result<Imported, String> {
 }
 
 /// Names of the topics taken over, or why not.
-fn take(log: &[u8]) -> Result<Vec<String>, String> {
-    let Imported::Cluster(records) = imported(log)? else {
+fn import_topic_names(log: &[u8]) -> Result<Vec<String>, String> {
+    let ImportedMetadata::Cluster(records) = import_log(log)? else {
         return Err("only formatted".to_owned());
     };
     let name = |record: &MetadataRecord| match record {
@@ -96,21 +96,21 @@ fn take(log: &[u8]) -> Result<Vec<String>, String> {
 }
 
 /// The log's records; the topics taken over, or why not.
-type Row<'a> = (Vec<Vec<u8>>, Result<&'a [&'a str], &'a str>);
+type ImportCase<'a> = (Vec<Vec<u8>>, Result<&'a [&'a str], &'a str>);
 
 #[test]
-fn what_cannot_be_taken_over_is_named() {
+fn unsupported_metadata_is_rejected_with_the_reason() {
     let (begin, end) = (BeginTransactionRecord::default(), EndTransactionRecord::default());
-    let (begin, end, abort) = (other(begin), other(end), other(AbortTransactionRecord::default()));
-    let no_acl = |id| other(RemoveAccessControlEntryRecord { id: uuid::Uuid::from_u128(id) });
+    let (begin, end, abort) = (kafka_only(begin), kafka_only(end), kafka_only(AbortTransactionRecord::default()));
+    let no_acl = |id| kafka_only(RemoveAccessControlEntryRecord { id: uuid::Uuid::from_u128(id) });
     let no_password = |name: &str, mechanism| {
-        other(RemoveUserScramCredentialRecord { name: name.into(), mechanism })
+        kafka_only(RemoveUserScramCredentialRecord { name: name.into(), mechanism })
     };
-    let no_token = other(RemoveDelegationTokenRecord { token_id: "k".into() });
+    let no_token = kafka_only(RemoveDelegationTokenRecord { token_id: "k".into() });
     let (ann, mob) = (("user", Some("ann")), ("client-id", None));
-    let unmarked = value_of(ClearElrRecord::default().into());
+    let unmarked = encode(ClearElrRecord::default().into());
     #[rustfmt::skip] // columns
-    let table: Vec<Row<'_>> = vec![
+    let table: Vec<ImportCase<'_>> = vec![
         (vec![broker(1), topic("t", 1)],                                    Ok(&["t"])),
         (vec![broker(1), feature("group.version", 1), topic("t", 1)],       Ok(&["t"])),
         (vec![feature("metadata.version", 99)],                             Err("its metadata.version is 99, 7 to 33 can be served")),
@@ -138,8 +138,8 @@ fn what_cannot_be_taken_over_is_named() {
         (vec![broker(1), topic("t", 1), config(2, "t", "remote.storage.enable", Some("false"))],   Ok(&["t"])),
         // What has no effect on one node.
         (vec![broker(1), topic("t", 1), unmarked],                          Ok(&["t"])),
-        (vec![broker(1), other(RegisterControllerRecord::default()), other(UnregisterControllerRecord::default())], Ok(&[])),
-        (vec![broker(1), other(ZkMigrationStateRecord::default())],         Ok(&[])),
+        (vec![broker(1), kafka_only(RegisterControllerRecord::default()), kafka_only(UnregisterControllerRecord::default())], Ok(&[])),
+        (vec![broker(1), kafka_only(ZkMigrationStateRecord::default())],         Ok(&[])),
         // Transactions of the metadata log.
         (vec![broker(1), begin.clone(), topic("t", 1), end.clone()],        Ok(&["t"])),
         (vec![broker(1), begin.clone(), topic("t", 1), abort.clone()],      Ok(&[])),
@@ -149,12 +149,12 @@ fn what_cannot_be_taken_over_is_named() {
     ];
     for (records, expected) in table {
         let expected = expected.map(|names| names.iter().map(|it| (*it).to_owned()).collect());
-        assert_eq!(take(&batch(0, &records)), expected.map_err(str::to_owned), "{records:?}");
+        assert_eq!(import_topic_names(&batch(0, &records)), expected.map_err(str::to_owned), "{records:?}");
     }
 }
 
 #[test]
-fn a_directory_that_was_only_formatted_says_the_levels_of_features() {
+fn a_formatted_but_unused_directory_provides_the_feature_levels() {
     let metadata = feature("metadata.version", 30);
     #[rustfmt::skip] // columns
     let table: [(Vec<Vec<u8>>, FeatureLevels); 3] = [
@@ -163,23 +163,23 @@ fn a_directory_that_was_only_formatted_says_the_levels_of_features() {
         (vec![metadata, feature("a.feature.of.a.later.version", 1)],    [("metadata.version", 30)].into()),
     ];
     for (records, levels) in table {
-        let found = imported(&batch(0, &records));
-        assert_eq!(found, Ok(Imported::Formatted(levels)), "{records:?}");
+        let found = import_log(&batch(0, &records));
+        assert_eq!(found, Ok(ImportedMetadata::Formatted(levels)), "{records:?}");
     }
 }
 
 /// Files with their content.
-type Left<'a> = &'a [(&'a str, &'a [u8])];
+type FileContents<'a> = &'a [(&'a str, &'a [u8])];
 
 #[test]
-fn what_the_format_of_any_version_left_is_found() {
+fn the_bootstrap_checkpoint_of_any_kafka_version_is_found() {
     let content = batch(0, &[feature("metadata.version", 30)]);
     let levels: FeatureLevels = [("metadata.version", 30)].into();
     let parent = Path::new("/m");
     let first = "__cluster_metadata-0/00000000000000000000-0000000000.checkpoint";
     // `--standalone` before Kafka 4.4: this node votes, and the features are beside that.
     let voters = control(6, &[0, 0, 2, 0, 0, 0, 1, 0]);
-    let table: [(Left<'_>, bool); 4] = [
+    let table: [(FileContents<'_>, bool); 4] = [
         (&[("bootstrap.checkpoint", &content)], true),
         (&[(first, &content)], true),
         (&[(first, &voters), ("bootstrap.checkpoint", &content)], true),
@@ -193,39 +193,39 @@ fn what_the_format_of_any_version_left_is_found() {
             files.write(&path, content).unwrap();
         }
         let dirs = [(parent.to_owned(), LogDirSummary::default())];
-        let found = look(BrokerId(1), &files, parent, &dirs).unwrap();
-        assert_eq!(found, is_found.then(|| Imported::Formatted(levels.clone())), "{}", all[0].0);
+        let found = read_kafka_metadata(BrokerId(1), &files, parent, &dirs).unwrap();
+        assert_eq!(found, is_found.then(|| ImportedMetadata::Formatted(levels.clone())), "{}", all[0].0);
     }
 }
 
 #[test]
-fn a_torn_tail_is_cut_and_a_hole_is_refused() {
+fn a_torn_tail_is_ignored_and_an_offset_gap_is_rejected() {
     let whole = batch(0, &[broker(1), topic("t", 1)]);
     let torn = [&whole[..], &batch(2, &[topic("u", 2)])[..70]].concat();
-    assert_eq!(take(&torn), Ok(vec!["t".to_owned()]));
+    assert_eq!(import_topic_names(&torn), Ok(vec!["t".to_owned()]));
     let hole = [&whole[..], &batch(3, &[topic("u", 2)])[..]].concat();
-    assert_eq!(take(&hole).unwrap_err(), "offset 2 is missing");
+    assert_eq!(import_topic_names(&hole).unwrap_err(), "offset 2 is missing");
     let mut damaged =
         [&whole[..], &batch(2, &[topic("u", 2)]), &batch(3, &[topic("v", 3)])].concat();
     damaged[whole.len() + 70] ^= 1;
-    assert_eq!(take(&damaged).unwrap_err(), format!("damaged at byte {}", whole.len()));
+    assert_eq!(import_topic_names(&damaged).unwrap_err(), format!("damaged at byte {}", whole.len()));
 }
 
 #[test]
-fn no_damage_in_the_middle_of_the_log_passes_for_its_end() {
+fn corruption_in_the_middle_of_the_log_is_never_mistaken_for_its_end() {
     let (first, middle) = (batch(0, &[broker(1)]), batch(1, &[topic("t", 1)]));
     let log = [&first[..], &middle, &batch(2, &[topic("u", 2)])].concat();
     for (at, bit) in (0..middle.len()).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
         let mut damaged = log.clone();
         damaged[first.len() + at] ^= 1 << bit;
-        if let Ok(topics) = take(&damaged) {
+        if let Ok(topics) = import_topic_names(&damaged) {
             assert_eq!(topics, ["t", "u"], "bit {bit} of byte {at}");
         }
     }
 }
 
 #[test]
-fn only_a_quorum_of_this_node_alone_is_taken_over() {
+fn only_a_quorum_with_this_node_as_sole_voter_is_imported() {
     let leader_change = |voters: &[u8]| control(2, &[&[0, 0, 0, 0, 0, 1], voters].concat());
     let rest = batch(1, &[broker(1)]);
     #[rustfmt::skip] // columns
@@ -235,7 +235,7 @@ fn only_a_quorum_of_this_node_alone_is_taken_over() {
         (&[3, 0, 0, 0, 1, 0, 0, 0, 0, 2, 0], Some("its quorum has 2 controllers; a cluster cannot be taken over")),
     ];
     for (voters, refused) in table {
-        let taken = take(&[&leader_change(voters)[..], &rest[..]].concat());
+        let taken = import_topic_names(&[&leader_change(voters)[..], &rest[..]].concat());
         assert_eq!(taken.err().as_deref(), refused, "{voters:?}");
     }
 }
@@ -243,7 +243,7 @@ fn only_a_quorum_of_this_node_alone_is_taken_over() {
 /// Metadata logs of real nodes, with a topic that was deleted, transactions, groups, and a quota that
 /// was set and removed again.
 #[test]
-fn what_kafka_of_each_generation_wrote_is_taken_over() {
+fn logs_written_by_old_and_new_kafka_versions_are_imported() {
     let always =
         ["__consumer_offsets", "__transaction_state", "forever", "plain", "sized", "table"];
     let of_old = ["old-diff", "old-down", "old-format", "old-seg"];
@@ -256,8 +256,8 @@ fn what_kafka_of_each_generation_wrote_is_taken_over() {
         let mut expected: Vec<String> =
             always.iter().chain(more).map(|name| (*name).to_owned()).collect();
         expected.sort_unstable();
-        assert_eq!(take(log), Ok(expected), "{version}");
-        let Ok(Imported::Cluster(records)) = imported(log) else { unreachable!("taken above") };
+        assert_eq!(import_topic_names(log), Ok(expected), "{version}");
+        let Ok(ImportedMetadata::Cluster(records)) = import_log(log) else { unreachable!("taken above") };
         let keeps = |record: &MetadataRecord| match record {
             MetadataRecord::Config(config) => {
                 &*config.resource_name == "forever" && config.value.as_deref() == Some("-1")

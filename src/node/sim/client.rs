@@ -11,82 +11,82 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::model::Value;
-use super::wire::Wire;
-use super::{Lab, groups, topics};
+use super::model::RecordValue;
+use super::wire::SimConnection;
+use super::{SimContext, groups, topics};
 use crate::common::{Offset, ProducerEpoch, ProducerId};
 use crate::env::Random;
 use crate::protocol::batch::{BatchBuilder, Codec, Compression, BatchProducer, batches, records};
 
 /// A partition, and which topic of that name.
-type Place = (&'static str, i32, u64);
+type PartitionIncarnation = (&'static str, i32, u64);
 
 /// What survives the node's lives.
-pub struct Client {
+pub struct SimClient {
     pub id: usize,
     pub random: Random,
     producer: Option<(i64, i16)>,
     /// Topics change their meaning; a producer id is used for one meaning of all names only, or
     /// its sequences would not be those that the broker counts.
-    producer_of: Vec<u64>,
+    producer_incarnations: Vec<u64>,
     /// Next sequence by place.
-    sequences: BTreeMap<Place, i32>,
+    sequences: BTreeMap<PartitionIncarnation, i32>,
     /// Sent by the idempotent producer and not answered: to be sent again as they are.
-    pending: BTreeMap<Place, (Bytes, Vec<Value>)>,
+    pending: BTreeMap<PartitionIncarnation, (Bytes, Vec<RecordValue>)>,
     /// Never goes back, so that a regress shows.
-    pub next_commit: Offset,
+    pub next_commit_offset: Offset,
 }
 
 /// One batch on its way.
-struct Sent {
-    place: Place,
+struct SentBatch {
+    target: PartitionIncarnation,
     batch: Bytes,
-    values: Vec<Value>,
+    values: Vec<RecordValue>,
     /// (is durable, version of that setting) when it was sent.
     durable: (bool, u64),
 }
 
-impl Client {
+impl SimClient {
     pub fn new(id: usize, seed: u64) -> Self {
         Self {
             id,
             random: Random::seeded(seed),
             producer: None,
-            producer_of: Vec::new(),
+            producer_incarnations: Vec::new(),
             sequences: BTreeMap::new(),
             pending: BTreeMap::new(),
-            next_commit: 1,
+            next_commit_offset: 1,
         }
     }
 
-    pub fn chance(&self, of: u64) -> bool {
+    pub fn one_in(&self, of: u64) -> bool {
         self.random.below(of) == 0
     }
 
     /// Lives for `steps`, or until the node is gone.
-    pub async fn run(&mut self, lab: &Lab, steps: u64) -> Option<()> {
-        let mut wire = Wire::open(lab).await?;
+    pub async fn run(&mut self, lab: &SimContext, steps: u64) -> Option<()> {
+        let mut wire = SimConnection::open(lab).await?;
         for _ in 0..steps {
-            let done = self.step(lab, &mut wire).await;
+            let done = self.run_random_action(lab, &mut wire).await;
             if lab.is_down() {
                 return None;
             }
-            if done.is_none() || self.chance(20) {
-                wire = Wire::open(lab).await?;
+            if done.is_none() || self.one_in(20) {
+                wire = SimConnection::open(lab).await?;
             }
         }
         Some(())
     }
 
-    async fn step(&mut self, lab: &Lab, wire: &mut Wire) -> Option<()> {
+    async fn run_random_action(&mut self, lab: &SimContext, wire: &mut SimConnection) -> Option<()> {
         match self.random.below(19) {
             0..7 => self.produce(lab, wire).await,
             7..11 => self.fetch(lab, wire).await,
             11 => self.list_offsets(lab, wire).await,
             12 => topics::delete_records(self, lab, wire).await,
-            13 | 14 => topics::change(self, lab, wire).await,
-            15 | 16 => groups::commit(self, lab, wire).await,
-            17 => groups::join(self, lab, wire).await,
+            13 | 14 => topics::change_own_topic(self, lab, wire).await,
+            15 | 16 => groups::commit_or_verify_offset(self, lab, wire).await,
+            17 => groups::join_shared_group(self, lab, wire).await,
             _ => {
                 self.pause(lab).await;
                 Some(())
@@ -94,31 +94,31 @@ impl Client {
         }
     }
 
-    async fn pause(&self, lab: &Lab) {
-        let most_ms = if self.chance(6) { 20_000 } else { 200 };
+    async fn pause(&self, lab: &SimContext) {
+        let most_ms = if self.one_in(6) { 20_000 } else { 200 };
         lab.env().clock.sleep(Duration::from_millis(self.random.below(most_ms))).await;
     }
 
-    pub fn place(&self, lab: &Lab) -> Option<Place> {
+    pub fn pick_partition(&self, lab: &SimContext) -> Option<PartitionIncarnation> {
         let mut model = lab.model();
-        let places = model.places();
+        let places = model.existing_partitions();
         let count = places.len() as u64;
         let (name, index) = *places.get(self.random.below(count.max(1)) as usize)?;
         Some((name, index, model.topic(name).incarnation))
     }
 
-    async fn produce(&mut self, lab: &Lab, wire: &mut Wire) -> Option<()> {
+    async fn produce(&mut self, lab: &SimContext, wire: &mut SimConnection) -> Option<()> {
         let acks = [-1, -1, -1, 1, 0][self.random.below(5) as usize];
-        let idempotent = acks == -1 && self.chance(2);
+        let idempotent = acks == -1 && self.one_in(2);
         if idempotent {
-            self.keep_producer(lab, wire).await?;
+            self.ensure_producer_id(lab, wire).await?;
         }
         let idempotent = idempotent && self.producer.is_some();
-        let mut sent: Vec<Sent> = Vec::new();
+        let mut sent: Vec<SentBatch> = Vec::new();
         for _ in 0..=self.random.below(3) {
-            let Some(place) = self.place(lab) else { continue };
-            if sent.iter().all(|other| other.place != place) {
-                sent.push(self.batch(lab, place, idempotent));
+            let Some(place) = self.pick_partition(lab) else { continue };
+            if sent.iter().all(|other| other.target != place) {
+                sent.push(self.next_batch(lab, place, idempotent));
             }
         }
         if sent.is_empty() {
@@ -126,39 +126,39 @@ impl Client {
         }
         let request = produce_request(acks, &sent);
         if acks == 0 {
-            return wire.send_only(&request, 9).await;
+            return wire.send_without_response(&request, 9).await;
         }
-        let response = wire.ask(&request, 9).await?;
+        let response = wire.call(&request, 9).await?;
         for topic in &response.responses {
             for part in &topic.partition_responses {
-                let is = |sent: &&Sent| sent.place.0 == &**topic.name && sent.place.1 == part.index;
+                let is = |sent: &&SentBatch| sent.target.0 == &**topic.name && sent.target.1 == part.index;
                 let sent = sent.iter().find(is).expect("asked for");
-                self.answered(lab, sent, part.error_code, part.base_offset, idempotent);
+                self.handle_produce_response(lab, sent, part.error_code, part.base_offset, idempotent);
             }
         }
         Some(())
     }
 
-    async fn keep_producer(&mut self, lab: &Lab, wire: &mut Wire) -> Option<()> {
+    async fn ensure_producer_id(&mut self, lab: &SimContext, wire: &mut SimConnection) -> Option<()> {
         let meaning: Vec<u64> = lab.model().topics.values().map(|t| t.incarnation).collect();
-        if self.producer.is_none() || self.producer_of != meaning {
+        if self.producer.is_none() || self.producer_incarnations != meaning {
             self.pending.clear();
             self.sequences.clear();
-            self.producer = new_producer(lab, wire).await?;
-            self.producer_of = meaning;
+            self.producer = init_producer_id(lab, wire).await?;
+            self.producer_incarnations = meaning;
         }
         Some(())
     }
 
-    fn batch(&mut self, lab: &Lab, place: Place, idempotent: bool) -> Sent {
+    fn next_batch(&mut self, lab: &SimContext, place: PartitionIncarnation, idempotent: bool) -> SentBatch {
         let mut model = lab.model();
         let by_default = model.flushes_by_default;
         let topic = model.topic(place.0);
         let durable = (topic.is_durable(by_default), topic.flushes_version);
         if idempotent && let Some((batch, values)) = self.pending.get(&place) {
-            return Sent { place, batch: batch.clone(), values: values.clone(), durable };
+            return SentBatch { target: place, batch: batch.clone(), values: values.clone(), durable };
         }
-        let mut builder = BatchBuilder::new(0).codec(self.codec());
+        let mut builder = BatchBuilder::new(0).codec(self.pick_codec());
         let count = 1 + self.random.below(4) as i32;
         if let Some((id, epoch)) = self.producer.filter(|_| idempotent) {
             let next = self.sequences.entry(place).or_default();
@@ -170,21 +170,21 @@ impl Client {
         let now_ms = lab.env().clock.wall_ms();
         let mut values = Vec::new();
         for _ in 0..count {
-            let value = model.value();
+            let value = model.next_value();
             let mut bytes = value.to_be_bytes().to_vec();
             bytes.resize(8 + self.random.below(200) as usize, b'.');
             builder.push(now_ms, None, Some(&bytes), &[]);
             values.push(value);
         }
-        model.topic(place.0).parts[place.1 as usize].sent.extend(&values);
+        model.topic(place.0).partitions[place.1 as usize].sent_values.extend(&values);
         let batch = builder.build();
         if idempotent {
             self.pending.insert(place, (batch.clone(), values.clone()));
         }
-        Sent { place, batch, values, durable }
+        SentBatch { target: place, batch, values, durable }
     }
 
-    fn codec(&self) -> Codec {
+    fn pick_codec(&self) -> Codec {
         Codec::with_default_level(match self.random.below(12) {
             0 => Compression::Gzip,
             1 => Compression::Snappy,
@@ -194,18 +194,18 @@ impl Client {
         })
     }
 
-    fn answered(&mut self, lab: &Lab, sent: &Sent, code: i16, base: Offset, idempotent: bool) {
-        let (name, index, incarnation) = sent.place;
+    fn handle_produce_response(&mut self, lab: &SimContext, sent: &SentBatch, code: i16, base: Offset, idempotent: bool) {
+        let (name, index, incarnation) = sent.target;
         let mut model = lab.model();
-        model.acknowledged += u64::from(code == 0);
+        model.acknowledged_batches += u64::from(code == 0);
         let topic = model.topic(name);
         let same = topic.incarnation == incarnation;
         match code {
             0 if same => {
                 let durable = sent.durable.0 && sent.durable.1 == topic.flushes_version;
-                let part = &mut topic.parts[index as usize];
+                let part = &mut topic.partitions[index as usize];
                 for (at, value) in (base..).zip(&sent.values) {
-                    part.stands(at, *value);
+                    part.observe_record(at, *value);
                 }
                 if durable {
                     part.durable_end = part.durable_end.max(base + sent.values.len() as Offset);
@@ -214,26 +214,26 @@ impl Client {
             // The last five are remembered, with their offsets; ours is always one of them.
             0 | 3 => {}
             // OUT_OF_ORDER_SEQUENCE_NUMBER, UNKNOWN_PRODUCER_ID: what came before is lost.
-            45 | 59 if idempotent && lab.has_lost() => self.producer = None,
-            code => lab.allows(&format!("produce to {name}-{index}"), code),
+            45 | 59 if idempotent && lab.had_power_loss() => self.producer = None,
+            code => lab.assert_error_allowed(&format!("produce to {name}-{index}"), code),
         }
         if !idempotent {
             return;
         }
         if code == 0 || code == 3 {
-            self.pending.remove(&sent.place);
+            self.pending.remove(&sent.target);
         }
     }
 
-    async fn fetch(&mut self, lab: &Lab, wire: &mut Wire) -> Option<()> {
-        let Some(place) = self.place(lab) else { return Some(()) };
+    async fn fetch(&mut self, lab: &SimContext, wire: &mut SimConnection) -> Option<()> {
+        let Some(place) = self.pick_partition(lab) else { return Some(()) };
         let (name, index, incarnation) = place;
-        let end = lab.model().topic(name).parts[index as usize].known_end();
+        let end = lab.model().topic(name).partitions[index as usize].known_end();
         let from = self.random.below(end as u64 + 1) as Offset;
         let max_wait_ms = self.random.below(100) as i32;
         let bytes_max = 100 + self.random.below(2_000) as i32;
         let request = fetch_request((name, index), from, max_wait_ms, bytes_max);
-        let response = wire.ask(&request, 12).await?;
+        let response = wire.call(&request, 12).await?;
         let part = &response.responses[0].partitions[0];
         let mut model = lab.model();
         let topic = model.topic(name);
@@ -242,41 +242,41 @@ impl Client {
         }
         match part.error_code {
             0 => {
-                let known = &mut topic.parts[index as usize];
-                known.look_at_start(part.log_start_offset);
-                take_in(part.records.as_ref(), |at, value| known.stands(at, value));
+                let known = &mut topic.partitions[index as usize];
+                known.check_start_offset(part.log_start_offset);
+                visit_records(part.records.as_ref(), |at, value| known.observe_record(at, value));
             }
             1 => {
-                let known = &topic.parts[index as usize];
-                assert!(from < known.start_asked, "{name}-{index}: {from} is out of range");
+                let known = &topic.partitions[index as usize];
+                assert!(from < known.requested_start, "{name}-{index}: {from} is out of range");
             }
-            code => lab.allows(&format!("fetch of {name}-{index}"), code),
+            code => lab.assert_error_allowed(&format!("fetch of {name}-{index}"), code),
         }
         Some(())
     }
 
-    async fn list_offsets(&mut self, lab: &Lab, wire: &mut Wire) -> Option<()> {
-        let Some((name, index, incarnation)) = self.place(lab) else { return Some(()) };
-        let least = lab.model().least_end((name, index));
-        let Some((start, end)) = bounds(lab, wire, (name, index)).await? else { return Some(()) };
+    async fn list_offsets(&mut self, lab: &SimContext, wire: &mut SimConnection) -> Option<()> {
+        let Some((name, index, incarnation)) = self.pick_partition(lab) else { return Some(()) };
+        let least = lab.model().min_end_offset((name, index));
+        let Some((start, end)) = list_offset_range(lab, wire, (name, index)).await? else { return Some(()) };
         let mut model = lab.model();
         if model.topic(name).incarnation == incarnation {
-            model.bounds((name, index), least, (start, end));
+            model.observe_offset_range((name, index), least, (start, end));
         }
         Some(())
     }
 }
 
 /// The inner `None`: there is none for now.
-async fn new_producer(lab: &Lab, wire: &mut Wire) -> Option<Option<(i64, i16)>> {
+async fn init_producer_id(lab: &SimContext, wire: &mut SimConnection) -> Option<Option<(i64, i16)>> {
     let request = InitProducerIdRequest::default()
         .with_transactional_id(None)
         .with_transaction_timeout_ms(60_000)
         .with_producer_id((-1).into())
         .with_producer_epoch(-1);
-    let response = wire.ask(&request, 4).await?;
+    let response = wire.call(&request, 4).await?;
     if response.error_code != 0 {
-        lab.allows("a producer id", response.error_code);
+        lab.assert_error_allowed("a producer id", response.error_code);
         return Some(None);
     }
     let (id, epoch) = (response.producer_id.0, response.producer_epoch);
@@ -284,9 +284,9 @@ async fn new_producer(lab: &Lab, wire: &mut Wire) -> Option<Option<(i64, i16)>> 
     Some(Some((id, epoch)))
 }
 
-fn produce_request(acks: i16, sent: &[Sent]) -> ProduceRequest {
+fn produce_request(acks: i16, sent: &[SentBatch]) -> ProduceRequest {
     let mut request = ProduceRequest::default().with_acks(acks).with_timeout_ms(30_000);
-    for Sent { place, batch, .. } in sent {
+    for SentBatch { target: place, batch, .. } in sent {
         let part =
             PartitionProduceData::default().with_index(place.1).with_records(Some(batch.clone()));
         match request.topic_data.iter_mut().find(|topic| &**topic.name == place.0) {
@@ -326,7 +326,7 @@ pub fn fetch_request(
 }
 
 /// Reads the records of whole batches; their offsets are dense from the first on.
-pub fn take_in(bytes: Option<&Bytes>, mut stands: impl FnMut(Offset, Value)) -> Option<Offset> {
+pub fn visit_records(bytes: Option<&Bytes>, mut stands: impl FnMut(Offset, RecordValue)) -> Option<Offset> {
     let mut next = None;
     for batch in batches(bytes?) {
         let (header, batch) = batch.expect("a whole batch, or the tail is cut in the answer");
@@ -334,7 +334,7 @@ pub fn take_in(bytes: Option<&Bytes>, mut stands: impl FnMut(Offset, Value)) -> 
             let record = record.expect("a record");
             assert_eq!(*next.get_or_insert(record.offset), record.offset, "a hole");
             let value = record.value.expect("a value");
-            stands(record.offset, Value::from_be_bytes(value[..8].try_into().expect("8 bytes")));
+            stands(record.offset, RecordValue::from_be_bytes(value[..8].try_into().expect("8 bytes")));
             next = Some(record.offset + 1);
         }
         assert_eq!(next, Some(header.next_offset()));
@@ -343,9 +343,9 @@ pub fn take_in(bytes: Option<&Bytes>, mut stands: impl FnMut(Offset, Value)) -> 
 }
 
 /// Earliest and latest offset; the inner `None`: the topic is not there.
-pub async fn bounds(
-    lab: &Lab,
-    wire: &mut Wire,
+pub async fn list_offset_range(
+    lab: &SimContext,
+    wire: &mut SimConnection,
     (name, index): (&'static str, i32),
 ) -> Option<Option<(Offset, Offset)>> {
     use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -357,11 +357,11 @@ pub async fn bounds(
             ListOffsetsTopic::default().with_name(topic_name(name)).with_partitions(vec![part]);
         let request =
             ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
-        let response = wire.ask(&request, 7).await?;
+        let response = wire.call(&request, 7).await?;
         let part = &response.topics[0].partitions[0];
         if part.error_code != 0 {
             if part.error_code != 3 {
-                lab.allows(&format!("offsets of {name}-{index}"), part.error_code);
+                lab.assert_error_allowed(&format!("offsets of {name}-{index}"), part.error_code);
             }
             return Some(None);
         }

@@ -1,48 +1,48 @@
 //! Which seeds run when.
 
-use super::{Fates, Outcome, run};
+use super::{FaultMix, NodeSimResult, run_seed};
 use crate::env::seeds;
 
-fn run_all(seeds: std::ops::Range<u64>, fates: Fates) -> Outcome {
-    let mut all = Outcome { trace: (0, 0), lives: 0, acknowledged: 0, committed: 0 };
-    for outcome in seeds::run_each(seeds, |seed| run(seed, fates)) {
-        all.lives += outcome.lives;
-        all.acknowledged += outcome.acknowledged;
-        all.committed += outcome.committed;
+fn run_seeds(seeds: std::ops::Range<u64>, fates: FaultMix) -> NodeSimResult {
+    let mut all = NodeSimResult { trace: (0, 0), boots: 0, acknowledged_batches: 0, committed_txns: 0 };
+    for outcome in seeds::run_each(seeds, |seed| run_seed(seed, fates)) {
+        all.boots += outcome.boots;
+        all.acknowledged_batches += outcome.acknowledged_batches;
+        all.committed_txns += outcome.committed_txns;
     }
     all
 }
 
 #[test]
-fn no_seed_of_0_to_249_breaks_a_promise() {
-    let all = run_all(0..250, Fates::Any);
-    assert!(all.acknowledged > 0 && all.committed > 0, "{all:?}");
+fn seeds_0_to_249_satisfy_the_model() {
+    let all = run_seeds(0..250, FaultMix::Standard);
+    assert!(all.acknowledged_batches > 0 && all.committed_txns > 0, "{all:?}");
 }
 
 /// Beyond those that always run.
-const FAILED_ONCE: &[u64] = &[
+const REGRESSION_SEEDS: &[u64] = &[
     1_205, 9_418, 13_746, 14_724, 38_256, 40_052, 41_011, 47_033, 57_411, 68_293, 69_366, 74_177,
     81_029, 83_295, 85_002, 88_966, 89_798, 90_877,
 ];
 
 #[test]
-fn seeds_that_once_failed_break_no_promise() {
-    for seed in FAILED_ONCE {
-        run_all(*seed..seed + 1, Fates::Any);
+fn regression_seeds_satisfy_the_model() {
+    for seed in REGRESSION_SEEDS {
+        run_seeds(*seed..seed + 1, FaultMix::Standard);
     }
 }
 
 #[test]
-fn a_process_short_of_descriptors_or_memory_breaks_no_promise_and_lives_on() {
-    let all = run_all(0..120, Fates::Shortages);
-    assert!(all.acknowledged > 0 && all.committed > 0, "{all:?}");
+fn the_node_survives_descriptor_and_memory_shortages() {
+    let all = run_seeds(0..120, FaultMix::WithShortages);
+    assert!(all.acknowledged_batches > 0 && all.committed_txns > 0, "{all:?}");
 }
 
 /// Answers, their times, and every call to the disk.
 #[test]
 fn a_seed_replays_byte_for_byte() {
     for seed in 2_000..2_020 {
-        let run = || run(seed, Fates::Any);
+        let run = || run_seed(seed, FaultMix::Standard);
         assert_eq!(run(), run(), "seed {seed}");
     }
 }
@@ -52,10 +52,10 @@ fn a_seed_replays_byte_for_byte() {
 fn simulation_of_many() {
     let seeds = seeds::from_env();
     let count = seeds.end - seeds.start;
-    let all = run_all(seeds.clone(), Fates::Any);
+    let all = run_seeds(seeds.clone(), FaultMix::Standard);
     println!(
         "simulation: {count} seeds from {}, {} lives, {} acknowledged batches, {} committed \
          transactions",
-        seeds.start, all.lives, all.acknowledged, all.committed
+        seeds.start, all.boots, all.acknowledged_batches, all.committed_txns
     );
 }

@@ -7,30 +7,30 @@ use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
 
-use super::super::Lab;
-use super::super::wire::Wire;
-use super::client::Writer;
-use super::read::read;
-use super::{LATER, PARTITIONS, TRIES, WRITERS, group_of, prepare, topic_of};
+use super::super::SimContext;
+use super::super::wire::SimConnection;
+use super::client::SimTxnProducer;
+use super::read::read_committed;
+use super::{RETRIABLE_ERRORS, PARTITION_COUNT, ATTEMPTS_MAX, PRODUCER_COUNT, group_id, ensure_topics, topic_name};
 use crate::common::Offset;
 
 /// Reads all that is committed. `None`: the node is gone.
-pub async fn look(lab: &Lab) -> Option<()> {
-    let mut wire = Wire::open(lab).await?;
+pub async fn verify_committed(lab: &SimContext) -> Option<()> {
+    let mut wire = SimConnection::open(lab).await?;
     let generation = lab.model().txns.generation;
-    if prepare(lab, &mut wire, generation).await? {
-        read_all(lab, &mut wire).await?;
+    if ensure_topics(lab, &mut wire, generation).await? {
+        read_all_partitions(lab, &mut wire).await?;
     }
     Some(())
 }
 
 /// Whether all was read to the end: nothing is open.
-async fn read_all(lab: &Lab, wire: &mut Wire) -> Option<bool> {
+async fn read_all_partitions(lab: &SimContext, wire: &mut SimConnection) -> Option<bool> {
     let mut is_all = true;
-    for part in 0..PARTITIONS {
+    for part in 0..PARTITION_COUNT {
         let mut from = 0;
         loop {
-            let Some((next, end)) = read(lab, wire, (part, from), 700).await? else {
+            let Some((next, end)) = read_committed(lab, wire, (part, from), 700).await? else {
                 return Some(false);
             };
             if next == from {
@@ -45,21 +45,21 @@ async fn read_all(lab: &Lab, wire: &mut Wire) -> Option<bool> {
 
 /// Ends all transactions by taking their ids over: then no partition has anything open, and what
 /// is there is what was promised.
-pub async fn settle(lab: &Lab, writers: &mut [Writer; WRITERS]) -> Option<()> {
-    let mut wire = Wire::open(lab).await?;
+pub async fn end_all_and_verify(lab: &SimContext, writers: &mut [SimTxnProducer; PRODUCER_COUNT]) -> Option<()> {
+    let mut wire = SimConnection::open(lab).await?;
     let generation = lab.model().txns.generation;
-    if !prepare(lab, &mut wire, generation).await? {
+    if !ensure_topics(lab, &mut wire, generation).await? {
         return Some(());
     }
     for writer in &mut *writers {
-        if !writer.take_over(lab, &mut wire).await? {
+        if !writer.init_producer_id(lab, &mut wire).await? {
             return Some(());
         }
     }
-    let is_all = read_all(lab, &mut wire).await?;
+    let is_all = read_all_partitions(lab, &mut wire).await?;
     let mut positions = Vec::new();
-    for writer in 0..WRITERS {
-        let Some(position) = position(lab, &mut wire, (generation, writer)).await? else {
+    for writer in 0..PRODUCER_COUNT {
+        let Some(position) = fetch_committed_offset(lab, &mut wire, (generation, writer)).await? else {
             return Some(());
         };
         positions.push(position);
@@ -69,25 +69,25 @@ pub async fn settle(lab: &Lab, writers: &mut [Writer; WRITERS]) -> Option<()> {
         return Some(());
     }
     assert!(is_all, "a transaction is open though its id was taken over");
-    lab.model().txns.all_was_read(&positions);
+    lab.model().txns.verify_final_state(&positions);
     Some(())
 }
 
 /// The position of a writer's group. The outer inner `None`: it cannot be had now.
-async fn position(
-    lab: &Lab,
-    wire: &mut Wire,
+async fn fetch_committed_offset(
+    lab: &SimContext,
+    wire: &mut SimConnection,
     (generation, writer): (u64, usize),
 ) -> Option<Option<Option<Offset>>> {
     let topic = OffsetFetchRequestTopics::default()
-        .with_name(topic_of(generation))
+        .with_name(topic_name(generation))
         .with_partition_indexes(vec![0]);
     let group = OffsetFetchRequestGroup::default()
-        .with_group_id(group_of(generation, writer))
+        .with_group_id(group_id(generation, writer))
         .with_topics(Some(vec![topic]));
     let request = OffsetFetchRequest::default().with_groups(vec![group]).with_require_stable(true);
-    for _ in 0..TRIES {
-        let response = wire.ask(&request, 8).await?;
+    for _ in 0..ATTEMPTS_MAX {
+        let response = wire.call(&request, 8).await?;
         let group = &response.groups[0];
         let code = match group.error_code {
             0 => group.topics[0].partitions[0].error_code,
@@ -98,15 +98,15 @@ async fn position(
                 let offset = group.topics[0].partitions[0].committed_offset;
                 return Some(Some(Some(offset).filter(|offset| *offset >= 0)));
             }
-            code if LATER.contains(&code) => {
+            code if RETRIABLE_ERRORS.contains(&code) => {
                 lab.env().clock.sleep(Duration::from_millis(100)).await;
             }
             code => {
-                lab.allows("a position", code);
+                lab.assert_error_allowed("a position", code);
                 return Some(None);
             }
         }
     }
-    lab.allows("a position in time", 14);
+    lab.assert_error_allowed("a position in time", 14);
     Some(None)
 }

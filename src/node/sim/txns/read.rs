@@ -7,10 +7,10 @@ use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 
-use super::super::Lab;
-use super::super::model::Value;
-use super::super::wire::Wire;
-use super::topic_of;
+use super::super::SimContext;
+use super::super::model::RecordValue;
+use super::super::wire::SimConnection;
+use super::topic_name;
 use crate::common::Offset;
 use crate::protocol::batch::{EndTxnMarker, batches, records};
 
@@ -18,9 +18,9 @@ const READ_COMMITTED: i8 = 1;
 
 /// Reads a partition from `from` on and tells the model what it sees. The inner `None`: it cannot
 /// be read now; else the offset to go on from, and the high watermark.
-pub async fn read(
-    lab: &Lab,
-    wire: &mut Wire,
+pub async fn read_committed(
+    lab: &SimContext,
+    wire: &mut SimConnection,
     (part, from): (i32, Offset),
     bytes_max: i32,
 ) -> Option<Option<(Offset, Offset)>> {
@@ -30,7 +30,7 @@ pub async fn read(
         .with_fetch_offset(from)
         .with_partition_max_bytes(bytes_max);
     let topic =
-        FetchTopic::default().with_topic(topic_of(generation)).with_partitions(vec![partition]);
+        FetchTopic::default().with_topic(topic_name(generation)).with_partitions(vec![partition]);
     let request = FetchRequest::default()
         .with_replica_id((-1).into())
         .with_max_wait_ms(0)
@@ -39,21 +39,21 @@ pub async fn read(
         .with_isolation_level(READ_COMMITTED)
         .with_session_epoch(-1)
         .with_topics(vec![topic]);
-    let response = wire.ask(&request, 12).await?;
+    let response = wire.call(&request, 12).await?;
     let found = &response.responses[0].partitions[0];
     if found.error_code != 0 {
-        lab.allows("read committed records", found.error_code);
+        lab.assert_error_allowed("read committed records", found.error_code);
         return Some(None);
     }
     assert!(found.last_stable_offset <= found.high_watermark);
     let mut model = lab.model();
-    let next = take_in(found, from, |at, value| model.txns.sees(part, at, value));
+    let next = visit_committed_records(found, from, |at, value| model.txns.observe_record(part, at, value));
     assert!(next <= found.last_stable_offset.max(from), "read past the last stable offset");
     Some(Some((next, found.high_watermark)))
 }
 
 /// Shows what counts; the offset after the last batch.
-fn take_in(found: &PartitionData, from: Offset, mut sees: impl FnMut(Offset, Value)) -> Offset {
+fn visit_committed_records(found: &PartitionData, from: Offset, mut sees: impl FnMut(Offset, RecordValue)) -> Offset {
     let mut aborted: Vec<_> = found.aborted_transactions.iter().flatten().collect();
     aborted.sort_by_key(|txn| std::cmp::Reverse(txn.first_offset));
     let (mut skipped, mut next) = (BTreeSet::new(), from);
@@ -75,7 +75,7 @@ fn take_in(found: &PartitionData, from: Offset, mut sees: impl FnMut(Offset, Val
                 }
             } else if record.offset >= from && !skipped.contains(&producer) {
                 let value = record.value.expect("a value");
-                sees(record.offset, Value::from_be_bytes(value[..].try_into().expect("8 bytes")));
+                sees(record.offset, RecordValue::from_be_bytes(value[..].try_into().expect("8 bytes")));
             }
         }
     }
