@@ -16,20 +16,20 @@ pub enum ListenerScope {
 
 /// What is served of one key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ApiRow {
+pub struct ApiSpec {
     pub key: ApiKey,
     /// Lowest version that is accepted.
     pub min_version: i16,
     /// Highest version that is accepted.
     pub max_version: i16,
     /// First version with compact lengths and tagged fields; `i16::MAX` where none ever has.
-    pub flexible_from: i16,
+    pub first_flexible_version: i16,
     pub scope: ListenerScope,
     /// Whether a broker passes the request on to the active controller.
-    pub forwarded: bool,
+    pub is_forwarded: bool,
 }
 
-impl ApiRow {
+impl ApiSpec {
     /// Whether a request of `version` is accepted.
     pub const fn supports_version(&self, version: i16) -> bool {
         self.min_version <= version && version <= self.max_version
@@ -37,7 +37,7 @@ impl ApiRow {
 
     /// Whether `version` has compact lengths and tagged fields.
     pub const fn is_flexible(&self, version: i16) -> bool {
-        version >= self.flexible_from
+        version >= self.first_flexible_version
     }
 
     /// Lowest version that ApiVersions names. Produce is named from 0 though 0 to 2 are refused:
@@ -65,7 +65,7 @@ macro_rules! api_keys {
             pub const ALL: &[Self] = &[$(Self::$name,)*];
 
             /// What is served of this key; nothing is for `None`.
-            pub const fn row(self) -> Option<&'static ApiRow> {
+            pub const fn row(self) -> Option<&'static ApiSpec> {
                 match self {
                     $(Self::$name => api_keys!(
                         @row $name $($min, $max, $flexible, $scope, $where)?
@@ -94,13 +94,13 @@ macro_rules! api_keys {
     };
     (@row $name:ident) => { None };
     (@row $name:ident $min:literal, $max:literal, $flexible:tt, $scope:ident, $where:ident) => {
-        Some(&ApiRow {
+        Some(&ApiSpec {
             key: ApiKey::$name,
             min_version: $min,
             max_version: $max,
-            flexible_from: api_keys!(@flexible $flexible),
+            first_flexible_version: api_keys!(@flexible $flexible),
             scope: api_keys!(@scope $scope),
-            forwarded: api_keys!(@forwarded $where),
+            is_forwarded: api_keys!(@forwarded $where),
         })
     };
     (@flexible never) => { i16::MAX };
@@ -123,7 +123,7 @@ impl fmt::Display for ApiKey {
 }
 
 /// The keys that are served, ascending.
-pub fn supported_apis() -> impl Iterator<Item = &'static ApiRow> {
+pub fn supported_apis() -> impl Iterator<Item = &'static ApiSpec> {
     ApiKey::ALL.iter().filter_map(|key| key.row())
 }
 
@@ -238,13 +238,13 @@ mod tests {
     }
 
     #[test]
-    fn produce_is_named_from_version_0_but_served_from_3() {
+    fn produce_is_advertised_from_version_0_but_supported_from_3() {
         let row = ApiKey::Produce.row().unwrap();
         assert_eq!((row.advertised_min_version(), row.supports_version(2), row.supports_version(3)), (0, false, true));
     }
 
     #[test]
-    fn every_number_from_0_to_94_is_a_key_and_no_other() {
+    fn exactly_the_numbers_0_to_94_are_api_keys() {
         for key in -1..=95 {
             assert_eq!(
                 ApiKey::try_from(key).map(|key| key as i16).ok(),

@@ -22,19 +22,19 @@ pub const TAGGED_FIELDS_MAX: u32 = 10_000;
 
 /// The version that is read or written.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct At {
+pub(crate) struct WireFormat {
     pub version: i16,
     /// Whether it has compact lengths and tagged fields.
     pub flexible: bool,
 }
 
 /// A value that can be read from and written to the wire.
-pub(crate) trait Wire: Sized {
-    fn read(bytes: &mut Bytes, at: At) -> Result<Self, DecodeError>;
-    fn write<O: WireOutput>(&self, out: &mut O, at: At) -> Result<(), EncodeError>;
+pub(crate) trait WireValue: Sized {
+    fn read(bytes: &mut Bytes, at: WireFormat) -> Result<Self, DecodeError>;
+    fn write<O: WireOutput>(&self, out: &mut O, at: WireFormat) -> Result<(), EncodeError>;
 
     /// Reads a value that may be null in some version.
-    fn read_nullable(bytes: &mut Bytes, at: At) -> Result<Option<Self>, DecodeError> {
+    fn read_nullable(bytes: &mut Bytes, at: WireFormat) -> Result<Option<Self>, DecodeError> {
         Self::read(bytes, at).map(Some)
     }
 
@@ -42,7 +42,7 @@ pub(crate) trait Wire: Sized {
     fn write_nullable<O: WireOutput>(
         value: Option<&Self>,
         out: &mut O,
-        at: At,
+        at: WireFormat,
     ) -> Result<(), EncodeError> {
         value.ok_or(EncodeError::Null { field: "", version: at.version })?.write(out, at)
     }
@@ -52,12 +52,12 @@ pub(crate) trait Wire: Sized {
     }
 }
 
-impl<T: Wire> Wire for Option<T> {
-    fn read(bytes: &mut Bytes, at: At) -> Result<Self, DecodeError> {
+impl<T: WireValue> WireValue for Option<T> {
+    fn read(bytes: &mut Bytes, at: WireFormat) -> Result<Self, DecodeError> {
         T::read_nullable(bytes, at)
     }
 
-    fn write<O: WireOutput>(&self, out: &mut O, at: At) -> Result<(), EncodeError> {
+    fn write<O: WireOutput>(&self, out: &mut O, at: WireFormat) -> Result<(), EncodeError> {
         T::write_nullable(self.as_ref(), out, at)
     }
 
@@ -68,49 +68,49 @@ impl<T: Wire> Wire for Option<T> {
 
 /// Reads the value of `field`, checking that it is not null where it may not be.
 #[inline]
-pub(crate) fn read_field<T: Wire>(
+pub(crate) fn read_field<T: WireValue>(
     bytes: &mut Bytes,
-    at: At,
+    at: WireFormat,
     field: &'static Field,
 ) -> Result<T, DecodeError> {
-    let value = T::read(bytes, at).map_err(|error| error.at(field.name))?;
+    let value = T::read(bytes, at).map_err(|error| error.in_field(field.name))?;
     if value.is_null() && !field.nullable.contains(at.version) {
-        return Err(DecodeError::Field { field: field.name, fault: FieldError::Null });
+        return Err(DecodeError::Field { field: field.name, error: FieldError::UnexpectedNull });
     }
     Ok(value)
 }
 
 /// Writes the value of `field`.
 #[inline]
-pub(crate) fn write_field<T: Wire, O: WireOutput>(
+pub(crate) fn write_field<T: WireValue, O: WireOutput>(
     value: &T,
     out: &mut O,
-    at: At,
+    at: WireFormat,
     field: &'static Field,
 ) -> Result<(), EncodeError> {
     if value.is_null() && !field.nullable.contains(at.version) {
         return Err(EncodeError::Null { field: field.name, version: at.version });
     }
-    value.write(out, at).map_err(|error| error.at(field.name))
+    value.write(out, at).map_err(|error| error.in_field(field.name))
 }
 
 /// The tagged fields of one struct while it is written; those at their default are left out.
 #[derive(Default)]
-pub(crate) struct Tagged {
+pub(crate) struct TaggedFieldWriter {
     /// Ascending by tag, as KIP-482 wants them.
     fields: Vec<(u32, BytesMut)>,
 }
 
-impl Tagged {
+impl TaggedFieldWriter {
     pub fn new() -> Self {
         Self::default()
     }
 
-    pub fn write<T: Wire + PartialEq>(
+    pub fn write<T: WireValue + PartialEq>(
         &mut self,
         value: &T,
         default: T,
-        at: At,
+        at: WireFormat,
         field: &'static Field,
     ) -> Result<(), EncodeError> {
         let Some(tag) = field.tag.filter(|_| *value != default) else { return Ok(()) };
@@ -138,18 +138,18 @@ impl Tagged {
 }
 
 /// Reads a struct that may be null: a byte says whether it follows.
-pub(crate) fn read_nullable_struct<T: Wire>(
+pub(crate) fn read_nullable_struct<T: WireValue>(
     bytes: &mut Bytes,
-    at: At,
+    at: WireFormat,
 ) -> Result<Option<T>, DecodeError> {
     if i8::read(bytes, at)? < 0 { Ok(None) } else { T::read(bytes, at).map(Some) }
 }
 
 /// Writes a struct that may be null.
-pub(crate) fn write_nullable_struct<T: Wire, O: WireOutput>(
+pub(crate) fn write_nullable_struct<T: WireValue, O: WireOutput>(
     value: Option<&T>,
     out: &mut O,
-    at: At,
+    at: WireFormat,
 ) -> Result<(), EncodeError> {
     let Some(value) = value else { return (-1_i8).write(out, at) };
     1_i8.write(out, at)?;
@@ -157,7 +157,7 @@ pub(crate) fn write_nullable_struct<T: Wire, O: WireOutput>(
 }
 
 /// Reads a message of a version that it has.
-pub(crate) fn decode_whole<T: Wire + HasMessageSchema>(
+pub(crate) fn decode_message<T: WireValue + HasMessageSchema>(
     bytes: &mut Bytes,
     version: i16,
 ) -> Result<T, DecodeError> {
@@ -165,11 +165,11 @@ pub(crate) fn decode_whole<T: Wire + HasMessageSchema>(
     if !message.versions.contains(version) {
         return Err(DecodeError::Version { message: message.schema.name, version });
     }
-    T::read(bytes, At { version, flexible: message.flexible.contains(version) })
+    T::read(bytes, WireFormat { version, flexible: message.flexible.contains(version) })
 }
 
 /// Writes a message in a version that it has.
-pub(crate) fn encode_whole<T: Wire + HasMessageSchema, O: WireOutput>(
+pub(crate) fn encode_message<T: WireValue + HasMessageSchema, O: WireOutput>(
     value: &T,
     out: &mut O,
     version: i16,
@@ -178,13 +178,13 @@ pub(crate) fn encode_whole<T: Wire + HasMessageSchema, O: WireOutput>(
     if !message.versions.contains(version) {
         return Err(EncodeError::Version { message: message.schema.name, version });
     }
-    value.write(out, At { version, flexible: message.flexible.contains(version) })
+    value.write(out, WireFormat { version, flexible: message.flexible.contains(version) })
 }
 
 /// Reads the tagged fields of one struct; `read` is given each tag with its bytes and ignores the
 /// ones that it does not know.
 #[inline]
-pub(crate) fn read_tagged(
+pub(crate) fn read_tagged_fields(
     bytes: &mut Bytes,
     mut read: impl FnMut(u32, &mut Bytes) -> Result<(), DecodeError>,
 ) -> Result<(), DecodeError> {
@@ -195,7 +195,7 @@ pub(crate) fn read_tagged(
     for _ in 0..count {
         let tag = read_varint(bytes)?;
         let size = read_varint(bytes)? as usize;
-        let mut value = take(bytes, size)?;
+        let mut value = take_bytes(bytes, size)?;
         read(tag, &mut value)?;
     }
     Ok(())
@@ -213,26 +213,26 @@ impl From<VarintError> for FieldError {
     fn from(error: VarintError) -> Self {
         match error {
             VarintError::Truncated => Self::Truncated,
-            VarintError::TooLong => Self::Varint,
+            VarintError::TooLong => Self::VarintTooLong,
         }
     }
 }
 
-fn take(bytes: &mut Bytes, size: usize) -> Result<Bytes, FieldError> {
+fn take_bytes(bytes: &mut Bytes, size: usize) -> Result<Bytes, FieldError> {
     if size > bytes.len() {
-        return Err(FieldError::Length);
+        return Err(FieldError::InvalidLength);
     }
     Ok(bytes.split_to(size))
 }
 
 macro_rules! fixed_size {
     ($($type:ty: $get:ident $put:ident;)*) => {$(
-        impl Wire for $type {
-            fn read(bytes: &mut Bytes, _: At) -> Result<Self, DecodeError> {
+        impl WireValue for $type {
+            fn read(bytes: &mut Bytes, _: WireFormat) -> Result<Self, DecodeError> {
                 bytes.$get().map_err(|_| FieldError::Truncated.into())
             }
 
-            fn write<O: WireOutput>(&self, out: &mut O, _: At) -> Result<(), EncodeError> {
+            fn write<O: WireOutput>(&self, out: &mut O, _: WireFormat) -> Result<(), EncodeError> {
                 out.buffer().$put(*self);
                 Ok(())
             }
@@ -250,23 +250,23 @@ fixed_size! {
     f64: try_get_f64 put_f64;
 }
 
-impl Wire for bool {
-    fn read(bytes: &mut Bytes, at: At) -> Result<Self, DecodeError> {
+impl WireValue for bool {
+    fn read(bytes: &mut Bytes, at: WireFormat) -> Result<Self, DecodeError> {
         i8::read(bytes, at).map(|byte| byte != 0)
     }
 
-    fn write<O: WireOutput>(&self, out: &mut O, at: At) -> Result<(), EncodeError> {
+    fn write<O: WireOutput>(&self, out: &mut O, at: WireFormat) -> Result<(), EncodeError> {
         i8::from(*self).write(out, at)
     }
 }
 
-impl Wire for Uuid {
-    fn read(bytes: &mut Bytes, _: At) -> Result<Self, DecodeError> {
+impl WireValue for Uuid {
+    fn read(bytes: &mut Bytes, _: WireFormat) -> Result<Self, DecodeError> {
         let value = bytes.try_get_u128().map_err(|_| FieldError::Truncated)?;
         Ok(Self::from_u128(value))
     }
 
-    fn write<O: WireOutput>(&self, out: &mut O, _: At) -> Result<(), EncodeError> {
+    fn write<O: WireOutput>(&self, out: &mut O, _: WireFormat) -> Result<(), EncodeError> {
         out.buffer().put_slice(self.as_bytes());
         Ok(())
     }
@@ -274,14 +274,14 @@ impl Wire for Uuid {
 
 /// Reads a length in four bytes, or a varint of length + 1; `None` is null, which any negative
 /// length says.
-pub(super) fn read_length(bytes: &mut Bytes, at: At) -> Result<Option<usize>, DecodeError> {
+pub(super) fn read_length(bytes: &mut Bytes, at: WireFormat) -> Result<Option<usize>, DecodeError> {
     if at.flexible {
         return Ok((read_varint(bytes)? as usize).checked_sub(1));
     }
     Ok(usize::try_from(i32::read(bytes, at)?).ok())
 }
 
-fn write_length<O: WireOutput>(length: Option<usize>, out: &mut O, at: At) -> Result<(), EncodeError> {
+fn write_length<O: WireOutput>(length: Option<usize>, out: &mut O, at: WireFormat) -> Result<(), EncodeError> {
     if at.flexible {
         varint::write_u64(out.buffer(), length.map_or(0, |length| length as u64 + 1));
         return Ok(());
@@ -295,24 +295,24 @@ fn write_length<O: WireOutput>(length: Option<usize>, out: &mut O, at: At) -> Re
     length.write(out, at)
 }
 
-impl Wire for Bytes {
-    fn read(bytes: &mut Bytes, at: At) -> Result<Self, DecodeError> {
-        Self::read_nullable(bytes, at)?.ok_or(FieldError::Null.into())
+impl WireValue for Bytes {
+    fn read(bytes: &mut Bytes, at: WireFormat) -> Result<Self, DecodeError> {
+        Self::read_nullable(bytes, at)?.ok_or(FieldError::UnexpectedNull.into())
     }
 
-    fn write<O: WireOutput>(&self, out: &mut O, at: At) -> Result<(), EncodeError> {
+    fn write<O: WireOutput>(&self, out: &mut O, at: WireFormat) -> Result<(), EncodeError> {
         Self::write_nullable(Some(self), out, at)
     }
 
-    fn read_nullable(bytes: &mut Bytes, at: At) -> Result<Option<Self>, DecodeError> {
+    fn read_nullable(bytes: &mut Bytes, at: WireFormat) -> Result<Option<Self>, DecodeError> {
         let Some(length) = read_length(bytes, at)? else { return Ok(None) };
-        Ok(Some(take(bytes, length)?))
+        Ok(Some(take_bytes(bytes, length)?))
     }
 
     fn write_nullable<O: WireOutput>(
         value: Option<&Self>,
         out: &mut O,
-        at: At,
+        at: WireFormat,
     ) -> Result<(), EncodeError> {
         write_length(value.map(Bytes::len), out, at)?;
         if let Some(bytes) = value {
@@ -322,23 +322,23 @@ impl Wire for Bytes {
     }
 }
 
-impl Wire for ResponseRecords {
-    fn read(bytes: &mut Bytes, at: At) -> Result<Self, DecodeError> {
+impl WireValue for ResponseRecords {
+    fn read(bytes: &mut Bytes, at: WireFormat) -> Result<Self, DecodeError> {
         Bytes::read(bytes, at).map(Self::InMemory)
     }
 
-    fn write<O: WireOutput>(&self, out: &mut O, at: At) -> Result<(), EncodeError> {
+    fn write<O: WireOutput>(&self, out: &mut O, at: WireFormat) -> Result<(), EncodeError> {
         Self::write_nullable(Some(self), out, at)
     }
 
-    fn read_nullable(bytes: &mut Bytes, at: At) -> Result<Option<Self>, DecodeError> {
+    fn read_nullable(bytes: &mut Bytes, at: WireFormat) -> Result<Option<Self>, DecodeError> {
         Ok(Bytes::read_nullable(bytes, at)?.map(Self::InMemory))
     }
 
     fn write_nullable<O: WireOutput>(
         value: Option<&Self>,
         out: &mut O,
-        at: At,
+        at: WireFormat,
     ) -> Result<(), EncodeError> {
         match value {
             Some(Self::InFile(slice)) => {
@@ -353,7 +353,7 @@ impl Wire for ResponseRecords {
 
 /// Reads a string: its length has two bytes, or is a varint of length + 1. Bytes that are not UTF-8
 /// are replaced, as Kafka does.
-fn read_text(bytes: &mut Bytes, at: At) -> Result<Option<StrBytes>, DecodeError> {
+fn read_string(bytes: &mut Bytes, at: WireFormat) -> Result<Option<StrBytes>, DecodeError> {
     let length = if at.flexible {
         (read_varint(bytes)? as usize).checked_sub(1)
     } else {
@@ -361,14 +361,14 @@ fn read_text(bytes: &mut Bytes, at: At) -> Result<Option<StrBytes>, DecodeError>
     };
     let Some(length) = length else { return Ok(None) };
     if length > STRING_BYTES_MAX {
-        return Err(FieldError::Length.into());
+        return Err(FieldError::InvalidLength.into());
     }
-    let text = take(bytes, length)?;
+    let text = take_bytes(bytes, length)?;
     let replaced = |_| StrBytes::from_string(decode_lossy(&text).into_owned());
     Ok(Some(StrBytes::from_utf8(text.clone()).unwrap_or_else(replaced)))
 }
 
-fn write_text<O: WireOutput>(text: Option<&str>, out: &mut O, at: At) -> Result<(), EncodeError> {
+fn write_string<O: WireOutput>(text: Option<&str>, out: &mut O, at: WireFormat) -> Result<(), EncodeError> {
     let length = text.map(str::len);
     if let Some(length) = length.filter(|length| *length > STRING_BYTES_MAX) {
         return Err(EncodeError::TooLong { field: "", length });
@@ -384,25 +384,25 @@ fn write_text<O: WireOutput>(text: Option<&str>, out: &mut O, at: At) -> Result<
 
 macro_rules! string {
     ($($type:ty: $from:expr;)*) => {$(
-        impl Wire for $type {
-            fn read(bytes: &mut Bytes, at: At) -> Result<Self, DecodeError> {
-                Self::read_nullable(bytes, at)?.ok_or(FieldError::Null.into())
+        impl WireValue for $type {
+            fn read(bytes: &mut Bytes, at: WireFormat) -> Result<Self, DecodeError> {
+                Self::read_nullable(bytes, at)?.ok_or(FieldError::UnexpectedNull.into())
             }
 
-            fn write<O: WireOutput>(&self, out: &mut O, at: At) -> Result<(), EncodeError> {
-                write_text(Some(self), out, at)
+            fn write<O: WireOutput>(&self, out: &mut O, at: WireFormat) -> Result<(), EncodeError> {
+                write_string(Some(self), out, at)
             }
 
-            fn read_nullable(bytes: &mut Bytes, at: At) -> Result<Option<Self>, DecodeError> {
-                Ok(read_text(bytes, at)?.map($from))
+            fn read_nullable(bytes: &mut Bytes, at: WireFormat) -> Result<Option<Self>, DecodeError> {
+                Ok(read_string(bytes, at)?.map($from))
             }
 
             fn write_nullable<O: WireOutput>(
                 value: Option<&Self>,
                 out: &mut O,
-                at: At,
+                at: WireFormat,
             ) -> Result<(), EncodeError> {
-                write_text(value.map(|text| &**text), out, at)
+                write_string(value.map(|text| &**text), out, at)
             }
         }
     )*};
@@ -413,23 +413,23 @@ string! {
     Arc<str>: |text: StrBytes| Arc::from(text.as_str());
 }
 
-impl<T: Wire> Wire for Vec<T> {
-    fn read(bytes: &mut Bytes, at: At) -> Result<Self, DecodeError> {
-        Self::read_nullable(bytes, at)?.ok_or(FieldError::Null.into())
+impl<T: WireValue> WireValue for Vec<T> {
+    fn read(bytes: &mut Bytes, at: WireFormat) -> Result<Self, DecodeError> {
+        Self::read_nullable(bytes, at)?.ok_or(FieldError::UnexpectedNull.into())
     }
 
-    fn write<O: WireOutput>(&self, out: &mut O, at: At) -> Result<(), EncodeError> {
+    fn write<O: WireOutput>(&self, out: &mut O, at: WireFormat) -> Result<(), EncodeError> {
         Self::write_nullable(Some(self), out, at)
     }
 
-    fn read_nullable(bytes: &mut Bytes, at: At) -> Result<Option<Self>, DecodeError> {
+    fn read_nullable(bytes: &mut Bytes, at: WireFormat) -> Result<Option<Self>, DecodeError> {
         let Some(length) = read_length(bytes, at)? else { return Ok(None) };
         if length > ARRAY_ELEMENTS_MAX {
             return Err(FieldError::TooManyElements.into());
         }
         // An element takes one byte at least, so that this reserves what can really follow.
         if length > bytes.len() {
-            return Err(FieldError::Length.into());
+            return Err(FieldError::InvalidLength.into());
         }
         let mut elements = Self::with_capacity(length);
         for _ in 0..length {
@@ -441,7 +441,7 @@ impl<T: Wire> Wire for Vec<T> {
     fn write_nullable<O: WireOutput>(
         value: Option<&Self>,
         out: &mut O,
-        at: At,
+        at: WireFormat,
     ) -> Result<(), EncodeError> {
         write_length(value.map(Vec::len), out, at)?;
         for element in value.into_iter().flatten() {

@@ -9,13 +9,13 @@ use kafka_protocol::messages::{ApiKey as CrateKey, RequestKind, ResponseKind};
 use super::StrBytes;
 use super::api::{self, ApiKey};
 use super::messages::*;
-use super::sample::sample;
-use super::schema::{self, HasMessageSchema, Message, Versions};
+use super::sample::generate_sample;
+use super::schema::{self, HasMessageSchema, MessageSchema, Versions};
 use super::wire::{DecodeError, EncodeError, FieldError, ResponseChunk, ResponseChunks, ResponseRecords, WireResponse};
 use crate::env::{FileSlice, Files, OpenMode};
 
 /// Newest version that the crate has, where it lags: (request, response).
-fn crate_max(key: ApiKey) -> (i16, i16) {
+fn library_max_versions(key: ApiKey) -> (i16, i16) {
     match key {
         ApiKey::OffsetCommit | ApiKey::OffsetFetch => (9, 10),
         ApiKey::ListOffsets => (10, 10),
@@ -28,28 +28,28 @@ fn crate_max(key: ApiKey) -> (i16, i16) {
     }
 }
 
-fn table_of(name: &str) -> &'static Message {
-    schema::all().into_iter().find(|message| message.schema.name == name).unwrap()
+fn find_schema(name: &str) -> &'static MessageSchema {
+    schema::all_messages().into_iter().find(|message| message.schema.name == name).unwrap()
 }
 
 #[test]
-fn the_crate_reads_and_writes_bodies_of_our_tables_unchanged() {
+fn samples_round_trip_through_kafka_protocol() {
     for row in api::supported_apis() {
         let crate_key = CrateKey::try_from(row.key as i16).unwrap();
-        let request = table_of(&format!("{}Request", row.key));
-        let response = table_of(&format!("{}Response", row.key));
+        let request = find_schema(&format!("{}Request", row.key));
+        let response = find_schema(&format!("{}Response", row.key));
         for (version, seed) in (row.min_version..=row.max_version).flat_map(|v| (0..20).map(move |s| (v, s))) {
-            let (request_max, response_max) = crate_max(row.key);
+            let (request_max, response_max) = library_max_versions(row.key);
             let mut out = BytesMut::new();
             if version <= request_max {
-                let body = Bytes::from(sample(request, version, seed, 3).bytes);
+                let body = Bytes::from(generate_sample(request, version, seed, 3).bytes);
                 let mut rest = body.clone();
                 let decoded = RequestKind::decode(crate_key, &mut rest, version).unwrap();
                 decoded.encode(&mut out, version).unwrap();
                 assert_eq!((out.split().freeze(), rest.len()), (body, 0), "{row:?} {version}");
             }
             if version <= response_max {
-                let body = Bytes::from(sample(response, version, seed, 3).bytes);
+                let body = Bytes::from(generate_sample(response, version, seed, 3).bytes);
                 let mut rest = body.clone();
                 let decoded = ResponseKind::decode(crate_key, &mut rest, version).unwrap();
                 decoded.encode(&mut out, version).unwrap();
@@ -60,7 +60,7 @@ fn the_crate_reads_and_writes_bodies_of_our_tables_unchanged() {
 }
 
 /// The bytes of pieces of which none is a file.
-fn joined(pieces: &[ResponseChunk]) -> Vec<u8> {
+fn concat_chunks(pieces: &[ResponseChunk]) -> Vec<u8> {
     let bytes = |piece: &ResponseChunk| match piece {
         ResponseChunk::Bytes(bytes) => bytes.clone(),
         ResponseChunk::File(slice) => panic!("{slice:?}"),
@@ -69,12 +69,12 @@ fn joined(pieces: &[ResponseChunk]) -> Vec<u8> {
 }
 
 /// Reads and writes every sample of every version; also as pieces.
-macro_rules! unchanged {
+macro_rules! assert_round_trips {
     ($($message:ty),* $(,)?) => {$({
         let message = &<$message as HasMessageSchema>::MESSAGE;
         let Versions { first, last } = message.versions;
         for (version, seed) in (first..=last).flat_map(|v| (0..20).map(move |s| (v, s))) {
-            let body = Bytes::from(sample(message, version, seed, 3).bytes);
+            let body = Bytes::from(generate_sample(message, version, seed, 3).bytes);
             let mut rest = body.clone();
             let value = <$message>::decode(&mut rest, version).unwrap();
             let (mut out, mut pieces) = (BytesMut::new(), ResponseChunks::new());
@@ -82,15 +82,15 @@ macro_rules! unchanged {
             value.encode(&mut pieces, version).unwrap();
             let name = stringify!($message);
             assert_eq!((&out[..], rest.len()), (&body[..], 0), "{name} {version}: {value:?}");
-            assert_eq!(joined(&pieces.finish()), body, "{name} {version}");
+            assert_eq!(concat_chunks(&pieces.finish()), body, "{name} {version}");
         }
     })*};
 }
 
 #[test]
-fn our_codecs_read_and_write_bodies_of_our_tables_unchanged() {
+fn samples_round_trip_through_our_codecs() {
     use super::records::{group::*, metadata::*};
-    unchanged! {
+    assert_round_trips! {
         ProduceRequest, ProduceResponse, FetchRequest, FetchResponse, ListOffsetsRequest,
         ListOffsetsResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest,
         OffsetFetchResponse, ApiVersionsRequest, ApiVersionsResponse, DeleteGroupsRequest,
@@ -106,8 +106,8 @@ fn our_codecs_read_and_write_bodies_of_our_tables_unchanged() {
 #[test]
 fn tables_and_api_keys_agree_on_versions_and_flexibility() {
     for row in api::supported_apis() {
-        let request = request_message(row.key).unwrap();
-        let response = table_of(&format!("{}Response", row.key));
+        let request = request_schema(row.key).unwrap();
+        let response = find_schema(&format!("{}Response", row.key));
         for version in row.min_version..=row.max_version {
             for message in [request, response] {
                 assert!(message.versions.contains(version), "{row:?} {version}");
@@ -121,7 +121,7 @@ fn tables_and_api_keys_agree_on_versions_and_flexibility() {
 fn every_sample_is_read_by_the_codec_that_serves_it() {
     for row in api::supported_apis() {
         for version in row.min_version..=row.max_version {
-            let sample = sample(request_message(row.key).unwrap(), version, 1, 3);
+            let sample = generate_sample(request_schema(row.key).unwrap(), version, 1, 3);
             let mut body = Bytes::from(sample.bytes);
             assert_eq!(decode_any(row.key, &mut body, version), Ok(()), "{row:?} {version}");
             assert!(body.is_empty());
@@ -151,7 +151,7 @@ fn records_of_a_produce_are_slices_of_the_frame() {
 }
 
 #[test]
-fn records_of_a_fetch_are_passed_on_not_copied() {
+fn records_of_a_fetch_response_are_not_copied() {
     let records = Bytes::from(vec![7; 5000]);
     let stored = ResponseRecords::InMemory(records.clone());
     let partition = fetch::PartitionData { records: Some(stored), ..Default::default() };
@@ -162,7 +162,7 @@ fn records_of_a_fetch_are_passed_on_not_copied() {
     response.encode_chunks(&mut pieces, 16).unwrap();
     assert_eq!(pieces.size_bytes(), whole.len());
     let pieces = pieces.finish();
-    assert_eq!(joined(&pieces), whole);
+    assert_eq!(concat_chunks(&pieces), whole);
     let is_shared = |piece: &ResponseChunk| match piece {
         ResponseChunk::Bytes(bytes) => bytes.as_ptr() == records.as_ptr(),
         ResponseChunk::File(_) => false,
@@ -171,18 +171,18 @@ fn records_of_a_fetch_are_passed_on_not_copied() {
 }
 
 #[test]
-fn a_body_that_is_not_the_message_is_refused_by_the_name_of_the_field() {
+fn decode_errors_name_the_malformed_field() {
     #[rustfmt::skip]
     let table: [(&[u8], i16, _, _); 5] = [
         (b"",                            8, "transactional_id", FieldError::Truncated),
         (b"\xff\xff\0\x01\0\0",          8, "timeout_ms",       FieldError::Truncated),
-        (b"\0\x09t",                     8, "transactional_id", FieldError::Length),
-        (b"\xff\xff\0\x01\0\0\0\0\xff\xff\xff\xff", 8, "topic_data", FieldError::Null),
+        (b"\0\x09t",                     8, "transactional_id", FieldError::InvalidLength),
+        (b"\xff\xff\0\x01\0\0\0\0\xff\xff\xff\xff", 8, "topic_data", FieldError::UnexpectedNull),
         (b"\x00\0\x01\0\0\0\0\xff\xff\xff\x7f",     9, "topic_data", FieldError::TooManyElements),
     ];
     for (body, version, field, fault) in table {
         let error = ProduceRequest::decode(&mut Bytes::from_static(body), version).unwrap_err();
-        assert_eq!(error, DecodeError::Field { field, fault });
+        assert_eq!(error, DecodeError::Field { field, error: fault });
     }
     let error = ProduceRequest::decode(&mut Bytes::new(), 2).unwrap_err();
     assert_eq!(error, DecodeError::Version { message: "ProduceRequest", version: 2 });
@@ -196,7 +196,7 @@ fn text_that_is_not_utf8_is_replaced_as_kafka_does() {
 }
 
 #[test]
-fn what_a_version_cannot_say_is_an_error_and_what_it_has_not_is_left_out() {
+fn encoding_rejects_unrepresentable_values_and_omits_fields_of_other_versions() {
     let response = |name: String| ListOffsetsResponse {
         topics: vec![list_offsets::ListOffsetsTopicResponse {
             name: StrBytes::from_string(name),
@@ -218,7 +218,7 @@ fn what_a_version_cannot_say_is_an_error_and_what_it_has_not_is_left_out() {
 }
 
 #[test]
-fn records_left_in_their_file_are_a_piece_of_their_own() {
+fn file_backed_records_become_a_separate_chunk() {
     let files = Files::Sim(Default::default());
     files.write(Path::new("/stored"), &[7; 100]).unwrap();
     let file = Arc::new(files.open(Path::new("/stored"), OpenMode::Read).unwrap());

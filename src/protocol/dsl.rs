@@ -21,11 +21,11 @@ macro_rules! messages {
         $(#[$doc:meta])*
         struct $name:ident $($versions:literal flexible $flexible:literal)? { $($fields:tt)* }
     )+) => {$(
-        $crate::protocol::dsl::structure! { $(#[$doc])* $name { $($fields)* } }
+        $crate::protocol::dsl::define_struct! { $(#[$doc])* $name { $($fields)* } }
         $crate::protocol::dsl::describe! { own $name { $($fields)* } }
         $(
             $crate::protocol::dsl::describe! { message $name $versions $flexible }
-            $crate::protocol::dsl::whole! { $name }
+            $crate::protocol::dsl::impl_message_codec! { $name }
         )?
     )+};
 }
@@ -46,7 +46,7 @@ macro_rules! schemas {
 }
 
 /// A Rust struct with its defaults and its place on the wire.
-macro_rules! structure {
+macro_rules! define_struct {
     ($(#[$doc:meta])* $name:ident { $(
         $field:ident: $kind:tt, $versions:literal
             $(, null $null:literal)? $(, tag $tag:literal)? $(= $default:expr)?;
@@ -67,10 +67,10 @@ macro_rules! structure {
             }
         }
 
-        impl $crate::protocol::codec::Wire for $name {
+        impl $crate::protocol::codec::WireValue for $name {
             fn read(
                 bytes: &mut bytes::Bytes,
-                at: $crate::protocol::codec::At,
+                at: $crate::protocol::codec::WireFormat,
             ) -> Result<Self, $crate::protocol::wire::DecodeError> {
                 use $crate::protocol::codec;
                 let mut this = Self::default();
@@ -79,12 +79,12 @@ macro_rules! structure {
                     const FIELD: &$crate::protocol::schema::Field = &$crate::protocol::dsl::field!(
                         $field: $kind, $versions $(, null $null)? $(, tag $tag)?
                     );
-                    if FIELD.is_in_order(at.version) {
+                    if FIELD.is_untagged_in(at.version) {
                         _fields.$field = codec::read_field(bytes, at, FIELD)?;
                     }
                 })*
                 if at.flexible {
-                    codec::read_tagged(bytes, |_tag, _value| {
+                    codec::read_tagged_fields(bytes, |_tag, _value| {
                         $({
                             const FIELD: &$crate::protocol::schema::Field = &$crate::protocol::dsl::field!(
                                 $field: $kind, $versions $(, null $null)? $(, tag $tag)?
@@ -102,15 +102,15 @@ macro_rules! structure {
             fn write<O: $crate::protocol::wire::WireOutput>(
                 &self,
                 out: &mut O,
-                at: $crate::protocol::codec::At,
+                at: $crate::protocol::codec::WireFormat,
             ) -> Result<(), $crate::protocol::wire::EncodeError> {
                 use $crate::protocol::codec;
-                let mut _tagged = codec::Tagged::new();
+                let mut _tagged = codec::TaggedFieldWriter::new();
                 $({
                     const FIELD: &$crate::protocol::schema::Field = &$crate::protocol::dsl::field!(
                         $field: $kind, $versions $(, null $null)? $(, tag $tag)?
                     );
-                    if FIELD.is_in_order(at.version) {
+                    if FIELD.is_untagged_in(at.version) {
                         codec::write_field(&self.$field, out, at, FIELD)?;
                     } else if FIELD.tag.is_some() && FIELD.versions.contains(at.version) {
                         let default = $crate::protocol::dsl::default_value!(
@@ -127,7 +127,7 @@ macro_rules! structure {
 
             fn read_nullable(
                 bytes: &mut bytes::Bytes,
-                at: $crate::protocol::codec::At,
+                at: $crate::protocol::codec::WireFormat,
             ) -> Result<Option<Self>, $crate::protocol::wire::DecodeError> {
                 $crate::protocol::codec::read_nullable_struct(bytes, at)
             }
@@ -135,7 +135,7 @@ macro_rules! structure {
             fn write_nullable<O: $crate::protocol::wire::WireOutput>(
                 value: Option<&Self>,
                 out: &mut O,
-                at: $crate::protocol::codec::At,
+                at: $crate::protocol::codec::WireFormat,
             ) -> Result<(), $crate::protocol::wire::EncodeError> {
                 $crate::protocol::codec::write_nullable_struct(value, out, at)
             }
@@ -144,7 +144,7 @@ macro_rules! structure {
 }
 
 /// `decode` and `encode` of a whole message.
-macro_rules! whole {
+macro_rules! impl_message_codec {
     ($name:ident) => {
         impl $name {
             /// Reads one from the front of `bytes`; strings, bytes and records are slices of it.
@@ -155,7 +155,7 @@ macro_rules! whole {
                 bytes: &mut bytes::Bytes,
                 version: i16,
             ) -> Result<Self, $crate::protocol::wire::DecodeError> {
-                $crate::protocol::codec::decode_whole(bytes, version)
+                $crate::protocol::codec::decode_message(bytes, version)
             }
 
             /// Appends it to `out`. Fields that `version` has not are left out.
@@ -167,7 +167,7 @@ macro_rules! whole {
                 out: &mut O,
                 version: i16,
             ) -> Result<(), $crate::protocol::wire::EncodeError> {
-                $crate::protocol::codec::encode_whole(self, out, version)
+                $crate::protocol::codec::encode_message(self, out, version)
             }
         }
     };
@@ -183,8 +183,8 @@ macro_rules! describe {
     };
     (message $name:ident $versions:literal $flexible:literal) => {
         impl $crate::protocol::schema::HasMessageSchema for $name {
-            const MESSAGE: $crate::protocol::schema::Message = $crate::protocol::schema::Message {
-                schema: &<$name as $crate::protocol::schema::Described>::SCHEMA,
+            const MESSAGE: $crate::protocol::schema::MessageSchema = $crate::protocol::schema::MessageSchema {
+                schema: &<$name as $crate::protocol::schema::HasSchema>::SCHEMA,
                 versions: $crate::protocol::schema::Versions::parse($versions),
                 flexible: $crate::protocol::schema::Versions::parse($flexible),
             };
@@ -194,14 +194,14 @@ macro_rules! describe {
         $field:ident: $kind:tt, $versions:literal
             $(, null $null:literal)? $(, tag $tag:literal)? $(= $default:expr)?;
     )* } $is_foreign:literal) => {
-        impl $crate::protocol::schema::Described for $name {
+        impl $crate::protocol::schema::HasSchema for $name {
             const SCHEMA: $crate::protocol::schema::Schema = $crate::protocol::schema::Schema {
                 name: stringify!($name),
                 fields: &[$($crate::protocol::dsl::field!(
                     $field: $kind, $versions $(, null $null)? $(, tag $tag)? $(= $default)?
                 ),)*],
                 decoded_bytes: size_of::<$name>(),
-                foreign: $is_foreign,
+                uses_library_codec: $is_foreign,
             };
         }
 
@@ -209,7 +209,7 @@ macro_rules! describe {
             #[inline]
             fn error_codes(&self, _version: i16, _found: &mut impl FnMut(i16)) {
                 $(if const { $crate::protocol::schema::Versions::parse($versions) }.contains(_version) {
-                    $crate::protocol::error_codes::of_field!($field $kind, self.$field, _version, _found);
+                    $crate::protocol::error_codes::visit_field_error_codes!($field $kind, self.$field, _version, _found);
                 })*
             }
         }
@@ -256,53 +256,53 @@ macro_rules! rust_type {
 /// The [`Kind`](crate::protocol::schema::Kind) of a field.
 macro_rules! kind {
     (bool) => {
-        $crate::protocol::schema::Kind::Bool
+        $crate::protocol::schema::FieldType::Bool
     };
     (int8) => {
-        $crate::protocol::schema::Kind::Int8
+        $crate::protocol::schema::FieldType::Int8
     };
     (int16) => {
-        $crate::protocol::schema::Kind::Int16
+        $crate::protocol::schema::FieldType::Int16
     };
     (uint16) => {
-        $crate::protocol::schema::Kind::Uint16
+        $crate::protocol::schema::FieldType::Uint16
     };
     (int32) => {
-        $crate::protocol::schema::Kind::Int32
+        $crate::protocol::schema::FieldType::Int32
     };
     (uint32) => {
-        $crate::protocol::schema::Kind::Uint32
+        $crate::protocol::schema::FieldType::Uint32
     };
     (int64) => {
-        $crate::protocol::schema::Kind::Int64
+        $crate::protocol::schema::FieldType::Int64
     };
     (float64) => {
-        $crate::protocol::schema::Kind::Float64
+        $crate::protocol::schema::FieldType::Float64
     };
     (uuid) => {
-        $crate::protocol::schema::Kind::Uuid
+        $crate::protocol::schema::FieldType::Uuid
     };
     (string) => {
-        $crate::protocol::schema::Kind::String
+        $crate::protocol::schema::FieldType::String
     };
     (text) => {
-        $crate::protocol::schema::Kind::String
+        $crate::protocol::schema::FieldType::String
     };
     (bytes) => {
-        $crate::protocol::schema::Kind::Bytes
+        $crate::protocol::schema::FieldType::Bytes
     };
     (records) => {
-        $crate::protocol::schema::Kind::Records
+        $crate::protocol::schema::FieldType::Records
     };
     (stored) => {
-        $crate::protocol::schema::Kind::Records
+        $crate::protocol::schema::FieldType::Records
     };
     ([$element:ident]) => {
-        $crate::protocol::schema::Kind::Array(&$crate::protocol::dsl::kind!($element))
+        $crate::protocol::schema::FieldType::Array(&$crate::protocol::dsl::kind!($element))
     };
     ($name:ident) => {
-        $crate::protocol::schema::Kind::Struct(
-            &<$name as $crate::protocol::schema::Described>::SCHEMA,
+        $crate::protocol::schema::FieldType::Struct(
+            &<$name as $crate::protocol::schema::HasSchema>::SCHEMA,
         )
     };
 }
@@ -331,5 +331,5 @@ macro_rules! or {
 }
 
 pub(crate) use {
-    default_value, describe, field, kind, messages, or, rust_type, schemas, structure, whole,
+    default_value, describe, field, kind, messages, or, rust_type, schemas, define_struct, impl_message_codec,
 };

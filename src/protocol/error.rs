@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_and_names_are_kafkas() {
+    fn codes_and_names_match_kafka() {
         #[rustfmt::skip]
         let table = [
             (-1,  "UNKNOWN_SERVER_ERROR",         false),

@@ -22,7 +22,7 @@ impl<T: ErrorCodes> ErrorCodes for Option<T> {
 }
 
 /// What one field adds: itself if it is a code, its elements' codes if it is an array of structs.
-macro_rules! of_field {
+macro_rules! visit_field_error_codes {
     (error_code int16, $value:expr, $version:ident, $found:ident) => {
         $found($value)
     };
@@ -41,4 +41,4 @@ macro_rules! of_field {
     ($($other:tt)*) => {};
 }
 
-pub(super) use of_field;
+pub(super) use visit_field_error_codes;

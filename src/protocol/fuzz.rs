@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::api::{ApiKey, ApiRow, supported_apis};
+use super::api::{ApiKey, ApiSpec, supported_apis};
 use super::batch::{BatchHeader, Codec, Compression, BatchRules, TimestampType, check, records};
 use super::header::RequestHeader;
 use super::records::{group::GroupRecord, metadata::MetadataRecord, txn::TransactionRecord};
@@ -15,13 +15,13 @@ pub fn requests(data: &[u8]) {
     // A refusal is as good as a request.
     let _ = RequestHeader::parse(&mut frame.clone());
     let [key, version, ..] = data else { return };
-    let rows: Vec<&ApiRow> = supported_apis().collect();
+    let rows: Vec<&ApiSpec> = supported_apis().collect();
     let row = rows[usize::from(*key) % rows.len()];
     let versions = i16::from(*version) % (row.max_version - row.min_version + 1);
-    decode(row.key, row.min_version + versions, frame.slice(2..));
+    check_and_decode(row.key, row.min_version + versions, frame.slice(2..));
 }
 
-fn decode(key: ApiKey, version: i16, mut body: Bytes) {
+fn check_and_decode(key: ApiKey, version: i16, mut body: Bytes) {
     if guard::check(key, version, &body, guard::charge_max(body.len())).is_ok() {
         let _ = messages::decode_any(key, &mut body, version);
     }
@@ -63,16 +63,16 @@ pub fn batches(data: &[u8]) {
 }
 
 pub fn group_records(data: &[u8]) {
-    read_again(data, |key, value| GroupRecord::decode(key, value).ok()?.encode().ok());
+    assert_round_trip(data, |key, value| GroupRecord::decode(key, value).ok()?.encode().ok());
 }
 
 pub fn txn_records(data: &[u8]) {
-    read_again(data, |key, value| TransactionRecord::decode(key, value).ok()?.encode().ok());
+    assert_round_trip(data, |key, value| TransactionRecord::decode(key, value).ok()?.encode().ok());
 }
 
 /// The first byte says how long the key is.
 /// - `again`: reads a record and writes it, if it can.
-fn read_again(data: &[u8], again: impl Fn(&[u8], Option<&[u8]>) -> Option<(Bytes, Option<Bytes>)>) {
+fn assert_round_trip(data: &[u8], again: impl Fn(&[u8], Option<&[u8]>) -> Option<(Bytes, Option<Bytes>)>) {
     let [key_bytes, rest @ ..] = data else { return };
     let (key, value) = rest.split_at(usize::from(*key_bytes).min(rest.len()));
     for value in [None, Some(value)] {

@@ -4,8 +4,8 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::StrBytes;
-use super::api::{ApiKey, ApiRow, UnknownApiKey};
-use super::codec::{self, At, Wire};
+use super::api::{ApiKey, ApiSpec, UnknownApiKey};
+use super::codec::{self, WireFormat, WireValue};
 use super::wire::DecodeError;
 
 /// What stands before the body of a request.
@@ -25,16 +25,16 @@ pub enum HeaderError {
     #[error(transparent)]
     UnknownKey(#[from] UnknownApiKey),
     #[error("{0} is not served")]
-    NotServed(ApiKey),
+    UnsupportedKey(ApiKey),
     #[error("{key} is served in versions {} to {}, not {version}", row.min_version, row.max_version)]
-    Version { key: ApiKey, version: i16, row: &'static ApiRow },
+    UnsupportedVersion { key: ApiKey, version: i16, row: &'static ApiSpec },
     #[error("request header: {0}")]
     Malformed(#[from] DecodeError),
 }
 
 /// Headers are read at this place: lengths of two bytes, whatever the version (only the tagged
 /// fields after them are new in version 2).
-const AT: At = At { version: 0, flexible: false };
+const HEADER_FORMAT: WireFormat = WireFormat { version: 0, flexible: false };
 
 impl RequestHeader {
     /// Reads the header off the front of a frame and leaves the body.
@@ -43,18 +43,18 @@ impl RequestHeader {
     /// [`HeaderError`]: the connection is closed. An ApiVersions request of a version that is not
     /// served is no error: it gets an answer that says so.
     pub fn parse(frame: &mut Bytes) -> Result<Self, HeaderError> {
-        let key = i16::read(frame, AT).map_err(|error| error.at("request_api_key"))?;
-        let version = i16::read(frame, AT).map_err(|error| error.at("request_api_version"))?;
+        let key = i16::read(frame, HEADER_FORMAT).map_err(|error| error.in_field("request_api_key"))?;
+        let version = i16::read(frame, HEADER_FORMAT).map_err(|error| error.in_field("request_api_version"))?;
         let key = ApiKey::try_from(key)?;
-        let row = key.row().ok_or(HeaderError::NotServed(key))?;
+        let row = key.row().ok_or(HeaderError::UnsupportedKey(key))?;
         if !row.supports_version(version) && key != ApiKey::ApiVersions {
-            return Err(HeaderError::Version { key, version, row });
+            return Err(HeaderError::UnsupportedVersion { key, version, row });
         }
-        let correlation_id = i32::read(frame, AT).map_err(|error| error.at("correlation_id"))?;
+        let correlation_id = i32::read(frame, HEADER_FORMAT).map_err(|error| error.in_field("correlation_id"))?;
         let client_id =
-            StrBytes::read_nullable(frame, AT).map_err(|error| error.at("client_id"))?;
+            StrBytes::read_nullable(frame, HEADER_FORMAT).map_err(|error| error.in_field("client_id"))?;
         if row.is_flexible(version) {
-            codec::read_tagged(frame, |_, _| Ok(())).map_err(|error| error.at("header_tags"))?;
+            codec::read_tagged_fields(frame, |_, _| Ok(())).map_err(|error| error.in_field("header_tags"))?;
         }
         Ok(Self { key, version, correlation_id, client_id })
     }
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn headers_are_read_by_the_versions_of_their_key() {
+    fn the_header_format_follows_the_api_key_and_version() {
         #[rustfmt::skip]
         let table: [(&[u8], _); 4] = [
             (b"\0\x03\0\x08\0\0\0\x07\0\x01cBODY",             (ApiKey::Metadata, 8, Some("c"))),
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_that_cannot_be_served_is_refused_by_name() {
+    fn an_invalid_header_is_rejected_with_a_specific_error() {
         #[rustfmt::skip]
         let table: [(&[u8], &str); 7] = [
             (b"",                                  "request header: `request_api_key`: the bytes end inside it"),
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_has_tags_in_its_header_when_flexible_but_for_api_versions() {
+    fn flexible_response_headers_have_tagged_fields_except_for_api_versions() {
         #[rustfmt::skip]
         let table: [(_, _, &[u8]); 3] = [
             (ApiKey::Metadata,    8, &[0, 0, 0, 7]),

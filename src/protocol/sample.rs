@@ -4,60 +4,60 @@ use bytes::BufMut;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::schema::{Field, Kind, Message, Schema};
+use super::schema::{Field, FieldType, MessageSchema, Schema};
 use crate::common::varint;
 
 /// What stands at a place of a body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Spot {
+pub(super) enum LengthKind {
     ArrayLength,
     /// The length of a string, bytes or records.
-    Length,
+    ByteLength,
     TagCount,
 }
 
 /// A body that is right to the last byte.
 #[derive(Default)]
-pub(super) struct Sample {
+pub(super) struct SampleBody {
     pub bytes: Vec<u8>,
     /// Where each length begins.
-    pub spots: Vec<(Spot, usize)>,
+    pub length_fields: Vec<(LengthKind, usize)>,
 }
 
 /// A random body. No value is its field's default, so that each tagged field has to be written.
 /// - `elements_max`: of each array; at least one element stands in each.
-pub(super) fn sample(message: &Message, version: i16, seed: u64, elements_max: usize) -> Sample {
-    let mut sampler = Sampler {
+pub(super) fn generate_sample(message: &MessageSchema, version: i16, seed: u64, elements_max: usize) -> SampleBody {
+    let mut sampler = SampleGenerator {
         version,
         flexible: message.flexible.contains(version),
         elements_max,
         random: StdRng::seed_from_u64(seed),
-        sample: Sample { bytes: Vec::new(), spots: Vec::new() },
+        sample: SampleBody { bytes: Vec::new(), length_fields: Vec::new() },
     };
-    sampler.structure(message.schema);
+    sampler.write_struct(message.schema);
     sampler.sample
 }
 
-struct Sampler {
+struct SampleGenerator {
     version: i16,
     flexible: bool,
     elements_max: usize,
     random: StdRng,
-    sample: Sample,
+    sample: SampleBody,
 }
 
-impl Sampler {
-    fn structure(&mut self, schema: &Schema) {
+impl SampleGenerator {
+    fn write_struct(&mut self, schema: &Schema) {
         let version = self.version;
-        for field in schema.fields.iter().filter(|field| field.is_in_order(version)) {
-            self.field(field);
+        for field in schema.fields.iter().filter(|field| field.is_untagged_in(version)) {
+            self.write_field(field);
         }
         if self.flexible {
-            self.tags(schema);
+            self.write_tagged_fields(schema);
         }
     }
 
-    fn tags(&mut self, schema: &Schema) {
+    fn write_tagged_fields(&mut self, schema: &Schema) {
         let version = self.version;
         let mut tagged: Vec<_> = schema
             .fields
@@ -66,74 +66,74 @@ impl Sampler {
             .filter(|_| self.random.gen_bool(0.7))
             .collect();
         tagged.sort_by_key(|field| field.tag);
-        self.spot(Spot::TagCount);
+        self.mark_length_field(LengthKind::TagCount);
         varint::write_u64(&mut self.sample.bytes, tagged.len() as u64);
         for field in tagged {
             let outer = std::mem::take(&mut self.sample);
-            self.field(field);
+            self.write_field(field);
             let value = std::mem::replace(&mut self.sample, outer);
             varint::write_u32(&mut self.sample.bytes, field.tag.unwrap());
             varint::write_u64(&mut self.sample.bytes, value.bytes.len() as u64);
             let start = self.sample.bytes.len();
             self.sample.bytes.extend(value.bytes);
-            self.sample.spots.extend(value.spots.iter().map(|(spot, at)| (*spot, at + start)));
+            self.sample.length_fields.extend(value.length_fields.iter().map(|(spot, at)| (*spot, at + start)));
         }
     }
 
-    fn field(&mut self, field: &Field) {
+    fn write_field(&mut self, field: &Field) {
         let null = field.tag.is_none()
             && field.nullable.contains(self.version)
             && self.random.gen_bool(0.2);
         match field.kind {
-            Kind::Struct(schema) => {
+            FieldType::Struct(schema) => {
                 if field.nullable.contains(self.version) {
                     self.sample.bytes.put_i8(if null { -1 } else { 1 });
                 }
                 if !null {
-                    self.structure(schema);
+                    self.write_struct(schema);
                 }
             }
-            Kind::Array(element) => {
+            FieldType::Array(element) => {
                 let count = self.random.gen_range(1..=self.elements_max);
-                self.spot(Spot::ArrayLength);
-                self.length((!null).then_some(count));
+                self.mark_length_field(LengthKind::ArrayLength);
+                self.write_length((!null).then_some(count));
                 for _ in 0..if null { 0 } else { count } {
                     match element {
-                        Kind::Struct(schema) => self.structure(schema),
-                        kind => self.scalar(kind, false),
+                        FieldType::Struct(schema) => self.write_struct(schema),
+                        kind => self.write_scalar(kind, false),
                     }
                 }
             }
-            kind => self.scalar(&kind, null),
+            kind => self.write_scalar(&kind, null),
         }
     }
 
-    fn scalar(&mut self, kind: &Kind, null: bool) {
+    fn write_scalar(&mut self, kind: &FieldType, null: bool) {
         let number = self.random.gen_range(1..100_u8);
         let out = &mut self.sample.bytes;
         match kind {
-            Kind::Bool => out.put_u8(1),
-            Kind::Int8 => out.put_u8(number),
-            Kind::Int16 | Kind::Uint16 => out.put_u16(number.into()),
-            Kind::Int32 | Kind::Uint32 => out.put_u32(number.into()),
-            Kind::Int64 => out.put_u64(number.into()),
-            Kind::Float64 => out.put_f64(number.into()),
-            Kind::Uuid => out.put_u128(u128::from(number) << 100 | 7),
-            Kind::String | Kind::Bytes | Kind::Records => {
+            FieldType::Bool => out.put_u8(1),
+            FieldType::Int8 => out.put_u8(number),
+            FieldType::Int16 | FieldType::Uint16 => out.put_u16(number.into()),
+            FieldType::Int32 | FieldType::Uint32 => out.put_u32(number.into()),
+            FieldType::Int64 => out.put_u64(number.into()),
+            FieldType::Float64 => out.put_f64(number.into()),
+            FieldType::Uuid => out.put_u128(u128::from(number) << 100 | 7),
+            FieldType::String | FieldType::Bytes | FieldType::Records => {
                 let length = usize::from(number % 20 + 1);
-                self.spot(Spot::Length);
-                if !matches!(kind, Kind::String) || self.flexible {
-                    self.length((!null).then_some(length));
+                self.mark_length_field(LengthKind::ByteLength);
+                if !matches!(kind, FieldType::String) || self.flexible {
+                    self.write_length((!null).then_some(length));
                 } else {
                     self.sample.bytes.put_i16(if null { -1 } else { length as i16 });
                 }
                 self.sample.bytes.put_bytes(b'a' + number % 26, if null { 0 } else { length });
             }
-            Kind::Struct(_) | Kind::Array(_) => unreachable!("no array of arrays in Kafka"),
+            FieldType::Struct(_) | FieldType::Array(_) => unreachable!("no array of arrays in Kafka"),
         }
     }
 
-    fn length(&mut self, length: Option<usize>) {
+    fn write_length(&mut self, length: Option<usize>) {
         if self.flexible {
             varint::write_u64(&mut self.sample.bytes, length.map_or(0, |length| length as u64 + 1));
         } else {
@@ -141,7 +141,7 @@ impl Sampler {
         }
     }
 
-    fn spot(&mut self, spot: Spot) {
-        self.sample.spots.push((spot, self.sample.bytes.len()));
+    fn mark_length_field(&mut self, spot: LengthKind) {
+        self.sample.length_fields.push((spot, self.sample.bytes.len()));
     }
 }

@@ -46,7 +46,7 @@ impl Versions {
     }
 
     /// Kafka's notation.
-    pub fn text(self) -> String {
+    pub fn to_notation(self) -> String {
         match self {
             _ if self.is_empty() => "none".to_owned(),
             Self { first, last: i16::MAX } => format!("{first}+"),
@@ -68,7 +68,7 @@ const fn parse_number(bytes: &[u8], start: usize) -> (i16, usize) {
 
 /// What a field holds.
 #[derive(Debug, Clone, Copy)]
-pub enum Kind {
+pub enum FieldType {
     Bool,
     Int8,
     Int16,
@@ -83,10 +83,10 @@ pub enum Kind {
     /// Record batches; on the wire the same as `Bytes`.
     Records,
     Struct(&'static Schema),
-    Array(&'static Kind),
+    Array(&'static FieldType),
 }
 
-impl Kind {
+impl FieldType {
     /// Bytes that one value takes inside the struct or array that holds it, once decoded. What it
     /// points to is charged where it is decoded; strings and bytes are slices of the frame.
     pub const fn decoded_bytes(&self) -> usize {
@@ -128,7 +128,7 @@ impl Kind {
 pub struct Field {
     /// Kafka's name in `snake_case`.
     pub name: &'static str,
-    pub kind: Kind,
+    pub kind: FieldType,
     /// Versions that have the field.
     pub versions: Versions,
     /// Versions in which it may be null.
@@ -141,7 +141,7 @@ pub struct Field {
 
 impl Field {
     /// Whether it stands among the fields in order in `version`.
-    pub const fn is_in_order(&self, version: i16) -> bool {
+    pub const fn is_untagged_in(&self, version: i16) -> bool {
         self.tag.is_none() && self.versions.contains(version)
     }
 
@@ -160,12 +160,12 @@ pub struct Schema {
     pub decoded_bytes: usize,
     /// Whether kafka-protocol decodes it: it keeps unknown tagged fields, which the guard has to
     /// charge, and is stricter than Kafka with strings and nulls.
-    pub foreign: bool,
+    pub uses_library_codec: bool,
 }
 
 /// A whole request, response or stored record.
 #[derive(Debug, Clone, Copy)]
-pub struct Message {
+pub struct MessageSchema {
     pub schema: &'static Schema,
     pub versions: Versions,
     /// Versions with compact lengths and tagged fields.
@@ -173,17 +173,17 @@ pub struct Message {
 }
 
 /// A struct that the table describes.
-pub trait Described {
+pub trait HasSchema {
     const SCHEMA: Schema;
 }
 
 /// A request, response or record that the table describes.
-pub trait HasMessageSchema: Described {
-    const MESSAGE: Message;
+pub trait HasMessageSchema: HasSchema {
+    const MESSAGE: MessageSchema;
 }
 
 /// Every message and record of the table.
-pub fn all() -> Vec<&'static Message> {
+pub fn all_messages() -> Vec<&'static MessageSchema> {
     [
         messages::MESSAGES,
         records::metadata::MESSAGES,
@@ -201,15 +201,15 @@ pub fn all() -> Vec<&'static Message> {
 /// `nullableVersions`, `tag`, `default`, and for structs its own `fields`. Keys and version
 /// notation are those of Kafka's schema files; names are in `snake_case`.
 pub fn to_json() -> String {
-    let messages = all();
+    let messages = all_messages();
     let mut out = String::from("[\n");
     for (at, message) in messages.iter().enumerate() {
         let _ = write!(
             out,
             "{{\"name\":\"{}\",\"validVersions\":\"{}\",\"flexibleVersions\":\"{}\",\"fields\":",
             message.schema.name,
-            message.versions.text(),
-            message.flexible.text()
+            message.versions.to_notation(),
+            message.flexible.to_notation()
         );
         write_fields(&mut out, message.schema.fields);
         out.push_str(if at + 1 < messages.len() { "},\n" } else { "}\n" });
@@ -224,21 +224,21 @@ fn write_fields(out: &mut String, fields: &[Field]) {
         if at > 0 {
             out.push(',');
         }
-        let (kind, versions) = (field.kind.name(), field.versions.text());
+        let (kind, versions) = (field.kind.name(), field.versions.to_notation());
         let _ = write!(
             out,
             "{{\"name\":\"{}\",\"type\":\"{kind}\",\"versions\":\"{versions}\"",
             field.name
         );
         if !field.nullable.is_empty() {
-            let _ = write!(out, ",\"nullableVersions\":\"{}\"", field.nullable.text());
+            let _ = write!(out, ",\"nullableVersions\":\"{}\"", field.nullable.to_notation());
         }
         if let Some(tag) = field.tag {
             let _ = write!(out, ",\"tag\":{tag}");
         }
         match field.default {
             "" => {}
-            "None" if matches!(field.kind, Kind::Records) => {} // records are never anything else
+            "None" if matches!(field.kind, FieldType::Records) => {} // records are never anything else
             "None" => out.push_str(",\"default\":\"null\""),
             "i32::MIN" => out.push_str(",\"default\":\"-2147483648\""),
             "i32::MAX" => out.push_str(",\"default\":\"2147483647\""),
@@ -247,7 +247,7 @@ fn write_fields(out: &mut String, fields: &[Field]) {
                 let _ = write!(out, ",\"default\":{other:?}");
             }
         }
-        if let Kind::Struct(schema) | Kind::Array(&Kind::Struct(schema)) = field.kind {
+        if let FieldType::Struct(schema) | FieldType::Array(&FieldType::Struct(schema)) = field.kind {
             out.push_str(",\"fields\":");
             write_fields(out, schema.fields);
         }
@@ -261,7 +261,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_is_printed_in_the_words_of_kafkas_files() {
+    fn the_json_uses_the_notation_of_kafkas_schema_files() {
         let json: serde_json::Value = serde_json::from_str(&to_json()).unwrap();
         let messages = json.as_array().unwrap();
         assert_eq!(messages.len(), 2 * 42 + 27 + 6 + 14 + 2 + 2 + 5);
@@ -290,7 +290,7 @@ mod tests {
         ];
         for (text, first, last) in table {
             assert_eq!(Versions::parse(text), Versions { first, last });
-            assert_eq!(Versions { first, last }.text(), text);
+            assert_eq!(Versions { first, last }.to_notation(), text);
         }
     }
 }

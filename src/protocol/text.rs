@@ -9,7 +9,7 @@ use kafka_protocol::protocol::buf::ByteBuf;
 
 use super::codec::STRING_BYTES_MAX;
 use super::guard;
-use super::schema::Message;
+use super::schema::MessageSchema;
 
 /// Heap bytes that a string of `length` bytes takes when it is not UTF-8: each byte may become the
 /// three of U+FFFD, somebody counts who shares them, and [`LossyBody`] notes where it stands.
@@ -49,14 +49,14 @@ pub fn truncate_to_wire_limit(text: &str) -> &str {
 pub(super) struct LossyBody<'a> {
     body: &'a mut Bytes,
     /// For each bad string the number of bytes from its start to the end of the body, ascending.
-    places: Vec<usize>,
+    invalid_strings: Vec<usize>,
 }
 
 impl<'a> LossyBody<'a> {
-    pub fn new(body: &'a mut Bytes, message: &Message, version: i16) -> Self {
-        let mut places = guard::strings_not_utf8(message, version, body);
+    pub fn new(body: &'a mut Bytes, message: &MessageSchema, version: i16) -> Self {
+        let mut places = guard::find_invalid_utf8(message, version, body);
         places.reverse();
-        Self { body, places }
+        Self { body, invalid_strings: places }
     }
 }
 
@@ -80,7 +80,7 @@ impl ByteBuf for LossyBody<'_> {
     }
 
     fn get_bytes(&mut self, size: usize) -> Bytes {
-        let is_bad = self.places.binary_search(&self.body.len()).is_ok();
+        let is_bad = self.invalid_strings.binary_search(&self.body.len()).is_ok();
         let bytes = self.body.split_to(size);
         if is_bad { decode_lossy(&bytes).into_owned().into() } else { bytes }
     }
@@ -93,7 +93,7 @@ mod tests {
     use crate::protocol::wire::WireRequest;
 
     #[test]
-    fn bad_bytes_become_as_many_replacements_as_in_java() {
+    fn invalid_bytes_produce_the_same_replacements_as_in_java() {
         #[rustfmt::skip]
         let table: [(&[u8], &str); 8] = [
             (b"caf\xc3\xa9",              "café"),
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_string_never_outgrows_what_a_record_can_hold() {
+    fn replacements_never_exceed_the_string_length_limit() {
         for length in [10_922, 10_923, STRING_BYTES_MAX] {
             assert_eq!(decode_lossy(&vec![0xff; length]), "\u{fffd}".repeat(10_922));
         }

@@ -13,15 +13,15 @@ pub enum FieldError {
     #[error("the bytes end inside it")]
     Truncated,
     #[error("its length is negative or longer than what follows")]
-    Length,
+    InvalidLength,
     #[error("it is null, which this version does not allow")]
-    Null,
+    UnexpectedNull,
     #[error("a varint is longer than its type allows")]
-    Varint,
+    VarintTooLong,
     #[error("the byte that says whether it is null is neither 1 nor -1")]
-    Presence,
+    InvalidPresenceByte,
     #[error("it does not fill the size that its tag names")]
-    TagSize,
+    TagSizeMismatch,
     #[error("it has more than 1000000 elements")]
     TooManyElements,
     #[error("it has more than 10000 tagged fields")]
@@ -31,28 +31,28 @@ pub enum FieldError {
 /// The bytes are not the message that their sender says they are.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum DecodeError {
-    #[error("`{field}`: {fault}")]
-    Field { field: &'static str, fault: FieldError },
+    #[error("`{field}`: {error}")]
+    Field { field: &'static str, error: FieldError },
     #[error("{message} has no version {version}")]
     Version { message: &'static str, version: i16 },
-    #[error("{what} {id} is not known")]
-    UnknownKind { what: &'static str, id: i64 },
+    #[error("{kind} {id} is not known")]
+    UnknownKind { kind: &'static str, id: i64 },
     /// kafka-protocol's own words.
     #[error("{message}: {reason}")]
-    Crate { message: &'static str, reason: String },
+    Library { message: &'static str, reason: String },
 }
 
 impl From<FieldError> for DecodeError {
     fn from(fault: FieldError) -> Self {
-        Self::Field { field: "", fault }
+        Self::Field { field: "", error: fault }
     }
 }
 
 impl DecodeError {
     /// Names the field, unless an inner one is already named.
-    pub(crate) fn at(self, name: &'static str) -> Self {
+    pub(crate) fn in_field(self, name: &'static str) -> Self {
         match self {
-            Self::Field { field: "", fault } => Self::Field { field: name, fault },
+            Self::Field { field: "", error: fault } => Self::Field { field: name, error: fault },
             named => named,
         }
     }
@@ -68,14 +68,14 @@ pub enum EncodeError {
     #[error("{message} has no version {version}")]
     Version { message: &'static str, version: i16 },
     #[error("its records are still in their file")]
-    NotRead,
+    RecordsInFile,
     /// kafka-protocol's own words.
     #[error("{message}: {reason}")]
-    Crate { message: &'static str, reason: String },
+    Library { message: &'static str, reason: String },
 }
 
 impl EncodeError {
-    pub(crate) fn at(self, name: &'static str) -> Self {
+    pub(crate) fn in_field(self, name: &'static str) -> Self {
         match self {
             Self::Null { field: "", version } => Self::Null { field: name, version },
             Self::TooLong { field: "", length } => Self::TooLong { field: name, length },
@@ -128,7 +128,7 @@ pub trait WireOutput {
     /// # Errors
     /// [`EncodeError::NotRead`] where only bytes can go.
     fn put_file(&mut self, _: &FileSlice) -> Result<(), EncodeError> {
-        Err(EncodeError::NotRead)
+        Err(EncodeError::RecordsInFile)
     }
 }
 
@@ -141,7 +141,7 @@ impl WireOutput for BytesMut {
 /// From this size on bytes are passed on; below, a copy is cheaper than a piece more to write.
 const SHARED_BYTES_MIN: usize = 1024;
 /// Most answers to Produce and Fetch, their records left aside, fit without growing.
-const FIRST_BYTES: usize = 160;
+const INITIAL_CAPACITY_BYTES: usize = 160;
 
 /// Records of an answer, read or left in the file that they are sent from.
 #[derive(Debug, Clone, PartialEq)]
@@ -175,8 +175,8 @@ impl ResponseChunk {
 /// An answer as pieces for few writes; large records stay where they are.
 #[derive(Debug)]
 pub struct ResponseChunks {
-    done: Vec<ResponseChunk>,
-    open: BytesMut,
+    chunks: Vec<ResponseChunk>,
+    buffer: BytesMut,
 }
 
 impl Default for ResponseChunks {
@@ -187,25 +187,25 @@ impl Default for ResponseChunks {
 
 impl ResponseChunks {
     pub fn new() -> Self {
-        Self { done: Vec::new(), open: BytesMut::with_capacity(FIRST_BYTES) }
+        Self { chunks: Vec::new(), buffer: BytesMut::with_capacity(INITIAL_CAPACITY_BYTES) }
     }
 
     /// Bytes of all pieces.
     pub fn size_bytes(&self) -> usize {
-        self.done.iter().map(ResponseChunk::size_bytes).sum::<usize>() + self.open.len()
+        self.chunks.iter().map(ResponseChunk::size_bytes).sum::<usize>() + self.buffer.len()
     }
 
     /// The pieces in order; none is empty.
     pub fn finish(mut self) -> Vec<ResponseChunk> {
-        self.close_open();
-        self.done
+        self.flush_buffer();
+        self.chunks
     }
 
     /// The first piece, to be written to again, and those after it. Most answers are one piece, which
     /// is handed over without an allocation.
     pub fn into_head_and_rest(self) -> (BytesMut, Vec<ResponseChunk>) {
-        if self.done.is_empty() {
-            return (self.open, self.done);
+        if self.chunks.is_empty() {
+            return (self.buffer, self.chunks);
         }
         let mut rest = self.finish();
         let Some(ResponseChunk::Bytes(head)) = rest.first_mut() else { return (BytesMut::new(), rest) };
@@ -214,30 +214,30 @@ impl ResponseChunks {
         (head, rest)
     }
 
-    fn close_open(&mut self) {
-        if !self.open.is_empty() {
-            self.done.push(ResponseChunk::Bytes(self.open.split().freeze()));
+    fn flush_buffer(&mut self) {
+        if !self.buffer.is_empty() {
+            self.chunks.push(ResponseChunk::Bytes(self.buffer.split().freeze()));
         }
     }
 }
 
 impl WireOutput for ResponseChunks {
     fn buffer(&mut self) -> &mut BytesMut {
-        &mut self.open
+        &mut self.buffer
     }
 
     fn put_shared(&mut self, bytes: &Bytes) {
         if bytes.len() < SHARED_BYTES_MIN {
-            self.open.extend_from_slice(bytes);
+            self.buffer.extend_from_slice(bytes);
         } else {
-            self.close_open();
-            self.done.push(ResponseChunk::Bytes(bytes.clone()));
+            self.flush_buffer();
+            self.chunks.push(ResponseChunk::Bytes(bytes.clone()));
         }
     }
 
     fn put_file(&mut self, slice: &FileSlice) -> Result<(), EncodeError> {
-        self.close_open();
-        self.done.push(ResponseChunk::File(slice.clone()));
+        self.flush_buffer();
+        self.chunks.push(ResponseChunk::File(slice.clone()));
         Ok(())
     }
 }

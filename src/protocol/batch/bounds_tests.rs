@@ -8,15 +8,15 @@ use super::*;
 const NOW_MS: i64 = 1_700_000_000_000;
 
 /// Two records, the second with `value_bytes` zeros and `headers` empty headers.
-fn zeros(compression: Compression, value_bytes: usize, headers: usize) -> Bytes {
+fn zero_filled_batch(compression: Compression, value_bytes: usize, headers: usize) -> Bytes {
     let mut builder = BatchBuilder::new(0).codec(Codec::with_default_level(compression));
-    let headers = vec![Header { key: Bytes::new(), value: None }; headers];
+    let headers = vec![RecordHeader { key: Bytes::new(), value: None }; headers];
     builder.push(NOW_MS, None, None, &[]);
     builder.push(NOW_MS + 500, Some(b"k"), Some(&vec![0; value_bytes]), &headers);
     builder.build()
 }
 
-fn in_little_memory<T>(work: impl FnOnce() -> T) -> T {
+fn assert_bounded_memory<T>(work: impl FnOnce() -> T) -> T {
     let mut done = None;
     let held = allocation_counter::measure(|| done = Some(work())).bytes_max;
     assert!(held < 2 << 20, "{held} bytes");
@@ -26,19 +26,19 @@ fn in_little_memory<T>(work: impl FnOnce() -> T) -> T {
 #[test]
 fn large_records_are_scanned_compacted_and_recompressed_in_little_memory() {
     for (from, to) in [(Gzip, Snappy), (Snappy, Lz4), (Lz4, Zstd), (Zstd, Gzip)] {
-        let sent = zeros(from, 3 << 20, 40_000);
-        in_little_memory(|| {
+        let sent = zero_filled_batch(from, 3 << 20, 40_000);
+        assert_bounded_memory(|| {
             let mut scan = RecordScanner::new(&sent).unwrap();
             for (offset, key, is_tombstone) in [(0, None, true), (1, Some(&b"k"[..]), false)] {
                 assert_eq!(scan.next_summary(), Ok(Some(RecordSummary { offset, key, is_tombstone })));
             }
             assert_eq!(scan.next_summary(), Ok(None));
         });
-        let (_, compacted) = in_little_memory(|| retain_records(&sent, &[false, true], None)).unwrap();
+        let (_, compacted) = assert_bounded_memory(|| retain_records(&sent, &[false, true], None)).unwrap();
         assert!(records(&compacted).eq(records(&sent).skip(1)), "{from:?}");
         let into = |codec| {
             let rules = BatchRules { codec: Some(codec), max_bytes: 400_000, ..BatchRules::defaults(NOW_MS) };
-            in_little_memory(|| check(&sent, &rules))
+            assert_bounded_memory(|| check(&sent, &rules))
         };
         assert!(records(&into(Codec::with_default_level(to)).unwrap().bytes).eq(records(&sent)), "{to:?}");
         assert!(matches!(into(Codec::NONE), Err(BatchError::TooLarge { .. })));
@@ -46,9 +46,9 @@ fn large_records_are_scanned_compacted_and_recompressed_in_little_memory() {
 }
 
 #[test]
-fn the_batches_of_a_request_share_an_allowance_of_work() {
+fn the_batches_of_a_request_share_one_work_budget() {
     for compression in Compression::ALL {
-        let (sent, rules) = (zeros(compression, 600_000, 0), BatchRules::defaults(NOW_MS));
+        let (sent, rules) = (zero_filled_batch(compression, 600_000, 0), BatchRules::defaults(NOW_MS));
         let fresh = || CheckBudget { work_bytes: 1 << 20, ..CheckBudget::PER_REQUEST };
         let mut allowance = fresh();
         let errors = [(); 2].map(|()| check_with_budget(&sent, &rules, &mut allowance).err());
@@ -61,7 +61,7 @@ fn the_batches_of_a_request_share_an_allowance_of_work() {
 }
 
 #[test]
-fn all_refused_records_are_counted_and_only_so_many_of_a_request_are_named() {
+fn all_rejected_records_are_counted_but_the_listed_ones_are_limited_per_request() {
     let mut builder = BatchBuilder::new(0);
     (0..9).for_each(|_| builder.push(NOW_MS, None, None, &[]));
     builder.push(2 * NOW_MS, Some(b"k"), None, &[]);
@@ -76,7 +76,7 @@ fn all_refused_records_are_counted_and_only_so_many_of_a_request_are_named() {
 
 #[test]
 fn a_record_that_decompresses_beyond_the_readers_limit_is_an_error() {
-    for batch in [zeros(Zstd, 5000, 0), zeros(Zstd, 0, 100)] {
+    for batch in [zero_filled_batch(Zstd, 5000, 0), zero_filled_batch(Zstd, 0, 100)] {
         assert!(records_with_limit(&batch, 8000).all(|record| record.is_ok()));
         assert!(records_with_limit(&batch, 4000).any(|record| record.is_err()));
     }

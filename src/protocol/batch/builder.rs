@@ -4,7 +4,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::check::CheckedBatch;
 use super::header::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, compute_crc};
-use super::{Codec, Header};
+use super::{Codec, RecordHeader};
 use crate::common::{LeaderEpoch, NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, TxnEnd, varint};
 
 /// Who wrote a batch, where the writer is known (KIP-98).
@@ -131,7 +131,7 @@ impl BatchBuilder {
         timestamp_ms: i64,
         key: Option<&[u8]>,
         value: Option<&[u8]>,
-        headers: &[Header],
+        headers: &[RecordHeader],
     ) {
         let index = self.header.records_count;
         if index == 0 {
@@ -176,7 +176,7 @@ impl BatchBuilder {
             packed.as_ref().map_or(super::Compression::None, |_| self.codec.compression);
         let payload = packed.as_deref().unwrap_or(&self.records);
         self.header.attributes =
-            BatchHeader::attributes(compression, self.transactional, self.control);
+            BatchHeader::encode_attributes(compression, self.transactional, self.control);
         self.header.max_timestamp = self.max_timestamp;
         let bytes = assemble(&mut self.header, payload);
         CheckedBatch {
@@ -194,7 +194,7 @@ fn put_record(
     timestamp_delta: i64,
     offset_delta: i32,
     (key, value): (Option<&[u8]>, Option<&[u8]>),
-    headers: &[Header],
+    headers: &[RecordHeader],
 ) {
     let headers_size: usize = headers
         .iter()

@@ -2,21 +2,21 @@
 
 use bytes::Bytes;
 
-use super::error::Unreadable;
-use super::rebuild::recompressed;
-use super::walk::{Seen, walk};
+use super::error::BatchFramingError;
+use super::rebuild::recompress;
+use super::walk::{RecordInfo, walk_records};
 use super::{
     BatchError, BatchHeader, Codec, Compression, HEADER_BYTES, InvalidBatchError, LOG_OVERHEAD_BYTES,
-    RecordFault, RecordFaultKind, RecordFaults, TimestampType, compute_crc,
+    RecordError, RecordErrorKind, RecordErrors, TimestampType, compute_crc,
 };
 use crate::common::{LeaderEpoch, NO_TIMESTAMP, Offset};
 
 /// Size of the smallest record of the oldest format; a smaller batch length is noise.
-const SMALLEST_RECORD_BYTES: i32 = 14;
+const RECORD_BYTES_MIN: i32 = 14;
 /// Base offset, length, leader epoch, magic.
 const UP_TO_MAGIC_BYTES: usize = 17;
 /// First Produce version that may hold zstd (KIP-110).
-const ZSTD_SINCE: i16 = 7;
+const ZSTD_PRODUCE_VERSION_MIN: i16 = 7;
 
 /// A batch whose bytes are known to be whole and by the rules: a client's after [`check`], or one
 /// that we built. Logs take nothing else.
@@ -41,7 +41,7 @@ impl CheckedBatch {
         append_time_ms: Option<i64>,
     ) -> [u8; HEADER_BYTES] {
         let body = &self.bytes[HEADER_BYTES..];
-        self.header.patched(body, base_offset, leader_epoch, append_time_ms, self.max_timestamp)
+        self.header.encode_for_append(body, base_offset, leader_epoch, append_time_ms, self.max_timestamp)
     }
 }
 
@@ -89,39 +89,39 @@ impl BatchRules {
 /// [`BatchError::UnknownCodec`];
 /// [`BatchError::Corrupt`] for a batch too small for its header.
 pub fn extract_single_batch(bytes: &Bytes, produce_version: i16) -> Result<Bytes, BatchError> {
-    let size_bytes = first_size(bytes)?.ok_or(InvalidBatchError::NoBatch)?;
+    let size_bytes = first_batch_size(bytes)?.ok_or(InvalidBatchError::NoBatch)?;
     let magic = bytes[UP_TO_MAGIC_BYTES - 1] as i8;
     if magic != 2 {
         return Err(InvalidBatchError::Magic(magic).into());
     }
     let header = BatchHeader::parse(&bytes[..size_bytes])?;
-    if produce_version < ZSTD_SINCE && header.compression()? == Compression::Zstd {
+    if produce_version < ZSTD_PRODUCE_VERSION_MIN && header.compression()? == Compression::Zstd {
         return Err(BatchError::ZstdUnsupported { version: produce_version });
     }
-    match first_size(&bytes[size_bytes..]) {
+    match first_batch_size(&bytes[size_bytes..]) {
         Ok(None) => Ok(bytes.slice(..size_bytes)),
-        Ok(Some(_)) => Err(InvalidBatchError::ManyBatches.into()),
+        Ok(Some(_)) => Err(InvalidBatchError::MultipleBatches.into()),
         Err(_) => Err(BatchError::Corrupt { size_bytes, crc: header.crc }),
     }
 }
 
 /// The [`BatchError::Unreadable`] that [`shape`] would find, for which a whole request is refused.
 pub fn find_framing_error(bytes: &[u8]) -> Option<BatchError> {
-    first_size(bytes).err()
+    first_batch_size(bytes).err()
 }
 
 /// How long the batch at the front is; `None` when it is not all there.
-fn first_size(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
+fn first_batch_size(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
     let Some(length) = bytes.get(8..LOG_OVERHEAD_BYTES) else { return Ok(None) };
     let length = i32::from_be_bytes([length[0], length[1], length[2], length[3]]);
-    if length < SMALLEST_RECORD_BYTES {
-        return Err(BatchError::Framing(Unreadable::Size(length)));
+    if length < RECORD_BYTES_MIN {
+        return Err(BatchError::Framing(BatchFramingError::Size(length)));
     }
     let Some(magic) = bytes.get(UP_TO_MAGIC_BYTES - 1).map(|magic| *magic as i8) else {
         return Ok(None);
     };
     if !(0..=2).contains(&magic) {
-        return Err(BatchError::Framing(Unreadable::Magic(magic)));
+        return Err(BatchError::Framing(BatchFramingError::Magic(magic)));
     }
     let size_bytes = LOG_OVERHEAD_BYTES + length as usize;
     Ok((size_bytes <= bytes.len()).then_some(size_bytes))
@@ -129,7 +129,7 @@ fn first_size(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
 
 /// Compressing a byte, or decoding one that hardly expands, takes as long as decompressing about so
 /// many.
-const SLOW_BYTE_WORK: usize = 8;
+const SLOW_BYTE_COST: usize = 8;
 
 /// What the batches of one request may still cost. Their sizes do not tell: a kilobyte of zstd can
 /// hold a million records.
@@ -151,8 +151,8 @@ impl CheckBudget {
         Self { work_bytes: usize::MAX, ..self }
     }
 
-    fn spend_on_slow(&mut self, bytes: usize) -> Result<(), BatchError> {
-        let left = self.work_bytes.checked_sub(bytes.saturating_mul(SLOW_BYTE_WORK));
+    fn charge_slow_bytes(&mut self, bytes: usize) -> Result<(), BatchError> {
+        let left = self.work_bytes.checked_sub(bytes.saturating_mul(SLOW_BYTE_COST));
         left.map(|left| self.work_bytes = left).ok_or(BatchError::BudgetExceeded)
     }
 }
@@ -190,22 +190,22 @@ pub fn check_with_budget(
     let compression = header.compression()?;
     check_header(&header)?;
     if compression != Compression::None {
-        allowance.spend_on_slow(size_bytes)?;
+        allowance.charge_slow_bytes(size_bytes)?;
     }
     let work_bytes = allowance.work_bytes;
-    let mut pass = Pass::new(rules, &header, compression, allowance.listed_errors);
-    walk(batch, &header, rules.max_record_bytes, &mut allowance.work_bytes, |seen| pass.see(seen))?;
-    if pass.faults.count > 0 {
-        allowance.listed_errors = allowance.listed_errors.saturating_sub(pass.faults.listed.len());
-        return Err(BatchError::InvalidRecords(pass.faults));
+    let mut pass = RecordValidator::new(rules, &header, compression, allowance.listed_errors);
+    walk_records(batch, &header, rules.max_record_bytes, &mut allowance.work_bytes, |seen| pass.visit(seen))?;
+    if pass.errors.count > 0 {
+        allowance.listed_errors = allowance.listed_errors.saturating_sub(pass.errors.listed.len());
+        return Err(BatchError::InvalidRecords(pass.errors));
     }
     let (header, bytes) = match rules.codec.filter(|codec| codec.compression != compression) {
         Some(codec) => {
             let decompressed_bytes = work_bytes - allowance.work_bytes;
-            allowance.spend_on_slow(size_bytes.max(decompressed_bytes))?;
-            recompressed(batch, codec, max_bytes)?
+            allowance.charge_slow_bytes(size_bytes.max(decompressed_bytes))?;
+            recompress(batch, codec, max_bytes)?
         }
-        None if compression != Compression::None && !pass.in_sequence => {
+        None if compression != Compression::None && !pass.has_consecutive_offsets => {
             // Kafka would have to rewrite the batch here, and fails to.
             let why = "offsets of compressed records have holes";
             return Err(BatchError::Undecodable(why.to_owned()));
@@ -241,20 +241,20 @@ fn check_header(header: &BatchHeader) -> Result<(), InvalidBatchError> {
 }
 
 /// What the walk over the records gathers.
-struct Pass<'a> {
+struct RecordValidator<'a> {
     rules: &'a BatchRules,
-    append_time_set: bool,
-    compressed: bool,
-    faults: RecordFaults,
-    named_max: usize,
+    has_log_append_time: bool,
+    is_compressed: bool,
+    errors: RecordErrors,
+    listed_errors_max: usize,
     max_timestamp: i64,
     offset_delta_of_max_timestamp: i32,
-    in_sequence: bool,
+    has_consecutive_offsets: bool,
     /// Of the last record without a fault. Most records have the timestamp of the one before.
-    sound_timestamp: Option<i64>,
+    last_valid_timestamp: Option<i64>,
 }
 
-impl<'a> Pass<'a> {
+impl<'a> RecordValidator<'a> {
     fn new(
         rules: &'a BatchRules,
         header: &BatchHeader,
@@ -263,70 +263,70 @@ impl<'a> Pass<'a> {
     ) -> Self {
         Self {
             rules,
-            append_time_set: header.timestamp_type() == TimestampType::LogAppendTime,
-            compressed: compression != Compression::None,
-            faults: RecordFaults::default(),
-            named_max,
+            has_log_append_time: header.timestamp_type() == TimestampType::LogAppendTime,
+            is_compressed: compression != Compression::None,
+            errors: RecordErrors::default(),
+            listed_errors_max: named_max,
             max_timestamp: NO_TIMESTAMP,
             offset_delta_of_max_timestamp: 0,
-            in_sequence: true,
-            sound_timestamp: None,
+            has_consecutive_offsets: true,
+            last_valid_timestamp: None,
         }
     }
 
     #[inline]
-    fn see(&mut self, seen: Seen) {
-        self.in_sequence &= seen.offset_delta == seen.index;
+    fn visit(&mut self, seen: RecordInfo) {
+        self.has_consecutive_offsets &= seen.offset_delta == seen.index;
         let lacks_key = self.rules.is_compacted && seen.key_size < 0;
-        if self.sound_timestamp != Some(seen.timestamp) || lacks_key {
-            self.judge(seen);
+        if self.last_valid_timestamp != Some(seen.timestamp) || lacks_key {
+            self.validate(seen);
         }
     }
 
     #[inline(never)]
-    fn judge(&mut self, seen: Seen) {
+    fn validate(&mut self, seen: RecordInfo) {
         if seen.timestamp > self.max_timestamp {
             self.max_timestamp = seen.timestamp;
             self.offset_delta_of_max_timestamp = seen.index;
         }
-        match self.fault_of(&seen) {
-            Some(kind) => self.refuse(RecordFault { batch_index: seen.index, kind }),
-            None => self.sound_timestamp = Some(seen.timestamp),
+        match self.find_error(&seen) {
+            Some(kind) => self.reject(RecordError { batch_index: seen.index, kind }),
+            None => self.last_valid_timestamp = Some(seen.timestamp),
         }
     }
 
     #[cold]
-    fn refuse(&mut self, fault: RecordFault) {
-        self.faults.count += 1;
-        self.faults.null_key_count += u32::from(fault.kind == RecordFaultKind::NullKey);
-        if self.faults.listed.len() < self.named_max.max(RecordFaults::QUOTED) {
-            self.faults.listed.push(fault);
+    fn reject(&mut self, fault: RecordError) {
+        self.errors.count += 1;
+        self.errors.null_key_count += u32::from(fault.kind == RecordErrorKind::NullKey);
+        if self.errors.listed.len() < self.listed_errors_max.max(RecordErrors::QUOTED_MAX) {
+            self.errors.listed.push(fault);
         }
     }
 
     #[inline]
-    fn fault_of(&self, seen: &Seen) -> Option<RecordFaultKind> {
+    fn find_error(&self, seen: &RecordInfo) -> Option<RecordErrorKind> {
         let rules = self.rules;
         if rules.is_compacted && seen.key_size < 0 {
-            return Some(RecordFaultKind::NullKey);
+            return Some(RecordErrorKind::NullKey);
         }
         let (timestamp, offset) = (seen.timestamp, i64::from(seen.offset_delta));
         if rules.timestamp_type == TimestampType::CreateTime && timestamp != NO_TIMESTAMP {
             let age = rules.now_ms.wrapping_sub(timestamp);
             let outside = age > rules.timestamp_before_max_ms || age.wrapping_neg() > rules.timestamp_after_max_ms;
-            return outside.then(|| RecordFaultKind::Timestamp {
+            return outside.then(|| RecordErrorKind::Timestamp {
                 timestamp,
                 offset,
                 earliest: rules.now_ms.wrapping_sub(rules.timestamp_before_max_ms),
                 latest: rules.now_ms.wrapping_add(rules.timestamp_after_max_ms),
             });
         }
-        self.append_time_set.then_some(RecordFaultKind::AppendTime {
+        self.has_log_append_time.then_some(RecordErrorKind::AppendTime {
             offset,
             timestamp,
-            key: seen.key_size,
-            value: seen.value_size,
-            compressed: self.compressed,
+            key_size: seen.key_size,
+            value_size: seen.value_size,
+            compressed: self.is_compressed,
         })
     }
 }

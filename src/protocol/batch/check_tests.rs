@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::common::{ProducerEpoch, ProducerId};
-use crate::protocol::batch::{BatchBuilder, Header, BatchProducer, records};
+use crate::protocol::batch::{BatchBuilder, RecordHeader, BatchProducer, records};
 use proptest::prelude::*;
 
 const NOW_MS: i64 = 1_700_000_000_000;
@@ -16,7 +16,7 @@ fn three_records(codec: Codec) -> BatchBuilder {
 }
 
 /// The batch with a header field written over, its CRC made right again.
-fn patched(batch: &Bytes, position: usize, with: &[u8]) -> Bytes {
+fn patch(batch: &Bytes, position: usize, with: &[u8]) -> Bytes {
     let mut bytes = batch.to_vec();
     bytes[position..position + with.len()].copy_from_slice(with);
     let crc = compute_crc(&bytes).to_be_bytes();
@@ -34,9 +34,9 @@ fn all_codecs() -> [Codec; 5] {
 }
 
 #[test]
-fn a_batch_by_the_rules_keeps_its_bytes_and_gets_its_real_max_timestamp() {
+fn a_valid_batch_keeps_its_bytes_and_gets_its_real_max_timestamp() {
     for codec in all_codecs() {
-        let sent = patched(&three_records(codec).build(), 35, &0_i64.to_be_bytes());
+        let sent = patch(&three_records(codec).build(), 35, &0_i64.to_be_bytes());
         let checked = check(&sent, &rules()).expect("by the rules");
         assert_eq!(checked.bytes, sent, "{codec:?}");
         assert_eq!((checked.max_timestamp, checked.offset_delta_of_max_timestamp), (NOW_MS + 7, 1));
@@ -44,7 +44,7 @@ fn a_batch_by_the_rules_keeps_its_bytes_and_gets_its_real_max_timestamp() {
 }
 
 #[test]
-fn header_rules_of_c103() {
+fn invalid_header_fields_are_rejected() {
     let good = three_records(Codec::NONE).build();
     let with_id = |sequence| {
         let producer = BatchProducer {
@@ -65,10 +65,10 @@ fn header_rules_of_c103() {
     let crc = BatchHeader::parse(&good).expect("good").crc;
     #[rustfmt::skip]
     let table = [
-        ("base offset",     patched(&good, 0, &5_i64.to_be_bytes()),   InvalidBatchError::BaseOffset(5)),
-        ("negative delta",  patched(&good, 23, &(-1_i32).to_be_bytes()), InvalidBatchError::OffsetRange(-1)),
-        ("no records",      patched(&good, 57, &0_i32.to_be_bytes()),  InvalidBatchError::RecordCount(0)),
-        ("wrong delta",     patched(&good, 23, &5_i32.to_be_bytes()),  InvalidBatchError::CountMismatch { last_offset_delta: 5, count: 3 }),
+        ("base offset",     patch(&good, 0, &5_i64.to_be_bytes()),   InvalidBatchError::BaseOffset(5)),
+        ("negative delta",  patch(&good, 23, &(-1_i32).to_be_bytes()), InvalidBatchError::OffsetRange(-1)),
+        ("no records",      patch(&good, 57, &0_i32.to_be_bytes()),  InvalidBatchError::RecordCount(0)),
+        ("wrong delta",     patch(&good, 23, &5_i32.to_be_bytes()),  InvalidBatchError::CountMismatch { last_offset_delta: 5, count: 3 }),
         ("control",         control,                                   InvalidBatchError::ControlBatch),
         ("no sequence",     with_id(-1),                               InvalidBatchError::Sequence(-1)),
     ];
@@ -82,7 +82,7 @@ fn header_rules_of_c103() {
     let small = BatchRules { max_bytes: 80, ..rules() };
     let too_large = BatchError::TooLarge { size_bytes: good.len(), max_bytes: 80 };
     assert_eq!(check(&good, &small), Err(too_large));
-    let unknown_codec = patched(&good, 21, &5_i16.to_be_bytes());
+    let unknown_codec = patch(&good, 21, &5_i16.to_be_bytes());
     assert!(matches!(check(&unknown_codec, &rules()), Err(BatchError::UnknownCodec(_))));
 }
 
@@ -91,10 +91,10 @@ fn record_count_and_bytes_must_agree_in_every_codec() {
     for codec in all_codecs() {
         let good = three_records(codec).build();
         for (count, left_over) in [(2, true), (4, false)] {
-            let batch = patched(&good, 57, &i32::to_be_bytes(count));
-            let batch = patched(&batch, 23, &(count - 1).to_be_bytes());
+            let batch = patch(&good, 57, &i32::to_be_bytes(count));
+            let batch = patch(&batch, 23, &(count - 1).to_be_bytes());
             match check(&batch, &rules()) {
-                Err(BatchError::Invalid(InvalidBatchError::Trailing)) => assert!(left_over, "{codec:?}"),
+                Err(BatchError::Invalid(InvalidBatchError::TrailingBytes)) => assert!(left_over, "{codec:?}"),
                 Err(BatchError::Invalid(InvalidBatchError::Record { index: 3, .. })) => assert!(!left_over),
                 other => panic!("{codec:?}, {count} records: {other:?}"),
             }
@@ -103,7 +103,7 @@ fn record_count_and_bytes_must_agree_in_every_codec() {
 }
 
 #[test]
-fn shape_of_a_partition_in_a_request() {
+fn a_partition_in_a_request_must_hold_exactly_one_batch() {
     use BatchError::{Framing as No, ZstdUnsupported};
     let good = three_records(Codec::NONE).build();
     let join = |parts: &[&[u8]]| Bytes::from(parts.concat());
@@ -113,10 +113,10 @@ fn shape_of_a_partition_in_a_request() {
     let table = [
         ("nothing",            Bytes::new(),                       9, Err(InvalidBatchError::NoBatch.into())),
         ("cut short",          good.slice(..good.len() - 1),       9, Err(InvalidBatchError::NoBatch.into())),
-        ("magic 1",            patched(&good, 16, &[1]),           9, Err(InvalidBatchError::Magic(1).into())),
-        ("magic 3",            patched(&good, 16, &[3]),           9, Err(No(Unreadable::Magic(3)))),
-        ("size 13",            patched(&good, 8, &[0, 0, 0, 13]),  9, Err(No(Unreadable::Size(13)))),
-        ("two",                join(&[&good, &good]),              9, Err(InvalidBatchError::ManyBatches.into())),
+        ("magic 1",            patch(&good, 16, &[1]),           9, Err(InvalidBatchError::Magic(1).into())),
+        ("magic 3",            patch(&good, 16, &[3]),           9, Err(No(BatchFramingError::Magic(3)))),
+        ("size 13",            patch(&good, 8, &[0, 0, 0, 13]),  9, Err(No(BatchFramingError::Size(13)))),
+        ("two",                join(&[&good, &good]),              9, Err(InvalidBatchError::MultipleBatches.into())),
         ("one and a bit",      join(&[&good, &good[..40]]),        9, Ok(good.clone())),
         ("zstd in v6",         zstd.clone(),                       6, Err(ZstdUnsupported { version: 6 })),
         ("zstd in v7",         zstd.clone(),                       7, Ok(zstd)),
@@ -124,16 +124,16 @@ fn shape_of_a_partition_in_a_request() {
     for (name, bytes, version, expected) in table {
         assert_eq!(extract_single_batch(&bytes, version), expected, "{name}");
     }
-    let headless = extract_single_batch(&patched(&good, 8, &[0, 0, 0, 40]), 9).expect_err("too small");
+    let headless = extract_single_batch(&patch(&good, 8, &[0, 0, 0, 40]), 9).expect_err("too small");
     assert!(corrupt(&headless), "{headless:?}");
 }
 
 #[test]
-fn refused_records_are_named_in_kafkas_words() {
+fn rejected_records_are_reported_with_kafkas_messages() {
     let compacted = BatchRules { is_compacted: true, ..rules() };
     let error = check(&three_records(Codec::NONE).build(), &compacted).expect_err("null key");
     let BatchError::InvalidRecords(faults) = &error else { panic!("{error:?}") };
-    assert_eq!(faults.listed, [RecordFault { batch_index: 1, kind: RecordFaultKind::NullKey }]);
+    assert_eq!(faults.listed, [RecordError { batch_index: 1, kind: RecordErrorKind::NullKey }]);
     assert_eq!(
         error.message(&"t-0").as_deref(),
         Some(
@@ -162,7 +162,7 @@ fn refused_records_are_named_in_kafkas_words() {
 }
 
 #[test]
-fn each_of_several_records_with_one_timestamp_is_judged() {
+fn records_that_share_a_timestamp_are_each_validated() {
     let (key, late) = (Some(&b"k"[..]), NOW_MS + 6);
     let mut builder = BatchBuilder::new(0);
     for (timestamp, key) in [(NOW_MS, key), (NOW_MS, None), (late, key), (late, key), (NOW_MS, key)]
@@ -175,10 +175,10 @@ fn each_of_several_records_with_one_timestamp_is_judged() {
 }
 
 #[test]
-fn a_topic_with_log_append_time_takes_any_timestamp() {
+fn a_topic_with_log_append_time_accepts_any_timestamp() {
     let append = BatchRules { timestamp_type: TimestampType::LogAppendTime, timestamp_after_max_ms: 0, ..rules() };
     assert!(check(&three_records(Codec::NONE).build(), &append).is_ok());
-    let stamped = patched(&three_records(Codec::NONE).build(), 21, &8_i16.to_be_bytes());
+    let stamped = patch(&three_records(Codec::NONE).build(), 21, &8_i16.to_be_bytes());
     let error = check(&stamped, &append).expect_err("producer set the bit");
     assert!(matches!(error, BatchError::InvalidRecords(faults) if faults.count == 3));
 }
@@ -195,7 +195,7 @@ fn a_record_in_a_compressed_batch_may_not_be_larger_than_the_topic_allows() {
 }
 
 #[test]
-fn another_codec_of_the_topic_rewrites_the_batch() {
+fn a_batch_is_recompressed_if_the_topic_uses_another_codec() {
     for from in all_codecs() {
         for to in all_codecs() {
             let sent = three_records(from).build();
@@ -211,9 +211,9 @@ fn another_codec_of_the_topic_rewrites_the_batch() {
     }
 }
 
-type Parts = (i64, Option<Vec<u8>>, Option<Vec<u8>>, Vec<(Vec<u8>, Option<Vec<u8>>)>);
+type RecordFields = (i64, Option<Vec<u8>>, Option<Vec<u8>>, Vec<(Vec<u8>, Option<Vec<u8>>)>);
 
-fn any_records() -> impl Strategy<Value = Vec<Parts>> {
+fn any_records() -> impl Strategy<Value = Vec<RecordFields>> {
     let bytes = || proptest::collection::vec(any::<u8>(), 0..20);
     let field = || proptest::option::of(bytes());
     let headers = proptest::collection::vec((bytes(), field()), 0..3);
@@ -232,9 +232,9 @@ proptest! {
         let mut builder = BatchBuilder::new(100).codec(codec);
         let mut expected = Vec::new();
         for (index, (timestamp, key, value, headers)) in parts.iter().enumerate() {
-            let headers: Vec<Header> = headers
+            let headers: Vec<RecordHeader> = headers
                 .iter()
-                .map(|(k, v)| Header { key: k.clone().into(), value: v.clone().map(Into::into) })
+                .map(|(k, v)| RecordHeader { key: k.clone().into(), value: v.clone().map(Into::into) })
                 .collect();
             builder.push(*timestamp, key.as_deref(), value.as_deref(), &headers);
             expected.push(crate::protocol::batch::Record {
@@ -252,7 +252,7 @@ proptest! {
 
     /// A batch is never accepted and then unreadable; nothing panics on noise.
     #[test]
-    fn what_passes_the_check_can_be_read(
+    fn every_accepted_batch_is_readable(
         parts in any_records(), codec in 0_usize..5, at in 61_usize..400, with: u8,
     ) {
         let mut builder = BatchBuilder::new(0).codec(all_codecs()[codec]);
@@ -260,7 +260,7 @@ proptest! {
             builder.push(*timestamp, key.as_deref(), value.as_deref(), &[]);
         }
         let batch = builder.build();
-        let noisy = patched(&batch, at.min(batch.len() - 1), &[with]);
+        let noisy = patch(&batch, at.min(batch.len() - 1), &[with]);
         if let Ok(checked) = check(&noisy, &rules()) {
             let read: Result<Vec<_>, _> = records(&checked.bytes).collect();
             prop_assert_eq!(read.map(|r| r.len()), Ok(parts.len()));
@@ -268,7 +268,7 @@ proptest! {
     }
 }
 /// What the Java client of Kafka 4.4.0 sent for two records, one batch per codec.
-const JAVA_CLIENT: [&str; 5] = [
+const JAVA_CLIENT_BATCHES: [&str; 5] = [
     "0000000000000000000000a70000000002b3a2cd7e000000000001000001a234465748000001a23446577600\
      0000000000000000000000000000000002660000000a66697273745061616161616161616161616161616161\
      616161616161616161616161616161616161616161616161008001005c020c7365636f6e6468626262626262\
@@ -295,8 +295,8 @@ fn from_hex(text: &str) -> Bytes {
 }
 
 #[test]
-fn what_the_java_client_compressed_is_read() {
-    for (codec, hex) in all_codecs().into_iter().zip(JAVA_CLIENT) {
+fn batches_compressed_by_the_java_client_are_readable() {
+    for (codec, hex) in all_codecs().into_iter().zip(JAVA_CLIENT_BATCHES) {
         let sent = from_hex(hex);
         let lenient = BatchRules { timestamp_after_max_ms: i64::MAX, ..rules() };
         let checked = check(&sent, &lenient).expect("a good batch");
@@ -309,7 +309,7 @@ fn what_the_java_client_compressed_is_read() {
 }
 
 #[test]
-fn an_independent_decoder_reads_what_is_built() {
+fn an_independent_decoder_reads_built_batches() {
     use kafka_protocol::records::RecordBatchDecoder;
     let mut builder = BatchBuilder::new(42).leader_epoch(LeaderEpoch(3)).producer(BatchProducer {
         id: ProducerId(7),
@@ -318,8 +318,8 @@ fn an_independent_decoder_reads_what_is_built() {
         transactional: true,
     });
     let headers = [
-        Header { key: Bytes::from_static(b"h"), value: None },
-        Header { key: Bytes::new(), value: Some(Bytes::new()) },
+        RecordHeader { key: Bytes::from_static(b"h"), value: None },
+        RecordHeader { key: Bytes::new(), value: Some(Bytes::new()) },
     ];
     builder.push(NOW_MS, Some(b"key"), None, &[]);
     builder.push(NOW_MS - 5, None, Some(b"value"), &headers);
@@ -335,30 +335,30 @@ fn an_independent_decoder_reads_what_is_built() {
 }
 
 /// The batch with its records in snappy blocks of `block_bytes`.
-fn in_blocks(plain: &Bytes, block_bytes: usize) -> Bytes {
+fn compress_in_blocks(plain: &Bytes, block_bytes: usize) -> Bytes {
     let mut bytes = plain[..HEADER_BYTES].to_vec();
     for block in plain[HEADER_BYTES..].chunks(block_bytes) {
         bytes.extend(Codec::with_default_level(Compression::Snappy).compress(block).expect("bytes in memory"));
     }
     let length = (bytes.len() - LOG_OVERHEAD_BYTES) as u32;
-    patched(&patched(&bytes.into(), 8, &length.to_be_bytes()), 22, &[Compression::Snappy.id()])
+    patch(&patch(&bytes.into(), 8, &length.to_be_bytes()), 22, &[Compression::Snappy.id()])
 }
 
 #[test]
-fn records_and_their_flaws_are_seen_alike_wherever_blocks_end() {
+fn block_boundaries_do_not_affect_records_or_errors() {
     let mut builder = three_records(Codec::NONE);
-    let header = Header { key: "name".into(), value: Some("value".into()) };
+    let header = RecordHeader { key: "name".into(), value: Some("value".into()) };
     builder.push(NOW_MS + 100_000, Some(b"key"), Some(&[7; 70]), &[header]);
     let sound = builder.build();
     let walked = |batch: &Bytes| {
         let (header, mut all) = (BatchHeader::parse(batch).expect("a header"), Vec::new());
-        (walk(batch, &header, i32::MAX, &mut (1 << 20), |seen| all.push(seen)), all)
+        (walk_records(batch, &header, i32::MAX, &mut (1 << 20), |seen| all.push(seen)), all)
     };
     for at in HEADER_BYTES..sound.len() {
         for byte in [sound[at], 0, 1, 0xfe] {
-            let plain = patched(&sound, at, &[byte]);
+            let plain = patch(&sound, at, &[byte]);
             for block_bytes in [3, at - HEADER_BYTES + 1, sound.len()] {
-                let packed = in_blocks(&plain, block_bytes);
+                let packed = compress_in_blocks(&plain, block_bytes);
                 assert_eq!(walked(&packed), walked(&plain), "{byte} at {at}, by {block_bytes}");
                 assert!(records(&packed).flatten().eq(records(&plain).flatten()));
             }

@@ -11,7 +11,7 @@ const LZ4_DEFAULT_LEVEL: i32 = 9;
 pub(super) const XERIAL_MAGIC: &[u8; 8] = b"\x82SNAPPY\0";
 pub(super) const XERIAL_HEADER_BYTES: usize = 16;
 /// Kafka's block size for snappy, and enough at a time for the other codecs.
-pub(super) const PIECE_BYTES: usize = 32 << 10;
+pub(super) const CHUNK_BYTES: usize = 32 << 10;
 
 /// How the records of a batch are compressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -65,67 +65,67 @@ impl Codec {
     /// # Errors
     /// What the codec says; for bytes in memory it has no reason to.
     pub(super) fn compress(self, records: &[u8]) -> io::Result<Vec<u8>> {
-        self.pack(Vec::new(), &mut |plain| plain.write_all(records))
+        self.compress_into(Vec::new(), &mut |plain| plain.write_all(records))
     }
 
     /// Compresses into `out` what `fill` writes, which should come in pieces of [`PIECE_BYTES`] or more.
     ///
     /// # Errors
     /// Those of `fill` and of `out`.
-    pub(super) fn pack<W: Write>(self, mut out: W, fill: Fill<'_>) -> io::Result<W> {
+    pub(super) fn compress_into<W: Write>(self, mut out: W, fill: InputWriter<'_>) -> io::Result<W> {
         match self.compression {
-            Compression::None => filled(out, fill),
+            Compression::None => feed_encoder(out, fill),
             Compression::Gzip => {
                 let level = u32::try_from(self.level)
                     .map_or(flate2::Compression::default(), |l| flate2::Compression::new(l.min(9)));
-                filled(flate2::write::GzEncoder::new(out, level), fill)?.finish()
+                feed_encoder(flate2::write::GzEncoder::new(out, level), fill)?.finish()
             }
             Compression::Snappy => {
                 out.write_all(XERIAL_MAGIC)?;
                 out.write_all([1_i32.to_be_bytes(); 2].as_flattened())?;
-                Ok(filled(XerialBlocks { out, encoder: snap::raw::Encoder::new() }, fill)?.out)
+                Ok(feed_encoder(XerialBlockWriter { out, encoder: snap::raw::Encoder::new() }, fill)?.out)
             }
-            Compression::Lz4 if self.level != LZ4_DEFAULT_LEVEL => lz4_high(out, self.level, fill),
+            Compression::Lz4 if self.level != LZ4_DEFAULT_LEVEL => compress_lz4_high(out, self.level, fill),
             Compression::Lz4 => {
                 let info = lz4_flex::frame::FrameInfo::new()
                     .block_size(lz4_flex::frame::BlockSize::Max64KB)
                     .block_mode(lz4_flex::frame::BlockMode::Independent);
                 let encoder = lz4_flex::frame::FrameEncoder::with_frame_info(info, out);
-                filled(encoder, fill)?.finish().map_err(io::Error::other)
+                feed_encoder(encoder, fill)?.finish().map_err(io::Error::other)
             }
-            Compression::Zstd => filled(zstd::Encoder::new(out, self.level)?, fill)?.finish(),
+            Compression::Zstd => feed_encoder(zstd::Encoder::new(out, self.level)?, fill)?.finish(),
         }
     }
 }
 
 /// Writes the bytes that are to be compressed.
-type Fill<'a> = &'a mut dyn FnMut(&mut dyn Write) -> io::Result<()>;
+type InputWriter<'a> = &'a mut dyn FnMut(&mut dyn Write) -> io::Result<()>;
 
-fn filled<W: Write>(mut encoder: W, fill: Fill<'_>) -> io::Result<W> {
+fn feed_encoder<W: Write>(mut encoder: W, fill: InputWriter<'_>) -> io::Result<W> {
     fill(&mut encoder).map(|()| encoder)
 }
 
 /// As Kafka: the default level is the fast compressor, every other one the thorough one.
-fn lz4_high<W: Write>(out: W, level: i32, fill: Fill<'_>) -> io::Result<W> {
+fn compress_lz4_high<W: Write>(out: W, level: i32, fill: InputWriter<'_>) -> io::Result<W> {
     let encoder = lz4::EncoderBuilder::new()
         .block_size(lz4::BlockSize::Max64KB)
         .block_mode(lz4::BlockMode::Independent)
         .checksum(lz4::ContentChecksum::NoChecksum)
         .level(level.clamp(3, 12) as u32)
         .build(out)?;
-    let (packed, done) = filled(encoder, fill)?.finish();
+    let (packed, done) = feed_encoder(encoder, fill)?.finish();
     done.map(|()| packed)
 }
 
 /// Makes a block of each write.
-struct XerialBlocks<W> {
+struct XerialBlockWriter<W> {
     out: W,
     encoder: snap::raw::Encoder,
 }
 
-impl<W: Write> Write for XerialBlocks<W> {
+impl<W: Write> Write for XerialBlockWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let block = &bytes[..bytes.len().min(PIECE_BYTES)];
+        let block = &bytes[..bytes.len().min(CHUNK_BYTES)];
         let packed = self.encoder.compress_vec(block)?;
         self.out.write_all(&(packed.len() as u32).to_be_bytes())?;
         self.out.write_all(&packed).map(|()| block.len())

@@ -28,7 +28,7 @@ fn lz4_frame(info: FrameInfo, data: &[u8]) -> Vec<u8> {
 }
 
 fn decompress(compression: Compression, payload: impl Into<Bytes>) -> Result<Vec<u8>, BatchError> {
-    let mut stream = Decompressed::new(compression, payload.into())?;
+    let mut stream = Decompressor::new(compression, payload.into())?;
     let mut out = Vec::new();
     while stream.advance()? {
         out.extend_from_slice(stream.block());
@@ -61,7 +61,7 @@ fn bytes_after_the_stream_are_ignored_where_kafka_ignores_them() {
 }
 
 #[test]
-fn joined_streams_are_read_as_one_but_lz4_ends_with_its_first_frame() {
+fn concatenated_streams_are_read_as_one_except_for_lz4() {
     for compression in CODECS {
         let joined = ["one ", "", "two"].map(|text| compress(compression, text.as_bytes()));
         let expected = if compression == Lz4 { "one " } else { "one two" };
@@ -83,7 +83,7 @@ fn the_first_bytes_of_a_second_stream_are_ignored_where_kafka_ignores_them() {
 }
 
 #[test]
-fn the_version_of_a_snappy_stream_counts_from_the_second_on() {
+fn the_snappy_version_is_checked_for_all_but_the_first_stream() {
     for version in [-1_i32, 0, 1, 9] {
         let mut stream = compress(Snappy, TEXT);
         stream[8..12].copy_from_slice(&version.to_be_bytes());
@@ -93,7 +93,7 @@ fn the_version_of_a_snappy_stream_counts_from_the_second_on() {
 }
 
 #[test]
-fn a_stream_that_is_cut_short_is_refused_and_does_not_harm_the_next() {
+fn a_truncated_stream_is_rejected_and_does_not_affect_the_next() {
     for compression in CODECS {
         let stream = compress(compression, TEXT);
         for missing in 1..=20 {
@@ -105,7 +105,7 @@ fn a_stream_that_is_cut_short_is_refused_and_does_not_harm_the_next() {
 }
 
 #[test]
-fn all_of_an_lz4_frame_is_verified_but_the_checksum_of_its_content() {
+fn an_lz4_frame_is_verified_except_for_its_content_checksum() {
     let info = FrameInfo::new().block_checksums(true).content_checksum(true);
     for data in [TEXT, b"stored as it is"] {
         let frame = lz4_frame(info.clone().content_size(Some(data.len() as u64)), data);
@@ -130,7 +130,7 @@ fn a_thread_allocates_no_buffer_for_its_second_batch() {
         let allocated = allocation_counter::measure(read).bytes_total;
         assert!(allocated < 1000, "{compression:?}: {allocated} bytes");
     }
-    assert!(KEPT.take().zstd.is_some(), "its memory is not seen by the counter");
+    assert!(CACHED_WORKSPACE.take().zstd.is_some(), "its memory is not seen by the counter");
 }
 
 #[test]
@@ -148,14 +148,14 @@ fn a_thread_keeps_neither_large_buffers_nor_the_request() {
         let payload = Bytes::from(payload);
         assert!(decompress(compression, payload.clone()).is_ok_and(|read| read == large));
         assert!(payload.is_unique(), "{compression:?}");
-        let kept = KEPT.take();
-        assert!(kept.buffer.capacity() <= KEPT_BUFFER_BYTES, "{compression:?}");
-        assert!(kept.zstd.is_none_or(|context| context.sizeof() <= KEPT_ZSTD_BYTES));
+        let kept = CACHED_WORKSPACE.take();
+        assert!(kept.buffer.capacity() <= CACHED_BUFFER_BYTES_MAX, "{compression:?}");
+        assert!(kept.zstd.is_none_or(|context| context.sizeof() <= CACHED_ZSTD_BYTES_MAX));
     }
 }
 
 #[test]
-fn a_higher_level_packs_more_and_every_level_is_read_back() {
+fn higher_levels_compress_better_and_every_level_round_trips() {
     let text: String = (0_u64..9000)
         .map(|at| format!("word-{} ", at.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 55))
         .collect();
@@ -190,7 +190,7 @@ fn a_snappy_block_cannot_claim_memory_it_does_not_fill() {
 
 proptest! {
     #[test]
-    fn what_is_compressed_is_read_back(data in proptest::collection::vec(0_u8..4, 0..100_000)) {
+    fn compressed_data_round_trips(data in proptest::collection::vec(0_u8..4, 0..100_000)) {
         for compression in Compression::ALL {
             let packed = Codec::with_default_level(compression).compress(&data).expect("compress");
             prop_assert_eq!(decompress(compression, packed), Ok(data.clone()));
@@ -198,7 +198,7 @@ proptest! {
     }
 
     #[test]
-    fn noise_never_panics(data in proptest::collection::vec(any::<u8>(), 0..2000)) {
+    fn random_input_never_panics(data in proptest::collection::vec(any::<u8>(), 0..2000)) {
         for compression in Compression::ALL {
             let _ = decompress(compression, data.clone());
         }

@@ -8,7 +8,7 @@ pub enum BatchError {
     /// The first bytes are no batch: a size or magic that no version knows. A request holding
     /// one is refused for all of its partitions, as corrupt (so does Kafka).
     #[error("no record batch: {0}")]
-    Framing(Unreadable),
+    Framing(BatchFramingError),
     /// Damaged on the way; the same bytes sent again may be whole.
     #[error("record batch is corrupt: size {size_bytes}, stored crc {crc}")]
     Corrupt { size_bytes: usize, crc: u32 },
@@ -23,7 +23,7 @@ pub enum BatchError {
     Invalid(#[from] InvalidBatchError),
     /// Single records are against the topic's rules; named for the producer (KIP-467).
     #[error("{} records rejected, the first is number {}", .0.count, .0.listed[0].batch_index)]
-    InvalidRecords(RecordFaults),
+    InvalidRecords(RecordErrors),
     /// No verdict yet: the check takes more work than it was allowed, and is to be done again where it
     /// holds nobody up.
     #[error("the batch takes long to check")]
@@ -39,7 +39,7 @@ pub enum BatchError {
 
 /// See [`BatchError::Unreadable`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Unreadable {
+pub enum BatchFramingError {
     #[error("size {0} is below that of any record")]
     Size(i32),
     #[error("magic {0} is unknown")]
@@ -52,7 +52,7 @@ pub enum InvalidBatchError {
     #[error("no batch")]
     NoBatch,
     #[error("more than one batch")]
-    ManyBatches,
+    MultipleBatches,
     #[error("magic {0} instead of 2")]
     Magic(i8),
     #[error("base offset {0} instead of 0")]
@@ -67,25 +67,25 @@ pub enum InvalidBatchError {
     ControlBatch,
     #[error("sequence {0} with a producer id")]
     Sequence(i32),
-    #[error("record {index}: {what}")]
-    Record { index: i32, what: &'static str },
+    #[error("record {index}: {reason}")]
+    Record { index: i32, reason: &'static str },
     #[error("bytes are left after the last record")]
-    Trailing,
+    TrailingBytes,
 }
 
 /// The records of a batch that a topic's rules refuse.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct RecordFaults {
+pub struct RecordErrors {
     /// The first of them; see [`Allowance`](super::Allowance).
-    pub listed: Vec<RecordFault>,
+    pub listed: Vec<RecordError>,
     pub count: u32,
     /// How many of them lack a key. The others have a wrong timestamp.
     pub null_key_count: u32,
 }
 
-impl RecordFaults {
+impl RecordErrors {
     /// So many are quoted in the message for the partition.
-    pub(super) const QUOTED: usize = 3;
+    pub(super) const QUOTED_MAX: usize = 3;
 
     pub fn has_timestamp_error(&self) -> bool {
         self.count > self.null_key_count
@@ -94,27 +94,27 @@ impl RecordFaults {
 
 /// One record that a topic's rules refuse.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct RecordFault {
+pub struct RecordError {
     /// Which record of the batch, from 0.
     pub batch_index: i32,
-    pub kind: RecordFaultKind,
+    pub kind: RecordErrorKind,
 }
 
 /// What a record did wrong.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RecordFaultKind {
+pub enum RecordErrorKind {
     /// No key on a compacted topic.
     NullKey,
     /// CreateTime outside `message.timestamp.before.max.ms` / `.after.max.ms`.
     Timestamp { timestamp: i64, offset: i64, earliest: i64, latest: i64 },
     /// The producer set the LogAppendTime bit itself.
-    AppendTime { offset: i64, timestamp: i64, key: i32, value: i32, compressed: bool },
+    AppendTime { offset: i64, timestamp: i64, key_size: i32, value_size: i32, compressed: bool },
 }
 
-impl RecordFault {
+impl RecordError {
     /// What Kafka tells the producer of this record.
     pub fn message(&self, partition: &dyn Display) -> String {
-        use RecordFaultKind::{AppendTime, NullKey, Timestamp};
+        use RecordErrorKind::{AppendTime, NullKey, Timestamp};
         match self.kind {
             NullKey => format!(
                 "Compacted topic cannot accept message without key in topic partition {partition}"
@@ -123,7 +123,7 @@ impl RecordFault {
                 "Timestamp {timestamp} of message with offset {offset} is out of range. \
                  The timestamp should be within [{earliest}, {latest}]"
             ),
-            AppendTime { offset, timestamp, key, value, compressed } => format!(
+            AppendTime { offset, timestamp, key_size: key, value_size: value, compressed } => format!(
                 "Invalid timestamp type in message {}DefaultRecord(offset={offset}, \
                  timestamp={timestamp}, key={} bytes, value={} bytes). Producer should not set \
                  timestamp type to LogAppendTime.",
@@ -140,10 +140,10 @@ impl BatchError {
     pub fn message(&self, partition: &dyn Display) -> Option<String> {
         let faults = match self {
             Self::InvalidRecords(faults) => faults,
-            Self::Framing(Unreadable::Magic(magic)) => {
+            Self::Framing(BatchFramingError::Magic(magic)) => {
                 return Some(format!("Invalid magic found in record: {magic}"));
             }
-            Self::Framing(Unreadable::Size(size)) => {
+            Self::Framing(BatchFramingError::Size(size)) => {
                 return Some(format!(
                     "Record size {size} is less than the minimum record overhead (14)"
                 ));
@@ -155,8 +155,8 @@ impl BatchError {
                 "One or more records have been rejected due to invalid timestamp".to_owned(),
             );
         }
-        let quoted = faults.listed.iter().take(RecordFaults::QUOTED);
-        let shown: Vec<String> = quoted.map(|fault| Shown(fault, partition).to_string()).collect();
+        let quoted = faults.listed.iter().take(RecordErrors::QUOTED_MAX);
+        let shown: Vec<String> = quoted.map(|fault| RecordErrorDisplay(fault, partition).to_string()).collect();
         Some(format!(
             "One or more records have been rejected due to {} record errors in total, and only \
              showing the first three errors at most: [{}]",
@@ -166,9 +166,9 @@ impl BatchError {
     }
 }
 
-struct Shown<'a>(&'a RecordFault, &'a dyn Display);
+struct RecordErrorDisplay<'a>(&'a RecordError, &'a dyn Display);
 
-impl Display for Shown<'_> {
+impl Display for RecordErrorDisplay<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(fault, partition) = self;
         let message = fault.message(partition);

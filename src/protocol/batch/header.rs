@@ -10,7 +10,7 @@ pub const LOG_OVERHEAD_BYTES: usize = 12;
 /// Where the CRC-covered part begins: after the CRC itself.
 pub(super) const CRC_START: usize = 21;
 /// Up to this size, summing a batch again is cheaper than the matrices that combine two CRCs.
-const SUMMED_AGAIN_BYTES_MAX: usize = 512 << 10;
+const CRC_RECOMPUTE_BYTES_MAX: usize = 512 << 10;
 
 const TIMESTAMP_TYPE: i16 = 1 << 3;
 const TRANSACTIONAL: i16 = 1 << 4;
@@ -58,22 +58,22 @@ impl BatchHeader {
             return Err(BatchError::Corrupt { size_bytes: bytes.len(), crc: 0 });
         };
         let header = Self {
-            base_offset: i64::from_be_bytes(at(bytes, 0)),
-            batch_length: i32::from_be_bytes(at(bytes, 8)),
-            leader_epoch: LeaderEpoch(i32::from_be_bytes(at(bytes, 12))),
+            base_offset: i64::from_be_bytes(field_at(bytes, 0)),
+            batch_length: i32::from_be_bytes(field_at(bytes, 8)),
+            leader_epoch: LeaderEpoch(i32::from_be_bytes(field_at(bytes, 12))),
             magic: bytes[16] as i8,
-            crc: u32::from_be_bytes(at(bytes, 17)),
-            attributes: i16::from_be_bytes(at(bytes, 21)),
-            last_offset_delta: i32::from_be_bytes(at(bytes, 23)),
-            base_timestamp: i64::from_be_bytes(at(bytes, 27)),
-            max_timestamp: i64::from_be_bytes(at(bytes, 35)),
-            producer_id: ProducerId(i64::from_be_bytes(at(bytes, 43))),
-            producer_epoch: ProducerEpoch(i16::from_be_bytes(at(bytes, 51))),
-            base_sequence: i32::from_be_bytes(at(bytes, 53)),
-            records_count: i32::from_be_bytes(at(bytes, 57)),
+            crc: u32::from_be_bytes(field_at(bytes, 17)),
+            attributes: i16::from_be_bytes(field_at(bytes, 21)),
+            last_offset_delta: i32::from_be_bytes(field_at(bytes, 23)),
+            base_timestamp: i64::from_be_bytes(field_at(bytes, 27)),
+            max_timestamp: i64::from_be_bytes(field_at(bytes, 35)),
+            producer_id: ProducerId(i64::from_be_bytes(field_at(bytes, 43))),
+            producer_epoch: ProducerEpoch(i16::from_be_bytes(field_at(bytes, 51))),
+            base_sequence: i32::from_be_bytes(field_at(bytes, 53)),
+            records_count: i32::from_be_bytes(field_at(bytes, 57)),
         };
         if header.magic != 2 {
-            return Err(BatchError::Framing(super::error::Unreadable::Magic(header.magic)));
+            return Err(BatchError::Framing(super::error::BatchFramingError::Magic(header.magic)));
         }
         if header.batch_length < (HEADER_BYTES - LOG_OVERHEAD_BYTES) as i32 {
             let size_bytes = usize::try_from(header.batch_length).unwrap_or(0);
@@ -85,8 +85,8 @@ impl BatchHeader {
     /// Of the batch at the front of `bytes`, if that is a producer's transactional one. Of others it
     /// looks at one byte.
     pub fn parse_transactional(bytes: &[u8]) -> Option<Self> {
-        const AT: usize = 22;
-        let claims = bytes.get(AT).is_some_and(|low| i16::from(*low) & TRANSACTIONAL != 0);
+        const ATTRIBUTES_LOW_BYTE: usize = 22;
+        let claims = bytes.get(ATTRIBUTES_LOW_BYTE).is_some_and(|low| i16::from(*low) & TRANSACTIONAL != 0);
         if claims { Self::parse(bytes).ok() } else { None }
     }
 
@@ -160,7 +160,7 @@ impl BatchHeader {
         (self.attributes & DELETE_HORIZON != 0).then_some(self.base_timestamp)
     }
 
-    pub(super) fn attributes(compression: Compression, transactional: bool, control: bool) -> i16 {
+    pub(super) fn encode_attributes(compression: Compression, transactional: bool, control: bool) -> i16 {
         i16::from(compression.id())
             | if transactional { TRANSACTIONAL } else { 0 }
             | if control { CONTROL } else { 0 }
@@ -171,7 +171,7 @@ impl BatchHeader {
     /// - `body`: the bytes of the batch after this header.
     /// - `append_time_ms`: the time for LogAppendTime, `None` for CreateTime.
     /// - `max_timestamp`: of the records; used for CreateTime.
-    pub(super) fn patched(
+    pub(super) fn encode_for_append(
         &self,
         body: &[u8],
         base_offset: Offset,
@@ -193,7 +193,7 @@ impl BatchHeader {
         let mut bytes = [0; HEADER_BYTES];
         new.write(&mut bytes);
         if (new.attributes, new.max_timestamp) != (self.attributes, self.max_timestamp) {
-            let crc = if body.len() <= SUMMED_AGAIN_BYTES_MAX {
+            let crc = if body.len() <= CRC_RECOMPUTE_BYTES_MAX {
                 crc32c::crc32c_append(compute_crc(&bytes), body)
             } else {
                 let mut old = [0; HEADER_BYTES];
@@ -212,7 +212,7 @@ pub fn compute_crc(batch: &[u8]) -> u32 {
     crc32c::crc32c(batch.get(CRC_START..).unwrap_or(&[]))
 }
 
-fn at<const N: usize>(bytes: &[u8; HEADER_BYTES], position: usize) -> [u8; N] {
+fn field_at<const N: usize>(bytes: &[u8; HEADER_BYTES], position: usize) -> [u8; N] {
     let mut field = [0; N];
     field.copy_from_slice(&bytes[position..position + N]);
     field
@@ -239,12 +239,12 @@ mod tests {
         #[test]
         fn a_patched_header_keeps_the_batch_valid(base: i64, epoch: i32, time in proptest::option::of(0..i64::MAX), max: i64, is_large in proptest::bool::weighted(0.1)) {
             let mut builder = BatchBuilder::new(7);
-            let value = vec![7; if is_large { SUMMED_AGAIN_BYTES_MAX } else { 5 }];
+            let value = vec![7; if is_large { CRC_RECOMPUTE_BYTES_MAX } else { 5 }];
             builder.push(1000, Some(b"k"), Some(&value), &[]);
             let batch = builder.build();
             let header = BatchHeader::parse(&batch).expect("own batch");
             let body = &batch[HEADER_BYTES..];
-            let mut patched = header.patched(body, base, LeaderEpoch(epoch), time, max).to_vec();
+            let mut patched = header.encode_for_append(body, base, LeaderEpoch(epoch), time, max).to_vec();
             patched.extend_from_slice(body);
             let read = BatchHeader::parse(&patched).expect("still a batch");
             prop_assert_eq!(read.crc, compute_crc(&patched));

@@ -7,13 +7,13 @@ use std::io::{self, BufWriter, Write};
 use bytes::Bytes;
 
 use super::builder::assemble;
-use super::codec::PIECE_BYTES;
+use super::codec::CHUNK_BYTES;
 use super::header::DELETE_HORIZON;
-use super::{BatchError, BatchHeader, Codec, HEADER_BYTES, RecordScanner, Stamp};
+use super::{BatchError, BatchHeader, Codec, HEADER_BYTES, RecordScanner, RecordStamp};
 use crate::common::{NO_TIMESTAMP, varint};
 
 /// The lowest bits of the attributes: the codec.
-const CODEC: i16 = 7;
+const CODEC_MASK: i16 = 7;
 
 /// `batch` with some of its records under their old offsets, in its codec.
 /// - `stays`: for each record whether it is kept; at least one is.
@@ -35,7 +35,7 @@ pub fn retain_records(
         ..old
     };
     let mut stays = stays.iter();
-    rewritten(batch, header, Codec::with_default_level(old.compression()?), i32::MAX as usize, |stamp| {
+    rewrite(batch, header, Codec::with_default_level(old.compression()?), i32::MAX as usize, |stamp| {
         stays.next()?.then_some(stamp.offset.wrapping_sub(old.base_offset) as i32)
     })
 }
@@ -45,31 +45,31 @@ pub fn retain_records(
 /// # Errors
 /// [`BatchError::TooLarge`] above `max_bytes`.
 #[cold]
-pub(super) fn recompressed(
+pub(super) fn recompress(
     batch: &Bytes,
     codec: Codec,
     max_bytes: usize,
 ) -> Result<(BatchHeader, Bytes), BatchError> {
     let old = BatchHeader::parse(batch)?;
-    let attributes = BatchHeader::attributes(codec.compression, old.is_transactional(), false);
+    let attributes = BatchHeader::encode_attributes(codec.compression, old.is_transactional(), false);
     let mut offset_deltas = 0..;
-    rewritten(batch, BatchHeader { attributes, ..old }, codec, max_bytes, |_| offset_deltas.next())
+    rewrite(batch, BatchHeader { attributes, ..old }, codec, max_bytes, |_| offset_deltas.next())
 }
 
 /// The records of `batch` to which `place` gives an offset delta, under `header` with their count
 /// and their timestamps.
-fn rewritten(
+fn rewrite(
     batch: &Bytes,
     mut header: BatchHeader,
     codec: Codec,
     max_bytes: usize,
-    mut place: impl FnMut(Stamp) -> Option<i32>,
+    mut place: impl FnMut(RecordStamp) -> Option<i32>,
 ) -> Result<(BatchHeader, Bytes), BatchError> {
     let mut scan = RecordScanner::new(batch)?;
     (header.records_count, header.max_timestamp) = (0, NO_TIMESTAMP);
-    let payload = Payload { bytes: Vec::new(), size_bytes: HEADER_BYTES, max_bytes };
-    let payload = codec.pack(payload, &mut |plain| {
-        let mut plain = BufWriter::with_capacity(PIECE_BYTES, plain);
+    let payload = BoundedPayload { bytes: Vec::new(), size_bytes: HEADER_BYTES, max_bytes };
+    let payload = codec.compress_into(payload, &mut |plain| {
+        let mut plain = BufWriter::with_capacity(CHUNK_BYTES, plain);
         while let Some(stamp) = scan.next_stamp().map_err(io::Error::other)? {
             let Some(offset_delta) = place(stamp) else { continue };
             if header.records_count == 0 && header.attributes & DELETE_HORIZON == 0 {
@@ -83,7 +83,7 @@ fn rewritten(
         // A flush would reach the encoder too, and cost it bytes.
         plain.into_inner().map(drop).map_err(io::IntoInnerError::into_error)
     });
-    let Payload { bytes, size_bytes, .. } =
+    let BoundedPayload { bytes, size_bytes, .. } =
         payload.map_err(|error| BatchError::Undecodable(error.to_string()))?;
     if size_bytes > max_bytes {
         return Err(BatchError::TooLarge { size_bytes, max_bytes });
@@ -99,18 +99,18 @@ fn copy_record(
     offset_delta: i32,
     out: &mut impl Write,
 ) -> io::Result<()> {
-    const FRONT_BYTES_MAX: usize = 5 + 1 + 10 + 5;
-    let rest_bytes = scan.rest_bytes().map_err(io::Error::other)?;
+    const PREFIX_BYTES_MAX: usize = 5 + 1 + 10 + 5;
+    let rest_bytes = scan.remaining_record_bytes().map_err(io::Error::other)?;
     let size = 1 + varint::size_i64(timestamp_delta) + varint::size_i32(offset_delta) + rest_bytes;
-    let mut front = [0; FRONT_BYTES_MAX];
+    let mut front = [0; PREFIX_BYTES_MAX];
     let mut free = &mut front[..];
     varint::write_i32(&mut free, i32::try_from(size).map_err(io::Error::other)?);
     free.write_all(&[0])?;
     varint::write_i64(&mut free, timestamp_delta);
     varint::write_i32(&mut free, offset_delta);
-    let front_bytes = FRONT_BYTES_MAX - free.len();
+    let front_bytes = PREFIX_BYTES_MAX - free.len();
     let mut written = out.write_all(&front[..front_bytes]);
-    let read = scan.take_rest(|bytes| {
+    let read = scan.consume_record(|bytes| {
         if written.is_ok() {
             written = out.write_all(bytes);
         }
@@ -119,14 +119,14 @@ fn copy_record(
 }
 
 /// The compressed records of a new batch. Once that is too large they are only counted.
-struct Payload {
+struct BoundedPayload {
     bytes: Vec<u8>,
     /// Of the batch, with its header.
     size_bytes: usize,
     max_bytes: usize,
 }
 
-impl Write for Payload {
+impl Write for BoundedPayload {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.size_bytes += bytes.len();
         if self.size_bytes <= self.max_bytes {
@@ -144,7 +144,7 @@ impl Write for Payload {
 /// sequence is still needed.
 pub fn build_empty_batch(header: &BatchHeader) -> (BatchHeader, Bytes) {
     let mut made = BatchHeader {
-        attributes: header.attributes & !(CODEC | DELETE_HORIZON),
+        attributes: header.attributes & !(CODEC_MASK | DELETE_HORIZON),
         base_timestamp: NO_TIMESTAMP,
         records_count: 0,
         ..*header
@@ -163,7 +163,7 @@ mod tests {
         /// Whatever is kept reads as it did before, under any codec and horizon; a second rebuild
         /// too.
         #[test]
-        fn kept_records_read_as_before(
+        fn retained_records_are_unchanged(
             values in proptest::collection::vec((0i64..10_000, "[a-c]{0,3}"), 1..20),
             keep in proptest::collection::vec(any::<bool>(), 20),
             codec in 0usize..5,

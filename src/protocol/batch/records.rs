@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::walk::Stream;
+use super::walk::StreamSource;
 use super::{BatchError, BatchHeader, Compression, HEADER_BYTES, InvalidBatchError, TimestampType};
 use crate::common::{Offset, varint};
 
@@ -15,12 +15,12 @@ pub struct Record {
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
     /// In order; keys may repeat.
-    pub headers: Vec<Header>,
+    pub headers: Vec<RecordHeader>,
 }
 
 /// A header of a record; the key is UTF-8 by agreement only.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Header {
+pub struct RecordHeader {
     pub key: Bytes,
     pub value: Option<Bytes>,
 }
@@ -28,13 +28,13 @@ pub struct Header {
 /// The records of `batch`, which starts with a header; bytes after the batch are not looked at.
 /// The CRC is not checked. Uncompressed records are slices of `batch`; of compressed ones only
 /// the current record is in memory.
-pub fn records(batch: &Bytes) -> Records {
+pub fn records(batch: &Bytes) -> RecordIter {
     records_with_limit(batch, usize::MAX)
 }
 
 /// As [`records`], for a batch that nobody has checked: it is an error if a record decompresses to
 /// more than `bytes_max`, or if the list of its headers would take more.
-pub fn records_with_limit(batch: &Bytes, bytes_max: usize) -> Records {
+pub fn records_with_limit(batch: &Bytes, bytes_max: usize) -> RecordIter {
     let open = || {
         let header = BatchHeader::parse(batch)?;
         let size_bytes = header.size_bytes();
@@ -43,12 +43,12 @@ pub fn records_with_limit(batch: &Bytes, bytes_max: usize) -> Records {
         }
         let payload = batch.slice(HEADER_BYTES..size_bytes);
         let from = match header.compression()? {
-            Compression::None => From::Slice(payload),
-            compression => From::Stream(Stream::new(compression, payload)?),
+            Compression::None => RecordInput::Slice(payload),
+            compression => RecordInput::Stream(StreamSource::new(compression, payload)?),
         };
-        Ok(Open { header, from, index: 0, bytes_max })
+        Ok(RecordCursor { header, input: from, index: 0, bytes_max })
     };
-    Records(open().map(Some))
+    RecordIter(open().map(Some))
 }
 
 /// Whole batches at the front of `bytes`, one slice each; what is cut short ends the iteration.
@@ -73,28 +73,28 @@ pub fn batches(bytes: &Bytes) -> impl Iterator<Item = Result<(BatchHeader, Bytes
 }
 
 /// Iterator of [`records`]; ends after an error.
-pub struct Records(Result<Option<Open>, BatchError>);
+pub struct RecordIter(Result<Option<RecordCursor>, BatchError>);
 
-struct Open {
+struct RecordCursor {
     header: BatchHeader,
-    from: From,
+    input: RecordInput,
     index: i32,
     bytes_max: usize,
 }
 
-enum From {
+enum RecordInput {
     Slice(Bytes),
-    Stream(Stream),
+    Stream(StreamSource),
 }
 
-impl Iterator for Records {
+impl Iterator for RecordIter {
     type Item = Result<Record, BatchError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         let next = match &mut self.0 {
             Ok(None) => return None,
             Ok(Some(open)) if open.index >= open.header.records_count => return None,
-            Ok(Some(open)) => open.next(),
+            Ok(Some(open)) => open.read_record(),
             Err(error) => Err(error.clone()),
         };
         if next.is_err() {
@@ -104,13 +104,13 @@ impl Iterator for Records {
     }
 }
 
-impl Open {
-    fn next(&mut self) -> Result<Record, BatchError> {
+impl RecordCursor {
+    fn read_record(&mut self) -> Result<Record, BatchError> {
         let index = self.index;
         self.index += 1;
-        let cut = || BatchError::Invalid(InvalidBatchError::Record { index, what: "bytes end inside it" });
-        let body = match &mut self.from {
-            From::Slice(rest) => {
+        let cut = || BatchError::Invalid(InvalidBatchError::Record { index, reason: "bytes end inside it" });
+        let body = match &mut self.input {
+            RecordInput::Slice(rest) => {
                 let mut front = &rest[..];
                 let size = varint::read_i32(&mut front).map_err(|_| cut())?;
                 let size = usize::try_from(size).map_err(|_| cut())?;
@@ -122,29 +122,29 @@ impl Open {
                 *rest = rest.slice(at + size..);
                 body
             }
-            From::Stream(stream) => stream.record_body(index, self.bytes_max)?.into(),
+            RecordInput::Stream(stream) => stream.read_record_body(index, self.bytes_max)?.into(),
         };
-        parse(&body, &self.header, self.bytes_max).ok_or(BatchError::Invalid(InvalidBatchError::Record {
+        parse_record(&body, &self.header, self.bytes_max).ok_or(BatchError::Invalid(InvalidBatchError::Record {
             index,
-            what: "its fields do not fit its size",
+            reason: "its fields do not fit its size",
         }))
     }
 }
 
-fn parse(body: &Bytes, header: &BatchHeader, bytes_max: usize) -> Option<Record> {
+fn parse_record(body: &Bytes, header: &BatchHeader, bytes_max: usize) -> Option<Record> {
     let mut rest = body.get(1..)?; // the attributes of a record are not used
     let timestamp_delta = varint::read_i64(&mut rest).ok()?;
     let offset_delta = varint::read_i32(&mut rest).ok()?;
-    let key = sized(body, &mut rest)?;
-    let value = sized(body, &mut rest)?;
+    let key = read_nullable_bytes(body, &mut rest)?;
+    let value = read_nullable_bytes(body, &mut rest)?;
     let count = usize::try_from(varint::read_i32(&mut rest).ok()?).ok()?;
-    if count > rest.len().min(bytes_max / size_of::<Header>()) {
+    if count > rest.len().min(bytes_max / size_of::<RecordHeader>()) {
         return None;
     }
     let mut headers = Vec::with_capacity(count);
     for _ in 0..count {
-        let key = sized(body, &mut rest)??;
-        headers.push(Header { key, value: sized(body, &mut rest)? });
+        let key = read_nullable_bytes(body, &mut rest)??;
+        headers.push(RecordHeader { key, value: read_nullable_bytes(body, &mut rest)? });
     }
     let timestamp = match header.timestamp_type() {
         TimestampType::CreateTime => header.base_timestamp.wrapping_add(timestamp_delta),
@@ -155,7 +155,7 @@ fn parse(body: &Bytes, header: &BatchHeader, bytes_max: usize) -> Option<Record>
 }
 
 /// A field with its length in front, as a slice of `body`; `Some(None)` for null.
-fn sized(body: &Bytes, rest: &mut &[u8]) -> Option<Option<Bytes>> {
+fn read_nullable_bytes(body: &Bytes, rest: &mut &[u8]) -> Option<Option<Bytes>> {
     let size = varint::read_i32(rest).ok()?;
     let Ok(size) = usize::try_from(size) else { return Some(None) };
     let (field, after) = rest.split_at_checked(size)?;

@@ -3,13 +3,13 @@
 
 use bytes::Bytes;
 
-use super::walk::{Flaw, Source, Stream, length, varint, varlong};
+use super::walk::{RecordParseError, ByteSource, StreamSource, read_length, read_varint, read_varlong};
 use super::{BatchError, BatchHeader, HEADER_BYTES, TimestampType};
 use crate::common::Offset;
 
 /// What stands at the front of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Stamp {
+pub struct RecordStamp {
     pub offset: Offset,
     /// Milliseconds since the Unix epoch: the batch's append time where the broker set it.
     pub timestamp: i64,
@@ -26,10 +26,10 @@ pub struct RecordSummary<'a> {
 /// A place among the records of a batch. The CRC is not checked.
 pub struct RecordScanner {
     header: BatchHeader,
-    stream: Stream,
+    stream: StreamSource,
     /// How many records were begun, and where in the stream the last of them ends.
-    count: i32,
-    end: usize,
+    records_started: i32,
+    record_end: usize,
     key: Vec<u8>,
 }
 
@@ -42,21 +42,21 @@ impl RecordScanner {
         if size_bytes > batch.len() {
             return Err(BatchError::Corrupt { size_bytes, crc: header.crc });
         }
-        let stream = Stream::new(header.compression()?, batch.slice(HEADER_BYTES..size_bytes))?;
-        Ok(Self { header, stream, count: 0, end: 0, key: Vec::new() })
+        let stream = StreamSource::new(header.compression()?, batch.slice(HEADER_BYTES..size_bytes))?;
+        Ok(Self { header, stream, records_started: 0, record_end: 0, key: Vec::new() })
     }
 
     /// Goes to the next record.
     ///
     /// # Errors
     /// [`BatchError`]: it cannot be read, or the rest of the one before.
-    pub fn next_stamp(&mut self) -> Result<Option<Stamp>, BatchError> {
-        self.take_rest(|_| {})?;
-        if self.count >= self.header.records_count {
+    pub fn next_stamp(&mut self) -> Result<Option<RecordStamp>, BatchError> {
+        self.consume_record(|_| {})?;
+        if self.records_started >= self.header.records_count {
             return Ok(None);
         }
-        self.count += 1;
-        self.read_stamp().map(Some).map_err(|flaw| self.error(flaw))
+        self.records_started += 1;
+        self.read_stamp().map(Some).map_err(|flaw| self.to_batch_error(flaw))
     }
 
     /// Goes to the next record and reads its key.
@@ -64,42 +64,42 @@ impl RecordScanner {
     /// # Errors
     /// As [`Scan::next_stamp`].
     pub fn next_summary(&mut self) -> Result<Option<RecordSummary<'_>>, BatchError> {
-        let Some(Stamp { offset, .. }) = self.next_stamp()? else { return Ok(None) };
-        let has_key = self.read_key().map_err(|flaw| self.error(flaw))?;
-        let is_tombstone = length(&mut self.stream).map_err(|flaw| self.error(flaw))?.is_none();
+        let Some(RecordStamp { offset, .. }) = self.next_stamp()? else { return Ok(None) };
+        let has_key = self.read_key().map_err(|flaw| self.to_batch_error(flaw))?;
+        let is_tombstone = read_length(&mut self.stream).map_err(|flaw| self.to_batch_error(flaw))?.is_none();
         Ok(Some(RecordSummary { offset, key: has_key.then_some(&self.key[..]), is_tombstone }))
     }
 
     /// How much of the current record is still to be read.
-    pub(super) fn rest_bytes(&self) -> Result<usize, BatchError> {
-        self.end.checked_sub(self.stream.taken()).ok_or_else(|| self.error(Flaw::Size))
+    pub(super) fn remaining_record_bytes(&self) -> Result<usize, BatchError> {
+        self.record_end.checked_sub(self.stream.position()).ok_or_else(|| self.to_batch_error(RecordParseError::SizeMismatch))
     }
 
-    pub(super) fn take_rest(&mut self, sink: impl FnMut(&[u8])) -> Result<(), BatchError> {
-        let count = self.rest_bytes()?;
-        self.stream.take(count, sink).map_err(|flaw| self.error(flaw))
+    pub(super) fn consume_record(&mut self, sink: impl FnMut(&[u8])) -> Result<(), BatchError> {
+        let count = self.remaining_record_bytes()?;
+        self.stream.consume(count, sink).map_err(|flaw| self.to_batch_error(flaw))
     }
 
-    fn read_stamp(&mut self) -> Result<Stamp, Flaw> {
+    fn read_stamp(&mut self) -> Result<RecordStamp, RecordParseError> {
         let Self { header, stream, .. } = self;
-        let size = length(stream)?.ok_or(Flaw::Size)?;
-        self.end = stream.taken() + size;
-        stream.byte()?; // attributes of a record are not used
-        let timestamp = match (varlong(stream)?, header.timestamp_type()) {
+        let size = read_length(stream)?.ok_or(RecordParseError::SizeMismatch)?;
+        self.record_end = stream.position() + size;
+        stream.read_byte()?; // attributes of a record are not used
+        let timestamp = match (read_varlong(stream)?, header.timestamp_type()) {
             (delta, TimestampType::CreateTime) => header.base_timestamp.wrapping_add(delta),
             (_, TimestampType::LogAppendTime) => header.max_timestamp,
         };
-        Ok(Stamp { offset: header.base_offset.wrapping_add(varint(stream)?.into()), timestamp })
+        Ok(RecordStamp { offset: header.base_offset.wrapping_add(read_varint(stream)?.into()), timestamp })
     }
 
     /// Returns whether there is one.
-    fn read_key(&mut self) -> Result<bool, Flaw> {
-        let Some(size) = length(&mut self.stream)? else { return Ok(false) };
+    fn read_key(&mut self) -> Result<bool, RecordParseError> {
+        let Some(size) = read_length(&mut self.stream)? else { return Ok(false) };
         self.key.clear();
-        self.stream.take(size, |bytes| self.key.extend_from_slice(bytes)).map(|()| true)
+        self.stream.consume(size, |bytes| self.key.extend_from_slice(bytes)).map(|()| true)
     }
 
-    fn error(&self, flaw: Flaw) -> BatchError {
-        self.stream.error(flaw, self.count - 1)
+    fn to_batch_error(&self, flaw: RecordParseError) -> BatchError {
+        self.stream.to_batch_error(flaw, self.records_started - 1)
     }
 }

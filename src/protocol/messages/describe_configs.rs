@@ -42,7 +42,7 @@ impl StreamedDescribeConfigsResponse {
     }
 
     fn write(&self, out: &mut impl WireOutput, version: i16) -> Result<(), EncodeError> {
-        let failure = |reason| EncodeError::Crate { message: "DescribeConfigsResponse", reason };
+        let failure = |reason| EncodeError::Library { message: "DescribeConfigsResponse", reason };
         let (results, count) = (self.results.clone().map_err(failure)?, self.error_codes.len());
         out.buffer().put_i32(0); // throttle_time_ms
         if version < FIRST_FLEXIBLE_VERSION {
@@ -79,7 +79,7 @@ mod tests {
     use crate::protocol::messages::DescribeConfigsResponse;
 
     #[test]
-    fn the_bytes_are_those_of_the_whole_response() {
+    fn the_streamed_encoding_matches_the_regular_one() {
         let results = vec![DescribeConfigsResult::default().with_error_code(3); 200];
         let whole = DescribeConfigsResponse::default().with_results(results.clone());
         for version in 1..=4 {

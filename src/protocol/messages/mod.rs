@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::{Decodable, Encodable};
 
 use super::api::ApiKey;
-use super::schema::{HasMessageSchema, Message};
+use super::schema::{HasMessageSchema, MessageSchema};
 use super::text::LossyBody;
 use super::wire::{DecodeError, EncodeError, ResponseChunks, WireRequest, WireResponse};
 
@@ -28,12 +28,12 @@ pub mod transactions;
 pub use kafka_protocol::messages::{BrokerId, GroupId, ProducerId, TopicName, TransactionalId};
 
 /// Which codec serves which message.
-macro_rules! messages_of {
+macro_rules! api_messages {
     ($($key:ident: $codec:ident $request:ident in $requests:ident, $response:ident in $responses:ident;)*) => {
-        $(messages_of! { @$codec $key, $request in $requests, $response in $responses })*
+        $(api_messages! { @$codec $key, $request in $requests, $response in $responses })*
 
         /// The schema of the requests of `key`; none when it is not served.
-        pub(crate) const fn request_message(key: ApiKey) -> Option<&'static Message> {
+        pub(crate) const fn request_schema(key: ApiKey) -> Option<&'static MessageSchema> {
             match key {
                 $(ApiKey::$key => Some(&<$request as HasMessageSchema>::MESSAGE),)*
                 _ => None,
@@ -54,7 +54,7 @@ macro_rules! messages_of {
         }
 
         /// The schemas of all served messages.
-        pub(crate) const MESSAGES: &[&Message] = &[$(
+        pub(crate) const MESSAGES: &[&MessageSchema] = &[$(
             &<$request as HasMessageSchema>::MESSAGE,
             &<$response as HasMessageSchema>::MESSAGE,
         )*];
@@ -91,7 +91,7 @@ macro_rules! messages_of {
 
             fn decode(body: &mut Bytes, version: i16) -> Result<Self, DecodeError> {
                 let body = &mut LossyBody::new(body, &<Self as HasMessageSchema>::MESSAGE, version);
-                <Self as Decodable>::decode(body, version).map_err(|error| DecodeError::Crate {
+                <Self as Decodable>::decode(body, version).map_err(|error| DecodeError::Library {
                     message: stringify!($request),
                     reason: error.to_string(),
                 })
@@ -100,7 +100,7 @@ macro_rules! messages_of {
 
         impl WireResponse for $response {
             fn encode(&self, out: &mut BytesMut, version: i16) -> Result<(), EncodeError> {
-                Encodable::encode(self, out, version).map_err(|error| EncodeError::Crate {
+                Encodable::encode(self, out, version).map_err(|error| EncodeError::Library {
                     message: stringify!($response),
                     reason: error.to_string(),
                 })
@@ -109,7 +109,7 @@ macro_rules! messages_of {
     };
 }
 
-messages_of! {
+api_messages! {
     Produce: own ProduceRequest in produce, ProduceResponse in produce;
     Fetch: own FetchRequest in fetch, FetchResponse in fetch;
     ListOffsets: own ListOffsetsRequest in list_offsets, ListOffsetsResponse in list_offsets;

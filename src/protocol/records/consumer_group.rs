@@ -3,15 +3,15 @@
 use bytes::{Bytes, BytesMut};
 
 use super::RecordSchemas;
-use super::group::{with_prefix, without_prefix};
+use super::group::{encode_with_prefix, split_prefix};
 use crate::common::varint;
-use crate::protocol::codec::{self, At, Wire};
+use crate::protocol::codec::{self, WireFormat, WireValue};
 use crate::protocol::dsl::{describe, messages};
-use crate::protocol::schema::{HasMessageSchema, Message};
+use crate::protocol::schema::{HasMessageSchema, MessageSchema};
 use crate::protocol::wire::{DecodeError, EncodeError, WireOutput};
 
 /// Declares the kinds of records: number, name, key and value. All are in version 0.
-macro_rules! kinds {
+macro_rules! consumer_group_records {
     ($($(#[$doc:meta])* $kind:literal $name:ident($key:ident, $value:ident);)*) => {
         /// One record of a consumer group; `None` as value is a tombstone.
         #[derive(Debug, Clone, PartialEq)]
@@ -27,9 +27,9 @@ macro_rules! kinds {
             pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
                 match self {
                     $(Self::$name(key, value) => {
-                        let key = with_prefix($kind, |out: &mut BytesMut| key.encode(out, 0))?;
+                        let key = encode_with_prefix($kind, |out: &mut BytesMut| key.encode(out, 0))?;
                         let value = value.as_ref();
-                        let value = value.map(|value| with_prefix(0, |out| value.encode(out, 0)));
+                        let value = value.map(|value| encode_with_prefix(0, |out| value.encode(out, 0)));
                         Ok((key, value.transpose()?))
                     })*
                 }
@@ -45,7 +45,7 @@ macro_rules! kinds {
                 key: &mut Bytes,
                 value: Option<&[u8]>,
             ) -> Result<Option<Self>, DecodeError> {
-                let value = value.map(without_prefix).transpose()?;
+                let value = value.map(split_prefix).transpose()?;
                 match kind {
                     $($kind => {
                         let key = $key::decode(key, 0)?;
@@ -60,18 +60,18 @@ macro_rules! kinds {
         }
 
         /// The schemas of the records above.
-        pub(crate) const MESSAGES: &[&Message] = &[$(&$key::MESSAGE, &$value::MESSAGE,)*];
+        pub(crate) const MESSAGES: &[&MessageSchema] = &[$(&$key::MESSAGE, &$value::MESSAGE,)*];
 
         pub(super) fn schemas_for_type(kind: i16) -> Option<RecordSchemas> {
             match kind {
-                $($kind => Some(RecordSchemas::of::<$key, $value>()),)*
+                $($kind => Some(RecordSchemas::new::<$key, $value>()),)*
                 _ => None,
             }
         }
     };
 }
 
-kinds! {
+consumer_group_records! {
     /// The group's epoch.
     3 Metadata(ConsumerGroupMetadataKey, ConsumerGroupMetadataValue);
     /// Topics and racks as Kafka before 4.1 kept them; only read and removed.
@@ -110,22 +110,22 @@ describe! {
 
 /// As any struct, but for how it says that it is null: in a tagged field by a varint of 0 where
 /// others have a byte of -1.
-impl Wire for ClassicMemberMetadata {
-    fn read(bytes: &mut Bytes, at: At) -> Result<Self, DecodeError> {
+impl WireValue for ClassicMemberMetadata {
+    fn read(bytes: &mut Bytes, at: WireFormat) -> Result<Self, DecodeError> {
         let session_timeout_ms = i32::read(bytes, at)?;
         let supported_protocols = Vec::read(bytes, at)?;
-        codec::read_tagged(bytes, |_, _| Ok(()))?;
+        codec::read_tagged_fields(bytes, |_, _| Ok(()))?;
         Ok(Self { session_timeout_ms, supported_protocols })
     }
 
-    fn write<O: WireOutput>(&self, out: &mut O, at: At) -> Result<(), EncodeError> {
+    fn write<O: WireOutput>(&self, out: &mut O, at: WireFormat) -> Result<(), EncodeError> {
         self.session_timeout_ms.write(out, at)?;
         self.supported_protocols.write(out, at)?;
-        codec::Tagged::new().finish(out);
+        codec::TaggedFieldWriter::new().finish(out);
         Ok(())
     }
 
-    fn read_nullable(bytes: &mut Bytes, at: At) -> Result<Option<Self>, DecodeError> {
+    fn read_nullable(bytes: &mut Bytes, at: WireFormat) -> Result<Option<Self>, DecodeError> {
         match codec::read_varint(bytes)? {
             0 => Ok(None),
             _ => Self::read(bytes, at).map(Some),
@@ -135,7 +135,7 @@ impl Wire for ClassicMemberMetadata {
     fn write_nullable<O: WireOutput>(
         value: Option<&Self>,
         out: &mut O,
-        at: At,
+        at: WireFormat,
     ) -> Result<(), EncodeError> {
         varint::write_u32(out.buffer(), u32::from(value.is_some()));
         value.map_or(Ok(()), |value| value.write(out, at))

@@ -3,12 +3,12 @@
 
 use bytes::Bytes;
 
-use super::group::{with_prefix, without_prefix};
+use super::group::{encode_with_prefix, split_prefix};
 use crate::protocol::dsl::messages;
-use crate::protocol::schema::{HasMessageSchema, Message};
+use crate::protocol::schema::{HasMessageSchema, MessageSchema};
 use crate::protocol::wire::{DecodeError, EncodeError};
 
-const NEWEST: i16 = 3;
+const LATEST_VERSION: i16 = 3;
 
 impl ConsumerProtocolSubscription {
     /// Reads a member's metadata; returns its version too.
@@ -16,8 +16,8 @@ impl ConsumerProtocolSubscription {
     /// # Errors
     /// [`DecodeError`]: not a subscription.
     pub fn parse(metadata: &[u8]) -> Result<(Self, i16), DecodeError> {
-        let (mut bytes, version) = without_prefix(metadata)?;
-        Ok((Self::decode(&mut bytes, version.clamp(0, NEWEST))?, version))
+        let (mut bytes, version) = split_prefix(metadata)?;
+        Ok((Self::decode(&mut bytes, version.clamp(0, LATEST_VERSION))?, version))
     }
 }
 
@@ -27,8 +27,8 @@ impl ConsumerProtocolAssignment {
     /// # Errors
     /// [`DecodeError`]: not an assignment.
     pub fn parse(assignment: &[u8]) -> Result<Self, DecodeError> {
-        let (mut bytes, version) = without_prefix(assignment)?;
-        Self::decode(&mut bytes, version.clamp(0, NEWEST))
+        let (mut bytes, version) = split_prefix(assignment)?;
+        Self::decode(&mut bytes, version.clamp(0, LATEST_VERSION))
     }
 
     /// The bytes for a member whose metadata had `version`.
@@ -36,13 +36,13 @@ impl ConsumerProtocolAssignment {
     /// # Errors
     /// [`EncodeError`]: a name is too long.
     pub fn to_bytes(&self, version: i16) -> Result<Bytes, EncodeError> {
-        let version = version.clamp(0, NEWEST);
-        with_prefix(version, |out| self.encode(out, version))
+        let version = version.clamp(0, LATEST_VERSION);
+        encode_with_prefix(version, |out| self.encode(out, version))
     }
 }
 
 /// The schemas of the messages below.
-pub(crate) const MESSAGES: &[&Message] =
+pub(crate) const MESSAGES: &[&MessageSchema] =
     &[&ConsumerProtocolSubscription::MESSAGE, &ConsumerProtocolAssignment::MESSAGE];
 
 messages! {

@@ -2,7 +2,7 @@
 //! record's type, two bytes each; a value begins with its version.
 
 use crate::protocol::dsl::messages;
-use crate::protocol::schema::{HasMessageSchema, Message};
+use crate::protocol::schema::{HasMessageSchema, MessageSchema};
 
 pub const LEADER_CHANGE: i16 = 2;
 pub const SNAPSHOT_HEADER: i16 = 3;
@@ -22,7 +22,7 @@ pub fn control_type(key: &[u8]) -> Option<i16> {
 }
 
 /// The schemas of the records below.
-pub(crate) const MESSAGES: &[&Message] = &[
+pub(crate) const MESSAGES: &[&MessageSchema] = &[
     &LeaderChangeMessage::MESSAGE,
     &SnapshotHeaderRecord::MESSAGE,
     &SnapshotFooterRecord::MESSAGE,

@@ -7,9 +7,9 @@ use bytes::{Bytes, BytesMut};
 
 use super::RecordSchemas;
 use super::consumer_group::{self, ConsumerGroupRecord};
-use crate::protocol::codec::{At, Wire};
+use crate::protocol::codec::{WireFormat, WireValue};
 use crate::protocol::dsl::messages;
-use crate::protocol::schema::{HasMessageSchema, Message};
+use crate::protocol::schema::{HasMessageSchema, MessageSchema};
 use crate::protocol::wire::{DecodeError, EncodeError};
 
 /// Key types.
@@ -55,7 +55,7 @@ pub enum UnsupportedGroupType {
 }
 
 impl UnsupportedGroupType {
-    fn of_key_type(kind: i16) -> Option<Self> {
+    fn from_record_type(kind: i16) -> Option<Self> {
         match kind {
             10..=15 => Some(Self::Share),
             17..=23 => Some(Self::Streams),
@@ -67,9 +67,9 @@ impl UnsupportedGroupType {
 impl UnsupportedGroupRecord {
     /// All its keys begin with the type and the group's id.
     fn decode(key: &[u8], value: Option<&[u8]>) -> Option<Self> {
-        let (mut rest, kind) = without_prefix(key).ok()?;
-        let kind = UnsupportedGroupType::of_key_type(kind)?;
-        let group_id = Arc::<str>::read(&mut rest, At { version: 0, flexible: false }).ok()?;
+        let (mut rest, kind) = split_prefix(key).ok()?;
+        let kind = UnsupportedGroupType::from_record_type(kind)?;
+        let group_id = Arc::<str>::read(&mut rest, WireFormat { version: 0, flexible: false }).ok()?;
         let (key, value) = (Bytes::copy_from_slice(key), value.map(Bytes::copy_from_slice));
         Some(Self { kind, group_id, key, value })
     }
@@ -83,16 +83,16 @@ impl GroupRecord {
     pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         match self {
             Self::OffsetCommit(key, value) => {
-                let key = with_prefix(OFFSET_COMMIT, |out| key.encode(out, 0))?;
+                let key = encode_with_prefix(OFFSET_COMMIT, |out| key.encode(out, 0))?;
                 let value = value.as_ref().map(encode_offset).transpose()?;
                 Ok((key, value))
             }
             Self::GroupMetadata(key, value) => {
-                let key = with_prefix(GROUP_METADATA, |out| key.encode(out, 0))?;
+                let key = encode_with_prefix(GROUP_METADATA, |out| key.encode(out, 0))?;
                 let version = GROUP_METADATA_VERSION;
                 let value = value
                     .as_ref()
-                    .map(|value| with_prefix(version, |out| value.encode(out, version)))
+                    .map(|value| encode_with_prefix(version, |out| value.encode(out, version)))
                     .transpose()?;
                 Ok((key, value))
             }
@@ -112,11 +112,11 @@ impl GroupRecord {
         if let Some(record) = UnsupportedGroupRecord::decode(key, value) {
             return Ok(Self::Unsupported(record));
         }
-        let (mut key, kind) = without_prefix(key)?;
+        let (mut key, kind) = split_prefix(key)?;
         if let Some(record) = ConsumerGroupRecord::decode(kind, &mut key, value)? {
             return Ok(Self::Consumer(record));
         }
-        let value = value.map(without_prefix).transpose()?;
+        let value = value.map(split_prefix).transpose()?;
         match kind {
             LEGACY_OFFSET_COMMIT => {
                 let key = LegacyOffsetCommitKey::decode(&mut key, 0)?;
@@ -151,23 +151,23 @@ fn encode_offset(value: &OffsetCommitValue) -> Result<Bytes, EncodeError> {
         -1 => OFFSET_COMMIT_VERSION,
         _ => OFFSET_COMMIT_VERSION_WITH_EXPIRY,
     };
-    with_prefix(version, |out| value.encode(out, version))
+    encode_with_prefix(version, |out| value.encode(out, version))
 }
 
-pub(super) fn with_prefix(
+pub(super) fn encode_with_prefix(
     prefix: i16,
     encode: impl FnOnce(&mut BytesMut) -> Result<(), EncodeError>,
 ) -> Result<Bytes, EncodeError> {
     let mut out = BytesMut::with_capacity(64);
-    prefix.write(&mut out, At { version: 0, flexible: false })?;
+    prefix.write(&mut out, WireFormat { version: 0, flexible: false })?;
     encode(&mut out)?;
     Ok(out.freeze())
 }
 
 /// Splits off the two leading bytes. The copy keeps replayed state from holding a whole batch.
-pub(super) fn without_prefix(record: &[u8]) -> Result<(Bytes, i16), DecodeError> {
+pub(super) fn split_prefix(record: &[u8]) -> Result<(Bytes, i16), DecodeError> {
     let mut bytes = Bytes::copy_from_slice(record);
-    let prefix = i16::read(&mut bytes, At { version: 0, flexible: false })?;
+    let prefix = i16::read(&mut bytes, WireFormat { version: 0, flexible: false })?;
     Ok((bytes, prefix))
 }
 
@@ -175,10 +175,10 @@ pub(super) fn without_prefix(record: &[u8]) -> Result<(Bytes, i16), DecodeError>
 pub fn schemas_for_type(kind: i16) -> Option<RecordSchemas> {
     match kind {
         LEGACY_OFFSET_COMMIT => {
-            Some(RecordSchemas::of::<LegacyOffsetCommitKey, LegacyOffsetCommitValue>())
+            Some(RecordSchemas::new::<LegacyOffsetCommitKey, LegacyOffsetCommitValue>())
         }
-        OFFSET_COMMIT => Some(RecordSchemas::of::<OffsetCommitKey, OffsetCommitValue>()),
-        GROUP_METADATA => Some(RecordSchemas::of::<GroupMetadataKey, GroupMetadataValue>()),
+        OFFSET_COMMIT => Some(RecordSchemas::new::<OffsetCommitKey, OffsetCommitValue>()),
+        GROUP_METADATA => Some(RecordSchemas::new::<GroupMetadataKey, GroupMetadataValue>()),
         _ => consumer_group::schemas_for_type(kind),
     }
 }
@@ -201,7 +201,7 @@ impl From<LegacyOffsetCommitValue> for OffsetCommitValue {
 }
 
 /// The schemas of the records above.
-pub(crate) const MESSAGES: &[&Message] = &[
+pub(crate) const MESSAGES: &[&MessageSchema] = &[
     &OffsetCommitKey::MESSAGE,
     &OffsetCommitValue::MESSAGE,
     &GroupMetadataKey::MESSAGE,
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn what_kafka_0_8_wrote_is_read_and_other_kinds_are_unknown() {
+    fn legacy_offset_commits_and_unknown_record_types_are_decoded() {
         let key = b"\0\0\0\x01g\0\x01t\0\0\0\x02";
         let value = b"\0\0\0\0\0\0\0\0\0\x09\0\x01m\0\0\0\0\0\0\0\x05";
         let Ok(GroupRecord::OffsetCommit(key, Some(value))) = GroupRecord::decode(key, Some(value))
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn records_of_groups_that_are_not_served_are_kept_as_they_are() {
+    fn records_of_unsupported_group_types_are_preserved_verbatim() {
         let table = [(10, UnsupportedGroupType::Share), (15, UnsupportedGroupType::Share), (23, UnsupportedGroupType::Streams)];
         for (kind, expected) in table {
             let key = [&[0, kind][..], b"\0\x01g\0\x06member"].concat();

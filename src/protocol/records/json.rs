@@ -8,33 +8,33 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::consumer_protocol::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
-use super::group::without_prefix;
+use super::group::split_prefix;
 use super::metadata;
 use crate::common::format_uuid;
-use crate::protocol::codec::{self, At, Wire};
-use crate::protocol::schema::{HasMessageSchema, Field, Kind, Message, Schema};
+use crate::protocol::codec::{self, WireFormat, WireValue};
+use crate::protocol::schema::{HasMessageSchema, Field, FieldType, MessageSchema, Schema};
 use crate::protocol::wire::{DecodeError, FieldError};
 
-type Json = Result<String, DecodeError>;
+type JsonResult = Result<String, DecodeError>;
 
 /// A message at the front of `bytes`.
 ///
 /// # Errors
 /// [`DecodeError`]: the bytes are not that message in that version.
-pub fn format_message(message: &Message, version: i16, mut bytes: Bytes) -> Json {
+pub fn format_message(message: &MessageSchema, version: i16, mut bytes: Bytes) -> JsonResult {
     if !message.versions.contains(version) {
         return Err(DecodeError::Version { message: message.schema.name, version });
     }
-    let at = At { version, flexible: message.flexible.contains(version) };
-    Converter { at, is_consumer_protocol: false }.object(message.schema, &mut bytes)
+    let at = WireFormat { version, flexible: message.flexible.contains(version) };
+    JsonConverter { format: at, is_consumer_protocol: false }.convert_struct(message.schema, &mut bytes)
 }
 
 /// A value of the metadata log, with its type and version.
 ///
 /// # Errors
 /// [`DecodeError`]: the record is damaged or of an unknown type.
-pub fn format_metadata_record(mut bytes: Bytes) -> Json {
-    let (id, version) = metadata::read_frame(&mut bytes)?;
+pub fn format_metadata_record(mut bytes: Bytes) -> JsonResult {
+    let (id, version) = metadata::read_frame_header(&mut bytes)?;
     let message = metadata::schema_of(id)?;
     let mut kind = String::new();
     for letter in message.schema.name.chars() {
@@ -47,25 +47,25 @@ pub fn format_metadata_record(mut bytes: Bytes) -> Json {
     Ok(format!(r#"{{"type":"{kind}","version":{version},"data":{data}}}"#))
 }
 
-struct Converter {
-    at: At,
+struct JsonConverter {
+    format: WireFormat,
     /// Whether the record is of a classic group of consumers, whose members' bytes can be read too.
     is_consumer_protocol: bool,
 }
 
-impl Converter {
-    fn object(&mut self, schema: &Schema, bytes: &mut Bytes) -> Json {
-        let (fields, version) = (schema.fields, self.at.version);
+impl JsonConverter {
+    fn convert_struct(&mut self, schema: &Schema, bytes: &mut Bytes) -> JsonResult {
+        let (fields, version) = (schema.fields, self.format.version);
         let mut members = vec![None; fields.len()];
         for (member, field) in members.iter_mut().zip(fields) {
-            if field.is_in_order(version) {
-                *member = Some(self.member(field, bytes)?);
+            if field.is_untagged_in(version) {
+                *member = Some(self.convert_field(field, bytes)?);
             }
         }
-        if self.at.flexible {
-            codec::read_tagged(bytes, |tag, value| {
+        if self.format.flexible {
+            codec::read_tagged_fields(bytes, |tag, value| {
                 if let Some(index) = fields.iter().position(|it| it.is_tagged_as(tag, version)) {
-                    members[index] = Some(self.member(&fields[index], value)?);
+                    members[index] = Some(self.convert_field(&fields[index], value)?);
                 }
                 Ok(())
             })?;
@@ -73,8 +73,8 @@ impl Converter {
         Ok(format!("{{{}}}", members.into_iter().flatten().collect::<Vec<_>>().join(",")))
     }
 
-    fn member(&mut self, field: &Field, bytes: &mut Bytes) -> Json {
-        let value = self.value(field, &field.kind, bytes).map_err(|error| error.at(field.name))?;
+    fn convert_field(&mut self, field: &Field, bytes: &mut Bytes) -> JsonResult {
+        let value = self.convert_value(field, &field.kind, bytes).map_err(|error| error.in_field(field.name))?;
         self.is_consumer_protocol |= field.name == "protocol_type" && value == r#""consumer""#;
         let mut words = field.name.split('_');
         let mut name = words.next().unwrap_or_default().to_owned();
@@ -84,62 +84,62 @@ impl Converter {
         Ok(format!(r#""{name}":{value}"#))
     }
 
-    fn value(&mut self, field: &Field, kind: &Kind, bytes: &mut Bytes) -> Json {
-        let at = self.at;
+    fn convert_value(&mut self, field: &Field, kind: &FieldType, bytes: &mut Bytes) -> JsonResult {
+        let at = self.format;
         let is_nullable = field.nullable.contains(at.version);
         let value = match kind {
-            Kind::Bool => plain::<bool>(bytes, at)?,
-            Kind::Int8 => plain::<i8>(bytes, at)?,
-            Kind::Int16 => plain::<i16>(bytes, at)?,
-            Kind::Uint16 => plain::<u16>(bytes, at)?,
-            Kind::Int32 => plain::<i32>(bytes, at)?,
-            Kind::Uint32 => plain::<u32>(bytes, at)?,
-            Kind::Int64 => plain::<i64>(bytes, at)?,
-            Kind::Float64 => Some(java_double(f64::read(bytes, at)?)),
-            Kind::Uuid => Some(string(&format_uuid(Uuid::read(bytes, at)?))),
-            Kind::String => Arc::<str>::read_nullable(bytes, at)?.map(|text| string(&text)),
-            Kind::Bytes | Kind::Records => Bytes::read_nullable(bytes, at)?.map(|content| {
-                let base64 = || string(&openssl::base64::encode_block(&content));
-                self.consumer_protocol(field, &content).unwrap_or_else(base64)
+            FieldType::Bool => convert_primitive::<bool>(bytes, at)?,
+            FieldType::Int8 => convert_primitive::<i8>(bytes, at)?,
+            FieldType::Int16 => convert_primitive::<i16>(bytes, at)?,
+            FieldType::Uint16 => convert_primitive::<u16>(bytes, at)?,
+            FieldType::Int32 => convert_primitive::<i32>(bytes, at)?,
+            FieldType::Uint32 => convert_primitive::<u32>(bytes, at)?,
+            FieldType::Int64 => convert_primitive::<i64>(bytes, at)?,
+            FieldType::Float64 => Some(format_java_double(f64::read(bytes, at)?)),
+            FieldType::Uuid => Some(quote(&format_uuid(Uuid::read(bytes, at)?))),
+            FieldType::String => Arc::<str>::read_nullable(bytes, at)?.map(|text| quote(&text)),
+            FieldType::Bytes | FieldType::Records => Bytes::read_nullable(bytes, at)?.map(|content| {
+                let base64 = || quote(&openssl::base64::encode_block(&content));
+                self.convert_consumer_protocol(field, &content).unwrap_or_else(base64)
             }),
-            Kind::Struct(schema) => {
-                let has_marker = is_nullable && matches!(field.kind, Kind::Struct(_));
+            FieldType::Struct(schema) => {
+                let has_marker = is_nullable && matches!(field.kind, FieldType::Struct(_));
                 let is_present = !has_marker || i8::read(bytes, at)? > 0;
-                is_present.then(|| self.object(schema, bytes)).transpose()?
+                is_present.then(|| self.convert_struct(schema, bytes)).transpose()?
             }
-            Kind::Array(element) => match codec::read_length(bytes, at)? {
+            FieldType::Array(element) => match codec::read_length(bytes, at)? {
                 None => None,
-                Some(count) if count > bytes.len() => return Err(FieldError::Length.into()),
+                Some(count) if count > bytes.len() => return Err(FieldError::InvalidLength.into()),
                 Some(count) => {
-                    let elements = (0..count).map(|_| self.value(field, element, bytes));
+                    let elements = (0..count).map(|_| self.convert_value(field, element, bytes));
                     Some(format!("[{}]", elements.collect::<Result<Vec<_>, _>>()?.join(",")))
                 }
             },
         };
-        value.or_else(|| is_nullable.then(|| "null".to_owned())).ok_or(FieldError::Null.into())
+        value.or_else(|| is_nullable.then(|| "null".to_owned())).ok_or(FieldError::UnexpectedNull.into())
     }
 
-    fn consumer_protocol(&self, field: &Field, content: &[u8]) -> Option<String> {
+    fn convert_consumer_protocol(&self, field: &Field, content: &[u8]) -> Option<String> {
         let message = match field.name {
             "subscription" if self.is_consumer_protocol => ConsumerProtocolSubscription::MESSAGE,
             "assignment" if self.is_consumer_protocol => ConsumerProtocolAssignment::MESSAGE,
             _ => return None,
         };
-        let (bytes, version) = without_prefix(content).ok()?;
+        let (bytes, version) = split_prefix(content).ok()?;
         format_message(&message, version.min(message.versions.last), bytes).ok()
     }
 }
 
-fn plain<T: Wire + Display>(bytes: &mut Bytes, at: At) -> Result<Option<String>, DecodeError> {
+fn convert_primitive<T: WireValue + Display>(bytes: &mut Bytes, at: WireFormat) -> Result<Option<String>, DecodeError> {
     Ok(Some(T::read(bytes, at)?.to_string()))
 }
 
-fn string(text: &str) -> String {
+fn quote(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 
 /// As `Double.toString`, which has an exponent from ten million on.
-fn java_double(number: f64) -> String {
+fn format_java_double(number: f64) -> String {
     if number == 0.0 || (1e-3..1e7).contains(&number.abs()) {
         return format!("{number:?}");
     }
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_is_cut_anywhere_is_an_error() {
+    fn a_record_truncated_anywhere_is_an_error() {
         assert!((0..quota().len()).all(|end| format_metadata_record(quota().slice(..end)).is_err()));
     }
 }

@@ -6,7 +6,7 @@ use super::group::GroupRecord;
 use super::metadata::MetadataRecord;
 use super::txn::TransactionRecord;
 
-fn bytes(hex: &str) -> Bytes {
+fn from_hex(hex: &str) -> Bytes {
     let digits = hex.split_whitespace().collect::<String>();
     (0..digits.len())
         .step_by(2)
@@ -15,7 +15,7 @@ fn bytes(hex: &str) -> Bytes {
 }
 
 #[test]
-fn kafkas_metadata_records_come_out_as_they_went_in() {
+fn kafkas_metadata_records_round_trip() {
     #[rustfmt::skip]
     let table = [
         // RegisterBroker v4
@@ -45,7 +45,7 @@ fn kafkas_metadata_records_come_out_as_they_went_in() {
         "01140000",
     ];
     for hex in table {
-        let value = bytes(hex);
+        let value = from_hex(hex);
         let record = MetadataRecord::decode(&value).unwrap();
         assert_eq!(record.encode().unwrap(), value, "{record:?}");
     }
@@ -60,7 +60,7 @@ fn kafkas_registration_changes_of_every_version_are_read() {
         ("01110300000001000000000000000c01030101", 0, 0, Some(vec![])),
     ];
     for (hex, fenced, in_controlled_shutdown, cordoned) in table {
-        let record = MetadataRecord::decode(&bytes(hex)).unwrap();
+        let record = MetadataRecord::decode(&from_hex(hex)).unwrap();
         let MetadataRecord::BrokerRegistrationChange(change) = &record else {
             panic!("{record:?}");
         };
@@ -74,7 +74,7 @@ fn kafkas_registration_changes_of_every_version_are_read() {
 }
 
 #[test]
-fn kafkas_group_records_come_out_as_they_went_in() {
+fn kafkas_group_records_round_trip() {
     #[rustfmt::skip]
     let table = [
         // an empty group
@@ -91,7 +91,7 @@ fn kafkas_group_records_come_out_as_they_went_in() {
          "000400000000000000020000000001000001a2342619e5010010db93c28198ad494eb0ea4ebb4ffb41d9"),
     ];
     for (key, value) in table {
-        let (key, value) = (bytes(key), bytes(value));
+        let (key, value) = (from_hex(key), from_hex(value));
         let record = GroupRecord::decode(&key, Some(&value)).unwrap();
         assert_eq!(record.encode().unwrap(), (key, Some(value)), "{record:?}");
     }
@@ -106,7 +106,7 @@ fn kafkas_records_of_consumer_groups_are_read() {
     let has =
         "000000000002000000000002cf8d3dba9b764ba3861d1cde867d4d12020000000001000502000000020100";
     let read = |kind: &str, key: &str, value: &str| {
-        let (key, value) = (bytes(&format!("{kind}{key}")), bytes(value));
+        let (key, value) = (from_hex(&format!("{kind}{key}")), from_hex(value));
         match GroupRecord::decode(&key, Some(&value)).unwrap() {
             GroupRecord::Consumer(record) => record,
             other => panic!("{other:?}"),
@@ -126,8 +126,8 @@ fn kafkas_records_of_consumer_groups_are_read() {
 
 /// A transactional id that is new, then a transaction of a client of version 2 from its begin to its end.
 #[test]
-fn kafkas_transaction_records_come_out_as_they_went_in() {
-    let key = bytes("000000087061796d656e7473");
+fn kafkas_transaction_records_round_trip() {
+    let key = from_hex("000000087061796d656e7473");
     #[rustfmt::skip]
     let table = [
         ("Empty",          "0001000000000000000000000000ea600000000001a23afea99bffffffffffffffff010008000000\
@@ -140,7 +140,7 @@ fn kafkas_transaction_records_come_out_as_they_went_in() {
                             0000000002020002"),
     ];
     for (state, hex) in table {
-        let value = bytes(hex);
+        let value = from_hex(hex);
         let record = TransactionRecord::decode(&key, Some(&value)).unwrap();
         assert_eq!(record.encode().unwrap(), (key.clone(), Some(value)), "{state}: {record:?}");
     }

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use crate::common::varint;
 use crate::protocol::codec;
 use crate::protocol::dsl::messages;
-use crate::protocol::schema::{HasMessageSchema, Message};
+use crate::protocol::schema::{HasMessageSchema, MessageSchema};
 use crate::protocol::wire::{DecodeError, EncodeError};
 
 /// The only form of the three leading varints so far.
@@ -57,46 +57,46 @@ macro_rules! metadata_records {
                 /// one of these: a node must not serve without it. Otherwise the record is damaged.
                 pub fn decode(value: &[u8]) -> Result<Self, DecodeError> {
                     let mut bytes = Bytes::copy_from_slice(value);
-                    let (id, version) = read_frame(&mut bytes)?;
+                    let (id, version) = read_frame_header(&mut bytes)?;
                     match id {
                         $($id => Ok(Self::$variant($record::decode(&mut bytes, version)?)),)*
-                        _ => Err(unknown("metadata record type", id)),
+                        _ => Err(unknown_kind_error("metadata record type", id)),
                     }
                 }
             }
         )+
 
         /// The schemas of the records above.
-        pub(crate) const MESSAGES: &[&Message] = &[$($(&$record::MESSAGE,)*)+];
+        pub(crate) const MESSAGES: &[&MessageSchema] = &[$($(&$record::MESSAGE,)*)+];
 
         /// The schema of a type of record.
         ///
         /// # Errors
         /// [`DecodeError::UnknownKind`].
-        pub fn schema_of(id: u32) -> Result<&'static Message, DecodeError> {
+        pub fn schema_of(id: u32) -> Result<&'static MessageSchema, DecodeError> {
             match id {
                 $($($id => Ok(&$record::MESSAGE),)*)+
-                _ => Err(unknown("metadata record type", id)),
+                _ => Err(unknown_kind_error("metadata record type", id)),
             }
         }
     };
 }
 
 /// Takes the three leading varints; returns the type and the version of the record.
-pub(super) fn read_frame(bytes: &mut Bytes) -> Result<(u32, i16), DecodeError> {
+pub(super) fn read_frame_header(bytes: &mut Bytes) -> Result<(u32, i16), DecodeError> {
     let frame = codec::read_varint(bytes)?;
     if frame != FRAME_VERSION {
-        return Err(unknown("metadata frame version", frame));
+        return Err(unknown_kind_error("metadata frame version", frame));
     }
     let id = codec::read_varint(bytes)?;
     let version = codec::read_varint(bytes)?;
     let version =
-        i16::try_from(version).map_err(|_| unknown("metadata record version", version))?;
+        i16::try_from(version).map_err(|_| unknown_kind_error("metadata record version", version))?;
     Ok((id, version))
 }
 
-fn unknown(what: &'static str, id: u32) -> DecodeError {
-    DecodeError::UnknownKind { what, id: i64::from(id) }
+fn unknown_kind_error(what: &'static str, id: u32) -> DecodeError {
+    DecodeError::UnknownKind { kind: what, id: i64::from(id) }
 }
 
 metadata_records! {
@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn tagged_fields_are_written_ascending_and_only_where_they_differ() {
+    fn tagged_fields_are_written_in_tag_order_and_defaults_are_omitted() {
         let record = MetadataRecord::from(PartitionChangeRecord {
             partition_id: 3,
             leader: 5,
@@ -408,8 +408,8 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_record_type_is_an_error_by_name() {
-        let error = DecodeError::UnknownKind { what: "metadata record type", id: 99 };
+    fn an_unknown_record_type_is_named_in_the_error() {
+        let error = DecodeError::UnknownKind { kind: "metadata record type", id: 99 };
         assert_eq!(MetadataRecord::decode(&[1, 99, 0]), Err(error));
     }
 }

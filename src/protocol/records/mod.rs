@@ -11,16 +11,16 @@ mod kafka_tests;
 pub mod metadata;
 pub mod txn;
 
-use super::schema::{HasMessageSchema, Message};
+use super::schema::{HasMessageSchema, MessageSchema};
 
 /// The schemas of one type of a coordinator's records.
 pub struct RecordSchemas {
-    pub key: Message,
-    pub value: Message,
+    pub key: MessageSchema,
+    pub value: MessageSchema,
 }
 
 impl RecordSchemas {
-    fn of<Key: HasMessageSchema, Value: HasMessageSchema>() -> Self {
+    fn new<Key: HasMessageSchema, Value: HasMessageSchema>() -> Self {
         Self { key: Key::MESSAGE, value: Value::MESSAGE }
     }
 }

@@ -4,9 +4,9 @@
 use bytes::Bytes;
 
 use super::RecordSchemas;
-use super::group::{with_prefix, without_prefix};
+use super::group::{encode_with_prefix, split_prefix};
 use crate::protocol::dsl::messages;
-use crate::protocol::schema::{HasMessageSchema, Message};
+use crate::protocol::schema::{HasMessageSchema, MessageSchema};
 use crate::protocol::wire::{DecodeError, EncodeError};
 
 /// The key type.
@@ -32,9 +32,9 @@ impl TransactionRecord {
     pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         match self {
             Self::Transaction(key, value) => {
-                let key = with_prefix(TRANSACTION, |out| key.encode(out, 0))?;
+                let key = encode_with_prefix(TRANSACTION, |out| key.encode(out, 0))?;
                 let encode = |value: &TransactionLogValue| {
-                    with_prefix(VALUE_VERSION, |out| value.encode(out, VALUE_VERSION))
+                    encode_with_prefix(VALUE_VERSION, |out| value.encode(out, VALUE_VERSION))
                 };
                 Ok((key, value.as_ref().map(encode).transpose()?))
             }
@@ -49,24 +49,24 @@ impl TransactionRecord {
     /// # Errors
     /// [`DecodeError`]: the record is damaged, or its value has a version above Kafka 4.4's.
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, DecodeError> {
-        let (mut key, kind) = without_prefix(key)?;
+        let (mut key, kind) = split_prefix(key)?;
         if kind != TRANSACTION {
             return Ok(Self::Unknown { kind });
         }
         let key = TransactionLogKey::decode(&mut key, 0)?;
-        let value = value.map(without_prefix).transpose()?;
+        let value = value.map(split_prefix).transpose()?;
         let read = |(mut bytes, version)| TransactionLogValue::decode(&mut bytes, version);
         Ok(Self::Transaction(key, value.map(read).transpose()?))
     }
 }
 
 /// The schemas of the records above.
-pub(crate) const MESSAGES: &[&Message] =
+pub(crate) const MESSAGES: &[&MessageSchema] =
     &[&TransactionLogKey::MESSAGE, &TransactionLogValue::MESSAGE];
 
 /// The schemas of the records whose key begins with this type.
 pub fn schemas_for_type(kind: i16) -> Option<RecordSchemas> {
-    (kind == TRANSACTION).then(RecordSchemas::of::<TransactionLogKey, TransactionLogValue>)
+    (kind == TRANSACTION).then(RecordSchemas::new::<TransactionLogKey, TransactionLogValue>)
 }
 
 messages! {
