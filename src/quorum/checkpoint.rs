@@ -10,33 +10,33 @@ use crate::protocol::batch::{self, BatchBuilder, BatchHeader, compute_crc};
 use crate::protocol::records::control::{SNAPSHOT_FOOTER, SNAPSHOT_HEADER, control_key};
 
 /// Records go into a batch until it has this size.
-const BATCH_BYTES: usize = 64 << 10;
+const BATCH_TARGET_BYTES: usize = 64 << 10;
 
 /// Which state a snapshot holds: that of the log up to `end` (exclusive), whose last record was
 /// written in `epoch`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct CheckpointId {
-    pub end: Offset,
+    pub end_offset: Offset,
     pub epoch: i32,
 }
 
 impl CheckpointId {
     /// As in the file's name: `00000000000000000123-0000000001`.
-    pub fn text(self) -> String {
-        format!("{:020}-{:010}", self.end, self.epoch)
+    pub fn file_stem(self) -> String {
+        format!("{:020}-{:010}", self.end_offset, self.epoch)
     }
 
     pub fn parse(text: &str) -> Option<Self> {
         let (end, epoch) = text.split_once('-')?;
-        Some(Self { end: end.parse().ok()?, epoch: epoch.parse().ok()? })
+        Some(Self { end_offset: end.parse().ok()?, epoch: epoch.parse().ok()? })
     }
 
     pub fn file_name(self) -> String {
-        format!("{}.checkpoint", self.text())
+        format!("{}.checkpoint", self.file_stem())
     }
 
     /// The id in a file's name; `None` for a file that is no snapshot.
-    pub fn of_file(name: &str) -> Option<Self> {
+    pub fn from_file_name(name: &str) -> Option<Self> {
         Self::parse(name.strip_suffix(".checkpoint")?)
     }
 }
@@ -48,7 +48,7 @@ pub(super) fn encode(
     records: &[JournalRecord],
     last_timestamp_ms: i64,
 ) -> Vec<u8> {
-    encode_with_controls(id, &[], records, last_timestamp_ms)
+    encode_with_control_records(id, &[], records, last_timestamp_ms)
 }
 
 /// The snapshot that `kafka-storage format` leaves for a metadata log to begin with.
@@ -59,18 +59,18 @@ pub struct BootstrapCheckpoint {
 }
 
 impl BootstrapCheckpoint {
-    const ID: CheckpointId = CheckpointId { end: 0, epoch: 0 };
+    const ID: CheckpointId = CheckpointId { end_offset: 0, epoch: 0 };
 
     pub fn file_name() -> String {
         Self::ID.file_name()
     }
 
     pub fn encode(&self, now_ms: i64) -> Vec<u8> {
-        encode_with_controls(Self::ID, &self.control_records, &self.records, now_ms)
+        encode_with_control_records(Self::ID, &self.control_records, &self.records, now_ms)
     }
 }
 
-fn encode_with_controls(
+fn encode_with_control_records(
     id: CheckpointId,
     controls: &[JournalRecord],
     records: &[JournalRecord],
@@ -92,7 +92,7 @@ fn encode_with_controls(
     for record in records {
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
         open.push(last_timestamp_ms, key, value, &[]);
-        if open.size_bytes() >= BATCH_BYTES {
+        if open.size_bytes() >= BATCH_TARGET_BYTES {
             base += Offset::from(open.records_count());
             out.extend_from_slice(&std::mem::replace(&mut open, builder(base)).build());
         }
@@ -119,7 +119,7 @@ pub(super) fn decode(file: &Bytes) -> Result<Vec<JournalRecord>, (usize, String)
             return Err((at, "a batch's CRC is wrong".into()));
         }
         let is_last = at + bytes.len() == file.len();
-        take_batch(&header, &bytes, &mut records, &mut controls).map_err(|reason| (at, reason))?;
+        decode_batch(&header, &bytes, &mut records, &mut controls).map_err(|reason| (at, reason))?;
         at += bytes.len();
         if controls.contains(&SNAPSHOT_FOOTER) && !is_last {
             return Err((at, "records behind the snapshot footer".into()));
@@ -131,7 +131,7 @@ pub(super) fn decode(file: &Bytes) -> Result<Vec<JournalRecord>, (usize, String)
     }
 }
 
-fn take_batch(
+fn decode_batch(
     header: &BatchHeader,
     bytes: &Bytes,
     records: &mut Vec<JournalRecord>,
@@ -155,7 +155,7 @@ fn take_batch(
 mod tests {
     use super::*;
 
-    const ID: CheckpointId = CheckpointId { end: 123, epoch: 7 };
+    const ID: CheckpointId = CheckpointId { end_offset: 123, epoch: 7 };
 
     fn records(count: usize) -> Vec<JournalRecord> {
         let value = |n: usize| Some(Bytes::from(format!("record {n} {}", "x".repeat(n % 700))));
@@ -163,16 +163,16 @@ mod tests {
     }
 
     #[test]
-    fn the_name_is_kafkas() {
+    fn file_names_follow_kafkas_format() {
         assert_eq!(ID.file_name(), "00000000000000000123-0000000007.checkpoint");
-        assert_eq!(CheckpointId::of_file(&ID.file_name()), Some(ID));
+        assert_eq!(CheckpointId::from_file_name(&ID.file_name()), Some(ID));
         for other in ["quorum.log", "123.checkpoint", "1-2.checkpoint.tmp", "a-b.checkpoint"] {
-            assert_eq!(CheckpointId::of_file(other), None, "{other}");
+            assert_eq!(CheckpointId::from_file_name(other), None, "{other}");
         }
     }
 
     #[test]
-    fn records_come_back_in_order_whatever_their_number() {
+    fn any_number_of_records_round_trips_in_order() {
         for count in [0, 1, 2, 1_000] {
             let records = records(count);
             let file = Bytes::from(encode(ID, &records, 1_700_000_000_000));
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_cut_short_or_spoilt_is_refused() {
+    fn a_truncated_or_corrupt_file_is_rejected() {
         let file = encode(ID, &records(300), 5);
         for cut in [0, 1, 61, 80, file.len() / 2, file.len() - 1] {
             let found = decode(&Bytes::copy_from_slice(&file[..cut]));

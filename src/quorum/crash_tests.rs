@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::node::{QuorumStorage, Quorum, QuorumConfig};
-use super::tests::{Book, append_all, batch, config, numbered, with_first};
+use super::tests::{RecordingSink, append_all, batch, config, numbered_values, with_bootstrap};
 use super::{QuorumError, WalWriteMode};
 use crate::env::{Env, FileOp, Files, SimFiles};
 use crate::machine::testing::{on_virtual_time, simulated_env};
@@ -19,7 +19,7 @@ const EIO: i32 = 5;
 const ENOSPC: i32 = 28;
 
 /// A disk on which the quorum's directory has been made and its name is durable.
-fn disk() -> SimFiles {
+fn new_disk() -> SimFiles {
     let disk = SimFiles::default();
     let files = Files::Sim(disk.clone());
     files.create_dir_all(Path::new(DIR)).expect("made");
@@ -28,21 +28,21 @@ fn disk() -> SimFiles {
     disk
 }
 
-fn env_on(disk: &SimFiles) -> Env {
+fn env_with_disk(disk: &SimFiles) -> Env {
     Env { files: Files::Sim(disk.clone()), ..simulated_env(1) }
 }
 
-async fn open(disk: &SimFiles, config: QuorumConfig) -> (Arc<Quorum>, Arc<Book>) {
-    let book = Arc::new(Book::default());
-    let env = env_on(disk);
-    let found = QuorumStorage::read(&env.files, &config.dir, book.clone()).expect("read");
+async fn open(disk: &SimFiles, config: QuorumConfig) -> (Arc<Quorum>, Arc<RecordingSink>) {
+    let book = Arc::new(RecordingSink::default());
+    let env = env_with_disk(disk);
+    let found = QuorumStorage::load(&env.files, &config.dir, book.clone()).expect("read");
     let quorum = Quorum::open(config, found, env).await.expect("opened");
     (quorum, book)
 }
 
 #[test]
-fn starts_cost_the_fsyncs_that_they_must() {
-    let disk = disk();
+fn startup_performs_only_the_required_fsyncs() {
+    let disk = new_disk();
     let syncs_of = |life: fn(SimFiles, bool), close| {
         let before = disk.counts().syncs;
         life(disk.clone(), close);
@@ -66,9 +66,9 @@ fn starts_cost_the_fsyncs_that_they_must() {
 }
 
 #[test]
-fn a_failed_fsync_is_told_once_and_ends_all_answers() {
+fn a_failed_write_or_fsync_is_reported_once_and_ends_leadership() {
     for (on, spare) in [(FileOp::Sync, 0), (FileOp::Write, 0)] {
-        let (disk, told) = (disk(), Arc::new(AtomicUsize::new(0)));
+        let (disk, told) = (new_disk(), Arc::new(AtomicUsize::new(0)));
         on_virtual_time(async {
             let teller = told.clone();
             let on_fatal = Arc::new(move |error: &QuorumError| {
@@ -80,18 +80,18 @@ fn a_failed_fsync_is_told_once_and_ends_all_answers() {
             let (quorum, book) = open(&disk, config).await;
             disk.inject_fault(on, spare, EIO);
             let mut leadership = quorum.leadership();
-            quorum.append(1, 2, batch(&numbered(0..1))).expect("taken in");
+            quorum.append(1, 2, batch(&numbered_values(0..1))).expect("taken in");
             leadership.wait_for(|now| !now.is_leader).await.expect("told");
             assert_eq!(quorum.check_ready(), Err(NotReadyError::NotLeader));
-            assert_eq!(book.values(), with_first(&[]), "never acknowledged");
+            assert_eq!(book.values(), with_bootstrap(&[]), "never acknowledged");
         });
         assert_eq!(told.load(Ordering::Relaxed), 1, "{on:?}");
         disk.crash(1);
         on_virtual_time(async {
             let (quorum, book) = open(&disk, config(Path::new(DIR))).await;
             let found = book.values();
-            assert!(found == with_first(&[]) || found == with_first(&numbered(0..1)), "{found:?}");
-            append_all(&quorum, &numbered(5..6)).await;
+            assert!(found == with_bootstrap(&[]) || found == with_bootstrap(&numbered_values(0..1)), "{found:?}");
+            append_all(&quorum, &numbered_values(5..6)).await;
         });
     }
 }
@@ -99,21 +99,21 @@ fn a_failed_fsync_is_told_once_and_ends_all_answers() {
 /// The kernel shows what a failed fsync did not save; a start that believed it would tell of
 /// records that a power loss takes back.
 #[test]
-fn what_only_the_page_cache_had_is_made_durable_before_it_is_believed() {
-    let disk = disk();
+fn unsynced_records_are_made_durable_at_startup() {
+    let disk = new_disk();
     on_virtual_time(async {
         let config = QuorumConfig { on_fatal: Arc::new(|_| {}), ..config(Path::new(DIR)) };
         let (quorum, _) = open(&disk, config).await;
         disk.inject_fault(FileOp::Sync, 0, EIO);
         let mut leadership = quorum.leadership();
-        quorum.append(1, 2, batch(&numbered(0..1))).expect("taken in");
+        quorum.append(1, 2, batch(&numbered_values(0..1))).expect("taken in");
         leadership.wait_for(|now| !now.is_leader).await.expect("told");
     });
     disk.kill();
     for _ in 0..2 {
         on_virtual_time(async {
             let (_, book) = open(&disk, config(Path::new(DIR))).await;
-            assert_eq!(book.values(), with_first(&numbered(0..1)));
+            assert_eq!(book.values(), with_bootstrap(&numbered_values(0..1)));
         });
         disk.crash(1);
     }
@@ -124,10 +124,10 @@ fn what_only_the_page_cache_had_is_made_durable_before_it_is_believed() {
 #[test]
 fn a_power_loss_right_after_a_clean_restart_leaves_a_log_that_opens() {
     for seed in 0..128 {
-        let disk = disk();
+        let disk = new_disk();
         on_virtual_time(async {
             let (quorum, _) = open(&disk, config(Path::new(DIR))).await;
-            append_all(&quorum, &numbered(0..1)).await;
+            append_all(&quorum, &numbered_values(0..1)).await;
             quorum.shutdown().await.expect("closed");
         });
         disk.kill();
@@ -137,72 +137,72 @@ fn a_power_loss_right_after_a_clean_restart_leaves_a_log_that_opens() {
             disk.lose_power_after(1); // between the write and its fsync
             let mut leadership = quorum.leadership();
             let (epoch, end) = (leadership.borrow().epoch, quorum.end_offset());
-            quorum.append(epoch, end, batch(&numbered(1..2))).expect("taken in");
+            quorum.append(epoch, end, batch(&numbered_values(1..2))).expect("taken in");
             leadership.wait_for(|now| !now.is_leader).await.expect("told");
         });
         disk.crash(seed);
         on_virtual_time(async {
             let (_, book) = open(&disk, config(Path::new(DIR))).await;
-            assert!(book.values().starts_with(&with_first(&numbered(0..1))), "seed {seed}");
+            assert!(book.values().starts_with(&with_bootstrap(&numbered_values(0..1))), "seed {seed}");
         });
     }
 }
 
 #[test]
-fn a_full_disk_delays_and_loses_nothing() {
-    let disk = disk();
+fn a_full_disk_delays_appends_without_losing_them() {
+    let disk = new_disk();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {
         let config = QuorumConfig { write_mode: WalWriteMode::DedicatedThread, ..config(Path::new(DIR)) };
         let (quorum, book) = open(&disk, config).await;
         disk.inject_fault(FileOp::Write, 0, ENOSPC);
-        append_all(&quorum, &numbered(0..3)).await;
-        assert_eq!(book.values(), with_first(&numbered(0..3)));
+        append_all(&quorum, &numbered_values(0..3)).await;
+        assert_eq!(book.values(), with_bootstrap(&numbered_values(0..3)));
         assert_eq!(quorum.check_ready(), Ok(()));
         quorum.shutdown().await.expect("closed");
     });
     on_virtual_time(async {
         let (_, book) = open(&disk, config(Path::new(DIR))).await;
-        assert_eq!(book.values(), with_first(&numbered(0..3)));
+        assert_eq!(book.values(), with_bootstrap(&numbered_values(0..3)));
     });
 }
 
 /// One life of a node, and how it ends.
 #[derive(Debug, Clone)]
-struct Life {
+struct RunPlan {
     /// Each appended and waited for.
-    acknowledged: usize,
-    snapshot: bool,
+    acknowledged_count: usize,
+    takes_snapshot: bool,
     /// Appended at the end and not waited for, with so many turns of the tasks after them.
-    pending: usize,
-    turns: usize,
-    end: End,
+    pending_count: usize,
+    yield_count: usize,
+    termination: Termination,
 }
 
 #[derive(Debug, Clone, Copy)]
-enum End {
+enum Termination {
     Shutdown,
     Kill,
     PowerLoss(u64),
 }
 
-fn any_life() -> impl Strategy<Value = Life> {
+fn any_run_plan() -> impl Strategy<Value = RunPlan> {
     let end =
-        prop_oneof![Just(End::Shutdown), Just(End::Kill), any::<u64>().prop_map(End::PowerLoss),];
+        prop_oneof![Just(Termination::Shutdown), Just(Termination::Kill), any::<u64>().prop_map(Termination::PowerLoss),];
     (0..40_usize, any::<bool>(), 0..4_usize, 0..12_usize, end).prop_map(
-        |(acknowledged, snapshot, pending, turns, end)| Life {
-            acknowledged,
-            snapshot,
-            pending,
-            turns,
-            end,
+        |(acknowledged, snapshot, pending, turns, end)| RunPlan {
+            acknowledged_count: acknowledged,
+            takes_snapshot: snapshot,
+            pending_count: pending,
+            yield_count: turns,
+            termination: end,
         },
     )
 }
 
 /// Lives `life` on `disk`; returns what was there at its start, and all that was acknowledged in
 /// it or appended without an answer.
-fn live(disk: &SimFiles, life: &Life, name: usize) -> (Vec<String>, Vec<String>, Vec<String>) {
+fn run_node(disk: &SimFiles, life: &RunPlan, name: usize) -> (Vec<String>, Vec<String>, Vec<String>) {
     let values = |kind: &str, count: usize| -> Vec<String> {
         (0..count).map(|n| format!("{kind} {n} of life {name}")).collect()
     };
@@ -210,29 +210,29 @@ fn live(disk: &SimFiles, life: &Life, name: usize) -> (Vec<String>, Vec<String>,
     on_virtual_time(async {
         let (quorum, book) = open(disk, config(Path::new(DIR))).await;
         lived.lock().expect("lived").0 = book.values();
-        for value in values("acknowledged", life.acknowledged) {
+        for value in values("acknowledged", life.acknowledged_count) {
             append_all(&quorum, std::slice::from_ref(&value)).await;
             lived.lock().expect("lived").1.push(value);
         }
-        if life.snapshot {
-            quorum.snapshot().await.expect("asked for");
+        if life.takes_snapshot {
+            quorum.trigger_snapshot().await.expect("asked for");
         }
         let epoch = quorum.leadership().borrow().epoch;
-        for value in values("pending", life.pending) {
+        for value in values("pending", life.pending_count) {
             let one = batch(std::slice::from_ref(&value));
             quorum.append(epoch, quorum.end_offset(), one).expect("taken in");
             lived.lock().expect("lived").2.push(value);
         }
-        for _ in 0..life.turns {
+        for _ in 0..life.yield_count {
             tokio::task::yield_now().await;
         }
-        if matches!(life.end, End::Shutdown) {
+        if matches!(life.termination, Termination::Shutdown) {
             quorum.shutdown().await.expect("closed");
         }
     });
-    match life.end {
-        End::Shutdown | End::Kill => disk.kill(),
-        End::PowerLoss(seed) => disk.crash(seed),
+    match life.termination {
+        Termination::Shutdown | Termination::Kill => disk.kill(),
+        Termination::PowerLoss(seed) => disk.crash(seed),
     }
     lived.into_inner().expect("lived")
 }
@@ -247,12 +247,12 @@ proptest! {
     /// What was acknowledged is there after any number of lives, in order; of what was not, a
     /// prefix.
     #[test]
-    fn acknowledged_records_survive_every_end(lives in prop::collection::vec(any_life(), 1..6)) {
-        let disk = disk();
-        let mut certain = with_first(&[]);
+    fn acknowledged_records_survive_any_termination(lives in prop::collection::vec(any_run_plan(), 1..6)) {
+        let disk = new_disk();
+        let mut certain = with_bootstrap(&[]);
         let mut doubtful: Vec<String> = Vec::new();
         for (name, life) in lives.iter().enumerate() {
-            let (found, acknowledged, pending) = live(&disk, life, name);
+            let (found, acknowledged, pending) = run_node(&disk, life, name);
             prop_assert!(found.starts_with(&certain), "life {name} lost something acknowledged");
             prop_assert!(doubtful.starts_with(&found[certain.len()..]), "life {name}: {found:?}");
             certain = [found, acknowledged].concat();

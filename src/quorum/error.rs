@@ -9,20 +9,20 @@ use crate::env::Tasks;
 #[derive(Debug, thiserror::Error)]
 pub enum QuorumError {
     /// The directory is that of another node, or of another disk of this one.
-    #[error("`{}` belongs to {found}, this is {expected}", path.display())]
-    Foreign { path: PathBuf, found: String, expected: String },
+    #[error("`{}` belongs to {actual}, this is {expected}", path.display())]
+    WrongOwner { path: PathBuf, actual: String, expected: String },
     /// Another process, or another node of this one, uses the directory.
     #[error("`{}` is in use: {source}", path.display())]
     InUse { path: PathBuf, source: io::Error },
     /// What was once durable is not readable any more.
-    #[error("`{}` is damaged at byte {at}: {reason}", path.display())]
-    Damaged { path: PathBuf, at: usize, reason: String },
+    #[error("`{}` is damaged at byte {position}: {reason}", path.display())]
+    Corrupt { path: PathBuf, position: usize, reason: String },
     /// What the system said; whether the change is on the disk is unknown.
     #[error("`{}`: {source}", path.display())]
     Io { path: PathBuf, source: io::Error },
     /// The consensus engine ended by itself.
     #[error("consensus engine: {0}")]
-    Engine(String),
+    Raft(String),
 }
 
 impl QuorumError {

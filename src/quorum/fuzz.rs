@@ -27,5 +27,5 @@ pub fn checkpoint(data: &[u8]) {
     let mut entries = Vec::new();
     let _ = batches::decode(&bytes, &mut entries);
     let _ = batches::split(&bytes);
-    let _ = checkpoint::CheckpointId::of_file(&String::from_utf8_lossy(data));
+    let _ = checkpoint::CheckpointId::from_file_name(&String::from_utf8_lossy(data));
 }

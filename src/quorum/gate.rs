@@ -8,52 +8,52 @@ use bytes::{Bytes, BytesMut};
 use tokio::sync::{Notify, watch};
 
 use super::batches;
-use super::types::{Payload, Raft};
+use super::types::{Proposal, Raft};
 use crate::common::Offset;
 use crate::machine::{JournalBatch, JournalError, Leadership, NotReadyError, AppendMode};
 
 /// Largest batch: 10 000 records of 800 bytes.
 pub(super) const BATCH_BYTES_MAX: usize = 8 << 20;
 /// Batches go into one Raft entry, and so share one fsync, up to this size.
-const GROUP_BYTES: usize = 1 << 20;
+const PROPOSAL_BYTES_MAX: usize = 1 << 20;
 /// With more than this waiting, the disk or the quorum has stalled and nothing more is taken.
 const QUEUED_BYTES_MAX: usize = 64 << 20;
 
 /// Open while this node leads and has applied all that earlier leaders committed.
-pub(super) struct Gate {
-    inner: Mutex<Inner>,
+pub(super) struct ProposalGate {
+    state: Mutex<GateState>,
     leadership: watch::Sender<Leadership>,
-    is_full: Arc<AtomicBool>,
+    is_writer_stalled: Arc<AtomicBool>,
     /// Something to propose, or the end.
-    pub work: Notify,
+    pub wake_proposer: Notify,
     /// A proposal's fate is unknown: the gate has closed until the log has been looked at again.
-    pub doubt: Notify,
+    pub wake_monitor: Notify,
 }
 
 #[derive(Default)]
-struct Inner {
+struct GateState {
     leadership: Leadership,
     /// Of the log with everything that was taken in.
-    end: Offset,
+    end_offset: Offset,
     queue: VecDeque<Bytes>,
     queued_bytes: usize,
-    stopped: bool,
+    is_stopped: bool,
 }
 
-impl Gate {
+impl ProposalGate {
     /// - `is_full`: the disk has no room; raised and lowered by the log's writer.
     pub fn new(is_full: Arc<AtomicBool>) -> Arc<Self> {
         Arc::new(Self {
-            inner: Mutex::default(),
+            state: Mutex::default(),
             leadership: watch::channel(Leadership::default()).0,
-            is_full,
-            work: Notify::new(),
-            doubt: Notify::new(),
+            is_writer_stalled: is_full,
+            wake_proposer: Notify::new(),
+            wake_monitor: Notify::new(),
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, GateState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
@@ -64,19 +64,19 @@ impl Gate {
         self.lock().leadership.epoch
     }
 
-    pub fn ready(&self) -> Result<(), NotReadyError> {
+    pub fn check_ready(&self) -> Result<(), NotReadyError> {
         let inner = self.lock();
         if !inner.leadership.is_leader {
             Err(NotReadyError::NotLeader)
-        } else if inner.queued_bytes > QUEUED_BYTES_MAX || self.is_full.load(Ordering::Relaxed) {
+        } else if inner.queued_bytes > QUEUED_BYTES_MAX || self.is_writer_stalled.load(Ordering::Relaxed) {
             Err(NotReadyError::Storage)
         } else {
             Ok(())
         }
     }
 
-    pub fn end(&self) -> Offset {
-        self.lock().end
+    pub fn end_offset(&self) -> Offset {
+        self.lock().end_offset
     }
 
     /// See `Journal::append`.
@@ -98,18 +98,18 @@ impl Gate {
         if inner.leadership != (Leadership { epoch, is_leader: true }) {
             return Err(JournalError::NotLeader { epoch });
         }
-        if inner.end != expected {
-            return Err(JournalError::OffsetMismatch { expected, actual: inner.end });
+        if inner.end_offset != expected {
+            return Err(JournalError::OffsetMismatch { expected, actual: inner.end_offset });
         }
         if !batch.records.is_empty() {
             let bytes = batches::encode(&batch.records, batch.timestamp_ms, epoch, expected);
             inner.queued_bytes += bytes.len();
             inner.queue.push_back(bytes);
-            inner.end += batch.records.len() as Offset;
+            inner.end_offset += batch.records.len() as Offset;
         }
-        let end = inner.end;
+        let end = inner.end_offset;
         drop(inner);
-        self.work.notify_one();
+        self.wake_proposer.notify_one();
         Ok(end)
     }
 
@@ -117,10 +117,10 @@ impl Gate {
     /// was told before: what was taken then may be lost.
     pub fn open(&self, epoch: i32, end: Offset) {
         let mut inner = self.lock();
-        if inner.stopped {
+        if inner.is_stopped {
             return;
         }
-        inner.end = end;
+        inner.end_offset = end;
         inner.leadership = Leadership { epoch, is_leader: true };
         self.leadership.send_replace(inner.leadership);
     }
@@ -135,31 +135,31 @@ impl Gate {
             .send_if_modified(|told| std::mem::replace(told, inner.leadership) != inner.leadership);
     }
 
-    pub fn is_open_in(&self, epoch: i32) -> bool {
+    pub fn is_open_in_epoch(&self, epoch: i32) -> bool {
         self.lock().leadership == Leadership { epoch, is_leader: true }
     }
 
     pub fn stop(&self) {
-        self.lock().stopped = true;
+        self.lock().is_stopped = true;
         self.close(self.epoch());
-        self.work.notify_one();
-        self.doubt.notify_one();
+        self.wake_proposer.notify_one();
+        self.wake_monitor.notify_one();
     }
 
     pub fn is_stopped(&self) -> bool {
-        self.lock().stopped
+        self.lock().is_stopped
     }
 
     /// What goes into the next Raft entry; at least one batch where there is one.
-    fn take(&self) -> Option<Payload> {
+    fn next_proposal(&self) -> Option<Proposal> {
         let mut inner = self.lock();
         let first = inner.queue.pop_front()?;
         inner.queued_bytes -= first.len();
         let fits = |total: usize, next: Option<&Bytes>| {
-            next.is_some_and(|next| total + next.len() <= GROUP_BYTES)
+            next.is_some_and(|next| total + next.len() <= PROPOSAL_BYTES_MAX)
         };
         if !fits(first.len(), inner.queue.front()) {
-            return Some(Payload(first));
+            return Some(Proposal(first));
         }
         let mut group = BytesMut::from(&first[..]);
         while fits(group.len(), inner.queue.front()) {
@@ -167,21 +167,21 @@ impl Gate {
             inner.queued_bytes -= next.len();
             group.extend_from_slice(&next);
         }
-        Some(Payload(group.freeze()))
+        Some(Proposal(group.freeze()))
     }
 
     /// Proposes what is taken in, one group at a time, until stopped. Whatever else than success
     /// a proposal comes to, it may still be committed later: the gate closes, and opens only
     /// after the log has been looked at.
-    pub async fn propose_to(self: Arc<Self>, raft: Raft) {
+    pub async fn run_proposer(self: Arc<Self>, raft: Raft) {
         while !self.is_stopped() {
-            let Some(payload) = self.take() else {
-                self.work.notified().await;
+            let Some(payload) = self.next_proposal() else {
+                self.wake_proposer.notified().await;
                 continue;
             };
             let outcome = raft.client_write(payload).await;
             let reason = match outcome {
-                Ok(response) if response.data.fitted => continue,
+                Ok(response) if response.data.is_fully_applied => continue,
                 Ok(_) => "it did not fit any more".to_owned(),
                 Err(error) => error.to_string(),
             };
@@ -190,7 +190,7 @@ impl Gate {
             }
             tracing::warn!(reason, "a proposal to the metadata quorum is in doubt");
             self.close(self.epoch());
-            self.doubt.notify_one();
+            self.wake_monitor.notify_one();
         }
     }
 }

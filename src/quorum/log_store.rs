@@ -8,43 +8,43 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader, StorageIOError};
 
-use super::frame::Frame;
-use super::state::State;
-use super::types::{LogId, MemberId, RaftEntry, StorageError, Types, Vote};
-use super::wal::Content;
-use super::writer::Writer;
+use super::frame::WalFrame;
+use super::state::CommittedState;
+use super::types::{LogId, ReplicaKey, RaftEntry, RaftStorageError, Types, Vote};
+use super::wal::RaftLog;
+use super::writer::WalWriter;
 
 /// How many entries pass between two hints of what is committed. After a crash the hint only
 /// saves a follower the wait for its leader.
-const HINT_EVERY_ENTRIES: u64 = 256;
+const COMMIT_HINT_INTERVAL_ENTRIES: u64 = 256;
 /// Payload bytes of one replication message.
 const READ_BYTES_MAX: usize = 1 << 20;
 
 /// The content, shared by log, state machine and the writer's work.
 #[derive(Clone, Default)]
-pub(super) struct Log(Arc<Mutex<Content>>);
+pub(super) struct SharedRaftLog(Arc<Mutex<RaftLog>>);
 
-impl Log {
-    pub fn new(content: Content) -> Self {
+impl SharedRaftLog {
+    pub fn new(content: RaftLog) -> Self {
         Self(Arc::new(Mutex::new(content)))
     }
 
-    pub fn lock(&self) -> MutexGuard<'_, Content> {
+    pub fn lock(&self) -> MutexGuard<'_, RaftLog> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 #[derive(Clone)]
 pub(super) struct LogStore {
-    pub member: MemberId,
-    pub log: Log,
-    pub state: Arc<State>,
-    pub writer: Writer,
+    pub member: ReplicaKey,
+    pub log: SharedRaftLog,
+    pub state: Arc<CommittedState>,
+    pub writer: WalWriter,
     /// Index that the last hint spoke of.
-    pub hinted: u64,
+    pub last_hint_index: u64,
 }
 
-fn write_error(error: io::Error) -> StorageError {
+fn write_error(error: io::Error) -> RaftStorageError {
     StorageIOError::write_logs(&error).into()
 }
 
@@ -52,7 +52,7 @@ impl RaftLogReader<Types> for LogStore {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: R,
-    ) -> Result<Vec<RaftEntry>, StorageError> {
+    ) -> Result<Vec<RaftEntry>, RaftStorageError> {
         let from = match range.start_bound() {
             Bound::Included(from) => *from,
             Bound::Excluded(before) => before + 1,
@@ -63,24 +63,24 @@ impl RaftLogReader<Types> for LogStore {
             Bound::Excluded(until) => *until,
             Bound::Unbounded => u64::MAX,
         };
-        Ok(self.log.lock().range(from, until, usize::MAX))
+        Ok(self.log.lock().read_range(from, until, usize::MAX))
     }
 
     async fn limited_get_log_entries(
         &mut self,
         from: u64,
         until: u64,
-    ) -> Result<Vec<RaftEntry>, StorageError> {
-        Ok(self.log.lock().range(from, until, READ_BYTES_MAX))
+    ) -> Result<Vec<RaftEntry>, RaftStorageError> {
+        Ok(self.log.lock().read_range(from, until, READ_BYTES_MAX))
     }
 }
 
 impl RaftLogStorage<Types> for LogStore {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<Types>, StorageError> {
+    async fn get_log_state(&mut self) -> Result<LogState<Types>, RaftStorageError> {
         let content = self.log.lock();
-        let (last_purged_log_id, last_log_id) = (content.purged, content.last());
+        let (last_purged_log_id, last_log_id) = (content.last_purged, content.last_log_id());
         Ok(LogState { last_purged_log_id, last_log_id })
     }
 
@@ -88,33 +88,33 @@ impl RaftLogStorage<Types> for LogStore {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
+    async fn save_vote(&mut self, vote: &Vote) -> Result<(), RaftStorageError> {
         let mut frames = Vec::new();
-        Frame::Vote(*vote).put(&mut frames);
+        WalFrame::Vote(*vote).encode(&mut frames);
         let saved = self.writer.run(move |file| file.append(&frames, true)).await;
         saved.map_err(|error| StorageIOError::write_vote(&error))?;
         self.log.lock().vote = Some(*vote);
         Ok(())
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
+    async fn read_vote(&mut self) -> Result<Option<Vote>, RaftStorageError> {
         Ok(self.log.lock().vote)
     }
 
-    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
+    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), RaftStorageError> {
         self.log.lock().committed = committed;
-        let Some(id) = committed.filter(|id| id.index >= self.hinted + HINT_EVERY_ENTRIES) else {
+        let Some(id) = committed.filter(|id| id.index >= self.last_hint_index + COMMIT_HINT_INTERVAL_ENTRIES) else {
             return Ok(());
         };
-        self.hinted = id.index;
+        self.last_hint_index = id.index;
         let mut frames = Vec::new();
-        Frame::Committed(id).put(&mut frames);
+        WalFrame::Committed(id).encode(&mut frames);
         // Only a hint: a failure is told to `on_fatal` and stops the next real write.
         self.writer.submit(move |file| drop(file.append(&frames, false)));
         Ok(())
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError> {
+    async fn read_committed(&mut self) -> Result<Option<LogId>, RaftStorageError> {
         Ok(self.log.lock().committed)
     }
 
@@ -122,7 +122,7 @@ impl RaftLogStorage<Types> for LogStore {
         &mut self,
         entries: I,
         callback: LogFlushed<Types>,
-    ) -> Result<(), StorageError>
+    ) -> Result<(), RaftStorageError>
     where
         I: IntoIterator<Item = RaftEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
@@ -131,9 +131,9 @@ impl RaftLogStorage<Types> for LogStore {
         {
             let mut content = self.log.lock();
             for entry in entries {
-                let frame = Frame::Entry(entry);
-                frame.put(&mut frames);
-                if let Frame::Entry(entry) = frame {
+                let frame = WalFrame::Entry(entry);
+                frame.encode(&mut frames);
+                if let WalFrame::Entry(entry) = frame {
                     content.push(entry);
                 }
             }
@@ -142,20 +142,20 @@ impl RaftLogStorage<Types> for LogStore {
         Ok(())
     }
 
-    async fn truncate(&mut self, from: LogId) -> Result<(), StorageError> {
+    async fn truncate(&mut self, from: LogId) -> Result<(), RaftStorageError> {
         self.log.lock().truncate(from.index);
         let mut frames = Vec::new();
-        Frame::Truncate(from.index).put(&mut frames);
+        WalFrame::Truncate(from.index).encode(&mut frames);
         self.writer.run(move |file| file.append(&frames, true)).await.map_err(write_error)
     }
 
-    async fn purge(&mut self, up_to: LogId) -> Result<(), StorageError> {
+    async fn purge(&mut self, up_to: LogId) -> Result<(), RaftStorageError> {
         let (content, snapshot) = {
             let mut content = self.log.lock();
             content.purge(up_to);
-            (content.to_file(self.member), content.snapshot.clone())
+            (content.encode_file(self.member), content.snapshot.clone())
         };
-        self.state.forget(up_to.index);
+        self.state.purge(up_to.index);
         let log = self.log.clone();
         let replaced = self.writer.run(move |file| {
             file.replace(&content)?;
@@ -164,7 +164,7 @@ impl RaftLogStorage<Types> for LogStore {
             match newest {
                 Some(meta) if snapshot.as_ref() != Some(&meta) => {
                     let mut frames = Vec::new();
-                    Frame::Snapshot(meta).put(&mut frames);
+                    WalFrame::Snapshot(meta).encode(&mut frames);
                     file.append(&frames, true)
                 }
                 _ => Ok(()),

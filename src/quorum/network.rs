@@ -9,39 +9,39 @@ use openraft::raft::{
 };
 use openraft::{BasicNode, RaftNetwork, RaftNetworkFactory};
 
-use super::types::{MemberId, Types};
+use super::types::{ReplicaKey, Types};
 
 /// Why a message to another member does not leave.
 #[derive(Debug, thiserror::Error)]
 #[error("{0} is not reachable: in this version of Ottla the quorum has one voter, itself")]
-struct NoOtherMembers(MemberId);
+struct SingleVoterError(ReplicaKey);
 
-pub(super) struct Network;
+pub(super) struct QuorumNetwork;
 
-pub(super) struct Peer(MemberId);
+pub(super) struct PeerClient(ReplicaKey);
 
-impl Peer {
-    fn unreachable<E: std::error::Error>(&self) -> RPCError<MemberId, BasicNode, E> {
-        RPCError::Unreachable(Unreachable::new(&NoOtherMembers(self.0)))
+impl PeerClient {
+    fn unreachable_error<E: std::error::Error>(&self) -> RPCError<ReplicaKey, BasicNode, E> {
+        RPCError::Unreachable(Unreachable::new(&SingleVoterError(self.0)))
     }
 }
 
-impl RaftNetworkFactory<Types> for Network {
-    type Network = Peer;
+impl RaftNetworkFactory<Types> for QuorumNetwork {
+    type Network = PeerClient;
 
-    async fn new_client(&mut self, target: MemberId, _: &BasicNode) -> Peer {
-        Peer(target)
+    async fn new_client(&mut self, target: ReplicaKey, _: &BasicNode) -> PeerClient {
+        PeerClient(target)
     }
 }
 
-impl RaftNetwork<Types> for Peer {
+impl RaftNetwork<Types> for PeerClient {
     async fn append_entries(
         &mut self,
         _: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<MemberId>, RPCError<MemberId, BasicNode, RaftError<MemberId>>>
+    ) -> Result<AppendEntriesResponse<ReplicaKey>, RPCError<ReplicaKey, BasicNode, RaftError<ReplicaKey>>>
     {
-        Err(self.unreachable())
+        Err(self.unreachable_error())
     }
 
     async fn install_snapshot(
@@ -49,17 +49,17 @@ impl RaftNetwork<Types> for Peer {
         _: InstallSnapshotRequest<Types>,
         _: RPCOption,
     ) -> Result<
-        InstallSnapshotResponse<MemberId>,
-        RPCError<MemberId, BasicNode, RaftError<MemberId, InstallSnapshotError>>,
+        InstallSnapshotResponse<ReplicaKey>,
+        RPCError<ReplicaKey, BasicNode, RaftError<ReplicaKey, InstallSnapshotError>>,
     > {
-        Err(self.unreachable())
+        Err(self.unreachable_error())
     }
 
     async fn vote(
         &mut self,
-        _: VoteRequest<MemberId>,
+        _: VoteRequest<ReplicaKey>,
         _: RPCOption,
-    ) -> Result<VoteResponse<MemberId>, RPCError<MemberId, BasicNode, RaftError<MemberId>>> {
-        Err(self.unreachable())
+    ) -> Result<VoteResponse<ReplicaKey>, RPCError<ReplicaKey, BasicNode, RaftError<ReplicaKey>>> {
+        Err(self.unreachable_error())
     }
 }

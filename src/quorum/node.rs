@@ -11,27 +11,27 @@ use uuid::Uuid;
 
 use super::batches;
 use super::error::QuorumError;
-use super::frame::Frame;
-use super::gate::{BATCH_BYTES_MAX, Gate};
-use super::log_store::{Log, LogStore};
-use super::network::Network;
-use super::snapshots::{StateStore, remove_others, restore};
-use super::state::State;
-use super::types::{MemberId, Raft};
+use super::frame::WalFrame;
+use super::gate::{BATCH_BYTES_MAX, ProposalGate};
+use super::log_store::{SharedRaftLog, LogStore};
+use super::network::QuorumNetwork;
+use super::snapshots::{StateMachineStore, remove_stale_snapshots, restore_latest_snapshot};
+use super::state::CommittedState;
+use super::types::{ReplicaKey, Raft};
 use super::wal;
-use super::watch::{ELECTION_TIMEOUT_MIN, LEASE, Watch};
-use super::writer::{Full, LogFile, Writer, WalWriteMode};
+use super::watch::{ELECTION_TIMEOUT_MIN, LEADER_LEASE, RaftMonitor};
+use super::writer::{WriteStall, WalFile, WalWriter, WalWriteMode};
 use crate::common::{BrokerId, Offset};
 use crate::env::{Clock, Env, FileLock, Files};
 use crate::machine::{JournalBatch, CommitSink, Journal, JournalError, Leadership, NotReadyError, JournalEntry};
 
 /// Told once, by name, when the quorum cannot go on; see [`super::end_process`].
-pub type OnFatal = Arc<dyn Fn(&QuorumError) + Send + Sync>;
+pub type FatalErrorHandler = Arc<dyn Fn(&QuorumError) + Send + Sync>;
 
 /// Entries behind a snapshot that stay in the log, for members that are a little late.
-const ENTRIES_KEPT: u64 = 100;
-const HEARTBEAT_MS: u64 = 200;
-const LOCK_NAME: &str = ".lock";
+const ENTRIES_RETAINED_BEFORE_SNAPSHOT: u64 = 100;
+const HEARTBEAT_INTERVAL_MS: u64 = 200;
+const LOCK_FILE_NAME: &str = ".lock";
 
 /// What a member needs to know of itself.
 pub struct QuorumConfig {
@@ -46,17 +46,17 @@ pub struct QuorumConfig {
     /// What a fresh log begins with, from offset 0 on. Not looked at when there is a log.
     pub bootstrap_batches: Vec<JournalBatch>,
     pub write_mode: WalWriteMode,
-    pub on_fatal: OnFatal,
+    pub on_fatal: FatalErrorHandler,
 }
 
 /// A running member. In this version it is the only voter.
 pub struct Quorum {
     raft: Raft,
-    gate: Arc<Gate>,
-    state: Arc<State>,
-    log: Log,
-    writer: Writer,
-    full: Full,
+    gate: Arc<ProposalGate>,
+    state: Arc<CommittedState>,
+    log: SharedRaftLog,
+    writer: WalWriter,
+    stall: WriteStall,
     clock: Clock,
 }
 
@@ -64,8 +64,8 @@ pub struct Quorum {
 pub struct QuorumStorage {
     /// `None`: there is no directory yet.
     lock: Option<FileLock>,
-    read: Option<wal::Read>,
-    state: Arc<State>,
+    wal: Option<wal::LoadedWal>,
+    state: Arc<CommittedState>,
 }
 
 impl QuorumStorage {
@@ -75,14 +75,14 @@ impl QuorumStorage {
     /// # Errors
     /// [`QuorumError`].
     pub fn load_and_preview(files: &Files, dir: &Path, sink: Arc<dyn CommitSink>) -> Result<Self, QuorumError> {
-        let found = Self::read(files, dir, sink)?;
-        if let Some(read) = &found.read {
-            let applied = found.state.applied().0.map_or(0, |id| id.index);
-            let behind = read.content.entries.iter().filter(|entry| entry.log_id.index > applied);
-            let told = found.state.foretell(behind.cloned());
-            told.map_err(|error| QuorumError::Damaged {
+        let found = Self::load(files, dir, sink)?;
+        if let Some(read) = &found.wal {
+            let applied = found.state.applied_state().0.map_or(0, |id| id.index);
+            let behind = read.log.entries.iter().filter(|entry| entry.log_id.index > applied);
+            let told = found.state.preview(behind.cloned());
+            told.map_err(|error| QuorumError::Corrupt {
                 path: dir.join(wal::FILE_NAME),
-                at: 0,
+                position: 0,
                 reason: error.to_string(),
             })?;
         }
@@ -90,22 +90,22 @@ impl QuorumStorage {
     }
 
     /// As [`Found::look`], but of what is in the snapshot only.
-    pub(super) fn read(
+    pub(super) fn load(
         files: &Files,
         dir: &Path,
         sink: Arc<dyn CommitSink>,
     ) -> Result<Self, QuorumError> {
-        let lock = if files.exists(dir) { Some(lock(files, dir)?) } else { None };
-        let (read, state) = (wal::read(files, dir)?, State::new(sink));
+        let lock = if files.exists(dir) { Some(lock_dir(files, dir)?) } else { None };
+        let (read, state) = (wal::load(files, dir)?, CommittedState::new(sink));
         if let Some(read) = &read {
-            restore(files, dir, &read.content, &state)?;
+            restore_latest_snapshot(files, dir, &read.log, &state)?;
         }
-        Ok(Self { lock, read, state })
+        Ok(Self { lock, wal: read, state })
     }
 
     /// Whose log it is: a node, and the directory whose disk it was made on. `None`: there is none.
     pub fn owner(&self) -> Option<(BrokerId, Uuid)> {
-        let read = self.read.as_ref()?;
+        let read = self.wal.as_ref()?;
         Some((BrokerId(read.member.node_id), read.member.directory_id))
     }
 }
@@ -123,55 +123,55 @@ impl Quorum {
         env: Env,
     ) -> Result<Arc<Self>, QuorumError> {
         // openraft spawns where it is made.
-        let opening = env.tasks.clone().spawn_control(Self::open_here(config, found, env));
-        opening.await.map_err(|error| QuorumError::Engine(error.to_string()))?
+        let opening = env.tasks.clone().spawn_control(Self::open_on_current_runtime(config, found, env));
+        opening.await.map_err(|error| QuorumError::Raft(error.to_string()))?
     }
 
-    async fn open_here(
+    async fn open_on_current_runtime(
         config: QuorumConfig,
         found: QuorumStorage,
         env: Env,
     ) -> Result<Arc<Self>, QuorumError> {
-        let member = MemberId { node_id: config.node_id.0, directory_id: config.directory_id };
+        let member = ReplicaKey { node_id: config.node_id.0, directory_id: config.directory_id };
         let files = env.files.clone();
-        let (dir, QuorumStorage { lock: held, read, state }) = (config.dir, found);
+        let (dir, QuorumStorage { lock: held, wal: read, state }) = (config.dir, found);
         let lock = match held {
             Some(lock) => lock,
             None => {
                 files.create_dir_all(&dir).map_err(QuorumError::io(&dir))?;
-                lock(&files, &dir)?
+                lock_dir(&files, &dir)?
             }
         };
         let first = batches::encode_all(&config.bootstrap_batches, wal::FIRST_TERM as i32);
-        let opened = wal::open(&files, &dir, read, member, &config.address, first)?;
-        remove_others(&files, &dir, &opened.content)?;
-        let log = Log::new(opened.content);
+        let opened = wal::recover_or_create(&files, &dir, read, member, &config.address, first)?;
+        remove_stale_snapshots(&files, &dir, &opened.log)?;
+        let log = SharedRaftLog::new(opened.log);
 
         let path = dir.join(wal::FILE_NAME);
-        let on_fatal = only_once(config.on_fatal);
-        let full = Full::new(config.write_mode);
-        let known = (opened.whole_bytes, opened.durable_bytes);
+        let on_fatal = report_first_error_only(config.on_fatal);
+        let full = WriteStall::new(config.write_mode);
+        let known = (opened.valid_bytes, opened.durable_bytes);
         let file =
-            LogFile::open(files, path.clone(), lock.keep_file(), known, full.clone(), on_fatal.clone());
+            WalFile::open(files, path.clone(), lock.keep_file(), known, full.clone(), on_fatal.clone());
         let file = file.map_err(QuorumError::io(&path))?;
         let writer =
-            Writer::start(file, config.write_mode, &env.tasks).map_err(QuorumError::io(&path))?;
+            WalWriter::start(file, config.write_mode, &env.tasks).map_err(QuorumError::io(&path))?;
         let hinted = log.lock().committed.map_or(0, |id| id.index);
         let log_store = LogStore {
             member,
             log: log.clone(),
             state: state.clone(),
             writer: writer.clone(),
-            hinted,
+            last_hint_index: hinted,
         };
         let state_store =
-            StateStore { state: state.clone(), log: log.clone(), writer: writer.clone(), dir };
-        let engine = |error: String| QuorumError::Engine(error);
-        let raft = Raft::new(member, Arc::new(raft_config()), Network, log_store, state_store);
+            StateMachineStore { state: state.clone(), log: log.clone(), writer: writer.clone(), dir };
+        let engine = |error: String| QuorumError::Raft(error);
+        let raft = Raft::new(member, Arc::new(raft_config()), QuorumNetwork, log_store, state_store);
         let raft = raft.await.map_err(|error| engine(error.to_string()))?;
 
-        let gate = Gate::new(full.is_full.clone());
-        let watch = Watch {
+        let gate = ProposalGate::new(full.is_stalled.clone());
+        let watch = RaftMonitor {
             member,
             raft: raft.clone(),
             gate: gate.clone(),
@@ -179,10 +179,10 @@ impl Quorum {
             log: log.clone(),
             env: env.clone(),
             on_fatal,
-            campaign: None,
-            snapshot_asked: (0, 0),
+            last_election: None,
+            last_snapshot_trigger: (0, 0),
         };
-        env.tasks.spawn_control(gate.clone().propose_to(raft.clone()));
+        env.tasks.spawn_control(gate.clone().run_proposer(raft.clone()));
         let mut watching = env.tasks.spawn_control(watch.run());
         let mut leadership = gate.leadership();
         tokio::select! {
@@ -195,7 +195,7 @@ impl Quorum {
                 return Err(engine("it ended at its start".into()));
             }
         }
-        Ok(Arc::new(Self { raft, gate, state, log, writer, full, clock: env.clock }))
+        Ok(Arc::new(Self { raft, gate, state, log, writer, stall: full, clock: env.clock }))
     }
 
     /// Stops taking batches, ends the engine, and closes the log in order, so that the next start
@@ -209,7 +209,7 @@ impl Quorum {
             biased;
             closed = self.close() => closed,
             // The writer waits for room for as long as it takes, which a stop cannot.
-            () = self.full.lasts(&self.clock) => {
+            () = self.stall.wait_until_persistent(&self.clock) => {
                 let source = std::io::Error::other("there is no room to close it, the next start recovers");
                 Err(QuorumError::Io { path: wal::FILE_NAME.into(), source })
             }
@@ -217,10 +217,10 @@ impl Quorum {
     }
 
     async fn close(&self) -> Result<(), QuorumError> {
-        self.raft.shutdown().await.map_err(|error| QuorumError::Engine(error.to_string()))?;
+        self.raft.shutdown().await.map_err(|error| QuorumError::Raft(error.to_string()))?;
         let mut frames = Vec::new();
         if let Some(id) = self.log.lock().committed {
-            Frame::Committed(id).put(&mut frames);
+            WalFrame::Committed(id).encode(&mut frames);
         }
         let closing = self.writer.run(move |file| file.close(frames));
         closing.await.map_err(|source| QuorumError::Io { path: wal::FILE_NAME.into(), source })
@@ -231,9 +231,9 @@ impl Quorum {
     ///
     /// # Errors
     /// [`QuorumError::Engine`]: it has ended.
-    pub async fn snapshot(&self) -> Result<(), QuorumError> {
+    pub async fn trigger_snapshot(&self) -> Result<(), QuorumError> {
         let asked = self.raft.trigger().snapshot().await;
-        asked.map_err(|error| QuorumError::Engine(error.to_string()))
+        asked.map_err(|error| QuorumError::Raft(error.to_string()))
     }
 }
 
@@ -241,21 +241,21 @@ impl Quorum {
 #[cfg(test)]
 impl Quorum {
     /// A log file like ours, but of a node that asked for `vote` and fell before the answer.
-    pub(super) fn log_as_voted(&self, vote: super::types::Vote, member: MemberId) -> Vec<u8> {
+    pub(super) fn encode_log_with_vote(&self, vote: super::types::Vote, member: ReplicaKey) -> Vec<u8> {
         let mut content = self.log.lock();
         content.vote = Some(vote);
-        content.to_file(member)
+        content.encode_file(member)
     }
 
     /// Proposes whole batches past the gate.
-    pub(super) async fn propose_beside(&self, batches: bytes::Bytes) -> super::types::Applied {
-        let proposed = self.raft.client_write(super::types::Payload(batches)).await;
+    pub(super) async fn propose_bypassing_gate(&self, batches: bytes::Bytes) -> super::types::ProposalResult {
+        let proposed = self.raft.client_write(super::types::Proposal(batches)).await;
         proposed.expect("committed").data
     }
 
     /// Index of the newest Raft entry.
     pub(super) fn last_index(&self) -> u64 {
-        self.log.lock().last().map_or(0, |id| id.index)
+        self.log.lock().last_log_id().map_or(0, |id| id.index)
     }
 }
 
@@ -265,16 +265,16 @@ impl Drop for Quorum {
     }
 }
 
-fn lock(files: &Files, dir: &Path) -> Result<FileLock, QuorumError> {
-    let lock = files.lock(&dir.join(LOCK_NAME));
+fn lock_dir(files: &Files, dir: &Path) -> Result<FileLock, QuorumError> {
+    let lock = files.lock(&dir.join(LOCK_FILE_NAME));
     lock.map_err(|source| match source.kind() {
         ErrorKind::WouldBlock => QuorumError::InUse { path: dir.to_path_buf(), source },
-        _ => QuorumError::Io { path: dir.join(LOCK_NAME), source },
+        _ => QuorumError::Io { path: dir.join(LOCK_FILE_NAME), source },
     })
 }
 
 /// A failed write ends the engine as well; the first reason is the one to tell.
-fn only_once(on_fatal: OnFatal) -> OnFatal {
+fn report_first_error_only(on_fatal: FatalErrorHandler) -> FatalErrorHandler {
     let told = AtomicBool::new(false);
     Arc::new(move |error| {
         if !told.swap(true, Ordering::Relaxed) {
@@ -289,8 +289,8 @@ fn raft_config() -> Config {
     Config {
         cluster_name: "ottla".to_owned(),
         election_timeout_min: ELECTION_TIMEOUT_MIN.as_millis() as u64,
-        election_timeout_max: LEASE.as_millis() as u64,
-        heartbeat_interval: HEARTBEAT_MS,
+        election_timeout_max: LEADER_LEASE.as_millis() as u64,
+        heartbeat_interval: HEARTBEAT_INTERVAL_MS,
         install_snapshot_timeout: 10_000,
         send_snapshot_timeout: 0,
         max_payload_entries: 64,
@@ -298,7 +298,7 @@ fn raft_config() -> Config {
         // By bytes and entries, which `Watch` looks at.
         snapshot_policy: SnapshotPolicy::Never,
         snapshot_max_chunk_size: 3 << 20,
-        max_in_snapshot_log_to_keep: ENTRIES_KEPT,
+        max_in_snapshot_log_to_keep: ENTRIES_RETAINED_BEFORE_SNAPSHOT,
         purge_batch_size: 1,
         enable_tick: true,
         enable_heartbeat: true,
@@ -313,7 +313,7 @@ impl Journal for Quorum {
     }
 
     fn check_ready(&self) -> Result<(), NotReadyError> {
-        self.gate.ready()
+        self.gate.check_ready()
     }
 
     fn append(
@@ -330,11 +330,11 @@ impl Journal for Quorum {
     }
 
     fn end_offset(&self) -> Offset {
-        self.gate.end()
+        self.gate.end_offset()
     }
 
     fn start_offset(&self) -> Offset {
-        self.state.start()
+        self.state.start_offset()
     }
 
     fn batch_bytes_max(&self) -> usize {

@@ -11,49 +11,49 @@ use openraft::{AnyError, OptionalSend, RaftSnapshotBuilder, Snapshot, StorageIOE
 
 use super::checkpoint::{self, CheckpointId};
 use super::error::QuorumError;
-use super::frame::Frame;
-use super::log_store::Log;
-use super::state::{Capture, State};
+use super::frame::WalFrame;
+use super::log_store::SharedRaftLog;
+use super::state::{StateCapture, CommittedState};
 use super::types::{
-    Applied, LogId, RaftEntry, SnapshotMeta, StorageError, StoredMembership, Types,
+    ProposalResult, LogId, RaftEntry, SnapshotMeta, RaftStorageError, StoredMembership, Types,
 };
-use super::wal::Content;
-use super::writer::{LogFile, Writer};
+use super::wal::RaftLog;
+use super::writer::{WalFile, WalWriter};
 use crate::env::Files;
 use crate::machine::JournalRecord;
 
 #[derive(Clone)]
-pub(super) struct StateStore {
-    pub state: Arc<State>,
-    pub log: Log,
-    pub writer: Writer,
+pub(super) struct StateMachineStore {
+    pub state: Arc<CommittedState>,
+    pub log: SharedRaftLog,
+    pub writer: WalWriter,
     pub dir: PathBuf,
 }
 
 /// One snapshot to be made: the state was taken when this was, so that later entries do not
 /// show in it.
 pub(super) struct SnapshotBuilder {
-    store: StateStore,
-    capture: Option<Capture>,
+    store: StateMachineStore,
+    capture: Option<StateCapture>,
 }
 
-type InstalledSnapshot = (SnapshotMeta, Arc<Vec<u8>>);
+type SavedSnapshot = (SnapshotMeta, Arc<Vec<u8>>);
 
-impl StateStore {
+impl StateMachineStore {
     /// Writes the snapshot's file, then the pointer to it, and removes the file of the one before.
-    async fn save(
+    async fn save_snapshot(
         &self,
         meta: SnapshotMeta,
         content: impl FnOnce() -> Vec<u8> + Send + 'static,
-    ) -> io::Result<InstalledSnapshot> {
+    ) -> io::Result<SavedSnapshot> {
         let id = CheckpointId::parse(&meta.snapshot_id);
         let id = id.ok_or_else(|| io::Error::other("the snapshot's id is not one of ours"))?;
         let (dir, log) = (self.dir.clone(), self.log.clone());
-        let saving = self.writer.run(move |file: &mut LogFile| {
+        let saving = self.writer.run(move |file: &mut WalFile| {
             let content = content();
-            file.write_beside(&dir.join(id.file_name()), &content)?;
+            file.write_snapshot_file(&dir.join(id.file_name()), &content)?;
             let mut frames = Vec::new();
-            Frame::Snapshot(meta.clone()).put(&mut frames);
+            WalFrame::Snapshot(meta.clone()).encode(&mut frames);
             file.append(&frames, true)?;
             let before = log.lock().snapshot.replace(meta.clone());
             let before = before.and_then(|meta| CheckpointId::parse(&meta.snapshot_id));
@@ -71,34 +71,34 @@ impl StateStore {
 ///
 /// # Errors
 /// [`QuorumError::Damaged`], [`QuorumError::Io`].
-pub(super) fn restore(
+pub(super) fn restore_latest_snapshot(
     files: &Files,
     dir: &Path,
-    content: &Content,
-    state: &State,
+    content: &RaftLog,
+    state: &CommittedState,
 ) -> Result<(), QuorumError> {
     let damaged = |path: PathBuf, at, reason: &str| {
-        Err(QuorumError::Damaged { path, at, reason: reason.to_owned() })
+        Err(QuorumError::Corrupt { path, position: at, reason: reason.to_owned() })
     };
-    match (&content.snapshot, newest(content)) {
+    match (&content.snapshot, latest_checkpoint_id(content)) {
         (Some(meta), Some(id)) => {
             let path = dir.join(id.file_name());
             let file = Bytes::from(files.read(&path).map_err(QuorumError::io(&path))?);
             match checkpoint::decode(&file) {
                 Ok(records) => {
                     let membership = meta.last_membership.clone();
-                    state.install(id, meta.last_log_id, membership, &records);
+                    state.install_snapshot(id, meta.last_log_id, membership, &records);
                     Ok(())
                 }
                 Err((at, reason)) => damaged(path, at, &reason),
             }
         }
-        (None, _) if content.purged.is_none() => Ok(()),
+        (None, _) if content.last_purged.is_none() => Ok(()),
         _ => damaged(dir.to_path_buf(), 0, "the log refers to a snapshot that it does not name"),
     }
 }
 
-fn newest(content: &Content) -> Option<CheckpointId> {
+fn latest_checkpoint_id(content: &RaftLog) -> Option<CheckpointId> {
     content.snapshot.as_ref().and_then(|meta| CheckpointId::parse(&meta.snapshot_id))
 }
 
@@ -107,14 +107,14 @@ fn newest(content: &Content) -> Option<CheckpointId> {
 ///
 /// # Errors
 /// [`QuorumError::Io`].
-pub(super) fn remove_others(
+pub(super) fn remove_stale_snapshots(
     files: &Files,
     dir: &Path,
-    content: &Content,
+    content: &RaftLog,
 ) -> Result<(), QuorumError> {
-    let newest = newest(content);
+    let newest = latest_checkpoint_id(content);
     for entry in files.list(dir).map_err(QuorumError::io(dir))? {
-        let found = CheckpointId::of_file(&entry.name);
+        let found = CheckpointId::from_file_name(&entry.name);
         if found.is_some() && found != newest {
             files.remove_file(&dir.join(&entry.name)).map_err(QuorumError::io(dir))?;
         }
@@ -123,35 +123,35 @@ pub(super) fn remove_others(
 }
 
 impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, StorageError> {
+    async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, RaftStorageError> {
         let gone = || StorageIOError::write_snapshot(None, AnyError::error("made before"));
-        let Capture { applied, membership, id, last_timestamp_ms, records } =
+        let StateCapture { last_applied: applied, membership, id, last_timestamp_ms, records } =
             self.capture.take().ok_or_else(gone)?;
         let meta = SnapshotMeta {
             last_log_id: applied,
             last_membership: membership,
-            snapshot_id: id.text(),
+            snapshot_id: id.file_stem(),
         };
         let content = move || checkpoint::encode(id, &records, last_timestamp_ms);
-        let saved = self.store.save(meta, content).await;
+        let saved = self.store.save_snapshot(meta, content).await;
         let (meta, content) =
             saved.map_err(|error| StorageIOError::write_snapshot(None, &error))?;
-        Ok(snapshot(meta, &content))
+        Ok(to_raft_snapshot(meta, &content))
     }
 }
 
-fn snapshot(meta: SnapshotMeta, content: &[u8]) -> Snapshot<Types> {
+fn to_raft_snapshot(meta: SnapshotMeta, content: &[u8]) -> Snapshot<Types> {
     Snapshot { meta, snapshot: Box::new(Cursor::new(content.to_vec())) }
 }
 
-impl RaftStateMachine<Types> for StateStore {
+impl RaftStateMachine<Types> for StateMachineStore {
     type SnapshotBuilder = SnapshotBuilder;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
-        Ok(self.state.applied())
+    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), RaftStorageError> {
+        Ok(self.state.applied_state())
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Applied>, StorageError>
+    async fn apply<I>(&mut self, entries: I) -> Result<Vec<ProposalResult>, RaftStorageError>
     where
         I: IntoIterator<Item = RaftEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
@@ -164,7 +164,7 @@ impl RaftStateMachine<Types> for StateStore {
         SnapshotBuilder { store: self.clone(), capture: Some(self.state.capture()) }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Cursor<Vec<u8>>>, StorageError> {
+    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Cursor<Vec<u8>>>, RaftStorageError> {
         Ok(Box::default())
     }
 
@@ -172,7 +172,7 @@ impl RaftStateMachine<Types> for StateStore {
         &mut self,
         meta: &SnapshotMeta,
         snapshot: Box<Cursor<Vec<u8>>>,
-    ) -> Result<(), StorageError> {
+    ) -> Result<(), RaftStorageError> {
         let wrong = |reason: String| {
             StorageIOError::read_snapshot(Some(meta.signature()), AnyError::error(reason))
         };
@@ -181,13 +181,13 @@ impl RaftStateMachine<Types> for StateStore {
             .ok_or_else(|| wrong(format!("`{}` is no snapshot id", meta.snapshot_id)))?;
         let records: Vec<JournalRecord> = checkpoint::decode(&content)
             .map_err(|(at, reason)| wrong(format!("{at}: {reason}")))?;
-        let saved = self.save(meta.clone(), move || content.to_vec()).await;
+        let saved = self.save_snapshot(meta.clone(), move || content.to_vec()).await;
         saved.map_err(|error| StorageIOError::write_snapshot(Some(meta.signature()), &error))?;
-        self.state.install(id, meta.last_log_id, meta.last_membership.clone(), &records);
+        self.state.install_snapshot(id, meta.last_log_id, meta.last_membership.clone(), &records);
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Types>>, StorageError> {
+    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Types>>, RaftStorageError> {
         let dir = self.dir.clone();
         let log = self.log.clone();
         let reading = self.writer.run(move |file| {
@@ -195,8 +195,8 @@ impl RaftStateMachine<Types> for StateStore {
             let Some(meta) = log.lock().snapshot.clone() else { return Ok(None) };
             let id = CheckpointId::parse(&meta.snapshot_id);
             let id = id.ok_or_else(|| io::Error::other("the snapshot's id is not one of ours"))?;
-            let content = file.read_beside(&dir.join(id.file_name()))?;
-            Ok(Some(snapshot(meta, &content)))
+            let content = file.read_snapshot_file(&dir.join(id.file_name()))?;
+            Ok(Some(to_raft_snapshot(meta, &content)))
         });
         Ok(reading.await.map_err(|error| StorageIOError::read_snapshot(None, &error))?)
     }

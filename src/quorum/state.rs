@@ -9,56 +9,56 @@ use tokio::sync::watch;
 
 use super::batches;
 use super::checkpoint::CheckpointId;
-use super::types::{Applied, LogId, Payload, RaftEntry, StoredMembership};
+use super::types::{ProposalResult, LogId, Proposal, RaftEntry, StoredMembership};
 use crate::common::Offset;
 use crate::machine::{CommitSink, JournalError, JournalRecord, JournalEntry};
 use crate::protocol::batch::{BatchError, BatchHeader};
 
 /// The sink is told of so many records at a time.
-const TELL_RECORDS: usize = 1_024;
+const PUBLISH_THRESHOLD_RECORDS: usize = 1_024;
 
 /// The committed state of the log, without the meaning of its records: that is the sink's.
-pub(super) struct State {
-    inner: Mutex<Inner>,
+pub(super) struct CommittedState {
+    inner: Mutex<CommittedStateInner>,
     committed: watch::Sender<Offset>,
     sink: Arc<dyn CommitSink>,
 }
 
 #[derive(Default)]
-struct Inner {
-    applied: Option<LogId>,
+struct CommittedStateInner {
+    last_applied: Option<LogId>,
     membership: StoredMembership,
     /// Ascending, without holes; the last one ends at `last.end`.
-    kept: VecDeque<Kept>,
-    start: Offset,
-    last: Last,
+    batches: VecDeque<CommittedBatch>,
+    start_offset: Offset,
+    last_batch: LastAppliedBatch,
 }
 
 /// Where the last applied batch ends, and what it said of itself.
 #[derive(Debug, Clone, Copy, Default)]
-struct Last {
-    end: Offset,
+struct LastAppliedBatch {
+    end_offset: Offset,
     epoch: i32,
     timestamp_ms: i64,
 }
 
 /// A batch that counts, while its Raft entry is in the log.
-struct Kept {
-    index: u64,
-    end: Offset,
+struct CommittedBatch {
+    entry_index: u64,
+    end_offset: Offset,
     bytes: Bytes,
 }
 
 /// What a snapshot is made from.
-pub(super) struct Capture {
-    pub applied: Option<LogId>,
+pub(super) struct StateCapture {
+    pub last_applied: Option<LogId>,
     pub membership: StoredMembership,
     pub id: CheckpointId,
     pub last_timestamp_ms: i64,
     pub records: Vec<JournalRecord>,
 }
 
-impl State {
+impl CommittedState {
     pub fn new(sink: Arc<dyn CommitSink>) -> Arc<Self> {
         let committed = watch::channel(0).0;
         Arc::new(Self { inner: Mutex::default(), committed, sink })
@@ -69,13 +69,13 @@ impl State {
     ///
     /// # Errors
     /// As for [`State::apply`].
-    pub fn foretell(&self, entries: impl IntoIterator<Item = RaftEntry>) -> Result<(), BatchError> {
+    pub fn preview(&self, entries: impl IntoIterator<Item = RaftEntry>) -> Result<(), BatchError> {
         let ahead = Self::new(self.sink.clone());
-        ahead.lock().last = self.lock().last;
+        ahead.lock().last_batch = self.lock().last_batch;
         ahead.apply(entries).map(drop)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, CommittedStateInner> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -83,13 +83,13 @@ impl State {
         self.committed.subscribe()
     }
 
-    pub fn start(&self) -> Offset {
-        self.lock().start
+    pub fn start_offset(&self) -> Offset {
+        self.lock().start_offset
     }
 
-    pub fn applied(&self) -> (Option<LogId>, StoredMembership) {
+    pub fn applied_state(&self) -> (Option<LogId>, StoredMembership) {
         let inner = self.lock();
-        (inner.applied, inner.membership.clone())
+        (inner.last_applied, inner.membership.clone())
     }
 
     /// Applies committed entries in order. A batch counts if it was decided in the term it was
@@ -100,7 +100,7 @@ impl State {
     pub fn apply(
         &self,
         entries: impl IntoIterator<Item = RaftEntry>,
-    ) -> Result<Vec<Applied>, BatchError> {
+    ) -> Result<Vec<ProposalResult>, BatchError> {
         let (mut results, mut news) = (Vec::new(), Vec::new());
         for entry in entries {
             let fitted = match &entry.payload {
@@ -108,45 +108,45 @@ impl State {
                 EntryPayload::Blank | EntryPayload::Membership(_) => true,
             };
             let mut inner = self.lock();
-            inner.applied = Some(entry.log_id);
+            inner.last_applied = Some(entry.log_id);
             if let EntryPayload::Membership(membership) = entry.payload {
                 inner.membership = StoredMembership::new(Some(entry.log_id), membership);
             }
-            results.push(Applied { fitted, end: inner.last.end });
+            results.push(ProposalResult { is_fully_applied: fitted, end_offset: inner.last_batch.end_offset });
             drop(inner);
-            if news.len() >= TELL_RECORDS {
-                self.tell(&mut news);
+            if news.len() >= PUBLISH_THRESHOLD_RECORDS {
+                self.publish(&mut news);
             }
         }
-        self.tell(&mut news);
+        self.publish(&mut news);
         Ok(results)
     }
 
     fn apply_payload(
         &self,
         entry: &RaftEntry,
-        payload: &Payload,
+        payload: &Proposal,
         news: &mut Vec<JournalEntry>,
     ) -> Result<bool, BatchError> {
         let mut all_fit = true;
         for (header, bytes) in batches::split(&payload.0)? {
             let mut inner = self.lock();
             let fits = i64::from(header.leader_epoch.0) == entry.log_id.leader_id.term as i64
-                && header.base_offset == inner.last.end;
+                && header.base_offset == inner.last_batch.end_offset;
             if !fits {
                 all_fit = false;
                 continue;
             }
             batches::decode(&bytes, news)?;
-            inner.last = Last::of(&header);
+            inner.last_batch = LastAppliedBatch::from_header(&header);
             let (index, end) = (entry.log_id.index, header.next_offset());
-            inner.kept.push_back(Kept { index, end, bytes });
+            inner.batches.push_back(CommittedBatch { entry_index: index, end_offset: end, bytes });
         }
         Ok(all_fit)
     }
 
     /// The sink first, then everybody who waits for the commit.
-    fn tell(&self, news: &mut Vec<JournalEntry>) {
+    fn publish(&self, news: &mut Vec<JournalEntry>) {
         if let Some(last) = news.last() {
             let end = last.position.0 + 1;
             self.sink.on_commit(news);
@@ -156,43 +156,43 @@ impl State {
     }
 
     /// Entries up to `index` have left the log.
-    pub fn forget(&self, index: u64) {
+    pub fn purge(&self, index: u64) {
         let mut inner = self.lock();
-        let gone = inner.kept.partition_point(|kept| kept.index <= index);
-        let last = inner.kept.drain(..gone).next_back();
-        inner.start = last.map_or(inner.start, |last| last.end);
+        let gone = inner.batches.partition_point(|kept| kept.entry_index <= index);
+        let last = inner.batches.drain(..gone).next_back();
+        inner.start_offset = last.map_or(inner.start_offset, |last| last.end_offset);
     }
 
     /// The state as it is between two calls of [`State::apply`].
-    pub fn capture(&self) -> Capture {
+    pub fn capture(&self) -> StateCapture {
         let records = self.sink.snapshot();
         let inner = self.lock();
-        Capture {
-            applied: inner.applied,
+        StateCapture {
+            last_applied: inner.last_applied,
             membership: inner.membership.clone(),
-            id: CheckpointId { end: inner.last.end, epoch: inner.last.epoch },
-            last_timestamp_ms: inner.last.timestamp_ms,
+            id: CheckpointId { end_offset: inner.last_batch.end_offset, epoch: inner.last_batch.epoch },
+            last_timestamp_ms: inner.last_batch.timestamp_ms,
             records,
         }
     }
 
     /// Replaces everything by what a snapshot holds.
-    pub fn install(
+    pub fn install_snapshot(
         &self,
         id: CheckpointId,
         applied: Option<LogId>,
         membership: StoredMembership,
         records: &[JournalRecord],
     ) {
-        self.sink.install_snapshot(records, id.end);
+        self.sink.install_snapshot(records, id.end_offset);
         let mut inner = self.lock();
-        inner.kept.clear();
-        inner.start = id.end;
-        inner.last = Last { end: id.end, epoch: id.epoch, timestamp_ms: inner.last.timestamp_ms };
-        inner.applied = applied;
+        inner.batches.clear();
+        inner.start_offset = id.end_offset;
+        inner.last_batch = LastAppliedBatch { end_offset: id.end_offset, epoch: id.epoch, timestamp_ms: inner.last_batch.timestamp_ms };
+        inner.last_applied = applied;
         inner.membership = membership;
         drop(inner);
-        self.committed.send_replace(id.end);
+        self.committed.send_replace(id.end_offset);
     }
 
     /// Whole batches from the one that holds `from` on, without the records before `from`, until
@@ -203,19 +203,19 @@ impl State {
     pub fn read(&self, from: Offset, bytes_max: usize) -> Result<Vec<JournalEntry>, JournalError> {
         let taken: Vec<Bytes> = {
             let inner = self.lock();
-            if from < inner.start {
-                let start = inner.start;
+            if from < inner.start_offset {
+                let start = inner.start_offset;
                 let what = format!("offset {from} has left the log, which starts at {start}");
                 return Err(JournalError::Storage(what));
             }
-            let first = inner.kept.partition_point(|kept| kept.end <= from);
+            let first = inner.batches.partition_point(|kept| kept.end_offset <= from);
             let mut bytes = 0;
-            let fits = |kept: &&Kept| {
+            let fits = |kept: &&CommittedBatch| {
                 let is_first = bytes == 0;
                 bytes += kept.bytes.len();
                 is_first || bytes <= bytes_max
             };
-            inner.kept.range(first..).take_while(fits).map(|kept| kept.bytes.clone()).collect()
+            inner.batches.range(first..).take_while(fits).map(|kept| kept.bytes.clone()).collect()
         };
         let mut entries = Vec::new();
         for bytes in taken {
@@ -227,10 +227,10 @@ impl State {
     }
 }
 
-impl Last {
-    fn of(header: &BatchHeader) -> Self {
+impl LastAppliedBatch {
+    fn from_header(header: &BatchHeader) -> Self {
         Self {
-            end: header.next_offset(),
+            end_offset: header.next_offset(),
             epoch: header.leader_epoch.0,
             timestamp_ms: header.max_timestamp,
         }

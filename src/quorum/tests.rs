@@ -11,8 +11,8 @@ use tempfile::TempDir;
 use uuid::Uuid;
 
 use super::batches;
-use super::node::{QuorumStorage, OnFatal, Quorum, QuorumConfig};
-use super::types::{MemberId, Vote};
+use super::node::{QuorumStorage, FatalErrorHandler, Quorum, QuorumConfig};
+use super::types::{ReplicaKey, Vote};
 use super::wal::FILE_NAME;
 use super::{QuorumError, WalWriteMode};
 use crate::common::{BrokerId, Offset};
@@ -25,25 +25,25 @@ use crate::machine::{
 
 /// A sink that keeps what it was told: values in order, and how it got them.
 #[derive(Default)]
-pub(super) struct Book {
+pub(super) struct RecordingSink {
     values: Mutex<Vec<(Offset, String)>>,
-    installs: AtomicUsize,
+    snapshot_installs: AtomicUsize,
 }
 
-impl Book {
+impl RecordingSink {
     pub(super) fn values(&self) -> Vec<String> {
         self.values.lock().expect("values").iter().map(|(_, value)| value.clone()).collect()
     }
 }
 
-impl CommitSink for Book {
+impl CommitSink for RecordingSink {
     fn on_commit(&self, entries: &[JournalEntry]) {
         let mut values = self.values.lock().expect("values");
         for entry in entries {
             let record = entry.record.clone().expect("plain records");
             let at = entry.position.0;
             assert!(values.last().is_none_or(|(last, _)| *last < at), "{at} told twice");
-            values.push((at, text(&record)));
+            values.push((at, record_value(&record)));
         }
     }
 
@@ -53,14 +53,14 @@ impl CommitSink for Book {
     }
 
     fn install_snapshot(&self, records: &[JournalRecord], end: Offset) {
-        self.installs.fetch_add(1, Ordering::Relaxed);
+        self.snapshot_installs.fetch_add(1, Ordering::Relaxed);
         let first = end - records.len() as Offset;
-        let numbered = (first..).zip(records).map(|(at, record)| (at, text(record)));
+        let numbered = (first..).zip(records).map(|(at, record)| (at, record_value(record)));
         *self.values.lock().expect("values") = numbered.collect();
     }
 }
 
-fn text(record: &JournalRecord) -> String {
+fn record_value(record: &JournalRecord) -> String {
     String::from_utf8_lossy(record.value.as_deref().unwrap_or_default()).into_owned()
 }
 
@@ -73,7 +73,7 @@ pub(super) fn batch(values: &[String]) -> JournalBatch {
     JournalBatch { mode: AppendMode::Plain, records, timestamp_ms: 1_700_000_000_000 }
 }
 
-pub(super) fn fail_the_test() -> OnFatal {
+pub(super) fn panic_on_fatal() -> FatalErrorHandler {
     Arc::new(|error| panic!("fatal: {error}"))
 }
 
@@ -85,19 +85,19 @@ pub(super) fn config(dir: &Path) -> QuorumConfig {
         address: "localhost:9093".into(),
         bootstrap_batches: vec![batch(&["first".into(), "second".into()])],
         write_mode: WalWriteMode::Inline,
-        on_fatal: fail_the_test(),
+        on_fatal: panic_on_fatal(),
     }
 }
 
-pub(super) async fn open(config: QuorumConfig) -> Result<(Arc<Quorum>, Arc<Book>), QuorumError> {
-    let book = Arc::new(Book::default());
+pub(super) async fn open(config: QuorumConfig) -> Result<(Arc<Quorum>, Arc<RecordingSink>), QuorumError> {
+    let book = Arc::new(RecordingSink::default());
     let env = simulated_env(1);
-    let found = QuorumStorage::read(&env.files, &config.dir, book.clone())?;
+    let found = QuorumStorage::load(&env.files, &config.dir, book.clone())?;
     let quorum = Quorum::open(config, found, env).await?;
     Ok((quorum, book))
 }
 
-async fn open_in(dir: &Path) -> (Arc<Quorum>, Arc<Book>) {
+async fn open_in(dir: &Path) -> (Arc<Quorum>, Arc<RecordingSink>) {
     open(config(dir)).await.expect("opened")
 }
 
@@ -113,16 +113,16 @@ pub(super) async fn append_all(quorum: &Quorum, values: &[String]) {
     committed.wait_for(|committed| *committed == end).await.expect("committed");
 }
 
-pub(super) fn numbered(range: std::ops::Range<usize>) -> Vec<String> {
+pub(super) fn numbered_values(range: std::ops::Range<usize>) -> Vec<String> {
     range.map(|n| format!("value {n}")).collect()
 }
 
-pub(super) fn with_first(more: &[String]) -> Vec<String> {
+pub(super) fn with_bootstrap(more: &[String]) -> Vec<String> {
     [&["first".to_owned(), "second".to_owned()], more].concat()
 }
 
 /// What the disk would hold if the process were killed now.
-fn disk_of(dir: &Path) -> TempDir {
+fn copy_dir(dir: &Path) -> TempDir {
     let copy = tempfile::tempdir().expect("a directory");
     for entry in Files::Real.list(dir).expect("listed") {
         let content = Files::Real.read(&dir.join(&entry.name)).expect("read");
@@ -131,13 +131,13 @@ fn disk_of(dir: &Path) -> TempDir {
     copy
 }
 
-fn checkpoints(dir: &Path) -> Vec<String> {
+fn list_checkpoints(dir: &Path) -> Vec<String> {
     let names = Files::Real.list(dir).expect("listed").into_iter().map(|entry| entry.name);
     names.filter(|name| name.ends_with(".checkpoint")).collect()
 }
 
 #[test]
-fn the_quorum_keeps_the_laws_of_journals() {
+fn the_quorum_satisfies_the_journal_contract() {
     for writes in [WalWriteMode::Inline, WalWriteMode::DedicatedThread] {
         let dir = tempfile::tempdir().expect("a directory");
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -151,7 +151,7 @@ fn the_quorum_keeps_the_laws_of_journals() {
 }
 
 #[test]
-fn a_fresh_directory_leads_at_once_with_its_first_records_committed() {
+fn a_new_quorum_leads_immediately_with_its_bootstrap_records_committed() {
     let dir = tempfile::tempdir().expect("a directory");
     on_virtual_time(async {
         let (quorum, book) = open_in(&dir.path().join("made/too")).await;
@@ -163,13 +163,13 @@ fn a_fresh_directory_leads_at_once_with_its_first_records_committed() {
 }
 
 #[test]
-fn a_restart_keeps_all_that_was_committed() {
+fn committed_records_survive_a_restart() {
     let dir = tempfile::tempdir().expect("a directory");
-    let values = numbered(0..1_000);
+    let values = numbered_values(0..1_000);
     for (round, chunk) in values.chunks(250).enumerate() {
         on_virtual_time(async {
             let (quorum, book) = open_in(dir.path()).await;
-            assert_eq!(book.values(), with_first(&values[..round * 250]));
+            assert_eq!(book.values(), with_bootstrap(&values[..round * 250]));
             append_all(&quorum, chunk).await;
             let closed = round % 2 == 0;
             if closed {
@@ -181,62 +181,62 @@ fn a_restart_keeps_all_that_was_committed() {
 }
 
 #[test]
-fn killed_at_any_moment_it_has_what_it_acknowledged() {
+fn acknowledged_records_survive_a_kill() {
     let dir = tempfile::tempdir().expect("a directory");
     on_virtual_time(async {
         let (quorum, _) = open_in(dir.path()).await;
         let mut acknowledged = Vec::new();
-        for chunk in numbered(0..60).chunks(20) {
+        for chunk in numbered_values(0..60).chunks(20) {
             append_all(&quorum, chunk).await;
             acknowledged.extend_from_slice(chunk);
-            let disk = disk_of(dir.path());
+            let disk = copy_dir(dir.path());
             let (after, book) = open_in(disk.path()).await;
-            assert_eq!(book.values(), with_first(&acknowledged));
+            assert_eq!(book.values(), with_bootstrap(&acknowledged));
             append_all(&after, &["goes on".into()]).await;
         }
     });
 }
 
 #[test]
-fn a_torn_end_is_cut_and_the_log_goes_on_from_there() {
+fn a_torn_tail_is_truncated_and_appends_continue() {
     let dir = tempfile::tempdir().expect("a directory");
     on_virtual_time(async {
         let (quorum, _) = open_in(dir.path()).await;
-        append_all(&quorum, &numbered(0..1)).await;
+        append_all(&quorum, &numbered_values(0..1)).await;
         let whole = Files::Real.read(&dir.path().join(FILE_NAME)).expect("read").len();
-        append_all(&quorum, &numbered(1..2)).await;
+        append_all(&quorum, &numbered_values(1..2)).await;
         let file = Files::Real.read(&dir.path().join(FILE_NAME)).expect("read");
         for cut in whole..file.len() {
-            let disk = disk_of(dir.path());
+            let disk = copy_dir(dir.path());
             Files::Real.write(&disk.path().join(FILE_NAME), &file[..cut]).expect("cut");
             let (after, book) = open_in(disk.path()).await;
-            assert_eq!(book.values(), with_first(&numbered(0..1)), "cut at {cut}");
-            append_all(&after, &numbered(1..3)).await;
-            assert_eq!(book.values(), with_first(&numbered(0..3)), "cut at {cut}");
+            assert_eq!(book.values(), with_bootstrap(&numbered_values(0..1)), "cut at {cut}");
+            append_all(&after, &numbered_values(1..3)).await;
+            assert_eq!(book.values(), with_bootstrap(&numbered_values(0..3)), "cut at {cut}");
         }
     });
 }
 
 #[test]
-fn what_was_durable_and_is_spoilt_is_refused_by_name() {
+fn corruption_of_durable_data_fails_startup() {
     let dir = tempfile::tempdir().expect("a directory");
     on_virtual_time(async {
         let (quorum, _) = open_in(dir.path()).await;
-        append_all(&quorum, &numbered(0..1)).await;
-        append_all(&quorum, &numbered(1..2)).await;
-        let disk = disk_of(dir.path());
+        append_all(&quorum, &numbered_values(0..1)).await;
+        append_all(&quorum, &numbered_values(1..2)).await;
+        let disk = copy_dir(dir.path());
         let path = disk.path().join(FILE_NAME);
         let mut file = Files::Real.read(&path).expect("read");
         let at = file.windows(7).position(|window| window == b"value 0").expect("written");
         file[at] ^= 1;
         Files::Real.write(&path, &file).expect("spoilt");
         let refused = open(config(disk.path())).await.err();
-        assert!(matches!(refused, Some(QuorumError::Damaged { .. })), "{refused:?}");
+        assert!(matches!(refused, Some(QuorumError::Corrupt { .. })), "{refused:?}");
     });
 }
 
 #[test]
-fn a_directory_of_another_node_or_in_use_is_refused() {
+fn a_locked_directory_or_one_of_another_node_is_rejected() {
     let dir = tempfile::tempdir().expect("a directory");
     on_virtual_time(async {
         let (quorum, _) = open_in(dir.path()).await;
@@ -252,9 +252,9 @@ fn a_directory_of_another_node_or_in_use_is_refused() {
 }
 
 #[test]
-fn a_snapshot_takes_the_place_of_the_log_before_it() {
+fn a_snapshot_replaces_the_log_prefix() {
     let dir = tempfile::tempdir().expect("a directory");
-    let values = numbered(0..400);
+    let values = numbered_values(0..400);
     on_virtual_time(async {
         let (quorum, _) = open_in(dir.path()).await;
         for value in &values[..300] {
@@ -262,11 +262,11 @@ fn a_snapshot_takes_the_place_of_the_log_before_it() {
         }
         let size = || Files::Real.read(&dir.path().join(FILE_NAME)).expect("read").len();
         let before = size();
-        quorum.snapshot().await.expect("asked for");
+        quorum.trigger_snapshot().await.expect("asked for");
         let clock = simulated_env(1).clock;
         clock.sleep(Duration::from_secs(1)).await;
         assert!(size() < before / 2, "the log before the snapshot is still there");
-        assert_eq!(checkpoints(dir.path()), ["00000000000000000302-0000000001.checkpoint"]);
+        assert_eq!(list_checkpoints(dir.path()), ["00000000000000000302-0000000001.checkpoint"]);
         let start = quorum.start_offset();
         assert!(start > 100 && start < 302, "starts at {start}");
         assert_eq!(quorum.read(start, 1).expect("read")[0].position.0, start);
@@ -276,56 +276,56 @@ fn a_snapshot_takes_the_place_of_the_log_before_it() {
     });
     on_virtual_time(async {
         let (quorum, book) = open_in(dir.path()).await;
-        assert_eq!(book.values(), with_first(&values));
-        assert_eq!(book.installs.load(Ordering::Relaxed), 1);
+        assert_eq!(book.values(), with_bootstrap(&values));
+        assert_eq!(book.snapshot_installs.load(Ordering::Relaxed), 1);
         assert_eq!((quorum.start_offset(), quorum.end_offset()), (302, 402));
-        quorum.snapshot().await.expect("asked for");
+        quorum.trigger_snapshot().await.expect("asked for");
         simulated_env(1).clock.sleep(Duration::from_secs(1)).await;
-        assert_eq!(checkpoints(dir.path()), ["00000000000000000402-0000000001.checkpoint"]);
+        assert_eq!(list_checkpoints(dir.path()), ["00000000000000000402-0000000001.checkpoint"]);
         quorum.shutdown().await.expect("closed");
     });
     on_virtual_time(async {
         let (quorum, book) = open_in(dir.path()).await;
-        assert_eq!(book.values(), with_first(&values));
+        assert_eq!(book.values(), with_bootstrap(&values));
         assert_eq!(quorum.end_offset(), 402);
     });
 }
 
 #[test]
-fn a_missing_snapshot_or_log_is_refused_and_an_orphan_removed() {
+fn a_missing_snapshot_or_log_fails_startup_and_an_orphan_snapshot_is_removed() {
     let dir = tempfile::tempdir().expect("a directory");
     on_virtual_time(async {
         let (quorum, _) = open_in(dir.path()).await;
-        append_all(&quorum, &numbered(0..5)).await;
-        let disk = disk_of(dir.path());
+        append_all(&quorum, &numbered_values(0..5)).await;
+        let disk = copy_dir(dir.path());
         let orphan = disk.path().join("00000000000000000099-0000000001.checkpoint");
         Files::Real.write(&orphan, b"never referred to").expect("written");
         let (_, book) = open_in(disk.path()).await;
-        assert_eq!(book.values(), with_first(&numbered(0..5)));
-        assert!(checkpoints(disk.path()).is_empty());
+        assert_eq!(book.values(), with_bootstrap(&numbered_values(0..5)));
+        assert!(list_checkpoints(disk.path()).is_empty());
 
-        quorum.snapshot().await.expect("asked for");
+        quorum.trigger_snapshot().await.expect("asked for");
         simulated_env(1).clock.sleep(Duration::from_secs(1)).await;
-        let disk = disk_of(dir.path());
-        let only = checkpoints(disk.path()).remove(0);
+        let disk = copy_dir(dir.path());
+        let only = list_checkpoints(disk.path()).remove(0);
         Files::Real.remove_file(&disk.path().join(only)).expect("removed");
         let refused = open(config(disk.path())).await.err();
         assert!(matches!(refused, Some(QuorumError::Io { .. })), "{refused:?}");
 
-        let disk = disk_of(dir.path());
+        let disk = copy_dir(dir.path());
         Files::Real.remove_file(&disk.path().join(FILE_NAME)).expect("removed");
         let refused = open(config(disk.path())).await.err();
-        assert!(matches!(refused, Some(QuorumError::Damaged { .. })), "{refused:?}");
+        assert!(matches!(refused, Some(QuorumError::Corrupt { .. })), "{refused:?}");
     });
 }
 
 #[test]
-fn appends_of_one_moment_share_a_raft_entry() {
+fn queued_appends_share_a_raft_entry() {
     let dir = tempfile::tempdir().expect("a directory");
     on_virtual_time(async {
         let (quorum, book) = open_in(dir.path()).await;
-        append_all(&quorum, &numbered(0..500)).await;
-        assert_eq!(book.values(), with_first(&numbered(0..500)));
+        append_all(&quorum, &numbered_values(0..500)).await;
+        assert_eq!(book.values(), with_bootstrap(&numbered_values(0..500)));
         let entries = quorum.last_index();
         assert!(entries <= 4, "{entries} entries for 500 appends");
         assert_eq!(quorum.read(250, 1).expect("read").len(), 1);
@@ -338,72 +338,72 @@ fn an_empty_append_changes_nothing() {
     on_virtual_time(async {
         let (quorum, _) = open_in(dir.path()).await;
         assert_eq!(quorum.append(1, 2, batch(&[])), Ok(2));
-        append_all(&quorum, &numbered(0..1)).await;
+        append_all(&quorum, &numbered_values(0..1)).await;
         assert_eq!(quorum.end_offset(), 3);
     });
 }
 
 #[test]
-fn a_vote_that_was_not_confirmed_leads_to_an_election_in_a_new_epoch() {
+fn an_uncommitted_vote_causes_an_election_in_a_new_epoch() {
     let dir = tempfile::tempdir().expect("a directory");
     on_virtual_time(async {
         let (quorum, _) = open_in(dir.path()).await;
-        append_all(&quorum, &numbered(0..3)).await;
-        let member = MemberId { node_id: 1, directory_id: Uuid::from_u128(7) };
-        let file = quorum.log_as_voted(Vote::new(4, member), member);
+        append_all(&quorum, &numbered_values(0..3)).await;
+        let member = ReplicaKey { node_id: 1, directory_id: Uuid::from_u128(7) };
+        let file = quorum.encode_log_with_vote(Vote::new(4, member), member);
         let disk = tempfile::tempdir().expect("a directory");
         Files::Real.write(&disk.path().join(FILE_NAME), &file).expect("written");
         let (after, book) = open_in(disk.path()).await;
         assert_eq!(after.leadership().borrow().epoch, 5);
-        assert_eq!(book.values(), with_first(&numbered(0..3)));
-        append_all(&after, &numbered(3..5)).await;
-        assert_eq!(book.values(), with_first(&numbered(0..5)));
-        assert_eq!(book.installs.load(Ordering::Relaxed), 0);
+        assert_eq!(book.values(), with_bootstrap(&numbered_values(0..3)));
+        append_all(&after, &numbered_values(3..5)).await;
+        assert_eq!(book.values(), with_bootstrap(&numbered_values(0..5)));
+        assert_eq!(book.snapshot_installs.load(Ordering::Relaxed), 0);
     });
 }
 
 /// Somebody else's batch gets in first, as one of an earlier, doubtful proposal would.
 #[test]
-fn a_batch_that_does_not_fit_any_more_does_nothing_and_closes_the_gate_for_a_moment() {
+fn a_stale_batch_is_skipped_and_briefly_closes_the_gate() {
     let dir = tempfile::tempdir().expect("a directory");
     on_virtual_time(async {
         let (quorum, book) = open_in(dir.path()).await;
         let mut leadership = quorum.leadership();
         leadership.borrow_and_update();
-        let ahead = quorum.propose_beside(batches::encode(&[record("ahead")], 0, 1, 2));
+        let ahead = quorum.propose_bypassing_gate(batches::encode(&[record("ahead")], 0, 1, 2));
         let end = async { quorum.append(1, 2, batch(&["late".into()])) };
         let (ahead, end) = tokio::join!(ahead, end);
-        assert!(ahead.fitted);
+        assert!(ahead.is_fully_applied);
         leadership.changed().await.expect("told");
         quorum.leadership().wait_for(|now| now.is_leader).await.expect("leads again");
-        assert_eq!(book.values(), with_first(&["ahead".into()]));
+        assert_eq!(book.values(), with_bootstrap(&["ahead".into()]));
         assert_eq!((end, quorum.end_offset()), (Ok(3), 3));
-        append_all(&quorum, &numbered(0..1)).await;
+        append_all(&quorum, &numbered_values(0..1)).await;
     });
 }
 
 #[test]
-fn a_doubtful_proposal_that_comes_through_late_moves_the_end() {
+fn an_in_doubt_proposal_that_commits_late_advances_the_end_offset() {
     let dir = tempfile::tempdir().expect("a directory");
     on_virtual_time(async {
         let (quorum, book) = open_in(dir.path()).await;
         let mut leadership = quorum.leadership();
         leadership.borrow_and_update();
-        let late = quorum.propose_beside(batches::encode(&[record("late")], 0, 1, 2)).await;
-        assert!(late.fitted);
+        let late = quorum.propose_bypassing_gate(batches::encode(&[record("late")], 0, 1, 2)).await;
+        assert!(late.is_fully_applied);
         leadership.changed().await.expect("told, so that the machine is loaded again");
         assert_eq!(quorum.end_offset(), 3);
-        append_all(&quorum, &numbered(0..1)).await;
+        append_all(&quorum, &numbered_values(0..1)).await;
         let old_epoch = batches::encode(&[record("of another epoch")], 0, 2, 4);
-        assert!(!quorum.propose_beside(old_epoch).await.fitted);
+        assert!(!quorum.propose_bypassing_gate(old_epoch).await.is_fully_applied);
         let other_base = batches::encode(&[record("of another state")], 0, 1, 5);
-        assert!(!quorum.propose_beside(other_base).await.fitted);
-        assert_eq!(book.values(), with_first(&["late".into(), "value 0".into()]));
+        assert!(!quorum.propose_bypassing_gate(other_base).await.is_fully_applied);
+        assert_eq!(book.values(), with_bootstrap(&["late".into(), "value 0".into()]));
     });
 }
 
 #[test]
-fn a_machine_over_the_quorum_survives_the_process() {
+fn a_machine_on_the_quorum_recovers_its_state_after_a_restart() {
     let dir = tempfile::tempdir().expect("a directory");
     for start in [0, 30] {
         on_virtual_time(async {

@@ -14,12 +14,12 @@ use crate::env::Random;
 
 /// A member of the quorum: a node with a certain disk, so that a wiped disk is a new member.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct MemberId {
+pub(super) struct ReplicaKey {
     pub node_id: i32,
     pub directory_id: Uuid,
 }
 
-impl fmt::Display for MemberId {
+impl fmt::Display for ReplicaKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "node {} with directory id ", self.node_id)?;
         f.write_str(&crate::common::format_uuid(self.directory_id))
@@ -29,50 +29,50 @@ impl fmt::Display for MemberId {
 /// What one Raft entry carries: whole Kafka record batches, undecoded. Base offset and leader
 /// epoch in each header say what it was decided on.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Payload(pub Bytes);
+pub(super) struct Proposal(pub Bytes);
 
 /// What applying an entry came to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Applied {
+pub(super) struct ProposalResult {
     /// Every batch of the entry fitted.
-    pub fitted: bool,
+    pub is_fully_applied: bool,
     /// The first offset not applied.
-    pub end: Offset,
+    pub end_offset: Offset,
 }
 
 openraft::declare_raft_types!(
     pub(super) Types:
-        D = Payload,
-        R = Applied,
-        NodeId = MemberId,
+        D = Proposal,
+        R = ProposalResult,
+        NodeId = ReplicaKey,
         Node = BasicNode,
         Entry = openraft::Entry<Types>,
         SnapshotData = Cursor<Vec<u8>>,
         Responder = openraft::impls::OneshotResponder<Types>,
-        AsyncRuntime = Engine,
+        AsyncRuntime = RaftRuntime,
 );
 
 pub(super) type Raft = openraft::Raft<Types>;
 pub(super) type RaftEntry = openraft::Entry<Types>;
-pub(super) type LogId = openraft::LogId<MemberId>;
-pub(super) type Vote = openraft::Vote<MemberId>;
-pub(super) type Membership = openraft::Membership<MemberId, BasicNode>;
-pub(super) type StoredMembership = openraft::StoredMembership<MemberId, BasicNode>;
-pub(super) type SnapshotMeta = openraft::SnapshotMeta<MemberId, BasicNode>;
-pub(super) type StorageError = openraft::StorageError<MemberId>;
+pub(super) type LogId = openraft::LogId<ReplicaKey>;
+pub(super) type Vote = openraft::Vote<ReplicaKey>;
+pub(super) type Membership = openraft::Membership<ReplicaKey, BasicNode>;
+pub(super) type StoredMembership = openraft::StoredMembership<ReplicaKey, BasicNode>;
+pub(super) type SnapshotMeta = openraft::SnapshotMeta<ReplicaKey, BasicNode>;
+pub(super) type RaftStorageError = openraft::StorageError<ReplicaKey>;
 
 pub(super) fn log_id(term: u64, index: u64) -> LogId {
-    LogId::new(openraft::CommittedLeaderId::new(term, MemberId::default()), index)
+    LogId::new(openraft::CommittedLeaderId::new(term, ReplicaKey::default()), index)
 }
 
 /// Tokio, whose clock a test may pause, without its random numbers: those that openraft draws
 /// feed election timeouts that are never used (the timer is ours), so a fixed sequence will do.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Engine;
+pub(super) struct RaftRuntime;
 
-pub(super) struct EngineRandom(Random);
+pub(super) struct RaftRng(Random);
 
-impl rand::RngCore for EngineRandom {
+impl rand::RngCore for RaftRng {
     fn next_u32(&mut self) -> u32 {
         self.0.next_u64() as u32
     }
@@ -82,16 +82,16 @@ impl rand::RngCore for EngineRandom {
     }
 
     fn fill_bytes(&mut self, out: &mut [u8]) {
-        rand_core_fill(self, out);
+        fill_random_bytes(self, out);
     }
 
     fn try_fill_bytes(&mut self, out: &mut [u8]) -> Result<(), rand::Error> {
-        rand_core_fill(self, out);
+        fill_random_bytes(self, out);
         Ok(())
     }
 }
 
-fn rand_core_fill(random: &mut EngineRandom, out: &mut [u8]) {
+fn fill_random_bytes(random: &mut RaftRng, out: &mut [u8]) {
     for chunk in out.chunks_mut(8) {
         chunk.copy_from_slice(&random.0.next_u64().to_le_bytes()[..chunk.len()]);
     }
@@ -99,14 +99,14 @@ fn rand_core_fill(random: &mut EngineRandom, out: &mut [u8]) {
 
 type Tokio = TokioRuntime;
 
-impl AsyncRuntime for Engine {
+impl AsyncRuntime for RaftRuntime {
     type JoinError = <Tokio as AsyncRuntime>::JoinError;
     type JoinHandle<T: OptionalSend + 'static> = <Tokio as AsyncRuntime>::JoinHandle<T>;
     type Sleep = <Tokio as AsyncRuntime>::Sleep;
     type Instant = <Tokio as AsyncRuntime>::Instant;
     type TimeoutError = <Tokio as AsyncRuntime>::TimeoutError;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = <Tokio as AsyncRuntime>::Timeout<R, T>;
-    type ThreadLocalRng = EngineRandom;
+    type ThreadLocalRng = RaftRng;
     type OneshotSender<T: OptionalSend> = <Tokio as AsyncRuntime>::OneshotSender<T>;
     type OneshotReceiver<T: OptionalSend> = <Tokio as AsyncRuntime>::OneshotReceiver<T>;
     type OneshotReceiverError = <Tokio as AsyncRuntime>::OneshotReceiverError;
@@ -146,7 +146,7 @@ impl AsyncRuntime for Engine {
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {
-        EngineRandom(Random::seeded(0))
+        RaftRng(Random::seeded(0))
     }
 
     fn oneshot<T: OptionalSend>() -> (Self::OneshotSender<T>, Self::OneshotReceiver<T>) {
