@@ -6,10 +6,10 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::error::{RetriableReplicaError, ReplicaError};
-use super::partition::{Partition, State, Waiting};
+use super::partition::{Partition, State, WaiterRegistration};
 use super::produce::PartitionAppendResult;
-use super::replicas::{Counted, Replicas};
-use super::waiters::Wants;
+use super::replicas::{GaugeGuard, Replicas};
+use super::waiters::WaitCondition;
 use crate::config::TopicConfig;
 use crate::env::Instant;
 
@@ -29,8 +29,8 @@ struct Pending {
     /// Which one of the request.
     at: usize,
     partition: Arc<Partition>,
-    wants: Wants,
-    _place: Waiting,
+    wants: WaitCondition,
+    _place: WaiterRegistration,
 }
 
 impl Acks {
@@ -41,14 +41,14 @@ impl Acks {
         at: usize,
         partition: &Arc<Partition>,
         state: &mut State,
-        wants: Wants,
+        wants: WaitCondition,
         config: &TopicConfig,
     ) {
         if state.is_met(wants, config) {
             return;
         }
         let notify = self.notify.get_or_insert_default().clone();
-        let place = Waiting::register(partition, state, wants, notify);
+        let place = WaiterRegistration::register(partition, state, wants, notify);
         let partition = partition.clone();
         self.pending.push(Pending { at, partition, wants, _place: place });
     }
@@ -61,18 +61,18 @@ impl Acks {
         replicas: &Replicas,
         outcomes: Vec<PartitionAppendResult>,
         timeout: Duration,
-    ) -> Result<AcksWait, Vec<PartitionAppendResult>> {
+    ) -> Result<DelayedProduce, Vec<PartitionAppendResult>> {
         let Self { notify: Some(notify), pending } = self else { return Err(outcomes) };
         let clock = replicas.env().clock.clone();
         let deadline = clock.deadline_in(timeout);
         let flush_deadline = clock.deadline_in(timeout.max(FLUSH_WAIT));
-        let _counted = Counted::one(&replicas.waiting.produce);
-        Ok(AcksWait { outcomes, pending, notify, deadline, flush_deadline, clock, _counted })
+        let _counted = GaugeGuard::new(&replicas.waiting.produce);
+        Ok(DelayedProduce { outcomes, pending, notify, deadline, flush_deadline, clock, _counted })
     }
 }
 
 /// Appended, not yet acknowledged. Dropping it gives the waiting up; the appends stand.
-pub struct AcksWait {
+pub struct DelayedProduce {
     outcomes: Vec<PartitionAppendResult>,
     pending: Vec<Pending>,
     notify: Arc<Notify>,
@@ -81,10 +81,10 @@ pub struct AcksWait {
     /// For the disk.
     flush_deadline: Instant,
     clock: crate::env::Clock,
-    _counted: Counted,
+    _counted: GaugeGuard,
 }
 
-impl AcksWait {
+impl DelayedProduce {
     /// One outcome per asked partition, when all are acknowledged, refused, or out of time.
     pub async fn wait(mut self) -> Vec<PartitionAppendResult> {
         loop {
@@ -116,16 +116,16 @@ impl AcksWait {
 impl Pending {
     fn waits_for_flush(&self) -> bool {
         let config = self.partition.config.load();
-        let (Wants::HighWatermark { above }
-        | Wants::LastStable { above }
-        | Wants::Durable { above }) = self.wants;
-        self.partition.locked(|state, _| state.durable_end(&config) <= above)
+        let (WaitCondition::HighWatermark { above }
+        | WaitCondition::LastStable { above }
+        | WaitCondition::Durable { above }) = self.wants;
+        self.partition.with_state(|state, _| state.durable_end(&config) <= above)
     }
 
     /// `None`: still waiting.
     fn settled(&self) -> Option<Result<(), ReplicaError>> {
         let config = self.partition.config.load();
-        self.partition.locked(|state, _| {
+        self.partition.with_state(|state, _| {
             if let Err(error) = state.leader_log() {
                 return Some(Err(error));
             }
@@ -133,7 +133,7 @@ impl Pending {
                 return None;
             }
             let (in_sync, needed) = (state.role.isr.len(), state.in_sync_needed(&config));
-            let all = matches!(self.wants, Wants::HighWatermark { .. });
+            let all = matches!(self.wants, WaitCondition::HighWatermark { .. });
             Some(match all && in_sync < needed {
                 true => Err(RetriableReplicaError::NotEnoughReplicasAfterAppend { in_sync, needed }.into()),
                 false => Ok(()),
@@ -143,12 +143,12 @@ impl Pending {
 }
 
 impl State {
-    fn is_met(&self, wants: Wants, config: &TopicConfig) -> bool {
+    fn is_met(&self, wants: WaitCondition, config: &TopicConfig) -> bool {
         match wants {
-            Wants::HighWatermark { above } | Wants::LastStable { above } => {
+            WaitCondition::HighWatermark { above } | WaitCondition::LastStable { above } => {
                 self.high_watermark > above
             }
-            Wants::Durable { above } => self.durable_end(config) > above,
+            WaitCondition::Durable { above } => self.durable_end(config) > above,
         }
     }
 }

@@ -5,25 +5,25 @@ use crate::config::{BrokerConfig, CleanerKeys};
 use crate::protocol::batch::{BatchBuilder, records};
 use crate::replica::testing::*;
 
-fn keys() -> CleanerKeys {
+fn default_settings() -> CleanerKeys {
     BrokerConfig::default().cleaner
 }
 
-const SMALL: (&str, &str) = ("internal.segment.bytes", "1200");
+const SMALL_SEGMENTS: (&str, &str) = ("internal.segment.bytes", "1200");
 
-fn keyed(key: &str, value: &str) -> bytes::Bytes {
+fn keyed_batch(key: &str, value: &str) -> bytes::Bytes {
     let mut builder = BatchBuilder::new(0);
     builder.push(NOW_MS, Some(key.as_bytes()), Some(value.as_bytes()), &[]);
     builder.build()
 }
 
 /// Flushed segments of superseded records in both partitions, more of them in partition 1.
-async fn filled(configs: &[(&str, &str)]) -> Node {
-    let node = Node::with_topic(configs);
+async fn node_with_dirty_logs(configs: &[(&str, &str)]) -> TestNode {
+    let node = TestNode::with_topic(configs);
     for (partition, count) in [(0, 6), (1, 12)] {
         for at in 0..count {
             let value = format!("{at} {}", "v".repeat(500));
-            let outcome = node.produce(vec![(partition, keyed("k", &value))]).await.remove(0);
+            let outcome = node.produce(vec![(partition, keyed_batch("k", &value))]).await.remove(0);
             outcome.result.expect("produced");
         }
     }
@@ -31,14 +31,14 @@ async fn filled(configs: &[(&str, &str)]) -> Node {
     node
 }
 
-fn flush(node: &Node) {
+fn flush(node: &TestNode) {
     for partition in node.replicas.partitions() {
-        partition.locked(|state, _| state.log.as_mut().unwrap().flush().unwrap());
+        partition.with_state(|state, _| state.log.as_mut().unwrap().flush().unwrap());
     }
 }
 
 /// Offsets of the records of a partition.
-fn offsets(node: &Node, partition: i32) -> Vec<Offset> {
+fn offsets(node: &TestNode, partition: i32) -> Vec<Offset> {
     let look = |log: &crate::storage::Log| {
         let (mut found, mut next) = (Vec::new(), log.start_offset());
         while next < log.end_offset() {
@@ -55,9 +55,9 @@ fn offsets(node: &Node, partition: i32) -> Vec<Offset> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_filthiest_log_is_cleaned_first_and_what_is_done_is_written_down() {
-    let node = filled(&[SMALL, ("cleanup.policy", "compact")]).await;
-    let cleaner = LogCleaner::by_hand(node.replicas.clone(), keys());
+async fn dirty_logs_are_cleaned_and_progress_is_checkpointed() {
+    let node = node_with_dirty_logs(&[SMALL_SEGMENTS, ("cleanup.policy", "compact")]).await;
+    let cleaner = LogCleaner::without_workers(node.replicas.clone(), default_settings());
     // Both are dirty as a whole: the ratio is 1.
     assert!(cleaner.clean_filthiest(0) && cleaner.clean_filthiest(0));
     assert!(!cleaner.clean_filthiest(0), "nothing is left to do");
@@ -66,7 +66,7 @@ async fn the_filthiest_log_is_cleaned_first_and_what_is_done_is_written_down() {
     let text = node.env.files.read(path).unwrap();
     assert_eq!(String::from_utf8(text).unwrap(), "0\n2\nt 0 4\nt 1 10\n");
     // A cleaner that starts anew goes on from there.
-    let again = LogCleaner::by_hand(node.replicas.clone(), keys());
+    let again = LogCleaner::without_workers(node.replicas.clone(), default_settings());
     assert!(!again.clean_filthiest(0));
     drop(again);
     let text = node.metrics.render();
@@ -80,12 +80,12 @@ async fn the_filthiest_log_is_cleaned_first_and_what_is_done_is_written_down() {
 }
 
 /// Name, configs of the topic, whether it is cleaned.
-type Case = (&'static str, &'static [(&'static str, &'static str)], bool);
+type CleaningCase = (&'static str, &'static [(&'static str, &'static str)], bool);
 
 #[tokio::test(start_paused = true)]
-async fn the_ratio_the_lag_and_the_policy_say_whether_a_log_is_cleaned() {
+async fn dirty_ratio_lag_and_policy_decide_whether_a_log_is_cleaned() {
     #[rustfmt::skip]
-    let table: [Case; 7] = [
+    let table: [CleaningCase; 7] = [
         ("compact",             &[("cleanup.policy", "compact")],                                            true),
         ("both",                &[("cleanup.policy", "compact,delete")],                                     true),
         ("delete",              &[("cleanup.policy", "delete")],                                             false),
@@ -95,22 +95,22 @@ async fn the_ratio_the_lag_and_the_policy_say_whether_a_log_is_cleaned() {
         ("too young",           &[("cleanup.policy", "compact"), ("min.compaction.lag.ms", "60000")],       false),
     ];
     for (name, configs, cleaned) in table {
-        let configs: Vec<_> = std::iter::once(&SMALL).chain(configs).copied().collect();
-        let node = filled(&configs).await;
+        let configs: Vec<_> = std::iter::once(&SMALL_SEGMENTS).chain(configs).copied().collect();
+        let node = node_with_dirty_logs(&configs).await;
         tokio::time::advance(Duration::from_secs(30)).await;
-        let cleaner = LogCleaner::by_hand(node.replicas.clone(), keys());
+        let cleaner = LogCleaner::without_workers(node.replicas.clone(), default_settings());
         assert_eq!(cleaner.clean_filthiest(0), cleaned, "{name}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_damaged_log_is_given_up_once_and_the_others_go_on() {
-    let mut node = filled(&[SMALL, ("cleanup.policy", "compact")]).await;
+async fn a_corrupt_log_is_marked_uncleanable_and_others_are_still_cleaned() {
+    let mut node = node_with_dirty_logs(&[SMALL_SEGMENTS, ("cleanup.policy", "compact")]).await;
     let path = std::path::Path::new("/data/t-1/00000000000000000000.log");
     let mut bytes = node.env.files.read(path).unwrap();
     bytes[700] ^= 1;
     node.env.files.write(path, &bytes).unwrap();
-    let cleaner = LogCleaner::by_hand(node.replicas.clone(), keys());
+    let cleaner = LogCleaner::without_workers(node.replicas.clone(), default_settings());
     let cleaned = (0..4).filter(|_| cleaner.clean_filthiest(0)).count();
     assert_eq!(cleaned, 1, "partition 0");
     assert_eq!(offsets(&node, 0), [3, 4, 5]);
@@ -119,17 +119,17 @@ async fn a_damaged_log_is_given_up_once_and_the_others_go_on() {
     assert!(text.contains(count), "{text}");
     assert!(!text.contains("uncleanable_bytes{logDirectory=\"/data\"} 0\n"));
     assert!(node.failed_dirs.lock().unwrap().is_empty(), "the directory is sound");
-    node.delete(1);
+    node.delete_topic(1);
     cleaner.clean_filthiest(0);
     let none = "uncleanable_partitions_count{logDirectory=\"/data\"} 0\n";
     assert!(node.metrics.render().contains(none));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_disk_leaves_the_log_as_it_is_until_there_is_room_and_a_failed_one_goes_offline() {
-    let node = filled(&[SMALL, ("cleanup.policy", "compact")]).await;
+async fn a_full_disk_defers_cleaning_and_a_failed_disk_goes_offline() {
+    let node = node_with_dirty_logs(&[SMALL_SEGMENTS, ("cleanup.policy", "compact")]).await;
     let crate::env::Files::Sim(sim) = node.env.files.clone() else { panic!("simulated") };
-    let cleaner = LogCleaner::by_hand(node.replicas.clone(), keys());
+    let cleaner = LogCleaner::without_workers(node.replicas.clone(), default_settings());
     node.replicas.write_checkpoints();
     let before = offsets(&node, 1);
     sim.inject_fault(crate::env::FileOp::Write, 0, 28);
@@ -138,9 +138,9 @@ async fn a_full_disk_leaves_the_log_as_it_is_until_there_is_room_and_a_failed_on
     assert_eq!(offsets(&node, 1), before);
     assert!(cleaner.clean_filthiest(0) && cleaner.clean_filthiest(0));
     assert_eq!(offsets(&node, 1), [9, 10, 11]);
-    let node = filled(&[SMALL, ("cleanup.policy", "compact")]).await;
+    let node = node_with_dirty_logs(&[SMALL_SEGMENTS, ("cleanup.policy", "compact")]).await;
     let crate::env::Files::Sim(sim) = node.env.files.clone() else { panic!("simulated") };
-    let cleaner = LogCleaner::by_hand(node.replicas.clone(), keys());
+    let cleaner = LogCleaner::without_workers(node.replicas.clone(), default_settings());
     node.replicas.write_checkpoints();
     sim.inject_fault(crate::env::FileOp::Sync, 0, 5);
     assert!(!cleaner.clean_filthiest(0));
@@ -148,15 +148,15 @@ async fn a_full_disk_leaves_the_log_as_it_is_until_there_is_room_and_a_failed_on
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_made_anew_under_the_name_of_a_cleaned_one_is_dirty_from_its_start() {
-    let configs = [SMALL, ("cleanup.policy", "compact")];
-    let mut node = filled(&configs).await;
-    let cleaner = LogCleaner::by_hand(node.replicas.clone(), keys());
+async fn a_recreated_topic_does_not_inherit_the_cleaner_checkpoint() {
+    let configs = [SMALL_SEGMENTS, ("cleanup.policy", "compact")];
+    let mut node = node_with_dirty_logs(&configs).await;
+    let cleaner = LogCleaner::without_workers(node.replicas.clone(), default_settings());
     while cleaner.clean_filthiest(0) {}
-    node.delete(1);
-    node.create("t", 2, 2, &configs);
+    node.delete_topic(1);
+    node.create_topic("t", 2, 2, &configs);
     for at in 0..12 {
-        node.put(keyed("k", &format!("{at} {}", "v".repeat(500)))).await;
+        node.append(keyed_batch("k", &format!("{at} {}", "v".repeat(500)))).await;
     }
     flush(&node);
     assert!(cleaner.clean_filthiest(0));
@@ -165,12 +165,12 @@ async fn a_topic_made_anew_under_the_name_of_a_cleaned_one_is_dirty_from_its_sta
 
 #[tokio::test(start_paused = true)]
 async fn workers_clean_in_the_background_and_follow_the_configuration() {
-    let node = filled(&[SMALL, ("cleanup.policy", "compact")]).await;
-    let cleaner = LogCleaner::start(node.replicas.clone(), keys());
+    let node = node_with_dirty_logs(&[SMALL_SEGMENTS, ("cleanup.policy", "compact")]).await;
+    let cleaner = LogCleaner::start(node.replicas.clone(), default_settings());
     let cleaned = || offsets(&node, 0).len() + offsets(&node, 1).len() == 6;
     node.env.clock.sleep(Duration::from_millis(14_900)).await;
     assert!(!cleaned(), "the pause comes first");
-    cleaner.configure(CleanerKeys { backoff_ms: 10, threads: 2, ..keys() });
+    cleaner.configure(CleanerKeys { backoff_ms: 10, threads: 2, ..default_settings() });
     for _ in 0..1_000 {
         node.env.clock.sleep(Duration::from_millis(10)).await;
         if cleaned() {
@@ -178,12 +178,12 @@ async fn workers_clean_in_the_background_and_follow_the_configuration() {
         }
     }
     assert!(cleaned());
-    assert_eq!(cleaner.state().workers.values().filter(|worker| worker.runs).count(), 2);
-    cleaner.configure(CleanerKeys { backoff_ms: 10, threads: 1, ..keys() });
+    assert_eq!(cleaner.state().workers.values().filter(|worker| worker.is_running).count(), 2);
+    cleaner.configure(CleanerKeys { backoff_ms: 10, threads: 1, ..default_settings() });
     node.env.clock.sleep(Duration::from_secs(1)).await;
-    assert_eq!(cleaner.state().workers.values().filter(|worker| worker.runs).count(), 1);
+    assert_eq!(cleaner.state().workers.values().filter(|worker| worker.is_running).count(), 1);
     assert!(node.metrics.render().contains("kafka_log_logcleaner_deadthreadcount 0\n"));
-    let off = LogCleaner::start(node.replicas.clone(), CleanerKeys { enable: false, ..keys() });
+    let off = LogCleaner::start(node.replicas.clone(), CleanerKeys { enable: false, ..default_settings() });
     node.env.clock.sleep(Duration::from_secs(60)).await;
     assert!(off.state().workers.is_empty(), "log.cleaner.enable=false");
 }
@@ -191,8 +191,8 @@ async fn workers_clean_in_the_background_and_follow_the_configuration() {
 #[tokio::test(start_paused = true)]
 async fn old_files_are_removed_after_their_delay() {
     let node =
-        filled(&[SMALL, ("cleanup.policy", "compact"), ("file.delete.delay.ms", "5000")]).await;
-    let cleaner = LogCleaner::by_hand(node.replicas.clone(), keys());
+        node_with_dirty_logs(&[SMALL_SEGMENTS, ("cleanup.policy", "compact"), ("file.delete.delay.ms", "5000")]).await;
+    let cleaner = LogCleaner::without_workers(node.replicas.clone(), default_settings());
     assert!(cleaner.clean_filthiest(0) && cleaner.clean_filthiest(0));
     let aside = || {
         let list = node.env.files.list(std::path::Path::new("/data/t-1")).unwrap();
@@ -200,19 +200,19 @@ async fn old_files_are_removed_after_their_delay() {
     };
     assert!(aside() > 0);
     tokio::time::advance(Duration::from_millis(4_999)).await;
-    node.replicas.remove_deleted();
+    node.replicas.remove_due_files();
     assert!(aside() > 0);
     tokio::time::advance(Duration::from_millis(1)).await;
-    node.replicas.remove_deleted();
+    node.replicas.remove_due_files();
     assert_eq!(aside(), 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_compacted_away_while_a_setting_that_decides_it_cannot_be_read() {
-    let configs = [SMALL, ("cleanup.policy", "compact"), ("delete.retention.ms", "a day")];
-    let mut node = filled(&configs).await;
-    let cleaner = LogCleaner::by_hand(node.replicas.clone(), keys());
+async fn an_invalid_compaction_setting_suspends_compaction() {
+    let configs = [SMALL_SEGMENTS, ("cleanup.policy", "compact"), ("delete.retention.ms", "a day")];
+    let mut node = node_with_dirty_logs(&configs).await;
+    let cleaner = LogCleaner::without_workers(node.replicas.clone(), default_settings());
     assert!(!cleaner.clean_filthiest(0));
-    node.apply([config("t", "delete.retention.ms", Some("1"))]);
+    node.apply([config_record("t", "delete.retention.ms", Some("1"))]);
     assert!(cleaner.clean_filthiest(0), "it can be read now");
 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::cleaner::{LogCleaner, Pick};
-use super::housekeeping::Deleted;
+use super::cleaner::{LogCleaner, LogToClean};
+use super::housekeeping::DeletedFiles;
 use super::partition::{Partition, disk_failed};
 use super::replicas::lock;
 use crate::storage::{
@@ -17,21 +17,21 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_
 
 impl LogCleaner {
     /// Cleans the log; `None`: not, or not to the end.
-    pub(super) fn clean_log(&self, pick: &Pick) -> Option<CleanStats> {
+    pub(super) fn clean_log(&self, pick: &LogToClean) -> Option<CleanStats> {
         let partition = &pick.partition;
         // A start after a crash scans above the recovery points, and holes there are damage.
         self.replicas.write_checkpoints();
-        let seen = partition.locked(|state, _| {
+        let seen = partition.with_state(|state, _| {
             let log = state.log.as_ref()?;
             Some((log.clean_view(), log.clean_context()))
         });
         let (view, order) = seen?;
-        let mut owner = Owner { cleaner: self, partition };
+        let mut owner = PartitionPass { cleaner: self, partition };
         match clean(&view, &order, &pick.cleanable, &self.limits(partition), &mut owner) {
             Ok(stats) => {
                 let (topic, index) = (&*partition.topic, partition.index);
                 tracing::debug!(topic, index, ?stats, "log compacted");
-                self.compacted(partition, stats.clean_until);
+                self.update_checkpoint(partition, stats.clean_until);
                 Some(stats)
             }
             Err(CleanError::Aborted) => None,
@@ -40,8 +40,8 @@ impl LogCleaner {
                 None
             }
             Err(CleanError::Disk(error)) => {
-                if owner.is_wanted() {
-                    self.disk_error(partition, error);
+                if owner.is_still_cleanable() {
+                    self.handle_disk_error(partition, error);
                 }
                 None
             }
@@ -49,7 +49,7 @@ impl LogCleaner {
     }
 
     fn limits(&self, partition: &Partition) -> CleanLimits {
-        let keys = self.keys.borrow().clone();
+        let keys = self.settings.borrow().clone();
         let threads = i64::from(keys.threads.max(1));
         let io_bytes = i64::from(keys.io_buffer_size) / threads / 2;
         CleanLimits {
@@ -62,7 +62,7 @@ impl LogCleaner {
     }
 
     /// A damaged log is given up, a failed disk goes offline, anything else is tried again.
-    pub(super) fn disk_error(&self, partition: &Partition, error: DiskError) {
+    pub(super) fn handle_disk_error(&self, partition: &Partition, error: DiskError) {
         let text = error.to_string();
         if error.is_corruption() {
             return self.mark_uncleanable(partition, &text);
@@ -81,14 +81,14 @@ impl LogCleaner {
     }
 
     /// Waits as long as `log.cleaner.io.max.bytes.per.second` asks for, or a part of it.
-    fn pay_for(&self, bytes: u64) -> Option<Duration> {
-        let rate = self.keys.borrow().io_max_bytes_per_second.max(1.0);
+    fn throttle(&self, bytes: u64) -> Option<Duration> {
+        let rate = self.settings.borrow().io_max_bytes_per_second.max(1.0);
         let price = bytes as f64 / rate;
         if price < 1e-9 {
             return None;
         }
         let now = self.replicas.env().clock.now();
-        let mut paid_until = lock(&self.paid_until);
+        let mut paid_until = lock(&self.throttled_until);
         *paid_until = (*paid_until).max(now) + Duration::try_from_secs_f64(price).ok()?;
         let owed = *paid_until - now;
         (owed >= PAUSES.0).then_some(owed)
@@ -96,24 +96,24 @@ impl LogCleaner {
 }
 
 /// The pass's way back to its partition.
-struct Owner<'a> {
+struct PartitionPass<'a> {
     cleaner: &'a LogCleaner,
     partition: &'a Arc<Partition>,
 }
 
-impl Owner<'_> {
-    fn is_wanted(&self) -> bool {
+impl PartitionPass<'_> {
+    fn is_still_cleanable(&self) -> bool {
         self.partition.config.load().is_compacted()
-            && self.partition.locked(|state, _| state.log.is_some() && state.future.is_none())
+            && self.partition.with_state(|state, _| state.log.is_some() && state.future.is_none())
     }
 }
 
-impl CleanerHooks for Owner<'_> {
+impl CleanerHooks for PartitionPass<'_> {
     fn should_continue(&mut self, bytes: u64) -> bool {
-        let Some(mut owed) = self.cleaner.pay_for(bytes) else { return self.is_wanted() };
+        let Some(mut owed) = self.cleaner.throttle(bytes) else { return self.is_still_cleanable() };
         // A pass runs on a thread of the blocking pool: there it may wait for the clock.
-        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return self.is_wanted() };
-        while self.is_wanted() {
+        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return self.is_still_cleanable() };
+        while self.is_still_cleanable() {
             let pause = owed.min(PAUSES.1);
             runtime.block_on(self.cleaner.replicas.env().clock.sleep(pause));
             owed = owed.saturating_sub(pause);
@@ -125,7 +125,7 @@ impl CleanerHooks for Owner<'_> {
     }
 
     fn swap_in(&mut self, cleaned: &Cleaned) -> Result<bool, DiskError> {
-        let swapped = self.partition.locked(|state, _| {
+        let swapped = self.partition.with_state(|state, _| {
             // A move goes by the segments as it found them.
             let log = state.log.as_mut().filter(|_| state.future.is_none());
             log.map_or(Ok(None), |log| log.swap_in(cleaned))
@@ -133,7 +133,7 @@ impl CleanerHooks for Owner<'_> {
         let Some(old) = swapped else { return Ok(false) };
         let delay_ms = self.partition.config.load().file_delete_delay_ms;
         let replicas = &self.cleaner.replicas;
-        replicas.remove_later(self.partition.dir(), delay_ms, Deleted::Segments(old));
+        replicas.schedule_removal(self.partition.dir_index(), delay_ms, DeletedFiles::Segments(old));
         Ok(true)
     }
 }

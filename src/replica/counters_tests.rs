@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::testing::*;
 
 /// The broker's totals that are not zero.
-fn totals(node: &Node) -> String {
+fn totals(node: &TestNode) -> String {
     let text = node.metrics.render();
     let all = text.lines().filter_map(|line| line.strip_prefix("kafka_server_brokertopicmetrics_"));
     let counted = all.filter(|line| !line.contains('{') && !line.ends_with(" 0"));
@@ -13,7 +13,7 @@ fn totals(node: &Node) -> String {
 }
 
 /// A batch with one byte changed and the right checksum.
-fn spoiled(at: usize, byte: u8) -> Bytes {
+fn batch_with_byte(at: usize, byte: u8) -> Bytes {
     let mut bytes = batch(&["a", "b"]).to_vec();
     bytes[at] = byte;
     let crc = crate::protocol::batch::compute_crc(&bytes);
@@ -22,7 +22,7 @@ fn spoiled(at: usize, byte: u8) -> Bytes {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refused_batch_is_counted_by_how_far_it_came() {
+async fn a_rejected_batch_is_counted_according_to_the_check_it_failed() {
     let failed = "totalproducerequests 1, failedproducerequests 1";
     let misnumbered = &*format!("{failed}, invalidoffsetorsequencerecords 1");
     #[rustfmt::skip]
@@ -31,17 +31,17 @@ async fn a_refused_batch_is_counted_by_how_far_it_came() {
         ("no partition", 7,         1,    batch(&["a"]),          ""),
         ("acks",         0,         2,    batch(&["a"]),          ""),
         ("no batch",     0,         1,    Bytes::new(),           ""),
-        ("magic 1",      0,         1,    spoiled(16, 1),         ""),
-        ("base offset",  0,         1,    spoiled(7, 1),          failed),
-        ("short record", 0,         1,    spoiled(61, 2),         failed),
-        ("no records",   0,         1,    spoiled(60, 0),         misnumbered),
-        ("wrong count",  0,         1,    spoiled(60, 5),         misnumbered),
-        ("control",      0,         1,    spoiled(22, 0x20),      misnumbered),
-        ("no sequence",  0,         1,    sequenced(5, 0, -1, 1), misnumbered),
+        ("magic 1",      0,         1,    batch_with_byte(16, 1),         ""),
+        ("base offset",  0,         1,    batch_with_byte(7, 1),          failed),
+        ("short record", 0,         1,    batch_with_byte(61, 2),         failed),
+        ("no records",   0,         1,    batch_with_byte(60, 0),         misnumbered),
+        ("wrong count",  0,         1,    batch_with_byte(60, 5),         misnumbered),
+        ("control",      0,         1,    batch_with_byte(22, 0x20),      misnumbered),
+        ("no sequence",  0,         1,    idempotent_batch(5, 0, -1, 1), misnumbered),
     ];
     for (name, partition, acks, records, expected) in table {
-        let node = Node::with_topic(&[]);
-        let _ = node.replicas.produce(node.produce_ask(acks, vec![(partition, records)])).await;
+        let node = TestNode::with_topic(&[]);
+        let _ = node.replicas.produce(node.produce_params(acks, vec![(partition, records)])).await;
         assert_eq!(totals(&node), expected, "{name}");
     }
 }
@@ -52,7 +52,7 @@ async fn bytes_are_counted_as_the_producer_sent_them_whatever_the_topics_codec()
         // So small a batch grows by compression.
         for (limit, counted) in [("200", "messagesin 1, bytesin 70"), ("70", "bytesrejected 70")] {
             let node =
-                Node::with_topic(&[("compression.type", codec), ("max.message.bytes", limit)]);
+                TestNode::with_topic(&[("compression.type", codec), ("max.message.bytes", limit)]);
             node.produce(vec![(0, batch(&["a"]))]).await;
             assert_eq!(totals(&node), format!("{counted}, totalproducerequests 1"), "{codec}");
         }
@@ -60,26 +60,26 @@ async fn bytes_are_counted_as_the_producer_sent_them_whatever_the_topics_codec()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fetch_counts_where_the_partition_exists_and_fails_only_for_the_unexpected() {
+async fn fetch_counters_ignore_unknown_partitions_and_expected_errors() {
     for (part, expected) in [
         ((7, 0, 100), ""),
         ((0, 9, 100), ", totalfetchrequests 1"),
         ((0, 0, -1), ", totalfetchrequests 1, failedfetchrequests 1"),
     ] {
-        let node = Node::with_topic(&[]);
-        node.put(batch(&["a"])).await;
+        let node = TestNode::with_topic(&[]);
+        node.append(batch(&["a"])).await;
         let before = totals(&node);
-        node.replicas.fetch(node.fetch_ask(&[part])).await;
+        node.replicas.fetch(node.fetch_params(&[part])).await;
         assert_eq!(totals(&node), before + expected, "{part:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fault_that_is_counted_late_brings_no_deleted_topic_back() {
-    let mut node = Node::with_topic(&[]);
+async fn a_late_error_does_not_recreate_the_series_of_a_deleted_topic() {
+    let mut node = TestNode::with_topic(&[]);
     let topic = node.replicas.topic("t").unwrap();
-    node.delete(1);
-    topic.count_fault(&node.metrics.failed_fetch_requests, 1);
+    node.delete_topic(1);
+    topic.count_error(&node.metrics.failed_fetch_requests, 1);
     assert_eq!(totals(&node), "failedfetchrequests 1");
     assert!(!node.metrics.render().contains("topic=\"t\""));
 }

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use arc_swap::ArcSwap;
 use uuid::Uuid;
 
-use super::housekeeping::Deleted;
+use super::housekeeping::DeletedFiles;
 use super::replicas::{Dir, OwnedLog, Replicas, ReplicasConfig, lock};
 use super::topics::Topic;
 use crate::common::{BrokerId, Offset, TopicId, TopicPartition, format_uuid};
@@ -73,7 +73,7 @@ pub(super) fn open(
     for logs in dirs {
         let cells = Mutex::new(HashMap::new());
         let cell = |name: &TopicPartition| {
-            let of_topic = opening_config(&config.topic_defaults, image, name);
+            let of_topic = initial_log_config(&config.topic_defaults, image, name);
             let cell = Arc::new(ArcSwap::from_pointee(of_topic));
             lock(&cells).insert(name.clone(), cell.clone());
             cell
@@ -105,7 +105,7 @@ pub(super) fn open(
         }
         drop(cells);
         let deleted =
-            found.deleted.into_iter().map(|log| (env.clock.now(), Deleted::Log(log))).collect();
+            found.deleted.into_iter().map(|log| (env.clock.now(), DeletedFiles::Log(log))).collect();
         opened.push(Dir {
             logs,
             path,
@@ -121,12 +121,12 @@ pub(super) fn open(
     let ids: Vec<Uuid> = opened.iter().map(|dir| dir.logs.directory_id()).collect();
     let had = image.broker(config.broker_id).map_or(&[] as &[Uuid], |node| &node.log_dirs);
     unclaimed.is_short = had.iter().any(|id| !ids.contains(id));
-    tell_missing((config.broker_id, image), &ids, &unclaimed);
+    report_missing_dirs((config.broker_id, image), &ids, &unclaimed);
     Ok(Opened { dirs: opened, unclaimed, is_clean, dead })
 }
 
 /// Names the directories that are not here though partitions are in them.
-fn tell_missing((node, image): (BrokerId, &Image), here: &[Uuid], unclaimed: &Unclaimed) {
+fn report_missing_dirs((node, image): (BrokerId, &Image), here: &[Uuid], unclaimed: &Unclaimed) {
     let mut missing: BTreeMap<Uuid, Vec<TopicPartition>> = BTreeMap::new();
     for topic in image.topics().iter() {
         for (index, partition) in &topic.partitions {
@@ -161,7 +161,7 @@ fn tell_missing((node, image): (BrokerId, &Image), here: &[Uuid], unclaimed: &Un
 
 /// What a log is opened with, before the image is followed. Of an unknown topic holes in the offsets
 /// may be compaction's.
-fn opening_config(defaults: &TopicConfig, image: &Image, name: &TopicPartition) -> LogConfig {
+fn initial_log_config(defaults: &TopicConfig, image: &Image, name: &TopicPartition) -> LogConfig {
     let own = image.topic_configs(&name.topic).map(|own| own.iter());
     let own = own.into_iter().flatten().map(|(key, value)| (&**key, &**value));
     let mut opening = super::publish::log_config(&defaults.with_stored(own));
@@ -175,11 +175,11 @@ pub struct LogDirDescription {
     /// Absolute.
     pub path: String,
     /// `None`: offline.
-    pub online: Option<OnlineDir>,
+    pub online: Option<OnlineDirDescription>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OnlineDir {
+pub struct OnlineDirDescription {
     pub space: DiskSpace,
     pub is_cordoned: bool,
     /// By partition.
@@ -215,10 +215,10 @@ impl Replicas {
             if only.is_some_and(|only| !only.contains(&name)) {
                 continue;
             }
-            partition.locked(|state, _| {
+            partition.with_state(|state, _| {
                 let Some(log) = &state.log else { return };
                 let end = log.end_offset();
-                logs[partition.dir()].push(LogDescription {
+                logs[partition.dir_index()].push(LogDescription {
                     partition: name.clone(),
                     size_bytes: log.size_bytes(),
                     offset_lag: (state.high_watermark - end).max(0),
@@ -243,11 +243,11 @@ impl Replicas {
             match self.env().files.disk_space(dir.logs.path()) {
                 Ok(space) => LogDirDescription {
                     path,
-                    online: Some(OnlineDir { space, is_cordoned: self.is_cordoned(at), logs }),
+                    online: Some(OnlineDirDescription { space, is_cordoned: self.is_cordoned(at), logs }),
                 },
                 Err(source) => {
                     let error = DiskError { operation: "measure", path: path.clone().into(), source };
-                    self.not_done(at, &error);
+                    self.handle_dir_error(at, &error);
                     LogDirDescription { path, online: None }
                 }
             }
@@ -342,7 +342,7 @@ impl Replicas {
     /// if `kept`, which the image knows as the replica, has them too; otherwise it is set aside.
     fn put_away(&self, name: &TopicPartition, found: &Found, kept: Option<&Found>) {
         let (dir, log) = (found.dir, &found.log.log);
-        if log.size_bytes() == 0 || kept.is_some_and(|kept| has_end_of(&kept.log.log, log)) {
+        if log.size_bytes() == 0 || kept.is_some_and(|kept| contains_last_batch_of(&kept.log.log, log)) {
             return self.delete_log(name, dir, log);
         }
         match self.dirs[dir].logs.mark_stray(name, log) {
@@ -355,7 +355,7 @@ impl Replicas {
                     "a second log of a partition, or one of a deleted topic, is set aside"
                 );
             }
-            Err(error) => self.not_done(dir, &error),
+            Err(error) => self.handle_dir_error(dir, &error),
         }
     }
 
@@ -366,7 +366,7 @@ impl Replicas {
                 Some(found)
             }
             Err(error) => {
-                self.not_done(found.dir, &error);
+                self.handle_dir_error(found.dir, &error);
                 // It serves under the name that it has, and the next start renames it.
                 error.is_transient().then_some(found)
             }
@@ -382,14 +382,14 @@ impl Replicas {
         if found.topic_id != Some(topic.id)
             && let Err(error) = self.dirs[found.dir].logs.set_topic_id(&mut found.log.log, topic.id)
         {
-            self.not_done(found.dir, &error);
+            self.handle_dir_error(found.dir, &error);
         }
         found
     }
 }
 
 /// Whether `kept` has the last batch of `log` at its place, and so all before it.
-fn has_end_of(kept: &Log, log: &Log) -> bool {
+fn contains_last_batch_of(kept: &Log, log: &Log) -> bool {
     let last = log.end_offset() - 1;
     let batch = |log: &Log| {
         let slices = log.read(last, log.end_offset(), 0, true).ok()?;

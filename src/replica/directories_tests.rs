@@ -4,13 +4,13 @@ use super::*;
 use crate::env::{FileOp, Files, SimFiles};
 use crate::protocol::records::metadata::{ConfigRecord, MetadataRecord, PartitionChangeRecord};
 use crate::replica::Partition;
-use crate::replica::moves::Step;
+use crate::replica::moves::MoveProgress;
 use crate::replica::testing::*;
 
 const DIRS: [&str; 2] = ["/a", "/b"];
 
-fn two_dirs() -> Node {
-    Node::on_dirs(Files::Sim(Default::default()), &DIRS)
+fn two_dirs() -> TestNode {
+    TestNode::with_dirs(Files::Sim(Default::default()), &DIRS)
 }
 
 fn name(index: i32) -> TopicPartition {
@@ -18,7 +18,7 @@ fn name(index: i32) -> TopicPartition {
 }
 
 /// What the controller makes of it.
-fn told(topic: u128, index: i32, directory: Uuid) -> MetadataRecord {
+fn assignment_record(topic: u128, index: i32, directory: Uuid) -> MetadataRecord {
     MetadataRecord::PartitionChange(PartitionChangeRecord {
         partition_id: index,
         topic_id: Uuid::from_u128(topic),
@@ -28,14 +28,14 @@ fn told(topic: u128, index: i32, directory: Uuid) -> MetadataRecord {
 }
 
 /// Tells what there is to tell; the last directory told.
-fn tell(node: &mut Node) -> Option<Uuid> {
-    let all = node.replicas.unassigned();
-    node.apply(all.iter().map(|(topic, index, dir)| told(topic.0.as_u128(), *index, *dir)));
+fn commit_assignments(node: &mut TestNode) -> Option<Uuid> {
+    let all = node.replicas.pending_assignments();
+    node.apply(all.iter().map(|(topic, index, dir)| assignment_record(topic.0.as_u128(), *index, *dir)));
     all.last().map(|(_, _, directory)| *directory)
 }
 
 /// Every log: (directory, partition, is future, lag).
-fn shown(node: &Node) -> Vec<(String, i32, bool, Offset)> {
+fn describe_logs(node: &TestNode) -> Vec<(String, i32, bool, Offset)> {
     let row = |path: &str, log: &LogDescription| {
         (path.to_owned(), log.partition.partition, log.is_future, log.offset_lag)
     };
@@ -46,8 +46,8 @@ fn shown(node: &Node) -> Vec<(String, i32, bool, Offset)> {
     dirs.collect()
 }
 
-fn home(node: &Node, index: i32) -> usize {
-    node.partition(index).dir()
+fn dir_index(node: &TestNode, index: i32) -> usize {
+    node.partition(index).dir_index()
 }
 
 fn values(partition: &Partition) -> Vec<String> {
@@ -67,66 +67,66 @@ fn values(partition: &Partition) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn new_partitions_go_where_the_fewest_are() {
+async fn new_partitions_go_to_the_directory_with_the_fewest_logs() {
     let mut node = two_dirs();
-    node.create("t", 1, 5, &[]);
-    let homes: Vec<_> = (0..5).map(|index| home(&node, index)).collect();
+    node.create_topic("t", 1, 5, &[]);
+    let homes: Vec<_> = (0..5).map(|index| dir_index(&node, index)).collect();
     assert_eq!(homes, [0, 1, 0, 1, 0]);
-    assert_eq!(node.replicas.unassigned().len(), 5);
-    tell(&mut node);
-    assert_eq!(node.replicas.unassigned(), []);
+    assert_eq!(node.replicas.pending_assignments().len(), 5);
+    commit_assignments(&mut node);
+    assert_eq!(node.replicas.pending_assignments(), []);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_directory_can_be_asked_for_before_the_topic_is_there() {
+async fn a_directory_can_be_requested_before_the_topic_exists() {
     let mut node = two_dirs();
-    let ask = |node: &Node, index, path| {
-        node.replicas.move_replica(&name(index), path).map_err(|error| word(&error))
+    let ask = |node: &TestNode, index, path| {
+        node.replicas.move_replica(&name(index), path).map_err(|error| error_label(&error))
     };
     assert_eq!(ask(&node, 0, "/b"), Err("unknown"));
     assert_eq!(ask(&node, 1, "/b"), Err("unknown"));
     assert_eq!(ask(&node, 0, "/c"), Err("unknown dir"));
     let long = TopicPartition::new("x".repeat(249).as_str(), 0);
-    let refused = node.replicas.move_replica(&long, "/c").map_err(|error| word(&error));
+    let refused = node.replicas.move_replica(&long, "/c").map_err(|error| error_label(&error));
     assert_eq!(refused, Err("name"));
-    node.create("t", 1, 3, &[]);
-    assert_eq!([home(&node, 0), home(&node, 1), home(&node, 2)], [1, 1, 0]);
+    node.create_topic("t", 1, 3, &[]);
+    assert_eq!([dir_index(&node, 0), dir_index(&node, 1), dir_index(&node, 2)], [1, 1, 0]);
     assert_eq!(ask(&node, 0, "/b"), Ok(()));
-    assert!(node.replicas.moving().is_empty(), "it is there already");
+    assert!(node.replicas.moving_partitions().is_empty(), "it is there already");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_replica_moves_while_it_is_written_to() {
     let mut node = two_dirs();
-    node.create("t", 1, 1, &[("segment.bytes", "1048576")]);
-    tell(&mut node);
-    node.put(sequenced(9, 1, 0, 3)).await;
-    node.put(batch(&["a"; 4])).await;
+    node.create_topic("t", 1, 1, &[("segment.bytes", "1048576")]);
+    commit_assignments(&mut node);
+    node.append(idempotent_batch(9, 1, 0, 3)).await;
+    node.append(batch(&["a"; 4])).await;
     node.partition(0).delete_records(2).unwrap();
     node.replicas.move_replica(&name(0), "/b").unwrap();
-    assert_eq!(shown(&node), [("/a".into(), 0, false, 0), ("/b".into(), 0, true, 5)]);
+    assert_eq!(describe_logs(&node), [("/a".into(), 0, false, 0), ("/b".into(), 0, true, 5)]);
     let partition = node.partition(0);
-    assert_eq!(node.replicas.step_move(&partition), Step::Copied);
-    assert_eq!(shown(&node)[1], ("/b".into(), 0, true, 0));
-    node.put(batch(&["b"])).await;
-    assert_eq!(node.replicas.step_move(&partition), Step::Copied);
-    assert_eq!(node.replicas.step_move(&partition), Step::Unassigned);
-    tell(&mut node);
-    assert_eq!(node.replicas.step_move(&partition), Step::Over);
-    assert_eq!(shown(&node), [("/b".into(), 0, false, 0)]);
+    assert_eq!(node.replicas.advance_move(&partition), MoveProgress::Copying);
+    assert_eq!(describe_logs(&node)[1], ("/b".into(), 0, true, 0));
+    node.append(batch(&["b"])).await;
+    assert_eq!(node.replicas.advance_move(&partition), MoveProgress::Copying);
+    assert_eq!(node.replicas.advance_move(&partition), MoveProgress::AwaitingAssignment);
+    commit_assignments(&mut node);
+    assert_eq!(node.replicas.advance_move(&partition), MoveProgress::Finished);
+    assert_eq!(describe_logs(&node), [("/b".into(), 0, false, 0)]);
     let offsets = partition.offsets().unwrap();
     assert_eq!((offsets.log_start, offsets.high_watermark, offsets.log_end), (2, 8, 8));
-    assert_eq!(node.put(sequenced(9, 1, 3, 1)).await, 8, "the producer is known there");
-    assert_eq!(node.put(sequenced(9, 1, 3, 1)).await, 8, "and so is its last batch");
-    assert_eq!(node.replicas.unassigned(), []);
+    assert_eq!(node.append(idempotent_batch(9, 1, 3, 1)).await, 8, "the producer is known there");
+    assert_eq!(node.append(idempotent_batch(9, 1, 3, 1)).await, 8, "and so is its last batch");
+    assert_eq!(node.replicas.pending_assignments(), []);
     let found = node.replicas.topic("t").unwrap().partition(0).unwrap();
-    assert_eq!(found.dir(), 1);
+    assert_eq!(found.dir_index(), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_directory_is_told_after_what_was_in_it_and_its_partitions_stay_refused() {
+async fn a_failed_directory_is_reported_after_its_assignments_and_stays_offline() {
     let mut node = two_dirs();
-    node.create("t", 1, 2, &[]);
+    node.create_topic("t", 1, 2, &[]);
     let told: Arc<Mutex<Vec<String>>> = Arc::default();
     let (assigned, failed) = (told.clone(), told.clone());
     let assign: crate::replica::AssignDirsCallback = Box::new(move |replicas| {
@@ -140,51 +140,51 @@ async fn a_failed_directory_is_told_after_what_was_in_it_and_its_partitions_stay
         let is_told = told.iter().filter(|line| line.ends_with("failed")).count() > 1;
         Box::pin(std::future::ready(is_told))
     });
-    node.replicas.fail_dir(home(&node, 0), "test");
+    node.replicas.take_offline(dir_index(&node, 0), "test");
     let keeping = node.replicas.clone().run_moves(assign, tell_failed);
     let minute = std::time::Duration::from_secs(60);
     let clock = &node.env.clock;
     assert!(clock.timeout_at(clock.deadline_in(minute), keeping).await.is_none(), "it goes on");
     let told = told.lock().unwrap().clone();
     assert_eq!(told, ["2 replicas", "1 failed", "2 replicas", "1 failed"]);
-    node.apply([change(1, 0, -1, None)]);
+    node.apply([partition_change(1, 0, -1, None)]);
     let outcomes = node.produce(vec![(0, batch(&["a"])), (1, batch(&["b"]))]).await;
-    let outcomes: Vec<_> = outcomes.iter().map(|outcome| short(outcome).0).collect();
+    let outcomes: Vec<_> = outcomes.iter().map(|outcome| summarize(outcome).0).collect();
     assert_eq!(outcomes, ["offline", "ok"]);
-    let answer = node.replicas.fetch(node.fetch_ask(&[(0, 0, 100)])).await;
-    assert_eq!(word(answer.partitions[0].result.as_ref().unwrap_err()), "offline");
+    let answer = node.replicas.fetch(node.fetch_params(&[(0, 0, 100)])).await;
+    assert_eq!(error_label(answer.partitions[0].result.as_ref().unwrap_err()), "offline");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_move_taken_back_leaves_nothing() {
+async fn a_cancelled_move_deletes_the_future_log() {
     let mut node = two_dirs();
-    node.create("t", 1, 1, &[]);
-    tell(&mut node);
-    node.put(batch(&["a"])).await;
+    node.create_topic("t", 1, 1, &[]);
+    commit_assignments(&mut node);
+    node.append(batch(&["a"])).await;
     node.replicas.move_replica(&name(0), "/b").unwrap();
     let partition = node.partition(0);
-    while node.replicas.step_move(&partition) == Step::Copied {}
-    tell(&mut node);
+    while node.replicas.advance_move(&partition) == MoveProgress::Copying {}
+    commit_assignments(&mut node);
     node.replicas.move_replica(&name(0), "/a").unwrap();
-    assert_eq!(shown(&node), [("/a".into(), 0, false, 0)]);
-    assert_eq!(node.replicas.unassigned().len(), 1, "the controller is told that it stays");
+    assert_eq!(describe_logs(&node), [("/a".into(), 0, false, 0)]);
+    assert_eq!(node.replicas.pending_assignments().len(), 1, "the controller is told that it stays");
 }
 
 /// Each change of a name on the way fails once; then the process is killed, or the power goes.
 #[tokio::test(start_paused = true)]
-async fn a_move_survives_a_stop_at_every_step() {
+async fn a_move_survives_a_crash_at_every_step() {
     let mut swapped = 0;
     for (step, power_loss) in (0..14).flat_map(|step| [(step, false), (step, true)]) {
         let sim = SimFiles::default();
-        let mut node = Node::on_dirs(Files::Sim(sim.clone()), &DIRS);
+        let mut node = TestNode::with_dirs(Files::Sim(sim.clone()), &DIRS);
         node.env.files.sync_dir(std::path::Path::new("/")).unwrap();
-        node.create("t", 1, 1, &[("flush.messages", "1")]);
-        let mut directory = tell(&mut node).unwrap();
-        let flush = |node: &Node| {
-            let flushed = node.partition(0).locked(|state, _| state.log().unwrap().flush());
+        node.create_topic("t", 1, 1, &[("flush.messages", "1")]);
+        let mut directory = commit_assignments(&mut node).unwrap();
+        let flush = |node: &TestNode| {
+            let flushed = node.partition(0).with_state(|state, _| state.log().unwrap().flush());
             flushed.unwrap();
         };
-        node.partition(0).locked(|state, _| {
+        node.partition(0).with_state(|state, _| {
             state.log().unwrap().append_copied(&batch(&["a", "b", "c"]), NOW_MS).unwrap();
         });
         flush(&node);
@@ -193,28 +193,28 @@ async fn a_move_survives_a_stop_at_every_step() {
         let _ = node.replicas.move_replica(&name(0), "/b");
         let partition = node.partition(0);
         for _ in 0..4 {
-            node.replicas.step_move(&partition);
-            directory = tell(&mut node).unwrap_or(directory);
+            node.replicas.advance_move(&partition);
+            directory = commit_assignments(&mut node).unwrap_or(directory);
         }
-        swapped += usize::from(partition.dir() == 1);
+        swapped += usize::from(partition.dir_index() == 1);
         drop(partition);
         drop(node.stop().await);
         match power_loss {
             true => sim.crash(step),
             false => sim.kill(),
         }
-        let mut node = Node::on_dirs(Files::Sim(sim), &DIRS);
-        let MetadataRecord::Partition(mut record) = partition_record() else { unreachable!() };
+        let mut node = TestNode::with_dirs(Files::Sim(sim), &DIRS);
+        let MetadataRecord::Partition(mut record) = first_partition_record() else { unreachable!() };
         record.directories = vec![directory];
         node.apply([topic_record(), MetadataRecord::Partition(record)]);
         let partition = node.partition(0);
         let case = format!("step {step}, power loss: {power_loss}");
         assert_eq!(values(&partition), ["a", "b", "c"], "{case}");
-        while node.replicas.step_move(&partition) != Step::Over {
-            tell(&mut node);
+        while node.replicas.advance_move(&partition) != MoveProgress::Finished {
+            commit_assignments(&mut node);
         }
         assert_eq!(values(&partition), ["a", "b", "c"], "{case}, moved on");
-        assert_eq!(shown(&node).len(), 1, "{case}");
+        assert_eq!(describe_logs(&node).len(), 1, "{case}");
     }
     assert!(swapped > 0 && swapped < 28, "{swapped} of 28 got as far as the swap");
 }
@@ -225,59 +225,59 @@ fn topic_record() -> MetadataRecord {
     MetadataRecord::Topic(record)
 }
 
-fn partition_record() -> MetadataRecord {
-    partition(1, 0, 1, &[1])
+fn first_partition_record() -> MetadataRecord {
+    partition_record(1, 0, 1, &[1])
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_directory_that_fails_goes_offline_alone() {
     let mut node = two_dirs();
-    node.create("t", 1, 2, &[]);
-    tell(&mut node);
-    node.replicas.fail_dir(1, "gone");
+    node.create_topic("t", 1, 2, &[]);
+    commit_assignments(&mut node);
+    node.replicas.take_offline(1, "gone");
     assert_eq!(*node.failed_dirs.lock().unwrap(), [false]);
     let outcomes = node.produce(vec![(0, batch(&["a"])), (1, batch(&["b"]))]).await;
-    assert_eq!(outcomes.iter().map(|it| short(it).0).collect::<Vec<_>>(), ["ok", "offline"]);
+    assert_eq!(outcomes.iter().map(|it| summarize(it).0).collect::<Vec<_>>(), ["ok", "offline"]);
     let dirs = node.replicas.describe_dirs(None);
     assert_eq!(dirs.iter().map(|dir| dir.online.is_some()).collect::<Vec<_>>(), [true, false]);
-    let ask = |path| node.replicas.move_replica(&name(0), path).map_err(|error| word(&error));
+    let ask = |path| node.replicas.move_replica(&name(0), path).map_err(|error| error_label(&error));
     assert_eq!((ask("/b"), ask("/a")), (Err("offline"), Ok(())));
-    node.create("u", 2, 2, &[]);
-    let homes = [0, 1].map(|index| node.replicas.partition("u", index).unwrap().dir());
+    node.create_topic("u", 2, 2, &[]);
+    let homes = [0, 1].map(|index| node.replicas.partition("u", index).unwrap().dir_index());
     assert_eq!(homes, [0, 0], "new ones go to what works");
-    node.replicas.fail_dir(0, "gone too");
+    node.replicas.take_offline(0, "gone too");
     assert_eq!(*node.failed_dirs.lock().unwrap(), [false, true]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_lies_in_a_directory_that_is_offline_at_the_start_is_not_made_anew() {
+async fn a_log_in_a_directory_that_is_offline_at_startup_is_not_recreated() {
     let mut node = two_dirs();
-    node.create("t", 1, 2, &[]);
-    let ids = node.replicas.online_dirs();
-    tell(&mut node);
-    node.put(batch(&["a"])).await;
+    node.create_topic("t", 1, 2, &[]);
+    let ids = node.replicas.online_directory_ids();
+    commit_assignments(&mut node);
+    node.append(batch(&["a"])).await;
     let files = node.stop().await;
     let Files::Sim(sim) = &files else { unreachable!() };
     sim.kill();
-    let mut node = Node::on_dead(files, &["/b"], &["/a"]);
+    let mut node = TestNode::with_unopened_dirs(files, &["/b"], &["/a"]);
     let assigned = |index: i32| {
-        let MetadataRecord::Partition(mut record) = partition(1, index, 1, &[1]) else {
+        let MetadataRecord::Partition(mut record) = partition_record(1, index, 1, &[1]) else {
             unreachable!()
         };
         record.directories = vec![ids[index as usize]];
         MetadataRecord::Partition(record)
     };
     node.apply([topic_record(), assigned(0), assigned(1)]);
-    let state = |index| node.partition(index).offsets().map(|it| it.log_end).map_err(|e| word(&e));
+    let state = |index| node.partition(index).offsets().map(|it| it.log_end).map_err(|e| error_label(&e));
     assert_eq!([state(0), state(1)], [Err("offline"), Ok(0)]);
 }
 
 /// The files of a log of `t-0` with these records, each in a batch of its own.
-async fn log_of(values: &[&str]) -> Vec<(String, Vec<u8>)> {
-    let mut node = Node::new();
-    node.create("t", 1, 1, &[]);
+async fn log_files(values: &[&str]) -> Vec<(String, Vec<u8>)> {
+    let mut node = TestNode::new();
+    node.create_topic("t", 1, 1, &[]);
     for value in values {
-        node.put(batch(&[value])).await;
+        node.append(batch(&[value])).await;
     }
     let dir = std::path::Path::new("/data/t-0");
     let names = node.env.files.list(dir).unwrap().into_iter().map(|entry| entry.name);
@@ -286,13 +286,13 @@ async fn log_of(values: &[&str]) -> Vec<(String, Vec<u8>)> {
 
 /// Records in either directory, where the image has the replica, what is served, and what becomes of
 /// the other log.
-type Twice<'a> = (&'a [&'a str], &'a [&'a str], Option<usize>, &'a [&'a str], &'a str);
+type DuplicateLogCase<'a> = (&'a [&'a str], &'a [&'a str], Option<usize>, &'a [&'a str], &'a str);
 
 #[tokio::test(start_paused = true)]
-async fn no_log_with_records_is_deleted_for_another_that_has_not_the_same() {
+async fn a_duplicate_log_is_deleted_only_if_no_records_are_lost() {
     const ABC: &[&str] = &["a", "b", "c"];
     #[rustfmt::skip]
-    let table: [Twice<'_>; 8] = [
+    let table: [DuplicateLogCase<'_>; 8] = [
         // in /a       in /b          assigned  served          the other is
         (ABC,          ABC,           Some(0),  ABC,            "-delete"),
         (ABC,          &["a", "b"],   Some(0),  ABC,            "-delete"),
@@ -309,12 +309,12 @@ async fn no_log_with_records_is_deleted_for_another_that_has_not_the_same() {
         for (dir, records) in DIRS.iter().zip([in_a, in_b]) {
             let dir = std::path::Path::new(dir).join("t-0");
             files.create_dir_all(&dir).unwrap();
-            for (name, content) in log_of(records).await {
+            for (name, content) in log_files(records).await {
                 files.write(&dir.join(name), &content).unwrap();
             }
         }
-        let mut node = Node::on_dirs(files, &DIRS);
-        let MetadataRecord::Partition(mut record) = partition_record() else { unreachable!() };
+        let mut node = TestNode::with_dirs(files, &DIRS);
+        let MetadataRecord::Partition(mut record) = first_partition_record() else { unreachable!() };
         let id = |at: usize| node.replicas.dirs[at].logs.directory_id();
         record.directories = vec![assigned.map_or(Uuid::nil(), id)];
         node.apply([topic_record(), MetadataRecord::Partition(record)]);
@@ -329,7 +329,7 @@ async fn no_log_with_records_is_deleted_for_another_that_has_not_the_same() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_may_be_in_a_directory_that_is_not_configured_is_not_made_anew() {
+async fn a_log_assigned_to_an_unconfigured_directory_is_not_recreated() {
     #[rustfmt::skip]
     let table = [
         // assigned to                  is offline
@@ -340,7 +340,7 @@ async fn what_may_be_in_a_directory_that_is_not_configured_is_not_made_anew() {
     ];
     for (directory, is_offline) in table {
         let mut node = two_dirs();
-        let MetadataRecord::Partition(mut record) = partition_record() else { unreachable!() };
+        let MetadataRecord::Partition(mut record) = first_partition_record() else { unreachable!() };
         record.directories = vec![directory];
         node.apply([topic_record(), MetadataRecord::Partition(record)]);
         assert_eq!(node.partition(0).offsets().is_err(), is_offline, "{directory}");
@@ -349,7 +349,7 @@ async fn what_may_be_in_a_directory_that_is_not_configured_is_not_made_anew() {
 
 /// Or its holes would pass for the torn end of a crash, and what is behind them would go.
 #[test]
-fn a_setting_that_cannot_be_read_does_not_hide_that_a_log_is_compacted() {
+fn an_invalid_setting_does_not_hide_that_a_log_is_compacted() {
     let own = [("cleanup.policy", "compact"), ("message.format.version", "3.0-IV1")];
     let mut image = Image::default();
     image.apply_record(&topic_record());
@@ -362,18 +362,18 @@ fn a_setting_that_cannot_be_read_does_not_hide_that_a_log_is_compacted() {
         };
         image.apply_record(&record.into());
     }
-    assert!(opening_config(&TopicConfig::default(), &image, &name(0)).compacted);
+    assert!(initial_log_config(&TopicConfig::default(), &image, &name(0)).compacted);
 }
 
 #[tokio::test(start_paused = true)]
-async fn silent_producers_are_forgotten_by_the_expiration_that_holds_now() {
-    let node = Node::with_topic(&[]);
-    node.put(sequenced(9, 1, 0, 3)).await;
+async fn idle_producers_expire_according_to_the_current_setting() {
+    let node = TestNode::with_topic(&[]);
+    node.append(idempotent_batch(9, 1, 0, 3)).await;
     for (producer_expiration_ms, remembered) in [(60_001, 1), (60_000, 0)] {
         let mut settings = node.replicas.config.directories.clone();
         settings.producer_expiration_ms = producer_expiration_ms;
         node.replicas.configure_directories(settings);
-        node.partition(0).locked(|state, _| {
+        node.partition(0).with_state(|state, _| {
             let log = state.log().unwrap();
             log.expire_producers(NOW_MS + 60_000);
             assert_eq!(log.producers().iter().count(), remembered);

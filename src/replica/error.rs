@@ -84,12 +84,12 @@ pub enum RetriableReplicaError {
 }
 
 impl ReplicaError {
-    pub(super) fn unknown() -> Self {
+    pub(super) fn unknown_partition() -> Self {
         RetriableReplicaError::UnknownPartition.into()
     }
 
     /// What a reader is told of a file that could not be read.
-    pub fn of_read(error: &DiskError) -> Self {
+    pub fn from_read_error(error: &DiskError) -> Self {
         match error.is_deleted() {
             true => ReplicaClientError::SegmentDeleted.into(),
             false if error.is_transient() => RetriableReplicaError::ResourceExhausted.into(),
@@ -99,7 +99,7 @@ impl ReplicaError {
     }
 
     /// Splits what storage says into the client's fault and ours.
-    pub(super) fn of_storage(error: StorageError) -> Self {
+    pub(super) fn from_storage_error(error: StorageError) -> Self {
         match error {
             StorageError::Client(LogClientError::OffsetOutOfRange { offset: asked, start, end }) => {
                 ReplicaClientError::OffsetOutOfRange { offset: asked, start, end }.into()

@@ -8,10 +8,10 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::error::{RetriableReplicaError, ReplicaClientError, ReplicaError};
-use super::partition::{Partition, State, Waiting, disk_failed, last_stable};
-use super::replicas::{Counted, Replicas};
+use super::partition::{Partition, State, WaiterRegistration, disk_failed, last_stable};
+use super::replicas::{GaugeGuard, Replicas};
 use super::topics::TopicRef;
-use super::waiters::Wants;
+use super::waiters::WaitCondition;
 use crate::common::{LeaderEpoch, Offset};
 use crate::env::Instant;
 use crate::storage::{AbortedTxn, DiskError, LogSlices, ReadPlan};
@@ -114,23 +114,23 @@ impl FetchResult {
 const WARM_BYTES: u64 = 8 << 20;
 
 /// Looks of a reader, when what it found is deleted each time before it is read.
-const LOOKS_MAX: usize = 4;
+const READ_ATTEMPTS_MAX: usize = 4;
 
 /// One look at all partitions.
-struct Plan {
-    answer: FetchResult,
+struct FetchPlan {
+    result: FetchResult,
     bytes: usize,
     /// A partition that exists says no, or the client's log left ours: it is told at once.
-    tell_now: bool,
+    must_respond_now: bool,
     /// Partitions that are there to wait for.
-    known: usize,
-    ahead: Ahead,
+    local_partitions: usize,
+    backlog: FetchBacklog,
 }
 
 /// What partitions have, whatever the limits of the answer let through of it: a fetch that waits
 /// is judged by this, as in Kafka.
 #[derive(Clone, Copy, Default)]
-struct Ahead {
+struct FetchBacklog {
     /// At most the partition's own limit of each.
     bytes: usize,
     /// One is read from a segment that is no longer the newest.
@@ -139,16 +139,16 @@ struct Ahead {
 
 /// What may be read of a partition.
 #[derive(Clone, Copy)]
-struct Limit {
+struct ReadLimit {
     bytes: i32,
     /// The first batch comes whole, whatever its size.
-    at_least_one: bool,
+    min_one_batch: bool,
 }
 
 /// Who is told when a partition moves on; registered with each until dropped.
-struct Waiter {
+struct FetchWaiter {
     notify: Arc<Notify>,
-    places: Vec<Waiting>,
+    registrations: Vec<WaiterRegistration>,
 }
 
 impl Replicas {
@@ -156,20 +156,20 @@ impl Replicas {
     /// the future gives the waiting up.
     pub async fn fetch(&self, mut ask: FetchParams) -> FetchResult {
         for part in &mut ask.partitions {
-            self.resolve(&mut part.topic, ask.by_topic_id);
+            self.refresh(&mut part.topic, ask.by_topic_id);
         }
         ask.max_bytes = ask.max_bytes.min(self.fetch_bytes_max());
         ask.min_bytes = ask.min_bytes.min(ask.max_bytes);
         let deadline = self.env().clock.deadline_in(ask.max_wait);
-        let mut plan = self.plan(&ask, None).await;
-        if ask.by_topic_id && plan.known < ask.partitions.len() {
-            self.refuse_superseded(&mut plan);
+        let mut plan = self.plan_fetch(&ask, None).await;
+        if ask.by_topic_id && plan.local_partitions < ask.partitions.len() {
+            self.reject_recreated_topics(&mut plan);
         }
-        let answer = match ask.max_wait.is_zero() || plan.is_enough(&ask) {
-            true => plan.answer,
+        let answer = match ask.max_wait.is_zero() || plan.is_satisfied(&ask) {
+            true => plan.result,
             false => {
                 drop(plan);
-                self.wait(&ask, deadline).await
+                self.wait_for_data(&ask, deadline).await
             }
         };
         self.count_fetched(&answer);
@@ -179,61 +179,61 @@ impl Replicas {
     /// A session goes on asking for a deleted topic, and is told when another one has taken its
     /// name. That is judged as the fetch arrives only: a topic that goes while the fetch waits is
     /// unknown, however soon its name is in use again.
-    fn refuse_superseded(&self, plan: &mut Plan) {
-        for part in &mut plan.answer.partitions {
+    fn reject_recreated_topics(&self, plan: &mut FetchPlan) {
+        for part in &mut plan.result.partitions {
             if let TopicRef::Known(asked) = &part.topic
-                && asked.is_gone()
+                && asked.is_deleted()
                 // While it is being deleted, the name still leads to the topic itself.
                 && self.topic(&asked.name).is_some_and(|named| named.id != asked.id)
             {
                 part.result = Err(ReplicaClientError::InconsistentTopicId.into());
-                plan.tell_now = true;
+                plan.must_respond_now = true;
             }
         }
     }
 
-    async fn wait(&self, ask: &FetchParams, deadline: Instant) -> FetchResult {
-        let _counted = Counted::one(&self.waiting.fetch);
-        let mut waiter = Waiter { notify: Arc::default(), places: Vec::new() };
-        let mut plan = self.plan(ask, Some(&mut waiter)).await;
-        let known = plan.known;
-        while !plan.is_enough_for_waiter(ask, known) {
+    async fn wait_for_data(&self, ask: &FetchParams, deadline: Instant) -> FetchResult {
+        let _counted = GaugeGuard::new(&self.waiting.fetch);
+        let mut waiter = FetchWaiter { notify: Arc::default(), registrations: Vec::new() };
+        let mut plan = self.plan_fetch(ask, Some(&mut waiter)).await;
+        let known = plan.local_partitions;
+        while !plan.ends_wait(ask, known) {
             // Not kept while waiting: it holds segment files.
             drop(plan);
             let woken = self.env().clock.timeout_at(deadline, waiter.notify.notified()).await;
-            plan = self.plan(ask, None).await;
+            plan = self.plan_fetch(ask, None).await;
             if woken.is_none() {
                 break;
             }
         }
-        plan.answer
+        plan.result
     }
 
-    async fn plan(&self, ask: &FetchParams, mut waiter: Option<&mut Waiter>) -> Plan {
-        let mut plan = Plan {
-            answer: FetchResult { partitions: Vec::with_capacity(ask.partitions.len()) },
+    async fn plan_fetch(&self, ask: &FetchParams, mut waiter: Option<&mut FetchWaiter>) -> FetchPlan {
+        let mut plan = FetchPlan {
+            result: FetchResult { partitions: Vec::with_capacity(ask.partitions.len()) },
             bytes: 0,
-            tell_now: false,
-            known: 0,
-            ahead: Ahead::default(),
+            must_respond_now: false,
+            local_partitions: 0,
+            backlog: FetchBacklog::default(),
         };
         let mut left = ask.max_bytes;
         for part in &ask.partitions {
             // Thousands of partitions take milliseconds, which others' requests need not wait.
             tokio::task::coop::consume_budget().await;
             let found = match &part.topic {
-                TopicRef::Known(topic) if !topic.is_gone() => topic.partition(part.partition),
-                TopicRef::Known(_) | TopicRef::Name(_) => Err(ReplicaError::unknown()),
+                TopicRef::Known(topic) if !topic.is_deleted() => topic.partition(part.partition),
+                TopicRef::Known(_) | TopicRef::Name(_) => Err(ReplicaError::unknown_partition()),
                 TopicRef::Id(_) => Err(ReplicaClientError::UnknownTopicId.into()),
             };
-            let limit = Limit { bytes: part.bytes_max.min(left), at_least_one: plan.bytes == 0 };
+            let limit = ReadLimit { bytes: part.bytes_max.min(left), min_one_batch: plan.bytes == 0 };
             let outcome = match found {
                 Ok(partition) => {
-                    plan.known += 1;
+                    plan.local_partitions += 1;
                     let waiter = waiter.as_deref_mut();
-                    self.read(&partition, ask, part, limit, waiter).map(|(read, ahead)| {
-                        plan.ahead.bytes += ahead.bytes;
-                        plan.ahead.is_behind |= ahead.is_behind;
+                    self.read_partition(&partition, ask, part, limit, waiter).map(|(read, ahead)| {
+                        plan.backlog.bytes += ahead.bytes;
+                        plan.backlog.is_behind |= ahead.is_behind;
                         read
                     })
                 }
@@ -243,67 +243,67 @@ impl Replicas {
                 Ok(read) => {
                     plan.bytes += read.size_bytes();
                     left = left.saturating_sub_unsigned(read.size_bytes() as u32);
-                    plan.tell_now |= read.diverging_epoch.is_some();
+                    plan.must_respond_now |= read.diverging_epoch.is_some();
                 }
                 // Kafka waits on beside a topic it does not know.
                 Err(ReplicaError::Retriable(RetriableReplicaError::UnknownPartition))
                 | Err(ReplicaError::Client(ReplicaClientError::UnknownTopicId)) => {}
-                Err(_) => plan.tell_now = true,
+                Err(_) => plan.must_respond_now = true,
             }
             left = left.max(0);
             let (topic, partition) = (part.topic.clone(), part.partition);
-            plan.answer.partitions.push(FetchedPartition { topic, partition, result: outcome });
+            plan.result.partitions.push(FetchedPartition { topic, partition, result: outcome });
         }
         plan
     }
 
-    fn read(
+    fn read_partition(
         &self,
         partition: &Arc<Partition>,
         ask: &FetchParams,
         part: &FetchPartition,
-        limit: Limit,
-        mut waiter: Option<&mut Waiter>,
-    ) -> Result<(LogReadInfo, Ahead), ReplicaError> {
-        look_again(|| self.read_once(partition, ask, part, limit, waiter.take()))
+        limit: ReadLimit,
+        mut waiter: Option<&mut FetchWaiter>,
+    ) -> Result<(LogReadInfo, FetchBacklog), ReplicaError> {
+        retry_if_segment_deleted(|| self.try_read_partition(partition, ask, part, limit, waiter.take()))
     }
 
-    fn read_once(
+    fn try_read_partition(
         &self,
         partition: &Arc<Partition>,
         ask: &FetchParams,
         part: &FetchPartition,
-        limit: Limit,
-        waiter: Option<&mut Waiter>,
-    ) -> Result<(LogReadInfo, Ahead), ReplicaError> {
-        let (mut read, plan) = partition.locked(|state, _| {
-            let looked = look(state, ask.isolation, part, limit)?;
+        limit: ReadLimit,
+        waiter: Option<&mut FetchWaiter>,
+    ) -> Result<(LogReadInfo, FetchBacklog), ReplicaError> {
+        let (mut read, plan) = partition.with_state(|state, _| {
+            let looked = plan_read(state, ask.isolation, part, limit)?;
             if let Some(waiter) = waiter {
                 let above = |end: Offset| end.max(part.fetch_offset);
                 let wants = match ask.isolation {
                     IsolationLevel::ReadUncommitted => {
-                        Wants::HighWatermark { above: above(looked.0.high_watermark) }
+                        WaitCondition::HighWatermark { above: above(looked.0.high_watermark) }
                     }
                     IsolationLevel::ReadCommitted => {
-                        Wants::LastStable { above: above(looked.0.last_stable_offset) }
+                        WaitCondition::LastStable { above: above(looked.0.last_stable_offset) }
                     }
                 };
                 let notify = waiter.notify.clone();
-                waiter.places.push(Waiting::register(partition, state, wants, notify));
+                waiter.registrations.push(WaiterRegistration::register(partition, state, wants, notify));
             }
             Ok::<_, ReplicaError>(looked)
         })?;
-        let Some(plan) = plan else { return Ok((read, Ahead::default())) };
+        let Some(plan) = plan else { return Ok((read, FetchBacklog::default())) };
         let bytes = usize::try_from(limit.bytes).map_err(|_| ReplicaClientError::NegativeFetchSize(limit.bytes))?;
-        let located = plan.locate(bytes, limit.at_least_one);
-        let failed = |error| self.read_failed(partition, error);
+        let located = plan.locate(bytes, limit.min_one_batch);
+        let failed = |error| self.handle_read_error(partition, error);
         let slices = located.map_err(failed)?;
         if let Some(aborted) = &mut read.aborted_transactions {
             *aborted = plan.aborted_txns(&slices).map_err(failed)?;
         }
         let own_limit = usize::try_from(part.bytes_max).unwrap_or(0);
         let ahead =
-            Ahead { bytes: slices.available_bytes().min(own_limit), is_behind: plan.starts_in_older_segment() };
+            FetchBacklog { bytes: slices.available_bytes().min(own_limit), is_behind: plan.starts_in_older_segment() };
         if !slices.is_empty() {
             read.is_cold = slices.bytes_to_end() > WARM_BYTES;
             read.slices = Some(slices);
@@ -312,23 +312,23 @@ impl Replicas {
     }
 
     /// The records that a plan found could not be read.
-    pub fn failed_to_read(&self, part: &FetchedPartition, error: DiskError) -> ReplicaError {
+    pub fn handle_records_error(&self, part: &FetchedPartition, error: DiskError) -> ReplicaError {
         // The files went with their topic. "Out of range" would make the consumer reset its position.
-        if matches!(&part.topic, TopicRef::Known(topic) if topic.is_gone()) {
-            return ReplicaError::unknown();
+        if matches!(&part.topic, TopicRef::Known(topic) if topic.is_deleted()) {
+            return ReplicaError::unknown_partition();
         }
         match self.partition(&part.topic.name(), part.partition) {
-            Some(partition) => self.read_failed(&partition, error),
-            None => ReplicaError::of_read(&error),
+            Some(partition) => self.handle_read_error(&partition, error),
+            None => ReplicaError::from_read_error(&error),
         }
     }
 
-    pub(super) fn read_failed(&self, partition: &Partition, error: DiskError) -> ReplicaError {
-        let told = ReplicaError::of_read(&error);
+    pub(super) fn handle_read_error(&self, partition: &Partition, error: DiskError) -> ReplicaError {
+        let told = ReplicaError::from_read_error(&error);
         if matches!(told, ReplicaError::Corrupt)
             && let Some(topic) = self.topic_by_id(partition.topic_id)
         {
-            topic.count_fault(&self.metrics().failed_fetch_requests, 1);
+            topic.count_error(&self.metrics().failed_fetch_requests, 1);
         }
         if let Some(failure) = disk_failed(&error.into()) {
             self.directory_failed(partition, &failure);
@@ -343,7 +343,7 @@ impl Replicas {
                 Ok(read) => topic.counters.bytes_out.inc_by(read.size_bytes() as u64),
                 Err(ReplicaError::Retriable(RetriableReplicaError::UnknownPartition)) => continue,
                 Err(ReplicaError::Client(ReplicaClientError::NegativeFetchSize(_))) => {
-                    topic.count_fault(&self.metrics().failed_fetch_requests, 1);
+                    topic.count_error(&self.metrics().failed_fetch_requests, 1);
                 }
                 Err(_) => {}
             }
@@ -355,11 +355,11 @@ impl Replicas {
 /// Looks anew where the files that were found have been deleted before they were opened. The next
 /// look says whether the records are gone, or are in other files by now, which the cleaner or a
 /// move has written.
-pub(super) fn look_again<T>(
+pub(super) fn retry_if_segment_deleted<T>(
     mut look: impl FnMut() -> Result<T, ReplicaError>,
 ) -> Result<T, ReplicaError> {
     let mut found = look();
-    for _ in 1..LOOKS_MAX {
+    for _ in 1..READ_ATTEMPTS_MAX {
         if !matches!(found, Err(ReplicaError::Client(ReplicaClientError::SegmentDeleted))) {
             break;
         }
@@ -368,27 +368,27 @@ pub(super) fn look_again<T>(
     found
 }
 
-impl Plan {
-    fn is_enough(&self, ask: &FetchParams) -> bool {
+impl FetchPlan {
+    fn is_satisfied(&self, ask: &FetchParams) -> bool {
         let wanted = usize::try_from(ask.min_bytes).unwrap_or(0);
-        self.tell_now || self.known == 0 || self.bytes >= wanted
+        self.must_respond_now || self.local_partitions == 0 || self.bytes >= wanted
     }
 
     /// - `known`: partitions that were there when the wait began.
-    fn is_enough_for_waiter(&self, ask: &FetchParams, known: usize) -> bool {
+    fn ends_wait(&self, ask: &FetchParams, known: usize) -> bool {
         let wanted = usize::try_from(ask.min_bytes).unwrap_or(0);
-        let Ahead { bytes, is_behind } = self.ahead;
-        self.is_enough(ask) || self.known < known || is_behind || bytes >= wanted
+        let FetchBacklog { bytes, is_behind } = self.backlog;
+        self.is_satisfied(ask) || self.local_partitions < known || is_behind || bytes >= wanted
     }
 }
 
 /// What one partition has for the client, under its lock: the answer without records, and where
 /// to look for them.
-fn look(
+fn plan_read(
     state: &mut State,
     isolation: IsolationLevel,
     part: &FetchPartition,
-    limit: Limit,
+    limit: ReadLimit,
 ) -> Result<(LogReadInfo, Option<ReadPlan>), ReplicaError> {
     let (high_watermark, from) = (state.high_watermark, part.fetch_offset);
     let log = state.fenced_log(part.current_leader_epoch)?;
@@ -429,7 +429,7 @@ fn look(
         IsolationLevel::ReadUncommitted => log.plan_read(from, until),
         IsolationLevel::ReadCommitted => log.plan_read_committed(from, until, max_bytes),
     };
-    let plan = plan.map_err(ReplicaError::of_storage)?;
+    let plan = plan.map_err(ReplicaError::from_storage_error)?;
     Ok((read, Some(plan)))
 }
 

@@ -5,16 +5,16 @@ use crate::replica::testing::*;
 use std::future::Future;
 
 /// Per partition: what was answered, and how many bytes.
-fn told(answer: &FetchResult) -> Vec<(&'static str, usize)> {
+fn summarize_fetch(answer: &FetchResult) -> Vec<(&'static str, usize)> {
     let told = |part: &FetchedPartition| match &part.result {
         Ok(read) => ("ok", read.size_bytes()),
-        Err(error) => (word(error), 0),
+        Err(error) => (error_label(error), 0),
     };
     answer.partitions.iter().map(told).collect()
 }
 
-async fn filled() -> (Node, usize) {
-    let node = Node::with_topic(&[]);
+async fn node_with_records() -> (TestNode, usize) {
+    let node = TestNode::with_topic(&[]);
     let big = batch(&[&"v".repeat(1000)]);
     for partition in [0, 1] {
         for _ in 0..3 {
@@ -25,8 +25,8 @@ async fn filled() -> (Node, usize) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_first_batch_is_whole_and_then_the_limits_hold() {
-    let (node, len) = filled().await;
+async fn size_limits_apply_after_the_first_batch() {
+    let (node, len) = node_with_records().await;
     let l = len as i32;
     #[rustfmt::skip]
     let table = [
@@ -43,39 +43,39 @@ async fn the_first_batch_is_whole_and_then_the_limits_hold() {
         ("no room at all",        vec![(0, 0, 0)],                   0,              vec![len]),
     ];
     for (name, asked, max_bytes, bytes) in table {
-        let ask = FetchParams { max_bytes, ..node.fetch_ask(&asked) };
+        let ask = FetchParams { max_bytes, ..node.fetch_params(&asked) };
         let expected: Vec<_> = bytes.into_iter().map(|bytes| ("ok", bytes)).collect();
-        assert_eq!(told(&node.replicas.fetch(ask).await), expected, "{name}");
+        assert_eq!(summarize_fetch(&node.replicas.fetch(ask).await), expected, "{name}");
     }
-    let negative = node.replicas.fetch(node.fetch_ask(&[(0, 0, -5), (1, 0, 10)])).await;
-    assert_eq!(told(&negative), [("size", 0), ("ok", len)]);
+    let negative = node.replicas.fetch(node.fetch_params(&[(0, 0, -5), (1, 0, 10)])).await;
+    assert_eq!(summarize_fetch(&negative), [("size", 0), ("ok", len)]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_answer_without_data_still_tells_the_offsets() {
-    let (node, _) = filled().await;
+async fn an_empty_response_still_reports_the_offsets() {
+    let (node, _) = node_with_records().await;
     node.partition(0).delete_records(2).unwrap();
-    let answer = node.replicas.fetch(node.fetch_ask(&[(0, 3, 1000)])).await;
+    let answer = node.replicas.fetch(node.fetch_params(&[(0, 3, 1000)])).await;
     let read = answer.partitions[0].result.as_ref().unwrap();
     let offsets = (read.high_watermark, read.last_stable_offset, read.log_start_offset);
     assert_eq!((offsets, read.aborted_transactions.is_none()), ((3, 3, 2), true));
     for offset in [-1, 0, 1, 4, 99] {
-        let answer = node.replicas.fetch(node.fetch_ask(&[(0, offset, 1000)])).await;
-        assert_eq!(told(&answer), [("out of range", 0)], "{offset}");
+        let answer = node.replicas.fetch(node.fetch_params(&[(0, offset, 1000)])).await;
+        assert_eq!(summarize_fetch(&answer), [("out of range", 0)], "{offset}");
     }
-    let ask = FetchParams { isolation: IsolationLevel::ReadCommitted, ..node.fetch_ask(&[(0, 2, 1000)]) };
+    let ask = FetchParams { isolation: IsolationLevel::ReadCommitted, ..node.fetch_params(&[(0, 2, 1000)]) };
     let answer = node.replicas.fetch(ask).await;
     assert!(answer.partitions[0].result.as_ref().unwrap().aborted_transactions.as_ref().unwrap().is_empty());
 }
 
 #[tokio::test(start_paused = true)]
-async fn epochs_fence_readers_and_name_where_logs_part() {
-    let mut node = Node::with_topic(&[]);
-    node.put(batch(&["a", "b"])).await;
-    node.apply([change(1, 0, 1, None)]);
-    node.put(batch(&["c"])).await;
+async fn leader_epochs_fence_readers_and_detect_divergence() {
+    let mut node = TestNode::with_topic(&[]);
+    node.append(batch(&["a", "b"])).await;
+    node.apply([partition_change(1, 0, 1, None)]);
+    node.append(batch(&["c"])).await;
     let ask = |offset, current: Option<i32>, last: Option<i32>| {
-        let mut ask = node.fetch_ask(&[(0, offset, 1000)]);
+        let mut ask = node.fetch_params(&[(0, offset, 1000)]);
         ask.partitions[0].current_leader_epoch = current.map(LeaderEpoch);
         ask.partitions[0].last_fetched_epoch = last.map(LeaderEpoch);
         ask
@@ -95,57 +95,57 @@ async fn epochs_fence_readers_and_name_where_logs_part() {
     ];
     for (offset, current, last, outcome, diverging) in table {
         let answer = node.replicas.fetch(ask(offset, current, last)).await;
-        assert_eq!(told(&answer)[0].0, outcome, "{offset} {current:?} {last:?}");
+        assert_eq!(summarize_fetch(&answer)[0].0, outcome, "{offset} {current:?} {last:?}");
         let found = answer.partitions[0].result.as_ref().ok().and_then(|read| read.diverging_epoch);
         assert_eq!(found, diverging.map(|(epoch, end)| (LeaderEpoch(epoch), end)));
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reader_that_is_overtaken_looks_again_and_is_told_what_is_so_then() {
-    let (node, _) = filled().await;
-    node.partition(0).locked(|state, _| state.leader_log().unwrap().roll(NOW_MS).unwrap());
+async fn a_read_is_retried_when_its_segment_is_deleted() {
+    let (node, _) = node_with_records().await;
+    node.partition(0).with_state(|state, _| state.leader_log().unwrap().roll(NOW_MS).unwrap());
     node.replicas.close(7).unwrap();
     // After a start the files of old segments are not open.
-    let mut node = Node::on(node.stop().await);
-    node.create("t", 1, 2, &[]);
+    let mut node = TestNode::with_files(node.stop().await);
+    node.create_topic("t", 1, 2, &[]);
     let partition = node.partition(0);
     let mut looks = 0;
-    let found = look_again(|| {
+    let found = retry_if_segment_deleted(|| {
         looks += 1;
-        let plan = partition.locked(|state, _| {
+        let plan = partition.with_state(|state, _| {
             let log = state.leader_log()?;
             let (start, end) = (log.start_offset(), log.end_offset());
             let outside = ReplicaClientError::OffsetOutOfRange { offset: 0, start, end };
             log.plan_read(0, 3).map_err(|_| ReplicaError::from(outside))
         })?;
-        partition.locked(|state, _| {
+        partition.with_state(|state, _| {
             let log = state.leader_log()?;
             // As retention does where `file.delete.delay.ms` is 0.
             log.delete_segments_below(3).unwrap().remove().unwrap();
             Ok::<_, ReplicaError>(())
         })?;
-        plan.locate(100, true).map(|_| ()).map_err(|error| ReplicaError::of_read(&error))
+        plan.locate(100, true).map(|_| ()).map_err(|error| ReplicaError::from_read_error(&error))
     });
-    assert_eq!((found.map_err(|error| word(&error)), looks), (Err("out of range"), 2));
+    assert_eq!((found.map_err(|error| error_label(&error)), looks), (Err("out of range"), 2));
     assert!(node.failed_dirs.lock().unwrap().is_empty());
     let mut looks = 0;
-    let found: Result<(), _> = look_again(|| {
+    let found: Result<(), _> = retry_if_segment_deleted(|| {
         looks += 1;
         Err(ReplicaClientError::SegmentDeleted.into())
     });
-    assert_eq!((found.map_err(|error| word(&error)), looks), (Err("deleted"), LOOKS_MAX));
+    assert_eq!((found.map_err(|error| error_label(&error)), looks), (Err("deleted"), READ_ATTEMPTS_MAX));
 }
 
 /// Polls once.
-async fn is_ready<F: Future>(future: std::pin::Pin<&mut F>) -> Option<F::Output> {
+async fn poll_once<F: Future>(future: std::pin::Pin<&mut F>) -> Option<F::Output> {
     tokio::select! { biased; output = future => Some(output), () = std::future::ready(()) => None }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_long_poll_ends_with_data_an_error_or_its_time() {
-    let (mut node, len) = filled().await;
-    node.apply([partition(1, 2, 9, &[9])]);
+async fn a_long_poll_ends_on_data_an_error_or_its_timeout() {
+    let (mut node, len) = node_with_records().await;
+    node.apply([partition_record(1, 2, 9, &[9])]);
     let second = Duration::from_secs(1);
     #[rustfmt::skip]
     let table = [
@@ -161,7 +161,7 @@ async fn a_long_poll_ends_with_data_an_error_or_its_time() {
         ("nothing asked",          vec![],                        1,         false),
     ];
     for (name, asked, min_bytes, waits) in table {
-        let ask = FetchParams { max_wait: second, min_bytes, ..node.fetch_ask(&asked) };
+        let ask = FetchParams { max_wait: second, min_bytes, ..node.fetch_params(&asked) };
         let started = node.env.clock.now();
         let answer = node.replicas.fetch(ask).await;
         let waited = node.env.clock.now() - started;
@@ -172,47 +172,47 @@ async fn a_long_poll_ends_with_data_an_error_or_its_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sleeping_fetch_wakes_when_its_partition_moves_and_leaves_nothing_when_dropped() {
-    let node = Node::with_topic(&[]);
+async fn a_waiting_fetch_wakes_on_append_and_deregisters_when_dropped() {
+    let node = TestNode::with_topic(&[]);
     let ask = || {
-        let asked = node.fetch_ask(&[(0, 0, 9999), (1, 0, 9999)]);
+        let asked = node.fetch_params(&[(0, 0, 9999), (1, 0, 9999)]);
         FetchParams { max_wait: Duration::from_secs(60), min_bytes: 150, ..asked }
     };
     let mut fetch = std::pin::pin!(node.replicas.fetch(ask()));
-    assert!(is_ready(fetch.as_mut()).await.is_none());
+    assert!(poll_once(fetch.as_mut()).await.is_none());
     let small = batch(&["a"]);
     node.produce(vec![(1, small.clone())]).await;
-    assert!(is_ready(fetch.as_mut()).await.is_none(), "not enough yet");
+    assert!(poll_once(fetch.as_mut()).await.is_none(), "not enough yet");
     node.produce(vec![(0, small.clone())]).await;
     node.produce(vec![(0, small.clone())]).await;
-    let answer = is_ready(fetch.as_mut()).await.expect("woken");
-    assert_eq!(told(&answer), [("ok", 2 * small.len()), ("ok", small.len())]);
+    let answer = poll_once(fetch.as_mut()).await.expect("woken");
+    assert_eq!(summarize_fetch(&answer), [("ok", 2 * small.len()), ("ok", small.len())]);
     for index in [0, 1] {
-        assert!(node.partition(index).locked(|state, _| state.waiters.is_empty()));
+        assert!(node.partition(index).with_state(|state, _| state.waiters.is_empty()));
     }
     {
         let ask = FetchParams { min_bytes: 99_999, ..ask() };
         let mut dropped = Box::pin(node.replicas.fetch(ask));
-        assert!(is_ready(dropped.as_mut()).await.is_none());
-        assert!(!node.partition(0).locked(|state, _| state.waiters.is_empty()));
+        assert!(poll_once(dropped.as_mut()).await.is_none());
+        assert!(!node.partition(0).with_state(|state, _| state.waiters.is_empty()));
     }
-    assert!(node.partition(0).locked(|state, _| state.waiters.is_empty()));
+    assert!(node.partition(0).with_state(|state, _| state.waiters.is_empty()));
 }
 
 /// Partition, offset, largest size; then min bytes, max bytes, and whether it waits.
-type Long<'a> = (&'a str, Vec<(i32, i64, i32)>, i32, i32, bool);
+type LongPollCase<'a> = (&'a str, Vec<(i32, i64, i32)>, i32, i32, bool);
 
 #[tokio::test(start_paused = true)]
-async fn a_long_poll_does_not_wait_for_what_limits_hold_back_or_older_segments() {
-    let (node, len) = filled().await;
+async fn a_long_poll_does_not_wait_when_the_consumer_has_a_backlog() {
+    let (node, len) = node_with_records().await;
     let l = len as i32;
-    let old = Node::with_topic(&[("internal.segment.bytes", "1200")]);
+    let old = TestNode::with_topic(&[("internal.segment.bytes", "1200")]);
     for _ in 0..3 {
-        old.put(batch(&[&"v".repeat(1000)])).await;
+        old.append(batch(&[&"v".repeat(1000)])).await;
     }
     let second = Duration::from_secs(1);
     #[rustfmt::skip]
-    let table: [(&Node, Long<'_>); 6] = [
+    let table: [(&TestNode, LongPollCase<'_>); 6] = [
         // what                                 asked                              min bytes  max bytes    waits
         (&node, ("both together are enough",    vec![(0, 2, 9999), (1, 2, 9999)],  l + 500,   l + 500,     false)),
         (&node, ("one alone is not",            vec![(0, 2, 9999)],                l + 500,   l + 500,     true)),
@@ -222,7 +222,7 @@ async fn a_long_poll_does_not_wait_for_what_limits_hold_back_or_older_segments()
         (&old,  ("an older one, nothing fits",  vec![(0, 2, 9999), (0, 0, 1)],     99_999,    1 << 20,     false)),
     ];
     for (node, (name, asked, min_bytes, max_bytes, waits)) in table {
-        let ask = FetchParams { max_wait: second, min_bytes, max_bytes, ..node.fetch_ask(&asked) };
+        let ask = FetchParams { max_wait: second, min_bytes, max_bytes, ..node.fetch_params(&asked) };
         let started = node.env.clock.now();
         node.replicas.fetch(ask).await;
         assert_eq!(node.env.clock.now() - started >= second, waits, "{name}");
@@ -230,75 +230,75 @@ async fn a_long_poll_does_not_wait_for_what_limits_hold_back_or_older_segments()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sleeping_fetch_is_told_when_one_of_its_topics_goes() {
-    let mut node = Node::with_topic(&[]);
-    node.create("u", 2, 1, &[]);
+async fn a_waiting_fetch_completes_when_one_of_its_topics_is_deleted() {
+    let mut node = TestNode::with_topic(&[]);
+    node.create_topic("u", 2, 1, &[]);
     let replicas = node.replicas.clone();
-    let mut ask = FetchParams { max_wait: Duration::from_secs(60), ..node.fetch_ask(&[(0, 0, 9999)]) };
+    let mut ask = FetchParams { max_wait: Duration::from_secs(60), ..node.fetch_params(&[(0, 0, 9999)]) };
     ask.partitions.push(FetchPartition { topic: replicas.resolve_name("u"), ..ask.partitions[0].clone() });
     let mut fetch = std::pin::pin!(replicas.fetch(ask));
-    assert!(is_ready(fetch.as_mut()).await.is_none());
-    node.delete(2);
-    let answer = is_ready(fetch.as_mut()).await.expect("told at once");
-    assert_eq!(told(&answer), [("ok", 0), ("unknown", 0)]);
+    assert!(poll_once(fetch.as_mut()).await.is_none());
+    node.delete_topic(2);
+    let answer = poll_once(fetch.as_mut()).await.expect("told at once");
+    assert_eq!(summarize_fetch(&answer), [("ok", 0), ("unknown", 0)]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sleeping_fetch_is_told_when_its_topic_goes() {
+async fn a_waiting_fetch_completes_when_its_topic_is_deleted() {
     for (by_topic_id, is_made_again) in [(false, false), (false, true), (true, false), (true, true)]
     {
-        let mut node = Node::with_topic(&[]);
+        let mut node = TestNode::with_topic(&[]);
         let (replicas, max_wait) = (node.replicas.clone(), Duration::from_secs(60));
-        let ask = FetchParams { max_wait, by_topic_id, ..node.fetch_ask(&[(0, 0, 9999)]) };
+        let ask = FetchParams { max_wait, by_topic_id, ..node.fetch_params(&[(0, 0, 9999)]) };
         let mut fetch = std::pin::pin!(replicas.fetch(ask));
-        assert!(is_ready(fetch.as_mut()).await.is_none());
-        node.delete(1);
+        assert!(poll_once(fetch.as_mut()).await.is_none());
+        node.delete_topic(1);
         if is_made_again {
-            node.create("t", 2, 1, &[]);
+            node.create_topic("t", 2, 1, &[]);
         }
-        let answer = is_ready(fetch.as_mut()).await.expect("told at once");
-        assert_eq!(told(&answer), [("unknown", 0)], "{by_topic_id} {is_made_again}");
+        let answer = poll_once(fetch.as_mut()).await.expect("told at once");
+        assert_eq!(summarize_fetch(&answer), [("unknown", 0)], "{by_topic_id} {is_made_again}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_topic_in_the_middle_of_its_deletion_is_unknown() {
-    let node = Node::with_topic(&[]);
-    node.replicas.topic("t").unwrap().set_gone();
+    let node = TestNode::with_topic(&[]);
+    node.replicas.topic("t").unwrap().mark_deleted();
     for by_topic_id in [false, true] {
-        let ask = FetchParams { by_topic_id, ..node.fetch_ask(&[(0, 0, 9999)]) };
-        assert_eq!(told(&node.replicas.fetch(ask).await), [("unknown", 0)]);
+        let ask = FetchParams { by_topic_id, ..node.fetch_params(&[(0, 0, 9999)]) };
+        assert_eq!(summarize_fetch(&node.replicas.fetch(ask).await), [("unknown", 0)]);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_name_follows_the_topic_created_anew_and_an_id_does_not() {
-    let mut node = Node::with_topic(&[]);
-    let old = node.fetch_ask(&[(0, 0, 9999)]).partitions;
-    node.delete(1);
-    node.create("t", 2, 1, &[]);
+async fn a_recreated_topic_is_found_by_name_but_not_by_its_old_id() {
+    let mut node = TestNode::with_topic(&[]);
+    let old = node.fetch_params(&[(0, 0, 9999)]).partitions;
+    node.delete_topic(1);
+    node.create_topic("t", 2, 1, &[]);
     let sent_anew = node.replicas.resolve_id(old[0].topic.id());
     let anew = vec![FetchPartition { topic: sent_anew, ..old[0].clone() }];
-    let ask = FetchParams { by_topic_id: true, partitions: anew, ..node.fetch_ask(&[]) };
-    assert_eq!(told(&node.replicas.fetch(ask).await), [("unknown id", 0)]);
+    let ask = FetchParams { by_topic_id: true, partitions: anew, ..node.fetch_params(&[]) };
+    assert_eq!(summarize_fetch(&node.replicas.fetch(ask).await), [("unknown id", 0)]);
     for (by_topic_id, outcome) in [(false, "ok"), (true, "inconsistent id")] {
-        let ask = FetchParams { by_topic_id, partitions: old.clone(), ..node.fetch_ask(&[]) };
-        assert_eq!(told(&node.replicas.fetch(ask).await), [(outcome, 0)]);
+        let ask = FetchParams { by_topic_id, partitions: old.clone(), ..node.fetch_params(&[]) };
+        assert_eq!(summarize_fetch(&node.replicas.fetch(ask).await), [(outcome, 0)]);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn records_whose_topic_goes_before_they_are_read_are_unknown_and_not_out_of_range() {
-    let (mut node, _) = filled().await;
-    let answer = node.replicas.fetch(node.fetch_ask(&[(0, 0, 9999)])).await;
-    let told = |node: &Node| {
+async fn a_topic_deleted_during_a_read_is_unknown_rather_than_out_of_range() {
+    let (mut node, _) = node_with_records().await;
+    let answer = node.replicas.fetch(node.fetch_params(&[(0, 0, 9999)])).await;
+    let told = |node: &TestNode| {
         let source = std::io::ErrorKind::NotFound.into();
         let error = DiskError { operation: "use", path: "segment".into(), source };
-        word(&node.replicas.failed_to_read(&answer.partitions[0], error))
+        error_label(&node.replicas.handle_records_error(&answer.partitions[0], error))
     };
     assert_eq!(told(&node), "deleted", "retention took them");
-    node.delete(1);
+    node.delete_topic(1);
     assert_eq!(told(&node), "unknown");
-    node.create("t", 2, 1, &[]);
+    node.create_topic("t", 2, 1, &[]);
     assert_eq!(told(&node), "unknown");
 }

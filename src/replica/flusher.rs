@@ -14,30 +14,30 @@ use crate::storage::{DiskError, FlushPlan, run_flush_plans};
 use crate::telemetry::Metrics;
 
 /// How soon a flush is tried again that a full disk or a shortage has stopped.
-const LOOK_FOR_ROOM_EVERY: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Called with the partition whose flush failed; its directory goes offline.
-pub(super) type OnFailure = Box<dyn Fn(&Arc<Partition>, &DiskError) + Send + Sync>;
+pub(super) type FlushFailureCallback = Box<dyn Fn(&Arc<Partition>, &DiskError) + Send + Sync>;
 
 /// Up to where a log is to be flushed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Until {
+pub(super) enum FlushScope {
     /// Sealed segments only: one was just rolled.
-    Rolled,
+    SealedSegments,
     /// All that is appended.
-    End,
+    WholeLog,
 }
 
 /// A log that waits to be flushed.
-pub(super) type Wanted = (Arc<Partition>, Until);
+pub(super) type PendingFlush = (Arc<Partition>, FlushScope);
 
 /// The queue of one directory's thread. The thread ends with the last handle.
-pub(super) struct Flusher(Arc<Shared>);
+pub(super) struct Flusher(Arc<FlusherInner>);
 
 #[derive(Default)]
-struct Shared {
-    queue: Mutex<Queue>,
-    wake: Condvar,
+struct FlusherInner {
+    queue: Mutex<FlushQueue>,
+    wake_thread: Condvar,
     wake_task: Notify,
     timer: Option<FlushTimer>,
 }
@@ -58,25 +58,25 @@ impl FlushTimer {
 }
 
 #[derive(Default)]
-struct Queue {
+struct FlushQueue {
     /// A partition waits once.
-    waiting: BTreeMap<(TopicId, i32), Wanted>,
-    closed: bool,
+    pending: BTreeMap<(TopicId, i32), PendingFlush>,
+    is_closed: bool,
 }
 
-impl Queue {
-    fn add(&mut self, partition: &Arc<Partition>, until: Until) {
+impl FlushQueue {
+    fn add(&mut self, partition: &Arc<Partition>, until: FlushScope) {
         let key = (partition.topic_id, partition.index);
-        let wanted = self.waiting.entry(key).or_insert_with(|| (partition.clone(), until));
+        let wanted = self.pending.entry(key).or_insert_with(|| (partition.clone(), until));
         // Another replica of that name is one that has left.
         wanted.0.clone_from(partition);
         wanted.1 = wanted.1.max(until);
     }
 
-    fn put_back(&mut self, stopped: Vec<Wanted>) {
+    fn requeue(&mut self, stopped: Vec<PendingFlush>) {
         for (partition, until) in stopped {
             let key = (partition.topic_id, partition.index);
-            let wanted = self.waiting.entry(key).or_insert((partition, until));
+            let wanted = self.pending.entry(key).or_insert((partition, until));
             wanted.1 = wanted.1.max(until);
         }
     }
@@ -84,12 +84,12 @@ impl Queue {
 
 impl Flusher {
     /// Where the system starts no thread for it, the flushes take turns on the blocking pool.
-    pub fn start(env: &Env, on_failure: OnFailure, timer: FlushTimer) -> Self {
-        let shared = Shared { timer: Some(timer), ..Shared::default() };
+    pub fn start(env: &Env, on_failure: FlushFailureCallback, timer: FlushTimer) -> Self {
+        let shared = FlusherInner { timer: Some(timer), ..FlusherInner::default() };
         let (shared, on_failure) = (Arc::new(shared), Arc::new(on_failure));
         let started = env.tasks.has_threads() && {
             let (inner, files, failed) = (shared.clone(), env.files.clone(), on_failure.clone());
-            let started = env.tasks.spawn_thread("flusher", move || run(&inner, &files, &failed));
+            let started = env.tasks.spawn_thread("flusher", move || run_as_thread(&inner, &files, &failed));
             if let Err(error) = &started {
                 tracing::warn!(%error, "no thread of its own for flushes, they may take longer");
             }
@@ -103,19 +103,19 @@ impl Flusher {
 
     /// Without a thread: what is asked for waits for [`Flusher::run_once`].
     #[cfg(test)]
-    pub fn by_hand() -> Self {
-        Self(Arc::new(Shared::default()))
+    pub fn manual() -> Self {
+        Self(Arc::new(FlusherInner::default()))
     }
 
     #[cfg(test)]
-    pub fn run_once(&self, files: &Files, on_failure: &OnFailure) {
-        let waiting = std::mem::take(&mut lock(&self.0.queue).waiting);
-        let stopped = flush(files, &waiting.into_values().collect::<Vec<_>>(), on_failure, None);
-        lock(&self.0.queue).put_back(stopped);
+    pub fn run_once(&self, files: &Files, on_failure: &FlushFailureCallback) {
+        let waiting = std::mem::take(&mut lock(&self.0.queue).pending);
+        let stopped = flush_together(files, &waiting.into_values().collect::<Vec<_>>(), on_failure, None);
+        lock(&self.0.queue).requeue(stopped);
     }
 
     /// Flushes `partition` soon, up to where it has come then.
-    pub fn flush(&self, partition: &Arc<Partition>, until: Until) {
+    pub fn schedule(&self, partition: &Arc<Partition>, until: FlushScope) {
         lock(&self.0.queue).add(partition, until);
         self.0.wake();
     }
@@ -123,54 +123,54 @@ impl Flusher {
 
 impl Drop for Flusher {
     fn drop(&mut self) {
-        lock(&self.0.queue).closed = true;
+        lock(&self.0.queue).is_closed = true;
         self.0.wake();
     }
 }
 
-impl Shared {
+impl FlusherInner {
     fn wake(&self) {
-        self.wake.notify_one();
+        self.wake_thread.notify_one();
         self.wake_task.notify_one();
     }
 }
 
-fn run(shared: &Shared, files: &Files, on_failure: &OnFailure) {
+fn run_as_thread(shared: &FlusherInner, files: &Files, on_failure: &FlushFailureCallback) {
     loop {
-        let batch: Vec<Wanted> = {
+        let batch: Vec<PendingFlush> = {
             let mut queue = lock(&shared.queue);
-            while queue.waiting.is_empty() {
-                if queue.closed {
+            while queue.pending.is_empty() {
+                if queue.is_closed {
                     return;
                 }
-                queue = shared.wake.wait(queue).unwrap_or_else(PoisonError::into_inner);
+                queue = shared.wake_thread.wait(queue).unwrap_or_else(PoisonError::into_inner);
             }
-            std::mem::take(&mut queue.waiting).into_values().collect()
+            std::mem::take(&mut queue.pending).into_values().collect()
         };
-        let stopped = flush(files, &batch, on_failure, shared.timer.as_ref());
+        let stopped = flush_together(files, &batch, on_failure, shared.timer.as_ref());
         if stopped.is_empty() {
             continue;
         }
         let mut queue = lock(&shared.queue);
-        queue.put_back(stopped);
-        if queue.closed {
+        queue.requeue(stopped);
+        if queue.is_closed {
             return;
         }
-        let waited = shared.wake.wait_timeout(queue, LOOK_FOR_ROOM_EVERY);
+        let waited = shared.wake_thread.wait_timeout(queue, RETRY_BACKOFF);
         drop(waited.unwrap_or_else(PoisonError::into_inner));
     }
 }
 
-async fn run_as_task(shared: Arc<Shared>, env: Env, on_failure: Arc<OnFailure>) {
+async fn run_as_task(shared: Arc<FlusherInner>, env: Env, on_failure: Arc<FlushFailureCallback>) {
     loop {
         shared.wake_task.notified().await;
         let (waiting, closed) = {
             let mut queue = lock(&shared.queue);
-            (std::mem::take(&mut queue.waiting), queue.closed)
+            (std::mem::take(&mut queue.pending), queue.is_closed)
         };
         let (files, on_failure) = (env.files.clone(), on_failure.clone());
         let (batch, inner) = (waiting.into_values().collect::<Vec<_>>(), shared.clone());
-        let work = move || flush(&files, &batch, &on_failure, inner.timer.as_ref());
+        let work = move || flush_together(&files, &batch, &on_failure, inner.timer.as_ref());
         let stopped = match env.tasks.has_threads() {
             true => env.tasks.spawn_blocking(work).await.unwrap_or_default(),
             false => work(),
@@ -179,8 +179,8 @@ async fn run_as_task(shared: Arc<Shared>, env: Env, on_failure: Arc<OnFailure>) 
             return;
         }
         if !stopped.is_empty() {
-            lock(&shared.queue).put_back(stopped);
-            env.clock.sleep(LOOK_FOR_ROOM_EVERY).await;
+            lock(&shared.queue).requeue(stopped);
+            env.clock.sleep(RETRY_BACKOFF).await;
             shared.wake_task.notify_one();
         }
     }
@@ -188,14 +188,14 @@ async fn run_as_task(shared: Arc<Shared>, env: Env, on_failure: Arc<OnFailure>) 
 
 /// Flushes all that is wanted together and moves the high watermarks on. Returns what a full disk or
 /// a shortage has stopped: it is to be tried again. (No fsync that failed passes for that.)
-pub(super) fn flush(
+pub(super) fn flush_together(
     files: &Files,
-    wanted: &[Wanted],
-    on_failure: &OnFailure,
+    wanted: &[PendingFlush],
+    on_failure: &FlushFailureCallback,
     timer: Option<&FlushTimer>,
-) -> Vec<Wanted> {
+) -> Vec<PendingFlush> {
     let mut stopped = Vec::new();
-    let mut planned: Vec<&Wanted> = Vec::with_capacity(wanted.len());
+    let mut planned: Vec<&PendingFlush> = Vec::with_capacity(wanted.len());
     let mut plans: Vec<FlushPlan> = Vec::with_capacity(wanted.len());
     for one in wanted {
         let (partition, until) = one;
@@ -216,10 +216,10 @@ pub(super) fn flush(
         timer.record(begun, plans.len());
     }
     match outcome {
-        Ok(()) => planned.for_each(|((partition, _), plan)| partition.flushed(plan)),
+        Ok(()) => planned.for_each(|((partition, _), plan)| partition.complete_flush(plan)),
         Err(error) if error.is_transient() => {
             stopped.extend(planned.map(|((partition, until), plan)| {
-                partition.not_flushed(plan);
+                partition.abort_flush(plan);
                 (partition.clone(), *until)
             }))
         }
@@ -230,12 +230,12 @@ pub(super) fn flush(
 }
 
 impl Partition {
-    fn plan_flush(&self, until: Until) -> Result<Option<FlushPlan>, DiskError> {
-        self.locked(|state, _| {
+    fn plan_flush(&self, until: FlushScope) -> Result<Option<FlushPlan>, DiskError> {
+        self.with_state(|state, _| {
             let Some(log) = &mut state.log else { return Ok(None) };
             let until = match until {
-                Until::Rolled => log.active_base_offset(),
-                Until::End => {
+                FlushScope::SealedSegments => log.active_base_offset(),
+                FlushScope::WholeLog => {
                     state.unflushed_records = 0;
                     log.end_offset()
                 }
@@ -244,8 +244,8 @@ impl Partition {
         })
     }
 
-    fn flushed(&self, plan: &FlushPlan) {
-        self.locked(|state, wakes| {
+    fn complete_flush(&self, plan: &FlushPlan) {
+        self.with_state(|state, wakes| {
             if let Some(log) = &mut state.log {
                 log.complete_flush(plan);
             }
@@ -253,11 +253,11 @@ impl Partition {
         });
     }
 
-    fn not_flushed(&self, plan: &FlushPlan) {
-        self.locked(|state, _| state.log.iter_mut().for_each(|log| log.abort_flush(plan)));
+    fn abort_flush(&self, plan: &FlushPlan) {
+        self.with_state(|state, _| state.log.iter_mut().for_each(|log| log.abort_flush(plan)));
     }
 }
 
-fn lock(queue: &Mutex<Queue>) -> MutexGuard<'_, Queue> {
+fn lock(queue: &Mutex<FlushQueue>) -> MutexGuard<'_, FlushQueue> {
     queue.lock().unwrap_or_else(PoisonError::into_inner)
 }

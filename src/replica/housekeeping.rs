@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::flusher::Until;
+use super::flusher::FlushScope;
 use super::partition::{Partition, disk_failed};
 use super::replicas::{Dir, Replicas, lock};
 use crate::common::Offset;
@@ -32,35 +32,35 @@ pub struct HousekeepingIntervals {
 }
 
 /// When each kind of work is due next.
-struct Schedule {
-    every: HousekeepingIntervals,
+struct HousekeepingSchedule {
+    intervals: HousekeepingIntervals,
     retention: Instant,
     checkpoints: Instant,
-    producers: Instant,
+    producer_expiration: Instant,
     flush: Option<Instant>,
     last_flush_round: Instant,
 }
 
-impl Schedule {
+impl HousekeepingSchedule {
     fn new(every: HousekeepingIntervals, start: Instant) -> Self {
         let after_delay = start + every.initial_delay;
         Self {
-            every,
+            intervals: every,
             retention: after_delay,
             checkpoints: start + every.checkpoints,
-            producers: start + every.producer_expiration,
+            producer_expiration: start + every.producer_expiration,
             flush: every.flush.map(|_| after_delay),
             last_flush_round: start,
         }
     }
 
-    fn next(&self) -> Instant {
-        let next = self.retention.min(self.checkpoints).min(self.producers);
+    fn next_deadline(&self) -> Instant {
+        let next = self.retention.min(self.checkpoints).min(self.producer_expiration);
         self.flush.map_or(next, |flush| next.min(flush))
     }
 
     /// What is due now; each is due again an interval later.
-    fn take(&mut self, now: Instant) -> Work {
+    fn take_due(&mut self, now: Instant) -> DueTasks {
         let due = |at: &mut Instant, interval: Duration| {
             let is_due = *at <= now;
             if is_due {
@@ -68,12 +68,12 @@ impl Schedule {
             }
             is_due
         };
-        let every = self.every;
+        let every = self.intervals;
         let flush = self.flush.as_mut().zip(every.flush);
-        Work {
+        DueTasks {
             retention: due(&mut self.retention, every.retention),
             checkpoints: due(&mut self.checkpoints, every.checkpoints),
-            producers: due(&mut self.producers, every.producer_expiration),
+            producer_expiration: due(&mut self.producer_expiration, every.producer_expiration),
             flush: flush.is_some_and(|(at, interval)| due(at, interval)).then(|| FlushRound {
                 previous: std::mem::replace(&mut self.last_flush_round, now),
                 now,
@@ -86,12 +86,12 @@ impl Replicas {
     /// Runs until dropped.
     pub async fn run_housekeeping(self: Arc<Self>, every: HousekeepingIntervals) {
         let clock = self.env().clock.clone();
-        let mut schedule = Schedule::new(every, clock.now());
+        let mut schedule = HousekeepingSchedule::new(every, clock.now());
         loop {
-            let next = self.next_removal().map_or(schedule.next(), |at| at.min(schedule.next()));
+            let next = self.next_removal().map_or(schedule.next_deadline(), |at| at.min(schedule.next_deadline()));
             // Woken early when files were deleted, which may be due sooner.
             let _ = clock.timeout_at(next, self.deletions.notified()).await;
-            let work = schedule.take(clock.now());
+            let work = schedule.take_due(clock.now());
             let replicas = self.clone();
             let done = self.env().tasks.spawn_blocking(move || replicas.tidy_up(work)).await;
             if let Err(error) = done {
@@ -100,14 +100,14 @@ impl Replicas {
         }
     }
 
-    fn tidy_up(self: &Arc<Self>, work: Work) {
+    fn tidy_up(self: &Arc<Self>, work: DueTasks) {
         let now_ms = self.env().clock.wall_ms();
         if work.retention {
             self.delete_old_segments(now_ms);
         }
-        if work.producers {
+        if work.producer_expiration {
             for partition in self.partitions() {
-                partition.locked(|state, _| {
+                partition.with_state(|state, _| {
                     if let Some(log) = &mut state.log {
                         log.expire_producers(now_ms);
                     }
@@ -116,14 +116,14 @@ impl Replicas {
         }
         if let Some(round) = work.flush {
             for partition in self.partitions().iter().filter(|it| it.take_flush_by_age(round)) {
-                self.flush_soon(partition, Until::End);
+                self.schedule_flush(partition, FlushScope::WholeLog);
             }
         }
         if work.checkpoints {
             self.write_checkpoints();
-            self.make_missing_logs();
+            self.create_missing_logs();
         }
-        self.remove_deleted();
+        self.remove_due_files();
     }
 
     /// One round of retention over all replicas: by time, by size, below the log start. The files
@@ -134,7 +134,7 @@ impl Replicas {
                 Ok(deleted) if deleted.is_empty() => {}
                 Ok(deleted) => {
                     let delay_ms = partition.config.load().file_delete_delay_ms;
-                    self.remove_later(partition.dir(), delay_ms, Deleted::Segments(deleted));
+                    self.schedule_removal(partition.dir_index(), delay_ms, DeletedFiles::Segments(deleted));
                 }
                 Err(error) => {
                     if let Some(error) = disk_failed(&error) {
@@ -154,21 +154,21 @@ impl Replicas {
             }
             let row = |partition: &Arc<Partition>| partition.checkpoint_row(at);
             if let Err(error) = dir.logs.write_checkpoints(partitions.iter().filter_map(row)) {
-                self.not_done(at, &error);
+                self.handle_dir_error(at, &error);
             }
         }
     }
 }
 
 /// What is out of its log or directory, and still has files.
-pub(super) enum Deleted {
+pub(super) enum DeletedFiles {
     Log(DeletedLog),
     Segments(DeletedSegments),
 }
 
 impl Replicas {
     /// Removes files `delay_ms` from now.
-    pub(super) fn remove_later(&self, dir: usize, delay_ms: i64, deleted: Deleted) {
+    pub(super) fn schedule_removal(&self, dir: usize, delay_ms: i64, deleted: DeletedFiles) {
         let delay = Duration::from_millis(u64::try_from(delay_ms).unwrap_or(0));
         let due = self.env().clock.deadline_in(delay);
         lock(&self.dirs[dir].deleted).push((due, deleted));
@@ -181,20 +181,20 @@ impl Replicas {
     }
 
     /// Removes what was deleted long enough ago.
-    pub(super) fn remove_deleted(&self) {
+    pub(super) fn remove_due_files(&self) {
         let now = self.env().clock.now();
         for (at, dir) in self.dirs.iter().enumerate() {
-            let due: Vec<Deleted> = {
+            let due: Vec<DeletedFiles> = {
                 let mut deleted = lock(&dir.deleted);
                 deleted.extract_if(.., |(due, _)| *due <= now).map(|(_, files)| files).collect()
             };
             for deleted in due {
                 let removed = match &deleted {
-                    Deleted::Log(log) => dir.logs.remove_deleted(log),
-                    Deleted::Segments(segments) => segments.remove(),
+                    DeletedFiles::Log(log) => dir.logs.remove_deleted(log),
+                    DeletedFiles::Segments(segments) => segments.remove(),
                 };
                 if let Err(error) = removed {
-                    self.not_done(at, &error);
+                    self.handle_dir_error(at, &error);
                     if error.is_transient() {
                         lock(&dir.deleted).push((now + REMOVE_AGAIN_AFTER, deleted));
                     }
@@ -206,10 +206,10 @@ impl Replicas {
 
 /// What is due.
 #[derive(Clone, Copy)]
-struct Work {
+struct DueTasks {
     retention: bool,
     checkpoints: bool,
-    producers: bool,
+    producer_expiration: bool,
     flush: Option<FlushRound>,
 }
 
@@ -224,7 +224,7 @@ impl Partition {
     /// Whether `flush.ms` asks for a flush in this round; if so, its time begins anew.
     fn take_flush_by_age(&self, round: FlushRound) -> bool {
         let interval = Duration::from_millis(self.config.load().flush_ms.max(0) as u64);
-        self.locked(|state, _| {
+        self.with_state(|state, _| {
             // A log that no round has seen was made after the previous one.
             let last_flush = state.last_flush.get_or_insert(round.previous);
             let is_due = state.unflushed_records > 0 && round.now - *last_flush >= interval;
@@ -237,11 +237,11 @@ impl Partition {
 
     /// Of the log in directory `dir`, be it a future one: it has no other there.
     fn checkpoint_row(&self, dir: usize) -> Option<CheckpointRow> {
-        self.locked(|state, _| {
+        self.with_state(|state, _| {
             let future = state.future.as_ref().filter(|future| future.dir == dir);
             let log = match future {
                 Some(future) => &future.log,
-                None => state.log.as_ref().filter(|_| self.dir() == dir)?,
+                None => state.log.as_ref().filter(|_| self.dir_index() == dir)?,
             };
             Some(log.checkpoint_row(self.name(), state.high_watermark))
         })
@@ -250,7 +250,7 @@ impl Partition {
     /// Takes out the segments that retention lets go.
     pub(super) fn delete_old_segments(&self, now_ms: i64) -> Result<DeletedSegments, StorageError> {
         let config = self.config.load();
-        self.locked(|state, _| {
+        self.with_state(|state, _| {
             let high_watermark = state.high_watermark;
             let Some(log) = &mut state.log else { return Ok(DeletedSegments::default()) };
             let (until, active_too) = deletable_until(log, high_watermark, &config, now_ms)?;

@@ -49,7 +49,7 @@ impl Journal for PartitionJournal {
 
     fn check_ready(&self) -> Result<(), NotReadyError> {
         let config = self.partition.config.load();
-        self.partition.locked(|state, _| {
+        self.partition.with_state(|state, _| {
             match state.leader_log() {
                 Ok(_) => {}
                 Err(ReplicaError::Offline) => return Err(NotReadyError::Storage),
@@ -69,9 +69,9 @@ impl Journal for PartitionJournal {
         batch: JournalBatch,
     ) -> Result<Offset, JournalError> {
         let now_ms = self.replicas.env().clock.wall_ms();
-        let (batch, write) = (encode(expected_base, &batch, self.compression), batch.mode);
+        let (batch, write) = (encode_batch(expected_base, &batch, self.compression), batch.mode);
         let config = self.partition.config.load();
-        let (result, flush, failure) = self.partition.locked(|state, wakes| {
+        let (result, flush, failure) = self.partition.with_state(|state, wakes| {
             if !state.role.leads || state.role.epoch != LeaderEpoch(epoch) {
                 return (Err(JournalError::NotLeader { epoch }), None, None);
             }
@@ -89,7 +89,7 @@ impl Journal for PartitionJournal {
                 Err(StorageError::EndOffsetMismatch { expected, actual: found }) => {
                     (Err(JournalError::OffsetMismatch { expected, actual: found }), None, None)
                 }
-                Err(error) => match producer_fault(&error) {
+                Err(error) => match producer_error(&error) {
                     Some(fault) => (Err(fault.into()), None, None),
                     None => {
                         let failure = disk_failed(&error);
@@ -144,7 +144,7 @@ impl PartitionJournal {
         bytes_max: usize,
     ) -> Result<(Vec<JournalEntry>, Offset), JournalError> {
         let storage = |error: StorageError| JournalError::Storage(error.to_string());
-        let plan = self.partition.locked(|state, _| {
+        let plan = self.partition.with_state(|state, _| {
             let offline = |_| JournalError::Storage("offline".to_owned());
             let log = state.log().map_err(offline)?;
             let (from, end) = (from.max(log.start_offset()), log.end_offset());
@@ -156,7 +156,7 @@ impl PartitionJournal {
         let Some(plan) = plan else { return Ok((Vec::new(), from)) };
         let slices = plan.locate(bytes_max, true).map_err(|error| storage(error.into()))?;
         let bytes = slices.read().map_err(|error| storage(error.into()))?;
-        entries(&bytes, from)
+        decode_entries(&bytes, from)
             .map_err(|error| JournalError::Storage(format!("{}: {error}", self.name())))
     }
 }
@@ -177,7 +177,7 @@ fn append(
     }
 }
 
-fn producer_fault(error: &StorageError) -> Option<JournalProducerError> {
+fn producer_error(error: &StorageError) -> Option<JournalProducerError> {
     let StorageError::Client(fault) = error else { return None };
     match fault {
         LogClientError::StaleEpoch { .. } => Some(JournalProducerError::StaleEpoch),
@@ -191,7 +191,7 @@ fn producer_fault(error: &StorageError) -> Option<JournalProducerError> {
     }
 }
 
-fn encode(base_offset: Offset, batch: &JournalBatch, compression: Compression) -> CheckedBatch {
+fn encode_batch(base_offset: Offset, batch: &JournalBatch, compression: Compression) -> CheckedBatch {
     let mut builder = BatchBuilder::new(base_offset).codec(Codec::with_default_level(compression));
     let timestamp = batch.timestamp_ms;
     match batch.mode {
@@ -210,14 +210,14 @@ fn encode(base_offset: Offset, batch: &JournalBatch, compression: Compression) -
 
 /// The records of whole batches in `bytes` from offset `from` on, and the offset after the last
 /// batch; one cut short is left out.
-fn entries(bytes: &Bytes, from: Offset) -> Result<(Vec<JournalEntry>, Offset), BatchError> {
+fn decode_entries(bytes: &Bytes, from: Offset) -> Result<(Vec<JournalEntry>, Offset), BatchError> {
     let (mut entries, mut next) = (Vec::new(), from);
     for batch in batches(bytes) {
         let (header, batch) = batch?;
         next = header.next_offset();
         for record in records(&batch) {
             let Record { offset, key, value, .. } = record?;
-            let Some(kind) = kind_of(&header, &key, &value).filter(|_| offset >= from) else {
+            let Some(kind) = entry_kind(&header, &key, &value).filter(|_| offset >= from) else {
                 continue;
             };
             let record = (!header.is_control()).then_some(JournalRecord { key, value });
@@ -228,7 +228,7 @@ fn entries(bytes: &Bytes, from: Offset) -> Result<(Vec<JournalEntry>, Offset), B
 }
 
 /// `None`: a control record that ends no transaction.
-fn kind_of(header: &BatchHeader, key: &Option<Bytes>, value: &Option<Bytes>) -> Option<EntryKind> {
+fn entry_kind(header: &BatchHeader, key: &Option<Bytes>, value: &Option<Bytes>) -> Option<EntryKind> {
     let (producer_id, producer_epoch) = (header.producer_id, header.producer_epoch);
     if header.is_control() {
         let marker = EndTxnMarker::parse(key.as_deref()?, value.as_deref()?)?;

@@ -9,14 +9,14 @@ fn record(value: &str) -> JournalRecord {
     JournalRecord { key: Some(Bytes::from_static(b"key")), value }
 }
 
-fn plain(values: &[&str]) -> JournalBatch {
+fn plain_batch(values: &[&str]) -> JournalBatch {
     let records = values.iter().map(|value| record(value)).collect();
     JournalBatch { mode: AppendMode::Plain, records, timestamp_ms: NOW_MS }
 }
 
 #[tokio::test(start_paused = true)]
 async fn batches_of_every_kind_are_read_back_in_place() {
-    let node = Node::with_topic(&[]);
+    let node = TestNode::with_topic(&[]);
     let journal = PartitionJournal::new(node.replicas.clone(), node.partition(0));
     let (producer_id, producer_epoch) = (ProducerId(5), ProducerEpoch(0));
     let proof = VerificationGuard::NotRequired;
@@ -29,7 +29,7 @@ async fn batches_of_every_kind_are_read_back_in_place() {
         coordinator_epoch,
         transaction_version,
     });
-    assert_eq!(journal.append(0, 0, plain(&["a", ""])), Ok(2));
+    assert_eq!(journal.append(0, 0, plain_batch(&["a", ""])), Ok(2));
     let open = JournalBatch { mode: transactional, records: vec![record("b")], timestamp_ms: NOW_MS };
     assert_eq!(journal.append(0, 2, open), Ok(3));
     let end = JournalBatch { mode: marker, records: Vec::new(), timestamp_ms: NOW_MS };
@@ -52,41 +52,41 @@ async fn batches_of_every_kind_are_read_back_in_place() {
 
 #[tokio::test(start_paused = true)]
 async fn only_the_current_leader_appends_and_only_at_the_end() {
-    let mut node = Node::with_topic(&[]);
+    let mut node = TestNode::with_topic(&[]);
     let journal = PartitionJournal::new(node.replicas.clone(), node.partition(0));
     let leadership = journal.leadership();
     assert_eq!(*leadership.borrow(), Leadership { epoch: 0, is_leader: true });
     assert_eq!(journal.check_ready(), Ok(()));
-    assert_eq!(journal.append(0, 0, plain(&["a"])), Ok(1));
+    assert_eq!(journal.append(0, 0, plain_batch(&["a"])), Ok(1));
     let moved = JournalError::OffsetMismatch { expected: 0, actual: 1 };
-    assert_eq!(journal.append(0, 0, plain(&["b"])), Err(moved));
-    node.apply([change(1, 0, 1, None)]);
+    assert_eq!(journal.append(0, 0, plain_batch(&["b"])), Err(moved));
+    node.apply([partition_change(1, 0, 1, None)]);
     assert_eq!(*leadership.borrow(), Leadership { epoch: 1, is_leader: true });
-    assert_eq!(journal.append(0, 1, plain(&["b"])), Err(JournalError::NotLeader { epoch: 0 }));
-    assert_eq!(journal.append(1, 1, plain(&["b"])), Ok(2));
-    node.delete(1);
+    assert_eq!(journal.append(0, 1, plain_batch(&["b"])), Err(JournalError::NotLeader { epoch: 0 }));
+    assert_eq!(journal.append(1, 1, plain_batch(&["b"])), Ok(2));
+    node.delete_topic(1);
     assert_eq!(*leadership.borrow(), Leadership { epoch: 1, is_leader: false });
     assert_eq!(journal.check_ready(), Err(NotReadyError::NotLeader));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_journal_waits_for_its_followers_and_needs_enough_of_them() {
-    let mut node = Node::with_topic(&[("min.insync.replicas", "2")]);
-    node.apply([partition(1, 2, 1, &[1, 2])]);
+    let mut node = TestNode::with_topic(&[("min.insync.replicas", "2")]);
+    node.apply([partition_record(1, 2, 1, &[1, 2])]);
     let journal = PartitionJournal::new(node.replicas.clone(), node.partition(2));
     assert_eq!(journal.check_ready(), Ok(()));
-    assert_eq!(journal.append(0, 0, plain(&["a"])), Ok(1));
+    assert_eq!(journal.append(0, 0, plain_batch(&["a"])), Ok(1));
     assert_eq!((*journal.committed().borrow(), journal.end_offset()), (0, 1));
-    node.apply([change(1, 2, -2, Some(&[1]))]);
+    node.apply([partition_change(1, 2, -2, Some(&[1]))]);
     assert_eq!(journal.check_ready(), Err(NotReadyError::NotEnoughReplicas));
-    node.apply([config("t", "min.insync.replicas", Some("1"))]);
+    node.apply([config_record("t", "min.insync.replicas", Some("1"))]);
     assert_eq!(journal.check_ready(), Ok(()));
     assert_eq!(*journal.committed().borrow(), 1, "the config freed the high watermark");
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_producer_may_not_write_leaves_the_journal_as_it_was() {
-    let node = Node::with_topic(&[]);
+async fn a_rejected_producer_write_leaves_the_journal_unchanged() {
+    let node = TestNode::with_topic(&[]);
     let journal = PartitionJournal::new(node.replicas.clone(), node.partition(0));
     let write = |epoch: i16, proof| JournalBatch {
         mode: AppendMode::Transactional {
@@ -123,10 +123,10 @@ async fn what_a_producer_may_not_write_leaves_the_journal_as_it_was() {
 
 #[tokio::test(start_paused = true)]
 async fn a_journal_writes_with_its_codec_and_reads_all_codecs() {
-    let node = Node::with_topic(&[]);
+    let node = TestNode::with_topic(&[]);
     let journal = || PartitionJournal::new(node.replicas.clone(), node.partition(0));
     for (offset, compression) in (0..).zip(Compression::ALL) {
-        journal().with_compression(compression).append(0, offset, plain(&["a"])).unwrap();
+        journal().with_compression(compression).append(0, offset, plain_batch(&["a"])).unwrap();
         let stored = node.partition(0).with_log(|log| log.read(offset, offset + 1, 0, true));
         let header = BatchHeader::parse(&stored.unwrap().unwrap().read().unwrap()).unwrap();
         assert_eq!(header.attributes & 7, i16::from(compression.id()));

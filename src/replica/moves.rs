@@ -20,11 +20,11 @@ use crate::common::{TopicId, TopicPartition};
 use crate::storage::{DeletedLog, DiskError, LogDir, StorageError};
 
 /// (topic, partition, id of the directory that its replica here is in).
-pub type Assignment = (TopicId, i32, Uuid);
+pub type DirAssignment = (TopicId, i32, Uuid);
 
 /// Tells the controller; false: not now, it is to be told again.
 pub type AssignDirsCallback =
-    Box<dyn Fn(Vec<Assignment>) -> Pin<Box<dyn Future<Output = bool> + Send>> + Send + Sync>;
+    Box<dyn Fn(Vec<DirAssignment>) -> Pin<Box<dyn Future<Output = bool> + Send>> + Send + Sync>;
 
 /// Tells the controller which directories have failed; false: not now, it is to be told again.
 pub type ReportFailedDirsCallback =
@@ -41,13 +41,13 @@ const ASSIGNMENTS_MAX: usize = 2_000;
 
 /// How far a move has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum MoveProgress {
     /// There is more to copy.
-    Copied,
+    Copying,
     /// The controller must know first.
-    Unassigned,
+    AwaitingAssignment,
     /// Swapped, given up, or never there.
-    Over,
+    Finished,
 }
 
 /// Which side of a move failed.
@@ -87,7 +87,7 @@ impl Replicas {
         }
         let mut unclaimed = self.publishing();
         let topic = self.topic(&name.topic);
-        let replica = topic.ok_or_else(ReplicaError::unknown);
+        let replica = topic.ok_or_else(ReplicaError::unknown_partition);
         let replica = replica.and_then(|topic| topic.partition(name.partition));
         let partition = match replica {
             Ok(partition) => partition,
@@ -103,10 +103,10 @@ impl Replicas {
         let now_ms = self.env().clock.wall_ms();
         let logs = &self.dirs[dir].logs;
         let mut old = None;
-        let made = partition.locked(|state, _| {
+        let made = partition.with_state(|state, _| {
             let start = state.log()?.start_offset();
             old = state.future.take_if(|future| future.dir != dir);
-            if partition.dir() == dir || state.future.is_some() {
+            if partition.dir_index() == dir || state.future.is_some() {
                 return Ok(Ok(()));
             }
             if self.has_offline_dirs() {
@@ -128,9 +128,9 @@ impl Replicas {
 
     fn disk_said(&self, dir: usize, error: StorageError) -> ReplicaError {
         if let Some(text) = disk_failed(&error) {
-            self.fail_dir(dir, &text);
+            self.take_offline(dir, &text);
         }
-        ReplicaError::of_storage(error)
+        ReplicaError::from_storage_error(error)
     }
 
     fn drop_future(&self, partition: &Partition, dropped: Option<FutureLog>) {
@@ -144,12 +144,12 @@ impl Replicas {
     pub async fn run_moves(self: Arc<Self>, assign: AssignDirsCallback, tell_failed: ReportFailedDirsCallback) {
         let mut known_failed = 0;
         loop {
-            let unassigned = self.unassigned();
+            let unassigned = self.pending_assignments();
             let mut is_told = true;
             for part in unassigned.chunks(ASSIGNMENTS_MAX) {
                 is_told &= assign(part.to_vec()).await;
             }
-            let failed = self.dirs_that(|is_offline| is_offline);
+            let failed = self.directory_ids_where(|is_offline| is_offline);
             if failed.len() > known_failed {
                 let count = failed.len();
                 match is_told && tell_failed(failed).await {
@@ -158,19 +158,19 @@ impl Replicas {
                 }
             }
             let (mut again, mut pause) = (false, (!is_told).then_some(RETRY));
-            for partition in self.moving() {
+            for partition in self.moving_partitions() {
                 let throttle = self.throttle_moves(0);
                 if !throttle.is_zero() {
                     (again, pause) = (false, Some(throttle.min(RETRY)));
                     break;
                 }
                 let replicas = self.clone();
-                let step = move || replicas.step_move(&partition);
+                let step = move || replicas.advance_move(&partition);
                 match self.env().tasks.spawn_blocking(step).await {
-                    Ok(Step::Copied) => again = true,
+                    Ok(MoveProgress::Copying) => again = true,
                     // What was told just now is in the image already.
-                    Ok(Step::Unassigned) => again |= is_told,
-                    Ok(Step::Over) => {}
+                    Ok(MoveProgress::AwaitingAssignment) => again |= is_told,
+                    Ok(MoveProgress::Finished) => {}
                     Err(error) => tracing::error!(%error, "a move between directories failed"),
                 }
             }
@@ -189,11 +189,11 @@ impl Replicas {
     }
 
     /// Replicas that the image knows in another directory than they are in, or go to.
-    pub(super) fn unassigned(&self) -> Vec<Assignment> {
+    pub(super) fn pending_assignments(&self) -> Vec<DirAssignment> {
         let wrong = |partition: Arc<Partition>| {
-            partition.locked(|state, _| {
+            partition.with_state(|state, _| {
                 let coming = state.future.as_ref().filter(|future| future.caught_up);
-                let dir = coming.map_or(partition.dir(), |future| future.dir);
+                let dir = coming.map_or(partition.dir_index(), |future| future.dir);
                 let id = self.dirs.get(dir)?.logs.directory_id();
                 // The controller cannot take a lost one's leadership before it knows where it was.
                 let is_known = !state.role.directory.is_nil();
@@ -207,37 +207,37 @@ impl Replicas {
         wrong
     }
 
-    pub(super) fn moving(&self) -> Vec<Arc<Partition>> {
+    pub(super) fn moving_partitions(&self) -> Vec<Arc<Partition>> {
         let moves =
-            |partition: &Arc<Partition>| partition.locked(|state, _| state.future.is_some());
+            |partition: &Arc<Partition>| partition.with_state(|state, _| state.future.is_some());
         self.partitions().into_iter().filter(moves).collect()
     }
 
     /// One step of a move; short, but blocks on the disk.
-    pub(super) fn step_move(&self, partition: &Partition) -> Step {
+    pub(super) fn advance_move(&self, partition: &Partition) -> MoveProgress {
         let failed = match self.try_step(partition) {
             Ok(step) => return step,
             Err(failed) => failed,
         };
-        let future = partition.locked(|state, _| state.future.take());
-        let Some(target) = future.as_ref().map(|future| future.dir) else { return Step::Over };
+        let future = partition.with_state(|state, _| state.future.take());
+        let Some(target) = future.as_ref().map(|future| future.dir) else { return MoveProgress::Finished };
         let (dir, error) = match failed {
-            Failed::Current(error) => (partition.dir(), error),
+            Failed::Current(error) => (partition.dir_index(), error),
             Failed::Future(error) => (target, error),
         };
         let (name, to) = (partition.name(), &self.dirs[target].path);
         tracing::error!(partition = %name, to, %error, "a move between directories was given up");
         match disk_failed(&error) {
-            Some(text) => self.fail_dir(dir, &text),
+            Some(text) => self.take_offline(dir, &text),
             None => self.drop_future(partition, future),
         }
         self.moves_due.notify_one();
-        Step::Over
+        MoveProgress::Finished
     }
 
-    fn try_step(&self, partition: &Partition) -> Result<Step, Failed> {
+    fn try_step(&self, partition: &Partition) -> Result<MoveProgress, Failed> {
         let now_ms = self.env().clock.wall_ms();
-        let plan = partition.locked(|state, _| {
+        let plan = partition.with_state(|state, _| {
             let State { log: Some(log), future: Some(coming), .. } = state else {
                 return Ok(None);
             };
@@ -245,47 +245,47 @@ impl Replicas {
             let from = coming.log.end_offset();
             log.plan_read(from, log.end_offset()).map(Some).map_err(current)
         })?;
-        let Some(plan) = plan else { return Ok(Step::Over) };
+        let Some(plan) = plan else { return Ok(MoveProgress::Finished) };
         let bytes = plan.locate(CHUNK_BYTES, true).and_then(|slices| slices.read());
         let bytes = bytes.map_err(current)?;
         if bytes.is_empty() {
             return self.caught_up(partition);
         }
         self.throttle_moves(bytes.len());
-        partition.locked(|state, _| match &mut state.future {
+        partition.with_state(|state, _| match &mut state.future {
             Some(coming) => coming.log.append_copied(&bytes, now_ms).map_err(future),
             None => Ok(()),
         })?;
-        Ok(Step::Copied)
+        Ok(MoveProgress::Copying)
     }
 
     /// Syncs what was copied, and swaps once the controller knows.
-    fn caught_up(&self, partition: &Partition) -> Result<Step, Failed> {
-        let plan = partition.locked(|state, _| {
+    fn caught_up(&self, partition: &Partition) -> Result<MoveProgress, Failed> {
+        let plan = partition.with_state(|state, _| {
             let Some(coming) = &mut state.future else { return Ok(None) };
             coming.caught_up = true;
             let end = coming.log.end_offset();
             let knows = self.dirs[coming.dir].logs.directory_id() == state.role.directory;
             coming.log.plan_flush(end).map(|plan| Some((plan, coming.dir, knows))).map_err(future)
         })?;
-        let Some((plan, dir, knows)) = plan else { return Ok(Step::Over) };
+        let Some((plan, dir, knows)) = plan else { return Ok(MoveProgress::Finished) };
         plan.run(&self.env().files).map_err(future)?;
-        partition.locked(|state, _| {
+        partition.with_state(|state, _| {
             state.future.iter_mut().for_each(|coming| coming.log.complete_flush(&plan));
         });
         self.dirs[dir].logs.sync_entries().map_err(future)?;
         if !knows {
-            return Ok(Step::Unassigned);
+            return Ok(MoveProgress::AwaitingAssignment);
         }
         // With the row of the future log, which is that of the log from the swap on.
         self.write_checkpoints();
         self.swap(partition)
     }
 
-    fn swap(&self, partition: &Partition) -> Result<Step, Failed> {
+    fn swap(&self, partition: &Partition) -> Result<MoveProgress, Failed> {
         let now_ms = self.env().clock.wall_ms();
-        let home = partition.dir();
-        let swapped = partition.locked(|state, wakes| {
+        let home = partition.dir_index();
+        let swapped = partition.with_state(|state, wakes| {
             let State { log: Some(log), future: Some(coming), .. } = state else {
                 return Ok(None);
             };
@@ -308,16 +308,16 @@ impl Replicas {
             partition.advance(state, wakes);
             Ok(Some(deleted))
         })?;
-        let Some(deleted) = swapped else { return Ok(Step::Copied) };
+        let Some(deleted) = swapped else { return Ok(MoveProgress::Copying) };
         self.after_swap(partition, home, deleted);
-        Ok(Step::Over)
+        Ok(MoveProgress::Finished)
     }
 
     /// The new name reaches the disk before the old files go. Where a shortage puts a step off, a
     /// start finds the log under either name, since the controller knows its directory.
     fn after_swap(&self, partition: &Partition, home: usize, old: Result<DeletedLog, DiskError>) {
-        if let Err(error) = self.dirs[partition.dir()].logs.sync_entries() {
-            self.not_done(partition.dir(), &error);
+        if let Err(error) = self.dirs[partition.dir_index()].logs.sync_entries() {
+            self.handle_dir_error(partition.dir_index(), &error);
         }
         let old = old.and_then(|deleted| self.dirs[home].logs.sync_entries().map(|()| deleted));
         match old {
@@ -325,10 +325,10 @@ impl Replicas {
                 let delay_ms = partition.config.load().file_delete_delay_ms;
                 self.log_left(home, delay_ms, deleted);
             }
-            Err(error) => self.not_done(home, &error),
+            Err(error) => self.handle_dir_error(home, &error),
         }
         self.write_checkpoints();
-        let (name, dir) = (partition.name(), &self.dirs[partition.dir()].path);
+        let (name, dir) = (partition.name(), &self.dirs[partition.dir_index()].path);
         tracing::info!(partition = %name, dir, "replica moved to another log directory");
     }
 }

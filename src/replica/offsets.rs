@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::error::{RetriableReplicaError, ReplicaClientError, ReplicaError};
-use super::fetch::{IsolationLevel, look_again};
+use super::fetch::{IsolationLevel, retry_if_segment_deleted};
 use super::partition::{Partition, last_stable};
 use super::replicas::Replicas;
 use crate::common::{LeaderEpoch, NO_OFFSET, NO_TIMESTAMP, Offset, ProducerId};
@@ -61,8 +61,8 @@ impl ListedOffset {
 }
 
 /// What a look under the lock gave: the answer, or a search to be done without it.
-enum Looked {
-    Here(ListedOffset),
+enum OffsetLookup {
+    Resolved(ListedOffset),
     /// Plan, the first offset that may not be told, whether the high watermark lags.
     Search(TimestampSearch, Offset, bool),
 }
@@ -107,16 +107,16 @@ impl Partition {
         isolation: IsolationLevel,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<ListedOffset, ReplicaError> {
-        look_again(|| self.look_up(lookup, isolation, current_leader_epoch))
+        retry_if_segment_deleted(|| self.try_list_offset(lookup, isolation, current_leader_epoch))
     }
 
-    fn look_up(
+    fn try_list_offset(
         &self,
         lookup: OffsetSpec,
         isolation: IsolationLevel,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<ListedOffset, ReplicaError> {
-        let looked = self.locked(|state, _| -> Result<Looked, ReplicaError> {
+        let looked = self.with_state(|state, _| -> Result<OffsetLookup, ReplicaError> {
             let (high_watermark, epoch) = (state.high_watermark, state.role.epoch);
             let lagging = state.epoch_start > high_watermark;
             let log = state.fenced_log(current_leader_epoch)?;
@@ -126,7 +126,7 @@ impl Partition {
             };
             let plain =
                 |offset, leader_epoch| ListedOffset { offset, timestamp: NO_TIMESTAMP, leader_epoch };
-            Ok(Looked::Here(match lookup {
+            Ok(OffsetLookup::Resolved(match lookup {
                 OffsetSpec::Latest if lagging => return Err(RetriableReplicaError::OffsetNotAvailable.into()),
                 OffsetSpec::Latest => plain(until, epoch),
                 OffsetSpec::Earliest | OffsetSpec::EarliestLocal => {
@@ -135,22 +135,22 @@ impl Partition {
                 }
                 OffsetSpec::LatestTiered | OffsetSpec::EarliestPendingUpload => ListedOffset::NONE,
                 OffsetSpec::MaxTimestamp => {
-                    return Ok(Looked::Search(log.plan_max_timestamp(), until, lagging));
+                    return Ok(OffsetLookup::Search(log.plan_max_timestamp(), until, lagging));
                 }
                 OffsetSpec::AtOrAfter(timestamp) => {
-                    return Ok(Looked::Search(log.plan_timestamp_search(timestamp), until, lagging));
+                    return Ok(OffsetLookup::Search(log.plan_timestamp_search(timestamp), until, lagging));
                 }
             }))
         })?;
         let (plan, until, lagging) = match looked {
-            Looked::Here(found) => return Ok(found),
-            Looked::Search(plan, until, lagging) => (plan, until, lagging),
+            OffsetLookup::Resolved(found) => return Ok(found),
+            OffsetLookup::Search(plan, until, lagging) => (plan, until, lagging),
         };
         let found = match lookup {
             OffsetSpec::MaxTimestamp => plan.find_max(),
             _ => plan.first_at_or_after(),
         };
-        match found.map_err(|error| ReplicaError::of_read(&error))? {
+        match found.map_err(|error| ReplicaError::from_read_error(&error))? {
             Some(TimestampAndOffset { offset, timestamp, leader_epoch }) if offset < until => {
                 Ok(ListedOffset { offset, timestamp, leader_epoch })
             }
@@ -166,7 +166,7 @@ impl Partition {
     /// [`Refusal::NotDeletable`], [`Refusal::OutOfRange`], the leader's refusals.
     pub fn delete_records(&self, before: Offset) -> Result<Offset, ReplicaError> {
         let config = self.config.load();
-        self.locked(|state, _| {
+        self.with_state(|state, _| {
             let high_watermark = state.high_watermark;
             let log = state.leader_log()?;
             if config.cleanup_policy.compact && !config.cleanup_policy.delete {
@@ -177,7 +177,7 @@ impl Partition {
                 let (start, end) = (log.start_offset(), high_watermark);
                 return Err(ReplicaClientError::OffsetOutOfRange { offset: before, start, end }.into());
             }
-            log.advance_start_offset(before).map_err(ReplicaError::of_storage)?;
+            log.advance_start_offset(before).map_err(ReplicaError::from_storage_error)?;
             Ok(log.start_offset())
         })
     }
@@ -192,7 +192,7 @@ impl Partition {
         epoch: LeaderEpoch,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<(LeaderEpoch, Offset)>, ReplicaError> {
-        self.locked(|state, _| Ok(state.fenced_log(current_leader_epoch)?.end_offset_for_epoch(epoch)))
+        self.with_state(|state, _| Ok(state.fenced_log(current_leader_epoch)?.end_offset_for_epoch(epoch)))
     }
 
     /// The producers that are known here, by id.
@@ -200,7 +200,7 @@ impl Partition {
     /// # Errors
     /// The leader's refusals.
     pub fn active_producers(&self) -> Result<Vec<(ProducerId, ProducerEntry)>, ReplicaError> {
-        self.locked(|state, _| {
+        self.with_state(|state, _| {
             let all = state.leader_log()?.producers().iter();
             Ok(all.map(|(id, producer)| (id, producer.clone())).collect())
         })

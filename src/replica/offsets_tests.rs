@@ -4,7 +4,7 @@ use super::*;
 use crate::protocol::batch::{BatchBuilder, Codec, Compression};
 use crate::replica::testing::*;
 
-fn find(node: &Node, number: i64) -> (Offset, i64) {
+fn find(node: &TestNode, number: i64) -> (Offset, i64) {
     let lookup = OffsetSpec::from_wire(number).unwrap();
     let found = node.partition(0).list_offset(lookup, IsolationLevel::ReadUncommitted, None).unwrap();
     (found.offset, found.timestamp)
@@ -12,10 +12,10 @@ fn find(node: &Node, number: i64) -> (Offset, i64) {
 
 #[tokio::test(start_paused = true)]
 async fn a_timestamp_finds_the_first_record_at_or_after_it() {
-    let node = Node::with_topic(&[]);
+    let node = TestNode::with_topic(&[]);
     let t = NOW_MS;
-    node.put(stamped(&[(t + 2, "a"), (t + 4, "b")])).await;
-    node.put(stamped(&[(t + 6, "c"), (t + 8, "d")])).await;
+    node.append(timestamped_batch(&[(t + 2, "a"), (t + 4, "b")])).await;
+    node.append(timestamped_batch(&[(t + 6, "c"), (t + 8, "d")])).await;
     let expected = [0, 0, 1, 1, 2, 2, 3, 3];
     for (at, offset) in expected.into_iter().enumerate() {
         let asked = t + 1 + at as i64;
@@ -29,7 +29,7 @@ async fn a_timestamp_finds_the_first_record_at_or_after_it() {
 #[tokio::test(start_paused = true)]
 async fn unordered_and_compressed_records_are_found_by_their_own_time() {
     for codec in [Codec::NONE, Codec::with_default_level(Compression::Gzip)] {
-        let node = Node::with_topic(&[]);
+        let node = TestNode::with_topic(&[]);
         let mut builder = BatchBuilder::new(0).codec(codec);
         for stamp in [10, 5, 20, 7] {
             builder.push(NOW_MS + stamp, None, Some(b"v"), &[]);
@@ -38,7 +38,7 @@ async fn unordered_and_compressed_records_are_found_by_their_own_time() {
         sent[35..43].fill(0); // the producer's own maximum is not trusted
         let crc = crate::protocol::batch::compute_crc(&sent).to_be_bytes();
         sent[17..21].copy_from_slice(&crc);
-        node.put(sent.into()).await;
+        node.append(sent.into()).await;
         #[rustfmt::skip]
         let table = [(6, (0, 10)), (11, (2, 20)), (20, (2, 20)), (21, (-1, -1)), (0, (0, 10))];
         for (asked, (offset, stamp)) in table {
@@ -51,15 +51,15 @@ async fn unordered_and_compressed_records_are_found_by_their_own_time() {
 
 #[tokio::test(start_paused = true)]
 async fn special_lookups_of_an_empty_a_full_and_a_trimmed_log() {
-    let mut node = Node::with_topic(&[]);
+    let mut node = TestNode::with_topic(&[]);
     #[rustfmt::skip]
     let empty = [(-1, 0), (-2, 0), (-3, -1), (-4, 0), (-5, -1), (-6, -1), (0, -1)];
     for (number, offset) in empty {
         assert_eq!(find(&node, number), (offset, -1), "empty, {number}");
     }
-    node.put(batch(&["a"; 6])).await;
-    node.apply([change(1, 0, 1, None)]);
-    node.put(batch(&["a"; 4])).await;
+    node.append(batch(&["a"; 6])).await;
+    node.apply([partition_change(1, 0, 1, None)]);
+    node.append(batch(&["a"; 4])).await;
     assert_eq!(node.partition(0).delete_records(4).unwrap(), 4);
     #[rustfmt::skip]
     let trimmed = [(-1, (10, 1)), (-2, (4, 0)), (-4, (4, 0)), (-5, (-1, -1)), (-6, (-1, -1)), (0, (4, 0))];
@@ -73,17 +73,17 @@ async fn special_lookups_of_an_empty_a_full_and_a_trimmed_log() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lookups_are_fenced_by_epoch_and_wait_for_a_new_leader_to_know() {
-    let mut node = Node::with_topic(&[]);
-    node.apply([partition(1, 2, 1, &[1, 2])]);
-    let ask = node.produce_ask(1, vec![(2, batch(&["a"]))]);
+async fn lookups_are_fenced_by_epoch_and_unavailable_while_the_high_watermark_lags() {
+    let mut node = TestNode::with_topic(&[]);
+    node.apply([partition_record(1, 2, 1, &[1, 2])]);
+    let ask = node.produce_params(1, vec![(2, batch(&["a"]))]);
     let _ = node.replicas.produce(ask).await;
-    node.apply([change(1, 2, 1, None)]);
+    node.apply([partition_change(1, 2, 1, None)]);
     let list = |partition: i32, lookup, epoch: Option<i32>| {
         let partition = node.partition(partition);
         let epoch = epoch.map(LeaderEpoch);
         let found = partition.list_offset(lookup, IsolationLevel::ReadUncommitted, epoch);
-        found.map_or_else(|error| word(&error), |_| "ok")
+        found.map_or_else(|error| error_label(&error), |_| "ok")
     };
     #[rustfmt::skip]
     let table = [
@@ -101,34 +101,34 @@ async fn lookups_are_fenced_by_epoch_and_wait_for_a_new_leader_to_know() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn records_are_deleted_up_to_the_high_watermark_and_never_back() {
-    let mut node = Node::with_topic(&[]);
-    node.put(batch(&["a"; 5])).await;
+async fn delete_records_only_advances_the_log_start_up_to_the_high_watermark() {
+    let mut node = TestNode::with_topic(&[]);
+    node.append(batch(&["a"; 5])).await;
     #[rustfmt::skip]
     let table = [(3, Ok(3)), (1, Ok(3)), (6, Err("out of range")), (-2, Err("out of range")), (-1, Ok(5))];
     for (before, answer) in table {
-        let got = node.partition(0).delete_records(before).map_err(|error| word(&error));
+        let got = node.partition(0).delete_records(before).map_err(|error| error_label(&error));
         assert_eq!(got, answer, "{before}");
     }
     for (policy, answer) in
         [("compact", Err("not deletable")), ("compact,delete", Ok(5)), ("", Ok(5))]
     {
-        node.apply([config("t", "cleanup.policy", Some(policy))]);
-        let got = node.partition(0).delete_records(5).map_err(|error| word(&error));
+        node.apply([config_record("t", "cleanup.policy", Some(policy))]);
+        let got = node.partition(0).delete_records(5).map_err(|error| error_label(&error));
         assert_eq!(got, answer, "`{policy}`");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_epoch_ends_where_the_next_begins() {
-    let mut node = Node::with_topic(&[]);
-    node.put(batch(&["a"; 10])).await;
-    node.apply([change(1, 0, 1, None)]);
-    node.put(batch(&["b"; 5])).await;
+    let mut node = TestNode::with_topic(&[]);
+    node.append(batch(&["a"; 10])).await;
+    node.apply([partition_change(1, 0, 1, None)]);
+    node.append(batch(&["b"; 5])).await;
     let ask = |epoch, current: Option<i32>| {
         let partition = node.partition(0);
         let found = partition.offset_for_leader_epoch(LeaderEpoch(epoch), current.map(LeaderEpoch));
-        found.map(|end| end.map(|(epoch, end)| (epoch.0, end))).map_err(|error| word(&error))
+        found.map(|end| end.map(|(epoch, end)| (epoch.0, end))).map_err(|error| error_label(&error))
     };
     #[rustfmt::skip]
     let table = [
@@ -146,12 +146,12 @@ async fn an_epoch_ends_where_the_next_begins() {
 }
 
 #[test]
-fn lookups_by_time_are_left_to_other_threads_and_the_others_answered_at_once() {
+fn only_timestamp_lookups_run_on_another_thread() {
     use std::task::{Context, Poll, Waker};
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_all().max_blocking_threads(1).build().unwrap().block_on(async {
-        let node = Node::with_topic(&[]);
-        node.put(stamped(&[(NOW_MS, "a"), (NOW_MS + 1, "b")])).await;
+        let node = TestNode::with_topic(&[]);
+        node.append(timestamped_batch(&[(NOW_MS, "a"), (NOW_MS + 1, "b")])).await;
         let table: [(&[i64], bool, &[Offset]); 4] = [
             (&[-1, -2, -4, -5, -6], true, &[2, 0, 0, -1, -1]),
             (&[NOW_MS + 1], false, &[1]),

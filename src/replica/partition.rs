@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::error::{RetriableReplicaError, ReplicaError};
 use super::replicas::OwnedLog;
-use super::waiters::{Ends, Waiters, Wakes, Wants};
+use super::waiters::{Watermarks, Waiters, PendingWakeups, WaitCondition};
 use crate::common::{BrokerId, LeaderEpoch, NO_OFFSET, Offset, TopicId, TopicName, TopicPartition};
 use crate::config::TopicConfig;
 use crate::machine::Leadership;
@@ -106,7 +106,7 @@ pub(super) struct FutureLog {
 }
 
 /// What a partition gives back at its end.
-pub(super) struct Left {
+pub(super) struct ClosedPartition {
     pub dir: usize,
     pub log: Option<Log>,
     pub high_watermark: Offset,
@@ -115,7 +115,7 @@ pub(super) struct Left {
 
 /// The ends of a partition, for an answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Offsets {
+pub struct PartitionOffsets {
     pub log_start: Offset,
     pub high_watermark: Offset,
     pub last_stable: Offset,
@@ -177,7 +177,7 @@ impl Partition {
     }
 
     /// Number of the log directory that holds it.
-    pub(super) fn dir(&self) -> usize {
+    pub(super) fn dir_index(&self) -> usize {
         self.dir.load(Ordering::Acquire)
     }
 
@@ -187,8 +187,8 @@ impl Partition {
     }
 
     /// Runs `work` under the lock, and sends the wake-ups it collected after it.
-    pub(super) fn locked<R>(&self, work: impl FnOnce(&mut State, &mut Wakes) -> R) -> R {
-        let mut wakes = Wakes::default();
+    pub(super) fn with_state<R>(&self, work: impl FnOnce(&mut State, &mut PendingWakeups) -> R) -> R {
+        let mut wakes = PendingWakeups::default();
         let result = {
             let Ok(mut state) = self.state.lock() else {
                 crate::common::broken_invariant(
@@ -204,22 +204,22 @@ impl Partition {
     }
 
     /// Moves the high watermark as far as it may go; called after everything that moves an end.
-    pub(super) fn advance(&self, state: &mut State, wakes: &mut Wakes) {
+    pub(super) fn advance(&self, state: &mut State, wakes: &mut PendingWakeups) {
         let config = self.config.load();
         if state.advance(self.node, &config)
             && let Some(followed) = self.journal.get()
         {
-            wakes.committed(followed.committed.clone(), state.high_watermark);
+            wakes.notify_committed(followed.committed.clone(), state.high_watermark);
         }
         if !state.waiters.is_empty() {
             let ends = state.ends(&config);
-            state.waiters.wake(&ends, wakes);
+            state.waiters.wake_satisfied(&ends, wakes);
         }
     }
 
     /// Takes on what the image says. A new epoch begins at the log's end.
-    pub(super) fn lead_or_follow(&self, role: Role) {
-        self.locked(|state, wakes| {
+    pub(super) fn apply_role(&self, role: Role) {
+        self.with_state(|state, wakes| {
             let new_epoch = role.epoch > state.role.epoch;
             let lost = state.role.leads && (!role.leads || new_epoch);
             let epoch = role.epoch;
@@ -243,13 +243,13 @@ impl Partition {
     /// go on.
     pub(super) fn reconfigured(&self, of_log: &Arc<LogConfig>) {
         self.log_config.store(of_log.clone());
-        self.locked(|state, wakes| self.advance(state, wakes));
+        self.with_state(|state, wakes| self.advance(state, wakes));
     }
 
     /// Whether records here are not committed only because they are not flushed.
-    pub(super) fn waits_for_flush(&self) -> bool {
+    pub(super) fn is_waiting_for_flush(&self) -> bool {
         let config = self.config.load();
-        self.locked(|state, _| {
+        self.with_state(|state, _| {
             let unflushed = |log: &Log| log.durable_until() < log.end_offset();
             flushes_each(&config) && state.role.leads && state.log.as_ref().is_some_and(unflushed)
         })
@@ -257,7 +257,7 @@ impl Partition {
 
     /// Its log could not be made, and nobody has taken it away since.
     pub(super) fn lacks_log(&self) -> bool {
-        self.locked(|state, _| state.log_unmade)
+        self.with_state(|state, _| state.log_unmade)
     }
 
     /// The cell that the configs of its log are changed through, set to `of_log`.
@@ -268,7 +268,7 @@ impl Partition {
 
     /// The log that could not be made before.
     pub(super) fn take_log(&self, mut log: Log) {
-        self.locked(|state, wakes| {
+        self.with_state(|state, wakes| {
             if state.role.leads {
                 log.assign_epoch(state.role.epoch);
             }
@@ -284,22 +284,22 @@ impl Partition {
 
     /// The replica is no longer here (`gone`), or the node stops: gives its logs, and takes nothing
     /// more.
-    pub(super) fn leave(&self, gone: bool) -> Left {
-        self.locked(|state, wakes| {
+    pub(super) fn close(&self, gone: bool) -> ClosedPartition {
+        self.with_state(|state, wakes| {
             state.gone |= gone;
             state.log_unmade = false;
             state.role.leads = false;
             state.waiters.wake_all(wakes);
             self.tell_leadership(state);
-            let (dir, high_watermark) = (self.dir(), state.high_watermark);
-            Left { dir, log: state.log.take(), high_watermark, future: state.future.take() }
+            let (dir, high_watermark) = (self.dir_index(), state.high_watermark);
+            ClosedPartition { dir, log: state.log.take(), high_watermark, future: state.future.take() }
         })
     }
 
     /// A directory failed: nothing more is read from it or written to it.
     pub(super) fn lost_dir(&self, dir: usize) {
-        self.locked(|state, wakes| {
-            let is_home = self.dir() == dir;
+        self.with_state(|state, wakes| {
+            let is_home = self.dir_index() == dir;
             // What a move had copied is no use without the rest.
             if is_home || state.future.as_ref().is_some_and(|future| future.dir == dir) {
                 state.future = None;
@@ -322,9 +322,9 @@ impl Partition {
             committed: watch::Sender::new(NO_OFFSET),
         });
         if first {
-            self.locked(|state, wakes| {
+            self.with_state(|state, wakes| {
                 self.tell_leadership(state);
-                wakes.committed(followed.committed.clone(), state.high_watermark);
+                wakes.notify_committed(followed.committed.clone(), state.high_watermark);
             });
         }
         followed
@@ -339,13 +339,13 @@ impl Partition {
 
     /// # Errors
     /// [`ReplicaError::Offline`], [`NotNow::UnknownPartition`].
-    pub fn offsets(&self) -> Result<Offsets, ReplicaError> {
-        self.locked(|state, _| {
+    pub fn offsets(&self) -> Result<PartitionOffsets, ReplicaError> {
+        self.with_state(|state, _| {
             let high_watermark = state.high_watermark;
             let log = state.log()?;
             let last_stable = last_stable(log, high_watermark);
             let (log_start, log_end) = (log.start_offset(), log.end_offset());
-            Ok(Offsets { log_start, high_watermark, last_stable, log_end })
+            Ok(PartitionOffsets { log_start, high_watermark, last_stable, log_end })
         })
     }
 
@@ -354,20 +354,20 @@ impl Partition {
     /// # Errors
     /// [`ReplicaError::Offline`], [`NotNow::UnknownPartition`].
     pub fn with_log<R>(&self, look: impl FnOnce(&Log) -> R) -> Result<R, ReplicaError> {
-        self.locked(|state, _| state.log().map(|log| look(log)))
+        self.with_state(|state, _| state.log().map(|log| look(log)))
     }
 
     pub fn leader_epoch(&self) -> LeaderEpoch {
-        self.locked(|state, _| state.role.epoch)
+        self.with_state(|state, _| state.role.epoch)
     }
 
     /// Whether this node leads it now.
     pub fn leads(&self) -> bool {
-        self.locked(|state, _| state.role.leads && !state.gone)
+        self.with_state(|state, _| state.role.leads && !state.gone)
     }
 
     pub(super) fn remove_waiter(&self, key: usize) {
-        self.locked(|state, _| state.waiters.remove(key));
+        self.with_state(|state, _| state.waiters.remove(key));
     }
 }
 
@@ -377,7 +377,7 @@ impl State {
     pub fn log(&mut self) -> Result<&mut Log, ReplicaError> {
         match &mut self.log {
             Some(log) => Ok(log),
-            None if self.gone => Err(ReplicaError::unknown()),
+            None if self.gone => Err(ReplicaError::unknown_partition()),
             None => Err(ReplicaError::Offline),
         }
     }
@@ -443,11 +443,11 @@ impl State {
         moved
     }
 
-    fn ends(&mut self, config: &TopicConfig) -> Ends {
+    fn ends(&mut self, config: &TopicConfig) -> Watermarks {
         let (high_watermark, durable) = (self.high_watermark, self.durable_end(config));
         let stable = |log: &mut Log| last_stable(log, high_watermark);
         let last_stable = self.log.as_mut().map_or(high_watermark, stable);
-        Ends { high_watermark, last_stable, durable }
+        Watermarks { high_watermark, last_stable, durable }
     }
 }
 
@@ -468,17 +468,17 @@ pub(super) fn disk_failed(error: &StorageError) -> Option<String> {
 }
 
 /// A place in a partition's waiters, given up when dropped.
-pub(super) struct Waiting {
+pub(super) struct WaiterRegistration {
     partition: Arc<Partition>,
     key: usize,
 }
 
-impl Waiting {
+impl WaiterRegistration {
     /// Registers under the lock that `state` is under.
     pub fn register(
         partition: &Arc<Partition>,
         state: &mut State,
-        wants: Wants,
+        wants: WaitCondition,
         notify: Arc<tokio::sync::Notify>,
     ) -> Self {
         let key = state.waiters.add(wants, notify);
@@ -486,7 +486,7 @@ impl Waiting {
     }
 }
 
-impl Drop for Waiting {
+impl Drop for WaiterRegistration {
     fn drop(&mut self) {
         self.partition.remove_waiter(self.key);
     }

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::acks::{Acks, AcksWait};
+use super::acks::{Acks, DelayedProduce};
 use super::error::{RetriableReplicaError, ReplicaClientError, ReplicaError};
-use super::flusher::Until;
+use super::flusher::FlushScope;
 use super::memory::ReplicaMemoryLimits;
 use super::partition::{Partition, State, disk_failed, flushes_each};
 use super::replicas::Replicas;
 use super::topics::Topic;
-use super::waiters::{Wakes, Wants};
+use super::waiters::{PendingWakeups, WaitCondition};
 use crate::common::{NO_OFFSET, NO_TIMESTAMP, Offset, VerificationGuard};
 use crate::config::{CompressionType, TimestampType, TopicConfig};
 use crate::protocol::batch::{
@@ -58,7 +58,7 @@ pub struct PartitionAppendResult {
 }
 
 impl PartitionAppendResult {
-    pub(super) fn refused(error: impl Into<ReplicaError>, log_start_offset: Offset) -> Self {
+    pub(super) fn rejected(error: impl Into<ReplicaError>, log_start_offset: Offset) -> Self {
         Self {
             result: Err(error.into()),
             base_offset: NO_OFFSET,
@@ -73,7 +73,7 @@ pub enum ProduceResult {
     /// One outcome per asked partition, in order.
     Complete(Vec<PartitionAppendResult>),
     /// Some partitions are not acknowledged yet; the next request may start.
-    Delayed(AcksWait),
+    Delayed(DelayedProduce),
 }
 
 enum Prepared {
@@ -87,20 +87,20 @@ impl Replicas {
     /// so much to do that other connections would wait for it.
     pub async fn produce(&self, ask: ProduceParams) -> ProduceResult {
         if let Some(error) = ask.partitions.iter().find_map(|part| batch::find_framing_error(&part.records)) {
-            let refused = |_: &PartitionAppend| PartitionAppendResult::refused(error.clone(), NO_OFFSET);
+            let refused = |_: &PartitionAppend| PartitionAppendResult::rejected(error.clone(), NO_OFFSET);
             return ProduceResult::Complete(ask.partitions.iter().map(refused).collect());
         }
         let (now_ms, allowance) = (self.env().clock.wall_ms(), CheckBudget::PER_REQUEST);
-        let mut run = Run { replicas: self, ask: &ask, now_ms, allowance, acks: Acks::default() };
+        let mut run = ProduceContext { replicas: self, ask: &ask, now_ms, allowance, acks: Acks::default() };
         let mut outcomes = Vec::with_capacity(ask.partitions.len());
         for (at, part) in ask.partitions.iter().enumerate() {
-            outcomes.push(run.one(at, part));
+            outcomes.push(run.produce_partition(at, part));
             if let Err(ReplicaError::Client(ReplicaClientError::Batch(BatchError::BudgetExceeded))) =
                 outcomes[at].result
                 && let Ok(topic) = &part.topic
             {
                 let checked = Box::pin(run.check_heavy(topic, part)).await;
-                outcomes[at] = run.known(at, topic, part, Some(checked));
+                outcomes[at] = run.validate_and_append(at, topic, part, Some(checked));
             }
         }
         for _ in 0..(allowance.work_bytes - run.allowance.work_bytes) / STEP_WORK_BYTES {
@@ -114,7 +114,7 @@ impl Replicas {
 }
 
 /// One request on its way through its partitions.
-struct Run<'a> {
+struct ProduceContext<'a> {
     replicas: &'a Replicas,
     ask: &'a ProduceParams,
     now_ms: i64,
@@ -131,7 +131,7 @@ struct Target<'a> {
     proof: VerificationGuard,
 }
 
-impl Run<'_> {
+impl ProduceContext<'_> {
     /// Checks a batch on the blocking pool.
     async fn check_heavy(
         &mut self,
@@ -139,7 +139,7 @@ impl Run<'_> {
         part: &PartitionAppend,
     ) -> Result<CheckedBatch, BatchError> {
         let (env, bytes) = (self.replicas.env(), extract_single_batch(&part.records, self.ask.version)?);
-        let rules = rules(&topic.config.load(), &self.replicas.config.memory, self.now_ms);
+        let rules = batch_rules(&topic.config.load(), &self.replicas.config.memory, self.now_ms);
         let mut allowance = self.allowance.with_unlimited_work();
         let work = move || (check_with_budget(&bytes, &rules, &mut allowance), allowance.listed_errors);
         let _turn = self.replicas.heavy_checks.acquire().await;
@@ -149,22 +149,22 @@ impl Run<'_> {
         checked
     }
 
-    fn one(&mut self, at: usize, part: &PartitionAppend) -> PartitionAppendResult {
+    fn produce_partition(&mut self, at: usize, part: &PartitionAppend) -> PartitionAppendResult {
         let topic = match &part.topic {
             Ok(topic) => topic,
             Err(ReplicaError::Client(refusal)) => {
-                return PartitionAppendResult::refused(refusal.clone(), NO_OFFSET);
+                return PartitionAppendResult::rejected(refusal.clone(), NO_OFFSET);
             }
-            Err(ReplicaError::Retriable(not_now)) => return PartitionAppendResult::refused(*not_now, NO_OFFSET),
+            Err(ReplicaError::Retriable(not_now)) => return PartitionAppendResult::rejected(*not_now, NO_OFFSET),
             Err(ReplicaError::Offline | ReplicaError::Corrupt) => {
-                return PartitionAppendResult::refused(ReplicaError::Offline, NO_OFFSET);
+                return PartitionAppendResult::rejected(ReplicaError::Offline, NO_OFFSET);
             }
         };
-        self.known(at, topic, part, None)
+        self.validate_and_append(at, topic, part, None)
     }
 
     /// Kafka's order: existence, shape, acks, internal topics, leadership, then the batch.
-    fn known(
+    fn validate_and_append(
         &mut self,
         at: usize,
         topic: &Arc<Topic>,
@@ -173,39 +173,39 @@ impl Run<'_> {
     ) -> PartitionAppendResult {
         let partition = topic.partition(part.partition);
         if matches!(partition, Err(ReplicaError::Retriable(RetriableReplicaError::UnknownPartition))) {
-            return PartitionAppendResult::refused(RetriableReplicaError::UnknownPartition, NO_OFFSET);
+            return PartitionAppendResult::rejected(RetriableReplicaError::UnknownPartition, NO_OFFSET);
         }
         let prepared = match (checked, extract_single_batch(&part.records, self.ask.version)) {
             (Some(checked), _) => Prepared::Checked(checked),
             (None, Ok(bytes)) => Prepared::Shaped(bytes),
-            (None, Err(error)) => return PartitionAppendResult::refused(error, NO_OFFSET),
+            (None, Err(error)) => return PartitionAppendResult::rejected(error, NO_OFFSET),
         };
         if !(-1..=1).contains(&self.ask.acks) {
-            return PartitionAppendResult::refused(ReplicaClientError::InvalidRequiredAcks(self.ask.acks), NO_OFFSET);
+            return PartitionAppendResult::rejected(ReplicaClientError::InvalidRequiredAcks(self.ask.acks), NO_OFFSET);
         }
         // A heavy batch comes here a second time when it has been checked.
         if matches!(prepared, Prepared::Shaped(_)) {
             topic.counters.produce_requests.inc();
         }
         if topic.is_internal && !self.ask.internal_topics_allowed {
-            return PartitionAppendResult::refused(ReplicaClientError::InternalTopic, NO_OFFSET);
+            return PartitionAppendResult::rejected(ReplicaClientError::InternalTopic, NO_OFFSET);
         }
         let partition = match partition {
             Ok(partition) => partition,
-            Err(error) => return PartitionAppendResult::refused(error, NO_OFFSET),
+            Err(error) => return PartitionAppendResult::rejected(error, NO_OFFSET),
         };
         let config = topic.config.load();
         let checked = match prepared {
             Prepared::Checked(checked) => checked,
             Prepared::Shaped(bytes) => {
-                let rules = rules(&config, &self.replicas.config.memory, self.now_ms);
+                let rules = batch_rules(&config, &self.replicas.config.memory, self.now_ms);
                 check_with_budget(&bytes, &rules, &mut self.allowance)
             }
         };
         if matches!(checked, Err(BatchError::BudgetExceeded)) {
-            return PartitionAppendResult::refused(BatchError::BudgetExceeded, NO_OFFSET);
+            return PartitionAppendResult::rejected(BatchError::BudgetExceeded, NO_OFFSET);
         }
-        let (outcome, flush, failure) = partition.locked(|state, wakes| {
+        let (outcome, flush, failure) = partition.with_state(|state, wakes| {
             let (config, proof) = (&config, part.verification_guard);
             let target = Target { at, partition: &partition, config, proof };
             let (outcome, failure) = self.append(target, state, wakes, &checked);
@@ -231,7 +231,7 @@ impl Run<'_> {
             Err(error) => self.count_refused(topic, sent_bytes, error),
         }
         if outcome.result.as_ref().is_err_and(counts_as_failure) {
-            topic.count_fault(&self.replicas.metrics().failed_produce_requests, 1);
+            topic.count_error(&self.replicas.metrics().failed_produce_requests, 1);
         }
     }
 
@@ -239,7 +239,7 @@ impl Run<'_> {
         let metrics = self.replicas.metrics();
         match error {
             BatchError::TooLarge { .. } => {
-                topic.count_fault(&metrics.bytes_rejected, sent_bytes as u64);
+                topic.count_error(&metrics.bytes_rejected, sent_bytes as u64);
             }
             BatchError::Corrupt { .. } => metrics.invalid_crc.inc(),
             BatchError::InvalidRecords(faults) => {
@@ -268,36 +268,36 @@ impl Run<'_> {
         &mut self,
         Target { at, partition, config, proof }: Target<'_>,
         state: &mut State,
-        wakes: &mut Wakes,
+        wakes: &mut PendingWakeups,
         checked: &Result<CheckedBatch, BatchError>,
     ) -> (PartitionAppendResult, Option<String>) {
         let (in_sync, needed) = (state.role.isr.len(), state.in_sync_needed(config));
         let epoch = state.role.epoch;
         let log = match state.leader_log() {
             Ok(log) => log,
-            Err(error) => return (PartitionAppendResult::refused(error, NO_OFFSET), None),
+            Err(error) => return (PartitionAppendResult::rejected(error, NO_OFFSET), None),
         };
         let log_start_offset = log.start_offset();
         let all = self.ask.acks == -1;
         if all && in_sync < needed {
             let few = RetriableReplicaError::NotEnoughReplicas { in_sync, needed };
-            return (PartitionAppendResult::refused(few, log_start_offset), None);
+            return (PartitionAppendResult::rejected(few, log_start_offset), None);
         }
         let batch = match checked {
             Ok(batch) => batch,
-            Err(error) => return (refused_batch(error, log_start_offset), None),
+            Err(error) => return (reject_batch(error, log_start_offset), None),
         };
-        let append_time = append_time(config, self.now_ms);
+        let append_time = log_append_time(config, self.now_ms);
         let appended = match log.append(batch, proof, epoch, self.now_ms, append_time) {
             Ok(appended) => appended,
             Err(error) => {
                 let failure = disk_failed(&error);
                 let known = matches!(
                     &error,
-                    crate::storage::StorageError::Client(fault) if !over_segment(fault)
+                    crate::storage::StorageError::Client(fault) if !exceeds_segment_size(fault)
                 );
                 let told = if known { log_start_offset } else { NO_OFFSET };
-                return (PartitionAppendResult::refused(ReplicaError::of_storage(error), told), failure);
+                return (PartitionAppendResult::rejected(ReplicaError::from_storage_error(error), told), failure);
             }
         };
         let records = i64::from(batch.header.records_count);
@@ -306,8 +306,8 @@ impl Run<'_> {
         let above = appended.last_offset;
         let wants = match self.ask.acks {
             0 => None,
-            1 => flushes_each(config).then_some(Wants::Durable { above }),
-            _ => Some(Wants::HighWatermark { above }),
+            1 => flushes_each(config).then_some(WaitCondition::Durable { above }),
+            _ => Some(WaitCondition::HighWatermark { above }),
         };
         if let Some(wants) = wants {
             self.acks.expect(at, partition, state, wants, config);
@@ -330,13 +330,13 @@ impl State {
 
     /// What is to be flushed now: all, when as many records wait for the disk as `flush.messages`
     /// allows; else a segment that was just sealed.
-    pub(super) fn flush_due(&mut self, config: &TopicConfig) -> Option<Until> {
+    pub(super) fn flush_due(&mut self, config: &TopicConfig) -> Option<FlushScope> {
         let rolled = std::mem::take(&mut self.rolled);
         if self.unflushed_records >= config.flush_messages.max(1) {
             self.unflushed_records = 0;
-            return Some(Until::End);
+            return Some(FlushScope::WholeLog);
         }
-        rolled.then_some(Until::Rolled)
+        rolled.then_some(FlushScope::SealedSegments)
     }
 }
 
@@ -346,26 +346,26 @@ fn counts_as_failure(error: &ReplicaError) -> bool {
         ReplicaError::Client(ReplicaClientError::Batch(error)) => {
             !matches!(error, BatchError::TooLarge { .. } | BatchError::Corrupt { .. })
         }
-        ReplicaError::Client(ReplicaClientError::Log(fault)) => !over_segment(fault),
+        ReplicaError::Client(ReplicaClientError::Log(fault)) => !exceeds_segment_size(fault),
         other => matches!(other, ReplicaError::Retriable(RetriableReplicaError::NotEnoughReplicas { .. })),
     }
 }
 
-fn over_segment(fault: &crate::storage::LogClientError) -> bool {
+fn exceeds_segment_size(fault: &crate::storage::LogClientError) -> bool {
     matches!(fault, crate::storage::LogClientError::BatchExceedsSegment { .. })
 }
 
 /// Kafka tells the log start of some refusals only.
-fn refused_batch(error: &BatchError, log_start_offset: Offset) -> PartitionAppendResult {
+fn reject_batch(error: &BatchError, log_start_offset: Offset) -> PartitionAppendResult {
     let told = match error {
         BatchError::TooLarge { .. } | BatchError::Corrupt { .. } => NO_OFFSET,
         _ => log_start_offset,
     };
-    PartitionAppendResult::refused(error.clone(), told)
+    PartitionAppendResult::rejected(error.clone(), told)
 }
 
 /// What the topic asks of a batch.
-fn rules(config: &TopicConfig, memory: &ReplicaMemoryLimits, now_ms: i64) -> BatchRules {
+fn batch_rules(config: &TopicConfig, memory: &ReplicaMemoryLimits, now_ms: i64) -> BatchRules {
     BatchRules {
         max_bytes: usize::try_from(config.max_message_bytes).unwrap_or(0),
         max_record_bytes: config.max_decompressed_message_bytes,
@@ -377,15 +377,15 @@ fn rules(config: &TopicConfig, memory: &ReplicaMemoryLimits, now_ms: i64) -> Bat
         timestamp_before_max_ms: config.message_timestamp_before_max_ms,
         timestamp_after_max_ms: config.message_timestamp_after_max_ms,
         now_ms,
-        codec: codec(config, memory),
+        codec: target_codec(config, memory),
     }
 }
 
-fn append_time(config: &TopicConfig, now_ms: i64) -> Option<i64> {
+fn log_append_time(config: &TopicConfig, now_ms: i64) -> Option<i64> {
     (config.message_timestamp_type == TimestampType::LogAppendTime).then_some(now_ms)
 }
 
-fn codec(config: &TopicConfig, memory: &ReplicaMemoryLimits) -> Option<Codec> {
+fn target_codec(config: &TopicConfig, memory: &ReplicaMemoryLimits) -> Option<Codec> {
     let (compression, level) = match config.compression_type {
         CompressionType::Producer => return None,
         CompressionType::Uncompressed => (Compression::None, 0),

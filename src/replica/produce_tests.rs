@@ -6,9 +6,9 @@ use crate::replica::testing::*;
 use proptest::prelude::*;
 
 #[tokio::test(start_paused = true)]
-async fn a_request_is_judged_partition_by_partition_in_kafkas_order() {
-    let mut node = Node::with_topic(&[("max.message.bytes", "200")]);
-    node.put(batch(&["first"])).await;
+async fn each_partition_is_validated_in_kafkas_order() {
+    let mut node = TestNode::with_topic(&[("max.message.bytes", "200")]);
+    node.append(batch(&["first"])).await;
     node.partition(0).delete_records(1).unwrap();
     let good = || batch(&["a", "b"]);
     let mut corrupt = good().to_vec();
@@ -33,62 +33,62 @@ async fn a_request_is_judged_partition_by_partition_in_kafkas_order() {
         ("unanswered",    0,         0,    good(),         "ok",         5,    1),
     ];
     for (name, partition, acks, records, outcome, base, log_start) in table {
-        let ask = node.produce_ask(acks, vec![(partition, records)]);
+        let ask = node.produce_params(acks, vec![(partition, records)]);
         let ProduceResult::Complete(outcomes) = node.replicas.produce(ask).await else { panic!("{name}") };
-        let got = (short(&outcomes[0]), outcomes[0].log_start_offset);
+        let got = (summarize(&outcomes[0]), outcomes[0].log_start_offset);
         assert_eq!(got, ((outcome, base), log_start), "{name}");
     }
-    node.apply([config("t", "max.message.bytes", None)]);
-    assert_eq!(node.put(batch(&[&"x".repeat(300)])).await, 7, "a changed limit holds at once");
+    node.apply([config_record("t", "max.message.bytes", None)]);
+    assert_eq!(node.append(batch(&[&"x".repeat(300)])).await, 7, "a changed limit holds at once");
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_bad_partition_leaves_the_others_alone_but_noise_refuses_the_request() {
-    let node = Node::with_topic(&[]);
+async fn a_corrupt_batch_fails_its_partition_and_an_unreadable_one_the_request() {
+    let node = TestNode::with_topic(&[]);
     let mut wrong = batch(&["a"]).to_vec();
     wrong[60] = 9;
     let outcomes = node.produce(vec![(0, wrong.into()), (1, batch(&["b"]))]).await;
-    assert_eq!(outcomes.iter().map(short).collect::<Vec<_>>(), [("corrupt", -1), ("ok", 0)]);
+    assert_eq!(outcomes.iter().map(summarize).collect::<Vec<_>>(), [("corrupt", -1), ("ok", 0)]);
     let mut noise = batch(&["a"]).to_vec();
     noise[16] = 3;
     let outcomes = node.produce(vec![(0, noise.into()), (1, batch(&["b"]))]).await;
     let refused = [("unreadable", -1), ("unreadable", -1)];
-    assert_eq!(outcomes.iter().map(short).collect::<Vec<_>>(), refused);
+    assert_eq!(outcomes.iter().map(summarize).collect::<Vec<_>>(), refused);
     assert_eq!(node.partition(1).offsets().unwrap().log_end, 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn retries_and_epochs_of_idempotent_producers_c001_c003() {
-    let node = Node::with_topic(&[]);
+    let node = TestNode::with_topic(&[]);
     for sequence in 0..6 {
-        node.put(sequenced(9, 0, sequence, 1)).await;
+        node.append(idempotent_batch(9, 0, sequence, 1)).await;
     }
     #[rustfmt::skip]
     let table = [
         // batch                     outcome          base
-        (sequenced(9, 0, 5, 1),      "ok",            5),
-        (sequenced(9, 0, 1, 1),      "ok",            1),
-        (sequenced(9, 0, 0, 1),      "out of order",  -1),
-        (sequenced(9, 0, 4, 2),      "out of order",  -1),
-        (sequenced(9, 1, 3, 1),      "out of order",  -1),
-        (sequenced(9, 1, 0, 1),      "ok",            6),
-        (sequenced(9, 0, 6, 1),      "stale epoch",   -1),
-        (sequenced(8, 0, 42, 1),     "ok",            7),
+        (idempotent_batch(9, 0, 5, 1),      "ok",            5),
+        (idempotent_batch(9, 0, 1, 1),      "ok",            1),
+        (idempotent_batch(9, 0, 0, 1),      "out of order",  -1),
+        (idempotent_batch(9, 0, 4, 2),      "out of order",  -1),
+        (idempotent_batch(9, 1, 3, 1),      "out of order",  -1),
+        (idempotent_batch(9, 1, 0, 1),      "ok",            6),
+        (idempotent_batch(9, 0, 6, 1),      "stale epoch",   -1),
+        (idempotent_batch(8, 0, 42, 1),     "ok",            7),
     ];
     for (at, (records, outcome, base)) in table.into_iter().enumerate() {
         let outcomes = node.produce(vec![(0, records)]).await;
-        assert_eq!(short(&outcomes[0]), (outcome, base), "row {at}");
+        assert_eq!(summarize(&outcomes[0]), (outcome, base), "row {at}");
     }
     assert_eq!(node.partition(0).offsets().unwrap().log_end, 8);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_log_append_time_topic_tells_and_stores_its_own_clock() {
-    let node = Node::with_topic(&[("message.timestamp.type", "LogAppendTime")]);
+async fn log_append_time_is_stored_and_returned() {
+    let node = TestNode::with_topic(&[("message.timestamp.type", "LogAppendTime")]);
     tokio::time::advance(Duration::from_secs(3)).await;
-    let outcomes = node.produce(vec![(0, stamped(&[(5, "a"), (6, "b")]))]).await;
-    assert_eq!((short(&outcomes[0]), outcomes[0].log_append_time_ms), (("ok", 0), NOW_MS + 3000));
-    let answer = node.replicas.fetch(node.fetch_ask(&[(0, 0, 1000)])).await;
+    let outcomes = node.produce(vec![(0, timestamped_batch(&[(5, "a"), (6, "b")]))]).await;
+    assert_eq!((summarize(&outcomes[0]), outcomes[0].log_append_time_ms), (("ok", 0), NOW_MS + 3000));
+    let answer = node.replicas.fetch(node.fetch_params(&[(0, 0, 1000)])).await;
     let read = answer.partitions[0].result.as_ref().unwrap().slices.as_ref().unwrap().read().unwrap();
     let records: Result<Vec<_>, _> = batch::records(&read).collect();
     let stamps: Vec<i64> = records.unwrap().iter().map(|record| record.timestamp).collect();
@@ -98,55 +98,55 @@ async fn a_log_append_time_topic_tells_and_stores_its_own_clock() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn min_insync_replicas_counts_what_there_is() {
-    let mut node = Node::with_topic(&[("min.insync.replicas", "2")]);
-    assert_eq!(node.put(batch(&["alone"])).await, 0, "one replica is all there is");
-    node.apply([partition(1, 2, 1, &[1, 2])]);
-    let ask = |acks| node.produce_ask(acks, vec![(2, batch(&["a"]))]);
+async fn min_insync_replicas_is_enforced_up_to_the_replication_factor() {
+    let mut node = TestNode::with_topic(&[("min.insync.replicas", "2")]);
+    assert_eq!(node.append(batch(&["alone"])).await, 0, "one replica is all there is");
+    node.apply([partition_record(1, 2, 1, &[1, 2])]);
+    let ask = |acks| node.produce_params(acks, vec![(2, batch(&["a"]))]);
     let ProduceResult::Delayed(wait) = node.replicas.produce(ask(-1)).await else { panic!("follower") };
-    assert_eq!(short(&wait.wait().await[0]), ("timed out", 0));
+    assert_eq!(summarize(&wait.wait().await[0]), ("timed out", 0));
     let ProduceResult::Complete(done) = node.replicas.produce(ask(1)).await else { panic!("leader only") };
-    assert_eq!(short(&done[0]), ("ok", 1));
+    assert_eq!(summarize(&done[0]), ("ok", 1));
     let ProduceResult::Delayed(wait) = node.replicas.produce(ask(-1)).await else { panic!("follower") };
-    node.apply([change(1, 2, -2, Some(&[1]))]);
+    node.apply([partition_change(1, 2, -2, Some(&[1]))]);
     let ProduceResult::Complete(few) =
-        node.replicas.produce(node.produce_ask(-1, vec![(2, batch(&["a"]))])).await
+        node.replicas.produce(node.produce_params(-1, vec![(2, batch(&["a"]))])).await
     else {
         panic!("refused at once")
     };
-    assert_eq!(short(&few[0]), ("few replicas", -1));
-    assert_eq!(short(&wait.wait().await[0]), ("timed out", 2), "below min ISR nothing commits");
+    assert_eq!(summarize(&few[0]), ("few replicas", -1));
+    assert_eq!(summarize(&wait.wait().await[0]), ("timed out", 2), "below min ISR nothing commits");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_lost_leadership_ends_the_wait_for_acknowledgement() {
-    let mut node = Node::with_topic(&[]);
-    node.apply([partition(1, 2, 1, &[1, 2])]);
-    let ask = node.produce_ask(-1, vec![(2, batch(&["a"])), (0, batch(&["b"]))]);
+    let mut node = TestNode::with_topic(&[]);
+    node.apply([partition_record(1, 2, 1, &[1, 2])]);
+    let ask = node.produce_params(-1, vec![(2, batch(&["a"])), (0, batch(&["b"]))]);
     let ProduceResult::Delayed(wait) = node.replicas.produce(ask).await else { panic!("waits") };
     let started = node.env.clock.now();
-    node.apply([change(1, 2, 2, None)]);
+    node.apply([partition_change(1, 2, 2, None)]);
     let outcomes = wait.wait().await;
-    assert_eq!(outcomes.iter().map(short).collect::<Vec<_>>(), [("not leader", 0), ("ok", 0)]);
+    assert_eq!(outcomes.iter().map(summarize).collect::<Vec<_>>(), [("not leader", 0), ("ok", 0)]);
     assert_eq!(node.env.clock.now(), started);
     let outcomes = node.produce(vec![(2, batch(&["c"]))]).await;
-    assert_eq!(short(&outcomes[0]), ("not leader", -1));
+    assert_eq!(summarize(&outcomes[0]), ("not leader", -1));
 }
 
 #[tokio::test(start_paused = true)]
 async fn with_flush_messages_one_nothing_is_acknowledged_before_it_is_durable() {
-    let node = Node::with_topic(&[("flush.messages", "1")]);
-    let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::by_hand);
+    let node = TestNode::with_topic(&[("flush.messages", "1")]);
+    let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::manual);
     for acks in [1, -1] {
         let before = node.partition(0).offsets().unwrap();
-        let ask = node.produce_ask(acks, vec![(0, batch(&["a"]))]);
+        let ask = node.produce_params(acks, vec![(0, batch(&["a"]))]);
         let ProduceResult::Delayed(wait) = node.replicas.produce(ask).await else {
             panic!("acks={acks}: waits for the disk")
         };
         let high_watermark = node.partition(0).offsets().unwrap().high_watermark;
         assert_eq!(high_watermark, before.high_watermark);
         flusher.run_once(&node.env.files, &node.replicas.on_failure());
-        assert_eq!(short(&wait.wait().await[0]), ("ok", before.log_end), "acks={acks}");
+        assert_eq!(summarize(&wait.wait().await[0]), ("ok", before.log_end), "acks={acks}");
         let now = node.partition(0).offsets().unwrap();
         assert_eq!(now.high_watermark, before.log_end + 1);
     }
@@ -154,10 +154,10 @@ async fn with_flush_messages_one_nothing_is_acknowledged_before_it_is_durable() 
 
 #[tokio::test(start_paused = true)]
 async fn the_timeout_of_a_producer_is_for_replicas_and_not_for_the_disk() {
-    let node = Node::with_topic(&[("flush.messages", "1")]);
-    let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::by_hand);
+    let node = TestNode::with_topic(&[("flush.messages", "1")]);
+    let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::manual);
     for acks in [1, -1] {
-        let ask = node.produce_ask(acks, vec![(0, batch(&["a"]))]);
+        let ask = node.produce_params(acks, vec![(0, batch(&["a"]))]);
         let ask = ProduceParams { timeout: Duration::ZERO, ..ask };
         let ProduceResult::Delayed(wait) = node.replicas.produce(ask).await else {
             panic!("acks={acks}: waits for the disk")
@@ -167,23 +167,23 @@ async fn the_timeout_of_a_producer_is_for_replicas_and_not_for_the_disk() {
             flusher.run_once(&node.env.files, &node.replicas.on_failure());
         };
         let (outcomes, ()) = tokio::join!(wait.wait(), flush);
-        assert_eq!(short(&outcomes[0]).0, "ok", "acks={acks}");
+        assert_eq!(summarize(&outcomes[0]).0, "ok", "acks={acks}");
     }
 }
 
 /// Two records of `t`, and a start after a kill.
-async fn left_unflushed_by_a_kill() -> Node {
-    let node = Node::with_topic(&[]);
-    node.put(batch(&["a", "b"])).await;
-    let mut node = Node::on(node.stop().await);
-    node.replicas.dirs[0].flusher.get_or_init(Flusher::by_hand);
-    node.create("t", 1, 2, &[("flush.messages", "1")]);
+async fn restart_with_unflushed_records() -> TestNode {
+    let node = TestNode::with_topic(&[]);
+    node.append(batch(&["a", "b"])).await;
+    let mut node = TestNode::with_files(node.stop().await);
+    node.replicas.dirs[0].flusher.get_or_init(Flusher::manual);
+    node.create_topic("t", 1, 2, &[("flush.messages", "1")]);
     node
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_kill_left_unflushed_is_flushed_by_itself() {
-    let node = left_unflushed_by_a_kill().await;
+async fn recovered_records_are_flushed_without_a_new_append() {
+    let node = restart_with_unflushed_records().await;
     assert_eq!(node.partition(0).offsets().unwrap().high_watermark, 0);
     let flusher = node.replicas.dirs[0].flusher.get().unwrap();
     flusher.run_once(&node.env.files, &node.replicas.on_failure());
@@ -191,17 +191,17 @@ async fn what_a_kill_left_unflushed_is_flushed_by_itself() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_kill_left_unflushed_is_flushed_before_the_ports_open() {
-    let node = left_unflushed_by_a_kill().await;
+async fn recovered_records_are_flushed_before_the_ports_open() {
+    let node = restart_with_unflushed_records().await;
     node.replicas.flush_recovered_logs().await;
     assert_eq!(node.partition(0).offsets().unwrap().high_watermark, 2);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flush_that_a_full_disk_stops_waits_and_takes_nothing_offline() {
-    let node = Node::with_topic(&[("flush.messages", "1")]);
-    let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::by_hand);
-    let ask = node.produce_ask(-1, vec![(0, batch(&["a"]))]);
+async fn a_flush_on_a_full_disk_is_retried_and_takes_nothing_offline() {
+    let node = TestNode::with_topic(&[("flush.messages", "1")]);
+    let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::manual);
+    let ask = node.produce_params(-1, vec![(0, batch(&["a"]))]);
     let ProduceResult::Delayed(wait) = node.replicas.produce(ask).await else { panic!("waits") };
     let crate::env::Files::Sim(disk) = &node.env.files else { panic!("simulated") };
     disk.inject_fault(crate::env::FileOp::Write, 0, 28);
@@ -209,16 +209,16 @@ async fn a_flush_that_a_full_disk_stops_waits_and_takes_nothing_offline() {
         flusher.run_once(&node.env.files, &node.replicas.on_failure());
         assert_eq!(node.partition(0).offsets().unwrap().high_watermark, high_watermark);
     }
-    assert_eq!(short(&wait.wait().await[0]), ("ok", 0));
+    assert_eq!(summarize(&wait.wait().await[0]), ("ok", 0));
     assert!(node.failed_dirs.lock().unwrap().is_empty());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sealed_segment_is_flushed_without_being_asked_for() {
-    let node = Node::with_topic(&[("internal.segment.bytes", "1200")]);
-    let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::by_hand);
+async fn a_sealed_segment_is_flushed_automatically() {
+    let node = TestNode::with_topic(&[("internal.segment.bytes", "1200")]);
+    let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::manual);
     for _ in 0..5 {
-        node.put(batch(&[&"v".repeat(500)])).await;
+        node.append(batch(&[&"v".repeat(500)])).await;
     }
     flusher.run_once(&node.env.files, &node.replicas.on_failure());
     let points = node.partition(0).with_log(|log| (log.durable_until(), log.active_base_offset()));
@@ -227,8 +227,8 @@ async fn a_sealed_segment_is_flushed_without_being_asked_for() {
 
 #[tokio::test(start_paused = true)]
 async fn internal_topics_are_closed_to_producers() {
-    let mut node = Node::new();
-    node.create("__consumer_offsets", 5, 1, &[]);
+    let mut node = TestNode::new();
+    node.create_topic("__consumer_offsets", 5, 1, &[]);
     let topic = node.replicas.topic("__consumer_offsets").unwrap();
     for (internal_allowed, word) in [(false, "internal"), (true, "ok")] {
         let part = PartitionAppend {
@@ -237,26 +237,26 @@ async fn internal_topics_are_closed_to_producers() {
             records: batch(&["a"]),
             verification_guard: crate::common::VerificationGuard::NotRequired,
         };
-        let ask = ProduceParams { internal_topics_allowed: internal_allowed, partitions: vec![part], ..node.produce_ask(1, vec![]) };
+        let ask = ProduceParams { internal_topics_allowed: internal_allowed, partitions: vec![part], ..node.produce_params(1, vec![]) };
         let ProduceResult::Complete(done) = node.replicas.produce(ask).await else { panic!("done") };
-        assert_eq!(short(&done[0]).0, word);
+        assert_eq!(summarize(&done[0]).0, word);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_that_decompresses_to_much_waits_for_another_thread_and_is_stored_as_sent() {
-    let node = Node::with_topic(&[]);
+async fn a_heavy_batch_is_validated_on_another_thread_and_stored_as_sent() {
+    let node = TestNode::with_topic(&[]);
     let mut builder = batch::BatchBuilder::new(0).codec(Codec::with_default_level(Compression::Zstd));
     builder.push(NOW_MS, None, Some(&vec![0; CheckBudget::PER_REQUEST.work_bytes]), &[]);
     let sent = builder.build();
     let turns = &node.replicas.heavy_checks;
     let taken = turns.try_acquire_many(turns.available_permits() as u32).unwrap();
-    let mut put = std::pin::pin!(node.put(sent.clone()));
+    let mut put = std::pin::pin!(node.append(sent.clone()));
     let clock = &node.replicas.env().clock;
     assert_eq!(clock.timeout_at(clock.deadline_in(Duration::from_secs(1)), &mut put).await, None);
     drop(taken);
     assert_eq!(put.await, 0);
-    let answer = node.replicas.fetch(node.fetch_ask(&[(0, 0, 1)])).await;
+    let answer = node.replicas.fetch(node.fetch_params(&[(0, 0, 1)])).await;
     let read = answer.partitions[0].result.as_ref().unwrap().slices.as_ref().unwrap().read().unwrap();
     assert_eq!(read[batch::HEADER_BYTES..], sent[batch::HEADER_BYTES..]);
 }
@@ -272,7 +272,7 @@ proptest! {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_time().start_paused(true).build().unwrap();
         runtime.block_on(async {
-            let node = Node::with_topic(&[]);
+            let node = TestNode::with_topic(&[]);
             let mut ends = [0, 0];
             for (partition, count, whole) in steps {
                 let mut records = batch(&vec!["v"; count]).to_vec();

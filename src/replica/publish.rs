@@ -7,11 +7,11 @@ use std::sync::atomic::Ordering;
 use arc_swap::ArcSwap;
 
 use super::directories::{NO_DIR, Unclaimed};
-use super::flusher::{self, Until, Wanted};
-use super::housekeeping::Deleted;
+use super::flusher::{self, FlushScope, PendingFlush};
+use super::housekeeping::DeletedFiles;
 use super::partition::{FutureLog, Partition, Role};
 use super::replicas::{OwnedLog, Replicas, Topics};
-use super::topics::{Slot, Topic, TopicCounters};
+use super::topics::{PartitionSlot, Topic, TopicCounters};
 use crate::common::{TopicId, TopicPartition};
 use crate::config::{IgnoredSetting, TopicConfig};
 use crate::metadata::{self, ConfigResourceType, MetadataDelta, Image, PartitionChange};
@@ -31,7 +31,7 @@ impl Replicas {
                 self.drop_topic(&topic);
             }
         }
-        let mut changed: BTreeMap<TopicId, Vec<Slot>> = BTreeMap::new();
+        let mut changed: BTreeMap<TopicId, Vec<PartitionSlot>> = BTreeMap::new();
         for change in delta.changed_partitions() {
             let topic = match topics.by_id.get(&change.topic.id) {
                 Some(topic) => topic.clone(),
@@ -96,7 +96,7 @@ impl Replicas {
         let config = self.resolved(&topic.name, image, &topic.config.load().left_out);
         let of_log = Arc::new(log_config(&config));
         topic.config.store(Arc::new(config));
-        for partition in topic.here() {
+        for partition in topic.local_partitions() {
             partition.reconfigured(&of_log);
             self.flush_what_waits(&partition);
         }
@@ -105,15 +105,15 @@ impl Replicas {
     /// Records that a crash or another config left unflushed count only once they are flushed;
     /// nobody may write here for a long time.
     fn flush_what_waits(&self, partition: &Arc<Partition>) {
-        if partition.waits_for_flush() {
-            self.flush_soon(partition, Until::End);
+        if partition.is_waiting_for_flush() {
+            self.schedule_flush(partition, FlushScope::WholeLog);
         }
     }
 
     /// Before the ports open, so that nobody sees a high watermark below what was acknowledged.
     pub async fn flush_recovered_logs(self: &Arc<Self>) {
         let mut waiting = self.partitions();
-        waiting.retain(|partition| partition.waits_for_flush());
+        waiting.retain(|partition| partition.is_waiting_for_flush());
         if waiting.is_empty() {
             return;
         }
@@ -125,57 +125,57 @@ impl Replicas {
     }
 
     fn flush_now(&self, partitions: Vec<Arc<Partition>>) {
-        let mut by_dir: BTreeMap<usize, Vec<Wanted>> = BTreeMap::new();
+        let mut by_dir: BTreeMap<usize, Vec<PendingFlush>> = BTreeMap::new();
         for partition in partitions {
-            by_dir.entry(partition.dir()).or_default().push((partition, Until::End));
+            by_dir.entry(partition.dir_index()).or_default().push((partition, FlushScope::WholeLog));
         }
         let timer = self.flush_timer();
         for wanted in by_dir.values() {
             let stopped =
-                flusher::flush(&self.env().files, wanted, &self.on_failure(), Some(&timer));
-            stopped.iter().for_each(|(partition, until)| self.flush_soon(partition, *until));
+                flusher::flush_together(&self.env().files, wanted, &self.on_failure(), Some(&timer));
+            stopped.iter().for_each(|(partition, until)| self.schedule_flush(partition, *until));
         }
     }
 
     fn change(
         &self,
         topic: &Arc<Topic>,
-        slots: &mut Vec<Slot>,
+        slots: &mut Vec<PartitionSlot>,
         change: &PartitionChange<'_>,
         unclaimed: &mut Unclaimed,
         is_start: bool,
     ) {
         let Ok(at) = usize::try_from(change.index) else { return };
         let elsewhere =
-            Slot::Elsewhere { leader: change.after.leader, epoch: change.after.leader_epoch };
+            PartitionSlot::Remote { leader: change.after.leader, epoch: change.after.leader_epoch };
         if slots.len() <= at {
             slots.resize(at + 1, elsewhere.clone());
         }
         let mine = change.after.replicas.contains(&self.config.broker_id);
         match (&slots[at], mine) {
-            (Slot::Here(partition), true) => {
+            (PartitionSlot::Local(partition), true) => {
                 self.lead_or_follow(partition, change);
             }
-            (Slot::Here(partition), false) => {
+            (PartitionSlot::Local(partition), false) => {
                 self.drop_replica(partition);
                 slots[at] = elsewhere;
             }
-            (Slot::Elsewhere { .. }, true) => {
+            (PartitionSlot::Remote { .. }, true) => {
                 let partition = self.make_replica(topic, change, unclaimed, is_start);
                 self.lead_or_follow(&partition, change);
-                slots[at] = Slot::Here(partition);
+                slots[at] = PartitionSlot::Local(partition);
             }
-            (Slot::Elsewhere { .. }, false) => slots[at] = elsewhere,
+            (PartitionSlot::Remote { .. }, false) => slots[at] = elsewhere,
         }
     }
 
     fn lead_or_follow(&self, partition: &Arc<Partition>, change: &PartitionChange<'_>) {
         let role = Role::of(change.after, self.config.broker_id);
-        let home = self.dirs.get(partition.dir()).map(|dir| dir.logs.directory_id());
+        let home = self.dirs.get(partition.dir_index()).map(|dir| dir.logs.directory_id());
         if home.is_some_and(|home| home != role.directory) {
             self.moves_due.notify_one();
         }
-        partition.lead_or_follow(role);
+        partition.apply_role(role);
         self.flush_what_waits(partition);
     }
 
@@ -209,7 +209,7 @@ impl Replicas {
         if let Some(mut found) = claimed.future {
             found.log.log.set_config(partition.log_config.clone());
             let future = FutureLog { dir: found.dir, log: found.log.log, caught_up: false };
-            partition.locked(|state, _| state.future = Some(future));
+            partition.with_state(|state, _| state.future = Some(future));
             self.moves_due.notify_one();
         }
         Arc::new(partition)
@@ -231,22 +231,22 @@ impl Replicas {
                 (dir, Some(OwnedLog { log, config }))
             }
             Err(error) => {
-                self.not_done(dir, &error);
+                self.handle_dir_error(dir, &error);
                 (dir, None)
             }
         }
     }
 
     fn drop_topic(&self, topic: &Arc<Topic>) {
-        topic.set_gone();
-        for partition in topic.here() {
+        topic.mark_deleted();
+        for partition in topic.local_partitions() {
             self.drop_replica(&partition);
         }
         self.metrics().remove_topic(&topic.name);
     }
 
     fn drop_replica(&self, partition: &Partition) {
-        let left = partition.leave(true);
+        let left = partition.close(true);
         let future = left.future.map(|future| (future.dir, future.log));
         let log = left.log.map(|log| (left.dir, log));
         for (dir, log) in log.into_iter().chain(future) {
@@ -262,16 +262,16 @@ impl Replicas {
                 let delay_ms = self.defaults.load().file_delete_delay_ms;
                 self.log_left(dir, delay_ms, deleted);
             }
-            Err(error) => self.not_done(dir, &error),
+            Err(error) => self.handle_dir_error(dir, &error),
         }
     }
 
     /// Makes the logs that a full disk did not take when their partitions came.
-    pub(super) fn make_missing_logs(&self) {
+    pub(super) fn create_missing_logs(&self) {
         let _one_at_a_time = self.publishing();
         for topic in self.topics.load().by_id.values() {
-            for partition in topic.here() {
-                let dir = partition.dir();
+            for partition in topic.local_partitions() {
+                let dir = partition.dir_index();
                 if !partition.lacks_log() || self.is_offline(dir) {
                     continue;
                 }
@@ -283,7 +283,7 @@ impl Replicas {
                         self.dirs[dir].held.fetch_add(1, Ordering::Relaxed);
                         partition.take_log(log);
                     }
-                    Err(error) => return self.not_done(dir, &error),
+                    Err(error) => return self.handle_dir_error(dir, &error),
                 }
             }
         }
@@ -294,7 +294,7 @@ impl Replicas {
     pub(super) fn log_left(&self, dir: usize, delay_ms: i64, deleted: DeletedLog) {
         self.dirs[dir].held.fetch_sub(1, Ordering::Relaxed);
         self.dirs_changed.store(true, Ordering::Release);
-        self.remove_later(dir, delay_ms, Deleted::Log(deleted));
+        self.schedule_removal(dir, delay_ms, DeletedFiles::Log(deleted));
     }
 
     /// A directory may have failed between the making of a replica and its showing.
@@ -313,7 +313,7 @@ impl Replicas {
     fn sync_dirs(&self) {
         for (at, dir) in self.dirs.iter().enumerate() {
             if let Err(error) = dir.logs.sync_entries() {
-                self.not_done(at, &error);
+                self.handle_dir_error(at, &error);
             }
         }
     }

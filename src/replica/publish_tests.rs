@@ -8,27 +8,27 @@ use std::time::Duration;
 use uuid::Uuid;
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_created_anew_under_its_name_is_another_topic() {
-    let mut node = Node::with_topic(&[]);
-    node.put(sequenced(9, 5, 0, 3)).await;
+async fn a_recreated_topic_starts_empty() {
+    let mut node = TestNode::with_topic(&[]);
+    node.append(idempotent_batch(9, 5, 0, 3)).await;
     let old = node.replicas.topic("t").unwrap();
-    node.delete(1);
-    assert!(old.is_gone());
-    assert_eq!(ids(&node.replicas, &["t"])["t"], None);
-    node.create("t", 2, 1, &[]);
-    assert_eq!(ids(&node.replicas, &["t"])["t"], Some(TopicId(Uuid::from_u128(2))));
+    node.delete_topic(1);
+    assert!(old.is_deleted());
+    assert_eq!(topic_ids(&node.replicas, &["t"])["t"], None);
+    node.create_topic("t", 2, 1, &[]);
+    assert_eq!(topic_ids(&node.replicas, &["t"])["t"], Some(TopicId(Uuid::from_u128(2))));
     assert_eq!(node.partition(0).offsets().unwrap().log_end, 0);
-    assert_eq!(node.put(sequenced(9, 1, 42, 1)).await, 0, "producers are forgotten too (C003)");
+    assert_eq!(node.append(idempotent_batch(9, 1, 42, 1)).await, 0, "producers are forgotten too (C003)");
     assert!(node.replicas.partition("t", 1).is_none());
 }
 
 #[tokio::test(start_paused = true)]
-async fn partitions_elsewhere_name_their_leader() {
-    let mut node = Node::with_topic(&[]);
-    node.apply([partition(1, 2, 9, &[9])]);
+async fn a_remote_partition_is_rejected_with_not_leader() {
+    let mut node = TestNode::with_topic(&[]);
+    node.apply([partition_record(1, 2, 9, &[9])]);
     let answer = |index| {
         let topic = node.replicas.topic("t").unwrap();
-        topic.partition(index).err().map(|error| word(&error))
+        topic.partition(index).err().map(|error| error_label(&error))
     };
     assert_eq!(
         [answer(0), answer(2), answer(3), answer(-1)],
@@ -37,62 +37,62 @@ async fn partitions_elsewhere_name_their_leader() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn logs_survive_a_clean_stop_and_a_crash() {
+async fn logs_survive_a_clean_shutdown_and_a_crash() {
     for clean in [true, false] {
-        let node = Node::with_topic(&[]);
-        node.put(batch(&["a"; 4])).await;
+        let node = TestNode::with_topic(&[]);
+        node.append(batch(&["a"; 4])).await;
         node.partition(0).delete_records(2).unwrap();
         match clean {
             true => node.replicas.close(7).unwrap(),
             false => node.replicas.write_checkpoints(),
         }
         if clean {
-            assert_eq!(short(&node.produce(vec![(0, batch(&["b"]))]).await[0]).0, "not leader");
+            assert_eq!(summarize(&node.produce(vec![(0, batch(&["b"]))]).await[0]).0, "not leader");
         }
-        let mut node = Node::on(node.stop().await);
-        node.create("t", 1, 2, &[]);
+        let mut node = TestNode::with_files(node.stop().await);
+        node.create_topic("t", 1, 2, &[]);
         let offsets = node.partition(0).offsets().unwrap();
         assert_eq!((offsets.log_start, offsets.high_watermark), (2, 4), "clean: {clean}");
-        assert_eq!(node.put(batch(&["b"])).await, 4);
-        node.apply([change(1, 0, 1, None)]);
+        assert_eq!(node.append(batch(&["b"])).await, 4);
+        node.apply([partition_change(1, 0, 1, None)]);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_log_of_a_topic_that_is_not_this_one_makes_room() {
-    let node = Node::with_topic(&[]);
-    node.put(batch(&["a"; 4])).await;
+async fn a_log_with_another_topic_id_is_replaced() {
+    let node = TestNode::with_topic(&[]);
+    node.append(batch(&["a"; 4])).await;
     node.replicas.close(7).unwrap();
-    let mut node = Node::on(node.stop().await);
-    node.create("t", 99, 2, &[]);
+    let mut node = TestNode::with_files(node.stop().await);
+    node.create_topic("t", 99, 2, &[]);
     assert_eq!(node.partition(0).offsets().unwrap().log_end, 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_directory_takes_its_partitions_offline_and_is_told_once() {
-    let mut node = Node::with_topic(&[]);
-    node.put(batch(&["a"])).await;
-    node.replicas.fail_dir(0, "test");
-    node.replicas.fail_dir(0, "test");
+async fn a_failed_directory_takes_its_partitions_offline_and_is_reported_once() {
+    let mut node = TestNode::with_topic(&[]);
+    node.append(batch(&["a"])).await;
+    node.replicas.take_offline(0, "test");
+    node.replicas.take_offline(0, "test");
     assert_eq!(*node.failed_dirs.lock().unwrap(), [true], "the last one, and once");
     let outcome = node.produce(vec![(0, batch(&["b"]))]).await.remove(0);
-    assert_eq!(short(&outcome), ("offline", -1));
-    let answer = node.replicas.fetch(node.fetch_ask(&[(0, 0, 100)])).await;
-    assert_eq!(word(answer.partitions[0].result.as_ref().unwrap_err()), "offline");
-    assert!(node.replicas.online_dirs().is_empty());
-    node.create("later", 5, 1, &[]);
+    assert_eq!(summarize(&outcome), ("offline", -1));
+    let answer = node.replicas.fetch(node.fetch_params(&[(0, 0, 100)])).await;
+    assert_eq!(error_label(answer.partitions[0].result.as_ref().unwrap_err()), "offline");
+    assert!(node.replicas.online_directory_ids().is_empty());
+    node.create_topic("later", 5, 1, &[]);
     let later = node.replicas.partition("later", 0).unwrap();
-    assert_eq!(word(&later.offsets().unwrap_err()), "offline");
+    assert_eq!(error_label(&later.offsets().unwrap_err()), "offline");
 }
 
 /// Name, configs of the topic, milliseconds later, log start then.
-type Retention = (&'static str, &'static [(&'static str, &'static str)], i64, i64);
+type RetentionCase = (&'static str, &'static [(&'static str, &'static str)], i64, i64);
 
 #[tokio::test(start_paused = true)]
 async fn retention_by_time_and_size_follows_the_config() {
     let day_ms = 24 * 3_600_000;
     #[rustfmt::skip]
-    let table: [Retention; 12] = [
+    let table: [RetentionCase; 12] = [
         // what             configs                                                later       log start
         ("young",           &[],                                                   day_ms,     0),
         ("all old",         &[],                                                   8 * day_ms, 6),
@@ -111,9 +111,9 @@ async fn retention_by_time_and_size_follows_the_config() {
     for (name, configs, later_ms, start) in table {
         let segments = [("internal.segment.bytes", "1200")];
         let configs: Vec<_> = segments.iter().chain(configs).copied().collect();
-        let node = Node::with_topic(&configs);
+        let node = TestNode::with_topic(&configs);
         for _ in 0..6 {
-            node.put(batch(&[&"v".repeat(500)])).await;
+            node.append(batch(&[&"v".repeat(500)])).await;
         }
         node.replicas.delete_old_segments(NOW_MS + later_ms);
         let offsets = node.partition(0).offsets().unwrap();
@@ -123,9 +123,9 @@ async fn retention_by_time_and_size_follows_the_config() {
 
 #[tokio::test(start_paused = true)]
 async fn a_segment_without_timestamps_is_as_old_as_its_file() {
-    let node = Node::with_topic(&[("internal.segment.bytes", "1200"), ("retention.ms", "1000")]);
+    let node = TestNode::with_topic(&[("internal.segment.bytes", "1200"), ("retention.ms", "1000")]);
     for _ in 0..6 {
-        node.put(stamped(&[(NO_TIMESTAMP, &"v".repeat(500))])).await;
+        node.append(timestamped_batch(&[(NO_TIMESTAMP, &"v".repeat(500))])).await;
     }
     let crate::env::Files::Sim(sim) = &node.env.files else { panic!("simulated") };
     let start = || node.partition(0).offsets().unwrap().log_start;
@@ -146,9 +146,9 @@ async fn housekeeping_begins_after_its_delay_and_removes_files_when_they_are_due
         ("retention.bytes", "1300"),
         ("file.delete.delay.ms", "7000"),
     ];
-    let node = Node::with_topic(&configs);
+    let node = TestNode::with_topic(&configs);
     for _ in 0..6 {
-        node.put(batch(&[&"v".repeat(500)])).await;
+        node.append(batch(&[&"v".repeat(500)])).await;
     }
     let every = HousekeepingIntervals {
         initial_delay: Duration::from_secs(10),
@@ -180,12 +180,12 @@ async fn housekeeping_begins_after_its_delay_and_removes_files_when_they_are_due
 }
 
 #[tokio::test(start_paused = true)]
-async fn segments_below_the_log_start_go_under_every_policy() {
+async fn segments_below_the_log_start_are_deleted_under_every_policy() {
     for policy in ["delete", "compact,delete", ""] {
         let configs = [("internal.segment.bytes", "1200"), ("cleanup.policy", policy)];
-        let node = Node::with_topic(&configs);
+        let node = TestNode::with_topic(&configs);
         for _ in 0..6 {
-            node.put(batch(&[&"v".repeat(500)])).await;
+            node.append(batch(&[&"v".repeat(500)])).await;
         }
         node.partition(0).delete_records(5).unwrap();
         node.replicas.delete_old_segments(NOW_MS);
@@ -197,8 +197,8 @@ async fn segments_below_the_log_start_go_under_every_policy() {
 
 #[tokio::test(start_paused = true)]
 async fn housekeeping_writes_checkpoints_and_removes_deleted_logs_in_time() {
-    let mut node = Node::with_topic(&[("file.delete.delay.ms", "60000")]);
-    node.put(batch(&["a"])).await;
+    let mut node = TestNode::with_topic(&[("file.delete.delay.ms", "60000")]);
+    node.append(batch(&["a"])).await;
     let every = HousekeepingIntervals {
         initial_delay: Duration::from_secs(30),
         retention: Duration::from_secs(300),
@@ -215,7 +215,7 @@ async fn housekeeping_writes_checkpoints_and_removes_deleted_logs_in_time() {
     let house = node.env.tasks.spawn_data(node.replicas.clone().run_housekeeping(every));
     node.env.clock.sleep(Duration::from_secs(6)).await;
     assert!(files.exists(&path("replication-offset-checkpoint")));
-    node.delete(1);
+    node.delete_topic(1);
     node.env.clock.sleep(Duration::from_secs(30)).await;
     assert!(has_deleted());
     node.env.clock.sleep(Duration::from_secs(60)).await;
@@ -224,14 +224,14 @@ async fn housekeeping_writes_checkpoints_and_removes_deleted_logs_in_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_scrape_shows_the_logs_that_are_here_now() {
-    let mut node = Node::with_topic(&[]);
-    node.put(batch(&["a", "b"])).await;
+async fn a_scrape_reports_only_existing_logs() {
+    let mut node = TestNode::with_topic(&[]);
+    node.append(batch(&["a", "b"])).await;
     let text = node.metrics.render();
     let line = "kafka_log_log_logendoffset{partition=\"0\",topic=\"t\"} 2";
     assert!(text.contains(line), "{text}");
     assert!(text.contains("kafka_server_replicamanager_leadercount 2"), "{text}");
-    node.delete(1);
+    node.delete_topic(1);
     assert!(!node.metrics.render().contains("topic=\"t\""));
 }
 
@@ -240,22 +240,22 @@ async fn futures_can_move_between_threads() {
     fn is_send<T: Send>(value: T) -> T {
         value
     }
-    let node = Node::with_topic(&[]);
-    let _ = is_send(node.replicas.fetch(node.fetch_ask(&[]))).await;
-    let produced = is_send(node.replicas.produce(node.produce_ask(-1, vec![]))).await;
+    let node = TestNode::with_topic(&[]);
+    let _ = is_send(node.replicas.fetch(node.fetch_params(&[]))).await;
+    let produced = is_send(node.replicas.produce(node.produce_params(-1, vec![]))).await;
     let ProduceResult::Complete(done) = is_send(produced) else { panic!("nothing to wait for") };
     assert!(done.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_log_that_a_full_disk_did_not_take_is_made_once_there_is_room() {
-    let mut node = Node::new();
+async fn log_creation_is_retried_after_a_full_disk() {
+    let mut node = TestNode::new();
     let crate::env::Files::Sim(disk) = node.env.files.clone() else { panic!("simulated") };
     disk.inject_fault(crate::env::FileOp::DirChange, 0, 28);
-    node.create("t", 1, 2, &[]);
-    let first = || async { short(&node.produce(vec![(0, batch(&["a"]))]).await[0]) };
+    node.create_topic("t", 1, 2, &[]);
+    let first = || async { summarize(&node.produce(vec![(0, batch(&["a"]))]).await[0]) };
     assert_eq!(first().await.0, "offline");
     assert!(node.failed_dirs.lock().unwrap().is_empty());
-    node.replicas.make_missing_logs();
+    node.replicas.create_missing_logs();
     assert_eq!(first().await, ("ok", 0));
 }

@@ -11,17 +11,17 @@ use crate::protocol::wire::ResponseRecords;
 use crate::storage::{DiskError, LogSlices};
 
 /// Fewer bytes are copied: one piece more to send costs more than that.
-const SENT_FROM_FILE_MIN: usize = 16 << 10;
+const SENDFILE_BYTES_MIN: usize = 16 << 10;
 /// An answer holds no more copies than that.
 const COPIED_BYTES_MAX: usize = 1 << 20;
 /// Looked at in one turn, before other fetches get theirs.
-const LOOKED_AT_BYTES: usize = 1 << 20;
+const VERIFY_CHUNK_BYTES: usize = 1 << 20;
 
 impl Replicas {
     /// The records of each part, in order; a part whose records cannot be read is refused.
     pub async fn prepare_records(&self, answer: &mut FetchResult) -> Vec<ResponseRecords> {
-        if answer.partitions.iter().filter_map(slices).any(LogSlices::is_unverified) {
-            self.look_at_new(answer).await;
+        if answer.partitions.iter().filter_map(log_slices).any(LogSlices::is_unverified) {
+            self.verify_checksums(answer).await;
         }
         let (readers, mut room) = (&self.disk_readers, COPIED_BYTES_MAX);
         let (mut all, mut has_any) = (Vec::with_capacity(answer.partitions.len()), false);
@@ -31,8 +31,8 @@ impl Replicas {
                 continue;
             };
             let stored = match slices.file_slice() {
-                Some(slice) => stored(readers, slices, (slice, *is_cold), &mut room).map(Some),
-                None => copied(readers, slices.clone(), &mut room).await,
+                Some(slice) => copy_if_small(readers, slices, (slice, *is_cold), &mut room).map(Some),
+                None => copy_on_disk_reader(readers, slices.clone(), &mut room).await,
             };
             match stored {
                 Ok(Some(stored)) => {
@@ -43,7 +43,7 @@ impl Replicas {
                 // Left out; in a session it comes first the next time.
                 Ok(None) if has_any => part.result.iter_mut().for_each(|read| read.slices = None),
                 Ok(None) => part.result = Err(RetriableReplicaError::ResourceExhausted.into()),
-                Err(error) => part.result = Err(self.failed_to_read(part, error)),
+                Err(error) => part.result = Err(self.handle_records_error(part, error)),
             }
             all.push(ResponseRecords::default());
         }
@@ -51,16 +51,16 @@ impl Replicas {
     }
 
     /// Has the batches looked at that nobody has seen since the start; what is damaged is left out.
-    async fn look_at_new(&self, answer: &mut FetchResult) {
+    async fn verify_checksums(&self, answer: &mut FetchResult) {
         let new = |(at, part)| {
-            let slices = slices(part).filter(|slices| slices.is_unverified())?;
+            let slices = log_slices(part).filter(|slices| slices.is_unverified())?;
             Some((at, slices.clone()))
         };
         let new: Vec<(usize, LogSlices)> =
             answer.partitions.iter().enumerate().filter_map(new).collect();
         let mut new = new.into_iter().peekable();
         while new.peek().is_some() {
-            let mut left = LOOKED_AT_BYTES;
+            let mut left = VERIFY_CHUNK_BYTES;
             let (mut places, mut turn) = (Vec::new(), Vec::new());
             while let Some((at, slices)) = new.next_if(|_| left > 0) {
                 left = left.saturating_sub(slices.size_bytes());
@@ -72,7 +72,7 @@ impl Replicas {
             for at in places {
                 let part = &mut answer.partitions[at];
                 let found = match looked.next() {
-                    Some(found) => found.map_err(|error| self.failed_to_read(part, error)),
+                    Some(found) => found.map_err(|error| self.handle_records_error(part, error)),
                     None => Err(ReplicaError::Offline),
                 };
                 match (found, &mut part.result) {
@@ -85,19 +85,19 @@ impl Replicas {
     }
 }
 
-fn slices(part: &FetchedPartition) -> Option<&LogSlices> {
+fn log_slices(part: &FetchedPartition) -> Option<&LogSlices> {
     part.result.as_ref().ok()?.slices.as_ref()
 }
 
 /// - `room`: what the answer may still copy.
-fn stored(
+fn copy_if_small(
     readers: &Arc<DiskReaders>,
     slices: &LogSlices,
     (slice, is_cold): (FileSlice, bool),
     room: &mut usize,
 ) -> Result<ResponseRecords, DiskError> {
     let size_bytes = slice.size_bytes;
-    if size_bytes < SENT_FROM_FILE_MIN
+    if size_bytes < SENDFILE_BYTES_MIN
         && size_bytes <= *room
         && (!is_cold || slice.is_cached() == Some(true))
         && let Some(kept) = readers.try_reserve(size_bytes)
@@ -110,7 +110,7 @@ fn stored(
 
 /// Of a segment that cannot be held open until a slow client has taken it all; `None`: not now.
 /// - `room`: as for [`stored`]; the first one comes, whatever its size.
-async fn copied(
+async fn copy_on_disk_reader(
     readers: &Arc<DiskReaders>,
     slices: LogSlices,
     room: &mut usize,

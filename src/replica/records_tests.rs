@@ -14,28 +14,28 @@ use crate::storage::LogDirOptions;
 /// Of the whole node, however many answers wait.
 const HELD_BYTES_MAX: usize = 16 << 20;
 
-type Records = Vec<Result<ResponseRecords, &'static str>>;
+type FetchedRecords = Vec<Result<ResponseRecords, &'static str>>;
 
 /// After a clean stop, so that nobody has looked at anything.
-async fn restarted(node: Node, configs: &[(&str, &str)]) -> Node {
+async fn restart(node: TestNode, configs: &[(&str, &str)]) -> TestNode {
     node.replicas.close(7).unwrap();
-    let mut node = Node::on(node.stop().await);
-    node.create("t", 1, 2, configs);
+    let mut node = TestNode::with_files(node.stop().await);
+    node.create_topic("t", 1, 2, configs);
     node
 }
 
-async fn ask(node: &Node, parts: &[(i32, Offset, i32)]) -> Records {
+async fn fetch_records(node: &TestNode, parts: &[(i32, Offset, i32)]) -> FetchedRecords {
     let mut answer =
-        node.replicas.fetch(FetchParams { max_bytes: 50 << 20, ..node.fetch_ask(parts) }).await;
+        node.replicas.fetch(FetchParams { max_bytes: 50 << 20, ..node.fetch_params(parts) }).await;
     let records = node.replicas.prepare_records(&mut answer).await;
     let told = |(part, stored): (FetchedPartition, ResponseRecords)| match part.result {
         Ok(_) => Ok(stored),
-        Err(error) => Err(word(&error)),
+        Err(error) => Err(error_label(&error)),
     };
     answer.partitions.into_iter().zip(records).map(told).collect()
 }
 
-fn held(answers: &[Records]) -> usize {
+fn bytes_in_memory(answers: &[FetchedRecords]) -> usize {
     let held = |stored: &Result<ResponseRecords, _>| match stored {
         Ok(ResponseRecords::InMemory(bytes)) => bytes.len(),
         _ => 0,
@@ -44,7 +44,7 @@ fn held(answers: &[Records]) -> usize {
 }
 
 /// As the client gets it.
-fn bytes(stored: &ResponseRecords) -> Vec<u8> {
+fn read_bytes(stored: &ResponseRecords) -> Vec<u8> {
     match stored {
         ResponseRecords::InMemory(bytes) => bytes.to_vec(),
         ResponseRecords::InFile(slice) => {
@@ -56,7 +56,7 @@ fn bytes(stored: &ResponseRecords) -> Vec<u8> {
 }
 
 fn offsets(stored: &ResponseRecords) -> Vec<Offset> {
-    let bytes = bytes(stored).into();
+    let bytes = read_bytes(stored).into();
     let batches = batches(&bytes).map_while(Result::ok);
     batches
         .flat_map(|(_, batch)| {
@@ -65,8 +65,8 @@ fn offsets(stored: &ResponseRecords) -> Vec<Offset> {
         .collect()
 }
 
-async fn filled(count: usize, value_bytes: usize) -> Node {
-    let node = Node::with_topic(&[]);
+async fn node_with_records(count: usize, value_bytes: usize) -> TestNode {
+    let node = TestNode::with_topic(&[]);
     let batch = batch(&[&"v".repeat(value_bytes)]);
     for at in 0..count {
         let outcome = node.produce(vec![(at as i32 % 2, batch.clone())]).await.remove(0);
@@ -76,45 +76,45 @@ async fn filled(count: usize, value_bytes: usize) -> Node {
 }
 
 #[tokio::test]
-async fn large_answers_hold_nothing_whether_anybody_has_looked_at_their_records_or_not() {
-    let mut node = filled(40, 100_000).await;
+async fn large_responses_hold_no_memory_even_for_unverified_records() {
+    let mut node = node_with_records(40, 100_000).await;
     for what in ["written now", "after a restart"] {
         let mut answers = Vec::new();
         for reader in 0..200 {
             let from = reader % 10;
-            answers.push(ask(&node, &[(0, from, 1 << 20), (1, from, 1 << 20)]).await);
+            answers.push(fetch_records(&node, &[(0, from, 1 << 20), (1, from, 1 << 20)]).await);
             let last =
                 answers[answers.len() - 1].iter().map(|part| offsets(part.as_ref().unwrap()));
             assert!(
                 last.into_iter().all(|offsets| offsets[..5] == [0, 1, 2, 3, 4].map(|at| from + at))
             );
         }
-        assert_eq!(held(&answers), 0, "{what}");
+        assert_eq!(bytes_in_memory(&answers), 0, "{what}");
         drop(answers);
-        node = restarted(node, &[]).await;
+        node = restart(node, &[]).await;
     }
 }
 
 #[tokio::test]
-async fn small_answers_are_copied_as_long_as_all_together_are_small() {
-    let node = restarted(filled(20, 1000).await, &[]).await;
-    let whole = offsets(ask(&node, &[(0, 0, 12_000)]).await[0].as_ref().unwrap());
+async fn small_responses_are_copied_up_to_the_node_wide_limit() {
+    let node = restart(node_with_records(20, 1000).await, &[]).await;
+    let whole = offsets(fetch_records(&node, &[(0, 0, 12_000)]).await[0].as_ref().unwrap());
     for _ in 0..2 {
         let mut answers = Vec::new();
         for _ in 0..3_000 {
-            answers.push(ask(&node, &[(0, 0, 12_000)]).await);
+            answers.push(fetch_records(&node, &[(0, 0, 12_000)]).await);
         }
-        assert!((HELD_BYTES_MAX / 2..=HELD_BYTES_MAX).contains(&held(&answers)));
-        let all_are_whole = |answer: &Records| offsets(answer[0].as_ref().unwrap()) == whole;
+        assert!((HELD_BYTES_MAX / 2..=HELD_BYTES_MAX).contains(&bytes_in_memory(&answers)));
+        let all_are_whole = |answer: &FetchedRecords| offsets(answer[0].as_ref().unwrap()) == whole;
         assert!(answers.iter().all(all_are_whole), "nobody fails, nobody gets less");
         // Once they are sent there is room again.
     }
 }
 
 #[tokio::test]
-async fn one_answer_of_many_small_parts_copies_a_megabyte_at_most() {
-    let node = filled(20, 1000).await;
-    let mut answer = node.replicas.fetch(node.fetch_ask(&[(0, 0, 10_000)])).await;
+async fn a_response_with_many_small_partitions_copies_at_most_a_megabyte() {
+    let node = node_with_records(20, 1000).await;
+    let mut answer = node.replicas.fetch(node.fetch_params(&[(0, 0, 10_000)])).await;
     let part = answer.partitions.remove(0);
     let read = part.result.unwrap();
     for _ in 0..500 {
@@ -122,33 +122,33 @@ async fn one_answer_of_many_small_parts_copies_a_megabyte_at_most() {
         answer.partitions.push(FetchedPartition { topic: part.topic.clone(), partition: 0, result: outcome });
     }
     let records = node.replicas.prepare_records(&mut answer).await;
-    let held = held(&[records.into_iter().map(Ok).collect()]);
+    let held = bytes_in_memory(&[records.into_iter().map(Ok).collect()]);
     assert!((COPIED_BYTES_MAX * 9 / 10..=COPIED_BYTES_MAX).contains(&held), "{held}");
 }
 
 #[tokio::test]
-async fn beside_readers_who_hold_all_segments_open_others_get_on_by_copies() {
+async fn records_are_copied_when_slow_readers_hold_all_descriptors() {
     let options = LogDirOptions { open_segments_max: 1, ..LogDirOptions::default() };
     let files = Files::Sim(Default::default());
-    let mut node = Node::limited(files, &["/data"], &[], &options);
-    node.create("t", 1, 2, &[]);
+    let mut node = TestNode::with_options(files, &["/data"], &[], &options);
+    node.create_topic("t", 1, 2, &[]);
     for at in 0..20 {
         let outcome = node.produce(vec![(at % 2, batch(&[&"v".repeat(30_000)]))]).await.remove(0);
         outcome.result.unwrap();
     }
     let in_file = |stored: &ResponseRecords| matches!(stored, ResponseRecords::InFile(_));
-    let slow = ask(&node, &[(0, 0, 1 << 20)]).await;
+    let slow = fetch_records(&node, &[(0, 0, 1 << 20)]).await;
     assert!(in_file(slow[0].as_ref().unwrap()));
     let mut next = 0;
     while next < 10 {
-        let answer = ask(&node, &[(1, next, 1 << 20), (0, next, 1 << 20)]).await;
+        let answer = fetch_records(&node, &[(1, next, 1 << 20), (0, next, 1 << 20)]).await;
         assert!(in_file(answer[1].as_ref().unwrap()), "it is open anyway");
         let stored = answer[0].as_ref().unwrap();
         let read = offsets(stored);
         assert!(!in_file(stored) && (1..=2).contains(&read.len()) && read[0] == next, "{read:?}");
         next += read.len() as Offset;
     }
-    let mut answer = node.replicas.fetch(node.fetch_ask(&[(1, 0, 40_000)])).await;
+    let mut answer = node.replicas.fetch(node.fetch_params(&[(1, 0, 40_000)])).await;
     let part = answer.partitions.remove(0);
     let read = part.result.unwrap();
     for _ in 0..100 {
@@ -156,35 +156,35 @@ async fn beside_readers_who_hold_all_segments_open_others_get_on_by_copies() {
         answer.partitions.push(FetchedPartition { topic: part.topic.clone(), partition: 1, result: outcome });
     }
     let records = node.replicas.prepare_records(&mut answer).await;
-    let held = held(&[records.into_iter().map(Ok).collect()]);
+    let held = bytes_in_memory(&[records.into_iter().map(Ok).collect()]);
     assert!((COPIED_BYTES_MAX * 9 / 10..=COPIED_BYTES_MAX).contains(&held), "{held}");
     assert!(answer.partitions.iter().all(|part| part.result.is_ok()), "the others come next time");
     drop(slow);
-    assert!(in_file(ask(&node, &[(1, 0, 1 << 20)]).await[0].as_ref().unwrap()));
+    assert!(in_file(fetch_records(&node, &[(1, 0, 1 << 20)]).await[0].as_ref().unwrap()));
 }
 
 #[tokio::test]
-async fn a_compacted_topic_is_answered_from_its_files_too() {
+async fn a_compacted_topic_is_also_served_from_its_files() {
     let configs = [("cleanup.policy", "compact"), ("internal.segment.bytes", "100000")];
-    let node = Node::with_topic(&configs);
+    let node = TestNode::with_topic(&configs);
     for _ in 0..10 {
-        node.put(batch(&[&"v".repeat(40_000)])).await;
+        node.append(batch(&[&"v".repeat(40_000)])).await;
     }
     for partition in node.replicas.partitions() {
-        partition.locked(|state, _| state.log.as_mut().unwrap().flush().unwrap());
+        partition.with_state(|state, _| state.log.as_mut().unwrap().flush().unwrap());
     }
-    let cleaner = LogCleaner::by_hand(node.replicas.clone(), BrokerConfig::default().cleaner);
+    let cleaner = LogCleaner::without_workers(node.replicas.clone(), BrokerConfig::default().cleaner);
     assert!(cleaner.clean_filthiest(0));
     drop(cleaner);
-    let node = restarted(node, &configs).await;
-    let answers = [ask(&node, &[(0, 0, 1 << 20)]).await];
+    let node = restart(node, &configs).await;
+    let answers = [fetch_records(&node, &[(0, 0, 1 << 20)]).await];
     assert!(offsets(answers[0][0].as_ref().unwrap())[0] > 0, "the first ones were superseded");
-    assert_eq!(held(&answers), 0);
+    assert_eq!(bytes_in_memory(&answers), 0);
 }
 
 #[tokio::test]
-async fn damage_costs_what_stands_behind_it_and_no_other_part() {
-    let node = filled(20, 30_000).await;
+async fn a_corrupt_batch_ends_the_read_of_its_partition_only() {
+    let node = node_with_records(20, 30_000).await;
     node.replicas.close(7).unwrap();
     let files = node.stop().await;
     let path = Path::new("/data/t-0/00000000000000000000.log");
@@ -192,13 +192,13 @@ async fn damage_costs_what_stands_behind_it_and_no_other_part() {
     let batch_bytes = log.len() / 10;
     log[4 * batch_bytes + 20_000] ^= 1;
     files.write(path, &log).unwrap();
-    let mut node = Node::on(files);
-    node.create("t", 1, 2, &[]);
+    let mut node = TestNode::with_files(files);
+    node.create_topic("t", 1, 2, &[]);
     for _ in 0..2 {
-        let answer = ask(&node, &[(0, 1, 1 << 20), (1, 1, 1 << 20)]).await;
+        let answer = fetch_records(&node, &[(0, 1, 1 << 20), (1, 1, 1 << 20)]).await;
         assert_eq!(offsets(answer[0].as_ref().unwrap()), [1, 2, 3]);
         assert_eq!(offsets(answer[1].as_ref().unwrap()), (1..10).collect::<Vec<_>>());
-        let answer = ask(&node, &[(0, 4, 1 << 20), (0, 5, 1 << 20), (1, 4, 1 << 20)]).await;
+        let answer = fetch_records(&node, &[(0, 4, 1 << 20), (0, 5, 1 << 20), (1, 4, 1 << 20)]).await;
         assert_eq!(answer[0], Err("damaged"));
         assert_eq!(offsets(answer[1].as_ref().unwrap()), [5, 6, 7, 8, 9], "behind it all is well");
         assert_eq!(offsets(answer[2].as_ref().unwrap()), (4..10).collect::<Vec<_>>());

@@ -12,11 +12,11 @@ use uuid::Uuid;
 
 use super::directories::{self, Opened, Unclaimed};
 use super::directory_settings::DirectorySettings;
-use super::flusher::{FlushTimer, Flusher, OnFailure, Until};
-use super::housekeeping::Deleted;
+use super::flusher::{FlushTimer, Flusher, FlushFailureCallback, FlushScope};
+use super::housekeeping::DeletedFiles;
 use super::memory::ReplicaMemoryLimits;
-use super::partition::{FutureLog, Left, Partition};
-use super::session::Sessions;
+use super::partition::{FutureLog, ClosedPartition, Partition};
+use super::session::FetchSessionCache;
 use super::topics::{Topic, TopicRef};
 use crate::common::{BrokerId, TokenBucket, TopicId, TopicName, TopicPartition};
 use crate::config::TopicConfig;
@@ -30,7 +30,7 @@ use crate::telemetry::{Metrics, RateLimit};
 const PUT_OFF_INTERVAL: Duration = Duration::from_secs(60);
 
 /// See [`ReplicasConfig::on_dir_failed`].
-pub type OnDirFailed = Box<dyn Fn(&Path, bool) + Send + Sync>;
+pub type DirFailureCallback = Box<dyn Fn(&Path, bool) + Send + Sync>;
 
 /// What a node's replicas are made with.
 pub struct ReplicasConfig {
@@ -49,7 +49,7 @@ pub struct ReplicasConfig {
     /// Log directories that could not be opened, as absolute paths.
     pub unopened_dirs: Vec<String>,
     /// Called when a log directory has failed; the second value: it was the last one.
-    pub on_dir_failed: OnDirFailed,
+    pub on_dir_failed: DirFailureCallback,
 }
 
 /// All replicas of a node.
@@ -71,7 +71,7 @@ pub struct Replicas {
     pub(super) deletions: Notify,
     /// There may be something to do for [`Replicas::keep_directories`].
     pub(super) moves_due: Notify,
-    sessions: Sessions,
+    sessions: FetchSessionCache,
     /// Who waits for disks, so that clients are served.
     pub(super) disk_readers: Arc<DiskReaders>,
     /// Turns at checking batches on the blocking pool.
@@ -93,16 +93,16 @@ pub(super) struct Waiting {
 }
 
 /// Counts one waiting request until dropped.
-pub(super) struct Counted(IntGauge);
+pub(super) struct GaugeGuard(IntGauge);
 
-impl Counted {
-    pub fn one(gauge: &IntGauge) -> Self {
+impl GaugeGuard {
+    pub fn new(gauge: &IntGauge) -> Self {
         gauge.inc();
         Self(gauge.clone())
     }
 }
 
-impl Drop for Counted {
+impl Drop for GaugeGuard {
     fn drop(&mut self) {
         self.0.dec();
     }
@@ -124,7 +124,7 @@ pub(super) struct Dir {
     pub offline: AtomicBool,
     pub flusher: OnceLock<Flusher>,
     /// What is deleted and has files that are to go, and when.
-    pub deleted: Mutex<Vec<(Instant, Deleted)>>,
+    pub deleted: Mutex<Vec<(Instant, DeletedFiles)>>,
 }
 
 type ByKey<K> =
@@ -176,7 +176,7 @@ impl Replicas {
             waiting,
             last_guard: AtomicU64::default(),
             defaults: ArcSwap::from_pointee(config.topic_defaults.clone()),
-            sessions: Sessions::new(
+            sessions: FetchSessionCache::new(
                 config.session_slots,
                 env.random.clone(),
                 metrics.fetch_sessions_evicted.clone(),
@@ -225,17 +225,17 @@ impl Replicas {
         self.is_clean
     }
 
-    pub fn sessions(&self) -> &Sessions {
+    pub fn sessions(&self) -> &FetchSessionCache {
         &self.sessions
     }
 
     /// Ids of the directories that work.
-    pub fn online_dirs(&self) -> Vec<Uuid> {
-        self.dirs_that(|is_offline| !is_offline)
+    pub fn online_directory_ids(&self) -> Vec<Uuid> {
+        self.directory_ids_where(|is_offline| !is_offline)
     }
 
     /// Ids of the directories whose being offline is as wanted.
-    pub(super) fn dirs_that(&self, wanted: impl Fn(bool) -> bool) -> Vec<Uuid> {
+    pub(super) fn directory_ids_where(&self, wanted: impl Fn(bool) -> bool) -> Vec<Uuid> {
         let chosen = self.dirs.iter().enumerate().filter(|(at, _)| wanted(self.is_offline(*at)));
         chosen.map(|(_, dir)| dir.logs.directory_id()).collect()
     }
@@ -259,10 +259,10 @@ impl Replicas {
     }
 
     /// Looks again for a topic that was not there, or has gone since.
-    pub(super) fn resolve(&self, topic: &mut TopicRef, by_id: bool) {
+    pub(super) fn refresh(&self, topic: &mut TopicRef, by_id: bool) {
         let found = match topic {
             // By id a topic that is gone does not come back.
-            TopicRef::Known(known) if by_id || !known.is_gone() => return,
+            TopicRef::Known(known) if by_id || !known.is_deleted() => return,
             TopicRef::Known(gone) => self.resolve_name(&gone.name),
             TopicRef::Name(name) => self.topic(name).map_or(topic.clone(), TopicRef::Known),
             TopicRef::Id(id) => self.resolve_id(*id),
@@ -277,16 +277,16 @@ impl Replicas {
 
     /// All replicas here, in no order.
     pub fn partitions(&self) -> Vec<Arc<Partition>> {
-        self.topics.load().by_id.values().flat_map(|topic| topic.here()).collect()
+        self.topics.load().by_id.values().flat_map(|topic| topic.local_partitions()).collect()
     }
 
-    pub(super) fn flush_soon(&self, partition: &Arc<Partition>, until: Until) {
-        let at = partition.dir();
+    pub(super) fn schedule_flush(&self, partition: &Arc<Partition>, until: FlushScope) {
+        let at = partition.dir_index();
         let Some(dir) = self.dirs.get(at) else { return };
         let flusher = dir
             .flusher
             .get_or_init(|| Flusher::start(&self.env, self.on_failure(), self.flush_timer()));
-        flusher.flush(partition, until);
+        flusher.schedule(partition, until);
     }
 
     pub(super) fn flush_timer(&self) -> FlushTimer {
@@ -306,21 +306,21 @@ impl Replicas {
     pub(super) fn after_append(
         &self,
         partition: &Arc<Partition>,
-        flush: Option<Until>,
+        flush: Option<FlushScope>,
         failure: Option<String>,
     ) {
         if let Some(error) = failure {
             self.directory_failed(partition, &error);
         } else if let Some(until) = flush {
-            self.flush_soon(partition, until);
+            self.schedule_flush(partition, until);
         }
     }
 
-    pub(super) fn on_failure(&self) -> OnFailure {
+    pub(super) fn on_failure(&self) -> FlushFailureCallback {
         let own = self.own.clone();
         Box::new(move |partition: &Arc<Partition>, error: &DiskError| {
             if let Some(replicas) = own.upgrade() {
-                replicas.not_done(partition.dir(), error);
+                replicas.handle_dir_error(partition.dir_index(), error);
             }
         })
     }
@@ -328,14 +328,14 @@ impl Replicas {
     /// Takes the partition's log directory offline (the JBOD rule): its replicas answer that
     /// their storage failed, the others go on.
     pub(super) fn directory_failed(&self, partition: &Partition, error: &str) {
-        self.fail_dir(partition.dir(), error);
+        self.take_offline(partition.dir_index(), error);
     }
 
     /// What could not be done in a directory beside an append or a read. What passes is told and
     /// tried again later; anything else takes the directory offline.
-    pub(super) fn not_done(&self, dir: usize, error: &DiskError) {
+    pub(super) fn handle_dir_error(&self, dir: usize, error: &DiskError) {
         match error.fails_directory() {
-            true => self.fail_dir(dir, &error.to_string()),
+            true => self.take_offline(dir, &error.to_string()),
             false => {
                 let Some(suppressed) = self.put_off.try_acquire(self.env().clock.now().0) else { return };
                 let dir = self.dirs[dir].logs.path().display();
@@ -344,7 +344,7 @@ impl Replicas {
         }
     }
 
-    pub(super) fn fail_dir(&self, dir: usize, error: &str) {
+    pub(super) fn take_offline(&self, dir: usize, error: &str) {
         let Some(failed) = self.dirs.get(dir) else { return };
         if failed.offline.swap(true, Ordering::AcqRel) {
             return;
@@ -387,7 +387,7 @@ impl Replicas {
             }
         };
         for partition in partitions {
-            let Left { dir, log, high_watermark, future } = partition.leave(false);
+            let ClosedPartition { dir, log, high_watermark, future } = partition.close(false);
             if let Some(mut log) = log {
                 close(dir, &mut log, partition.name(), high_watermark);
             }

@@ -48,25 +48,25 @@ pub struct FetchSessionParams {
 }
 
 /// The partitions to fetch now, and how to answer.
-pub struct Fetching {
+pub struct FetchContext {
     /// All partitions, in the order to serve them.
     pub partitions: Vec<FetchPartition>,
     pub ticket: SessionTicket,
 }
 
 /// What [`Sessions::close`] needs of [`Sessions::open`].
-pub struct SessionTicket(Kind);
+pub struct SessionTicket(FetchKind);
 
-enum Kind {
+enum FetchKind {
     Sessionless,
     Full { by_topic_id: bool, privileged: bool },
-    Incremental { session: Arc<Mutex<Session>>, epoch: i32 },
+    Incremental { session: Arc<Mutex<FetchSession>>, epoch: i32 },
 }
 
 impl SessionTicket {
     /// The answer names changed partitions only.
     pub fn is_incremental(&self) -> bool {
-        matches!(self.0, Kind::Incremental { .. })
+        matches!(self.0, FetchKind::Incremental { .. })
     }
 }
 
@@ -76,74 +76,74 @@ enum TopicKey {
     Id(TopicId),
 }
 
-type Key = (TopicKey, i32);
+type PartitionKey = (TopicKey, i32);
 
-fn key_of(topic: &TopicRef, partition: i32, by_topic_id: bool) -> Key {
+fn partition_key(topic: &TopicRef, partition: i32, by_topic_id: bool) -> PartitionKey {
     match by_topic_id {
         true => (TopicKey::Id(topic.id()), partition),
         false => (TopicKey::Name(topic.name()), partition),
     }
 }
 
-struct Session {
+struct FetchSession {
     id: i32,
     by_topic_id: bool,
     privileged: bool,
     /// Of the next request.
     epoch: i32,
     created: Instant,
-    used: Instant,
+    last_used: Instant,
     /// In the order to serve; who got data goes to the back.
-    order: BTreeMap<u64, Cached>,
-    places: HashMap<Key, u64, ahash::RandomState>,
-    next_place: u64,
+    partitions: BTreeMap<u64, CachedPartition>,
+    positions: HashMap<PartitionKey, u64, ahash::RandomState>,
+    next_position: u64,
 }
 
 /// One partition of a session.
-struct Cached {
-    asked: FetchPartition,
+struct CachedPartition {
+    request: FetchPartition,
     high_watermark: Offset,
     log_start_offset: Offset,
 }
 
-impl Session {
+impl FetchSession {
     fn add(&mut self, asked: FetchPartition, told: Option<&FetchedPartition>) {
-        let key = key_of(&asked.topic, asked.partition, self.by_topic_id);
-        if let Some(cached) = self.places.get(&key).and_then(|at| self.order.get_mut(at)) {
-            cached.asked = asked;
+        let key = partition_key(&asked.topic, asked.partition, self.by_topic_id);
+        if let Some(cached) = self.positions.get(&key).and_then(|at| self.partitions.get_mut(at)) {
+            cached.request = asked;
             return;
         }
-        let mut cached = Cached { asked, high_watermark: -1, log_start_offset: -1 };
+        let mut cached = CachedPartition { request: asked, high_watermark: -1, log_start_offset: -1 };
         if let Some(told) = told {
-            cached.must_tell(told);
+            cached.update_response_state(told);
         }
-        self.places.insert(key, self.next_place);
-        self.order.insert(self.next_place, cached);
-        self.next_place += 1;
+        self.positions.insert(key, self.next_position);
+        self.partitions.insert(self.next_position, cached);
+        self.next_position += 1;
     }
 
-    fn forget(&mut self, key: &Key) {
-        if let Some(place) = self.places.remove(key) {
-            self.order.remove(&place);
+    fn forget(&mut self, key: &PartitionKey) {
+        if let Some(place) = self.positions.remove(key) {
+            self.partitions.remove(&place);
         }
     }
 
-    fn advance(&mut self) {
+    fn bump_epoch(&mut self) {
         self.epoch = next_epoch(self.epoch);
     }
 
-    fn move_back(&mut self, place: u64) {
-        let Some(cached) = self.order.remove(&place) else { return };
-        let key = key_of(&cached.asked.topic, cached.asked.partition, self.by_topic_id);
-        self.places.insert(key, self.next_place);
-        self.order.insert(self.next_place, cached);
-        self.next_place += 1;
+    fn move_to_back(&mut self, place: u64) {
+        let Some(cached) = self.partitions.remove(&place) else { return };
+        let key = partition_key(&cached.request.topic, cached.request.partition, self.by_topic_id);
+        self.positions.insert(key, self.next_position);
+        self.partitions.insert(self.next_position, cached);
+        self.next_position += 1;
     }
 }
 
-impl Cached {
+impl CachedPartition {
     /// Whether the client must be told, and takes down that it is.
-    fn must_tell(&mut self, now: &FetchedPartition) -> bool {
+    fn update_response_state(&mut self, now: &FetchedPartition) -> bool {
         let Ok(read) = &now.result else {
             // When the error goes the partition is told again, changed or not.
             self.high_watermark = -1;
@@ -162,16 +162,16 @@ fn next_epoch(epoch: i32) -> i32 {
 }
 
 /// All sessions of a node; at most [`Sessions::new`]'s `slots`.
-pub struct Sessions {
+pub struct FetchSessionCache {
     slots: usize,
     partitions_max: Option<usize>,
     random: Random,
     hasher: ahash::RandomState,
     evicted: IntCounter,
-    by_id: Mutex<HashMap<i32, Arc<Mutex<Session>>, ahash::RandomState>>,
+    by_id: Mutex<HashMap<i32, Arc<Mutex<FetchSession>>, ahash::RandomState>>,
 }
 
-impl Sessions {
+impl FetchSessionCache {
     /// - `slots`: `max.incremental.fetch.session.cache.slots`.
     /// - `evicted`: counts sessions that lost their place.
     pub fn new(slots: usize, random: Random, evicted: IntCounter) -> Self {
@@ -188,14 +188,14 @@ impl Sessions {
     }
 
     /// Whether `count` more partitions fit, if need be in the place of sessions that nobody uses.
-    fn make_room(&self, by_id: &mut ById, count: usize, now: Instant) -> bool {
+    fn reserve_partitions(&self, by_id: &mut SessionsById, count: usize, now: Instant) -> bool {
         let Some(max) = self.partitions_max else { return true };
-        if partitions(by_id) + count <= max {
+        if count_partitions(by_id) + count <= max {
             return true;
         }
-        let stale = by_id.extract_if(|_, session| lock(session).used + EVICTION_AGE < now);
+        let stale = by_id.extract_if(|_, session| lock(session).last_used + EVICTION_AGE < now);
         self.evicted.inc_by(stale.count() as u64);
-        partitions(by_id) + count <= max
+        count_partitions(by_id) + count <= max
     }
 
     /// Sessions now.
@@ -204,8 +204,8 @@ impl Sessions {
     }
 
     /// Partitions in all sessions.
-    pub fn partitions(&self) -> usize {
-        partitions(&lock(&self.by_id))
+    pub fn partition_count(&self) -> usize {
+        count_partitions(&lock(&self.by_id))
     }
 
     /// Takes the request into its session and says what to fetch.
@@ -213,16 +213,16 @@ impl Sessions {
     /// # Errors
     /// [`SessionError`]: for the whole request; the session stays as it was, unless it has grown
     /// too large.
-    pub fn begin_fetch(&self, ask: FetchSessionParams, now: Instant) -> Result<Fetching, FetchSessionError> {
+    pub fn begin_fetch(&self, ask: FetchSessionParams, now: Instant) -> Result<FetchContext, FetchSessionError> {
         let FetchSessionParams { id, epoch, by_topic_id, privileged, partitions: parts, forgotten } = ask;
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
             lock(&self.by_id).remove(&id);
             let kind = match epoch {
-                FINAL_EPOCH => Kind::Sessionless,
-                _ => Kind::Full { by_topic_id, privileged },
+                FINAL_EPOCH => FetchKind::Sessionless,
+                _ => FetchKind::Full { by_topic_id, privileged },
             };
-            let parts = unique(parts, by_topic_id, &self.hasher);
-            return Ok(Fetching { partitions: parts, ticket: SessionTicket(kind) });
+            let parts = deduplicate(parts, by_topic_id, &self.hasher);
+            return Ok(FetchContext { partitions: parts, ticket: SessionTicket(kind) });
         }
         let mut by_id = lock(&self.by_id);
         let shared = by_id.get(&id).cloned().ok_or(FetchSessionError::NotFound { id })?;
@@ -233,30 +233,30 @@ impl Sessions {
         if session.by_topic_id != by_topic_id {
             return Err(FetchSessionError::TopicIdMismatch { id });
         }
-        let size_before = session.order.len();
+        let size_before = session.partitions.len();
         parts.iter().for_each(|part| session.add(part.clone(), None));
         for (topic, partition) in &forgotten {
-            session.forget(&key_of(topic, *partition, by_topic_id));
+            session.forget(&partition_key(topic, *partition, by_topic_id));
         }
-        if session.order.is_empty() {
+        if session.partitions.is_empty() {
             by_id.remove(&id);
             drop(session);
             // Named and forgotten in one request: they are answered, as in Kafka.
-            let parts = unique(parts, by_topic_id, &self.hasher);
-            return Ok(Fetching { partitions: parts, ticket: SessionTicket(Kind::Sessionless) });
+            let parts = deduplicate(parts, by_topic_id, &self.hasher);
+            return Ok(FetchContext { partitions: parts, ticket: SessionTicket(FetchKind::Sessionless) });
         }
-        session.used = now;
-        session.advance();
+        session.last_used = now;
+        session.bump_epoch();
         let epoch = session.epoch;
-        let parts: Vec<_> = session.order.values().map(|cached| cached.asked.clone()).collect();
+        let parts: Vec<_> = session.partitions.values().map(|cached| cached.request.clone()).collect();
         drop(session);
-        if parts.len() > size_before && !self.make_room(&mut by_id, 0, now) {
+        if parts.len() > size_before && !self.reserve_partitions(&mut by_id, 0, now) {
             by_id.remove(&id);
             self.evicted.inc();
             return Err(FetchSessionError::NotFound { id });
         }
-        let ticket = SessionTicket(Kind::Incremental { session: shared, epoch });
-        Ok(Fetching { partitions: parts, ticket })
+        let ticket = SessionTicket(FetchKind::Incremental { session: shared, epoch });
+        Ok(FetchContext { partitions: parts, ticket })
     }
 
     /// Cuts `answer` to what the client must be told, and gives the session id to answer with.
@@ -271,17 +271,17 @@ impl Sessions {
         now: Instant,
     ) -> Result<i32, FetchSessionError> {
         match ticket.0 {
-            Kind::Sessionless => Ok(NO_SESSION),
-            Kind::Full { by_topic_id, privileged } => {
+            FetchKind::Sessionless => Ok(NO_SESSION),
+            FetchKind::Full { by_topic_id, privileged } => {
                 Ok(self.create(by_topic_id, privileged, asked, &answer.partitions, now))
             }
-            Kind::Incremental { session, epoch } => {
+            FetchKind::Incremental { session, epoch } => {
                 let mut session = lock(&session);
                 if session.epoch != epoch {
                     let (id, expected) = (session.id, session.epoch);
                     return Err(FetchSessionError::InvalidEpoch { id, asked: epoch, expected });
                 }
-                tell_changes(&mut session, &mut answer.partitions);
+                retain_changed(&mut session, &mut answer.partitions);
                 Ok(session.id)
             }
         }
@@ -296,7 +296,7 @@ impl Sessions {
         now: Instant,
     ) -> i32 {
         let mut by_id = lock(&self.by_id);
-        if !self.make_room(&mut by_id, asked.len(), now) {
+        if !self.reserve_partitions(&mut by_id, asked.len(), now) {
             return NO_SESSION;
         }
         if by_id.len() >= self.slots {
@@ -311,16 +311,16 @@ impl Sessions {
                 break id;
             }
         };
-        let mut session = Session {
+        let mut session = FetchSession {
             id,
             by_topic_id,
             privileged,
             epoch: next_epoch(INITIAL_EPOCH),
             created: now,
-            used: now,
-            order: BTreeMap::new(),
-            places: HashMap::with_hasher(self.hasher.clone()),
-            next_place: 0,
+            last_used: now,
+            partitions: BTreeMap::new(),
+            positions: HashMap::with_hasher(self.hasher.clone()),
+            next_position: 0,
         };
         for (asked, told) in asked.into_iter().zip(told) {
             session.add(asked, Some(told));
@@ -331,7 +331,7 @@ impl Sessions {
 }
 
 /// Partitions named twice count once, in the first place and as asked last (as Kafka's map does).
-fn unique(parts: Vec<FetchPartition>, by_topic_id: bool, hasher: &ahash::RandomState) -> Vec<FetchPartition> {
+fn deduplicate(parts: Vec<FetchPartition>, by_topic_id: bool, hasher: &ahash::RandomState) -> Vec<FetchPartition> {
     let repeats = |at: usize| parts[..at].iter().any(|earlier| earlier.is_same(&parts[at]));
     if parts.len() <= 8 && !(1..parts.len()).any(repeats) {
         return parts;
@@ -340,7 +340,7 @@ fn unique(parts: Vec<FetchPartition>, by_topic_id: bool, hasher: &ahash::RandomS
     let mut kept: Vec<FetchPartition> = Vec::with_capacity(parts.len());
     for part in parts {
         let at =
-            *seen.entry(key_of(&part.topic, part.partition, by_topic_id)).or_insert(kept.len());
+            *seen.entry(partition_key(&part.topic, part.partition, by_topic_id)).or_insert(kept.len());
         match kept.get_mut(at) {
             Some(earlier) => *earlier = part,
             None => kept.push(part),
@@ -351,43 +351,43 @@ fn unique(parts: Vec<FetchPartition>, by_topic_id: bool, hasher: &ahash::RandomS
 
 /// Keeps of `parts` (one per partition of the session, in its order) what the client must be
 /// told.
-fn tell_changes(session: &mut Session, parts: &mut Vec<FetchedPartition>) {
-    let places: Vec<u64> = session.order.keys().copied().collect();
+fn retain_changed(session: &mut FetchSession, parts: &mut Vec<FetchedPartition>) {
+    let places: Vec<u64> = session.partitions.keys().copied().collect();
     let mut at = 0;
     let mut data = Vec::new();
     parts.retain(|part| {
         let place = places.get(at).copied();
         at += 1;
-        let Some(cached) = place.and_then(|place| session.order.get_mut(&place)) else {
+        let Some(cached) = place.and_then(|place| session.partitions.get_mut(&place)) else {
             return true;
         };
         if part.result.as_ref().is_ok_and(|read| read.size_bytes() > 0) {
             data.extend(place);
         }
-        cached.must_tell(part)
+        cached.update_response_state(part)
     });
-    data.into_iter().for_each(|place| session.move_back(place));
+    data.into_iter().for_each(|place| session.move_to_back(place));
 }
 
-type ById = HashMap<i32, Arc<Mutex<Session>>, ahash::RandomState>;
+type SessionsById = HashMap<i32, Arc<Mutex<FetchSession>>, ahash::RandomState>;
 
-fn partitions(by_id: &ById) -> usize {
-    by_id.values().map(|session| lock(session).order.len()).sum()
+fn count_partitions(by_id: &SessionsById) -> usize {
+    by_id.values().map(|session| lock(session).partitions.len()).sum()
 }
 
 /// Makes room for a new session by closing an older one: one that nobody used for long, else the
 /// least valuable of those that may go, if the new one is worth more.
-fn evict(by_id: &mut ById, privileged: bool, size: usize, now: Instant) -> bool {
+fn evict(by_id: &mut SessionsById, privileged: bool, size: usize, now: Instant) -> bool {
     let mut stalest: Option<(Instant, i32)> = None;
     let mut cheapest: Option<(bool, usize, i32)> = None;
     for (id, session) in by_id.iter() {
         let session = lock(session);
-        stalest = stalest.into_iter().chain([(session.used, *id)]).min();
+        stalest = stalest.into_iter().chain([(session.last_used, *id)]).min();
         // As old as when it was used last, as in Kafka.
-        let is_old = session.used - session.created > EVICTION_AGE;
+        let is_old = session.last_used - session.created > EVICTION_AGE;
         let may_go = is_old || (privileged && !session.privileged);
         if may_go {
-            let worth = (session.privileged, session.order.len(), *id);
+            let worth = (session.privileged, session.partitions.len(), *id);
             cheapest = cheapest.into_iter().chain([worth]).min();
         }
     }

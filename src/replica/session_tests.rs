@@ -4,16 +4,16 @@ use super::*;
 use crate::replica::error::ReplicaError;
 use crate::replica::fetch::LogReadInfo;
 
-fn sessions(slots: usize) -> Sessions {
+fn sessions(slots: usize) -> FetchSessionCache {
     let evicted = crate::telemetry::Metrics::new().fetch_sessions_evicted;
-    Sessions::new(slots, Random::seeded(7), evicted)
+    FetchSessionCache::new(slots, Random::seeded(7), evicted)
 }
 
 fn at(seconds: u64) -> Instant {
     Instant(Duration::from_secs(seconds))
 }
 
-fn asked(partition: i32, fetch_offset: Offset) -> FetchPartition {
+fn fetch_partition(partition: i32, fetch_offset: Offset) -> FetchPartition {
     FetchPartition {
         topic: TopicRef::Name("t".into()),
         partition,
@@ -24,19 +24,19 @@ fn asked(partition: i32, fetch_offset: Offset) -> FetchPartition {
     }
 }
 
-fn ask(id: i32, epoch: i32, parts: &[i32]) -> FetchSessionParams {
+fn session_params(id: i32, epoch: i32, parts: &[i32]) -> FetchSessionParams {
     FetchSessionParams {
         id,
         epoch,
         by_topic_id: false,
         privileged: false,
-        partitions: parts.iter().map(|partition| asked(*partition, 0)).collect(),
+        partitions: parts.iter().map(|partition| fetch_partition(*partition, 0)).collect(),
         forgotten: Vec::new(),
     }
 }
 
 /// What a partition without data says.
-fn idle(high_watermark: Offset, log_start_offset: Offset) -> Result<LogReadInfo, ReplicaError> {
+fn empty_read(high_watermark: Offset, log_start_offset: Offset) -> Result<LogReadInfo, ReplicaError> {
     Ok(LogReadInfo {
         high_watermark,
         last_stable_offset: high_watermark,
@@ -49,17 +49,17 @@ fn idle(high_watermark: Offset, log_start_offset: Offset) -> Result<LogReadInfo,
 }
 
 /// What each partition says.
-type Tell<'a> = dyn Fn(i32) -> Result<LogReadInfo, ReplicaError> + 'a;
-type Told = Result<(i32, Vec<i32>), FetchSessionError>;
+type PartitionReader<'a> = dyn Fn(i32) -> Result<LogReadInfo, ReplicaError> + 'a;
+type SessionFetchResult = Result<(i32, Vec<i32>), FetchSessionError>;
 
 /// Answers a request, each partition as `tell` says; gives the session id and who was told.
-fn answer(
-    sessions: &Sessions,
+fn serve_fetch(
+    sessions: &FetchSessionCache,
     ask: FetchSessionParams,
     now: Instant,
     tell: impl Fn(i32) -> Result<LogReadInfo, ReplicaError>,
-) -> Told {
-    let Fetching { partitions: parts, ticket } = sessions.begin_fetch(ask, now)?;
+) -> SessionFetchResult {
+    let FetchContext { partitions: parts, ticket } = sessions.begin_fetch(ask, now)?;
     let fetched = |part: &FetchPartition| FetchedPartition {
         topic: part.topic.clone(),
         partition: part.partition,
@@ -71,28 +71,28 @@ fn answer(
 }
 
 #[test]
-fn without_a_session_everything_is_told_and_nothing_kept() {
+fn a_sessionless_fetch_returns_all_partitions_and_caches_nothing() {
     let sessions = sessions(10);
-    let told = answer(&sessions, ask(0, -1, &[0, 1]), at(0), |_| idle(5, 0));
+    let told = serve_fetch(&sessions, session_params(0, -1, &[0, 1]), at(0), |_| empty_read(5, 0));
     assert_eq!((told, sessions.count()), (Ok((NO_SESSION, vec![0, 1])), 0));
 }
 
 #[test]
-fn a_session_tells_what_changed_and_refuses_wrong_epochs() {
+fn a_session_returns_only_changes_and_rejects_wrong_epochs() {
     let sessions = sessions(10);
-    let (id, first) = answer(&sessions, ask(0, 0, &[0, 1]), at(0), |_| idle(5, 0)).unwrap();
+    let (id, first) = serve_fetch(&sessions, session_params(0, 0, &[0, 1]), at(0), |_| empty_read(5, 0)).unwrap();
     assert!(id > 0);
     assert_eq!(first, [0, 1]);
-    let unknown = || Err(ReplicaError::unknown());
-    let moved = |partition: i32| idle(if partition == 1 { 6 } else { 5 }, 0);
-    let failed = |partition: i32| if partition == 0 { unknown() } else { idle(6, 0) };
-    let trimmed = |_| idle(6, 3);
+    let unknown = || Err(ReplicaError::unknown_partition());
+    let moved = |partition: i32| empty_read(if partition == 1 { 6 } else { 5 }, 0);
+    let failed = |partition: i32| if partition == 0 { unknown() } else { empty_read(6, 0) };
+    let trimmed = |_| empty_read(6, 3);
     let wrong = |asked, expected| Err(FetchSessionError::InvalidEpoch { id, asked, expected });
     #[rustfmt::skip]
-    let table: [(&str, i32, &Tell<'_>, Told); 9] = [
-        ("idle",                  1, &|_| idle(5, 0), Ok((id, vec![]))),
-        ("epoch used before",     1, &|_| idle(5, 0), wrong(1, 2)),
-        ("epoch not yet reached", 3, &|_| idle(5, 0), wrong(3, 2)),
+    let table: [(&str, i32, &PartitionReader<'_>, SessionFetchResult); 9] = [
+        ("idle",                  1, &|_| empty_read(5, 0), Ok((id, vec![]))),
+        ("epoch used before",     1, &|_| empty_read(5, 0), wrong(1, 2)),
+        ("epoch not yet reached", 3, &|_| empty_read(5, 0), wrong(3, 2)),
         ("high watermark moved",  2, &moved,          Ok((id, vec![1]))),
         ("an error",              3, &failed,         Ok((id, vec![0]))),
         ("the error stays",       4, &failed,         Ok((id, vec![0]))),
@@ -101,47 +101,47 @@ fn a_session_tells_what_changed_and_refuses_wrong_epochs() {
         ("nothing new",           7, &trimmed,        Ok((id, vec![]))),
     ];
     for (name, epoch, tell, told) in table {
-        assert_eq!(answer(&sessions, ask(id, epoch, &[]), at(1), tell), told, "{name}");
+        assert_eq!(serve_fetch(&sessions, session_params(id, epoch, &[]), at(1), tell), told, "{name}");
     }
 }
 
 #[test]
 fn partitions_join_change_and_leave_a_session() {
     let sessions = sessions(10);
-    let tell = |_| idle(5, 0);
-    let (id, _) = answer(&sessions, ask(0, 0, &[0]), at(0), tell).unwrap();
-    assert_eq!(answer(&sessions, ask(id, 1, &[2]), at(0), tell), Ok((id, vec![2])));
-    let mut forget = ask(id, 2, &[]);
+    let tell = |_| empty_read(5, 0);
+    let (id, _) = serve_fetch(&sessions, session_params(0, 0, &[0]), at(0), tell).unwrap();
+    assert_eq!(serve_fetch(&sessions, session_params(id, 1, &[2]), at(0), tell), Ok((id, vec![2])));
+    let mut forget = session_params(id, 2, &[]);
     forget.forgotten = vec![(TopicRef::Name("t".into()), 0)];
     let fetching = sessions.begin_fetch(forget, at(0)).unwrap();
     assert_eq!(fetching.partitions.iter().map(|p| p.partition).collect::<Vec<_>>(), [2]);
-    let mut all = ask(id, 3, &[5]);
+    let mut all = session_params(id, 3, &[5]);
     all.forgotten = vec![(TopicRef::Name("t".into()), 2), (TopicRef::Name("t".into()), 5)];
-    assert_eq!(answer(&sessions, all, at(0), tell), Ok((NO_SESSION, vec![5])));
+    assert_eq!(serve_fetch(&sessions, all, at(0), tell), Ok((NO_SESSION, vec![5])));
     let gone = Err(FetchSessionError::NotFound { id });
-    assert_eq!(answer(&sessions, ask(id, 4, &[]), at(0), tell), gone);
+    assert_eq!(serve_fetch(&sessions, session_params(id, 4, &[]), at(0), tell), gone);
 }
 
 #[test]
-fn a_session_is_closed_replaced_and_bound_to_its_way_of_naming() {
+fn a_session_can_be_closed_or_replaced_but_not_switched_to_topic_ids() {
     let sessions = sessions(10);
-    let tell = |_| idle(5, 0);
-    let (id, _) = answer(&sessions, ask(0, 0, &[0]), at(0), tell).unwrap();
-    let by_id = FetchSessionParams { by_topic_id: true, ..ask(id, 1, &[]) };
-    assert_eq!(answer(&sessions, by_id, at(0), tell), Err(FetchSessionError::TopicIdMismatch { id }));
-    let (next, _) = answer(&sessions, ask(id, 0, &[0]), at(0), tell).unwrap();
+    let tell = |_| empty_read(5, 0);
+    let (id, _) = serve_fetch(&sessions, session_params(0, 0, &[0]), at(0), tell).unwrap();
+    let by_id = FetchSessionParams { by_topic_id: true, ..session_params(id, 1, &[]) };
+    assert_eq!(serve_fetch(&sessions, by_id, at(0), tell), Err(FetchSessionError::TopicIdMismatch { id }));
+    let (next, _) = serve_fetch(&sessions, session_params(id, 0, &[0]), at(0), tell).unwrap();
     assert_ne!(next, id);
     let gone = Err(FetchSessionError::NotFound { id });
-    assert_eq!(answer(&sessions, ask(id, 1, &[]), at(0), tell), gone);
-    let closed = answer(&sessions, ask(next, -1, &[0]), at(0), tell);
+    assert_eq!(serve_fetch(&sessions, session_params(id, 1, &[]), at(0), tell), gone);
+    let closed = serve_fetch(&sessions, session_params(next, -1, &[0]), at(0), tell);
     assert_eq!((closed, sessions.count()), (Ok((NO_SESSION, vec![0])), 0));
     let never = Err(FetchSessionError::NotFound { id: 0 });
-    assert_eq!(answer(&sessions, ask(0, 5, &[]), at(0), tell), never);
+    assert_eq!(serve_fetch(&sessions, session_params(0, 5, &[]), at(0), tell), never);
 }
 
 #[test]
-fn a_full_cache_gives_way_to_who_is_worth_more() {
-    let tell = |_| idle(5, 0);
+fn a_full_cache_evicts_stale_or_less_valuable_sessions() {
+    let tell = |_| empty_read(5, 0);
     #[rustfmt::skip]
     let table = [
         // newcomer at s  used last at s  privileged  size  gets a place
@@ -155,22 +155,22 @@ fn a_full_cache_gives_way_to_who_is_worth_more() {
     ];
     for (now, used, privileged, size, place) in table {
         let sessions = sessions(1);
-        let (id, _) = answer(&sessions, ask(0, 0, &[0, 1]), at(0), tell).unwrap();
-        answer(&sessions, ask(id, 1, &[]), at(used), tell).unwrap();
+        let (id, _) = serve_fetch(&sessions, session_params(0, 0, &[0, 1]), at(0), tell).unwrap();
+        serve_fetch(&sessions, session_params(id, 1, &[]), at(used), tell).unwrap();
         let parts: Vec<i32> = (0..size).collect();
-        let newcomer = FetchSessionParams { privileged, ..ask(0, 0, &parts) };
-        let (new, _) = answer(&sessions, newcomer, at(now), tell).unwrap();
+        let newcomer = FetchSessionParams { privileged, ..session_params(0, 0, &parts) };
+        let (new, _) = serve_fetch(&sessions, newcomer, at(now), tell).unwrap();
         assert_eq!(new != NO_SESSION, place, "at {now}, used {used}, {privileged}, {size}");
-        let old_is_there = sessions.begin_fetch(ask(id, 2, &[]), at(now)).is_ok();
+        let old_is_there = sessions.begin_fetch(session_params(id, 2, &[]), at(now)).is_ok();
         assert_eq!(old_is_there, !place);
     }
 }
 
 #[test]
-fn a_partition_named_twice_counts_once_as_asked_last() {
+fn the_last_entry_of_a_duplicate_partition_wins() {
     let sessions = sessions(1);
-    let mut twice = ask(0, -1, &[1, 2]);
-    twice.partitions.push(asked(1, 77));
+    let mut twice = session_params(0, -1, &[1, 2]);
+    twice.partitions.push(fetch_partition(1, 77));
     let parts = sessions.begin_fetch(twice, at(0)).unwrap().partitions;
     let named: Vec<_> = parts.iter().map(|p| (p.partition, p.fetch_offset)).collect();
     assert_eq!(named, [(1, 77), (2, 0)]);
@@ -179,13 +179,13 @@ fn a_partition_named_twice_counts_once_as_asked_last() {
 #[test]
 fn sessions_together_hold_no_more_partitions_than_their_limit() {
     let sessions = sessions(10).with_partitions_max(Some(3));
-    let fetch = |ask, seconds| answer(&sessions, ask, at(seconds), |_| idle(5, 0));
-    fetch(ask(0, 0, &[0, 1]), 0).unwrap();
-    assert_eq!(fetch(ask(0, 0, &[0, 1]), 0), Ok((NO_SESSION, vec![0, 1])));
-    let (id, _) = fetch(ask(0, 0, &[0]), 0).unwrap();
-    assert_eq!(fetch(ask(id, 1, &[0]), 0), Ok((id, vec![])));
-    assert_eq!(fetch(ask(id, 2, &[1]), 0), Err(FetchSessionError::NotFound { id }));
-    assert_eq!(sessions.partitions(), 2);
-    fetch(ask(0, 0, &[0, 1, 2]), 121).unwrap();
-    assert_eq!(sessions.partitions(), 3, "the session that nobody used has made room");
+    let fetch = |ask, seconds| serve_fetch(&sessions, ask, at(seconds), |_| empty_read(5, 0));
+    fetch(session_params(0, 0, &[0, 1]), 0).unwrap();
+    assert_eq!(fetch(session_params(0, 0, &[0, 1]), 0), Ok((NO_SESSION, vec![0, 1])));
+    let (id, _) = fetch(session_params(0, 0, &[0]), 0).unwrap();
+    assert_eq!(fetch(session_params(id, 1, &[0]), 0), Ok((id, vec![])));
+    assert_eq!(fetch(session_params(id, 2, &[1]), 0), Err(FetchSessionError::NotFound { id }));
+    assert_eq!(sessions.partition_count(), 2);
+    fetch(session_params(0, 0, &[0, 1, 2]), 121).unwrap();
+    assert_eq!(sessions.partition_count(), 3, "the session that nobody used has made room");
 }

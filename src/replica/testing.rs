@@ -23,7 +23,7 @@ use crate::telemetry::Metrics;
 
 pub const NOW_MS: i64 = 1_700_000_000_000;
 
-pub struct Node {
+pub struct TestNode {
     pub replicas: Arc<Replicas>,
     pub env: Env,
     pub metrics: Arc<Metrics>,
@@ -31,28 +31,28 @@ pub struct Node {
     image: Arc<Image>,
 }
 
-impl Node {
+impl TestNode {
     /// With one empty directory.
     pub fn new() -> Self {
-        Self::on(Files::Sim(Default::default()))
+        Self::with_files(Files::Sim(Default::default()))
     }
 
     /// With the directory that `files` hold.
-    pub fn on(files: Files) -> Self {
-        Self::on_dirs(files, &["/data"])
+    pub fn with_files(files: Files) -> Self {
+        Self::with_dirs(files, &["/data"])
     }
 
     /// With these directories, of those that `files` hold.
-    pub fn on_dirs(files: Files, paths: &[&str]) -> Self {
-        Self::on_dead(files, paths, &[])
+    pub fn with_dirs(files: Files, paths: &[&str]) -> Self {
+        Self::with_unopened_dirs(files, paths, &[])
     }
 
     /// With others that could not be opened.
-    pub fn on_dead(files: Files, paths: &[&str], dead: &[&str]) -> Self {
-        Self::limited(files, paths, dead, &LogDirOptions::default())
+    pub fn with_unopened_dirs(files: Files, paths: &[&str], dead: &[&str]) -> Self {
+        Self::with_options(files, paths, dead, &LogDirOptions::default())
     }
 
-    pub fn limited(files: Files, paths: &[&str], dead: &[&str], options: &LogDirOptions) -> Self {
+    pub fn with_options(files: Files, paths: &[&str], dead: &[&str], options: &LogDirOptions) -> Self {
         let env = Env {
             clock: Clock::simulated(NOW_MS),
             random: Random::seeded(1),
@@ -96,7 +96,7 @@ impl Node {
     /// With one topic `t` of two partitions, led here in epoch 0.
     pub fn with_topic(configs: &[(&str, &str)]) -> Self {
         let mut node = Self::new();
-        node.create("t", 1, 2, configs);
+        node.create_topic("t", 1, 2, configs);
         node
     }
 
@@ -118,15 +118,15 @@ impl Node {
         self.image = delta.after;
     }
 
-    pub fn create(&mut self, name: &str, id: u128, partitions: i32, configs: &[(&str, &str)]) {
+    pub fn create_topic(&mut self, name: &str, id: u128, partitions: i32, configs: &[(&str, &str)]) {
         let topic_id = Uuid::from_u128(id);
         let mut records = vec![MetadataRecord::Topic(TopicRecord { name: name.into(), topic_id })];
-        records.extend(configs.iter().map(|(key, value)| config(name, key, Some(value))));
-        records.extend((0..partitions).map(|index| partition(id, index, 1, &[1])));
+        records.extend(configs.iter().map(|(key, value)| config_record(name, key, Some(value))));
+        records.extend((0..partitions).map(|index| partition_record(id, index, 1, &[1])));
         self.apply(records);
     }
 
-    pub fn delete(&mut self, id: u128) {
+    pub fn delete_topic(&mut self, id: u128) {
         let topic_id = Uuid::from_u128(id);
         self.apply([MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id })]);
     }
@@ -137,14 +137,14 @@ impl Node {
 
     /// Produces to `t` with acks=all and waits for the outcomes.
     pub async fn produce(&self, parts: Vec<(i32, Bytes)>) -> Vec<PartitionAppendResult> {
-        match self.replicas.produce(self.produce_ask(-1, parts)).await {
+        match self.replicas.produce(self.produce_params(-1, parts)).await {
             ProduceResult::Complete(outcomes) => outcomes,
             ProduceResult::Delayed(wait) => wait.wait().await,
         }
     }
 
-    pub fn produce_ask(&self, acks: i16, parts: Vec<(i32, Bytes)>) -> ProduceParams {
-        let topic = || self.replicas.topic("t").ok_or_else(ReplicaError::unknown);
+    pub fn produce_params(&self, acks: i16, parts: Vec<(i32, Bytes)>) -> ProduceParams {
+        let topic = || self.replicas.topic("t").ok_or_else(ReplicaError::unknown_partition);
         let proof = crate::common::VerificationGuard::NotRequired;
         let part = |(partition, records)| PartitionAppend { topic: topic(), partition, records, verification_guard: proof };
         ProduceParams {
@@ -157,13 +157,13 @@ impl Node {
     }
 
     /// Produces one batch to partition 0, which must succeed; its base offset.
-    pub async fn put(&self, batch: Bytes) -> Offset {
+    pub async fn append(&self, batch: Bytes) -> Offset {
         let outcome = self.produce(vec![(0, batch)]).await.remove(0);
         outcome.result.expect("produced");
         outcome.base_offset
     }
 
-    pub fn fetch_ask(&self, parts: &[(i32, Offset, i32)]) -> FetchParams {
+    pub fn fetch_params(&self, parts: &[(i32, Offset, i32)]) -> FetchParams {
         let asked = |(partition, fetch_offset, bytes_max): &(i32, Offset, i32)| FetchPartition {
             topic: self.replicas.resolve_name("t"),
             partition: *partition,
@@ -184,7 +184,7 @@ impl Node {
 }
 
 /// Partition `index` of the topic, with its leader and ISR; all of the ISR are replicas.
-pub fn partition(topic: u128, index: i32, leader: i32, isr: &[i32]) -> MetadataRecord {
+pub fn partition_record(topic: u128, index: i32, leader: i32, isr: &[i32]) -> MetadataRecord {
     MetadataRecord::Partition(PartitionRecord {
         partition_id: index,
         topic_id: Uuid::from_u128(topic),
@@ -199,7 +199,7 @@ pub fn partition(topic: u128, index: i32, leader: i32, isr: &[i32]) -> MetadataR
 }
 
 /// Another leader (-2: the same), which makes a new epoch, and another ISR.
-pub fn change(topic: u128, index: i32, leader: i32, isr: Option<&[i32]>) -> MetadataRecord {
+pub fn partition_change(topic: u128, index: i32, leader: i32, isr: Option<&[i32]>) -> MetadataRecord {
     MetadataRecord::PartitionChange(PartitionChangeRecord {
         partition_id: index,
         topic_id: Uuid::from_u128(topic),
@@ -209,7 +209,7 @@ pub fn change(topic: u128, index: i32, leader: i32, isr: Option<&[i32]>) -> Meta
     })
 }
 
-pub fn config(topic: &str, key: &str, value: Option<&str>) -> MetadataRecord {
+pub fn config_record(topic: &str, key: &str, value: Option<&str>) -> MetadataRecord {
     MetadataRecord::Config(ConfigRecord {
         resource_type: 2,
         resource_name: topic.into(),
@@ -220,10 +220,10 @@ pub fn config(topic: &str, key: &str, value: Option<&str>) -> MetadataRecord {
 
 /// A batch of records with these values, stamped now.
 pub fn batch(values: &[&str]) -> Bytes {
-    stamped(&values.iter().map(|value| (NOW_MS, *value)).collect::<Vec<_>>())
+    timestamped_batch(&values.iter().map(|value| (NOW_MS, *value)).collect::<Vec<_>>())
 }
 
-pub fn stamped(records: &[(i64, &str)]) -> Bytes {
+pub fn timestamped_batch(records: &[(i64, &str)]) -> Bytes {
     let mut builder = BatchBuilder::new(0);
     for (timestamp, value) in records {
         builder.push(*timestamp, Some(b"k"), Some(value.as_bytes()), &[]);
@@ -232,7 +232,7 @@ pub fn stamped(records: &[(i64, &str)]) -> Bytes {
 }
 
 /// `count` records of a producer.
-pub fn sequenced(id: i64, epoch: i16, base_sequence: i32, count: i32) -> Bytes {
+pub fn idempotent_batch(id: i64, epoch: i16, base_sequence: i32, count: i32) -> Bytes {
     let producer = BatchProducer {
         id: ProducerId(id),
         epoch: ProducerEpoch(epoch),
@@ -247,11 +247,11 @@ pub fn sequenced(id: i64, epoch: i16, base_sequence: i32, count: i32) -> Bytes {
 }
 
 /// One word for an outcome, and the base offset where there is one.
-pub fn short(outcome: &PartitionAppendResult) -> (&'static str, Offset) {
-    (outcome.result.as_ref().map_or_else(word, |()| "ok"), outcome.base_offset)
+pub fn summarize(outcome: &PartitionAppendResult) -> (&'static str, Offset) {
+    (outcome.result.as_ref().map_or_else(error_label, |()| "ok"), outcome.base_offset)
 }
 
-pub fn word(error: &ReplicaError) -> &'static str {
+pub fn error_label(error: &ReplicaError) -> &'static str {
     use crate::protocol::batch::BatchError;
     use crate::storage::LogClientError;
     match error {
@@ -297,7 +297,7 @@ pub fn word(error: &ReplicaError) -> &'static str {
 }
 
 /// Topic ids by name, to see which topic a name means now.
-pub fn ids(replicas: &Replicas, names: &[&str]) -> BTreeMap<String, Option<TopicId>> {
+pub fn topic_ids(replicas: &Replicas, names: &[&str]) -> BTreeMap<String, Option<TopicId>> {
     let id = |name: &&str| ((*name).to_owned(), replicas.topic(name).map(|topic| topic.id));
     names.iter().map(id).collect()
 }

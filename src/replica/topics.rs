@@ -21,16 +21,16 @@ pub struct Topic {
     pub is_internal: bool,
     pub(super) config: Arc<ArcSwap<TopicConfig>>,
     pub(super) counters: TopicCounters,
-    slots: ArcSwap<Vec<Slot>>,
-    gone: AtomicBool,
+    slots: ArcSwap<Vec<PartitionSlot>>,
+    is_deleted: AtomicBool,
 }
 
 /// One partition of a topic.
 #[derive(Clone)]
-pub(super) enum Slot {
-    Here(Arc<Partition>),
+pub(super) enum PartitionSlot {
+    Local(Arc<Partition>),
     /// No replica on this node.
-    Elsewhere {
+    Remote {
         leader: Option<BrokerId>,
         epoch: LeaderEpoch,
     },
@@ -73,7 +73,7 @@ impl Topic {
         let is_internal = crate::metadata::is_internal_topic(&name);
         let config = Arc::new(ArcSwap::from_pointee(config));
         let (slots, gone) = (ArcSwap::default(), AtomicBool::new(false));
-        Self { name, id, is_internal, config, counters, slots, gone }
+        Self { name, id, is_internal, config, counters, slots, is_deleted: gone }
     }
 
     /// The partition's replica on this node, leading or not.
@@ -83,11 +83,11 @@ impl Topic {
     pub fn partition(&self, index: i32) -> Result<Arc<Partition>, ReplicaError> {
         let slots = self.slots.load();
         match usize::try_from(index).ok().and_then(|index| slots.get(index)) {
-            Some(Slot::Here(partition)) => Ok(partition.clone()),
-            Some(Slot::Elsewhere { leader, epoch }) => {
+            Some(PartitionSlot::Local(partition)) => Ok(partition.clone()),
+            Some(PartitionSlot::Remote { leader, epoch }) => {
                 Err(RetriableReplicaError::NotLeader { leader: *leader, epoch: *epoch }.into())
             }
-            None => Err(ReplicaError::unknown()),
+            None => Err(ReplicaError::unknown_partition()),
         }
     }
 
@@ -97,37 +97,37 @@ impl Topic {
     }
 
     /// It was deleted; a topic of the same name is another one.
-    pub fn is_gone(&self) -> bool {
-        self.gone.load(Ordering::Acquire)
+    pub fn is_deleted(&self) -> bool {
+        self.is_deleted.load(Ordering::Acquire)
     }
 
     /// Counts what is too rare to keep a handle for. That makes the series, so it is dropped again
     /// if the topic was deleted meanwhile.
     #[cold]
-    pub(super) fn count_fault(&self, counter: &TopicCounter, amount: u64) {
+    pub(super) fn count_error(&self, counter: &TopicCounter, amount: u64) {
         counter.for_topic(&self.name).inc_by(amount);
-        if self.is_gone() {
+        if self.is_deleted() {
             counter.remove(&self.name);
         }
     }
 
-    pub(super) fn set_gone(&self) {
-        self.gone.store(true, Ordering::Release);
+    pub(super) fn mark_deleted(&self) {
+        self.is_deleted.store(true, Ordering::Release);
     }
 
-    pub(super) fn slots(&self) -> Arc<Vec<Slot>> {
+    pub(super) fn slots(&self) -> Arc<Vec<PartitionSlot>> {
         self.slots.load_full()
     }
 
-    pub(super) fn set_slots(&self, slots: Vec<Slot>) {
+    pub(super) fn set_slots(&self, slots: Vec<PartitionSlot>) {
         self.slots.store(Arc::new(slots));
     }
 
     /// Replicas on this node.
-    pub(super) fn here(&self) -> Vec<Arc<Partition>> {
-        let here = |slot: &Slot| match slot {
-            Slot::Here(partition) => Some(partition.clone()),
-            Slot::Elsewhere { .. } => None,
+    pub(super) fn local_partitions(&self) -> Vec<Arc<Partition>> {
+        let here = |slot: &PartitionSlot| match slot {
+            PartitionSlot::Local(partition) => Some(partition.clone()),
+            PartitionSlot::Remote { .. } => None,
         };
         self.slots.load().iter().filter_map(here).collect()
     }

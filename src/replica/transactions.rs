@@ -10,7 +10,7 @@ use super::error::{RetriableReplicaError, ReplicaError};
 use super::partition::{Partition, State, disk_failed};
 use super::produce::PartitionAppendResult;
 use super::replicas::Replicas;
-use super::waiters::{Wakes, Wants};
+use super::waiters::{PendingWakeups, WaitCondition};
 use crate::common::{NO_OFFSET, NO_TIMESTAMP, ProducerEpoch, ProducerId, VerificationGuard, TxnEnd};
 use crate::config::TopicConfig;
 use crate::protocol::batch::BatchBuilder;
@@ -46,7 +46,7 @@ impl Replicas {
         batch: VerificationParams,
     ) -> Result<VerificationGuard, ReplicaError> {
         let id = batch.producer_id;
-        partition.locked(|state, _| {
+        partition.with_state(|state, _| {
             let producers = state.leader_log()?.producers_mut();
             if producers.has_transaction(id, batch.producer_epoch) {
                 return Ok(VerificationGuard::Required(None));
@@ -73,7 +73,7 @@ impl Replicas {
         let markers = markers.into_iter().enumerate();
         let outcomes = markers.map(|(at, (partition, end))| match partition {
             Ok(partition) => self.write_marker(at, &partition, end, &mut acks),
-            Err(error) => PartitionAppendResult::refused(error, NO_OFFSET),
+            Err(error) => PartitionAppendResult::rejected(error, NO_OFFSET),
         });
         let outcomes = outcomes.collect();
         match acks.wait(self, outcomes, timeout) {
@@ -90,7 +90,7 @@ impl Replicas {
         acks: &mut Acks,
     ) -> PartitionAppendResult {
         let config = partition.config.load();
-        let (outcome, flush, failure) = partition.locked(|state, wakes| {
+        let (outcome, flush, failure) = partition.with_state(|state, wakes| {
             let target = Target { at, partition, config: &config };
             let (outcome, failure) = self.append_marker(target, end, (state, wakes), acks);
             (outcome, state.flush_due(&config), failure)
@@ -104,7 +104,7 @@ impl Replicas {
         &self,
         Target { at, partition, config }: Target<'_>,
         end: TxnEnd,
-        (state, wakes): (&mut State, &mut Wakes),
+        (state, wakes): (&mut State, &mut PendingWakeups),
         acks: &mut Acks,
     ) -> (PartitionAppendResult, Option<String>) {
         let (in_sync, needed) = (state.role.isr.len(), state.in_sync_needed(config));
@@ -112,10 +112,10 @@ impl Replicas {
         let log = match state.leader_log() {
             Ok(_) if in_sync < needed => {
                 let few = RetriableReplicaError::NotEnoughReplicas { in_sync, needed };
-                return (PartitionAppendResult::refused(few, NO_OFFSET), None);
+                return (PartitionAppendResult::rejected(few, NO_OFFSET), None);
             }
             Ok(log) => log,
-            Err(error) => return (PartitionAppendResult::refused(error, NO_OFFSET), None),
+            Err(error) => return (PartitionAppendResult::rejected(error, NO_OFFSET), None),
         };
         let now_ms = self.env().clock.wall_ms();
         let batch = BatchBuilder::marker(log.end_offset(), &end, now_ms).build_checked();
@@ -124,7 +124,7 @@ impl Replicas {
             Ok(appended) => appended,
             Err(error) => {
                 let failure = disk_failed(&error);
-                let refused = PartitionAppendResult::refused(ReplicaError::of_storage(error), NO_OFFSET);
+                let refused = PartitionAppendResult::rejected(ReplicaError::from_storage_error(error), NO_OFFSET);
                 return (refused, failure);
             }
         };
@@ -132,7 +132,7 @@ impl Replicas {
         self.count_own_append(partition, &batch);
         state.appended(1, appended.rolled);
         partition.advance(state, wakes);
-        let wants = Wants::HighWatermark { above: appended.last_offset };
+        let wants = WaitCondition::HighWatermark { above: appended.last_offset };
         acks.expect(at, partition, state, wants, config);
         let outcome = PartitionAppendResult {
             result: Ok(()),

@@ -10,7 +10,7 @@ use crate::common::Offset;
 
 /// What a waiter waits for: an end to move beyond an offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wants {
+pub(super) enum WaitCondition {
     HighWatermark {
         above: Offset,
     },
@@ -25,14 +25,14 @@ pub(super) enum Wants {
 
 /// Where a partition's ends are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Ends {
+pub(super) struct Watermarks {
     pub high_watermark: Offset,
     pub last_stable: Offset,
     pub durable: Offset,
 }
 
-impl Wants {
-    fn is_met(self, ends: &Ends) -> bool {
+impl WaitCondition {
+    fn is_met(self, ends: &Watermarks) -> bool {
         match self {
             Self::HighWatermark { above } => ends.high_watermark > above,
             Self::LastStable { above } => ends.last_stable > above,
@@ -43,7 +43,7 @@ impl Wants {
 
 /// Waiters of one partition.
 #[derive(Default)]
-pub(super) struct Waiters(Slab<(Wants, Arc<Notify>)>);
+pub(super) struct Waiters(Slab<(WaitCondition, Arc<Notify>)>);
 
 impl Waiters {
     pub fn is_empty(&self) -> bool {
@@ -51,7 +51,7 @@ impl Waiters {
     }
 
     /// The key is for [`Waiters::remove`]; a waiter that was woken stays until then.
-    pub fn add(&mut self, wants: Wants, notify: Arc<Notify>) -> usize {
+    pub fn add(&mut self, wants: WaitCondition, notify: Arc<Notify>) -> usize {
         self.0.insert((wants, notify))
     }
 
@@ -59,7 +59,7 @@ impl Waiters {
         self.0.try_remove(key);
     }
 
-    pub fn wake(&self, ends: &Ends, wakes: &mut Wakes) {
+    pub fn wake_satisfied(&self, ends: &Watermarks, wakes: &mut PendingWakeups) {
         for (_, (wants, notify)) in &self.0 {
             if wants.is_met(ends) {
                 wakes.notify(notify.clone());
@@ -68,29 +68,29 @@ impl Waiters {
     }
 
     /// Something happened that every waiter must look at: the leadership went, the log failed.
-    pub fn wake_all(&self, wakes: &mut Wakes) {
+    pub fn wake_all(&self, wakes: &mut PendingWakeups) {
         self.0.iter().for_each(|(_, (_, notify))| wakes.notify(notify.clone()));
     }
 }
 
 /// Wake-ups on their way out of a partition's lock.
 #[derive(Default)]
-pub(super) struct Wakes {
+pub(super) struct PendingWakeups {
     first: Option<Arc<Notify>>,
-    more: Vec<Arc<Notify>>,
+    rest: Vec<Arc<Notify>>,
     committed: Option<(watch::Sender<Offset>, Offset)>,
 }
 
-impl Wakes {
+impl PendingWakeups {
     fn notify(&mut self, notify: Arc<Notify>) {
         match &self.first {
             None => self.first = Some(notify),
-            Some(_) => self.more.push(notify),
+            Some(_) => self.rest.push(notify),
         }
     }
 
     /// Tells a journal's followers of its committed offset.
-    pub fn committed(&mut self, sender: watch::Sender<Offset>, offset: Offset) {
+    pub fn notify_committed(&mut self, sender: watch::Sender<Offset>, offset: Offset) {
         self.committed = Some((sender, offset));
     }
 
@@ -106,6 +106,6 @@ impl Wakes {
                 ahead
             });
         }
-        self.first.into_iter().chain(self.more).for_each(|notify| notify.notify_one());
+        self.first.into_iter().chain(self.rest).for_each(|notify| notify.notify_one());
     }
 }
