@@ -7,20 +7,20 @@ use std::sync::Arc;
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Principal {
     /// `User`, for everyone whom Kafka itself authenticates.
-    pub kind: Arc<str>,
+    pub principal_type: Arc<str>,
     pub name: Arc<str>,
 }
 
 impl Principal {
     /// Who has not shown who they are.
     pub fn anonymous() -> Self {
-        Self { kind: "User".into(), name: "ANONYMOUS".into() }
+        Self { principal_type: "User".into(), name: "ANONYMOUS".into() }
     }
 }
 
 impl fmt::Display for Principal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.kind, self.name)
+        write!(f, "{}:{}", self.principal_type, self.name)
     }
 }
 
@@ -28,19 +28,19 @@ impl fmt::Display for Principal {
 #[derive(Debug, Clone)]
 pub struct Session {
     listener: Arc<str>,
-    state: State,
+    state: AuthenticationState,
 }
 
 /// The states after which requests are served; those before it (TLS, SASL) come with security.
 #[derive(Debug, Clone)]
-enum State {
+enum AuthenticationState {
     Anonymous(Principal),
 }
 
 impl Session {
     /// A connection on a plaintext listener: ready at once.
     pub fn anonymous(listener: impl Into<Arc<str>>) -> Self {
-        Self { listener: listener.into(), state: State::Anonymous(Principal::anonymous()) }
+        Self { listener: listener.into(), state: AuthenticationState::Anonymous(Principal::anonymous()) }
     }
 
     /// Name of the listener that the connection came in by.
@@ -50,7 +50,7 @@ impl Session {
 
     pub fn principal(&self) -> &Principal {
         match &self.state {
-            State::Anonymous(principal) => principal,
+            AuthenticationState::Anonymous(principal) => principal,
         }
     }
 }
