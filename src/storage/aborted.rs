@@ -6,20 +6,20 @@ use std::sync::Arc;
 use super::error::{DiskError, StorageError};
 use super::index::{self, OffsetEntry};
 use super::log::Log;
-use super::names::Kind;
-use super::reindex::aborted_anew;
+use super::names::FileKind;
+use super::reindex::rebuild_aborted_txns;
 use super::segment::SealedSegment;
 use super::txn_index::AbortedTxn;
-use super::view::{LogSlices, Piece, ReadPlan};
-use super::walk::Headers;
+use super::view::{LogSlices, SegmentView, ReadPlan};
+use super::walk::HeaderReader;
 use crate::common::Offset;
 
 /// What the active segment says, whose indexes are in memory.
-pub(super) struct ActiveAborted {
+pub(super) struct ActiveAbortedTxns {
     txns: Arc<Vec<AbortedTxn>>,
     /// The index entry of a batch behind all that the read may bring of this segment; `None`: there
     /// is none yet.
-    behind: Option<OffsetEntry>,
+    upper_bound: Option<OffsetEntry>,
 }
 
 impl Log {
@@ -34,7 +34,7 @@ impl Log {
         until: Offset,
         max_bytes: usize,
     ) -> Result<ReadPlan, StorageError> {
-        let offsets = self.active.offsets.entries();
+        let offsets = self.active.offset_index.entries();
         let relative = (from - self.active.base_offset()).clamp(0, i64::from(u32::MAX)) as u32;
         // The first batch comes whole, whatever its size: it ends before the next one's entry.
         let first = offsets.partition_point(|entry| entry.relative_offset < relative);
@@ -45,9 +45,9 @@ impl Log {
             let after = offsets.partition_point(|entry| (entry.position as usize) < end);
             offsets.get(after).copied()
         });
-        let aborted = ActiveAborted { txns: self.active.aborted.clone(), behind };
+        let aborted = ActiveAbortedTxns { txns: self.active.aborted_txns.clone(), upper_bound: behind };
         let mut plan = self.plan_read(from, until)?;
-        plan.aborted = Some(aborted);
+        plan.active_aborted = Some(aborted);
         Ok(plan)
     }
 }
@@ -60,22 +60,22 @@ impl ReadPlan {
     /// [`DiskError`].
     pub fn aborted_txns(&self, slices: &LogSlices) -> Result<Vec<AbortedTxn>, DiskError> {
         let mut found = Vec::new();
-        let (Some(active), Some((first, end))) = (&self.aborted, slices.end) else {
+        let (Some(active), Some((first, end))) = (&self.active_aborted, slices.end) else {
             return Ok(found);
         };
-        let piece = self.view.piece(first);
+        let piece = self.view.segment(first);
         let behind = match piece.sealed {
-            Some(_) => index::first_from(&piece.file.offset_index()?, end),
-            None => active.behind,
+            Some(_) => index::first_from_position(&piece.file.offset_index()?, end),
+            None => active.upper_bound,
         };
-        let until = behind.map_or(Ok(None), |entry| offset_of(piece, entry))?;
+        let until = behind.map_or(Ok(None), |entry| verified_index_offset(piece, entry))?;
         let until = until.unwrap_or(piece.next_base_offset);
-        for at in first..self.view.count() {
-            let txns = match self.view.piece(at).sealed {
-                Some(sealed) => sealed.aborted()?,
+        for at in first..self.view.segment_count() {
+            let txns = match self.view.segment(at).sealed {
+                Some(sealed) => sealed.aborted_txns()?,
                 None => active.txns.clone(),
             };
-            if !add_overlapping(&txns, self.from, until, &mut found) {
+            if !collect_overlapping(&txns, self.from, until, &mut found) {
                 break;
             }
         }
@@ -85,12 +85,12 @@ impl ReadPlan {
 
 /// The offset that an index entry names, if its batch says the same: what an index says too little
 /// would show a consumer records that were aborted.
-fn offset_of(piece: Piece<'_>, entry: OffsetEntry) -> Result<Option<Offset>, DiskError> {
+fn verified_index_offset(piece: SegmentView<'_>, entry: OffsetEntry) -> Result<Option<Offset>, DiskError> {
     let offset = piece.file.base_offset + i64::from(entry.relative_offset);
-    match Headers::new(piece.file, entry.position, piece.size_bytes)?.next() {
+    match HeaderReader::new(piece.file, entry.position, piece.size_bytes)?.next() {
         Ok(Some((_, header))) if header.last_offset() == offset => return Ok(Some(offset)),
         Err(error) if !error.is_corruption() => return Err(error),
-        _ => piece.file.tell_index_damage(Kind::OffsetIndex),
+        _ => piece.file.report_corrupt_index(FileKind::OffsetIndex),
     }
     Ok(None)
 }
@@ -100,14 +100,14 @@ impl SealedSegment {
     ///
     /// # Errors
     /// [`DiskError`].
-    pub(super) fn aborted(&self) -> Result<Arc<Vec<AbortedTxn>>, DiskError> {
-        self.file.aborted(|files| aborted_anew(files, &self.file, self.size_bytes))
+    pub(super) fn aborted_txns(&self) -> Result<Arc<Vec<AbortedTxn>>, DiskError> {
+        self.file.aborted_txns(|files| rebuild_aborted_txns(files, &self.file, self.size_bytes))
     }
 }
 
 /// Adds those of one segment's transactions that overlap `from..until`; says whether the segments
 /// behind it may have more.
-pub(super) fn add_overlapping(
+pub(super) fn collect_overlapping(
     txns: &[AbortedTxn],
     from: Offset,
     until: Offset,
@@ -132,16 +132,16 @@ mod tests {
     use crate::protocol::batch::batches;
     use crate::storage::LogConfig;
     use crate::storage::testing::{
-        Disk, EPOCH, NOW, aborted, append, by_producer, fill, marker, small,
+        TestDisk, EPOCH, NOW, abort_marker_offsets, append, producer_batch, fill, marker, small_config,
     };
 
     #[test]
     fn an_aborted_transaction_is_listed_until_a_reader_is_past_it() {
-        let disk = Disk::new(small());
+        let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
-        append(&mut log, &by_producer(1, 0, 0, 2, true)).unwrap(); // 0, 1
-        append(&mut log, &by_producer(2, 0, 0, 1, true)).unwrap(); // 2
+        append(&mut log, &producer_batch(1, 0, 0, 2, true)).unwrap(); // 0, 1
+        append(&mut log, &producer_batch(2, 0, 0, 1, true)).unwrap(); // 2
         assert_eq!(log.first_unstable_offset(3), Some(0));
         log.append_marker(&marker(1, 0, false, 5), Some(3), 0, EPOCH, NOW).unwrap(); // 3
         assert_eq!(log.first_unstable_offset(3), Some(0), "the marker is not committed");
@@ -150,9 +150,9 @@ mod tests {
         assert_eq!(log.first_unstable_offset(5), None);
         fill(&mut log, 20);
         let check = |log: &Log| {
-            assert_eq!(aborted(log, 0).unwrap(), [3]);
-            assert_eq!(aborted(log, 3).unwrap(), [3]);
-            assert_eq!(aborted(log, 4).unwrap(), [0; 0]);
+            assert_eq!(abort_marker_offsets(log, 0).unwrap(), [3]);
+            assert_eq!(abort_marker_offsets(log, 3).unwrap(), [3]);
+            assert_eq!(abort_marker_offsets(log, 4).unwrap(), [0; 0]);
             assert_eq!(log.producers().get(ProducerId(1)).unwrap().coordinator_epoch, 5);
         };
         check(&log);
@@ -160,16 +160,16 @@ mod tests {
         disk.sim.kill();
         let (dir, log) = disk.reopen(None);
         check(&log);
-        disk.stop(dir, log);
+        disk.shut_down(dir, log);
         check(&disk.reopen(Some(7)).1);
     }
 
     /// Transactions that overlap, five at a time; returns producer, first offset and marker of the
     /// aborted ones.
-    fn full_of_transactions(log: &mut Log) -> Vec<(i64, Offset, Offset)> {
+    fn append_overlapping_txns(log: &mut Log) -> Vec<(i64, Offset, Offset)> {
         let (mut firsts, mut aborted) = (Vec::new(), Vec::new());
         for at in 0..100 {
-            firsts.push(append(log, &by_producer(at, 0, 0, 2, true)).unwrap());
+            firsts.push(append(log, &producer_batch(at, 0, 0, 2, true)).unwrap());
             let Some(producer) = at.checked_sub(4).filter(|producer| *producer >= 0) else {
                 continue;
             };
@@ -181,15 +181,15 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_is_told_of_what_its_bytes_may_belong_to_and_of_little_more() {
+    fn a_read_lists_all_overlapping_aborted_txns_and_few_others() {
         // In offsets: two batches that have an index entry, and what stands between.
-        const LITTLE: Offset = 10;
-        let one_segment = LogConfig { segment_bytes: 1 << 20, ..small() };
-        for config in [small(), one_segment] {
-            let disk = Disk::new(config);
+        const SLACK_OFFSETS: Offset = 10;
+        let one_segment = LogConfig { segment_bytes: 1 << 20, ..small_config() };
+        for config in [small_config(), one_segment] {
+            let disk = TestDisk::new(config);
             let dir = disk.open().unwrap();
             let mut log = disk.create(&dir);
-            let aborted = full_of_transactions(&mut log);
+            let aborted = append_overlapping_txns(&mut log);
             let until = log.first_unstable_offset(log.end_offset()).unwrap();
             for (from, max_bytes) in (0..until).flat_map(|from| [(from, 1), (from, 400)]) {
                 let plan = log.plan_read_committed(from, until, max_bytes).unwrap();
@@ -199,7 +199,7 @@ mod tests {
                 for (producer, first, marker) in &aborted {
                     let is_told = told.iter().any(|txn| txn.producer_id == ProducerId(*producer));
                     let must = *marker >= from && *first <= read.last_offset();
-                    let may = *marker >= from && *first <= read.last_offset() + LITTLE;
+                    let may = *marker >= from && *first <= read.last_offset() + SLACK_OFFSETS;
                     assert!(is_told || !must, "{producer} is missing, read from {from}: {told:?}");
                     assert!(may || !is_told, "{producer} is told, read from {from}: {told:?}");
                 }

@@ -8,19 +8,19 @@ use std::fmt;
 
 use crate::common::{Offset, TopicPartition};
 
-pub(super) const RECOVERY_POINT: &str = "recovery-point-offset-checkpoint";
-pub(super) const LOG_START: &str = "log-start-offset-checkpoint";
-pub(super) const CLEANER: &str = "cleaner-offset-checkpoint";
-pub(super) const REPLICATION: &str = "replication-offset-checkpoint";
+pub(super) const RECOVERY_POINT_FILE: &str = "recovery-point-offset-checkpoint";
+pub(super) const LOG_START_FILE: &str = "log-start-offset-checkpoint";
+pub(super) const CLEANER_FILE: &str = "cleaner-offset-checkpoint";
+pub(super) const HIGH_WATERMARK_FILE: &str = "replication-offset-checkpoint";
 
 const VERSION: &str = "0";
 
 /// Why a text file of ours cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}: {what}")]
-pub struct Malformed {
+#[error("line {line}: {reason}")]
+pub struct MalformedFileError {
     pub line: usize,
-    pub what: String,
+    pub reason: String,
 }
 
 pub(super) fn encode<R: fmt::Display>(rows: impl ExactSizeIterator<Item = R>) -> Vec<u8> {
@@ -36,8 +36,8 @@ pub(super) fn encode<R: fmt::Display>(rows: impl ExactSizeIterator<Item = R>) ->
 ///
 /// # Errors
 /// [`Malformed`]: another version, or more or fewer rows than announced.
-pub(super) fn decode(bytes: &[u8]) -> Result<Vec<(usize, &str)>, Malformed> {
-    let wrong = |line, what: &str| Malformed { line, what: what.to_owned() };
+pub(super) fn decode(bytes: &[u8]) -> Result<Vec<(usize, &str)>, MalformedFileError> {
+    let wrong = |line, what: &str| MalformedFileError { line, reason: what.to_owned() };
     let text = std::str::from_utf8(bytes).map_err(|_| wrong(1, "not text"))?;
     let mut lines = text.lines().enumerate().map(|(at, line)| (at + 1, line));
     if lines.next().is_none_or(|(_, line)| line != VERSION) {
@@ -53,19 +53,19 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Vec<(usize, &str)>, Malformed> {
 }
 
 /// Offsets by partition.
-pub(super) type Offsets = BTreeMap<TopicPartition, Offset>;
+pub(super) type CheckpointOffsets = BTreeMap<TopicPartition, Offset>;
 
 /// The offset of one partition.
-pub(super) struct Row<'a>(pub &'a TopicPartition, pub Offset);
+pub(super) struct OffsetRow<'a>(pub &'a TopicPartition, pub Offset);
 
-impl fmt::Display for Row<'_> {
+impl fmt::Display for OffsetRow<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {} {}", self.0.topic, self.0.partition, self.1)
     }
 }
 
-pub(super) fn encode_offsets(offsets: &Offsets) -> Vec<u8> {
-    encode(offsets.iter().map(|(partition, offset)| Row(partition, *offset)))
+pub(super) fn encode_offsets(offsets: &CheckpointOffsets) -> Vec<u8> {
+    encode(offsets.iter().map(|(partition, offset)| OffsetRow(partition, *offset)))
 }
 
 /// Whether there is a row of `partition` in what [`encode_offsets`] made. Its rows are in order, so
@@ -79,7 +79,7 @@ pub(super) fn has_row(encoded: &[u8], partition: &TopicPartition) -> bool {
         let middle = rows.len() / 2;
         let start = rows[..middle].iter().rposition(is_end).map_or(0, |before| before + 1);
         let end = rows[middle..].iter().position(is_end).map_or(rows.len(), |at| middle + at);
-        match order(&rows[start..end], partition) {
+        match compare_row(&rows[start..end], partition) {
             Ordering::Equal => return true,
             Ordering::Greater => rows = &rows[..start],
             Ordering::Less => rows = rows.get(end + 1..).unwrap_or_default(),
@@ -89,7 +89,7 @@ pub(super) fn has_row(encoded: &[u8], partition: &TopicPartition) -> bool {
 }
 
 /// Where a row stands to that of `partition`.
-fn order(row: &[u8], partition: &TopicPartition) -> Ordering {
+fn compare_row(row: &[u8], partition: &TopicPartition) -> Ordering {
     let mut words = row.split(|byte| *byte == b' ');
     let topic = words.next().unwrap_or_default();
     let number = words.next().and_then(|word| std::str::from_utf8(word).ok()?.parse::<i32>().ok());
@@ -98,10 +98,10 @@ fn order(row: &[u8], partition: &TopicPartition) -> Ordering {
 
 /// # Errors
 /// [`Malformed`].
-pub(super) fn decode_offsets(bytes: &[u8]) -> Result<Offsets, Malformed> {
-    let mut offsets = Offsets::new();
+pub(super) fn decode_offsets(bytes: &[u8]) -> Result<CheckpointOffsets, MalformedFileError> {
+    let mut offsets = CheckpointOffsets::new();
     for (number, line) in decode(bytes)? {
-        let wrong = || Malformed { line: number, what: format!("`{line}` is no offset entry") };
+        let wrong = || MalformedFileError { line: number, reason: format!("`{line}` is no offset entry") };
         let mut words = line.split(' ');
         let (Some(topic), Some(partition), Some(offset), None) =
             (words.next(), words.next(), words.next(), words.next())
@@ -121,15 +121,15 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn text_is_kafkas() {
+    fn encoding_matches_kafka() {
         let offsets = [(TopicPartition::new("orders", 3), 42), (TopicPartition::new("a", 0), 7)];
-        let offsets: Offsets = offsets.into_iter().collect();
+        let offsets: CheckpointOffsets = offsets.into_iter().collect();
         assert_eq!(encode_offsets(&offsets), b"0\n2\na 0 7\norders 3 42\n");
-        assert_eq!(encode_offsets(&Offsets::new()), b"0\n0\n");
+        assert_eq!(encode_offsets(&CheckpointOffsets::new()), b"0\n0\n");
     }
 
     #[test]
-    fn damage_is_told_with_its_line() {
+    fn a_decoding_error_names_its_line() {
         #[rustfmt::skip]
         let table: [(&[u8], usize); 7] = [
             (b"",                     1),
@@ -148,8 +148,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read_back(rows in proptest::collection::btree_map(("[a-z.-]{1,5}", 0i32..9), 0i64.., 0..9)) {
-            let offsets: Offsets = rows.into_iter().map(|((topic, partition), offset)| (TopicPartition::new(topic, partition), offset)).collect();
+        fn offsets_round_trip(rows in proptest::collection::btree_map(("[a-z.-]{1,5}", 0i32..9), 0i64.., 0..9)) {
+            let offsets: CheckpointOffsets = rows.into_iter().map(|((topic, partition), offset)| (TopicPartition::new(topic, partition), offset)).collect();
             let encoded = encode_offsets(&offsets);
             for (topic, partition) in ["a", "b", "a.b", "a-", "zz"].into_iter().flat_map(|topic| (-1..10).map(move |partition| (topic, partition))) {
                 let partition = TopicPartition::new(topic, partition);

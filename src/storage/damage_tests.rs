@@ -4,24 +4,24 @@
 use std::path::PathBuf;
 
 use super::testing::{
-    Disk, EPOCH, NOW, aborted, append, batch, by_producer, contents, fill, marker, partition, row,
-    small, whole,
+    TestDisk, EPOCH, NOW, abort_marker_offsets, append, batch, producer_batch, contents, fill, marker, partition, row,
+    small_config, decode_records,
 };
 use super::{LogDirOwner, LoadLogsParams, Log, LogConfig, LogDir, LogDirError, StorageError};
 use crate::common::{BrokerId, LeaderEpoch, Offset, VerificationGuard, TopicPartition};
 
 /// All files of the directory, as one start left them.
-struct Left {
+struct DirFixture {
     files: Vec<(PathBuf, Vec<u8>)>,
-    how: &'static str,
+    shutdown: &'static str,
     /// The last registered epoch: of the clean mark, or none.
     last_epoch: Option<i64>,
-    known: Known,
+    expected: ObservedLog,
 }
 
 /// What a log says of itself.
 #[derive(Debug, Clone, PartialEq)]
-struct Known {
+struct ObservedLog {
     records: Vec<(Offset, String)>,
     end_offset: Offset,
     max: (i64, Offset),
@@ -38,7 +38,7 @@ fn records(log: &Log) -> Result<Vec<(Offset, String)>, String> {
     while next < log.end_offset() {
         let slices = log.read(next, log.end_offset(), 300, true);
         let read = match slices.and_then(|slices| Ok(slices.read()?)) {
-            Ok(bytes) => whole(&bytes),
+            Ok(bytes) => decode_records(&bytes),
             // A reader may go on behind what it is refused.
             Err(StorageError::Disk(error)) if error.is_corruption() => {
                 next += 1;
@@ -60,11 +60,11 @@ fn records(log: &Log) -> Result<Vec<(Offset, String)>, String> {
     Ok(found)
 }
 
-fn know(log: &Log) -> Result<Known, String> {
+fn observe(log: &Log) -> Result<ObservedLog, String> {
     let failed = |error: super::DiskError| format!("by time: {error}");
     let by_time = |at: i64| log.offset_for_timestamp(NOW + at, Offset::MAX);
     let max = log.max_timestamp().map_err(failed)?;
-    Ok(Known {
+    Ok(ObservedLog {
         records: records(log)?,
         end_offset: log.end_offset(),
         max: max.map_or((-1, -1), |found| (found.timestamp, found.offset)),
@@ -72,36 +72,36 @@ fn know(log: &Log) -> Result<Known, String> {
             .into_iter()
             .map(|at| Ok(by_time(at).map_err(failed)?.map(|found| found.offset)))
             .collect::<Result<_, String>>()?,
-        aborted: aborted(log, 0).map_err(|error| format!("aborted: {error}"))?,
+        aborted: abort_marker_offsets(log, 0).map_err(|error| format!("aborted: {error}"))?,
         last_sequence: log.producers().iter().next().map_or(-1, |(_, p)| p.last_sequence()),
     })
 }
 
 fn config() -> LogConfig {
-    LogConfig { segment_bytes: 700, ..small() }
+    LogConfig { segment_bytes: 700, ..small_config() }
 }
 
 /// A log with several segments, a producer, an aborted transaction, two epochs.
-fn leave(clean: bool) -> Left {
-    let disk = Disk::new(config());
+fn build_fixture(clean: bool) -> DirFixture {
+    let disk = TestDisk::new(config());
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     for at in 0..18 {
         let value = format!("{at:>30}");
         append(&mut log, &batch(&[(NOW + at, &value)])).unwrap();
         if at == 9 {
-            log.append(&by_producer(1, 0, 0, 2, true), VerificationGuard::NotRequired, EPOCH, NOW, None).unwrap();
+            log.append(&producer_batch(1, 0, 0, 2, true), VerificationGuard::NotRequired, EPOCH, NOW, None).unwrap();
             let end = log.end_offset();
             log.append_marker(&marker(1, 0, false, 0), Some(end), 0, EPOCH, NOW).unwrap();
             log.assign_epoch(LeaderEpoch(1));
         }
     }
-    let known = know(&log).unwrap();
+    let known = observe(&log).unwrap();
     log.flush().unwrap();
     dir.write_checkpoints([row(&log)]).unwrap();
     let (how, last_epoch) = match clean {
         true => {
-            disk.stop(dir, log);
+            disk.shut_down(dir, log);
             ("after a clean stop", Some(7))
         }
         false => ("after a kill", None),
@@ -113,13 +113,13 @@ fn leave(clean: bool) -> Left {
             files.push((path.clone(), disk.files.read(&path).unwrap()));
         }
     }
-    Left { files, how, last_epoch, known }
+    DirFixture { files, shutdown: how, last_epoch, expected: known }
 }
 
-impl Left {
+impl DirFixture {
     /// The directory with one bit of one file turned over.
-    fn flipped(&self, file: usize, at: usize, bit: usize) -> Disk {
-        let disk = Disk::new(config());
+    fn with_flipped_bit(&self, file: usize, at: usize, bit: usize) -> TestDisk {
+        let disk = TestDisk::new(config());
         disk.files.create_dir_all(&disk.path.join("orders-0")).unwrap();
         for (number, (path, bytes)) in self.files.iter().enumerate() {
             let mut bytes = bytes.clone();
@@ -132,7 +132,7 @@ impl Left {
     }
 
     /// - `harmless`: nothing may be missing.
-    fn check(&self, disk: &Disk, last_epoch: Option<i64>, harmless: bool) -> Result<(), String> {
+    fn check(&self, disk: &TestDisk, last_epoch: Option<i64>, harmless: bool) -> Result<(), String> {
         let dir = match disk.open() {
             Ok(dir) => dir,
             Err(StorageError::LogDir(LogDirError::MalformedFile { file, .. }))
@@ -152,17 +152,17 @@ impl Left {
             return Err("another partition".to_owned());
         }
         if harmless {
-            let known = know(&found.log)?;
-            return match known == self.known {
+            let known = observe(&found.log)?;
+            return match known == self.expected {
                 true => Ok(()),
-                false => Err(format!("{known:?} is not {:?}", self.known)),
+                false => Err(format!("{known:?} is not {:?}", self.expected)),
             };
         }
         let (records, end_offset) = (records(&found.log)?, found.log.end_offset());
-        let strange = records.iter().find(|record| !self.known.records.contains(record));
+        let strange = records.iter().find(|record| !self.expected.records.contains(record));
         match strange {
             Some(record) => Err(format!("{record:?} was never written")),
-            None if end_offset > self.known.end_offset => {
+            None if end_offset > self.expected.end_offset => {
                 Err(format!("the log ends at {end_offset}"))
             }
             None => Ok(()),
@@ -173,7 +173,7 @@ impl Left {
 #[test]
 fn a_flipped_bit_is_never_served_and_never_stops_the_other_logs() {
     let (mut flips, mut problems) = (0, Vec::new());
-    for left in [leave(true), leave(false)] {
+    for left in [build_fixture(true), build_fixture(false)] {
         for (file, (path, bytes)) in left.files.iter().enumerate() {
             let name = path.file_name().unwrap().to_string_lossy().into_owned();
             // Without a checksum an entry that can be passes for one; so does a row of text.
@@ -182,7 +182,7 @@ fn a_flipped_bit_is_never_served_and_never_stops_the_other_logs() {
             // Two bits of each byte: one in turn, and the one that makes a number negative.
             let bits = (0..bytes.len()).flat_map(|at| [(at, at * 5 % 8), (at, 7)]);
             for (at, bit) in bits {
-                let disk = left.flipped(file, at, bit);
+                let disk = left.with_flipped_bit(file, at, bit);
                 let mut outcome = left.check(&disk, left.last_epoch, !is_data && !unsure);
                 if outcome.is_ok() {
                     disk.sim.kill();
@@ -191,7 +191,7 @@ fn a_flipped_bit_is_never_served_and_never_stops_the_other_logs() {
                 }
                 flips += 1;
                 if let Err(why) = outcome {
-                    problems.push(format!("bit {bit} of byte {at} of {name} {}: {why}", left.how));
+                    problems.push(format!("bit {bit} of byte {at} of {name} {}: {why}", left.shutdown));
                 }
             }
         }
@@ -203,14 +203,14 @@ fn a_flipped_bit_is_never_served_and_never_stops_the_other_logs() {
 
 #[test]
 fn a_log_start_that_was_never_committed_deletes_nothing() {
-    let disk = Disk::new(config());
+    let disk = TestDisk::new(config());
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     for at in 0..10 {
         append(&mut log, &batch(&[(NOW + at, "v")])).unwrap();
     }
     log.advance_start_offset(4).unwrap();
-    disk.stop(dir, log);
+    disk.shut_down(dir, log);
     let path = disk.path.join("log-start-offset-checkpoint");
     assert_eq!(disk.files.read(&path).unwrap(), b"0\n1\norders 0 4\n");
     disk.files.write(&path, b"0\n1\norders 0 40\n").unwrap();
@@ -219,8 +219,8 @@ fn a_log_start_that_was_never_committed_deletes_nothing() {
 }
 
 #[test]
-fn below_the_reserve_only_clients_are_refused_and_not_for_longer_than_that() {
-    let disk = Disk::new(LogConfig::default());
+fn only_client_appends_are_rejected_and_only_while_below_the_reserve() {
+    let disk = TestDisk::new(LogConfig::default());
     let identity = LogDirOwner { cluster_id: None, node_id: BrokerId(1) };
     let options = super::LogDirOptions { reserve_bytes: Some(10_000), ..Default::default() };
     let random = crate::env::Random::seeded(1);
@@ -256,11 +256,11 @@ fn below_the_reserve_only_clients_are_refused_and_not_for_longer_than_that() {
 }
 
 #[test]
-fn damage_in_the_middle_is_named_by_file_and_byte() {
-    let left = leave(true);
+fn corruption_inside_a_segment_is_reported_with_file_and_position() {
+    let left = build_fixture(true);
     let name = "00000000000000000000.log";
     let file = left.files.iter().position(|(path, _)| path.ends_with(name)).unwrap();
-    let disk = left.flipped(file, 140, 4);
+    let disk = left.with_flipped_bit(file, 140, 4);
     let (_dir, log) = disk.reopen(Some(7));
     let read = log.read(1, log.end_offset(), 300, true).unwrap().read();
     let said = read.unwrap_err().to_string();
@@ -269,19 +269,19 @@ fn damage_in_the_middle_is_named_by_file_and_byte() {
 
 /// After a clean stop nothing is scanned; the first reader pays for the checksums of all others.
 #[test]
-fn batches_are_looked_at_once_and_then_sent_from_their_file() {
-    let disk = Disk::new(small());
+fn batches_are_verified_once_and_then_sent_from_their_file() {
+    let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     for at in 0..6 {
         append(&mut log, &batch(&[(NOW + at, "v")])).unwrap();
     }
-    disk.stop(dir, log);
+    disk.shut_down(dir, log);
     let (_dir, mut log) = disk.reopen(Some(7));
     let read = |log: &Log, from: Offset| {
         let slices = log.read(from, log.end_offset(), 10_000, true).unwrap();
         let (unchecked, bytes) = (slices.is_unverified(), slices.read().unwrap());
-        (unchecked, whole(&bytes).len())
+        (unchecked, decode_records(&bytes).len())
     };
     assert_eq!(read(&log, 3), (true, 3));
     assert_eq!(read(&log, 3), (false, 3), "who goes on in the middle pays for all who do");
@@ -293,12 +293,12 @@ fn batches_are_looked_at_once_and_then_sent_from_their_file() {
 }
 
 #[test]
-fn what_was_cut_off_says_nothing_of_what_is_written_in_its_place() {
-    let disk = Disk::new(LogConfig { segment_bytes: 1 << 20, ..small() });
+fn truncation_invalidates_verified_ranges() {
+    let disk = TestDisk::new(LogConfig { segment_bytes: 1 << 20, ..small_config() });
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     fill(&mut log, 10);
-    disk.stop(dir, log);
+    disk.shut_down(dir, log);
     let (_dir, mut log) = disk.reopen(Some(7));
     assert_eq!(contents(&log, 0).len(), 10);
     log.truncate_to(4, NOW).unwrap();
@@ -312,25 +312,25 @@ fn what_was_cut_off_says_nothing_of_what_is_written_in_its_place() {
 #[test]
 fn aborted_transactions_stay_aborted_whichever_indexes_are_removed() {
     let all_aborted = |log: &Log| {
-        let sealed = log.sealed.iter().map(|segment| segment.file.aborted(|_| Ok(Vec::new())));
-        let lists = sealed.map(Result::unwrap).chain([log.active.aborted.clone()]);
+        let sealed = log.sealed.iter().map(|segment| segment.file.aborted_txns(|_| Ok(Vec::new())));
+        let lists = sealed.map(Result::unwrap).chain([log.active.aborted_txns.clone()]);
         lists.flat_map(|list| list.to_vec()).collect::<Vec<_>>()
     };
     let removals: [&[&str]; 5] =
         [&[".index"], &[".timeindex"], &["index"], &["index", ".snapshot"], &["8.index"]];
     for (removed, last_epoch) in removals.into_iter().flat_map(|it| [(it, Some(7)), (it, None)]) {
-        let disk = Disk::new(small());
+        let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         // Some lie within a segment, some span several, and the last ends in the active one.
         for (id, between) in [(1, 0), (2, 20), (3, 1), (4, 9), (5, 12)] {
-            append(&mut log, &by_producer(id, 0, 0, 2, true)).unwrap();
+            append(&mut log, &producer_batch(id, 0, 0, 2, true)).unwrap();
             fill(&mut log, between);
             log.append_marker(&marker(id, 0, id == 4, 0), None, 0, EPOCH, NOW).unwrap();
         }
         let before = all_aborted(&log);
         assert_eq!(before.len(), 4);
-        disk.stop(dir, log);
+        disk.shut_down(dir, log);
         let home = disk.path.join("orders-0");
         for entry in disk.files.list(&home).unwrap() {
             if removed.iter().any(|end| entry.name.ends_with(end)) {
@@ -340,14 +340,14 @@ fn aborted_transactions_stay_aborted_whichever_indexes_are_removed() {
         for start in 0..2 {
             let (dir, log) = disk.reopen(last_epoch);
             assert_eq!(all_aborted(&log), before, "{removed:?}, {last_epoch:?}, start {start}");
-            disk.stop(dir, log);
+            disk.shut_down(dir, log);
         }
     }
 }
 
 /// A topic that was compacted once has holes in its offsets, whatever its policy is today.
 #[test]
-fn holes_in_a_log_that_came_from_elsewhere_are_no_tears_at_any_later_start() {
+fn offset_gaps_in_an_imported_log_survive_every_later_recovery() {
     let table: [(&str, &[u8], Option<i64>, bool); 4] = [
         ("moved here after a kill", b"0\n0\n", None, false),
         ("moved here by hand", b"0\n0\n", Some(7), false),
@@ -355,7 +355,7 @@ fn holes_in_a_log_that_came_from_elsewhere_are_no_tears_at_any_later_start() {
         ("Kafka was killed", b"0\n1\norders 0 0\n", None, true),
     ];
     for (what, recovery_points, last_epoch, is_kafkas) in table {
-        let disk = Disk::new(small());
+        let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         for offset in (0..60).step_by(3) {
@@ -363,11 +363,11 @@ fn holes_in_a_log_that_came_from_elsewhere_are_no_tears_at_any_later_start() {
             sparse.push(NOW, None, Some(b"kept"), &[]);
             log.append_copied(&sparse.build(), NOW).unwrap();
         }
-        disk.stop(dir, log);
+        disk.shut_down(dir, log);
         let checkpoint = disk.path.join("recovery-point-offset-checkpoint");
         disk.files.write(&checkpoint, recovery_points).unwrap();
         let mut dir = disk.open().unwrap();
-        dir.is_kafkas = is_kafkas;
+        dir.written_by_kafka = is_kafkas;
         assert_eq!(contents(&disk.load(&dir, last_epoch).logs[0].log, 0).len(), 20, "{what}");
         drop(dir);
         for kill in 0..2 {
@@ -380,7 +380,7 @@ fn holes_in_a_log_that_came_from_elsewhere_are_no_tears_at_any_later_start() {
 }
 
 #[test]
-fn whole_records_that_do_not_continue_a_log_are_set_aside_and_torn_ones_are_not() {
+fn recovery_preserves_intact_stray_records_but_not_torn_ones() {
     let at = |offset: Offset| {
         let mut one = crate::protocol::batch::BatchBuilder::new(offset);
         one.push(NOW, None, Some(b"kept"), &[]);
@@ -397,11 +397,11 @@ fn whole_records_that_do_not_continue_a_log_are_set_aside_and_torn_ones_are_not(
         ("a length and zeros", [&at(1)[..12], &[0; 200][..]].concat(), at(9), false),
     ];
     for (what, tail, second, is_kept) in table {
-        let disk = Disk::new(small());
+        let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         fill(&mut log, 1);
-        disk.stop(dir, log);
+        disk.shut_down(dir, log);
         let home = disk.path.join("orders-0");
         let first = home.join("00000000000000000000.log");
         let content = [disk.files.read(&first).unwrap(), tail.clone()].concat();

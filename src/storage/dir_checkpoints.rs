@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use super::checkpoint::{self, CLEANER, LOG_START, Offsets, RECOVERY_POINT, REPLICATION, Row};
-use super::error::{At, DiskError, StorageError};
+use super::checkpoint::{self, CLEANER_FILE, LOG_START_FILE, CheckpointOffsets, RECOVERY_POINT_FILE, HIGH_WATERMARK_FILE, OffsetRow};
+use super::error::{IoContext, DiskError, StorageError};
 use super::flush::FlushPlan;
 use super::log::Log;
-use super::log_dir::{LogDir, read};
+use super::log_dir::{LogDir, read_if_exists};
 use super::names::{DirName, parse_dir};
 use crate::common::{Offset, TopicPartition};
 use crate::env::DirEntry;
@@ -43,38 +43,38 @@ impl LogDir {
     /// A deleted log of the same name may still stand in the checkpoints; its word may not pass
     /// for one on the log that is made now. Topics are often deleted and made again by the hundred:
     /// with the first of them go the rows of all logs that are not there any more.
-    pub(super) fn forget_checkpoints_of(
+    pub(super) fn remove_stale_checkpoint_rows(
         &self,
         partition: &TopicPartition,
     ) -> Result<(), DiskError> {
-        let is_closed = self.is_closed();
+        let is_closed = self.lock_checkpoints();
         let is_named = |content: &Vec<u8>| checkpoint::has_row(content, partition);
-        if *is_closed || !self.written().values().any(is_named) {
+        if *is_closed || !self.checkpoint_cache().values().any(is_named) {
             return Ok(());
         }
-        let there = self.partitions_there()?;
+        let there = self.list_partitions()?;
         let without = |(name, content): (&&'static str, &Vec<u8>)| {
             let mut offsets = checkpoint::decode_offsets(content).ok()?;
             let before = offsets.len();
             offsets.retain(|row, _| row != partition && there.contains(row));
             (offsets.len() < before).then(|| (*name, checkpoint::encode_offsets(&offsets)))
         };
-        let contents: Vec<_> = self.written().iter().filter_map(without).collect();
+        let contents: Vec<_> = self.checkpoint_cache().iter().filter_map(without).collect();
         let mut plan = FlushPlan::default();
         for (name, content) in &contents {
             self.plan_replacement(name, content, &mut plan)?;
         }
-        plan.run(&self.shared.files)?;
-        self.written().extend(contents);
+        plan.run(&self.context.files)?;
+        self.checkpoint_cache().extend(contents);
         Ok(())
     }
 
     /// Whose logs are in this directory, those included that are still copied here.
-    fn partitions_there(&self) -> Result<HashSet<TopicPartition>, DiskError> {
-        let entries = self.shared.files.list(&self.path).at("list", &self.path)?;
+    fn list_partitions(&self) -> Result<HashSet<TopicPartition>, DiskError> {
+        let entries = self.context.files.list(&self.path).context("list", &self.path)?;
         let partition = |entry: DirEntry| match parse_dir(&entry.name) {
             DirName::Partition(partition) | DirName::Future(partition) => Some(partition),
-            DirName::Deleted | DirName::Aside | DirName::Other => None,
+            DirName::Deleted | DirName::Stray | DirName::Other => None,
         };
         Ok(entries.into_iter().filter_map(partition).collect())
     }
@@ -89,15 +89,15 @@ impl LogDir {
         &self,
         rows: impl IntoIterator<Item = CheckpointRow>,
     ) -> Result<(), DiskError> {
-        let is_closed = self.is_closed();
+        let is_closed = self.lock_checkpoints();
         if *is_closed {
             return Ok(());
         }
         let rows: Vec<CheckpointRow> = rows.into_iter().collect();
         let mut plan = FlushPlan::default();
         let contents = self.plan_checkpoints(&rows, &mut plan)?;
-        plan.run(&self.shared.files)?;
-        self.written().extend(contents);
+        plan.run(&self.context.files)?;
+        self.checkpoint_cache().extend(contents);
         Ok(())
     }
 
@@ -106,7 +106,7 @@ impl LogDir {
     /// # Errors
     /// [`OperatorFault::Unreadable`]; [`DiskError`].
     pub fn read_cleaner_checkpoint(&self) -> Result<BTreeMap<TopicPartition, Offset>, StorageError> {
-        self.read_checkpoint(CLEANER)
+        self.read_checkpoint(CLEANER_FILE)
     }
 
     /// Writes down up to where each log is compacted.
@@ -118,14 +118,14 @@ impl LogDir {
         offsets: &BTreeMap<TopicPartition, Offset>,
     ) -> Result<(), DiskError> {
         let content = checkpoint::encode_offsets(offsets);
-        let is_closed = self.is_closed();
-        if *is_closed || self.written().get(CLEANER) == Some(&content) {
+        let is_closed = self.lock_checkpoints();
+        if *is_closed || self.checkpoint_cache().get(CLEANER_FILE) == Some(&content) {
             return Ok(());
         }
         let mut plan = FlushPlan::default();
-        self.plan_replacement(CLEANER, &content, &mut plan)?;
-        plan.run(&self.shared.files)?;
-        self.written().insert(CLEANER, content);
+        self.plan_replacement(CLEANER_FILE, &content, &mut plan)?;
+        plan.run(&self.context.files)?;
+        self.checkpoint_cache().insert(CLEANER_FILE, content);
         Ok(())
     }
 
@@ -136,16 +136,16 @@ impl LogDir {
     ) -> Result<Vec<(&'static str, Vec<u8>)>, DiskError> {
         let rows: BTreeMap<_, _> = rows.iter().map(|row| (&row.partition, row)).collect();
         let offsets = |of: fn(&CheckpointRow) -> Option<Offset>| -> Vec<u8> {
-            let rows = rows.values().filter_map(|row| Some(Row(&row.partition, of(row)?)));
+            let rows = rows.values().filter_map(|row| Some(OffsetRow(&row.partition, of(row)?)));
             checkpoint::encode(rows.collect::<Vec<_>>().into_iter())
         };
         let mut contents = vec![
-            (RECOVERY_POINT, offsets(|row| Some(row.recovery_point))),
+            (RECOVERY_POINT_FILE, offsets(|row| Some(row.recovery_point))),
             // Before the starts: on disk no log starts above its high watermark.
-            (REPLICATION, offsets(|row| Some(row.high_watermark))),
-            (LOG_START, offsets(|row| row.start_offset)),
+            (HIGH_WATERMARK_FILE, offsets(|row| Some(row.high_watermark))),
+            (LOG_START_FILE, offsets(|row| row.start_offset)),
         ];
-        let written = self.written();
+        let written = self.checkpoint_cache();
         contents.retain(|(name, content)| written.get(name) != Some(content));
         drop(written);
         for (name, content) in &contents {
@@ -162,28 +162,28 @@ impl LogDir {
         plan: &mut FlushPlan,
     ) -> Result<(), DiskError> {
         let (path, temporary) = (self.path.join(name), self.path.join(format!("{name}.tmp")));
-        self.shared.files.write(&temporary, content).at("write", &temporary)?;
+        self.context.files.write(&temporary, content).context("write", &temporary)?;
         plan.files.push(temporary.clone());
         plan.renames.push((temporary, path));
         plan.dirs = vec![self.path.clone()];
         Ok(())
     }
 
-    pub(super) fn read_checkpoint(&self, name: &'static str) -> Result<Offsets, StorageError> {
+    pub(super) fn read_checkpoint(&self, name: &'static str) -> Result<CheckpointOffsets, StorageError> {
         let path = self.path.join(name);
         // Kafka makes the file before it has anything to say in it.
-        let bytes = read(&self.shared.files, &path)?.filter(|bytes| !bytes.is_empty());
-        let Some(bytes) = bytes else { return Ok(Offsets::new()) };
+        let bytes = read_if_exists(&self.context.files, &path)?.filter(|bytes| !bytes.is_empty());
+        let Some(bytes) = bytes else { return Ok(CheckpointOffsets::new()) };
         match checkpoint::decode_offsets(&bytes) {
             Ok(offsets) => {
                 // In our order, whoever wrote it.
-                self.written().insert(name, checkpoint::encode_offsets(&offsets));
+                self.checkpoint_cache().insert(name, checkpoint::encode_offsets(&offsets));
                 Ok(offsets)
             }
             Err(error) => {
                 // As if it were missing: more is scanned, and it is written anew.
                 tracing::error!(file = %path.display(), %error, "checkpoint is damaged, it is left out");
-                Ok(Offsets::new())
+                Ok(CheckpointOffsets::new())
             }
         }
     }

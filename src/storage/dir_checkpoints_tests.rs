@@ -1,52 +1,52 @@
 //! What the checkpoints say of logs that were deleted and made again, and what that costs.
 
-use super::super::testing::{Disk, NOW, fill, small, topic_id};
+use super::super::testing::{TestDisk, NOW, fill, small_config, topic_id};
 use super::*;
 
 const TOPICS: usize = 40;
 /// Each of the checkpoints that name a log, and their directory.
-const ONE_REPLACEMENT: u64 = 4;
+const SYNCS_PER_REWRITE: u64 = 4;
 
 fn name(topic: usize) -> TopicPartition {
     TopicPartition::new(format!("topic-{topic}"), 0)
 }
 
-fn make(disk: &Disk, dir: &LogDir, topic: usize) -> Log {
+fn create_log(disk: &TestDisk, dir: &LogDir, topic: usize) -> Log {
     dir.create_log(&name(topic), topic_id(), disk.config.clone(), NOW).unwrap()
 }
 
 /// Logs of three records, of which two are deleted, as their checkpoints say.
-fn filled(disk: &Disk, dir: &LogDir) -> Vec<Log> {
+fn create_checkpointed_logs(disk: &TestDisk, dir: &LogDir) -> Vec<Log> {
     let one = |topic| {
-        let mut log = make(disk, dir, topic);
+        let mut log = create_log(disk, dir, topic);
         fill(&mut log, 3);
         log.flush().unwrap();
         log.advance_start_offset(2).unwrap();
         log
     };
     let logs: Vec<Log> = (0..TOPICS).map(one).collect();
-    write(dir, &logs);
+    write_checkpoints(dir, &logs);
     logs
 }
 
-fn write(dir: &LogDir, logs: &[Log]) {
+fn write_checkpoints(dir: &LogDir, logs: &[Log]) {
     let row = |(topic, log): (usize, &Log)| log.checkpoint_row(name(topic), log.end_offset());
     dir.write_checkpoints(logs.iter().enumerate().map(row)).unwrap();
 }
 
 #[test]
-fn many_topics_made_again_cost_one_replacement_and_those_that_stay_keep_their_word() {
-    let disk = Disk::new(small());
+fn recreating_many_topics_costs_one_rewrite_and_keeps_the_other_rows() {
+    let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
-    let logs = filled(&disk, &dir);
+    let logs = create_checkpointed_logs(&disk, &dir);
     let stays = |topic: usize| topic.is_multiple_of(4);
     for (topic, log) in logs.iter().enumerate().filter(|(topic, _)| !stays(*topic)) {
         dir.delete_log(&name(topic), log).unwrap();
     }
     let before = disk.sim.counts().syncs;
     let again: Vec<usize> = (0..TOPICS).filter(|topic| !stays(*topic)).collect();
-    let mut made: Vec<Log> = again.iter().map(|topic| make(&disk, &dir, *topic)).collect();
-    assert_eq!(disk.sim.counts().syncs - before, ONE_REPLACEMENT);
+    let mut made: Vec<Log> = again.iter().map(|topic| create_log(&disk, &dir, *topic)).collect();
+    assert_eq!(disk.sim.counts().syncs - before, SYNCS_PER_REWRITE);
     dir.sync_entries().unwrap();
     for log in &mut made {
         fill(log, 1);
@@ -65,24 +65,24 @@ fn many_topics_made_again_cost_one_replacement_and_those_that_stay_keep_their_wo
 }
 
 #[test]
-fn a_topic_of_a_new_name_costs_no_replacement_however_many_there_are() {
-    let disk = Disk::new(small());
+fn topics_with_new_names_cost_no_rewrite() {
+    let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
-    let _logs = filled(&disk, &dir);
+    let _logs = create_checkpointed_logs(&disk, &dir);
     let before = disk.sim.counts().syncs;
-    let _new: Vec<Log> = (TOPICS..2 * TOPICS).map(|topic| make(&disk, &dir, topic)).collect();
+    let _new: Vec<Log> = (TOPICS..2 * TOPICS).map(|topic| create_log(&disk, &dir, topic)).collect();
     assert_eq!(disk.sim.counts().syncs, before);
 }
 
 #[test]
-fn rows_in_another_order_than_ours_are_found() {
-    let disk = Disk::new(small());
+fn stale_rows_are_found_in_an_unsorted_checkpoint() {
+    let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     // Kafka writes them as its maps give them.
     let text = "0\n3\ntopic-9 0 70\ntopic-1 0 50\ntopic-5 0 60\n";
-    disk.files.write(&disk.path.join(LOG_START), text.as_bytes()).unwrap();
+    disk.files.write(&disk.path.join(LOG_START_FILE), text.as_bytes()).unwrap();
     disk.load(&dir, None);
-    let made: Vec<Log> = [1, 5, 9].into_iter().map(|topic| make(&disk, &dir, topic)).collect();
+    let made: Vec<Log> = [1, 5, 9].into_iter().map(|topic| create_log(&disk, &dir, topic)).collect();
     assert!(made.iter().all(|log| log.start_offset() == 0));
-    assert_eq!(dir.read_checkpoint(LOG_START).unwrap(), Offsets::new());
+    assert_eq!(dir.read_checkpoint(LOG_START_FILE).unwrap(), CheckpointOffsets::new());
 }

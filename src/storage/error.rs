@@ -54,18 +54,18 @@ pub enum LogDirError {
     #[error("log directory `{}` is used by another process", dir.display())]
     InUse { dir: PathBuf },
     #[error(
-        "`{}` holds files (`{found}`) but no meta.properties: it is not a log directory, and an \
+        "`{}` holds files (`{file_name}`) but no meta.properties: it is not a log directory, and an \
          empty one is needed to make one", dir.display()
     )]
-    NotALogDirectory { dir: PathBuf, found: String },
-    #[error("log directory `{}` belongs to cluster `{found}`, not `{asked}`", dir.display())]
-    ClusterIdMismatch { dir: PathBuf, found: String, asked: String },
+    NotALogDirectory { dir: PathBuf, file_name: String },
+    #[error("log directory `{}` belongs to cluster `{stored}`, not `{expected}`", dir.display())]
+    ClusterIdMismatch { dir: PathBuf, stored: String, expected: String },
     #[error("log directory `{}` belongs to node {stored}, not {expected}", dir.display())]
     NodeIdMismatch { dir: PathBuf, stored: i32, expected: i32 },
     #[error("the topic name of {partition} is too long for a move between log directories")]
     NameTooLong { partition: TopicPartition },
-    #[error("`{}`, line {line}: {what}", file.display())]
-    MalformedFile { file: PathBuf, line: usize, what: String },
+    #[error("`{}`, line {line}: {reason}", file.display())]
+    MalformedFile { file: PathBuf, line: usize, reason: String },
 }
 
 /// The system refused a file operation, or a file holds what cannot be.
@@ -101,7 +101,7 @@ impl DiskError {
     }
 
     /// The file holds what this engine never writes.
-    pub fn damaged(path: &Path, what: impl Into<String>) -> Self {
+    pub fn corrupt(path: &Path, what: impl Into<String>) -> Self {
         let source = io::Error::new(io::ErrorKind::InvalidData, what.into());
         Self { operation: "use", path: path.to_owned(), source }
     }
@@ -123,12 +123,12 @@ impl DiskError {
 }
 
 /// Says which file an I/O error is about.
-pub(super) trait At<T> {
-    fn at(self, doing: &'static str, path: &Path) -> Result<T, DiskError>;
+pub(super) trait IoContext<T> {
+    fn context(self, doing: &'static str, path: &Path) -> Result<T, DiskError>;
 }
 
-impl<T> At<T> for io::Result<T> {
-    fn at(self, doing: &'static str, path: &Path) -> Result<T, DiskError> {
+impl<T> IoContext<T> for io::Result<T> {
+    fn context(self, doing: &'static str, path: &Path) -> Result<T, DiskError> {
         self.map_err(|source| DiskError { operation: doing, path: path.to_owned(), source })
     }
 }

@@ -7,19 +7,19 @@ use std::path::{Path, PathBuf};
 
 use bytes::Buf;
 
-use super::error::{At, DiskError};
-use super::log::Shared;
-use super::names::{Kind, TEMPORARY, parse_segment_file};
-use super::walk::Window;
+use super::error::{IoContext, DiskError};
+use super::log::LogDirContext;
+use super::names::{FileKind, TMP_SUFFIX, parse_segment_file};
+use super::walk::FileWindow;
 use crate::common::Offset;
 use crate::env::{File, Files, OpenMode};
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES};
 
 /// The segments in a log's directory with their base offsets, in order.
-fn segments_in(files: &Files, dir: &Path) -> Result<Vec<(Offset, PathBuf)>, DiskError> {
+fn list_segments(files: &Files, dir: &Path) -> Result<Vec<(Offset, PathBuf)>, DiskError> {
     let mut segments = Vec::new();
-    for entry in files.list(dir).at("list", dir)? {
-        if let Some((base, Kind::Log)) = parse_segment_file(&entry.name) {
+    for entry in files.list(dir).context("list", dir)? {
+        if let Some((base, FileKind::Log)) = parse_segment_file(&entry.name) {
             segments.push((base, dir.join(entry.name)));
         }
     }
@@ -30,17 +30,17 @@ fn segments_in(files: &Files, dir: &Path) -> Result<Vec<(Offset, PathBuf)>, Disk
 /// Whether offsets are left out within a sealed segment of the log in `dir`. A crash takes the end
 /// of a file or spoils a batch; only compaction takes batches out from between others.
 pub(super) fn was_compacted(files: &Files, dir: &Path) -> Result<bool, DiskError> {
-    let mut sealed = segments_in(files, dir)?;
+    let mut sealed = list_segments(files, dir)?;
     sealed.pop();
     for (mut next, path) in sealed {
-        let file = files.open(&path, OpenMode::Read).at("open", &path)?;
+        let file = files.open(&path, OpenMode::Read).context("open", &path)?;
         let mut is_hole = false;
         let stop = skip_batches(&file, |header| {
             is_hole = header.base_offset > next;
             header.base_offset == std::mem::replace(&mut next, header.next_offset())
         });
-        let stop = stop.at("read", &path)?;
-        if is_hole && is_batch(&file, stop).at("read", &path)? {
+        let stop = stop.context("read", &path)?;
+        if is_hole && is_batch(&file, stop).context("read", &path)? {
             return Ok(true);
         }
     }
@@ -49,12 +49,12 @@ pub(super) fn was_compacted(files: &Files, dir: &Path) -> Result<bool, DiskError
 
 /// A segment of the log in `dir` with a message of format 0 or 1. A topic that went back to an old
 /// format shows it at the front of the next segment, so only the last one is read through.
-pub(super) fn legacy_segment(files: &Files, dir: &Path) -> Result<Option<PathBuf>, DiskError> {
+pub(super) fn find_legacy_segment(files: &Files, dir: &Path) -> Result<Option<PathBuf>, DiskError> {
     let mut is_last = true;
-    for (_, path) in segments_in(files, dir)?.into_iter().rev() {
-        let file = files.open(&path, OpenMode::Read).at("open", &path)?;
-        let at = if is_last { skip_batches(&file, |_| true).at("read", &path)? } else { 0 };
-        if is_legacy_message(&file, at).at("read", &path)? {
+    for (_, path) in list_segments(files, dir)?.into_iter().rev() {
+        let file = files.open(&path, OpenMode::Read).context("open", &path)?;
+        let at = if is_last { skip_batches(&file, |_| true).context("read", &path)? } else { 0 };
+        if is_legacy_message(&file, at).context("read", &path)? {
             return Ok(Some(path));
         }
         // An empty segment shows nothing of the one before it.
@@ -65,7 +65,7 @@ pub(super) fn legacy_segment(files: &Files, dir: &Path) -> Result<Option<PathBuf
 
 /// The position of the first thing in `file` that is no batch, or one that is not `skipped`.
 fn skip_batches(file: &File, mut skipped: impl FnMut(&BatchHeader) -> bool) -> io::Result<u64> {
-    let (mut window, end, mut at) = (Window::new(file), file.size_bytes()?, 0);
+    let (mut window, end, mut at) = (FileWindow::new(file), file.size_bytes()?, 0);
     while at < end
         && let Ok(header) = BatchHeader::parse(window.get(at, HEADER_BYTES, end)?)
         && skipped(&header)
@@ -81,12 +81,12 @@ pub(super) fn is_intact(file: &File, at: u64) -> io::Result<bool> {
 }
 
 fn is_batch(file: &File, at: u64) -> io::Result<bool> {
-    let (mut window, size_bytes) = (Window::new(file), file.size_bytes()?);
+    let (mut window, size_bytes) = (FileWindow::new(file), file.size_bytes()?);
     let Ok(header) = BatchHeader::parse(window.get(at, HEADER_BYTES, size_bytes)?) else {
         return Ok(false);
     };
     let end = at + header.size_bytes() as u64;
-    Ok(end <= size_bytes && window.crc_of(at..end)? == header.crc)
+    Ok(end <= size_bytes && window.batch_crc(at..end)? == header.crc)
 }
 
 /// All formats have their length and their magic byte at the same places. The checksum tells a
@@ -104,7 +104,7 @@ fn is_legacy_message(file: &File, at: u64) -> io::Result<bool> {
         return Ok(false);
     }
     let (mut window, mut crc, mut at) =
-        (Window::new(file), flate2::Crc::new(), at + MAGIC_AT as u64);
+        (FileWindow::new(file), flate2::Crc::new(), at + MAGIC_AT as u64);
     while at < end {
         let part = window.get(at, 1, end)?;
         crc.update(part);
@@ -114,26 +114,26 @@ fn is_legacy_message(file: &File, at: u64) -> io::Result<bool> {
 }
 
 /// `<segment>.<32 hex digits>-stray`, which neither a start nor retention removes.
-fn stray_name(shared: &Shared, segment: &Path) -> PathBuf {
+fn stray_path(shared: &LogDirContext, segment: &Path) -> PathBuf {
     segment.with_extension(format!("log.{}-stray", shared.random.uuid().simple()))
 }
 
 /// Takes a segment out of its log by a rename. Its indexes are left to the caller.
-pub(super) fn set_aside(shared: &Shared, segment: &Path) -> Result<(), DiskError> {
-    let to = stray_name(shared, segment);
-    shared.files.rename(segment, &to).at("rename", segment)?;
+pub(super) fn mark_stray(shared: &LogDirContext, segment: &Path) -> Result<(), DiskError> {
+    let to = stray_path(shared, segment);
+    shared.files.rename(segment, &to).context("rename", segment)?;
     tracing::error!(to = %to.display(), "segment does not continue its log, it is set aside");
     Ok(())
 }
 
 /// Makes a durable copy of `segment` from byte `from` on, so that it may be cut there.
-pub(super) fn set_tail_aside(shared: &Shared, segment: &Path, from: u64) -> Result<(), DiskError> {
-    let (files, to) = (&shared.files, stray_name(shared, segment));
-    let unfinished = segment.with_extension(format!("log{TEMPORARY}"));
+pub(super) fn copy_tail_to_stray(shared: &LogDirContext, segment: &Path, from: u64) -> Result<(), DiskError> {
+    let (files, to) = (&shared.files, stray_path(shared, segment));
+    let unfinished = segment.with_extension(format!("log{TMP_SUFFIX}"));
     let copy = || -> io::Result<()> {
         let source = files.open(segment, OpenMode::Read)?;
         let target = files.open(&unfinished, OpenMode::Create)?;
-        let (mut window, end, mut at) = (Window::new(&source), source.size_bytes()?, from);
+        let (mut window, end, mut at) = (FileWindow::new(&source), source.size_bytes()?, from);
         while at < end {
             let part = window.get(at, 1, end)?;
             target.write_all_at(&[part], at - from)?;
@@ -143,7 +143,7 @@ pub(super) fn set_tail_aside(shared: &Shared, segment: &Path, from: u64) -> Resu
         files.rename(&unfinished, &to)?;
         to.parent().map_or(Ok(()), |dir| files.sync_dir(dir))
     };
-    copy().at("write", &to)?;
+    copy().context("write", &to)?;
     tracing::error!(
         file = %segment.display(), byte = from, to = %to.display(),
         "whole records that do not continue their log, by their offsets or by a format from before \

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 
-use super::error::{At, DiskError, LogDirError, StorageError};
-use super::log::{Log, LogConfig, marker_of};
+use super::error::{IoContext, DiskError, LogDirError, StorageError};
+use super::log::{Log, LogConfig, parse_txn_marker};
 use super::log_dir::LogDir;
-use super::names::future_dir;
+use super::names::future_dir_name;
 use crate::common::{Offset, TopicId, TopicPartition};
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES, compute_crc};
 
@@ -27,18 +27,18 @@ impl LogDir {
         start_offset: Offset,
         now_ms: i64,
     ) -> Result<Log, StorageError> {
-        let Some(name) = future_dir(partition, self.shared.random.uuid()) else {
+        let Some(name) = future_dir_name(partition, self.context.random.uuid()) else {
             return Err(LogDirError::NameTooLong { partition: partition.clone() }.into());
         };
         let dir = self.path().join(name);
-        let mut log = self.create_in(dir, topic_id, config, (start_offset, now_ms))?;
+        let mut log = self.create_log_in(dir, topic_id, config, (start_offset, now_ms))?;
         log.metadata_unsynced = true;
         Ok(log)
     }
 
     /// Whether the directory of a future log of `partition` has a name that the system takes.
     pub fn is_future_name_valid(partition: &TopicPartition) -> bool {
-        future_dir(partition, uuid::Uuid::nil()).is_some()
+        future_dir_name(partition, uuid::Uuid::nil()).is_some()
     }
 
     /// Gives a future log the name of the current one. Readers that hold its segments go on.
@@ -46,12 +46,12 @@ impl LogDir {
     /// # Errors
     /// [`DiskError`]; the log then still has its old name.
     pub fn promote_future(&self, partition: &TopicPartition, log: &Log) -> Result<(), DiskError> {
-        let to = self.vacate(partition)?;
-        if self.shared.files.exists(&to) {
-            self.shared.files.remove_dir_all(&to).at("remove", &to)?;
+        let to = self.vacate_partition_dir(partition)?;
+        if self.context.files.exists(&to) {
+            self.context.files.remove_dir_all(&to).context("remove", &to)?;
         }
-        let rename = |from: &Path| self.shared.files.rename(from, &to).at("rename", from);
-        log.place.renamed(&to, false, rename)?;
+        let rename = |from: &Path| self.context.files.rename(from, &to).context("rename", from);
+        log.location.relocate(&to, false, rename)?;
         self.unsynced.store(true, std::sync::atomic::Ordering::Relaxed);
         Ok(())
     }
@@ -72,7 +72,7 @@ impl Log {
             rest = next;
             if compute_crc(batch) != header.crc {
                 let what = format!("the batch at offset {} is damaged", header.base_offset);
-                return Err(DiskError::damaged(&self.place.dir(), what));
+                return Err(DiskError::corrupt(&self.location.dir(), what));
             }
             if header.last_offset() < self.end_offset {
                 continue;
@@ -81,8 +81,8 @@ impl Log {
                 self.truncate_fully(header.base_offset, now_ms)?;
             }
             let Some((front, body)) = batch.split_first_chunk::<HEADER_BYTES>() else { break };
-            let marker = marker_of(&header, || bytes::Bytes::copy_from_slice(batch));
-            self.put((front, body), &header, marker, now_ms, &config)?;
+            let marker = parse_txn_marker(&header, || bytes::Bytes::copy_from_slice(batch));
+            self.write_batch((front, body), &header, marker, now_ms, &config)?;
         }
         Ok(())
     }

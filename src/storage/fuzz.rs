@@ -1,13 +1,13 @@
 //! Fuzz targets of the files beside the segments.
 
-use super::index::{ActiveIndex, IndexEntry, OffsetEntry, TimeEntry, last, lookup};
+use super::index::{ActiveIndex, IndexEntry, OffsetEntry, TimeEntry, last_entry, lookup};
 use super::leader_epochs::LeaderEpochs;
 use super::meta_properties::MetaProperties;
-use super::small_files::{CleanShutdown, decode_partition_metadata};
+use super::small_files::{CleanShutdownMarker, decode_partition_metadata};
 use super::{names, snapshot};
 
-fn index<E: IndexEntry>(data: &[u8]) {
-    let (of_sealed, active) = (last::<E>(data), ActiveIndex::<E>::read(data));
+fn check_index<E: IndexEntry>(data: &[u8]) {
+    let (of_sealed, active) = (last_entry::<E>(data), ActiveIndex::<E>::decode(data));
     if let Some(entry) = of_sealed {
         lookup::<E>(data, entry.key());
     }
@@ -21,11 +21,11 @@ fn index<E: IndexEntry>(data: &[u8]) {
 }
 
 pub fn offset_index(data: &[u8]) {
-    index::<OffsetEntry>(data);
+    check_index::<OffsetEntry>(data);
 }
 
 pub fn time_index(data: &[u8]) {
-    index::<TimeEntry>(data);
+    check_index::<TimeEntry>(data);
 }
 
 pub fn txn_index(data: &[u8]) {
@@ -65,8 +65,8 @@ pub fn leader_epochs(data: &[u8]) {
 
 /// `meta.properties`, `partition.metadata`, the clean mark, names of files and directories.
 pub fn small_files(data: &[u8]) {
-    if let Some(mark) = CleanShutdown::decode(data) {
-        let again = CleanShutdown::decode(mark.encode().as_bytes());
+    if let Some(mark) = CleanShutdownMarker::decode(data) {
+        let again = CleanShutdownMarker::decode(mark.encode().as_bytes());
         assert_eq!(again.map(|again| again.encode()), Some(mark.encode()));
     }
     let text = String::from_utf8_lossy(data);

@@ -6,19 +6,19 @@
 
 use std::path::Path;
 
-use super::error::{At, DiskError};
+use super::error::{IoContext, DiskError};
 use crate::env::{Files, OpenMode};
 
 /// An active index goes to its file in pieces of this many entries.
-const WRITE_ENTRIES: usize = 512;
+const WRITE_CHUNK_ENTRIES: usize = 512;
 
 /// One entry of an index file.
 pub(super) trait IndexEntry: Copy + PartialEq + std::fmt::Debug {
     const BYTES: usize;
     type Key: Ord + Copy;
-    fn put(&self, out: &mut Vec<u8>);
+    fn encode(&self, out: &mut Vec<u8>);
     /// `bytes` has [`IndexEntry::BYTES`].
-    fn get(bytes: &[u8]) -> Self;
+    fn decode(bytes: &[u8]) -> Self;
     /// What the entries ascend by.
     fn key(&self) -> Self::Key;
 }
@@ -34,12 +34,12 @@ impl IndexEntry for OffsetEntry {
     const BYTES: usize = 8;
     type Key = u32;
 
-    fn put(&self, out: &mut Vec<u8>) {
+    fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.relative_offset.to_be_bytes());
         out.extend_from_slice(&self.position.to_be_bytes());
     }
 
-    fn get(bytes: &[u8]) -> Self {
+    fn decode(bytes: &[u8]) -> Self {
         Self { relative_offset: be_u32(bytes), position: be_u32(&bytes[4..]) }
     }
 
@@ -59,12 +59,12 @@ impl IndexEntry for TimeEntry {
     const BYTES: usize = 12;
     type Key = i64;
 
-    fn put(&self, out: &mut Vec<u8>) {
+    fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.timestamp.to_be_bytes());
         out.extend_from_slice(&self.relative_offset.to_be_bytes());
     }
 
-    fn get(bytes: &[u8]) -> Self {
+    fn decode(bytes: &[u8]) -> Self {
         let high = u64::from(be_u32(bytes)) << 32;
         let timestamp = (high | u64::from(be_u32(&bytes[4..]))) as i64;
         Self { timestamp, relative_offset: be_u32(&bytes[8..]) }
@@ -82,11 +82,11 @@ fn be_u32(bytes: &[u8]) -> u32 {
 /// The last entry of a sealed index whose key is ≤ `key`; `None` when the first is above.
 /// Cost: one binary search over the mapped bytes.
 pub(super) fn lookup<E: IndexEntry>(bytes: &[u8], key: E::Key) -> Option<E> {
-    count_until::<E>(bytes, key).checked_sub(1).map(|at| entry(bytes, at))
+    count_up_to::<E>(bytes, key).checked_sub(1).map(|at| entry_at(bytes, at))
 }
 
 /// How many entries of a sealed index have a key ≤ `key`.
-pub(super) fn count_until<E: IndexEntry>(bytes: &[u8], key: E::Key) -> usize {
+pub(super) fn count_up_to<E: IndexEntry>(bytes: &[u8], key: E::Key) -> usize {
     count_while::<E>(bytes, |entry| entry.key() <= key)
 }
 
@@ -95,25 +95,25 @@ fn count_while<E: IndexEntry>(bytes: &[u8], holds: impl Fn(&E) -> bool) -> usize
     let (mut low, mut high) = (0, bytes.len() / E::BYTES);
     while low < high {
         let middle = low + (high - low) / 2;
-        if holds(&entry(bytes, middle)) { low = middle + 1 } else { high = middle }
+        if holds(&entry_at(bytes, middle)) { low = middle + 1 } else { high = middle }
     }
     low
 }
 
 /// The first entry of a sealed index whose batch begins at or behind `position`.
-pub(super) fn first_from(bytes: &[u8], position: u32) -> Option<OffsetEntry> {
+pub(super) fn first_from_position(bytes: &[u8], position: u32) -> Option<OffsetEntry> {
     let before = count_while::<OffsetEntry>(bytes, |entry| entry.position < position);
-    (before < bytes.len() / OffsetEntry::BYTES).then(|| entry(bytes, before))
+    (before < bytes.len() / OffsetEntry::BYTES).then(|| entry_at(bytes, before))
 }
 
 /// The entry at place `at` of a sealed index, which has more than that.
-pub(super) fn entry<E: IndexEntry>(bytes: &[u8], at: usize) -> E {
-    E::get(&bytes[at * E::BYTES..])
+pub(super) fn entry_at<E: IndexEntry>(bytes: &[u8], at: usize) -> E {
+    E::decode(&bytes[at * E::BYTES..])
 }
 
 /// The last entry of an index file's bytes.
-pub(super) fn last<E: IndexEntry>(bytes: &[u8]) -> Option<E> {
-    (bytes.len() / E::BYTES).checked_sub(1).map(|at| E::get(&bytes[at * E::BYTES..]))
+pub(super) fn last_entry<E: IndexEntry>(bytes: &[u8]) -> Option<E> {
+    (bytes.len() / E::BYTES).checked_sub(1).map(|at| E::decode(&bytes[at * E::BYTES..]))
 }
 
 /// The index of the active segment: in memory, written to its file in pieces.
@@ -121,21 +121,21 @@ pub(super) fn last<E: IndexEntry>(bytes: &[u8]) -> Option<E> {
 pub(super) struct ActiveIndex<E> {
     entries: Vec<E>,
     /// Entries that the file has; `None`: the next write makes the file anew.
-    written: Option<usize>,
+    written_count: Option<usize>,
 }
 
 impl<E: IndexEntry> ActiveIndex<E> {
     pub(super) fn empty() -> Self {
-        Self { entries: Vec::new(), written: None }
+        Self { entries: Vec::new(), written_count: None }
     }
 
     /// The index as a clean stop left it; `None` when the bytes cannot be one.
-    pub(super) fn read(bytes: &[u8]) -> Option<Self> {
-        let entries: Vec<E> = bytes.chunks_exact(E::BYTES).map(E::get).collect();
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let entries: Vec<E> = bytes.chunks_exact(E::BYTES).map(E::decode).collect();
         let ascending = entries.windows(2).all(|pair| pair[0].key() < pair[1].key());
         let whole = bytes.len() == entries.len() * E::BYTES;
         let written = Some(entries.len());
-        (ascending && whole).then_some(Self { entries, written })
+        (ascending && whole).then_some(Self { entries, written_count: written })
     }
 
     pub(super) fn entries(&self) -> &[E] {
@@ -148,11 +148,11 @@ impl<E: IndexEntry> ActiveIndex<E> {
 
     /// The last entry whose key is ≤ `key`.
     pub(super) fn lookup(&self, key: E::Key) -> Option<E> {
-        self.count_until(key).checked_sub(1).map(|at| self.entries[at])
+        self.count_up_to(key).checked_sub(1).map(|at| self.entries[at])
     }
 
     /// How many entries have a key ≤ `key`.
-    pub(super) fn count_until(&self, key: E::Key) -> usize {
+    pub(super) fn count_up_to(&self, key: E::Key) -> usize {
         self.entries.partition_point(|entry| entry.key() <= key)
     }
 
@@ -164,15 +164,15 @@ impl<E: IndexEntry> ActiveIndex<E> {
     pub(super) fn truncate(&mut self, kept: impl Fn(&E) -> bool) {
         let count = self.entries.partition_point(|entry| kept(entry));
         self.entries.truncate(count);
-        self.written = None;
+        self.written_count = None;
     }
 
     pub(super) fn is_written(&self) -> bool {
-        self.written == Some(self.entries.len())
+        self.written_count == Some(self.entries.len())
     }
 
-    pub(super) fn wants_writing(&self) -> bool {
-        self.entries.len() - self.written.unwrap_or(0) >= WRITE_ENTRIES
+    pub(super) fn has_full_chunk(&self) -> bool {
+        self.entries.len() - self.written_count.unwrap_or(0) >= WRITE_CHUNK_ENTRIES
     }
 
     /// Brings the file up to date (page cache only).
@@ -180,23 +180,23 @@ impl<E: IndexEntry> ActiveIndex<E> {
     /// # Errors
     /// [`DiskError`]; the next call tries again.
     pub(super) fn write(&mut self, files: &Files, path: &Path) -> Result<(), DiskError> {
-        let written = match self.written {
+        let written = match self.written_count {
             Some(written) if written == self.entries.len() => return Ok(()),
             Some(written) => written,
             None => {
                 // Unlinked, not shortened: a reader may have the old file mapped.
                 if files.exists(path) {
-                    files.remove_file(path).at("remove", path)?;
+                    files.remove_file(path).context("remove", path)?;
                 }
                 0
             }
         };
-        let file = files.open(path, OpenMode::Create).at("open", path)?;
+        let file = files.open(path, OpenMode::Create).context("open", path)?;
         let new = &self.entries[written..];
         let mut bytes = Vec::with_capacity(new.len() * E::BYTES);
-        new.iter().for_each(|entry| entry.put(&mut bytes));
-        file.write_all_at(&[&bytes], (written * E::BYTES) as u64).at("write", path)?;
-        self.written = Some(self.entries.len());
+        new.iter().for_each(|entry| entry.encode(&mut bytes));
+        file.write_all_at(&[&bytes], (written * E::BYTES) as u64).context("write", path)?;
+        self.written_count = Some(self.entries.len());
         Ok(())
     }
 }
@@ -207,24 +207,24 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn bytes_are_kafkas() {
+    fn encoding_matches_kafka() {
         let mut out = Vec::new();
-        OffsetEntry { relative_offset: 300, position: 0x0102_0304 }.put(&mut out);
+        OffsetEntry { relative_offset: 300, position: 0x0102_0304 }.encode(&mut out);
         assert_eq!(out, [0, 0, 1, 0x2c, 1, 2, 3, 4]);
         let mut out = Vec::new();
-        TimeEntry { timestamp: 1_700_000_000_000, relative_offset: 7 }.put(&mut out);
+        TimeEntry { timestamp: 1_700_000_000_000, relative_offset: 7 }.encode(&mut out);
         assert_eq!(out, [0, 0, 1, 0x8b, 0xcf, 0xe5, 0x68, 0, 0, 0, 0, 7]);
     }
 
     #[test]
-    fn half_an_entry_or_descending_ones_are_no_index() {
-        assert!(ActiveIndex::<OffsetEntry>::read(&[0; 12]).is_none());
-        assert!(ActiveIndex::<OffsetEntry>::read(&[0; 16]).is_none());
-        assert!(ActiveIndex::<OffsetEntry>::read(&[]).is_some());
+    fn partial_or_unordered_entries_are_rejected() {
+        assert!(ActiveIndex::<OffsetEntry>::decode(&[0; 12]).is_none());
+        assert!(ActiveIndex::<OffsetEntry>::decode(&[0; 16]).is_none());
+        assert!(ActiveIndex::<OffsetEntry>::decode(&[]).is_some());
     }
 
     #[test]
-    fn pieces_written_one_by_one_are_the_same_file() {
+    fn writing_in_chunks_produces_the_complete_file() {
         let files = Files::Sim(Default::default());
         let path = Path::new("/0.timeindex");
         files.write(path, b"left over from before").unwrap();
@@ -233,31 +233,31 @@ mod tests {
         for at in 0..1_500 {
             let entry = TimeEntry { timestamp: i64::from(at) * 10, relative_offset: at };
             index.push(entry);
-            entry.put(&mut whole);
-            if index.wants_writing() {
+            entry.encode(&mut whole);
+            if index.has_full_chunk() {
                 index.write(&files, path).unwrap();
             }
         }
         index.write(&files, path).unwrap();
         assert_eq!(files.read(path).unwrap(), whole);
-        assert_eq!(ActiveIndex::<TimeEntry>::read(&whole).unwrap().entries(), index.entries());
+        assert_eq!(ActiveIndex::<TimeEntry>::decode(&whole).unwrap().entries(), index.entries());
     }
 
     proptest! {
         #[test]
-        fn sealed_and_active_find_the_same(mut keys in proptest::collection::vec(0u32..1_000, 0..50), asked in 0u32..1_100) {
+        fn sealed_and_active_lookups_agree(mut keys in proptest::collection::vec(0u32..1_000, 0..50), asked in 0u32..1_100) {
             keys.sort_unstable();
             keys.dedup();
             let (mut index, mut bytes) = (ActiveIndex::empty(), Vec::new());
             for (at, key) in keys.iter().enumerate() {
                 let entry = OffsetEntry { relative_offset: *key, position: at as u32 };
                 index.push(entry);
-                entry.put(&mut bytes);
+                entry.encode(&mut bytes);
             }
             let want = keys.iter().rposition(|key| *key <= asked).map(|at| at as u32);
             prop_assert_eq!(index.lookup(asked).map(|entry| entry.position), want);
             prop_assert_eq!(lookup::<OffsetEntry>(&bytes, asked).map(|entry| entry.position), want);
-            prop_assert_eq!(last::<OffsetEntry>(&bytes), index.last());
+            prop_assert_eq!(last_entry::<OffsetEntry>(&bytes), index.last());
         }
     }
 }

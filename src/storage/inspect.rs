@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use uuid::Uuid;
 
-use super::error::{At, DiskError, LogDirError, StorageError};
+use super::error::{IoContext, DiskError, LogDirError, StorageError};
 use super::foreign;
-use super::load_dir::dirs_in;
-use super::log_dir::{LogDirOwner, META_PROPERTIES, check_identity, read};
+use super::load_dir::list_partition_dirs;
+use super::log_dir::{LogDirOwner, META_PROPERTIES, check_owner, read_if_exists};
 use super::meta_properties::MetaProperties;
 use super::names::DirName;
 use crate::common::TopicPartition;
@@ -17,7 +17,7 @@ use crate::env::{FileLock, Files};
 
 pub const LOCK_FILE: &str = ".lock";
 /// What a directory may hold beside hidden files before it is ours.
-const HARMLESS: [&str; 4] =
+const ALLOWED_BEFORE_FORMAT: [&str; 4] =
     ["lost+found", "meta.properties.tmp", "__ottla_metadata", "bootstrap.checkpoint"];
 
 /// What a directory is.
@@ -40,7 +40,7 @@ pub struct LockedDir {
     /// `None`: there is no directory yet.
     pub(super) lock: Option<FileLock>,
     pub(super) meta: Option<MetaProperties>,
-    found: LogDirSummary,
+    summary: LogDirSummary,
 }
 
 impl LockedDir {
@@ -53,37 +53,37 @@ impl LockedDir {
         let found = LogDirSummary::default();
         match files.list(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                return Ok(Self { files, path, lock: None, meta: None, found });
+                return Ok(Self { files, path, lock: None, meta: None, summary: found });
             }
             // A disk that has failed is not one that is missing.
-            listed => drop(listed.at("list", &path)?),
+            listed => drop(listed.context("list", &path)?),
         }
-        let lock = Some(lock(&files, &path)?);
-        let bytes = read(&files, &path.join(META_PROPERTIES))?;
-        let meta = bytes.map(|bytes| check_identity(&path, &bytes, identity)).transpose()?;
-        let mut taken = Self { files, path, lock, meta, found };
-        taken.look()?;
+        let lock = Some(lock_dir(&files, &path)?);
+        let bytes = read_if_exists(&files, &path.join(META_PROPERTIES))?;
+        let meta = bytes.map(|bytes| check_owner(&path, &bytes, identity)).transpose()?;
+        let mut taken = Self { files, path, lock, meta, summary: found };
+        taken.inspect()?;
         Ok(taken)
     }
 
-    fn look(&mut self) -> Result<(), StorageError> {
+    fn inspect(&mut self) -> Result<(), StorageError> {
         if self.meta.is_none() {
-            let entries = self.files.list(&self.path).at("list", &self.path)?;
-            let is_foreign = |name: &str| !name.starts_with('.') && !HARMLESS.contains(&name);
+            let entries = self.files.list(&self.path).context("list", &self.path)?;
+            let is_foreign = |name: &str| !name.starts_with('.') && !ALLOWED_BEFORE_FORMAT.contains(&name);
             if let Some(found) = entries.into_iter().find(|entry| is_foreign(&entry.name)) {
                 let dir = self.path.clone();
-                return Err(LogDirError::NotALogDirectory { dir, found: found.name }.into());
+                return Err(LogDirError::NotALogDirectory { dir, file_name: found.name }.into());
             }
             return Ok(());
         }
-        for (name, _) in dirs_in(&self.files, &self.path)? {
+        for (name, _) in list_partition_dirs(&self.files, &self.path)? {
             if let DirName::Partition(partition) = name {
-                self.found.partitions.insert(partition);
+                self.summary.partitions.insert(partition);
             }
         }
-        self.found.has_logs = !self.found.partitions.is_empty();
-        self.found.cluster_id = self.meta.as_ref().map(|meta| meta.cluster_id.clone());
-        self.found.directory_id = self.meta.as_ref().and_then(|meta| meta.directory_id);
+        self.summary.has_logs = !self.summary.partitions.is_empty();
+        self.summary.cluster_id = self.meta.as_ref().map(|meta| meta.cluster_id.clone());
+        self.summary.directory_id = self.meta.as_ref().and_then(|meta| meta.directory_id);
         Ok(())
     }
 
@@ -92,7 +92,7 @@ impl LockedDir {
     }
 
     pub fn summary(&self) -> &LogDirSummary {
-        &self.found
+        &self.summary
     }
 
     /// A segment with a message of format 0 or 1 (before Kafka 0.11), which Kafka still serves and
@@ -102,9 +102,9 @@ impl LockedDir {
     /// # Errors
     /// [`DiskError`].
     pub fn find_legacy_segment(&self) -> Result<Option<PathBuf>, DiskError> {
-        for partition in &self.found.partitions {
+        for partition in &self.summary.partitions {
             let dir = self.path.join(partition.to_string());
-            if let Some(segment) = foreign::legacy_segment(&self.files, &dir)? {
+            if let Some(segment) = foreign::find_legacy_segment(&self.files, &dir)? {
                 return Ok(Some(segment));
             }
         }
@@ -122,7 +122,7 @@ impl LockedDir {
     }
 }
 
-pub(super) fn lock(files: &Files, dir: &Path) -> Result<FileLock, StorageError> {
+pub(super) fn lock_dir(files: &Files, dir: &Path) -> Result<FileLock, StorageError> {
     let path = dir.join(LOCK_FILE);
     files.lock(&path).map_err(|source| match source.kind() {
         ErrorKind::WouldBlock => LogDirError::InUse { dir: dir.to_owned() }.into(),

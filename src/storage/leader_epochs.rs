@@ -2,7 +2,7 @@
 //! `leader-epoch-checkpoint` holds it as text: version 0, count, then `epoch start_offset` lines.
 //! Invariant: epochs and start offsets both ascend.
 
-use super::checkpoint::{self, Malformed};
+use super::checkpoint::{self, MalformedFileError};
 use crate::common::{LeaderEpoch, NO_OFFSET, Offset};
 
 /// The epochs of one log.
@@ -24,7 +24,7 @@ impl LeaderEpochs {
     /// From `start_offset` on `epoch` writes. What contradicts it (as high an epoch, as high an
     /// offset) is dropped. Returns whether anything changed.
     pub(super) fn assign(&mut self, epoch: LeaderEpoch, start_offset: Offset) -> bool {
-        if epoch.0 < 0 || self.latest() == Some(epoch) && start_offset >= self.last_start() {
+        if epoch.0 < 0 || self.latest() == Some(epoch) && start_offset >= self.latest_start_offset() {
             return false;
         }
         self.entries.retain(|(e, start)| *e < epoch && *start < start_offset);
@@ -32,19 +32,19 @@ impl LeaderEpochs {
         true
     }
 
-    fn last_start(&self) -> Offset {
+    fn latest_start_offset(&self) -> Offset {
         self.entries.last().map_or(NO_OFFSET, |entry| entry.1)
     }
 
     /// The epoch that wrote `offset`.
-    pub fn of(&self, offset: Offset) -> Option<LeaderEpoch> {
+    pub fn epoch_for_offset(&self, offset: Offset) -> Option<LeaderEpoch> {
         let after = self.entries.partition_point(|(_, start)| *start <= offset);
         after.checked_sub(1).map(|at| self.entries[at].0)
     }
 
     /// Where `epoch` ends: the largest epoch ≤ it that is known, and the first offset after it
     /// (C098). `None` where Kafka answers -1, -1: for a newer epoch, or none.
-    pub fn end_of(
+    pub fn end_offset_for(
         &self,
         epoch: LeaderEpoch,
         log_end_offset: Offset,
@@ -85,10 +85,10 @@ impl LeaderEpochs {
     ///
     /// # Errors
     /// [`Malformed`]; the epochs are then found again in the batches.
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, MalformedFileError> {
         let mut epochs = Self::default();
         for (number, line) in checkpoint::decode(bytes)? {
-            let wrong = || Malformed { line: number, what: format!("`{line}` is no epoch entry") };
+            let wrong = || MalformedFileError { line: number, reason: format!("`{line}` is no epoch entry") };
             let (epoch, start) = line.split_once(' ').ok_or_else(wrong)?;
             let epoch = LeaderEpoch(epoch.parse().map_err(|_| wrong())?);
             let start = start.parse().map_err(|_| wrong())?;
@@ -125,16 +125,16 @@ mod tests {
             (-1, None),
         ];
         for (asked, want) in table {
-            let got = epochs.end_of(LeaderEpoch(asked), 45).map(|(epoch, end)| (epoch.0, end));
+            let got = epochs.end_offset_for(LeaderEpoch(asked), 45).map(|(epoch, end)| (epoch.0, end));
             assert_eq!(got, want, "epoch {asked}");
         }
-        assert_eq!(LeaderEpochs::default().end_of(LeaderEpoch(0), 45), None);
+        assert_eq!(LeaderEpochs::default().end_offset_for(LeaderEpoch(0), 45), None);
     }
 
     #[test]
     fn c024_each_offset_has_the_epoch_of_its_record() {
         let epochs = epochs(&[(2, 10), (4, 20)]);
-        let of = |offset| epochs.of(offset).map(|epoch| epoch.0);
+        let of = |offset| epochs.epoch_for_offset(offset).map(|epoch| epoch.0);
         assert_eq!(
             [of(9), of(10), of(19), of(20), of(99)],
             [None, Some(2), Some(2), Some(4), Some(4)]
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_contradict_a_new_one_go() {
+    fn a_new_entry_removes_conflicting_ones() {
         #[rustfmt::skip]
         let table: [(&[_], _, &[_]); 5] = [
             (&[(1, 10)],          (1, 12), &[(1, 10)]), // the same epoch goes on
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn truncation_at_both_ends_keeps_the_epoch_of_what_is_left() {
+    fn truncation_at_either_end_keeps_the_epochs_of_remaining_records() {
         let mut entries = epochs(&[(1, 10), (2, 20), (3, 30)]);
         entries.truncate_from_end(30);
         assert_eq!(entries, epochs(&[(1, 10), (2, 20)]));
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn text_is_kafkas() {
+    fn encoding_matches_kafka() {
         assert_eq!(epochs(&[(0, 0), (3, 170)]).encode(), b"0\n2\n0 0\n3 170\n");
         assert!(LeaderEpochs::decode(b"0\n1\nx 0\n").is_err());
         assert!(LeaderEpochs::decode(b"").is_err());

@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use super::error::{At, DiskError};
+use super::error::{IoContext, DiskError};
 use super::names::{
-    CLEANED, DELETED, EPOCH_CHECKPOINT, Kind, Place, SWAP, TEMPORARY, parse_segment_file,
+    CLEANED_SUFFIX, DELETED_SUFFIX, EPOCH_CHECKPOINT, FileKind, LogLocation, SWAP_SUFFIX, TMP_SUFFIX, parse_segment_file,
 };
 use crate::common::Offset;
 use crate::env::{Files, OpenMode};
@@ -19,72 +19,72 @@ const WINDOW_BYTES: usize = 64 << 10;
 
 /// What a partition's directory holds, in order.
 #[derive(Debug, Default)]
-pub(super) struct Listing {
-    pub segments: Vec<Listed>,
+pub(super) struct PartitionDirListing {
+    pub segments: Vec<ListedSegment>,
     /// Offsets of the snapshots.
     pub snapshots: BTreeSet<Offset>,
-    pub has_epochs: bool,
+    pub has_epoch_checkpoint: bool,
 }
 
 /// A segment that has data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Listed {
-    pub base: Offset,
+pub(super) struct ListedSegment {
+    pub base_offset: Offset,
     /// Both index files are there.
-    pub indexed: bool,
+    pub is_indexed: bool,
 }
 
 /// Cleans the directory up and lists what is left.
 ///
 /// # Errors
 /// [`DiskError`].
-pub(super) fn tidy(files: &Files, place: &Place) -> Result<Listing, DiskError> {
+pub(super) fn clean_up_and_list(files: &Files, place: &LogLocation) -> Result<PartitionDirListing, DiskError> {
     let dir = place.dir();
     let mut names: Vec<String> = Vec::new();
-    let listed = files.list(&dir).at("list", &dir)?;
-    let half = listed.iter().filter_map(|entry| entry.name.strip_suffix(CLEANED));
+    let listed = files.list(&dir).context("list", &dir)?;
+    let half = listed.iter().filter_map(|entry| entry.name.strip_suffix(CLEANED_SUFFIX));
     let half = half.filter_map(parse_segment_file).map(|(base, _)| base).min();
     let undone = |name: &str| {
-        let base = name.strip_suffix(SWAP).and_then(parse_segment_file).map(|(base, _)| base);
+        let base = name.strip_suffix(SWAP_SUFFIX).and_then(parse_segment_file).map(|(base, _)| base);
         base.zip(half).is_some_and(|(base, half)| base >= half)
     };
     // A `.cleaned` file goes last, since it says that its swap has not begun.
     let (cleaned, listed): (Vec<_>, Vec<_>) =
-        listed.into_iter().partition(|entry| entry.name.ends_with(CLEANED));
+        listed.into_iter().partition(|entry| entry.name.ends_with(CLEANED_SUFFIX));
     for entry in listed.into_iter().chain(cleaned).filter(|entry| !entry.is_dir) {
-        let gone = [CLEANED, DELETED, TEMPORARY].iter().any(|end| entry.name.ends_with(end));
+        let gone = [CLEANED_SUFFIX, DELETED_SUFFIX, TMP_SUFFIX].iter().any(|end| entry.name.ends_with(end));
         if gone || undone(&entry.name) {
-            remove(files, &dir.join(&entry.name))?;
+            remove_if_exists(files, &dir.join(&entry.name))?;
         } else {
             names.push(entry.name);
         }
     }
-    if names.iter().any(|name| name.ends_with(SWAP)) {
+    if names.iter().any(|name| name.ends_with(SWAP_SUFFIX)) {
         finish_swaps(files, &dir, &mut names)?;
     }
-    let mut kinds: BTreeMap<Offset, Vec<Kind>> = BTreeMap::new();
+    let mut kinds: BTreeMap<Offset, Vec<FileKind>> = BTreeMap::new();
     for (base, kind) in names.iter().filter_map(|name| parse_segment_file(name)) {
         kinds.entry(base).or_default().push(kind);
     }
     let has_epochs = names.iter().any(|name| name == EPOCH_CHECKPOINT);
-    let mut listing = Listing { has_epochs, ..Listing::default() };
-    let newest_snapshot = kinds.iter().rev().find(|(_, kinds)| kinds.contains(&Kind::Snapshot));
+    let mut listing = PartitionDirListing { has_epoch_checkpoint: has_epochs, ..PartitionDirListing::default() };
+    let newest_snapshot = kinds.iter().rev().find(|(_, kinds)| kinds.contains(&FileKind::Snapshot));
     let newest_snapshot = newest_snapshot.map(|(base, _)| *base);
     for (base, kinds) in kinds {
         let has = |kind| kinds.contains(&kind);
-        let has_data = has(Kind::Log);
-        if has(Kind::Snapshot) && (has_data || newest_snapshot == Some(base)) {
+        let has_data = has(FileKind::Log);
+        if has(FileKind::Snapshot) && (has_data || newest_snapshot == Some(base)) {
             listing.snapshots.insert(base);
         }
         if has_data {
-            let indexed = has(Kind::OffsetIndex) && has(Kind::TimeIndex);
-            listing.segments.push(Listed { base, indexed });
+            let indexed = has(FileKind::OffsetIndex) && has(FileKind::TimeIndex);
+            listing.segments.push(ListedSegment { base_offset: base, is_indexed: indexed });
             continue;
         }
         // Indexes without data, and snapshots that no segment begins with, but the newest.
         for kind in kinds {
-            if kind != Kind::Snapshot || newest_snapshot != Some(base) {
-                remove(files, &place.segment(base, kind))?;
+            if kind != FileKind::Snapshot || newest_snapshot != Some(base) {
+                remove_if_exists(files, &place.segment_path(base, kind))?;
             }
         }
     }
@@ -95,35 +95,35 @@ pub(super) fn tidy(files: &Files, place: &Place) -> Result<Listing, DiskError> {
 /// swap files again.
 fn finish_swaps(files: &Files, dir: &Path, names: &mut Vec<String>) -> Result<(), DiskError> {
     let swapped: Vec<String> =
-        names.iter().filter_map(|name| name.strip_suffix(SWAP)).map(str::to_owned).collect();
+        names.iter().filter_map(|name| name.strip_suffix(SWAP_SUFFIX)).map(str::to_owned).collect();
     for name in &swapped {
-        let Some((base, Kind::Log)) = parse_segment_file(name) else { continue };
-        let next = next_offset(files, &dir.join(format!("{name}{SWAP}")), base)?;
-        for old in names.iter().filter(|old| !old.ends_with(SWAP)) {
-            let inside = |(at, kind)| at >= base && at < next && kind != Kind::Snapshot;
+        let Some((base, FileKind::Log)) = parse_segment_file(name) else { continue };
+        let next = read_next_offset(files, &dir.join(format!("{name}{SWAP_SUFFIX}")), base)?;
+        for old in names.iter().filter(|old| !old.ends_with(SWAP_SUFFIX)) {
+            let inside = |(at, kind)| at >= base && at < next && kind != FileKind::Snapshot;
             if parse_segment_file(old).is_some_and(inside) {
-                remove(files, &dir.join(old))?;
+                remove_if_exists(files, &dir.join(old))?;
             }
         }
     }
     // The data first: once it has its name, what else is named so is new, too.
-    let is_data = |name: &&String| matches!(parse_segment_file(name), Some((_, Kind::Log)));
+    let is_data = |name: &&String| matches!(parse_segment_file(name), Some((_, FileKind::Log)));
     let (data, others): (Vec<_>, Vec<_>) = swapped.iter().partition(is_data);
     for name in data.into_iter().chain(others) {
-        let (from, to) = (dir.join(format!("{name}{SWAP}")), dir.join(name));
-        files.rename(&from, &to).at("rename", &from)?;
+        let (from, to) = (dir.join(format!("{name}{SWAP_SUFFIX}")), dir.join(name));
+        files.rename(&from, &to).context("rename", &from)?;
     }
-    let list = files.list(dir).at("list", dir)?;
+    let list = files.list(dir).context("list", dir)?;
     *names = list.into_iter().filter(|entry| !entry.is_dir).map(|entry| entry.name).collect();
     Ok(())
 }
 
 /// The offset after the last batch of a swapped-in segment.
-fn next_offset(files: &Files, path: &Path, base: Offset) -> Result<Offset, DiskError> {
-    let file = files.open(path, OpenMode::Read).at("open", path)?;
+fn read_next_offset(files: &Files, path: &Path, base: Offset) -> Result<Offset, DiskError> {
+    let file = files.open(path, OpenMode::Read).context("open", path)?;
     let (mut window, mut position, mut next) = (vec![0; WINDOW_BYTES], 0, base + 1);
     loop {
-        let read = file.read_at(&mut window, position).at("read", path)?;
+        let read = file.read_at(&mut window, position).context("read", path)?;
         let mut at = 0;
         while let Ok(header) = BatchHeader::parse(&window[at.min(read)..read]) {
             next = header.next_offset();
@@ -136,9 +136,9 @@ fn next_offset(files: &Files, path: &Path, base: Offset) -> Result<Offset, DiskE
     }
 }
 
-fn remove(files: &Files, path: &Path) -> Result<(), DiskError> {
+fn remove_if_exists(files: &Files, path: &Path) -> Result<(), DiskError> {
     if files.exists(path) {
-        files.remove_file(path).at("remove", path)?;
+        files.remove_file(path).context("remove", path)?;
     }
     Ok(())
 }

@@ -9,15 +9,15 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 
-use super::error::{At, LogClientError, DiskError, StorageError};
-use super::fd_cache::{FdCache, SegmentFile};
+use super::error::{IoContext, LogClientError, DiskError, StorageError};
+use super::fd_cache::{FdCache, SegmentFiles};
 use super::flush::FlushPlan;
 use super::leader_epochs::LeaderEpochs;
-use super::names::{EPOCH_CHECKPOINT, Kind, PARTITION_METADATA, Place, segment_file};
+use super::names::{EPOCH_CHECKPOINT, FileKind, PARTITION_METADATA, LogLocation, segment_file_name};
 use super::preallocation::Preallocation;
-use super::producer_state::{Origin, Producers};
-use super::room::Room;
-use super::segment::{ActiveSegment, Appending, SEGMENT_BYTES_MAX, SealedSegment};
+use super::producer_state::{AppendOrigin, ProducerTable};
+use super::room::DiskReserve;
+use super::segment::{ActiveSegment, BatchBounds, SEGMENT_BYTES_MAX, SealedSegment};
 use super::snapshot;
 use crate::common::{LeaderEpoch, NO_TIMESTAMP, Offset, VerificationGuard};
 use crate::env::{Files, OpenMode, Random};
@@ -57,13 +57,13 @@ impl Default for LogConfig {
 }
 
 /// What all logs of a directory share.
-pub(super) struct Shared {
+pub(super) struct LogDirContext {
     pub files: Files,
     pub random: Random,
-    pub open_files: Arc<FdCache>,
+    pub fd_cache: Arc<FdCache>,
     /// `producer.id.expiration.ms`
     pub producer_expiration_ms: AtomicI64,
-    pub room: Room,
+    pub reserve: DiskReserve,
     /// The sum of their [`Preallocation`]s.
     pub preallocated_bytes: AtomicU64,
 }
@@ -77,23 +77,23 @@ pub struct LogAppendInfo {
     pub log_append_time: i64,
     /// A retry: nothing was written, the offsets are those of the first time. It is to be answered
     /// once they are committed.
-    pub duplicate: bool,
+    pub is_duplicate: bool,
     /// A new segment was begun: [`Log::plan_flush`] up to its base offset is due.
     pub rolled: bool,
 }
 
 pub struct Log {
-    pub(super) shared: Arc<Shared>,
-    pub(super) place: Arc<Place>,
+    pub(super) dir: Arc<LogDirContext>,
+    pub(super) location: Arc<LogLocation>,
     pub(super) config: Arc<ArcSwap<LogConfig>>,
     /// By base offset. Copied when it changes, so that readers keep theirs.
     pub(super) sealed: Arc<Vec<Arc<SealedSegment>>>,
     pub(super) active: ActiveSegment,
     pub(super) preallocation: Option<Preallocation>,
-    pub(super) producers: Producers,
+    pub(super) producers: ProducerTable,
     pub(super) epochs: LeaderEpochs,
     /// What their file says.
-    pub(super) epochs_saved: LeaderEpochs,
+    pub(super) checkpointed_epochs: LeaderEpochs,
     pub(super) start_offset: Offset,
     pub(super) end_offset: Offset,
     /// All data below it is durable.
@@ -105,7 +105,7 @@ pub struct Log {
     pub(super) dir_unsynced: bool,
     /// Batches from it on were written or looked at in this life of the process; those below are
     /// looked at when they are read.
-    pub(super) checked_from: Offset,
+    pub(super) verified_from: Offset,
     /// `partition.metadata` was never synced.
     pub(super) metadata_unsynced: bool,
     /// Snapshot files that no flush has made durable yet, ascending.
@@ -157,12 +157,12 @@ impl Log {
         self.active.base_offset()
     }
 
-    pub fn producers(&self) -> &Producers {
+    pub fn producers(&self) -> &ProducerTable {
         &self.producers
     }
 
     /// For verifications to begin (KIP-890).
-    pub fn producers_mut(&mut self) -> &mut Producers {
+    pub fn producers_mut(&mut self) -> &mut ProducerTable {
         &mut self.producers
     }
 
@@ -172,12 +172,12 @@ impl Log {
 
     /// The epoch that wrote `offset`.
     pub fn epoch_for_offset(&self, offset: Offset) -> Option<LeaderEpoch> {
-        self.epochs.of(offset)
+        self.epochs.epoch_for_offset(offset)
     }
 
     /// See [`LeaderEpochs::end_of`].
     pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
-        self.epochs.end_of(epoch, self.end_offset)
+        self.epochs.end_offset_for(epoch, self.end_offset)
     }
 
     /// A new leader writes from the end on.
@@ -194,7 +194,7 @@ impl Log {
 
     /// Forgets producers that have been silent for `producer.id.expiration.ms`.
     pub fn expire_producers(&mut self, now_ms: i64) {
-        self.producers.expire(now_ms, self.shared.producer_expiration_ms.load(Ordering::Relaxed));
+        self.producers.expire(now_ms, self.dir.producer_expiration_ms.load(Ordering::Relaxed));
     }
 
     /// Appends a client's batch, or finds that it is a retry.
@@ -213,19 +213,19 @@ impl Log {
         append_time: Option<i64>,
     ) -> Result<LogAppendInfo, StorageError> {
         if batch.header.has_producer_id() {
-            if let Some(seen) = self.producers.retry_of(&batch.header) {
+            if let Some(seen) = self.producers.find_duplicate(&batch.header) {
                 return Ok(LogAppendInfo {
                     base_offset: seen.base_offset(),
                     last_offset: seen.last_offset,
                     log_append_time: seen.timestamp,
-                    duplicate: true,
+                    is_duplicate: true,
                     rolled: false,
                 });
             }
-            self.producers.check(&batch.header, Origin::Client, proof)?;
+            self.producers.check(&batch.header, AppendOrigin::Client, proof)?;
         }
-        let path = || self.active.file.path(Kind::Log);
-        self.shared.room.take(batch.bytes.len(), path)?;
+        let path = || self.active.file.path(FileKind::Log);
+        self.dir.reserve.charge(batch.bytes.len(), path)?;
         self.write(batch, None, leader_epoch, now_ms, append_time)
     }
 
@@ -241,9 +241,9 @@ impl Log {
         leader_epoch: LeaderEpoch,
         now_ms: i64,
     ) -> Result<LogAppendInfo, StorageError> {
-        self.check_end(expected_base)?;
+        self.check_end_offset(expected_base)?;
         if batch.header.has_producer_id() {
-            self.producers.check(&batch.header, Origin::Coordinator, proof)?;
+            self.producers.check(&batch.header, AppendOrigin::Coordinator, proof)?;
         }
         self.write(batch, None, leader_epoch, now_ms, None)
     }
@@ -262,17 +262,17 @@ impl Log {
         leader_epoch: LeaderEpoch,
         now_ms: i64,
     ) -> Result<LogAppendInfo, StorageError> {
-        self.check_end(expected_base.unwrap_or(self.end_offset))?;
-        let marker = marker_of(&batch.header, || batch.bytes.clone());
+        self.check_end_offset(expected_base.unwrap_or(self.end_offset))?;
+        let marker = parse_txn_marker(&batch.header, || batch.bytes.clone());
         if let Some(marker) = marker {
             self.producers.check_marker(&batch.header, marker, transaction_version)?;
         }
         let appended = self.write(batch, marker, leader_epoch, now_ms, None)?;
-        self.producers.void_verification(&batch.header, transaction_version);
+        self.producers.clear_verification(&batch.header, transaction_version);
         Ok(appended)
     }
 
-    fn check_end(&self, expected: Offset) -> Result<(), StorageError> {
+    fn check_end_offset(&self, expected: Offset) -> Result<(), StorageError> {
         let found = self.end_offset;
         if expected == found { Ok(()) } else { Err(StorageError::EndOffsetMismatch { expected, actual: found }) }
     }
@@ -288,8 +288,8 @@ impl Log {
     ) -> Result<LogAppendInfo, StorageError> {
         let written = self.write_at_end(batch, marker, leader_epoch, now_ms, append_time);
         match &written {
-            Ok(_) => self.shared.room.tell_room(),
-            Err(StorageError::Disk(error)) => self.shared.room.tell_full(error),
+            Ok(_) => self.dir.reserve.report_if_recovered(),
+            Err(StorageError::Disk(error)) => self.dir.reserve.report_if_full(error),
             Err(_) => {}
         }
         written
@@ -314,18 +314,18 @@ impl Log {
             return Err(LogClientError::BatchExceedsSegment { size_bytes, segment_bytes }.into());
         }
         let body = &batch.bytes[HEADER_BYTES..];
-        let rolled = self.put((&front, body), &header, marker, now_ms, &config)?;
+        let rolled = self.write_batch((&front, body), &header, marker, now_ms, &config)?;
         Ok(LogAppendInfo {
             base_offset,
             last_offset: header.last_offset(),
             log_append_time: append_time.unwrap_or(NO_TIMESTAMP),
-            duplicate: false,
+            is_duplicate: false,
             rolled,
         })
     }
 
     /// Writes a batch whose header says where it stands; returns whether a segment was begun.
-    pub(super) fn put(
+    pub(super) fn write_batch(
         &mut self,
         (front, body): (&[u8; HEADER_BYTES], &[u8]),
         header: &BatchHeader,
@@ -337,14 +337,14 @@ impl Log {
         if rolled {
             self.roll(now_ms)?;
         }
-        let appending = Appending::from(header);
+        let appending = BatchBounds::from(header);
         self.active.append(front, body, &appending, config.index_interval_bytes)?;
         self.end_offset = header.next_offset();
         self.epochs.assign(header.leader_epoch, header.base_offset);
-        self.active.write_full_pieces(&self.shared.files);
+        self.active.write_full_index_chunks(&self.dir.files);
         self.preallocate(config);
         if let Some((ended, stable)) = self.producers.apply(header, marker) {
-            self.active.note_ended(&ended, stable);
+            self.active.index_completed_txn(&ended, stable);
         }
         Ok(rolled)
     }
@@ -365,13 +365,13 @@ impl Log {
         let after = u64::from(active.size_bytes) + size_bytes as u64;
         let index_bytes = config.segment_index_bytes as usize;
         let full = after > u64::from(config.segment_bytes).min(SEGMENT_BYTES_MAX)
-            || active.offsets.entries().len() >= index_bytes / 8
-            || active.times.entries().len() + 1 >= index_bytes / 12
+            || active.offset_index.entries().len() >= index_bytes / 8
+            || active.time_index.entries().len() + 1 >= index_bytes / 12
             || header.last_offset() - active.base_offset() > i64::from(i32::MAX);
         if full {
             return Ok(true);
         }
-        let waited_ms = active.waited_ms(now_ms, header.max_timestamp)?;
+        let waited_ms = active.age_ms(now_ms, header.max_timestamp)?;
         Ok(waited_ms > config.segment_ms - active.jitter_ms)
     }
 
@@ -384,39 +384,39 @@ impl Log {
         if self.active.size_bytes == 0 {
             return Ok(());
         }
-        let shared = self.shared.clone();
+        let shared = self.dir.clone();
         self.release_preallocation();
         self.active.complete_indexes(&shared.files)?;
         self.write_snapshot()?;
-        let next = self.begin_segment(self.end_offset, now_ms)?;
+        let next = self.create_segment(self.end_offset, now_ms)?;
         let old = std::mem::replace(&mut self.active, next);
         let sealed = SealedSegment::new(old.file, old.size_bytes, self.end_offset)
-            .known_max_timestamp(old.max_timestamp);
+            .with_max_timestamp(old.max_timestamp);
         Arc::make_mut(&mut self.sealed).push(Arc::new(sealed));
         Ok(())
     }
 
     /// Makes the files of an empty segment. What an earlier failed try left is cut to nothing.
-    pub(super) fn begin_segment(
+    pub(super) fn create_segment(
         &mut self,
         base_offset: Offset,
         now_ms: i64,
     ) -> Result<ActiveSegment, DiskError> {
-        let shared = &self.shared;
-        let (place, cache) = (self.place.clone(), shared.open_files.clone());
-        let file = SegmentFile::new(shared.files.clone(), place, base_offset, cache);
-        let path = file.path(Kind::Log);
-        let made = shared.open_files.opening(|| shared.files.open(&path, OpenMode::Create));
-        let made = made.at("create", &path)?;
-        made.set_len(0).at("truncate", &path)?;
+        let shared = &self.dir;
+        let (place, cache) = (self.location.clone(), shared.fd_cache.clone());
+        let file = SegmentFiles::new(shared.files.clone(), place, base_offset, cache);
+        let path = file.path(FileKind::Log);
+        let made = shared.fd_cache.open_with_eviction(|| shared.files.open(&path, OpenMode::Create));
+        let made = made.context("create", &path)?;
+        made.set_len(0).context("truncate", &path)?;
         self.dir_unsynced = true;
-        Ok(ActiveSegment::empty(file, now_ms, self.draw_jitter()))
+        Ok(ActiveSegment::empty(file, now_ms, self.random_jitter_ms()))
     }
 
-    pub(super) fn draw_jitter(&self) -> i64 {
+    pub(super) fn random_jitter_ms(&self) -> i64 {
         let config = self.config.load();
         let most = config.segment_jitter_ms.min(config.segment_ms).max(0) as u64;
-        if most == 0 { 0 } else { self.shared.random.below(most) as i64 }
+        if most == 0 { 0 } else { self.dir.random.below(most) as i64 }
     }
 
     /// Writes the producers' state at the end offset, unless that snapshot is there.
@@ -425,11 +425,11 @@ impl Log {
             return Ok(());
         }
         let offset = self.producers.end_offset;
-        let path = self.place.segment(offset, Kind::Snapshot);
+        let path = self.location.segment_path(offset, FileKind::Snapshot);
         let count = self.producers.by_id.iter().map(|(id, producer)| (*id, producer));
         let content = snapshot::encode(count);
-        let written = self.shared.open_files.opening(|| self.shared.files.write(&path, &content));
-        written.at("write", &path)?;
+        let written = self.dir.fd_cache.open_with_eviction(|| self.dir.files.write(&path, &content));
+        written.context("write", &path)?;
         self.producers.snapshot_offset = offset;
         self.snapshots_unsynced.push(offset);
         self.dir_unsynced = true;
@@ -443,13 +443,13 @@ impl Log {
     /// # Errors
     /// [`DiskError`] of writing the epochs' file.
     pub fn plan_flush(&mut self, until: Offset) -> Result<FlushPlan, DiskError> {
-        let mut plan = FlushPlan::of(&self.place);
+        let mut plan = FlushPlan::for_log(&self.location);
         plan.until = until;
-        self.plan_epochs(&mut plan)?;
+        self.plan_epoch_checkpoint(&mut plan)?;
         let unsynced = |base: Offset| base >= self.unsynced_from && base < until;
         for segment in self.sealed.iter().filter(|segment| unsynced(segment.base_offset())) {
             plan.segments.push(segment.file.clone());
-            plan.files.extend(segment.file.names_of_indexes());
+            plan.files.extend(segment.file.index_file_names());
             plan.synced_until = segment.next_base_offset;
         }
         let active = until > self.active.base_offset() && until > self.durable_until;
@@ -460,31 +460,31 @@ impl Log {
             return Ok(plan);
         }
         plan.snapshots.clone_from(&self.snapshots_unsynced);
-        let name = |offset: &Offset| segment_file(*offset, Kind::Snapshot).into();
+        let name = |offset: &Offset| segment_file_name(*offset, FileKind::Snapshot).into();
         plan.files.extend(plan.snapshots.iter().map(name));
         if std::mem::take(&mut self.metadata_unsynced) {
             plan.files.push(PARTITION_METADATA.into());
             // The log's own name too: whoever made it may not have come to that yet.
-            plan.dirs.extend(self.place.dir().parent().map(Path::to_path_buf));
+            plan.dirs.extend(self.location.dir().parent().map(Path::to_path_buf));
         }
-        plan.own_dir |= std::mem::take(&mut self.dir_unsynced);
+        plan.syncs_partition_dir |= std::mem::take(&mut self.dir_unsynced);
         Ok(plan)
     }
 
     /// An epoch that wrote nothing yet is not worth a file: the next leader's would replace it.
-    fn plan_epochs(&mut self, plan: &mut FlushPlan) -> Result<(), DiskError> {
+    fn plan_epoch_checkpoint(&mut self, plan: &mut FlushPlan) -> Result<(), DiskError> {
         let mut written = self.epochs.clone();
         written.truncate_from_end(self.end_offset);
-        if written == self.epochs_saved {
+        if written == self.checkpointed_epochs {
             return Ok(());
         }
         let name = format!("{EPOCH_CHECKPOINT}.tmp");
-        let temporary = self.place.file(&name);
-        self.shared.files.write(&temporary, &written.encode()).at("write", &temporary)?;
+        let temporary = self.location.file_path(&name);
+        self.dir.files.write(&temporary, &written.encode()).context("write", &temporary)?;
         plan.files.push(name.clone().into());
         plan.renames.push((name.into(), EPOCH_CHECKPOINT.into()));
-        plan.own_dir = true;
-        plan.epochs_before = Some(std::mem::replace(&mut self.epochs_saved, written));
+        plan.syncs_partition_dir = true;
+        plan.previous_epochs = Some(std::mem::replace(&mut self.checkpointed_epochs, written));
         Ok(())
     }
 
@@ -498,11 +498,11 @@ impl Log {
 
     /// The plan did not run to its end: the next one has to do all of it.
     pub fn abort_flush(&mut self, plan: &FlushPlan) {
-        self.dir_unsynced |= plan.own_dir;
+        self.dir_unsynced |= plan.syncs_partition_dir;
         self.metadata_unsynced |=
             plan.files.iter().any(|file| file.as_os_str() == PARTITION_METADATA);
-        if let Some(epochs) = &plan.epochs_before {
-            self.epochs_saved.clone_from(epochs);
+        if let Some(epochs) = &plan.previous_epochs {
+            self.checkpointed_epochs.clone_from(epochs);
         }
     }
 
@@ -512,7 +512,7 @@ impl Log {
     /// [`DiskError`]; as [`FlushPlan::run`].
     pub fn flush(&mut self) -> Result<(), DiskError> {
         let plan = self.plan_flush(self.end_offset)?;
-        plan.run(&self.shared.files).inspect_err(|_| self.abort_flush(&plan))?;
+        plan.run(&self.dir.files).inspect_err(|_| self.abort_flush(&plan))?;
         self.complete_flush(&plan);
         Ok(())
     }
@@ -525,11 +525,11 @@ impl Log {
     pub fn close(&mut self) -> Result<FlushPlan, DiskError> {
         self.release_preallocation();
         self.write_snapshot()?;
-        let shared = self.shared.clone();
+        let shared = self.dir.clone();
         let completed = self.active.complete_indexes(&shared.files)?;
         let mut plan = self.plan_flush(self.end_offset)?;
         if completed {
-            plan.files.extend(self.active.file.names_of_indexes());
+            plan.files.extend(self.active.file.index_file_names());
         }
         Ok(plan)
     }
@@ -540,7 +540,7 @@ impl Log {
 }
 
 /// The marker in a control batch that ends a transaction; `None` for any other batch.
-pub(super) fn marker_of(
+pub(super) fn parse_txn_marker(
     header: &BatchHeader,
     bytes: impl FnOnce() -> bytes::Bytes,
 ) -> Option<EndTxnMarker> {

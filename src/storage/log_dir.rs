@@ -10,23 +10,23 @@ use std::sync::{Arc, Mutex, PoisonError};
 use arc_swap::ArcSwap;
 use uuid::Uuid;
 
-use super::checkpoint::Malformed;
+use super::checkpoint::MalformedFileError;
 use super::dir_checkpoints::CheckpointRow;
-use super::error::{At, DiskError, LogDirError, StorageError};
+use super::error::{IoContext, DiskError, LogDirError, StorageError};
 use super::fd_cache::FdCache;
 use super::flush::{FlushPlan, run_flush_plans};
 use super::inspect::{self, LockedDir};
-use super::load::Opening;
-use super::log::{Log, LogConfig, Shared};
+use super::load::LogLoader;
+use super::log::{Log, LogConfig, LogDirContext};
 use super::meta_properties::MetaProperties;
-use super::names::{PARTITION_METADATA, Place, deleted_dir, stray_dir};
-use super::room::Room;
-use super::small_files::{CLEAN_SHUTDOWN, CleanShutdown, encode_partition_metadata};
+use super::names::{PARTITION_METADATA, LogLocation, deleted_dir_name, stray_dir_name};
+use super::room::DiskReserve;
+use super::small_files::{CLEAN_SHUTDOWN, CleanShutdownMarker, encode_partition_metadata};
 use crate::common::{BrokerId, Offset, TopicId, TopicPartition, format_uuid};
 use crate::env::{FileLock, Files, Random};
 
 /// Stands while a failure of this directory is to be seen to by the next start.
-pub(super) const FAILED: &str = ".ottla_failed";
+pub(super) const FAILURE_MARKER: &str = ".ottla_failed";
 pub const META_PROPERTIES: &str = "meta.properties";
 
 /// Who opens a directory.
@@ -65,12 +65,12 @@ pub struct LogDir {
     pub(super) path: PathBuf,
     meta: MetaProperties,
     directory_id: Uuid,
-    pub(super) is_kafkas: bool,
-    pub(super) shared: Arc<Shared>,
+    pub(super) written_by_kafka: bool,
+    pub(super) context: Arc<LogDirContext>,
     /// Partition directories were made or renamed since the last sync.
     pub(super) unsynced: AtomicBool,
     /// What the checkpoint files hold, so that an unchanged one is not written again.
-    written: Mutex<BTreeMap<&'static str, Vec<u8>>>,
+    checkpoint_cache: Mutex<BTreeMap<&'static str, Vec<u8>>>,
     /// One writer of checkpoints at a time, and none after a clean stop.
     is_closed: Mutex<bool>,
     _lock: FileLock,
@@ -102,7 +102,7 @@ impl LogDir {
 
     /// Sets `producer.id.expiration.ms` for all logs here; it is a day until then.
     pub fn set_producer_expiration(&self, expiration_ms: i64) {
-        self.shared.producer_expiration_ms.store(expiration_ms, Ordering::Relaxed);
+        self.context.producer_expiration_ms.store(expiration_ms, Ordering::Relaxed);
     }
 
     pub fn directory_id(&self) -> Uuid {
@@ -121,46 +121,46 @@ impl LogDir {
         config: Arc<ArcSwap<LogConfig>>,
         now_ms: i64,
     ) -> Result<Log, DiskError> {
-        let dir = self.vacate(partition)?;
-        self.forget_checkpoints_of(partition)?;
-        self.create_in(dir, topic_id, config, (0, now_ms))
+        let dir = self.vacate_partition_dir(partition)?;
+        self.remove_stale_checkpoint_rows(partition)?;
+        self.create_log_in(dir, topic_id, config, (0, now_ms))
     }
 
     /// The path for a new log of `partition`. An earlier one may still be there, if a full disk or
     /// a shortage kept it from being renamed; its records must not become the new one's.
-    pub(super) fn vacate(&self, partition: &TopicPartition) -> Result<PathBuf, DiskError> {
+    pub(super) fn vacate_partition_dir(&self, partition: &TopicPartition) -> Result<PathBuf, DiskError> {
         let dir = self.path.join(partition.to_string());
-        if self.shared.files.exists(&dir) && self.would_be_missed(&dir)? {
-            let to = self.take_aside(partition, &Place::new(dir.clone()))?;
+        if self.context.files.exists(&dir) && self.has_records_or_foreign_files(&dir)? {
+            let to = self.rename_to_stray(partition, &LogLocation::new(dir.clone()))?;
             tracing::warn!(%partition, to = %to.display(), "what had the name of a new log is set aside");
         }
         Ok(dir)
     }
 
-    pub(super) fn create_in(
+    pub(super) fn create_log_in(
         &self,
         dir: PathBuf,
         topic_id: TopicId,
         config: Arc<ArcSwap<LogConfig>>,
         (start_offset, now_ms): (Offset, i64),
     ) -> Result<Log, DiskError> {
-        self.shared.files.create_dir_all(&dir).at("create", &dir)?;
+        self.context.files.create_dir_all(&dir).context("create", &dir)?;
         let metadata = dir.join(PARTITION_METADATA);
         let content = encode_partition_metadata(topic_id);
-        self.shared.files.write(&metadata, content.as_bytes()).at("write", &metadata)?;
+        self.context.files.write(&metadata, content.as_bytes()).context("write", &metadata)?;
         self.unsynced.store(true, Ordering::Relaxed);
-        let opening = Opening {
-            shared: self.shared.clone(),
-            place: Arc::new(Place::new(dir)),
+        let opening = LogLoader {
+            dir: self.context.clone(),
+            location: Arc::new(LogLocation::new(dir)),
             config,
-            clean: false,
+            had_clean_shutdown: false,
             recovery_point: Some(0),
             start_offset,
             high_watermark: None,
-            is_kafkas: false,
+            written_by_kafka: false,
             now_ms,
         };
-        opening.open()
+        opening.load()
     }
 
     /// Gives a log that had none (or whose file a crash emptied) its topic id.
@@ -168,10 +168,10 @@ impl LogDir {
     /// # Errors
     /// [`DiskError`].
     pub fn set_topic_id(&self, log: &mut Log, topic_id: TopicId) -> Result<(), DiskError> {
-        let path = log.place.file(PARTITION_METADATA);
+        let path = log.location.file_path(PARTITION_METADATA);
         let content = encode_partition_metadata(topic_id);
         // The one that is there may be whole but for a bit; a torn one would pass for never flushed.
-        self.shared.files.write_atomic(&path, content.as_bytes()).at("write", &path)?;
+        self.context.files.write_atomic(&path, content.as_bytes()).context("write", &path)?;
         log.metadata_unsynced = true;
         Ok(())
     }
@@ -182,7 +182,7 @@ impl LogDir {
     /// [`DiskError`].
     pub fn sync_entries(&self) -> Result<(), DiskError> {
         if self.unsynced.swap(false, Ordering::Relaxed) {
-            let synced = self.shared.files.sync_dir(&self.path).at("sync", &self.path);
+            let synced = self.context.files.sync_dir(&self.path).context("sync", &self.path);
             // After a shortage the next call has it to do.
             self.unsynced
                 .fetch_or(synced.as_ref().is_err_and(DiskError::is_transient), Ordering::Relaxed);
@@ -201,16 +201,16 @@ impl LogDir {
         partition: &TopicPartition,
         log: &Log,
     ) -> Result<DeletedLog, DiskError> {
-        self.take_deleted(partition, &log.place)
+        self.rename_to_deleted(partition, &log.location)
     }
 
-    pub(super) fn take_deleted(
+    pub(super) fn rename_to_deleted(
         &self,
         partition: &TopicPartition,
-        place: &Place,
+        place: &LogLocation,
     ) -> Result<DeletedLog, DiskError> {
-        let name = deleted_dir(partition, self.shared.random.uuid());
-        self.take_out(place, &name).map(|dir| DeletedLog { dir })
+        let name = deleted_dir_name(partition, self.context.random.uuid());
+        self.retire_dir(place, &name).map(|dir| DeletedLog { dir })
     }
 
     /// Takes a log out of the directory by a rename, under a name that ends with `-stray`; nobody
@@ -219,21 +219,21 @@ impl LogDir {
     /// # Errors
     /// [`DiskError`].
     pub fn mark_stray(&self, partition: &TopicPartition, log: &Log) -> Result<PathBuf, DiskError> {
-        self.take_aside(partition, &log.place)
+        self.rename_to_stray(partition, &log.location)
     }
 
-    pub(super) fn take_aside(
+    pub(super) fn rename_to_stray(
         &self,
         partition: &TopicPartition,
-        place: &Place,
+        place: &LogLocation,
     ) -> Result<PathBuf, DiskError> {
-        self.take_out(place, &stray_dir(partition, self.shared.random.uuid()))
+        self.retire_dir(place, &stray_dir_name(partition, self.context.random.uuid()))
     }
 
-    fn take_out(&self, place: &Place, name: &str) -> Result<PathBuf, DiskError> {
+    fn retire_dir(&self, place: &LogLocation, name: &str) -> Result<PathBuf, DiskError> {
         let to = self.path.join(name);
-        let rename = |from: &Path| self.shared.files.rename(from, &to).at("rename", from);
-        place.renamed(&to, true, rename)?;
+        let rename = |from: &Path| self.context.files.rename(from, &to).context("rename", from);
+        place.relocate(&to, true, rename)?;
         self.unsynced.store(true, Ordering::Relaxed);
         Ok(to)
     }
@@ -243,7 +243,7 @@ impl LogDir {
     /// # Errors
     /// [`DiskError`].
     pub fn remove_deleted(&self, deleted: &DeletedLog) -> Result<(), DiskError> {
-        self.shared.files.remove_dir_all(&deleted.dir).at("remove", &deleted.dir)
+        self.context.files.remove_dir_all(&deleted.dir).context("remove", &deleted.dir)
     }
 
     /// The last step of a clean stop, with the plans of [`Log::close`] of every log: makes all
@@ -257,43 +257,43 @@ impl LogDir {
         rows: &[CheckpointRow],
         broker_epoch: i64,
     ) -> Result<(), DiskError> {
-        let mut is_closed = self.is_closed();
+        let mut is_closed = self.lock_checkpoints();
         *is_closed = true;
-        let closed = self.close_all(plans, rows, broker_epoch);
+        let closed = self.flush_and_mark_clean(plans, rows, broker_epoch);
         closed.inspect_err(|_| self.write_failure_marker())
     }
 
-    fn close_all(
+    fn flush_and_mark_clean(
         &self,
         plans: &[FlushPlan],
         rows: &[CheckpointRow],
         broker_epoch: i64,
     ) -> Result<(), DiskError> {
-        run_flush_plans(&self.shared.files, plans)?;
+        run_flush_plans(&self.context.files, plans)?;
         let mut plan = FlushPlan::default();
         self.plan_checkpoints(rows, &mut plan)?;
         // Renamed last of the directory's files, so that it never stands without the others.
-        let mark = CleanShutdown::new(broker_epoch).encode();
+        let mark = CleanShutdownMarker::new(broker_epoch).encode();
         self.plan_replacement(CLEAN_SHUTDOWN, mark.as_bytes(), &mut plan)?;
-        plan.run(&self.shared.files)
+        plan.run(&self.context.files)
     }
 
     /// A file that could not be synced may still be read from the page cache, as long as this boot
     /// lasts: the next start is told not to believe that.
     pub fn write_failure_marker(&self) {
-        let path = self.path.join(FAILED);
+        let path = self.path.join(FAILURE_MARKER);
         // Not synced: with the page cache the reason goes too.
-        if let Err(error) = self.shared.files.write(&path, b"") {
+        if let Err(error) = self.context.files.write(&path, b"") {
             tracing::warn!(file = %path.display(), %error, "the next start is not told of the failure");
         }
     }
 
-    pub(super) fn is_closed(&self) -> std::sync::MutexGuard<'_, bool> {
+    pub(super) fn lock_checkpoints(&self) -> std::sync::MutexGuard<'_, bool> {
         self.is_closed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn written(&self) -> std::sync::MutexGuard<'_, BTreeMap<&'static str, Vec<u8>>> {
-        self.written.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn checkpoint_cache(&self) -> std::sync::MutexGuard<'_, BTreeMap<&'static str, Vec<u8>>> {
+        self.checkpoint_cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -312,8 +312,8 @@ impl LockedDir {
         let lock = match lock {
             Some(lock) => lock,
             None => {
-                files.create_dir_all(&path).at("create", &path)?;
-                inspect::lock(&files, &path)?
+                files.create_dir_all(&path).context("create", &path)?;
+                inspect::lock_dir(&files, &path)?
             }
         };
         let mut meta = meta.unwrap_or_else(|| MetaProperties {
@@ -325,7 +325,7 @@ impl LockedDir {
             Some(id) => {
                 // A killed start may have left it, or the directory beside it, to the page cache.
                 if !files.exists(&path.join(CLEAN_SHUTDOWN)) {
-                    files.sync_dir(&path).at("sync", &path)?;
+                    files.sync_dir(&path).context("sync", &path)?;
                 }
                 id
             }
@@ -334,25 +334,25 @@ impl LockedDir {
                 let id = random.uuid();
                 meta.directory_id = Some(id);
                 let to = path.join(META_PROPERTIES);
-                files.write_atomic(&to, meta.encode().as_bytes()).at("write", &to)?;
+                files.write_atomic(&to, meta.encode().as_bytes()).context("write", &to)?;
                 id
             }
         };
         Ok(LogDir {
             meta,
             directory_id,
-            is_kafkas: options.written_by_kafka,
-            shared: Arc::new(Shared {
+            written_by_kafka: options.written_by_kafka,
+            context: Arc::new(LogDirContext {
                 files: files.clone(),
                 random: random.clone(),
-                open_files: FdCache::new(options.open_segments_max),
+                fd_cache: FdCache::new(options.open_segments_max),
                 producer_expiration_ms: (24 * 3_600_000).into(),
-                room: Room::new(&files, &path, options.reserve_bytes),
+                reserve: DiskReserve::new(&files, &path, options.reserve_bytes),
                 preallocated_bytes: 0.into(),
             }),
             path,
             unsynced: AtomicBool::new(false),
-            written: Mutex::default(),
+            checkpoint_cache: Mutex::default(),
             is_closed: Mutex::default(),
             _lock: lock.keep_file(),
         })
@@ -360,29 +360,29 @@ impl LockedDir {
 }
 
 /// `None`: there is no such file.
-pub(super) fn read(files: &Files, path: &Path) -> Result<Option<Vec<u8>>, DiskError> {
+pub(super) fn read_if_exists(files: &Files, path: &Path) -> Result<Option<Vec<u8>>, DiskError> {
     match files.read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        outcome => outcome.at("read", path).map(Some),
+        outcome => outcome.context("read", path).map(Some),
     }
 }
 
-fn unreadable(path: &Path, error: Malformed) -> LogDirError {
-    LogDirError::MalformedFile { file: path.to_owned(), line: error.line, what: error.what }
+fn malformed_file_error(path: &Path, error: MalformedFileError) -> LogDirError {
+    LogDirError::MalformedFile { file: path.to_owned(), line: error.line, reason: error.reason }
 }
 
-pub(super) fn check_identity(
+pub(super) fn check_owner(
     dir: &Path,
     bytes: &[u8],
     identity: &LogDirOwner,
 ) -> Result<MetaProperties, LogDirError> {
     let text = String::from_utf8_lossy(bytes);
     let path = dir.join(META_PROPERTIES);
-    let meta = MetaProperties::decode(&text).map_err(|error| unreadable(&path, error))?;
+    let meta = MetaProperties::decode(&text).map_err(|error| malformed_file_error(&path, error))?;
     let dir = dir.to_owned();
     if let Some(asked) = identity.cluster_id.as_ref().filter(|asked| **asked != meta.cluster_id) {
         let (found, asked) = (meta.cluster_id, asked.clone());
-        return Err(LogDirError::ClusterIdMismatch { dir, found, asked });
+        return Err(LogDirError::ClusterIdMismatch { dir, stored: found, expected: asked });
     }
     if meta.node_id != identity.node_id {
         let (found, asked) = (meta.node_id.0, identity.node_id.0);

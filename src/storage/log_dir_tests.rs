@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::testing::{
-    Disk, EPOCH, NOW, append, batch, by_producer, contents, fill, partition, row, small, topic_id,
+    TestDisk, EPOCH, NOW, append, batch, producer_batch, contents, fill, partition, row, small_config, topic_id,
 };
 use super::{
     CheckpointRow, LogDirOwner, LogConfig, LogDir, LogDirOptions, LogDirError, StorageError,
@@ -13,7 +13,7 @@ use super::{
 use crate::common::{BrokerId, VerificationGuard, TopicPartition};
 use crate::env::{FileOp, Random};
 
-fn refusal(disk: &Disk, cluster: &str, node: i32) -> LogDirError {
+fn open_error(disk: &TestDisk, cluster: &str, node: i32) -> LogDirError {
     let cluster_id = Some(cluster.to_owned());
     let identity = LogDirOwner { cluster_id, node_id: BrokerId(node) };
     let options = LogDirOptions::default();
@@ -25,37 +25,37 @@ fn refusal(disk: &Disk, cluster: &str, node: i32) -> LogDirError {
 }
 
 #[test]
-fn a_directory_of_another_or_in_use_is_refused_with_a_sentence() {
-    let disk = Disk::new(small());
+fn a_foreign_or_locked_directory_is_rejected_with_a_clear_message() {
+    let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     assert_eq!(
-        refusal(&disk, "cluster", 1).to_string(),
+        open_error(&disk, "cluster", 1).to_string(),
         "log directory `/data` is used by another process"
     );
     drop(dir);
     assert_eq!(
-        refusal(&disk, "other", 1).to_string(),
+        open_error(&disk, "other", 1).to_string(),
         "log directory `/data` belongs to cluster `cluster`, not `other`"
     );
     assert_eq!(
-        refusal(&disk, "cluster", 2).to_string(),
+        open_error(&disk, "cluster", 2).to_string(),
         "log directory `/data` belongs to node 1, not 2"
     );
     disk.files.write(&disk.path.join("meta.properties"), b"node.id=x\n").unwrap();
     assert_eq!(
-        refusal(&disk, "cluster", 1).to_string(),
+        open_error(&disk, "cluster", 1).to_string(),
         "`/data/meta.properties`, line 1: the node id is not a number"
     );
 }
 
 #[test]
-fn a_directory_with_foreign_files_is_not_taken() {
-    let disk = Disk::new(small());
+fn an_unformatted_directory_with_foreign_files_is_rejected() {
+    let disk = TestDisk::new(small_config());
     disk.files.write(&disk.path.join("thesis.tex"), b"years of work").unwrap();
-    let fault = refusal(&disk, "cluster", 1);
+    let fault = open_error(&disk, "cluster", 1);
     assert_eq!(
         fault,
-        LogDirError::NotALogDirectory { dir: disk.path.clone(), found: "thesis.tex".into() }
+        LogDirError::NotALogDirectory { dir: disk.path.clone(), file_name: "thesis.tex".into() }
     );
     disk.files.remove_file(&disk.path.join("thesis.tex")).unwrap();
     disk.files.create_dir_all(&disk.path.join("lost+found")).unwrap();
@@ -64,7 +64,7 @@ fn a_directory_with_foreign_files_is_not_taken() {
 
 #[test]
 fn identity_survives_restarts() {
-    let disk = Disk::new(small());
+    let disk = TestDisk::new(small_config());
     let fresh = LogDirOwner { cluster_id: None, node_id: BrokerId(1) };
     let open = || {
         let random = Random::seeded(5);
@@ -81,7 +81,7 @@ fn identity_survives_restarts() {
 
 #[test]
 fn a_fresh_start_costs_two_fsyncs_and_a_warm_one_none() {
-    let disk = Disk::new(LogConfig::default());
+    let disk = TestDisk::new(LogConfig::default());
     let before = disk.sim.counts().syncs;
     let dir = disk.open().unwrap();
     disk.load(&dir, None);
@@ -115,7 +115,7 @@ fn a_fresh_start_costs_two_fsyncs_and_a_warm_one_none() {
 }
 
 #[test]
-fn only_a_clean_mark_of_the_last_epoch_is_trusted() {
+fn only_a_clean_shutdown_marker_of_the_last_broker_epoch_is_trusted() {
     #[rustfmt::skip]
     let table = [
         // last registered epoch  trusted
@@ -124,11 +124,11 @@ fn only_a_clean_mark_of_the_last_epoch_is_trusted() {
         (None,                    false),
     ];
     for (last, trusted) in table {
-        let disk = Disk::new(small());
+        let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         fill(&mut log, 20);
-        disk.stop(dir, log);
+        disk.shut_down(dir, log);
         let dir = disk.open().unwrap();
         let loaded = disk.load(&dir, last);
         assert_eq!((loaded.had_clean_shutdown, loaded.logs[0].log.end_offset()), (trusted, 20), "{last:?}");
@@ -141,52 +141,52 @@ fn only_a_clean_mark_of_the_last_epoch_is_trusted() {
 
 #[test]
 fn a_clean_start_reads_the_tail_only_and_scans_nothing() {
-    let disk = Disk::new(LogConfig { segment_bytes: 100_000, ..LogConfig::default() });
+    let disk = TestDisk::new(LogConfig { segment_bytes: 100_000, ..LogConfig::default() });
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     for at in 0..2_000 {
-        append(&mut log, &by_producer(1, 0, at, 1, false)).unwrap();
+        append(&mut log, &producer_batch(1, 0, at, 1, false)).unwrap();
     }
     assert!(log.segment_count() > 1);
     let damaged = disk.path.join("orders-0/00000000000000000000.log");
-    disk.stop(dir, log);
+    disk.shut_down(dir, log);
     let file = disk.files.open(&damaged, crate::env::OpenMode::ReadWrite).unwrap();
     file.write_all_at(&[&[0xff; 100]], 1_000).unwrap();
     let (_dir, mut log) = disk.reopen(Some(7));
     assert_eq!((log.end_offset(), log.durable_until()), (2_000, 2_000));
     // The producer came from the snapshot at the end.
     let retry =
-        log.append(&by_producer(1, 0, 1_999, 1, false), VerificationGuard::NotRequired, EPOCH, NOW, None).unwrap();
-    assert!(retry.duplicate && retry.base_offset == 1_999);
+        log.append(&producer_batch(1, 0, 1_999, 1, false), VerificationGuard::NotRequired, EPOCH, NOW, None).unwrap();
+    assert!(retry.is_duplicate && retry.base_offset == 1_999);
 }
 
 #[test]
 fn a_retry_of_any_of_the_last_five_batches_is_known_after_a_restart() {
     for (how, rolls) in [("clean", 0), ("crash", 1), ("crash", 4)] {
-        let disk = Disk::new(small());
+        let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         for at in 0..40 {
             if at >= 40 - rolls {
                 log.roll(NOW).unwrap(); // those before it stand behind a snapshot
             }
-            append(&mut log, &by_producer(1, 0, at, 1, false)).unwrap();
+            append(&mut log, &producer_batch(1, 0, at, 1, false)).unwrap();
         }
-        let (_dir, mut log) = end(&disk, how, dir, log);
+        let (_dir, mut log) = restart(&disk, how, dir, log);
         for at in 35..40 {
             let retry = log
-                .append(&by_producer(1, 0, at, 1, false), VerificationGuard::NotRequired, EPOCH, NOW, None)
+                .append(&producer_batch(1, 0, at, 1, false), VerificationGuard::NotRequired, EPOCH, NOW, None)
                 .unwrap();
-            assert!(retry.duplicate && retry.base_offset == i64::from(at), "{how}: {at}");
+            assert!(retry.is_duplicate && retry.base_offset == i64::from(at), "{how}: {at}");
         }
     }
 }
 
 /// Ends the log by a clean stop, a kill, or a crash after a flush, and opens it again.
-fn end(disk: &Disk, how: &str, dir: LogDir, mut log: super::Log) -> (LogDir, super::Log) {
+fn restart(disk: &TestDisk, how: &str, dir: LogDir, mut log: super::Log) -> (LogDir, super::Log) {
     let last = match how {
         "clean" => {
-            disk.stop(dir, log);
+            disk.shut_down(dir, log);
             Some(7)
         }
         "kill" => {
@@ -208,29 +208,29 @@ fn end(disk: &Disk, how: &str, dir: LogDir, mut log: super::Log) -> (LogDir, sup
 #[test]
 fn the_same_log_comes_back_after_a_clean_stop_a_kill_and_a_crash_after_a_flush() {
     for how in ["clean", "kill", "crash"] {
-        let disk = Disk::new(small());
+        let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         for at in 0..40 {
-            append(&mut log, &by_producer(1, 0, at, 1, false)).unwrap();
+            append(&mut log, &producer_batch(1, 0, at, 1, false)).unwrap();
         }
         let (want, size_bytes) = (contents(&log, 0), log.size_bytes());
         let (epochs, times) = (log.epochs().clone(), log.max_timestamp().unwrap());
-        let (_dir, mut log) = end(&disk, how, dir, log);
+        let (_dir, mut log) = restart(&disk, how, dir, log);
         assert_eq!((contents(&log, 0), log.size_bytes()), (want, size_bytes), "{how}");
         assert_eq!((log.epochs(), log.max_timestamp().unwrap()), (&epochs, times), "{how}");
-        assert_eq!(append(&mut log, &by_producer(1, 0, 40, 1, false)).unwrap(), 40, "{how}");
+        assert_eq!(append(&mut log, &producer_batch(1, 0, 40, 1, false)).unwrap(), 40, "{how}");
     }
 }
 
 #[test]
-fn indexes_come_back_equal_from_a_scan() {
-    let disk = Disk::new(small());
+fn recovery_rebuilds_identical_indexes() {
+    let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     fill(&mut log, 60);
-    disk.stop(dir, log);
-    let files = |disk: &Disk| {
+    disk.shut_down(dir, log);
+    let files = |disk: &TestDisk| {
         let dir = disk.path.join("orders-0");
         let names = disk.files.list(&dir).unwrap().into_iter().map(|entry| entry.name);
         let read = |name: String| (disk.files.read(&dir.join(&name)).unwrap(), name);
@@ -242,12 +242,12 @@ fn indexes_come_back_equal_from_a_scan() {
     }
     disk.files.remove_file(&disk.path.join("recovery-point-offset-checkpoint")).unwrap();
     let (dir, log) = disk.reopen(None);
-    disk.stop(dir, log);
+    disk.shut_down(dir, log);
     assert_eq!(files(&disk), want);
 }
 
 #[test]
-fn missing_or_damaged_small_files_are_made_anew() {
+fn missing_or_corrupt_auxiliary_files_are_rebuilt() {
     for name in [
         "00000000000000000000.index",
         "00000000000000000000.timeindex",
@@ -255,14 +255,14 @@ fn missing_or_damaged_small_files_are_made_anew() {
         "00000000000000000030.snapshot",
     ] {
         for content in [None, Some(&b""[..]), Some(b"nonsense")] {
-            let disk = Disk::new(small());
+            let disk = TestDisk::new(small_config());
             let dir = disk.open().unwrap();
             let mut log = disk.create(&dir);
             for at in 0..30 {
-                append(&mut log, &by_producer(1, 0, at, 1, false)).unwrap();
+                append(&mut log, &producer_batch(1, 0, at, 1, false)).unwrap();
             }
             let want = contents(&log, 0);
-            disk.stop(dir, log);
+            disk.shut_down(dir, log);
             let path = disk.path.join("orders-0").join(name);
             match content {
                 Some(content) => disk.files.write(&path, content).unwrap(),
@@ -278,8 +278,8 @@ fn missing_or_damaged_small_files_are_made_anew() {
 }
 
 #[test]
-fn what_is_no_partition_is_left_alone_and_deleted_logs_are_told() {
-    let disk = Disk::new(small());
+fn loading_ignores_other_directories_and_reports_deleted_logs() {
+    let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     for name in ["__ottla_metadata", "__cluster_metadata-0", "lost+found", "a-0.x-stray"] {
         disk.files.create_dir_all(&disk.path.join(name)).unwrap();
@@ -300,7 +300,7 @@ fn what_is_no_partition_is_left_alone_and_deleted_logs_are_told() {
 }
 
 #[test]
-fn a_log_whose_topic_id_a_crash_took_is_set_aside_only_if_it_was_never_flushed() {
+fn a_log_that_lost_its_topic_id_becomes_stray_only_if_it_was_never_flushed() {
     #[rustfmt::skip]
     let table = [
         // flushed  partition.metadata         kept
@@ -311,7 +311,7 @@ fn a_log_whose_topic_id_a_crash_took_is_set_aside_only_if_it_was_never_flushed()
         (true,      b"",                       true),
     ];
     for (flushed, metadata, kept) in table {
-        let disk = Disk::new(small());
+        let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         fill(&mut log, 3);
@@ -336,24 +336,24 @@ fn a_log_whose_topic_id_a_crash_took_is_set_aside_only_if_it_was_never_flushed()
 }
 
 #[test]
-fn one_without_records_is_deleted_then_and_kafkas_are_kept() {
+fn an_empty_log_without_a_topic_id_is_deleted_unless_kafka_wrote_it() {
     for (records, is_kafkas, found) in [(0, false, (0, 1)), (0, true, (1, 0)), (3, true, (1, 0))] {
-        let disk = Disk::new(small());
+        let disk = TestDisk::new(small_config());
         let mut dir = disk.open().unwrap();
         fill(&mut disk.create(&dir), records);
         disk.files.remove_file(&disk.path.join("orders-0/partition.metadata")).unwrap();
-        dir.is_kafkas = is_kafkas;
+        dir.written_by_kafka = is_kafkas;
         let loaded = disk.load(&dir, None);
         assert_eq!((loaded.logs.len(), loaded.deleted.len()), found, "{records} {is_kafkas}");
     }
 }
 
 #[test]
-fn a_log_that_was_empty_at_a_clean_stop_keeps_its_name_from_its_first_flush_on() {
-    let disk = Disk::new(small());
+fn a_log_that_was_empty_at_shutdown_becomes_durable_with_its_first_flush() {
+    let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     let log = dir.create_log(&partition(), topic_id(), disk.config.clone(), NOW).unwrap();
-    disk.stop(dir, log);
+    disk.shut_down(dir, log);
     let (dir, mut log) = disk.reopen(Some(7));
     fill(&mut log, 3);
     log.flush().unwrap();
@@ -364,10 +364,10 @@ fn a_log_that_was_empty_at_a_clean_stop_keeps_its_name_from_its_first_flush_on()
 }
 
 #[test]
-fn the_names_that_a_killed_start_left_are_durable_after_the_next() {
+fn files_left_by_a_killed_startup_are_durable_after_the_next_startup() {
     let mut calls = 0;
     loop {
-        let disk = Disk::new(small());
+        let disk = TestDisk::new(small_config());
         disk.sim.lose_power_after(calls);
         let first = disk.open();
         if first.is_ok() {
@@ -384,8 +384,8 @@ fn the_names_that_a_killed_start_left_are_durable_after_the_next() {
 
 /// Whoever makes a log syncs the directory that holds it later and elsewhere.
 #[test]
-fn the_first_flush_of_a_log_makes_its_name_durable() {
-    let disk = Disk::new(small());
+fn the_first_flush_of_a_log_makes_its_directory_entry_durable() {
+    let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     let mut log = dir.create_log(&partition(), topic_id(), disk.config.clone(), NOW).unwrap();
     fill(&mut log, 3);
@@ -399,8 +399,8 @@ fn the_first_flush_of_a_log_makes_its_name_durable() {
 /// The housekeeping, the cleaner and moves between directories write them when they come to it, and
 /// so does who makes a log anew whose name is in them.
 #[test]
-fn checkpoints_may_be_written_by_several_at_once() {
-    let disk = Disk::new(small());
+fn checkpoints_can_be_written_concurrently() {
+    let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     let log = disk.create(&dir);
     let together = std::sync::Barrier::new(3);
@@ -425,8 +425,8 @@ fn checkpoints_may_be_written_by_several_at_once() {
 }
 
 #[test]
-fn a_log_does_not_inherit_the_checkpoints_of_a_deleted_one_of_its_name() {
-    let disk = Disk::new(small());
+fn a_recreated_log_does_not_inherit_old_checkpoints() {
+    let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     let mut old = disk.create(&dir);
     fill(&mut old, 30);
@@ -445,12 +445,12 @@ fn a_log_does_not_inherit_the_checkpoints_of_a_deleted_one_of_its_name() {
 
 #[test]
 fn an_interrupted_cleaning_is_finished_or_undone() {
-    let disk = Disk::new(LogConfig { compacted: true, ..small() });
+    let disk = TestDisk::new(LogConfig { compacted: true, ..small_config() });
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     fill(&mut log, 30);
     let bases: Vec<i64> = log.segments().iter().map(|segment| segment.base_offset).collect();
-    disk.stop(dir, log);
+    disk.shut_down(dir, log);
     let at = |base: i64, suffix: &str| disk.path.join(format!("orders-0/{base:020}{suffix}"));
     // The first two segments were made into one that holds the first one's batches.
     let content = disk.files.read(&at(bases[0], ".log")).unwrap();
@@ -470,12 +470,12 @@ fn an_interrupted_cleaning_is_finished_or_undone() {
 
 #[test]
 fn a_swap_that_had_not_begun_for_all_its_files_is_undone() {
-    let disk = Disk::new(LogConfig { compacted: true, ..small() });
+    let disk = TestDisk::new(LogConfig { compacted: true, ..small_config() });
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     fill(&mut log, 30);
     let base = log.segments()[1].base_offset;
-    disk.stop(dir, log);
+    disk.shut_down(dir, log);
     let at = |suffix: &str| disk.path.join(format!("orders-0/{base:020}{suffix}"));
     let content = disk.files.read(&at(".log")).unwrap();
     disk.files.write(&at(".log.swap"), &content[..content.len() / 7]).unwrap();
@@ -489,10 +489,10 @@ fn a_swap_that_had_not_begun_for_all_its_files_is_undone() {
 #[test]
 fn a_segment_that_rolled_at_the_recovery_point_is_not_trusted_before_its_files_are_durable() {
     for seed in 0..64 {
-        let disk = Disk::new(small());
+        let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
-        append(&mut log, &by_producer(1, 0, 0, 1, false)).unwrap();
+        append(&mut log, &producer_batch(1, 0, 0, 1, false)).unwrap();
         log.flush().unwrap();
         dir.write_checkpoints([row(&log)]).unwrap();
         log.roll(NOW).unwrap(); // exactly at what is durable: index and snapshot are not
@@ -508,15 +508,15 @@ fn a_segment_that_rolled_at_the_recovery_point_is_not_trusted_before_its_files_a
         disk.sim.crash(seed);
         let (_dir, mut log) = disk.reopen(None);
         assert_eq!((log.end_offset(), contents(&log, 1).len()), (2, 1), "seed {seed}");
-        let next = append(&mut log, &by_producer(1, 0, 1, 1, false)).unwrap();
+        let next = append(&mut log, &producer_batch(1, 0, 1, 1, false)).unwrap();
         assert_eq!((next, log.producers().iter().count()), (2, 1), "seed {seed}");
     }
 }
 
 #[test]
-fn a_log_that_lost_all_above_its_start_gives_no_offset_twice() {
+fn a_log_that_lost_all_records_resumes_at_its_start_offset() {
     for seed in 0..64 {
-        let disk = Disk::new(small());
+        let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         append(&mut log, &batch(&[(NOW, "durable")])).unwrap();
@@ -537,12 +537,12 @@ fn a_log_that_lost_all_above_its_start_gives_no_offset_twice() {
 
 #[test]
 fn a_changed_config_reaches_running_logs() {
-    let disk = Disk::new(LogConfig::default());
+    let disk = TestDisk::new(LogConfig::default());
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     fill(&mut log, 20);
     assert_eq!(log.segment_count(), 1);
-    disk.config.store(Arc::new(small()));
+    disk.config.store(Arc::new(small_config()));
     append(&mut log, &batch(&[(NOW, "x")])).unwrap();
     assert_eq!(log.segment_count(), 2);
 }
@@ -550,9 +550,9 @@ fn a_changed_config_reaches_running_logs() {
 /// The end of a sealed segment did not reach the disk, the next segment did. Before anything was
 /// ever compacted that is no hole of compaction; but who knows what Kafka did.
 #[test]
-fn a_hole_before_the_first_checkpoint_cuts_the_log_unless_a_cleaner_was_at_work() {
+fn a_gap_before_the_first_checkpoint_truncates_the_log_unless_a_cleaner_has_run() {
     for (cleaned, is_kafkas, end) in [(false, false, 4), (true, false, 9), (false, true, 9)] {
-        let disk = Disk::new(small());
+        let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         fill(&mut log, 5);
@@ -568,7 +568,7 @@ fn a_hole_before_the_first_checkpoint_cuts_the_log_unless_a_cleaner_was_at_work(
         let bytes = disk.files.read(&first).unwrap();
         disk.files.write(&first, &bytes[..bytes.len() - size_bytes as usize / 5]).unwrap();
         let mut dir = disk.open().unwrap();
-        dir.is_kafkas = is_kafkas;
+        dir.written_by_kafka = is_kafkas;
         let log = &disk.load(&dir, None).logs[0].log;
         assert_eq!(log.end_offset(), end, "a cleaner was at work: {cleaned} {is_kafkas}");
     }
@@ -576,8 +576,8 @@ fn a_hole_before_the_first_checkpoint_cuts_the_log_unless_a_cleaner_was_at_work(
 
 /// The kernel takes pages that it could not write for written.
 #[test]
-fn what_a_failed_fsync_left_in_the_page_cache_is_on_the_disk_after_the_next_start() {
-    let disk = Disk::new(small());
+fn data_that_a_failed_fsync_left_in_the_page_cache_is_durable_after_a_restart() {
+    let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     fill(&mut log, 20);

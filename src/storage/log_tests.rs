@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use super::testing::{
-    Disk, EPOCH, NOW, append, batch, by_producer, contents, fill, marker, partition, row, small,
-    whole,
+    TestDisk, EPOCH, NOW, append, batch, producer_batch, contents, fill, marker, partition, row, small_config,
+    decode_records,
 };
 use super::{LogClientError, Log, LogConfig, LogDir, StorageError};
 use crate::common::{LeaderEpoch, ProducerEpoch, ProducerId, VerificationGuard};
@@ -12,8 +12,8 @@ use crate::env::FileOp;
 use crate::protocol::batch::BatchHeader;
 
 #[test]
-fn what_is_appended_is_read_back_over_many_segments() {
-    let disk = Disk::new(small());
+fn appended_records_are_read_back_across_segments() {
+    let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     let mut want = Vec::new();
@@ -32,7 +32,7 @@ fn what_is_appended_is_read_back_over_many_segments() {
 
 #[test]
 fn a_read_is_bounded_as_kip_74_says() {
-    let disk = Disk::new(LogConfig::default());
+    let disk = TestDisk::new(LogConfig::default());
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     fill(&mut log, 5);
@@ -65,7 +65,7 @@ fn a_read_is_bounded_as_kip_74_says() {
 
 #[test]
 fn the_header_is_patched_and_the_crc_stays_right() {
-    let disk = Disk::new(LogConfig::default());
+    let disk = TestDisk::new(LogConfig::default());
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     append(&mut log, &batch(&[(NOW, "a"), (NOW, "b")])).unwrap();
@@ -98,7 +98,7 @@ fn a_log_rolls_by_size_time_index_and_not_when_empty() {
         (LogConfig { segment_ms: 0, ..wide },                       NOW - 5, (1, 1)),
     ];
     for (at, (config, second, want)) in table.into_iter().enumerate() {
-        let disk = Disk::new(config);
+        let disk = TestDisk::new(config);
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         append(&mut log, &one).unwrap();
@@ -112,7 +112,7 @@ fn a_log_rolls_by_size_time_index_and_not_when_empty() {
 
 #[test]
 fn a_log_rolls_where_offsets_no_longer_fit_the_index() {
-    let disk = Disk::new(LogConfig::default());
+    let disk = TestDisk::new(LogConfig::default());
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     append(&mut log, &batch(&[(NOW, "x")])).unwrap();
@@ -126,10 +126,10 @@ fn a_log_rolls_where_offsets_no_longer_fit_the_index() {
 }
 
 #[test]
-fn jitter_shortens_the_age_at_which_segments_roll_each_by_its_own() {
+fn each_segment_rolls_early_by_its_own_jitter() {
     let hour_ms = 3_600_000;
     let (segment_ms, segment_jitter_ms) = (2 * hour_ms, hour_ms);
-    let disk = Disk::new(LogConfig { segment_ms, segment_jitter_ms, ..LogConfig::default() });
+    let disk = TestDisk::new(LogConfig { segment_ms, segment_jitter_ms, ..LogConfig::default() });
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     let mut ages = Vec::new();
@@ -147,8 +147,8 @@ fn jitter_shortens_the_age_at_which_segments_roll_each_by_its_own() {
 }
 
 #[test]
-fn a_batch_over_the_segment_size_is_refused() {
-    let disk = Disk::new(LogConfig { segment_bytes: 70, ..LogConfig::default() });
+fn a_batch_larger_than_a_segment_is_rejected() {
+    let disk = TestDisk::new(LogConfig { segment_bytes: 70, ..LogConfig::default() });
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     let error = append(&mut log, &batch(&[(NOW, "too long a value")])).unwrap_err();
@@ -157,8 +157,8 @@ fn a_batch_over_the_segment_size_is_refused() {
 }
 
 #[test]
-fn a_record_is_found_by_its_own_time() {
-    let disk = Disk::new(LogConfig { segment_bytes: 250, index_interval_bytes: 0, ..small() });
+fn timestamp_lookup_finds_individual_records() {
+    let disk = TestDisk::new(LogConfig { segment_bytes: 250, index_interval_bytes: 0, ..small_config() });
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     // Times go back and forth, within batches too.
@@ -198,7 +198,7 @@ fn a_record_is_found_by_its_own_time() {
 
 #[test]
 fn an_empty_log_has_no_record_at_any_time() {
-    let disk = Disk::new(small());
+    let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     let log = disk.create(&dir);
     assert_eq!(log.offset_for_timestamp(0, 0).unwrap(), None);
@@ -208,7 +208,7 @@ fn an_empty_log_has_no_record_at_any_time() {
 
 #[test]
 fn c024_the_log_start_moves_and_survives_a_restart() {
-    let disk = Disk::new(small());
+    let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     for at in 0..30 {
@@ -232,7 +232,7 @@ fn c024_the_log_start_moves_and_survives_a_restart() {
     assert!(!deleted.is_empty() && log.segment_count() < before);
     assert_eq!((log.start_offset(), contents(&log, 16).len()), (16, 14));
     assert!(log.local_start_offset() == 16);
-    disk.stop(dir, log);
+    disk.shut_down(dir, log);
     let (_dir, log) = disk.reopen(Some(7));
     assert_eq!((log.start_offset(), log.end_offset()), (16, 30));
     assert_eq!(log.epoch_for_offset(16), Some(LeaderEpoch(1)));
@@ -240,20 +240,20 @@ fn c024_the_log_start_moves_and_survives_a_restart() {
 
 #[test]
 fn c001_a_retry_of_the_last_five_batches_gets_its_first_offset() {
-    let disk = Disk::new(small());
+    let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     for sequence in 0..6 {
-        append(&mut log, &by_producer(9, 0, sequence, 1, false)).unwrap();
+        append(&mut log, &producer_batch(9, 0, sequence, 1, false)).unwrap();
     }
     for sequence in [5, 3, 1] {
-        let retry = by_producer(9, 0, sequence, 1, false);
+        let retry = producer_batch(9, 0, sequence, 1, false);
         let appended = log.append(&retry, VerificationGuard::NotRequired, EPOCH, NOW, None).unwrap();
-        assert!(appended.duplicate);
+        assert!(appended.is_duplicate);
         assert_eq!((appended.base_offset, log.end_offset()), (i64::from(sequence), 6));
     }
     for (sequence, count) in [(0, 1), (4, 2), (7, 1)] {
-        let error = append(&mut log, &by_producer(9, 0, sequence, count, false)).unwrap_err();
+        let error = append(&mut log, &producer_batch(9, 0, sequence, count, false)).unwrap_err();
         let refused = matches!(error, StorageError::Client(LogClientError::OutOfOrderSequence { .. }));
         assert!(refused, "{sequence} × {count}: {error}");
     }
@@ -262,9 +262,9 @@ fn c001_a_retry_of_the_last_five_batches_gets_its_first_offset() {
 
 #[test]
 fn a_transaction_whose_first_records_were_deleted_is_open_from_the_log_start_on() {
-    let disk = Disk::new(small());
+    let disk = TestDisk::new(small_config());
     let mut log = disk.create(&disk.open().unwrap());
-    append(&mut log, &by_producer(1, 0, 0, 5, true)).unwrap();
+    append(&mut log, &producer_batch(1, 0, 0, 5, true)).unwrap();
     assert_eq!(log.first_unstable_offset(5), Some(0));
     log.advance_start_offset(3).unwrap();
     assert_eq!(log.first_unstable_offset(5), Some(3));
@@ -272,9 +272,9 @@ fn a_transaction_whose_first_records_were_deleted_is_open_from_the_log_start_on(
 
 /// KIP-890: with a new epoch in each transaction the marker of the one before is told by its epoch.
 #[test]
-fn a_marker_takes_the_verification_of_its_own_transaction_only() {
+fn a_marker_clears_only_the_verification_of_its_own_transaction() {
     for (version, marked, outcome) in [(2, 1, true), (2, 2, false), (0, 1, false)] {
-        let disk = Disk::new(small());
+        let disk = TestDisk::new(small_config());
         let mut log = disk.create(&disk.open().unwrap());
         let next = super::VerificationEntry {
             guard: 7,
@@ -285,22 +285,22 @@ fn a_marker_takes_the_verification_of_its_own_transaction_only() {
         };
         log.producers_mut().start_verification(ProducerId(1), next);
         log.append_marker(&marker(1, marked, true, 0), None, version, EPOCH, NOW).unwrap();
-        let first = by_producer(1, 1, 0, 1, true);
+        let first = producer_batch(1, 1, 0, 1, true);
         let appended = log.append(&first, VerificationGuard::Required(Some(7)), EPOCH, NOW, None);
         assert_eq!(appended.is_ok(), outcome, "version {version}, epoch {marked}");
     }
 }
 
 #[test]
-fn a_journal_append_fits_the_end_or_is_refused() {
-    let disk = Disk::new(small());
+fn a_journal_append_must_match_the_log_end_offset() {
+    let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     log.append_journal(&batch(&[(NOW, "a")]), 0, VerificationGuard::NotRequired, EPOCH, NOW).unwrap();
     let error =
         log.append_journal(&batch(&[(NOW, "b")]), 0, VerificationGuard::NotRequired, EPOCH, NOW).unwrap_err();
     assert!(matches!(error, StorageError::EndOffsetMismatch { expected: 0, actual: 1 }), "{error}");
-    append(&mut log, &by_producer(1, 3, 0, 1, true)).unwrap();
+    append(&mut log, &producer_batch(1, 3, 0, 1, true)).unwrap();
     let fenced = log.append_marker(&marker(1, 2, true, 0), Some(2), 0, EPOCH, NOW).unwrap_err();
     let want = LogClientError::StaleEpoch {
         producer_id: ProducerId(1),
@@ -309,24 +309,24 @@ fn a_journal_append_fits_the_end_or_is_refused() {
     };
     assert!(matches!(fenced, StorageError::Client(fault) if fault == want), "{fenced}");
     // A coordinator writes for a producer without sequences.
-    log.append_journal(&by_producer(1, 3, -1, 1, true), 2, VerificationGuard::NotRequired, EPOCH, NOW).unwrap();
+    log.append_journal(&producer_batch(1, 3, -1, 1, true), 2, VerificationGuard::NotRequired, EPOCH, NOW).unwrap();
 }
 
 #[test]
 fn a_failed_write_leaves_nothing_and_the_next_one_succeeds() {
-    let disk = Disk::new(small());
+    let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
-    append(&mut log, &by_producer(1, 0, 0, 1, false)).unwrap();
+    append(&mut log, &producer_batch(1, 0, 0, 1, false)).unwrap();
     for (errno, full) in [(28, true), (5, false)] {
         disk.sim.inject_fault(FileOp::Write, 0, errno);
-        match append(&mut log, &by_producer(1, 0, 1, 1, false)) {
+        match append(&mut log, &producer_batch(1, 0, 1, 1, false)) {
             Err(StorageError::Disk(error)) => assert_eq!(error.is_full(), full, "{error}"),
             other => panic!("{other:?}"),
         }
         assert_eq!((log.end_offset(), contents(&log, 0).len()), (1, 1));
     }
-    assert_eq!(append(&mut log, &by_producer(1, 0, 1, 1, false)).unwrap(), 1);
+    assert_eq!(append(&mut log, &producer_batch(1, 0, 1, 1, false)).unwrap(), 1);
     drop((dir, log));
     disk.sim.kill();
     assert_eq!(contents(&disk.reopen(None).1, 0).len(), 2);
@@ -345,7 +345,7 @@ fn a_failed_roll_leaves_the_log_as_it_was() {
         (FileOp::DirChange, 2),
         (FileOp::DirChange, 3),
     ] {
-        let disk = Disk::new(small());
+        let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         fill(&mut log, 4);
@@ -356,19 +356,19 @@ fn a_failed_roll_leaves_the_log_as_it_was() {
         log.roll(NOW).unwrap();
         append(&mut log, &batch(&[(NOW, "next")])).unwrap();
         assert_eq!(contents(&log, 0).len(), 5);
-        disk.stop(dir, log);
+        disk.shut_down(dir, log);
         assert_eq!(contents(&disk.reopen(Some(7)).1, 0).len(), 5);
     }
 }
 
 #[test]
-fn truncation_takes_batches_producers_and_epochs_back() {
+fn truncation_rolls_back_batches_producers_and_epochs() {
     for to in 0..30 {
-        let disk = Disk::new(small());
+        let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         for at in 0..30 {
-            let sent = by_producer(1, 0, at, 1, false);
+            let sent = producer_batch(1, 0, at, 1, false);
             log.append(&sent, VerificationGuard::NotRequired, LeaderEpoch(at / 10), NOW + i64::from(at), None)
                 .unwrap();
         }
@@ -379,21 +379,21 @@ fn truncation_takes_batches_producers_and_epochs_back() {
         let want = (to > 0).then(|| LeaderEpoch((to as i32 - 1) / 10));
         assert_eq!(latest, want, "to {to}");
         let next = log.append(
-            &by_producer(1, 0, to as i32, 1, false),
+            &producer_batch(1, 0, to as i32, 1, false),
             VerificationGuard::NotRequired,
             LeaderEpoch(9),
             NOW,
             None,
         );
         assert_eq!(next.unwrap().base_offset, to);
-        disk.stop(dir, log);
+        disk.shut_down(dir, log);
         assert_eq!(contents(&disk.reopen(Some(7)).1, 0).len() as i64, to + 1);
     }
 }
 
 #[test]
-fn a_batch_that_straddles_the_cut_goes_whole() {
-    let disk = Disk::new(small());
+fn truncating_inside_a_batch_removes_the_whole_batch() {
+    let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     append(&mut log, &batch(&[(NOW, "a"), (NOW, "b")])).unwrap();
@@ -406,8 +406,8 @@ fn a_batch_that_straddles_the_cut_goes_whole() {
 }
 
 #[test]
-fn readers_go_on_while_the_log_rolls_deletes_and_is_renamed() {
-    let disk = Disk::new(small());
+fn reads_continue_while_the_log_rolls_and_is_deleted() {
+    let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     fill(&mut log, 10);
@@ -415,9 +415,9 @@ fn readers_go_on_while_the_log_rolls_deletes_and_is_renamed() {
     let slices = plan.locate(200, true).unwrap();
     let held = slices.file_slice().unwrap();
     fill(&mut log, 10);
-    assert_eq!(whole(&slices.read().unwrap()).len(), 2);
+    assert_eq!(decode_records(&slices.read().unwrap()).len(), 2);
     let deleted = dir.delete_log(&super::testing::partition(), &log).unwrap();
-    assert_eq!(whole(&plan.locate(200, true).unwrap().read().unwrap()).len(), 2);
+    assert_eq!(decode_records(&plan.locate(200, true).unwrap().read().unwrap()).len(), 2);
     dir.remove_deleted(&deleted).unwrap();
     let mut byte = [0];
     held.file.read_exact_at(&mut byte, held.position).unwrap();
@@ -426,8 +426,8 @@ fn readers_go_on_while_the_log_rolls_deletes_and_is_renamed() {
 }
 
 #[test]
-fn a_reader_of_a_log_that_is_gone_hears_that_it_was_deleted() {
-    let disk = Disk::new(small());
+fn reading_a_removed_log_reports_deletion() {
+    let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     fill(&mut log, 30);
@@ -438,12 +438,12 @@ fn a_reader_of_a_log_that_is_gone_hears_that_it_was_deleted() {
     dir.remove_deleted(&deleted).unwrap();
     let told = late.locate(200, true).unwrap_err();
     assert!(told.is_deleted(), "{told}");
-    assert_eq!(whole(&held.read().unwrap()).len(), 2, "what is open can be read");
+    assert_eq!(decode_records(&held.read().unwrap()).len(), 2, "what is open can be read");
 }
 
 #[test]
-fn a_reader_of_what_was_cut_off_hears_that_it_was_deleted() {
-    let disk = Disk::new(small());
+fn reading_a_truncated_segment_reports_deletion() {
+    let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     fill(&mut log, 30);
@@ -452,7 +452,7 @@ fn a_reader_of_what_was_cut_off_hears_that_it_was_deleted() {
     log.sealed.iter().for_each(|segment| segment.file.close());
     log.truncate_to(10, NOW).unwrap();
     assert!(plans[1].locate(200, true).unwrap_err().is_deleted());
-    assert!(!whole(&held.read().unwrap()).is_empty(), "what is open can be read");
+    assert!(!decode_records(&held.read().unwrap()).is_empty(), "what is open can be read");
     log.sealed.iter().for_each(|segment| segment.file.close());
     log.truncate_fully(100, NOW).unwrap();
     assert!(plans[0].locate(200, true).unwrap_err().is_deleted());
@@ -461,8 +461,8 @@ fn a_reader_of_what_was_cut_off_hears_that_it_was_deleted() {
 }
 
 #[test]
-fn deleted_segments_wait_under_other_names_and_are_read_until_they_go() {
-    let disk = Disk::new(small());
+fn deleted_segments_are_renamed_and_stay_readable_until_removed() {
+    let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     fill(&mut log, 30);
@@ -476,7 +476,7 @@ fn deleted_segments_wait_under_other_names_and_are_read_until_they_go() {
     assert_eq!((log.segment_count(), names(".log")), (1, 1));
     assert_eq!((names(".log.deleted"), segments), (files - 1, files));
     assert_eq!(names(".index.deleted"), files - 1);
-    assert!(!whole(&early.locate(200, true).unwrap().read().unwrap()).is_empty());
+    assert!(!decode_records(&early.locate(200, true).unwrap().read().unwrap()).is_empty());
     // The cache closes what is not used; its files can then no longer be opened.
     fill(&mut log, 60);
     (0..60).for_each(|at| drop(log.read(log.start_offset() + at, 200, 1, true)));
@@ -484,14 +484,14 @@ fn deleted_segments_wait_under_other_names_and_are_read_until_they_go() {
     assert_eq!(names(".deleted"), 0);
     assert!(late.locate(200, true).is_err_and(|error| error.is_deleted()));
     deleted.remove().unwrap();
-    disk.stop(dir, log);
+    disk.shut_down(dir, log);
     let (_dir, log) = disk.reopen(Some(7));
     assert!(log.start_offset() > 0);
 }
 
 #[test]
 fn the_recovery_point_moves_only_by_a_flush() {
-    let disk = Disk::new(small());
+    let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     fill(&mut log, 10);
@@ -512,9 +512,9 @@ fn the_recovery_point_moves_only_by_a_flush() {
 }
 
 #[test]
-fn a_failed_fsync_is_told_with_its_file_and_moves_nothing() {
+fn a_failed_fsync_names_its_file_and_does_not_move_the_recovery_point() {
     for spare in 0..5 {
-        let disk = Disk::new(small());
+        let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         fill(&mut log, 20);
@@ -527,11 +527,11 @@ fn a_failed_fsync_is_told_with_its_file_and_moves_nothing() {
 }
 
 /// What happens to a log between a plan and its run.
-type Meanwhile = (&'static str, fn(&LogDir, &mut Log));
+type Interference = (&'static str, fn(&LogDir, &mut Log));
 
 #[test]
-fn a_flush_goes_on_past_what_is_gone_when_it_runs() {
-    let table: [Meanwhile; 4] = [
+fn a_flush_skips_files_deleted_since_it_was_planned() {
+    let table: [Interference; 4] = [
         ("nothing", |_, _| {}),
         ("retention", |_, log| {
             let gone = log.delete_segments_below(log.end_offset()).unwrap();
@@ -543,11 +543,11 @@ fn a_flush_goes_on_past_what_is_gone_when_it_runs() {
         }),
     ];
     for (what, meanwhile) in table {
-        let disk = Disk::new(small());
+        let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         for at in 0..30 {
-            append(&mut log, &by_producer(1, 0, at, 1, false)).unwrap();
+            append(&mut log, &producer_batch(1, 0, at, 1, false)).unwrap();
         }
         assert!(log.segment_count() > 3);
         let plan = log.plan_flush(log.end_offset()).unwrap();

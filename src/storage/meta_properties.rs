@@ -3,7 +3,7 @@
 
 use uuid::Uuid;
 
-use super::checkpoint::Malformed;
+use super::checkpoint::MalformedFileError;
 use crate::common::{BrokerId, format_uuid, parse_uuid};
 
 /// The content of the file.
@@ -17,39 +17,39 @@ pub struct MetaProperties {
 
 impl MetaProperties {
     pub fn encode(&self) -> String {
-        let mut rows = format!("cluster.id={}\n", escaped(&self.cluster_id));
+        let mut rows = format!("cluster.id={}\n", escape_value(&self.cluster_id));
         if let Some(id) = self.directory_id {
             rows.push_str(&format!("directory.id={}\n", format_uuid(id)));
         }
         rows.push_str(&format!("node.id={}\nversion=1\n", self.node_id));
-        format!("{CRC_LINE}{:08x}\n{rows}", crc_of_rows(&rows))
+        format!("{CRC_PREFIX}{:08x}\n{rows}", crc_of_rows(&rows))
     }
 
     /// Reads what [`MetaProperties::encode`] or Kafka writes.
     ///
     /// # Errors
     /// [`Malformed`]: a key is missing or its value is not what it must be.
-    pub fn decode(text: &str) -> Result<Self, Malformed> {
+    pub fn decode(text: &str) -> Result<Self, MalformedFileError> {
         let mut version = None;
         let (mut cluster_id, mut node_id, mut directory_id) = (None, None, None);
         // Some editors put a mark before the text.
         let text = text.trim_start_matches('\u{feff}');
         for (at, line) in text.lines().enumerate() {
             let line = line.trim_start();
-            if let Some(crc) = line.strip_prefix(CRC_LINE)
+            if let Some(crc) = line.strip_prefix(CRC_PREFIX)
                 && u32::from_str_radix(crc, 16) != Ok(crc_of_rows(text))
             {
                 let what = "the rows have another checksum than this line says; if they were \
                             edited on purpose, remove it";
-                return Err(Malformed { line: at + 1, what: what.to_owned() });
+                return Err(MalformedFileError { line: at + 1, reason: what.to_owned() });
             }
             if line.is_empty() || line.starts_with(['#', '!']) {
                 continue;
             }
-            let wrong = |what: &str| Malformed { line: at + 1, what: what.to_owned() };
+            let wrong = |what: &str| MalformedFileError { line: at + 1, reason: what.to_owned() };
             let (key, value) =
                 line.split_once(['=', ':']).ok_or_else(|| wrong("no `key=value`"))?;
-            let value = unescaped(value.trim());
+            let value = unescape_value(value.trim());
             match key.trim() {
                 "version" => version = Some(value),
                 "cluster.id" => cluster_id = Some(value),
@@ -64,9 +64,9 @@ impl MetaProperties {
                 _ => {}
             }
         }
-        let missing = |key| move || Malformed { line: 1, what: format!("`{key}` is missing") };
+        let missing = |key| move || MalformedFileError { line: 1, reason: format!("`{key}` is missing") };
         if version.as_deref().is_some_and(|version| version != "0" && version != "1") {
-            return Err(Malformed { line: 1, what: "`version` is neither 0 nor 1".to_owned() });
+            return Err(MalformedFileError { line: 1, reason: "`version` is neither 0 nor 1".to_owned() });
         }
         Ok(Self {
             cluster_id: cluster_id.ok_or_else(missing("cluster.id"))?,
@@ -77,7 +77,7 @@ impl MetaProperties {
 }
 
 /// A comment to Kafka; a file without it is believed as it is.
-const CRC_LINE: &str = "#crc32c=";
+const CRC_PREFIX: &str = "#crc32c=";
 
 /// CRC-32C of all rows but comments.
 fn crc_of_rows(text: &str) -> u32 {
@@ -87,12 +87,12 @@ fn crc_of_rows(text: &str) -> u32 {
     })
 }
 
-fn escaped(value: &str) -> String {
+fn escape_value(value: &str) -> String {
     let escape = |c: char| if "=:#!\\".contains(c) { format!("\\{c}") } else { c.to_string() };
     value.chars().map(escape).collect()
 }
 
-fn unescaped(value: &str) -> String {
+fn unescape_value(value: &str) -> String {
     let mut out = String::with_capacity(value.len());
     let mut escape = false;
     for c in value.chars() {
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_back_and_is_java_properties() {
+    fn the_file_round_trips_as_java_properties() {
         let text = sample().encode();
         assert_eq!(
             text,
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_editor_on_windows_saved_is_read() {
+    fn a_byte_order_mark_and_crlf_are_accepted() {
         let saved = format!("\u{feff}{}", sample().encode().replace('\n', "\r\n"));
         assert_eq!(MetaProperties::decode(&saved), Ok(sample()));
     }
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_told_with_its_line() {
+    fn a_decoding_error_names_its_line() {
         #[rustfmt::skip]
         let table = [
             ("",                                   1),

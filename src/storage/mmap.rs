@@ -6,14 +6,14 @@ use std::ops::Deref;
 use crate::env::File;
 
 /// The bytes of a sealed index.
-pub(super) enum Mapped {
+pub(super) enum MappedIndex {
     Map(memmap2::Mmap),
     /// Of a simulated file, of an empty one, which cannot be mapped, or where the system maps no
     /// more for this process.
     Owned(Vec<u8>),
 }
 
-impl Mapped {
+impl MappedIndex {
     /// Maps the whole of `file`.
     ///
     /// # Errors
@@ -39,7 +39,7 @@ impl Mapped {
     }
 }
 
-impl Deref for Mapped {
+impl Deref for MappedIndex {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {

@@ -55,20 +55,20 @@ mod shortage_tests;
 mod testing;
 
 pub use clean::{
-    CleanBounds, CleanError, CleanLimits, CleanOrder, CleanerHooks, CleanStats, CleanView, CleanableRange,
+    CleanBounds, CleanError, CleanLimits, CleanContext, CleanerHooks, CleanStats, CleanView, CleanableRange,
     Cleaned, clean,
 };
 pub use dir_checkpoints::CheckpointRow;
 pub use error::{LogClientError, DiskError, LogDirError, StorageError};
-pub use fd_cache::SegmentFile;
+pub use fd_cache::SegmentFiles;
 pub use flush::{FlushPlan, run_flush_plans};
 pub use inspect::{LogDirSummary, LOCK_FILE, LockedDir};
 pub use leader_epochs::LeaderEpochs;
-pub use load_dir::{Loaded, LoadedLog, LoadLogsParams};
+pub use load_dir::{LoadLogsResult, LoadedLog, LoadLogsParams};
 pub use log::{LogAppendInfo, Log, LogConfig};
 pub use log_dir::{DeletedLog, LogDirOwner, LogDir, LogDirOptions, META_PROPERTIES};
 pub use meta_properties::MetaProperties;
-pub use producer_state::{BatchSeen, ProducerEntry, Producers, VerificationEntry};
+pub use producer_state::{BatchMetadata, ProducerEntry, ProducerTable, VerificationEntry};
 pub use snapshot::decode as decode_producer_snapshot;
 #[cfg(test)]
 pub(crate) use testing::legacy_message;

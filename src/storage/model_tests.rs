@@ -6,13 +6,13 @@
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use super::testing::{Disk, EPOCH, NOW, append, batch, by_producer, contents, row, small};
+use super::testing::{TestDisk, EPOCH, NOW, append, batch, producer_batch, contents, row, small_config};
 use super::{Log, LogDir};
 use crate::common::{LeaderEpoch, Offset, VerificationGuard};
 use crate::env::FileOp;
 
 #[derive(Debug, Clone)]
-enum Step {
+enum LogAction {
     /// Records a batch.
     Append(Vec<u8>),
     /// One record by the idempotent producer.
@@ -31,28 +31,28 @@ enum Step {
     Crash(u64),
 }
 
-fn any_step() -> impl Strategy<Value = Step> {
+fn any_action() -> impl Strategy<Value = LogAction> {
     prop_oneof![
-        8 => proptest::collection::vec(0u8..60, 1..4).prop_map(Step::Append),
-        4 => Just(Step::Produce),
-        2 => any::<u8>().prop_map(Step::Retry),
-        1 => Just(Step::Roll),
-        2 => Just(Step::Flush),
-        2 => Just(Step::FlushRolled),
-        2 => Just(Step::Checkpoint),
-        1 => Just(Step::Epoch),
-        1 => any::<u8>().prop_map(Step::Trim),
-        1 => any::<u8>().prop_map(Step::Truncate),
-        1 => (0u8..6).prop_map(Step::FailedWrite),
-        1 => Just(Step::Stop),
-        2 => Just(Step::Kill),
-        2 => any::<u64>().prop_map(Step::Crash),
+        8 => proptest::collection::vec(0u8..60, 1..4).prop_map(LogAction::Append),
+        4 => Just(LogAction::Produce),
+        2 => any::<u8>().prop_map(LogAction::Retry),
+        1 => Just(LogAction::Roll),
+        2 => Just(LogAction::Flush),
+        2 => Just(LogAction::FlushRolled),
+        2 => Just(LogAction::Checkpoint),
+        1 => Just(LogAction::Epoch),
+        1 => any::<u8>().prop_map(LogAction::Trim),
+        1 => any::<u8>().prop_map(LogAction::Truncate),
+        1 => (0u8..6).prop_map(LogAction::FailedWrite),
+        1 => Just(LogAction::Stop),
+        2 => Just(LogAction::Kill),
+        2 => any::<u64>().prop_map(LogAction::Crash),
     ]
 }
 
 /// What the log must hold.
 #[derive(Default)]
-struct Model {
+struct LogModel {
     /// From offset 0 on; the producer's records are named by their sequence.
     records: Vec<String>,
     start: Offset,
@@ -65,12 +65,12 @@ struct Model {
     epoch: i32,
 }
 
-impl Model {
+impl LogModel {
     fn end(&self) -> Offset {
         self.records.len() as Offset
     }
 
-    fn cut(&mut self, end: Offset) {
+    fn truncate(&mut self, end: Offset) {
         self.records.truncate(end as usize);
         self.produced.retain(|(_, offset)| *offset < end);
         self.start = self.start.min(end);
@@ -79,23 +79,23 @@ impl Model {
     }
 }
 
-struct World {
-    disk: Disk,
+struct LogHarness {
+    disk: TestDisk,
     /// `None` only while it is being opened anew.
     open: Option<(LogDir, Log)>,
-    model: Model,
+    model: LogModel,
 }
 
-impl World {
+impl LogHarness {
     fn new() -> Self {
-        let disk = Disk::new(small());
+        let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         // The directory of the partition is durable from here on.
         append(&mut log, &batch(&[(NOW, "first")])).unwrap();
         log.flush().unwrap();
         dir.write_checkpoints([]).unwrap();
-        let model = Model { records: vec!["first".to_owned()], synced: 1, ..Model::default() };
+        let model = LogModel { records: vec!["first".to_owned()], synced: 1, ..LogModel::default() };
         Self { disk, open: Some((dir, log)), model }
     }
 
@@ -103,17 +103,17 @@ impl World {
         &mut self.open.as_mut().expect("open").1
     }
 
-    fn step(&mut self, step: &Step) {
+    fn apply(&mut self, step: &LogAction) {
         match step {
-            Step::Append(sizes) => self.append(sizes),
-            Step::Produce => self.produce(),
-            Step::Retry(which) => self.retry(*which),
-            Step::Roll => self.log().roll(NOW).unwrap(),
-            Step::Flush => {
+            LogAction::Append(sizes) => self.append(sizes),
+            LogAction::Produce => self.produce(),
+            LogAction::Retry(which) => self.retry(*which),
+            LogAction::Roll => self.log().roll(NOW).unwrap(),
+            LogAction::Flush => {
                 self.log().flush().unwrap();
                 self.model.synced = self.model.end();
             }
-            Step::FlushRolled => {
+            LogAction::FlushRolled => {
                 let files = self.disk.files.clone();
                 let log = self.log();
                 let plan = log.plan_flush(log.active_base_offset()).unwrap();
@@ -121,17 +121,17 @@ impl World {
                 log.complete_flush(&plan);
                 self.model.synced = self.model.synced.max(plan.until());
             }
-            Step::Checkpoint => {
+            LogAction::Checkpoint => {
                 let (dir, log) = self.open.as_ref().expect("open");
                 dir.write_checkpoints([row(log)]).unwrap();
                 self.model.saved_start = self.model.start;
             }
-            Step::Epoch => {
+            LogAction::Epoch => {
                 self.model.epoch += 1;
                 let epoch = LeaderEpoch(self.model.epoch);
                 self.log().assign_epoch(epoch);
             }
-            Step::Trim(at) => {
+            LogAction::Trim(at) => {
                 let end = self.model.end();
                 let to = self.model.start + Offset::from(*at) % (end - self.model.start + 1);
                 self.log().advance_start_offset(to).unwrap();
@@ -143,17 +143,17 @@ impl World {
                 let first = first.unwrap_or(self.log().active_base_offset());
                 self.model.saved_start = self.model.saved_start.max(first.min(to));
             }
-            Step::Truncate(at) => {
+            LogAction::Truncate(at) => {
                 let to = self.model.end() - Offset::from(*at) % 5;
                 // Never below the log start (a high watermark is above it), batches of 3 included.
                 if to >= self.model.start + 3 {
                     self.log().truncate_to(to, NOW).unwrap();
                     let end = self.log().end_offset();
-                    self.model.cut(end);
-                    self.step(&Step::Checkpoint);
+                    self.model.truncate(end);
+                    self.apply(&LogAction::Checkpoint);
                 }
             }
-            Step::FailedWrite(spare) => {
+            LogAction::FailedWrite(spare) => {
                 self.disk.sim.inject_fault(FileOp::Write, u64::from(*spare), 28);
                 for _ in 0..=*spare {
                     let value = format!("at {}", self.model.end());
@@ -162,7 +162,7 @@ impl World {
                     }
                 }
             }
-            Step::Stop | Step::Kill | Step::Crash(_) => self.restart(step),
+            LogAction::Stop | LogAction::Kill | LogAction::Crash(_) => self.restart(step),
         }
     }
 
@@ -181,7 +181,7 @@ impl World {
 
     fn produce(&mut self) {
         let sequence = self.model.produced.last().map_or(0, |(sequence, _)| sequence + 1);
-        let base = append(self.log(), &by_producer(1, 0, sequence, 1, false)).unwrap();
+        let base = append(self.log(), &producer_batch(1, 0, sequence, 1, false)).unwrap();
         assert_eq!(base, self.model.end());
         self.model.produced.push((sequence, base));
         self.model.records.push("v".to_owned());
@@ -194,32 +194,32 @@ impl World {
         let (sequence, offset) = self.model.produced[at];
         let end = self.model.end();
         match self.log().append(
-            &by_producer(1, 0, sequence, 1, false),
+            &producer_batch(1, 0, sequence, 1, false),
             VerificationGuard::NotRequired,
             EPOCH,
             NOW,
             None,
         ) {
-            Ok(appended) => assert_eq!((appended.duplicate, appended.base_offset), (true, offset)),
+            Ok(appended) => assert_eq!((appended.is_duplicate, appended.base_offset), (true, offset)),
             Err(error) => assert!(back > 0, "the newest batch is forgotten: {error}"),
         }
         assert_eq!(self.log().end_offset(), end);
     }
 
-    fn restart(&mut self, how: &Step) {
+    fn restart(&mut self, how: &LogAction) {
         let (dir, log) = self.open.take().expect("open");
         let mut last = None;
         match how {
-            Step::Stop => {
-                self.disk.stop(dir, log);
+            LogAction::Stop => {
+                self.disk.shut_down(dir, log);
                 last = Some(7);
                 (self.model.synced, self.model.saved_start) = (self.model.end(), self.model.start);
             }
-            Step::Kill => {
+            LogAction::Kill => {
                 drop((dir, log));
                 self.disk.sim.kill();
             }
-            Step::Crash(seed) => {
+            LogAction::Crash(seed) => {
                 drop((dir, log));
                 self.disk.sim.crash(*seed);
             }
@@ -228,7 +228,7 @@ impl World {
         self.open = Some(self.disk.reopen(last));
         let end = self.log().end_offset();
         let least = match how {
-            Step::Crash(_) => self.model.synced,
+            LogAction::Crash(_) => self.model.synced,
             _ => self.model.end(),
         };
         assert!(
@@ -238,14 +238,14 @@ impl World {
         );
         let start = self.log().start_offset();
         let (low, high) = (self.model.saved_start, self.model.start.max(self.model.saved_start));
-        let low = if matches!(how, Step::Crash(_)) { 0 } else { low };
+        let low = if matches!(how, LogAction::Crash(_)) { 0 } else { low };
         assert!((low..=high).contains(&start), "{low} ≤ {start} ≤ {high}");
-        self.model.cut(end);
+        self.model.truncate(end);
         self.model.start = start;
         self.model.saved_start = self.model.saved_start.min(start);
         // A log that lost all above its start begins there without knowing who wrote below it.
         let forgotten = self.log().producers().iter().next().is_none() && start == end;
-        if matches!(how, Step::Crash(_)) && forgotten {
+        if matches!(how, LogAction::Crash(_)) && forgotten {
             self.model.produced.clear();
         }
     }
@@ -273,11 +273,11 @@ proptest! {
     })]
 
     #[test]
-    fn the_log_is_what_the_model_says(steps in proptest::collection::vec(any_step(), 1..60)) {
-        let mut world = World::new();
+    fn the_log_matches_the_model(steps in proptest::collection::vec(any_action(), 1..60)) {
+        let mut world = LogHarness::new();
         for step in &steps {
-            world.step(step);
-            world.check(!matches!(step, Step::Append(_) | Step::Produce | Step::Retry(_)));
+            world.apply(step);
+            world.check(!matches!(step, LogAction::Append(_) | LogAction::Produce | LogAction::Retry(_)));
         }
         world.check(true);
     }
@@ -285,12 +285,12 @@ proptest! {
     /// A tail torn at any byte, or with any bit flipped, loses whole batches from there on and
     /// nothing before.
     #[test]
-    fn a_torn_tail_is_cut_at_the_first_batch_that_is_not_whole(
+    fn a_torn_tail_is_truncated_at_the_first_invalid_batch(
         count in 1usize..12,
         cut in any::<prop::sample::Index>(),
         flip in proptest::option::of(0u8..8),
     ) {
-        let disk = Disk::new(super::LogConfig::default());
+        let disk = TestDisk::new(super::LogConfig::default());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         for at in 0..count {

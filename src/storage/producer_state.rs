@@ -10,14 +10,14 @@ use crate::common::{NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, Verificatio
 use crate::protocol::batch::{BatchHeader, EndTxnMarker};
 
 /// Batches per producer that a retry is recognized by (KIP-98: five requests may be in flight).
-pub(super) const BATCHES_KEPT: usize = 5;
+pub(super) const BATCHES_RETAINED: usize = 5;
 const NO_SEQUENCE: i32 = -1;
 /// Kafka's "no coordinator epoch".
-pub(super) const NO_COORDINATOR: i32 = -1;
+pub(super) const NO_COORDINATOR_EPOCH: i32 = -1;
 
 /// One batch of a producer, as its retry is recognized.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct BatchSeen {
+pub struct BatchMetadata {
     pub last_sequence: i32,
     pub last_offset: Offset,
     /// Last offset minus first.
@@ -26,8 +26,8 @@ pub struct BatchSeen {
     pub timestamp: i64,
 }
 
-impl BatchSeen {
-    fn of(header: &BatchHeader) -> Self {
+impl BatchMetadata {
+    fn from_header(header: &BatchHeader) -> Self {
         Self {
             last_sequence: header.last_sequence(),
             last_offset: header.last_offset(),
@@ -53,8 +53,8 @@ impl BatchSeen {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProducerEntry {
     pub epoch: ProducerEpoch,
-    seen: [BatchSeen; BATCHES_KEPT],
-    seen_count: u8,
+    batches: [BatchMetadata; BATCHES_RETAINED],
+    batch_count: u8,
     /// Epoch of the coordinator that wrote the last marker; -1 before the first.
     pub coordinator_epoch: i32,
     /// Of its last batch or marker.
@@ -67,17 +67,17 @@ impl ProducerEntry {
     pub(super) fn new(epoch: ProducerEpoch) -> Self {
         Self {
             epoch,
-            seen: Default::default(),
-            seen_count: 0,
-            coordinator_epoch: NO_COORDINATOR,
+            batches: Default::default(),
+            batch_count: 0,
+            coordinator_epoch: NO_COORDINATOR_EPOCH,
             last_timestamp: NO_TIMESTAMP,
             txn_first_offset: None,
         }
     }
 
     /// The remembered batches, oldest first.
-    pub fn batches(&self) -> &[BatchSeen] {
-        &self.seen[..usize::from(self.seen_count)]
+    pub fn batches(&self) -> &[BatchMetadata] {
+        &self.batches[..usize::from(self.batch_count)]
     }
 
     /// Sequence of its last record; -1 when none is known.
@@ -85,19 +85,19 @@ impl ProducerEntry {
         self.batches().last().map_or(NO_SEQUENCE, |batch| batch.last_sequence)
     }
 
-    pub(super) fn remember(&mut self, batch: BatchSeen) {
-        if usize::from(self.seen_count) == BATCHES_KEPT {
-            self.seen.rotate_left(1);
-            self.seen_count -= 1;
+    pub(super) fn add_batch(&mut self, batch: BatchMetadata) {
+        if usize::from(self.batch_count) == BATCHES_RETAINED {
+            self.batches.rotate_left(1);
+            self.batch_count -= 1;
         }
-        self.seen[usize::from(self.seen_count)] = batch;
-        self.seen_count += 1;
+        self.batches[usize::from(self.batch_count)] = batch;
+        self.batch_count += 1;
     }
 
-    fn enter(&mut self, epoch: ProducerEpoch) {
+    fn update_epoch(&mut self, epoch: ProducerEpoch) {
         if self.epoch != epoch {
             self.epoch = epoch;
-            self.seen_count = 0;
+            self.batch_count = 0;
         }
     }
 
@@ -108,7 +108,7 @@ impl ProducerEntry {
 
 /// A transaction that is over in this log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct EndedTxn {
+pub struct CompletedTxn {
     pub producer_id: ProducerId,
     pub first_offset: Offset,
     /// Of the marker.
@@ -118,7 +118,7 @@ pub struct EndedTxn {
 
 /// Who wrote the batch that is about to be appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Origin {
+pub enum AppendOrigin {
     /// A producer: sequences must follow.
     Client,
     /// A coordinator on behalf of a producer: it has no sequences.
@@ -140,21 +140,21 @@ pub struct VerificationEntry {
 
 /// The producers of one log.
 #[derive(Debug, Default)]
-pub struct Producers {
+pub struct ProducerTable {
     pub(super) by_id: BTreeMap<ProducerId, ProducerEntry>,
     /// First offset → producer, of open transactions.
     ongoing: BTreeMap<Offset, ProducerId>,
     /// First offset → transaction, of ended ones whose marker no high watermark has passed.
-    unreplicated: BTreeMap<Offset, EndedTxn>,
-    pub(super) verifying: BTreeMap<ProducerId, VerificationEntry>,
+    unreplicated: BTreeMap<Offset, CompletedTxn>,
+    pub(super) verifications: BTreeMap<ProducerId, VerificationEntry>,
     /// The offset after the last batch that is counted in.
     pub(super) end_offset: Offset,
     /// Of the newest snapshot file.
     pub(super) snapshot_offset: Offset,
 }
 
-impl Producers {
-    pub(super) fn at(end_offset: Offset) -> Self {
+impl ProducerTable {
+    pub(super) fn new(end_offset: Offset) -> Self {
         Self { end_offset, snapshot_offset: end_offset, ..Self::default() }
     }
 
@@ -168,9 +168,9 @@ impl Producers {
     }
 
     /// The batch that `header` is a retry of, if it is one of the last five (C001).
-    pub(super) fn retry_of(&self, header: &BatchHeader) -> Option<BatchSeen> {
+    pub(super) fn find_duplicate(&self, header: &BatchHeader) -> Option<BatchMetadata> {
         let producer = self.by_id.get(&header.producer_id)?;
-        let same = |batch: &&BatchSeen| {
+        let same = |batch: &&BatchMetadata| {
             batch.base_sequence() == header.base_sequence
                 && batch.last_sequence == header.last_sequence()
         };
@@ -186,7 +186,7 @@ impl Producers {
     pub(super) fn check(
         &self,
         header: &BatchHeader,
-        origin: Origin,
+        origin: AppendOrigin,
         proof: VerificationGuard,
     ) -> Result<(), LogClientError> {
         let (producer_id, sent_epoch) = (header.producer_id, header.producer_epoch);
@@ -194,10 +194,10 @@ impl Producers {
         if let Some(current) = known.map(|producer| producer.epoch).filter(|e| sent_epoch < *e) {
             return Err(LogClientError::StaleEpoch { producer_id, sent: sent_epoch, current });
         }
-        if header.is_transactional() && !self.is_proven(producer_id, sent_epoch, proof) {
+        if header.is_transactional() && !self.is_verified(producer_id, sent_epoch, proof) {
             return Err(LogClientError::NoTransaction { producer_id });
         }
-        if origin == Origin::Client {
+        if origin == AppendOrigin::Client {
             self.check_sequence(header, known)?;
         }
         let inside = known.is_some_and(|producer| producer.txn_first_offset.is_some());
@@ -215,12 +215,12 @@ impl Producers {
 
     /// Whether a transactional batch belongs to an open transaction: one that has begun here, or
     /// one that was verified, which no marker has ended since.
-    fn is_proven(&self, id: ProducerId, epoch: ProducerEpoch, proof: VerificationGuard) -> bool {
+    fn is_verified(&self, id: ProducerId, epoch: ProducerEpoch, proof: VerificationGuard) -> bool {
         match proof {
             VerificationGuard::NotRequired => true,
             VerificationGuard::Required(_) if self.has_transaction(id, epoch) => true,
             VerificationGuard::Required(guard) => {
-                guard.is_some() && guard == self.verifying.get(&id).map(|held| held.guard)
+                guard.is_some() && guard == self.verifications.get(&id).map(|held| held.guard)
             }
         }
     }
@@ -233,7 +233,7 @@ impl Producers {
         let (producer_id, epoch) = (header.producer_id, header.producer_epoch);
         let sent = header.base_sequence;
         let refuse = |last| Err(LogClientError::OutOfOrderSequence { producer_id, epoch, sent, last });
-        let verifying = self.verifying.get(&producer_id).filter(|v| v.epoch == epoch);
+        let verifying = self.verifications.get(&producer_id).filter(|v| v.epoch == epoch);
         if let Some(verifying) = verifying {
             let too_early = sent > verifying.lowest_sequence;
             let not_first = verifying.bumps_epoch && known.is_none() && sent != 0;
@@ -285,7 +285,7 @@ impl Producers {
         &mut self,
         header: &BatchHeader,
         marker: Option<EndTxnMarker>,
-    ) -> Option<(EndedTxn, Offset)> {
+    ) -> Option<(CompletedTxn, Offset)> {
         self.end_offset = header.next_offset();
         if !header.has_producer_id() {
             return None;
@@ -294,28 +294,28 @@ impl Producers {
         let epoch = header.producer_epoch;
         let producer = self.by_id.entry(producer_id).or_insert_with(|| ProducerEntry::new(epoch));
         if let Some(marker) = marker {
-            producer.enter(header.producer_epoch);
+            producer.update_epoch(header.producer_epoch);
             producer.coordinator_epoch = marker.coordinator_epoch;
             producer.last_timestamp = header.max_timestamp;
             let first_offset = producer.txn_first_offset.take()?;
             let (last_offset, committed) = (header.last_offset(), marker.commit);
-            return Some(self.end(EndedTxn { producer_id, first_offset, last_offset, committed }));
+            return Some(self.complete_txn(CompletedTxn { producer_id, first_offset, last_offset, committed }));
         }
         if header.is_control() {
             return None;
         }
-        producer.enter(header.producer_epoch);
-        producer.remember(BatchSeen::of(header));
+        producer.update_epoch(header.producer_epoch);
+        producer.add_batch(BatchMetadata::from_header(header));
         producer.last_timestamp = header.max_timestamp;
         if header.is_transactional() && producer.txn_first_offset.is_none() {
             producer.txn_first_offset = Some(header.base_offset);
             self.ongoing.insert(header.base_offset, producer_id);
-            self.verifying.remove(&producer_id);
+            self.verifications.remove(&producer_id);
         }
         None
     }
 
-    fn end(&mut self, ended: EndedTxn) -> (EndedTxn, Offset) {
+    fn complete_txn(&mut self, ended: CompletedTxn) -> (CompletedTxn, Offset) {
         self.ongoing.remove(&ended.first_offset);
         self.unreplicated.insert(ended.first_offset, ended);
         let after = ended.last_offset + 1;
@@ -335,7 +335,7 @@ impl Producers {
     /// Notes that a transactional append of this producer is being verified (KIP-890); a second
     /// one shares the guard, and one of an older epoch changes nothing.
     pub fn start_verification(&mut self, id: ProducerId, new: VerificationEntry) -> u64 {
-        let held = self.verifying.entry(id).or_insert(new);
+        let held = self.verifications.entry(id).or_insert(new);
         if new.epoch > held.epoch {
             (held.epoch, held.lowest_sequence) = (new.epoch, new.lowest_sequence);
         } else if new.epoch == held.epoch {
@@ -346,11 +346,11 @@ impl Producers {
 
     /// A marker was written: what was verified before it is void. From version 2 of transactions on
     /// the marker has the epoch of the next transaction, whose first append may be under way.
-    pub(super) fn void_verification(&mut self, marker: &BatchHeader, transaction_version: i16) {
+    pub(super) fn clear_verification(&mut self, marker: &BatchHeader, transaction_version: i16) {
         let of_next =
             |held: &VerificationEntry| transaction_version >= 2 && held.epoch == marker.producer_epoch;
-        if !self.verifying.get(&marker.producer_id).is_some_and(of_next) {
-            self.verifying.remove(&marker.producer_id);
+        if !self.verifications.get(&marker.producer_id).is_some_and(of_next) {
+            self.verifications.remove(&marker.producer_id);
         }
     }
 
@@ -363,11 +363,11 @@ impl Producers {
     }
 
     /// Takes over the batches of each producer whose last one `tail` knows too.
-    pub(super) fn recall(&mut self, tail: &Self) {
+    pub(super) fn adopt_recent_batches(&mut self, tail: &Self) {
         for (id, producer) in &mut self.by_id {
             let Some(read) = tail.by_id.get(id) else { continue };
             if read.epoch == producer.epoch && read.batches().last() == producer.batches().last() {
-                (producer.seen, producer.seen_count) = (read.seen, read.seen_count);
+                (producer.batches, producer.batch_count) = (read.batches, read.batch_count);
             }
         }
     }
@@ -376,11 +376,11 @@ impl Producers {
     /// (`producer.id.expiration.ms`), and verifications that began as long ago.
     pub(super) fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
         self.by_id.retain(|_, producer| !producer.is_expired(now_ms, expiration_ms));
-        self.verifying.retain(|_, v| now_ms - v.started_ms < expiration_ms);
+        self.verifications.retain(|_, v| now_ms - v.started_ms < expiration_ms);
     }
 
     /// The log start moved: ended transactions below it no longer matter.
-    pub(super) fn forget_below(&mut self, log_start_offset: Offset) {
+    pub(super) fn remove_txns_below(&mut self, log_start_offset: Offset) {
         self.unreplicated.retain(|_, ended| ended.last_offset >= log_start_offset);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::protocol::batch::{BatchBuilder, BatchProducer as Writer};
-use crate::storage::testing::end_of;
+use crate::storage::testing::txn_end;
 
 const DAY_MS: i64 = 24 * 3_600_000;
 
@@ -25,25 +25,25 @@ fn header(
     builder.build_checked().header
 }
 
-fn ends(
+fn marker_header(
     base: Offset,
     (id, epoch): (i64, i16),
     commit: bool,
 ) -> (BatchHeader, Option<EndTxnMarker>) {
     let marker = EndTxnMarker { commit, coordinator_epoch: 3 };
-    let end = end_of((id, epoch), marker);
+    let end = txn_end((id, epoch), marker);
     let built = BatchBuilder::marker(base, &end, 1_000 + base).build_checked();
     (built.header, Some(marker))
 }
 
 /// Producer 1, epoch 5, wrote sequences up to `last` in one batch.
-fn known(last: i32) -> Producers {
-    let mut producers = Producers::default();
+fn table_with_sequence(last: i32) -> ProducerTable {
+    let mut producers = ProducerTable::default();
     producers.apply(&header(0, (1, 5), last, 1, false), None);
     producers
 }
 
-fn said(outcome: Result<(), LogClientError>) -> &'static str {
+fn label(outcome: Result<(), LogClientError>) -> &'static str {
     match outcome {
         Ok(()) => "ok",
         Err(LogClientError::OutOfOrderSequence { .. }) => "order",
@@ -72,16 +72,16 @@ fn sequences_follow_and_epochs_begin_at_zero() {
         (9,            (2, 0),          7,         "ok",      "ok"), // C003: no state, any sequence
     ];
     for (last, who, sequence, client, coordinator) in table {
-        let producers = known(last);
+        let producers = table_with_sequence(last);
         let sent = header(1, who, sequence, 1, false);
         let row = (last, who, sequence);
         assert_eq!(
-            said(producers.check(&sent, Origin::Client, VerificationGuard::NotRequired)),
+            label(producers.check(&sent, AppendOrigin::Client, VerificationGuard::NotRequired)),
             client,
             "{row:?}"
         );
         assert_eq!(
-            said(producers.check(&sent, Origin::Coordinator, VerificationGuard::NotRequired)),
+            label(producers.check(&sent, AppendOrigin::Coordinator, VerificationGuard::NotRequired)),
             coordinator,
             "{row:?}"
         );
@@ -90,7 +90,7 @@ fn sequences_follow_and_epochs_begin_at_zero() {
 
 #[test]
 fn a_retry_is_the_same_range_under_the_same_epoch() {
-    let mut producers = Producers::default();
+    let mut producers = ProducerTable::default();
     // Batches of three: 0..=2, 3..=5, ... of which the last five are kept.
     for at in 0..7 {
         producers.apply(&header(i64::from(at) * 3, (1, 5), at * 3, 3, false), None);
@@ -108,62 +108,62 @@ fn a_retry_is_the_same_range_under_the_same_epoch() {
     ];
     for (epoch, sequence, count, want) in table {
         let sent = header(0, (1, epoch), sequence, count, false);
-        let found = producers.retry_of(&sent).map(|batch| batch.base_offset());
+        let found = producers.find_duplicate(&sent).map(|batch| batch.base_offset());
         assert_eq!(found, want, "{epoch} {sequence} {count}");
     }
 }
 
 #[test]
 fn a_retry_over_the_wrap_of_sequences_is_found() {
-    let mut producers = Producers::default();
+    let mut producers = ProducerTable::default();
     let sent = header(0, (1, 0), i32::MAX - 1, 4, false); // MAX-1, MAX, 0, 1
     producers.apply(&sent, None);
-    assert!(producers.retry_of(&sent).is_some());
+    assert!(producers.find_duplicate(&sent).is_some());
     assert_eq!(
-        said(producers.check(&header(4, (1, 0), 2, 1, false), Origin::Client, VerificationGuard::NotRequired)),
+        label(producers.check(&header(4, (1, 0), 2, 1, false), AppendOrigin::Client, VerificationGuard::NotRequired)),
         "ok"
     );
 }
 
 #[test]
 fn a_transaction_is_open_until_its_marker_is_committed() {
-    let mut producers = Producers::default();
+    let mut producers = ProducerTable::default();
     producers.apply(&header(0, (1, 0), 0, 2, true), None);
     producers.apply(&header(2, (2, 0), 0, 1, true), None);
     producers.apply(&header(3, (1, 0), 2, 1, true), None);
     let plain = header(4, (1, 0), 3, 1, false);
-    assert_eq!(said(producers.check(&plain, Origin::Client, VerificationGuard::NotRequired)), "inside");
+    assert_eq!(label(producers.check(&plain, AppendOrigin::Client, VerificationGuard::NotRequired)), "inside");
     assert_eq!(producers.first_unstable_offset(4), Some(0));
-    let (end, marker) = ends(4, (1, 0), false);
+    let (end, marker) = marker_header(4, (1, 0), false);
     let (ended, stable) = producers.apply(&end, marker).expect("one was open");
     assert_eq!((ended.first_offset, ended.last_offset, ended.committed), (0, 4, false));
     assert_eq!(stable, 2, "the other one is still open");
     assert_eq!(producers.first_unstable_offset(4), Some(0), "the marker is not committed");
     assert_eq!(producers.first_unstable_offset(5), Some(2));
-    let (end, marker) = ends(5, (2, 0), true);
+    let (end, marker) = marker_header(5, (2, 0), true);
     assert_eq!(producers.apply(&end, marker).expect("one was open").1, 6);
     assert_eq!(producers.first_unstable_offset(6), None);
-    let (end, marker) = ends(6, (2, 0), true);
+    let (end, marker) = marker_header(6, (2, 0), true);
     assert_eq!(producers.apply(&end, marker), None, "none was open");
 }
 
 #[test]
-fn a_marker_with_a_newer_epoch_makes_sequences_begin_anew() {
-    let mut producers = known(9);
-    let (end, marker) = ends(1, (1, 6), true);
+fn a_marker_with_a_newer_epoch_resets_the_sequence() {
+    let mut producers = table_with_sequence(9);
+    let (end, marker) = marker_header(1, (1, 6), true);
     producers.apply(&end, marker);
     let next = |sequence| header(2, (1, 6), sequence, 1, true);
-    assert_eq!(said(producers.check(&next(0), Origin::Client, VerificationGuard::NotRequired)), "ok");
-    assert_eq!(said(producers.check(&next(10), Origin::Client, VerificationGuard::NotRequired)), "order");
-    let (old, marker) = ends(2, (1, 5), true);
-    assert_eq!(said(producers.check_marker(&old, marker.expect("one"), 0)), "epoch");
+    assert_eq!(label(producers.check(&next(0), AppendOrigin::Client, VerificationGuard::NotRequired)), "ok");
+    assert_eq!(label(producers.check(&next(10), AppendOrigin::Client, VerificationGuard::NotRequired)), "order");
+    let (old, marker) = marker_header(2, (1, 5), true);
+    assert_eq!(label(producers.check_marker(&old, marker.expect("one"), 0)), "epoch");
     let late = EndTxnMarker { commit: true, coordinator_epoch: 2 };
-    assert_eq!(said(producers.check_marker(&end, late, 0)), "coordinator");
+    assert_eq!(label(producers.check_marker(&end, late, 0)), "coordinator");
 }
 
 #[test]
 fn silent_producers_expire_unless_a_transaction_is_open() {
-    let mut producers = Producers::default();
+    let mut producers = ProducerTable::default();
     producers.apply(&header(0, (1, 0), 0, 1, false), None); // at 1000
     producers.apply(&header(1, (2, 0), 0, 1, true), None); // at 1001
     producers.apply(&header(2, (3, 0), 0, 1, false), None); // at 1002
@@ -174,7 +174,7 @@ fn silent_producers_expire_unless_a_transaction_is_open() {
 
 #[test]
 fn a_verification_holds_until_the_transaction_begins() {
-    let mut producers = Producers::default();
+    let mut producers = ProducerTable::default();
     let new = |guard, sequence| VerificationEntry {
         guard,
         epoch: ProducerEpoch(0),
@@ -186,15 +186,15 @@ fn a_verification_holds_until_the_transaction_begins() {
     assert_eq!(producers.start_verification(ProducerId(1), new(12, 0)), 11, "the first guard is shared");
     let first = header(0, (1, 0), 0, 1, true);
     assert_eq!(
-        said(producers.check(&header(0, (1, 0), 1, 1, true), Origin::Client, VerificationGuard::NotRequired)),
+        label(producers.check(&header(0, (1, 0), 1, 1, true), AppendOrigin::Client, VerificationGuard::NotRequired)),
         "order"
     );
-    assert_eq!(said(producers.check(&first, Origin::Client, VerificationGuard::NotRequired)), "ok");
+    assert_eq!(label(producers.check(&first, AppendOrigin::Client, VerificationGuard::NotRequired)), "ok");
     producers.apply(&first, None);
-    assert_eq!(producers.verifying.get(&ProducerId(1)), None);
+    assert_eq!(producers.verifications.get(&ProducerId(1)), None);
 }
 
-fn verifying(guard: u64, epoch: i16, sequence: i32) -> VerificationEntry {
+fn verification(guard: u64, epoch: i16, sequence: i32) -> VerificationEntry {
     VerificationEntry {
         guard,
         epoch: ProducerEpoch(epoch),
@@ -205,40 +205,40 @@ fn verifying(guard: u64, epoch: i16, sequence: i32) -> VerificationEntry {
 }
 
 #[test]
-fn a_producer_that_is_not_the_current_one_does_not_disturb_its_verification() {
-    let mut producers = Producers::default();
+fn another_epoch_does_not_disturb_a_pending_verification() {
+    let mut producers = ProducerTable::default();
     let id = ProducerId(1);
-    assert_eq!(producers.start_verification(id, verifying(11, 6, 0)), 11);
-    producers.start_verification(id, verifying(12, 5, 9));
+    assert_eq!(producers.start_verification(id, verification(11, 6, 0)), 11);
+    producers.start_verification(id, verification(12, 5, 9));
     let first = header(0, (1, 6), 0, 1, true);
-    assert_eq!(said(producers.check(&first, Origin::Client, VerificationGuard::Required(Some(11)))), "ok");
-    producers.start_verification(id, verifying(13, 7, 4));
-    assert_eq!(said(producers.check(&first, Origin::Client, VerificationGuard::Required(Some(11)))), "ok");
+    assert_eq!(label(producers.check(&first, AppendOrigin::Client, VerificationGuard::Required(Some(11)))), "ok");
+    producers.start_verification(id, verification(13, 7, 4));
+    assert_eq!(label(producers.check(&first, AppendOrigin::Client, VerificationGuard::Required(Some(11)))), "ok");
     let next = |sequence| header(0, (1, 7), sequence, 1, true);
-    let checked = producers.check(&next(5), Origin::Client, VerificationGuard::Required(Some(11)));
-    assert_eq!(said(checked), "order", "the next one begins anew");
+    let checked = producers.check(&next(5), AppendOrigin::Client, VerificationGuard::Required(Some(11)));
+    assert_eq!(label(checked), "order", "the next one begins anew");
 }
 
 /// Clients go on after a stale epoch, and give up where their transaction is not known.
 #[test]
-fn a_stale_epoch_is_told_before_a_missing_transaction() {
-    let mut producers = Producers::default();
+fn a_stale_epoch_is_reported_before_a_missing_transaction() {
+    let mut producers = ProducerTable::default();
     producers.apply(&header(0, (1, 5), 0, 1, true), None);
-    let (end, marker) = ends(1, (1, 6), false);
+    let (end, marker) = marker_header(1, (1, 6), false);
     producers.apply(&end, marker);
     for (epoch, outcome) in [(5, "epoch"), (6, "no transaction")] {
         let sent = header(2, (1, epoch), 0, 1, true);
-        assert_eq!(said(producers.check(&sent, Origin::Client, VerificationGuard::Required(None))), outcome);
+        assert_eq!(label(producers.check(&sent, AppendOrigin::Client, VerificationGuard::Required(None))), outcome);
     }
 }
 
 /// Such a producer cannot be fenced; its transaction must end all the same.
 #[test]
-fn a_marker_of_the_highest_epoch_ends_what_is_open_in_it() {
+fn a_marker_with_the_maximum_epoch_ends_a_transaction_of_the_same_epoch() {
     for (epoch, outcome) in [(5, "epoch"), (i16::MAX, "ok")] {
-        let mut producers = Producers::default();
+        let mut producers = ProducerTable::default();
         producers.apply(&header(0, (1, epoch), 0, 1, true), None);
-        let (end, marker) = ends(1, (1, epoch), false);
-        assert_eq!(said(producers.check_marker(&end, marker.expect("one"), 2)), outcome, "{epoch}");
+        let (end, marker) = marker_header(1, (1, epoch), false);
+        assert_eq!(label(producers.check_marker(&end, marker.expect("one"), 2)), outcome, "{epoch}");
     }
 }

@@ -4,13 +4,13 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
-use super::error::{At, DiskError};
-use super::fd_cache::SegmentFile;
-use super::index::{self, ActiveIndex, OffsetEntry, TimeEntry, last, lookup};
-use super::names::Kind;
-use super::producer_state::EndedTxn;
+use super::error::{IoContext, DiskError};
+use super::fd_cache::SegmentFiles;
+use super::index::{self, ActiveIndex, OffsetEntry, TimeEntry, last_entry, lookup};
+use super::names::FileKind;
+use super::producer_state::CompletedTxn;
 use super::txn_index::{self, AbortedTxn};
-use super::walk::Headers;
+use super::walk::HeaderReader;
 use crate::common::{NO_OFFSET, NO_TIMESTAMP, Offset};
 use crate::env::Files;
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
@@ -28,7 +28,7 @@ pub(super) struct MaxTimestamp {
 }
 
 impl MaxTimestamp {
-    pub(super) fn later(self, header: &BatchHeader) -> Self {
+    pub(super) fn including(self, header: &BatchHeader) -> Self {
         if header.max_timestamp > self.timestamp {
             return Self { timestamp: header.max_timestamp, offset: header.last_offset() };
         }
@@ -37,46 +37,46 @@ impl MaxTimestamp {
 }
 
 /// The index files of a segment, read whole.
-pub(super) struct Indexes {
-    pub offsets: ActiveIndex<OffsetEntry>,
-    pub times: ActiveIndex<TimeEntry>,
-    pub aborted: Vec<AbortedTxn>,
+pub(super) struct SegmentIndexes {
+    pub offset_index: ActiveIndex<OffsetEntry>,
+    pub time_index: ActiveIndex<TimeEntry>,
+    pub aborted_txns: Vec<AbortedTxn>,
 }
 
-impl Indexes {
+impl SegmentIndexes {
     /// Reads them; `None` when one is missing or damaged, so that all are to be made anew.
     ///
     /// # Errors
     /// [`DiskError`].
     pub(super) fn read(
         files: &Files,
-        file: &SegmentFile,
+        file: &SegmentFiles,
         size_bytes: u32,
     ) -> Result<Option<Self>, DiskError> {
         let read = |kind| {
             let path = file.path(kind);
             match files.read(&path) {
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-                outcome => outcome.at("read", &path).map(Some),
+                outcome => outcome.context("read", &path).map(Some),
             }
         };
-        let damaged = |kind| move || file.tell_index_damage(kind);
-        let Some(bytes) = read(Kind::OffsetIndex)? else { return Ok(None) };
-        let offsets = ActiveIndex::<OffsetEntry>::read(&bytes);
+        let damaged = |kind| move || file.report_corrupt_index(kind);
+        let Some(bytes) = read(FileKind::OffsetIndex)? else { return Ok(None) };
+        let offsets = ActiveIndex::<OffsetEntry>::decode(&bytes);
         let offsets = offsets.filter(|o| o.last().is_none_or(|last| last.position < size_bytes));
-        let offsets = or_tell(offsets, damaged(Kind::OffsetIndex));
-        let Some(bytes) = read(Kind::TimeIndex)? else { return Ok(None) };
-        let times = or_tell(ActiveIndex::<TimeEntry>::read(&bytes), damaged(Kind::TimeIndex));
-        let aborted = txn_index::decode(&read(Kind::TxnIndex)?.unwrap_or_default());
-        let aborted = or_tell(aborted, damaged(Kind::TxnIndex));
+        let offsets = report_if_none(offsets, damaged(FileKind::OffsetIndex));
+        let Some(bytes) = read(FileKind::TimeIndex)? else { return Ok(None) };
+        let times = report_if_none(ActiveIndex::<TimeEntry>::decode(&bytes), damaged(FileKind::TimeIndex));
+        let aborted = txn_index::decode(&read(FileKind::TxnIndex)?.unwrap_or_default());
+        let aborted = report_if_none(aborted, damaged(FileKind::TxnIndex));
         let (Some(offsets), Some(times), Some(aborted)) = (offsets, times, aborted) else {
             return Ok(None);
         };
-        Ok(Some(Self { offsets, times, aborted }))
+        Ok(Some(Self { offset_index: offsets, time_index: times, aborted_txns: aborted }))
     }
 }
 
-fn or_tell<T>(read: Option<T>, tell: impl FnOnce()) -> Option<T> {
+fn report_if_none<T>(read: Option<T>, tell: impl FnOnce()) -> Option<T> {
     if read.is_none() {
         tell();
     }
@@ -85,13 +85,13 @@ fn or_tell<T>(read: Option<T>, tell: impl FnOnce()) -> Option<T> {
 
 /// What the segment needs to know of a batch that it appends.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Appending {
+pub(super) struct BatchBounds {
     pub base_offset: Offset,
     pub last_offset: Offset,
     pub max_timestamp: i64,
 }
 
-impl From<&BatchHeader> for Appending {
+impl From<&BatchHeader> for BatchBounds {
     fn from(header: &BatchHeader) -> Self {
         let (base_offset, last_offset) = (header.base_offset, header.last_offset());
         Self { base_offset, last_offset, max_timestamp: header.max_timestamp }
@@ -100,21 +100,21 @@ impl From<&BatchHeader> for Appending {
 
 /// A batch found in a segment.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Found {
+pub(super) struct PositionedHeader {
     pub position: u32,
     pub header: BatchHeader,
 }
 
-impl Found {
-    pub(super) fn located(&self) -> Located {
+impl PositionedHeader {
+    pub(super) fn location(&self) -> BatchLocation {
         let (base_offset, size_bytes) = (self.header.base_offset, self.header.size_bytes());
-        Located { position: self.position, base_offset, size_bytes }
+        BatchLocation { position: self.position, base_offset, size_bytes }
     }
 }
 
 /// Where a batch is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Located {
+pub(super) struct BatchLocation {
     pub position: u32,
     pub base_offset: Offset,
     pub size_bytes: usize,
@@ -122,22 +122,22 @@ pub(super) struct Located {
 
 /// What memory tells of the place of an offset in the active segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Hint {
+pub(super) enum PositionHint {
     /// The batch that holds it.
-    There(Located),
+    Exact(BatchLocation),
     /// A batch at or before it.
-    From(u32),
+    ScanFrom(u32),
 }
 
 /// The segment that the log appends to.
 #[derive(Debug)]
 pub(super) struct ActiveSegment {
-    pub file: Arc<SegmentFile>,
+    pub file: Arc<SegmentFiles>,
     pub size_bytes: u32,
-    pub offsets: ActiveIndex<OffsetEntry>,
-    pub times: ActiveIndex<TimeEntry>,
+    pub offset_index: ActiveIndex<OffsetEntry>,
+    pub time_index: ActiveIndex<TimeEntry>,
     /// Aborted transactions whose marker is here. Copied when one is added while a reader has them.
-    pub aborted: Arc<Vec<AbortedTxn>>,
+    pub aborted_txns: Arc<Vec<AbortedTxn>>,
     /// How many of them the file has; `None`: it is to be made anew.
     aborted_written: Option<usize>,
     /// Bytes since the last entry of the offset index.
@@ -157,14 +157,14 @@ pub(super) struct ActiveSegment {
 
 impl ActiveSegment {
     /// An empty segment whose file is there.
-    pub(super) fn empty(file: Arc<SegmentFile>, created_ms: i64, jitter_ms: i64) -> Self {
+    pub(super) fn empty(file: Arc<SegmentFiles>, created_ms: i64, jitter_ms: i64) -> Self {
         let max_timestamp = MaxTimestamp { timestamp: NO_TIMESTAMP, offset: file.base_offset };
         Self {
             file,
             size_bytes: 0,
-            offsets: ActiveIndex::empty(),
-            times: ActiveIndex::empty(),
-            aborted: Arc::default(),
+            offset_index: ActiveIndex::empty(),
+            time_index: ActiveIndex::empty(),
+            aborted_txns: Arc::default(),
             aborted_written: None,
             unindexed_bytes: 0,
             max_timestamp,
@@ -178,18 +178,18 @@ impl ActiveSegment {
 
     /// A segment whose indexes are as a clean stop left them, or as they are to be made anew. The
     /// largest timestamp is still to be found.
-    pub(super) fn opened(
-        file: Arc<SegmentFile>,
+    pub(super) fn with_indexes(
+        file: Arc<SegmentFiles>,
         size_bytes: u32,
-        indexes: Indexes,
+        indexes: SegmentIndexes,
         created_ms: i64,
         jitter_ms: i64,
     ) -> Self {
         let mut segment = Self::empty(file, created_ms, jitter_ms);
         segment.size_bytes = size_bytes;
-        (segment.offsets, segment.times) = (indexes.offsets, indexes.times);
-        segment.aborted_written = Some(indexes.aborted.len());
-        segment.aborted = Arc::new(indexes.aborted);
+        (segment.offset_index, segment.time_index) = (indexes.offset_index, indexes.time_index);
+        segment.aborted_written = Some(indexes.aborted_txns.len());
+        segment.aborted_txns = Arc::new(indexes.aborted_txns);
         segment
     }
 
@@ -206,24 +206,24 @@ impl ActiveSegment {
         &mut self,
         header: &[u8; HEADER_BYTES],
         body: &[u8],
-        batch: &Appending,
+        batch: &BatchBounds,
         index_interval_bytes: u32,
     ) -> Result<(), DiskError> {
         let (position, size) = (u64::from(self.size_bytes), (HEADER_BYTES + body.len()) as u64);
         crate::invariant!(position + size <= SEGMENT_BYTES_MAX, "the log rolls first");
-        let file = self.file.log()?;
+        let file = self.file.open_log()?;
         if let Err(source) = file.write_all_at(&[header, body], position) {
             // A second failure changes nothing: the bytes lie behind the end either way.
             drop(file.set_len(position));
-            return Err(source).at("append to", &self.file.path(Kind::Log));
+            return Err(source).context("append to", &self.file.path(FileKind::Log));
         }
-        self.note(batch, size as u32, index_interval_bytes);
+        self.index_batch(batch, size as u32, index_interval_bytes);
         Ok(())
     }
 
     /// Takes a batch that stands at the end of the file into the indexes, as Kafka does: the entry
     /// is made when a batch begins more than the interval behind the last one.
-    pub(super) fn note(&mut self, batch: &Appending, size_bytes: u32, interval_bytes: u32) {
+    pub(super) fn index_batch(&mut self, batch: &BatchBounds, size_bytes: u32, interval_bytes: u32) {
         let position = self.size_bytes;
         let base_offset = self.base_offset();
         if position == 0 {
@@ -235,8 +235,8 @@ impl ActiveSegment {
         }
         if self.unindexed_bytes > interval_bytes {
             let relative_offset = (batch.last_offset - base_offset) as u32;
-            self.offsets.push(OffsetEntry { relative_offset, position });
-            self.note_time();
+            self.offset_index.push(OffsetEntry { relative_offset, position });
+            self.index_max_timestamp();
             self.unindexed_bytes = 0;
         }
         if batch.base_offset != self.tail_end {
@@ -251,33 +251,33 @@ impl ActiveSegment {
     }
 
     /// Enters the largest timestamp so far, unless the index has it.
-    fn note_time(&mut self) {
+    fn index_max_timestamp(&mut self) {
         let MaxTimestamp { timestamp, offset } = self.max_timestamp;
-        if timestamp > self.times.last().map_or(NO_TIMESTAMP, |entry| entry.timestamp) {
+        if timestamp > self.time_index.last().map_or(NO_TIMESTAMP, |entry| entry.timestamp) {
             let relative_offset = (offset - self.base_offset()) as u32;
-            self.times.push(TimeEntry { timestamp, relative_offset });
+            self.time_index.push(TimeEntry { timestamp, relative_offset });
         }
     }
 
     /// Writes what the index files lack when a piece is full. They are disposable, so a failure
     /// waits for the next time; sealing reports it.
-    pub(super) fn write_full_pieces(&mut self, files: &Files) {
-        if self.offsets.wants_writing() {
-            drop(self.offsets.write(files, &self.file.path(Kind::OffsetIndex)));
+    pub(super) fn write_full_index_chunks(&mut self, files: &Files) {
+        if self.offset_index.has_full_chunk() {
+            drop(self.offset_index.write(files, &self.file.path(FileKind::OffsetIndex)));
         }
-        if self.times.wants_writing() {
-            drop(self.times.write(files, &self.file.path(Kind::TimeIndex)));
+        if self.time_index.has_full_chunk() {
+            drop(self.time_index.write(files, &self.file.path(FileKind::TimeIndex)));
         }
     }
 
     /// Takes in a transaction that a marker in this segment ended.
-    pub(super) fn note_ended(&mut self, ended: &EndedTxn, last_stable_offset: Offset) {
-        self.note_aborted(AbortedTxn::of(ended, last_stable_offset));
+    pub(super) fn index_completed_txn(&mut self, ended: &CompletedTxn, last_stable_offset: Offset) {
+        self.index_aborted_txn(AbortedTxn::from_completed(ended, last_stable_offset));
     }
 
-    pub(super) fn note_aborted(&mut self, aborted: Option<AbortedTxn>) {
+    pub(super) fn index_aborted_txn(&mut self, aborted: Option<AbortedTxn>) {
         if let Some(aborted) = aborted {
-            Arc::make_mut(&mut self.aborted).push(aborted);
+            Arc::make_mut(&mut self.aborted_txns).push(aborted);
         }
     }
 
@@ -290,15 +290,15 @@ impl ActiveSegment {
         if self.size_bytes == 0 {
             return Ok(false);
         }
-        self.note_time();
-        let complete = self.offsets.is_written() && self.times.is_written();
-        if complete && self.aborted_written == Some(self.aborted.len()) {
+        self.index_max_timestamp();
+        let complete = self.offset_index.is_written() && self.time_index.is_written();
+        if complete && self.aborted_written == Some(self.aborted_txns.len()) {
             return Ok(false);
         }
         // First, since a segment that has the other two passes for indexed.
-        self.write_aborted(files)?;
-        self.offsets.write(files, &self.file.path(Kind::OffsetIndex))?;
-        self.times.write(files, &self.file.path(Kind::TimeIndex))?;
+        self.write_txn_index(files)?;
+        self.offset_index.write(files, &self.file.path(FileKind::OffsetIndex))?;
+        self.time_index.write(files, &self.file.path(FileKind::TimeIndex))?;
         Ok(true)
     }
 
@@ -311,23 +311,23 @@ impl ActiveSegment {
         if self.size_bytes > 0 {
             return self.complete_indexes(files).map(|_| ());
         }
-        for kind in [Kind::OffsetIndex, Kind::TimeIndex] {
+        for kind in [FileKind::OffsetIndex, FileKind::TimeIndex] {
             let path = self.file.path(kind);
-            files.write(&path, &[]).at("write", &path)?;
+            files.write(&path, &[]).context("write", &path)?;
         }
-        self.write_aborted(files)
+        self.write_txn_index(files)
     }
 
-    fn write_aborted(&mut self, files: &Files) -> Result<(), DiskError> {
-        let path = self.file.path(Kind::TxnIndex);
+    fn write_txn_index(&mut self, files: &Files) -> Result<(), DiskError> {
+        let path = self.file.path(FileKind::TxnIndex);
         if self.aborted_written.is_none() && files.exists(&path) {
-            files.remove_file(&path).at("remove", &path)?;
+            files.remove_file(&path).context("remove", &path)?;
         }
         let written = self.aborted_written.unwrap_or(0);
-        if written < self.aborted.len() {
-            txn_index::append(files, &path, &self.aborted, written)?;
+        if written < self.aborted_txns.len() {
+            txn_index::append(files, &path, &self.aborted_txns, written)?;
         }
-        self.aborted_written = Some(self.aborted.len());
+        self.aborted_written = Some(self.aborted_txns.len());
         Ok(())
     }
 
@@ -336,9 +336,9 @@ impl ActiveSegment {
     ///
     /// # Errors
     /// [`DiskError`].
-    pub(super) fn waited_ms(&mut self, now_ms: i64, timestamp: i64) -> Result<i64, DiskError> {
+    pub(super) fn age_ms(&mut self, now_ms: i64, timestamp: i64) -> Result<i64, DiskError> {
         if self.first_timestamp.is_none() && self.size_bytes > 0 {
-            let first = Headers::new(&self.file, 0, self.size_bytes)?.next();
+            let first = HeaderReader::new(&self.file, 0, self.size_bytes)?.next();
             self.first_timestamp = match first {
                 Ok(first) => first.map(|(_, header)| header.max_timestamp),
                 // Reading it is refused; writing goes on.
@@ -353,34 +353,34 @@ impl ActiveSegment {
     }
 
     /// Where the batch that holds `offset` is, from memory: exactly for the newest ones.
-    pub(super) fn hint(&self, offset: Offset) -> Hint {
+    pub(super) fn position_hint(&self, offset: Offset) -> PositionHint {
         let newer = self.tail.partition_point(|(base, _)| *base <= offset);
         if let Some((base_offset, position)) = newer.checked_sub(1).and_then(|at| self.tail.get(at))
         {
             if offset >= self.tail_end {
-                return Hint::From(*position);
+                return PositionHint::ScanFrom(*position);
             }
             let next = self.tail.get(newer).map_or(self.size_bytes, |(_, position)| *position);
             let (position, base_offset) = (*position, *base_offset);
             let size_bytes = (next - position) as usize;
-            return Hint::There(Located { position, base_offset, size_bytes });
+            return PositionHint::Exact(BatchLocation { position, base_offset, size_bytes });
         }
         let relative = offset.saturating_sub(self.base_offset()).clamp(0, i64::from(u32::MAX));
-        Hint::From(self.offsets.lookup(relative as u32).map_or(0, |entry| entry.position))
+        PositionHint::ScanFrom(self.offset_index.lookup(relative as u32).map_or(0, |entry| entry.position))
     }
 
     /// A position at or before the batch that holds `offset`, from memory.
     pub(super) fn position_before(&self, offset: Offset) -> u32 {
-        match self.hint(offset) {
-            Hint::There(Located { position, .. }) | Hint::From(position) => position,
+        match self.position_hint(offset) {
+            PositionHint::Exact(BatchLocation { position, .. }) | PositionHint::ScanFrom(position) => position,
         }
     }
 
     /// The position of the index entry that is the `count`th before `offset`, or the segment's begin;
     /// how many entries lie between.
-    pub(super) fn position_back(&self, offset: Offset, count: usize) -> (u32, usize) {
-        let before = self.offsets.count_until(relative_before(self.base_offset(), offset));
-        back(before, count, |at| self.offsets.entries()[at])
+    pub(super) fn lookback_position(&self, offset: Offset, count: usize) -> (u32, usize) {
+        let before = self.offset_index.count_up_to(previous_relative_offset(self.base_offset(), offset));
+        step_back(before, count, |at| self.offset_index.entries()[at])
     }
 
     /// Cuts the file at `position` and the indexes with it; `offset` is the new end. The largest
@@ -389,44 +389,44 @@ impl ActiveSegment {
     /// # Errors
     /// [`DiskError`]; the segment is then as it was, in memory.
     pub(super) fn truncate(&mut self, position: u32, offset: Offset) -> Result<(), DiskError> {
-        let path = self.file.path(Kind::Log);
-        let file = self.file.log()?;
-        file.set_len(u64::from(position)).at("truncate", &path)?;
+        let path = self.file.path(FileKind::Log);
+        let file = self.file.open_log()?;
+        file.set_len(u64::from(position)).context("truncate", &path)?;
         // Or a crash could bring the cut part back behind what is appended next.
-        file.sync_data().at("sync", &path)?;
+        file.sync_data().context("sync", &path)?;
         let relative = offset - self.base_offset();
-        self.offsets.truncate(|entry| i64::from(entry.relative_offset) < relative);
-        self.times.truncate(|entry| i64::from(entry.relative_offset) < relative);
-        Arc::make_mut(&mut self.aborted).retain(|txn| txn.last_offset < offset);
+        self.offset_index.truncate(|entry| i64::from(entry.relative_offset) < relative);
+        self.time_index.truncate(|entry| i64::from(entry.relative_offset) < relative);
+        Arc::make_mut(&mut self.aborted_txns).retain(|txn| txn.last_offset < offset);
         self.aborted_written = None;
         self.tail.clear();
-        self.file.sound.truncate(u64::from(position), offset);
+        self.file.verified.truncate(u64::from(position), offset);
         self.size_bytes = position;
         if position == 0 {
             self.first_timestamp = None;
         }
-        self.find_max_timestamp()
+        self.recompute_max_timestamp()
     }
 
     /// Sets the largest timestamp from the last entry of the time index and what follows it.
     ///
     /// # Errors
     /// [`DiskError`].
-    pub(super) fn find_max_timestamp(&mut self) -> Result<(), DiskError> {
-        let mut found = self.known_max_timestamp();
+    pub(super) fn recompute_max_timestamp(&mut self) -> Result<(), DiskError> {
+        let mut found = self.indexed_max_timestamp();
         let from = self.position_before(found.offset);
-        let mut headers = Headers::new(&self.file, from, self.size_bytes)?;
+        let mut headers = HeaderReader::new(&self.file, from, self.size_bytes)?;
         while let Some((_, header)) = headers.next()? {
-            found = found.later(&header);
+            found = found.including(&header);
         }
         self.max_timestamp = found;
         Ok(())
     }
 
     /// What the time index says; after a clean stop it is the segment's largest.
-    pub(super) fn known_max_timestamp(&self) -> MaxTimestamp {
+    pub(super) fn indexed_max_timestamp(&self) -> MaxTimestamp {
         let base_offset = self.base_offset();
-        self.times.last().map_or(
+        self.time_index.last().map_or(
             MaxTimestamp { timestamp: NO_TIMESTAMP, offset: base_offset },
             |entry| MaxTimestamp {
                 timestamp: entry.timestamp,
@@ -439,7 +439,7 @@ impl ActiveSegment {
 /// A segment that no longer changes.
 #[derive(Debug)]
 pub(super) struct SealedSegment {
-    pub file: Arc<SegmentFile>,
+    pub file: Arc<SegmentFiles>,
     pub size_bytes: u32,
     /// Base offset of the next segment.
     pub next_base_offset: Offset,
@@ -447,11 +447,11 @@ pub(super) struct SealedSegment {
 }
 
 impl SealedSegment {
-    pub(super) fn new(file: Arc<SegmentFile>, size_bytes: u32, next_base_offset: Offset) -> Self {
+    pub(super) fn new(file: Arc<SegmentFiles>, size_bytes: u32, next_base_offset: Offset) -> Self {
         Self { file, size_bytes, next_base_offset, max_timestamp: OnceLock::new() }
     }
 
-    pub(super) fn known_max_timestamp(self, max_timestamp: MaxTimestamp) -> Self {
+    pub(super) fn with_max_timestamp(self, max_timestamp: MaxTimestamp) -> Self {
         Self { max_timestamp: OnceLock::from(max_timestamp), ..self }
     }
 
@@ -469,15 +469,15 @@ impl SealedSegment {
             return Ok(*known);
         }
         let none = MaxTimestamp { timestamp: NO_TIMESTAMP, offset: self.base_offset() };
-        let found = match last::<TimeEntry>(&self.file.time_index()?) {
-            Some(entry) if self.place_of(&entry)?.is_some() => self.max_of(&entry),
-            Some(_) => self.find_max_timestamp(none)?,
+        let found = match last_entry::<TimeEntry>(&self.file.time_index()?) {
+            Some(entry) if self.locate_time_entry(&entry)?.is_some() => self.resolve_time_entry(&entry),
+            Some(_) => self.scan_max_timestamp(none)?,
             None => none,
         };
         Ok(*self.max_timestamp.get_or_init(|| found))
     }
 
-    fn max_of(&self, entry: &TimeEntry) -> MaxTimestamp {
+    fn resolve_time_entry(&self, entry: &TimeEntry) -> MaxTimestamp {
         let offset = self.base_offset() + i64::from(entry.relative_offset);
         MaxTimestamp { timestamp: entry.timestamp, offset }
     }
@@ -487,26 +487,26 @@ impl SealedSegment {
     ///
     /// # Errors
     /// [`DiskError`].
-    pub(super) fn place_of(&self, entry: &TimeEntry) -> Result<Option<u32>, DiskError> {
-        let MaxTimestamp { timestamp, offset } = self.max_of(entry);
+    pub(super) fn locate_time_entry(&self, entry: &TimeEntry) -> Result<Option<u32>, DiskError> {
+        let MaxTimestamp { timestamp, offset } = self.resolve_time_entry(entry);
         let from = self.position_before(offset)?;
-        let found = match find(&self.file, from, self.size_bytes, offset) {
+        let found = match find_batch(&self.file, from, self.size_bytes, offset) {
             Ok(found) => found.filter(|found| found.header.max_timestamp == timestamp),
             Err(error) if error.is_corruption() => None,
             Err(error) => return Err(error),
         };
         if found.is_none() {
-            self.file.tell_index_damage(Kind::TimeIndex);
+            self.file.report_corrupt_index(FileKind::TimeIndex);
         }
         Ok(found.map(|found| found.position))
     }
 
     /// As far as the batches can be read.
-    fn find_max_timestamp(&self, mut found: MaxTimestamp) -> Result<MaxTimestamp, DiskError> {
-        let mut headers = Headers::new(&self.file, 0, self.size_bytes)?;
+    fn scan_max_timestamp(&self, mut found: MaxTimestamp) -> Result<MaxTimestamp, DiskError> {
+        let mut headers = HeaderReader::new(&self.file, 0, self.size_bytes)?;
         loop {
             match headers.next() {
-                Ok(Some((_, header))) => found = found.later(&header),
+                Ok(Some((_, header))) => found = found.including(&header),
                 Ok(None) => return Ok(found),
                 Err(error) if error.is_corruption() => return Ok(found),
                 Err(error) => return Err(error),
@@ -528,26 +528,26 @@ impl SealedSegment {
     ///
     /// # Errors
     /// [`DiskError`].
-    pub(super) fn position_back(
+    pub(super) fn lookback_position(
         &self,
         offset: Offset,
         count: usize,
     ) -> Result<(u32, usize), DiskError> {
         let entries = self.file.offset_index()?;
-        let before = relative_before(self.base_offset(), offset);
-        let before = index::count_until::<OffsetEntry>(&entries, before);
-        let (position, found) = back(before, count, |at| index::entry(&entries, at));
+        let before = previous_relative_offset(self.base_offset(), offset);
+        let before = index::count_up_to::<OffsetEntry>(&entries, before);
+        let (position, found) = step_back(before, count, |at| index::entry_at(&entries, at));
         Ok((position.min(self.size_bytes), found))
     }
 }
 
 /// The offset before `offset`, as an index has it.
-fn relative_before(base_offset: Offset, offset: Offset) -> u32 {
+fn previous_relative_offset(base_offset: Offset, offset: Offset) -> u32 {
     (offset - base_offset - 1).clamp(0, i64::from(u32::MAX)) as u32
 }
 
 /// Goes `count` entries back from the first `before` ones, or to the segment's begin.
-fn back(before: usize, count: usize, entry: impl Fn(usize) -> OffsetEntry) -> (u32, usize) {
+fn step_back(before: usize, count: usize, entry: impl Fn(usize) -> OffsetEntry) -> (u32, usize) {
     let at = before.checked_sub(count);
     at.map_or((0, before), |at| (entry(at).position, count))
 }
@@ -558,40 +558,40 @@ fn back(before: usize, count: usize, entry: impl Fn(usize) -> OffsetEntry) -> (u
 ///
 /// # Errors
 /// [`DiskError`].
-pub(super) fn find(
-    file: &Arc<SegmentFile>,
+pub(super) fn find_batch(
+    file: &Arc<SegmentFiles>,
     position: u32,
     end: u32,
     offset: Offset,
-) -> Result<Option<Found>, DiskError> {
-    let mut headers = Headers::new(file, position, end)?;
+) -> Result<Option<PositionedHeader>, DiskError> {
+    let mut headers = HeaderReader::new(file, position, end)?;
     let mut first = true;
     loop {
         let (position, header) = match headers.next() {
             Ok(Some(next)) => next,
             Ok(None) if first && position > 0 => {
                 // No entry of an index names the end.
-                file.tell_index_damage(Kind::OffsetIndex);
-                return find(file, 0, end, offset);
+                file.report_corrupt_index(FileKind::OffsetIndex);
+                return find_batch(file, 0, end, offset);
             }
             Ok(None) => return Ok(None),
             Err(error) if first && position > 0 && error.is_corruption() => {
-                file.tell_index_damage(Kind::OffsetIndex);
-                return find(file, 0, end, offset);
+                file.report_corrupt_index(FileKind::OffsetIndex);
+                return find_batch(file, 0, end, offset);
             }
             Err(error) => {
                 if error.is_corruption() {
-                    file.tell_damage(&error);
+                    file.report_corruption(&error);
                 }
                 return Err(error);
             }
         };
         if first && position > 0 && header.base_offset > offset {
-            file.tell_index_damage(Kind::OffsetIndex);
-            return find(file, 0, end, offset);
+            file.report_corrupt_index(FileKind::OffsetIndex);
+            return find_batch(file, 0, end, offset);
         }
         if header.last_offset() >= offset {
-            return Ok(Some(Found { position, header }));
+            return Ok(Some(PositionedHeader { position, header }));
         }
         first = false;
     }

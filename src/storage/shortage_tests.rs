@@ -12,7 +12,7 @@ const ENOSPC: i32 = 28;
 const SHORTAGES: [i32; 5] = [4, 11, 12, 23, 24];
 
 #[test]
-fn only_what_says_something_of_the_disk_fails_a_directory() {
+fn only_real_disk_failures_take_a_directory_offline() {
     let of = |errno| {
         let source = std::io::Error::from_raw_os_error(errno);
         DiskError { operation: "open", path: "/data/a".into(), source }
@@ -25,11 +25,11 @@ fn only_what_says_something_of_the_disk_fails_a_directory() {
         assert!(of(errno).fails_directory() && !of(errno).is_transient(), "{errno}");
     }
     assert!(of(ENOSPC).is_full() && !of(ENOSPC).fails_directory());
-    assert!(!DiskError::damaged("/data/a".as_ref(), "torn").fails_directory());
+    assert!(!DiskError::corrupt("/data/a".as_ref(), "torn").fails_directory());
 }
 
 /// Does `work` until it succeeds; how often it was put off.
-fn until_done<T, E: Into<StorageError>>(mut work: impl FnMut() -> Result<T, E>) -> (T, u32) {
+fn retry_on_shortage<T, E: Into<StorageError>>(mut work: impl FnMut() -> Result<T, E>) -> (T, u32) {
     let mut put_off = 0;
     loop {
         match work().map_err(Into::into) {
@@ -42,51 +42,51 @@ fn until_done<T, E: Into<StorageError>>(mut work: impl FnMut() -> Result<T, E>) 
 
 /// A log's whole day: appends that roll, reads, a flush, retention, a checkpoint, a clean stop.
 /// Returns how often something was put off.
-fn day(disk: &Disk, faults: impl Fn()) -> u32 {
+fn run_workload(disk: &TestDisk, faults: impl Fn()) -> u32 {
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     faults();
     let mut put_off = 0;
     let mut count = |times: u32| put_off += times;
     for at in 0..30 {
-        let (batch, epoch) = (by_producer(1, 0, at, 1, false), LeaderEpoch(at / 7));
+        let (batch, epoch) = (producer_batch(1, 0, at, 1, false), LeaderEpoch(at / 7));
         let append = || log.append(&batch, VerificationGuard::NotRequired, epoch, NOW, None);
-        count(until_done(append).1);
+        count(retry_on_shortage(append).1);
         if at % 5 == 3 {
-            count(until_done(|| log.flush()).1);
+            count(retry_on_shortage(|| log.flush()).1);
         }
     }
-    count(until_done(|| log.read(0, 30, 300, true).map(drop)).1);
-    count(until_done(|| log.delete_segments_below(5).map(drop)).1);
-    count(until_done(|| log.flush()).1);
-    count(until_done(|| dir.write_checkpoints([row(&log)])).1);
+    count(retry_on_shortage(|| log.read(0, 30, 300, true).map(drop)).1);
+    count(retry_on_shortage(|| log.delete_segments_below(5).map(drop)).1);
+    count(retry_on_shortage(|| log.flush()).1);
+    count(retry_on_shortage(|| dir.write_checkpoints([row(&log)])).1);
     put_off
 }
 
 #[test]
-fn slow_readers_keep_nobody_waiting() {
-    let mut disk = Disk::new(small());
+fn a_pinned_segment_blocks_neither_reads_nor_appends() {
+    let mut disk = TestDisk::new(small_config());
     disk.open_segments_max = 1;
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     fill(&mut log, 30);
-    disk.stop(dir, log);
+    disk.shut_down(dir, log);
     let (dir, mut log) = disk.reopen(Some(7));
     let held = log.read(0, 30, 300, true).unwrap();
     let beside = log.read(10, 30, 300, true).unwrap();
     assert!(held.file_slice().is_some() && beside.file_slice().is_none());
-    assert_eq!(whole(&beside.read().unwrap())[0].0, 10);
+    assert_eq!(decode_records(&beside.read().unwrap())[0].0, 10);
     // The first append after a start looks at what is there.
     fill(&mut log, 30);
     log.flush().unwrap();
-    assert_eq!(whole(&held.read().unwrap())[0].0, 0);
+    assert_eq!(decode_records(&held.read().unwrap())[0].0, 0);
     drop((held, dir));
     assert_eq!(offsets(&log), (0..60).collect::<Vec<_>>());
 }
 
 #[test]
-fn a_segment_that_is_sent_counts_as_open_though_it_is_deleted() {
-    let mut disk = Disk::new(small());
+fn a_deleted_segment_counts_as_open_while_it_is_being_sent() {
+    let mut disk = TestDisk::new(small_config());
     disk.open_segments_max = 1;
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
@@ -111,8 +111,8 @@ fn a_shortage_at_any_call_delays_and_loses_nothing() {
         for spare in 0..calls {
             // One is often gone with the second try; many in a row come through to who asked.
             for in_a_row in [1, 6] {
-                let disk = Disk::new(small());
-                put_off += day(&disk, || {
+                let disk = TestDisk::new(small_config());
+                put_off += run_workload(&disk, || {
                     (0..in_a_row).for_each(|_| disk.sim.inject_fault(on, spare, errno));
                 });
                 disk.sim.crash(spare);

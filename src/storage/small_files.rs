@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::checkpoint::Malformed;
+use super::checkpoint::MalformedFileError;
 use crate::common::TopicId;
 
 pub(super) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
@@ -16,11 +16,11 @@ pub(super) fn encode_partition_metadata(topic_id: TopicId) -> String {
 ///
 /// # Errors
 /// [`Malformed`].
-pub(super) fn decode_partition_metadata(text: &str) -> Result<Option<TopicId>, Malformed> {
+pub(super) fn decode_partition_metadata(text: &str) -> Result<Option<TopicId>, MalformedFileError> {
     if text.trim_matches('\0').is_empty() {
         return Ok(None);
     }
-    let wrong = |line, what: String| Malformed { line, what };
+    let wrong = |line, what: String| MalformedFileError { line, reason: what };
     let mut lines = text.lines();
     if lines.next() != Some("version: 0") {
         return Err(wrong(1, "`version: 0` is expected".to_owned()));
@@ -37,13 +37,13 @@ pub(super) fn is_torn_partition_metadata(bytes: &[u8]) -> bool {
 
 /// The content of `.kafka_cleanshutdown`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct CleanShutdown {
+pub(super) struct CleanShutdownMarker {
     version: i32,
     #[serde(rename = "brokerEpoch")]
     pub broker_epoch: i64,
 }
 
-impl CleanShutdown {
+impl CleanShutdownMarker {
     pub(super) fn new(broker_epoch: i64) -> Self {
         Self { version: 0, broker_epoch }
     }
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn partition_metadata_is_kafkas_and_read_back() {
+    fn the_file_matches_kafka_and_round_trips() {
         let id: TopicId = "TwABAgMEBQYHCAkKCwwNDg".parse().expect("an id");
         let text = encode_partition_metadata(id);
         assert_eq!(text, "version: 0\ntopic_id: TwABAgMEBQYHCAkKCwwNDg");
@@ -81,12 +81,12 @@ mod tests {
     }
 
     #[test]
-    fn clean_shutdown_is_kafkas_json_and_read_back() {
-        let clean = CleanShutdown::new(42);
+    fn the_marker_matches_kafka_and_round_trips() {
+        let clean = CleanShutdownMarker::new(42);
         assert_eq!(clean.encode(), r#"{"version":0,"brokerEpoch":42}"#);
-        assert_eq!(CleanShutdown::decode(clean.encode().as_bytes()), Some(clean));
+        assert_eq!(CleanShutdownMarker::decode(clean.encode().as_bytes()), Some(clean));
         for text in ["", "\0\0\0", "{", r#"{"version":1,"brokerEpoch":42}"#, r#"{"version":0}"#] {
-            assert_eq!(CleanShutdown::decode(text.as_bytes()), None, "{text}");
+            assert_eq!(CleanShutdownMarker::decode(text.as_bytes()), None, "{text}");
         }
     }
 }

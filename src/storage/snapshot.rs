@@ -5,27 +5,27 @@
 
 use bytes::{Buf, BufMut};
 
-use super::producer_state::{BatchSeen, ProducerEntry};
+use super::producer_state::{BatchMetadata, ProducerEntry};
 use crate::common::{NO_OFFSET, Offset, ProducerEpoch, ProducerId};
 
 const VERSION: i16 = 1;
-const FRONT_BYTES: usize = 2 + 4;
+const PREFIX_BYTES: usize = 2 + 4;
 const ENTRY_BYTES: usize = 46;
 
 /// The file's bytes; of each producer only the last batch is kept, as in Kafka.
 pub(super) fn encode<'a>(
     producers: impl ExactSizeIterator<Item = (ProducerId, &'a ProducerEntry)>,
 ) -> Vec<u8> {
-    let mut out = Vec::with_capacity(FRONT_BYTES + 4 + producers.len() * ENTRY_BYTES);
+    let mut out = Vec::with_capacity(PREFIX_BYTES + 4 + producers.len() * ENTRY_BYTES);
     out.put_i16(VERSION);
     out.put_u32(0);
     out.put_i32(producers.len() as i32);
     for (id, producer) in producers {
         let last = producer.batches().last().copied();
-        let last = last.unwrap_or(BatchSeen {
+        let last = last.unwrap_or(BatchMetadata {
             last_sequence: -1,
             last_offset: NO_OFFSET,
-            ..BatchSeen::default()
+            ..BatchMetadata::default()
         });
         out.put_i64(id.0);
         out.put_i16(producer.epoch.0);
@@ -36,15 +36,15 @@ pub(super) fn encode<'a>(
         out.put_i32(producer.coordinator_epoch);
         out.put_i64(producer.txn_first_offset.unwrap_or(NO_OFFSET));
     }
-    let crc = crc32c::crc32c(&out[FRONT_BYTES..]);
-    out[2..FRONT_BYTES].copy_from_slice(&crc.to_be_bytes());
+    let crc = crc32c::crc32c(&out[PREFIX_BYTES..]);
+    out[2..PREFIX_BYTES].copy_from_slice(&crc.to_be_bytes());
     out
 }
 
 /// Reads what [`encode`] writes; `None` for another version, a wrong CRC or a wrong size: the
 /// caller then looks for an older snapshot.
 pub fn decode(mut bytes: &[u8]) -> Option<Vec<(ProducerId, ProducerEntry)>> {
-    if bytes.len() < FRONT_BYTES + 4 || bytes.get_i16() != VERSION {
+    if bytes.len() < PREFIX_BYTES + 4 || bytes.get_i16() != VERSION {
         return None;
     }
     if bytes.get_u32() != crc32c::crc32c(bytes) {
@@ -54,16 +54,16 @@ pub fn decode(mut bytes: &[u8]) -> Option<Vec<(ProducerId, ProducerEntry)>> {
     if bytes.len() != count.checked_mul(ENTRY_BYTES)? {
         return None;
     }
-    Some((0..count).map(|_| entry(&mut bytes)).collect())
+    Some((0..count).map(|_| decode_entry(&mut bytes)).collect())
 }
 
-fn entry(bytes: &mut &[u8]) -> (ProducerId, ProducerEntry) {
+fn decode_entry(bytes: &mut &[u8]) -> (ProducerId, ProducerEntry) {
     let id = ProducerId(bytes.get_i64());
     let mut producer = ProducerEntry::new(ProducerEpoch(bytes.get_i16()));
     let (last_sequence, last_offset): (i32, Offset) = (bytes.get_i32(), bytes.get_i64());
     let (offset_delta, timestamp) = (bytes.get_i32(), bytes.get_i64());
     if last_offset >= 0 {
-        producer.remember(BatchSeen { last_sequence, last_offset, offset_delta, timestamp });
+        producer.add_batch(BatchMetadata { last_sequence, last_offset, offset_delta, timestamp });
     }
     producer.last_timestamp = timestamp;
     producer.coordinator_epoch = bytes.get_i32();
@@ -77,9 +77,9 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn bytes_are_kafkas() {
+    fn encoding_matches_kafka() {
         let mut producer = ProducerEntry::new(ProducerEpoch(3));
-        producer.remember(BatchSeen {
+        producer.add_batch(BatchMetadata {
             last_sequence: 9,
             last_offset: 109,
             offset_delta: 4,
@@ -104,7 +104,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read_back_and_damage_is_seen(
+        fn snapshots_round_trip_and_corruption_is_detected(
             ids in proptest::collection::btree_set(0i64..100, 0..10),
             (epoch, sequence, offset, delta) in any::<(i16, i32, i64, i32)>(),
             (timestamp, coordinator) in any::<(i64, i32)>(),
@@ -113,7 +113,7 @@ mod tests {
         ) {
             let mut producer = ProducerEntry::new(ProducerEpoch(epoch));
             if offset >= 0 {
-                producer.remember(BatchSeen { last_sequence: sequence, last_offset: offset, offset_delta: delta, timestamp });
+                producer.add_batch(BatchMetadata { last_sequence: sequence, last_offset: offset, offset_delta: delta, timestamp });
             }
             producer.last_timestamp = timestamp;
             producer.coordinator_epoch = coordinator;

@@ -11,54 +11,54 @@ const RANGES_MAX: usize = 32;
 
 /// Of one segment, since the start.
 #[derive(Debug, Default)]
-pub(super) struct Sound {
+pub(super) struct VerifiedRanges {
     /// Bytes from the front whose checksums were found right: all, in the end.
-    front_bytes: AtomicU64,
-    ranges: Mutex<Ranges>,
-    looking: Mutex<()>,
+    prefix_bytes: AtomicU64,
+    ranges: Mutex<RangeList>,
+    verify_lock: Mutex<()>,
 }
 
 #[derive(Debug, Default)]
-struct Ranges {
+struct RangeList {
     /// What follows the front has no smaller offset.
-    front_end: Offset,
+    prefix_end_offset: Offset,
     /// Others, in order; none touches the front or the next one.
-    others: Vec<Known>,
+    islands: Vec<VerifiedRange>,
 }
 
 /// Batches whose checksums are right.
 #[derive(Debug, Clone)]
-pub(super) struct Known {
+pub(super) struct VerifiedRange {
     pub bytes: Range<u64>,
     /// What follows them has no smaller offset.
     pub end_offset: Offset,
 }
 
-impl Sound {
+impl VerifiedRanges {
     /// Whether all checksums in these bytes were found right.
     pub(super) fn covers(&self, bytes: &Range<u64>) -> bool {
-        bytes.end <= self.front_bytes.load(Ordering::Relaxed)
-            || self.known_at(bytes.start).is_some_and(|known| bytes.end <= known.bytes.end)
+        bytes.end <= self.prefix_bytes.load(Ordering::Relaxed)
+            || self.range_at(bytes.start).is_some_and(|known| bytes.end <= known.bytes.end)
     }
 
     /// What is known of the bytes from `position` on.
-    pub(super) fn known_at(&self, position: u64) -> Option<Known> {
+    pub(super) fn range_at(&self, position: u64) -> Option<VerifiedRange> {
         let ranges = lock(&self.ranges);
-        let front = 0..self.front_bytes.load(Ordering::Relaxed);
+        let front = 0..self.prefix_bytes.load(Ordering::Relaxed);
         if front.contains(&position) {
-            return Some(Known { bytes: front, end_offset: ranges.front_end });
+            return Some(VerifiedRange { bytes: front, end_offset: ranges.prefix_end_offset });
         }
-        ranges.others.iter().find(|known| known.bytes.contains(&position)).cloned()
+        ranges.islands.iter().find(|known| known.bytes.contains(&position)).cloned()
     }
 
     /// Notes that the checksums in these bytes are right. Where there is no room for one more range
     /// the smallest is forgotten, which costs a second look; never the new one, whose reader goes on.
-    pub(super) fn note(&self, mut new: Known) {
+    pub(super) fn insert(&self, mut new: VerifiedRange) {
         if new.bytes.is_empty() {
             return;
         }
         let mut ranges = lock(&self.ranges);
-        let Ranges { front_end, others } = &mut *ranges;
+        let RangeList { prefix_end_offset: front_end, islands: others } = &mut *ranges;
         others.retain(|known| {
             let touches = known.bytes.start <= new.bytes.end && new.bytes.start <= known.bytes.end;
             if touches {
@@ -69,11 +69,11 @@ impl Sound {
             }
             !touches
         });
-        let front = self.front_bytes.load(Ordering::Relaxed);
+        let front = self.prefix_bytes.load(Ordering::Relaxed);
         if new.bytes.start <= front {
             if new.bytes.end > front {
                 *front_end = new.end_offset;
-                self.front_bytes.store(new.bytes.end, Ordering::Relaxed);
+                self.prefix_bytes.store(new.bytes.end, Ordering::Relaxed);
             }
             if others.is_empty() {
                 others.shrink_to_fit();
@@ -93,20 +93,20 @@ impl Sound {
     /// The segment was cut to `size_bytes` and ends at `end_offset`: what follows will be other batches.
     pub(super) fn truncate(&self, size_bytes: u64, end_offset: Offset) {
         let mut ranges = lock(&self.ranges);
-        let Ranges { front_end, others } = &mut *ranges;
+        let RangeList { prefix_end_offset: front_end, islands: others } = &mut *ranges;
         others.retain(|known| known.bytes.start < size_bytes);
         for known in others.iter_mut().filter(|known| known.bytes.end > size_bytes) {
             (known.bytes.end, known.end_offset) = (size_bytes, end_offset);
         }
-        if self.front_bytes.load(Ordering::Relaxed) > size_bytes {
+        if self.prefix_bytes.load(Ordering::Relaxed) > size_bytes {
             *front_end = end_offset;
-            self.front_bytes.store(size_bytes, Ordering::Relaxed);
+            self.prefix_bytes.store(size_bytes, Ordering::Relaxed);
         }
     }
 
     /// One looks at a time, so that those who want the same bytes do not all read them.
-    pub(super) fn look(&self) -> MutexGuard<'_, ()> {
-        lock(&self.looking)
+    pub(super) fn lock_verification(&self) -> MutexGuard<'_, ()> {
+        lock(&self.verify_lock)
     }
 }
 
@@ -122,37 +122,37 @@ mod tests {
     const SIZE: u64 = 500;
 
     /// Each byte is a batch, with an offset that is ten times its place.
-    fn note(sound: &Sound, bytes: Range<u64>) {
+    fn insert(sound: &VerifiedRanges, bytes: Range<u64>) {
         let end_offset = bytes.end as Offset * 10;
-        sound.note(Known { bytes, end_offset });
+        sound.insert(VerifiedRange { bytes, end_offset });
     }
 
-    fn covered(sound: &Sound) -> Vec<bool> {
+    fn covered(sound: &VerifiedRanges) -> Vec<bool> {
         (0..SIZE).map(|at| sound.covers(&(at..at + 1))).collect()
     }
 
     #[test]
-    fn what_was_noted_in_any_order_is_covered_and_nothing_else() {
+    fn exactly_the_inserted_ranges_are_covered_in_any_order() {
         for seed in 0..200 {
-            let (random, sound) = (Random::seeded(seed), Sound::default());
+            let (random, sound) = (Random::seeded(seed), VerifiedRanges::default());
             let mut known = vec![false; SIZE as usize];
             for _ in 0..RANGES_MAX {
                 let start = random.below(SIZE);
                 let end = start + random.below(SIZE - start).min(40);
-                note(&sound, start..end);
+                insert(&sound, start..end);
                 known[start as usize..end as usize].fill(true);
                 assert_eq!(covered(&sound), known, "seed {seed}");
                 for at in 0..SIZE {
                     let end = known[at as usize..].iter().position(|known| !known);
                     let end = end.map_or(SIZE, |length| at + length as u64);
-                    let found = sound.known_at(at).map(|known| (known.bytes.end, known.end_offset));
+                    let found = sound.range_at(at).map(|known| (known.bytes.end, known.end_offset));
                     assert_eq!(found, (end > at).then_some((end, end as Offset * 10)));
                 }
             }
-            note(&sound, 0..SIZE);
+            insert(&sound, 0..SIZE);
             assert!(sound.covers(&(0..SIZE)));
             assert_eq!(
-                lock(&sound.ranges).others.capacity(),
+                lock(&sound.ranges).islands.capacity(),
                 0,
                 "a segment that is sound costs nothing"
             );
@@ -160,10 +160,10 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_known_of_what_was_cut_off() {
-        let sound = Sound::default();
+    fn truncated_bytes_are_no_longer_covered() {
+        let sound = VerifiedRanges::default();
         for bytes in [0..100, 150..250, 300..400] {
-            note(&sound, bytes);
+            insert(&sound, bytes);
         }
         for (size_bytes, at) in [(200, 150), (50, 0)] {
             sound.truncate(size_bytes, 7);
@@ -171,20 +171,20 @@ mod tests {
                 covered(&sound).iter().rposition(|known| *known),
                 Some(size_bytes as usize - 1)
             );
-            let known = sound.known_at(at).unwrap();
+            let known = sound.range_at(at).unwrap();
             assert_eq!((known.bytes.end, known.end_offset), (size_bytes, 7));
         }
     }
 
     #[test]
-    fn readers_in_many_places_are_remembered_up_to_a_bound_and_who_goes_on_is_not_forgotten() {
-        let sound = Sound::default();
+    fn the_range_count_is_bounded_and_the_newest_range_is_never_evicted() {
+        let sound = VerifiedRanges::default();
         for place in 1..10_000 {
-            note(&sound, place * 100..place * 100 + 50);
-            assert!(lock(&sound.ranges).others.len() <= RANGES_MAX);
+            insert(&sound, place * 100..place * 100 + 50);
+            assert!(lock(&sound.ranges).islands.len() <= RANGES_MAX);
         }
         for at in (0..1000).step_by(10) {
-            note(&sound, 7_000_001 + at..7_000_001 + at + 10);
+            insert(&sound, 7_000_001 + at..7_000_001 + at + 10);
         }
         assert!(sound.covers(&(7_000_001..7_001_001)));
     }

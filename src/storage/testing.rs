@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 
 use super::{
-    CheckpointRow, LogDirOwner, Loaded, LoadLogsParams, Log, LogConfig, LogDir, LogDirOptions, StorageError,
+    CheckpointRow, LogDirOwner, LoadLogsResult, LoadLogsParams, Log, LogConfig, LogDir, LogDirOptions, StorageError,
 };
 use crate::common::{
     BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition, TxnEnd,
@@ -22,7 +22,7 @@ pub(super) const NOW: i64 = 1_700_000_000_000;
 pub(super) const EPOCH: LeaderEpoch = LeaderEpoch(0);
 
 /// A disk, and a log directory on it.
-pub(super) struct Disk {
+pub(super) struct TestDisk {
     pub sim: SimFiles,
     pub files: Files,
     pub path: PathBuf,
@@ -30,7 +30,7 @@ pub(super) struct Disk {
     pub open_segments_max: usize,
 }
 
-impl Disk {
+impl TestDisk {
     pub fn new(config: LogConfig) -> Self {
         let sim = SimFiles::default();
         let files = Files::Sim(sim.clone());
@@ -48,7 +48,7 @@ impl Disk {
         LogDir::open(&self.files, &Random::seeded(1), &self.path, &identity, &options)
     }
 
-    pub fn load(&self, dir: &LogDir, last_broker_epoch: Option<i64>) -> Loaded {
+    pub fn load(&self, dir: &LogDir, last_broker_epoch: Option<i64>) -> LoadLogsResult {
         let config = |_: &TopicPartition| self.config.clone();
         let loading = LoadLogsParams { last_broker_epoch, now_ms: NOW, threads: 1, config: &config };
         dir.load(&loading).unwrap()
@@ -72,7 +72,7 @@ impl Disk {
     }
 
     /// A clean stop under broker epoch 7.
-    pub fn stop(&self, dir: LogDir, mut log: Log) {
+    pub fn shut_down(&self, dir: LogDir, mut log: Log) {
         let plan = log.close().unwrap();
         let plans = [plan];
         log.complete_flush(&plans[0]);
@@ -93,7 +93,7 @@ pub(super) fn topic_id() -> TopicId {
 }
 
 /// Small segments and an index entry for nearly each batch.
-pub(super) fn small() -> LogConfig {
+pub(super) fn small_config() -> LogConfig {
     LogConfig { segment_bytes: 600, index_interval_bytes: 100, ..LogConfig::default() }
 }
 
@@ -107,7 +107,7 @@ pub(super) fn batch(records: &[(i64, &str)]) -> CheckedBatch {
 }
 
 /// A batch of `count` records by producer `id`, from `sequence` on.
-pub(super) fn by_producer(
+pub(super) fn producer_batch(
     id: i64,
     epoch: i16,
     sequence: i32,
@@ -122,12 +122,12 @@ pub(super) fn by_producer(
 }
 
 pub(super) fn marker(id: i64, epoch: i16, commit: bool, coordinator_epoch: i32) -> CheckedBatch {
-    let end = end_of((id, epoch), EndTxnMarker { commit, coordinator_epoch });
+    let end = txn_end((id, epoch), EndTxnMarker { commit, coordinator_epoch });
     BatchBuilder::marker(0, &end, NOW).build_checked()
 }
 
 /// As a batch's builder takes it, which knows of no transaction versions.
-pub(super) fn end_of((id, epoch): (i64, i16), marker: EndTxnMarker) -> TxnEnd {
+pub(super) fn txn_end((id, epoch): (i64, i16), marker: EndTxnMarker) -> TxnEnd {
     TxnEnd {
         producer_id: ProducerId(id),
         producer_epoch: ProducerEpoch(epoch),
@@ -154,7 +154,7 @@ pub(super) fn contents(log: &Log, from: Offset) -> Vec<(Offset, String)> {
     let (mut found, mut next) = (Vec::new(), from);
     while next < log.end_offset() {
         let bytes = log.read(next, log.end_offset(), 300, true).unwrap().read().unwrap();
-        let read = whole(&bytes);
+        let read = decode_records(&bytes);
         assert!(!read.is_empty(), "nothing at {next}, the log ends at {}", log.end_offset());
         next = read.last().unwrap().0 + 1;
         found.extend(read.into_iter().filter(|(offset, _)| *offset >= from));
@@ -164,7 +164,7 @@ pub(super) fn contents(log: &Log, from: Offset) -> Vec<(Offset, String)> {
 
 /// The aborted transactions that a read-committed consumer is told of, by their markers, on its way
 /// from `from` to the end through many small reads.
-pub(super) fn aborted(log: &Log, from: Offset) -> Result<Vec<Offset>, StorageError> {
+pub(super) fn abort_marker_offsets(log: &Log, from: Offset) -> Result<Vec<Offset>, StorageError> {
     let (mut found, mut next) = (BTreeSet::new(), from);
     while next < log.end_offset() {
         let plan = log.plan_read_committed(next, log.end_offset(), 300)?;
@@ -177,7 +177,7 @@ pub(super) fn aborted(log: &Log, from: Offset) -> Result<Vec<Offset>, StorageErr
 }
 
 /// The records of the whole batches in `bytes`.
-pub(super) fn whole(bytes: &Bytes) -> Vec<(Offset, String)> {
+pub(super) fn decode_records(bytes: &Bytes) -> Vec<(Offset, String)> {
     let mut found = Vec::new();
     for batch in batches(bytes) {
         for record in records(&batch.unwrap().1) {

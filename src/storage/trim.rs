@@ -4,14 +4,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::error::{At, LogClientError, DiskError, StorageError};
-use super::fd_cache::SegmentFile;
+use super::error::{IoContext, LogClientError, DiskError, StorageError};
+use super::fd_cache::SegmentFiles;
 use super::load;
 use super::log::Log;
-use super::names::{Kind, parse_segment_file};
-use super::producer_state::Producers;
-use super::reindex::{index_anew, producers_before};
-use super::segment::{ActiveSegment, SealedSegment, find};
+use super::names::{FileKind, parse_segment_file};
+use super::producer_state::ProducerTable;
+use super::reindex::{rebuild_indexes, read_producers_at_base};
+use super::segment::{ActiveSegment, SealedSegment, find_batch};
 use crate::common::Offset;
 use crate::env::OpenMode;
 
@@ -28,10 +28,10 @@ pub struct SegmentInfo {
 /// Segments that are no longer in the log; who still reads them can go on until their files are
 /// removed.
 #[derive(Debug, Default)]
-pub struct DeletedSegments(Vec<Arc<SegmentFile>>);
+pub struct DeletedSegments(Vec<Arc<SegmentFiles>>);
 
 impl DeletedSegments {
-    pub(super) fn of(segments: &[Arc<SealedSegment>]) -> Self {
+    pub(super) fn new(segments: &[Arc<SealedSegment>]) -> Self {
         Self(segments.iter().map(|segment| segment.file.clone()).collect())
     }
 
@@ -65,7 +65,7 @@ impl Log {
         }
         self.start_offset = offset;
         self.epochs.truncate_from_start(offset);
-        self.producers.forget_below(offset);
+        self.producers.remove_txns_below(offset);
         Ok(true)
     }
 
@@ -104,8 +104,8 @@ impl Log {
         if newest >= 0 {
             return Ok(Some(newest));
         }
-        let path = file.path(Kind::Log);
-        self.shared.files.modified_ms(&path).at("stat", &path)
+        let path = file.path(FileKind::Log);
+        self.dir.files.modified_ms(&path).context("stat", &path)
     }
 
     /// Takes the sealed segments that end at or below `offset` out of the log; the log start moves
@@ -128,16 +128,16 @@ impl Log {
         if self.start_offset < first {
             self.start_offset = first;
             self.epochs.truncate_from_start(first);
-            self.producers.forget_below(first);
+            self.producers.remove_txns_below(first);
         }
         self.dir_unsynced = true;
         for segment in &gone {
-            segment.file.set_aside()?;
+            segment.file.mark_deleted()?;
             if self.producers.snapshot_offset != segment.base_offset() {
-                segment.file.set_snapshot_aside()?;
+                segment.file.mark_snapshot_deleted()?;
             }
         }
-        Ok(DeletedSegments::of(&gone))
+        Ok(DeletedSegments::new(&gone))
     }
 
     /// Cuts the log so that it ends at `offset`, or below where a batch holds it in its middle;
@@ -157,12 +157,12 @@ impl Log {
         }
         self.preallocation = None;
         while self.active.base_offset() > offset {
-            self.remove_files(&self.active.file.clone())?;
-            self.reopen_last(now_ms)?;
+            self.remove_segment_files(&self.active.file.clone())?;
+            self.reopen_last_sealed(now_ms)?;
         }
         let active = &mut self.active;
         let from = active.position_before(offset);
-        let found = find(&active.file, from, active.size_bytes, offset)?;
+        let found = find_batch(&active.file, from, active.size_bytes, offset)?;
         self.end_offset = found.map_or(offset, |found| found.header.base_offset.min(offset));
         active
             .truncate(found.map_or(active.size_bytes, |found| found.position), self.end_offset)?;
@@ -171,7 +171,7 @@ impl Log {
         self.unsynced_from = self.unsynced_from.min(self.active.base_offset());
         self.snapshots_unsynced.retain(|snapshot| *snapshot <= self.end_offset);
         self.epochs.truncate_from_end(self.end_offset);
-        let snapshots = self.keep_snapshots(self.end_offset)?;
+        let snapshots = self.remove_snapshots_above(self.end_offset)?;
         self.sync_dir()?;
         load::rebuild_producers(self, &snapshots, now_ms)?;
         Ok(true)
@@ -182,17 +182,17 @@ impl Log {
     /// # Errors
     /// [`DiskError`], as [`Log::truncate_to`].
     pub fn truncate_fully(&mut self, offset: Offset, now_ms: i64) -> Result<(), DiskError> {
-        self.remove_files(&self.active.file.clone())?;
+        self.remove_segment_files(&self.active.file.clone())?;
         let sealed = std::mem::take(&mut self.sealed);
-        sealed.iter().rev().try_for_each(|segment| self.remove_files(&segment.file))?;
-        self.keep_snapshots(-1)?;
+        sealed.iter().rev().try_for_each(|segment| self.remove_segment_files(&segment.file))?;
+        self.remove_snapshots_above(-1)?;
         self.preallocation = None;
-        self.active = self.begin_segment(offset, now_ms)?;
+        self.active = self.create_segment(offset, now_ms)?;
         (self.start_offset, self.end_offset) = (offset, offset);
         (self.durable_until, self.unsynced_from) = (offset, offset);
         self.snapshots_unsynced.clear();
         self.epochs.truncate_from_end(offset.min(0));
-        self.producers = Producers::at(offset);
+        self.producers = ProducerTable::new(offset);
         self.sync_dir()
     }
 
@@ -202,9 +202,9 @@ impl Log {
         let unsynced: Vec<_> =
             behind.filter(|offset| self.snapshots_unsynced.contains(offset)).collect();
         for offset in &unsynced {
-            let path = self.place.segment(*offset, Kind::Snapshot);
-            let file = self.shared.files.open(&path, OpenMode::ReadWrite).at("open", &path)?;
-            file.sync_data().at("sync", &path)?;
+            let path = self.location.segment_path(*offset, FileKind::Snapshot);
+            let file = self.dir.files.open(&path, OpenMode::ReadWrite).context("open", &path)?;
+            file.sync_data().context("sync", &path)?;
         }
         if unsynced.is_empty() {
             return Ok(());
@@ -216,32 +216,32 @@ impl Log {
 
     /// What was removed must not come back behind what is appended next.
     fn sync_dir(&mut self) -> Result<(), DiskError> {
-        let dir = self.place.dir();
-        let synced = self.shared.open_files.opening(|| self.shared.files.sync_dir(&dir));
-        synced.at("sync", &dir)?;
+        let dir = self.location.dir();
+        let synced = self.dir.fd_cache.open_with_eviction(|| self.dir.files.sync_dir(&dir));
+        synced.context("sync", &dir)?;
         self.dir_unsynced = false;
         Ok(())
     }
 
     /// The last sealed segment becomes the active one.
-    fn reopen_last(&mut self, now_ms: i64) -> Result<(), DiskError> {
+    fn reopen_last_sealed(&mut self, now_ms: i64) -> Result<(), DiskError> {
         let Some(last) = Arc::make_mut(&mut self.sealed).pop() else {
-            return Err(DiskError::damaged(&self.place.dir(), "no segment is left to cut"));
+            return Err(DiskError::corrupt(&self.location.dir(), "no segment is left to cut"));
         };
         // Its indexes will be written anew: no map of them may stay in the cache.
-        last.file.forget_indexes();
-        let (files, jitter_ms) = (&self.shared.files, self.draw_jitter());
-        let indexes = super::segment::Indexes::read(files, &last.file, last.size_bytes)?;
+        last.file.close_indexes();
+        let (files, jitter_ms) = (&self.dir.files, self.random_jitter_ms());
+        let indexes = super::segment::SegmentIndexes::read(files, &last.file, last.size_bytes)?;
         self.active = match indexes {
             Some(indexes) => {
                 let file = last.file.clone();
-                ActiveSegment::opened(file, last.size_bytes, indexes, now_ms, jitter_ms)
+                ActiveSegment::with_indexes(file, last.size_bytes, indexes, now_ms, jitter_ms)
             }
             None => {
                 let interval_bytes = self.config.load().index_interval_bytes;
-                let mut producers = producers_before(files, &last.file)?;
+                let mut producers = read_producers_at_base(files, &last.file)?;
                 let segment = (&last.file, last.size_bytes);
-                let anew = index_anew(files, segment, &mut producers, interval_bytes, now_ms)?;
+                let anew = rebuild_indexes(files, segment, &mut producers, interval_bytes, now_ms)?;
                 anew.1.map_or(Ok(anew.0), Err)?
             }
         };
@@ -252,28 +252,28 @@ impl Log {
     /// Removes all files of a segment but its snapshot, newest data first. Under the name of deleted
     /// ones, so that a reader that had not opened them yet looks again; Kafka lets them wait for
     /// such readers.
-    pub(super) fn remove_files(&self, segment: &SegmentFile) -> Result<(), DiskError> {
-        let files = &self.shared.files;
-        segment.set_aside()?;
+    pub(super) fn remove_segment_files(&self, segment: &SegmentFiles) -> Result<(), DiskError> {
+        let files = &self.dir.files;
+        segment.mark_deleted()?;
         segment.remove()?;
-        let snapshot = segment.path(Kind::Snapshot);
+        let snapshot = segment.path(FileKind::Snapshot);
         let needed = self.producers.snapshot_offset == segment.base_offset;
         if !needed && files.exists(&snapshot) {
-            files.remove_file(&snapshot).at("remove", &snapshot)?;
+            files.remove_file(&snapshot).context("remove", &snapshot)?;
         }
         Ok(())
     }
 
     /// Removes the snapshots above `offset`; returns those that are left.
-    fn keep_snapshots(&self, offset: Offset) -> Result<BTreeSet<Offset>, DiskError> {
-        let (files, dir) = (&self.shared.files, self.place.dir());
+    fn remove_snapshots_above(&self, offset: Offset) -> Result<BTreeSet<Offset>, DiskError> {
+        let (files, dir) = (&self.dir.files, self.location.dir());
         let mut kept = BTreeSet::new();
-        for entry in files.list(&dir).at("list", &dir)? {
+        for entry in files.list(&dir).context("list", &dir)? {
             match parse_segment_file(&entry.name) {
-                Some((at, Kind::Snapshot)) if at <= offset => drop(kept.insert(at)),
-                Some((_, Kind::Snapshot)) => {
+                Some((at, FileKind::Snapshot)) if at <= offset => drop(kept.insert(at)),
+                Some((_, FileKind::Snapshot)) => {
                     let path = dir.join(&entry.name);
-                    files.remove_file(&path).at("remove", &path)?;
+                    files.remove_file(&path).context("remove", &path)?;
                 }
                 _ => {}
             }

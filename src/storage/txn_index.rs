@@ -7,8 +7,8 @@ use std::path::Path;
 
 use bytes::{Buf, BufMut};
 
-use super::error::{At, DiskError};
-use super::producer_state::EndedTxn;
+use super::error::{IoContext, DiskError};
+use super::producer_state::CompletedTxn;
 use crate::common::{Offset, ProducerId};
 use crate::env::{Files, OpenMode};
 
@@ -28,7 +28,7 @@ pub struct AbortedTxn {
 
 impl AbortedTxn {
     /// `None`: it was committed.
-    pub(super) fn of(ended: &EndedTxn, last_stable_offset: Offset) -> Option<Self> {
+    pub(super) fn from_completed(ended: &CompletedTxn, last_stable_offset: Offset) -> Option<Self> {
         (!ended.committed).then_some(Self {
             producer_id: ended.producer_id,
             first_offset: ended.first_offset,
@@ -86,10 +86,10 @@ pub(super) fn append(
 ) -> Result<(), DiskError> {
     let mut bytes = Vec::with_capacity((entries.len() - from) * ENTRY_BYTES);
     entries[from..].iter().for_each(|entry| entry.encode(&mut bytes));
-    let file = files.open(path, OpenMode::Create).at("open", path)?;
+    let file = files.open(path, OpenMode::Create).context("open", path)?;
     let position = (from * ENTRY_BYTES) as u64;
-    file.write_all_at(&[&bytes], position).at("write", path)?;
-    file.set_len(position + bytes.len() as u64).at("truncate", path)
+    file.write_all_at(&[&bytes], position).context("write", path)?;
+    file.set_len(position + bytes.len() as u64).context("truncate", path)
 }
 
 #[cfg(test)]
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_kafkas() {
+    fn encoding_matches_kafka() {
         let mut out = Vec::new();
         aborted(5, 100, 258, 90).encode(&mut out);
         #[rustfmt::skip]
@@ -124,7 +124,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_appended_is_read_back(rows in proptest::collection::vec((0..i64::MAX, 0i64..99, 0i64..99), 0..9), split in 0usize..9) {
+        fn appended_entries_round_trip(rows in proptest::collection::vec((0..i64::MAX, 0i64..99, 0i64..99), 0..9), split in 0usize..9) {
             let mut last = 0;
             let entry = |(producer, first, more): (i64, i64, i64)| {
                 last += first + more + 1;

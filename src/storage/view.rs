@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::aborted::ActiveAborted;
-use super::error::{At, LogClientError, DiskError, StorageError};
-use super::fd_cache::SegmentFile;
+use super::aborted::ActiveAbortedTxns;
+use super::error::{IoContext, LogClientError, DiskError, StorageError};
+use super::fd_cache::SegmentFiles;
 use super::index::{TimeEntry, lookup};
 use super::log::Log;
-use super::names::Kind;
-use super::segment::{Found, Hint, Located, MaxTimestamp, SealedSegment, find};
-use super::sound::Known;
-use super::walk::{Expected, Headers, Looked, Window, look_at, read_batch};
+use super::names::FileKind;
+use super::segment::{PositionedHeader, PositionHint, BatchLocation, MaxTimestamp, SealedSegment, find_batch};
+use super::sound::VerifiedRange;
+use super::walk::{SegmentBounds, HeaderReader, BatchVerification, FileWindow, verify_batches, read_batch};
 use crate::common::{LeaderEpoch, Offset};
 use crate::env::{File, FileSlice};
 use crate::protocol::batch::{BatchHeader, RecordScanner};
@@ -24,50 +24,50 @@ const COPIED_BYTES_MAX: usize = 64 << 10;
 
 /// The segments of a log at one moment.
 #[derive(Clone)]
-pub(super) struct View {
+pub(super) struct LogView {
     sealed: Arc<Vec<Arc<SealedSegment>>>,
-    active: Arc<SegmentFile>,
+    active: Arc<SegmentFiles>,
     active_bytes: u32,
     end_offset: Offset,
-    checked_from: Offset,
+    verified_from: Offset,
     compacted: bool,
 }
 
 /// One segment as a reader sees it.
 #[derive(Clone, Copy)]
-pub(super) struct Piece<'a> {
-    pub file: &'a Arc<SegmentFile>,
+pub(super) struct SegmentView<'a> {
+    pub file: &'a Arc<SegmentFiles>,
     pub size_bytes: u32,
     pub next_base_offset: Offset,
     /// `None`: the active one, whose index is not in a file.
     pub sealed: Option<&'a Arc<SealedSegment>>,
 }
 
-impl View {
-    pub fn of(log: &Log) -> Self {
+impl LogView {
+    pub fn new(log: &Log) -> Self {
         Self {
             sealed: log.sealed.clone(),
             active: log.active.file.clone(),
             active_bytes: log.active.size_bytes,
             end_offset: log.end_offset,
-            checked_from: log.checked_from,
+            verified_from: log.verified_from,
             compacted: log.config.load().compacted,
         }
     }
 
-    pub fn count(&self) -> usize {
+    pub fn segment_count(&self) -> usize {
         self.sealed.len() + 1
     }
 
-    pub fn piece(&self, at: usize) -> Piece<'_> {
+    pub fn segment(&self, at: usize) -> SegmentView<'_> {
         match self.sealed.get(at) {
-            Some(sealed) => Piece {
+            Some(sealed) => SegmentView {
                 file: &sealed.file,
                 size_bytes: sealed.size_bytes,
                 next_base_offset: sealed.next_base_offset,
                 sealed: Some(sealed),
             },
-            None => Piece {
+            None => SegmentView {
                 file: &self.active,
                 size_bytes: self.active_bytes,
                 next_base_offset: self.end_offset,
@@ -86,7 +86,7 @@ impl View {
     }
 
     /// The last segment that begins at or below `offset`.
-    pub fn at(&self, offset: Offset) -> usize {
+    pub fn segment_index(&self, offset: Offset) -> usize {
         if offset >= self.active.base_offset {
             return self.sealed.len();
         }
@@ -96,14 +96,14 @@ impl View {
 
 /// A read that is planned but not looked up yet.
 pub struct ReadPlan {
-    pub(super) view: View,
+    pub(super) view: LogView,
     pub(super) from: Offset,
     until: Offset,
     /// Where `from` and `until` are, if they are in the active segment.
-    from_hint: Hint,
-    until_hint: Hint,
+    from_hint: PositionHint,
+    until_hint: PositionHint,
     /// For read-committed consumers.
-    pub(super) aborted: Option<ActiveAborted>,
+    pub(super) active_aborted: Option<ActiveAbortedTxns>,
 }
 
 impl ReadPlan {
@@ -117,9 +117,9 @@ impl ReadPlan {
         if self.from >= self.until {
             return Ok(LogSlices::EMPTY);
         }
-        for at in self.view.at(self.from)..self.view.count() {
-            let piece = self.view.piece(at);
-            if let Some(first) = self.position_of(piece, self.from, self.from_hint)? {
+        for at in self.view.segment_index(self.from)..self.view.segment_count() {
+            let piece = self.view.segment(at);
+            if let Some(first) = self.locate_batch(piece, self.from, self.from_hint)? {
                 if first.base_offset >= self.until {
                     return Ok(LogSlices::EMPTY);
                 }
@@ -133,50 +133,50 @@ impl ReadPlan {
 
     /// Whether the read begins in an older segment than the one it may go up to.
     pub fn starts_in_older_segment(&self) -> bool {
-        self.view.at(self.from) < self.view.at(self.until)
+        self.view.segment_index(self.from) < self.view.segment_index(self.until)
     }
 
     /// The first batch of `piece` that ends at or above `offset`.
-    fn position_of(
+    fn locate_batch(
         &self,
-        piece: Piece<'_>,
+        piece: SegmentView<'_>,
         offset: Offset,
-        hint: Hint,
-    ) -> Result<Option<Located>, DiskError> {
+        hint: PositionHint,
+    ) -> Result<Option<BatchLocation>, DiskError> {
         let from = match (piece.sealed, hint) {
             (Some(sealed), _) => sealed.position_before(offset)?,
-            (None, Hint::There(located)) => return Ok(Some(located)),
-            (None, Hint::From(position)) => position,
+            (None, PositionHint::Exact(located)) => return Ok(Some(located)),
+            (None, PositionHint::ScanFrom(position)) => position,
         };
-        let mut found = find(piece.file, from, piece.size_bytes, offset)?;
+        let mut found = find_batch(piece.file, from, piece.size_bytes, offset)?;
         let hole = found.is_none_or(|found| found.header.base_offset > offset);
         if hole && from > 0 && !self.view.compacted {
             // Where the index points may be a batch whose offset is damaged.
-            found = find(piece.file, 0, piece.size_bytes, offset)?;
+            found = find_batch(piece.file, 0, piece.size_bytes, offset)?;
         }
-        if let Some(Found { position, header }) = found
+        if let Some(PositionedHeader { position, header }) = found
             && header.next_offset() > piece.next_base_offset
         {
             let (base, end) = (header.base_offset, piece.next_base_offset);
             let what = format!("the batch at byte {position}: offset {base} is behind {end}");
-            let damage = DiskError::damaged(&piece.file.path(Kind::Log), what);
-            piece.file.tell_damage(&damage);
+            let damage = DiskError::corrupt(&piece.file.path(FileKind::Log), what);
+            piece.file.report_corruption(&damage);
             return Err(damage);
         }
-        Ok(found.map(|found| found.located()))
+        Ok(found.map(|found| found.location()))
     }
 
     fn slice(
         &self,
-        piece: Piece<'_>,
-        first: Located,
+        piece: SegmentView<'_>,
+        first: BatchLocation,
         max_bytes: usize,
         min_one: bool,
     ) -> Result<LogSlices, DiskError> {
         let end = if self.until >= piece.next_base_offset {
             piece.size_bytes
         } else {
-            let stop = self.position_of(piece, self.until, self.until_hint)?;
+            let stop = self.locate_batch(piece, self.until, self.until_hint)?;
             stop.map_or(piece.size_bytes, |found| found.position)
         };
         let first_bytes = first.size_bytes;
@@ -187,7 +187,7 @@ impl ReadPlan {
             _ => return Ok(LogSlices { available_bytes, ..LogSlices::EMPTY }),
         };
         let position = u64::from(first.position);
-        let open = match piece.file.log_to_keep() {
+        let open = match piece.file.pin_log() {
             Err(error) if error.is_shortage() => None,
             opened => Some(opened?),
         };
@@ -196,12 +196,12 @@ impl ReadPlan {
         let newer = self.view.bytes_after(piece.file.base_offset);
         let bytes_to_end = newer + u64::from(piece.size_bytes.saturating_sub(first.position));
         let (end_offset, end) = (piece.next_base_offset, u64::from(piece.size_bytes));
-        let expected = Expected { end_offset, end };
-        let is_checked = first.base_offset >= self.view.checked_from
-            || piece.file.sound.covers(&(position..position + size_bytes as u64));
+        let expected = SegmentBounds { end_offset, size_bytes: end };
+        let is_checked = first.base_offset >= self.view.verified_from
+            || piece.file.verified.covers(&(position..position + size_bytes as u64));
         let unchecked = (!is_checked).then_some(expected);
         let file = piece.file.clone();
-        let slice = LogSlice { file, open, position, size_bytes, unchecked };
+        let slice = LogSlice { file, pinned: open, position, size_bytes, unverified: unchecked };
         Ok(LogSlices { slice: Some(slice), bytes_to_end, available_bytes, end: None })
     }
 }
@@ -209,13 +209,13 @@ impl ReadPlan {
 /// Bytes of a segment, not read yet.
 #[derive(Debug, Clone)]
 struct LogSlice {
-    file: Arc<SegmentFile>,
+    file: Arc<SegmentFiles>,
     /// So that it can be read whatever becomes of the segment; `None`: too many are held open.
-    open: Option<Arc<File>>,
+    pinned: Option<Arc<File>>,
     position: u64,
     size_bytes: usize,
     /// Nobody has looked at all of these batches since the start.
-    unchecked: Option<Expected>,
+    unverified: Option<SegmentBounds>,
 }
 
 impl LogSlice {
@@ -223,29 +223,29 @@ impl LogSlice {
         self.position..self.position + self.size_bytes as u64
     }
 
-    fn opened(&self) -> Result<Arc<File>, DiskError> {
-        self.open.clone().map_or_else(|| self.file.log(), Ok)
+    fn open_file(&self) -> Result<Arc<File>, DiskError> {
+        self.pinned.clone().map_or_else(|| self.file.open_log(), Ok)
     }
 
     /// Looks at batches that nobody has looked at, and leaves those before the first damaged one.
-    fn look(&mut self, window: &mut Window<'_>) -> Result<(), DiskError> {
-        let Some(expected) = self.unchecked.take() else { return Ok(()) };
-        let (range, sound) = (self.range(), &self.file.sound);
-        let _turn = sound.look();
+    fn verify(&mut self, window: &mut FileWindow<'_>) -> Result<(), DiskError> {
+        let Some(expected) = self.unverified.take() else { return Ok(()) };
+        let (range, sound) = (self.range(), &self.file.verified);
+        let _turn = sound.lock_verification();
         if sound.covers(&range) {
             return Ok(());
         }
         let (begin, end_offset) = (range.start..range.start, 0);
-        let known = sound.known_at(range.start).unwrap_or(Known { bytes: begin, end_offset });
-        let looked = look_at(window, known, range.end, &expected);
-        let Looked { sound: found, damage } = looked.at("read", &self.file.path(Kind::Log))?;
+        let known = sound.range_at(range.start).unwrap_or(VerifiedRange { bytes: begin, end_offset });
+        let looked = verify_batches(window, known, range.end, &expected);
+        let BatchVerification { verified: found, corruption: damage } = looked.context("read", &self.file.path(FileKind::Log))?;
         let sound_until = found.bytes.end;
-        sound.note(found);
+        sound.insert(found);
         let Some(reason) = damage.filter(|_| sound_until < range.end) else { return Ok(()) };
         self.size_bytes = (sound_until - range.start) as usize;
         let what = format!("the batch at byte {sound_until}: {reason}");
-        let damage = DiskError::damaged(&self.file.path(Kind::Log), what);
-        self.file.tell_damage(&damage);
+        let damage = DiskError::corrupt(&self.file.path(FileKind::Log), what);
+        self.file.report_corruption(&damage);
         if self.size_bytes == 0 { Err(damage) } else { Ok(()) }
     }
 }
@@ -278,7 +278,7 @@ impl LogSlices {
 
     /// Nobody has looked at all of them since the start: [`LogSlices::looked_at`] does.
     pub fn is_unverified(&self) -> bool {
-        self.slice.as_ref().is_some_and(|slice| slice.unchecked.is_some())
+        self.slice.as_ref().is_some_and(|slice| slice.unverified.is_some())
     }
 
     /// Without what is damaged and behind it. Reads all that nobody has looked at since the start,
@@ -288,8 +288,8 @@ impl LogSlices {
     /// [`DiskError`], also when the first batch is damaged.
     pub fn verify(mut self) -> Result<Self, DiskError> {
         if let Some(slice) = &mut self.slice {
-            let open = slice.opened()?;
-            slice.look(&mut Window::new(&open))?;
+            let open = slice.open_file()?;
+            slice.verify(&mut FileWindow::new(&open))?;
         }
         Ok(self)
     }
@@ -302,7 +302,7 @@ impl LogSlices {
     /// The bytes where they are; `None`: there are none, or they are to be [read](LogSlices::read)
     /// soon, as too many segments are held open.
     pub fn file_slice(&self) -> Option<FileSlice> {
-        let LogSlice { file, open, position, size_bytes, .. } = self.slice.as_ref()?;
+        let LogSlice { file, pinned: open, position, size_bytes, .. } = self.slice.as_ref()?;
         let slice = FileSlice::new(open.clone()?, *position, *size_bytes);
         // The segment counts as open until it is sent, be it deleted meanwhile.
         Some(FileSlice { owner: Some(file.clone()), ..slice })
@@ -314,17 +314,17 @@ impl LogSlices {
     /// [`DiskError`], also when the first batch is damaged.
     pub fn read(&self) -> Result<Bytes, DiskError> {
         let Some(slice) = &self.slice else { return Ok(Bytes::new()) };
-        let open = slice.opened()?;
+        let open = slice.open_file()?;
         let read = |slice: &LogSlice| {
             let mut bytes = Vec::new();
             let read = open.read_append(&mut bytes, slice.position, slice.size_bytes);
-            read.at("read", &slice.file.path(Kind::Log)).map(|()| Bytes::from(bytes))
+            read.context("read", &slice.file.path(FileKind::Log)).map(|()| Bytes::from(bytes))
         };
-        if slice.unchecked.is_none() {
+        if slice.unverified.is_none() {
             return read(slice);
         }
         let mut slice = slice.clone();
-        slice.look(&mut Window::new(&open))?;
+        slice.verify(&mut FileWindow::new(&open))?;
         read(&slice)
     }
 }
@@ -339,15 +339,15 @@ pub struct TimestampAndOffset {
 
 /// A search by time that is planned but not done yet.
 pub struct TimestampSearch {
-    view: View,
+    view: LogView,
     start_offset: Offset,
     active_max: MaxTimestamp,
     timestamp: i64,
     /// Where to begin to look in the active segment: at this offset, which is near the position.
-    near: Offset,
-    hint: u32,
+    hint_offset: Offset,
+    hint_position: u32,
     /// What the time index says of that batch.
-    near_ms: Option<i64>,
+    hint_timestamp: Option<i64>,
 }
 
 impl TimestampSearch {
@@ -357,14 +357,14 @@ impl TimestampSearch {
     /// # Errors
     /// [`DiskError`].
     pub fn first_at_or_after(&self) -> Result<Option<TimestampAndOffset>, DiskError> {
-        for at in self.view.at(self.start_offset)..self.view.count() {
-            let piece = self.view.piece(at);
+        for at in self.view.segment_index(self.start_offset)..self.view.segment_count() {
+            let piece = self.view.segment(at);
             let max = match piece.sealed {
                 Some(sealed) => sealed.max_timestamp()?,
                 None => self.active_max,
             };
             if max.timestamp >= self.timestamp
-                && let Some(found) = self.search(piece)?
+                && let Some(found) = self.search_segment(piece)?
             {
                 return Ok(Some(found));
             }
@@ -374,33 +374,33 @@ impl TimestampSearch {
 
     /// Where to begin in the active segment, whose index may have been damaged when it was read: the
     /// batch that it names has to have its timestamp.
-    fn place_in_active(&self, piece: Piece<'_>) -> Result<u32, DiskError> {
-        let found = find(piece.file, self.hint, piece.size_bytes, self.near)?;
+    fn active_start_position(&self, piece: SegmentView<'_>) -> Result<u32, DiskError> {
+        let found = find_batch(piece.file, self.hint_position, piece.size_bytes, self.hint_offset)?;
         let is_true =
-            |found: &Found| self.near_ms.is_none_or(|ms| ms == found.header.max_timestamp);
+            |found: &PositionedHeader| self.hint_timestamp.is_none_or(|ms| ms == found.header.max_timestamp);
         let place = found.filter(is_true).map(|found| found.position);
-        if place.is_none() && self.near_ms.is_some() {
-            piece.file.tell_index_damage(Kind::TimeIndex);
+        if place.is_none() && self.hint_timestamp.is_some() {
+            piece.file.report_corrupt_index(FileKind::TimeIndex);
         }
         Ok(place.unwrap_or(0))
     }
 
-    fn search(&self, piece: Piece<'_>) -> Result<Option<TimestampAndOffset>, DiskError> {
+    fn search_segment(&self, piece: SegmentView<'_>) -> Result<Option<TimestampAndOffset>, DiskError> {
         let from = match piece.sealed {
             Some(sealed) => {
                 let entry = lookup::<TimeEntry>(&piece.file.time_index()?, self.timestamp);
-                let place = entry.map(|entry| sealed.place_of(&entry)).transpose()?;
+                let place = entry.map(|entry| sealed.locate_time_entry(&entry)).transpose()?;
                 place.flatten().unwrap_or(0)
             }
             // The index may be damaged: a batch has to be there.
-            None => self.place_in_active(piece)?,
+            None => self.active_start_position(piece)?,
         };
-        let mut headers = Headers::new(piece.file, from, piece.size_bytes)?;
+        let mut headers = HeaderReader::new(piece.file, from, piece.size_bytes)?;
         while let Some((position, header)) = headers.next()? {
             let late = header.max_timestamp >= self.timestamp;
             if late && header.last_offset() >= self.start_offset {
                 let wanted = |timestamp| timestamp >= self.timestamp;
-                let found = first_record(piece.file, position, &header, self.start_offset, wanted)?;
+                let found = find_record(piece.file, position, &header, self.start_offset, wanted)?;
                 if found.is_some() {
                     return Ok(found);
                 }
@@ -416,8 +416,8 @@ impl TimestampSearch {
     /// [`DiskError`].
     pub fn find_max(&self) -> Result<Option<TimestampAndOffset>, DiskError> {
         let mut best: Option<(MaxTimestamp, usize)> = None;
-        for at in 0..self.view.count() {
-            let max = match self.view.piece(at).sealed {
+        for at in 0..self.view.segment_count() {
+            let max = match self.view.segment(at).sealed {
                 Some(sealed) => sealed.max_timestamp()?,
                 None => self.active_max,
             };
@@ -426,28 +426,28 @@ impl TimestampSearch {
             }
         }
         let Some((max, at)) = best.filter(|(max, _)| max.timestamp >= 0) else { return Ok(None) };
-        let piece = self.view.piece(at);
+        let piece = self.view.segment(at);
         let from = match piece.sealed {
             Some(sealed) => sealed.position_before(max.offset)?,
-            None => self.hint,
+            None => self.hint_position,
         };
-        let Some(found) = find(piece.file, from, piece.size_bytes, max.offset)? else {
+        let Some(found) = find_batch(piece.file, from, piece.size_bytes, max.offset)? else {
             return Ok(None);
         };
         let wanted = |timestamp| timestamp >= max.timestamp;
-        first_record(piece.file, found.position, &found.header, 0, wanted)
+        find_record(piece.file, found.position, &found.header, 0, wanted)
     }
 }
 
 /// The first record of a batch at or above `start_offset` whose timestamp is wanted.
-fn first_record(
-    file: &Arc<SegmentFile>,
+fn find_record(
+    file: &Arc<SegmentFiles>,
     position: u32,
     header: &BatchHeader,
     start_offset: Offset,
     wanted: impl Fn(i64) -> bool,
 ) -> Result<Option<TimestampAndOffset>, DiskError> {
-    let damage = |error| DiskError::damaged(&file.path(Kind::Log), format!("{error}"));
+    let damage = |error| DiskError::corrupt(&file.path(FileKind::Log), format!("{error}"));
     let mut scan = RecordScanner::new(&read_batch(file, position, header)?).map_err(damage)?;
     while let Some(record) = scan.next_stamp().map_err(damage)? {
         if wanted(record.timestamp) && record.offset >= start_offset {
@@ -472,12 +472,12 @@ impl Log {
         }
         let until = until.min(end);
         Ok(ReadPlan {
-            view: View::of(self),
+            view: LogView::new(self),
             from,
             until,
-            from_hint: self.active.hint(from),
-            until_hint: self.active.hint(until),
-            aborted: None,
+            from_hint: self.active.position_hint(from),
+            until_hint: self.active.position_hint(until),
+            active_aborted: None,
         })
     }
 
@@ -498,26 +498,26 @@ impl Log {
     /// Plans [`TimePlan::first_at_or_after`] for `timestamp`.
     pub fn plan_timestamp_search(&self, timestamp: i64) -> TimestampSearch {
         let base_offset = self.active.base_offset();
-        let entry = self.active.times.lookup(timestamp);
+        let entry = self.active.time_index.lookup(timestamp);
         let relative = entry.map_or(0, |entry| entry.relative_offset);
         let near_ms = entry.map(|entry| entry.timestamp);
-        TimestampSearch { near_ms, ..self.time_plan(timestamp, base_offset + i64::from(relative)) }
+        TimestampSearch { hint_timestamp: near_ms, ..self.new_timestamp_search(timestamp, base_offset + i64::from(relative)) }
     }
 
     /// Plans [`TimePlan::max`].
     pub fn plan_max_timestamp(&self) -> TimestampSearch {
-        self.time_plan(i64::MAX, self.active.max_timestamp.offset)
+        self.new_timestamp_search(i64::MAX, self.active.max_timestamp.offset)
     }
 
-    fn time_plan(&self, timestamp: i64, near: Offset) -> TimestampSearch {
+    fn new_timestamp_search(&self, timestamp: i64, near: Offset) -> TimestampSearch {
         TimestampSearch {
-            view: View::of(self),
+            view: LogView::new(self),
             start_offset: self.start_offset,
             active_max: self.active.max_timestamp,
             timestamp,
-            near,
-            near_ms: None,
-            hint: self.active.position_before(near),
+            hint_offset: near,
+            hint_timestamp: None,
+            hint_position: self.active.position_before(near),
         }
     }
 

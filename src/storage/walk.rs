@@ -7,50 +7,50 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::error::{At, DiskError};
-use super::fd_cache::SegmentFile;
-use super::names::Kind;
-use super::sound::Known;
+use super::error::{IoContext, DiskError};
+use super::fd_cache::SegmentFiles;
+use super::names::FileKind;
+use super::sound::VerifiedRange;
 use crate::common::Offset;
 use crate::env::File;
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES, compute_crc};
 
 /// Read ahead for headers: small batches come many to a read.
-const WINDOW_BYTES: usize = 4 << 10;
+const HEADER_WINDOW_BYTES: usize = 4 << 10;
 /// Of what is looked at without being kept.
-const WINDOW_OF_LOOK_BYTES: usize = 128 << 10;
+const FILE_WINDOW_BYTES: usize = 128 << 10;
 /// Read ahead for whole batches.
 const SCAN_BYTES: usize = 1 << 20;
 
 /// The headers of the batches in `position..end` of a segment, in order.
-pub(super) struct Headers {
+pub(super) struct HeaderReader {
     file: Arc<File>,
-    segment: Arc<SegmentFile>,
+    segment: Arc<SegmentFiles>,
     position: u64,
     end: u64,
     /// Offsets only grow.
     next_offset: Offset,
-    window: [u8; WINDOW_BYTES],
-    window_at: u64,
+    window: [u8; HEADER_WINDOW_BYTES],
+    window_position: u64,
     window_size: usize,
 }
 
-impl Headers {
+impl HeaderReader {
     /// # Errors
     /// [`DiskError`] when the segment cannot be opened.
     pub(super) fn new(
-        segment: &Arc<SegmentFile>,
+        segment: &Arc<SegmentFiles>,
         position: u32,
         end: u32,
     ) -> Result<Self, DiskError> {
         Ok(Self {
-            file: segment.log()?,
+            file: segment.open_log()?,
             segment: segment.clone(),
             position: u64::from(position),
             end: u64::from(end),
             next_offset: segment.base_offset,
-            window: [0; WINDOW_BYTES],
-            window_at: 0,
+            window: [0; HEADER_WINDOW_BYTES],
+            window_position: 0,
             window_size: 0,
         })
     }
@@ -64,47 +64,47 @@ impl Headers {
             return Ok(None);
         }
         let at = self.position;
-        let inside = at >= self.window_at
-            && at + HEADER_BYTES as u64 <= self.window_at + self.window_size as u64;
+        let inside = at >= self.window_position
+            && at + HEADER_BYTES as u64 <= self.window_position + self.window_size as u64;
         if !inside {
-            let want = (self.end - at).min(WINDOW_BYTES as u64) as usize;
+            let want = (self.end - at).min(HEADER_WINDOW_BYTES as u64) as usize;
             let read = self.file.read_at(&mut self.window[..want], at);
-            self.window_size = read.at("read", &self.path())?;
-            self.window_at = at;
+            self.window_size = read.context("read", &self.path())?;
+            self.window_position = at;
         }
-        let from = (at - self.window_at) as usize;
+        let from = (at - self.window_position) as usize;
         let header = BatchHeader::parse(&self.window[from..self.window_size])
-            .map_err(|error| self.damaged(&format!("no batch at byte {at}: {error}")))?;
+            .map_err(|error| self.corruption(&format!("no batch at byte {at}: {error}")))?;
         self.position = at + header.size_bytes() as u64;
         if self.position > self.end {
-            return Err(self.damaged(&format!("the batch at byte {at} runs over the end")));
+            return Err(self.corruption(&format!("the batch at byte {at} runs over the end")));
         }
         let in_order = header.base_offset >= self.next_offset && header.last_offset_delta >= 0;
         if !in_order || header.last_offset() - self.segment.base_offset > i64::from(i32::MAX) {
             let (base, last) = (header.base_offset, header.last_offset());
             let what = format!("the batch at byte {at} has the offsets {base} to {last}");
-            return Err(self.damaged(&what));
+            return Err(self.corruption(&what));
         }
         self.next_offset = header.next_offset();
         Ok(Some((at as u32, header)))
     }
 
     fn path(&self) -> PathBuf {
-        self.segment.path(Kind::Log)
+        self.segment.path(FileKind::Log)
     }
 
-    fn damaged(&self, what: &str) -> DiskError {
-        DiskError::damaged(&self.path(), what)
+    fn corruption(&self, what: &str) -> DiskError {
+        DiskError::corrupt(&self.path(), what)
     }
 }
 
 /// Shows the headers of a segment as far as they can be read; told and returned is what ends that.
-pub(super) fn each_header(
-    file: &Arc<SegmentFile>,
+pub(super) fn for_each_header(
+    file: &Arc<SegmentFiles>,
     size_bytes: u32,
     mut see: impl FnMut(u32, &BatchHeader) -> Result<(), DiskError>,
 ) -> Result<Option<DiskError>, DiskError> {
-    let mut headers = Headers::new(file, 0, size_bytes)?;
+    let mut headers = HeaderReader::new(file, 0, size_bytes)?;
     loop {
         let seen = match headers.next() {
             Ok(Some((position, header))) => see(position, &header),
@@ -114,7 +114,7 @@ pub(super) fn each_header(
         match seen {
             Ok(()) => {}
             Err(error) if error.is_corruption() => {
-                file.tell_damage(&error);
+                file.report_corruption(&error);
                 return Ok(Some(error));
             }
             Err(error) => return Err(error),
@@ -124,43 +124,43 @@ pub(super) fn each_header(
 
 /// What batches that were not looked at since the start have to be like.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Expected {
+pub(super) struct SegmentBounds {
     /// All batches end below.
     pub end_offset: Offset,
     /// Where the segment ends, in bytes.
-    pub end: u64,
+    pub size_bytes: u64,
 }
 
 /// A file as [`look_at`] sees it: some of it at a time, whatever the size of a batch.
-pub(super) struct Window<'a> {
+pub(super) struct FileWindow<'a> {
     file: &'a File,
     bytes: Vec<u8>,
     /// Where `bytes` begin in the file.
-    at: u64,
+    position: u64,
 }
 
-impl<'a> Window<'a> {
+impl<'a> FileWindow<'a> {
     pub(super) fn new(file: &'a File) -> Self {
-        Self { file, bytes: Vec::new(), at: 0 }
+        Self { file, bytes: Vec::new(), position: 0 }
     }
 
     /// Bytes from `at` on: some if there are any before `end`, and `least` if there are so many.
     pub(super) fn get(&mut self, at: u64, least: usize, end: u64) -> io::Result<&[u8]> {
         let left = end.saturating_sub(at);
         let least = left.min(least as u64);
-        let there = self.at..self.at + self.bytes.len() as u64;
+        let there = self.position..self.position + self.bytes.len() as u64;
         if at < there.start || at + least > there.end {
-            let count = left.min(WINDOW_OF_LOOK_BYTES as u64) as usize;
+            let count = left.min(FILE_WINDOW_BYTES as u64) as usize;
             self.bytes.clear();
             self.file.read_append(&mut self.bytes, at, count)?;
-            self.at = at;
+            self.position = at;
         }
-        let bytes = &self.bytes[(at - self.at) as usize..];
+        let bytes = &self.bytes[(at - self.position) as usize..];
         Ok(&bytes[..bytes.len().min(left as usize)])
     }
 
     /// The CRC of the batch in `batch`.
-    pub(super) fn crc_of(&mut self, batch: Range<u64>) -> io::Result<u32> {
+    pub(super) fn batch_crc(&mut self, batch: Range<u64>) -> io::Result<u32> {
         let first = self.get(batch.start, HEADER_BYTES, batch.end)?;
         let (mut crc, mut at) = (compute_crc(first), batch.start + first.len() as u64);
         while at < batch.end {
@@ -173,28 +173,28 @@ impl<'a> Window<'a> {
 }
 
 /// What [`look_at`] says of a part of a segment.
-pub(super) struct Looked {
+pub(super) struct BatchVerification {
     /// Batches that are whole, in order, with the right CRC.
-    pub sound: Known,
+    pub verified: VerifiedRange,
     /// What is wrong with the batch that begins there.
-    pub damage: Option<String>,
+    pub corruption: Option<String>,
 }
 
 /// Goes through the batches that begin behind `known` and before `until`, up to the first damaged one.
 /// What follows is looked at too, as far as it says whether the last offset can be.
-pub(super) fn look_at(
-    window: &mut Window<'_>,
-    known: Known,
+pub(super) fn verify_batches(
+    window: &mut FileWindow<'_>,
+    known: VerifiedRange,
     until: u64,
-    expected: &Expected,
-) -> io::Result<Looked> {
+    expected: &SegmentBounds,
+) -> io::Result<BatchVerification> {
     let mut sound = known;
-    let damaged = |sound, what| Ok(Looked { sound, damage: Some(what) });
+    let damaged = |sound, what| Ok(BatchVerification { verified: sound, corruption: Some(what) });
     // What was sound before the last batch, while that one's own offset is in doubt.
-    let mut doubted: Option<Known> = None;
-    while sound.bytes.end + HEADER_BYTES as u64 <= expected.end {
+    let mut doubted: Option<VerifiedRange> = None;
+    while sound.bytes.end + HEADER_BYTES as u64 <= expected.size_bytes {
         let at = sound.bytes.end;
-        let header = match BatchHeader::parse(window.get(at, HEADER_BYTES, expected.end)?) {
+        let header = match BatchHeader::parse(window.get(at, HEADER_BYTES, expected.size_bytes)?) {
             Ok(header) => header,
             Err(error) => return damaged(sound, error.to_string()),
         };
@@ -208,16 +208,16 @@ pub(super) fn look_at(
             return damaged(sound, format!("offsets {base} to {} cannot be here", next - 1));
         }
         let end = at + header.size_bytes() as u64;
-        if at >= until || end > expected.end {
+        if at >= until || end > expected.size_bytes {
             break;
         }
-        if window.crc_of(at..end)? != header.crc {
+        if window.batch_crc(at..end)? != header.crc {
             return damaged(sound, "the CRC is wrong".to_owned());
         }
         doubted = (base != sound.end_offset || sound.bytes.is_empty()).then(|| sound.clone());
         (sound.bytes.end, sound.end_offset) = (end, next);
     }
-    Ok(Looked { sound, damage: None })
+    Ok(BatchVerification { verified: sound, corruption: None })
 }
 
 /// One batch that [`ValidBatches`] found.
@@ -228,21 +228,21 @@ pub(super) struct ValidBatch<'a> {
 
 /// Whole, CRC-valid batches from the front of a segment, as recovery reads it: whatever is not
 /// one ends the walk without an error.
-pub(super) struct ValidBatches {
+pub(super) struct RecoveryReader {
     file: Arc<File>,
     path: PathBuf,
     buffer: Vec<u8>,
     /// Where the buffer starts in the file.
-    buffer_at: u64,
+    buffer_position: u64,
     position: u64,
     size_bytes: u64,
     /// The next batch begins here, or above where holes are allowed.
     next_offset: Offset,
-    tear_from: Option<Offset>,
+    contiguous_from: Option<Offset>,
     base_offset: Offset,
 }
 
-impl ValidBatches {
+impl RecoveryReader {
     /// - `next_offset`: where the first batch begins, or above.
     /// - `tear_from`: from this offset on a hole in the offsets ends the walk: writes behind it
     ///   reached the disk, those before did not. `None`: holes are compaction's.
@@ -250,21 +250,21 @@ impl ValidBatches {
     /// # Errors
     /// [`DiskError`].
     pub(super) fn new(
-        segment: &Arc<SegmentFile>,
+        segment: &Arc<SegmentFiles>,
         next_offset: Offset,
         tear_from: Option<Offset>,
     ) -> Result<Self, DiskError> {
-        let (file, path) = (segment.log()?, segment.path(Kind::Log));
-        let size_bytes = file.size_bytes().at("stat", &path)?;
+        let (file, path) = (segment.open_log()?, segment.path(FileKind::Log));
+        let size_bytes = file.size_bytes().context("stat", &path)?;
         Ok(Self {
             file,
             path,
             buffer: Vec::new(),
-            buffer_at: 0,
+            buffer_position: 0,
             position: 0,
             size_bytes,
             next_offset: next_offset.max(segment.base_offset),
-            tear_from,
+            contiguous_from: tear_from,
             base_offset: segment.base_offset,
         })
     }
@@ -284,11 +284,11 @@ impl ValidBatches {
     /// [`DiskError`] of reading.
     pub(super) fn next(&mut self) -> Result<Option<ValidBatch<'_>>, DiskError> {
         let at = self.position;
-        let Some(head) = self.bytes(HEADER_BYTES)? else { return Ok(None) };
+        let Some(head) = self.peek(HEADER_BYTES)? else { return Ok(None) };
         let Ok(header) = BatchHeader::parse(head) else { return Ok(None) };
         let limit = self.base_offset + i64::from(i32::MAX);
         // A hole of compaction lies where all was durable.
-        let torn = self.tear_from.is_some_and(|from| header.base_offset > from);
+        let torn = self.contiguous_from.is_some_and(|from| header.base_offset > from);
         let fits = header.base_offset >= self.next_offset
             && (header.base_offset == self.next_offset || !torn)
             && header.last_offset_delta >= 0
@@ -297,31 +297,31 @@ impl ValidBatches {
         if !fits {
             return Ok(None);
         }
-        let whole = self.bytes(header.size_bytes())?;
+        let whole = self.peek(header.size_bytes())?;
         if whole.is_none_or(|bytes| compute_crc(bytes) != header.crc) {
             return Ok(None);
         }
         self.position = at + header.size_bytes() as u64;
         self.next_offset = header.next_offset();
-        let from = (at - self.buffer_at) as usize;
+        let from = (at - self.buffer_position) as usize;
         let bytes = &self.buffer[from..from + header.size_bytes()];
         Ok(Some(ValidBatch { header, bytes }))
     }
 
     /// `count` bytes from the position on; `None` where the file ends before.
-    fn bytes(&mut self, count: usize) -> Result<Option<&[u8]>, DiskError> {
+    fn peek(&mut self, count: usize) -> Result<Option<&[u8]>, DiskError> {
         if self.size_bytes - self.position < count as u64 {
             return Ok(None);
         }
-        let from = (self.position - self.buffer_at) as usize;
+        let from = (self.position - self.buffer_position) as usize;
         if self.buffer.len() < from + count {
             let want = (self.size_bytes - self.position).min(SCAN_BYTES.max(count) as u64);
             self.buffer.clear();
             let read = self.file.read_append(&mut self.buffer, self.position, want as usize);
-            read.at("read", &self.path)?;
-            self.buffer_at = self.position;
+            read.context("read", &self.path)?;
+            self.buffer_position = self.position;
         }
-        let from = (self.position - self.buffer_at) as usize;
+        let from = (self.position - self.buffer_position) as usize;
         Ok(Some(&self.buffer[from..from + count]))
     }
 }
@@ -331,17 +331,17 @@ impl ValidBatches {
 /// # Errors
 /// [`DiskError`]; damage when the CRC is wrong.
 pub(super) fn read_batch(
-    segment: &Arc<SegmentFile>,
+    segment: &Arc<SegmentFiles>,
     position: u32,
     header: &BatchHeader,
 ) -> Result<Bytes, DiskError> {
     let mut bytes = Vec::new();
-    let read = segment.log()?.read_append(&mut bytes, u64::from(position), header.size_bytes());
-    read.at("read", &segment.path(Kind::Log))?;
+    let read = segment.open_log()?.read_append(&mut bytes, u64::from(position), header.size_bytes());
+    read.context("read", &segment.path(FileKind::Log))?;
     if compute_crc(&bytes) != header.crc {
         let what = format!("the batch at byte {position}: the CRC is wrong");
-        let error = DiskError::damaged(&segment.path(Kind::Log), what);
-        segment.tell_damage(&error);
+        let error = DiskError::corrupt(&segment.path(FileKind::Log), what);
+        segment.report_corruption(&error);
         return Err(error);
     }
     Ok(Bytes::from(bytes))

@@ -19,18 +19,18 @@ mod tests;
 
 use std::sync::Arc;
 
-use super::error::{At, DiskError};
-use super::names::Kind;
+use super::error::{IoContext, DiskError};
+use super::names::FileKind;
 use super::segment::SealedSegment;
 use crate::common::Offset;
 use crate::protocol::batch::RecordScanner;
-use filter::{Control, Filter, control_of};
+use filter::{ControlBatch, BatchFilter, parse_control_batch};
 use offset_map::OffsetMap;
-use segments::{Batches, CleanedSegment};
-use transactions::CleanedTxns;
+use segments::{CleanerReader, CleanedSegment};
+use transactions::CleanerTxnTracker;
 
 pub use segments::CleanedSegment as Cleaned;
-pub use view::{CleanBounds, CleanOrder, CleanView, CleanableRange};
+pub use view::{CleanBounds, CleanContext, CleanView, CleanableRange};
 
 /// Why a pass ended early. The log is as it was, or cleaned in part.
 #[derive(Debug, thiserror::Error)]
@@ -73,9 +73,9 @@ pub struct CleanStats {
     pub read_bytes: u64,
     pub written_bytes: u64,
     pub records_read: u64,
-    pub records_kept: u64,
+    pub records_retained: u64,
     /// Records without a key, dropped.
-    pub keyless: u64,
+    pub keyless_records: u64,
     /// Part of the memory for keys that was used.
     pub map_utilization: f64,
 }
@@ -100,66 +100,66 @@ pub trait CleanerHooks {
 /// [`CleanError`]; what was swapped in by then stays.
 pub fn clean(
     view: &CleanView,
-    order: &CleanOrder,
+    order: &CleanContext,
     cleanable: &CleanableRange,
     limits: &CleanLimits,
     owner: &mut dyn CleanerHooks,
 ) -> Result<CleanStats, CleanError> {
-    let mut pass = Pass { view, order, cleanable, limits, owner, stats: CleanStats::default() };
-    let map = pass.map_keys()?;
-    let (end, until) = (map.latest() + 1, cleanable.until);
-    let first = view.below(end).first().map_or(0, |segment| segment.base_offset());
-    let mut filter = Filter {
-        txns: CleanedTxns::new(view.aborted(first, until, &order.active_aborted)?),
+    let mut pass = CleanerPass { view, context: order, cleanable, limits, hooks: owner, stats: CleanStats::default() };
+    let map = pass.build_offset_map()?;
+    let (end, until) = (map.latest_offset() + 1, cleanable.end_offset);
+    let first = view.segments_below(end).first().map_or(0, |segment| segment.base_offset());
+    let mut filter = BatchFilter {
+        txns: CleanerTxnTracker::new(view.aborted_txns(first, until, &order.active_aborted)?),
         map: &map,
-        last: &order.last,
-        until,
+        last_records: &order.last_records,
+        end_offset: until,
         now_ms: limits.now_ms,
         delete_retention_ms: limits.delete_retention_ms,
         records_read: 0,
-        records_kept: 0,
-        keyless: 0,
+        records_retained: 0,
+        keyless_records: 0,
     };
-    for group in pass.groups(view.below(end))? {
+    for group in pass.group_segments(view.segments_below(end))? {
         pass.clean_group(group, &mut filter)?;
     }
     Ok(CleanStats {
         clean_until: end,
         records_read: filter.records_read,
-        records_kept: filter.records_kept,
-        keyless: filter.keyless,
+        records_retained: filter.records_retained,
+        keyless_records: filter.keyless_records,
         map_utilization: map.utilization(),
         ..pass.stats
     })
 }
 
-struct Pass<'a> {
+struct CleanerPass<'a> {
     view: &'a CleanView,
-    order: &'a CleanOrder,
+    context: &'a CleanContext,
     cleanable: &'a CleanableRange,
     limits: &'a CleanLimits,
-    owner: &'a mut dyn CleanerHooks,
+    hooks: &'a mut dyn CleanerHooks,
     stats: CleanStats,
 }
 
-impl Pass<'_> {
-    fn pace(&mut self, bytes: u64) -> Result<(), CleanError> {
-        if bytes == 0 || self.owner.should_continue(bytes) { Ok(()) } else { Err(CleanError::Aborted) }
+impl CleanerPass<'_> {
+    fn throttle(&mut self, bytes: u64) -> Result<(), CleanError> {
+        if bytes == 0 || self.hooks.should_continue(bytes) { Ok(()) } else { Err(CleanError::Aborted) }
     }
 
-    fn map_keys(&mut self) -> Result<OffsetMap, CleanError> {
-        let CleanableRange { first_dirty, until, .. } = *self.cleanable;
-        let random = &self.view.shared.random;
+    fn build_offset_map(&mut self) -> Result<OffsetMap, CleanError> {
+        let CleanableRange { first_dirty_offset: first_dirty, end_offset: until, .. } = *self.cleanable;
+        let random = &self.view.dir.random;
         let secret = (random.next_u64(), random.next_u64());
         // What is not cleaned has no holes but those of gone transactions: offsets count records.
         let keys_max = until.saturating_sub(first_dirty).max(0) as u64;
         let CleanLimits { map_bytes, load_factor, .. } = *self.limits;
         let map = OffsetMap::new(map_bytes, load_factor, keys_max, secret);
         let mut map = map.ok_or(CleanError::OffsetMapTooSmall)?;
-        map.set_latest(first_dirty - 1);
-        let active = &self.order.active_aborted;
-        let mut txns = CleanedTxns::new(self.view.aborted(first_dirty, until, active)?);
-        for segment in self.view.between(first_dirty, until) {
+        map.set_latest_offset(first_dirty - 1);
+        let active = &self.context.active_aborted;
+        let mut txns = CleanerTxnTracker::new(self.view.aborted_txns(first_dirty, until, active)?);
+        for segment in self.view.segments_between(first_dirty, until) {
             if !self.map_segment(segment, &mut map, &mut txns)? {
                 break;
             }
@@ -172,21 +172,21 @@ impl Pass<'_> {
         &mut self,
         segment: &Arc<SealedSegment>,
         map: &mut OffsetMap,
-        txns: &mut CleanedTxns,
+        txns: &mut CleanerTxnTracker,
     ) -> Result<bool, CleanError> {
-        let first_dirty = self.cleanable.first_dirty;
+        let first_dirty = self.cleanable.first_dirty_offset;
         let from = segment.position_before(first_dirty)?;
-        let mut batches = Batches::new(segment, from, self.limits.io_bytes)?;
+        let mut batches = CleanerReader::new(segment, from, self.limits.io_bytes)?;
         while let Some((header, bytes)) = batches.next()? {
-            let read = batches.take_read();
+            let read = batches.take_read_bytes();
             self.stats.map_bytes += read;
-            self.pace(read)?;
-            let damaged = |error| batches.damaged(&header, &error);
+            self.throttle(read)?;
+            let damaged = |error| batches.corrupt_batch_error(&header, &error);
             if header.is_control() {
-                if let Control::Marker(marker) = control_of(&bytes).map_err(damaged)? {
-                    txns.saw_marker(&header, Some(marker));
+                if let ControlBatch::Marker(marker) = parse_control_batch(&bytes).map_err(damaged)? {
+                    txns.observe_marker(&header, Some(marker));
                 }
-            } else if !txns.saw_data(&header) {
+            } else if !txns.observe_data(&header) {
                 let mut scan = RecordScanner::new(&bytes).map_err(damaged)?;
                 while let Some(record) = scan.next_summary().map_err(damaged)? {
                     let Some(key) = record.key.filter(|_| record.offset >= first_dirty) else {
@@ -199,28 +199,28 @@ impl Pass<'_> {
                 }
             }
             if header.last_offset() >= first_dirty {
-                map.set_latest(header.last_offset());
+                map.set_latest_offset(header.last_offset());
             }
         }
-        map.set_latest((segment.next_base_offset - 1).max(map.latest()));
+        map.set_latest_offset((segment.next_base_offset - 1).max(map.latest_offset()));
         Ok(true)
     }
 
     /// Neighbours that fit into one segment together, by size, by indexes, by offsets.
-    fn groups<'s>(
+    fn group_segments<'s>(
         &self,
         segments: &'s [Arc<SealedSegment>],
     ) -> Result<Vec<&'s [Arc<SealedSegment>]>, CleanError> {
         let mut groups = Vec::new();
         let (mut from, mut sizes) = (0, [0; 3]);
         for (at, segment) in segments.iter().enumerate() {
-            let index_bytes = |kind| self.size_of(segment, kind);
+            let index_bytes = |kind| self.file_size(segment, kind);
             let more = [
                 u64::from(segment.size_bytes),
-                index_bytes(Kind::OffsetIndex)?,
-                index_bytes(Kind::TimeIndex)?,
+                index_bytes(FileKind::OffsetIndex)?,
+                index_bytes(FileKind::TimeIndex)?,
             ];
-            let most = [self.order.segment_bytes, self.order.index_bytes, self.order.index_bytes];
+            let most = [self.context.segment_bytes, self.context.index_bytes, self.context.index_bytes];
             let together = |of: usize| sizes[of] + more[of] <= most[of];
             let reach = segment.next_base_offset - 1 - segments[from].base_offset();
             let near = segment.size_bytes == 0 || reach <= i64::from(i32::MAX);
@@ -236,21 +236,21 @@ impl Pass<'_> {
         Ok(groups)
     }
 
-    fn size_of(&self, segment: &SealedSegment, kind: Kind) -> Result<u64, CleanError> {
+    fn file_size(&self, segment: &SealedSegment, kind: FileKind) -> Result<u64, CleanError> {
         let path = segment.file.path(kind);
-        Ok(self.view.shared.files.file_size(&path).at("stat", &path)?)
+        Ok(self.view.dir.files.file_size(&path).context("stat", &path)?)
     }
 
     fn clean_group(
         &mut self,
         group: &[Arc<SealedSegment>],
-        filter: &mut Filter<'_>,
+        filter: &mut BatchFilter<'_>,
     ) -> Result<(), CleanError> {
         let mut cleaned = CleanedSegment::create(self.view, group, self.limits.now_ms)?;
-        let done = self.fill(&mut cleaned, filter).and_then(|()| {
+        let done = self.copy_retained(&mut cleaned, filter).and_then(|()| {
             cleaned.finish()?;
-            match self.owner.swap_in(&cleaned)? {
-                true => Ok(cleaned.settle()?),
+            match self.hooks.swap_in(&cleaned)? {
+                true => Ok(cleaned.sync_dir()?),
                 false => Err(CleanError::Aborted),
             }
         });
@@ -261,28 +261,28 @@ impl Pass<'_> {
         done
     }
 
-    fn fill(
+    fn copy_retained(
         &mut self,
         cleaned: &mut CleanedSegment,
-        filter: &mut Filter<'_>,
+        filter: &mut BatchFilter<'_>,
     ) -> Result<(), CleanError> {
-        let interval_bytes = self.order.index_interval_bytes;
-        for segment in cleaned.old().to_vec() {
-            let mut batches = Batches::new(&segment, 0, self.limits.io_bytes)?;
+        let interval_bytes = self.context.index_interval_bytes;
+        for segment in cleaned.sources().to_vec() {
+            let mut batches = CleanerReader::new(&segment, 0, self.limits.io_bytes)?;
             while let Some((header, bytes)) = batches.next()? {
-                let read = batches.take_read();
+                let read = batches.take_read_bytes();
                 self.stats.read_bytes += read;
-                self.pace(read)?;
-                let filtered = filter.batch(&header, &bytes);
-                let filtered = filtered.map_err(|error| batches.damaged(&header, &error))?;
+                self.throttle(read)?;
+                let filtered = filter.filter_batch(&header, &bytes);
+                let filtered = filtered.map_err(|error| batches.corrupt_batch_error(&header, &error))?;
                 cleaned.push(filtered, &header, &bytes, interval_bytes)?;
-                let written = cleaned.write_beyond(self.limits.io_bytes)?;
+                let written = cleaned.write_if_above(self.limits.io_bytes)?;
                 self.stats.written_bytes += written;
-                self.pace(written)?;
+                self.throttle(written)?;
             }
         }
-        let written = cleaned.write_beyond(0)?;
+        let written = cleaned.write_if_above(0)?;
         self.stats.written_bytes += written;
-        self.pace(written)
+        self.throttle(written)
     }
 }

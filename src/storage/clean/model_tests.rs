@@ -8,15 +8,15 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use super::tests::{DAY_MS, Sent, all_batches, config, kept, limits, pass_with, plain};
+use super::tests::{DAY_MS, KeyedBatch, all_batches, config, retained_records, limits, run_pass_with, plain_batch};
 use super::{CleanError, CleanLimits};
 use crate::common::{Offset, ProducerEpoch, ProducerId};
 use crate::protocol::batch::{Compression, BatchProducer};
-use crate::storage::testing::{Disk, EPOCH, NOW, append, marker, row};
+use crate::storage::testing::{TestDisk, EPOCH, NOW, append, marker, row};
 use crate::storage::{Log, LogDir};
 
 #[derive(Debug, Clone)]
-enum Step {
+enum CleanerAction {
     /// A batch of keys, some of them deleted, in a codec.
     Append(Vec<(u8, bool)>, usize),
     /// One record by the idempotent producer.
@@ -34,24 +34,24 @@ enum Step {
     Crash(u64),
 }
 
-fn any_step() -> impl Strategy<Value = Step> {
+fn any_action() -> impl Strategy<Value = CleanerAction> {
     let record = (0u8..12, prop::bool::weighted(0.2));
     prop_oneof![
-        8 => (prop::collection::vec(record, 1..5), 0usize..5).prop_map(|(r, c)| Step::Append(r, c)),
-        3 => (0u8..12).prop_map(Step::Produce),
-        2 => (prop::collection::vec(0u8..12, 1..3), any::<bool>()).prop_map(|(k, c)| Step::Transact(k, c)),
-        3 => Just(Step::Roll),
-        5 => (0u8..40, 2u8..40).prop_map(|(hours, keys)| Step::Clean(hours, keys)),
-        1 => any::<u8>().prop_map(Step::Trim),
-        1 => any::<u8>().prop_map(Step::Truncate),
-        1 => Just(Step::Stop),
-        1 => Just(Step::Kill),
-        2 => any::<u64>().prop_map(Step::Crash),
+        8 => (prop::collection::vec(record, 1..5), 0usize..5).prop_map(|(r, c)| CleanerAction::Append(r, c)),
+        3 => (0u8..12).prop_map(CleanerAction::Produce),
+        2 => (prop::collection::vec(0u8..12, 1..3), any::<bool>()).prop_map(|(k, c)| CleanerAction::Transact(k, c)),
+        3 => Just(CleanerAction::Roll),
+        5 => (0u8..40, 2u8..40).prop_map(|(hours, keys)| CleanerAction::Clean(hours, keys)),
+        1 => any::<u8>().prop_map(CleanerAction::Trim),
+        1 => any::<u8>().prop_map(CleanerAction::Truncate),
+        1 => Just(CleanerAction::Stop),
+        1 => Just(CleanerAction::Kill),
+        2 => any::<u64>().prop_map(CleanerAction::Crash),
     ]
 }
 
 #[derive(Debug, Clone)]
-struct Written {
+struct ModelRecord {
     key: String,
     value: Option<String>,
     aborted: bool,
@@ -59,23 +59,23 @@ struct Written {
     horizon: Option<i64>,
 }
 
-struct World {
-    disk: Disk,
+struct CleanerHarness {
+    disk: TestDisk,
     open: Option<(LogDir, Log)>,
     /// By offset; markers are not in it.
-    model: BTreeMap<Offset, Written>,
+    model: BTreeMap<Offset, ModelRecord>,
     clean_until: Option<Offset>,
     now_ms: i64,
     sequence: i32,
     epochs: i16,
 }
 
-impl World {
+impl CleanerHarness {
     fn new() -> Self {
-        let disk = Disk::new(config());
+        let disk = TestDisk::new(config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
-        append(&mut log, &plain(&[("k0", Some("first"))])).unwrap();
+        append(&mut log, &plain_batch(&[("k0", Some("first"))])).unwrap();
         let mut world = Self {
             disk,
             open: Some((dir, log)),
@@ -85,7 +85,7 @@ impl World {
             sequence: 0,
             epochs: 0,
         };
-        world.wrote(0, &[(0, false)], &["first".to_owned()], false);
+        world.add_to_model(0, &[(0, false)], &["first".to_owned()], false);
         world
     }
 
@@ -93,10 +93,10 @@ impl World {
         &mut self.open.as_mut().expect("open").1
     }
 
-    fn wrote(&mut self, base: Offset, keys: &[(u8, bool)], values: &[String], aborted: bool) {
+    fn add_to_model(&mut self, base: Offset, keys: &[(u8, bool)], values: &[String], aborted: bool) {
         for (at, ((key, deleted), value)) in keys.iter().zip(values).enumerate() {
             let value = (!deleted).then(|| value.clone());
-            let written = Written { key: format!("k{key}"), value, aborted, horizon: None };
+            let written = ModelRecord { key: format!("k{key}"), value, aborted, horizon: None };
             self.model.insert(base + at as Offset, written);
         }
     }
@@ -110,10 +110,10 @@ impl World {
             (names[at].as_str(), value)
         };
         let records: Vec<(&str, Option<&str>)> = (0..keys.len()).map(record).collect();
-        let sent = Sent { records: &records, producer, codec: Compression::ALL[codec] }.batch();
+        let sent = KeyedBatch { records: &records, producer, codec: Compression::ALL[codec] }.build();
         let base = append(self.log(), &sent).unwrap();
         assert_eq!(base, end);
-        self.wrote(base, keys, &values, false);
+        self.add_to_model(base, keys, &values, false);
         base
     }
 
@@ -122,15 +122,15 @@ impl World {
         BatchProducer { id, epoch, base_sequence, transactional }
     }
 
-    fn step(&mut self, step: &Step) {
+    fn apply(&mut self, step: &CleanerAction) {
         match step {
-            Step::Append(keys, codec) => drop(self.append(keys, *codec, None)),
-            Step::Produce(key) => {
+            CleanerAction::Append(keys, codec) => drop(self.append(keys, *codec, None)),
+            CleanerAction::Produce(key) => {
                 let producer = Self::producer(1, 0, self.sequence, false);
                 self.append(&[(*key, false)], 0, Some(producer));
                 self.sequence += 1;
             }
-            Step::Transact(keys, commit) => {
+            CleanerAction::Transact(keys, commit) => {
                 let keys: Vec<(u8, bool)> = keys.iter().map(|key| (*key, false)).collect();
                 let producer = Self::producer(2, self.epochs, 0, true);
                 let base = self.append(&keys, 0, Some(producer));
@@ -140,16 +140,16 @@ impl World {
                 self.model.range_mut(base..).for_each(|(_, record)| record.aborted = !commit);
                 self.epochs += 1;
             }
-            Step::Roll => self.log().roll(NOW).unwrap(),
-            Step::Clean(hours, keys) => self.clean(*hours, *keys),
-            Step::Trim(part) => {
+            CleanerAction::Roll => self.log().roll(NOW).unwrap(),
+            CleanerAction::Clean(hours, keys) => self.clean(*hours, *keys),
+            CleanerAction::Trim(part) => {
                 let (start, end) = (self.log().start_offset(), self.log().end_offset());
                 let to = start + (end - start) * Offset::from(*part) / 512;
                 self.log().advance_start_offset(to).unwrap();
                 self.log().delete_segments_below(to).unwrap();
                 self.model = self.model.split_off(&to);
             }
-            Step::Truncate(back) => {
+            CleanerAction::Truncate(back) => {
                 let end = self.log().end_offset();
                 let least = self.clean_until.unwrap_or(0).max(self.log().start_offset()) + 5;
                 let to = end - Offset::from(*back) % 8;
@@ -166,7 +166,7 @@ impl World {
                     self.sequence = known.map_or(0, |producer| producer.last_sequence() + 1);
                 }
             }
-            Step::Stop | Step::Kill | Step::Crash(_) => self.restart(step),
+            CleanerAction::Stop | CleanerAction::Kill | CleanerAction::Crash(_) => self.restart(step),
         }
     }
 
@@ -176,7 +176,7 @@ impl World {
         let limits = CleanLimits { map_bytes: 24 * u64::from(keys), ..limits(now_ms) };
         let mut segments = self.log().segments();
         segments.retain(|segment| !segment.is_active);
-        let until = match pass_with(self.log(), from, &limits) {
+        let until = match run_pass_with(self.log(), from, &limits) {
             Ok(stats) => stats.clean_until,
             Err(CleanError::OffsetMapTooSmall) => return,
             Err(error) => panic!("{error}"),
@@ -203,19 +203,19 @@ impl World {
         });
     }
 
-    fn restart(&mut self, how: &Step) {
+    fn restart(&mut self, how: &CleanerAction) {
         let (dir, mut log) = self.open.take().expect("open");
         let mut last = None;
         match how {
-            Step::Stop => {
-                self.disk.stop(dir, log);
+            CleanerAction::Stop => {
+                self.disk.shut_down(dir, log);
                 last = Some(7);
             }
-            Step::Kill => {
+            CleanerAction::Kill => {
                 drop((dir, log));
                 self.disk.sim.kill();
             }
-            Step::Crash(seed) => {
+            CleanerAction::Crash(seed) => {
                 log.flush().unwrap();
                 dir.write_checkpoints([row(&log)]).unwrap();
                 drop((dir, log));
@@ -238,7 +238,7 @@ impl World {
     fn check(&mut self) {
         let until = self.clean_until.unwrap_or(0);
         let start = self.model_start().max(self.log().start_offset());
-        let found = kept(self.log());
+        let found = retained_records(self.log());
         let read: BTreeMap<Offset, (String, Option<String>)> = found
             .into_iter()
             // What is aborted and not cleaned yet may be there or not.
@@ -272,11 +272,11 @@ proptest! {
     })]
 
     #[test]
-    fn what_a_reader_finds_is_what_the_model_says(steps in prop::collection::vec(any_step(), 1..60)) {
-        let mut world = World::new();
+    fn the_compacted_log_matches_the_model(steps in prop::collection::vec(any_action(), 1..60)) {
+        let mut world = CleanerHarness::new();
         for step in &steps {
-            world.step(step);
-            let quiet = matches!(step, Step::Append(..) | Step::Produce(_) | Step::Transact(..));
+            world.apply(step);
+            let quiet = matches!(step, CleanerAction::Append(..) | CleanerAction::Produce(_) | CleanerAction::Transact(..));
             if !quiet {
                 world.check();
             }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use super::segments::CleanedSegment;
 use crate::env::Files;
-use crate::storage::error::{At, DiskError};
+use crate::storage::error::{IoContext, DiskError};
 use crate::storage::log::Log;
-use crate::storage::names::SWAP;
+use crate::storage::names::SWAP_SUFFIX;
 use crate::storage::segment::SealedSegment;
 use crate::storage::trim::DeletedSegments;
 
@@ -22,7 +22,7 @@ impl Log {
         &mut self,
         cleaned: &CleanedSegment,
     ) -> Result<Option<DeletedSegments>, DiskError> {
-        let old = cleaned.old();
+        let old = cleaned.sources();
         let first = old.first().map_or(0, |segment| segment.base_offset());
         let at = self.sealed.partition_point(|segment| segment.base_offset() < first);
         let found = self.sealed.get(at..at + old.len());
@@ -31,33 +31,33 @@ impl Log {
             return Ok(None);
         }
         let new = cleaned.file();
-        new.rename(SWAP)?;
+        new.change_suffix(SWAP_SUFFIX)?;
         for (count, segment) in old.iter().enumerate() {
-            if let Err(error) = segment.file.set_aside() {
-                return Err(undo(&old[..count], error));
+            if let Err(error) = segment.file.mark_deleted() {
+                return Err(roll_back_renames(&old[..count], error));
             }
         }
-        if let Err(error) = new.rename("") {
-            return Err(undo(old, error));
+        if let Err(error) = new.change_suffix("") {
+            return Err(roll_back_renames(old, error));
         }
-        let sealed = Arc::new(cleaned.sealed());
+        let sealed = Arc::new(cleaned.to_sealed());
         Arc::make_mut(&mut self.sealed).splice(at..at + old.len(), [sealed]);
         self.dir_unsynced = true;
         // What cannot be removed now goes with the next load.
         drop(self.remove_snapshots(&old[1..]));
-        Ok(Some(DeletedSegments::of(old)))
+        Ok(Some(DeletedSegments::new(old)))
     }
 
     /// No segment begins there any more, so no recovery does.
     fn remove_snapshots(&self, gone: &[Arc<SealedSegment>]) -> Result<(), DiskError> {
-        let files: &Files = &self.shared.files;
+        let files: &Files = &self.dir.files;
         for segment in gone {
             let offset = segment.base_offset();
             let needed = self.producers.snapshot_offset == offset
                 || self.snapshots_unsynced.contains(&offset);
-            let path = segment.file.path_of_snapshot();
+            let path = segment.file.snapshot_path();
             if !needed && files.exists(&path) {
-                files.remove_file(&path).at("remove", &path)?;
+                files.remove_file(&path).context("remove", &path)?;
             }
         }
         Ok(())
@@ -65,9 +65,9 @@ impl Log {
 }
 
 /// Gives the old segments their names back.
-fn undo(renamed: &[Arc<SealedSegment>], error: DiskError) -> DiskError {
+fn roll_back_renames(renamed: &[Arc<SealedSegment>], error: DiskError) -> DiskError {
     for segment in renamed.iter().rev() {
-        if let Err(second) = segment.file.rename("") {
+        if let Err(second) = segment.file.change_suffix("") {
             // Half of a swap is on the disk: worse than any shortage that may be behind it.
             let DiskError { operation: doing, path, source } = second;
             let source = std::io::Error::other(source.to_string());

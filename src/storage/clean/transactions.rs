@@ -8,9 +8,9 @@ use crate::protocol::batch::{BatchHeader, EndTxnMarker};
 use crate::storage::txn_index::AbortedTxn;
 
 /// The state of one pass, from the first segment to the last.
-pub(super) struct CleanedTxns {
+pub(super) struct CleanerTxnTracker {
     /// To come, the first one last.
-    aborted: Vec<AbortedTxn>,
+    upcoming_aborted: Vec<AbortedTxn>,
     /// Begun and not ended; whether a batch of it was seen.
     open_aborted: HashMap<ProducerId, (AbortedTxn, bool)>,
     open_committed: HashSet<ProducerId>,
@@ -18,23 +18,23 @@ pub(super) struct CleanedTxns {
 
 /// What a marker leads to.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Marker {
+pub(super) struct MarkerDecision {
     /// Nothing of its transaction is left.
-    pub can_go: bool,
+    pub can_discard: bool,
     /// The transaction's entry for the index of the segment that the marker stays in.
-    pub entry: Option<AbortedTxn>,
+    pub aborted_txn: Option<AbortedTxn>,
 }
 
-impl CleanedTxns {
+impl CleanerTxnTracker {
     /// - `aborted`: those that overlap what the pass will see.
     pub(super) fn new(mut aborted: Vec<AbortedTxn>) -> Self {
         aborted.sort_by_key(|txn| std::cmp::Reverse(txn.first_offset));
-        Self { aborted, open_aborted: HashMap::new(), open_committed: HashSet::new() }
+        Self { upcoming_aborted: aborted, open_aborted: HashMap::new(), open_committed: HashSet::new() }
     }
 
     /// Whether the data batch is of an aborted transaction.
-    pub(super) fn saw_data(&mut self, header: &BatchHeader) -> bool {
-        self.begin_up_to(header.last_offset());
+    pub(super) fn observe_data(&mut self, header: &BatchHeader) -> bool {
+        self.open_aborted_up_to(header.last_offset());
         if !header.is_transactional() {
             return false;
         }
@@ -47,25 +47,25 @@ impl CleanedTxns {
     }
 
     /// - `marker`: what the control batch says; `None` when it was emptied before.
-    pub(super) fn saw_marker(
+    pub(super) fn observe_marker(
         &mut self,
         header: &BatchHeader,
         marker: Option<EndTxnMarker>,
-    ) -> Marker {
-        self.begin_up_to(header.last_offset());
-        let Some(marker) = marker else { return Marker { can_go: true, entry: None } };
+    ) -> MarkerDecision {
+        self.open_aborted_up_to(header.last_offset());
+        let Some(marker) = marker else { return MarkerDecision { can_discard: true, aborted_txn: None } };
         if marker.commit {
             let can_go = !self.open_committed.remove(&header.producer_id);
-            return Marker { can_go, entry: None };
+            return MarkerDecision { can_discard: can_go, aborted_txn: None };
         }
         match self.open_aborted.remove(&header.producer_id) {
-            Some((txn, true)) => Marker { can_go: false, entry: Some(txn) },
-            Some((_, false)) | None => Marker { can_go: true, entry: None },
+            Some((txn, true)) => MarkerDecision { can_discard: false, aborted_txn: Some(txn) },
+            Some((_, false)) | None => MarkerDecision { can_discard: true, aborted_txn: None },
         }
     }
 
-    fn begin_up_to(&mut self, offset: Offset) {
-        while let Some(txn) = self.aborted.pop_if(|txn| txn.first_offset <= offset) {
+    fn open_aborted_up_to(&mut self, offset: Offset) {
+        while let Some(txn) = self.upcoming_aborted.pop_if(|txn| txn.first_offset <= offset) {
             self.open_aborted.entry(txn.producer_id).or_insert((txn, false));
         }
     }

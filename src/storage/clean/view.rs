@@ -5,18 +5,18 @@ use std::sync::Arc;
 
 use crate::common::{Offset, ProducerEpoch, ProducerId};
 use crate::protocol::batch::BatchHeader;
-use crate::storage::aborted::add_overlapping;
+use crate::storage::aborted::collect_overlapping;
 use crate::storage::error::DiskError;
-use crate::storage::log::{Log, Shared};
-use crate::storage::names::Place;
+use crate::storage::log::{Log, LogDirContext};
+use crate::storage::names::LogLocation;
 use crate::storage::segment::SealedSegment;
 use crate::storage::txn_index::AbortedTxn;
-use crate::storage::walk::Headers;
+use crate::storage::walk::HeaderReader;
 
 /// The sealed segments of a log at one moment, and what bounds a pass over them.
 pub struct CleanView {
-    pub(super) shared: Arc<Shared>,
-    pub(super) place: Arc<Place>,
+    pub(super) dir: Arc<LogDirContext>,
+    pub(super) location: Arc<LogLocation>,
     pub(super) sealed: Arc<Vec<Arc<SealedSegment>>>,
     start_offset: Offset,
     end_offset: Offset,
@@ -41,15 +41,15 @@ pub struct CleanBounds {
 /// What there is to clean in a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CleanableRange {
-    pub first_dirty: Offset,
+    pub first_dirty_offset: Offset,
     /// A segment's base offset; what lies there and above is left alone.
-    pub until: Offset,
+    pub end_offset: Offset,
     pub clean_bytes: u64,
     pub cleanable_bytes: u64,
     /// For how long `max.compaction.lag.ms` is over, in milliseconds.
     pub overdue_ms: i64,
     /// The last pass's end does not fit the log (any more).
-    pub is_reset: bool,
+    pub is_checkpoint_reset: bool,
     /// Sealed segments wait for their fsync; what is above them waits too.
     pub awaits_flush: bool,
 }
@@ -74,7 +74,7 @@ impl CleanView {
         let known = bounds.clean_until.unwrap_or(self.start_offset);
         let fits = (self.start_offset..=self.end_offset).contains(&known);
         let first_dirty = if fits { known } else { self.start_offset };
-        let dirty = &self.sealed[self.at(first_dirty)..];
+        let dirty = &self.sealed[self.segment_index(first_dirty)..];
         let flushed = self.unsynced_from.min(self.active_base_offset);
         let mut stop = bounds.last_stable_offset.min(flushed);
         if bounds.min_lag_ms > 0 {
@@ -86,19 +86,19 @@ impl CleanView {
                 }
             }
         }
-        let until = self.base_below(stop.max(first_dirty).min(flushed));
+        let until = self.segment_base_offset(stop.max(first_dirty).min(flushed));
         let sizes = |segments: &[Arc<SealedSegment>]| -> u64 {
             segments.iter().map(|segment| u64::from(segment.size_bytes)).sum()
         };
         let clean = self.sealed.partition_point(|segment| segment.base_offset() < first_dirty);
-        let cleanable = self.between(first_dirty, until);
+        let cleanable = self.segments_between(first_dirty, until);
         Ok(CleanableRange {
-            first_dirty,
-            until,
+            first_dirty_offset: first_dirty,
+            end_offset: until,
             clean_bytes: sizes(&self.sealed[..clean]),
             cleanable_bytes: sizes(cleanable),
             overdue_ms: overdue_ms(dirty, bounds)?,
-            is_reset: !fits,
+            is_checkpoint_reset: !fits,
             awaits_flush: self.unsynced_from < self.active_base_offset,
         })
     }
@@ -109,16 +109,16 @@ impl CleanView {
     }
 
     /// The base of the segment that holds `offset`: of the one after the sealed ones, if it does.
-    fn base_below(&self, offset: Offset) -> Offset {
+    fn segment_base_offset(&self, offset: Offset) -> Offset {
         if offset >= self.active_base_offset {
             return self.active_base_offset;
         }
         let base = |segment: &Arc<SealedSegment>| segment.base_offset();
-        self.sealed.get(self.at(offset)).map_or(self.active_base_offset, base)
+        self.sealed.get(self.segment_index(offset)).map_or(self.active_base_offset, base)
     }
 
     /// Number of the last segment that begins at or below `offset`.
-    fn at(&self, offset: Offset) -> usize {
+    fn segment_index(&self, offset: Offset) -> usize {
         let after = self.sealed.partition_point(|segment| segment.base_offset() <= offset);
         match after.checked_sub(1) {
             Some(at) if self.sealed[at].next_base_offset > offset => at,
@@ -128,30 +128,30 @@ impl CleanView {
     }
 
     /// The segments from the one that holds `from` on that begin below `until`.
-    pub(super) fn between(&self, from: Offset, until: Offset) -> &[Arc<SealedSegment>] {
+    pub(super) fn segments_between(&self, from: Offset, until: Offset) -> &[Arc<SealedSegment>] {
         let end = self.sealed.partition_point(|segment| segment.base_offset() < until);
-        &self.sealed[self.at(from).min(end)..end]
+        &self.sealed[self.segment_index(from).min(end)..end]
     }
 
-    pub(super) fn below(&self, until: Offset) -> &[Arc<SealedSegment>] {
+    pub(super) fn segments_below(&self, until: Offset) -> &[Arc<SealedSegment>] {
         &self.sealed[..self.sealed.partition_point(|segment| segment.base_offset() < until)]
     }
 
     /// The aborted transactions that overlap `from..until`, those of the sealed segments and of
     /// `active`.
-    pub(super) fn aborted(
+    pub(super) fn aborted_txns(
         &self,
         from: Offset,
         until: Offset,
         active: &[AbortedTxn],
     ) -> Result<Vec<AbortedTxn>, DiskError> {
         let mut found = Vec::new();
-        for segment in &self.sealed[self.at(from).min(self.sealed.len())..] {
-            if !add_overlapping(&segment.aborted()?, from, until, &mut found) {
+        for segment in &self.sealed[self.segment_index(from).min(self.sealed.len())..] {
+            if !collect_overlapping(&segment.aborted_txns()?, from, until, &mut found) {
                 return Ok(found);
             }
         }
-        add_overlapping(active, from, until, &mut found);
+        collect_overlapping(active, from, until, &mut found);
         Ok(found)
     }
 }
@@ -165,7 +165,7 @@ fn overdue_ms(dirty: &[Arc<SealedSegment>], bounds: &CleanBounds) -> Result<i64,
     }
     let mut oldest = i64::MAX;
     for segment in dirty {
-        let first = Headers::new(&segment.file, 0, segment.size_bytes)?.next()?;
+        let first = HeaderReader::new(&segment.file, 0, segment.size_bytes)?.next()?;
         let timestamp = first.map(|(_, header)| header.max_timestamp);
         oldest = oldest.min(timestamp.filter(|timestamp| *timestamp > 0).unwrap_or(i64::MAX));
     }
@@ -177,7 +177,7 @@ fn overdue_ms(dirty: &[Arc<SealedSegment>], bounds: &CleanBounds) -> Result<i64,
 pub(super) struct LastRecords(BTreeMap<ProducerId, (ProducerEpoch, Option<Offset>)>);
 
 impl LastRecords {
-    fn of(log: &Log) -> Self {
+    fn from_log(log: &Log) -> Self {
         let last = |producer: &crate::storage::ProducerEntry| {
             let seen = producer.batches().last().map(|batch| batch.last_offset);
             (producer.epoch, seen)
@@ -197,8 +197,8 @@ impl LastRecords {
 }
 
 /// What a pass must know beside the segments.
-pub struct CleanOrder {
-    pub(super) last: LastRecords,
+pub struct CleanContext {
+    pub(super) last_records: LastRecords,
     pub(super) active_aborted: Arc<Vec<AbortedTxn>>,
     pub(super) segment_bytes: u64,
     pub(super) index_bytes: u64,
@@ -209,8 +209,8 @@ impl Log {
     /// For [`CleanView::measure`]; constant time.
     pub fn clean_view(&self) -> CleanView {
         CleanView {
-            shared: self.shared.clone(),
-            place: self.place.clone(),
+            dir: self.dir.clone(),
+            location: self.location.clone(),
             sealed: self.sealed.clone(),
             start_offset: self.start_offset,
             end_offset: self.end_offset,
@@ -220,11 +220,11 @@ impl Log {
     }
 
     /// For a pass over a view of this log.
-    pub fn clean_context(&self) -> CleanOrder {
+    pub fn clean_context(&self) -> CleanContext {
         let config = self.config.load();
-        CleanOrder {
-            last: LastRecords::of(self),
-            active_aborted: self.active.aborted.clone(),
+        CleanContext {
+            last_records: LastRecords::from_log(self),
+            active_aborted: self.active.aborted_txns.clone(),
             segment_bytes: u64::from(config.segment_bytes),
             index_bytes: u64::from(config.segment_index_bytes),
             index_interval_bytes: config.index_interval_bytes,
