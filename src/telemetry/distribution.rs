@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn values_count_by_their_weight_and_fade_within_minutes() {
+    fn values_are_weighted_and_decay_within_minutes() {
         let mut values = Distribution::default();
         let shown = |values: &Distribution| values.quantiles().map(|(_, value)| value);
         assert_eq!(shown(&values), [0; 6]);

@@ -16,12 +16,12 @@ use std::time::Duration;
 /// ```
 pub struct RateLimit {
     interval: Duration,
-    state: Mutex<State>,
+    state: Mutex<RateLimitState>,
 }
 
 #[derive(Default)]
-struct State {
-    next: Duration,
+struct RateLimitState {
+    next_allowed_at: Duration,
     suppressed: u64,
 }
 
@@ -34,11 +34,11 @@ impl RateLimit {
     /// may be written, `None` otherwise.
     pub fn try_acquire(&self, now: Duration) -> Option<u64> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        if now < state.next {
+        if now < state.next_allowed_at {
             state.suppressed += 1;
             return None;
         }
-        state.next = now + self.interval;
+        state.next_allowed_at = now + self.interval;
         Some(std::mem::take(&mut state.suppressed))
     }
 }
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_line_passes_per_interval_and_says_how_many_were_held_back() {
+    fn allows_one_line_per_interval_and_counts_suppressed_lines() {
         let limit = RateLimit::once_per(Duration::from_secs(10));
         #[rustfmt::skip]
         let table = [

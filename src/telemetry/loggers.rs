@@ -14,7 +14,7 @@ use tracing_subscriber::filter::Targets;
 pub const ROOT: &str = "root";
 
 /// The rooms of this program.
-pub(crate) const ROOMS: &[&str] = &[
+pub(crate) const MODULES: &[&str] = &[
     "broker",
     "cli",
     "common",
@@ -35,25 +35,25 @@ pub(crate) const ROOMS: &[&str] = &[
     "telemetry",
 ];
 
-static OF_PROCESS: OnceLock<Loggers> = OnceLock::new();
+static GLOBAL: OnceLock<Loggers> = OnceLock::new();
 
-type Apply = Box<dyn Fn(Targets) + Send + Sync>;
+type ApplyFilter = Box<dyn Fn(Targets) + Send + Sync>;
 
 /// All loggers, with what makes their levels hold.
 pub struct Loggers {
     /// Levels that somebody has set, by name; `root` is always there.
-    set: Mutex<BTreeMap<String, Level>>,
-    apply: Apply,
+    explicit_levels: Mutex<BTreeMap<String, Level>>,
+    apply: ApplyFilter,
 }
 
 /// Lets [`of_process`] find them; only the first are kept.
-pub(super) fn set_up(loggers: Loggers) {
-    let _ = OF_PROCESS.set(loggers);
+pub(super) fn set_global(loggers: Loggers) {
+    let _ = GLOBAL.set(loggers);
 }
 
 /// `None` before the process has set its logs up.
 pub fn global() -> Option<&'static Loggers> {
-    OF_PROCESS.get()
+    GLOBAL.get()
 }
 
 impl Loggers {
@@ -61,7 +61,7 @@ impl Loggers {
         let root = targets.default_level().unwrap_or(Level::OFF);
         let set = targets.iter().map(|(name, level)| (name.to_owned(), level));
         let set = set.chain([(ROOT.to_owned(), root)]).collect();
-        Self { set: Mutex::new(set), apply: Box::new(apply) }
+        Self { explicit_levels: Mutex::new(set), apply: Box::new(apply) }
     }
 
     /// Loggers whose levels nobody listens to.
@@ -72,31 +72,31 @@ impl Loggers {
 
     /// Name and level of each, by name.
     pub fn levels(&self) -> BTreeMap<String, Level> {
-        let set = self.set();
-        let rooms = ROOMS.iter().map(|room| format!("ottla::{room}"));
+        let set = self.lock_levels();
+        let rooms = MODULES.iter().map(|room| format!("ottla::{room}"));
         let names = rooms.chain(["ottla".to_owned()]).chain(set.keys().cloned());
-        names.map(|name| (name.clone(), level_of(&set, &name))).collect()
+        names.map(|name| (name.clone(), effective_level(&set, &name))).collect()
     }
 
     /// Sets the level of a logger; `None` gives it back to the one that it inherits from.
     pub fn set_level(&self, name: &str, level: Option<Level>) {
-        let mut set = self.set();
+        let mut set = self.lock_levels();
         match level {
             Some(level) => drop(set.insert(name.to_owned(), level)),
             None => drop(set.remove(name)),
         }
         let own = set.iter().filter(|(name, _)| *name != ROOT);
-        let targets = Targets::new().with_default(level_of(&set, ROOT));
+        let targets = Targets::new().with_default(effective_level(&set, ROOT));
         (self.apply)(targets.with_targets(own.map(|(name, level)| (name.clone(), *level))));
     }
 
-    fn set(&self) -> MutexGuard<'_, BTreeMap<String, Level>> {
-        self.set.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_levels(&self) -> MutexGuard<'_, BTreeMap<String, Level>> {
+        self.explicit_levels.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// As `Targets` picks one: the longest name that `name` begins with.
-fn level_of(set: &BTreeMap<String, Level>, name: &str) -> Level {
+fn effective_level(set: &BTreeMap<String, Level>, name: &str) -> Level {
     let before = set.iter().filter(|(other, _)| *other != ROOT && name.starts_with(other.as_str()));
     let nearest = before.max_by_key(|(other, _)| other.len()).map(|(_, level)| *level);
     nearest.or_else(|| set.get(ROOT).copied()).unwrap_or(Level::OFF)
@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_changed_level_holds_at_once_for_the_logger_and_those_that_inherit_from_it() {
+    fn level_change_applies_immediately_to_the_logger_and_its_descendants() {
         let now = Arc::new(Mutex::new(Targets::new()));
         let applied = now.clone();
         let start: Targets = "info,ottla::net=warn".parse().unwrap();
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn every_room_is_a_logger_and_says_the_level_that_holds() {
+    fn every_module_is_listed_with_its_effective_level() {
         let levels = Loggers::detached("warn,ottla::net=debug,openraft=off").levels();
         #[rustfmt::skip]
         let table = [

@@ -32,9 +32,9 @@ pub fn init_logging(
     has_colours: bool,
     write: impl Fn(Level, &[u8]) + Send + Sync + 'static,
 ) -> Result<(), LogFilterError> {
-    let targets = targets_of(filter)?;
+    let targets = parse_filter(filter)?;
     let lines = tracing_subscriber::fmt::layer()
-        .with_writer(Lines(write))
+        .with_writer(LogWriterFactory(write))
         .with_ansi(has_colours)
         .with_target(false);
     let (filter, handle) = reload::Layer::new(targets.clone());
@@ -44,31 +44,31 @@ pub fn init_logging(
         .try_init()
         .map_err(|_| LogFilterError::AlreadySet)?;
     // The subscriber lives as long as the process, so that this cannot fail.
-    loggers::set_up(Loggers::new(&targets, move |targets| drop(handle.reload(targets))));
+    loggers::set_global(Loggers::new(&targets, move |targets| drop(handle.reload(targets))));
     Ok(())
 }
 
 /// Gives `tracing` a writer for each line, which knows the line's level.
-struct Lines<F>(F);
+struct LogWriterFactory<F>(F);
 
-struct Line<'a, F> {
+struct LogLineWriter<'a, F> {
     write: &'a F,
     level: Level,
 }
 
-impl<'a, F: Fn(Level, &[u8]) + 'a> MakeWriter<'a> for Lines<F> {
-    type Writer = Line<'a, F>;
+impl<'a, F: Fn(Level, &[u8]) + 'a> MakeWriter<'a> for LogWriterFactory<F> {
+    type Writer = LogLineWriter<'a, F>;
 
     fn make_writer(&'a self) -> Self::Writer {
-        Line { write: &self.0, level: Level::INFO }
+        LogLineWriter { write: &self.0, level: Level::INFO }
     }
 
     fn make_writer_for(&'a self, about: &Metadata<'_>) -> Self::Writer {
-        Line { write: &self.0, level: *about.level() }
+        LogLineWriter { write: &self.0, level: *about.level() }
     }
 }
 
-impl<F: Fn(Level, &[u8])> io::Write for Line<'_, F> {
+impl<F: Fn(Level, &[u8])> io::Write for LogLineWriter<'_, F> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         // Errors and paths may hold anybody's text, which must not pass for a line of its own.
         let text = String::from_utf8_lossy(line.strip_suffix(b"\n").unwrap_or(line));
@@ -82,7 +82,7 @@ impl<F: Fn(Level, &[u8])> io::Write for Line<'_, F> {
     }
 }
 
-fn targets_of(filter: &str) -> Result<Targets, LogFilterError> {
+fn parse_filter(filter: &str) -> Result<Targets, LogFilterError> {
     let targets: Targets = filter.parse().map_err(|error| LogFilterError::Syntax {
         filter: filter.to_owned(),
         reason: format!("{error}"),
@@ -105,7 +105,7 @@ mod tests {
         let write = move |level, line: &[u8]| {
             to.lock().unwrap().push((level, String::from_utf8_lossy(line).into_owned()));
         };
-        let layer = tracing_subscriber::fmt::layer().with_writer(Lines(write)).without_time();
+        let layer = tracing_subscriber::fmt::layer().with_writer(LogWriterFactory(write)).without_time();
         let subscriber = tracing_subscriber::registry().with(layer.with_ansi(false));
         tracing::subscriber::with_default(subscriber, || {
             tracing::info!(topic = "orders", "made");
@@ -132,7 +132,7 @@ mod tests {
             ("loud=very",                 "ottla",            Level::ERROR,  None),
         ];
         for (filter, target, level, shown) in table {
-            let got = targets_of(filter).ok().map(|targets| targets.would_enable(target, &level));
+            let got = parse_filter(filter).ok().map(|targets| targets.would_enable(target, &level));
             assert_eq!(got, shown, "{filter}: {target} {level}");
         }
     }

@@ -8,10 +8,10 @@ use prometheus::proto::MetricType;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts};
 
 use super::distribution::Distribution;
-use super::page::{MetricsPage, Section};
+use super::page::{MetricsPage, FamilySection};
 use super::table::Metrics;
 
-pub(super) type Readers = Mutex<Vec<Box<dyn FnMut(&mut MetricsPage) + Send>>>;
+pub(super) type ScrapeCallbacks = Mutex<Vec<Box<dyn FnMut(&mut MetricsPage) + Send>>>;
 
 impl Metrics {
     /// All handles of the table, at zero.
@@ -50,7 +50,7 @@ impl Metrics {
     pub fn render(&self) -> String {
         let mut page = MetricsPage::new();
         lock(&self.readers).iter_mut().for_each(|read| read(&mut page));
-        self.sections().chain(page.0).map(Section::finish).collect()
+        self.sections().chain(page.0).map(FamilySection::finish).collect()
     }
 }
 
@@ -61,38 +61,38 @@ impl Default for Metrics {
 }
 
 /// Holds the value of a row that is counted, or its values by one label.
-pub(super) trait Handle {
+pub(super) trait MetricHandle {
     fn at_zero() -> prometheus::Result<Self>
     where
         Self: Sized;
 
-    fn show(&self, section: &mut Section);
+    fn show(&self, section: &mut FamilySection);
 }
 
 /// The library wants a name for each handle; those that are shown come from the table.
-fn unnamed() -> Opts {
+fn placeholder_opts() -> Opts {
     Opts::new("unnamed", "unnamed")
 }
 
 macro_rules! handles {
     ($($plain:ty, $labelled:ty;)+) => {$(
-        impl Handle for $plain {
+        impl MetricHandle for $plain {
             fn at_zero() -> prometheus::Result<Self> {
-                Self::with_opts(unnamed())
+                Self::with_opts(placeholder_opts())
             }
 
-            fn show(&self, section: &mut Section) {
+            fn show(&self, section: &mut FamilySection) {
                 section.put(&[], &self.get());
             }
         }
 
-        impl Handle for $labelled {
+        impl MetricHandle for $labelled {
             fn at_zero() -> prometheus::Result<Self> {
-                Self::new(unnamed(), &["label"])
+                Self::new(placeholder_opts(), &["label"])
             }
 
-            fn show(&self, section: &mut Section) {
-                by_label(self).iter().for_each(|(label, value)| section.put(&[label], value));
+            fn show(&self, section: &mut FamilySection) {
+                values_by_label(self).iter().for_each(|(label, value)| section.put(&[label], value));
             }
         }
     )+};
@@ -104,7 +104,7 @@ handles! {
 }
 
 /// The values of a handle with one label, in the order of that label.
-fn by_label(handle: &dyn Collector) -> Vec<(String, i64)> {
+fn values_by_label(handle: &dyn Collector) -> Vec<(String, i64)> {
     let mut values = Vec::new();
     for family in handle.collect() {
         for series in family.get_metric() {
@@ -124,7 +124,7 @@ fn by_label(handle: &dyn Collector) -> Vec<(String, i64)> {
 pub struct TopicCounter {
     by_topic: IntCounterVec,
     /// What deleted topics had counted. A scrape holds the lock, so that it sees each topic once.
-    forgotten: Mutex<u64>,
+    removed_total: Mutex<u64>,
 }
 
 impl TopicCounter {
@@ -133,7 +133,7 @@ impl TopicCounter {
     }
 
     pub fn remove(&self, topic: &str) {
-        let mut forgotten = lock(&self.forgotten);
+        let mut forgotten = lock(&self.removed_total);
         let counter = self.for_topic(topic);
         if self.by_topic.remove_label_values(&[topic]).is_ok() {
             *forgotten += counter.get();
@@ -141,14 +141,14 @@ impl TopicCounter {
     }
 }
 
-impl Handle for TopicCounter {
+impl MetricHandle for TopicCounter {
     fn at_zero() -> prometheus::Result<Self> {
-        Ok(Self { by_topic: Handle::at_zero()?, forgotten: Mutex::default() })
+        Ok(Self { by_topic: MetricHandle::at_zero()?, removed_total: Mutex::default() })
     }
 
-    fn show(&self, section: &mut Section) {
-        let forgotten = lock(&self.forgotten);
-        let topics = by_label(&self.by_topic);
+    fn show(&self, section: &mut FamilySection) {
+        let forgotten = lock(&self.removed_total);
+        let topics = values_by_label(&self.by_topic);
         let total = *forgotten + topics.iter().map(|(_, count)| *count as u64).sum::<u64>();
         drop(forgotten);
         section.put(&[], &total);
@@ -157,21 +157,21 @@ impl Handle for TopicCounter {
 }
 
 /// Quantiles of how long something took, shown in milliseconds.
-pub struct Timer(Mutex<Distribution>);
+pub struct LatencyHistogram(Mutex<Distribution>);
 
-impl Timer {
+impl LatencyHistogram {
     /// As [`Distribution::record`].
     pub fn record(&self, took: Duration, count: u64, now: Duration) {
         lock(&self.0).record(took.as_micros() as u64, count, now);
     }
 }
 
-impl Handle for Timer {
+impl MetricHandle for LatencyHistogram {
     fn at_zero() -> prometheus::Result<Self> {
         Ok(Self(Mutex::default()))
     }
 
-    fn show(&self, section: &mut Section) {
+    fn show(&self, section: &mut FamilySection) {
         for (quantile, micros) in lock(&self.0).quantiles() {
             section.put(&[quantile], &(micros as f64 / 1e3));
         }
@@ -184,19 +184,19 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Reading;
+    use super::super::ScrapedMetric;
     use super::*;
 
-    fn lines(metrics: &Metrics, word: &str) -> Vec<String> {
+    fn lines_containing(metrics: &Metrics, word: &str) -> Vec<String> {
         let is_wanted = |line: &&str| line.contains(word) && !line.starts_with("# HELP");
         metrics.render().lines().filter(is_wanted).map(str::to_owned).collect()
     }
 
     #[test]
-    fn the_brokers_total_does_not_fall_when_a_topic_is_forgotten() {
+    fn broker_total_does_not_decrease_when_a_topic_is_removed() {
         let metrics = Metrics::new();
         let name = "kafka_server_brokertopicmetrics_bytesin_total";
-        let shown = || lines(&metrics, name)[1..].concat().replace(name, ";");
+        let shown = || lines_containing(&metrics, name)[1..].concat().replace(name, ";");
         metrics.bytes_in.for_topic("a").inc_by(7);
         metrics.bytes_in.for_topic("b").inc_by(2);
         assert_eq!(shown(), r#"; 9;{topic="a"} 7;{topic="b"} 2"#);
@@ -207,20 +207,20 @@ mod tests {
     }
 
     #[test]
-    fn each_scrape_shows_only_what_was_read_for_it() {
+    fn scrape_does_not_repeat_series_from_earlier_scrapes() {
         let (metrics, mut scrapes) = (Metrics::new(), 0);
         metrics.on_scrape(move |page| {
             scrapes += 1;
-            page.put_labelled(Reading::LogSize, &[&scrapes.to_string(), "t"], scrapes);
+            page.put_labelled(ScrapedMetric::LogSize, &[&scrapes.to_string(), "t"], scrapes);
         });
         for count in 1..3 {
             let line = format!("kafka_log_log_size{{partition=\"{count}\",topic=\"t\"}} {count}");
-            assert_eq!(lines(&metrics, "log_size"), ["# TYPE kafka_log_log_size gauge", &line]);
+            assert_eq!(lines_containing(&metrics, "log_size"), ["# TYPE kafka_log_log_size gauge", &line]);
         }
     }
 
     #[test]
-    fn any_text_makes_a_valid_name_and_a_valid_label() {
+    fn arbitrary_text_is_escaped_in_names_and_labels() {
         let metrics = Metrics::new();
         metrics.connections.with_label_values(&["A\"b\\c\ndÉ1"]).inc();
         let name = "kafka_server_socket_server_metrics_listener_a_b_c_d_1_networkprocessor_0";
@@ -231,13 +231,13 @@ mod tests {
             format!("# TYPE {alias}_connection_count gauge"),
             format!(r#"{alias}_connection_count{{listener="A\"b\\c\ndÉ1"}} 1"#),
         ];
-        assert_eq!(lines(&metrics, "connection_count"), expected);
+        assert_eq!(lines_containing(&metrics, "connection_count"), expected);
     }
 
     #[test]
     fn the_docs_list_every_name_and_no_other() {
         let mut rows = Vec::new();
-        for family in Metrics::FAMILIES.iter().chain(Reading::FAMILIES) {
+        for family in Metrics::FAMILIES.iter().chain(ScrapedMetric::FAMILIES) {
             let (name, kind, labels) = (family.name, family.kind, family.labels.join(", "));
             let own = if name.contains('{') { "" } else { &labels };
             rows.push(format!("| `{name}` | {kind} | {own} | {} |", family.help.trim()));

@@ -17,7 +17,7 @@ pub use limit::RateLimit;
 pub use logging::{LogFilterError, init_logging};
 pub use metrics::TopicCounter;
 pub use page::MetricsPage;
-pub use table::{Metrics, Reading};
+pub use table::{Metrics, ScrapedMetric};
 
 /// Something worth counting, logging, or both, told once by the room where it happened.
 pub trait Event {

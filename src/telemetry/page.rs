@@ -4,11 +4,11 @@
 
 use std::fmt::{Display, Write};
 
-use super::table::Reading;
+use super::table::ScrapedMetric;
 
 /// A row of the table.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Family {
+pub(super) struct MetricFamily {
     /// Where the exporter makes a label part of the name, it stands there in braces.
     pub name: &'static str,
     /// `counter` or `gauge`.
@@ -21,14 +21,14 @@ pub(super) struct Family {
 }
 
 /// The lines of one family so far.
-pub(super) struct Section {
-    family: &'static Family,
+pub(super) struct FamilySection {
+    family: &'static MetricFamily,
     lines: String,
     alias_lines: String,
 }
 
-impl Section {
-    pub fn new(family: &'static Family) -> Self {
+impl FamilySection {
+    pub fn new(family: &'static MetricFamily) -> Self {
         Self { family, lines: String::new(), alias_lines: String::new() }
     }
 
@@ -57,7 +57,7 @@ impl Section {
     }
 }
 
-impl Family {
+impl MetricFamily {
     /// Appends a series to the lines of one name. Writing to a `String` cannot fail.
     fn write(
         &self,
@@ -86,19 +86,19 @@ impl Family {
 }
 
 /// Takes what is read at a scrape, in any order. Nothing of it is kept for the next one.
-pub struct MetricsPage(pub(super) Vec<Section>);
+pub struct MetricsPage(pub(super) Vec<FamilySection>);
 
 impl MetricsPage {
     pub(super) fn new() -> Self {
-        Self(Reading::FAMILIES.iter().map(Section::new).collect())
+        Self(ScrapedMetric::FAMILIES.iter().map(FamilySection::new).collect())
     }
 
-    pub fn put(&mut self, reading: Reading, number: impl Display) {
+    pub fn put(&mut self, reading: ScrapedMetric, number: impl Display) {
         self.put_labelled(reading, &[], number);
     }
 
     /// - `labels`: their values, in the order of the table's row.
-    pub fn put_labelled(&mut self, reading: Reading, labels: &[&str], number: impl Display) {
+    pub fn put_labelled(&mut self, reading: ScrapedMetric, labels: &[&str], number: impl Display) {
         self.0[reading as usize].put(labels, &number);
     }
 }

@@ -5,15 +5,15 @@
 
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
-use super::metrics::{Handle, Readers, Timer, TopicCounter};
-use super::page::{Family, Section};
+use super::metrics::{MetricHandle, ScrapeCallbacks, LatencyHistogram, TopicCounter};
+use super::page::{MetricFamily, FamilySection};
 
 macro_rules! family {
     ($help:literal $kind:ident [$($label:literal)*] $name:literal) => {
-        Family { name: $name, kind: stringify!($kind), labels: &[$($label),*], help: $help, alias: None }
+        MetricFamily { name: $name, kind: stringify!($kind), labels: &[$($label),*], help: $help, alias: None }
     };
     ($help:literal $kind:ident $labels:tt $name:literal $alias_kind:ident $alias:literal) => {
-        Family {
+        MetricFamily {
             alias: Some(($alias, stringify!($alias_kind))),
             ..family!($help $kind $labels $name)
         }
@@ -30,22 +30,22 @@ macro_rules! counted {
     )+) => {
         /// Every metric of one node, ready to count.
         pub struct Metrics {
-            pub(super) readers: Readers,
+            pub(super) readers: ScrapeCallbacks,
             $(#[doc = $help] pub $field: $handle,)+
         }
 
         impl Metrics {
-            pub(super) const FAMILIES: &[Family] =
+            pub(super) const FAMILIES: &[MetricFamily] =
                 &[$(family!($help $kind [$($label)?] $name $($alias_kind $alias)?)),+];
 
             pub(super) fn at_zero() -> prometheus::Result<Self> {
-                Ok(Self { readers: Readers::default(), $($field: Handle::at_zero()?),+ })
+                Ok(Self { readers: ScrapeCallbacks::default(), $($field: MetricHandle::at_zero()?),+ })
             }
 
-            pub(super) fn sections(&self) -> impl Iterator<Item = Section> {
-                let handles = [$(&self.$field as &dyn Handle),+];
+            pub(super) fn sections(&self) -> impl Iterator<Item = FamilySection> {
+                let handles = [$(&self.$field as &dyn MetricHandle),+];
                 Self::FAMILIES.iter().zip(handles).map(|(family, handle)| {
-                    let mut section = Section::new(family);
+                    let mut section = FamilySection::new(family);
                     handle.show(&mut section);
                     section
                 })
@@ -63,12 +63,12 @@ macro_rules! read {
     )+) => {
         /// A metric that a room puts on the page at each scrape; see [`Metrics::on_scrape`].
         #[derive(Debug, Clone, Copy)]
-        pub enum Reading {
+        pub enum ScrapedMetric {
             $(#[doc = $help] $variant,)+
         }
 
-        impl Reading {
-            pub(super) const FAMILIES: &[Family] =
+        impl ScrapedMetric {
+            pub(super) const FAMILIES: &[MetricFamily] =
                 &[$(family!($help $kind [$($($label)+)?] $name $($alias_kind $alias)?)),+];
         }
     };
@@ -126,7 +126,7 @@ counted! {
     /// Requests that wait: Produce for acknowledgements, Fetch for data.
     gauge delayed["delayedOperation"] in IntGaugeVec: "kafka_server_delayedoperationpurgatory_numdelayedoperations";
     /// Milliseconds that the flush of a log took.
-    gauge flush_time["quantile"] in Timer: "kafka_log_logflushstats_logflushrateandtimems";
+    gauge flush_time["quantile"] in LatencyHistogram: "kafka_log_logflushstats_logflushrateandtimems";
     /// Flushes of logs.
     counter flushes in IntCounter: "kafka_log_logflushstats_logflushrateandtimems_count_total";
     /// Times that a partition led here lost in-sync replicas.
