@@ -28,7 +28,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         let mut rest = &log[..];
         while !rest.is_empty() {
             let batch;
-            (batch, rest) = rest.split_at(LENGTH_POSITION + 4 + (&rest[LENGTH_POSITION..]).get_u32() as usize);
+            (batch, rest) =
+                rest.split_at(LENGTH_POSITION + 4 + (&rest[LENGTH_POSITION..]).get_u32() as usize);
             let payload = &batch[BATCH_HEADER_BYTES..];
             match batch[CODEC_POSITION] & 7 {
                 // The client sends a batch as it is when compression does not make it smaller.

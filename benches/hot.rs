@@ -13,17 +13,17 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use ottla::internals::common::{BrokerId, LeaderEpoch, VerificationGuard, TopicId, TopicPartition};
+use ottla::internals::common::{BrokerId, LeaderEpoch, TopicId, TopicPartition, VerificationGuard};
 use ottla::internals::env::{Files, Random};
 use ottla::internals::protocol::StrBytes;
 use ottla::internals::protocol::batch::{
-    BatchBuilder, CheckedBatch, Codec, Compression, BatchRules, check, compute_crc,
+    BatchBuilder, BatchRules, CheckedBatch, Codec, Compression, check, compute_crc,
 };
 use ottla::internals::protocol::messages::{
     FetchResponse, ProduceRequest, ProduceResponse, fetch, produce,
 };
 use ottla::internals::protocol::wire::{ResponseChunks, ResponseRecords, WireResponse};
-use ottla::internals::storage::{LogDirOwner, Log, LogConfig, LogDir, LogDirOptions};
+use ottla::internals::storage::{Log, LogConfig, LogDir, LogDirOptions, LogDirOwner};
 use support::{NOW_MS, TOPIC, batch, produce_frame};
 
 /// As many records of 100 bytes as a Java producer's batch holds.
@@ -117,8 +117,14 @@ fn build_search_log(path: &std::path::Path) -> Log {
     while log.size_bytes() < SEARCH_LOG_BYTES {
         let mut builder = BatchBuilder::new(0);
         builder.push(NOW_MS + log.end_offset(), None, Some(&[b'v'; 1000]), &[]);
-        log.append(&builder.build_checked(), VerificationGuard::NotRequired, LeaderEpoch(0), NOW_MS, None)
-            .expect("space");
+        log.append(
+            &builder.build_checked(),
+            VerificationGuard::NotRequired,
+            LeaderEpoch(0),
+            NOW_MS,
+            None,
+        )
+        .expect("space");
     }
     log
 }
@@ -185,7 +191,8 @@ fn append(log: &mut Log, batch: &CheckedBatch) {
     if log.size_bytes() > LOG_BYTES_MAX {
         log.truncate_fully(0, NOW_MS).expect("a file of ours");
     }
-    log.append(batch, VerificationGuard::NotRequired, LeaderEpoch(0), NOW_MS, None).expect("space on the disk");
+    log.append(batch, VerificationGuard::NotRequired, LeaderEpoch(0), NOW_MS, None)
+        .expect("space on the disk");
 }
 
 fn new_log(path: &std::path::Path, config: LogConfig) -> Log {

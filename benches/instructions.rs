@@ -13,11 +13,11 @@ use bytes::Bytes;
 use ottla::internals::broker::Dispatcher;
 use ottla::internals::cli::{self, ProcessContext};
 use ottla::internals::env::{Clock, Env, Files, Net, Random, Tasks};
-use ottla::internals::net::{IncomingRequest, ListenerInfo, RequestProgress, Reply, Service};
+use ottla::internals::net::{IncomingRequest, ListenerInfo, Reply, RequestProgress, Service};
 use ottla::internals::node::Node;
 use ottla::internals::protocol::batch::{Codec, Compression};
 use ottla::internals::security::Session;
-use support::{TOPIC, parse_and_guard, batch, fetch_frame, produce_frame};
+use support::{TOPIC, batch, fetch_frame, parse_and_guard, produce_frame};
 
 const BUDGET: &str = include_str!("instructions.budget");
 /// A count below the budget by more than this asks to lower it.
@@ -47,7 +47,9 @@ fn measure_all() -> Result<ExitCode, String> {
     for line in BUDGET.lines().filter(|line| !line.starts_with('#') && !line.is_empty()) {
         let (case, budget) = line.split_once(' ').ok_or("a line of the budget is `case number`")?;
         let budget: u64 = budget.trim().parse().map_err(|error| format!("{case}: {error}"))?;
-        let used = (count_instructions(case, LONG_RUN_REQUESTS)? - count_instructions(case, SHORT_RUN_REQUESTS)?) / (LONG_RUN_REQUESTS - SHORT_RUN_REQUESTS);
+        let used = (count_instructions(case, LONG_RUN_REQUESTS)?
+            - count_instructions(case, SHORT_RUN_REQUESTS)?)
+            / (LONG_RUN_REQUESTS - SHORT_RUN_REQUESTS);
         let verdict = if used > budget {
             within = false;
             "OVER THE BUDGET"
@@ -85,7 +87,8 @@ fn run_case(words: &[String]) -> Result<ExitCode, String> {
         let node = start_node(&dir.path().display().to_string()).await?;
         let dispatch = node.dispatch();
         let full = produce_frame(&batch(RECORDS, RECORD_BYTES, Codec::NONE));
-        let packed = |codec| produce_frame(&batch(RECORDS, RECORD_BYTES, Codec::with_default_level(codec)));
+        let packed =
+            |codec| produce_frame(&batch(RECORDS, RECORD_BYTES, Codec::with_default_level(codec)));
         let frame = match case.as_str() {
             "produce-16k" => full,
             "produce-gzip" => packed(Compression::Gzip),

@@ -219,8 +219,9 @@ impl<'a> Request<'a> {
         let mut body = Reader(frame);
         let (key, version, correlation_id) = (body.i16()?, body.i16()?, body.i32()?);
         body.string()?; // client id
-        let known =
-            API_VERSION_RANGES.iter().any(|(k, min, max)| *k == key && (*min..=*max).contains(&version));
+        let known = API_VERSION_RANGES
+            .iter()
+            .any(|(k, min, max)| *k == key && (*min..=*max).contains(&version));
         known.then_some(Self { key, version, correlation_id, body })
     }
 }
@@ -564,7 +565,11 @@ impl Frame {
         if size > 0 {
             let bytes = std::mem::take(&mut self.bytes);
             self.pieces.push(Piece::Bytes { bytes, sent: 0 });
-            self.pieces.push(Piece::File { file: file.clone(), position: at, remaining_bytes: size });
+            self.pieces.push(Piece::File {
+                file: file.clone(),
+                position: at,
+                remaining_bytes: size,
+            });
             self.file_bytes += size;
         }
     }

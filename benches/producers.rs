@@ -45,7 +45,8 @@ fn main() -> ExitCode {
 
 /// Acknowledged requests per second, once every producer has had its first answer.
 fn drive(port: u16, connections: u32, time: Duration) -> Result<f64, String> {
-    let frame = with_size_prefix(&support::produce_frame(&support::batch(1, RECORD_BYTES, Codec::NONE)));
+    let frame =
+        with_size_prefix(&support::produce_frame(&support::batch(1, RECORD_BYTES, Codec::NONE)));
     let poll = epoll::create(CreateFlags::CLOEXEC).map_err(|error| error.to_string())?;
     let mut producers = Vec::new();
     for id in 0..connections {

@@ -49,7 +49,8 @@ fn fill(dir: &Path, topic: &str, segments: usize) -> std::io::Result<()> {
     let file = |base: usize, kind: &str| place.join(format!("{base:020}.{kind}"));
     let short = batch(SHORT_VALUE_BYTES);
     let long = batch(long_value_bytes(short.len()));
-    let (short, long) = (BatchPrefix::new(&short, short.len()), BatchPrefix::new(&long, PREFIX_BYTES));
+    let (short, long) =
+        (BatchPrefix::new(&short, short.len()), BatchPrefix::new(&long, PREFIX_BYTES));
     for segment in 0..segments {
         let base = segment * STEPS * OFFSETS_PER_STEP;
         write_segment(base, &short, &long, |kind| file(base, kind))?;
@@ -120,7 +121,8 @@ fn write_segment(
         let (relative, position) = (step * OFFSETS_PER_STEP, step * STEP_BYTES);
         let offset = base + relative;
         let timestamp = NOW_MS + (offset / OFFSETS_PER_STEP) as i64;
-        let (short, long) = (short.encode_at(offset, timestamp), long.encode_at(offset + 1, timestamp));
+        let (short, long) =
+            (short.encode_at(offset, timestamp), long.encode_at(offset + 1, timestamp));
         log.write_all_at(&[&short, &long], position as u64)?;
         if step > 0 {
             offsets.put_u32(relative as u32);

@@ -11,7 +11,7 @@ use std::thread::JoinHandle;
 use tokio::sync::oneshot;
 
 use crate::cli::{self, NodeOptions, TopicSpec};
-use crate::config::{self, StartupSources, ConfigMap};
+use crate::config::{self, ConfigMap, StartupSources};
 use crate::env::{Files, Random};
 use crate::node::{MemoryBudget, Node, Runtimes, SHUTDOWN_GRACE};
 
@@ -84,7 +84,8 @@ impl Builder {
         settings.entry("ottla.http.port".to_owned()).or_insert_with(|| "-1".to_owned());
         let arguments =
             settings.into_iter().map(|(key, value)| (key.clone(), key, value)).collect();
-        let sources = StartupSources { arguments, port, files: Files::Real, ..StartupSources::default() };
+        let sources =
+            StartupSources { arguments, port, files: Files::Real, ..StartupSources::default() };
         let (config, notices) = config::load(&sources).map_err(Error::new)?;
         Ok(NodeOptions { config, notices, topics, is_ephemeral, is_image: false })
     }

@@ -13,7 +13,8 @@ pub mod cli {
 
 pub mod common {
     pub use crate::common::{
-        BrokerId, LeaderEpoch, ProducerEpoch, ProducerId, VerificationGuard, TopicId, TopicPartition,
+        BrokerId, LeaderEpoch, ProducerEpoch, ProducerId, TopicId, TopicPartition,
+        VerificationGuard,
     };
 }
 
@@ -26,7 +27,7 @@ pub mod fuzz {
 }
 
 pub mod net {
-    pub use crate::net::{IncomingRequest, ListenerInfo, RequestProgress, Reply, Service};
+    pub use crate::net::{IncomingRequest, ListenerInfo, Reply, RequestProgress, Service};
 }
 
 pub mod node {
@@ -42,5 +43,5 @@ pub mod security {
 }
 
 pub mod storage {
-    pub use crate::storage::{LogDirOwner, Log, LogConfig, LogDir, LogDirOptions};
+    pub use crate::storage::{Log, LogConfig, LogDir, LogDirOptions, LogDirOwner};
 }

@@ -12,7 +12,7 @@ use tracing::Level;
 
 use crate::cli::{self, Command, Failure, NodeOptions, ProcessContext};
 use crate::env::{
-    Clock, Env, Files, Net, BackgroundWriter, Random, Signals, Tasks, descriptors, heap, process,
+    BackgroundWriter, Clock, Env, Files, Net, Random, Signals, Tasks, descriptors, heap, process,
 };
 use crate::node::{ExitReason, Lifecycle, MemoryBudget, Node, NodeError, Runtimes, SHUTDOWN_GRACE};
 use crate::telemetry::init_logging;
@@ -91,7 +91,8 @@ fn run_until_signal(options: NodeOptions, streams: &StandardStreams) -> Result<E
         .spawn(move || _ = result_sender.send(control.block_on(node)))
         .map_err(runtime_failure)?;
     let clock = Clock::real();
-    let exit = data.block_on(lifecycle.wait_for_exit(signals, &clock, result, may_interrupt_startup));
+    let exit =
+        data.block_on(lifecycle.wait_for_exit(signals, &clock, result, may_interrupt_startup));
     if matches!(exit, ExitReason::Finished(_)) {
         data.shutdown_background();
     } else {

@@ -39,7 +39,7 @@ const ROOMS: &[(&str, u8, &[&str])] = &[
 #[rustfmt::skip]
 const EXEMPTIONS: &[(&str, &str, &str)] = &[
     ("env/mod.rs", "disallowed_methods", "the doors are where the originals are used"),
-    ("main.rs",    "disallowed_methods", "a panic hook cannot return an exit code to main"),
+    ("program.rs", "disallowed_methods", "a panic hook cannot return an exit code to main"),
     ("tools/mod.rs", "disallowed_methods", "tools are not simulated"),
 ];
 
@@ -137,7 +137,9 @@ fn rooms_import_only_what_the_table_allows() {
         ROOMS.iter().map(|(r, f, i)| (*r, (*f, *i))).collect();
     let mut problems = Vec::new();
     for source in sources() {
-        if ["lib", "main", "tidy"].contains(&source.room.as_str()) {
+        if ["lib", "main", "tidy", "internals", "program", "embedded"]
+            .contains(&source.room.as_str())
+        {
             continue;
         }
         let Some((floor, allowed)) = table.get(source.room.as_str()) else {
@@ -308,7 +310,9 @@ fn every_setting_that_is_honoured_has_a_reader_outside_config() {
         }
     }
     let mut problems = Vec::new();
-    for (key, field) in crate::config::key_fields().filter(|(key, _)| !WITHOUT_MEANING.contains(key)) {
+    for (key, field) in
+        crate::config::key_fields().filter(|(key, _)| !WITHOUT_MEANING.contains(key))
+    {
         let name = READ_AS.iter().find(|(_, of)| of.contains(&key)).map_or(field, |(name, _)| name);
         if !words.contains(name) {
             problems.push(format!("{key}: nothing outside src/config/ reads `{name}`"));

@@ -18,8 +18,8 @@ use ottla::internals::env::Clock;
 use ottla::internals::protocol::error::ErrorCode;
 use tokio::task::JoinSet;
 
-use super::client::{Client, BenchResult, is_coordinator_unavailable, back_off, error_text};
-use super::{TOPIC, MeasurementWindow, commits, run_for, run_concurrently};
+use super::client::{BenchResult, Client, back_off, error_text, is_coordinator_unavailable};
+use super::{MeasurementWindow, TOPIC, commits, run_concurrently, run_for};
 
 /// The Java consumer's default.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
@@ -139,7 +139,11 @@ impl Member {
     }
 
     /// Sends heartbeats from `after` on; counts those that were answered.
-    async fn run_heartbeats(mut self, after: Duration, answered: Arc<AtomicU64>) -> BenchResult<()> {
+    async fn run_heartbeats(
+        mut self,
+        after: Duration,
+        answered: Arc<AtomicU64>,
+    ) -> BenchResult<()> {
         let clock = Clock::real();
         let mut next = clock.deadline_in(after);
         loop {
@@ -201,7 +205,12 @@ async fn create_stable_groups(port: u16, groups: usize, size: usize) -> BenchRes
     Ok(members)
 }
 
-pub async fn measure_heartbeats(port: u16, groups: usize, size: usize, time: Duration) -> BenchResult<()> {
+pub async fn measure_heartbeats(
+    port: u16,
+    groups: usize,
+    size: usize,
+    time: Duration,
+) -> BenchResult<()> {
     let members = create_stable_groups(port, groups, size).await?;
     let leaving = leave_requests(&members);
     let (answered, count) = (Arc::new(AtomicU64::new(0)), members.len() as u32);
@@ -234,7 +243,8 @@ pub async fn create_abandoned_groups(port: u16, groups: usize) -> BenchResult<()
     let window = MeasurementWindow::begin()?;
     let mut client = Client::connect(port).await?;
     for at in 0..groups {
-        let member = Member::new(client, Group::new(format!("left-{at}"), 1)).join_until_stable().await?;
+        let member =
+            Member::new(client, Group::new(format!("left-{at}"), 1)).join_until_stable().await?;
         let leaving = leave_requests(std::slice::from_ref(&member));
         let commit = commits::request(member.group.id.clone(), 1, 1)
             .with_member_id(member.id)

@@ -22,11 +22,16 @@ pub struct Client {
 
 impl Client {
     pub async fn connect(port: u16) -> BenchResult<Self> {
-        let stream = Net::default().connect(&format!("127.0.0.1:{port}")).await.map_err(error_text)?;
+        let stream =
+            Net::default().connect(&format!("127.0.0.1:{port}")).await.map_err(error_text)?;
         Ok(Self { stream: BufReader::with_capacity(1024, stream) })
     }
 
-    pub async fn call<R: Request>(&mut self, version: i16, request: &R) -> BenchResult<R::Response> {
+    pub async fn call<R: Request>(
+        &mut self,
+        version: i16,
+        request: &R,
+    ) -> BenchResult<R::Response> {
         self.send(&encode_frame(version, request)?).await?;
         let mut answer = self.receive().await?;
         let header_version = R::Response::header_version(version);

@@ -12,8 +12,8 @@ use kafka_protocol::messages::{GroupId, OffsetCommitRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use tokio::task::JoinSet;
 
-use super::client::{Client, BenchResult, is_coordinator_unavailable, encode_frame, back_off};
-use super::{TOPIC, MeasurementWindow, run_for};
+use super::client::{BenchResult, Client, back_off, encode_frame, is_coordinator_unavailable};
+use super::{MeasurementWindow, TOPIC, run_for};
 
 const VERSION: i16 = 9;
 /// Partitions in each request, and of the topic.
@@ -55,7 +55,12 @@ pub async fn run(port: u16, connections: usize, depth: usize, time: Duration) ->
         let mut client = Client::connect(port).await?;
         let request = request(GroupId(format!("commits-{at}").into()), PARTITIONS, 1);
         commit(&mut client, &request).await?;
-        tasks.spawn(run_pipeline(client, encode_frame(VERSION, &request)?, depth, committed.clone()));
+        tasks.spawn(run_pipeline(
+            client,
+            encode_frame(VERSION, &request)?,
+            depth,
+            committed.clone(),
+        ));
     }
     run_for(&mut tasks, WARM_UP).await?;
     let (window, before) = (MeasurementWindow::begin()?, committed.load(Ordering::Relaxed));

@@ -16,8 +16,8 @@ use ottla::internals::env::Clock;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
-use super::client::{Client, BenchResult, is_coordinator_unavailable, back_off, error_text};
-use super::{TOPIC, MeasurementWindow, run_for};
+use super::client::{BenchResult, Client, back_off, error_text, is_coordinator_unavailable};
+use super::{MeasurementWindow, TOPIC, run_for};
 
 const VERSION: i16 = 1;
 const GROUP: StrBytes = StrBytes::from_static_str("consumers");
@@ -154,7 +154,8 @@ pub async fn run(port: u16, members: usize, partitions: usize, time: Duration) -
     }
     window.end(group.response_count.load(Ordering::Relaxed))?;
     check_epoch(port, &group).await?;
-    let (window, before) = (MeasurementWindow::begin()?, group.response_count.load(Ordering::Relaxed));
+    let (window, before) =
+        (MeasurementWindow::begin()?, group.response_count.load(Ordering::Relaxed));
     run_for(&mut tasks, time).await?;
     window.end(group.response_count.load(Ordering::Relaxed) - before)?;
     tasks.shutdown().await;

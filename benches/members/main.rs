@@ -64,7 +64,9 @@ async fn run(words: &[String]) -> BenchResult<()> {
         ("heartbeats", [groups, members, time]) => {
             classic::measure_heartbeats(port, *groups, *members, seconds(*time)).await
         }
-        ("rebalance", [members, times]) => classic::measure_rebalances(port, *members, *times).await,
+        ("rebalance", [members, times]) => {
+            classic::measure_rebalances(port, *members, *times).await
+        }
         ("commits", [connections, depth, time]) => {
             commits::run(port, *connections, *depth, seconds(*time)).await
         }

@@ -7,9 +7,9 @@ use kafka_protocol::messages::{FetchRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use ottla::internals::protocol::batch::batches;
 
-use super::client::{Client, BenchResult, error_text};
+use super::client::{BenchResult, Client, error_text};
 use super::transactions::{PARTITIONS, fill_topic};
-use super::{TOPIC, MeasurementWindow};
+use super::{MeasurementWindow, TOPIC};
 
 const VERSION: i16 = 12;
 /// The Java consumer's defaults.
@@ -26,7 +26,12 @@ struct ReadTotals {
 }
 
 /// Two windows, of the same bytes: read as they are, and read committed.
-pub async fn run(port: u16, transactions: usize, records: usize, readings: usize) -> BenchResult<()> {
+pub async fn run(
+    port: u16,
+    transactions: usize,
+    records: usize,
+    readings: usize,
+) -> BenchResult<()> {
     fill_topic(port, transactions, records).await?;
     let mut client = Client::connect(port).await?;
     // The last markers may still be on their way.

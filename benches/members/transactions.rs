@@ -17,8 +17,8 @@ use ottla::internals::protocol::batch::{BatchBuilder, BatchProducer as Written};
 use ottla::internals::protocol::error::ErrorCode;
 use tokio::task::JoinSet;
 
-use super::client::{Client, BenchResult, is_coordinator_unavailable, error_text};
-use super::{TOPIC, MeasurementWindow, run_for, run_concurrently};
+use super::client::{BenchResult, Client, error_text, is_coordinator_unavailable};
+use super::{MeasurementWindow, TOPIC, run_concurrently, run_for};
 
 const RECORD: [u8; 100] = [b'x'; 100];
 /// Of the topic. The records of a transaction go to one after the other.
@@ -134,7 +134,9 @@ const RETRIABLE_ERRORS: [ErrorCode; 3] = [
 async fn back_off_if_retriable(api: &str, code: i16) -> BenchResult<bool> {
     match code {
         0 => Ok(false),
-        code if is_coordinator_unavailable(code) || RETRIABLE_ERRORS.iter().any(|passing| code == *passing as i16) => {
+        code if is_coordinator_unavailable(code)
+            || RETRIABLE_ERRORS.iter().any(|passing| code == *passing as i16) =>
+        {
             Clock::real().sleep(RETRY_BACKOFF).await;
             Ok(true)
         }

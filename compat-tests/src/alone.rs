@@ -31,7 +31,9 @@ pub fn run_fuzz(places: &RunContext) -> Result<Vec<TestResult>, String> {
 pub fn run_long_fuzz(places: &RunContext) -> Result<Vec<TestResult>, String> {
     let binary = build_fuzzer(places)?;
     let (mut executed, mut tests) = (0, Vec::new());
-    while executed < LONG_RUN_EXECUTIONS && !tests.iter().any(|test: &TestResult| test.verdict == Verdict::Fail) {
+    while executed < LONG_RUN_EXECUTIONS
+        && !tests.iter().any(|test: &TestResult| test.verdict == Verdict::Fail)
+    {
         let (round, count) = fuzz_all_targets(places, &binary, LONG_RUN_SECONDS_PER_TARGET);
         (tests, executed) = (round, executed + count);
         println!("fuzz: {executed} of {LONG_RUN_EXECUTIONS} executions");
@@ -78,7 +80,12 @@ fn fuzz_all_targets(places: &RunContext, binary: &Path, seconds: u64) -> (Vec<Te
 }
 
 /// Returns how often it was executed.
-fn fuzz_target(places: &RunContext, binary: &Path, seconds: u64, name: &str) -> Result<u64, String> {
+fn fuzz_target(
+    places: &RunContext,
+    binary: &Path,
+    seconds: u64,
+    name: &str,
+) -> Result<u64, String> {
     // What was reached once is where the next run begins.
     let corpus = places.cache_dir.join("fuzz-corpus").join(name);
     let found = places.scratch_dir(&format!("fuzz-{name}"))?;
@@ -125,8 +132,8 @@ fn simulate_seeds(places: &RunContext, first: u64) -> Result<TestResult, String>
         .output()
         .map_err(|e| format!("cargo: {e}"))?;
     let told = String::from_utf8_lossy(&output.stdout);
-    let ended =
-        SUMMARY_PREFIXES.map(|name| told.lines().find_map(|line| line.find(name).map(|at| &line[at..])));
+    let ended = SUMMARY_PREFIXES
+        .map(|name| told.lines().find_map(|line| line.find(name).map(|at| &line[at..])));
     for (name, line) in SUMMARY_PREFIXES.iter().zip(ended) {
         println!("{}", line.unwrap_or(&format!("{name} not at its end")));
     }

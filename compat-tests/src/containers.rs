@@ -22,7 +22,11 @@ pub fn self_check(places: &RunContext, folder: &SuiteDir) -> Result<Vec<TestResu
     run_script(places, folder, vec!["--self-check".into()])
 }
 
-fn run_script(places: &RunContext, folder: &SuiteDir, more: Vec<String>) -> Result<Vec<TestResult>, String> {
+fn run_script(
+    places: &RunContext,
+    folder: &SuiteDir,
+    more: Vec<String>,
+) -> Result<Vec<TestResult>, String> {
     let binary = std::path::absolute(places.ottla_binary()).map_err(|e| e.to_string())?;
     let script = Script {
         context: places,

@@ -21,7 +21,11 @@ const TRANSACTIONAL: &str = "payments";
 /// Three batches of this many bytes need more than one segment of the smallest size.
 const LARGE_VALUE_BYTES: usize = 700_000;
 
-pub fn run(places: &RunContext, folder: &SuiteDir, kind: BrokerKind) -> Result<Vec<TestResult>, String> {
+pub fn run(
+    places: &RunContext,
+    folder: &SuiteDir,
+    kind: BrokerKind,
+) -> Result<Vec<TestResult>, String> {
     let settings = folder.settings()?;
     let mut broker = Broker::start(BrokerKind::Kafka, places, "from-kafka", &settings)?;
     let mut client = Client::open(places, &broker.bootstrap())?;
@@ -32,12 +36,26 @@ pub fn run(places: &RunContext, folder: &SuiteDir, kind: BrokerKind) -> Result<V
     let metadata = read_dir_contents(&kept)?;
     broker.start_as(kind, &settings)?;
     let mut client = Client::open(places, &broker.bootstrap())?;
-    let mut tests = vec![TestResult::from_result("all is as Kafka left it", compare_snapshots(&before, &capture_snapshot(&mut client)?))];
-    tests.push(TestResult::from_result("a retried batch has its first offset", check_retry_is_deduplicated(&mut client, producer)));
-    tests.push(TestResult::from_result("a new producer id is new", check_new_producer_id(&mut client, producer)));
-    tests.push(TestResult::from_result("new records go on behind", check_new_writes_survive(places, &mut broker)));
+    let mut tests = vec![TestResult::from_result(
+        "all is as Kafka left it",
+        compare_snapshots(&before, &capture_snapshot(&mut client)?),
+    )];
+    tests.push(TestResult::from_result(
+        "a retried batch has its first offset",
+        check_retry_is_deduplicated(&mut client, producer),
+    ));
+    tests.push(TestResult::from_result(
+        "a new producer id is new",
+        check_new_producer_id(&mut client, producer),
+    ));
+    tests.push(TestResult::from_result(
+        "new records go on behind",
+        check_new_writes_survive(places, &mut broker),
+    ));
     let left = match kind {
-        BrokerKind::Ottla if read_dir_contents(&kept)? != metadata => Err("it was changed".to_string()),
+        BrokerKind::Ottla if read_dir_contents(&kept)? != metadata => {
+            Err("it was changed".to_string())
+        }
         _ => Ok(()),
     };
     tests.push(TestResult::from_result("the metadata log of Kafka is left alone", left));
@@ -91,13 +109,19 @@ fn commit_offsets(client: &mut Client) -> Result<(), String> {
     let asked = json!({ "key": GROUPS[0], "keyType": 0 });
     client.call_until("FindCoordinator", 3, asked, |answer| answer["errorCode"] == 0)?;
     let taken = |answer: &Value| answer["topics"][0]["partitions"][0]["errorCode"] == 0;
-    client.call_until("OffsetCommit", 8, json!({ "groupId": GROUPS[0], "topics": topics }), taken)?;
+    client.call_until(
+        "OffsetCommit",
+        8,
+        json!({ "groupId": GROUPS[0], "topics": topics }),
+        taken,
+    )?;
     let member = json!({
         "groupId": GROUPS[1], "memberId": "a member", "memberEpoch": 0, "rebalanceTimeoutMs": 60000,
         "subscribedTopicNames": ["of-none"], "topicPartitions": []
     });
     let joined = |answer: &Value| answer["errorCode"] == 0;
-    let epoch = client.call_until("ConsumerGroupHeartbeat", 1, member, joined)?["memberEpoch"].clone();
+    let epoch =
+        client.call_until("ConsumerGroupHeartbeat", 1, member, joined)?["memberEpoch"].clone();
     let asked = json!({
         "groupId": GROUPS[1], "memberId": "a member", "generationIdOrMemberEpoch": epoch, "topics": topics
     });
@@ -131,7 +155,8 @@ fn write_in_transaction(client: &mut Client) -> Result<(), String> {
         }),
     )?;
     asked["transactionalId"] = json!(TRANSACTIONAL);
-    client.call_until("Produce", 9, asked, |answer| partition_response(answer)["errorCode"] == 0)?;
+    client
+        .call_until("Produce", 9, asked, |answer| partition_response(answer)["errorCode"] == 0)?;
     let asked = json!({
         "transactionalId": TRANSACTIONAL, "producerId": id, "producerEpoch": epoch, "committed": true
     });
@@ -152,7 +177,8 @@ pub fn idempotent_batch_spec(id: i64, sequence: i64) -> Value {
 /// Produces to partition 0; the base offset.
 pub fn produce(client: &mut Client, topic: &str, spec: &Value) -> Result<i64, String> {
     let asked = produce_request(topic, spec)?;
-    let answer = client.call_until("Produce", 9, asked, |answer| partition_response(answer)["errorCode"] == 0)?;
+    let answer = client
+        .call_until("Produce", 9, asked, |answer| partition_response(answer)["errorCode"] == 0)?;
     partition_response(&answer)["baseOffset"].as_i64().ok_or_else(|| "no base offset".into())
 }
 

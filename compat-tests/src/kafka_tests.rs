@@ -11,7 +11,11 @@ use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(7200);
 
-pub fn run(places: &RunContext, folder: &SuiteDir, kind: BrokerKind) -> Result<Vec<TestResult>, String> {
+pub fn run(
+    places: &RunContext,
+    folder: &SuiteDir,
+    kind: BrokerKind,
+) -> Result<Vec<TestResult>, String> {
     let label = kind.to_string().to_lowercase();
     let more = match kind {
         BrokerKind::Kafka => Vec::new(),

@@ -40,7 +40,7 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
-use suite::{SuiteKind, Suite};
+use suite::{Suite, SuiteKind};
 use verdict::{TestResult, Verdict};
 
 fn main() -> ExitCode {
@@ -53,7 +53,11 @@ fn main() -> ExitCode {
     if let [word, name] = words.as_slice()
         && word == "keep-format"
     {
-        return to_exit_code(RunContext::from_env().and_then(|places| formats::create_fixtures(&places, name)).map(|()| 0));
+        return to_exit_code(
+            RunContext::from_env()
+                .and_then(|places| formats::create_fixtures(&places, name))
+                .map(|()| 0),
+        );
     }
     if let [word, rules] = words.as_slice()
         && word == "record-metrics"
@@ -86,13 +90,15 @@ fn run(options: &Options) -> Result<u8, String> {
     let rows = match options.mode {
         Mode::Ottla => {
             let serves = self_check::fetch_capabilities(&places)?;
-            run_concurrently(SUITE_CONCURRENCY, &chosen, |suite| run_on_ottla(&places, suite, &serves))
+            run_concurrently(SUITE_CONCURRENCY, &chosen, |suite| {
+                run_on_ottla(&places, suite, &serves)
+            })
         }
         // What is recorded is not to depend on a neighbour.
         Mode::Oracle => run_concurrently(1, &chosen, |suite| run_on_kafka(&places, suite)),
-        Mode::SelfCheck(kind) => {
-            run_concurrently(SELF_CHECK_CONCURRENCY, &chosen, |suite| self_check::run(&places, suite, kind))
-        }
+        Mode::SelfCheck(kind) => run_concurrently(SELF_CHECK_CONCURRENCY, &chosen, |suite| {
+            self_check::run(&places, suite, kind)
+        }),
     };
     let well = report::print_summary(&rows);
     if well {
@@ -149,33 +155,62 @@ fn run_timed(suite: &Suite, run: impl Fn(&Suite) -> SuiteResult) -> ReportRow {
     println!("--- {}", suite.dir.name);
     let failed = |why: String| {
         let judgement = Comparison { problems: vec![why], ..Comparison::default() };
-        ReportRow { suite: String::new(), kafka: None, ottla: None, comparison: judgement, elapsed: start.elapsed() }
+        ReportRow {
+            suite: String::new(),
+            kafka: None,
+            ottla: None,
+            comparison: judgement,
+            elapsed: start.elapsed(),
+        }
     };
     let row = run(suite).unwrap_or_else(failed);
     ReportRow { suite: suite.dir.name.clone(), elapsed: start.elapsed(), ..row }
 }
 
-fn run_on_ottla(places: &RunContext, suite: &Suite, serves: &[String]) -> Result<ReportRow, String> {
+fn run_on_ottla(
+    places: &RunContext,
+    suite: &Suite,
+    serves: &[String],
+) -> Result<ReportRow, String> {
     // A record that cannot be used is told before minutes are spent.
     let oracle = match suite.kind {
-        SuiteKind::Client | SuiteKind::SingleBroker(_) => Some(Oracle::load_current(places, &suite.dir)?),
-        SuiteKind::Differential | SuiteKind::Tools | SuiteKind::SideBySide(_) | SuiteKind::Probes | SuiteKind::Standalone(_) => None,
+        SuiteKind::Client | SuiteKind::SingleBroker(_) => {
+            Some(Oracle::load_current(places, &suite.dir)?)
+        }
+        SuiteKind::Differential
+        | SuiteKind::Tools
+        | SuiteKind::SideBySide(_)
+        | SuiteKind::Probes
+        | SuiteKind::Standalone(_) => None,
     };
     let tests = suite.run(places, BrokerKind::Ottla)?;
     let kafka: BTreeMap<String, Verdict> = match suite.kind {
-        SuiteKind::Probes => suite.run(places, BrokerKind::Kafka)?.iter().map(name_and_verdict).collect(),
+        SuiteKind::Probes => {
+            suite.run(places, BrokerKind::Kafka)?.iter().map(name_and_verdict).collect()
+        }
         // Kafka ran beside it, or is what the tables were compared with: its answers are the right ones.
-        SuiteKind::Differential | SuiteKind::Tools | SuiteKind::SideBySide(_) | SuiteKind::Standalone(_) => {
+        SuiteKind::Differential
+        | SuiteKind::Tools
+        | SuiteKind::SideBySide(_)
+        | SuiteKind::Standalone(_) => {
             tests.iter().map(|test| (test.name.clone(), Verdict::Pass)).collect()
         }
-        SuiteKind::Client | SuiteKind::SingleBroker(_) => oracle.map_or_else(BTreeMap::new, |oracle| oracle.tests),
+        SuiteKind::Client | SuiteKind::SingleBroker(_) => {
+            oracle.map_or_else(BTreeMap::new, |oracle| oracle.tests)
+        }
     };
     let allowed = expect::load(&suite.dir.path)?;
     let serves = |name: &str| serves.iter().any(|served| served == name);
     let judgement = judge::compare_results(&kafka, &tests, &allowed, serves);
     let ottla = Some(report::count_tests(&tests));
     let kafka = Some(report::count_verdicts(kafka.values()));
-    Ok(ReportRow { suite: String::new(), kafka, ottla, comparison: judgement, elapsed: Default::default() })
+    Ok(ReportRow {
+        suite: String::new(),
+        kafka,
+        ottla,
+        comparison: judgement,
+        elapsed: Default::default(),
+    })
 }
 
 fn name_and_verdict(test: &TestResult) -> (String, Verdict) {
@@ -193,13 +228,23 @@ fn run_on_kafka(places: &RunContext, suite: &Suite) -> Result<ReportRow, String>
         failed.map(|t| format!("{}: {}", t.name, t.detail)).collect()
     };
     let problems = match suite.kind {
-        SuiteKind::Differential | SuiteKind::Tools | SuiteKind::SideBySide(_) | SuiteKind::Standalone(_) | SuiteKind::Probes => {
-            failing(&tests)
+        SuiteKind::Differential
+        | SuiteKind::Tools
+        | SuiteKind::SideBySide(_)
+        | SuiteKind::Standalone(_)
+        | SuiteKind::Probes => failing(&tests),
+        SuiteKind::Client | SuiteKind::SingleBroker(_) => {
+            Oracle::record(places, &suite.dir, &tests)?
         }
-        SuiteKind::Client | SuiteKind::SingleBroker(_) => Oracle::record(places, &suite.dir, &tests)?,
     };
     let passed = tests.len() - problems.len().min(tests.len());
     let judgement = Comparison { passed, problems, allowed: 0 };
     let kafka = Some(report::count_tests(&tests));
-    Ok(ReportRow { suite: String::new(), kafka, ottla: None, comparison: judgement, elapsed: Default::default() })
+    Ok(ReportRow {
+        suite: String::new(),
+        kafka,
+        ottla: None,
+        comparison: judgement,
+        elapsed: Default::default(),
+    })
 }

@@ -1,7 +1,7 @@
 //! The command line of `compat-tests/run`.
 
 use crate::broker::BrokerKind;
-use crate::suite::{Tier, Suite};
+use crate::suite::{Suite, Tier};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
@@ -62,8 +62,7 @@ impl Options {
     pub fn select_suites<'a>(&self, suites: &'a [Suite]) -> Result<Vec<&'a Suite>, String> {
         let named = |name: &str| suites.iter().find(|suite| suite.dir.name == name);
         if self.is_partial() {
-            let names =
-                suites.iter().map(|s| s.dir.name.as_str()).collect::<Vec<_>>().join(", ");
+            let names = suites.iter().map(|s| s.dir.name.as_str()).collect::<Vec<_>>().join(", ");
             let found = self.only.iter().map(|name| {
                 named(name).ok_or(format!("no folder is called `{name}`; there are {names}"))
             });

@@ -106,7 +106,8 @@ impl CorruptingRelay {
         std::thread::spawn(move || {
             while let Some(frame) = read_frame(&mut from) {
                 let next = asked.lock().ok().and_then(|mut queue| queue.pop_front());
-                let spoiled = next.and_then(|(key, version)| self.corrupt_response(key, version, &frame));
+                let spoiled =
+                    next.and_then(|(key, version)| self.corrupt_response(key, version, &frame));
                 if write_frame(&mut to, &spoiled.unwrap_or(frame)).is_err() {
                     break;
                 }
@@ -140,7 +141,9 @@ impl CorruptingRelay {
                     }
                 }
             }
-            Value::Array(elements) => elements.iter_mut().for_each(|e| self.rewrite_fields(e, spoil)),
+            Value::Array(elements) => {
+                elements.iter_mut().for_each(|e| self.rewrite_fields(e, spoil))
+            }
             _ => {}
         }
     }

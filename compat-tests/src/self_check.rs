@@ -8,9 +8,9 @@ use crate::folder::script::Script;
 use crate::places::RunContext;
 use crate::proxy::Proxy;
 use crate::report::ReportRow;
-use crate::suite::{SuiteKind, Suite};
+use crate::suite::{Suite, SuiteKind};
 use crate::verdict::{TestResult, Verdict};
-use crate::wire::connection::{Response, Connection};
+use crate::wire::connection::{Connection, Response};
 use crate::wire::schema::Schemas;
 use crate::{
     compaction, containers, differential, formats, metrics, restart, retention, tools, torture,
@@ -29,7 +29,8 @@ pub fn fetch_capabilities(places: &RunContext) -> Result<Vec<String>, String> {
     let schemas = Schemas::load(&places.schemas_dir())?;
     let broker = Broker::start(BrokerKind::Ottla, places, "served", &Settings::base())?;
     let address = broker.bootstrap();
-    let mut names: Vec<String> = differential::fetch_api_versions(&schemas, &address)?.into_keys().collect();
+    let mut names: Vec<String> =
+        differential::fetch_api_versions(&schemas, &address)?.into_keys().collect();
     let mut connection = Connection::open(&address, Duration::from_secs(15))?;
     let asked = json!({ "clientSoftwareName": "compat", "clientSoftwareVersion": "1" });
     if let Response::Body(answer) = connection.call(&schemas, "ApiVersions", 3, &asked)? {
@@ -51,7 +52,9 @@ pub fn run(places: &RunContext, suite: &Suite, kind: BrokerKind) -> Result<Repor
         SuiteKind::Differential => {
             vec![TestResult::from_result("differences are found", differential::self_check(places))]
         }
-        SuiteKind::SideBySide(_) => vec![TestResult::from_result("other states are told apart", retention::self_check())],
+        SuiteKind::SideBySide(_) => {
+            vec![TestResult::from_result("other states are told apart", retention::self_check())]
+        }
         // Given the address of a broker, they run on it.
         SuiteKind::SingleBroker(_) if suite.dir.name.starts_with("kafka-tests") => {
             check_client_suite(places, suite, kind)?
@@ -66,7 +69,10 @@ pub fn run(places: &RunContext, suite: &Suite, kind: BrokerKind) -> Result<Repor
             vec![TestResult::from_result("planted anomalies are named", compaction::self_check())]
         }
         SuiteKind::Standalone(_) if suite.dir.name == "formats" => {
-            vec![TestResult::from_result("what is not as it was is told", formats::self_check(places))]
+            vec![TestResult::from_result(
+                "what is not as it was is told",
+                formats::self_check(places),
+            )]
         }
         SuiteKind::Standalone(_) if suite.dir.name == "metrics" => metrics::self_check(places)?,
         SuiteKind::Standalone(_) if suite.dir.name.starts_with("containers") => {
@@ -77,10 +83,20 @@ pub fn run(places: &RunContext, suite: &Suite, kind: BrokerKind) -> Result<Repor
     let failed = tests.iter().filter(|t| t.verdict == Verdict::Fail);
     let problems: Vec<String> = failed.map(|t| format!("{}: {}", t.name, t.detail)).collect();
     let judgement = Comparison { passed: tests.len() - problems.len(), problems, allowed: 0 };
-    Ok(ReportRow { suite: String::new(), kafka: None, ottla: None, comparison: judgement, elapsed: Default::default() })
+    Ok(ReportRow {
+        suite: String::new(),
+        kafka: None,
+        ottla: None,
+        comparison: judgement,
+        elapsed: Default::default(),
+    })
 }
 
-fn check_client_suite(places: &RunContext, suite: &Suite, kind: BrokerKind) -> Result<Vec<TestResult>, String> {
+fn check_client_suite(
+    places: &RunContext,
+    suite: &Suite,
+    kind: BrokerKind,
+) -> Result<Vec<TestResult>, String> {
     let script = |bootstrap: String, label: &str, limit: Duration| Script {
         context: places,
         suite_dir: &suite.dir,
@@ -90,16 +106,19 @@ fn check_client_suite(places: &RunContext, suite: &Suite, kind: BrokerKind) -> R
         label: label.into(),
         timeout: limit,
     };
-    let dead = script(format!("127.0.0.1:{}", ports::find_free()?), "dead", DEAD_PORT_TIMEOUT).run(is_pass)?;
+    let dead = script(format!("127.0.0.1:{}", ports::find_free()?), "dead", DEAD_PORT_TIMEOUT)
+        .run(is_pass)?;
     let spoiled = {
         let schemas = Arc::new(Schemas::load(&places.schemas_dir())?);
         let settings = suite.dir.settings()?;
         let broker =
             Broker::start(kind, places, &format!("{}-spoiled", suite.dir.name), &settings)?;
         let proxy = Proxy::serve_corrupting(schemas, broker.port)?;
-        script(format!("127.0.0.1:{}", proxy.port), "spoiled", CORRUPTED_RUN_TIMEOUT).run(is_fail)?
+        script(format!("127.0.0.1:{}", proxy.port), "spoiled", CORRUPTED_RUN_TIMEOUT)
+            .run(is_fail)?
     };
-    let noticed = |name: &str, bad: Option<String>| TestResult::from_result(name, bad.map_or(Ok(()), Err));
+    let noticed =
+        |name: &str, bad: Option<String>| TestResult::from_result(name, bad.map_or(Ok(()), Err));
     let passed = dead.iter().find(|t| is_pass(t)).map(|t| format!("`{}` passes", t.name));
     let unnoticed = (!spoiled.iter().any(|t| is_fail(t) && t.name != "run.sh"))
         .then(|| "no test fails".to_string());
@@ -131,7 +150,9 @@ pub fn mutations(value: &Value) -> Vec<Value> {
             let mut all = vec![Value::Array([elements.as_slice(), &[Value::Null]].concat())];
             if let Some(first) = elements.first() {
                 let rest = &elements[1..];
-                all.extend(mutations(first).into_iter().map(|c| Value::Array([&[c], rest].concat())));
+                all.extend(
+                    mutations(first).into_iter().map(|c| Value::Array([&[c], rest].concat())),
+                );
             }
             all
         }

@@ -73,13 +73,28 @@ pub fn all(places: &RunContext) -> Result<Vec<Suite>, String> {
         own("jbod", SuiteKind::SingleBroker(jbod::run)),
         own("from-kafka", SuiteKind::SingleBroker(from_kafka::run)),
     ];
-    let alone = |name: &str, set: Tier, run: StandaloneFn| Suite { tier: set, ..own(name, SuiteKind::Standalone(run)) };
+    let alone = |name: &str, set: Tier, run: StandaloneFn| Suite {
+        tier: set,
+        ..own(name, SuiteKind::Standalone(run))
+    };
     suites.extend([
         own("kafka-tests", SuiteKind::SingleBroker(kafka_tests::run)),
-        Suite { tier: Tier::All, ..own("kafka-tests-more", SuiteKind::SingleBroker(kafka_tests::run)) },
-        Suite { tier: Tier::All, ..own("kafka-tests-admin", SuiteKind::SingleBroker(kafka_tests::run)) },
-        Suite { tier: Tier::All, ..own("kafka-tests-streams", SuiteKind::SingleBroker(kafka_tests::run)) },
-        Suite { tier: Tier::All, ..own("kafka-tests-connect", SuiteKind::SingleBroker(kafka_tests::run)) },
+        Suite {
+            tier: Tier::All,
+            ..own("kafka-tests-more", SuiteKind::SingleBroker(kafka_tests::run))
+        },
+        Suite {
+            tier: Tier::All,
+            ..own("kafka-tests-admin", SuiteKind::SingleBroker(kafka_tests::run))
+        },
+        Suite {
+            tier: Tier::All,
+            ..own("kafka-tests-streams", SuiteKind::SingleBroker(kafka_tests::run))
+        },
+        Suite {
+            tier: Tier::All,
+            ..own("kafka-tests-connect", SuiteKind::SingleBroker(kafka_tests::run))
+        },
         alone("formats", Tier::Ci, formats::run),
         alone("metrics", Tier::Ci, metrics::run),
         alone("tools-security", Tier::All, tools::run_with_security),
@@ -121,7 +136,8 @@ impl Suite {
             SuiteKind::Tools => tools::run(places, &self.dir, kind, &[]),
             SuiteKind::Differential => {
                 let settings = differential::settings(&self.dir.path)?;
-                let kafka = Broker::start(BrokerKind::Kafka, places, "differential-oracle", &settings)?;
+                let kafka =
+                    Broker::start(BrokerKind::Kafka, places, "differential-oracle", &settings)?;
                 let other = Broker::start(kind, places, "differential", &settings)?;
                 differential::run(places, &kafka, &other)
             }

@@ -14,7 +14,12 @@ pub fn run(places: &RunContext) -> Result<Vec<TestResult>, String> {
     let ours = Schemas::parse(&ottla::internals::protocol::schema::to_json())?;
     let mut tests: Vec<TestResult> = ours
         .all()
-        .map(|message| TestResult::from_result(format!("schema {}", message.name), compare_schema(&kafka, message)))
+        .map(|message| {
+            TestResult::from_result(
+                format!("schema {}", message.name),
+                compare_schema(&kafka, message),
+            )
+        })
         .collect();
     tests.push(TestResult::from_result("error codes", compare_error_codes(places)));
     Ok(tests)
@@ -71,7 +76,7 @@ fn describe_fields(fields: &[Field], version: i16, path: &str, out: &mut Vec<Str
 fn type_name(kind: &FieldType) -> String {
     match kind {
         FieldType::Struct(_) => "struct".into(),
-        FieldType::Array(element) => format!("array of {}", self::kind(element)),
+        FieldType::Array(element) => format!("array of {}", self::type_name(element)),
         other => format!("{other:?}").to_lowercase(),
     }
 }

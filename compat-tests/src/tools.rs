@@ -46,7 +46,8 @@ pub fn run(
 pub fn run_with_security(places: &RunContext) -> Result<Vec<TestResult>, String> {
     let folder = &SuiteDir::built_in(places, "tools");
     let stores = places.scratch_dir("tools-security-stores")?;
-    let ports = [ports::find_free()?, ports::find_free()?, ports::find_free()?, ports::find_free()?];
+    let ports =
+        [ports::find_free()?, ports::find_free()?, ports::find_free()?, ports::find_free()?];
     let preparation = Command::new(folder.path.join("security/prepare.sh"))
         .arg(&stores)
         .args(ports.map(|port| port.to_string()))

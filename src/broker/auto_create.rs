@@ -6,12 +6,16 @@ use std::sync::Arc;
 use super::Broker;
 use super::border;
 use super::memory::PartitionMemoryError;
-use crate::controller::{CreateTopicsParams, NewTopic, ControllerError, check_topic_name};
+use crate::controller::{ControllerError, CreateTopicsParams, NewTopic, check_topic_name};
 use crate::protocol::error::ErrorCode;
 
 /// What Metadata says of each name that has no topic, in order; missing topics are made first
 /// where that is allowed, so that the code matters only for those that are still missing.
-pub async fn create_missing_topics(broker: &Broker, names: &[Arc<str>], may_create: bool) -> Vec<ErrorCode> {
+pub async fn create_missing_topics(
+    broker: &Broker,
+    names: &[Arc<str>],
+    may_create: bool,
+) -> Vec<ErrorCode> {
     let image = broker.image();
     let wanted = names.iter().filter(|name| image.topic(name).is_none());
     let wanted: Vec<&Arc<str>> = wanted.collect();
@@ -22,7 +26,8 @@ pub async fn create_missing_topics(broker: &Broker, names: &[Arc<str>], may_crea
         refused = match broker.reserve_topics(&topics) {
             Ok(_reservation) => create_topics(broker, topics).await,
             Err(_) => {
-                let new = topics.into_iter().filter(|topic| broker.new_partition_count(topic).is_some());
+                let new =
+                    topics.into_iter().filter(|topic| broker.new_partition_count(topic).is_some());
                 new.map(|topic| (topic.name, PartitionMemoryError::CODE)).collect()
             }
         };

@@ -3,19 +3,23 @@
 
 use std::collections::BTreeSet;
 
-use super::shape::{wire_str, optional_wire_str};
+use super::shape::{optional_wire_str, wire_str};
 use super::transactions::PartitionEnrollment;
 use super::{Broker, ControllerCallError};
-use crate::controller::{BrokerRequestError, ProducerIdError, ControllerError as ControllerRefusal};
+use crate::controller::{
+    BrokerRequestError, ControllerError as ControllerRefusal, ProducerIdError,
+};
 use crate::coordinator::group::consumer::ConsumerGroupError;
-use crate::coordinator::group::{GroupClientError as GroupFault, GroupError, RetriableGroupError as GroupNotNow};
-use crate::coordinator::txn::{RetriableTxnError as TxnNotNow, TxnError, TxnCoordinatorError};
-use crate::machine::{SubmitError, JournalProducerError};
+use crate::coordinator::group::{
+    GroupClientError as GroupFault, GroupError, RetriableGroupError as GroupNotNow,
+};
+use crate::coordinator::txn::{RetriableTxnError as TxnNotNow, TxnCoordinatorError, TxnError};
+use crate::machine::{JournalProducerError, SubmitError};
 use crate::net::ListenerInfo;
 use crate::protocol::StrBytes;
 use crate::protocol::batch::BatchError;
 use crate::protocol::error::ErrorCode;
-use crate::replica::{RetriableReplicaError, ReplicaClientError, ReplicaError, FetchSessionError};
+use crate::replica::{FetchSessionError, ReplicaClientError, ReplicaError, RetriableReplicaError};
 use crate::storage::LogClientError as LogFault;
 
 /// What a group request is answered with.
@@ -42,7 +46,9 @@ pub fn txn_code(refusal: &TxnCoordinatorError) -> ErrorCode {
     match refusal {
         TxnCoordinatorError::Retriable(TxnNotNow::Loading) => ErrorCode::CoordinatorLoadInProgress,
         TxnCoordinatorError::Retriable(TxnNotNow::NotCoordinator) => ErrorCode::NotCoordinator,
-        TxnCoordinatorError::Retriable(TxnNotNow::NotAvailable) => ErrorCode::CoordinatorNotAvailable,
+        TxnCoordinatorError::Retriable(TxnNotNow::NotAvailable) => {
+            ErrorCode::CoordinatorNotAvailable
+        }
         TxnCoordinatorError::Txn(error) => match error {
             TxnError::InvalidRequest => ErrorCode::InvalidRequest,
             TxnError::InvalidTransactionTimeout => ErrorCode::InvalidTransactionTimeout,
@@ -58,7 +64,11 @@ pub fn txn_code(refusal: &TxnCoordinatorError) -> ErrorCode {
 }
 
 /// As [`txn_code`], for versions that know PRODUCER_FENCED from `knows_fenced` on.
-pub fn txn_code_for_version(refusal: &TxnCoordinatorError, version: i16, knows_fenced: i16) -> ErrorCode {
+pub fn txn_code_for_version(
+    refusal: &TxnCoordinatorError,
+    version: i16,
+    knows_fenced: i16,
+) -> ErrorCode {
     if version < knows_fenced { txn_write_code(refusal) } else { txn_code(refusal) }
 }
 
@@ -72,14 +82,19 @@ fn txn_write_code(refusal: &TxnCoordinatorError) -> ErrorCode {
 
 /// What Produce says of a partition that is not part of the transaction, or of which nobody can
 /// say it: clients try that again after NOT_ENOUGH_REPLICAS. The texts are Kafka's.
-pub fn enrollment_error(refusal: &TxnCoordinatorError, joining: PartitionEnrollment) -> PartitionProduceError {
+pub fn enrollment_error(
+    refusal: &TxnCoordinatorError,
+    joining: PartitionEnrollment,
+) -> PartitionProduceError {
     let underlying = txn_write_code(refusal);
     let (code, message) = match underlying {
         ErrorCode::InvalidTxnState => {
             (underlying, Some("Partition was not added to the transaction".to_owned()))
         }
         // These clients know it: their next transaction may begin before the last is complete.
-        ErrorCode::ConcurrentTransactions if joining == PartitionEnrollment::Implicit => (underlying, None),
+        ErrorCode::ConcurrentTransactions if joining == PartitionEnrollment::Implicit => {
+            (underlying, None)
+        }
         ErrorCode::ConcurrentTransactions
         | ErrorCode::CoordinatorLoadInProgress
         | ErrorCode::CoordinatorNotAvailable
@@ -113,7 +128,9 @@ fn consumer_group_code(fault: &ConsumerGroupError) -> ErrorCode {
         ConsumerGroupError::UnknownMember { .. } | ConsumerGroupError::UnknownInstance(_) => {
             ErrorCode::UnknownMemberId
         }
-        ConsumerGroupError::Fenced { .. } | ConsumerGroupError::UnknownState => ErrorCode::FencedMemberEpoch,
+        ConsumerGroupError::Fenced { .. } | ConsumerGroupError::UnknownState => {
+            ErrorCode::FencedMemberEpoch
+        }
         ConsumerGroupError::GroupFull(_) => ErrorCode::GroupMaxSizeReached,
         ConsumerGroupError::InstanceUnreleased { .. } => ErrorCode::UnreleasedInstanceId,
         ConsumerGroupError::InstanceFenced { .. } => ErrorCode::FencedInstanceId,
@@ -152,11 +169,13 @@ pub fn group_result_code<T>(outcome: &Result<T, GroupError>) -> i16 {
 /// The controller was not asked, or its answer was lost.
 pub fn controller_call_code(error: &ControllerCallError) -> ErrorCode {
     match error {
-        ControllerCallError::Controller(SubmitError::NotReady(_) | SubmitError::Loading | SubmitError::Interrupted) => {
-            ErrorCode::NotController
-        }
+        ControllerCallError::Controller(
+            SubmitError::NotReady(_) | SubmitError::Loading | SubmitError::Interrupted,
+        ) => ErrorCode::NotController,
         // The controller writes for no producer.
-        ControllerCallError::Controller(SubmitError::ProducerRejected(fault)) => producer_code(*fault),
+        ControllerCallError::Controller(SubmitError::ProducerRejected(fault)) => {
+            producer_code(*fault)
+        }
         ControllerCallError::TimedOut => ErrorCode::RequestTimedOut,
     }
 }
@@ -189,7 +208,9 @@ pub fn controller_code(refusal: &ControllerRefusal) -> ErrorCode {
 }
 
 /// Code and message of one resource's config change.
-pub fn config_code_and_message(outcome: &Result<(), ControllerRefusal>) -> (ErrorCode, Option<String>) {
+pub fn config_code_and_message(
+    outcome: &Result<(), ControllerRefusal>,
+) -> (ErrorCode, Option<String>) {
     match outcome {
         Ok(()) => (ErrorCode::None, None),
         Err(refusal) => (controller_code(refusal), Some(refusal.to_string())),
@@ -217,7 +238,9 @@ pub fn replica_code(error: &ReplicaError) -> ErrorCode {
             RetriableReplicaError::FencedLeaderEpoch { .. } => ErrorCode::FencedLeaderEpoch,
             RetriableReplicaError::UnknownLeaderEpoch { .. } => ErrorCode::UnknownLeaderEpoch,
             RetriableReplicaError::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
-            RetriableReplicaError::NotEnoughReplicasAfterAppend { .. } => ErrorCode::NotEnoughReplicasAfterAppend,
+            RetriableReplicaError::NotEnoughReplicasAfterAppend { .. } => {
+                ErrorCode::NotEnoughReplicasAfterAppend
+            }
             RetriableReplicaError::TimedOut => ErrorCode::RequestTimedOut,
             RetriableReplicaError::OffsetNotAvailable => ErrorCode::OffsetNotAvailable,
             RetriableReplicaError::ResourceExhausted => ErrorCode::KafkaStorageError,
@@ -235,7 +258,9 @@ fn replica_client_code(refusal: &ReplicaClientError) -> ErrorCode {
         ReplicaClientError::InternalTopic => ErrorCode::InvalidTopicException,
         ReplicaClientError::Batch(error) => batch_code(error),
         ReplicaClientError::Log(fault) => log_code(fault),
-        ReplicaClientError::OffsetOutOfRange { .. } | ReplicaClientError::SegmentDeleted => ErrorCode::OffsetOutOfRange,
+        ReplicaClientError::OffsetOutOfRange { .. } | ReplicaClientError::SegmentDeleted => {
+            ErrorCode::OffsetOutOfRange
+        }
         ReplicaClientError::NotDeletable => ErrorCode::PolicyViolation,
         ReplicaClientError::UnsupportedOffsetSpec(_) => ErrorCode::UnsupportedVersion,
         ReplicaClientError::DuplicatePartition(_) => ErrorCode::InvalidRequest,
@@ -252,7 +277,9 @@ fn batch_code(error: &BatchError) -> ErrorCode {
         BatchError::TooLarge { .. } => ErrorCode::MessageTooLarge,
         BatchError::ZstdUnsupported { .. } => ErrorCode::UnsupportedCompressionType,
         BatchError::Invalid(_) => ErrorCode::InvalidRecord,
-        BatchError::InvalidRecords(faults) if faults.has_timestamp_error() => ErrorCode::InvalidTimestamp,
+        BatchError::InvalidRecords(faults) if faults.has_timestamp_error() => {
+            ErrorCode::InvalidTimestamp
+        }
         BatchError::InvalidRecords(_) => ErrorCode::InvalidRecord,
         BatchError::Undecodable(_) | BatchError::UnknownCodec(_) | BatchError::BudgetExceeded => {
             ErrorCode::UnknownServerError
@@ -307,7 +334,10 @@ pub struct PartitionProduceError {
 }
 
 /// `partition` as Kafka writes it, `topic-0`, for the sentences that name it.
-pub fn produce_error(error: &ReplicaError, partition: &dyn std::fmt::Display) -> PartitionProduceError {
+pub fn produce_error(
+    error: &ReplicaError,
+    partition: &dyn std::fmt::Display,
+) -> PartitionProduceError {
     let code = replica_code(error);
     let (message, records) = match error {
         ReplicaError::Client(ReplicaClientError::Batch(error)) => {
@@ -347,7 +377,10 @@ impl<'a> LeaderHints<'a> {
 
     /// The leader to go to and its epoch, when the refusal is that this broker is not it.
     pub fn record_leader(&mut self, error: &ReplicaError) -> Option<(i32, i32)> {
-        let ReplicaError::Retriable(RetriableReplicaError::NotLeader { leader, epoch }) = error else { return None };
+        let ReplicaError::Retriable(RetriableReplicaError::NotLeader { leader, epoch }) = error
+        else {
+            return None;
+        };
         let leader = leader.map_or(-1, |id| id.0);
         if leader >= 0 {
             self.leader_ids.insert(leader);

@@ -106,7 +106,12 @@ impl RequestCounters {
         counters.successes.fetch_add(successes, Relaxed);
     }
 
-    pub fn record(&self, key: ApiKey, RequestSample { weight: requests, started_at: begun }: RequestSample, seen: &RequestMeasurement) {
+    pub fn record(
+        &self,
+        key: ApiKey,
+        RequestSample { weight: requests, started_at: begun }: RequestSample,
+        seen: &RequestMeasurement,
+    ) {
         let Some(counters) = self.0.get(key as usize) else { return };
         let micros = |from: Instant, to: Instant| (to - from).as_micros() as u64;
         let (mut samples, now) = (lock(&counters.samples), seen.end.0);
@@ -234,7 +239,11 @@ mod tests {
         assert!([-1, 999].iter().all(|v| counters.count(ApiKey::Fetch, *v, &clock).is_none()));
         let sample = counters.count(ApiKey::Fetch, 12, &clock).unwrap();
         let [local_end, end] = [512, 2_048].map(|us| clock.now() + Duration::from_micros(us));
-        counters.record(ApiKey::Fetch, sample, &RequestMeasurement { body_bytes: 90, local_end, end });
+        counters.record(
+            ApiKey::Fetch,
+            sample,
+            &RequestMeasurement { body_bytes: 90, local_end, end },
+        );
         let lines = [
             r#"totaltimems{quantile="0.99",request="FetchConsumer"} 2.048"#,
             r#"localtimems{quantile="0.50",request="Fetch"} 0.512"#,

@@ -10,11 +10,11 @@ use bytes::BufMut;
 use tracing::error;
 
 use super::counters::{RequestMeasurement, RequestSample};
-use super::handlers::{self, Call, RepeatLimitedItem, Handler};
+use super::handlers::{self, Call, Handler, RepeatLimitedItem};
 use super::{Broker, handlers::api_versions};
-use crate::net::{CloseReason, IncomingRequest, RequestProgress, Reply, Service};
+use crate::net::{CloseReason, IncomingRequest, Reply, RequestProgress, Service};
 use crate::protocol::header::{RequestHeader, write_response_header};
-use crate::protocol::wire::{WireOutput as _, ResponseChunks, WireRequest, WireResponse};
+use crate::protocol::wire::{ResponseChunks, WireOutput as _, WireRequest, WireResponse};
 use crate::security::Allowed;
 
 /// Of one thing in a request to describe it.
@@ -47,7 +47,11 @@ impl Service for Dispatcher {
 }
 
 /// Serves a request and records its times once it has its answer.
-async fn route_timed(broker: &Arc<Broker>, incoming: IncomingRequest, sample: RequestSample) -> RequestProgress {
+async fn route_timed(
+    broker: &Arc<Broker>,
+    incoming: IncomingRequest,
+    sample: RequestSample,
+) -> RequestProgress {
     let (key, body_bytes) = (incoming.header.key, incoming.body.len());
     let mut serving = pin!(handlers::route(broker, incoming));
     let mut first_poll_end = None;
@@ -65,7 +69,11 @@ async fn route_timed(broker: &Arc<Broker>, incoming: IncomingRequest, sample: Re
     let broker = broker.clone();
     RequestProgress::AwaitingAcks(Box::pin(async move {
         let reply = reply.await;
-        broker.request_counters.record(key, sample, &RequestMeasurement { end: broker.env.clock.now(), ..seen });
+        broker.request_counters.record(
+            key,
+            sample,
+            &RequestMeasurement { end: broker.env.clock.now(), ..seen },
+        );
         reply
     }))
 }
@@ -112,7 +120,11 @@ pub fn decode_request<R: WireRequest>(incoming: IncomingRequest) -> Result<Call<
 }
 
 /// The whole frame of an answer, whose error codes are counted.
-pub fn encode_response<R: WireResponse>(broker: &Broker, header: &RequestHeader, response: &R) -> Reply {
+pub fn encode_response<R: WireResponse>(
+    broker: &Broker,
+    header: &RequestHeader,
+    response: &R,
+) -> Reply {
     broker.request_counters.count_errors(header.key, header.version, response);
     let mut pieces = ResponseChunks::new();
     pieces.buffer().put_i32(0); // the size, known at the end
@@ -139,7 +151,10 @@ mod tests {
         assert_eq!(find_excessive_repeat(mentions(REPEATS_MAX)), None);
         assert_eq!(find_excessive_repeat(mentions(REPEATS_MAX + 1)), mentions(1).next());
         let names: Vec<String> = (0..1_000).map(|number| number.to_string()).collect();
-        assert_eq!(find_excessive_repeat(names.iter().map(|name| (name.as_bytes(), &b""[..], 0))), None);
+        assert_eq!(
+            find_excessive_repeat(names.iter().map(|name| (name.as_bytes(), &b""[..], 0))),
+            None
+        );
         assert_eq!(
             find_excessive_repeat((0..1_000).map(|partition| (&b""[..], &b"t"[..], partition))),
             None

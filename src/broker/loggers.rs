@@ -6,7 +6,8 @@
 
 use crate::common::BrokerId;
 use crate::controller::{
-    ConfigEdits, InvalidConfigError, AlterConfigResult, ConfigOperation, ControllerError, InvalidRequestError, parse_node_id,
+    AlterConfigResult, ConfigEdits, ConfigOperation, ControllerError, InvalidConfigError,
+    InvalidRequestError, parse_node_id,
 };
 use crate::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use crate::telemetry::loggers::{Level, Loggers, ROOT};

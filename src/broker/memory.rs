@@ -60,8 +60,12 @@ impl Drop for PartitionReservation<'_> {
 impl Broker {
     /// # Errors
     /// Those of `topics` that have [`Broker::new_partitions`] would not fit.
-    pub fn reserve_topics(&self, topics: &[NewTopic]) -> Result<PartitionReservation<'_>, PartitionMemoryError> {
-        let counts: Vec<_> = topics.iter().filter_map(|topic| self.new_partition_count(topic)).collect();
+    pub fn reserve_topics(
+        &self,
+        topics: &[NewTopic],
+    ) -> Result<PartitionReservation<'_>, PartitionMemoryError> {
+        let counts: Vec<_> =
+            topics.iter().filter_map(|topic| self.new_partition_count(topic)).collect();
         self.reserve(counts.iter().sum(), counts.len() as u64 * RESPONSE_BYTES_PER_TOPIC)
     }
 
@@ -92,7 +96,11 @@ impl Broker {
         valid_count(i64::from(topic.count) - i64::from(present))
     }
 
-    fn reserve(&self, count: u64, answer_bytes: u64) -> Result<PartitionReservation<'_>, PartitionMemoryError> {
+    fn reserve(
+        &self,
+        count: u64,
+        answer_bytes: u64,
+    ) -> Result<PartitionReservation<'_>, PartitionMemoryError> {
         let quota = &self.partition_quota;
         let pending = quota.pending.fetch_add(count, Ordering::SeqCst) + count;
         let reservation = PartitionReservation { quota, count };

@@ -24,11 +24,11 @@ use arc_swap::ArcSwap;
 
 use crate::common::BrokerId;
 use crate::config::BrokerConfig;
-use crate::controller::{ControllerRequest, GROUP_FEATURE, ControllerHandle as ControllerHandle, ProducerIdAllocator};
+use crate::controller::{ControllerHandle, ControllerRequest, GROUP_FEATURE, ProducerIdAllocator};
 use crate::coordinator::group::GroupCoordinator;
 use crate::coordinator::txn::TxnCoordinator;
 use crate::env::{Clock, Env, Headroom};
-use crate::machine::{SubmitError, Journal};
+use crate::machine::{Journal, SubmitError};
 use crate::metadata::{Endpoint, Image, Publisher};
 use crate::net::{AdvertisedHost, ListenerInfo};
 use crate::replica::Replicas;
@@ -87,7 +87,8 @@ impl Broker {
         timeout_ms: i32,
     ) -> Result<Q::Answer, ControllerCallError> {
         let answer = self.controller.submit(ask);
-        Ok(with_request_timeout(&self.env.clock, timeout_ms, self.request_timeout_ms(), answer).await??)
+        Ok(with_request_timeout(&self.env.clock, timeout_ms, self.request_timeout_ms(), answer)
+            .await??)
     }
 
     /// The time for a request about topics. Kafka refuses what is wrong by its form alone before it

@@ -44,9 +44,12 @@ pub fn config_resource(kind: i8, name: &str) -> Resource<'_> {
     match ConfigResourceType::from_number(kind) {
         Some(ConfigResourceType::Topic) => Resource::Topic(name),
         Some(ConfigResourceType::Group) => Resource::Group(name),
-        Some(ConfigResourceType::Broker | ConfigResourceType::BrokerLogger | ConfigResourceType::ClientMetrics) | None => {
-            Resource::Cluster
-        }
+        Some(
+            ConfigResourceType::Broker
+            | ConfigResourceType::BrokerLogger
+            | ConfigResourceType::ClientMetrics,
+        )
+        | None => Resource::Cluster,
     }
 }
 

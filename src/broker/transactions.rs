@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Broker;
-use crate::common::{VerificationGuard, TopicPartition, TransactionalId};
+use crate::common::{TopicPartition, TransactionalId, VerificationGuard};
 use crate::coordinator::txn::{
-    AddPartitionsParams, TransactionVersion, ProducerIdAndEpoch, TxnError, TxnCoordinatorError, VerifyPartitionsParams,
+    AddPartitionsParams, ProducerIdAndEpoch, TransactionVersion, TxnCoordinatorError, TxnError,
+    VerifyPartitionsParams,
 };
 use crate::replica::{Partition, VerificationParams};
 
@@ -24,12 +25,20 @@ pub enum PartitionEnrollment {
 impl PartitionEnrollment {
     /// Of a Produce request.
     pub fn for_produce(version: i16) -> Self {
-        if version >= 12 { Self::Implicit } else { Self::Explicit { supports_abortable: version >= 11 } }
+        if version >= 12 {
+            Self::Implicit
+        } else {
+            Self::Explicit { supports_abortable: version >= 11 }
+        }
     }
 
     /// Of a TxnOffsetCommit request.
     pub fn for_offset_commit(version: i16) -> Self {
-        if version >= 5 { Self::Implicit } else { Self::Explicit { supports_abortable: version >= 4 } }
+        if version >= 5 {
+            Self::Implicit
+        } else {
+            Self::Explicit { supports_abortable: version >= 4 }
+        }
     }
 }
 
@@ -53,7 +62,11 @@ pub type EnrollmentResults = Vec<Result<VerificationGuard, TxnCoordinatorError>>
 /// Asks the coordinator for all targets at once, again for a while where the transaction before is
 /// not complete yet; clients that add partitions themselves have waited for that. A partition whose
 /// transaction is open needs nobody's word.
-pub async fn enroll_partitions(broker: &Broker, writer: &TransactionalWriter, targets: &[EnrollmentTarget]) -> EnrollmentResults {
+pub async fn enroll_partitions(
+    broker: &Broker,
+    writer: &TransactionalWriter,
+    targets: &[EnrollmentTarget],
+) -> EnrollmentResults {
     let config = broker.config.load_full();
     let config = &config.txn;
     if writer.enrollment != PartitionEnrollment::Implicit && !config.partition_verification_enable {
@@ -65,7 +78,8 @@ pub async fn enroll_partitions(broker: &Broker, writer: &TransactionalWriter, ta
     loop {
         let admitted = try_enroll_partitions(broker, writer, targets).await;
         let concurrent = Err(TxnError::ConcurrentTransactions.into());
-        let is_later = writer.enrollment == PartitionEnrollment::Implicit && admitted.contains(&concurrent);
+        let is_later =
+            writer.enrollment == PartitionEnrollment::Implicit && admitted.contains(&concurrent);
         if !is_later || broker.env.clock.now() >= deadline {
             return admitted;
         }
@@ -73,10 +87,16 @@ pub async fn enroll_partitions(broker: &Broker, writer: &TransactionalWriter, ta
     }
 }
 
-async fn try_enroll_partitions(broker: &Broker, writer: &TransactionalWriter, targets: &[EnrollmentTarget]) -> EnrollmentResults {
+async fn try_enroll_partitions(
+    broker: &Broker,
+    writer: &TransactionalWriter,
+    targets: &[EnrollmentTarget],
+) -> EnrollmentResults {
     let mut admitted: EnrollmentResults =
         targets.iter().map(|target| Ok(begin_verification(broker, writer, target))).collect();
-    let is_asked = |proof: &Result<VerificationGuard, _>| matches!(proof, Ok(VerificationGuard::Required(Some(_))));
+    let is_asked = |proof: &Result<VerificationGuard, _>| {
+        matches!(proof, Ok(VerificationGuard::Required(Some(_))))
+    };
     let asked: Vec<usize> = (0..targets.len()).filter(|at| is_asked(&admitted[*at])).collect();
     if asked.is_empty() {
         return admitted;
@@ -98,7 +118,11 @@ async fn try_enroll_partitions(broker: &Broker, writer: &TransactionalWriter, ta
 
 /// Where the partition is not led here the append will say so; should that change until then, it
 /// needs an open transaction.
-fn begin_verification(broker: &Broker, writer: &TransactionalWriter, target: &EnrollmentTarget) -> VerificationGuard {
+fn begin_verification(
+    broker: &Broker,
+    writer: &TransactionalWriter,
+    target: &EnrollmentTarget,
+) -> VerificationGuard {
     let batch = VerificationParams {
         producer_id: writer.producer.id,
         producer_epoch: writer.producer.epoch,

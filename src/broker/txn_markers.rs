@@ -12,11 +12,11 @@ use super::border;
 use crate::common::{TopicPartition, TxnEnd};
 use crate::config::BrokerConfig;
 use crate::coordinator::group::{GroupCoordinator, GroupError, RetriableGroupError as GroupNotNow};
-use crate::coordinator::txn::{MarkerWriter, TxnMarkers, PartitionsToRetry};
+use crate::coordinator::txn::{MarkerWriter, PartitionsToRetry, TxnMarkers};
 use crate::env::Env;
 use crate::metadata::{GROUP_TOPIC, Publisher};
 use crate::protocol::error::ErrorCode;
-use crate::replica::{RetriableReplicaError, Replicas};
+use crate::replica::{Replicas, RetriableReplicaError};
 
 /// The rooms that keep partitions.
 #[derive(Clone)]
@@ -45,7 +45,8 @@ impl LocalMarkerWriter {
             if *partition.topic == *GROUP_TOPIC && found.is_some() {
                 of_groups.push((at, self.write_offsets_marker(partition.partition, end, timeout)));
             } else {
-                of_others.push((at, (found.ok_or(RetriableReplicaError::UnknownPartition.into()), end)));
+                of_others
+                    .push((at, (found.ok_or(RetriableReplicaError::UnknownPartition.into()), end)));
             }
         }
         let (places, of_others): (Vec<usize>, Vec<_>) = of_others.into_iter().unzip();
@@ -96,7 +97,10 @@ impl LocalMarkerWriter {
 }
 
 impl MarkerWriter for LocalMarkerWriter {
-    fn write(&self, markers: Arc<[TxnMarkers]>) -> Pin<Box<dyn Future<Output = PartitionsToRetry> + Send>> {
+    fn write(
+        &self,
+        markers: Arc<[TxnMarkers]>,
+    ) -> Pin<Box<dyn Future<Output = PartitionsToRetry> + Send>> {
         let this = self.clone();
         Box::pin(async move {
             let ends = markers.iter().flat_map(|one| {

@@ -175,8 +175,7 @@ fn usage_failure(error: &clap::Error) -> Failure {
         }
         ErrorKind::InvalidValue | ErrorKind::ValueValidation => {
             let source = std::error::Error::source(error).map(ToString::to_string);
-            Failure::usage(format!("`{argument}` cannot be `{value}`"))
-                .hint(source.unwrap_or(help))
+            Failure::usage(format!("`{argument}` cannot be `{value}`")).hint(source.unwrap_or(help))
         }
         ErrorKind::ArgumentConflict => {
             let other = context(ContextKind::PriorArg).map(plain).unwrap_or_default();

@@ -45,7 +45,8 @@ async fn probe(stream: &mut Stream) -> io::Result<String> {
     }
     // No topics, and none to be created.
     let metadata = call(stream, METADATA, 4, &[0, 0, 0, 0, 0]).await?;
-    read_metadata(&metadata).ok_or_else(|| invalid_response("the answer to Metadata makes no sense"))
+    read_metadata(&metadata)
+        .ok_or_else(|| invalid_response("the answer to Metadata makes no sense"))
 }
 
 /// Sends one request with header version 1 and an empty client id; returns the answer's body.

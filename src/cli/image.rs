@@ -68,7 +68,8 @@ pub(super) fn check_volumes(config: &BrokerConfig, files: &Files) -> Result<(), 
         // The directory may be open to all while its files are another user's.
         let nearest = Path::new(dir).ancestors().find(|path| files.exists(path));
         let Some(volume) = nearest else { continue };
-        let Some(owner) = [&*identity, volume].into_iter().find_map(process::foreign_owner_if_unwritable)
+        let Some(owner) =
+            [&*identity, volume].into_iter().find_map(process::foreign_owner_if_unwritable)
         else {
             continue;
         };

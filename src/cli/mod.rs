@@ -18,7 +18,7 @@ pub use failure::Failure;
 pub use healthcheck::healthcheck;
 pub use topics::TopicSpec;
 
-use crate::config::{self, BrokerConfig, ConfigWarnings, ConfigOrigin, StartupSources};
+use crate::config::{self, BrokerConfig, ConfigOrigin, ConfigWarnings, StartupSources};
 use crate::env::{Files, Random};
 use arguments::{Arguments, Invocation};
 use topics::TopicList;
@@ -143,7 +143,10 @@ fn read_environment(around: &ProcessContext) -> (StartupSources, Vec<String>) {
             None => {}
         }
     }
-    (StartupSources { variables, files: around.files.clone(), ..StartupSources::default() }, unreadable)
+    (
+        StartupSources { variables, files: around.files.clone(), ..StartupSources::default() },
+        unreadable,
+    )
 }
 
 fn add_arguments(
@@ -154,8 +157,10 @@ fn add_arguments(
     (sources.arguments, sources.port) = (arguments.settings(), arguments.port);
     let mounted = || sources.is_image().then(|| image::settings_file(&around.files))?;
     if let Some(path) = arguments.config.clone().or_else(mounted) {
-        let bytes =
-            around.files.read_bounded(path.as_ref(), StartupSources::FILE_BYTES_MAX).map_err(|error| {
+        let bytes = around
+            .files
+            .read_bounded(path.as_ref(), StartupSources::FILE_BYTES_MAX)
+            .map_err(|error| {
                 Failure::runtime(format!("cannot read the configuration: {error}")).at(&path)
             })?;
         sources.file = Some((path, bytes));
@@ -168,7 +173,10 @@ fn add_arguments(
 }
 
 /// The topics of the environment and of the arguments. The last mention of a name counts.
-fn initial_topics(sources: &StartupSources, arguments: Vec<TopicList>) -> Result<Vec<TopicSpec>, Failure> {
+fn initial_topics(
+    sources: &StartupSources,
+    arguments: Vec<TopicList>,
+) -> Result<Vec<TopicSpec>, Failure> {
     let variable = sources.variable(TOPICS_VARIABLE).unwrap_or_default().parse::<TopicList>();
     let origin = ConfigOrigin::Variable(TOPICS_VARIABLE.to_owned());
     let variable = variable.map_err(|reason| Failure::usage(reason).at(origin))?;

@@ -45,8 +45,10 @@ fn without_arguments_it_is_a_broker_on_localhost_9092() {
 
 #[test]
 fn arguments_override_all_other_sources() {
-    let run = parse_options("--port 0 --http-port 8080 --data-dir /d --topic a --topic b:3:2 \
-                   --set num.partitions=7 --set num.partitions=8");
+    let run = parse_options(
+        "--port 0 --http-port 8080 --data-dir /d --topic a --topic b:3:2 \
+                   --set num.partitions=7 --set num.partitions=8",
+    );
     assert_eq!(run.config.listeners.client[0].port, 0);
     assert_eq!(run.config.ottla.http_port, 8080);
     assert_eq!(run.config.log.directories(), ["/d"]);

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use crate::config::{ConfigMap, topic, strip_quotes};
+use crate::config::{ConfigMap, strip_quotes, topic};
 
 const SYNTAX_HINT: &str = "write NAME[:PARTITIONS[:REPLICAS]][:KEY=VALUE]..., such as orders:3 or \
                     users:1:cleanup.policy=compact, with numbers from 1 on";
@@ -49,7 +49,8 @@ impl FromStr for TopicSpec {
         let name = (*name.ok_or_else(malformed)?).to_owned();
         let partitions = parse_positive(head.get(1).copied()).ok_or_else(malformed)?;
         let replicas = parse_positive(head.get(2).copied()).ok_or_else(malformed)?;
-        let configs = parse_configs(settings).map_err(|reason| format!("topic `{name}`: {reason}"))?;
+        let configs =
+            parse_configs(settings).map_err(|reason| format!("topic `{name}`: {reason}"))?;
         Ok(Self { name, partitions, replicas, configs })
     }
 }

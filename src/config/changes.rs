@@ -59,7 +59,8 @@ fn check_threads(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), Stri
     if let Some(step) = step {
         return Err(format!("Log cleaner threads cannot be {step} the current value {current}"));
     }
-    let check = |name: &&str| check_thread_count(name, [before.int_value(name), after.int_value(name)]);
+    let check =
+        |name: &&str| check_thread_count(name, [before.int_value(name), after.int_value(name)]);
     THREAD_COUNT_KEYS.iter().try_for_each(check)
 }
 

@@ -63,7 +63,11 @@ fn synonym_chain(name: &str) -> Vec<&str> {
 }
 
 /// The row of a topic or a group: the first synonym is where its value comes from.
-fn alterable_entry(key: &ConfigKey, value: Option<String>, synonyms: Vec<ConfigSynonym>) -> ConfigEntry {
+fn alterable_entry(
+    key: &ConfigKey,
+    value: Option<String>,
+    synonyms: Vec<ConfigSynonym>,
+) -> ConfigEntry {
     ConfigEntry {
         name: key.name.to_owned(),
         value,
@@ -116,7 +120,8 @@ impl BrokerConfig {
     /// - `names`: those asked for; empty: all.
     pub fn describe_group(&self, own: &ConfigMap, names: &[&str]) -> Vec<ConfigEntry> {
         let is_set = |key: &ConfigKey| {
-            own.contains_key(key.name) || key.broker_synonym.is_some_and(|name| self.is_explicit(name))
+            own.contains_key(key.name)
+                || key.broker_synonym.is_some_and(|name| self.is_explicit(name))
         };
         let shown = group::KEYS.iter().filter(|key| {
             let is_asked = names.is_empty() || names.contains(&key.name);
@@ -144,7 +149,9 @@ impl BrokerConfig {
         }
         let inherited = || match self.broker_value(key.broker_synonym?)? {
             // `streams.assignor.name`: the first of the broker's assignors.
-            ConfigValue::List(names) if key.config_type == ConfigType::String => names.into_iter().next(),
+            ConfigValue::List(names) if key.config_type == ConfigType::String => {
+                names.into_iter().next()
+            }
             value => Some(value.render()),
         };
         alterable_entry(key, own.or_else(inherited).or(default), synonyms)

@@ -2,7 +2,7 @@
 
 use super::ConfigMap;
 use super::error::ConfigError;
-use super::key::{UpdateMode, KeySupport, ConfigKey, ConfigValue};
+use super::key::{ConfigKey, ConfigValue, KeySupport, UpdateMode};
 use super::known;
 use super::providers::PROVIDERS_KEY;
 use super::rules::NO_CLEANER_THREAD;

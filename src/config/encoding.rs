@@ -48,7 +48,8 @@ fn decode_utf8_or_latin1(bytes: &[u8]) -> String {
 }
 
 fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, &'static str> {
-    const MIXED_ENCODING: &str = "the file begins in UTF-16, but is cut off or goes on in another encoding";
+    const MIXED_ENCODING: &str =
+        "the file begins in UTF-16, but is cut off or goes on in another encoding";
     let (pairs, rest) = bytes.as_chunks::<2>();
     // A setting that `echo >>` appended is valid UTF-16 too: it would be read as Chinese.
     let is_ascii_setting = |run: &[u8]| {
@@ -58,5 +59,7 @@ fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, &'stat
     if !rest.is_empty() || is_ascii_setting(bytes) {
         return Err(MIXED_ENCODING);
     }
-    char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<_, _>>().map_err(|_| MIXED_ENCODING)
+    char::decode_utf16(pairs.iter().copied().map(unit))
+        .collect::<Result<_, _>>()
+        .map_err(|_| MIXED_ENCODING)
 }

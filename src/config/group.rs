@@ -6,7 +6,7 @@ use super::broker::{BrokerConfig, GroupKeys};
 use super::error::ConfigError;
 use super::key::{ConfigKey, ConfigValue};
 use super::known;
-use super::stored::{SettingFallback, IgnoredSetting};
+use super::stored::{IgnoredSetting, SettingFallback};
 use super::table::row;
 
 /// `broker "k"`: the broker key `k` is the default; without it the row's own default is.
@@ -221,7 +221,9 @@ impl BrokerConfig {
     }
 
     fn check_assignor(&self, parsed: &[(&str, ConfigValue)]) -> Result<(), ConfigError> {
-        let Some(ConfigValue::Text(name)) = find_value(parsed, STREAMS_ASSIGNOR_KEY) else { return Ok(()) };
+        let Some(ConfigValue::Text(name)) = find_value(parsed, STREAMS_ASSIGNOR_KEY) else {
+            return Ok(());
+        };
         let registered = match self.broker_value("group.streams.assignors") {
             Some(ConfigValue::List(names)) => names,
             _ => Vec::new(),
@@ -236,7 +238,11 @@ impl BrokerConfig {
     }
 
     /// A member must have time for a heartbeat before its session is over.
-    fn check_session_timeout(&self, family: &str, parsed: &[(&str, ConfigValue)]) -> Result<(), ConfigError> {
+    fn check_session_timeout(
+        &self,
+        family: &str,
+        parsed: &[(&str, ConfigValue)],
+    ) -> Result<(), ConfigError> {
         let session = format!("{family}.session.timeout.ms");
         let heartbeat = format!("{family}.heartbeat.interval.ms");
         let own = |name: &str| match find_value(parsed, name) {
@@ -280,7 +286,9 @@ fn check_tags(values: &ConfigMap) -> Result<(), ConfigError> {
     let mut tags: Vec<_> = text.split(',').map(str::trim).collect();
     tags.sort_unstable();
     match tags.windows(2).any(|pair| pair[0] == pair[1]) {
-        true => Err(ConfigError::rule(format!("{RACK_TAGS_KEY} must not contain duplicate tag keys."))),
+        true => {
+            Err(ConfigError::rule(format!("{RACK_TAGS_KEY} must not contain duplicate tag keys.")))
+        }
         false => Ok(()),
     }
 }

@@ -26,7 +26,10 @@ const BUILTIN_AUTHORIZERS: [&str; 2] = [
 ///
 /// # Errors
 /// A file of credentials cannot be read.
-pub(super) fn translate_variables(statics: &mut StaticConfig, sources: &StartupSources) -> Result<(), ConfigError> {
+pub(super) fn translate_variables(
+    statics: &mut StaticConfig,
+    sources: &StartupSources,
+) -> Result<(), ConfigError> {
     if let Some((id, origin)) = statics.remove("kraft.cluster.id") {
         statics.set_if_absent("ottla.cluster.id", &id, origin);
     }
@@ -104,7 +107,8 @@ pub(super) fn expose_listeners(statics: &mut StaticConfig, client_port: Option<u
         true => format!("PLAINTEXT://:9092,{controller}://:{controller_port}"),
         false => "PLAINTEXT://:9092".to_owned(),
     };
-    let (mut listeners, origin) = statics.remove("listeners").unwrap_or((listeners, ConfigOrigin::OttlaDefault));
+    let (mut listeners, origin) =
+        statics.remove("listeners").unwrap_or((listeners, ConfigOrigin::OttlaDefault));
     if !statics.contains("advertised.listeners") {
         // An empty host is every address too, and leaves open what is advertised.
         listeners = listeners.replace("://0.0.0.0:", "://:").replace("://[::]:", "://:");
@@ -153,7 +157,10 @@ pub(super) fn select_data_dir(
 
 /// In the images `CLUSTER_ID` is only what a new directory is formatted with, and Testcontainers
 /// formats with another id than it sets. Returns a warning if the directory's own id stands.
-pub(super) fn prefer_stored_cluster_id(statics: &mut StaticConfig, files: &Files) -> Option<String> {
+pub(super) fn prefer_stored_cluster_id(
+    statics: &mut StaticConfig,
+    files: &Files,
+) -> Option<String> {
     let log = LogKeys::read(statics).ok()?;
     let dir = log.directories().first()?;
     let bytes = files.read(&Path::new(dir).join("meta.properties")).ok()?;

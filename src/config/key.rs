@@ -176,8 +176,12 @@ impl ConfigKey {
             _ => Err(format!("Not a number of type {}", self.config_type.name())),
         };
         match self.config_type {
-            ConfigType::Boolean if text.eq_ignore_ascii_case("true") => Ok(ConfigValue::Boolean(true)),
-            ConfigType::Boolean if text.eq_ignore_ascii_case("false") => Ok(ConfigValue::Boolean(false)),
+            ConfigType::Boolean if text.eq_ignore_ascii_case("true") => {
+                Ok(ConfigValue::Boolean(true))
+            }
+            ConfigType::Boolean if text.eq_ignore_ascii_case("false") => {
+                Ok(ConfigValue::Boolean(false))
+            }
             ConfigType::Boolean => Err("Expected value to be either true or false".to_owned()),
             ConfigType::Short => number(i16::MIN.into(), i16::MAX.into()),
             ConfigType::Int => number(i32::MIN.into(), i32::MAX.into()),
@@ -186,7 +190,9 @@ impl ConfigKey {
                 Some(value) => Ok(ConfigValue::Double(value)),
                 None => Err("Not a number of type DOUBLE".to_owned()),
             },
-            ConfigType::String | ConfigType::Class | ConfigType::Password => Ok(ConfigValue::Text(text.to_owned())),
+            ConfigType::String | ConfigType::Class | ConfigType::Password => {
+                Ok(ConfigValue::Text(text.to_owned()))
+            }
             ConfigType::List if text.is_empty() => Ok(ConfigValue::List(Vec::new())),
             ConfigType::List => {
                 // Kafka takes an entry that is named twice for one, in all lists but this kind.
@@ -206,7 +212,9 @@ impl ConfigKey {
             Validator::ThrottledReplicas => return self.check_throttled(items),
             _ => &[],
         };
-        if items.is_empty() && matches!(self.validator, Validator::SomeOf(_) | Validator::NotEmptyList) {
+        if items.is_empty()
+            && matches!(self.validator, Validator::SomeOf(_) | Validator::NotEmptyList)
+        {
             let those = match words {
                 [] => "any non-empty value".to_owned(),
                 words => format!("[{}]", words.join(", ")),

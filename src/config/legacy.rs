@@ -29,11 +29,18 @@ pub(super) const IDENTITY_KEYS: &[&str] = &[
 
 /// Goes back to the legacy reading of [`IDENTITY_KEYS`] if that names an existing node and the
 /// correct reading does not. Returns the keys that were overruled.
-pub(super) fn preserve_identity(statics: &mut StaticConfig, sources: &StartupSources) -> Vec<&'static str> {
+pub(super) fn preserve_identity(
+    statics: &mut StaticConfig,
+    sources: &StartupSources,
+) -> Vec<&'static str> {
     let legacy = parse_as_first_release(sources);
     let keys = IDENTITY_KEYS.iter().copied();
-    let mut differing: Vec<_> = keys.filter(|key| legacy.raw_value(key) != statics.raw_value(key)).collect();
-    if differing.is_empty() || !refers_to_existing_node(&legacy, sources) || refers_to_existing_node(statics, sources) {
+    let mut differing: Vec<_> =
+        keys.filter(|key| legacy.raw_value(key) != statics.raw_value(key)).collect();
+    if differing.is_empty()
+        || !refers_to_existing_node(&legacy, sources)
+        || refers_to_existing_node(statics, sources)
+    {
         return Vec::new();
     }
     // A node of its own is never left for another one, also when one of its disks is new or missing.

@@ -244,7 +244,10 @@ fn listener_error_message(written: &[String], reason: &str) -> String {
     format!("Error creating broker listeners from '[{}]': {reason}", written.join(", "))
 }
 
-fn parse_endpoints(written: &[String], protocols: &SecurityProtocolMap) -> Result<Vec<EndPoint>, ConfigError> {
+fn parse_endpoints(
+    written: &[String],
+    protocols: &SecurityProtocolMap,
+) -> Result<Vec<EndPoint>, ConfigError> {
     let mut endpoints: Vec<EndPoint> = Vec::new();
     for text in written {
         let endpoint = parse_endpoint(written, text, protocols)?;
@@ -258,10 +261,17 @@ fn parse_endpoints(written: &[String], protocols: &SecurityProtocolMap) -> Resul
     Ok(endpoints)
 }
 
-fn parse_endpoint(written: &[String], text: &str, protocols: &SecurityProtocolMap) -> Result<EndPoint, ConfigError> {
+fn parse_endpoint(
+    written: &[String],
+    text: &str,
+    protocols: &SecurityProtocolMap,
+) -> Result<EndPoint, ConfigError> {
     let wrong = || {
         ConfigError::rule_with_hint(
-            listener_error_message(written, &format!("Unable to parse {text} to a broker endpoint")),
+            listener_error_message(
+                written,
+                &format!("Unable to parse {text} to a broker endpoint"),
+            ),
             "write NAME://host:port, such as PLAINTEXT://localhost:9092",
         )
     };
@@ -280,7 +290,10 @@ fn parse_endpoint(written: &[String], text: &str, protocols: &SecurityProtocolMa
     let protocol = protocols.iter().find(|(known, _)| *known == name).map(|(_, p)| *p);
     let protocol = protocol.ok_or_else(|| {
         ConfigError::rule_with_hint(
-            listener_error_message(written, &format!("No security protocol defined for listener {name}")),
+            listener_error_message(
+                written,
+                &format!("No security protocol defined for listener {name}"),
+            ),
             format!("add `{name}:PLAINTEXT` to `listener.security.protocol.map`"),
         )
     })?;

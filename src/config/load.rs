@@ -64,7 +64,8 @@ impl StartupSources {
                 statics.set(key.trim(), value, ConfigOrigin::File { path: path.clone(), line });
             }
         }
-        let counts = |name: &str| !self.is_kafka_script || name.starts_with(variables::OTTLA_PREFIX);
+        let counts =
+            |name: &str| !self.is_kafka_script || name.starts_with(variables::OTTLA_PREFIX);
         let is_image = self.is_image();
         let all = self.variables.iter().map(|(name, value)| match is_image {
             true => (name.as_str(), variables::strip_quotes(value)),
@@ -99,7 +100,12 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
         overruled = legacy::preserve_identity(&mut statics, sources);
     }
     check_identity_is_resolved(&statics, &unresolved, sources)?;
-    let notices = ConfigWarnings { unresolved, legacy_overrides: overruled, container: of_image, ..check_key_support(&statics, sources)? };
+    let notices = ConfigWarnings {
+        unresolved,
+        legacy_overrides: overruled,
+        container: of_image,
+        ..check_key_support(&statics, sources)?
+    };
     let keeps_port = sources.is_image() && image::keeps_default_port(&statics);
     if sources.port.is_none() && !keeps_port {
         variables::derive_listeners(&mut statics);
@@ -190,9 +196,9 @@ fn offending_key(error: &ConfigError, statics: &StaticConfig) -> Option<String> 
         });
         return Some(advertised.map_or("listeners", |(name, _, _)| name).to_owned());
     }
-    let named = statics
-        .iter()
-        .filter(|(name, _, origin)| **origin != ConfigOrigin::OttlaDefault && reason.contains(name));
+    let named = statics.iter().filter(|(name, _, origin)| {
+        **origin != ConfigOrigin::OttlaDefault && reason.contains(name)
+    });
     named.max_by_key(|(name, _, _)| name.len()).map(|(name, _, _)| name.to_owned())
 }
 
@@ -206,9 +212,13 @@ fn unknown_key_error(name: &str) -> ConfigError {
     ConfigError::rule_with_hint(format!("unknown key `{name}`"), hint)
 }
 
-fn check_key_support(statics: &StaticConfig, sources: &StartupSources) -> Result<ConfigWarnings, ConfigError> {
+fn check_key_support(
+    statics: &StaticConfig,
+    sources: &StartupSources,
+) -> Result<ConfigWarnings, ConfigError> {
     let mut notices = ConfigWarnings::default();
-    for (name, value, origin) in statics.iter().filter(|(name, _, _)| !name.starts_with(PROVIDERS_KEY))
+    for (name, value, origin) in
+        statics.iter().filter(|(name, _, _)| !name.starts_with(PROVIDERS_KEY))
     {
         if sources.is_image() && image::is_allow_all_authorizer_key(name, statics) {
             let reason = "There are no ACLs, so everyone is allowed everything";
@@ -233,7 +243,9 @@ fn check_key_support(statics: &StaticConfig, sources: &StartupSources) -> Result
                 let hint = format!("take `{name}` out");
                 return Err(ConfigError::rule_with_hint(reason, hint).with_origin(origin));
             }
-            KeySupport::Yes | KeySupport::NotYet | KeySupport::NoEffect => notices.add_unless_honoured(name, Some(key)),
+            KeySupport::Yes | KeySupport::NotYet | KeySupport::NoEffect => {
+                notices.add_unless_honoured(name, Some(key))
+            }
         }
         if key.support != KeySupport::Yes || known::LISTENER_KEYS.contains(&key.name) {
             key.parse(value).map_err(|error| error.with_origin(origin))?;

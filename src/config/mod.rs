@@ -44,8 +44,12 @@ pub use duration::parse as parse_iso_duration;
 pub use dynamic::DynamicScope;
 pub use encoding::decode as decode_text;
 pub use error::ConfigError;
-pub use group::{GroupSettings, ignored_settings as ignored_group_settings, validate as validate_group_setting};
-pub use key::{UpdateMode, DefaultValue, KeySupport, ConfigKey, ConfigType, ConfigValue, Validator};
+pub use group::{
+    GroupSettings, ignored_settings as ignored_group_settings, validate as validate_group_setting,
+};
+pub use key::{
+    ConfigKey, ConfigType, ConfigValue, DefaultValue, KeySupport, UpdateMode, Validator,
+};
 pub use known::{broker_key, broker_keys, nearest_broker_key};
 pub use legacy::METADATA_DIR_NAME;
 pub use listeners::{EndPoint, Listeners, SecurityProtocol};
@@ -53,7 +57,7 @@ pub use load::{StartupSources, load};
 pub use notices::ConfigWarnings;
 pub use rules::MEMORY_BYTES_MIN;
 pub use source::{ConfigOrigin, StaticConfig};
-pub use stored::{SettingFallback, IgnoredSetting};
+pub use stored::{IgnoredSetting, SettingFallback};
 pub use topic::TopicConfig;
 pub use value::{CleanupPolicy, CompressionType, MigrationPolicy, TimestampType};
 pub use variables::{key_for_variable, strip_quotes};

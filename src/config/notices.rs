@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::key::{KeySupport, ConfigKey};
+use super::key::{ConfigKey, KeySupport};
 use super::known;
 
 /// Findings that do not stop a node; each kind is one line of the log.

@@ -39,12 +39,15 @@ pub(super) fn resolve(
     statics: &mut StaticConfig,
     sources: &StartupSources,
 ) -> Result<Vec<String>, ConfigError> {
-    let (Some(names), Some(origin)) = (statics.raw_value(PROVIDERS_KEY), statics.origin(PROVIDERS_KEY)) else {
+    let (Some(names), Some(origin)) =
+        (statics.raw_value(PROVIDERS_KEY), statics.origin(PROVIDERS_KEY))
+    else {
         return Ok(Vec::new());
     };
     let mut providers = BTreeMap::new();
     for name in names.split(',').map(str::trim) {
-        let provider = ConfigProvider::new(name, statics, sources).map_err(|error| error.with_origin(origin))?;
+        let provider = ConfigProvider::new(name, statics, sources)
+            .map_err(|error| error.with_origin(origin))?;
         providers.insert(name, provider);
     }
     let (mut resolved, mut unresolved) = (Vec::<(String, String, ConfigOrigin)>::new(), Vec::new());
@@ -86,7 +89,11 @@ fn substitute(
 }
 
 impl ConfigProvider {
-    fn new(name: &str, statics: &StaticConfig, sources: &StartupSources) -> Result<Self, ConfigError> {
+    fn new(
+        name: &str,
+        statics: &StaticConfig,
+        sources: &StartupSources,
+    ) -> Result<Self, ConfigError> {
         let key = |suffix: &str| format!("{PROVIDERS_KEY}.{name}.{suffix}");
         let setting = |suffix: &str| statics.raw_value(&key(suffix)).map(str::trim);
         let paths = || AllowedPaths::new(setting("param.allowed.paths").unwrap_or(""), sources);
@@ -124,13 +131,14 @@ impl ConfigProvider {
             }
             Self::File(allowed) => {
                 let Some(file) = allowed.resolve_if_allowed(path) else { return Ok(None) };
-                let bytes = sources.files.read_bounded(&file, StartupSources::FILE_BYTES_MAX).map_err(
-                    |error| {
+                let bytes = sources
+                    .files
+                    .read_bounded(&file, StartupSources::FILE_BYTES_MAX)
+                    .map_err(|error| {
                         ConfigError::rule(format!(
                             "Could not read properties from file {path}: {error}"
                         ))
-                    },
-                )?;
+                    })?;
                 let settings = properties::parse(&encoding::decode(path, &bytes)?);
                 Ok(settings
                     .into_iter()

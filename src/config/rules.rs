@@ -34,7 +34,9 @@ pub(super) fn check(
         }
     }
     if config.ottla.memory_max_bytes.is_some_and(|bytes| (0..MEMORY_BYTES_MIN).contains(&bytes)) {
-        return reject(&format!("ottla.memory.max.bytes must be at least {MEMORY_BYTES_MIN}, or -1"));
+        return reject(&format!(
+            "ottla.memory.max.bytes must be at least {MEMORY_BYTES_MIN}, or -1"
+        ));
     }
     if let Some(id) = &config.ottla.cluster_id
         && (id.is_empty() || !id.bytes().all(|byte| byte.is_ascii_graphic()))
@@ -254,7 +256,8 @@ fn check_groups(config: &BrokerConfig) -> Result<(), ConfigError> {
     for (family, own) in families {
         for (left, relation, right) in COMMON_GROUP_RULES.iter().chain(own) {
             let [left, right] = [left, right].map(|name| format!("group.{family}.{name}"));
-            let (Some(one), Some(other)) = (config.int_value(&left), config.int_value(&right)) else {
+            let (Some(one), Some(other)) = (config.int_value(&left), config.int_value(&right))
+            else {
                 continue;
             };
             let (holds, words) = match relation {

@@ -94,7 +94,13 @@ impl TopicConfig {
         config
     }
 
-    pub(super) fn ignore_setting(&mut self, name: &str, text: &str, reason: String, instead: SettingFallback) {
+    pub(super) fn ignore_setting(
+        &mut self,
+        name: &str,
+        text: &str,
+        reason: String,
+        instead: SettingFallback,
+    ) {
         let (name, value) = (name.to_owned(), text.to_owned());
         self.left_out.push(IgnoredSetting { name, value, reason, fallback: instead });
     }
@@ -167,7 +173,12 @@ mod tests {
     #[test]
     fn topic_override_supersedes_an_invalid_broker_retention() {
         let mut default = TopicConfig::default();
-        default.ignore_setting("retention.ms", "x", String::new(), SettingFallback::RetainAllRecords);
+        default.ignore_setting(
+            "retention.ms",
+            "x",
+            String::new(),
+            SettingFallback::RetainAllRecords,
+        );
         assert!(default.with_stored([("retention.bytes", "1")]).retains_all_records());
         assert!(!default.with_stored([("retention.ms", "1")]).retains_all_records());
         assert!(default.with_stored([("retention.ms", "y")]).retains_all_records());

@@ -1,7 +1,7 @@
 //! `config_keys!`: one row gives the typed field, its key, bounds, default, dynamic mode and doc.
 
 use super::error::ConfigError;
-use super::key::{DefaultValue, ConfigKey, ConfigValue};
+use super::key::{ConfigKey, ConfigValue, DefaultValue};
 use super::value::Value;
 
 /// Where the text of a key comes from; `None`: not set.
@@ -13,7 +13,10 @@ pub(crate) trait RawConfig {
 ///
 /// # Errors
 /// [`ConfigError`] when the text is wrong, or the key must be set and is not.
-pub(crate) fn read_typed<T: Value>(key: &ConfigKey, texts: &dyn RawConfig) -> Result<T, ConfigError> {
+pub(crate) fn read_typed<T: Value>(
+    key: &ConfigKey,
+    texts: &dyn RawConfig,
+) -> Result<T, ConfigError> {
     let parsed = match (texts.raw_value(key.name), key.default) {
         (Some(text), _) | (None, DefaultValue::Text(text)) => key.parse(text)?,
         (None, DefaultValue::Null) => ConfigValue::Null,
@@ -25,7 +28,8 @@ pub(crate) fn read_typed<T: Value>(key: &ConfigKey, texts: &dyn RawConfig) -> Re
         }
     };
     let shown = texts.raw_value(key.name).unwrap_or_default();
-    T::from_parsed(parsed).ok_or_else(|| ConfigError::invalid_value(key.name, shown, "Not allowed here"))
+    T::from_parsed(parsed)
+        .ok_or_else(|| ConfigError::invalid_value(key.name, shown, "Not allowed here"))
 }
 
 /// Declares a family of broker keys: a struct with a typed field per row, its `KEYS`, and `read`.

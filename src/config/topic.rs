@@ -6,7 +6,7 @@ use super::broker::LogKeys;
 use super::error::ConfigError;
 use super::key::ConfigKey;
 use super::stored::IgnoredSetting;
-use super::table::{RawConfig, row, read_typed};
+use super::table::{RawConfig, read_typed, row};
 use super::value::{CleanupPolicy, CompressionType, TimestampType};
 
 /// `same "k"`: the broker key `k` has the type, bounds, default and doc of the topic key.
@@ -293,7 +293,8 @@ impl TopicConfig {
     /// # Errors
     /// See there.
     pub fn resolve(broker_default: &Self, overrides: &ConfigMap) -> Result<Self, ConfigError> {
-        broker_default.with_overrides(overrides.iter().map(|(name, value)| (name.as_str(), value.as_str())))
+        broker_default
+            .with_overrides(overrides.iter().map(|(name, value)| (name.as_str(), value.as_str())))
     }
 
     /// The size at which a segment rolls.
@@ -342,7 +343,9 @@ mod tests {
         let default = TopicConfig::default();
         assert_eq!((default.retention_ms, default.segment_ms), (604_800_000, 604_800_000));
         assert_eq!((default.flush_ms, default.segment_jitter_ms), (i64::MAX, 0));
-        let own = default.with_overrides([("retention.ms", "-1"), ("cleanup.policy", "compact")]).unwrap();
+        let own = default
+            .with_overrides([("retention.ms", "-1"), ("cleanup.policy", "compact")])
+            .unwrap();
         assert_eq!(own.retention_ms, -1);
         assert_eq!(own.cleanup_policy, CleanupPolicy { delete: false, compact: true });
         assert_eq!(own.segment_bytes, default.segment_bytes);

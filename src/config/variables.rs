@@ -87,7 +87,8 @@ pub(super) fn apply<'a>(
 }
 
 fn may_be_empty(name: &str) -> bool {
-    !NEVER_EMPTY_KEYS.contains(&name) && known::broker_key(name).is_some_and(|key| key.parse("").is_ok())
+    !NEVER_EMPTY_KEYS.contains(&name)
+        && known::broker_key(name).is_some_and(|key| key.parse("").is_ok())
 }
 
 /// Where the environment advertises listeners and nothing says where to listen, the images listen

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::bootstrap::{ELR_FEATURE, MIN_ISR};
 use super::cordon::{self, CORDONED_LOG_DIRS, supports_cordons};
 use super::create_topics::CONFIG_VALUE_BYTES_MAX;
-use super::error::{InvalidConfigError, ControllerError, InvalidRequestError, SizeLimitError};
+use super::error::{ControllerError, InvalidConfigError, InvalidRequestError, SizeLimitError};
 use super::machine::{ControllerContext, ControllerResult};
 use super::names;
 use super::request::{
-    AlterConfigsParams, ConfigEdit, ConfigEdits, AlterConfigResult, Recipient, ReplaceConfigsParams,
+    AlterConfigResult, AlterConfigsParams, ConfigEdit, ConfigEdits, Recipient, ReplaceConfigsParams,
 };
 use super::world::ProposedConfigs;
-use crate::metadata::{ConfigResourceType, ConfigResource, Configs, Image};
+use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Image};
 use crate::protocol::records::metadata::{ConfigRecord, MetadataRecord};
 
 /// What happens to one key. The wire's numbers are Kafka's `AlterConfigOp.OpType`.
@@ -45,7 +45,11 @@ impl ConfigOperation {
     }
 }
 
-pub(super) fn plan(image: &Image, ask: &AlterConfigsParams, cx: &ControllerContext<'_>) -> ControllerResult<Vec<AlterConfigResult>> {
+pub(super) fn plan(
+    image: &Image,
+    ask: &AlterConfigsParams,
+    cx: &ControllerContext<'_>,
+) -> ControllerResult<Vec<AlterConfigResult>> {
     let judge = |resource: &ConfigEdits| incremental_records(image, resource, ask.recipient, cx);
     let key = |resource: &ConfigEdits| (resource.kind, resource.name.clone());
     plan_resources(&ask.resources, key, judge, ask.validate_only, cx)
@@ -153,7 +157,8 @@ impl ConfigEdits {
                 return Err(InvalidRequestError::DuplicateKey);
             }
             let operation = ConfigOperation::from_number(edit.operation);
-            operations.push(operation.ok_or(InvalidRequestError::UnknownOperation(edit.operation))?);
+            operations
+                .push(operation.ok_or(InvalidRequestError::UnknownOperation(edit.operation))?);
         }
         let is_null = |(edit, operation): &(&ConfigEdit, &ConfigOperation)| {
             edit.value.is_none() && **operation != ConfigOperation::Delete
@@ -171,19 +176,29 @@ impl ConfigEdits {
 fn resolve_resource(ask: &ConfigEdits, at: Recipient) -> Result<ConfigResource, ControllerError> {
     let (Recipient::Broker(at) | Recipient::Controller(at)) = at;
     let name = ask.name.as_str();
-    let kind = ConfigResourceType::from_number(ask.kind).ok_or(InvalidRequestError::UnknownResource(ask.kind))?;
+    let kind = ConfigResourceType::from_number(ask.kind)
+        .ok_or(InvalidRequestError::UnknownResource(ask.kind))?;
     match kind {
         ConfigResourceType::Broker if !name.is_empty() => match parse_node_id(name)? {
             received if received == at.0 => Ok(ConfigResource::broker(at)),
-            received => Err(InvalidRequestError::UnexpectedBrokerId { expected: at, received }.into()),
+            received => {
+                Err(InvalidRequestError::UnexpectedBrokerId { expected: at, received }.into())
+            }
         },
         // The broker that took the request has them, and is the only one that can change them.
-        ConfigResourceType::BrokerLogger => Err(InvalidRequestError::UnknownResource(ask.kind).into()),
-        ConfigResourceType::ClientMetrics if name.is_empty() => Err(InvalidRequestError::EmptySubscription.into()),
-        ConfigResourceType::Group if name.is_empty() => Err(InvalidRequestError::DefaultResource("group").into()),
-        ConfigResourceType::Topic | ConfigResourceType::Broker | ConfigResourceType::ClientMetrics | ConfigResourceType::Group => {
-            Ok(ConfigResource { kind, name: name.into() })
+        ConfigResourceType::BrokerLogger => {
+            Err(InvalidRequestError::UnknownResource(ask.kind).into())
         }
+        ConfigResourceType::ClientMetrics if name.is_empty() => {
+            Err(InvalidRequestError::EmptySubscription.into())
+        }
+        ConfigResourceType::Group if name.is_empty() => {
+            Err(InvalidRequestError::DefaultResource("group").into())
+        }
+        ConfigResourceType::Topic
+        | ConfigResourceType::Broker
+        | ConfigResourceType::ClientMetrics
+        | ConfigResourceType::Group => Ok(ConfigResource { kind, name: name.into() }),
     }
 }
 
@@ -212,7 +227,8 @@ impl ConfigDraft {
         cx: &ControllerContext<'_>,
     ) -> Result<(), ControllerError> {
         let key = edit.key.clone();
-        let Some(given) = edit.value.as_deref().filter(|_| operation != ConfigOperation::Delete) else {
+        let Some(given) = edit.value.as_deref().filter(|_| operation != ConfigOperation::Delete)
+        else {
             self.overrides.remove(&key);
             self.deleted_keys.push(key);
             return Ok(());
@@ -250,7 +266,9 @@ impl ConfigDraft {
             names::check(&resource.name)?;
         }
         let mut names = self.set_keys.iter().chain(&self.deleted_keys);
-        if resource.kind == ConfigResourceType::Broker && names.any(|name| name == CORDONED_LOG_DIRS) {
+        if resource.kind == ConfigResourceType::Broker
+            && names.any(|name| name == CORDONED_LOG_DIRS)
+        {
             if !supports_cordons(image) {
                 return Err(InvalidConfigError::CordonUnsupported.into());
             }
@@ -258,8 +276,12 @@ impl ConfigDraft {
                 cordon::check_direct_change(before, &self.overrides)?;
             }
         }
-        let proposed =
-            ProposedConfigs { settings: &self.overrides, set_keys: &self.set_keys, deleted_keys: &self.deleted_keys, image };
+        let proposed = ProposedConfigs {
+            settings: &self.overrides,
+            set_keys: &self.set_keys,
+            deleted_keys: &self.deleted_keys,
+            image,
+        };
         cx.inputs.rules.validate(resource, &proposed)?;
         self.check_min_isr(image, resource)?;
         if resource.kind == ConfigResourceType::Topic && image.topic(&resource.name).is_none() {
@@ -279,7 +301,11 @@ impl ConfigDraft {
     }
 
     /// While eligible leader replicas count, all brokers must agree on min.insync.replicas.
-    fn check_min_isr(&self, image: &Image, resource: &ConfigResource) -> Result<(), InvalidConfigError> {
+    fn check_min_isr(
+        &self,
+        image: &Image,
+        resource: &ConfigResource,
+    ) -> Result<(), InvalidConfigError> {
         let names = |keys: &[String]| keys.iter().any(|key| key == MIN_ISR);
         if resource.kind != ConfigResourceType::Broker || image.feature_level(ELR_FEATURE) == 0 {
             return Ok(());
@@ -294,13 +320,19 @@ impl ConfigDraft {
     }
 }
 
-fn not_a_list_error(resource: &ConfigResource, edit: &ConfigEdit, operation: ConfigOperation) -> InvalidConfigError {
+fn not_a_list_error(
+    resource: &ConfigResource,
+    edit: &ConfigEdit,
+    operation: ConfigOperation,
+) -> InvalidConfigError {
     let (key, name) = (edit.key.clone(), operation.name());
     match (resource.kind, operation) {
         (ConfigResourceType::Broker, ConfigOperation::Append) => {
             InvalidConfigError::NotABrokerList { operation: "append", key }
         }
-        (ConfigResourceType::Broker, _) => InvalidConfigError::NotABrokerList { operation: "subtract", key },
+        (ConfigResourceType::Broker, _) => {
+            InvalidConfigError::NotABrokerList { operation: "subtract", key }
+        }
         _ => InvalidConfigError::NotAList { operation: name, key },
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::request::RegisterBrokerParams;
 use crate::common::Offset;
-use crate::machine::{JournalBatch, Record, AppendMode};
+use crate::machine::{AppendMode, JournalBatch, Record};
 use crate::metadata::{BrokerRegistration, ConfigResourceType, FeatureRange, TXN_FEATURE};
 use crate::protocol::records::metadata::{ConfigRecord, FeatureLevelRecord, MetadataRecord};
 
@@ -69,7 +69,8 @@ pub fn bootstrap(
     min_insync_replicas: i32,
     levels: &FeatureLevels,
 ) -> Vec<MetadataRecord> {
-    let level = |feature: &SupportedFeature| levels.get(feature.name).copied().filter(|level| *level > 0);
+    let level =
+        |feature: &SupportedFeature| levels.get(feature.name).copied().filter(|level| *level > 0);
     let record = |(feature, level): (&SupportedFeature, i16)| {
         FeatureLevelRecord { name: feature.name.into(), feature_level: level }.into()
     };

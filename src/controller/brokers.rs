@@ -6,7 +6,10 @@ use std::time::Duration;
 use super::election::{LeaderElection, is_reserved_directory};
 use super::error::{BrokerRequestError, ControllerError, InvalidRequestError};
 use super::machine::{Controller, ControllerContext, ControllerResult};
-use super::request::{BrokerHeartbeatResult, BrokerHeartbeatParams, RegisterBrokerParams, RegisterBrokerResult, UnregisterBrokerParams};
+use super::request::{
+    BrokerHeartbeatParams, BrokerHeartbeatResult, RegisterBrokerParams, RegisterBrokerResult,
+    UnregisterBrokerParams,
+};
 use crate::common::BrokerId;
 use crate::env::Instant;
 use crate::machine::Decision;
@@ -49,10 +52,19 @@ impl ControllerSoftState {
         soft
     }
 
-    fn renew_session(&mut self, id: BrokerId, broker_epoch: i64, cx: &ControllerContext<'_>) -> &mut BrokerSession {
+    fn renew_session(
+        &mut self,
+        id: BrokerId,
+        broker_epoch: i64,
+        cx: &ControllerContext<'_>,
+    ) -> &mut BrokerSession {
         self.session_timeout = cx.inputs.session_timeout;
-        let fresh =
-            BrokerSession { broker_epoch, deadline: cx.now, metadata_offset: -1, shutdown_offset: None };
+        let fresh = BrokerSession {
+            broker_epoch,
+            deadline: cx.now,
+            metadata_offset: -1,
+            shutdown_offset: None,
+        };
         let session = self.sessions.entry(id).or_insert(fresh);
         if session.broker_epoch != broker_epoch {
             *session = fresh;
@@ -83,7 +95,8 @@ impl ControllerSoftState {
         if !self.pending_handover.is_empty() {
             return Some(Instant::default());
         }
-        self.session_timeout.and_then(|_| self.sessions.values().map(|session| session.deadline).min())
+        self.session_timeout
+            .and_then(|_| self.sessions.values().map(|session| session.deadline).min())
     }
 }
 
@@ -134,7 +147,8 @@ pub(super) fn register(
             records.extend(changes.map(MetadataRecord::from));
             soft.pending_handover.insert(ask.id);
         } else {
-            let changes = election.on_broker_restarted(ask.id, &ask.log_dirs).take(PARTITION_CHANGES_MAX);
+            let changes =
+                election.on_broker_restarted(ask.id, &ask.log_dirs).take(PARTITION_CHANGES_MAX);
             records.extend(changes.map(MetadataRecord::from));
         }
     }
@@ -187,7 +201,9 @@ pub(super) fn heartbeat(
         return ControllerResult::without_records(Err(why.into()));
     }
     let Some(broker) = image.broker(ask.id) else {
-        return ControllerResult::without_records(Err(BrokerRequestError::NotRegistered(ask.id).into()));
+        return ControllerResult::without_records(Err(
+            BrokerRequestError::NotRegistered(ask.id).into()
+        ));
     };
     let session = soft.renew_session(ask.id, ask.broker_epoch, cx);
     session.metadata_offset = session.metadata_offset.max(ask.metadata_offset);
@@ -195,24 +211,42 @@ pub(super) fn heartbeat(
     let is_caught_up = ask.metadata_offset >= broker.epoch;
     let election = LeaderElection { image, rules: &*cx.inputs.rules };
     let mut records = Vec::new();
-    let mut state =
-        BrokerHeartbeatResult { is_caught_up, is_fenced: broker.is_fenced, should_shut_down: false };
+    let mut state = BrokerHeartbeatResult {
+        is_caught_up,
+        is_fenced: broker.is_fenced,
+        should_shut_down: false,
+    };
     if broker.is_fenced {
         if ask.wants_shutdown {
             state.should_shut_down = true;
         } else if !ask.wants_fence && is_caught_up && !soft.pending_handover.contains(&ask.id) {
             let unfence = UnfenceBrokerRecord { id: ask.id.0, epoch: broker.epoch };
             records.push(unfence.into());
-            records.extend(election.on_broker_unfenced(ask.id).take(PARTITION_CHANGES_MAX).map(MetadataRecord::from));
+            records.extend(
+                election
+                    .on_broker_unfenced(ask.id)
+                    .take(PARTITION_CHANGES_MAX)
+                    .map(MetadataRecord::from),
+            );
             state.is_fenced = false;
         }
     } else if ask.wants_fence {
         records = fence(&election, soft, broker);
-        state = BrokerHeartbeatResult { is_fenced: true, should_shut_down: ask.wants_shutdown, ..state };
-    } else if ask.wants_shutdown && !broker.in_controlled_shutdown && election.has_leaderships(ask.id) {
+        state = BrokerHeartbeatResult {
+            is_fenced: true,
+            should_shut_down: ask.wants_shutdown,
+            ..state
+        };
+    } else if ask.wants_shutdown
+        && !broker.in_controlled_shutdown
+        && election.has_leaderships(ask.id)
+    {
         records = begin_controlled_shutdown(&election, broker);
         session_mut(soft, ask.id).shutdown_offset = Some(cx.position.0 + records.len() as i64);
-    } else if ask.wants_shutdown && !election.has_leaderships(ask.id) && is_handover_propagated(image, soft, ask.id) {
+    } else if ask.wants_shutdown
+        && !election.has_leaderships(ask.id)
+        && is_handover_propagated(image, soft, ask.id)
+    {
         records = fence(&election, soft, broker);
         state = BrokerHeartbeatResult { is_fenced: true, should_shut_down: true, ..state };
     }
@@ -230,14 +264,20 @@ fn session_mut(soft: &mut ControllerSoftState, id: BrokerId) -> &mut BrokerSessi
     }
 }
 
-fn begin_controlled_shutdown(election: &LeaderElection<'_>, broker: &BrokerRegistration) -> Vec<MetadataRecord> {
+fn begin_controlled_shutdown(
+    election: &LeaderElection<'_>,
+    broker: &BrokerRegistration,
+) -> Vec<MetadataRecord> {
     let begin = BrokerRegistrationChangeRecord {
         broker_id: broker.id.0,
         broker_epoch: broker.epoch,
         in_controlled_shutdown: 1,
         ..BrokerRegistrationChangeRecord::default()
     };
-    let changes = election.on_broker_down(broker.id, false).take(PARTITION_CHANGES_MAX).map(MetadataRecord::from);
+    let changes = election
+        .on_broker_down(broker.id, false)
+        .take(PARTITION_CHANGES_MAX)
+        .map(MetadataRecord::from);
     std::iter::once(begin.into()).chain(changes).collect()
 }
 
@@ -253,7 +293,11 @@ fn is_handover_propagated(image: &Image, soft: &ControllerSoftState, id: BrokerI
 
 /// Fences a broker that serves, after the last of its partitions was handed over: with more
 /// partitions than one batch holds the next decisions go on.
-fn fence(election: &LeaderElection<'_>, soft: &mut ControllerSoftState, broker: &BrokerRegistration) -> Vec<MetadataRecord> {
+fn fence(
+    election: &LeaderElection<'_>,
+    soft: &mut ControllerSoftState,
+    broker: &BrokerRegistration,
+) -> Vec<MetadataRecord> {
     let mut changes = election.on_broker_down(broker.id, false).map(MetadataRecord::from);
     let mut records: Vec<_> = changes.by_ref().take(PARTITION_CHANGES_MAX).collect();
     if changes.next().is_some() {
@@ -265,7 +309,12 @@ fn fence(election: &LeaderElection<'_>, soft: &mut ControllerSoftState, broker: 
     records
 }
 
-pub(super) fn fence_stale_broker(image: &Image, soft: &mut ControllerSoftState, id: BrokerId, cx: &ControllerContext<'_>) -> ControllerResult<()> {
+pub(super) fn fence_stale_broker(
+    image: &Image,
+    soft: &mut ControllerSoftState,
+    id: BrokerId,
+    cx: &ControllerContext<'_>,
+) -> ControllerResult<()> {
     let election = LeaderElection { image, rules: &*cx.inputs.rules };
     let records = match image.broker(id) {
         // It was heard of since.
@@ -293,11 +342,16 @@ pub(super) fn unregister(
     cx: &ControllerContext<'_>,
 ) -> ControllerResult<Result<(), ControllerError>> {
     let Some(broker) = image.broker(ask.id) else {
-        return ControllerResult::without_records(Err(BrokerRequestError::NotRegistered(ask.id).into()));
+        return ControllerResult::without_records(Err(
+            BrokerRequestError::NotRegistered(ask.id).into()
+        ));
     };
     let election = LeaderElection { image, rules: &*cx.inputs.rules };
-    let mut records: Vec<_> =
-        election.on_broker_down(ask.id, true).take(PARTITION_CHANGES_MAX).map(MetadataRecord::from).collect();
+    let mut records: Vec<_> = election
+        .on_broker_down(ask.id, true)
+        .take(PARTITION_CHANGES_MAX)
+        .map(MetadataRecord::from)
+        .collect();
     let gone = UnregisterBrokerRecord { broker_id: ask.id.0, broker_epoch: broker.epoch };
     records.push(gone.into());
     soft.sessions.remove(&ask.id);

@@ -2,7 +2,7 @@
 
 use super::bootstrap::METADATA_FEATURE;
 use super::brokers::check_broker_epoch;
-use super::error::{InvalidConfigError, ControllerError};
+use super::error::{ControllerError, InvalidConfigError};
 use super::machine::ControllerResult;
 use super::request::CordonDirectoriesParams;
 use crate::metadata::{Configs, Image};
@@ -15,7 +15,10 @@ pub fn supports_cordons(image: &Image) -> bool {
     image.feature_level(METADATA_FEATURE) >= 30
 }
 
-pub(super) fn plan(image: &Image, request: &CordonDirectoriesParams) -> ControllerResult<Result<(), ControllerError>> {
+pub(super) fn plan(
+    image: &Image,
+    request: &CordonDirectoriesParams,
+) -> ControllerResult<Result<(), ControllerError>> {
     if let Err(fault) = check_broker_epoch(image, request.broker, request.broker_epoch) {
         return ControllerResult::without_records(Err(fault.into()));
     }
@@ -30,7 +33,10 @@ pub(super) fn plan(image: &Image, request: &CordonDirectoriesParams) -> Controll
 
 /// Only a broker knows its directories, so a client that asks the controller directly may lift
 /// cordons but not add any.
-pub(super) fn check_direct_change(before: &Configs, after: &Configs) -> Result<(), InvalidConfigError> {
+pub(super) fn check_direct_change(
+    before: &Configs,
+    after: &Configs,
+) -> Result<(), InvalidConfigError> {
     fn entries(configs: &Configs) -> Vec<&str> {
         let list = configs.get(CORDONED_LOG_DIRS).filter(|list| !list.trim().is_empty());
         list.into_iter().flat_map(|list| list.split(',')).map(str::trim).collect()

@@ -4,17 +4,22 @@ use std::collections::BTreeSet;
 
 use super::create_topics::PARTITIONS_MAX;
 use super::error::{
-    ReplicaAssignmentError, PartitionCountError, PlacementError, ControllerError, InvalidRequestError, SizeLimitError,
+    ControllerError, InvalidRequestError, PartitionCountError, PlacementError,
+    ReplicaAssignmentError, SizeLimitError,
 };
 use super::machine::{ControllerContext, ControllerResult};
 use super::placement;
-use super::request::{CreatePartitionsParams, NewPartitions, CreatePartitionsResult};
+use super::request::{CreatePartitionsParams, CreatePartitionsResult, NewPartitions};
 use crate::common::BrokerId;
 use crate::env::Random;
 use crate::metadata::{Image, TopicImage};
 use crate::protocol::records::metadata::MetadataRecord;
 
-pub(super) fn plan(image: &Image, ask: &CreatePartitionsParams, cx: &ControllerContext<'_>) -> ControllerResult<Vec<CreatePartitionsResult>> {
+pub(super) fn plan(
+    image: &Image,
+    ask: &CreatePartitionsParams,
+    cx: &ControllerContext<'_>,
+) -> ControllerResult<Vec<CreatePartitionsResult>> {
     let random = Random::seeded(cx.seed);
     let (mut seen, mut twice) = (BTreeSet::new(), BTreeSet::new());
     for topic in &ask.topics {
@@ -28,7 +33,10 @@ pub(super) fn plan(image: &Image, ask: &CreatePartitionsParams, cx: &ControllerC
     let once = ask.topics.iter().filter(|topic| !twice.contains(&topic.name));
     let total: i64 = once.map(|topic| i64::from(added(topic).max(0))).sum();
     if total > PARTITIONS_MAX {
-        return ControllerResult::without_records(reject_all(ask, SizeLimitError::AdditionalPartitions));
+        return ControllerResult::without_records(reject_all(
+            ask,
+            SizeLimitError::AdditionalPartitions,
+        ));
     }
     let mut plan = ControllerResult::without_records(Vec::with_capacity(seen.len()));
     for topic in &ask.topics {
@@ -72,12 +80,16 @@ fn add_partitions(
     }
     if ask.count < now {
         let name = ask.name.clone();
-        return Err(PartitionCountError::NoIncrease { name, current: now, requested: ask.count }.into());
+        return Err(
+            PartitionCountError::NoIncrease { name, current: now, requested: ask.count }.into()
+        );
     }
     let added = ask.count - now;
     let partitions = match &ask.assignments {
         Some(assignments) => validate_assignments(image, topic, added, assignments)?,
-        None => placement::place_replicas(image, now, added, topic.replication_factor() as i32, random)?,
+        None => {
+            placement::place_replicas(image, now, added, topic.replication_factor() as i32, random)?
+        }
     };
     let mut records = Vec::with_capacity(partitions.len());
     for (index, replicas) in (now..).zip(partitions) {
@@ -97,7 +109,10 @@ fn validate_assignments(
     assignments: &[Vec<BrokerId>],
 ) -> Result<Vec<Vec<BrokerId>>, ReplicaAssignmentError> {
     if assignments.len() as i64 != i64::from(added) {
-        return Err(ReplicaAssignmentError::CountMismatch { requested: added, given: assignments.len() });
+        return Err(ReplicaAssignmentError::CountMismatch {
+            requested: added,
+            given: assignments.len(),
+        });
     }
     for (index, replicas) in (topic.partition_count()..).zip(assignments) {
         placement::validate_manual_assignment(image, replicas, Some(topic.replication_factor()))?;

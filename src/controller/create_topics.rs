@@ -4,14 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
-use super::error::{ReplicaAssignmentError, InvalidConfigError, PlacementError, ControllerError, InvalidRequestError, SizeLimitError};
+use super::error::{
+    ControllerError, InvalidConfigError, InvalidRequestError, PlacementError,
+    ReplicaAssignmentError, SizeLimitError,
+};
 use super::machine::{ControllerContext, ControllerResult};
 use super::request::{CreateTopicResult, CreateTopicsParams, CreatedTopic, NewTopic};
 use super::world::ProposedConfigs;
 use super::{PartitionCountError, names, placement};
 use crate::common::{BrokerId, TopicId, TopicName, format_uuid};
 use crate::env::Random;
-use crate::metadata::{ConfigResourceType, ConfigResource, Configs, Image, METADATA_TOPIC};
+use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Image, METADATA_TOPIC};
 use crate::protocol::records::metadata::{ConfigRecord, MetadataRecord, TopicRecord};
 
 /// Most partitions that one request may add.
@@ -19,7 +22,11 @@ pub const PARTITIONS_MAX: i64 = 10_000;
 /// Longest config value, in bytes (Kafka's `Short.MAX_VALUE`).
 pub(super) const CONFIG_VALUE_BYTES_MAX: usize = 32_767;
 
-pub(super) fn plan(image: &Image, ask: &CreateTopicsParams, cx: &ControllerContext<'_>) -> ControllerResult<Vec<CreateTopicResult>> {
+pub(super) fn plan(
+    image: &Image,
+    ask: &CreateTopicsParams,
+    cx: &ControllerContext<'_>,
+) -> ControllerResult<Vec<CreateTopicResult>> {
     let random = Random::seeded(cx.seed);
     let (mut seen, mut twice) = (BTreeSet::new(), BTreeSet::new());
     for topic in &ask.topics {
@@ -134,7 +141,11 @@ fn topic_records(
 }
 
 /// The topic's own settings, where the last of two values for a key counts.
-fn validate_configs(image: &Image, topic: &NewTopic, cx: &ControllerContext<'_>) -> Result<Configs, ControllerError> {
+fn validate_configs(
+    image: &Image,
+    topic: &NewTopic,
+    cx: &ControllerContext<'_>,
+) -> Result<Configs, ControllerError> {
     let nulls: Vec<_> =
         topic.configs.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| &**key).collect();
     let mut settings = Configs::new();
@@ -150,7 +161,8 @@ fn validate_configs(image: &Image, topic: &NewTopic, cx: &ControllerContext<'_>)
     if !nulls.is_empty() {
         return Err(InvalidConfigError::NullOnCreate(nulls.join(",")).into());
     }
-    let proposed = ProposedConfigs { settings: &settings, set_keys: &set, deleted_keys: &[], image };
+    let proposed =
+        ProposedConfigs { settings: &settings, set_keys: &set, deleted_keys: &[], image };
     cx.inputs.rules.validate(&ConfigResource::topic(topic.name.clone()), &proposed)?;
     Ok(settings)
 }
@@ -174,7 +186,10 @@ fn place_automatically(
     Ok(placement::place_replicas(image, 0, partitions, replication_factor, random)?)
 }
 
-fn validate_assignments(image: &Image, topic: &NewTopic) -> Result<Vec<Vec<BrokerId>>, ControllerError> {
+fn validate_assignments(
+    image: &Image,
+    topic: &NewTopic,
+) -> Result<Vec<Vec<BrokerId>>, ControllerError> {
     if topic.replication_factor != -1 {
         return Err(InvalidRequestError::AssignmentAndReplication.into());
     }

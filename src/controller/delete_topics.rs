@@ -9,7 +9,11 @@ use crate::common::{TopicId, TopicName};
 use crate::metadata::Image;
 use crate::protocol::records::metadata::RemoveTopicRecord;
 
-pub(super) fn plan(image: &Image, ask: &DeleteTopicsParams, cx: &ControllerContext<'_>) -> ControllerResult<Vec<DeleteTopicResult>> {
+pub(super) fn plan(
+    image: &Image,
+    ask: &DeleteTopicsParams,
+    cx: &ControllerContext<'_>,
+) -> ControllerResult<Vec<DeleteTopicResult>> {
     let counts = TopicOccurrences::from_request(ask);
     let mut answered = BTreeSet::new();
     let mut plan = ControllerResult::without_records(Vec::new());
@@ -61,7 +65,11 @@ impl TopicOccurrences {
 }
 
 /// `None`: answered with the name that stands for the same topic.
-fn resolve_topic(image: &Image, topic: &TopicReference, counts: &TopicOccurrences) -> Option<DeleteTopicResult> {
+fn resolve_topic(
+    image: &Image,
+    topic: &TopicReference,
+    counts: &TopicOccurrences,
+) -> Option<DeleteTopicResult> {
     let refused = |why: ControllerError| Some(topic_result(topic, Err(why)));
     let by =
         |name: &TopicName, id| DeleteTopicResult { name: Some(name.clone()), id, result: Ok(()) };

@@ -51,7 +51,12 @@ impl PartitionChangeBuilder {
     }
 
     /// `None` when nothing differs.
-    fn build(self, topic: TopicId, index: i32, now: &PartitionRegistration) -> Option<PartitionChangeRecord> {
+    fn build(
+        self,
+        topic: TopicId,
+        index: i32,
+        now: &PartitionRegistration,
+    ) -> Option<PartitionChangeRecord> {
         let changed = |new: &Vec<BrokerId>, old: &Vec<BrokerId>| {
             (new != old).then(|| new.iter().map(|id| id.0).collect::<Vec<_>>())
         };
@@ -151,7 +156,10 @@ impl LeaderElection<'_> {
     }
 
     /// `broker` serves again: it leads where nobody could.
-    pub fn on_broker_unfenced(&self, broker: BrokerId) -> impl Iterator<Item = PartitionChangeRecord> {
+    pub fn on_broker_unfenced(
+        &self,
+        broker: BrokerId,
+    ) -> impl Iterator<Item = PartitionChangeRecord> {
         self.partitions().filter_map(move |(topic, index, partition)| {
             if partition.leader.is_some() || !partition.replicas.contains(&broker) {
                 return None;
@@ -185,7 +193,8 @@ impl LeaderElection<'_> {
                 // It left in order, as the last one: it is eligible still.
                 None if partition.replicas.contains(&broker) => {
                     let mut target = PartitionChangeBuilder::from_partition(partition);
-                    let serves = |id: &BrokerId| *id == broker || self.is_acceptable_leader(partition, *id);
+                    let serves =
+                        |id: &BrokerId| *id == broker || self.is_acceptable_leader(partition, *id);
                     self.elect_leader(&mut target, topic, partition, serves);
                     return target.build(topic.id, index, partition);
                 }

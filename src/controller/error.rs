@@ -76,7 +76,9 @@ pub enum PartitionCountError {
     NotPositive,
     #[error("Topic already has {0} partition(s).")]
     Unchanged(i32),
-    #[error("The topic {name} currently has {current} partition(s); {requested} would not be an increase.")]
+    #[error(
+        "The topic {name} currently has {current} partition(s); {requested} would not be an increase."
+    )]
     NoIncrease { name: TopicName, current: i32, requested: i32 },
 }
 

@@ -37,7 +37,8 @@ pub(super) fn plan(
         records.push(MetadataRecord::from(change));
     }
     let election = LeaderElection { image, rules: &*cx.inputs.rules };
-    let mut changes = election.on_directories_failed(ask.broker, &ask.failed_dirs).map(MetadataRecord::from);
+    let mut changes =
+        election.on_directories_failed(ask.broker, &ask.failed_dirs).map(MetadataRecord::from);
     records.extend(changes.by_ref().take(PARTITION_CHANGES_MAX));
     ControllerResult { records, response: Ok(changes.next().is_none()) }
 }

@@ -10,7 +10,7 @@ use super::machine::Controller;
 use super::request::*;
 use super::world::ControllerConfig;
 use crate::env::Env;
-use crate::machine::{SubmitError, Journal, Runtime};
+use crate::machine::{Journal, Runtime, SubmitError};
 use crate::metadata::{Image, Publisher};
 
 /// Cloning shares it.

@@ -10,7 +10,7 @@ use super::{
     fail_directories, producer_ids, update_features,
 };
 use crate::env::Instant;
-use crate::machine::{Context, Decision, ReplayEntry, Machine, Position};
+use crate::machine::{Context, Decision, Machine, Position, ReplayEntry};
 use crate::metadata::Image;
 use crate::protocol::records::metadata::MetadataRecord;
 
@@ -57,7 +57,11 @@ impl<A> ControllerResult<A> {
         batch.size_bytes() <= cx.batch_bytes_max
     }
 
-    fn into_decision(self, cx: &ControllerContext<'_>, wrap: impl FnOnce(A) -> Answer) -> Decision<Controller> {
+    fn into_decision(
+        self,
+        cx: &ControllerContext<'_>,
+        wrap: impl FnOnce(A) -> Answer,
+    ) -> Decision<Controller> {
         Decision::done(self.records, cx.ticket, wrap(self.response))
     }
 }
@@ -74,7 +78,12 @@ impl Machine for Controller {
         (ControllerSoftState::new(&self.image, cx), Decision::default())
     }
 
-    fn decide(&self, soft: &mut ControllerSoftState, request: Request, cx: &ControllerContext<'_>) -> Decision<Self> {
+    fn decide(
+        &self,
+        soft: &mut ControllerSoftState,
+        request: Request,
+        cx: &ControllerContext<'_>,
+    ) -> Decision<Self> {
         let image = &self.image;
         match request {
             Request::CreateTopicsParams(ask) => {
@@ -114,9 +123,8 @@ impl Machine for Controller {
             Request::UpdateFeaturesParams(ask) => {
                 update_features::plan(image, &ask, cx).into_decision(cx, Answer::UpdateFeatures)
             }
-            Request::FenceSilent(id) => {
-                brokers::fence_stale_broker(image, soft, id, cx).into_decision(cx, |()| Answer::Fenced)
-            }
+            Request::FenceSilent(id) => brokers::fence_stale_broker(image, soft, id, cx)
+                .into_decision(cx, |()| Answer::Fenced),
         }
     }
 
@@ -124,7 +132,11 @@ impl Machine for Controller {
         self.image.apply(entry.expect_plain(), at);
     }
 
-    fn expired_timers(&self, soft: &mut ControllerSoftState, cx: &ControllerContext<'_>) -> Vec<Request> {
+    fn expired_timers(
+        &self,
+        soft: &mut ControllerSoftState,
+        cx: &ControllerContext<'_>,
+    ) -> Vec<Request> {
         soft.expire_sessions(&self.image, cx.now).into_iter().map(Request::FenceSilent).collect()
     }
 

@@ -33,18 +33,20 @@ mod world;
 
 pub use alter_configs::{ConfigOperation, parse_node_id};
 pub use bootstrap::{
-    FEATURES, SupportedFeature, GROUP_FEATURE, FeatureLevels, METADATA_FEATURE, encode_metadata_batch, bootstrap, default_feature_levels,
+    FEATURES, FeatureLevels, GROUP_FEATURE, METADATA_FEATURE, SupportedFeature, bootstrap,
+    default_feature_levels, encode_metadata_batch,
 };
 pub use cordon::supports_cordons;
 pub use create_topics::PARTITIONS_MAX;
 pub use error::{
-    ReplicaAssignmentError, BrokerRequestError, InvalidConfigError, FeatureUpdateError, FeatureLevelError, TopicNameError,
-    PartitionCountError, PlacementError, ControllerError, InvalidRequestError, SizeLimitError,
+    BrokerRequestError, ControllerError, FeatureLevelError, FeatureUpdateError, InvalidConfigError,
+    InvalidRequestError, PartitionCountError, PlacementError, ReplicaAssignmentError,
+    SizeLimitError, TopicNameError,
 };
-pub use handle::{ControllerRequest, ControllerHandle, new_runtime};
+pub use handle::{ControllerHandle, ControllerRequest, new_runtime};
 pub use machine::{Controller, ControllerSoftState};
 pub use names::check as check_topic_name;
 pub use producer_ids::{ProducerIdAllocator, ProducerIdError};
 pub use request::*;
 pub use rules::KafkaConfigRules;
-pub use world::{ConfigRules, ProposedConfigs, ControllerConfig};
+pub use world::{ConfigRules, ControllerConfig, ProposedConfigs};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::error::{ReplicaAssignmentError, PlacementError};
+use super::error::{PlacementError, ReplicaAssignmentError};
 use crate::common::{BrokerId, LeaderEpoch, TopicId};
 use crate::env::Random;
 use crate::metadata::{BrokerRegistration, Image, PartitionRegistration};
@@ -35,7 +35,9 @@ pub(super) fn place_replicas(
         return Err(PlacementError::AllFenced(asked));
     }
     let racks = RackList::from_brokers(&usable, random);
-    Ok((start..start + count).map(|partition| racks.place_partition(partition as usize, copies)).collect())
+    Ok((start..start + count)
+        .map(|partition| racks.place_partition(partition as usize, copies))
+        .collect())
 }
 
 struct RackList {
@@ -70,7 +72,9 @@ impl RackList {
         // `place` saw an unfenced broker, so some rack can lead.
         let start = turn + (0..count).find(leads).unwrap_or(0);
         let mut lists: Vec<_> = (0..count)
-            .map(|step| self.racks[(start + step) % count].rotated_brokers(turn / count).into_iter())
+            .map(|step| {
+                self.racks[(start + step) % count].rotated_brokers(turn / count).into_iter()
+            })
             .collect();
         let mut replicas = Vec::with_capacity(copies);
         while replicas.len() < copies {
@@ -118,7 +122,9 @@ pub(super) fn validate_manual_assignment(
     for (at, id) in sorted.iter().enumerate() {
         match image.broker(*id) {
             None => return Err(ReplicaAssignmentError::UnknownBroker(*id)),
-            Some(broker) if is_cordoned(broker) => return Err(ReplicaAssignmentError::Cordoned(*id)),
+            Some(broker) if is_cordoned(broker) => {
+                return Err(ReplicaAssignmentError::Cordoned(*id));
+            }
             Some(_) if at > 0 && sorted[at - 1] == *id => {
                 return Err(ReplicaAssignmentError::DuplicateBroker(*id));
             }

@@ -24,7 +24,9 @@ pub(super) fn allocate(
     }
     let first = image.next_producer_id();
     let Some(next) = first.checked_add(PRODUCER_ID_BLOCK_SIZE.into()) else {
-        return ControllerResult::without_records(Err(BrokerRequestError::ProducerIdsExhausted.into()));
+        return ControllerResult::without_records(Err(
+            BrokerRequestError::ProducerIdsExhausted.into()
+        ));
     };
     let record = ProducerIdsRecord {
         broker_id: ask.broker.0,

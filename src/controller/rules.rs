@@ -2,14 +2,14 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::error::{InvalidConfigError, ControllerError, InvalidRequestError};
+use super::error::{ControllerError, InvalidConfigError, InvalidRequestError};
 use super::world::{ConfigRules, ProposedConfigs};
 use crate::common::BrokerId;
 use crate::config::{
-    BrokerConfig, ConfigError, ConfigEntry, ConfigType, DynamicScope, TopicConfig, ConfigMap, broker_key, topic,
-    validate_group_setting,
+    BrokerConfig, ConfigEntry, ConfigError, ConfigMap, ConfigType, DynamicScope, TopicConfig,
+    broker_key, topic, validate_group_setting,
 };
-use crate::metadata::{ConfigResourceType, ConfigResource, Configs, Image};
+use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Image};
 
 /// Judges by the configuration of this node, as Kafka's controller does by its own.
 pub struct KafkaConfigRules {
@@ -43,7 +43,9 @@ fn config_level(broker: &ConfigResource) -> DynamicScope {
 fn is_valid_setting(resource: &ConfigResource, name: &str, value: &str) -> bool {
     match resource.kind {
         ConfigResourceType::Topic => TopicConfig::default().with_overrides([(name, value)]).is_ok(),
-        ConfigResourceType::Broker => config_level(resource).check_stored_value(name, value).is_ok(),
+        ConfigResourceType::Broker => {
+            config_level(resource).check_stored_value(name, value).is_ok()
+        }
         ConfigResourceType::Group => validate_group_setting(name, value).is_ok(),
         ConfigResourceType::ClientMetrics | ConfigResourceType::BrokerLogger => true,
     }
@@ -52,7 +54,11 @@ fn is_valid_setting(resource: &ConfigResource, name: &str, value: &str) -> bool 
 impl KafkaConfigRules {
     /// `config`: as read at the start, without dynamic values.
     pub fn new(config: BrokerConfig) -> Self {
-        Self { node_id: BrokerId(config.node.node_id), static_config: config, cache: Mutex::default() }
+        Self {
+            node_id: BrokerId(config.node.node_id),
+            static_config: config,
+            cache: Mutex::default(),
+        }
     }
 
     fn effective_config(&self, image: &Image) -> Arc<BrokerConfig> {
@@ -70,7 +76,11 @@ impl KafkaConfigRules {
         // What is refused here was told when it came into the image.
         let config = Arc::new(self.static_config.with_dynamic(&values(cluster), &values(own)).0);
         let (cluster, own) = (cluster.cloned(), own.cloned());
-        *last = Some(CachedConfig { cluster_overrides: cluster, broker_overrides: own, config: config.clone() });
+        *last = Some(CachedConfig {
+            cluster_overrides: cluster,
+            broker_overrides: own,
+            config: config.clone(),
+        });
         config
     }
 
@@ -82,7 +92,12 @@ impl KafkaConfigRules {
     }
 
     /// The value of a key that brokers and topics share a name for, the topic's own first.
-    fn dynamic_value<'a>(&self, image: &'a Image, own: Option<&'a Configs>, key: &str) -> Option<&'a str> {
+    fn dynamic_value<'a>(
+        &self,
+        image: &'a Image,
+        own: Option<&'a Configs>,
+        key: &str,
+    ) -> Option<&'a str> {
         let of = |resource| image.configs(&resource)?.get(key);
         own.and_then(|own| own.get(key))
             .or_else(|| of(ConfigResource::broker(self.node_id)))
@@ -97,8 +112,12 @@ impl ConfigRules for KafkaConfigRules {
             ConfigResourceType::Topic => {
                 (topic::key(name)?, self.static_config.describe_topic(&ConfigMap::new(), &[name]))
             }
-            ConfigResourceType::Broker => (broker_key(name)?, self.static_config.describe_broker(&[name])),
-            ConfigResourceType::BrokerLogger | ConfigResourceType::ClientMetrics | ConfigResourceType::Group => {
+            ConfigResourceType::Broker => {
+                (broker_key(name)?, self.static_config.describe_broker(&[name]))
+            }
+            ConfigResourceType::BrokerLogger
+            | ConfigResourceType::ClientMetrics
+            | ConfigResourceType::Group => {
                 return None;
             }
         };
@@ -107,7 +126,11 @@ impl ConfigRules for KafkaConfigRules {
         (key.config_type == ConfigType::List).then(|| value.unwrap_or_else(default))
     }
 
-    fn validate(&self, resource: &ConfigResource, proposed: &ProposedConfigs<'_>) -> Result<(), ControllerError> {
+    fn validate(
+        &self,
+        resource: &ConfigResource,
+        proposed: &ProposedConfigs<'_>,
+    ) -> Result<(), ControllerError> {
         let first = proposed.set_keys.first();
         // A row that another version wrote must not stand in the way of every change.
         let is_checked = |(name, value): &(&String, &String)| {
@@ -144,8 +167,9 @@ impl ConfigRules for KafkaConfigRules {
     }
 
     fn min_insync_replicas(&self, image: &Image, own: Option<&Configs>) -> usize {
-        let set =
-            self.dynamic_value(image, own, "min.insync.replicas").and_then(|text| text.trim().parse().ok());
+        let set = self
+            .dynamic_value(image, own, "min.insync.replicas")
+            .and_then(|text| text.trim().parse().ok());
         set.unwrap_or_else(|| self.static_config.topic_defaults.min_insync_replicas.max(1) as usize)
     }
 

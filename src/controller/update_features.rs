@@ -3,7 +3,7 @@
 use super::bootstrap::{
     ELR_FEATURE as ELR, FEATURES, METADATA_FEATURE as METADATA, MIN_ISR, min_isr_record,
 };
-use super::error::{FeatureUpdateError, FeatureLevelError, ControllerError};
+use super::error::{ControllerError, FeatureLevelError, FeatureUpdateError};
 use super::machine::{ControllerContext, ControllerResult};
 use super::request::UpdateFeaturesParams;
 use crate::metadata::{ConfigResourceType, Image};
@@ -38,7 +38,11 @@ impl UpgradeType {
     }
 }
 
-pub(super) fn plan(image: &Image, ask: &UpdateFeaturesParams, cx: &ControllerContext<'_>) -> ControllerResult<Result<(), ControllerError>> {
+pub(super) fn plan(
+    image: &Image,
+    ask: &UpdateFeaturesParams,
+    cx: &ControllerContext<'_>,
+) -> ControllerResult<Result<(), ControllerError>> {
     // Of entries with the same name the last counts, at the place of the first, as in a map.
     let mut updates: Vec<(&str, i16, i8)> = Vec::new();
     for update in &ask.updates {
@@ -58,8 +62,14 @@ pub(super) fn plan(image: &Image, ask: &UpdateFeaturesParams, cx: &ControllerCon
             return ControllerResult::without_records(Err(fault.into()));
         }
         if feature == ELR && level > 0 && proposed(METADATA) < ELR_METADATA_VERSION_MIN {
-            let why = FeatureLevelError::MetadataVersionTooLow { feature: ELR, level, metadata: ELR_METADATA_VERSION_MIN };
-            return ControllerResult::without_records(Err(invalid_level(feature, level, why).into()));
+            let why = FeatureLevelError::MetadataVersionTooLow {
+                feature: ELR,
+                level,
+                metadata: ELR_METADATA_VERSION_MIN,
+            };
+            return ControllerResult::without_records(Err(
+                invalid_level(feature, level, why).into()
+            ));
         }
         let record = FeatureLevelRecord { name: feature.into(), feature_level: level };
         records.push(record.into());
@@ -96,7 +106,8 @@ fn validate_update(
         return fail(FeatureLevelError::DowngradeToNewer);
     }
     if feature == METADATA {
-        let is_lossy = METADATA_FORMAT_CHANGES.iter().any(|change| (level + 1..=now).contains(change));
+        let is_lossy =
+            METADATA_FORMAT_CHANGES.iter().any(|change| (level + 1..=now).contains(change));
         return match (is_lossy, direction) {
             (false, _) => Ok(()),
             (true, UpgradeType::UnsafeDowngrade) => {
@@ -105,7 +116,9 @@ fn validate_update(
             (true, _) => Err(FeatureUpdateError::LossyDowngrade { from: now, to: level }),
         };
     }
-    if !FEATURES.iter().any(|known| known.name == feature) && !UNSUPPORTED_FEATURES.contains(&feature) {
+    if !FEATURES.iter().any(|known| known.name == feature)
+        && !UNSUPPORTED_FEATURES.contains(&feature)
+    {
         return fail(FeatureLevelError::UnknownFeature(feature.to_owned()));
     }
     Ok(())
@@ -113,7 +126,12 @@ fn validate_update(
 
 /// Whether this controller and every registered broker can run `level`. Who does not know the
 /// feature runs level 0 of it.
-fn check_support(image: &Image, feature: &str, level: i16, cx: &ControllerContext<'_>) -> Result<(), FeatureLevelError> {
+fn check_support(
+    image: &Image,
+    feature: &str,
+    level: i16,
+    cx: &ControllerContext<'_>,
+) -> Result<(), FeatureLevelError> {
     let own = FEATURES.iter().find(|known| known.name == feature);
     let own = own.map_or((0, 0), |known| (known.min, known.max));
     let local = ("Local controller", cx.inputs.node_id.0, own);
@@ -138,9 +156,9 @@ fn invalid_level(feature: &str, level: i16, why: FeatureLevelError) -> FeatureUp
 /// Once eligible leader replicas count, all brokers must agree on `min.insync.replicas`: what the
 /// cluster has not set becomes this controller's static value, and brokers lose their own.
 fn unify_min_isr(image: &Image, cx: &ControllerContext<'_>) -> Vec<MetadataRecord> {
-    let sets_it = image
-        .all_configs()
-        .filter(|(resource, own)| resource.kind == ConfigResourceType::Broker && own.contains_key(MIN_ISR));
+    let sets_it = image.all_configs().filter(|(resource, own)| {
+        resource.kind == ConfigResourceType::Broker && own.contains_key(MIN_ISR)
+    });
     let (cluster, brokers): (Vec<_>, Vec<_>) =
         sets_it.map(|(resource, _)| &*resource.name).partition(|name| name.is_empty());
     let mut records = Vec::new();

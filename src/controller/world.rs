@@ -7,7 +7,7 @@ use super::error::ControllerError;
 use super::rules::KafkaConfigRules;
 use crate::common::BrokerId;
 use crate::config::{BrokerConfig, ConfigEntry};
-use crate::metadata::{ConfigResourceType, ConfigResource, Configs, Image};
+use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Image};
 
 /// The controller's configuration as its decisions see it.
 pub struct ControllerConfig {
@@ -54,7 +54,11 @@ pub trait ConfigRules: Send + Sync + 'static {
     /// The first rule broken, with Kafka's message and under Kafka's code: for a topic or a group
     /// [`ConfigFault::Value`](super::ConfigFault::Value), for a broker
     /// [`RequestFault::BrokerConfig`](super::RequestFault::BrokerConfig).
-    fn validate(&self, resource: &ConfigResource, proposed: &ProposedConfigs<'_>) -> Result<(), ControllerError>;
+    fn validate(
+        &self,
+        resource: &ConfigResource,
+        proposed: &ProposedConfigs<'_>,
+    ) -> Result<(), ControllerError>;
 
     /// All configs of a topic with the settings `own`, ordered by name.
     fn describe_topic(&self, image: &Image, own: &Configs) -> Vec<ConfigEntry>;

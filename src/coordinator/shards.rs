@@ -40,7 +40,11 @@ impl<M: Machine> Shards<M> {
     }
 
     /// Starts a machine for each partition that came to this broker, stops those that left.
-    pub fn apply_delta(&self, delta: &MetadataDelta, start: impl Fn(Arc<dyn Journal>) -> Runtime<M>) {
+    pub fn apply_delta(
+        &self,
+        delta: &MetadataDelta,
+        start: impl Fn(Arc<dyn Journal>) -> Runtime<M>,
+    ) {
         let _changing = self.lock();
         let mut shards = ShardMap::clone(&self.by_partition.load());
         let mut is_changed = false;
@@ -49,7 +53,8 @@ impl<M: Machine> Shards<M> {
             shards.clear();
             is_changed = true;
         }
-        for change in delta.changed_partitions().filter(|change| *change.topic.name == *self.topic) {
+        for change in delta.changed_partitions().filter(|change| *change.topic.name == *self.topic)
+        {
             let is_here = change.after.replicas.contains(&self.broker_id);
             match shards.get(&change.index) {
                 None if is_here => {

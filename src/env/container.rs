@@ -71,7 +71,8 @@ mod tests {
         ];
         for (groups, path, limit, expected) in table {
             let inner = ("/sys/fs/cgroup/a/b/memory.max", "128\n");
-            let files = Files::with_contents(&[("/proc/self/cgroup", groups), inner, (path, limit)]);
+            let files =
+                Files::with_contents(&[("/proc/self/cgroup", groups), inner, (path, limit)]);
             assert_eq!(memory_limit(&files), expected, "{groups} {limit}");
         }
     }

@@ -29,13 +29,16 @@ impl File {
     pub fn is_cached(&self, position: u64, count: usize) -> Option<bool> {
         let Self::Real(file) = self else { return Some(true) };
         let last = position + count.saturating_sub(1) as u64;
-        for at in (position..last).step_by(PROBE_INTERVAL_BYTES).chain([last]).take_while(|_| count > 0) {
+        for at in
+            (position..last).step_by(PROBE_INTERVAL_BYTES).chain([last]).take_while(|_| count > 0)
+        {
             let mut byte = [0];
             let buffers = &mut [IoSliceMut::new(&mut byte)];
             match rustix::io::preadv2(file, buffers, at, ReadWriteFlags::NOWAIT) {
                 Ok(1) => {}
                 Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => {
-                    let is_memory = fstatfs(file).is_ok_and(|found| found.f_type as u64 == TMPFS_MAGIC);
+                    let is_memory =
+                        fstatfs(file).is_ok_and(|found| found.f_type as u64 == TMPFS_MAGIC);
                     return is_memory.then_some(true);
                 }
                 _ => return Some(false),
@@ -104,7 +107,12 @@ impl DiskReaders {
     /// - `copied_bytes_max`: what records that were copied for unsent answers may take together.
     pub fn new(tasks: Tasks, copied_bytes_max: usize) -> Arc<Self> {
         let turns = Arc::new(Semaphore::new(CONCURRENT_READS_MAX));
-        Arc::new(Self { tasks, permits: turns, copied_bytes: AtomicUsize::new(0), copied_bytes_max })
+        Arc::new(Self {
+            tasks,
+            permits: turns,
+            copied_bytes: AtomicUsize::new(0),
+            copied_bytes_max,
+        })
     }
 
     /// Does what may wait for a disk, when it is its turn. `None`: it panicked, or the node stops.
@@ -230,7 +238,8 @@ mod tests {
     #[tokio::test]
     async fn copies_are_counted_until_their_last_clone_is_dropped() {
         let readers = DiskReaders::new(Tasks::current(), COPIED_BYTES_MAX);
-        let kept = readers.try_reserve(COPIED_BYTES_MAX - 10).unwrap().attach(Bytes::from_static(b"kept"));
+        let kept =
+            readers.try_reserve(COPIED_BYTES_MAX - 10).unwrap().attach(Bytes::from_static(b"kept"));
         assert!(readers.try_reserve(11).is_none());
         let (small, part) = (readers.try_reserve(10), kept.slice(1..2));
         assert!(small.is_some() && readers.try_reserve(1).is_none());

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::files_sim::{SimFile, SimFiles};
-use super::shortage::{is_resource_shortage, fatal_sync_error};
+use super::shortage::{fatal_sync_error, is_resource_shortage};
 use super::tasks::try_map_parallel;
 
 /// Calls of fsync that run side by side in [`Files::sync_many`]: the file system then commits
@@ -210,7 +210,9 @@ impl Files {
     /// What the system says.
     pub fn disk_space(&self, path: &Path) -> io::Result<DiskSpace> {
         if let Self::Sim(sim) = self {
-            return sim.list(path).map(|_| DiskSpace { total_bytes: 1 << 40, usable_bytes: 1 << 39 });
+            return sim
+                .list(path)
+                .map(|_| DiskSpace { total_bytes: 1 << 40, usable_bytes: 1 << 39 });
         }
         let found = rustix::fs::statvfs(path)?;
         let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);

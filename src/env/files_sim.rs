@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::watch;
 
-use super::faults::{FileOp, FaultInjector};
+use super::faults::{FaultInjector, FileOp};
 use super::files::{DirEntry, OpenMode};
 use super::random::Random;
 use super::shortage::fatal_sync_error;
@@ -120,7 +120,11 @@ fn apply_dir_change(names: &mut DirEntries, change: &DirChange) {
 
 impl Default for SimFiles {
     fn default() -> Self {
-        let root = Inode::Dir { names: DirEntries::new(), durable: DirEntries::new(), pending: Vec::new() };
+        let root = Inode::Dir {
+            names: DirEntries::new(),
+            durable: DirEntries::new(),
+            pending: Vec::new(),
+        };
         Self(Arc::new(Mutex::new(SimDisk {
             generation: 0,
             inodes: vec![root],
@@ -275,7 +279,9 @@ impl SimDisk {
         let mut at = ROOT_INODE;
         for component in path.components() {
             let Component::Normal(name) = component else { continue };
-            let Inode::Dir { names, .. } = &self.inodes[at] else { return Err(not_found_error(path)) };
+            let Inode::Dir { names, .. } = &self.inodes[at] else {
+                return Err(not_found_error(path));
+            };
             at = *names.get(&*name.to_string_lossy()).ok_or_else(|| not_found_error(path))?;
         }
         Ok(at)

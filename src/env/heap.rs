@@ -116,7 +116,8 @@ mod tests {
     #[test]
     fn trimming_backs_off_only_while_it_releases_nothing() {
         let seconds = |pause, before_mib: u64, after_mib: u64| {
-            next_trim_interval(Duration::from_secs(pause), before_mib << 10, after_mib << 10).as_secs()
+            next_trim_interval(Duration::from_secs(pause), before_mib << 10, after_mib << 10)
+                .as_secs()
         };
         assert_eq!(seconds(5, 12, 12), 5, "small");
         assert_eq!(seconds(5, 300, 299), 10);

@@ -72,7 +72,12 @@ impl Files {
                 }
             },
         };
-        Ok(FileLock { files: self.clone(), path: path.to_owned(), remove_on_drop: is_trace, handle: held })
+        Ok(FileLock {
+            files: self.clone(),
+            path: path.to_owned(),
+            remove_on_drop: is_trace,
+            handle: held,
+        })
     }
 }
 
@@ -97,7 +102,9 @@ fn lock_exclusive(file: fs::File) -> Result<fs::File, Errno> {
         }
         return Err(errno);
     }
-    if fstatfs(&file).is_ok_and(|system| UNIFIED_LOCK_FILE_SYSTEMS.contains(&(system.f_type as u32))) {
+    if fstatfs(&file)
+        .is_ok_and(|system| UNIFIED_LOCK_FILE_SYSTEMS.contains(&(system.f_type as u32)))
+    {
         return Ok(file);
     }
     match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {

@@ -33,7 +33,7 @@ mod trace;
 pub use clock::{Clock, Instant};
 pub use faults::FileOp;
 pub use file_cache::{DiskReaders, FileSlice};
-pub use files::{DirEntry, File, Files, OpenMode, DiskSpace};
+pub use files::{DirEntry, DiskSpace, File, Files, OpenMode};
 pub use files_sim::{FileOpCounts, SimFiles};
 pub use headroom::Headroom;
 pub use lock::FileLock;
@@ -42,7 +42,7 @@ pub use net_sim::SimNet;
 pub use outlet::BackgroundWriter;
 pub use random::Random;
 pub use shortage::{is_resource_shortage, too_many_open_files};
-pub use signals::{TerminationSignal, Signals};
+pub use signals::{Signals, TerminationSignal};
 pub use tasks::{Tasks, try_map_parallel};
 pub use trace::TraceHash;
 

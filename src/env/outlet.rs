@@ -51,7 +51,8 @@ struct LineQueue {
 
 impl LineQueue {
     fn has_capacity_for(&self, line: &[u8]) -> bool {
-        self.lines.is_empty() || self.size_bytes + line.len() + LINE_OVERHEAD_BYTES <= QUEUE_BYTES_MAX
+        self.lines.is_empty()
+            || self.size_bytes + line.len() + LINE_OVERHEAD_BYTES <= QUEUE_BYTES_MAX
     }
 
     fn is_drained(&self) -> bool {

@@ -6,7 +6,8 @@ use std::io::{self, ErrorKind};
 use rustix::io::Errno;
 
 /// Descriptors of the process and of the machine, memory, threads; and a signal that came between.
-const TRANSIENT_ERRNOS: [Errno; 5] = [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::AGAIN, Errno::INTR];
+const TRANSIENT_ERRNOS: [Errno; 5] =
+    [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::AGAIN, Errno::INTR];
 
 /// Whether the same call can succeed once others have given something back.
 pub fn is_resource_shortage(error: &io::Error) -> bool {
@@ -21,7 +22,11 @@ pub fn is_resource_shortage(error: &io::Error) -> bool {
 /// thin volume or a server has no room for is dropped, and the next fsync knows nothing of it.
 pub(super) fn fatal_sync_error(error: io::Error) -> io::Error {
     let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
-    if is_full || is_resource_shortage(&error) { io::Error::other(error.to_string()) } else { error }
+    if is_full || is_resource_shortage(&error) {
+        io::Error::other(error.to_string())
+    } else {
+        error
+    }
 }
 
 /// As the system says it when the process has no descriptor left.

@@ -99,7 +99,9 @@ impl Tasks {
         match &self.process {
             ProcessMode::Real => std::future::pending().await,
             // The sender lives in `self`, so waiting cannot fail.
-            ProcessMode::Simulated(ended, _) => _ = ended.subscribe().wait_for(|ended| *ended).await,
+            ProcessMode::Simulated(ended, _) => {
+                _ = ended.subscribe().wait_for(|ended| *ended).await
+            }
         }
     }
 

@@ -53,11 +53,17 @@ pub struct HttpServer {
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Serves on the control runtime until [`Server::close`].
-pub fn serve(listener: Listener, env: &Env, metrics: Arc<Metrics>, probe: HealthProbe) -> HttpServer {
+pub fn serve(
+    listener: Listener,
+    env: &Env,
+    metrics: Arc<Metrics>,
+    probe: HealthProbe,
+) -> HttpServer {
     let (stop, stopped) = oneshot::channel::<Infallible>();
     let scrapes = Arc::new(MetricsRenderer::new(metrics, env.tasks.clone()));
     let router = router(HttpContext { renderer: scrapes, probe });
-    let incoming = HttpListener { listener, env: env.clone(), connections: HttpConnections::default() };
+    let incoming =
+        HttpListener { listener, env: env.clone(), connections: HttpConnections::default() };
     let task = env.tasks.spawn_control(async move {
         let until_dropped = async move {
             let _ = stopped.await;
@@ -82,7 +88,10 @@ impl HttpServer {
 }
 
 fn router(shared: HttpContext) -> Router {
-    Router::new().route("/health", get(handle_health)).route("/metrics", get(handle_metrics)).with_state(shared)
+    Router::new()
+        .route("/health", get(handle_health))
+        .route("/metrics", get(handle_metrics))
+        .with_state(shared)
 }
 
 async fn handle_health(State(shared): State<HttpContext>) -> Response {
@@ -160,7 +169,8 @@ mod tests {
 
     #[tokio::test]
     async fn metrics_are_in_prometheus_text_form() {
-        let response = handle_metrics(context_with(Health { is_ready: true, phase: "running" })).await;
+        let response =
+            handle_metrics(context_with(Health { is_ready: true, phase: "running" })).await;
         let kind = response.headers()[header::CONTENT_TYPE].to_str().unwrap().to_owned();
         assert!(kind.starts_with("text/plain; version=0.0.4"), "{kind}");
         assert!(body(response).await.contains("# TYPE ottla_frames_refused_total counter"));

@@ -1,6 +1,6 @@
 //! What a machine decided: records, answers, effects.
 
-use super::{Context, ReplayEntry, Machine, Position, AppendMode};
+use super::{AppendMode, Context, Machine, Position, ReplayEntry};
 
 /// Names one asked request for as long as it waits for its answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -20,7 +20,12 @@ pub struct Decision<M: Machine> {
 
 impl<M: Machine> Default for Decision<M> {
     fn default() -> Self {
-        Self { mode: AppendMode::Plain, records: Vec::new(), responses: Vec::new(), effects: Vec::new() }
+        Self {
+            mode: AppendMode::Plain,
+            records: Vec::new(),
+            responses: Vec::new(),
+            effects: Vec::new(),
+        }
     }
 }
 

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::leading::{RuntimeInner, ActiveMachine, MachinePhase};
+use super::leading::{ActiveMachine, MachinePhase, RuntimeInner};
 use super::runtime::{RuntimeCore, RuntimeState};
-use super::{ReplayEntry, JournalError, Leadership, Machine, NotReadyError, Position, JournalEntry, Record};
+use super::{
+    JournalEntry, JournalError, Leadership, Machine, NotReadyError, Position, Record, ReplayEntry,
+};
 use crate::common::Offset;
 use crate::env::Instant;
 
@@ -114,7 +116,9 @@ impl<M: Machine> RuntimeCore<M> {
                 self.apply_leadership(*self.leadership.borrow());
                 DriverAction::Continue
             }
-            MachinePhase::Idle | MachinePhase::Broken => DriverAction::Sleep { deadline: None, wake_on_commit: false },
+            MachinePhase::Idle | MachinePhase::Broken => {
+                DriverAction::Sleep { deadline: None, wake_on_commit: false }
+            }
         }
     }
 
@@ -150,8 +154,9 @@ impl<M: Machine> RuntimeCore<M> {
         for request in due {
             let ticket = inner.next_ticket();
             // What time brings writes for no producer.
-            let _ = self
-                .run_decision(inner, &world, ticket, |machine, soft, cx| machine.decide(soft, request, cx));
+            let _ = self.run_decision(inner, &world, ticket, |machine, soft, cx| {
+                machine.decide(soft, request, cx)
+            });
         }
     }
 
@@ -208,7 +213,12 @@ impl<M: Machine> RuntimeCore<M> {
         matches!(self.lock().phase, MachinePhase::Stopped)
     }
 
-    fn become_leader(&self, machine: M, end: Offset, now: Leadership) -> Result<(), JournalLoadError> {
+    fn become_leader(
+        &self,
+        machine: M,
+        end: Offset,
+        now: Leadership,
+    ) -> Result<(), JournalLoadError> {
         let world = self.inputs.load();
         let mut inner = self.lock();
         if !matches!(inner.phase, MachinePhase::Loading) || *self.leadership.borrow() != now {
@@ -222,7 +232,9 @@ impl<M: Machine> RuntimeCore<M> {
         inner.phase = MachinePhase::Leading(Box::new(leading));
         let decided = self.run_decision(&mut inner, &world, ticket, |_, _, _| decision);
         if decided.is_err() || !inner.is_leading() {
-            return Err(JournalLoadError::Retriable("the records of the election were not appended".into()));
+            return Err(JournalLoadError::Retriable(
+                "the records of the election were not appended".into(),
+            ));
         }
         self.state.send_replace(RuntimeState::Leading { epoch: now.epoch });
         Ok(())
@@ -230,7 +242,10 @@ impl<M: Machine> RuntimeCore<M> {
 }
 
 /// Whether the entry was of a known type.
-fn replay_entry<M: Machine>(machine: &mut M, entry: &JournalEntry) -> Result<bool, JournalLoadError> {
+fn replay_entry<M: Machine>(
+    machine: &mut M,
+    entry: &JournalEntry,
+) -> Result<bool, JournalLoadError> {
     let at = entry.position;
     let Some(record) = &entry.record else {
         machine.replay(ReplayEntry { kind: entry.kind, record: None }, at);

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use tokio::sync::watch;
 
-use crate::common::{Offset, ProducerEpoch, ProducerId, VerificationGuard, TxnEnd};
+use crate::common::{Offset, ProducerEpoch, ProducerId, TxnEnd, VerificationGuard};
 
 /// The offset of a record in its journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]

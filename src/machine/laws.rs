@@ -9,8 +9,9 @@ use bytes::Bytes;
 
 use super::testing::{MemoryJournal, on_virtual_time, simulated_env};
 use super::{
-    SubmitError, JournalBatch, Context, Decision, ReplayEntry, EntryKind, Journal, JournalError, JournalRecord,
-    Machine, NotReadyError, Position, Record, Runtime, RuntimeState, Ticket, AppendMode,
+    AppendMode, Context, Decision, EntryKind, Journal, JournalBatch, JournalError, JournalRecord,
+    Machine, NotReadyError, Position, Record, ReplayEntry, Runtime, RuntimeState, SubmitError,
+    Ticket,
 };
 use crate::env::Instant;
 
@@ -129,7 +130,12 @@ impl Machine for Adder {
         (AdderSoftState::default(), Decision { effects, ..Decision::default() })
     }
 
-    fn decide(&self, soft: &mut AdderSoftState, ask: AdderRequest, cx: &Context<'_, i64>) -> Decision<Self> {
+    fn decide(
+        &self,
+        soft: &mut AdderSoftState,
+        ask: AdderRequest,
+        cx: &Context<'_, i64>,
+    ) -> Decision<Self> {
         match ask {
             AdderRequest::Add(n) => {
                 let n = n * *cx.inputs;
@@ -165,7 +171,11 @@ impl Machine for Adder {
         }
     }
 
-    fn expired_timers(&self, soft: &mut AdderSoftState, cx: &Context<'_, i64>) -> Vec<AdderRequest> {
+    fn expired_timers(
+        &self,
+        soft: &mut AdderSoftState,
+        cx: &Context<'_, i64>,
+    ) -> Vec<AdderRequest> {
         let due = soft.deadlines.iter().filter(|alarm| **alarm <= cx.now).count();
         soft.deadlines.retain(|alarm| *alarm > cx.now);
         vec![AdderRequest::Tick; due]
@@ -214,7 +224,9 @@ async fn run_until_idle() {
 }
 
 /// The answer if it is there without another task having run.
-fn poll_once<M: Machine>(asked: super::ResponseFuture<M>) -> Option<Result<(M::Response, i64), SubmitError>> {
+fn poll_once<M: Machine>(
+    asked: super::ResponseFuture<M>,
+) -> Option<Result<(M::Response, i64), SubmitError>> {
     use std::future::Future;
     let mut asked = std::pin::pin!(asked);
     let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
@@ -264,7 +276,8 @@ fn a_read_only_response_waits_for_earlier_writes_to_commit() {
 fn a_later_decision_responds_to_parked_requests() {
     on_virtual_time(async {
         let stand = RuntimeFixture::new().await;
-        let (first, second) = (stand.runtime.submit(AdderRequest::Park), stand.runtime.submit(AdderRequest::Park));
+        let (first, second) =
+            (stand.runtime.submit(AdderRequest::Park), stand.runtime.submit(AdderRequest::Park));
         run_until_idle().await;
         assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Unpark)), Some(Ok((0, 1))));
         assert_eq!((first.await, second.await), (Ok((1, 1)), Ok((1, 1))));
@@ -275,7 +288,8 @@ fn a_later_decision_responds_to_parked_requests() {
 fn dropping_the_future_removes_the_waiter_but_keeps_the_decision() {
     on_virtual_time(async {
         let stand = RuntimeFixture::new().await;
-        let (gone, stays) = (stand.runtime.submit(AdderRequest::Park), stand.runtime.submit(AdderRequest::Park));
+        let (gone, stays) =
+            (stand.runtime.submit(AdderRequest::Park), stand.runtime.submit(AdderRequest::Park));
         drop(gone);
         assert_eq!(stand.runtime.core.lock().waiters.len(), 1);
         stand.journal.hold_commits();
@@ -308,17 +322,24 @@ fn losing_leadership_interrupts_requests_and_regaining_it_reloads() {
         let stand = RuntimeFixture::new().await;
         let done = stand.runtime.submit(AdderRequest::Add(1));
         stand.journal.hold_commits();
-        let (unknown, parked) = (stand.runtime.submit(AdderRequest::Add(2)), stand.runtime.submit(AdderRequest::Park));
+        let (unknown, parked) =
+            (stand.runtime.submit(AdderRequest::Add(2)), stand.runtime.submit(AdderRequest::Park));
         stand.journal.resign(2);
         let refused = poll_once(stand.runtime.submit(AdderRequest::Get));
         assert_eq!(refused, Some(Err(SubmitError::NotReady(NotReadyError::NotLeader))));
         assert_eq!(done.await, Ok((1, 1)));
-        assert_eq!((unknown.await, parked.await), (Err(SubmitError::Interrupted), Err(SubmitError::Interrupted)));
+        assert_eq!(
+            (unknown.await, parked.await),
+            (Err(SubmitError::Interrupted), Err(SubmitError::Interrupted))
+        );
         assert_eq!(*stand.runtime.state().borrow(), RuntimeState::Idle);
 
         stand.journal.truncate_to(1);
         stand.journal.become_leader(3);
-        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Err(SubmitError::Loading)));
+        assert_eq!(
+            poll_once(stand.runtime.submit(AdderRequest::Get)),
+            Some(Err(SubmitError::Loading))
+        );
         assert_eq!(stand.runtime.wait_until_leading().await, Ok(3));
         assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Ok((1, 1))));
         run_until_idle().await;
@@ -349,8 +370,14 @@ fn a_failure_after_the_decision_rebuilds_the_machine() {
         let parked = stand.runtime.submit(AdderRequest::Park);
         assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Add(7))), Some(Ok((7, 1))));
         stand.journal.fail_next_append(JournalError::Storage("no space".into()));
-        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Add(1))), Some(Err(SubmitError::Interrupted)));
-        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Err(SubmitError::Loading)));
+        assert_eq!(
+            poll_once(stand.runtime.submit(AdderRequest::Add(1))),
+            Some(Err(SubmitError::Interrupted))
+        );
+        assert_eq!(
+            poll_once(stand.runtime.submit(AdderRequest::Get)),
+            Some(Err(SubmitError::Loading))
+        );
         assert_eq!(parked.await, Err(SubmitError::Interrupted));
         stand.runtime.wait_until_leading().await.expect("leads again");
         assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Ok((7, 1))));
@@ -362,9 +389,13 @@ fn a_panic_in_a_decision_rebuilds_the_machine() {
     on_virtual_time(async {
         let stand = RuntimeFixture::new().await;
         let parked = stand.runtime.submit(AdderRequest::Park);
-        let asking = std::panic::AssertUnwindSafe(|| drop(stand.runtime.submit(AdderRequest::Panic)));
+        let asking =
+            std::panic::AssertUnwindSafe(|| drop(stand.runtime.submit(AdderRequest::Panic)));
         std::panic::catch_unwind(asking).expect_err("the panic is the asker's");
-        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Err(SubmitError::Loading)));
+        assert_eq!(
+            poll_once(stand.runtime.submit(AdderRequest::Get)),
+            Some(Err(SubmitError::Loading))
+        );
         assert_eq!(parked.await, Err(SubmitError::Interrupted));
         stand.runtime.wait_until_leading().await.expect("leads again");
     });
@@ -375,8 +406,14 @@ fn timers_fire_and_their_effects_follow_the_commit() {
     on_virtual_time(async {
         let stand = RuntimeFixture::new().await;
         let clock = simulated_env(1).clock;
-        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::IncrementAfterMs(500))), Some(Ok((0, 0))));
-        assert_eq!(poll_once(stand.runtime.submit(AdderRequest::IncrementAfterMs(300))), Some(Ok((0, 0))));
+        assert_eq!(
+            poll_once(stand.runtime.submit(AdderRequest::IncrementAfterMs(500))),
+            Some(Ok((0, 0)))
+        );
+        assert_eq!(
+            poll_once(stand.runtime.submit(AdderRequest::IncrementAfterMs(300))),
+            Some(Ok((0, 0)))
+        );
         clock.sleep(Duration::from_millis(299)).await;
         assert_eq!(poll_once(stand.runtime.submit(AdderRequest::Get)), Some(Ok((0, 0))));
         clock.sleep(Duration::from_millis(2)).await;

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, VecDeque};
 
 use tokio::sync::oneshot;
 
-use super::runtime::{SubmitError, RuntimeCore, RuntimeState};
+use super::runtime::{RuntimeCore, RuntimeState, SubmitError};
 use super::{
-    JournalBatch, Context, Decision, ReplayEntry, JournalError, Machine, Position, JournalProducerError, Record,
-    Ticket, AppendMode,
+    AppendMode, Context, Decision, JournalBatch, JournalError, JournalProducerError, Machine,
+    Position, Record, ReplayEntry, Ticket,
 };
 use crate::common::Offset;
 use crate::env::{Instant, Random};
@@ -204,7 +204,9 @@ impl<M: Machine> RuntimeCore<M> {
         }
         let end = leading.end_offset;
         let answers = decision.responses.into_iter();
-        inner.deferred.extend(answers.map(|(to, answer)| (end, DeferredEvent::Response(to, answer))));
+        inner
+            .deferred
+            .extend(answers.map(|(to, answer)| (end, DeferredEvent::Response(to, answer))));
         inner.effects.extend(decision.effects.into_iter().map(|effect| (end, effect)));
         Ok(())
     }

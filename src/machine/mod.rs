@@ -17,10 +17,12 @@ use std::fmt::Debug;
 
 pub use decision::{Decision, Draft, Ticket};
 pub use journal::{
-    JournalBatch, CommitSink, ReplayEntry, EntryKind, Journal, JournalError, JournalRecord, Leadership,
-    NotReadyError, Position, JournalProducerError, JournalEntry, AppendMode,
+    AppendMode, CommitSink, EntryKind, Journal, JournalBatch, JournalEntry, JournalError,
+    JournalProducerError, JournalRecord, Leadership, NotReadyError, Position, ReplayEntry,
 };
-pub use runtime::{SubmitError, ResponseFuture, EffectHandler, SnapshotSource, Runtime, RuntimeState};
+pub use runtime::{
+    EffectHandler, ResponseFuture, Runtime, RuntimeState, SnapshotSource, SubmitError,
+};
 
 use crate::env::Instant;
 
@@ -53,7 +55,11 @@ pub trait Machine: Clone + Send + Sync + 'static {
     fn replay(&mut self, entry: ReplayEntry<&Self::Record>, at: Position);
 
     /// A bounded number of requests that fall due; the runtime decides each in turn.
-    fn expired_timers(&self, soft: &mut Self::SoftState, cx: &Context<'_, Self::Inputs>) -> Vec<Self::Request>;
+    fn expired_timers(
+        &self,
+        soft: &mut Self::SoftState,
+        cx: &Context<'_, Self::Inputs>,
+    ) -> Vec<Self::Request>;
 
     /// When to ask [`Machine::due`] again; `None`: not before the next request.
     fn next_deadline(&self, soft: &Self::SoftState) -> Option<Instant>;

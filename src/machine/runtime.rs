@@ -9,8 +9,8 @@ use std::task::{Context as PollContext, Poll};
 use arc_swap::ArcSwap;
 use tokio::sync::{Notify, oneshot, watch};
 
-use super::leading::{RuntimeInner, SubmitResult, MachinePhase, Completions};
-use super::{Journal, Machine, NotReadyError, JournalProducerError, Ticket};
+use super::leading::{Completions, MachinePhase, RuntimeInner, SubmitResult};
+use super::{Journal, JournalProducerError, Machine, NotReadyError, Ticket};
 use crate::common::Offset;
 use crate::env::{Env, Random};
 
@@ -149,7 +149,9 @@ impl<M: Machine> Runtime<M> {
             None if inner.is_leading() => {
                 let (sender, answer) = oneshot::channel();
                 inner.waiters.insert(ticket, sender);
-                ResponseFuture { state: ResponseState::Pending { ticket, receiver: answer, core: core.clone() } }
+                ResponseFuture {
+                    state: ResponseState::Pending { ticket, receiver: answer, core: core.clone() },
+                }
             }
             None => ResponseFuture::ready(Err(SubmitError::Interrupted)),
         };
@@ -170,7 +172,9 @@ impl<M: Machine> Runtime<M> {
         let (found, committed) = self.read_uncommitted(look)?;
         match committed {
             None => Ok(found),
-            Some(committed) => committed.await.map(|()| found).map_err(|_| SubmitError::Interrupted),
+            Some(committed) => {
+                committed.await.map(|()| found).map_err(|_| SubmitError::Interrupted)
+            }
         }
     }
 
@@ -262,9 +266,10 @@ impl<M: Machine> RuntimeCore<M> {
             MachinePhase::Broken => Err(NotReadyError::Storage.into()),
             _ if !leadership.is_leader => Err(NotReadyError::NotLeader.into()),
             MachinePhase::Leading(leading) if leading.epoch == leadership.epoch => Ok(()),
-            MachinePhase::Leading(_) | MachinePhase::Idle | MachinePhase::Loading | MachinePhase::Failed => {
-                Err(SubmitError::Loading)
-            }
+            MachinePhase::Leading(_)
+            | MachinePhase::Idle
+            | MachinePhase::Loading
+            | MachinePhase::Failed => Err(SubmitError::Loading),
         }
     }
 
@@ -296,7 +301,11 @@ pub struct ResponseFuture<M: Machine> {
 
 enum ResponseState<M: Machine> {
     Ready(Option<SubmitResult<M>>),
-    Pending { ticket: Ticket, receiver: oneshot::Receiver<SubmitResult<M>>, core: Arc<RuntimeCore<M>> },
+    Pending {
+        ticket: Ticket,
+        receiver: oneshot::Receiver<SubmitResult<M>>,
+        core: Arc<RuntimeCore<M>>,
+    },
 }
 
 impl<M: Machine> ResponseFuture<M> {
@@ -312,7 +321,9 @@ impl<M: Machine> Future for ResponseFuture<M> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut PollContext<'_>) -> Poll<Self::Output> {
         match &mut self.state {
-            ResponseState::Ready(outcome) => Poll::Ready(outcome.take().unwrap_or(Err(SubmitError::Interrupted))),
+            ResponseState::Ready(outcome) => {
+                Poll::Ready(outcome.take().unwrap_or(Err(SubmitError::Interrupted)))
+            }
             ResponseState::Pending { receiver: answer, .. } => {
                 Pin::new(answer).poll(cx).map(|got| got.unwrap_or(Err(SubmitError::Interrupted)))
             }

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
 
 use super::{
-    JournalBatch, EntryKind, Journal, JournalError, JournalRecord, Leadership, NotReadyError, Position,
-    JournalEntry, Record, AppendMode,
+    AppendMode, EntryKind, Journal, JournalBatch, JournalEntry, JournalError, JournalRecord,
+    Leadership, NotReadyError, Position, Record,
 };
 use crate::common::Offset;
 use crate::env::{Clock, Env, Files, Net, Random, Tasks};
@@ -137,7 +137,10 @@ impl Journal for MemoryJournal {
             return Err(JournalError::NotLeader { epoch });
         }
         if inner.end_offset != expected_base {
-            return Err(JournalError::OffsetMismatch { expected: expected_base, actual: inner.end_offset });
+            return Err(JournalError::OffsetMismatch {
+                expected: expected_base,
+                actual: inner.end_offset,
+            });
         }
         let size_bytes = batch.size_bytes();
         if size_bytes > inner.batch_bytes_max {

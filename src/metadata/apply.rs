@@ -6,8 +6,8 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::image::{
-    BrokerRegistration, ConfigResourceType, ConfigResource, Endpoint, FeatureRange, Image, PartitionRegistration, ProducerIdsImage,
-    TopicImage,
+    BrokerRegistration, ConfigResource, ConfigResourceType, Endpoint, FeatureRange, Image,
+    PartitionRegistration, ProducerIdsImage, TopicImage,
 };
 use crate::common::{BrokerId, LeaderEpoch, TopicId};
 use crate::machine::Position;
@@ -53,7 +53,9 @@ impl Image {
                 let topic = self.topic_mut(record.topic_id, record.partition_id);
                 let partition = topic.partitions.get_mut(&record.partition_id);
                 crate::invariant!(partition.is_some(), "{record:?} of an unknown partition");
-                partition.into_iter().for_each(|it| apply_partition_change(Arc::make_mut(it), record));
+                partition
+                    .into_iter()
+                    .for_each(|it| apply_partition_change(Arc::make_mut(it), record));
             }
             MetadataRecord::Config(record) => self.apply_config(record),
             MetadataRecord::FeatureLevel(record) => {
@@ -122,7 +124,10 @@ impl Image {
     fn add_topic(&mut self, record: &records::TopicRecord) {
         let id = TopicId(record.topic_id);
         let name: Arc<str> = record.name.clone();
-        crate::invariant!(!self.topics.ids_by_name.contains_key(&name), "topic {name} is created twice");
+        crate::invariant!(
+            !self.topics.ids_by_name.contains_key(&name),
+            "topic {name} is created twice"
+        );
         crate::invariant!(!self.topics.by_id.contains_key(&id), "topic id {id} is given twice");
         let topic = TopicImage { name: name.clone(), id, partitions: Default::default() };
         self.topics.ids_by_name.insert(name, id);
@@ -223,7 +228,10 @@ fn partition_from_record(record: &records::PartitionRecord) -> PartitionRegistra
 
 /// Every change counts the partition epoch; one that names a leader, the same one included,
 /// counts the leader epoch too.
-fn apply_partition_change(partition: &mut PartitionRegistration, record: &records::PartitionChangeRecord) {
+fn apply_partition_change(
+    partition: &mut PartitionRegistration,
+    record: &records::PartitionChangeRecord,
+) {
     let set = |field: &mut Vec<BrokerId>, new: &Option<Vec<i32>>| {
         if let Some(new) = new {
             *field = to_broker_ids(new);

@@ -54,7 +54,9 @@ impl MetadataDelta {
     pub fn changed_partitions(&self) -> impl Iterator<Item = PartitionChange<'_>> {
         self.topic_diffs().flat_map(|item| match item {
             DiffItem::Add(_, topic) => diff_partitions(None, topic),
-            DiffItem::Update { old: (_, before), new: (_, topic) } => diff_partitions(Some(before), topic),
+            DiffItem::Update { old: (_, before), new: (_, topic) } => {
+                diff_partitions(Some(before), topic)
+            }
             DiffItem::Remove(..) => Vec::new(),
         })
     }
@@ -71,7 +73,9 @@ impl MetadataDelta {
     /// Brokers that registered, left or differ: (id, before, after).
     pub fn changed_brokers(
         &self,
-    ) -> impl Iterator<Item = (BrokerId, Option<&Arc<BrokerRegistration>>, Option<&Arc<BrokerRegistration>>)> {
+    ) -> impl Iterator<
+        Item = (BrokerId, Option<&Arc<BrokerRegistration>>, Option<&Arc<BrokerRegistration>>),
+    > {
         self.before.brokers.diff(&self.after.brokers).map(|item| match item {
             DiffItem::Add(id, after) => (*id, None, Some(after)),
             DiffItem::Remove(id, before) => (*id, Some(before), None),
@@ -93,7 +97,10 @@ impl MetadataDelta {
 
 type TopicDiff<'a> = DiffItem<'a, 'a, crate::common::TopicId, Arc<TopicImage>>;
 
-fn diff_partitions<'a>(before: Option<&'a Arc<TopicImage>>, topic: &'a Arc<TopicImage>) -> Vec<PartitionChange<'a>> {
+fn diff_partitions<'a>(
+    before: Option<&'a Arc<TopicImage>>,
+    topic: &'a Arc<TopicImage>,
+) -> Vec<PartitionChange<'a>> {
     let all = |(index, after): (&i32, &'a Arc<PartitionRegistration>)| PartitionChange {
         topic,
         index: *index,

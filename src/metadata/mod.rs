@@ -16,7 +16,8 @@ mod tests;
 
 pub use delta::{MetadataDelta, PartitionChange};
 pub use image::{
-    BrokerRegistration, ConfigResourceType, ConfigResource, Configs, Endpoint, FeatureRange, GROUP_TOPIC, Image,
-    METADATA_TOPIC, PartitionRegistration, TXN_FEATURE, TXN_TOPIC, TopicImage, TopicsImage, is_internal_topic,
+    BrokerRegistration, ConfigResource, ConfigResourceType, Configs, Endpoint, FeatureRange,
+    GROUP_TOPIC, Image, METADATA_TOPIC, PartitionRegistration, TXN_FEATURE, TXN_TOPIC, TopicImage,
+    TopicsImage, is_internal_topic,
 };
-pub use publisher::{PublishError, Publisher, MetadataSubscriber};
+pub use publisher::{MetadataSubscriber, PublishError, Publisher};

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use super::delta::MetadataDelta;
 use super::image::Image;
 use crate::common::Offset;
-use crate::machine::{CommitSink, JournalRecord, JournalEntry, Record};
+use crate::machine::{CommitSink, JournalEntry, JournalRecord, Record};
 use crate::protocol::records::metadata::MetadataRecord;
 
 /// Lives by the metadata; called under the publisher's lock, so it must not wait for long and
@@ -151,7 +151,12 @@ impl Publisher {
         }
     }
 
-    fn notify_and_store(&self, subscribers: &[Box<dyn MetadataSubscriber>], before: Arc<Image>, after: Image) {
+    fn notify_and_store(
+        &self,
+        subscribers: &[Box<dyn MetadataSubscriber>],
+        before: Arc<Image>,
+        after: Image,
+    ) {
         if before.end_offset == after.end_offset {
             return;
         }
@@ -177,7 +182,10 @@ impl CommitSink for Publisher {
     }
 }
 
-fn decode_record(record: &JournalRecord, offset: Offset) -> Result<Option<MetadataRecord>, PublishError> {
+fn decode_record(
+    record: &JournalRecord,
+    offset: Offset,
+) -> Result<Option<MetadataRecord>, PublishError> {
     let decoded = <MetadataRecord as Record>::decode(record);
     decoded.map_err(|reason| PublishError { offset, reason })
 }

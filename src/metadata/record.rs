@@ -3,7 +3,9 @@
 use bytes::Bytes;
 
 use super::apply::NO_LEADER;
-use super::image::{BrokerRegistration, Endpoint, FeatureRange, Image, PartitionRegistration, TopicImage};
+use super::image::{
+    BrokerRegistration, Endpoint, FeatureRange, Image, PartitionRegistration, TopicImage,
+};
 use crate::common::BrokerId;
 use crate::machine::{JournalRecord, Record};
 use crate::protocol::records::metadata as records;

@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::publisher::image_from_records;
 use super::*;
 use crate::common::{BrokerId, LeaderEpoch, TopicId};
-use crate::machine::{CommitSink, EntryKind, JournalRecord, Position, JournalEntry, Record};
+use crate::machine::{CommitSink, EntryKind, JournalEntry, JournalRecord, Position, Record};
 use crate::protocol::records::metadata as records;
 use records::MetadataRecord;
 
@@ -148,11 +148,13 @@ fn step_records(image: &Image, step: &HistoryStep) -> Vec<MetadataRecord> {
                 feature_level: *level,
             })]
         }
-        HistoryStep::ProducerIds(next) => vec![MetadataRecord::ProducerIds(records::ProducerIdsRecord {
-            broker_id: 1,
-            broker_epoch: 2,
-            next_producer_id: *next,
-        })],
+        HistoryStep::ProducerIds(next) => {
+            vec![MetadataRecord::ProducerIds(records::ProducerIdsRecord {
+                broker_id: 1,
+                broker_epoch: 2,
+                next_producer_id: *next,
+            })]
+        }
     }
 }
 
@@ -284,7 +286,8 @@ fn subscribers_are_notified_in_order_before_readers_see_the_image() {
         let (told, publisher) = (told.clone(), Arc::downgrade(&publisher));
         publisher.upgrade().unwrap().subscribe(move |delta: &MetadataDelta| {
             let shown = publisher.upgrade().unwrap().image().end_offset;
-            let created = delta.created_topics().map(|topic| topic.name.to_string()).collect::<Vec<_>>();
+            let created =
+                delta.created_topics().map(|topic| topic.name.to_string()).collect::<Vec<_>>();
             told.lock().unwrap().push((name, created, delta.after.end_offset, shown));
         });
     }

@@ -27,7 +27,10 @@ pub struct InvalidFrameError {
 /// # Errors
 /// [`Refused`]: the bytes are no request, of no served key or version, or would not decode within
 /// their budget. ApiVersions of any version passes (KIP-511).
-pub fn validate_frame(mut frame: Bytes, decoded_bytes_max: usize) -> Result<ValidatedRequest, InvalidFrameError> {
+pub fn validate_frame(
+    mut frame: Bytes,
+    decoded_bytes_max: usize,
+) -> Result<ValidatedRequest, InvalidFrameError> {
     let number = |at: usize| Some(i16::from_be_bytes([*frame.get(at)?, *frame.get(at + 1)?]));
     let (api_key, version) = (number(0), number(2));
     let refuse = |reason: String| InvalidFrameError { api_key, version, reason };

@@ -40,7 +40,8 @@ mod tests {
         let gateway = u32::from_ne_bytes([192, 0, 2, 1]);
         let v4 = format!("Iface\tDestination\tGateway\neth0\t00000000\t{gateway:08X}\t0003\n");
         let v6 = format!("{0:032} 00 {0:032} 00 20010db8{1:024} 00000400 eth0\n", 0, 1);
-        let files = Files::with_contents(&[("/proc/net/route", &v4), ("/proc/net/ipv6_route", &v6)]);
+        let files =
+            Files::with_contents(&[("/proc/net/route", &v4), ("/proc/net/ipv6_route", &v6)]);
         #[rustfmt::skip]
         let table = [
             ("192.0.2.1",    "192.0.2.7",    "localhost"),

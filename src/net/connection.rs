@@ -12,20 +12,22 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use super::admission::{ValidatedRequest, InvalidFrameError, validate_frame};
+use super::admission::{InvalidFrameError, ValidatedRequest, validate_frame};
 use super::events::{ConnectionClosed, FrameRejected, HandlerPanicked, WarningRateLimits};
 use super::frames::FrameBuffer;
 use super::limits::ConnectionSettings;
 use super::memory::{MemoryCharge, MemoryPool, SMALL_BYTES};
 use super::outbound::ResponseQueue;
 use super::panics::catch_panic;
-use super::{CloseReason, IncomingRequest, ListenerInfo, RequestProgress, Reply, Service, ShutdownSignal};
+use super::{
+    CloseReason, IncomingRequest, ListenerInfo, Reply, RequestProgress, Service, ShutdownSignal,
+};
 use crate::env::{Env, Instant, Stream};
 use crate::protocol::api::ApiKey;
 use crate::protocol::wire::ResponseChunk;
 use crate::security::Session;
 use crate::telemetry::{Event as _, Metrics};
-use waiting::{FrameReservation, BoxedTimer, ConnectionEvent, timer_at};
+use waiting::{BoxedTimer, ConnectionEvent, FrameReservation, timer_at};
 
 /// Frames and bytes taken in one turn, before other tasks get theirs.
 const FRAMES_PER_TURN: usize = 64;
@@ -178,7 +180,10 @@ impl<S: Service> Connection<S> {
                 InputState::Closed => {
                     self.finish_acks().await?;
                     self.flush().await?;
-                    return Err(std::mem::replace(&mut self.disconnect_reason, DisconnectReason::PeerClosed));
+                    return Err(std::mem::replace(
+                        &mut self.disconnect_reason,
+                        DisconnectReason::PeerClosed,
+                    ));
                 }
             }
         }
@@ -203,12 +208,17 @@ impl<S: Service> Connection<S> {
                 Ok(None) => return Ok(false),
                 Err(error) => {
                     let reason = error.to_string();
-                    return Err(self.reject_frame(&InvalidFrameError { api_key: None, version: None, reason }));
+                    return Err(self.reject_frame(&InvalidFrameError {
+                        api_key: None,
+                        version: None,
+                        reason,
+                    }));
                 }
             };
             started_bytes += frame.len();
             let paid = self.reservation.take().and_then(FrameReservation::into_charge);
-            let charge = paid.unwrap_or_else(|| self.context.frame_memory.force_charge(frame.len()));
+            let charge =
+                paid.unwrap_or_else(|| self.context.frame_memory.force_charge(frame.len()));
             let admitted = validate_frame(frame, self.context.limits.decoded_bytes_max)
                 .map_err(|refused| self.reject_frame(&refused))?;
             self.start_request(admitted, charge).await?;
@@ -236,14 +246,21 @@ impl<S: Service> Connection<S> {
     }
 
     fn is_throttled(&mut self) -> bool {
-        self.throttled_until = self.throttled_until.filter(|until| *until > self.context.env.clock.now());
+        self.throttled_until =
+            self.throttled_until.filter(|until| *until > self.context.env.clock.now());
         self.throttled_until.is_some()
     }
 
-    async fn start_request(&mut self, admitted: ValidatedRequest, frame: MemoryCharge) -> Result<(), DisconnectReason> {
+    async fn start_request(
+        &mut self,
+        admitted: ValidatedRequest,
+        frame: MemoryCharge,
+    ) -> Result<(), DisconnectReason> {
         let key = admitted.header.key;
         let is_produce = key == ApiKey::Produce;
-        if !self.pending_acks.is_empty() && (!is_produce || self.pending_acks.len() >= PENDING_ACKS_MAX) {
+        if !self.pending_acks.is_empty()
+            && (!is_produce || self.pending_acks.len() >= PENDING_ACKS_MAX)
+        {
             self.finish_acks().await?;
         }
         let decoded = self.charge_decoded(admitted.decoded_bytes).await?;
@@ -259,7 +276,9 @@ impl<S: Service> Connection<S> {
         let progress = self.call_service(incoming, &mut charges).await?;
         let frame = charges.map(|(frame, _)| frame);
         match progress {
-            Ok(RequestProgress::Done(reply)) if self.pending_acks.is_empty() => self.enqueue_reply(reply),
+            Ok(RequestProgress::Done(reply)) if self.pending_acks.is_empty() => {
+                self.enqueue_reply(reply)
+            }
             Ok(RequestProgress::Done(reply)) => {
                 let reply = Box::pin(std::future::ready(reply));
                 self.pending_acks.push_back(PendingReply { reply, _frame_charge: None });
@@ -352,7 +371,10 @@ impl<S: Service> Connection<S> {
                 match &mut self.unsent_charge {
                     Some(unsent) => unsent.add(in_memory),
                     None if self.outbound.unsent_bytes() <= SMALL_BYTES => {}
-                    None => self.unsent_charge = Some(self.context.response_memory.force_charge(in_memory)),
+                    None => {
+                        self.unsent_charge =
+                            Some(self.context.response_memory.force_charge(in_memory))
+                    }
                 }
                 if !throttle.is_zero() {
                     self.throttled_until = Some(self.context.env.clock.now() + throttle);

@@ -282,7 +282,11 @@ fn only_produce_starts_while_acknowledgements_are_pending() {
         second.send(()).expect("waiting");
         assert!(client.take_events().await.is_empty(), "the answer of 2 waits for that of 1");
         first.send(()).expect("waiting");
-        let answers = (client.read_response_id().await, client.read_response_id().await, client.read_response_id().await);
+        let answers = (
+            client.read_response_id().await,
+            client.read_response_id().await,
+            client.read_response_id().await,
+        );
         assert_eq!(answers, (1, 2, 3));
     });
 }

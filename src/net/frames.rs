@@ -227,7 +227,8 @@ mod tests {
     #[test]
     fn the_read_size_grows_when_busy_and_shrinks_when_quiet() {
         let mut buffer = FrameBuffer::default();
-        let full = |buffer: &mut FrameBuffer| buffer.adjust_step(buffer.step_bytes, buffer.step_bytes);
+        let full =
+            |buffer: &mut FrameBuffer| buffer.adjust_step(buffer.step_bytes, buffer.step_bytes);
         (0..9).for_each(|_| full(&mut buffer));
         assert_eq!(buffer.step_bytes, STEP_BYTES_MAX);
         (0..9).for_each(|_| buffer.adjust_step(STEP_BYTES, 100));
@@ -287,7 +288,10 @@ mod tests {
             let mut buffer = FrameBuffer::default();
             receive(&mut buffer, &frame_of(sent));
             receive(&mut buffer, &frame_of(claimed)[..9]);
-            assert!(buffer.reserve_space().unwrap().capacity() <= STEP_BYTES, "{claimed} after {sent}");
+            assert!(
+                buffer.reserve_space().unwrap().capacity() <= STEP_BYTES,
+                "{claimed} after {sent}"
+            );
         }
     }
 

@@ -90,7 +90,8 @@ pub struct ConnectionSlot {
 impl ConnectionQuotas {
     pub fn new(limits: ConnectionLimits) -> Arc<Self> {
         let (roles, by_ip, listeners) = Default::default();
-        let state = Mutex::new(ConnectionQuotaState { limits, roles, by_ip, listeners, warned_at: None });
+        let state =
+            Mutex::new(ConnectionQuotaState { limits, roles, by_ip, listeners, warned_at: None });
         Arc::new(Self { state, vacancy: Notify::new() })
     }
 
@@ -102,7 +103,8 @@ impl ConnectionQuotas {
     /// Whether the memory ceiling has room for another connection.
     pub fn has_memory(&self, is_local: bool) -> bool {
         let state = self.lock_state();
-        state.total_connections() < state.limits.memory.saturating_add(if is_local { LOCAL_RESERVE } else { 0 })
+        state.total_connections()
+            < state.limits.memory.saturating_add(if is_local { LOCAL_RESERVE } else { 0 })
     }
 
     /// Waits until the rates and counts allow another connection, as Kafka's acceptor does. Returns
@@ -143,7 +145,10 @@ impl ConnectionQuotaState {
     }
 
     /// What a connection of this listener is counted in, each with the limit that it has to keep.
-    fn usages(&mut self, listener: &ListenerInfo) -> [(&mut ConnectionUsage, Option<ConnectionLimit>); 2] {
+    fn usages(
+        &mut self,
+        listener: &ListenerInfo,
+    ) -> [(&mut ConnectionUsage, Option<ConnectionLimit>); 2] {
         let (limits, name) = (&self.limits, &listener.name);
         let own = limits.listeners.get(name).copied().unwrap_or(limits.broker);
         let shared = (limits.protected_listener.as_ref() != Some(name)).then_some(limits.broker);

@@ -35,7 +35,10 @@ impl ShutdownSignal {
     /// A stop for one listener alone, whose connections are counted in this one.
     #[must_use]
     pub fn for_listener(&self) -> Self {
-        Self { is_triggered: watch::Sender::new(false), open_connections: self.open_connections.clone() }
+        Self {
+            is_triggered: watch::Sender::new(false),
+            open_connections: self.open_connections.clone(),
+        }
     }
 
     /// Nothing new is accepted or started; Produces in flight still get their answers.

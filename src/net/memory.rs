@@ -38,8 +38,11 @@ struct MemoryWaitQueue {
 
 impl MemoryPool {
     pub fn new(max_bytes: usize) -> Self {
-        let shared =
-            MemoryPoolState { used_bytes: AtomicUsize::new(0), max_bytes, queues: Default::default() };
+        let shared = MemoryPoolState {
+            used_bytes: AtomicUsize::new(0),
+            max_bytes,
+            queues: Default::default(),
+        };
         Self { state: Arc::new(shared) }
     }
 
@@ -223,7 +226,8 @@ mod tests {
     async fn a_cancelled_waiter_does_not_block_the_queue() {
         let memory = MemoryPool::new(MB);
         let held = memory.force_charge(2 * MB);
-        let (mut first, mut second) = (memory.clone().charge_owned(MB), memory.clone().charge_owned(MB));
+        let (mut first, mut second) =
+            (memory.clone().charge_owned(MB), memory.clone().charge_owned(MB));
         assert!(!is_ready(first.as_mut()) && !is_ready(second.as_mut()));
         drop((held, first));
         drop(second.await);

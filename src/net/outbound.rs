@@ -124,7 +124,9 @@ impl ResponseQueue {
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
         let count = ready!(self.poll_prefetch(stream, cx))?;
-        let Some(ResponseChunk::File(slice)) = self.pieces.front() else { return Poll::Ready(Ok(0)) };
+        let Some(ResponseChunk::File(slice)) = self.pieces.front() else {
+            return Poll::Ready(Ok(0));
+        };
         let sent = match self.copies_files {
             true => stream.poll_copy_file(cx, slice, count),
             false => stream.poll_send_file(cx, slice, count),
@@ -144,7 +146,9 @@ impl ResponseQueue {
             self.loading = None;
             loaded?;
         }
-        let Some(ResponseChunk::File(front)) = self.pieces.front() else { return Poll::Ready(Ok(0)) };
+        let Some(ResponseChunk::File(front)) = self.pieces.front() else {
+            return Poll::Ready(Ok(0));
+        };
         let Some(readers) = front.readers.as_ref().filter(|_| front.is_cold || self.has_waited)
         else {
             return Poll::Ready(Ok(front.size_bytes));
@@ -249,7 +253,11 @@ mod tests {
         for n in 0..200u8 {
             let (position, size_bytes) = (u64::from(n), n as usize % 7 + 1);
             match n % 3 {
-                0 => outbound.push(ResponseChunk::File(FileSlice::new(file.clone(), position, size_bytes))),
+                0 => outbound.push(ResponseChunk::File(FileSlice::new(
+                    file.clone(),
+                    position,
+                    size_bytes,
+                ))),
                 1 => outbound.push(cold_piece(&file, position, size_bytes)),
                 _ => outbound.push(ResponseChunk::Bytes(Bytes::from(vec![n; size_bytes]))),
             }

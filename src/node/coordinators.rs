@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 
 use super::quorum::ControllerServer;
-use super::reconfigure::{Reconfigurable, DynamicConfigPublisher};
+use super::reconfigure::{DynamicConfigPublisher, Reconfigurable};
 use crate::broker::LocalMarkerWriter;
 use crate::common::BrokerId;
 use crate::config::{BrokerConfig, GroupKeys, TxnKeys};
@@ -101,7 +101,11 @@ fn producer_id_source(ids: Arc<ProducerIdAllocator>) -> ProducerIdSource {
 }
 
 /// The partitions of a coordinator's topic, as its machines write to them.
-fn journal_provider(replicas: &Arc<Replicas>, topic: &'static str, compression: Compression) -> JournalProvider {
+fn journal_provider(
+    replicas: &Arc<Replicas>,
+    topic: &'static str,
+    compression: Compression,
+) -> JournalProvider {
     let replicas = replicas.clone();
     Box::new(move |index| {
         let partition = replicas.partition(topic, index)?;

@@ -27,8 +27,11 @@ async fn report(broker: &Broker) {
     if registered == cordoned || !supports_cordons(&image) {
         return;
     }
-    let request =
-        CordonDirectoriesParams { broker: broker.id, broker_epoch: registration.epoch, cordoned_dirs: cordoned };
+    let request = CordonDirectoriesParams {
+        broker: broker.id,
+        broker_epoch: registration.epoch,
+        cordoned_dirs: cordoned,
+    };
     let error = match broker.controller.submit(request).await {
         Ok(Ok(())) => return,
         Ok(Err(refusal)) => refusal.to_string(),

@@ -92,7 +92,8 @@ mod tests {
     fn any_number_of_listeners_leaves_most_descriptors_to_connections() {
         for shared in [SHARED_MIN, 152, 920, 20_000] {
             let (usual, left) = (connections_within(shared, 2), connections_within(shared, 5_000));
-            let of_listeners = (listeners_within(shared) - LISTENERS_RESERVED) * DESCRIPTORS_PER_LISTENER;
+            let of_listeners =
+                (listeners_within(shared) - LISTENERS_RESERVED) * DESCRIPTORS_PER_LISTENER;
             assert!(left + of_listeners <= usual && left > usual * 3 / 4, "{shared}");
         }
     }

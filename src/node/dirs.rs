@@ -9,12 +9,12 @@ use super::error::NodeError;
 use super::{MemoryBudget, descriptors, import, missing, quorum};
 use crate::common::BrokerId;
 use crate::config::BrokerConfig;
-use crate::controller::{AssignDirectoriesParams, FailDirectoriesParams, ControllerHandle};
+use crate::controller::{AssignDirectoriesParams, ControllerHandle, FailDirectoriesParams};
 use crate::env::{Env, Files, Tasks};
 use crate::metadata::Image;
 use crate::protocol::records::metadata::MetadataRecord;
 use crate::replica::{AssignDirsCallback, Replicas, ReplicasConfig, ReportFailedDirsCallback};
-use crate::storage::{LogDirOwner, LogDir, LogDirOptions, StorageError, LockedDir};
+use crate::storage::{LockedDir, LogDir, LogDirOptions, LogDirOwner, StorageError};
 use crate::telemetry::Metrics;
 
 /// What the start found.
@@ -110,10 +110,15 @@ impl LockedDirs {
     }
 
     /// What Kafka or its tool has left.
-    fn import(&self, files: &Files, parent: &Path) -> Result<Option<import::ImportedMetadata>, NodeError> {
+    fn import(
+        &self,
+        files: &Files,
+        parent: &Path,
+    ) -> Result<Option<import::ImportedMetadata>, NodeError> {
         let found = |dir: &LockedDir| (dir.path().to_owned(), dir.summary().clone());
         let found: Vec<_> = self.dirs.iter().map(found).collect();
-        let mut imported = import::read_kafka_metadata(self.identity.node_id, files, parent, &found)?;
+        let mut imported =
+            import::read_kafka_metadata(self.identity.node_id, files, parent, &found)?;
         if let Some(import::ImportedMetadata::Cluster(records)) = &mut imported {
             self.dirs.iter().try_for_each(check_message_format)?;
             missing::mark_lost_replicas(records, self.identity.node_id, &found);
@@ -125,7 +130,8 @@ impl LockedDirs {
     /// node had more than it has now.
     /// - `had`: what it registered last.
     fn check_no_disk_is_missing(&self, had: &[Uuid]) -> Result<(), NodeError> {
-        let here: Vec<Uuid> = self.dirs.iter().filter_map(|dir| dir.summary().directory_id).collect();
+        let here: Vec<Uuid> =
+            self.dirs.iter().filter_map(|dir| dir.summary().directory_id).collect();
         let missing = had.iter().filter(|id| !here.contains(id)).count();
         let new = self.dirs.iter().find(|dir| !dir.is_formatted());
         match new.filter(|_| had.is_empty() || missing > self.offline.len()) {
@@ -137,7 +143,8 @@ impl LockedDirs {
     /// Metadata in a directory without `meta.properties` does not say which cluster it is of, but it
     /// names log directories. These are all of one cluster, so it is enough that it knows one.
     fn check_same_cluster(&self, image: &Image, parent: &Path) -> Result<(), NodeError> {
-        let is_here = |id: &Uuid| self.dirs.iter().any(|dir| dir.summary().directory_id == Some(*id));
+        let is_here =
+            |id: &Uuid| self.dirs.iter().any(|dir| dir.summary().directory_id == Some(*id));
         let registered = image.broker(self.identity.node_id).map(|node| node.log_dirs.to_vec());
         let mut known = registered.unwrap_or_default();
         if !known.iter().any(is_here) {
@@ -150,8 +157,9 @@ impl LockedDirs {
             known.retain(|id| Replicas::is_assigned_directory(*id));
         }
         // Beside a dead directory, a start that was killed may have made one and not registered it.
-        let is_used =
-            |dir: &&LockedDir| dir.summary().has_logs || (dir.is_formatted() && self.offline.is_empty());
+        let is_used = |dir: &&LockedDir| {
+            dir.summary().has_logs || (dir.is_formatted() && self.offline.is_empty())
+        };
         match self.dirs.iter().find(is_used) {
             Some(used) if !known.is_empty() && !known.iter().any(is_here) => {
                 let [dir, of] = [parent, used.path()].map(|path| path.display().to_string());
@@ -303,7 +311,9 @@ pub fn open_replicas(
         session_slots: super::session_slots(config),
         directories: super::settings::directory_settings(config),
         unopened_dirs: dead_dirs,
-        on_dir_failed: Box::new(move |dir, was_last| abort_if_essential(&tasks, dir, was_last, &parent)),
+        on_dir_failed: Box::new(move |dir, was_last| {
+            abort_if_essential(&tasks, dir, was_last, &parent)
+        }),
     };
     Ok(Replicas::open(settings, env.clone(), metrics.clone(), dirs, last_epoch, image)?)
 }
@@ -360,7 +370,8 @@ fn failure_reporter(controller: ControllerHandle, broker: BrokerId) -> ReportFai
             loop {
                 let Some(node) = controller.image().broker(broker).cloned() else { return false };
                 let failed = failed.clone();
-                let ask = FailDirectoriesParams { broker, broker_epoch: node.epoch, failed_dirs: failed };
+                let ask =
+                    FailDirectoriesParams { broker, broker_epoch: node.epoch, failed_dirs: failed };
                 match controller.submit(ask).await {
                     Ok(Ok(true)) => return true,
                     Ok(Ok(false)) => {}

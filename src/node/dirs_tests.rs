@@ -9,7 +9,7 @@ use crate::common::Offset;
 use crate::controller::UnregisterBrokerParams;
 use crate::env::FileOp;
 use crate::machine::Record;
-use crate::node::testing::{TestHost, NOW_MS, Settings, produce};
+use crate::node::testing::{NOW_MS, Settings, TestHost, produce};
 use crate::protocol::batch::BatchBuilder;
 use crate::protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
@@ -339,7 +339,8 @@ fn a_shortage_at_any_call_of_a_start_leaves_no_directory_offline() {
         let mut lab = used.copy();
         let disk = lab.disk.clone();
         disk.inject_fault(FileOp::Open, calls, EMFILE);
-        let live = async |node: &Node| ([end_offset(node, 0), end_offset(node, 1)], disk.faults_hit());
+        let live =
+            async |node: &Node| ([end_offset(node, 0), end_offset(node, 1)], disk.faults_hit());
         let Ok((ends, hit)) = lab.start(&[("log.dirs", "/a,/b")], live, true) else { continue };
         assert_eq!(ends, [Some(3); 2], "call {calls}");
         if hit == 0 {

@@ -19,7 +19,9 @@ pub enum NodeError {
     Http(Box<NodeError>),
     #[error("cannot resolve `{address}`: {source}")]
     Resolve { address: String, source: io::Error },
-    #[error("log directories `{first}` and `{second}` have the same id: one is a copy of the other")]
+    #[error(
+        "log directories `{first}` and `{second}` have the same id: one is a copy of the other"
+    )]
     DuplicateDirectoryId { first: String, second: String },
     /// As where a disk is not mounted.
     #[error(
@@ -31,7 +33,9 @@ pub enum NodeError {
         "log directory `{log_dir}` is in use, but the metadata that belongs to it is not in `{dir}`"
     )]
     NoMetadata { dir: String, log_dir: String },
-    #[error("the metadata in `{dir}` is of another cluster: it does not know log directory `{log_dir}`")]
+    #[error(
+        "the metadata in `{dir}` is of another cluster: it does not know log directory `{log_dir}`"
+    )]
     ForeignMetadata { dir: String, log_dir: String },
     #[error("`{dir}`: {source}")]
     Directory { dir: String, source: io::Error },
@@ -97,7 +101,9 @@ fn storage_hint(fault: &LogDirError) -> &'static str {
         LogDirError::ClusterIdMismatch { .. } => {
             "give another `--data-dir`, or drop `--set ottla.cluster.id` to start that cluster"
         }
-        LogDirError::NodeIdMismatch { .. } => "give another `--data-dir`, or the node's own `node.id`",
+        LogDirError::NodeIdMismatch { .. } => {
+            "give another `--data-dir`, or the node's own `node.id`"
+        }
         LogDirError::NameTooLong { .. } => "give the topic a shorter name",
         LogDirError::MalformedFile { .. } => "restore the file, or give another `--data-dir`",
     }

@@ -23,8 +23,8 @@ impl HttpPort {
     /// Returns `None` where HTTP is switched off.
     pub fn reserve(config: &BrokerConfig, env: &Env) -> Result<Option<Self>, NodeError> {
         let Ok(port) = u16::try_from(config.ottla.http_port) else { return Ok(None) };
-        let taken =
-            Self::bind(port, config, env).or_else(|error| Self::fall_back_to_free_port(error, config, env));
+        let taken = Self::bind(port, config, env)
+            .or_else(|error| Self::fall_back_to_free_port(error, config, env));
         taken.map(Some)
     }
 
@@ -35,8 +35,9 @@ impl HttpPort {
         draining: &Arc<AtomicBool>,
     ) -> Result<(http::HttpServer, SocketAddr), NodeError> {
         // Two nodes that start together can both take a port; only one of them can open it.
-        let (listener, address) =
-            self.listen().or_else(|error| Self::fall_back_to_free_port(error, config, env)?.listen())?;
+        let (listener, address) = self
+            .listen()
+            .or_else(|error| Self::fall_back_to_free_port(error, config, env)?.listen())?;
         let draining = draining.clone();
         let probe = Arc::new(move || match draining.load(Ordering::Relaxed) {
             false => http::Health { is_ready: true, phase: "running" },
@@ -55,7 +56,11 @@ impl HttpPort {
         Ok((self.socket.listen().map_err(failure)?, self.address))
     }
 
-    fn fall_back_to_free_port(error: NodeError, config: &BrokerConfig, env: &Env) -> Result<Self, NodeError> {
+    fn fall_back_to_free_port(
+        error: NodeError,
+        config: &BrokerConfig,
+        env: &Env,
+    ) -> Result<Self, NodeError> {
         let is_in_use = matches!(&error, NodeError::Bind { source, .. } if source.kind() == ErrorKind::AddrInUse);
         if !is_in_use || config.is_explicit("ottla.http.port") {
             return Err(NodeError::Http(Box::new(error)));
@@ -81,7 +86,8 @@ mod tests {
             assert_eq!(first.address.port(), 9664);
             assert_ne!(second.address.port(), 9664);
             let variables = vec![("KAFKA_OTTLA_HTTP_PORT".into(), "9664".into())];
-            let (explicit, _) = load(&StartupSources { variables, ..StartupSources::default() }).unwrap();
+            let (explicit, _) =
+                load(&StartupSources { variables, ..StartupSources::default() }).unwrap();
             let message = take(explicit).err().unwrap().into_failure().to_string();
             assert!(
                 message.contains("`--http-port`") && !message.contains("`--port`"),

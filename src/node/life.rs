@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::env::{Clock, TerminationSignal, Signals};
+use crate::env::{Clock, Signals, TerminationSignal};
 
 /// One wish to end may come as several signals: a terminal that closes and its shell both send one,
 /// and so do programs that pass on what the whole group has got.
@@ -74,7 +74,9 @@ impl Lifecycle {
             signal = signals.next() => signal,
         };
         let asked_at = clock.now();
-        if self.0.send_replace(LifecyclePhase::Stopping) == LifecyclePhase::Starting && may_cut_start {
+        if self.0.send_replace(LifecyclePhase::Stopping) == LifecyclePhase::Starting
+            && may_cut_start
+        {
             return ExitReason::StartupInterrupted(signal);
         }
         loop {
@@ -139,7 +141,10 @@ mod tests {
                 }
                 () = sender => unreachable!(),
             }
-            assert!(!life.mark_running(), "a node that is to end does not begin to serve: {sent:?}");
+            assert!(
+                !life.mark_running(),
+                "a node that is to end does not begin to serve: {sent:?}"
+            );
         }
     }
 

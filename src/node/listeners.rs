@@ -26,7 +26,11 @@ pub fn bind_all(config: &BrokerConfig, env: &Env) -> Result<Vec<BoundListener>, 
 }
 
 /// Takes the port of one of the listeners of `config`.
-pub fn bind_listener(endpoint: &EndPoint, config: &BrokerConfig, env: &Env) -> Result<BoundListener, NodeError> {
+pub fn bind_listener(
+    endpoint: &EndPoint,
+    config: &BrokerConfig,
+    env: &Env,
+) -> Result<BoundListener, NodeError> {
     let (listeners, port) = (&config.listeners, endpoint.port);
     let mut all = listeners.client.iter().chain(&listeners.controller);
     // Two listeners may share a port, one for each family of addresses.
@@ -104,7 +108,11 @@ pub struct AdvertisedEndpoints {
 }
 
 /// What is told of the listeners. The machine's own name is looked up once: that may take a while.
-pub fn advertised_endpoints(config: &BrokerConfig, taken: &[BoundListener], env: &Env) -> AdvertisedEndpoints {
+pub fn advertised_endpoints(
+    config: &BrokerConfig,
+    taken: &[BoundListener],
+    env: &Env,
+) -> AdvertisedEndpoints {
     let own_host = resolvable_host_name(env);
     let endpoint = |listener: &BoundListener| {
         let port = listener.address.port();

@@ -170,7 +170,8 @@ mod tests {
         ];
         for (setting, limit, ceiling, request) in table {
             let variables = vec![("OTTLA_MEMORY_MAX_BYTES".into(), setting.into())];
-            let (config, _) = load(&StartupSources { variables, ..StartupSources::default() }).unwrap();
+            let (config, _) =
+                load(&StartupSources { variables, ..StartupSources::default() }).unwrap();
             let kernel = [("/proc/self/cgroup", "0::/"), ("/sys/fs/cgroup/memory.max", limit)];
             let budget = MemoryBudget::from_config(&config, &Files::with_contents(&kernel));
             assert_eq!((budget.ceiling_bytes, budget.frame_bytes(&config)), (ceiling, request));

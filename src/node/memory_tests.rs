@@ -126,7 +126,8 @@ fn new_groups_wait_first_and_then_new_offsets_and_members() {
 #[test]
 fn new_transactional_ids_wait_first_and_then_idempotent_producers() {
     with_node(async |node| {
-        send(node, FindCoordinatorRequest::default().with_key("x".into()).with_key_type(1), 3).await;
+        send(node, FindCoordinatorRequest::default().with_key("x".into()).with_key_type(1), 3)
+            .await;
         #[rustfmt::skip]
         let table = [
             (4,  Some("old"), 0),

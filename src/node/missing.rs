@@ -13,7 +13,11 @@ use crate::storage::LogDirSummary;
 
 /// Marks in `records` the partitions of `node` whose logs are in none of `dirs` and may be in another
 /// one.
-pub fn mark_lost_replicas(records: &mut [MetadataRecord], node: BrokerId, dirs: &[(PathBuf, LogDirSummary)]) {
+pub fn mark_lost_replicas(
+    records: &mut [MetadataRecord],
+    node: BrokerId,
+    dirs: &[(PathBuf, LogDirSummary)],
+) {
     let registered = records.iter().find_map(|record| match record {
         MetadataRecord::RegisterBroker(broker) if broker.broker_id == node.0 => {
             Some(broker.log_dirs.clone())
@@ -103,7 +107,11 @@ mod tests {
             (&[500],       None,      [0, LOST, LOST, 700]),
         ];
         for (registered, here, directories) in table {
-            assert_eq!(directories_after_marking(registered, here), directories, "{registered:?} {here:?}");
+            assert_eq!(
+                directories_after_marking(registered, here),
+                directories,
+                "{registered:?} {here:?}"
+            );
         }
     }
 }

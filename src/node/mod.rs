@@ -44,7 +44,7 @@ use crate::config::BrokerConfig;
 use crate::env::Env;
 use crate::http;
 use crate::metadata::MetadataDelta;
-use crate::replica::{LogCleaner, HousekeepingIntervals, Replicas};
+use crate::replica::{HousekeepingIntervals, LogCleaner, Replicas};
 use crate::security::Authorizer;
 use crate::storage::LogDir;
 use crate::telemetry::Metrics;
@@ -52,7 +52,7 @@ use crate::telemetry::Metrics;
 use coordinators::Coordinators;
 use http_port::HttpPort;
 use ports::SocketServer;
-use reconfigure::{Reconfigurable, DynamicConfigPublisher};
+use reconfigure::{DynamicConfigPublisher, Reconfigurable};
 
 pub use error::NodeError;
 pub use life::{ExitReason, Lifecycle};
@@ -108,7 +108,8 @@ impl Node {
         let config = Arc::new(settings::with_dynamic(&config, &image));
         let live = Arc::new(ArcSwap::new(config.clone()));
         let dirs = (dirs, dead);
-        let replicas = dirs::open_replicas((&config, &image), &env, &metrics, dirs, last_epoch, budget)?;
+        let replicas =
+            dirs::open_replicas((&config, &image), &env, &metrics, dirs, last_epoch, budget)?;
         drop(image);
         let coordinators =
             Coordinators::new(&env, &live, &headroom, &metadata, (&metrics, &replicas));
@@ -151,7 +152,17 @@ impl Node {
         ports.open_dynamic(port_changes);
         let ready_line = ready_line(&broker, &told.broker, http_address, &config);
         let ephemeral = is_ephemeral.then(|| PathBuf::from(&config.log.directories()[0]));
-        Ok(Self { env, broker, metadata, socket_server: ports, http, draining, address, ready_line, ephemeral_dir: ephemeral })
+        Ok(Self {
+            env,
+            broker,
+            metadata,
+            socket_server: ports,
+            http,
+            draining,
+            address,
+            ready_line,
+            ephemeral_dir: ephemeral,
+        })
     }
 
     /// `ottla ready {…}`: the one line on stdout, for whoever started the node.
@@ -208,8 +219,14 @@ impl Node {
 async fn start_housekeeping(broker: &Arc<Broker>) {
     let Broker { env, replicas, .. } = &**broker;
     replicas.flush_recovered_logs().await;
-    env.tasks.spawn_data(replicas.clone().run_housekeeping(housekeeping_intervals(&broker.config.load())));
-    env.tasks.spawn_data(dirs::run_directory_tasks(replicas.clone(), &broker.controller, broker.id));
+    env.tasks.spawn_data(
+        replicas.clone().run_housekeeping(housekeeping_intervals(&broker.config.load())),
+    );
+    env.tasks.spawn_data(dirs::run_directory_tasks(
+        replicas.clone(),
+        &broker.controller,
+        broker.id,
+    ));
     cordon::start_reporting(broker).await;
 }
 

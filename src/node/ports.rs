@@ -47,7 +47,11 @@ impl SocketServer {
         let ports = Arc::new(Self {
             broker: broker.clone(),
             dispatch: Arc::new(Dispatcher::new(broker.clone())),
-            quotas: ConnectionQuotas::new(settings::connection_limits(&config, &broker.env.net, budget)),
+            quotas: ConnectionQuotas::new(settings::connection_limits(
+                &config,
+                &broker.env.net,
+                budget,
+            )),
             budget,
             frame_pool: frames,
             decoded_request_pool: budget.decoded_request_pool(),
@@ -110,7 +114,12 @@ impl SocketServer {
 
     /// A node registers its addresses once, at its start. As in Kafka, a listener that others are
     /// sent to therefore keeps its static address, whatever is set later.
-    fn should_stay_open(&self, endpoint: &EndPoint, is_controller: bool, config: &BrokerConfig) -> bool {
+    fn should_stay_open(
+        &self,
+        endpoint: &EndPoint,
+        is_controller: bool,
+        config: &BrokerConfig,
+    ) -> bool {
         let listeners = &config.listeners;
         if listeners.client.contains(endpoint) || listeners.controller.contains(endpoint) {
             return true;
@@ -130,7 +139,8 @@ impl SocketServer {
     fn close_removed(&self, config: &BrokerConfig) -> Vec<OpenListener> {
         let mut open = self.listeners();
         let Some(open) = open.as_mut() else { return Vec::new() };
-        let removed = open.extract_if(.., |it| !self.should_stay_open(&it.endpoint, it.is_controller, config));
+        let removed = open
+            .extract_if(.., |it| !self.should_stay_open(&it.endpoint, it.is_controller, config));
         removed.inspect(|listener| listener.stop.trigger()).collect()
     }
 

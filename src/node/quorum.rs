@@ -11,14 +11,15 @@ use super::import::ImportedMetadata;
 use crate::common::{BrokerId, Offset};
 use crate::config::BrokerConfig;
 use crate::controller::{
-    self, BrokerRequestError, Controller, FEATURES, SupportedFeature, ControllerHandle, RegisterBrokerParams, ControllerConfig, encode_metadata_batch,
-    bootstrap, default_feature_levels,
+    self, BrokerRequestError, Controller, ControllerConfig, ControllerHandle, FEATURES,
+    RegisterBrokerParams, SupportedFeature, bootstrap, default_feature_levels,
+    encode_metadata_batch,
 };
 use crate::env::{Env, FileLock, Files};
 use crate::machine::Runtime;
 use crate::metadata::{BrokerRegistration, Endpoint, Image, Publisher};
 use crate::quorum::{Quorum, QuorumConfig, QuorumError, WalWriteMode, exit_on_fatal_error};
-use crate::storage::{LogDirOwner, LogDirError, StorageError, LockedDir};
+use crate::storage::{LockedDir, LogDirError, LogDirOwner, StorageError};
 
 pub use crate::config::METADATA_DIR_NAME as DIR_NAME;
 
@@ -60,7 +61,8 @@ struct ImportRollback {
 impl Drop for ImportRollback {
     fn drop(&mut self) {
         let image = self.publisher.image();
-        let is_kafkas = |node: &Arc<BrokerRegistration>| node.incarnation_id == self.kafka_incarnation;
+        let is_kafkas =
+            |node: &Arc<BrokerRegistration>| node.incarnation_id == self.kafka_incarnation;
         // Who has registered may have been taken out of the cluster since.
         if image.end_offset > 0 && !image.broker(self.node).is_some_and(is_kafkas) {
             return;
@@ -101,7 +103,8 @@ impl MetadataDir {
         let take = || LockedDir::acquire(&env.files, parent, identity);
         let beside = is_kafkas.then(take).transpose()?;
         let is_begun = beside.is_some() || env.files.exists(&dir);
-        let log = crate::quorum::QuorumStorage::load_and_preview(&env.files, &dir, publisher.clone())?;
+        let log =
+            crate::quorum::QuorumStorage::load_and_preview(&env.files, &dir, publisher.clone())?;
         if let Some(error) = publisher.failure().borrow().clone() {
             return Err(error.into());
         }
@@ -115,7 +118,16 @@ impl MetadataDir {
         check_features(&publisher.image())?;
         let directory_id = beside.as_ref().and_then(|dir| dir.summary().directory_id);
         let parent = parent.to_path_buf();
-        Ok(Self { parent, dir, is_prepared: is_begun, log, publisher, directory_id, dedicated_parent: beside, import_rollback: None })
+        Ok(Self {
+            parent,
+            dir,
+            is_prepared: is_begun,
+            log,
+            publisher,
+            directory_id,
+            dedicated_parent: beside,
+            import_rollback: None,
+        })
     }
 
     /// Nothing was ever written.
@@ -147,7 +159,11 @@ impl MetadataDir {
     ///
     /// # Errors
     /// [`NodeError::Directory`].
-    pub fn create(&mut self, env: &Env, kafkas: Option<&BrokerRegistration>) -> Result<(), NodeError> {
+    pub fn create(
+        &mut self,
+        env: &Env,
+        kafkas: Option<&BrokerRegistration>,
+    ) -> Result<(), NodeError> {
         let dir = || self.dir.display().to_string();
         if kafkas.is_some() {
             // Said beforehand, since a signal ends a start at once and no `Trial` is dropped then.
@@ -205,7 +221,15 @@ pub async fn start(
     registration: &RegisterBrokerParams,
     imported: Option<ImportedMetadata>,
 ) -> Result<ControllerServer, NodeError> {
-    let MetadataDir { dir, log, publisher, directory_id, dedicated_parent: beside, import_rollback: _trial, .. } = found;
+    let MetadataDir {
+        dir,
+        log,
+        publisher,
+        directory_id,
+        dedicated_parent: beside,
+        import_rollback: _trial,
+        ..
+    } = found;
     // A log that is there knows whose it is.
     let directory_id = log.owner().map(|(_, id)| id).or(directory_id);
     let min_isr = config.topic_defaults.min_insync_replicas;
@@ -222,8 +246,15 @@ pub async fn start(
         node_id: registration.id,
         directory_id: directory_id.unwrap_or_else(|| env.random.uuid()),
         address: voter_address(config),
-        bootstrap_batches: records.chunks(BOOTSTRAP_BATCH_RECORDS_MAX).map(|part| encode_metadata_batch(part, now_ms)).collect(),
-        write_mode: if env.tasks.has_threads() { WalWriteMode::DedicatedThread } else { WalWriteMode::Inline },
+        bootstrap_batches: records
+            .chunks(BOOTSTRAP_BATCH_RECORDS_MAX)
+            .map(|part| encode_metadata_batch(part, now_ms))
+            .collect(),
+        write_mode: if env.tasks.has_threads() {
+            WalWriteMode::DedicatedThread
+        } else {
+            WalWriteMode::Inline
+        },
         on_fatal: Arc::new(move |error: &QuorumError| exit_on_fatal_error(error, &tasks)),
     };
     let quorum = Quorum::open(quorum, log, env.clone()).await?;
@@ -231,7 +262,8 @@ pub async fn start(
         return Err(error.into());
     }
     let image = publisher.image();
-    let is_this_start = |node: &Arc<BrokerRegistration>| node.incarnation_id == registration.incarnation_id;
+    let is_this_start =
+        |node: &Arc<BrokerRegistration>| node.incarnation_id == registration.incarnation_id;
     let is_fresh =
         image.end_offset == fresh_end && image.broker(registration.id).is_some_and(is_this_start);
     let world = Arc::new(ArcSwap::from_pointee(ControllerConfig::new(config, true)));
@@ -242,7 +274,15 @@ pub async fn start(
     controller.wait_until_leading().await?;
     let handle = ControllerHandle::new(controller.clone(), publisher.clone());
     let _beside = beside.and_then(LockedDir::into_lock);
-    Ok(ControllerServer { quorum, controller, handle, publisher, is_fresh, _parent_lock: _beside, _import_rollback: _trial })
+    Ok(ControllerServer {
+        quorum,
+        controller,
+        handle,
+        publisher,
+        is_fresh,
+        _parent_lock: _beside,
+        _import_rollback: _trial,
+    })
 }
 
 /// A later record that cannot be read ends the process by name.

@@ -10,7 +10,7 @@ use arc_swap::ArcSwap;
 
 use super::settings;
 use crate::config::BrokerConfig;
-use crate::metadata::{MetadataDelta, Image, Publisher};
+use crate::metadata::{Image, MetadataDelta, Publisher};
 
 /// What somebody holds a copy of, or has made something of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,7 +37,9 @@ impl Reconfigurable {
     fn is_affected(self, one: &BrokerConfig, other: &BrokerConfig) -> bool {
         match self {
             Self::Cleaner => one.cleaner != other.cleaner,
-            Self::Directories => settings::directory_settings(one) != settings::directory_settings(other),
+            Self::Directories => {
+                settings::directory_settings(one) != settings::directory_settings(other)
+            }
             Self::SocketServer => {
                 one.network != other.network
                     || one.listeners != other.listeners
@@ -110,7 +112,7 @@ impl DynamicConfigPublisher {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{UpdateMode, ConfigKey, ConfigType, Validator, ConfigMap, honoured_keys};
+    use crate::config::{ConfigKey, ConfigMap, ConfigType, UpdateMode, Validator, honoured_keys};
 
     /// A value that is right, and not the one that holds.
     fn non_default_value(key: &ConfigKey) -> String {
@@ -123,10 +125,12 @@ mod tests {
             (Validator::GzipLevel, _) => "3".to_owned(),
             (_, ConfigType::Boolean) => (now == "false").to_string(),
             (_, ConfigType::Double) => "0.25".to_owned(),
-            (_, ConfigType::Int | ConfigType::Long | ConfigType::Short) => match now.parse::<i64>().unwrap() {
-                most if most > 1 << 30 => (most / 2).to_string(),
-                few => (few + 1).to_string(),
-            },
+            (_, ConfigType::Int | ConfigType::Long | ConfigType::Short) => {
+                match now.parse::<i64>().unwrap() {
+                    most if most > 1 << 30 => (most / 2).to_string(),
+                    few => (few + 1).to_string(),
+                }
+            }
             _ => non_default_text(key.name).to_owned(),
         }
     }
@@ -162,7 +166,8 @@ mod tests {
             ) {
                 continue;
             }
-            let beside = prerequisites(key.name).into_iter().map(|(name, value)| (name, value.to_owned()));
+            let beside =
+                prerequisites(key.name).into_iter().map(|(name, value)| (name, value.to_owned()));
             let own: ConfigMap = beside
                 .chain([(key.name, non_default_value(key))])
                 .map(|(name, value)| (name.to_owned(), value))

@@ -8,7 +8,7 @@ use super::{MemoryBudget, descriptors};
 use crate::common::{BrokerId, Quota};
 use crate::config::{BrokerConfig, ConfigMap};
 use crate::env::Net;
-use crate::metadata::{ConfigResource, MetadataDelta, Image};
+use crate::metadata::{ConfigResource, Image, MetadataDelta};
 use crate::net::{ConnectionLimit, ConnectionLimits, ConnectionSettings};
 use crate::replica::DirectorySettings;
 
@@ -28,7 +28,11 @@ pub fn per_connection_limits(config: &BrokerConfig, budget: MemoryBudget) -> Con
     }
 }
 
-pub fn connection_limits(config: &BrokerConfig, net: &Net, budget: MemoryBudget) -> ConnectionLimits {
+pub fn connection_limits(
+    config: &BrokerConfig,
+    net: &Net,
+    budget: MemoryBudget,
+) -> ConnectionLimits {
     let network = &config.network;
     let overrides = network.connection_overrides().unwrap_or_default();
     let resolved = overrides.into_iter().flat_map(|(host, max)| {
@@ -96,5 +100,7 @@ pub fn with_dynamic(config: &BrokerConfig, image: &Image) -> BrokerConfig {
 
 /// Whether the step changes a config of brokers.
 pub fn has_broker_config_change(delta: &MetadataDelta) -> bool {
-    delta.changed_configs().any(|resource| resource.kind == crate::metadata::ConfigResourceType::Broker)
+    delta
+        .changed_configs()
+        .any(|resource| resource.kind == crate::metadata::ConfigResourceType::Broker)
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::Node;
-use super::testing::{TestHost, Settings, produce};
+use super::testing::{Settings, TestHost, produce};
 use crate::common::TopicPartition;
 use crate::controller::{AlterConfigsParams, ConfigEdit, ConfigEdits, Recipient};
 use crate::env::Stream;
@@ -28,8 +28,13 @@ async fn pause(node: &Node, seconds: u64) {
 
 async fn set_at(node: &Node, at: Recipient, key: &str, value: &str) -> Result<(), String> {
     let edits = vec![ConfigEdit { key: key.into(), operation: 0, value: Some(value.into()) }];
-    let resources = vec![ConfigEdits { kind: ConfigResourceType::Broker as i8, name: "1".into(), edits }];
-    let results = node.broker.controller.submit(AlterConfigsParams { recipient: at, resources, validate_only: false });
+    let resources =
+        vec![ConfigEdits { kind: ConfigResourceType::Broker as i8, name: "1".into(), edits }];
+    let results = node.broker.controller.submit(AlterConfigsParams {
+        recipient: at,
+        resources,
+        validate_only: false,
+    });
     let outcome = results.await.unwrap().remove(0).result;
     pause(node, 1).await;
     outcome.map_err(|refusal| refusal.to_string())

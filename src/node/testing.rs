@@ -8,7 +8,7 @@ use crate::common::VerificationGuard;
 use crate::config::{self, StartupSources};
 use crate::env::{Clock, Env, Files, Net, Random, SimFiles, SimNet, Tasks};
 use crate::protocol::batch::BatchBuilder;
-use crate::replica::{ProduceParams, ProduceResult, PartitionAppend};
+use crate::replica::{PartitionAppend, ProduceParams, ProduceResult};
 
 pub const NOW_MS: i64 = 1_700_000_000_000;
 
@@ -86,7 +86,8 @@ fn node_options(settings: Settings<'_>, topic: &str) -> NodeOptions {
     };
     let arguments = keys.iter().chain(settings).map(argument).collect();
     let (config, notices) =
-        config::load(&StartupSources { arguments, ..StartupSources::default() }).expect("a configuration");
+        config::load(&StartupSources { arguments, ..StartupSources::default() })
+            .expect("a configuration");
     let topics = vec![topic.parse().expect("a topic")];
     NodeOptions { config, notices, topics, is_ephemeral: false, is_image: false }
 }
@@ -98,7 +99,12 @@ pub async fn produce(node: &Node, partition: i32, count: usize) {
     let mut batch = BatchBuilder::new(0);
     (0..count).for_each(|_| batch.push(NOW_MS, None, Some(b"value"), &[]));
     let (topic, records) = (node.broker.replicas.topic("t").expect("there"), batch.build());
-    let part = PartitionAppend { topic: Ok(topic), partition, records, verification_guard: VerificationGuard::NotRequired };
+    let part = PartitionAppend {
+        topic: Ok(topic),
+        partition,
+        records,
+        verification_guard: VerificationGuard::NotRequired,
+    };
     let ask = ProduceParams {
         acks: -1,
         timeout: Duration::from_secs(5),

@@ -4,7 +4,9 @@ use super::error::NodeError;
 use crate::broker::Broker;
 use crate::cli::TopicSpec;
 use crate::config::{BrokerConfig, TopicConfig};
-use crate::controller::{CreateTopicsParams, NewTopic, PlacementError, ControllerError, check_topic_name};
+use crate::controller::{
+    ControllerError, CreateTopicsParams, NewTopic, PlacementError, check_topic_name,
+};
 use crate::metadata::Image;
 
 fn topic_error(name: &str, reason: impl ToString) -> NodeError {
@@ -23,7 +25,9 @@ pub fn check(config: &BrokerConfig, topics: &[TopicSpec], image: &Image) -> Resu
             _ => Err(PlacementError::NotPositive),
         };
         let named = check_topic_name(&topic.name).map_err(ControllerError::from);
-        named.and(placed.map_err(ControllerError::from)).map_err(|error| topic_error(&topic.name, error))?;
+        named
+            .and(placed.map_err(ControllerError::from))
+            .map_err(|error| topic_error(&topic.name, error))?;
         TopicConfig::resolve(&config.topic_defaults, &topic.configs)
             .map_err(|error| topic_error(&topic.name, error))?;
     }
@@ -37,7 +41,9 @@ pub async fn create(broker: &Broker, topics: Vec<TopicSpec>) -> Result<(), NodeE
     let Some(last) = topics.last() else { return Ok(()) };
     let _reservation =
         broker.reserve_topics(&topics).map_err(|shortage| topic_error(&last.name, shortage))?;
-    for result in broker.controller.submit(CreateTopicsParams { topics, validate_only: false }).await? {
+    for result in
+        broker.controller.submit(CreateTopicsParams { topics, validate_only: false }).await?
+    {
         match result.result {
             Ok(_) | Err(ControllerError::TopicExists(_)) => {}
             Err(error) => return Err(topic_error(&result.name, error)),

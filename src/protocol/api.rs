@@ -233,14 +233,18 @@ mod tests {
     #[test]
     fn the_table_has_all_keys_and_serves_42_of_them() {
         assert_eq!(supported_apis().count(), 42);
-        assert!(supported_apis().all(|row| row.min_version <= row.max_version && row.advertised_min_version() <= row.min_version));
+        assert!(supported_apis().all(|row| row.min_version <= row.max_version
+            && row.advertised_min_version() <= row.min_version));
         assert_eq!(ApiKey::ALL.len(), 95);
     }
 
     #[test]
     fn produce_is_advertised_from_version_0_but_supported_from_3() {
         let row = ApiKey::Produce.row().unwrap();
-        assert_eq!((row.advertised_min_version(), row.supports_version(2), row.supports_version(3)), (0, false, true));
+        assert_eq!(
+            (row.advertised_min_version(), row.supports_version(2), row.supports_version(3)),
+            (0, false, true)
+        );
     }
 
     #[test]

@@ -8,9 +8,9 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
 use super::StrBytes;
-use super::schema::{HasMessageSchema, Field};
+use super::schema::{Field, HasMessageSchema};
 use super::text::decode_lossy;
-use super::wire::{DecodeError, EncodeError, FieldError, WireOutput, ResponseRecords};
+use super::wire::{DecodeError, EncodeError, FieldError, ResponseRecords, WireOutput};
 use crate::common::varint::{self, VarintError};
 
 /// Elements that an array may have; Kafka 4.4 refuses more.
@@ -281,7 +281,11 @@ pub(super) fn read_length(bytes: &mut Bytes, at: WireFormat) -> Result<Option<us
     Ok(usize::try_from(i32::read(bytes, at)?).ok())
 }
 
-fn write_length<O: WireOutput>(length: Option<usize>, out: &mut O, at: WireFormat) -> Result<(), EncodeError> {
+fn write_length<O: WireOutput>(
+    length: Option<usize>,
+    out: &mut O,
+    at: WireFormat,
+) -> Result<(), EncodeError> {
     if at.flexible {
         varint::write_u64(out.buffer(), length.map_or(0, |length| length as u64 + 1));
         return Ok(());
@@ -368,7 +372,11 @@ fn read_string(bytes: &mut Bytes, at: WireFormat) -> Result<Option<StrBytes>, De
     Ok(Some(StrBytes::from_utf8(text.clone()).unwrap_or_else(replaced)))
 }
 
-fn write_string<O: WireOutput>(text: Option<&str>, out: &mut O, at: WireFormat) -> Result<(), EncodeError> {
+fn write_string<O: WireOutput>(
+    text: Option<&str>,
+    out: &mut O,
+    at: WireFormat,
+) -> Result<(), EncodeError> {
     let length = text.map(str::len);
     if let Some(length) = length.filter(|length| *length > STRING_BYTES_MAX) {
         return Err(EncodeError::TooLong { field: "", length });

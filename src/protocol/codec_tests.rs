@@ -11,7 +11,10 @@ use super::api::{self, ApiKey};
 use super::messages::*;
 use super::sample::generate_sample;
 use super::schema::{self, HasMessageSchema, MessageSchema, Versions};
-use super::wire::{DecodeError, EncodeError, FieldError, ResponseChunk, ResponseChunks, ResponseRecords, WireResponse};
+use super::wire::{
+    DecodeError, EncodeError, FieldError, ResponseChunk, ResponseChunks, ResponseRecords,
+    WireResponse,
+};
 use crate::env::{FileSlice, Files, OpenMode};
 
 /// Newest version that the crate has, where it lags: (request, response).
@@ -38,7 +41,9 @@ fn samples_round_trip_through_kafka_protocol() {
         let crate_key = CrateKey::try_from(row.key as i16).unwrap();
         let request = find_schema(&format!("{}Request", row.key));
         let response = find_schema(&format!("{}Response", row.key));
-        for (version, seed) in (row.min_version..=row.max_version).flat_map(|v| (0..20).map(move |s| (v, s))) {
+        for (version, seed) in
+            (row.min_version..=row.max_version).flat_map(|v| (0..20).map(move |s| (v, s)))
+        {
             let (request_max, response_max) = library_max_versions(row.key);
             let mut out = BytesMut::new();
             if version <= request_max {

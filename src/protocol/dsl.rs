@@ -331,5 +331,6 @@ macro_rules! or {
 }
 
 pub(crate) use {
-    default_value, describe, field, kind, messages, or, rust_type, schemas, define_struct, impl_message_codec,
+    default_value, define_struct, describe, field, impl_message_codec, kind, messages, or,
+    rust_type, schemas,
 };

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::api::{ApiKey, ApiSpec, supported_apis};
-use super::batch::{BatchHeader, Codec, Compression, BatchRules, TimestampType, check, records};
+use super::batch::{BatchHeader, BatchRules, Codec, Compression, TimestampType, check, records};
 use super::header::RequestHeader;
 use super::records::{group::GroupRecord, metadata::MetadataRecord, txn::TransactionRecord};
 use super::{guard, messages};
@@ -72,7 +72,10 @@ pub fn txn_records(data: &[u8]) {
 
 /// The first byte says how long the key is.
 /// - `again`: reads a record and writes it, if it can.
-fn assert_round_trip(data: &[u8], again: impl Fn(&[u8], Option<&[u8]>) -> Option<(Bytes, Option<Bytes>)>) {
+fn assert_round_trip(
+    data: &[u8],
+    again: impl Fn(&[u8], Option<&[u8]>) -> Option<(Bytes, Option<Bytes>)>,
+) {
     let [key_bytes, rest @ ..] = data else { return };
     let (key, value) = rest.split_at(usize::from(*key_bytes).min(rest.len()));
     for value in [None, Some(value)] {

@@ -123,12 +123,17 @@ impl<'a> BodyWalker<'a> {
         for _ in 0..count {
             let tag = self.read_varint().map_err(malformed)?;
             let size = self.read_varint().map_err(malformed)? as usize;
-            let Some(after) = self.rest.get(size..) else { return Err(malformed(FieldError::InvalidLength)) };
+            let Some(after) = self.rest.get(size..) else {
+                return Err(malformed(FieldError::InvalidLength));
+            };
             let known = schema.fields.iter().find(|field| field.is_tagged_as(tag, self.version));
             if let Some(field) = known {
                 self.check_field(field, schema)?;
                 if self.rest.len() != after.len() {
-                    return Err(GuardError::Malformed { field: field.name, error: FieldError::TagSizeMismatch });
+                    return Err(GuardError::Malformed {
+                        field: field.name,
+                        error: FieldError::TagSizeMismatch,
+                    });
                 }
             } else {
                 self.rest = after;
@@ -141,7 +146,11 @@ impl<'a> BodyWalker<'a> {
         Ok(())
     }
 
-    fn check_field(&mut self, field: &'static Field, of: &'static Schema) -> Result<(), GuardError> {
+    fn check_field(
+        &mut self,
+        field: &'static Field,
+        of: &'static Schema,
+    ) -> Result<(), GuardError> {
         let malformed = |fault| GuardError::Malformed { field: field.name, error: fault };
         let present = match &field.kind {
             FieldType::Struct(schema) => {
@@ -224,7 +233,9 @@ impl<'a> BodyWalker<'a> {
     /// kafka-protocol 1 only.
     fn read_presence(&mut self, of: &Schema) -> Result<bool, FieldError> {
         match i8::from_be_bytes(self.read_fixed()?) {
-            marker if of.uses_library_codec && !matches!(marker, -1 | 1) => Err(FieldError::InvalidPresenceByte),
+            marker if of.uses_library_codec && !matches!(marker, -1 | 1) => {
+                Err(FieldError::InvalidPresenceByte)
+            }
             marker => Ok(marker >= 0),
         }
     }
@@ -290,6 +301,10 @@ const fn fixed_size_bytes(kind: &FieldType) -> Option<usize> {
         FieldType::Int32 | FieldType::Uint32 => Some(4),
         FieldType::Int64 | FieldType::Float64 => Some(8),
         FieldType::Uuid => Some(16),
-        FieldType::String | FieldType::Bytes | FieldType::Records | FieldType::Array(_) | FieldType::Struct(_) => None,
+        FieldType::String
+        | FieldType::Bytes
+        | FieldType::Records
+        | FieldType::Array(_)
+        | FieldType::Struct(_) => None,
     }
 }

@@ -9,7 +9,7 @@ use rand::{Rng, SeedableRng};
 use super::api::{self, ApiKey};
 use super::guard::{GuardError, charge_max, check};
 use super::messages::{decode_any, request_schema};
-use super::sample::{SampleBody, LengthKind, generate_sample};
+use super::sample::{LengthKind, SampleBody, generate_sample};
 use super::wire::FieldError;
 
 /// What the count of a frame's sharers takes, whatever the body.
@@ -17,7 +17,8 @@ const SLACK_BYTES: u64 = 64;
 
 fn every_version() -> impl Iterator<Item = (ApiKey, i16, bool)> {
     api::supported_apis().flat_map(|row| {
-        (row.min_version..=row.max_version).map(|version| (row.key, version, row.is_flexible(version)))
+        (row.min_version..=row.max_version)
+            .map(|version| (row.key, version, row.is_flexible(version)))
     })
 }
 
@@ -74,7 +75,9 @@ fn invalid_utf8_is_decoded_in_every_field() {
     for (key, version, flexible) in every_version() {
         let sample = sample_request(key, version, 7, 3);
         let mut body = sample.bytes.clone();
-        for &(_, at) in sample.length_fields.iter().filter(|(spot, _)| *spot == LengthKind::ByteLength) {
+        for &(_, at) in
+            sample.length_fields.iter().filter(|(spot, _)| *spot == LengthKind::ByteLength)
+        {
             let length_bytes = match (flexible, body[at]) {
                 (true, 0) | (false, 0xff) => continue, // null
                 (true, _) => 1,
@@ -82,7 +85,11 @@ fn invalid_utf8_is_decoded_in_every_field() {
                 (false, _) => 4,
             };
             body[at + length_bytes] = 0xe9;
-            assert_eq!(check_and_decode(key, version, &body).err(), None, "{key} {version} at {at}");
+            assert_eq!(
+                check_and_decode(key, version, &body).err(),
+                None,
+                "{key} {version} at {at}"
+            );
         }
     }
 }
@@ -98,11 +105,15 @@ fn a_huge_array_length_in_a_tiny_metadata_body_is_rejected_without_allocating() 
 fn a_length_beyond_the_body_is_rejected_in_every_field() {
     for (key, version, flexible) in every_version() {
         let sample = sample_request(key, version, 7, 2);
-        for &(spot, at) in sample.length_fields.iter().filter(|(spot, _)| *spot != LengthKind::TagCount) {
+        for &(spot, at) in
+            sample.length_fields.iter().filter(|(spot, _)| *spot != LengthKind::TagCount)
+        {
             for length in [1_000_001, 0x7fff_fffe, 0x0fff_ffff] {
                 let hostile = match (flexible, spot) {
                     (true, _) => encode_varint(length + 1),
-                    (false, LengthKind::ByteLength) if is_string_length(&sample, at) => vec![0x7f, 0xff],
+                    (false, LengthKind::ByteLength) if is_string_length(&sample, at) => {
+                        vec![0x7f, 0xff]
+                    }
                     (false, _) => (length as u32).to_be_bytes().to_vec(),
                 };
                 for padding in [0, 1, 3000] {
@@ -125,13 +136,17 @@ fn is_string_length(sample: &SampleBody, at: usize) -> bool {
 fn an_array_of_over_a_million_elements_is_rejected_even_if_the_body_is_long_enough() {
     for (key, version, flexible) in every_version() {
         let sample = sample_request(key, version, 7, 1);
-        let Some(&(_, at)) = sample.length_fields.iter().find(|(spot, _)| *spot == LengthKind::ArrayLength)
+        let Some(&(_, at)) =
+            sample.length_fields.iter().find(|(spot, _)| *spot == LengthKind::ArrayLength)
         else {
             continue;
         };
         let length = 1_000_001_u32;
-        let hostile =
-            if flexible { encode_varint(u64::from(length) + 1) } else { length.to_be_bytes().to_vec() };
+        let hostile = if flexible {
+            encode_varint(u64::from(length) + 1)
+        } else {
+            length.to_be_bytes().to_vec()
+        };
         let body = replace_tail(&sample.bytes, at, &hostile, 1_100_000);
         let answer = check_and_decode(key, version, &body);
         let too_many =
@@ -146,9 +161,12 @@ fn overlong_varints_are_rejected_in_every_field() {
         let sample = sample_request(key, version, 7, 2);
         for &(_, at) in &sample.length_fields {
             for overlong in [&[0xff, 0xff, 0xff, 0xff, 0x1f][..], &[0x80; 5], &[0xff; 11]] {
-                let answer = check_and_decode(key, version, &replace_tail(&sample.bytes, at, overlong, 100));
-                let refused =
-                    matches!(answer, Err(GuardError::Malformed { error: FieldError::VarintTooLong, .. }));
+                let answer =
+                    check_and_decode(key, version, &replace_tail(&sample.bytes, at, overlong, 100));
+                let refused = matches!(
+                    answer,
+                    Err(GuardError::Malformed { error: FieldError::VarintTooLong, .. })
+                );
                 assert!(refused, "{key} {version} at {at}: {answer:?}");
             }
         }
@@ -159,7 +177,9 @@ fn overlong_varints_are_rejected_in_every_field() {
 fn tag_floods_are_rejected_or_stay_within_the_charge() {
     for (key, version, _) in every_version().filter(|(.., flexible)| *flexible) {
         let sample = sample_request(key, version, 7, 2);
-        for &(_, at) in sample.length_fields.iter().filter(|(spot, _)| *spot == LengthKind::TagCount) {
+        for &(_, at) in
+            sample.length_fields.iter().filter(|(spot, _)| *spot == LengthKind::TagCount)
+        {
             let flood = |count: u64| {
                 let mut hostile = encode_varint(count);
                 for tag in 0..count {
@@ -249,5 +269,8 @@ fn unsupported_keys_and_versions_are_rejected() {
     let refused = |key, version| Err(GuardError::Unsupported { key, version });
     assert_eq!(check_and_decode(ApiKey::StopReplica, 0, &[]), refused(ApiKey::StopReplica, 0));
     assert_eq!(check_and_decode(ApiKey::Produce, 2, &[]), refused(ApiKey::Produce, 2));
-    assert_eq!(check_and_decode(ApiKey::InitProducerId, 6, &[]), refused(ApiKey::InitProducerId, 6));
+    assert_eq!(
+        check_and_decode(ApiKey::InitProducerId, 6, &[]),
+        refused(ApiKey::InitProducerId, 6)
+    );
 }

@@ -43,18 +43,22 @@ impl RequestHeader {
     /// [`HeaderError`]: the connection is closed. An ApiVersions request of a version that is not
     /// served is no error: it gets an answer that says so.
     pub fn parse(frame: &mut Bytes) -> Result<Self, HeaderError> {
-        let key = i16::read(frame, HEADER_FORMAT).map_err(|error| error.in_field("request_api_key"))?;
-        let version = i16::read(frame, HEADER_FORMAT).map_err(|error| error.in_field("request_api_version"))?;
+        let key =
+            i16::read(frame, HEADER_FORMAT).map_err(|error| error.in_field("request_api_key"))?;
+        let version = i16::read(frame, HEADER_FORMAT)
+            .map_err(|error| error.in_field("request_api_version"))?;
         let key = ApiKey::try_from(key)?;
         let row = key.row().ok_or(HeaderError::UnsupportedKey(key))?;
         if !row.supports_version(version) && key != ApiKey::ApiVersions {
             return Err(HeaderError::UnsupportedVersion { key, version, row });
         }
-        let correlation_id = i32::read(frame, HEADER_FORMAT).map_err(|error| error.in_field("correlation_id"))?;
-        let client_id =
-            StrBytes::read_nullable(frame, HEADER_FORMAT).map_err(|error| error.in_field("client_id"))?;
+        let correlation_id =
+            i32::read(frame, HEADER_FORMAT).map_err(|error| error.in_field("correlation_id"))?;
+        let client_id = StrBytes::read_nullable(frame, HEADER_FORMAT)
+            .map_err(|error| error.in_field("client_id"))?;
         if row.is_flexible(version) {
-            codec::read_tagged_fields(frame, |_, _| Ok(())).map_err(|error| error.in_field("header_tags"))?;
+            codec::read_tagged_fields(frame, |_, _| Ok(()))
+                .map_err(|error| error.in_field("header_tags"))?;
         }
         Ok(Self { key, version, correlation_id, client_id })
     }

@@ -26,7 +26,12 @@ pub(super) struct SampleBody {
 
 /// A random body. No value is its field's default, so that each tagged field has to be written.
 /// - `elements_max`: of each array; at least one element stands in each.
-pub(super) fn generate_sample(message: &MessageSchema, version: i16, seed: u64, elements_max: usize) -> SampleBody {
+pub(super) fn generate_sample(
+    message: &MessageSchema,
+    version: i16,
+    seed: u64,
+    elements_max: usize,
+) -> SampleBody {
     let mut sampler = SampleGenerator {
         version,
         flexible: message.flexible.contains(version),
@@ -76,7 +81,9 @@ impl SampleGenerator {
             varint::write_u64(&mut self.sample.bytes, value.bytes.len() as u64);
             let start = self.sample.bytes.len();
             self.sample.bytes.extend(value.bytes);
-            self.sample.length_fields.extend(value.length_fields.iter().map(|(spot, at)| (*spot, at + start)));
+            self.sample
+                .length_fields
+                .extend(value.length_fields.iter().map(|(spot, at)| (*spot, at + start)));
         }
     }
 
@@ -129,7 +136,9 @@ impl SampleGenerator {
                 }
                 self.sample.bytes.put_bytes(b'a' + number % 26, if null { 0 } else { length });
             }
-            FieldType::Struct(_) | FieldType::Array(_) => unreachable!("no array of arrays in Kafka"),
+            FieldType::Struct(_) | FieldType::Array(_) => {
+                unreachable!("no array of arrays in Kafka")
+            }
         }
     }
 

@@ -247,7 +247,8 @@ fn write_fields(out: &mut String, fields: &[Field]) {
                 let _ = write!(out, ",\"default\":{other:?}");
             }
         }
-        if let FieldType::Struct(schema) | FieldType::Array(&FieldType::Struct(schema)) = field.kind {
+        if let FieldType::Struct(schema) | FieldType::Array(&FieldType::Struct(schema)) = field.kind
+        {
             out.push_str(",\"fields\":");
             write_fields(out, schema.fields);
         }

@@ -208,7 +208,9 @@ impl ResponseChunks {
             return (self.buffer, self.chunks);
         }
         let mut rest = self.finish();
-        let Some(ResponseChunk::Bytes(head)) = rest.first_mut() else { return (BytesMut::new(), rest) };
+        let Some(ResponseChunk::Bytes(head)) = rest.first_mut() else {
+            return (BytesMut::new(), rest);
+        };
         let head = BytesMut::from(std::mem::take(head));
         rest.remove(0);
         (head, rest)

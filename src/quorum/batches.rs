@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 
 use crate::common::{LeaderEpoch, Offset};
-use crate::machine::{JournalBatch, EntryKind, JournalRecord, Position, JournalEntry};
+use crate::machine::{EntryKind, JournalBatch, JournalEntry, JournalRecord, Position};
 use crate::protocol::batch::{self, BatchBuilder, BatchError, BatchHeader};
 
 /// `records` as one batch from `base` on, decided under `epoch`.

@@ -119,7 +119,8 @@ pub(super) fn decode(file: &Bytes) -> Result<Vec<JournalRecord>, (usize, String)
             return Err((at, "a batch's CRC is wrong".into()));
         }
         let is_last = at + bytes.len() == file.len();
-        decode_batch(&header, &bytes, &mut records, &mut controls).map_err(|reason| (at, reason))?;
+        decode_batch(&header, &bytes, &mut records, &mut controls)
+            .map_err(|reason| (at, reason))?;
         at += bytes.len();
         if controls.contains(&SNAPSHOT_FOOTER) && !is_last {
             return Err((at, "records behind the snapshot footer".into()));

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use super::node::{QuorumStorage, Quorum, QuorumConfig};
+use super::node::{Quorum, QuorumConfig, QuorumStorage};
 use super::tests::{RecordingSink, append_all, batch, config, numbered_values, with_bootstrap};
 use super::{QuorumError, WalWriteMode};
 use crate::env::{Env, FileOp, Files, SimFiles};
@@ -90,7 +90,10 @@ fn a_failed_write_or_fsync_is_reported_once_and_ends_leadership() {
         on_virtual_time(async {
             let (quorum, book) = open(&disk, config(Path::new(DIR))).await;
             let found = book.values();
-            assert!(found == with_bootstrap(&[]) || found == with_bootstrap(&numbered_values(0..1)), "{found:?}");
+            assert!(
+                found == with_bootstrap(&[]) || found == with_bootstrap(&numbered_values(0..1)),
+                "{found:?}"
+            );
             append_all(&quorum, &numbered_values(5..6)).await;
         });
     }
@@ -143,7 +146,10 @@ fn a_power_loss_right_after_a_clean_restart_leaves_a_log_that_opens() {
         disk.crash(seed);
         on_virtual_time(async {
             let (_, book) = open(&disk, config(Path::new(DIR))).await;
-            assert!(book.values().starts_with(&with_bootstrap(&numbered_values(0..1))), "seed {seed}");
+            assert!(
+                book.values().starts_with(&with_bootstrap(&numbered_values(0..1))),
+                "seed {seed}"
+            );
         });
     }
 }
@@ -153,7 +159,8 @@ fn a_full_disk_delays_appends_without_losing_them() {
     let disk = new_disk();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {
-        let config = QuorumConfig { write_mode: WalWriteMode::DedicatedThread, ..config(Path::new(DIR)) };
+        let config =
+            QuorumConfig { write_mode: WalWriteMode::DedicatedThread, ..config(Path::new(DIR)) };
         let (quorum, book) = open(&disk, config).await;
         disk.inject_fault(FileOp::Write, 0, ENOSPC);
         append_all(&quorum, &numbered_values(0..3)).await;
@@ -187,8 +194,11 @@ enum Termination {
 }
 
 fn any_run_plan() -> impl Strategy<Value = RunPlan> {
-    let end =
-        prop_oneof![Just(Termination::Shutdown), Just(Termination::Kill), any::<u64>().prop_map(Termination::PowerLoss),];
+    let end = prop_oneof![
+        Just(Termination::Shutdown),
+        Just(Termination::Kill),
+        any::<u64>().prop_map(Termination::PowerLoss),
+    ];
     (0..40_usize, any::<bool>(), 0..4_usize, 0..12_usize, end).prop_map(
         |(acknowledged, snapshot, pending, turns, end)| RunPlan {
             acknowledged_count: acknowledged,
@@ -202,7 +212,11 @@ fn any_run_plan() -> impl Strategy<Value = RunPlan> {
 
 /// Lives `life` on `disk`; returns what was there at its start, and all that was acknowledged in
 /// it or appended without an answer.
-fn run_node(disk: &SimFiles, life: &RunPlan, name: usize) -> (Vec<String>, Vec<String>, Vec<String>) {
+fn run_node(
+    disk: &SimFiles,
+    life: &RunPlan,
+    name: usize,
+) -> (Vec<String>, Vec<String>, Vec<String>) {
     let values = |kind: &str, count: usize| -> Vec<String> {
         (0..count).map(|n| format!("{kind} {n} of life {name}")).collect()
     };

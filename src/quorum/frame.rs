@@ -17,7 +17,8 @@ use openraft::{BasicNode, EntryPayload};
 use uuid::Uuid;
 
 use super::types::{
-    LogId, ReplicaKey, Membership, Proposal, RaftEntry, SnapshotMeta, StoredMembership, Vote, log_id,
+    LogId, Membership, Proposal, RaftEntry, ReplicaKey, SnapshotMeta, StoredMembership, Vote,
+    log_id,
 };
 use crate::env::File;
 
@@ -73,7 +74,9 @@ impl WalFrame {
     /// How much of the file it calls durable.
     pub fn durable_bytes(&self) -> Option<u64> {
         match self {
-            Self::FileHeader { durable_bytes, .. } | Self::SyncMarker { durable_bytes } => Some(*durable_bytes),
+            Self::FileHeader { durable_bytes, .. } | Self::SyncMarker { durable_bytes } => {
+                Some(*durable_bytes)
+            }
             _ => None,
         }
     }
@@ -309,12 +312,15 @@ impl WalFrameSummary {
         let mut bytes = vec![0; size];
         file.read_exact_at(&mut bytes, range.start)?;
         let empty = Self { batches_start: end, end, truncate_from_index: None };
-        Ok(verified_content_at(&bytes.into(), 0).and_then(WalFrame::decode_content).map(|frame| match frame {
-            WalFrame::Entry(RaftEntry { payload: EntryPayload::Normal(Proposal(batches)), .. }) => {
-                Self { batches_start: end - batches.len() as u64, ..empty }
+        Ok(verified_content_at(&bytes.into(), 0).and_then(WalFrame::decode_content).map(|frame| {
+            match frame {
+                WalFrame::Entry(RaftEntry {
+                    payload: EntryPayload::Normal(Proposal(batches)),
+                    ..
+                }) => Self { batches_start: end - batches.len() as u64, ..empty },
+                WalFrame::Truncate(index) => Self { truncate_from_index: Some(index), ..empty },
+                _ => empty,
             }
-            WalFrame::Truncate(index) => Self { truncate_from_index: Some(index), ..empty },
-            _ => empty,
         }))
     }
 }
@@ -344,16 +350,29 @@ pub(super) fn scan(file: &Bytes) -> Result<WalScanResult, WalScanError> {
         let size = PREFIX_BYTES + content.len();
         match WalFrame::decode_content(content) {
             Some(frame) => frames.push(frame),
-            None => return Err(WalScanError { position: at, reason: "written by a later version of Ottla" }),
+            None => {
+                return Err(WalScanError {
+                    position: at,
+                    reason: "written by a later version of Ottla",
+                });
+            }
         }
         at += size;
     }
     let durable = match frames.first() {
         Some(WalFrame::FileHeader { durable_bytes, .. }) => *durable_bytes,
-        _ => return Err(WalScanError { position: 0, reason: "the file does not begin as Ottla's log" }),
+        _ => {
+            return Err(WalScanError {
+                position: 0,
+                reason: "the file does not begin as Ottla's log",
+            });
+        }
     };
     if (at as u64) < durable.max(max_durable_bytes_after(file, at)) {
-        return Err(WalScanError { position: at, reason: "bytes that were once durable are not readable" });
+        return Err(WalScanError {
+            position: at,
+            reason: "bytes that were once durable are not readable",
+        });
     }
     Ok(WalScanResult { frames, valid_bytes: at })
 }
@@ -464,10 +483,17 @@ mod tests {
     #[test]
     fn a_flipped_bit_is_an_error_only_in_the_durable_part() {
         let head = WalFrame::FileHeader { member: member(1), durable_bytes: 0 };
-        let first = encode_frames(&[head.clone(), WalFrame::SyncMarker { durable_bytes: 0 }, WalFrame::Truncate(1)]);
+        let first = encode_frames(&[
+            head.clone(),
+            WalFrame::SyncMarker { durable_bytes: 0 },
+            WalFrame::Truncate(1),
+        ]);
         let durable_bytes = first.len() as u64;
         let mut file = first.clone();
-        file.extend(encode_frames(&[WalFrame::SyncMarker { durable_bytes }, WalFrame::Truncate(2)]));
+        file.extend(encode_frames(&[
+            WalFrame::SyncMarker { durable_bytes },
+            WalFrame::Truncate(2),
+        ]));
         let length = file.len();
         for spoilt in encode_frames(&[head]).len()..length {
             let mut file = file.clone();

@@ -10,7 +10,7 @@ use tokio::sync::{Notify, watch};
 use super::batches;
 use super::types::{Proposal, Raft};
 use crate::common::Offset;
-use crate::machine::{JournalBatch, JournalError, Leadership, NotReadyError, AppendMode};
+use crate::machine::{AppendMode, JournalBatch, JournalError, Leadership, NotReadyError};
 
 /// Largest batch: 10 000 records of 800 bytes.
 pub(super) const BATCH_BYTES_MAX: usize = 8 << 20;
@@ -68,7 +68,9 @@ impl ProposalGate {
         let inner = self.lock();
         if !inner.leadership.is_leader {
             Err(NotReadyError::NotLeader)
-        } else if inner.queued_bytes > QUEUED_BYTES_MAX || self.is_writer_stalled.load(Ordering::Relaxed) {
+        } else if inner.queued_bytes > QUEUED_BYTES_MAX
+            || self.is_writer_stalled.load(Ordering::Relaxed)
+        {
             Err(NotReadyError::Storage)
         } else {
             Ok(())

@@ -10,7 +10,7 @@ use openraft::{LogState, OptionalSend, RaftLogReader, StorageIOError};
 
 use super::frame::WalFrame;
 use super::state::CommittedState;
-use super::types::{LogId, ReplicaKey, RaftEntry, RaftStorageError, Types, Vote};
+use super::types::{LogId, RaftEntry, RaftStorageError, ReplicaKey, Types, Vote};
 use super::wal::RaftLog;
 use super::writer::WalWriter;
 
@@ -103,7 +103,9 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), RaftStorageError> {
         self.log.lock().committed = committed;
-        let Some(id) = committed.filter(|id| id.index >= self.last_hint_index + COMMIT_HINT_INTERVAL_ENTRIES) else {
+        let Some(id) =
+            committed.filter(|id| id.index >= self.last_hint_index + COMMIT_HINT_INTERVAL_ENTRIES)
+        else {
             return Ok(());
         };
         self.last_hint_index = id.index;

@@ -39,8 +39,10 @@ impl RaftNetwork<Types> for PeerClient {
         &mut self,
         _: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<ReplicaKey>, RPCError<ReplicaKey, BasicNode, RaftError<ReplicaKey>>>
-    {
+    ) -> Result<
+        AppendEntriesResponse<ReplicaKey>,
+        RPCError<ReplicaKey, BasicNode, RaftError<ReplicaKey>>,
+    > {
         Err(self.unreachable_error())
     }
 
@@ -59,7 +61,8 @@ impl RaftNetwork<Types> for PeerClient {
         &mut self,
         _: VoteRequest<ReplicaKey>,
         _: RPCOption,
-    ) -> Result<VoteResponse<ReplicaKey>, RPCError<ReplicaKey, BasicNode, RaftError<ReplicaKey>>> {
+    ) -> Result<VoteResponse<ReplicaKey>, RPCError<ReplicaKey, BasicNode, RaftError<ReplicaKey>>>
+    {
         Err(self.unreachable_error())
     }
 }

@@ -13,17 +13,19 @@ use super::batches;
 use super::error::QuorumError;
 use super::frame::WalFrame;
 use super::gate::{BATCH_BYTES_MAX, ProposalGate};
-use super::log_store::{SharedRaftLog, LogStore};
+use super::log_store::{LogStore, SharedRaftLog};
 use super::network::QuorumNetwork;
 use super::snapshots::{StateMachineStore, remove_stale_snapshots, restore_latest_snapshot};
 use super::state::CommittedState;
-use super::types::{ReplicaKey, Raft};
+use super::types::{Raft, ReplicaKey};
 use super::wal;
 use super::watch::{ELECTION_TIMEOUT_MIN, LEADER_LEASE, RaftMonitor};
-use super::writer::{WriteStall, WalFile, WalWriter, WalWriteMode};
+use super::writer::{WalFile, WalWriteMode, WalWriter, WriteStall};
 use crate::common::{BrokerId, Offset};
 use crate::env::{Clock, Env, FileLock, Files};
-use crate::machine::{JournalBatch, CommitSink, Journal, JournalError, Leadership, NotReadyError, JournalEntry};
+use crate::machine::{
+    CommitSink, Journal, JournalBatch, JournalEntry, JournalError, Leadership, NotReadyError,
+};
 
 /// Told once, by name, when the quorum cannot go on; see [`super::end_process`].
 pub type FatalErrorHandler = Arc<dyn Fn(&QuorumError) + Send + Sync>;
@@ -74,7 +76,11 @@ impl QuorumStorage {
     ///
     /// # Errors
     /// [`QuorumError`].
-    pub fn load_and_preview(files: &Files, dir: &Path, sink: Arc<dyn CommitSink>) -> Result<Self, QuorumError> {
+    pub fn load_and_preview(
+        files: &Files,
+        dir: &Path,
+        sink: Arc<dyn CommitSink>,
+    ) -> Result<Self, QuorumError> {
         let found = Self::load(files, dir, sink)?;
         if let Some(read) = &found.wal {
             let applied = found.state.applied_state().0.map_or(0, |id| id.index);
@@ -123,7 +129,8 @@ impl Quorum {
         env: Env,
     ) -> Result<Arc<Self>, QuorumError> {
         // openraft spawns where it is made.
-        let opening = env.tasks.clone().spawn_control(Self::open_on_current_runtime(config, found, env));
+        let opening =
+            env.tasks.clone().spawn_control(Self::open_on_current_runtime(config, found, env));
         opening.await.map_err(|error| QuorumError::Raft(error.to_string()))?
     }
 
@@ -151,11 +158,17 @@ impl Quorum {
         let on_fatal = report_first_error_only(config.on_fatal);
         let full = WriteStall::new(config.write_mode);
         let known = (opened.valid_bytes, opened.durable_bytes);
-        let file =
-            WalFile::open(files, path.clone(), lock.keep_file(), known, full.clone(), on_fatal.clone());
+        let file = WalFile::open(
+            files,
+            path.clone(),
+            lock.keep_file(),
+            known,
+            full.clone(),
+            on_fatal.clone(),
+        );
         let file = file.map_err(QuorumError::io(&path))?;
-        let writer =
-            WalWriter::start(file, config.write_mode, &env.tasks).map_err(QuorumError::io(&path))?;
+        let writer = WalWriter::start(file, config.write_mode, &env.tasks)
+            .map_err(QuorumError::io(&path))?;
         let hinted = log.lock().committed.map_or(0, |id| id.index);
         let log_store = LogStore {
             member,
@@ -164,10 +177,15 @@ impl Quorum {
             writer: writer.clone(),
             last_hint_index: hinted,
         };
-        let state_store =
-            StateMachineStore { state: state.clone(), log: log.clone(), writer: writer.clone(), dir };
+        let state_store = StateMachineStore {
+            state: state.clone(),
+            log: log.clone(),
+            writer: writer.clone(),
+            dir,
+        };
         let engine = |error: String| QuorumError::Raft(error);
-        let raft = Raft::new(member, Arc::new(raft_config()), QuorumNetwork, log_store, state_store);
+        let raft =
+            Raft::new(member, Arc::new(raft_config()), QuorumNetwork, log_store, state_store);
         let raft = raft.await.map_err(|error| engine(error.to_string()))?;
 
         let gate = ProposalGate::new(full.is_stalled.clone());
@@ -241,14 +259,21 @@ impl Quorum {
 #[cfg(test)]
 impl Quorum {
     /// A log file like ours, but of a node that asked for `vote` and fell before the answer.
-    pub(super) fn encode_log_with_vote(&self, vote: super::types::Vote, member: ReplicaKey) -> Vec<u8> {
+    pub(super) fn encode_log_with_vote(
+        &self,
+        vote: super::types::Vote,
+        member: ReplicaKey,
+    ) -> Vec<u8> {
         let mut content = self.log.lock();
         content.vote = Some(vote);
         content.encode_file(member)
     }
 
     /// Proposes whole batches past the gate.
-    pub(super) async fn propose_bypassing_gate(&self, batches: bytes::Bytes) -> super::types::ProposalResult {
+    pub(super) async fn propose_bypassing_gate(
+        &self,
+        batches: bytes::Bytes,
+    ) -> super::types::ProposalResult {
         let proposed = self.raft.client_write(super::types::Proposal(batches)).await;
         proposed.expect("committed").data
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::WalWriteMode;
-use super::node::{QuorumStorage, Quorum, QuorumConfig};
+use super::node::{Quorum, QuorumConfig, QuorumStorage};
 use super::tests::{RecordingSink, append_all, config, numbered_values, with_bootstrap};
 use crate::env::{Clock, Env, FileOp, Files, SimFiles};
 use crate::machine::testing::{on_virtual_time, simulated_env};
@@ -38,7 +38,8 @@ fn a_shortage_at_any_call_is_retried_without_data_loss() {
     let mut hit = 0;
     // EMFILE, ENOMEM, EINTR.
     for (on, errno) in [(FileOp::Open, 24), (FileOp::Write, 12), (FileOp::Write, 4)] {
-        for (writes, spare) in [0, 1, 2, 3, 4, 5, 9, 15].map(|spare| (WalWriteMode::Inline, spare)) {
+        for (writes, spare) in [0, 1, 2, 3, 4, 5, 9, 15].map(|spare| (WalWriteMode::Inline, spare))
+        {
             let disk = SimFiles::default();
             on_virtual_time(run_workload(&disk, writes, || disk.inject_fault(on, spare, errno)));
             hit += disk.faults_hit();
@@ -74,7 +75,8 @@ fn shutdown_gives_up_if_the_disk_stays_full() {
         append_all(&quorum, &numbered_values(0..3)).await;
         disk.set_full(true);
         let clock = Clock::real();
-        let stopped = clock.timeout_at(clock.deadline_in(Duration::from_secs(60)), quorum.shutdown());
+        let stopped =
+            clock.timeout_at(clock.deadline_in(Duration::from_secs(60)), quorum.shutdown());
         let said = stopped.await.expect("it ended").expect_err("not closed").to_string();
         assert!(said.contains("no room"), "{said}");
         // Lets the writer's thread end.

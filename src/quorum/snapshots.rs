@@ -13,9 +13,9 @@ use super::checkpoint::{self, CheckpointId};
 use super::error::QuorumError;
 use super::frame::WalFrame;
 use super::log_store::SharedRaftLog;
-use super::state::{StateCapture, CommittedState};
+use super::state::{CommittedState, StateCapture};
 use super::types::{
-    ProposalResult, LogId, RaftEntry, SnapshotMeta, RaftStorageError, StoredMembership, Types,
+    LogId, ProposalResult, RaftEntry, RaftStorageError, SnapshotMeta, StoredMembership, Types,
 };
 use super::wal::RaftLog;
 use super::writer::{WalFile, WalWriter};
@@ -147,7 +147,9 @@ fn to_raft_snapshot(meta: SnapshotMeta, content: &[u8]) -> Snapshot<Types> {
 impl RaftStateMachine<Types> for StateMachineStore {
     type SnapshotBuilder = SnapshotBuilder;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), RaftStorageError> {
+    async fn applied_state(
+        &mut self,
+    ) -> Result<(Option<LogId>, StoredMembership), RaftStorageError> {
         Ok(self.state.applied_state())
     }
 

@@ -9,9 +9,9 @@ use tokio::sync::watch;
 
 use super::batches;
 use super::checkpoint::CheckpointId;
-use super::types::{ProposalResult, LogId, Proposal, RaftEntry, StoredMembership};
+use super::types::{LogId, Proposal, ProposalResult, RaftEntry, StoredMembership};
 use crate::common::Offset;
-use crate::machine::{CommitSink, JournalError, JournalRecord, JournalEntry};
+use crate::machine::{CommitSink, JournalEntry, JournalError, JournalRecord};
 use crate::protocol::batch::{BatchError, BatchHeader};
 
 /// The sink is told of so many records at a time.
@@ -112,7 +112,10 @@ impl CommittedState {
             if let EntryPayload::Membership(membership) = entry.payload {
                 inner.membership = StoredMembership::new(Some(entry.log_id), membership);
             }
-            results.push(ProposalResult { is_fully_applied: fitted, end_offset: inner.last_batch.end_offset });
+            results.push(ProposalResult {
+                is_fully_applied: fitted,
+                end_offset: inner.last_batch.end_offset,
+            });
             drop(inner);
             if news.len() >= PUBLISH_THRESHOLD_RECORDS {
                 self.publish(&mut news);
@@ -170,7 +173,10 @@ impl CommittedState {
         StateCapture {
             last_applied: inner.last_applied,
             membership: inner.membership.clone(),
-            id: CheckpointId { end_offset: inner.last_batch.end_offset, epoch: inner.last_batch.epoch },
+            id: CheckpointId {
+                end_offset: inner.last_batch.end_offset,
+                epoch: inner.last_batch.epoch,
+            },
             last_timestamp_ms: inner.last_batch.timestamp_ms,
             records,
         }
@@ -188,7 +194,11 @@ impl CommittedState {
         let mut inner = self.lock();
         inner.batches.clear();
         inner.start_offset = id.end_offset;
-        inner.last_batch = LastAppliedBatch { end_offset: id.end_offset, epoch: id.epoch, timestamp_ms: inner.last_batch.timestamp_ms };
+        inner.last_batch = LastAppliedBatch {
+            end_offset: id.end_offset,
+            epoch: id.epoch,
+            timestamp_ms: inner.last_batch.timestamp_ms,
+        };
         inner.last_applied = applied;
         inner.membership = membership;
         drop(inner);

@@ -6,13 +6,13 @@ use openraft::testing::{StoreBuilder, Suite};
 use tempfile::TempDir;
 use uuid::Uuid;
 
-use super::log_store::{SharedRaftLog, LogStore};
+use super::log_store::{LogStore, SharedRaftLog};
 use super::snapshots::StateMachineStore;
 use super::state::CommittedState;
 use super::tests::{RecordingSink, panic_on_fatal};
-use super::types::{ReplicaKey, RaftStorageError, Types};
-use super::wal::{RaftLog, FILE_NAME};
-use super::writer::{WriteStall, WalFile, WalWriter, WalWriteMode};
+use super::types::{RaftStorageError, ReplicaKey, Types};
+use super::wal::{FILE_NAME, RaftLog};
+use super::writer::{WalFile, WalWriteMode, WalWriter, WriteStall};
 use crate::env::Files;
 use crate::machine::testing::simulated_env;
 
@@ -37,7 +37,8 @@ impl StoreBuilder<Types, LogStore, StateMachineStore, TempDir> for TempDirStoreB
         let file = file.expect("the log");
         let tasks = simulated_env(1).tasks;
         let writer = WalWriter::start(file, WalWriteMode::Inline, &tasks).expect("a writer");
-        let (log, state) = (SharedRaftLog::default(), CommittedState::new(Arc::new(RecordingSink::default())));
+        let (log, state) =
+            (SharedRaftLog::default(), CommittedState::new(Arc::new(RecordingSink::default())));
         let (inner, own) = (state.clone(), writer.clone());
         let log_store = LogStore { member, log: log.clone(), state, writer, last_hint_index: 0 };
         let dir_path = dir.path().to_path_buf();

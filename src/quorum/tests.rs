@@ -11,16 +11,17 @@ use tempfile::TempDir;
 use uuid::Uuid;
 
 use super::batches;
-use super::node::{QuorumStorage, FatalErrorHandler, Quorum, QuorumConfig};
+use super::node::{FatalErrorHandler, Quorum, QuorumConfig, QuorumStorage};
 use super::types::{ReplicaKey, Vote};
 use super::wal::FILE_NAME;
 use super::{QuorumError, WalWriteMode};
 use crate::common::{BrokerId, Offset};
 use crate::env::Files;
-use crate::machine::laws::{AdderRequest, Adder, assert_journal_contract};
+use crate::machine::laws::{Adder, AdderRequest, assert_journal_contract};
 use crate::machine::testing::{on_virtual_time, simulated_env};
 use crate::machine::{
-    JournalBatch, CommitSink, Journal, JournalError, JournalRecord, NotReadyError, JournalEntry, Runtime, AppendMode,
+    AppendMode, CommitSink, Journal, JournalBatch, JournalEntry, JournalError, JournalRecord,
+    NotReadyError, Runtime,
 };
 
 /// A sink that keeps what it was told: values in order, and how it got them.
@@ -89,7 +90,9 @@ pub(super) fn config(dir: &Path) -> QuorumConfig {
     }
 }
 
-pub(super) async fn open(config: QuorumConfig) -> Result<(Arc<Quorum>, Arc<RecordingSink>), QuorumError> {
+pub(super) async fn open(
+    config: QuorumConfig,
+) -> Result<(Arc<Quorum>, Arc<RecordingSink>), QuorumError> {
     let book = Arc::new(RecordingSink::default());
     let env = simulated_env(1);
     let found = QuorumStorage::load(&env.files, &config.dir, book.clone())?;
@@ -416,7 +419,8 @@ fn a_machine_on_the_quorum_recovers_its_state_after_a_restart() {
             env.tasks.spawn_control(runtime.run());
             runtime.wait_until_leading().await.expect("leads");
             assert_eq!(runtime.read(|tally| tally.sum).await, Ok(start));
-            let (first, second) = (runtime.submit(AdderRequest::Add(10)), runtime.submit(AdderRequest::Add(20)));
+            let (first, second) =
+                (runtime.submit(AdderRequest::Add(10)), runtime.submit(AdderRequest::Add(20)));
             assert_eq!(second.await.map(|(sum, _)| sum), Ok(start + 30));
             assert_eq!(first.await.map(|(sum, _)| sum), Ok(start + 10));
         });

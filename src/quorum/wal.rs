@@ -9,7 +9,9 @@ use openraft::EntryPayload;
 use super::checkpoint::CheckpointId;
 use super::error::QuorumError;
 use super::frame::{WalFrame, scan};
-use super::types::{LogId, ReplicaKey, Membership, Proposal, RaftEntry, SnapshotMeta, Vote, log_id};
+use super::types::{
+    LogId, Membership, Proposal, RaftEntry, ReplicaKey, SnapshotMeta, Vote, log_id,
+};
 use crate::env::Files;
 
 /// The log of Raft: entries, vote, and what stands in the newest snapshot.
@@ -36,7 +38,9 @@ impl RaftLog {
         for frame in frames {
             closed = matches!(frame, WalFrame::CleanShutdown);
             match frame {
-                WalFrame::FileHeader { .. } | WalFrame::SyncMarker { .. } | WalFrame::CleanShutdown => {}
+                WalFrame::FileHeader { .. }
+                | WalFrame::SyncMarker { .. }
+                | WalFrame::CleanShutdown => {}
                 WalFrame::Vote(vote) => content.vote = Some(vote),
                 WalFrame::Entry(entry) => content.push(entry),
                 WalFrame::Truncate(index) => content.truncate(index),
@@ -172,7 +176,14 @@ pub(super) fn load(files: &Files, dir: &Path) -> Result<Option<LoadedWal>, Quoru
     let (content, is_closed) = RaftLog::replay(scanned.frames);
     ensure_consecutive(&path, &content)?;
     let (torn_bytes, whole_bytes) = (file.len() - whole_bytes, whole_bytes as u64);
-    Ok(Some(LoadedWal { member, log: content, valid_bytes: whole_bytes, durable_bytes, torn_bytes, had_clean_shutdown: is_closed }))
+    Ok(Some(LoadedWal {
+        member,
+        log: content,
+        valid_bytes: whole_bytes,
+        durable_bytes,
+        torn_bytes,
+        had_clean_shutdown: is_closed,
+    }))
 }
 
 /// Goes on with the log that was `read` in `dir`, or makes one that has `member` as its only voter
@@ -200,7 +211,14 @@ pub(super) fn recover_or_create(
         let (found, expected) = (read.member.to_string(), member.to_string());
         return Err(QuorumError::WrongOwner { path, actual: found, expected });
     }
-    let LoadedWal { log: content, valid_bytes: whole_bytes, durable_bytes, torn_bytes, had_clean_shutdown: is_closed, .. } = read;
+    let LoadedWal {
+        log: content,
+        valid_bytes: whole_bytes,
+        durable_bytes,
+        torn_bytes,
+        had_clean_shutdown: is_closed,
+        ..
+    } = read;
     if is_closed && torn_bytes == 0 {
         return Ok(RecoveredWal { log: content, valid_bytes: whole_bytes, durable_bytes });
     }

@@ -12,7 +12,7 @@ use super::gate::ProposalGate;
 use super::log_store::SharedRaftLog;
 use super::node::FatalErrorHandler;
 use super::state::CommittedState;
-use super::types::{ReplicaKey, Raft};
+use super::types::{Raft, ReplicaKey};
 use crate::env::{Env, Instant};
 
 /// A leader that no quorum has answered for so long is none. Longer than any fsync should take.
@@ -142,7 +142,10 @@ impl RaftMonitor {
     /// A single voter elects itself at once. With others, who would have to be asked first
     /// whether they miss a leader too (pre-vote), a campaign waits for the way to reach them:
     /// the network of this version knows none.
-    async fn maybe_start_election(&mut self, standing: &RaftStatus) -> Result<Option<Duration>, RaftStoppedError> {
+    async fn maybe_start_election(
+        &mut self,
+        standing: &RaftStatus,
+    ) -> Result<Option<Duration>, RaftStoppedError> {
         if !standing.is_voter || standing.voter_count > 1 {
             return Ok(None);
         }
@@ -155,11 +158,17 @@ impl RaftMonitor {
         Ok(Some(ELECTION_TIMEOUT_MIN))
     }
 
-    async fn maybe_trigger_snapshot(&mut self, standing: &RaftStatus) -> Result<(), RaftStoppedError> {
+    async fn maybe_trigger_snapshot(
+        &mut self,
+        standing: &RaftStatus,
+    ) -> Result<(), RaftStoppedError> {
         let (asked_index, asked_bytes) = self.last_snapshot_trigger;
         let logged_bytes = self.log.lock().appended_bytes;
-        let entries = standing.last_applied_index.saturating_sub(asked_index.max(standing.snapshot_index));
-        if entries >= SNAPSHOT_INTERVAL_ENTRIES || logged_bytes - asked_bytes >= SNAPSHOT_INTERVAL_BYTES {
+        let entries =
+            standing.last_applied_index.saturating_sub(asked_index.max(standing.snapshot_index));
+        if entries >= SNAPSHOT_INTERVAL_ENTRIES
+            || logged_bytes - asked_bytes >= SNAPSHOT_INTERVAL_BYTES
+        {
             self.last_snapshot_trigger = (standing.last_applied_index, logged_bytes);
             self.raft.trigger().snapshot().await?;
         }

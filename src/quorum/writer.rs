@@ -91,7 +91,17 @@ impl WalFile {
         let file = files.open(&path, OpenMode::ReadWrite)?;
         let (end, durable) = (whole_bytes, durable_bytes);
         let (state, lock) = (WalFileState::Open, Some(lock));
-        Ok(Self { files, path, file, size_bytes: end, durable_bytes: durable, state, on_fatal, stall: full, lock })
+        Ok(Self {
+            files,
+            path,
+            file,
+            size_bytes: end,
+            durable_bytes: durable,
+            state,
+            on_fatal,
+            stall: full,
+            lock,
+        })
     }
 
     /// Appends `frames` as one write.
@@ -135,7 +145,9 @@ impl WalFile {
     /// # Errors
     /// As for [`LogFile::append`].
     pub fn write_snapshot_file(&mut self, path: &Path, content: &[u8]) -> io::Result<()> {
-        self.write_or_poison(|log| log.retry_on_shortage(|log| log.files.write_atomic(path, content)))
+        self.write_or_poison(|log| {
+            log.retry_on_shortage(|log| log.files.write_atomic(path, content))
+        })
     }
 
     /// What a file beside the log holds.
@@ -187,7 +199,10 @@ impl WalFile {
         }
     }
 
-    fn write_or_poison(&mut self, write: impl FnOnce(&mut Self) -> io::Result<()>) -> io::Result<()> {
+    fn write_or_poison(
+        &mut self,
+        write: impl FnOnce(&mut Self) -> io::Result<()>,
+    ) -> io::Result<()> {
         match self.state {
             WalFileState::Open => {}
             WalFileState::Failed => {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::error::{RetriableReplicaError, ReplicaError};
+use super::error::{ReplicaError, RetriableReplicaError};
 use super::partition::{Partition, State, WaiterRegistration};
 use super::produce::PartitionAppendResult;
 use super::replicas::{GaugeGuard, Replicas};
@@ -106,7 +106,8 @@ impl DelayedProduce {
             }
         }
         for pending in &self.pending {
-            let result = pending.settled().unwrap_or_else(|| Err(RetriableReplicaError::TimedOut.into()));
+            let result =
+                pending.settled().unwrap_or_else(|| Err(RetriableReplicaError::TimedOut.into()));
             self.outcomes[pending.at].result = result;
         }
         self.outcomes
@@ -135,7 +136,10 @@ impl Pending {
             let (in_sync, needed) = (state.role.isr.len(), state.in_sync_needed(&config));
             let all = matches!(self.wants, WaitCondition::HighWatermark { .. });
             Some(match all && in_sync < needed {
-                true => Err(RetriableReplicaError::NotEnoughReplicasAfterAppend { in_sync, needed }.into()),
+                true => {
+                    Err(RetriableReplicaError::NotEnoughReplicasAfterAppend { in_sync, needed }
+                        .into())
+                }
                 false => Ok(()),
             })
         })

@@ -82,7 +82,9 @@ impl LogCleaner {
                 tracing::warn!(%error, "all compacted logs are looked through again");
                 BTreeMap::new()
             });
-            let row = |(name, until)| (name, CleanerCheckpoint { topic_id: None, first_dirty_offset: until });
+            let row = |(name, until)| {
+                (name, CleanerCheckpoint { topic_id: None, first_dirty_offset: until })
+            };
             known.into_iter().map(row).collect()
         };
         let state = CleanerState {
@@ -278,8 +280,8 @@ impl LogCleaner {
     }
 
     fn handle_measure_error(&self, partition: &Arc<Partition>, view: &CleanView, error: DiskError) {
-        let current =
-            partition.with_state(|state, _| state.log.as_ref().is_some_and(|log| view.is_current(log)));
+        let current = partition
+            .with_state(|state, _| state.log.as_ref().is_some_and(|log| view.is_current(log)));
         // Else retention took a segment away meanwhile.
         if current {
             self.handle_disk_error(partition, error);
@@ -299,8 +301,14 @@ impl LogCleaner {
         let topic_id = Some(partition.topic_id);
         let rows: BTreeMap<TopicPartition, Offset> = {
             let mut state = self.state();
-            state.checkpoints[dir].insert(partition.name(), CleanerCheckpoint { topic_id, first_dirty_offset: until });
-            state.checkpoints[dir].iter().map(|(name, c)| (name.clone(), c.first_dirty_offset)).collect()
+            state.checkpoints[dir].insert(
+                partition.name(),
+                CleanerCheckpoint { topic_id, first_dirty_offset: until },
+            );
+            state.checkpoints[dir]
+                .iter()
+                .map(|(name, c)| (name.clone(), c.first_dirty_offset))
+                .collect()
         };
         if let Err(error) = self.replicas.dirs[dir].logs.write_cleaner_checkpoint(&rows) {
             self.handle_disk_error(partition, error);
@@ -329,7 +337,8 @@ impl LogCleaner {
         let uncleanable: Vec<TopicPartition> = {
             let state = self.state();
             let workers = || state.workers.values();
-            let most = |of: &dyn Fn(&CleanerWorker) -> f64| workers().map(of).fold(0.0, f64::max) as i64;
+            let most =
+                |of: &dyn Fn(&CleanerWorker) -> f64| workers().map(of).fold(0.0, f64::max) as i64;
             metrics.cleaner_buffer_percent.set(most(&|w| w.stats.map_utilization * 100.0));
             metrics.cleaner_max_secs.set(most(&|w| w.elapsed.as_secs_f64()));
             metrics.cleaner_max_delay_secs.set(most(&|w| w.overdue_ms as f64 / 1_000.0));
@@ -337,9 +346,7 @@ impl LogCleaner {
             let read: u64 = workers().map(|worker| worker.stats.read_bytes).sum();
             metrics.cleaner_recopy_percent.set((written * 100 / read.max(1)) as i64);
             metrics.cleaner_max_dirty_percent.set((state.max_dirty_ratio * 100.0) as i64);
-            metrics
-                .cleaner_since_run_ms
-                .set((env.clock.now() - state.last_run).as_millis() as i64);
+            metrics.cleaner_since_run_ms.set((env.clock.now() - state.last_run).as_millis() as i64);
             let keys = self.settings.borrow();
             let wanted = if keys.enable { i64::from(keys.threads) } else { 0 };
             let running = workers().filter(|worker| worker.is_running).count() as i64;

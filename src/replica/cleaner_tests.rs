@@ -183,15 +183,22 @@ async fn workers_clean_in_the_background_and_follow_the_configuration() {
     node.env.clock.sleep(Duration::from_secs(1)).await;
     assert_eq!(cleaner.state().workers.values().filter(|worker| worker.is_running).count(), 1);
     assert!(node.metrics.render().contains("kafka_log_logcleaner_deadthreadcount 0\n"));
-    let off = LogCleaner::start(node.replicas.clone(), CleanerKeys { enable: false, ..default_settings() });
+    let off = LogCleaner::start(
+        node.replicas.clone(),
+        CleanerKeys { enable: false, ..default_settings() },
+    );
     node.env.clock.sleep(Duration::from_secs(60)).await;
     assert!(off.state().workers.is_empty(), "log.cleaner.enable=false");
 }
 
 #[tokio::test(start_paused = true)]
 async fn old_files_are_removed_after_their_delay() {
-    let node =
-        node_with_dirty_logs(&[SMALL_SEGMENTS, ("cleanup.policy", "compact"), ("file.delete.delay.ms", "5000")]).await;
+    let node = node_with_dirty_logs(&[
+        SMALL_SEGMENTS,
+        ("cleanup.policy", "compact"),
+        ("file.delete.delay.ms", "5000"),
+    ])
+    .await;
     let cleaner = LogCleaner::without_workers(node.replicas.clone(), default_settings());
     assert!(cleaner.clean_filthiest(0) && cleaner.clean_filthiest(0));
     let aside = || {

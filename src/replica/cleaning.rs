@@ -8,7 +8,7 @@ use super::housekeeping::DeletedFiles;
 use super::partition::{Partition, disk_failed};
 use super::replicas::lock;
 use crate::storage::{
-    CleanError, CleanLimits, CleanerHooks, CleanStats, Cleaned, DiskError, StorageError, clean,
+    CleanError, CleanLimits, CleanStats, Cleaned, CleanerHooks, DiskError, StorageError, clean,
 };
 
 /// Pauses for `log.cleaner.io.max.bytes.per.second` are no shorter, and none is longer, so that a
@@ -112,7 +112,9 @@ impl CleanerHooks for PartitionPass<'_> {
     fn should_continue(&mut self, bytes: u64) -> bool {
         let Some(mut owed) = self.cleaner.throttle(bytes) else { return self.is_still_cleanable() };
         // A pass runs on a thread of the blocking pool: there it may wait for the clock.
-        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return self.is_still_cleanable() };
+        let Ok(runtime) = tokio::runtime::Handle::try_current() else {
+            return self.is_still_cleanable();
+        };
         while self.is_still_cleanable() {
             let pause = owed.min(PAUSES.1);
             runtime.block_on(self.cleaner.replicas.env().clock.sleep(pause));
@@ -133,7 +135,11 @@ impl CleanerHooks for PartitionPass<'_> {
         let Some(old) = swapped else { return Ok(false) };
         let delay_ms = self.partition.config.load().file_delete_delay_ms;
         let replicas = &self.cleaner.replicas;
-        replicas.schedule_removal(self.partition.dir_index(), delay_ms, DeletedFiles::Segments(old));
+        replicas.schedule_removal(
+            self.partition.dir_index(),
+            delay_ms,
+            DeletedFiles::Segments(old),
+        );
         Ok(true)
     }
 }

@@ -14,10 +14,10 @@ use super::replicas::{Dir, OwnedLog, Replicas, ReplicasConfig, lock};
 use super::topics::Topic;
 use crate::common::{BrokerId, Offset, TopicId, TopicPartition, format_uuid};
 use crate::config::TopicConfig;
-use crate::env::{Env, DiskSpace};
+use crate::env::{DiskSpace, Env};
 use crate::metadata::Image;
 use crate::protocol::batch::BatchHeader;
-use crate::storage::{DiskError, LoadedLog, LoadLogsParams, Log, LogConfig, LogDir, StorageError};
+use crate::storage::{DiskError, LoadLogsParams, LoadedLog, Log, LogConfig, LogDir, StorageError};
 
 /// The directory of a replica whose log may lie in one that is offline since the start.
 pub(super) const NO_DIR: usize = usize::MAX;
@@ -104,8 +104,11 @@ pub(super) fn open(
             unclaimed.found.entry(partition).or_default().push(found);
         }
         drop(cells);
-        let deleted =
-            found.deleted.into_iter().map(|log| (env.clock.now(), DeletedFiles::Log(log))).collect();
+        let deleted = found
+            .deleted
+            .into_iter()
+            .map(|log| (env.clock.now(), DeletedFiles::Log(log)))
+            .collect();
         opened.push(Dir {
             logs,
             path,
@@ -243,10 +246,15 @@ impl Replicas {
             match self.env().files.disk_space(dir.logs.path()) {
                 Ok(space) => LogDirDescription {
                     path,
-                    online: Some(OnlineDirDescription { space, is_cordoned: self.is_cordoned(at), logs }),
+                    online: Some(OnlineDirDescription {
+                        space,
+                        is_cordoned: self.is_cordoned(at),
+                        logs,
+                    }),
                 },
                 Err(source) => {
-                    let error = DiskError { operation: "measure", path: path.clone().into(), source };
+                    let error =
+                        DiskError { operation: "measure", path: path.clone().into(), source };
                     self.handle_dir_error(at, &error);
                     LogDirDescription { path, online: None }
                 }
@@ -261,7 +269,8 @@ impl Replicas {
     }
 
     pub(super) fn has_offline_dirs(&self) -> bool {
-        !self.config.unopened_dirs.is_empty() || (0..self.dirs.len()).any(|dir| self.is_offline(dir))
+        !self.config.unopened_dirs.is_empty()
+            || (0..self.dirs.len()).any(|dir| self.is_offline(dir))
     }
 
     fn dir_with_id(&self, id: Uuid) -> Option<usize> {
@@ -342,7 +351,9 @@ impl Replicas {
     /// if `kept`, which the image knows as the replica, has them too; otherwise it is set aside.
     fn put_away(&self, name: &TopicPartition, found: &Found, kept: Option<&Found>) {
         let (dir, log) = (found.dir, &found.log.log);
-        if log.size_bytes() == 0 || kept.is_some_and(|kept| contains_last_batch_of(&kept.log.log, log)) {
+        if log.size_bytes() == 0
+            || kept.is_some_and(|kept| contains_last_batch_of(&kept.log.log, log))
+        {
             return self.delete_log(name, dir, log);
         }
         match self.dirs[dir].logs.mark_stray(name, log) {

@@ -30,7 +30,9 @@ fn assignment_record(topic: u128, index: i32, directory: Uuid) -> MetadataRecord
 /// Tells what there is to tell; the last directory told.
 fn commit_assignments(node: &mut TestNode) -> Option<Uuid> {
     let all = node.replicas.pending_assignments();
-    node.apply(all.iter().map(|(topic, index, dir)| assignment_record(topic.0.as_u128(), *index, *dir)));
+    node.apply(
+        all.iter().map(|(topic, index, dir)| assignment_record(topic.0.as_u128(), *index, *dir)),
+    );
     all.last().map(|(_, _, directory)| *directory)
 }
 
@@ -167,7 +169,11 @@ async fn a_cancelled_move_deletes_the_future_log() {
     commit_assignments(&mut node);
     node.replicas.move_replica(&name(0), "/a").unwrap();
     assert_eq!(describe_logs(&node), [("/a".into(), 0, false, 0)]);
-    assert_eq!(node.replicas.pending_assignments().len(), 1, "the controller is told that it stays");
+    assert_eq!(
+        node.replicas.pending_assignments().len(),
+        1,
+        "the controller is told that it stays"
+    );
 }
 
 /// Each change of a name on the way fails once; then the process is killed, or the power goes.
@@ -204,7 +210,9 @@ async fn a_move_survives_a_crash_at_every_step() {
             false => sim.kill(),
         }
         let mut node = TestNode::with_dirs(Files::Sim(sim), &DIRS);
-        let MetadataRecord::Partition(mut record) = first_partition_record() else { unreachable!() };
+        let MetadataRecord::Partition(mut record) = first_partition_record() else {
+            unreachable!()
+        };
         record.directories = vec![directory];
         node.apply([topic_record(), MetadataRecord::Partition(record)]);
         let partition = node.partition(0);
@@ -240,7 +248,8 @@ async fn a_directory_that_fails_goes_offline_alone() {
     assert_eq!(outcomes.iter().map(|it| summarize(it).0).collect::<Vec<_>>(), ["ok", "offline"]);
     let dirs = node.replicas.describe_dirs(None);
     assert_eq!(dirs.iter().map(|dir| dir.online.is_some()).collect::<Vec<_>>(), [true, false]);
-    let ask = |path| node.replicas.move_replica(&name(0), path).map_err(|error| error_label(&error));
+    let ask =
+        |path| node.replicas.move_replica(&name(0), path).map_err(|error| error_label(&error));
     assert_eq!((ask("/b"), ask("/a")), (Err("offline"), Ok(())));
     node.create_topic("u", 2, 2, &[]);
     let homes = [0, 1].map(|index| node.replicas.partition("u", index).unwrap().dir_index());
@@ -268,7 +277,8 @@ async fn a_log_in_a_directory_that_is_offline_at_startup_is_not_recreated() {
         MetadataRecord::Partition(record)
     };
     node.apply([topic_record(), assigned(0), assigned(1)]);
-    let state = |index| node.partition(index).offsets().map(|it| it.log_end).map_err(|e| error_label(&e));
+    let state =
+        |index| node.partition(index).offsets().map(|it| it.log_end).map_err(|e| error_label(&e));
     assert_eq!([state(0), state(1)], [Err("offline"), Ok(0)]);
 }
 
@@ -314,7 +324,9 @@ async fn a_duplicate_log_is_deleted_only_if_no_records_are_lost() {
             }
         }
         let mut node = TestNode::with_dirs(files, &DIRS);
-        let MetadataRecord::Partition(mut record) = first_partition_record() else { unreachable!() };
+        let MetadataRecord::Partition(mut record) = first_partition_record() else {
+            unreachable!()
+        };
         let id = |at: usize| node.replicas.dirs[at].logs.directory_id();
         record.directories = vec![assigned.map_or(Uuid::nil(), id)];
         node.apply([topic_record(), MetadataRecord::Partition(record)]);
@@ -340,7 +352,9 @@ async fn a_log_assigned_to_an_unconfigured_directory_is_not_recreated() {
     ];
     for (directory, is_offline) in table {
         let mut node = two_dirs();
-        let MetadataRecord::Partition(mut record) = first_partition_record() else { unreachable!() };
+        let MetadataRecord::Partition(mut record) = first_partition_record() else {
+            unreachable!()
+        };
         record.directories = vec![directory];
         node.apply([topic_record(), MetadataRecord::Partition(record)]);
         assert_eq!(node.partition(0).offsets().is_err(), is_offline, "{directory}");

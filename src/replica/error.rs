@@ -2,7 +2,7 @@
 
 use crate::common::{BrokerId, LeaderEpoch, Offset};
 use crate::protocol::batch::BatchError;
-use crate::storage::{LogClientError, DiskError, StorageError};
+use crate::storage::{DiskError, LogClientError, StorageError};
 
 /// Why a partition, or a request for one, is refused.
 #[derive(Debug, thiserror::Error)]
@@ -101,15 +101,21 @@ impl ReplicaError {
     /// Splits what storage says into the client's fault and ours.
     pub(super) fn from_storage_error(error: StorageError) -> Self {
         match error {
-            StorageError::Client(LogClientError::OffsetOutOfRange { offset: asked, start, end }) => {
-                ReplicaClientError::OffsetOutOfRange { offset: asked, start, end }.into()
-            }
+            StorageError::Client(LogClientError::OffsetOutOfRange {
+                offset: asked,
+                start,
+                end,
+            }) => ReplicaClientError::OffsetOutOfRange { offset: asked, start, end }.into(),
             StorageError::Client(fault) => ReplicaClientError::Log(fault).into(),
-            StorageError::Disk(error) if error.is_transient() => RetriableReplicaError::ResourceExhausted.into(),
-            StorageError::Disk(error) if error.is_deleted() => ReplicaClientError::SegmentDeleted.into(),
-            StorageError::Disk(_) | StorageError::EndOffsetMismatch { .. } | StorageError::LogDir(_) => {
-                Self::Offline
+            StorageError::Disk(error) if error.is_transient() => {
+                RetriableReplicaError::ResourceExhausted.into()
             }
+            StorageError::Disk(error) if error.is_deleted() => {
+                ReplicaClientError::SegmentDeleted.into()
+            }
+            StorageError::Disk(_)
+            | StorageError::EndOffsetMismatch { .. }
+            | StorageError::LogDir(_) => Self::Offline,
         }
     }
 }

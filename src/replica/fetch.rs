@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::error::{RetriableReplicaError, ReplicaClientError, ReplicaError};
+use super::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 use super::partition::{Partition, State, WaiterRegistration, disk_failed, last_stable};
 use super::replicas::{GaugeGuard, Replicas};
 use super::topics::TopicRef;
@@ -105,7 +105,8 @@ impl LogReadInfo {
 impl FetchResult {
     /// Bytes of records in it.
     pub fn size_bytes(&self) -> usize {
-        let size = |part: &FetchedPartition| part.result.as_ref().map_or(0, LogReadInfo::size_bytes);
+        let size =
+            |part: &FetchedPartition| part.result.as_ref().map_or(0, LogReadInfo::size_bytes);
         self.partitions.iter().map(size).sum()
     }
 }
@@ -209,7 +210,11 @@ impl Replicas {
         plan.result
     }
 
-    async fn plan_fetch(&self, ask: &FetchParams, mut waiter: Option<&mut FetchWaiter>) -> FetchPlan {
+    async fn plan_fetch(
+        &self,
+        ask: &FetchParams,
+        mut waiter: Option<&mut FetchWaiter>,
+    ) -> FetchPlan {
         let mut plan = FetchPlan {
             result: FetchResult { partitions: Vec::with_capacity(ask.partitions.len()) },
             bytes: 0,
@@ -226,16 +231,19 @@ impl Replicas {
                 TopicRef::Known(_) | TopicRef::Name(_) => Err(ReplicaError::unknown_partition()),
                 TopicRef::Id(_) => Err(ReplicaClientError::UnknownTopicId.into()),
             };
-            let limit = ReadLimit { bytes: part.bytes_max.min(left), min_one_batch: plan.bytes == 0 };
+            let limit =
+                ReadLimit { bytes: part.bytes_max.min(left), min_one_batch: plan.bytes == 0 };
             let outcome = match found {
                 Ok(partition) => {
                     plan.local_partitions += 1;
                     let waiter = waiter.as_deref_mut();
-                    self.read_partition(&partition, ask, part, limit, waiter).map(|(read, ahead)| {
-                        plan.backlog.bytes += ahead.bytes;
-                        plan.backlog.is_behind |= ahead.is_behind;
-                        read
-                    })
+                    self.read_partition(&partition, ask, part, limit, waiter).map(
+                        |(read, ahead)| {
+                            plan.backlog.bytes += ahead.bytes;
+                            plan.backlog.is_behind |= ahead.is_behind;
+                            read
+                        },
+                    )
                 }
                 Err(error) => Err(error),
             };
@@ -265,7 +273,9 @@ impl Replicas {
         limit: ReadLimit,
         mut waiter: Option<&mut FetchWaiter>,
     ) -> Result<(LogReadInfo, FetchBacklog), ReplicaError> {
-        retry_if_segment_deleted(|| self.try_read_partition(partition, ask, part, limit, waiter.take()))
+        retry_if_segment_deleted(|| {
+            self.try_read_partition(partition, ask, part, limit, waiter.take())
+        })
     }
 
     fn try_read_partition(
@@ -289,12 +299,15 @@ impl Replicas {
                     }
                 };
                 let notify = waiter.notify.clone();
-                waiter.registrations.push(WaiterRegistration::register(partition, state, wants, notify));
+                waiter
+                    .registrations
+                    .push(WaiterRegistration::register(partition, state, wants, notify));
             }
             Ok::<_, ReplicaError>(looked)
         })?;
         let Some(plan) = plan else { return Ok((read, FetchBacklog::default())) };
-        let bytes = usize::try_from(limit.bytes).map_err(|_| ReplicaClientError::NegativeFetchSize(limit.bytes))?;
+        let bytes = usize::try_from(limit.bytes)
+            .map_err(|_| ReplicaClientError::NegativeFetchSize(limit.bytes))?;
         let located = plan.locate(bytes, limit.min_one_batch);
         let failed = |error| self.handle_read_error(partition, error);
         let slices = located.map_err(failed)?;
@@ -302,8 +315,10 @@ impl Replicas {
             *aborted = plan.aborted_txns(&slices).map_err(failed)?;
         }
         let own_limit = usize::try_from(part.bytes_max).unwrap_or(0);
-        let ahead =
-            FetchBacklog { bytes: slices.available_bytes().min(own_limit), is_behind: plan.starts_in_older_segment() };
+        let ahead = FetchBacklog {
+            bytes: slices.available_bytes().min(own_limit),
+            is_behind: plan.starts_in_older_segment(),
+        };
         if !slices.is_empty() {
             read.is_cold = slices.bytes_to_end() > WARM_BYTES;
             read.slices = Some(slices);
@@ -323,7 +338,11 @@ impl Replicas {
         }
     }
 
-    pub(super) fn handle_read_error(&self, partition: &Partition, error: DiskError) -> ReplicaError {
+    pub(super) fn handle_read_error(
+        &self,
+        partition: &Partition,
+        error: DiskError,
+    ) -> ReplicaError {
         let told = ReplicaError::from_read_error(&error);
         if matches!(told, ReplicaError::Corrupt)
             && let Some(topic) = self.topic_by_id(partition.topic_id)

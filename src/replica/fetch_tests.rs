@@ -63,9 +63,21 @@ async fn an_empty_response_still_reports_the_offsets() {
         let answer = node.replicas.fetch(node.fetch_params(&[(0, offset, 1000)])).await;
         assert_eq!(summarize_fetch(&answer), [("out of range", 0)], "{offset}");
     }
-    let ask = FetchParams { isolation: IsolationLevel::ReadCommitted, ..node.fetch_params(&[(0, 2, 1000)]) };
+    let ask = FetchParams {
+        isolation: IsolationLevel::ReadCommitted,
+        ..node.fetch_params(&[(0, 2, 1000)])
+    };
     let answer = node.replicas.fetch(ask).await;
-    assert!(answer.partitions[0].result.as_ref().unwrap().aborted_transactions.as_ref().unwrap().is_empty());
+    assert!(
+        answer.partitions[0]
+            .result
+            .as_ref()
+            .unwrap()
+            .aborted_transactions
+            .as_ref()
+            .unwrap()
+            .is_empty()
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -134,7 +146,10 @@ async fn a_read_is_retried_when_its_segment_is_deleted() {
         looks += 1;
         Err(ReplicaClientError::SegmentDeleted.into())
     });
-    assert_eq!((found.map_err(|error| error_label(&error)), looks), (Err("deleted"), READ_ATTEMPTS_MAX));
+    assert_eq!(
+        (found.map_err(|error| error_label(&error)), looks),
+        (Err("deleted"), READ_ATTEMPTS_MAX)
+    );
 }
 
 /// Polls once.
@@ -222,7 +237,8 @@ async fn a_long_poll_does_not_wait_when_the_consumer_has_a_backlog() {
         (&old,  ("an older one, nothing fits",  vec![(0, 2, 9999), (0, 0, 1)],     99_999,    1 << 20,     false)),
     ];
     for (node, (name, asked, min_bytes, max_bytes, waits)) in table {
-        let ask = FetchParams { max_wait: second, min_bytes, max_bytes, ..node.fetch_params(&asked) };
+        let ask =
+            FetchParams { max_wait: second, min_bytes, max_bytes, ..node.fetch_params(&asked) };
         let started = node.env.clock.now();
         node.replicas.fetch(ask).await;
         assert_eq!(node.env.clock.now() - started >= second, waits, "{name}");
@@ -234,8 +250,10 @@ async fn a_waiting_fetch_completes_when_one_of_its_topics_is_deleted() {
     let mut node = TestNode::with_topic(&[]);
     node.create_topic("u", 2, 1, &[]);
     let replicas = node.replicas.clone();
-    let mut ask = FetchParams { max_wait: Duration::from_secs(60), ..node.fetch_params(&[(0, 0, 9999)]) };
-    ask.partitions.push(FetchPartition { topic: replicas.resolve_name("u"), ..ask.partitions[0].clone() });
+    let mut ask =
+        FetchParams { max_wait: Duration::from_secs(60), ..node.fetch_params(&[(0, 0, 9999)]) };
+    ask.partitions
+        .push(FetchPartition { topic: replicas.resolve_name("u"), ..ask.partitions[0].clone() });
     let mut fetch = std::pin::pin!(replicas.fetch(ask));
     assert!(poll_once(fetch.as_mut()).await.is_none());
     node.delete_topic(2);

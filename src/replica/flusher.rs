@@ -89,7 +89,8 @@ impl Flusher {
         let (shared, on_failure) = (Arc::new(shared), Arc::new(on_failure));
         let started = env.tasks.has_threads() && {
             let (inner, files, failed) = (shared.clone(), env.files.clone(), on_failure.clone());
-            let started = env.tasks.spawn_thread("flusher", move || run_as_thread(&inner, &files, &failed));
+            let started =
+                env.tasks.spawn_thread("flusher", move || run_as_thread(&inner, &files, &failed));
             if let Err(error) = &started {
                 tracing::warn!(%error, "no thread of its own for flushes, they may take longer");
             }
@@ -110,7 +111,8 @@ impl Flusher {
     #[cfg(test)]
     pub fn run_once(&self, files: &Files, on_failure: &FlushFailureCallback) {
         let waiting = std::mem::take(&mut lock(&self.0.queue).pending);
-        let stopped = flush_together(files, &waiting.into_values().collect::<Vec<_>>(), on_failure, None);
+        let stopped =
+            flush_together(files, &waiting.into_values().collect::<Vec<_>>(), on_failure, None);
         lock(&self.0.queue).requeue(stopped);
     }
 

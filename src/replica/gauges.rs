@@ -60,7 +60,8 @@ impl Replicas {
     /// Led partitions with a transaction that its coordinator should have ended long ago.
     /// - `timeout_ms`: `transaction.max.timeout.ms`.
     pub fn partitions_with_late_transactions(&self, timeout_ms: i32) -> usize {
-        let late = 1..self.env().clock.wall_ms() - i64::from(timeout_ms) - LATE_TRANSACTION_PADDING_MS;
+        let late =
+            1..self.env().clock.wall_ms() - i64::from(timeout_ms) - LATE_TRANSACTION_PADDING_MS;
         let written = self.partitions().into_iter().filter_map(|one| one.oldest_transaction_ms());
         written.filter(|written_ms| late.contains(written_ms)).count()
     }
@@ -83,7 +84,11 @@ impl Replicas {
             let label = path.to_string_lossy();
             let is_cordoned = settings.cordoned.iter().any(|one| one == path);
             page.put_labelled(ScrapedMetric::LogDirectoryOffline, &[&label], u8::from(is_offline));
-            page.put_labelled(ScrapedMetric::LogDirectoryCordoned, &[&label], u8::from(is_cordoned));
+            page.put_labelled(
+                ScrapedMetric::LogDirectoryCordoned,
+                &[&label],
+                u8::from(is_cordoned),
+            );
             cordoned += usize::from(is_cordoned);
         }
         page.put(ScrapedMetric::CordonedLogDirectories, cordoned);
@@ -102,9 +107,17 @@ impl Replicas {
             page.put_labelled(ScrapedMetric::PartitionReplicas, &labels, replicas);
             page.put_labelled(ScrapedMetric::PartitionInSync, &labels, in_sync);
             for (reading, holds, sum) in [
-                (ScrapedMetric::PartitionUnderReplicated, in_sync < replicas, &mut under_replicated),
+                (
+                    ScrapedMetric::PartitionUnderReplicated,
+                    in_sync < replicas,
+                    &mut under_replicated,
+                ),
                 (ScrapedMetric::PartitionUnderMinIsr, in_sync < in_sync_needed, &mut under_min_isr),
-                (ScrapedMetric::PartitionAtMinIsr, leads && in_sync == in_sync_needed, &mut at_min_isr),
+                (
+                    ScrapedMetric::PartitionAtMinIsr,
+                    leads && in_sync == in_sync_needed,
+                    &mut at_min_isr,
+                ),
             ] {
                 page.put_labelled(reading, &labels, u8::from(holds));
                 *sum += usize::from(holds);
@@ -128,7 +141,7 @@ mod tests {
     use std::time::Duration;
 
     use crate::common::{ProducerEpoch, ProducerId, VerificationGuard};
-    use crate::machine::{JournalBatch, Journal, JournalRecord, AppendMode};
+    use crate::machine::{AppendMode, Journal, JournalBatch, JournalRecord};
     use crate::replica::PartitionJournal;
     use crate::replica::testing::*;
 
@@ -141,7 +154,10 @@ mod tests {
     async fn only_the_leader_reports_under_replicated_partitions() {
         let mut node = TestNode::with_topic(&[("min.insync.replicas", "2")]);
         node.apply((2..5).map(|index| partition_record(1, index, 1, &[1, 2, 3])));
-        node.apply([partition_change(1, 2, -2, Some(&[1, 2])), partition_change(1, 3, -2, Some(&[1]))]);
+        node.apply([
+            partition_change(1, 2, -2, Some(&[1, 2])),
+            partition_change(1, 3, -2, Some(&[1])),
+        ]);
         node.apply([partition_change(1, 4, 2, Some(&[2]))]);
         let ends = [
             "underreplicatedpartitions 2",
@@ -158,7 +174,11 @@ mod tests {
     async fn a_coordinators_open_transaction_is_counted_and_eventually_reported_late() {
         let node = TestNode::with_topic(&[]);
         let (producer_id, producer_epoch) = (ProducerId(5), ProducerEpoch(0));
-        let write = AppendMode::Transactional { producer_id, producer_epoch, verification_guard: VerificationGuard::NotRequired };
+        let write = AppendMode::Transactional {
+            producer_id,
+            producer_epoch,
+            verification_guard: VerificationGuard::NotRequired,
+        };
         let records = vec![JournalRecord { key: None, value: None }; 2];
         let journal = PartitionJournal::new(node.replicas.clone(), node.partition(0));
         journal.append(0, 0, JournalBatch { mode: write, records, timestamp_ms: NOW_MS }).unwrap();

@@ -88,7 +88,9 @@ impl Replicas {
         let clock = self.env().clock.clone();
         let mut schedule = HousekeepingSchedule::new(every, clock.now());
         loop {
-            let next = self.next_removal().map_or(schedule.next_deadline(), |at| at.min(schedule.next_deadline()));
+            let next = self
+                .next_removal()
+                .map_or(schedule.next_deadline(), |at| at.min(schedule.next_deadline()));
             // Woken early when files were deleted, which may be due sooner.
             let _ = clock.timeout_at(next, self.deletions.notified()).await;
             let work = schedule.take_due(clock.now());
@@ -134,7 +136,11 @@ impl Replicas {
                 Ok(deleted) if deleted.is_empty() => {}
                 Ok(deleted) => {
                     let delay_ms = partition.config.load().file_delete_delay_ms;
-                    self.schedule_removal(partition.dir_index(), delay_ms, DeletedFiles::Segments(deleted));
+                    self.schedule_removal(
+                        partition.dir_index(),
+                        delay_ms,
+                        DeletedFiles::Segments(deleted),
+                    );
                 }
                 Err(error) => {
                     if let Some(error) = disk_failed(&error) {

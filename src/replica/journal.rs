@@ -8,16 +8,16 @@ use tokio::sync::watch;
 use super::Replicas;
 use super::error::ReplicaError;
 use super::partition::{Partition, disk_failed};
-use crate::common::{LeaderEpoch, Offset, VerificationGuard, TopicPartition};
+use crate::common::{LeaderEpoch, Offset, TopicPartition, VerificationGuard};
 use crate::machine::{
-    JournalBatch, EntryKind, Journal, JournalError, JournalRecord, Leadership, NotReadyError, Position,
-    JournalProducerError, JournalEntry, AppendMode,
+    AppendMode, EntryKind, Journal, JournalBatch, JournalEntry, JournalError, JournalProducerError,
+    JournalRecord, Leadership, NotReadyError, Position,
 };
 use crate::protocol::batch::{
-    BatchBuilder, BatchError, BatchHeader, CheckedBatch, Codec, Compression, EndTxnMarker,
-    BatchProducer, Record, batches, records,
+    BatchBuilder, BatchError, BatchHeader, BatchProducer, CheckedBatch, Codec, Compression,
+    EndTxnMarker, Record, batches, records,
 };
-use crate::storage::{LogAppendInfo, LogClientError, Log, StorageError};
+use crate::storage::{Log, LogAppendInfo, LogClientError, StorageError};
 
 /// The journal of the machine that lives on one partition; its runtime is the only writer.
 pub struct PartitionJournal {
@@ -169,8 +169,12 @@ fn append(
     now_ms: i64,
 ) -> Result<LogAppendInfo, StorageError> {
     match write {
-        AppendMode::Plain => log.append_journal(batch, base, VerificationGuard::NotRequired, epoch, now_ms),
-        AppendMode::Transactional { verification_guard: proof, .. } => log.append_journal(batch, base, proof, epoch, now_ms),
+        AppendMode::Plain => {
+            log.append_journal(batch, base, VerificationGuard::NotRequired, epoch, now_ms)
+        }
+        AppendMode::Transactional { verification_guard: proof, .. } => {
+            log.append_journal(batch, base, proof, epoch, now_ms)
+        }
         AppendMode::Marker(end) => {
             log.append_marker(batch, Some(base), end.transaction_version, epoch, now_ms)
         }
@@ -181,7 +185,9 @@ fn producer_error(error: &StorageError) -> Option<JournalProducerError> {
     let StorageError::Client(fault) = error else { return None };
     match fault {
         LogClientError::StaleEpoch { .. } => Some(JournalProducerError::StaleEpoch),
-        LogClientError::StaleCoordinator { .. } => Some(JournalProducerError::StaleCoordinatorEpoch),
+        LogClientError::StaleCoordinator { .. } => {
+            Some(JournalProducerError::StaleCoordinatorEpoch)
+        }
         LogClientError::NoTransaction { .. } | LogClientError::InsideTransaction { .. } => {
             Some(JournalProducerError::NoTransaction)
         }
@@ -191,7 +197,11 @@ fn producer_error(error: &StorageError) -> Option<JournalProducerError> {
     }
 }
 
-fn encode_batch(base_offset: Offset, batch: &JournalBatch, compression: Compression) -> CheckedBatch {
+fn encode_batch(
+    base_offset: Offset,
+    batch: &JournalBatch,
+    compression: Compression,
+) -> CheckedBatch {
     let mut builder = BatchBuilder::new(base_offset).codec(Codec::with_default_level(compression));
     let timestamp = batch.timestamp_ms;
     match batch.mode {
@@ -228,7 +238,11 @@ fn decode_entries(bytes: &Bytes, from: Offset) -> Result<(Vec<JournalEntry>, Off
 }
 
 /// `None`: a control record that ends no transaction.
-fn entry_kind(header: &BatchHeader, key: &Option<Bytes>, value: &Option<Bytes>) -> Option<EntryKind> {
+fn entry_kind(
+    header: &BatchHeader,
+    key: &Option<Bytes>,
+    value: &Option<Bytes>,
+) -> Option<EntryKind> {
     let (producer_id, producer_epoch) = (header.producer_id, header.producer_epoch);
     if header.is_control() {
         let marker = EndTxnMarker::parse(key.as_deref()?, value.as_deref()?)?;

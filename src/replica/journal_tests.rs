@@ -20,7 +20,8 @@ async fn batches_of_every_kind_are_read_back_in_place() {
     let journal = PartitionJournal::new(node.replicas.clone(), node.partition(0));
     let (producer_id, producer_epoch) = (ProducerId(5), ProducerEpoch(0));
     let proof = VerificationGuard::NotRequired;
-    let transactional = AppendMode::Transactional { producer_id, producer_epoch, verification_guard: proof };
+    let transactional =
+        AppendMode::Transactional { producer_id, producer_epoch, verification_guard: proof };
     let (commit, coordinator_epoch, transaction_version) = (true, 3, 0);
     let marker = AppendMode::Marker(TxnEnd {
         producer_id,
@@ -30,7 +31,8 @@ async fn batches_of_every_kind_are_read_back_in_place() {
         transaction_version,
     });
     assert_eq!(journal.append(0, 0, plain_batch(&["a", ""])), Ok(2));
-    let open = JournalBatch { mode: transactional, records: vec![record("b")], timestamp_ms: NOW_MS };
+    let open =
+        JournalBatch { mode: transactional, records: vec![record("b")], timestamp_ms: NOW_MS };
     assert_eq!(journal.append(0, 2, open), Ok(3));
     let end = JournalBatch { mode: marker, records: Vec::new(), timestamp_ms: NOW_MS };
     assert_eq!(journal.append(0, 3, end), Ok(4));
@@ -62,7 +64,10 @@ async fn only_the_current_leader_appends_and_only_at_the_end() {
     assert_eq!(journal.append(0, 0, plain_batch(&["b"])), Err(moved));
     node.apply([partition_change(1, 0, 1, None)]);
     assert_eq!(*leadership.borrow(), Leadership { epoch: 1, is_leader: true });
-    assert_eq!(journal.append(0, 1, plain_batch(&["b"])), Err(JournalError::NotLeader { epoch: 0 }));
+    assert_eq!(
+        journal.append(0, 1, plain_batch(&["b"])),
+        Err(JournalError::NotLeader { epoch: 0 })
+    );
     assert_eq!(journal.append(1, 1, plain_batch(&["b"])), Ok(2));
     node.delete_topic(1);
     assert_eq!(*leadership.borrow(), Leadership { epoch: 1, is_leader: false });
@@ -112,12 +117,22 @@ async fn a_rejected_producer_write_leaves_the_journal_unchanged() {
     let nobody_asked = write(1, VerificationGuard::Required(Some(1)));
     assert_eq!(journal.append(0, 0, nobody_asked), refused(JournalProducerError::NoTransaction));
     assert_eq!(journal.append(0, 0, write(1, VerificationGuard::NotRequired)), Ok(1));
-    assert_eq!(journal.append(0, 1, write(1, VerificationGuard::Required(None))), Ok(2), "it is open");
+    assert_eq!(
+        journal.append(0, 1, write(1, VerificationGuard::Required(None))),
+        Ok(2),
+        "it is open"
+    );
     assert_eq!(journal.append(0, 2, end(1, 0)), refused(JournalProducerError::StaleEpoch), "late");
     assert_eq!(journal.append(0, 2, end(2, 4)), Ok(3));
     assert_eq!(journal.append(0, 3, end(2, 4)), Ok(4), "said twice");
-    assert_eq!(journal.append(0, 4, end(3, 3)), refused(JournalProducerError::StaleCoordinatorEpoch));
-    assert_eq!(journal.append(0, 4, write(1, VerificationGuard::NotRequired)), refused(JournalProducerError::StaleEpoch));
+    assert_eq!(
+        journal.append(0, 4, end(3, 3)),
+        refused(JournalProducerError::StaleCoordinatorEpoch)
+    );
+    assert_eq!(
+        journal.append(0, 4, write(1, VerificationGuard::NotRequired)),
+        refused(JournalProducerError::StaleEpoch)
+    );
     assert_eq!(journal.end_offset(), 4);
 }
 

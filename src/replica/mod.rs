@@ -41,18 +41,23 @@ mod waiters;
 
 pub use acks::DelayedProduce;
 pub use cleaner::LogCleaner;
-pub use directories::{LogDirDescription, LogDescription, OnlineDirDescription};
+pub use directories::{LogDescription, LogDirDescription, OnlineDirDescription};
 pub use directory_settings::DirectorySettings;
-pub use error::{RetriableReplicaError, ReplicaClientError, ReplicaError};
-pub use fetch::{FetchPartition, FetchResult, FetchParams, IsolationLevel, FetchedPartition, LogReadInfo};
+pub use error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
+pub use fetch::{
+    FetchParams, FetchPartition, FetchResult, FetchedPartition, IsolationLevel, LogReadInfo,
+};
 pub use housekeeping::HousekeepingIntervals;
 pub use journal::PartitionJournal;
 pub use memory::ReplicaMemoryLimits;
 pub use moves::{AssignDirsCallback, DirAssignment, ReportFailedDirsCallback};
-pub use offsets::{ListedOffset, OffsetSpec, ListOffsetParams};
-pub use partition::{PartitionOffsets, Partition};
-pub use produce::{PartitionAppendResult, ProduceParams, ProduceResult, PartitionAppend};
+pub use offsets::{ListOffsetParams, ListedOffset, OffsetSpec};
+pub use partition::{Partition, PartitionOffsets};
+pub use produce::{PartitionAppend, PartitionAppendResult, ProduceParams, ProduceResult};
 pub use replicas::{DirFailureCallback, Replicas, ReplicasConfig};
-pub use session::{FetchContext, NO_SESSION, FetchSessionParams, FetchSessionError, SessionTicket, FetchSessionCache};
+pub use session::{
+    FetchContext, FetchSessionCache, FetchSessionError, FetchSessionParams, NO_SESSION,
+    SessionTicket,
+};
 pub use topics::{Topic, TopicRef};
 pub use transactions::VerificationParams;

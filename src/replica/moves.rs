@@ -79,7 +79,9 @@ impl Replicas {
         let dir = self.dirs.iter().position(|dir| dir.path == path);
         let dir = match dir {
             Some(dir) if !self.is_offline(dir) => dir,
-            None if !is_dead => return Err(ReplicaClientError::UnknownDirectory(path.to_owned()).into()),
+            None if !is_dead => {
+                return Err(ReplicaClientError::UnknownDirectory(path.to_owned()).into());
+            }
             _ => return Err(ReplicaError::Offline),
         };
         if self.is_cordoned(dir) {
@@ -141,7 +143,11 @@ impl Replicas {
 
     /// Moves what is to be moved, tells the controller where replicas are and which directories have
     /// failed. Runs until dropped.
-    pub async fn run_moves(self: Arc<Self>, assign: AssignDirsCallback, tell_failed: ReportFailedDirsCallback) {
+    pub async fn run_moves(
+        self: Arc<Self>,
+        assign: AssignDirsCallback,
+        tell_failed: ReportFailedDirsCallback,
+    ) {
         let mut known_failed = 0;
         loop {
             let unassigned = self.pending_assignments();
@@ -220,7 +226,9 @@ impl Replicas {
             Err(failed) => failed,
         };
         let future = partition.with_state(|state, _| state.future.take());
-        let Some(target) = future.as_ref().map(|future| future.dir) else { return MoveProgress::Finished };
+        let Some(target) = future.as_ref().map(|future| future.dir) else {
+            return MoveProgress::Finished;
+        };
         let (dir, error) = match failed {
             Failed::Current(error) => (partition.dir_index(), error),
             Failed::Future(error) => (target, error),

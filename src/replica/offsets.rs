@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::error::{RetriableReplicaError, ReplicaClientError, ReplicaError};
+use super::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 use super::fetch::{IsolationLevel, retry_if_segment_deleted};
 use super::partition::{Partition, last_stable};
 use super::replicas::Replicas;
 use crate::common::{LeaderEpoch, NO_OFFSET, NO_TIMESTAMP, Offset, ProducerId};
-use crate::storage::{ProducerEntry, TimestampSearch, TimestampAndOffset};
+use crate::storage::{ProducerEntry, TimestampAndOffset, TimestampSearch};
 
 /// What ListOffsets asks for, by the number on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,9 +79,13 @@ impl Replicas {
     /// Answers ListOffsets: an outcome for each partition, in order. Lookups by time read files,
     /// the first one after a start the time index of every segment, so the disk readers do them.
     /// A request without any is answered at its first poll.
-    pub async fn list_offsets(&self, asks: Vec<ListOffsetParams>) -> Vec<Result<ListedOffset, ReplicaError>> {
-        let is_by_time =
-            |ask: &ListOffsetParams| matches!(ask.spec, OffsetSpec::MaxTimestamp | OffsetSpec::AtOrAfter(_));
+    pub async fn list_offsets(
+        &self,
+        asks: Vec<ListOffsetParams>,
+    ) -> Vec<Result<ListedOffset, ReplicaError>> {
+        let is_by_time = |ask: &ListOffsetParams| {
+            matches!(ask.spec, OffsetSpec::MaxTimestamp | OffsetSpec::AtOrAfter(_))
+        };
         let (count, reads_files) = (asks.len(), asks.iter().any(is_by_time));
         let one = |ask: ListOffsetParams| {
             ask.partition.list_offset(ask.spec, ask.isolation, ask.current_leader_epoch)
@@ -124,10 +128,15 @@ impl Partition {
                 IsolationLevel::ReadUncommitted => high_watermark,
                 IsolationLevel::ReadCommitted => last_stable(log, high_watermark),
             };
-            let plain =
-                |offset, leader_epoch| ListedOffset { offset, timestamp: NO_TIMESTAMP, leader_epoch };
+            let plain = |offset, leader_epoch| ListedOffset {
+                offset,
+                timestamp: NO_TIMESTAMP,
+                leader_epoch,
+            };
             Ok(OffsetLookup::Resolved(match lookup {
-                OffsetSpec::Latest if lagging => return Err(RetriableReplicaError::OffsetNotAvailable.into()),
+                OffsetSpec::Latest if lagging => {
+                    return Err(RetriableReplicaError::OffsetNotAvailable.into());
+                }
                 OffsetSpec::Latest => plain(until, epoch),
                 OffsetSpec::Earliest | OffsetSpec::EarliestLocal => {
                     let offset = log.start_offset();
@@ -138,7 +147,11 @@ impl Partition {
                     return Ok(OffsetLookup::Search(log.plan_max_timestamp(), until, lagging));
                 }
                 OffsetSpec::AtOrAfter(timestamp) => {
-                    return Ok(OffsetLookup::Search(log.plan_timestamp_search(timestamp), until, lagging));
+                    return Ok(OffsetLookup::Search(
+                        log.plan_timestamp_search(timestamp),
+                        until,
+                        lagging,
+                    ));
                 }
             }))
         })?;
@@ -175,7 +188,9 @@ impl Partition {
             let before = if before == NO_OFFSET { high_watermark } else { before };
             if before < 0 || before > high_watermark {
                 let (start, end) = (log.start_offset(), high_watermark);
-                return Err(ReplicaClientError::OffsetOutOfRange { offset: before, start, end }.into());
+                return Err(
+                    ReplicaClientError::OffsetOutOfRange { offset: before, start, end }.into()
+                );
             }
             log.advance_start_offset(before).map_err(ReplicaError::from_storage_error)?;
             Ok(log.start_offset())
@@ -192,7 +207,9 @@ impl Partition {
         epoch: LeaderEpoch,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<(LeaderEpoch, Offset)>, ReplicaError> {
-        self.with_state(|state, _| Ok(state.fenced_log(current_leader_epoch)?.end_offset_for_epoch(epoch)))
+        self.with_state(|state, _| {
+            Ok(state.fenced_log(current_leader_epoch)?.end_offset_for_epoch(epoch))
+        })
     }
 
     /// The producers that are known here, by id.

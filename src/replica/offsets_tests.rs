@@ -6,7 +6,8 @@ use crate::replica::testing::*;
 
 fn find(node: &TestNode, number: i64) -> (Offset, i64) {
     let lookup = OffsetSpec::from_wire(number).unwrap();
-    let found = node.partition(0).list_offset(lookup, IsolationLevel::ReadUncommitted, None).unwrap();
+    let found =
+        node.partition(0).list_offset(lookup, IsolationLevel::ReadUncommitted, None).unwrap();
     (found.offset, found.timestamp)
 }
 

@@ -11,9 +11,9 @@ use arc_swap::ArcSwap;
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use super::error::{RetriableReplicaError, ReplicaError};
+use super::error::{ReplicaError, RetriableReplicaError};
 use super::replicas::OwnedLog;
-use super::waiters::{Watermarks, Waiters, PendingWakeups, WaitCondition};
+use super::waiters::{PendingWakeups, WaitCondition, Waiters, Watermarks};
 use crate::common::{BrokerId, LeaderEpoch, NO_OFFSET, Offset, TopicId, TopicName, TopicPartition};
 use crate::config::TopicConfig;
 use crate::machine::Leadership;
@@ -187,7 +187,10 @@ impl Partition {
     }
 
     /// Runs `work` under the lock, and sends the wake-ups it collected after it.
-    pub(super) fn with_state<R>(&self, work: impl FnOnce(&mut State, &mut PendingWakeups) -> R) -> R {
+    pub(super) fn with_state<R>(
+        &self,
+        work: impl FnOnce(&mut State, &mut PendingWakeups) -> R,
+    ) -> R {
         let mut wakes = PendingWakeups::default();
         let result = {
             let Ok(mut state) = self.state.lock() else {
@@ -292,7 +295,12 @@ impl Partition {
             state.waiters.wake_all(wakes);
             self.tell_leadership(state);
             let (dir, high_watermark) = (self.dir_index(), state.high_watermark);
-            ClosedPartition { dir, log: state.log.take(), high_watermark, future: state.future.take() }
+            ClosedPartition {
+                dir,
+                log: state.log.take(),
+                high_watermark,
+                future: state.future.take(),
+            }
         })
     }
 

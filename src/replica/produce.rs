@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::acks::{Acks, DelayedProduce};
-use super::error::{RetriableReplicaError, ReplicaClientError, ReplicaError};
+use super::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 use super::flusher::FlushScope;
 use super::memory::ReplicaMemoryLimits;
 use super::partition::{Partition, State, disk_failed, flushes_each};
@@ -16,8 +16,8 @@ use super::waiters::{PendingWakeups, WaitCondition};
 use crate::common::{NO_OFFSET, NO_TIMESTAMP, Offset, VerificationGuard};
 use crate::config::{CompressionType, TimestampType, TopicConfig};
 use crate::protocol::batch::{
-    self, CheckBudget, BatchError, CheckedBatch, Codec, Compression, InvalidBatchError, BatchRules, check_with_budget,
-    extract_single_batch,
+    self, BatchError, BatchRules, CheckBudget, CheckedBatch, Codec, Compression, InvalidBatchError,
+    check_with_budget, extract_single_batch,
 };
 
 /// So much work of the codecs counts as one step of a task, of which tokio allows 128 in a row.
@@ -86,12 +86,16 @@ impl Replicas {
     /// Appends to all partitions that take it. Resolves at its first poll, unless the codecs have
     /// so much to do that other connections would wait for it.
     pub async fn produce(&self, ask: ProduceParams) -> ProduceResult {
-        if let Some(error) = ask.partitions.iter().find_map(|part| batch::find_framing_error(&part.records)) {
-            let refused = |_: &PartitionAppend| PartitionAppendResult::rejected(error.clone(), NO_OFFSET);
+        if let Some(error) =
+            ask.partitions.iter().find_map(|part| batch::find_framing_error(&part.records))
+        {
+            let refused =
+                |_: &PartitionAppend| PartitionAppendResult::rejected(error.clone(), NO_OFFSET);
             return ProduceResult::Complete(ask.partitions.iter().map(refused).collect());
         }
         let (now_ms, allowance) = (self.env().clock.wall_ms(), CheckBudget::PER_REQUEST);
-        let mut run = ProduceContext { replicas: self, ask: &ask, now_ms, allowance, acks: Acks::default() };
+        let mut run =
+            ProduceContext { replicas: self, ask: &ask, now_ms, allowance, acks: Acks::default() };
         let mut outcomes = Vec::with_capacity(ask.partitions.len());
         for (at, part) in ask.partitions.iter().enumerate() {
             outcomes.push(run.produce_partition(at, part));
@@ -138,10 +142,12 @@ impl ProduceContext<'_> {
         topic: &Topic,
         part: &PartitionAppend,
     ) -> Result<CheckedBatch, BatchError> {
-        let (env, bytes) = (self.replicas.env(), extract_single_batch(&part.records, self.ask.version)?);
+        let (env, bytes) =
+            (self.replicas.env(), extract_single_batch(&part.records, self.ask.version)?);
         let rules = batch_rules(&topic.config.load(), &self.replicas.config.memory, self.now_ms);
         let mut allowance = self.allowance.with_unlimited_work();
-        let work = move || (check_with_budget(&bytes, &rules, &mut allowance), allowance.listed_errors);
+        let work =
+            move || (check_with_budget(&bytes, &rules, &mut allowance), allowance.listed_errors);
         let _turn = self.replicas.heavy_checks.acquire().await;
         let done = env.tasks.spawn_blocking(work).await;
         let (checked, left) = done.map_err(|panic| BatchError::Undecodable(panic.to_string()))?;
@@ -155,7 +161,9 @@ impl ProduceContext<'_> {
             Err(ReplicaError::Client(refusal)) => {
                 return PartitionAppendResult::rejected(refusal.clone(), NO_OFFSET);
             }
-            Err(ReplicaError::Retriable(not_now)) => return PartitionAppendResult::rejected(*not_now, NO_OFFSET),
+            Err(ReplicaError::Retriable(not_now)) => {
+                return PartitionAppendResult::rejected(*not_now, NO_OFFSET);
+            }
             Err(ReplicaError::Offline | ReplicaError::Corrupt) => {
                 return PartitionAppendResult::rejected(ReplicaError::Offline, NO_OFFSET);
             }
@@ -172,8 +180,14 @@ impl ProduceContext<'_> {
         checked: Option<Result<CheckedBatch, BatchError>>,
     ) -> PartitionAppendResult {
         let partition = topic.partition(part.partition);
-        if matches!(partition, Err(ReplicaError::Retriable(RetriableReplicaError::UnknownPartition))) {
-            return PartitionAppendResult::rejected(RetriableReplicaError::UnknownPartition, NO_OFFSET);
+        if matches!(
+            partition,
+            Err(ReplicaError::Retriable(RetriableReplicaError::UnknownPartition))
+        ) {
+            return PartitionAppendResult::rejected(
+                RetriableReplicaError::UnknownPartition,
+                NO_OFFSET,
+            );
         }
         let prepared = match (checked, extract_single_batch(&part.records, self.ask.version)) {
             (Some(checked), _) => Prepared::Checked(checked),
@@ -181,7 +195,10 @@ impl ProduceContext<'_> {
             (None, Err(error)) => return PartitionAppendResult::rejected(error, NO_OFFSET),
         };
         if !(-1..=1).contains(&self.ask.acks) {
-            return PartitionAppendResult::rejected(ReplicaClientError::InvalidRequiredAcks(self.ask.acks), NO_OFFSET);
+            return PartitionAppendResult::rejected(
+                ReplicaClientError::InvalidRequiredAcks(self.ask.acks),
+                NO_OFFSET,
+            );
         }
         // A heavy batch comes here a second time when it has been checked.
         if matches!(prepared, Prepared::Shaped(_)) {
@@ -297,7 +314,10 @@ impl ProduceContext<'_> {
                     crate::storage::StorageError::Client(fault) if !exceeds_segment_size(fault)
                 );
                 let told = if known { log_start_offset } else { NO_OFFSET };
-                return (PartitionAppendResult::rejected(ReplicaError::from_storage_error(error), told), failure);
+                return (
+                    PartitionAppendResult::rejected(ReplicaError::from_storage_error(error), told),
+                    failure,
+                );
             }
         };
         let records = i64::from(batch.header.records_count);
@@ -347,7 +367,10 @@ fn counts_as_failure(error: &ReplicaError) -> bool {
             !matches!(error, BatchError::TooLarge { .. } | BatchError::Corrupt { .. })
         }
         ReplicaError::Client(ReplicaClientError::Log(fault)) => !exceeds_segment_size(fault),
-        other => matches!(other, ReplicaError::Retriable(RetriableReplicaError::NotEnoughReplicas { .. })),
+        other => matches!(
+            other,
+            ReplicaError::Retriable(RetriableReplicaError::NotEnoughReplicas { .. })
+        ),
     }
 }
 

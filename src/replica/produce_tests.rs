@@ -34,7 +34,9 @@ async fn each_partition_is_validated_in_kafkas_order() {
     ];
     for (name, partition, acks, records, outcome, base, log_start) in table {
         let ask = node.produce_params(acks, vec![(partition, records)]);
-        let ProduceResult::Complete(outcomes) = node.replicas.produce(ask).await else { panic!("{name}") };
+        let ProduceResult::Complete(outcomes) = node.replicas.produce(ask).await else {
+            panic!("{name}")
+        };
         let got = (summarize(&outcomes[0]), outcomes[0].log_start_offset);
         assert_eq!(got, ((outcome, base), log_start), "{name}");
     }
@@ -87,9 +89,13 @@ async fn log_append_time_is_stored_and_returned() {
     let node = TestNode::with_topic(&[("message.timestamp.type", "LogAppendTime")]);
     tokio::time::advance(Duration::from_secs(3)).await;
     let outcomes = node.produce(vec![(0, timestamped_batch(&[(5, "a"), (6, "b")]))]).await;
-    assert_eq!((summarize(&outcomes[0]), outcomes[0].log_append_time_ms), (("ok", 0), NOW_MS + 3000));
+    assert_eq!(
+        (summarize(&outcomes[0]), outcomes[0].log_append_time_ms),
+        (("ok", 0), NOW_MS + 3000)
+    );
     let answer = node.replicas.fetch(node.fetch_params(&[(0, 0, 1000)])).await;
-    let read = answer.partitions[0].result.as_ref().unwrap().slices.as_ref().unwrap().read().unwrap();
+    let read =
+        answer.partitions[0].result.as_ref().unwrap().slices.as_ref().unwrap().read().unwrap();
     let records: Result<Vec<_>, _> = batch::records(&read).collect();
     let stamps: Vec<i64> = records.unwrap().iter().map(|record| record.timestamp).collect();
     assert_eq!(stamps, [NOW_MS + 3000; 2]);
@@ -103,11 +109,17 @@ async fn min_insync_replicas_is_enforced_up_to_the_replication_factor() {
     assert_eq!(node.append(batch(&["alone"])).await, 0, "one replica is all there is");
     node.apply([partition_record(1, 2, 1, &[1, 2])]);
     let ask = |acks| node.produce_params(acks, vec![(2, batch(&["a"]))]);
-    let ProduceResult::Delayed(wait) = node.replicas.produce(ask(-1)).await else { panic!("follower") };
+    let ProduceResult::Delayed(wait) = node.replicas.produce(ask(-1)).await else {
+        panic!("follower")
+    };
     assert_eq!(summarize(&wait.wait().await[0]), ("timed out", 0));
-    let ProduceResult::Complete(done) = node.replicas.produce(ask(1)).await else { panic!("leader only") };
+    let ProduceResult::Complete(done) = node.replicas.produce(ask(1)).await else {
+        panic!("leader only")
+    };
     assert_eq!(summarize(&done[0]), ("ok", 1));
-    let ProduceResult::Delayed(wait) = node.replicas.produce(ask(-1)).await else { panic!("follower") };
+    let ProduceResult::Delayed(wait) = node.replicas.produce(ask(-1)).await else {
+        panic!("follower")
+    };
     node.apply([partition_change(1, 2, -2, Some(&[1]))]);
     let ProduceResult::Complete(few) =
         node.replicas.produce(node.produce_params(-1, vec![(2, batch(&["a"]))])).await
@@ -237,8 +249,14 @@ async fn internal_topics_are_closed_to_producers() {
             records: batch(&["a"]),
             verification_guard: crate::common::VerificationGuard::NotRequired,
         };
-        let ask = ProduceParams { internal_topics_allowed: internal_allowed, partitions: vec![part], ..node.produce_params(1, vec![]) };
-        let ProduceResult::Complete(done) = node.replicas.produce(ask).await else { panic!("done") };
+        let ask = ProduceParams {
+            internal_topics_allowed: internal_allowed,
+            partitions: vec![part],
+            ..node.produce_params(1, vec![])
+        };
+        let ProduceResult::Complete(done) = node.replicas.produce(ask).await else {
+            panic!("done")
+        };
         assert_eq!(summarize(&done[0]).0, word);
     }
 }
@@ -246,7 +264,8 @@ async fn internal_topics_are_closed_to_producers() {
 #[tokio::test(start_paused = true)]
 async fn a_heavy_batch_is_validated_on_another_thread_and_stored_as_sent() {
     let node = TestNode::with_topic(&[]);
-    let mut builder = batch::BatchBuilder::new(0).codec(Codec::with_default_level(Compression::Zstd));
+    let mut builder =
+        batch::BatchBuilder::new(0).codec(Codec::with_default_level(Compression::Zstd));
     builder.push(NOW_MS, None, Some(&vec![0; CheckBudget::PER_REQUEST.work_bytes]), &[]);
     let sent = builder.build();
     let turns = &node.replicas.heavy_checks;
@@ -257,7 +276,8 @@ async fn a_heavy_batch_is_validated_on_another_thread_and_stored_as_sent() {
     drop(taken);
     assert_eq!(put.await, 0);
     let answer = node.replicas.fetch(node.fetch_params(&[(0, 0, 1)])).await;
-    let read = answer.partitions[0].result.as_ref().unwrap().slices.as_ref().unwrap().read().unwrap();
+    let read =
+        answer.partitions[0].result.as_ref().unwrap().slices.as_ref().unwrap().read().unwrap();
     assert_eq!(read[batch::HEADER_BYTES..], sent[batch::HEADER_BYTES..]);
 }
 

@@ -14,7 +14,7 @@ use super::replicas::{OwnedLog, Replicas, Topics};
 use super::topics::{PartitionSlot, Topic, TopicCounters};
 use crate::common::{TopicId, TopicPartition};
 use crate::config::{IgnoredSetting, TopicConfig};
-use crate::metadata::{self, ConfigResourceType, MetadataDelta, Image, PartitionChange};
+use crate::metadata::{self, ConfigResourceType, Image, MetadataDelta, PartitionChange};
 use crate::storage::{DeletedLog, Log, LogConfig};
 
 impl Replicas {
@@ -46,7 +46,9 @@ impl Replicas {
             }
         }
         self.topics.store(Arc::new(topics));
-        for resource in delta.changed_configs().filter(|resource| resource.kind == ConfigResourceType::Topic) {
+        for resource in
+            delta.changed_configs().filter(|resource| resource.kind == ConfigResourceType::Topic)
+        {
             if let Some(topic) = self.topic(&resource.name) {
                 self.configure(&topic, &delta.after);
             }
@@ -70,7 +72,12 @@ impl Replicas {
         }
     }
 
-    fn add_topic(&self, topics: &mut Topics, topic: &metadata::TopicImage, image: &Image) -> Arc<Topic> {
+    fn add_topic(
+        &self,
+        topics: &mut Topics,
+        topic: &metadata::TopicImage,
+        image: &Image,
+    ) -> Arc<Topic> {
         let config = self.resolved(&topic.name, image, &[]);
         let counters = TopicCounters::new(self.metrics(), &topic.name);
         let topic = Arc::new(Topic::new(topic.name.clone(), topic.id, config, counters));
@@ -85,8 +92,11 @@ impl Replicas {
         let defaults = self.defaults.load();
         let Some(own) = image.topic_configs(name) else { return TopicConfig::clone(&defaults) };
         let config = defaults.with_stored(own.iter().map(|(key, value)| (&**key, &**value)));
-        let is_new = |left: &&IgnoredSetting| !told.contains(left) && !defaults.left_out.contains(left);
-        for IgnoredSetting { name: key, value, reason, fallback: instead } in config.left_out.iter().filter(is_new) {
+        let is_new =
+            |left: &&IgnoredSetting| !told.contains(left) && !defaults.left_out.contains(left);
+        for IgnoredSetting { name: key, value, reason, fallback: instead } in
+            config.left_out.iter().filter(is_new)
+        {
             tracing::warn!(topic = name, key, value, reason, %instead, "topic setting left out");
         }
         config
@@ -127,12 +137,19 @@ impl Replicas {
     fn flush_now(&self, partitions: Vec<Arc<Partition>>) {
         let mut by_dir: BTreeMap<usize, Vec<PendingFlush>> = BTreeMap::new();
         for partition in partitions {
-            by_dir.entry(partition.dir_index()).or_default().push((partition, FlushScope::WholeLog));
+            by_dir
+                .entry(partition.dir_index())
+                .or_default()
+                .push((partition, FlushScope::WholeLog));
         }
         let timer = self.flush_timer();
         for wanted in by_dir.values() {
-            let stopped =
-                flusher::flush_together(&self.env().files, wanted, &self.on_failure(), Some(&timer));
+            let stopped = flusher::flush_together(
+                &self.env().files,
+                wanted,
+                &self.on_failure(),
+                Some(&timer),
+            );
             stopped.iter().for_each(|(partition, until)| self.schedule_flush(partition, *until));
         }
     }

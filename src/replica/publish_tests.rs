@@ -18,7 +18,11 @@ async fn a_recreated_topic_starts_empty() {
     node.create_topic("t", 2, 1, &[]);
     assert_eq!(topic_ids(&node.replicas, &["t"])["t"], Some(TopicId(Uuid::from_u128(2))));
     assert_eq!(node.partition(0).offsets().unwrap().log_end, 0);
-    assert_eq!(node.append(idempotent_batch(9, 1, 42, 1)).await, 0, "producers are forgotten too (C003)");
+    assert_eq!(
+        node.append(idempotent_batch(9, 1, 42, 1)).await,
+        0,
+        "producers are forgotten too (C003)"
+    );
     assert!(node.replicas.partition("t", 1).is_none());
 }
 
@@ -123,7 +127,8 @@ async fn retention_by_time_and_size_follows_the_config() {
 
 #[tokio::test(start_paused = true)]
 async fn a_segment_without_timestamps_is_as_old_as_its_file() {
-    let node = TestNode::with_topic(&[("internal.segment.bytes", "1200"), ("retention.ms", "1000")]);
+    let node =
+        TestNode::with_topic(&[("internal.segment.bytes", "1200"), ("retention.ms", "1000")]);
     for _ in 0..6 {
         node.append(timestamped_batch(&[(NO_TIMESTAMP, &"v".repeat(500))])).await;
     }

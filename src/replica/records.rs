@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::error::{RetriableReplicaError, ReplicaError};
+use super::error::{ReplicaError, RetriableReplicaError};
 use super::fetch::{FetchResult, FetchedPartition, LogReadInfo};
 use super::replicas::Replicas;
 use crate::env::{DiskReaders, FileSlice};
@@ -31,7 +31,9 @@ impl Replicas {
                 continue;
             };
             let stored = match slices.file_slice() {
-                Some(slice) => copy_if_small(readers, slices, (slice, *is_cold), &mut room).map(Some),
+                Some(slice) => {
+                    copy_if_small(readers, slices, (slice, *is_cold), &mut room).map(Some)
+                }
                 None => copy_on_disk_reader(readers, slices.clone(), &mut room).await,
             };
             match stored {
@@ -117,7 +119,9 @@ async fn copy_on_disk_reader(
 ) -> Result<Option<ResponseRecords>, DiskError> {
     let size_bytes = slices.size_bytes();
     let fits = size_bytes <= *room || *room == COPIED_BYTES_MAX;
-    let Some(kept) = fits.then(|| readers.try_reserve(size_bytes)).flatten() else { return Ok(None) };
+    let Some(kept) = fits.then(|| readers.try_reserve(size_bytes)).flatten() else {
+        return Ok(None);
+    };
     *room = room.saturating_sub(size_bytes);
     match readers.run(move || slices.read()).await {
         Some(Err(error)) if !error.is_shortage() && !error.is_deleted() => Err(error),

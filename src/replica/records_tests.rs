@@ -8,7 +8,7 @@ use crate::config::BrokerConfig;
 use crate::env::Files;
 use crate::protocol::batch::{batches, records};
 use crate::replica::testing::*;
-use crate::replica::{LogCleaner, FetchParams};
+use crate::replica::{FetchParams, LogCleaner};
 use crate::storage::LogDirOptions;
 
 /// Of the whole node, however many answers wait.
@@ -118,8 +118,13 @@ async fn a_response_with_many_small_partitions_copies_at_most_a_megabyte() {
     let part = answer.partitions.remove(0);
     let read = part.result.unwrap();
     for _ in 0..500 {
-        let outcome = Ok(LogReadInfo { slices: read.slices.clone(), aborted_transactions: None, ..read });
-        answer.partitions.push(FetchedPartition { topic: part.topic.clone(), partition: 0, result: outcome });
+        let outcome =
+            Ok(LogReadInfo { slices: read.slices.clone(), aborted_transactions: None, ..read });
+        answer.partitions.push(FetchedPartition {
+            topic: part.topic.clone(),
+            partition: 0,
+            result: outcome,
+        });
     }
     let records = node.replicas.prepare_records(&mut answer).await;
     let held = bytes_in_memory(&[records.into_iter().map(Ok).collect()]);
@@ -152,8 +157,13 @@ async fn records_are_copied_when_slow_readers_hold_all_descriptors() {
     let part = answer.partitions.remove(0);
     let read = part.result.unwrap();
     for _ in 0..100 {
-        let outcome = Ok(LogReadInfo { slices: read.slices.clone(), aborted_transactions: None, ..read });
-        answer.partitions.push(FetchedPartition { topic: part.topic.clone(), partition: 1, result: outcome });
+        let outcome =
+            Ok(LogReadInfo { slices: read.slices.clone(), aborted_transactions: None, ..read });
+        answer.partitions.push(FetchedPartition {
+            topic: part.topic.clone(),
+            partition: 1,
+            result: outcome,
+        });
     }
     let records = node.replicas.prepare_records(&mut answer).await;
     let held = bytes_in_memory(&[records.into_iter().map(Ok).collect()]);
@@ -173,7 +183,8 @@ async fn a_compacted_topic_is_also_served_from_its_files() {
     for partition in node.replicas.partitions() {
         partition.with_state(|state, _| state.log.as_mut().unwrap().flush().unwrap());
     }
-    let cleaner = LogCleaner::without_workers(node.replicas.clone(), BrokerConfig::default().cleaner);
+    let cleaner =
+        LogCleaner::without_workers(node.replicas.clone(), BrokerConfig::default().cleaner);
     assert!(cleaner.clean_filthiest(0));
     drop(cleaner);
     let node = restart(node, &configs).await;
@@ -198,7 +209,8 @@ async fn a_corrupt_batch_ends_the_read_of_its_partition_only() {
         let answer = fetch_records(&node, &[(0, 1, 1 << 20), (1, 1, 1 << 20)]).await;
         assert_eq!(offsets(answer[0].as_ref().unwrap()), [1, 2, 3]);
         assert_eq!(offsets(answer[1].as_ref().unwrap()), (1..10).collect::<Vec<_>>());
-        let answer = fetch_records(&node, &[(0, 4, 1 << 20), (0, 5, 1 << 20), (1, 4, 1 << 20)]).await;
+        let answer =
+            fetch_records(&node, &[(0, 4, 1 << 20), (0, 5, 1 << 20), (1, 4, 1 << 20)]).await;
         assert_eq!(answer[0], Err("damaged"));
         assert_eq!(offsets(answer[1].as_ref().unwrap()), [5, 6, 7, 8, 9], "behind it all is well");
         assert_eq!(offsets(answer[2].as_ref().unwrap()), (4..10).collect::<Vec<_>>());

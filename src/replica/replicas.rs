@@ -12,10 +12,10 @@ use uuid::Uuid;
 
 use super::directories::{self, Opened, Unclaimed};
 use super::directory_settings::DirectorySettings;
-use super::flusher::{FlushTimer, Flusher, FlushFailureCallback, FlushScope};
+use super::flusher::{FlushFailureCallback, FlushScope, FlushTimer, Flusher};
 use super::housekeeping::DeletedFiles;
 use super::memory::ReplicaMemoryLimits;
-use super::partition::{FutureLog, ClosedPartition, Partition};
+use super::partition::{ClosedPartition, FutureLog, Partition};
 use super::session::FetchSessionCache;
 use super::topics::{Topic, TopicRef};
 use crate::common::{BrokerId, TokenBucket, TopicId, TopicName, TopicPartition};
@@ -337,7 +337,9 @@ impl Replicas {
         match error.fails_directory() {
             true => self.take_offline(dir, &error.to_string()),
             false => {
-                let Some(suppressed) = self.put_off.try_acquire(self.env().clock.now().0) else { return };
+                let Some(suppressed) = self.put_off.try_acquire(self.env().clock.now().0) else {
+                    return;
+                };
                 let dir = self.dirs[dir].logs.path().display();
                 tracing::warn!(%dir, %error, suppressed, "put off, it is tried again");
             }

@@ -113,7 +113,8 @@ impl FetchSession {
             cached.request = asked;
             return;
         }
-        let mut cached = CachedPartition { request: asked, high_watermark: -1, log_start_offset: -1 };
+        let mut cached =
+            CachedPartition { request: asked, high_watermark: -1, log_start_offset: -1 };
         if let Some(told) = told {
             cached.update_response_state(told);
         }
@@ -213,8 +214,13 @@ impl FetchSessionCache {
     /// # Errors
     /// [`SessionError`]: for the whole request; the session stays as it was, unless it has grown
     /// too large.
-    pub fn begin_fetch(&self, ask: FetchSessionParams, now: Instant) -> Result<FetchContext, FetchSessionError> {
-        let FetchSessionParams { id, epoch, by_topic_id, privileged, partitions: parts, forgotten } = ask;
+    pub fn begin_fetch(
+        &self,
+        ask: FetchSessionParams,
+        now: Instant,
+    ) -> Result<FetchContext, FetchSessionError> {
+        let FetchSessionParams { id, epoch, by_topic_id, privileged, partitions: parts, forgotten } =
+            ask;
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
             lock(&self.by_id).remove(&id);
             let kind = match epoch {
@@ -228,7 +234,11 @@ impl FetchSessionCache {
         let shared = by_id.get(&id).cloned().ok_or(FetchSessionError::NotFound { id })?;
         let mut session = lock(&shared);
         if session.epoch != epoch {
-            return Err(FetchSessionError::InvalidEpoch { id, asked: epoch, expected: session.epoch });
+            return Err(FetchSessionError::InvalidEpoch {
+                id,
+                asked: epoch,
+                expected: session.epoch,
+            });
         }
         if session.by_topic_id != by_topic_id {
             return Err(FetchSessionError::TopicIdMismatch { id });
@@ -243,12 +253,16 @@ impl FetchSessionCache {
             drop(session);
             // Named and forgotten in one request: they are answered, as in Kafka.
             let parts = deduplicate(parts, by_topic_id, &self.hasher);
-            return Ok(FetchContext { partitions: parts, ticket: SessionTicket(FetchKind::Sessionless) });
+            return Ok(FetchContext {
+                partitions: parts,
+                ticket: SessionTicket(FetchKind::Sessionless),
+            });
         }
         session.last_used = now;
         session.bump_epoch();
         let epoch = session.epoch;
-        let parts: Vec<_> = session.partitions.values().map(|cached| cached.request.clone()).collect();
+        let parts: Vec<_> =
+            session.partitions.values().map(|cached| cached.request.clone()).collect();
         drop(session);
         if parts.len() > size_before && !self.reserve_partitions(&mut by_id, 0, now) {
             by_id.remove(&id);
@@ -331,7 +345,11 @@ impl FetchSessionCache {
 }
 
 /// Partitions named twice count once, in the first place and as asked last (as Kafka's map does).
-fn deduplicate(parts: Vec<FetchPartition>, by_topic_id: bool, hasher: &ahash::RandomState) -> Vec<FetchPartition> {
+fn deduplicate(
+    parts: Vec<FetchPartition>,
+    by_topic_id: bool,
+    hasher: &ahash::RandomState,
+) -> Vec<FetchPartition> {
     let repeats = |at: usize| parts[..at].iter().any(|earlier| earlier.is_same(&parts[at]));
     if parts.len() <= 8 && !(1..parts.len()).any(repeats) {
         return parts;
@@ -339,8 +357,9 @@ fn deduplicate(parts: Vec<FetchPartition>, by_topic_id: bool, hasher: &ahash::Ra
     let mut seen = HashMap::with_capacity_and_hasher(parts.len(), hasher.clone());
     let mut kept: Vec<FetchPartition> = Vec::with_capacity(parts.len());
     for part in parts {
-        let at =
-            *seen.entry(partition_key(&part.topic, part.partition, by_topic_id)).or_insert(kept.len());
+        let at = *seen
+            .entry(partition_key(&part.topic, part.partition, by_topic_id))
+            .or_insert(kept.len());
         match kept.get_mut(at) {
             Some(earlier) => *earlier = part,
             None => kept.push(part),

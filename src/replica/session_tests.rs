@@ -36,7 +36,10 @@ fn session_params(id: i32, epoch: i32, parts: &[i32]) -> FetchSessionParams {
 }
 
 /// What a partition without data says.
-fn empty_read(high_watermark: Offset, log_start_offset: Offset) -> Result<LogReadInfo, ReplicaError> {
+fn empty_read(
+    high_watermark: Offset,
+    log_start_offset: Offset,
+) -> Result<LogReadInfo, ReplicaError> {
     Ok(LogReadInfo {
         high_watermark,
         last_stable_offset: high_watermark,
@@ -80,7 +83,8 @@ fn a_sessionless_fetch_returns_all_partitions_and_caches_nothing() {
 #[test]
 fn a_session_returns_only_changes_and_rejects_wrong_epochs() {
     let sessions = sessions(10);
-    let (id, first) = serve_fetch(&sessions, session_params(0, 0, &[0, 1]), at(0), |_| empty_read(5, 0)).unwrap();
+    let (id, first) =
+        serve_fetch(&sessions, session_params(0, 0, &[0, 1]), at(0), |_| empty_read(5, 0)).unwrap();
     assert!(id > 0);
     assert_eq!(first, [0, 1]);
     let unknown = || Err(ReplicaError::unknown_partition());
@@ -101,7 +105,11 @@ fn a_session_returns_only_changes_and_rejects_wrong_epochs() {
         ("nothing new",           7, &trimmed,        Ok((id, vec![]))),
     ];
     for (name, epoch, tell, told) in table {
-        assert_eq!(serve_fetch(&sessions, session_params(id, epoch, &[]), at(1), tell), told, "{name}");
+        assert_eq!(
+            serve_fetch(&sessions, session_params(id, epoch, &[]), at(1), tell),
+            told,
+            "{name}"
+        );
     }
 }
 
@@ -128,7 +136,10 @@ fn a_session_can_be_closed_or_replaced_but_not_switched_to_topic_ids() {
     let tell = |_| empty_read(5, 0);
     let (id, _) = serve_fetch(&sessions, session_params(0, 0, &[0]), at(0), tell).unwrap();
     let by_id = FetchSessionParams { by_topic_id: true, ..session_params(id, 1, &[]) };
-    assert_eq!(serve_fetch(&sessions, by_id, at(0), tell), Err(FetchSessionError::TopicIdMismatch { id }));
+    assert_eq!(
+        serve_fetch(&sessions, by_id, at(0), tell),
+        Err(FetchSessionError::TopicIdMismatch { id })
+    );
     let (next, _) = serve_fetch(&sessions, session_params(id, 0, &[0]), at(0), tell).unwrap();
     assert_ne!(next, id);
     let gone = Err(FetchSessionError::NotFound { id });

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::flusher::{Flusher, FlushScope};
+use super::flusher::{FlushScope, Flusher};
 use super::produce::ProduceResult;
 use super::testing::*;
 use crate::env::{FileOp, Files, SimFiles};
-use crate::machine::{JournalBatch, Journal, JournalRecord, AppendMode};
+use crate::machine::{AppendMode, Journal, JournalBatch, JournalRecord};
 
 const EMFILE: i32 = 24;
 const ENOMEM: i32 = 12;
@@ -81,7 +81,9 @@ async fn a_flush_that_fails_at_any_call_is_retried_and_acknowledged_later() {
         let mut waits = Vec::new();
         for _ in 0..5 {
             let ask = node.produce_params(-1, vec![(0, batch(&[&value]))]);
-            let ProduceResult::Delayed(wait) = node.replicas.produce(ask).await else { panic!("waits") };
+            let ProduceResult::Delayed(wait) = node.replicas.produce(ask).await else {
+                panic!("waits")
+            };
             waits.push(wait);
         }
         inject_consecutive_faults(&sim_disk(&node), FileOp::Open, spare, EMFILE);
@@ -107,7 +109,9 @@ async fn records_dropped_by_a_failed_fsync_are_never_acknowledged() {
         let node = idle_node(&[("flush.messages", "1")]).await;
         let flusher = node.replicas.dirs[0].flusher.get_or_init(Flusher::manual);
         let ask = node.produce_params(-1, vec![(0, batch(&["a"]))]);
-        let ProduceResult::Delayed(wait) = node.replicas.produce(ask).await else { panic!("waits") };
+        let ProduceResult::Delayed(wait) = node.replicas.produce(ask).await else {
+            panic!("waits")
+        };
         sim_disk(&node).inject_fault(FileOp::SyncData, 0, errno);
         // The second fsync succeeds, and knows nothing of what the first one dropped.
         for _ in 0..2 {
@@ -121,7 +125,8 @@ async fn records_dropped_by_a_failed_fsync_are_never_acknowledged() {
 
 #[tokio::test(start_paused = true)]
 async fn housekeeping_recovers_from_a_shortage_at_any_call() {
-    for (on, errno) in [(FileOp::Open, EMFILE), (FileOp::Write, ENOMEM), (FileOp::DirChange, ENOMEM)]
+    for (on, errno) in
+        [(FileOp::Open, EMFILE), (FileOp::Write, ENOMEM), (FileOp::DirChange, ENOMEM)]
     {
         for spare in 0..12 {
             let configs = [("internal.segment.bytes", "1200"), ("retention.bytes", "1500")];
@@ -158,7 +163,8 @@ async fn a_journal_append_succeeds_after_a_shortage() {
         records: vec![JournalRecord { key: Some("k".into()), value: Some("v".into()) }],
         timestamp_ms: NOW_MS,
     };
-    let refused = (0..CONSECUTIVE_FAULTS).take_while(|_| journal.append(0, 0, batch()).is_err()).count();
+    let refused =
+        (0..CONSECUTIVE_FAULTS).take_while(|_| journal.append(0, 0, batch()).is_err()).count();
     assert!(refused > 0, "no append met it");
     assert_eq!(journal.check_ready(), Ok(()));
     assert_eq!(journal.end_offset(), 1);

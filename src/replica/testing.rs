@@ -12,13 +12,13 @@ use crate::common::{BrokerId, Offset, ProducerEpoch, ProducerId, TopicId};
 use crate::config::TopicConfig;
 use crate::env::{Clock, Env, Files, Net, Random, Tasks};
 use crate::machine::Position;
-use crate::metadata::{MetadataDelta, Image};
+use crate::metadata::{Image, MetadataDelta};
 use crate::protocol::batch::{BatchBuilder, BatchProducer};
 use crate::protocol::records::metadata::{
     ConfigRecord, MetadataRecord, PartitionChangeRecord, PartitionRecord, RemoveTopicRecord,
     TopicRecord,
 };
-use crate::storage::{LogDirOwner, LogDir, LogDirOptions};
+use crate::storage::{LogDir, LogDirOptions, LogDirOwner};
 use crate::telemetry::Metrics;
 
 pub const NOW_MS: i64 = 1_700_000_000_000;
@@ -52,7 +52,12 @@ impl TestNode {
         Self::with_options(files, paths, dead, &LogDirOptions::default())
     }
 
-    pub fn with_options(files: Files, paths: &[&str], dead: &[&str], options: &LogDirOptions) -> Self {
+    pub fn with_options(
+        files: Files,
+        paths: &[&str],
+        dead: &[&str],
+        options: &LogDirOptions,
+    ) -> Self {
         let env = Env {
             clock: Clock::simulated(NOW_MS),
             random: Random::seeded(1),
@@ -118,7 +123,13 @@ impl TestNode {
         self.image = delta.after;
     }
 
-    pub fn create_topic(&mut self, name: &str, id: u128, partitions: i32, configs: &[(&str, &str)]) {
+    pub fn create_topic(
+        &mut self,
+        name: &str,
+        id: u128,
+        partitions: i32,
+        configs: &[(&str, &str)],
+    ) {
         let topic_id = Uuid::from_u128(id);
         let mut records = vec![MetadataRecord::Topic(TopicRecord { name: name.into(), topic_id })];
         records.extend(configs.iter().map(|(key, value)| config_record(name, key, Some(value))));
@@ -146,7 +157,12 @@ impl TestNode {
     pub fn produce_params(&self, acks: i16, parts: Vec<(i32, Bytes)>) -> ProduceParams {
         let topic = || self.replicas.topic("t").ok_or_else(ReplicaError::unknown_partition);
         let proof = crate::common::VerificationGuard::NotRequired;
-        let part = |(partition, records)| PartitionAppend { topic: topic(), partition, records, verification_guard: proof };
+        let part = |(partition, records)| PartitionAppend {
+            topic: topic(),
+            partition,
+            records,
+            verification_guard: proof,
+        };
         ProduceParams {
             acks,
             timeout: Duration::from_secs(5),
@@ -199,7 +215,12 @@ pub fn partition_record(topic: u128, index: i32, leader: i32, isr: &[i32]) -> Me
 }
 
 /// Another leader (-2: the same), which makes a new epoch, and another ISR.
-pub fn partition_change(topic: u128, index: i32, leader: i32, isr: Option<&[i32]>) -> MetadataRecord {
+pub fn partition_change(
+    topic: u128,
+    index: i32,
+    leader: i32,
+    isr: Option<&[i32]>,
+) -> MetadataRecord {
     MetadataRecord::PartitionChange(PartitionChangeRecord {
         partition_id: index,
         topic_id: Uuid::from_u128(topic),

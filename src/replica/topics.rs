@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
 
-use super::error::{RetriableReplicaError, ReplicaError};
+use super::error::{ReplicaError, RetriableReplicaError};
 use super::partition::Partition;
 use crate::common::{BrokerId, LeaderEpoch, TopicId, TopicName};
 use crate::config::TopicConfig;

@@ -6,12 +6,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::acks::Acks;
-use super::error::{RetriableReplicaError, ReplicaError};
+use super::error::{ReplicaError, RetriableReplicaError};
 use super::partition::{Partition, State, disk_failed};
 use super::produce::PartitionAppendResult;
 use super::replicas::Replicas;
 use super::waiters::{PendingWakeups, WaitCondition};
-use crate::common::{NO_OFFSET, NO_TIMESTAMP, ProducerEpoch, ProducerId, VerificationGuard, TxnEnd};
+use crate::common::{
+    NO_OFFSET, NO_TIMESTAMP, ProducerEpoch, ProducerId, TxnEnd, VerificationGuard,
+};
 use crate::config::TopicConfig;
 use crate::protocol::batch::BatchBuilder;
 use crate::storage::VerificationEntry;
@@ -124,7 +126,10 @@ impl Replicas {
             Ok(appended) => appended,
             Err(error) => {
                 let failure = disk_failed(&error);
-                let refused = PartitionAppendResult::rejected(ReplicaError::from_storage_error(error), NO_OFFSET);
+                let refused = PartitionAppendResult::rejected(
+                    ReplicaError::from_storage_error(error),
+                    NO_OFFSET,
+                );
                 return (refused, failure);
             }
         };

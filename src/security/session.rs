@@ -40,7 +40,10 @@ enum AuthenticationState {
 impl Session {
     /// A connection on a plaintext listener: ready at once.
     pub fn anonymous(listener: impl Into<Arc<str>>) -> Self {
-        Self { listener: listener.into(), state: AuthenticationState::Anonymous(Principal::anonymous()) }
+        Self {
+            listener: listener.into(),
+            state: AuthenticationState::Anonymous(Principal::anonymous()),
+        }
     }
 
     /// Name of the listener that the connection came in by.

@@ -10,7 +10,7 @@ use super::names::FileKind;
 use super::reindex::rebuild_aborted_txns;
 use super::segment::SealedSegment;
 use super::txn_index::AbortedTxn;
-use super::view::{LogSlices, SegmentView, ReadPlan};
+use super::view::{LogSlices, ReadPlan, SegmentView};
 use super::walk::HeaderReader;
 use crate::common::Offset;
 
@@ -45,7 +45,8 @@ impl Log {
             let after = offsets.partition_point(|entry| (entry.position as usize) < end);
             offsets.get(after).copied()
         });
-        let aborted = ActiveAbortedTxns { txns: self.active.aborted_txns.clone(), upper_bound: behind };
+        let aborted =
+            ActiveAbortedTxns { txns: self.active.aborted_txns.clone(), upper_bound: behind };
         let mut plan = self.plan_read(from, until)?;
         plan.active_aborted = Some(aborted);
         Ok(plan)
@@ -85,7 +86,10 @@ impl ReadPlan {
 
 /// The offset that an index entry names, if its batch says the same: what an index says too little
 /// would show a consumer records that were aborted.
-fn verified_index_offset(piece: SegmentView<'_>, entry: OffsetEntry) -> Result<Option<Offset>, DiskError> {
+fn verified_index_offset(
+    piece: SegmentView<'_>,
+    entry: OffsetEntry,
+) -> Result<Option<Offset>, DiskError> {
     let offset = piece.file.base_offset + i64::from(entry.relative_offset);
     match HeaderReader::new(piece.file, entry.position, piece.size_bytes)?.next() {
         Ok(Some((_, header))) if header.last_offset() == offset => return Ok(Some(offset)),
@@ -132,7 +136,8 @@ mod tests {
     use crate::protocol::batch::batches;
     use crate::storage::LogConfig;
     use crate::storage::testing::{
-        TestDisk, EPOCH, NOW, abort_marker_offsets, append, producer_batch, fill, marker, small_config,
+        EPOCH, NOW, TestDisk, abort_marker_offsets, append, fill, marker, producer_batch,
+        small_config,
     };
 
     #[test]

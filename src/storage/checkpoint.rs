@@ -101,7 +101,8 @@ fn compare_row(row: &[u8], partition: &TopicPartition) -> Ordering {
 pub(super) fn decode_offsets(bytes: &[u8]) -> Result<CheckpointOffsets, MalformedFileError> {
     let mut offsets = CheckpointOffsets::new();
     for (number, line) in decode(bytes)? {
-        let wrong = || MalformedFileError { line: number, reason: format!("`{line}` is no offset entry") };
+        let wrong =
+            || MalformedFileError { line: number, reason: format!("`{line}` is no offset entry") };
         let mut words = line.split(' ');
         let (Some(topic), Some(partition), Some(offset), None) =
             (words.next(), words.next(), words.next(), words.next())

@@ -4,11 +4,11 @@
 use std::path::PathBuf;
 
 use super::testing::{
-    TestDisk, EPOCH, NOW, abort_marker_offsets, append, batch, producer_batch, contents, fill, marker, partition, row,
-    small_config, decode_records,
+    EPOCH, NOW, TestDisk, abort_marker_offsets, append, batch, contents, decode_records, fill,
+    marker, partition, producer_batch, row, small_config,
 };
-use super::{LogDirOwner, LoadLogsParams, Log, LogConfig, LogDir, LogDirError, StorageError};
-use crate::common::{BrokerId, LeaderEpoch, Offset, VerificationGuard, TopicPartition};
+use super::{LoadLogsParams, Log, LogConfig, LogDir, LogDirError, LogDirOwner, StorageError};
+use crate::common::{BrokerId, LeaderEpoch, Offset, TopicPartition, VerificationGuard};
 
 /// All files of the directory, as one start left them.
 struct DirFixture {
@@ -90,7 +90,14 @@ fn build_fixture(clean: bool) -> DirFixture {
         let value = format!("{at:>30}");
         append(&mut log, &batch(&[(NOW + at, &value)])).unwrap();
         if at == 9 {
-            log.append(&producer_batch(1, 0, 0, 2, true), VerificationGuard::NotRequired, EPOCH, NOW, None).unwrap();
+            log.append(
+                &producer_batch(1, 0, 0, 2, true),
+                VerificationGuard::NotRequired,
+                EPOCH,
+                NOW,
+                None,
+            )
+            .unwrap();
             let end = log.end_offset();
             log.append_marker(&marker(1, 0, false, 0), Some(end), 0, EPOCH, NOW).unwrap();
             log.assign_epoch(LeaderEpoch(1));
@@ -132,7 +139,12 @@ impl DirFixture {
     }
 
     /// - `harmless`: nothing may be missing.
-    fn check(&self, disk: &TestDisk, last_epoch: Option<i64>, harmless: bool) -> Result<(), String> {
+    fn check(
+        &self,
+        disk: &TestDisk,
+        last_epoch: Option<i64>,
+        harmless: bool,
+    ) -> Result<(), String> {
         let dir = match disk.open() {
             Ok(dir) => dir,
             Err(StorageError::LogDir(LogDirError::MalformedFile { file, .. }))
@@ -144,8 +156,12 @@ impl DirFixture {
             Err(error) => return Err(format!("{error}")),
         };
         let config = |_: &TopicPartition| disk.config.clone();
-        let loading =
-            LoadLogsParams { last_broker_epoch: last_epoch, now_ms: NOW, threads: 1, config: &config };
+        let loading = LoadLogsParams {
+            last_broker_epoch: last_epoch,
+            now_ms: NOW,
+            threads: 1,
+            config: &config,
+        };
         let loaded = dir.load(&loading).map_err(|error| format!("load: {error}"))?;
         let found = loaded.logs.first().ok_or("no log")?;
         if found.partition != partition() {
@@ -191,7 +207,8 @@ fn a_flipped_bit_is_never_served_and_never_stops_the_other_logs() {
                 }
                 flips += 1;
                 if let Err(why) = outcome {
-                    problems.push(format!("bit {bit} of byte {at} of {name} {}: {why}", left.shutdown));
+                    problems
+                        .push(format!("bit {bit} of byte {at} of {name} {}: {why}", left.shutdown));
                 }
             }
         }

@@ -3,8 +3,11 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use super::checkpoint::{self, CLEANER_FILE, LOG_START_FILE, CheckpointOffsets, RECOVERY_POINT_FILE, HIGH_WATERMARK_FILE, OffsetRow};
-use super::error::{IoContext, DiskError, StorageError};
+use super::checkpoint::{
+    self, CLEANER_FILE, CheckpointOffsets, HIGH_WATERMARK_FILE, LOG_START_FILE, OffsetRow,
+    RECOVERY_POINT_FILE,
+};
+use super::error::{DiskError, IoContext, StorageError};
 use super::flush::FlushPlan;
 use super::log::Log;
 use super::log_dir::{LogDir, read_if_exists};
@@ -105,7 +108,9 @@ impl LogDir {
     ///
     /// # Errors
     /// [`OperatorFault::Unreadable`]; [`DiskError`].
-    pub fn read_cleaner_checkpoint(&self) -> Result<BTreeMap<TopicPartition, Offset>, StorageError> {
+    pub fn read_cleaner_checkpoint(
+        &self,
+    ) -> Result<BTreeMap<TopicPartition, Offset>, StorageError> {
         self.read_checkpoint(CLEANER_FILE)
     }
 
@@ -169,7 +174,10 @@ impl LogDir {
         Ok(())
     }
 
-    pub(super) fn read_checkpoint(&self, name: &'static str) -> Result<CheckpointOffsets, StorageError> {
+    pub(super) fn read_checkpoint(
+        &self,
+        name: &'static str,
+    ) -> Result<CheckpointOffsets, StorageError> {
         let path = self.path.join(name);
         // Kafka makes the file before it has anything to say in it.
         let bytes = read_if_exists(&self.context.files, &path)?.filter(|bytes| !bytes.is_empty());

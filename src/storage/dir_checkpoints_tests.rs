@@ -1,6 +1,6 @@
 //! What the checkpoints say of logs that were deleted and made again, and what that costs.
 
-use super::super::testing::{TestDisk, NOW, fill, small_config, topic_id};
+use super::super::testing::{NOW, TestDisk, fill, small_config, topic_id};
 use super::*;
 
 const TOPICS: usize = 40;
@@ -82,7 +82,8 @@ fn stale_rows_are_found_in_an_unsorted_checkpoint() {
     let text = "0\n3\ntopic-9 0 70\ntopic-1 0 50\ntopic-5 0 60\n";
     disk.files.write(&disk.path.join(LOG_START_FILE), text.as_bytes()).unwrap();
     disk.load(&dir, None);
-    let made: Vec<Log> = [1, 5, 9].into_iter().map(|topic| create_log(&disk, &dir, topic)).collect();
+    let made: Vec<Log> =
+        [1, 5, 9].into_iter().map(|topic| create_log(&disk, &dir, topic)).collect();
     assert!(made.iter().all(|log| log.start_offset() == 0));
     assert_eq!(dir.read_checkpoint(LOG_START_FILE).unwrap(), CheckpointOffsets::new());
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, TryLockError, Weak};
 
-use super::error::{IoContext, DiskError};
+use super::error::{DiskError, IoContext};
 use super::flush::FlushPlan;
 use super::mmap::MappedIndex;
 use super::names::{DELETED_SUFFIX, FileKind, LogLocation, segment_file_name};
@@ -81,7 +81,8 @@ impl FdCache {
     /// Whether there is room for a file that is open now to stay so, however long its user takes.
     fn can_pin(&self) -> bool {
         let is_over = |open: usize| open > self.open_max;
-        !is_over(self.open_count.load(Ordering::Relaxed)) || !is_over(self.evict_until(self.open_max))
+        !is_over(self.open_count.load(Ordering::Relaxed))
+            || !is_over(self.evict_until(self.open_max))
     }
 
     /// Closes files until `wanted` are left, or those in use; returns how many are.
@@ -136,7 +137,8 @@ fn sweep_all(hand: &mut VecDeque<Weak<SegmentFiles>>, wanted: usize) {
 fn sweep_ends(hand: &mut VecDeque<Weak<SegmentFiles>>, wanted: usize) {
     let newest = hand.len().saturating_sub(SHORT_SWEEP_FILES)..hand.len();
     for at in (0..SHORT_SWEEP_FILES.min(newest.start)).chain(newest).rev() {
-        if hand.len() > wanted && hand[at].upgrade().is_none_or(|segment| segment.close_if_unused()) {
+        if hand.len() > wanted && hand[at].upgrade().is_none_or(|segment| segment.close_if_unused())
+        {
             hand.remove(at);
         }
     }
@@ -215,7 +217,8 @@ impl SegmentFiles {
     /// Within the log's directory; there need not be all of them.
     pub(super) fn index_file_names(&self) -> impl Iterator<Item = PathBuf> {
         let suffix = self.suffix.read().unwrap_or_else(PoisonError::into_inner).clone();
-        let name = move |kind| format!("{}{suffix}", segment_file_name(self.base_offset, kind)).into();
+        let name =
+            move |kind| format!("{}{suffix}", segment_file_name(self.base_offset, kind)).into();
         FileKind::LOG_AND_INDEXES.into_iter().skip(1).map(name)
     }
 
@@ -248,7 +251,8 @@ impl SegmentFiles {
         let old = self.suffix.read().unwrap_or_else(PoisonError::into_inner).clone();
         let mut renamed: Vec<(PathBuf, PathBuf)> = Vec::new();
         for kind in FileKind::LOG_AND_INDEXES {
-            let (from, to) = (self.path_with_suffix(kind, &old), self.path_with_suffix(kind, suffix));
+            let (from, to) =
+                (self.path_with_suffix(kind, &old), self.path_with_suffix(kind, suffix));
             if !self.files.exists(&from) {
                 continue;
             }
@@ -284,7 +288,8 @@ impl SegmentFiles {
     /// # Errors
     /// [`DiskError`].
     pub(super) fn mark_snapshot_deleted(&self) -> Result<(), DiskError> {
-        let (from, to) = (self.snapshot_path(), self.path_with_suffix(FileKind::Snapshot, DELETED_SUFFIX));
+        let (from, to) =
+            (self.snapshot_path(), self.path_with_suffix(FileKind::Snapshot, DELETED_SUFFIX));
         match self.files.exists(&from) {
             true => self.files.rename(&from, &to).context("rename", &from),
             false => Ok(()),
@@ -364,7 +369,8 @@ impl SegmentFiles {
         }
         self.open_handle(open, |open| {
             let path = self.path(FileKind::Log);
-            let file = self.cache.open_with_eviction(|| self.files.open(&path, OpenMode::ReadWrite));
+            let file =
+                self.cache.open_with_eviction(|| self.files.open(&path, OpenMode::ReadWrite));
             Ok(open.log.insert(Arc::new(file.context("open", &path)?)).clone())
         })
     }
@@ -376,7 +382,9 @@ impl SegmentFiles {
             self.recently_used.store(true, Ordering::Relaxed);
             return Ok(map.clone());
         }
-        self.open_handle(open, |open| Ok(open.offset_index.insert(self.map_index(FileKind::OffsetIndex)?).clone()))
+        self.open_handle(open, |open| {
+            Ok(open.offset_index.insert(self.map_index(FileKind::OffsetIndex)?).clone())
+        })
     }
 
     /// The time index of a sealed segment.
@@ -386,7 +394,9 @@ impl SegmentFiles {
             self.recently_used.store(true, Ordering::Relaxed);
             return Ok(map.clone());
         }
-        self.open_handle(open, |open| Ok(open.time_index.insert(self.map_index(FileKind::TimeIndex)?).clone()))
+        self.open_handle(open, |open| {
+            Ok(open.time_index.insert(self.map_index(FileKind::TimeIndex)?).clone())
+        })
     }
 
     /// The aborted transactions whose marker is in a sealed segment, by ascending markers.

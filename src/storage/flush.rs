@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::error::{IoContext, DiskError};
+use super::error::{DiskError, IoContext};
 use super::fd_cache::SegmentFiles;
 use super::leader_epochs::LeaderEpochs;
 use super::log::Log;
@@ -47,7 +47,10 @@ impl FlushPlan {
 
     /// Nothing needs to be done.
     pub fn is_empty(&self) -> bool {
-        self.segments.is_empty() && self.files.is_empty() && self.dirs.is_empty() && !self.syncs_partition_dir
+        self.segments.is_empty()
+            && self.files.is_empty()
+            && self.dirs.is_empty()
+            && !self.syncs_partition_dir
     }
 
     pub fn until(&self) -> Offset {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Buf;
 
-use super::error::{IoContext, DiskError};
+use super::error::{DiskError, IoContext};
 use super::log::LogDirContext;
 use super::names::{FileKind, TMP_SUFFIX, parse_segment_file};
 use super::walk::FileWindow;
@@ -127,7 +127,11 @@ pub(super) fn mark_stray(shared: &LogDirContext, segment: &Path) -> Result<(), D
 }
 
 /// Makes a durable copy of `segment` from byte `from` on, so that it may be cut there.
-pub(super) fn copy_tail_to_stray(shared: &LogDirContext, segment: &Path, from: u64) -> Result<(), DiskError> {
+pub(super) fn copy_tail_to_stray(
+    shared: &LogDirContext,
+    segment: &Path,
+    from: u64,
+) -> Result<(), DiskError> {
     let (files, to) = (&shared.files, stray_path(shared, segment));
     let unfinished = segment.with_extension(format!("log{TMP_SUFFIX}"));
     let copy = || -> io::Result<()> {

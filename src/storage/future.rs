@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 
-use super::error::{IoContext, DiskError, LogDirError, StorageError};
+use super::error::{DiskError, IoContext, LogDirError, StorageError};
 use super::log::{Log, LogConfig, parse_txn_marker};
 use super::log_dir::LogDir;
 use super::names::future_dir_name;

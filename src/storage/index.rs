@@ -6,7 +6,7 @@
 
 use std::path::Path;
 
-use super::error::{IoContext, DiskError};
+use super::error::{DiskError, IoContext};
 use crate::env::{Files, OpenMode};
 
 /// An active index goes to its file in pieces of this many entries.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use uuid::Uuid;
 
-use super::error::{IoContext, DiskError, LogDirError, StorageError};
+use super::error::{DiskError, IoContext, LogDirError, StorageError};
 use super::foreign;
 use super::load_dir::list_partition_dirs;
 use super::log_dir::{LogDirOwner, META_PROPERTIES, check_owner, read_if_exists};
@@ -48,7 +48,11 @@ impl LockedDir {
     ///
     /// # Errors
     /// [`OperatorFault`] when it is another's, in use, or no log directory; [`DiskError`].
-    pub fn acquire(files: &Files, path: &Path, identity: &LogDirOwner) -> Result<Self, StorageError> {
+    pub fn acquire(
+        files: &Files,
+        path: &Path,
+        identity: &LogDirOwner,
+    ) -> Result<Self, StorageError> {
         let (files, path) = (files.clone(), path.to_owned());
         let found = LogDirSummary::default();
         match files.list(&path) {
@@ -69,7 +73,8 @@ impl LockedDir {
     fn inspect(&mut self) -> Result<(), StorageError> {
         if self.meta.is_none() {
             let entries = self.files.list(&self.path).context("list", &self.path)?;
-            let is_foreign = |name: &str| !name.starts_with('.') && !ALLOWED_BEFORE_FORMAT.contains(&name);
+            let is_foreign =
+                |name: &str| !name.starts_with('.') && !ALLOWED_BEFORE_FORMAT.contains(&name);
             if let Some(found) = entries.into_iter().find(|entry| is_foreign(&entry.name)) {
                 let dir = self.path.clone();
                 return Err(LogDirError::NotALogDirectory { dir, file_name: found.name }.into());

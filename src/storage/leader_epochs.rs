@@ -24,7 +24,8 @@ impl LeaderEpochs {
     /// From `start_offset` on `epoch` writes. What contradicts it (as high an epoch, as high an
     /// offset) is dropped. Returns whether anything changed.
     pub(super) fn assign(&mut self, epoch: LeaderEpoch, start_offset: Offset) -> bool {
-        if epoch.0 < 0 || self.latest() == Some(epoch) && start_offset >= self.latest_start_offset() {
+        if epoch.0 < 0 || self.latest() == Some(epoch) && start_offset >= self.latest_start_offset()
+        {
             return false;
         }
         self.entries.retain(|(e, start)| *e < epoch && *start < start_offset);
@@ -88,7 +89,10 @@ impl LeaderEpochs {
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, MalformedFileError> {
         let mut epochs = Self::default();
         for (number, line) in checkpoint::decode(bytes)? {
-            let wrong = || MalformedFileError { line: number, reason: format!("`{line}` is no epoch entry") };
+            let wrong = || MalformedFileError {
+                line: number,
+                reason: format!("`{line}` is no epoch entry"),
+            };
             let (epoch, start) = line.split_once(' ').ok_or_else(wrong)?;
             let epoch = LeaderEpoch(epoch.parse().map_err(|_| wrong())?);
             let start = start.parse().map_err(|_| wrong())?;
@@ -125,7 +129,8 @@ mod tests {
             (-1, None),
         ];
         for (asked, want) in table {
-            let got = epochs.end_offset_for(LeaderEpoch(asked), 45).map(|(epoch, end)| (epoch.0, end));
+            let got =
+                epochs.end_offset_for(LeaderEpoch(asked), 45).map(|(epoch, end)| (epoch.0, end));
             assert_eq!(got, want, "epoch {asked}");
         }
         assert_eq!(LeaderEpochs::default().end_offset_for(LeaderEpoch(0), 45), None);

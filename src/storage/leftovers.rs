@@ -6,9 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use super::error::{IoContext, DiskError};
+use super::error::{DiskError, IoContext};
 use super::names::{
-    CLEANED_SUFFIX, DELETED_SUFFIX, EPOCH_CHECKPOINT, FileKind, LogLocation, SWAP_SUFFIX, TMP_SUFFIX, parse_segment_file,
+    CLEANED_SUFFIX, DELETED_SUFFIX, EPOCH_CHECKPOINT, FileKind, LogLocation, SWAP_SUFFIX,
+    TMP_SUFFIX, parse_segment_file,
 };
 use crate::common::Offset;
 use crate::env::{Files, OpenMode};
@@ -38,21 +39,27 @@ pub(super) struct ListedSegment {
 ///
 /// # Errors
 /// [`DiskError`].
-pub(super) fn clean_up_and_list(files: &Files, place: &LogLocation) -> Result<PartitionDirListing, DiskError> {
+pub(super) fn clean_up_and_list(
+    files: &Files,
+    place: &LogLocation,
+) -> Result<PartitionDirListing, DiskError> {
     let dir = place.dir();
     let mut names: Vec<String> = Vec::new();
     let listed = files.list(&dir).context("list", &dir)?;
     let half = listed.iter().filter_map(|entry| entry.name.strip_suffix(CLEANED_SUFFIX));
     let half = half.filter_map(parse_segment_file).map(|(base, _)| base).min();
     let undone = |name: &str| {
-        let base = name.strip_suffix(SWAP_SUFFIX).and_then(parse_segment_file).map(|(base, _)| base);
+        let base =
+            name.strip_suffix(SWAP_SUFFIX).and_then(parse_segment_file).map(|(base, _)| base);
         base.zip(half).is_some_and(|(base, half)| base >= half)
     };
     // A `.cleaned` file goes last, since it says that its swap has not begun.
     let (cleaned, listed): (Vec<_>, Vec<_>) =
         listed.into_iter().partition(|entry| entry.name.ends_with(CLEANED_SUFFIX));
     for entry in listed.into_iter().chain(cleaned).filter(|entry| !entry.is_dir) {
-        let gone = [CLEANED_SUFFIX, DELETED_SUFFIX, TMP_SUFFIX].iter().any(|end| entry.name.ends_with(end));
+        let gone = [CLEANED_SUFFIX, DELETED_SUFFIX, TMP_SUFFIX]
+            .iter()
+            .any(|end| entry.name.ends_with(end));
         if gone || undone(&entry.name) {
             remove_if_exists(files, &dir.join(&entry.name))?;
         } else {
@@ -67,7 +74,8 @@ pub(super) fn clean_up_and_list(files: &Files, place: &LogLocation) -> Result<Pa
         kinds.entry(base).or_default().push(kind);
     }
     let has_epochs = names.iter().any(|name| name == EPOCH_CHECKPOINT);
-    let mut listing = PartitionDirListing { has_epoch_checkpoint: has_epochs, ..PartitionDirListing::default() };
+    let mut listing =
+        PartitionDirListing { has_epoch_checkpoint: has_epochs, ..PartitionDirListing::default() };
     let newest_snapshot = kinds.iter().rev().find(|(_, kinds)| kinds.contains(&FileKind::Snapshot));
     let newest_snapshot = newest_snapshot.map(|(base, _)| *base);
     for (base, kinds) in kinds {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 
-use super::error::{IoContext, DiskError};
+use super::error::{DiskError, IoContext};
 use super::fd_cache::SegmentFiles;
 use super::foreign;
 use super::leader_epochs::LeaderEpochs;
@@ -21,9 +21,9 @@ use super::log_dir::read_if_exists;
 use super::names::{EPOCH_CHECKPOINT, FileKind, LogLocation};
 use super::producer_state::{BATCHES_RETAINED, ProducerTable};
 use super::reindex::{rebuild_indexes, replay_batch};
-use super::segment::{ActiveSegment, BatchBounds, SegmentIndexes, SealedSegment, find_batch};
+use super::segment::{ActiveSegment, BatchBounds, SealedSegment, SegmentIndexes, find_batch};
 use super::snapshot;
-use super::walk::{HeaderReader, ValidBatch, RecoveryReader, for_each_header};
+use super::walk::{HeaderReader, RecoveryReader, ValidBatch, for_each_header};
 use crate::common::{NO_OFFSET, Offset};
 use crate::env::OpenMode;
 
@@ -79,7 +79,8 @@ impl LogLoader {
     }
 
     fn try_load(&self) -> Result<Log, DiskError> {
-        let PartitionDirListing { segments, snapshots, has_epoch_checkpoint: has_epochs } = clean_up_and_list(&self.dir.files, &self.location)?;
+        let PartitionDirListing { segments, snapshots, has_epoch_checkpoint: has_epochs } =
+            clean_up_and_list(&self.dir.files, &self.location)?;
         let Some(first) = segments.first() else { return self.create_log() };
         let mut log = self.empty_log(first.base_offset);
         let saved = if has_epochs { read_epochs(&log)? } else { None };
@@ -89,22 +90,30 @@ impl LogLoader {
         let trusted = match self.had_clean_shutdown {
             true => segments.len() - 1,
             // The segment that holds the recovery point is the first to be scanned.
-            false => {
-                segments.partition_point(|segment| segment.base_offset <= recovery_point).saturating_sub(1)
-            }
+            false => segments
+                .partition_point(|segment| segment.base_offset <= recovery_point)
+                .saturating_sub(1),
         };
         for pair in segments[..=trusted].windows(2) {
-            self.open_sealed(&mut log, pair[0].base_offset, pair[1].base_offset, pair[0].is_indexed, &snapshots)?;
+            self.open_sealed(
+                &mut log,
+                pair[0].base_offset,
+                pair[1].base_offset,
+                pair[0].is_indexed,
+                &snapshots,
+            )?;
         }
         let unindexed = segments[..trusted].iter().find(|segment| !segment.is_indexed);
-        log.unsynced_from = unindexed.map_or(segments[trusted].base_offset, |segment| segment.base_offset);
+        log.unsynced_from =
+            unindexed.map_or(segments[trusted].base_offset, |segment| segment.base_offset);
         if self.had_clean_shutdown {
             self.open_active(&mut log, segments[trusted].base_offset, &snapshots)?;
         }
         if saved.is_none() {
             rebuild_epochs(&mut log)?;
         }
-        log.verified_from = if self.had_clean_shutdown { log.end_offset } else { segments[trusted].base_offset };
+        log.verified_from =
+            if self.had_clean_shutdown { log.end_offset } else { segments[trusted].base_offset };
         if self.had_clean_shutdown {
             log.durable_until = log.end_offset;
             // A stop has nothing to save of a log without records, so it saved not even its name.
@@ -206,7 +215,13 @@ impl LogLoader {
             rebuild_producers(log, snapshots, self.now_ms)?;
         }
         let files = &self.dir.files;
-        rebuild_indexes(files, segment, &mut log.producers, self.index_interval_bytes(), self.now_ms)
+        rebuild_indexes(
+            files,
+            segment,
+            &mut log.producers,
+            self.index_interval_bytes(),
+            self.now_ms,
+        )
     }
 
     /// Opens the last segment after a clean stop: the log end is found behind the last entry of
@@ -226,10 +241,15 @@ impl LogLoader {
             return Ok(());
         }
         let indexes = SegmentIndexes::read(&self.dir.files, &file, size_bytes)?;
-        log.active = match indexes.filter(|read| self.is_time_index_valid(&file, size_bytes, read)) {
-            Some(indexes) => {
-                ActiveSegment::with_indexes(file.clone(), size_bytes, indexes, self.now_ms, jitter_ms)
-            }
+        log.active = match indexes.filter(|read| self.is_time_index_valid(&file, size_bytes, read))
+        {
+            Some(indexes) => ActiveSegment::with_indexes(
+                file.clone(),
+                size_bytes,
+                indexes,
+                self.now_ms,
+                jitter_ms,
+            ),
             None => {
                 let anew = self.reindex(log, (&file, size_bytes), snapshots)?;
                 anew.1.map_or(Ok(anew.0), Err)?
@@ -265,7 +285,12 @@ impl LogLoader {
     }
 
     /// Whether the batches say what the end of the time index does: it has no checksum.
-    fn is_time_index_valid(&self, file: &Arc<SegmentFiles>, size_bytes: u32, indexes: &SegmentIndexes) -> bool {
+    fn is_time_index_valid(
+        &self,
+        file: &Arc<SegmentFiles>,
+        size_bytes: u32,
+        indexes: &SegmentIndexes,
+    ) -> bool {
         let Some(entry) = indexes.time_index.last() else { return true };
         let offset = file.base_offset + i64::from(entry.relative_offset);
         let from = indexes.offset_index.lookup(entry.relative_offset).map_or(0, |at| at.position);
@@ -313,7 +338,12 @@ impl LogLoader {
 
     /// Takes out a segment that lies behind the end of its log. Only a torn batch proves that a
     /// crash ended the log there; a hole in the offsets may as well be compaction's.
-    fn discard_segment(&self, log: &Log, base_offset: Offset, tail: SegmentTail) -> Result<(), DiskError> {
+    fn discard_segment(
+        &self,
+        log: &Log,
+        base_offset: Offset,
+        tail: SegmentTail,
+    ) -> Result<(), DiskError> {
         let (files, segment) = (&self.dir.files, self.segment_files(base_offset));
         let path = segment.path(FileKind::Log);
         if tail == SegmentTail::Torn || self.segment_size(&segment)? == 0 {
@@ -362,13 +392,21 @@ impl LogLoader {
     }
 
     /// Makes `base_offset`'s segment the active one, with what of it is valid.
-    fn recover_segment(&self, log: &mut Log, base_offset: Offset) -> Result<SegmentTail, DiskError> {
+    fn recover_segment(
+        &self,
+        log: &mut Log,
+        base_offset: Offset,
+    ) -> Result<SegmentTail, DiskError> {
         let file = self.segment_files(base_offset);
         log.active = ActiveSegment::empty(file.clone(), self.now_ms, log.random_jitter_ms());
         let interval_bytes = self.index_interval_bytes();
         let mut batches = RecoveryReader::new(&file, log.end_offset, self.contiguous_from())?;
         while let Some(ValidBatch { header, bytes }) = batches.next()? {
-            log.active.index_batch(&BatchBounds::from(&header), header.size_bytes() as u32, interval_bytes);
+            log.active.index_batch(
+                &BatchBounds::from(&header),
+                header.size_bytes() as u32,
+                interval_bytes,
+            );
             log.epochs.assign(header.leader_epoch, header.base_offset);
             let marker = parse_txn_marker(&header, || Bytes::copy_from_slice(bytes));
             if let Some((ended, stable)) = log.producers.apply(&header, marker) {
@@ -521,7 +559,11 @@ fn restore_recent_batches(log: &mut Log, snapshot_offset: Offset) -> Result<(), 
     Ok(())
 }
 
-fn apply_data_batches(tail: &mut ProducerTable, mut headers: HeaderReader, until: Offset) -> Result<(), DiskError> {
+fn apply_data_batches(
+    tail: &mut ProducerTable,
+    mut headers: HeaderReader,
+    until: Offset,
+) -> Result<(), DiskError> {
     loop {
         match headers.next() {
             Ok(Some((_, header))) if header.base_offset < until => {

@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 
-use super::checkpoint::{CLEANER_FILE, LOG_START_FILE, RECOVERY_POINT_FILE, HIGH_WATERMARK_FILE};
-use super::error::{IoContext, DiskError, StorageError};
+use super::checkpoint::{CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE};
+use super::error::{DiskError, IoContext, StorageError};
 use super::flush::run_flush_plans;
 use super::foreign::was_compacted;
 use super::load::LogLoader;
 use super::log::{Log, LogConfig};
 use super::log_dir::{DeletedLog, FAILURE_MARKER, LogDir, read_if_exists};
-use super::names::{DirName, FileKind, PARTITION_METADATA, LogLocation, is_log_file, parse_dir};
+use super::names::{DirName, FileKind, LogLocation, PARTITION_METADATA, is_log_file, parse_dir};
 use super::small_files::{
     CLEAN_SHUTDOWN, CleanShutdownMarker, decode_partition_metadata, is_torn_partition_metadata,
 };
@@ -95,7 +95,11 @@ impl LogDir {
         Ok(())
     }
 
-    fn load_all(&self, loading: &LoadLogsParams<'_>, clean: bool) -> Result<LoadLogsResult, StorageError> {
+    fn load_all(
+        &self,
+        loading: &LoadLogsParams<'_>,
+        clean: bool,
+    ) -> Result<LoadLogsResult, StorageError> {
         // No checkpoint was due yet, and the cleaner has one written before it begins.
         let has = |name: &str| self.context.files.exists(&self.path.join(name));
         let is_young = !has(RECOVERY_POINT_FILE) && !has(CLEANER_FILE);
@@ -105,12 +109,15 @@ impl LogDir {
             // A clean stop names all its logs, so somebody has brought this one here since.
             None if clean => None,
             // A log that the checkpoint does not name yet is younger than it.
-            None if self.checkpoint_cache().contains_key(RECOVERY_POINT_FILE) || is_young => Some(0),
+            None if self.checkpoint_cache().contains_key(RECOVERY_POINT_FILE) || is_young => {
+                Some(0)
+            }
             None => None,
         };
         let start_offsets = self.read_checkpoint(LOG_START_FILE)?;
         let high_watermarks = self.read_checkpoint(HIGH_WATERMARK_FILE)?;
-        let mut loaded = LoadLogsResult { logs: Vec::new(), had_clean_shutdown: clean, deleted: Vec::new() };
+        let mut loaded =
+            LoadLogsResult { logs: Vec::new(), had_clean_shutdown: clean, deleted: Vec::new() };
         let (mut openings, mut brought) = (Vec::new(), BTreeSet::new());
         for (name, entry) in list_partition_dirs(&self.context.files, &self.path)? {
             let dir = self.path.join(entry);
@@ -127,7 +134,8 @@ impl LogDir {
             if !self.contains_log(&place)? {
                 continue;
             }
-            let is_unsure = !clean && !self.written_by_kafka && recovery_point(&partition) == Some(0);
+            let is_unsure =
+                !clean && !self.written_by_kafka && recovery_point(&partition) == Some(0);
             if is_unsure && self.was_never_flushed(&place)? {
                 loaded.deleted.extend(self.retire_unidentified_log(&partition, &place)?);
                 continue;
@@ -149,13 +157,20 @@ impl LogDir {
             };
             openings.push((partition, is_future, opening));
         }
-        loaded.logs = try_map_parallel(loading.threads, openings, |(partition, is_future, opening)| {
-            let topic_id = self.read_topic_id(&opening.location.dir())?;
-            let high_watermark = opening.high_watermark.unwrap_or(0);
-            let log = opening.load()?;
-            let high_watermark = high_watermark.clamp(log.start_offset(), log.end_offset());
-            Ok::<_, StorageError>(LoadedLog { partition, topic_id, log, high_watermark, is_future })
-        })?;
+        loaded.logs =
+            try_map_parallel(loading.threads, openings, |(partition, is_future, opening)| {
+                let topic_id = self.read_topic_id(&opening.location.dir())?;
+                let high_watermark = opening.high_watermark.unwrap_or(0);
+                let log = opening.load()?;
+                let high_watermark = high_watermark.clamp(log.start_offset(), log.end_offset());
+                Ok::<_, StorageError>(LoadedLog {
+                    partition,
+                    topic_id,
+                    log,
+                    high_watermark,
+                    is_future,
+                })
+            })?;
         let written = |log: &TopicPartition| recovery_point(log).filter(|_| !brought.contains(log));
         self.correct_recovery_points(&mut loaded, written)?;
         self.remove_clean_shutdown_marker()?;
@@ -173,8 +188,11 @@ impl LogDir {
         let (mut is_lowered, mut adopted, mut plans) = (false, Vec::new(), Vec::new());
         for LoadedLog { partition, log, .. } in &mut loaded.logs {
             let written = written(partition);
-            is_lowered |= !loaded.had_clean_shutdown && written.is_some_and(|at| at > log.recovery_point());
-            if (self.written_by_kafka || written.is_none()) && written.unwrap_or(0) < log.end_offset() {
+            is_lowered |=
+                !loaded.had_clean_shutdown && written.is_some_and(|at| at > log.recovery_point());
+            if (self.written_by_kafka || written.is_none())
+                && written.unwrap_or(0) < log.end_offset()
+            {
                 plans.push(log.plan_flush(log.end_offset())?);
                 adopted.push(log);
             }
@@ -272,7 +290,10 @@ impl LogDir {
 
 /// The directories in a log directory, by what their names say. A link to one counts as one: logs are
 /// put on other disks so.
-pub(super) fn list_partition_dirs(files: &Files, dir: &Path) -> Result<Vec<(DirName, String)>, DiskError> {
+pub(super) fn list_partition_dirs(
+    files: &Files,
+    dir: &Path,
+) -> Result<Vec<(DirName, String)>, DiskError> {
     let is_dir = |entry: &DirEntry| entry.is_dir || files.list(&dir.join(&entry.name)).is_ok();
     let mut found = Vec::new();
     for entry in files.list(dir).context("list", dir)? {
@@ -306,6 +327,9 @@ mod tests {
         std::os::unix::fs::symlink(&other, logs.join("orders-0")).unwrap();
         files.write(&logs.join("orders-1"), b"").unwrap();
         let partition = DirName::Partition(TopicPartition::new("orders", 0));
-        assert_eq!(list_partition_dirs(&files, &logs).unwrap(), [(partition, "orders-0".to_owned())]);
+        assert_eq!(
+            list_partition_dirs(&files, &logs).unwrap(),
+            [(partition, "orders-0".to_owned())]
+        );
     }
 }

@@ -9,11 +9,13 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 
-use super::error::{IoContext, LogClientError, DiskError, StorageError};
+use super::error::{DiskError, IoContext, LogClientError, StorageError};
 use super::fd_cache::{FdCache, SegmentFiles};
 use super::flush::FlushPlan;
 use super::leader_epochs::LeaderEpochs;
-use super::names::{EPOCH_CHECKPOINT, FileKind, PARTITION_METADATA, LogLocation, segment_file_name};
+use super::names::{
+    EPOCH_CHECKPOINT, FileKind, LogLocation, PARTITION_METADATA, segment_file_name,
+};
 use super::preallocation::Preallocation;
 use super::producer_state::{AppendOrigin, ProducerTable};
 use super::room::DiskReserve;
@@ -274,7 +276,11 @@ impl Log {
 
     fn check_end_offset(&self, expected: Offset) -> Result<(), StorageError> {
         let found = self.end_offset;
-        if expected == found { Ok(()) } else { Err(StorageError::EndOffsetMismatch { expected, actual: found }) }
+        if expected == found {
+            Ok(())
+        } else {
+            Err(StorageError::EndOffsetMismatch { expected, actual: found })
+        }
     }
 
     /// Writes a batch that may be written; a full disk is told.
@@ -406,7 +412,8 @@ impl Log {
         let (place, cache) = (self.location.clone(), shared.fd_cache.clone());
         let file = SegmentFiles::new(shared.files.clone(), place, base_offset, cache);
         let path = file.path(FileKind::Log);
-        let made = shared.fd_cache.open_with_eviction(|| shared.files.open(&path, OpenMode::Create));
+        let made =
+            shared.fd_cache.open_with_eviction(|| shared.files.open(&path, OpenMode::Create));
         let made = made.context("create", &path)?;
         made.set_len(0).context("truncate", &path)?;
         self.dir_unsynced = true;
@@ -428,7 +435,8 @@ impl Log {
         let path = self.location.segment_path(offset, FileKind::Snapshot);
         let count = self.producers.by_id.iter().map(|(id, producer)| (*id, producer));
         let content = snapshot::encode(count);
-        let written = self.dir.fd_cache.open_with_eviction(|| self.dir.files.write(&path, &content));
+        let written =
+            self.dir.fd_cache.open_with_eviction(|| self.dir.files.write(&path, &content));
         written.context("write", &path)?;
         self.producers.snapshot_offset = offset;
         self.snapshots_unsynced.push(offset);

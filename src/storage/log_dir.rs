@@ -12,14 +12,14 @@ use uuid::Uuid;
 
 use super::checkpoint::MalformedFileError;
 use super::dir_checkpoints::CheckpointRow;
-use super::error::{IoContext, DiskError, LogDirError, StorageError};
+use super::error::{DiskError, IoContext, LogDirError, StorageError};
 use super::fd_cache::FdCache;
 use super::flush::{FlushPlan, run_flush_plans};
 use super::inspect::{self, LockedDir};
 use super::load::LogLoader;
 use super::log::{Log, LogConfig, LogDirContext};
 use super::meta_properties::MetaProperties;
-use super::names::{PARTITION_METADATA, LogLocation, deleted_dir_name, stray_dir_name};
+use super::names::{LogLocation, PARTITION_METADATA, deleted_dir_name, stray_dir_name};
 use super::room::DiskReserve;
 use super::small_files::{CLEAN_SHUTDOWN, CleanShutdownMarker, encode_partition_metadata};
 use crate::common::{BrokerId, Offset, TopicId, TopicPartition, format_uuid};
@@ -128,7 +128,10 @@ impl LogDir {
 
     /// The path for a new log of `partition`. An earlier one may still be there, if a full disk or
     /// a shortage kept it from being renamed; its records must not become the new one's.
-    pub(super) fn vacate_partition_dir(&self, partition: &TopicPartition) -> Result<PathBuf, DiskError> {
+    pub(super) fn vacate_partition_dir(
+        &self,
+        partition: &TopicPartition,
+    ) -> Result<PathBuf, DiskError> {
         let dir = self.path.join(partition.to_string());
         if self.context.files.exists(&dir) && self.has_records_or_foreign_files(&dir)? {
             let to = self.rename_to_stray(partition, &LogLocation::new(dir.clone()))?;
@@ -292,7 +295,9 @@ impl LogDir {
         self.is_closed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn checkpoint_cache(&self) -> std::sync::MutexGuard<'_, BTreeMap<&'static str, Vec<u8>>> {
+    pub(super) fn checkpoint_cache(
+        &self,
+    ) -> std::sync::MutexGuard<'_, BTreeMap<&'static str, Vec<u8>>> {
         self.checkpoint_cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

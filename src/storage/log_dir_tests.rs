@@ -5,12 +5,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::testing::{
-    TestDisk, EPOCH, NOW, append, batch, producer_batch, contents, fill, partition, row, small_config, topic_id,
+    EPOCH, NOW, TestDisk, append, batch, contents, fill, partition, producer_batch, row,
+    small_config, topic_id,
 };
 use super::{
-    CheckpointRow, LogDirOwner, LogConfig, LogDir, LogDirOptions, LogDirError, StorageError,
+    CheckpointRow, LogConfig, LogDir, LogDirError, LogDirOptions, LogDirOwner, StorageError,
 };
-use crate::common::{BrokerId, VerificationGuard, TopicPartition};
+use crate::common::{BrokerId, TopicPartition, VerificationGuard};
 use crate::env::{FileOp, Random};
 
 fn open_error(disk: &TestDisk, cluster: &str, node: i32) -> LogDirError {
@@ -131,7 +132,11 @@ fn only_a_clean_shutdown_marker_of_the_last_broker_epoch_is_trusted() {
         disk.shut_down(dir, log);
         let dir = disk.open().unwrap();
         let loaded = disk.load(&dir, last);
-        assert_eq!((loaded.had_clean_shutdown, loaded.logs[0].log.end_offset()), (trusted, 20), "{last:?}");
+        assert_eq!(
+            (loaded.had_clean_shutdown, loaded.logs[0].log.end_offset()),
+            (trusted, 20),
+            "{last:?}"
+        );
         assert_eq!(loaded.logs[0].high_watermark, 20);
         drop(dir);
         let again = disk.open().unwrap();
@@ -155,8 +160,15 @@ fn a_clean_start_reads_the_tail_only_and_scans_nothing() {
     let (_dir, mut log) = disk.reopen(Some(7));
     assert_eq!((log.end_offset(), log.durable_until()), (2_000, 2_000));
     // The producer came from the snapshot at the end.
-    let retry =
-        log.append(&producer_batch(1, 0, 1_999, 1, false), VerificationGuard::NotRequired, EPOCH, NOW, None).unwrap();
+    let retry = log
+        .append(
+            &producer_batch(1, 0, 1_999, 1, false),
+            VerificationGuard::NotRequired,
+            EPOCH,
+            NOW,
+            None,
+        )
+        .unwrap();
     assert!(retry.is_duplicate && retry.base_offset == 1_999);
 }
 
@@ -175,7 +187,13 @@ fn a_retry_of_any_of_the_last_five_batches_is_known_after_a_restart() {
         let (_dir, mut log) = restart(&disk, how, dir, log);
         for at in 35..40 {
             let retry = log
-                .append(&producer_batch(1, 0, at, 1, false), VerificationGuard::NotRequired, EPOCH, NOW, None)
+                .append(
+                    &producer_batch(1, 0, at, 1, false),
+                    VerificationGuard::NotRequired,
+                    EPOCH,
+                    NOW,
+                    None,
+                )
                 .unwrap();
             assert!(retry.is_duplicate && retry.base_offset == i64::from(at), "{how}: {at}");
         }

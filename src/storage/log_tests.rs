@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use super::testing::{
-    TestDisk, EPOCH, NOW, append, batch, producer_batch, contents, fill, marker, partition, row, small_config,
-    decode_records,
+    EPOCH, NOW, TestDisk, append, batch, contents, decode_records, fill, marker, partition,
+    producer_batch, row, small_config,
 };
-use super::{LogClientError, Log, LogConfig, LogDir, StorageError};
+use super::{Log, LogClientError, LogConfig, LogDir, StorageError};
 use crate::common::{LeaderEpoch, ProducerEpoch, ProducerId, VerificationGuard};
 use crate::env::FileOp;
 use crate::protocol::batch::BatchHeader;
@@ -70,7 +70,9 @@ fn the_header_is_patched_and_the_crc_stays_right() {
     let mut log = disk.create(&dir);
     append(&mut log, &batch(&[(NOW, "a"), (NOW, "b")])).unwrap();
     let sent = batch(&[(5, "c")]);
-    let appended = log.append(&sent, VerificationGuard::NotRequired, LeaderEpoch(4), NOW, Some(NOW + 9)).unwrap();
+    let appended = log
+        .append(&sent, VerificationGuard::NotRequired, LeaderEpoch(4), NOW, Some(NOW + 9))
+        .unwrap();
     assert_eq!((appended.base_offset, appended.log_append_time), (2, NOW + 9));
     let bytes = log.read(2, 3, 1, true).unwrap().read().unwrap();
     let header = BatchHeader::parse(&bytes).unwrap();
@@ -152,13 +154,17 @@ fn a_batch_larger_than_a_segment_is_rejected() {
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     let error = append(&mut log, &batch(&[(NOW, "too long a value")])).unwrap_err();
-    assert!(matches!(error, StorageError::Client(LogClientError::BatchExceedsSegment { .. })), "{error}");
+    assert!(
+        matches!(error, StorageError::Client(LogClientError::BatchExceedsSegment { .. })),
+        "{error}"
+    );
     assert_eq!(log.end_offset(), 0);
 }
 
 #[test]
 fn timestamp_lookup_finds_individual_records() {
-    let disk = TestDisk::new(LogConfig { segment_bytes: 250, index_interval_bytes: 0, ..small_config() });
+    let disk =
+        TestDisk::new(LogConfig { segment_bytes: 250, index_interval_bytes: 0, ..small_config() });
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     // Times go back and forth, within batches too.
@@ -248,13 +254,15 @@ fn c001_a_retry_of_the_last_five_batches_gets_its_first_offset() {
     }
     for sequence in [5, 3, 1] {
         let retry = producer_batch(9, 0, sequence, 1, false);
-        let appended = log.append(&retry, VerificationGuard::NotRequired, EPOCH, NOW, None).unwrap();
+        let appended =
+            log.append(&retry, VerificationGuard::NotRequired, EPOCH, NOW, None).unwrap();
         assert!(appended.is_duplicate);
         assert_eq!((appended.base_offset, log.end_offset()), (i64::from(sequence), 6));
     }
     for (sequence, count) in [(0, 1), (4, 2), (7, 1)] {
         let error = append(&mut log, &producer_batch(9, 0, sequence, count, false)).unwrap_err();
-        let refused = matches!(error, StorageError::Client(LogClientError::OutOfOrderSequence { .. }));
+        let refused =
+            matches!(error, StorageError::Client(LogClientError::OutOfOrderSequence { .. }));
         assert!(refused, "{sequence} × {count}: {error}");
     }
     assert_eq!(log.end_offset(), 6);
@@ -296,9 +304,11 @@ fn a_journal_append_must_match_the_log_end_offset() {
     let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
-    log.append_journal(&batch(&[(NOW, "a")]), 0, VerificationGuard::NotRequired, EPOCH, NOW).unwrap();
-    let error =
-        log.append_journal(&batch(&[(NOW, "b")]), 0, VerificationGuard::NotRequired, EPOCH, NOW).unwrap_err();
+    log.append_journal(&batch(&[(NOW, "a")]), 0, VerificationGuard::NotRequired, EPOCH, NOW)
+        .unwrap();
+    let error = log
+        .append_journal(&batch(&[(NOW, "b")]), 0, VerificationGuard::NotRequired, EPOCH, NOW)
+        .unwrap_err();
     assert!(matches!(error, StorageError::EndOffsetMismatch { expected: 0, actual: 1 }), "{error}");
     append(&mut log, &producer_batch(1, 3, 0, 1, true)).unwrap();
     let fenced = log.append_marker(&marker(1, 2, true, 0), Some(2), 0, EPOCH, NOW).unwrap_err();
@@ -309,7 +319,14 @@ fn a_journal_append_must_match_the_log_end_offset() {
     };
     assert!(matches!(fenced, StorageError::Client(fault) if fault == want), "{fenced}");
     // A coordinator writes for a producer without sequences.
-    log.append_journal(&producer_batch(1, 3, -1, 1, true), 2, VerificationGuard::NotRequired, EPOCH, NOW).unwrap();
+    log.append_journal(
+        &producer_batch(1, 3, -1, 1, true),
+        2,
+        VerificationGuard::NotRequired,
+        EPOCH,
+        NOW,
+    )
+    .unwrap();
 }
 
 #[test]
@@ -369,8 +386,14 @@ fn truncation_rolls_back_batches_producers_and_epochs() {
         let mut log = disk.create(&dir);
         for at in 0..30 {
             let sent = producer_batch(1, 0, at, 1, false);
-            log.append(&sent, VerificationGuard::NotRequired, LeaderEpoch(at / 10), NOW + i64::from(at), None)
-                .unwrap();
+            log.append(
+                &sent,
+                VerificationGuard::NotRequired,
+                LeaderEpoch(at / 10),
+                NOW + i64::from(at),
+                None,
+            )
+            .unwrap();
         }
         assert!(log.truncate_to(to, NOW).unwrap());
         assert!(!log.truncate_to(to, NOW).unwrap());

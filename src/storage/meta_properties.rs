@@ -64,9 +64,13 @@ impl MetaProperties {
                 _ => {}
             }
         }
-        let missing = |key| move || MalformedFileError { line: 1, reason: format!("`{key}` is missing") };
+        let missing =
+            |key| move || MalformedFileError { line: 1, reason: format!("`{key}` is missing") };
         if version.as_deref().is_some_and(|version| version != "0" && version != "1") {
-            return Err(MalformedFileError { line: 1, reason: "`version` is neither 0 nor 1".to_owned() });
+            return Err(MalformedFileError {
+                line: 1,
+                reason: "`version` is neither 0 nor 1".to_owned(),
+            });
         }
         Ok(Self {
             cluster_id: cluster_id.ok_or_else(missing("cluster.id"))?,

@@ -55,18 +55,18 @@ mod shortage_tests;
 mod testing;
 
 pub use clean::{
-    CleanBounds, CleanError, CleanLimits, CleanContext, CleanerHooks, CleanStats, CleanView, CleanableRange,
-    Cleaned, clean,
+    CleanBounds, CleanContext, CleanError, CleanLimits, CleanStats, CleanView, CleanableRange,
+    Cleaned, CleanerHooks, clean,
 };
 pub use dir_checkpoints::CheckpointRow;
-pub use error::{LogClientError, DiskError, LogDirError, StorageError};
+pub use error::{DiskError, LogClientError, LogDirError, StorageError};
 pub use fd_cache::SegmentFiles;
 pub use flush::{FlushPlan, run_flush_plans};
-pub use inspect::{LogDirSummary, LOCK_FILE, LockedDir};
+pub use inspect::{LOCK_FILE, LockedDir, LogDirSummary};
 pub use leader_epochs::LeaderEpochs;
-pub use load_dir::{LoadLogsResult, LoadedLog, LoadLogsParams};
-pub use log::{LogAppendInfo, Log, LogConfig};
-pub use log_dir::{DeletedLog, LogDirOwner, LogDir, LogDirOptions, META_PROPERTIES};
+pub use load_dir::{LoadLogsParams, LoadLogsResult, LoadedLog};
+pub use log::{Log, LogAppendInfo, LogConfig};
+pub use log_dir::{DeletedLog, LogDir, LogDirOptions, LogDirOwner, META_PROPERTIES};
 pub use meta_properties::MetaProperties;
 pub use producer_state::{BatchMetadata, ProducerEntry, ProducerTable, VerificationEntry};
 pub use snapshot::decode as decode_producer_snapshot;
@@ -74,4 +74,4 @@ pub use snapshot::decode as decode_producer_snapshot;
 pub(crate) use testing::legacy_message;
 pub use trim::{DeletedSegments, SegmentInfo};
 pub use txn_index::{AbortedTxn, ENTRY_BYTES as TXN_INDEX_ENTRY_BYTES};
-pub use view::{LogSlices, ReadPlan, TimestampSearch, TimestampAndOffset};
+pub use view::{LogSlices, ReadPlan, TimestampAndOffset, TimestampSearch};

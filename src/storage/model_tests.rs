@@ -6,7 +6,9 @@
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use super::testing::{TestDisk, EPOCH, NOW, append, batch, producer_batch, contents, row, small_config};
+use super::testing::{
+    EPOCH, NOW, TestDisk, append, batch, contents, producer_batch, row, small_config,
+};
 use super::{Log, LogDir};
 use crate::common::{LeaderEpoch, Offset, VerificationGuard};
 use crate::env::FileOp;
@@ -95,7 +97,8 @@ impl LogHarness {
         append(&mut log, &batch(&[(NOW, "first")])).unwrap();
         log.flush().unwrap();
         dir.write_checkpoints([]).unwrap();
-        let model = LogModel { records: vec!["first".to_owned()], synced: 1, ..LogModel::default() };
+        let model =
+            LogModel { records: vec!["first".to_owned()], synced: 1, ..LogModel::default() };
         Self { disk, open: Some((dir, log)), model }
     }
 
@@ -174,7 +177,8 @@ impl LogHarness {
         let records: Vec<(i64, &str)> = values.iter().map(|value| (NOW, value.as_str())).collect();
         let sent = batch(&records);
         let epoch = LeaderEpoch(self.model.epoch);
-        let appended = self.log().append(&sent, VerificationGuard::NotRequired, epoch, NOW, None).unwrap();
+        let appended =
+            self.log().append(&sent, VerificationGuard::NotRequired, epoch, NOW, None).unwrap();
         assert_eq!(appended.base_offset, base as Offset);
         self.model.records.extend(values);
     }
@@ -200,7 +204,9 @@ impl LogHarness {
             NOW,
             None,
         ) {
-            Ok(appended) => assert_eq!((appended.is_duplicate, appended.base_offset), (true, offset)),
+            Ok(appended) => {
+                assert_eq!((appended.is_duplicate, appended.base_offset), (true, offset))
+            }
             Err(error) => assert!(back > 0, "the newest batch is forgotten: {error}"),
         }
         assert_eq!(self.log().end_offset(), end);

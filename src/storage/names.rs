@@ -202,7 +202,10 @@ mod tests {
     #[test]
     fn segment_names_match_kafka_and_round_trip() {
         for kind in FileKind::ALL {
-            assert_eq!(parse_segment_file(&segment_file_name(170_210, kind)), Some((170_210, kind)));
+            assert_eq!(
+                parse_segment_file(&segment_file_name(170_210, kind)),
+                Some((170_210, kind))
+            );
         }
         assert_eq!(segment_file_name(42, FileKind::Log), "00000000000000000042.log");
         for name in ["42.log", "0000000000000000004x.log", "00000000000000000042.log.deleted", "é"]

@@ -50,7 +50,8 @@ impl Log {
         {
             tracing::debug!(segment = ?self.active.file, %error, "not preallocated");
         }
-        self.preallocation = Some(Preallocation { dir: shared, end_position: from + wanted, size_bytes });
+        self.preallocation =
+            Some(Preallocation { dir: shared, end_position: from + wanted, size_bytes });
     }
 
     /// Gives back what is reserved behind the active segment's end, by this process or by one that
@@ -91,7 +92,8 @@ mod tests {
     fn blocks_are_reserved_until_the_segment_is_rolled_closed_or_recovered() {
         for preallocate in [false, true] {
             let home = tempfile::tempdir().unwrap();
-            let disk = TestDisk { files: Files::Real, path: home.path().into(), ..disk(preallocate) };
+            let disk =
+                TestDisk { files: Files::Real, path: home.path().into(), ..disk(preallocate) };
             let written = |log: &mut Log| {
                 fill(log, 2);
                 assert_eq!(is_reserved(&log.active.file), preallocate);

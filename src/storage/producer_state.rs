@@ -232,7 +232,8 @@ impl ProducerTable {
     ) -> Result<(), LogClientError> {
         let (producer_id, epoch) = (header.producer_id, header.producer_epoch);
         let sent = header.base_sequence;
-        let refuse = |last| Err(LogClientError::OutOfOrderSequence { producer_id, epoch, sent, last });
+        let refuse =
+            |last| Err(LogClientError::OutOfOrderSequence { producer_id, epoch, sent, last });
         let verifying = self.verifications.get(&producer_id).filter(|v| v.epoch == epoch);
         if let Some(verifying) = verifying {
             let too_early = sent > verifying.lowest_sequence;
@@ -299,7 +300,12 @@ impl ProducerTable {
             producer.last_timestamp = header.max_timestamp;
             let first_offset = producer.txn_first_offset.take()?;
             let (last_offset, committed) = (header.last_offset(), marker.commit);
-            return Some(self.complete_txn(CompletedTxn { producer_id, first_offset, last_offset, committed }));
+            return Some(self.complete_txn(CompletedTxn {
+                producer_id,
+                first_offset,
+                last_offset,
+                committed,
+            }));
         }
         if header.is_control() {
             return None;
@@ -347,8 +353,9 @@ impl ProducerTable {
     /// A marker was written: what was verified before it is void. From version 2 of transactions on
     /// the marker has the epoch of the next transaction, whose first append may be under way.
     pub(super) fn clear_verification(&mut self, marker: &BatchHeader, transaction_version: i16) {
-        let of_next =
-            |held: &VerificationEntry| transaction_version >= 2 && held.epoch == marker.producer_epoch;
+        let of_next = |held: &VerificationEntry| {
+            transaction_version >= 2 && held.epoch == marker.producer_epoch
+        };
         if !self.verifications.get(&marker.producer_id).is_some_and(of_next) {
             self.verifications.remove(&marker.producer_id);
         }

@@ -81,7 +81,11 @@ fn sequences_follow_and_epochs_begin_at_zero() {
             "{row:?}"
         );
         assert_eq!(
-            label(producers.check(&sent, AppendOrigin::Coordinator, VerificationGuard::NotRequired)),
+            label(producers.check(
+                &sent,
+                AppendOrigin::Coordinator,
+                VerificationGuard::NotRequired
+            )),
             coordinator,
             "{row:?}"
         );
@@ -120,7 +124,11 @@ fn a_retry_over_the_wrap_of_sequences_is_found() {
     producers.apply(&sent, None);
     assert!(producers.find_duplicate(&sent).is_some());
     assert_eq!(
-        label(producers.check(&header(4, (1, 0), 2, 1, false), AppendOrigin::Client, VerificationGuard::NotRequired)),
+        label(producers.check(
+            &header(4, (1, 0), 2, 1, false),
+            AppendOrigin::Client,
+            VerificationGuard::NotRequired
+        )),
         "ok"
     );
 }
@@ -132,7 +140,10 @@ fn a_transaction_is_open_until_its_marker_is_committed() {
     producers.apply(&header(2, (2, 0), 0, 1, true), None);
     producers.apply(&header(3, (1, 0), 2, 1, true), None);
     let plain = header(4, (1, 0), 3, 1, false);
-    assert_eq!(label(producers.check(&plain, AppendOrigin::Client, VerificationGuard::NotRequired)), "inside");
+    assert_eq!(
+        label(producers.check(&plain, AppendOrigin::Client, VerificationGuard::NotRequired)),
+        "inside"
+    );
     assert_eq!(producers.first_unstable_offset(4), Some(0));
     let (end, marker) = marker_header(4, (1, 0), false);
     let (ended, stable) = producers.apply(&end, marker).expect("one was open");
@@ -153,8 +164,14 @@ fn a_marker_with_a_newer_epoch_resets_the_sequence() {
     let (end, marker) = marker_header(1, (1, 6), true);
     producers.apply(&end, marker);
     let next = |sequence| header(2, (1, 6), sequence, 1, true);
-    assert_eq!(label(producers.check(&next(0), AppendOrigin::Client, VerificationGuard::NotRequired)), "ok");
-    assert_eq!(label(producers.check(&next(10), AppendOrigin::Client, VerificationGuard::NotRequired)), "order");
+    assert_eq!(
+        label(producers.check(&next(0), AppendOrigin::Client, VerificationGuard::NotRequired)),
+        "ok"
+    );
+    assert_eq!(
+        label(producers.check(&next(10), AppendOrigin::Client, VerificationGuard::NotRequired)),
+        "order"
+    );
     let (old, marker) = marker_header(2, (1, 5), true);
     assert_eq!(label(producers.check_marker(&old, marker.expect("one"), 0)), "epoch");
     let late = EndTxnMarker { commit: true, coordinator_epoch: 2 };
@@ -183,13 +200,24 @@ fn a_verification_holds_until_the_transaction_begins() {
         bumps_epoch: true,
     };
     assert_eq!(producers.start_verification(ProducerId(1), new(11, 5)), 11);
-    assert_eq!(producers.start_verification(ProducerId(1), new(12, 0)), 11, "the first guard is shared");
+    assert_eq!(
+        producers.start_verification(ProducerId(1), new(12, 0)),
+        11,
+        "the first guard is shared"
+    );
     let first = header(0, (1, 0), 0, 1, true);
     assert_eq!(
-        label(producers.check(&header(0, (1, 0), 1, 1, true), AppendOrigin::Client, VerificationGuard::NotRequired)),
+        label(producers.check(
+            &header(0, (1, 0), 1, 1, true),
+            AppendOrigin::Client,
+            VerificationGuard::NotRequired
+        )),
         "order"
     );
-    assert_eq!(label(producers.check(&first, AppendOrigin::Client, VerificationGuard::NotRequired)), "ok");
+    assert_eq!(
+        label(producers.check(&first, AppendOrigin::Client, VerificationGuard::NotRequired)),
+        "ok"
+    );
     producers.apply(&first, None);
     assert_eq!(producers.verifications.get(&ProducerId(1)), None);
 }
@@ -211,11 +239,18 @@ fn another_epoch_does_not_disturb_a_pending_verification() {
     assert_eq!(producers.start_verification(id, verification(11, 6, 0)), 11);
     producers.start_verification(id, verification(12, 5, 9));
     let first = header(0, (1, 6), 0, 1, true);
-    assert_eq!(label(producers.check(&first, AppendOrigin::Client, VerificationGuard::Required(Some(11)))), "ok");
+    assert_eq!(
+        label(producers.check(&first, AppendOrigin::Client, VerificationGuard::Required(Some(11)))),
+        "ok"
+    );
     producers.start_verification(id, verification(13, 7, 4));
-    assert_eq!(label(producers.check(&first, AppendOrigin::Client, VerificationGuard::Required(Some(11)))), "ok");
+    assert_eq!(
+        label(producers.check(&first, AppendOrigin::Client, VerificationGuard::Required(Some(11)))),
+        "ok"
+    );
     let next = |sequence| header(0, (1, 7), sequence, 1, true);
-    let checked = producers.check(&next(5), AppendOrigin::Client, VerificationGuard::Required(Some(11)));
+    let checked =
+        producers.check(&next(5), AppendOrigin::Client, VerificationGuard::Required(Some(11)));
     assert_eq!(label(checked), "order", "the next one begins anew");
 }
 
@@ -228,7 +263,10 @@ fn a_stale_epoch_is_reported_before_a_missing_transaction() {
     producers.apply(&end, marker);
     for (epoch, outcome) in [(5, "epoch"), (6, "no transaction")] {
         let sent = header(2, (1, epoch), 0, 1, true);
-        assert_eq!(label(producers.check(&sent, AppendOrigin::Client, VerificationGuard::Required(None))), outcome);
+        assert_eq!(
+            label(producers.check(&sent, AppendOrigin::Client, VerificationGuard::Required(None))),
+            outcome
+        );
     }
 }
 
@@ -239,6 +277,10 @@ fn a_marker_with_the_maximum_epoch_ends_a_transaction_of_the_same_epoch() {
         let mut producers = ProducerTable::default();
         producers.apply(&header(0, (1, epoch), 0, 1, true), None);
         let (end, marker) = marker_header(1, (1, epoch), false);
-        assert_eq!(label(producers.check_marker(&end, marker.expect("one"), 2)), outcome, "{epoch}");
+        assert_eq!(
+            label(producers.check_marker(&end, marker.expect("one"), 2)),
+            outcome,
+            "{epoch}"
+        );
     }
 }

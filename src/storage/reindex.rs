@@ -68,7 +68,10 @@ pub(super) fn rebuild_aborted_txns(
 }
 
 /// The producers in the snapshot at a segment's base; none where it is missing or damaged.
-pub(super) fn read_producers_at_base(files: &Files, file: &SegmentFiles) -> Result<ProducerTable, DiskError> {
+pub(super) fn read_producers_at_base(
+    files: &Files,
+    file: &SegmentFiles,
+) -> Result<ProducerTable, DiskError> {
     let mut producers = ProducerTable::new(file.base_offset);
     let known = read_if_exists(files, &file.path(FileKind::Snapshot))?;
     let known = known.and_then(|bytes| snapshot::decode(&bytes)).unwrap_or_default();

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
-use super::error::{IoContext, DiskError};
+use super::error::{DiskError, IoContext};
 use super::fd_cache::SegmentFiles;
 use super::index::{self, ActiveIndex, OffsetEntry, TimeEntry, last_entry, lookup};
 use super::names::FileKind;
@@ -66,7 +66,8 @@ impl SegmentIndexes {
         let offsets = offsets.filter(|o| o.last().is_none_or(|last| last.position < size_bytes));
         let offsets = report_if_none(offsets, damaged(FileKind::OffsetIndex));
         let Some(bytes) = read(FileKind::TimeIndex)? else { return Ok(None) };
-        let times = report_if_none(ActiveIndex::<TimeEntry>::decode(&bytes), damaged(FileKind::TimeIndex));
+        let times =
+            report_if_none(ActiveIndex::<TimeEntry>::decode(&bytes), damaged(FileKind::TimeIndex));
         let aborted = txn_index::decode(&read(FileKind::TxnIndex)?.unwrap_or_default());
         let aborted = report_if_none(aborted, damaged(FileKind::TxnIndex));
         let (Some(offsets), Some(times), Some(aborted)) = (offsets, times, aborted) else {
@@ -223,7 +224,12 @@ impl ActiveSegment {
 
     /// Takes a batch that stands at the end of the file into the indexes, as Kafka does: the entry
     /// is made when a batch begins more than the interval behind the last one.
-    pub(super) fn index_batch(&mut self, batch: &BatchBounds, size_bytes: u32, interval_bytes: u32) {
+    pub(super) fn index_batch(
+        &mut self,
+        batch: &BatchBounds,
+        size_bytes: u32,
+        interval_bytes: u32,
+    ) {
         let position = self.size_bytes;
         let base_offset = self.base_offset();
         if position == 0 {
@@ -366,20 +372,24 @@ impl ActiveSegment {
             return PositionHint::Exact(BatchLocation { position, base_offset, size_bytes });
         }
         let relative = offset.saturating_sub(self.base_offset()).clamp(0, i64::from(u32::MAX));
-        PositionHint::ScanFrom(self.offset_index.lookup(relative as u32).map_or(0, |entry| entry.position))
+        PositionHint::ScanFrom(
+            self.offset_index.lookup(relative as u32).map_or(0, |entry| entry.position),
+        )
     }
 
     /// A position at or before the batch that holds `offset`, from memory.
     pub(super) fn position_before(&self, offset: Offset) -> u32 {
         match self.position_hint(offset) {
-            PositionHint::Exact(BatchLocation { position, .. }) | PositionHint::ScanFrom(position) => position,
+            PositionHint::Exact(BatchLocation { position, .. })
+            | PositionHint::ScanFrom(position) => position,
         }
     }
 
     /// The position of the index entry that is the `count`th before `offset`, or the segment's begin;
     /// how many entries lie between.
     pub(super) fn lookback_position(&self, offset: Offset, count: usize) -> (u32, usize) {
-        let before = self.offset_index.count_up_to(previous_relative_offset(self.base_offset(), offset));
+        let before =
+            self.offset_index.count_up_to(previous_relative_offset(self.base_offset(), offset));
         step_back(before, count, |at| self.offset_index.entries()[at])
     }
 
@@ -470,7 +480,9 @@ impl SealedSegment {
         }
         let none = MaxTimestamp { timestamp: NO_TIMESTAMP, offset: self.base_offset() };
         let found = match last_entry::<TimeEntry>(&self.file.time_index()?) {
-            Some(entry) if self.locate_time_entry(&entry)?.is_some() => self.resolve_time_entry(&entry),
+            Some(entry) if self.locate_time_entry(&entry)?.is_some() => {
+                self.resolve_time_entry(&entry)
+            }
             Some(_) => self.scan_max_timestamp(none)?,
             None => none,
         };

@@ -8,14 +8,15 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 
 use super::{
-    CheckpointRow, LogDirOwner, LoadLogsResult, LoadLogsParams, Log, LogConfig, LogDir, LogDirOptions, StorageError,
+    CheckpointRow, LoadLogsParams, LoadLogsResult, Log, LogConfig, LogDir, LogDirOptions,
+    LogDirOwner, StorageError,
 };
 use crate::common::{
     BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition, TxnEnd,
 };
 use crate::env::{Files, Random, SimFiles};
 use crate::protocol::batch::{
-    BatchBuilder, CheckedBatch, EndTxnMarker, BatchProducer, batches, records,
+    BatchBuilder, BatchProducer, CheckedBatch, EndTxnMarker, batches, records,
 };
 
 pub(super) const NOW: i64 = 1_700_000_000_000;
@@ -50,7 +51,8 @@ impl TestDisk {
 
     pub fn load(&self, dir: &LogDir, last_broker_epoch: Option<i64>) -> LoadLogsResult {
         let config = |_: &TopicPartition| self.config.clone();
-        let loading = LoadLogsParams { last_broker_epoch, now_ms: NOW, threads: 1, config: &config };
+        let loading =
+            LoadLogsParams { last_broker_epoch, now_ms: NOW, threads: 1, config: &config };
         dir.load(&loading).unwrap()
     }
 

@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::error::{IoContext, LogClientError, DiskError, StorageError};
+use super::error::{DiskError, IoContext, LogClientError, StorageError};
 use super::fd_cache::SegmentFiles;
 use super::load;
 use super::log::Log;
 use super::names::{FileKind, parse_segment_file};
 use super::producer_state::ProducerTable;
-use super::reindex::{rebuild_indexes, read_producers_at_base};
+use super::reindex::{read_producers_at_base, rebuild_indexes};
 use super::segment::{ActiveSegment, SealedSegment, find_batch};
 use crate::common::Offset;
 use crate::env::OpenMode;

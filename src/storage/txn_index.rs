@@ -7,7 +7,7 @@ use std::path::Path;
 
 use bytes::{Buf, BufMut};
 
-use super::error::{IoContext, DiskError};
+use super::error::{DiskError, IoContext};
 use super::producer_state::CompletedTxn;
 use crate::common::{Offset, ProducerId};
 use crate::env::{Files, OpenMode};

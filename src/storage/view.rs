@@ -7,14 +7,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::aborted::ActiveAbortedTxns;
-use super::error::{IoContext, LogClientError, DiskError, StorageError};
+use super::error::{DiskError, IoContext, LogClientError, StorageError};
 use super::fd_cache::SegmentFiles;
 use super::index::{TimeEntry, lookup};
 use super::log::Log;
 use super::names::FileKind;
-use super::segment::{PositionedHeader, PositionHint, BatchLocation, MaxTimestamp, SealedSegment, find_batch};
+use super::segment::{
+    BatchLocation, MaxTimestamp, PositionHint, PositionedHeader, SealedSegment, find_batch,
+};
 use super::sound::VerifiedRange;
-use super::walk::{SegmentBounds, HeaderReader, BatchVerification, FileWindow, verify_batches, read_batch};
+use super::walk::{
+    BatchVerification, FileWindow, HeaderReader, SegmentBounds, read_batch, verify_batches,
+};
 use crate::common::{LeaderEpoch, Offset};
 use crate::env::{File, FileSlice};
 use crate::protocol::batch::{BatchHeader, RecordScanner};
@@ -236,9 +240,11 @@ impl LogSlice {
             return Ok(());
         }
         let (begin, end_offset) = (range.start..range.start, 0);
-        let known = sound.range_at(range.start).unwrap_or(VerifiedRange { bytes: begin, end_offset });
+        let known =
+            sound.range_at(range.start).unwrap_or(VerifiedRange { bytes: begin, end_offset });
         let looked = verify_batches(window, known, range.end, &expected);
-        let BatchVerification { verified: found, corruption: damage } = looked.context("read", &self.file.path(FileKind::Log))?;
+        let BatchVerification { verified: found, corruption: damage } =
+            looked.context("read", &self.file.path(FileKind::Log))?;
         let sound_until = found.bytes.end;
         sound.insert(found);
         let Some(reason) = damage.filter(|_| sound_until < range.end) else { return Ok(()) };
@@ -376,8 +382,9 @@ impl TimestampSearch {
     /// batch that it names has to have its timestamp.
     fn active_start_position(&self, piece: SegmentView<'_>) -> Result<u32, DiskError> {
         let found = find_batch(piece.file, self.hint_position, piece.size_bytes, self.hint_offset)?;
-        let is_true =
-            |found: &PositionedHeader| self.hint_timestamp.is_none_or(|ms| ms == found.header.max_timestamp);
+        let is_true = |found: &PositionedHeader| {
+            self.hint_timestamp.is_none_or(|ms| ms == found.header.max_timestamp)
+        };
         let place = found.filter(is_true).map(|found| found.position);
         if place.is_none() && self.hint_timestamp.is_some() {
             piece.file.report_corrupt_index(FileKind::TimeIndex);
@@ -385,7 +392,10 @@ impl TimestampSearch {
         Ok(place.unwrap_or(0))
     }
 
-    fn search_segment(&self, piece: SegmentView<'_>) -> Result<Option<TimestampAndOffset>, DiskError> {
+    fn search_segment(
+        &self,
+        piece: SegmentView<'_>,
+    ) -> Result<Option<TimestampAndOffset>, DiskError> {
         let from = match piece.sealed {
             Some(sealed) => {
                 let entry = lookup::<TimeEntry>(&piece.file.time_index()?, self.timestamp);
@@ -501,7 +511,10 @@ impl Log {
         let entry = self.active.time_index.lookup(timestamp);
         let relative = entry.map_or(0, |entry| entry.relative_offset);
         let near_ms = entry.map(|entry| entry.timestamp);
-        TimestampSearch { hint_timestamp: near_ms, ..self.new_timestamp_search(timestamp, base_offset + i64::from(relative)) }
+        TimestampSearch {
+            hint_timestamp: near_ms,
+            ..self.new_timestamp_search(timestamp, base_offset + i64::from(relative))
+        }
     }
 
     /// Plans [`TimePlan::max`].

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::error::{IoContext, DiskError};
+use super::error::{DiskError, IoContext};
 use super::fd_cache::SegmentFiles;
 use super::names::FileKind;
 use super::sound::VerifiedRange;
@@ -336,7 +336,8 @@ pub(super) fn read_batch(
     header: &BatchHeader,
 ) -> Result<Bytes, DiskError> {
     let mut bytes = Vec::new();
-    let read = segment.open_log()?.read_append(&mut bytes, u64::from(position), header.size_bytes());
+    let read =
+        segment.open_log()?.read_append(&mut bytes, u64::from(position), header.size_bytes());
     read.context("read", &segment.path(FileKind::Log))?;
     if compute_crc(&bytes) != header.crc {
         let what = format!("the batch at byte {position}: the CRC is wrong");

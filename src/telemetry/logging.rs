@@ -105,7 +105,8 @@ mod tests {
         let write = move |level, line: &[u8]| {
             to.lock().unwrap().push((level, String::from_utf8_lossy(line).into_owned()));
         };
-        let layer = tracing_subscriber::fmt::layer().with_writer(LogWriterFactory(write)).without_time();
+        let layer =
+            tracing_subscriber::fmt::layer().with_writer(LogWriterFactory(write)).without_time();
         let subscriber = tracing_subscriber::registry().with(layer.with_ansi(false));
         tracing::subscriber::with_default(subscriber, || {
             tracing::info!(topic = "orders", "made");

@@ -8,7 +8,7 @@ use prometheus::proto::MetricType;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts};
 
 use super::distribution::Distribution;
-use super::page::{MetricsPage, FamilySection};
+use super::page::{FamilySection, MetricsPage};
 use super::table::Metrics;
 
 pub(super) type ScrapeCallbacks = Mutex<Vec<Box<dyn FnMut(&mut MetricsPage) + Send>>>;
@@ -215,7 +215,10 @@ mod tests {
         });
         for count in 1..3 {
             let line = format!("kafka_log_log_size{{partition=\"{count}\",topic=\"t\"}} {count}");
-            assert_eq!(lines_containing(&metrics, "log_size"), ["# TYPE kafka_log_log_size gauge", &line]);
+            assert_eq!(
+                lines_containing(&metrics, "log_size"),
+                ["# TYPE kafka_log_log_size gauge", &line]
+            );
         }
     }
 

@@ -5,8 +5,8 @@
 
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
-use super::metrics::{MetricHandle, ScrapeCallbacks, LatencyHistogram, TopicCounter};
-use super::page::{MetricFamily, FamilySection};
+use super::metrics::{LatencyHistogram, MetricHandle, ScrapeCallbacks, TopicCounter};
+use super::page::{FamilySection, MetricFamily};
 
 macro_rules! family {
     ($help:literal $kind:ident [$($label:literal)*] $name:literal) => {

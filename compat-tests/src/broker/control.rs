@@ -19,13 +19,24 @@ pub struct ControlServer {
 
 impl ControlServer {
     /// Serves until dropped; the broker lives as long.
-    pub fn serve(places: &RunContext, broker: Broker, settings: Settings) -> Result<ControlServer, String> {
+    pub fn serve(
+        places: &RunContext,
+        broker: Broker,
+        settings: Settings,
+    ) -> Result<ControlServer, String> {
         let socket = broker.work_dir.join("control");
         let listener = UnixListener::bind(&socket).map_err(|e| format!("{socket:?}: {e}"))?;
         let over = Arc::new(AtomicBool::new(false));
         let flag = over.clone();
         let (kind, places) = (broker.kind, places.clone());
-        let mut keeper = Supervisor { context: places, kind, settings, broker, spawned: Vec::new(), spawn_count: 0 };
+        let mut keeper = Supervisor {
+            context: places,
+            kind,
+            settings,
+            broker,
+            spawned: Vec::new(),
+            spawn_count: 0,
+        };
         let thread = std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 if flag.load(Ordering::Relaxed) {

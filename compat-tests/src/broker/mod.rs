@@ -210,7 +210,12 @@ impl Drop for Broker {
     }
 }
 
-fn launch(kind: BrokerKind, paths: &ProgramPaths, room: &Path, wrapper: &[String]) -> Result<Child, String> {
+fn launch(
+    kind: BrokerKind,
+    paths: &ProgramPaths,
+    room: &Path,
+    wrapper: &[String],
+) -> Result<Child, String> {
     let mut words: Vec<String> = wrapper.to_vec();
     words.extend(match kind {
         BrokerKind::Kafka => kafka::command(&paths.jars, room),

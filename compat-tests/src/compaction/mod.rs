@@ -21,7 +21,11 @@ const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// For the cleaners, which look for work ten times a second.
 const COMPACTION_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub fn run(places: &RunContext, folder: &SuiteDir, kind: BrokerKind) -> Result<Vec<TestResult>, String> {
+pub fn run(
+    places: &RunContext,
+    folder: &SuiteDir,
+    kind: BrokerKind,
+) -> Result<Vec<TestResult>, String> {
     let settings = folder.settings()?;
     let mut broker = Broker::start(kind, places, "compaction", &settings)?;
     let kafka = Broker::start(BrokerKind::Kafka, places, "compaction-beside", &settings)?;
@@ -35,12 +39,24 @@ pub fn run(places: &RunContext, folder: &SuiteDir, kind: BrokerKind) -> Result<V
     }
     let read = |broker: &Broker| read_all(places, folder, broker);
     let (left, beside) = (read(&broker)?, read(&kafka)?);
-    tests.push(TestResult::from_result("each key has its last value", load::check_compacted(&sent, &left, actives[0])));
-    tests.push(TestResult::from_result("what is left is what Kafka leaves", check_same_records(&left, &beside)));
+    tests.push(TestResult::from_result(
+        "each key has its last value",
+        load::check_compacted(&sent, &left, actives[0]),
+    ));
+    tests.push(TestResult::from_result(
+        "what is left is what Kafka leaves",
+        check_same_records(&left, &beside),
+    ));
     drop(kafka);
-    tests.push(TestResult::from_result("committed offsets outlive compaction", check_commits_survive(places, &mut broker)));
+    tests.push(TestResult::from_result(
+        "committed offsets outlive compaction",
+        check_commits_survive(places, &mut broker),
+    ));
     let again = read(&broker)?;
-    tests.push(TestResult::from_result("kill -9 changes nothing that is left", check_same_records(&again, &left)));
+    tests.push(TestResult::from_result(
+        "kill -9 changes nothing that is left",
+        check_same_records(&again, &left),
+    ));
     broker.stop(StopSignal::Term)?;
     tests.push(TestResult::from_result("files of the swap are gone", check_no_swap_files(&broker)));
     tests.extend(tools::check_dump_log(places, &broker));
@@ -52,7 +68,11 @@ pub fn self_check() -> Result<(), String> {
     load::self_check()
 }
 
-fn read_all(places: &RunContext, folder: &SuiteDir, broker: &Broker) -> Result<Vec<String>, String> {
+fn read_all(
+    places: &RunContext,
+    folder: &SuiteDir,
+    broker: &Broker,
+) -> Result<Vec<String>, String> {
     let mut script = Command::new(find_python(places)?);
     script.arg(folder.path.join("read_all.py")).args([&broker.bootstrap(), TOPIC]);
     Ok(capture_stdout(script)?.lines().map(String::from).collect())

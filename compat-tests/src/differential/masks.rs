@@ -78,7 +78,11 @@ impl Masks {
         let rule = self.rule(api, path);
         if rule == Some(&MaskRule::Mask) {
             if describe_shape(kafka) != describe_shape(other) {
-                out.push(format!("{path}: Kafka {}, here {}", describe_shape(kafka), describe_shape(other)));
+                out.push(format!(
+                    "{path}: Kafka {}, here {}",
+                    describe_shape(kafka),
+                    describe_shape(other)
+                ));
             }
             return;
         }
@@ -98,7 +102,8 @@ impl Masks {
             (Value::Array(left), Value::Array(right)) => {
                 let (left, right) = align_arrays(rule, left, right);
                 if left.len() != right.len() {
-                    let (l, r) = (abbreviate(&Value::Array(left)), abbreviate(&Value::Array(right)));
+                    let (l, r) =
+                        (abbreviate(&Value::Array(left)), abbreviate(&Value::Array(right)));
                     out.push(format!("{path}: Kafka {l}, here {r}"));
                     return;
                 }
@@ -140,7 +145,11 @@ fn parse_row(line: &str) -> Result<(MaskRule, String), String> {
     }
 }
 
-fn align_arrays(rule: Option<&MaskRule>, left: &[Value], right: &[Value]) -> (Vec<Value>, Vec<Value>) {
+fn align_arrays(
+    rule: Option<&MaskRule>,
+    left: &[Value],
+    right: &[Value],
+) -> (Vec<Value>, Vec<Value>) {
     let (mut left, mut right) = (left.to_vec(), right.to_vec());
     let (MaskRule::SortBy(key) | MaskRule::SubsetBy(key) | MaskRule::OwnBy(key)) = (match rule {
         Some(rule) => rule,
@@ -187,7 +196,10 @@ mod tests {
     #[test]
     fn a_mask_keeps_type_nullness_and_length() {
         let masks = Masks {
-            rows: vec![(MaskRule::Mask, "A.x".into()), (MaskRule::SortBy("n".into()), "A.s".into())],
+            rows: vec![
+                (MaskRule::Mask, "A.x".into()),
+                (MaskRule::SortBy("n".into()), "A.s".into()),
+            ],
         };
         #[rustfmt::skip] // columns
         let table = [

@@ -13,10 +13,10 @@ use crate::broker::settings::Settings;
 use crate::broker::{Broker, BrokerKind};
 use crate::places::RunContext;
 use crate::verdict::TestResult;
-use crate::wire::connection::{Response, Connection};
+use crate::wire::connection::{Connection, Response};
 use crate::wire::schema::Schemas;
 use masks::Masks;
-use play::{RecordedResponse, Player, ApiVersions};
+use play::{ApiVersions, Player, RecordedResponse};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -44,7 +44,8 @@ pub fn run(places: &RunContext, kafka: &Broker, other: &Broker) -> Result<Vec<Te
     let items = plan::build(&schemas, &cases, &served)?;
     let play = |broker: &Broker| {
         warm_up(&schemas, &broker.bootstrap());
-        let player = Player { schemas: &schemas, address: broker.bootstrap(), api_versions: &served };
+        let player =
+            Player { schemas: &schemas, address: broker.bootstrap(), api_versions: &served };
         items.iter().map(|item| plan::play(&player, item)).collect::<Vec<_>>()
     };
     let (kafka_notes, other_notes) = std::thread::scope(|scope| {
@@ -53,14 +54,21 @@ pub fn run(places: &RunContext, kafka: &Broker, other: &Broker) -> Result<Vec<Te
     });
     let other_notes = other_notes.map_err(|_| "the player of the other broker panicked")?;
     for ((item, kafka), other) in items.iter().zip(&kafka_notes).zip(&other_notes) {
-        tests.push(TestResult::from_result(item.name(), compare(&masks, item.name_prefix(), kafka, other)));
+        tests.push(TestResult::from_result(
+            item.name(),
+            compare(&masks, item.name_prefix(), kafka, other),
+        ));
     }
     tests.extend(check_coverage(&cases, &served));
     Ok(tests)
 }
 
 /// The versions that a broker serves, of the APIs that the tables are about: Kafka serves more.
-pub fn fetch_tested_versions(places: &RunContext, schemas: &Schemas, address: &str) -> Result<ApiVersions, String> {
+pub fn fetch_tested_versions(
+    places: &RunContext,
+    schemas: &Schemas,
+    address: &str,
+) -> Result<ApiVersions, String> {
     let cases = scenario::load(&places.root_dir.join("differential/cases"))?;
     let mut served = fetch_api_versions(schemas, address)?;
     served.retain(|api, _| cases.iter().any(|case| case.api_under_test() == Some(api)));
@@ -126,7 +134,10 @@ const WARM_UP_KEYS: usize = 40;
 const TRANSACTIONAL_ID_NOT_FOUND: i16 = 105;
 
 /// The APIs that both serve, and a test for each of the other broker's: Kafka serves the same versions.
-fn compare_api_versions(kafka: &ApiVersions, other: &ApiVersions) -> (ApiVersions, Vec<TestResult>) {
+fn compare_api_versions(
+    kafka: &ApiVersions,
+    other: &ApiVersions,
+) -> (ApiVersions, Vec<TestResult>) {
     let mut tests = Vec::new();
     let mut served = BTreeMap::new();
     for (api, range) in other {

@@ -1,6 +1,6 @@
 //! What is played, in order: generated frames first, while the brokers are still empty, then the tables.
 
-use super::play::{RecordedResponse, Player, ApiVersions};
+use super::play::{ApiVersions, Player, RecordedResponse};
 use super::sample;
 use super::scenario::Case;
 use crate::wire::codec::encode;
@@ -29,7 +29,9 @@ impl PlanItem<'_> {
     pub fn name(&self) -> String {
         match self {
             PlanItem::Body { api, version, name, .. } => format!("{api} v{version} {name}"),
-            PlanItem::Case { case, version: Some(version), .. } => format!("{} v{version}", case.title),
+            PlanItem::Case { case, version: Some(version), .. } => {
+                format!("{} v{version}", case.title)
+            }
             PlanItem::Case { case, .. } => case.title.clone(),
         }
     }
@@ -91,9 +93,9 @@ fn add_generated_requests(
             let latin1 = sample::body(message, version, &format!("{own}/caf\u{f7e9}"));
             add(version, "not UTF-8", encode(message, version, &latin1)?.bytes);
             let spoiled = sample::malformed_bodies(&encoded).into_iter();
-            for (name, bytes) in
-                spoiled.filter(|(name, _)| !is_accepted_only_by_kafka(name) && !is_timing_dependent(api, name))
-            {
+            for (name, bytes) in spoiled.filter(|(name, _)| {
+                !is_accepted_only_by_kafka(name) && !is_timing_dependent(api, name)
+            }) {
                 add(version, &name, bytes);
             }
         }
@@ -126,13 +128,20 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub fn play(player: &Player<'_>, item: &PlanItem<'_>) -> Result<Vec<RecordedResponse>, String> {
     match item {
-        PlanItem::Case { case, version, name_prefix: short } => player.play(case, version.unwrap_or(0), short),
+        PlanItem::Case { case, version, name_prefix: short } => {
+            player.play(case, version.unwrap_or(0), short)
+        }
         PlanItem::Body { api, version, bytes, .. } => {
             let mut connection = Connection::open(&player.address, RESPONSE_TIMEOUT)?;
             connection.send_body(player.schemas, api, *version, bytes)?;
             let answer = connection.receive(player.schemas)?.to_value();
             let answer = normalize_port(answer, &player.address);
-            Ok(vec![RecordedResponse { step: 0, api: api.clone(), version: *version, response: answer }])
+            Ok(vec![RecordedResponse {
+                step: 0,
+                api: api.clone(),
+                version: *version,
+                response: answer,
+            }])
         }
     }
 }
@@ -146,12 +155,15 @@ pub fn normalize_port(value: Value, address: &str) -> Value {
                 .into_iter()
                 .map(|(key, value)| {
                     let own = key == "port" && value.as_u64() == port.map(u64::from);
-                    let value = if own { json!("own port") } else { normalize_port(value, address) };
+                    let value =
+                        if own { json!("own port") } else { normalize_port(value, address) };
                     (key, value)
                 })
                 .collect(),
         ),
-        Value::Array(all) => Value::Array(all.into_iter().map(|v| normalize_port(v, address)).collect()),
+        Value::Array(all) => {
+            Value::Array(all.into_iter().map(|v| normalize_port(v, address)).collect())
+        }
         other => other,
     }
 }

@@ -1,10 +1,10 @@
 //! Plays one case against one broker and notes what it answered.
 
 use super::plan::normalize_port;
-use super::scenario::{Case, SendMode, CaseStep, VersionSelector};
+use super::scenario::{Case, CaseStep, SendMode, VersionSelector};
 use crate::wire::batch;
 use crate::wire::codec::{from_hex, to_hex};
-use crate::wire::connection::{Response, Connection};
+use crate::wire::connection::{Connection, Response};
 use crate::wire::schema::Schemas;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -56,20 +56,34 @@ impl Player<'_> {
     ///
     /// # Errors
     /// The case itself is wrong, or the broker could not be reached.
-    pub fn play(&self, case: &Case, version: i16, name: &str) -> Result<Vec<RecordedResponse>, String> {
+    pub fn play(
+        &self,
+        case: &Case,
+        version: i16,
+        name: &str,
+    ) -> Result<Vec<RecordedResponse>, String> {
         let own = |suffix: &str| Value::String(format!("{name}{suffix}"));
         let long = Value::String("x".repeat(5000));
         let kept = [("t", own("")), ("g", own("-group")), ("long", long)];
         let kept = kept.map(|(name, value)| (name.to_string(), value)).into();
         let (connections, open) = (BTreeMap::new(), BTreeMap::new());
-        let mut game =
-            CaseRun { player: self, connections, in_flight: open, variables: kept, responses: Vec::new(), last_request: None };
+        let mut game = CaseRun {
+            player: self,
+            connections,
+            in_flight: open,
+            variables: kept,
+            responses: Vec::new(),
+            last_request: None,
+        };
         for (index, step) in case.steps.iter().enumerate() {
             game.run_step(index, step, version).map_err(|e| format!("step {}: {e}", index + 1))?;
         }
         let kept = game.variables;
         let named = |note: RecordedResponse| {
-            let answer = normalize_port(substitute_variable_names(decode_batches(note.response), &kept), &self.address);
+            let answer = normalize_port(
+                substitute_variable_names(decode_batches(note.response), &kept),
+                &self.address,
+            );
             RecordedResponse { response: answer, ..note }
         };
         Ok(game.responses.into_iter().map(named).collect())
@@ -115,15 +129,24 @@ impl CaseRun<'_> {
                 *field = Value::String("not compared".into());
                 Ok(())
             }
-            CaseStep::Close { connection_name: on } => self.connections.remove(on).map(|_| ()).ok_or("none open".into()),
+            CaseStep::Close { connection_name: on } => {
+                self.connections.remove(on).map(|_| ()).ok_or("none open".into())
+            }
         }
     }
 
-    fn resolve_version(&self, api: &str, version: &VersionSelector, subject: i16) -> Result<i16, String> {
+    fn resolve_version(
+        &self,
+        api: &str,
+        version: &VersionSelector,
+        subject: i16,
+    ) -> Result<i16, String> {
         Ok(match version {
             VersionSelector::Each => subject,
             VersionSelector::Number(number) => *number,
-            VersionSelector::Max => self.player.api_versions.get(api).ok_or(format!("{api} is not served"))?.1,
+            VersionSelector::Max => {
+                self.player.api_versions.get(api).ok_or(format!("{api} is not served"))?.1
+            }
         })
     }
 
@@ -135,12 +158,20 @@ impl CaseRun<'_> {
         self.connections.get_mut(on).ok_or_else(|| "no connection".into())
     }
 
-    fn send_request(&mut self, index: usize, on: &str, how: SendMode, asked: CaseRequest) -> Result<(), String> {
+    fn send_request(
+        &mut self,
+        index: usize,
+        on: &str,
+        how: SendMode,
+        asked: CaseRequest,
+    ) -> Result<(), String> {
         let schemas = self.player.schemas;
         let connection = self.connection(on)?;
         connection.send(schemas, &asked.api, asked.version, &asked.body)?;
         match how {
-            SendMode::Send => self.in_flight.entry(on.into()).or_default().push((asked.api, asked.version)),
+            SendMode::Send => {
+                self.in_flight.entry(on.into()).or_default().push((asked.api, asked.version))
+            }
             SendMode::SendWithoutResponse => connection.expect_no_response(),
             SendMode::Call => {
                 let answer = connection.receive(schemas)?;
@@ -155,7 +186,8 @@ impl CaseRun<'_> {
     }
 
     fn retry_until(&mut self, path: &str, value: &Value) -> Result<(), String> {
-        let (on, CaseRequest { api, version, body }) = self.last_request.clone().ok_or("nothing to ask again")?;
+        let (on, CaseRequest { api, version, body }) =
+            self.last_request.clone().ok_or("nothing to ask again")?;
         let deadline = Instant::now() + UNTIL_TIMEOUT;
         loop {
             let note = self.responses.last_mut().ok_or("nothing was answered")?;
@@ -178,7 +210,12 @@ impl CaseRun<'_> {
     }
 
     fn record_response(&mut self, step: usize, api: &str, version: i16, answer: Response) {
-        self.responses.push(RecordedResponse { step, api: api.into(), version, response: answer.to_value() });
+        self.responses.push(RecordedResponse {
+            step,
+            api: api.into(),
+            version,
+            response: answer.to_value(),
+        });
     }
 }
 
@@ -204,9 +241,9 @@ fn expand_template(value: &Value, kept: &BTreeMap<String, Value>) -> Result<Valu
             Some(value) => value.clone(),
             None => Value::String(interpolate(text, kept)?),
         },
-        Value::Array(elements) => {
-            Value::Array(elements.iter().map(|e| expand_template(e, kept)).collect::<Result<_, _>>()?)
-        }
+        Value::Array(elements) => Value::Array(
+            elements.iter().map(|e| expand_template(e, kept)).collect::<Result<_, _>>()?,
+        ),
         Value::Object(fields) => {
             let filled = fields.iter().map(|(k, v)| Ok((k.clone(), expand_template(v, kept)?)));
             let filled: serde_json::Map<_, _> = filled.collect::<Result<_, String>>()?;
@@ -247,7 +284,7 @@ fn decode_batches(value: Value) -> Value {
                 })
                 .collect(),
         ),
-        Value::Array(elements) => Value::Array(elements.into_iter().map(readable).collect()),
+        Value::Array(elements) => Value::Array(elements.into_iter().map(decode_batches).collect()),
         other => other,
     }
 }
@@ -262,7 +299,9 @@ fn substitute_variable_names(value: Value, kept: &BTreeMap<String, Value>) -> Va
             let mut out = text;
             for (name, value) in kept {
                 match value {
-                    Value::String(known) if known.len() >= SUBSTITUTED_LEN_MIN && name.len() > 1 => {
+                    Value::String(known)
+                        if known.len() >= SUBSTITUTED_LEN_MIN && name.len() > 1 =>
+                    {
                         out = out.replace(known, &format!("${{{name}}}"));
                     }
                     _ => {}
@@ -273,9 +312,9 @@ fn substitute_variable_names(value: Value, kept: &BTreeMap<String, Value>) -> Va
         Value::Array(elements) => {
             Value::Array(elements.into_iter().map(|e| substitute_variable_names(e, kept)).collect())
         }
-        Value::Object(fields) => {
-            Value::Object(fields.into_iter().map(|(k, v)| (k, substitute_variable_names(v, kept))).collect())
-        }
+        Value::Object(fields) => Value::Object(
+            fields.into_iter().map(|(k, v)| (k, substitute_variable_names(v, kept))).collect(),
+        ),
         other => other,
     }
 }

@@ -1,6 +1,6 @@
 //! Bodies that need no scenario: a sample of any request, and every way to spoil its lengths.
 
-use crate::wire::codec::{LengthUnit, EncodedMessage, LengthField, put_varint};
+use crate::wire::codec::{EncodedMessage, LengthField, LengthUnit, put_varint};
 use crate::wire::schema::{Field, FieldType, Message};
 use serde_json::{Value, json};
 
@@ -63,7 +63,8 @@ pub fn malformed_bodies(encoded: &EncodedMessage) -> Vec<(String, Vec<u8>)> {
     bodies.push(("bytes left over".into(), [whole.as_slice(), &[0; 7]].concat()));
     for spot in &encoded.length_fields {
         for (name, length) in invalid_lengths(spot) {
-            let spoiled = [&whole[..spot.position], &length, &whole[spot.position + spot.size..]].concat();
+            let spoiled =
+                [&whole[..spot.position], &length, &whole[spot.position + spot.size..]].concat();
             bodies.push((format!("{} {name}", spot.path), spoiled));
         }
     }

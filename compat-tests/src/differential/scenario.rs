@@ -40,13 +40,31 @@ pub enum SendMode {
 
 #[derive(Debug, Clone)]
 pub enum CaseStep {
-    Request { connection_name: String, mode: SendMode, api: String, version: VersionSelector, body: Value },
-    Receive { connection_name: String },
-    Until { path: String, value: Value },
-    Keep { name: String, path: String },
+    Request {
+        connection_name: String,
+        mode: SendMode,
+        api: String,
+        version: VersionSelector,
+        body: Value,
+    },
+    Receive {
+        connection_name: String,
+    },
+    Until {
+        path: String,
+        value: Value,
+    },
+    Keep {
+        name: String,
+        path: String,
+    },
     Quiet,
-    Without { path: String },
-    Close { connection_name: String },
+    Without {
+        path: String,
+    },
+    Close {
+        connection_name: String,
+    },
 }
 
 #[derive(Debug, Clone)]
@@ -217,7 +235,9 @@ fn parse_request(on: &str, how: SendMode, text: &str) -> Result<CaseStep, String
     let version = match version {
         "*" => VersionSelector::Each,
         "max" => VersionSelector::Max,
-        number => VersionSelector::Number(number.parse().map_err(|_| format!("`{text}`: which version?"))?),
+        number => VersionSelector::Number(
+            number.parse().map_err(|_| format!("`{text}`: which version?"))?,
+        ),
     };
     let body = serde_json::from_str(body).map_err(|e| format!("`{body}`: {e}"))?;
     Ok(CaseStep::Request { connection_name: on.into(), mode: how, api: api.into(), version, body })

@@ -2,7 +2,7 @@
 //! What is served is what was written; what is damaged is named, and refused where it cannot be made anew;
 //! what can be made anew is.
 
-use super::wire::{self, Ledger, CORRUPT_MESSAGE, TopicPartition};
+use super::wire::{self, CORRUPT_MESSAGE, Ledger, TopicPartition};
 use super::{ActivityCounts, FaultScenario, report_activity};
 use crate::broker::{Broker, BrokerKind, StopSignal};
 use crate::restart::capture_stdout;
@@ -59,7 +59,9 @@ pub fn run(scene: &FaultScenario) -> Vec<TestResult> {
     };
     let mut bench = bench;
     let numbered = TARGETS.iter().enumerate();
-    numbered.map(|(at, target)| report_activity(target.name, bench.flip_bits(target, at as u64))).collect()
+    numbered
+        .map(|(at, target)| report_activity(target.name, bench.flip_bits(target, at as u64)))
+        .collect()
 }
 
 /// The directory as it was left, twice, and what is in it.
@@ -84,7 +86,13 @@ impl<'a> FlipFixture<'a> {
         let broker = Broker::start(BrokerKind::Ottla, scene.context, "faults-bits", &settings)?;
         let left = ["clean", "killed"].map(|name| broker.work_dir.join(name));
         let (account, times) = (Ledger::default(), Vec::new());
-        let mut bench = FlipFixture { scenario: scene, broker, pristine_dirs: left, ledger: account, timestamp_lookups: times };
+        let mut bench = FlipFixture {
+            scenario: scene,
+            broker,
+            pristine_dirs: left,
+            ledger: account,
+            timestamp_lookups: times,
+        };
         let mut client = bench.connect()?;
         wire::ensure_topic(&mut client, "bits", 2, &[("segment.bytes", "1048576")])?;
         for round in 0..80 {
@@ -158,7 +166,12 @@ impl<'a> FlipFixture<'a> {
     }
 
     /// Whether the broker named the file.
-    fn start_and_check(&mut self, target: &FlipTarget, file: &str, is_clean: bool) -> Result<bool, String> {
+    fn start_and_check(
+        &mut self,
+        target: &FlipTarget,
+        file: &str,
+        is_clean: bool,
+    ) -> Result<bool, String> {
         let seen = self.broker.log().len();
         if let Err(why) = self.broker.start_again() {
             if target.allowed_effect != DamageEffect::StartupFails || !why.contains(file) {
@@ -217,7 +230,13 @@ impl<'a> FlipFixture<'a> {
 /// Where timestamps are found: the largest, and the first at or above some.
 fn look_up_timestamps(client: &mut Client) -> Result<Vec<Value>, String> {
     let mut found = Vec::new();
-    for timestamp in [-3, 1_600_000_000_000, FIRST_TIMESTAMP_MS + 200, FIRST_TIMESTAMP_MS + 500, FIRST_TIMESTAMP_MS + 700] {
+    for timestamp in [
+        -3,
+        1_600_000_000_000,
+        FIRST_TIMESTAMP_MS + 200,
+        FIRST_TIMESTAMP_MS + 500,
+        FIRST_TIMESTAMP_MS + 700,
+    ] {
         let parts: Vec<Value> = (0..2)
             .map(|partition| json!({ "partitionIndex": partition, "currentLeaderEpoch": -1, "timestamp": timestamp }))
             .collect();

@@ -34,14 +34,18 @@ impl LoopDisk {
 
     pub fn mount(&mut self, options: &str) -> Result<(), String> {
         let options = format!("loop,{options}");
-        capture_stdout(command("mount", &["-o", &options, &path_string(&self.image), &path_string(&self.mount_point)]))?;
+        capture_stdout(command(
+            "mount",
+            &["-o", &options, &path_string(&self.image), &path_string(&self.mount_point)],
+        ))?;
         self.mounted = true;
         Ok(())
     }
 
     /// From now on nothing reaches the disk.
     pub fn lose_power(&self, script: &Path) -> Result<(), String> {
-        capture_stdout(command("python3", &[&path_string(script), &path_string(&self.mount_point)])).map(|_| ())
+        capture_stdout(command("python3", &[&path_string(script), &path_string(&self.mount_point)]))
+            .map(|_| ())
     }
 
     /// Nobody may use it any more.
@@ -63,7 +67,8 @@ impl LoopDisk {
         if left == 0 {
             // What fallocate refused as a whole, to the last block.
             let of = format!("of={}", path_string(&self.mount_point.join("lost+found/ballast-2")));
-            let _ = capture_stdout(command("dd", &["if=/dev/zero", &of, "bs=4096", "oflag=direct"]));
+            let _ =
+                capture_stdout(command("dd", &["if=/dev/zero", &of, "bs=4096", "oflag=direct"]));
         }
         Ok(ballast)
     }
@@ -80,7 +85,10 @@ impl LoopDisk {
     }
 
     fn free_bytes(&self) -> Result<u64, String> {
-        let said = capture_stdout(command("df", &["--output=avail", "-B1", &path_string(&self.mount_point)]))?;
+        let said = capture_stdout(command(
+            "df",
+            &["--output=avail", "-B1", &path_string(&self.mount_point)],
+        ))?;
         let free = said.lines().nth(1).and_then(|line| line.trim().parse().ok());
         free.ok_or_else(|| format!("df says {said}"))
     }

@@ -2,7 +2,7 @@
 //! hit goes offline, or the process ends when it cannot do without; never an ok, never a second try, always a
 //! line; and after a restart all that was acknowledged is there.
 
-use super::wire::{self, Ledger, KAFKA_STORAGE_ERROR};
+use super::wire::{self, KAFKA_STORAGE_ERROR, Ledger};
 use super::{ActivityCounts, FaultScenario, report_activity};
 use crate::broker::{Broker, BrokerKind};
 use crate::restart::state::Client;
@@ -60,16 +60,22 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 }
 
 pub fn run(scene: &FaultScenario) -> Vec<TestResult> {
-    let mut tests: Vec<TestResult> =
-        CASES.iter().map(|case| report_activity(case.name, fail_only_directory(scene, case))).collect();
+    let mut tests: Vec<TestResult> = CASES
+        .iter()
+        .map(|case| report_activity(case.name, fail_only_directory(scene, case)))
+        .collect();
     tests.push(report_activity(ONE_OF_TWO_TEST, fail_one_of_two_directories(scene)));
     tests
 }
 
 /// The only directory, or that of the metadata, fails: the process ends, and says why.
-fn fail_only_directory(scene: &FaultScenario, case: &IoErrorCase) -> Result<ActivityCounts, String> {
+fn fail_only_directory(
+    scene: &FaultScenario,
+    case: &IoErrorCase,
+) -> Result<ActivityCounts, String> {
     let name = format!("faults-{}", case.name.replace(' ', "-"));
-    let mut broker = Broker::start(BrokerKind::Ottla, scene.context, &name, &scene.suite_dir.settings()?)?;
+    let mut broker =
+        Broker::start(BrokerKind::Ottla, scene.context, &name, &scene.suite_dir.settings()?)?;
     let mut client = wire::open(scene.context, &broker.bootstrap())?;
     let configs = [("flush.messages", case.flush_messages), ("segment.bytes", "1048576")];
     wire::ensure_topic(&mut client, TOPIC, 1, &configs)?;
@@ -78,7 +84,8 @@ fn fail_only_directory(scene: &FaultScenario, case: &IoErrorCase) -> Result<Acti
     for _ in 0..10 {
         expect_code(account.produce(&mut client, (TOPIC, 0), 5, 200)?, 0)?;
     }
-    let injection = EioInjection::start(&broker, case.syscalls, &broker.data_dir().join(case.file))?;
+    let injection =
+        EioInjection::start(&broker, case.syscalls, &broker.data_dir().join(case.file))?;
     let mut topics = Vec::new();
     run_operation(scene, case, &mut client, &mut account, &mut topics)?;
     let code = broker.wait_for_exit(TIMEOUT)?;
@@ -180,7 +187,10 @@ fn fail_one_of_two_directories(scene: &FaultScenario) -> Result<ActivityCounts, 
         if wanted == 0 { served += 1 } else { refused += 1 }
     }
     if !broker.is_running() || !broker.log().contains(DIR_OFFLINE_MESSAGE) {
-        return Err(format!("running: {}, and it has to say `{DIR_OFFLINE_MESSAGE}`", broker.is_running()));
+        return Err(format!(
+            "running: {}, and it has to say `{DIR_OFFLINE_MESSAGE}`",
+            broker.is_running()
+        ));
     }
     let injected = injection.count()?;
     drop(injection);

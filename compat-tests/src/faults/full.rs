@@ -2,7 +2,7 @@
 //! so, and service returns by itself when space does.
 
 use super::disk::LoopDisk;
-use super::wire::{self, Ledger, KAFKA_STORAGE_ERROR};
+use super::wire::{self, KAFKA_STORAGE_ERROR, Ledger};
 use super::{ActivityCounts, FaultScenario, report_activity};
 use crate::broker::{Broker, BrokerKind, StopSignal};
 use crate::restart::state::Client;
@@ -20,7 +20,10 @@ const DISK_FULL_MESSAGE: &str = "log directory is full";
 const TOPICS: [(&str, &str); 2] = [("eager", "1"), ("lazy", "9223372036854775807")];
 
 pub fn run(scene: &FaultScenario) -> Vec<TestResult> {
-    vec![report_activity(RESERVE_TEST, fill_to_reserve(scene)), report_activity(NO_RESERVE_TEST, fill_to_last_block(scene))]
+    vec![
+        report_activity(RESERVE_TEST, fill_to_reserve(scene)),
+        report_activity(NO_RESERVE_TEST, fill_to_last_block(scene)),
+    ]
 }
 
 struct SmallDiskFixture<'a> {
@@ -31,7 +34,11 @@ struct SmallDiskFixture<'a> {
 }
 
 impl<'a> SmallDiskFixture<'a> {
-    fn start(scene: &'a FaultScenario, name: &str, reserve: u64) -> Result<SmallDiskFixture<'a>, String> {
+    fn start(
+        scene: &'a FaultScenario,
+        name: &str,
+        reserve: u64,
+    ) -> Result<SmallDiskFixture<'a>, String> {
         let data = scene.context.scratch_dir(&format!("{name}-ottla"))?.join("data");
         let disk = LoopDisk::create(data, 96, "commit=5")?;
         let mut settings = scene.suite_dir.settings()?;
@@ -70,7 +77,9 @@ impl<'a> SmallDiskFixture<'a> {
         while Instant::now() < deadline {
             rounds += 1;
             let codes = self.produce_round(client)?;
-            if let Some(code) = codes.iter().find(|code| ![0, KAFKA_STORAGE_ERROR, 7].contains(code)) {
+            if let Some(code) =
+                codes.iter().find(|code| ![0, KAFKA_STORAGE_ERROR, 7].contains(code))
+            {
                 return Err(format!("refused with {code}"));
             }
             if codes.iter().all(|code| *code != 0) {

@@ -21,7 +21,11 @@ const KILL_LOOP_TEST: &str = "kill -9 in a loop loses, doubles and moves nothing
 /// What a test has done, printed beside its verdict; with a zero in it the test has not been one.
 pub type ActivityCounts = Vec<(&'static str, usize)>;
 
-pub fn run(places: &RunContext, folder: &SuiteDir, kind: BrokerKind) -> Result<Vec<TestResult>, String> {
+pub fn run(
+    places: &RunContext,
+    folder: &SuiteDir,
+    kind: BrokerKind,
+) -> Result<Vec<TestResult>, String> {
     let names = std::iter::once(KILL_LOOP_TEST).chain(power::NAMES).chain(full::NAMES);
     let names = names.chain(errors::names()).chain(bits::names());
     if kind == BrokerKind::Kafka {
@@ -72,8 +76,12 @@ impl FaultScenario<'_> {
     }
 
     fn run_kill_loop(&self) -> Result<ActivityCounts, String> {
-        let mut broker =
-            Broker::start(BrokerKind::Ottla, self.context, "faults-kills", &self.suite_dir.settings()?)?;
+        let mut broker = Broker::start(
+            BrokerKind::Ottla,
+            self.context,
+            "faults-kills",
+            &self.suite_dir.settings()?,
+        )?;
         let mut client = wire::open(self.context, &broker.bootstrap())?;
         // Small segments, so that kills hit rolls as well.
         wire::ensure_topic(&mut client, "kills", 4, &[("segment.bytes", "1048576")])?;
@@ -97,7 +105,10 @@ impl FaultScenario<'_> {
 }
 
 /// A test that says what it has done. Where it has done nothing of a kind, it fails.
-pub fn report_activity(name: impl Into<String>, outcome: Result<ActivityCounts, String>) -> TestResult {
+pub fn report_activity(
+    name: impl Into<String>,
+    outcome: Result<ActivityCounts, String>,
+) -> TestResult {
     let name = name.into();
     let outcome = outcome.and_then(|counts| {
         let said: Vec<String> = counts.iter().map(|(what, n)| format!("{n} {what}")).collect();

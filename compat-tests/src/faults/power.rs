@@ -68,16 +68,32 @@ fn run_under_load(
 ) -> Result<ActivityCounts, String> {
     let data = scene.context.scratch_dir("faults-power-ottla")?.join("data");
     let disk = LoopDisk::create(data, 512, MOUNT_OPTIONS[0])?;
-    let mut broker =
-        Broker::start(BrokerKind::Ottla, scene.context, "faults-power", &scene.suite_dir.settings()?)?;
+    let mut broker = Broker::start(
+        BrokerKind::Ottla,
+        scene.context,
+        "faults-power",
+        &scene.suite_dir.settings()?,
+    )?;
     let mut client = wire::open(scene.context, &broker.bootstrap())?;
     let small = ("segment.bytes", "1048576");
     wire::ensure_topic(&mut client, "flushed", 4, &[("flush.messages", "1"), small])?;
     wire::ensure_topic(&mut client, "plain", PARTITIONS, &[small])?;
     let (plain, topics) = (Ok(()), Ok(()));
-    let outages = outages.insert(Outages { disk, losses: 0, records_lost: 0, records_retained: 0, unflushed_result: plain, topics_result: topics });
+    let outages = outages.insert(Outages {
+        disk,
+        losses: 0,
+        records_lost: 0,
+        records_retained: 0,
+        unflushed_result: plain,
+        topics_result: topics,
+    });
     let (rounds, records) = if scene.is_long() { (200, 2_000) } else { (10, 300) };
-    let load = Load { name: "flushed", outages: rounds, records_between_outages: records, records_per_second: 4000 };
+    let load = Load {
+        name: "flushed",
+        outages: rounds,
+        records_between_outages: records,
+        records_per_second: 4000,
+    };
     let script = scene.suite_dir.path.join("power_off.py");
     let mut random = scene.random(1);
     let mut writer = BackgroundWriter::start(scene, &broker, beside)?;

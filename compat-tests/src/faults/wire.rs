@@ -139,7 +139,12 @@ impl Ledger {
     }
 
     /// What is there is what was written; with `all` nothing acknowledged is missing.
-    pub fn check(&self, place: &TopicPartition, found: &PartitionContents, all: bool) -> Result<(), String> {
+    pub fn check(
+        &self,
+        place: &TopicPartition,
+        found: &PartitionContents,
+        all: bool,
+    ) -> Result<(), String> {
         let (topic, partition) = place;
         let front = format!("{topic}/{partition}/");
         let strange = found.values.iter().find(|(_, value)| !value.starts_with(&front));
@@ -154,7 +159,8 @@ impl Ledger {
                     return Err(format!("{front}{offset}: {there:.40}, not {value:.40}"));
                 }
                 None if all => {
-                    let (lost, last) = (self.count_lost(place, found), found.values.keys().next_back());
+                    let (lost, last) =
+                        (self.count_lost(place, found), found.values.keys().next_back());
                     return Err(format!(
                         "{front}{offset} and {lost} in all are lost, the last is {last:?}"
                     ));
@@ -175,12 +181,17 @@ impl Ledger {
 ///
 /// # Errors
 /// A batch whose CRC is wrong, offsets that run back or leave a hole.
-pub fn read_partition(client: &mut Client, place: &TopicPartition, dense: bool) -> Result<PartitionContents, String> {
+pub fn read_partition(
+    client: &mut Client,
+    place: &TopicPartition,
+    dense: bool,
+) -> Result<PartitionContents, String> {
     // A leader that has just started tells so while it does not know yet what is committed.
     let (topic, partition) = place;
     let row = json!({ "partitionIndex": partition, "timestamp": -1 });
     let topics = json!([{ "name": topic, "partitions": [row] }]);
-    let knows = |answer: &Value| answer["topics"][0]["partitions"][0]["errorCode"] != OFFSET_NOT_AVAILABLE;
+    let knows =
+        |answer: &Value| answer["topics"][0]["partitions"][0]["errorCode"] != OFFSET_NOT_AVAILABLE;
     client.call_until("ListOffsets", 6, json!({ "replicaId": -1, "topics": topics }), knows)?;
     read_from(client, place, 0, dense)
 }

@@ -89,7 +89,12 @@ mod tests {
 
     fn allow(test: &str) -> AllowedDifference {
         let reason = "not served".into();
-        AllowedDifference { test: test.into(), reason, waits_for: Some("EndTxn".into()), issue: None }
+        AllowedDifference {
+            test: test.into(),
+            reason,
+            waits_for: Some("EndTxn".into()),
+            issue: None,
+        }
     }
 
     #[test]
@@ -120,7 +125,8 @@ mod tests {
             let ottla = ottla.map(|verdict| TestResult { verdict, ..TestResult::pass("t") });
             let ottla: Vec<TestResult> = ottla.into_iter().collect();
             let allowed: Vec<AllowedDifference> = allowed.map(allow).into_iter().collect();
-            let judged = compare_results(&kafka, &ottla, &allowed, |name| served && name == "EndTxn");
+            let judged =
+                compare_results(&kafka, &ottla, &allowed, |name| served && name == "EndTxn");
             assert_eq!(judged.problems.len(), problems, "{row:?}: {judged:?}");
         }
     }

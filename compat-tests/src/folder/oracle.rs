@@ -18,7 +18,11 @@ pub struct Oracle {
 }
 
 impl Oracle {
-    pub fn from_results(places: &RunContext, folder: &SuiteDir, tests: &[TestResult]) -> Result<Oracle, String> {
+    pub fn from_results(
+        places: &RunContext,
+        folder: &SuiteDir,
+        tests: &[TestResult],
+    ) -> Result<Oracle, String> {
         Ok(Oracle {
             kafka: places.pin("KAFKA")?.into(),
             versions: folder.pins(places)?,
@@ -44,7 +48,11 @@ impl Oracle {
     }
 
     /// Why the record may not be used, if so.
-    pub fn stale_reason(&self, places: &RunContext, folder: &SuiteDir) -> Result<Option<String>, String> {
+    pub fn stale_reason(
+        &self,
+        places: &RunContext,
+        folder: &SuiteDir,
+    ) -> Result<Option<String>, String> {
         let kafka = places.pin("KAFKA")?;
         if self.kafka != kafka {
             return Ok(Some(format!("oracle.json is of Kafka {}, not {kafka}", self.kafka)));
@@ -55,7 +63,11 @@ impl Oracle {
     }
 
     /// Records Kafka's results, or checks that the record still holds; lines that say why not.
-    pub fn record(places: &RunContext, folder: &SuiteDir, tests: &[TestResult]) -> Result<Vec<String>, String> {
+    pub fn record(
+        places: &RunContext,
+        folder: &SuiteDir,
+        tests: &[TestResult],
+    ) -> Result<Vec<String>, String> {
         let now = Oracle::from_results(places, folder, tests)?;
         if tests.is_empty() {
             return Ok(vec!["no test ran".into()]);

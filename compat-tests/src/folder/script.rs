@@ -25,11 +25,17 @@ pub struct Script<'a> {
 
 impl Script<'_> {
     /// Runs to the end or to the limit; `stop` may end it earlier by looking at a test's line.
-    pub fn run(&self, mut stop: impl FnMut(&TestResult) -> bool) -> Result<Vec<TestResult>, String> {
+    pub fn run(
+        &self,
+        mut stop: impl FnMut(&TestResult) -> bool,
+    ) -> Result<Vec<TestResult>, String> {
         let name = &self.suite_dir.name;
         let failed = self.context.cache_dir.join("failed").join(name);
         if let Ok(why) = std::fs::read_to_string(&failed) {
-            return Ok(vec![TestResult::fail("setup", format!("{name} could not be installed: {why}"))]);
+            return Ok(vec![TestResult::fail(
+                "setup",
+                format!("{name} could not be installed: {why}"),
+            )]);
         }
         let mut child = self.spawn()?;
         let lines = stream_stdout_lines(&mut child);
@@ -57,7 +63,10 @@ impl Script<'_> {
         }
         let status = child.wait().map_err(|e| e.to_string())?;
         if !status.success() && tests.iter().all(|t| t.verdict != Verdict::Fail) {
-            tests.push(TestResult::fail("run.sh", format!("ended with {status}; {}", self.log_tail())));
+            tests.push(TestResult::fail(
+                "run.sh",
+                format!("ended with {status}; {}", self.log_tail()),
+            ));
         }
         Ok(tests)
     }

@@ -1,10 +1,10 @@
 //! Makes a fixture with the present Ottla: `compat-tests keep-format NAME` once a format is about to change.
 
 use super::seen::{self, PRODUCER_KEY};
-use super::{ARCHIVE_SUFFIX, SUITE_NAME, SNAPSHOT_FILE};
+use super::{ARCHIVE_SUFFIX, SNAPSHOT_FILE, SUITE_NAME};
 use crate::broker::{Broker, BrokerKind, StopSignal, data};
 use crate::folder::SuiteDir;
-use crate::from_kafka::{produce, idempotent_batch_spec};
+use crate::from_kafka::{idempotent_batch_spec, produce};
 use crate::places::RunContext;
 use crate::restart::capture_stdout;
 use crate::restart::state::{Client, init_producer_id};
@@ -55,8 +55,10 @@ pub fn create_fixtures(places: &RunContext, name: &str) -> Result<(), String> {
         broker.stop(how)?;
         seen.insert(PRODUCER_KEY.into(), json!(producer));
         let text = serde_json::to_string_pretty(&seen).map_err(|e| e.to_string())?;
-        std::fs::write(broker.work_dir.join(SNAPSHOT_FILE), text).map_err(|e| format!("{SNAPSHOT_FILE}: {e}"))?;
-        let archive = places.root_dir.join(SUITE_NAME).join(format!("{name}-{ending}{ARCHIVE_SUFFIX}"));
+        std::fs::write(broker.work_dir.join(SNAPSHOT_FILE), text)
+            .map_err(|e| format!("{SNAPSHOT_FILE}: {e}"))?;
+        let archive =
+            places.root_dir.join(SUITE_NAME).join(format!("{name}-{ending}{ARCHIVE_SUFFIX}"));
         let mut tar = Command::new("tar");
         tar.args(["--sparse", "--owner=0", "--group=0", "-czf"]).arg(&archive);
         tar.arg("-C").arg(&broker.work_dir).args(["data", SNAPSHOT_FILE]);
@@ -72,7 +74,12 @@ fn populate(client: &mut Client, broker: &Broker) -> Result<i64, String> {
     for codec in CODECS {
         create_topic(client, &format!("of-{codec}"), 2, &[rolls, ("index.interval.bytes", "1")])?;
     }
-    create_topic(client, IDEMPOTENT_TOPIC, 1, &[("message.timestamp.after.max.ms", "9223372036854775807")])?;
+    create_topic(
+        client,
+        IDEMPOTENT_TOPIC,
+        1,
+        &[("message.timestamp.after.max.ms", "9223372036854775807")],
+    )?;
     let compacts = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.001")];
     create_topic(client, COMPACTED_TOPIC, 1, &[rolls, compacts[0], compacts[1]])?;
     create_topic(client, TRIMMED_TOPIC, 1, &[rolls])?;
@@ -83,7 +90,9 @@ fn populate(client: &mut Client, broker: &Broker) -> Result<i64, String> {
     let config = json!({ "name": "message.max.bytes", "configOperation": 0, "value": "2000000" });
     let resource = json!({ "resourceType": 4, "resourceName": "", "configs": [config] });
     client.call("IncrementalAlterConfigs", 1, json!({ "resources": [resource] }))?;
-    for topic in TOPICS.iter().filter(|topic| **topic != IDEMPOTENT_TOPIC && **topic != COMPACTED_TOPIC) {
+    for topic in
+        TOPICS.iter().filter(|topic| **topic != IDEMPOTENT_TOPIC && **topic != COMPACTED_TOPIC)
+    {
         let codec = topic.strip_prefix("of-").unwrap_or("none");
         for round in 0..3 {
             for _ in 0..2 {
@@ -95,12 +104,18 @@ fn populate(client: &mut Client, broker: &Broker) -> Result<i64, String> {
     let trimmed = json!({ "partitionIndex": 0, "offset": TRIMMED_START_OFFSET });
     let topics = json!([{ "name": TRIMMED_TOPIC, "partitions": [trimmed] }]);
     client.call("DeleteRecords", 2, json!({ "topics": topics, "timeoutMs": 10000 }))?;
-    wait_for_checkpoint(broker, "log-start-offset-checkpoint", TRIMMED_TOPIC, || Some(TRIMMED_START_OFFSET))?;
+    wait_for_checkpoint(broker, "log-start-offset-checkpoint", TRIMMED_TOPIC, || {
+        Some(TRIMMED_START_OFFSET)
+    })?;
     commit(client, 0, 4, "note")?;
     commit(client, 0, 5, "a later note")?;
     let id = init_producer_id(client)?;
     for sequence in 0..NEXT_SEQUENCE {
-        produce(client, IDEMPOTENT_TOPIC, &with_far_future_timestamp(idempotent_batch_spec(id, sequence)))?;
+        produce(
+            client,
+            IDEMPOTENT_TOPIC,
+            &with_far_future_timestamp(idempotent_batch_spec(id, sequence)),
+        )?;
     }
     Ok(id)
 }
@@ -167,7 +182,8 @@ fn create_topic(
     let configs: Vec<Value> =
         configs.iter().map(|(name, value)| json!({ "name": name, "value": value })).collect();
     let topic = json!({ "name": name, "numPartitions": partitions, "replicationFactor": 1, "configs": configs });
-    let answer = client.call("CreateTopics", 5, json!({ "topics": [topic], "timeoutMs": 10000 }))?;
+    let answer =
+        client.call("CreateTopics", 5, json!({ "topics": [topic], "timeoutMs": 10000 }))?;
     if answer["topics"][0]["errorCode"] == 0 { Ok(()) } else { Err(format!("{answer}")) }
 }
 

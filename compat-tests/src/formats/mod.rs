@@ -7,7 +7,7 @@ mod seen;
 
 use crate::broker::{Broker, BrokerKind, StopSignal};
 use crate::folder::SuiteDir;
-use crate::from_kafka::{produce, produce_request, compare_snapshots, idempotent_batch_spec};
+use crate::from_kafka::{compare_snapshots, idempotent_batch_spec, produce, produce_request};
 use crate::places::RunContext;
 use crate::restart::capture_stdout;
 use crate::restart::state::{Client, init_producer_id};
@@ -38,7 +38,8 @@ pub fn run(places: &RunContext) -> Result<Vec<TestResult>, String> {
 fn list_fixtures(places: &RunContext) -> Result<Vec<String>, String> {
     let dir = places.root_dir.join(SUITE_NAME);
     let entries = std::fs::read_dir(&dir).map_err(|e| format!("{dir:?}: {e}"))?.flatten();
-    let name = |path: PathBuf| Some(path.file_name()?.to_str()?.strip_suffix(ARCHIVE_SUFFIX)?.to_string());
+    let name =
+        |path: PathBuf| Some(path.file_name()?.to_str()?.strip_suffix(ARCHIVE_SUFFIX)?.to_string());
     let mut names: Vec<String> = entries.filter_map(|entry| name(entry.path())).collect();
     names.sort();
     if names.is_empty() { Err(format!("{dir:?} has no *{ARCHIVE_SUFFIX}")) } else { Ok(names) }
@@ -58,7 +59,8 @@ fn unpack(places: &RunContext, fixture: &str, name: &str) -> Result<UnpackedFixt
     let mut tar = Command::new("tar");
     tar.arg("-xzf").arg(archive).arg("-C").arg(&room);
     capture_stdout(tar)?;
-    let text = std::fs::read_to_string(room.join(SNAPSHOT_FILE)).map_err(|e| format!("{SNAPSHOT_FILE}: {e}"))?;
+    let text = std::fs::read_to_string(room.join(SNAPSHOT_FILE))
+        .map_err(|e| format!("{SNAPSHOT_FILE}: {e}"))?;
     let mut seen: Snapshot =
         serde_json::from_str(&text).map_err(|e| format!("{fixture}, {SNAPSHOT_FILE}: {e}"))?;
     let producer = seen.remove(seen::PRODUCER_KEY).and_then(|id| id.as_i64());
@@ -77,7 +79,10 @@ fn check_fixture(places: &RunContext, fixture: &str) -> Result<Vec<TestResult>, 
         test("all is as it was", compare_snapshots(&before, &seen::capture(&mut client)?)),
         test("its producer goes on", check_producer_resumes(&mut client, producer)),
         test("a new producer id is new", check_new_producer_id(&mut client, producer)),
-        test("new records go on behind, kill -9 or not", check_new_writes_survive(places, &mut broker)),
+        test(
+            "new records go on behind, kill -9 or not",
+            check_new_writes_survive(places, &mut broker),
+        ),
     ];
     let code = broker.stop(StopSignal::Term)?;
     let well = if code == Some(0) { Ok(()) } else { Err(format!("exit code {code:?}")) };
@@ -91,7 +96,11 @@ fn check_fixture(places: &RunContext, fixture: &str) -> Result<Vec<TestResult>, 
 /// The last batch is known again, the next one is taken, one after a gap is not.
 fn check_producer_resumes(client: &mut Client, id: i64) -> Result<(), String> {
     for sequence in [make::NEXT_SEQUENCE - 1, make::NEXT_SEQUENCE] {
-        let offset = produce(client, make::IDEMPOTENT_TOPIC, &make::with_far_future_timestamp(idempotent_batch_spec(id, sequence)))?;
+        let offset = produce(
+            client,
+            make::IDEMPOTENT_TOPIC,
+            &make::with_far_future_timestamp(idempotent_batch_spec(id, sequence)),
+        )?;
         if offset != sequence {
             return Err(format!("sequence {sequence} is answered with offset {offset}"));
         }

@@ -32,18 +32,24 @@ pub fn capture(client: &mut Client) -> Result<Snapshot, String> {
     }
     let configs = describe_configs(client, 4, "", DYNAMIC_DEFAULT_BROKER_CONFIG)?;
     seen.insert("broker configs".into(), configs);
-    let asked = json!({ "topics": [{ "name": make::DELETED_TOPIC }], "allowAutoTopicCreation": false });
+    let asked =
+        json!({ "topics": [{ "name": make::DELETED_TOPIC }], "allowAutoTopicCreation": false });
     let deleted = client.call("Metadata", 12, asked)?;
     seen.insert("code of a deleted topic".into(), deleted["topics"][0]["errorCode"].clone());
     let topics = json!([{ "name": make::COMMITTED_TOPIC, "partitionIndexes": [0, 1] }]);
     let asked = json!({ "groupId": make::GROUP, "topics": topics });
-    let committed = client.call_until("OffsetFetch", 7, asked, |answer| answer["errorCode"] == 0)?;
+    let committed =
+        client.call_until("OffsetFetch", 7, asked, |answer| answer["errorCode"] == 0)?;
     seen.insert("commits".into(), committed["topics"].clone());
     Ok(seen)
 }
 
 /// Notes a topic's id and the cluster's; how many partitions it has, once all are led.
-fn capture_topic_metadata(client: &mut Client, topic: &str, seen: &mut Snapshot) -> Result<i64, String> {
+fn capture_topic_metadata(
+    client: &mut Client,
+    topic: &str,
+    seen: &mut Snapshot,
+) -> Result<i64, String> {
     let asked = json!({ "topics": [{ "name": topic }], "allowAutoTopicCreation": false });
     let led = |answer: &Value| {
         let partitions = answer["topics"][0]["partitions"].as_array();
@@ -57,7 +63,12 @@ fn capture_topic_metadata(client: &mut Client, topic: &str, seen: &mut Snapshot)
     Ok(partitions as i64)
 }
 
-fn list_offset(client: &mut Client, topic: &str, partition: i64, time: i64) -> Result<Value, String> {
+fn list_offset(
+    client: &mut Client,
+    topic: &str,
+    partition: i64,
+    time: i64,
+) -> Result<Value, String> {
     let partition = json!({ "partitionIndex": partition, "timestamp": time });
     let topics = json!([{ "name": topic, "partitions": [partition] }]);
     let there = |answer: &Value| answer["topics"][0]["partitions"][0]["errorCode"] == 0;
@@ -68,7 +79,12 @@ fn list_offset(client: &mut Client, topic: &str, partition: i64, time: i64) -> R
 }
 
 /// All batches byte for byte, with keys, values, timestamps, headers and codecs in them.
-fn fetch_batches(client: &mut Client, topic: &str, partition: i64, from: i64) -> Result<Value, String> {
+fn fetch_batches(
+    client: &mut Client,
+    topic: &str,
+    partition: i64,
+    from: i64,
+) -> Result<Value, String> {
     let (mut found, mut next) = (Vec::new(), from);
     loop {
         let asked =
@@ -96,7 +112,12 @@ fn fetch_batches(client: &mut Client, topic: &str, partition: i64, from: i64) ->
 }
 
 /// What is set on a resource itself.
-fn describe_configs(client: &mut Client, kind: i8, name: &str, source: i64) -> Result<Value, String> {
+fn describe_configs(
+    client: &mut Client,
+    kind: i8,
+    name: &str,
+    source: i64,
+) -> Result<Value, String> {
     let resource = json!({ "resourceType": kind, "resourceName": name, "configurationKeys": null });
     let answer = client.call("DescribeConfigs", 4, json!({ "resources": [resource] }))?;
     let result = &answer["results"][0];

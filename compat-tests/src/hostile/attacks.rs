@@ -24,7 +24,10 @@ pub fn all(schemas: &Schemas, served: &ApiVersions) -> Result<Vec<(String, Vec<A
         let message = schemas.request(api)?;
         tests.push((format!("bodies {api}"), malformed_bodies(schemas, api, message, *range)?));
         if message.flexible.contains(range.1) {
-            tests.push((format!("tagged floods {api}"), tagged_field_floods(schemas, api, range.1)?));
+            tests.push((
+                format!("tagged floods {api}"),
+                tagged_field_floods(schemas, api, range.1)?,
+            ));
         }
     }
     Ok(tests)

@@ -1,9 +1,9 @@
 //! Record batches that are wrong, or that unpack to far more than they are.
 
-use super::{RESPONSE_TIMEOUT, HostileFixture, TOPIC};
+use super::{HostileFixture, RESPONSE_TIMEOUT, TOPIC};
 use crate::wire::batch;
 use crate::wire::codec::to_hex;
-use crate::wire::connection::{Response, Connection};
+use crate::wire::connection::{Connection, Response};
 use serde_json::{Value, json};
 
 /// What a bomb unpacks to.
@@ -105,7 +105,11 @@ fn encode_zero_record(size: usize) -> Vec<u8> {
     out
 }
 
-fn produce(siege: &HostileFixture<'_>, connection: &mut Connection, bytes: &[u8]) -> Result<Value, String> {
+fn produce(
+    siege: &HostileFixture<'_>,
+    connection: &mut Connection,
+    bytes: &[u8],
+) -> Result<Value, String> {
     let records = to_hex(bytes);
     let partition = json!({ "index": 0, "records": records });
     let topic = json!({ "name": TOPIC, "partitionData": [partition] });

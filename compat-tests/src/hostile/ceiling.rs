@@ -1,7 +1,7 @@
 //! Ordinary clients, in numbers that would take several times the memory ceiling.
 
-use super::member::{NONE, expect_body, error_code, expect_eq};
-use super::{RESPONSE_TIMEOUT, HostileFixture, TOPIC};
+use super::member::{NONE, error_code, expect_body, expect_eq};
+use super::{HostileFixture, RESPONSE_TIMEOUT, TOPIC};
 use crate::broker::{Broker, BrokerKind};
 use crate::folder::SuiteDir;
 use crate::places::RunContext;
@@ -15,7 +15,11 @@ const CEILING_KIB: u64 = 32 << 10;
 const CLIENTS: usize = 200;
 const PARTITIONS: usize = 500;
 
-pub fn check_memory_ceiling(places: &RunContext, folder: &SuiteDir, schemas: &Schemas) -> Result<(), String> {
+pub fn check_memory_ceiling(
+    places: &RunContext,
+    folder: &SuiteDir,
+    schemas: &Schemas,
+) -> Result<(), String> {
     let mut settings = folder.settings()?;
     settings.properties.insert("ottla.memory.max.bytes".into(), (CEILING_KIB << 10).to_string());
     let broker = Broker::start(BrokerKind::Ottla, places, "hostile-ceiling", &settings)?;
@@ -26,7 +30,8 @@ pub fn check_memory_ceiling(places: &RunContext, folder: &SuiteDir, schemas: &Sc
     ]);
     let topic = json!({ "name": "wide", "numPartitions": PARTITIONS, "replicationFactor": 1, "configs": configs });
     siege.bystander.call(schemas, "CreateTopics", 5, &json!({ "topics": [topic] }))?;
-    let clients = (0..CLIENTS).map(|_| Connection::open(&siege.broker.bootstrap(), RESPONSE_TIMEOUT));
+    let clients =
+        (0..CLIENTS).map(|_| Connection::open(&siege.broker.bootstrap(), RESPONSE_TIMEOUT));
     let mut clients = clients.collect::<Result<Vec<_>, _>>()?;
 
     let partitions: Vec<_> = (0..PARTITIONS).map(|index| json!({ "partition": index })).collect();

@@ -1,7 +1,7 @@
 //! Members of consumer groups (KIP-848) that break the rules.
 
 use super::TOPIC;
-use super::member::{NONE, GroupEndpoint, UNKNOWN_MEMBER_ID, expect_body, error_code, expect_eq};
+use super::member::{GroupEndpoint, NONE, UNKNOWN_MEMBER_ID, error_code, expect_body, expect_eq};
 use crate::wire::connection::Connection;
 use serde_json::{Value, json};
 
@@ -21,7 +21,11 @@ fn with_field(mut request: Value, field: &str, value: Value) -> Value {
     request
 }
 
-fn heartbeat(place: GroupEndpoint<'_>, on: &mut Connection, request: &Value) -> Result<Value, String> {
+fn heartbeat(
+    place: GroupEndpoint<'_>,
+    on: &mut Connection,
+    request: &Value,
+) -> Result<Value, String> {
     expect_body(on.call(place.schemas, "ConsumerGroupHeartbeat", 1, request)?)
 }
 

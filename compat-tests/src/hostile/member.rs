@@ -2,7 +2,7 @@
 
 use super::RESPONSE_TIMEOUT;
 use crate::wire::codec::to_hex;
-use crate::wire::connection::{Response, Connection};
+use crate::wire::connection::{Connection, Response};
 use crate::wire::schema::Schemas;
 use serde_json::{Value, json};
 

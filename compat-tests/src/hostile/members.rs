@@ -2,7 +2,7 @@
 //! group lives beside them. Codes are Kafka's.
 
 use super::member::{
-    ILLEGAL_GENERATION, MEMBER_ID_REQUIRED, Member, NONE, OFFSET_METADATA_TOO_LARGE, GroupEndpoint,
+    GroupEndpoint, ILLEGAL_GENERATION, MEMBER_ID_REQUIRED, Member, NONE, OFFSET_METADATA_TOO_LARGE,
     REBALANCE_IN_PROGRESS, UNKNOWN_MEMBER_ID, UNKNOWN_SERVER_ERROR, error_code, expect_eq,
 };
 use super::{HostileFixture, consumers, run_on_ottla_only};
@@ -52,16 +52,21 @@ pub fn run(
     let mut groups = groups.chain([BYSTANDER_GROUP]);
     groups.try_for_each(|group| place(group).wait_for_coordinator())?;
     let (mut tests, neighbour) = thread::scope(|scope| {
-        let case = |(name, case): &(&'static str, MemberCase)| TestResult::from_result(*name, case(place(name)));
+        let case = |(name, case): &(&'static str, MemberCase)| {
+            TestResult::from_result(*name, case(place(name)))
+        };
         let cases: Vec<_> = CASES.iter().map(|one| scope.spawn(move || case(one))).collect();
-        let neighbour =
-            run_bystander_while(&mut siege, place(BYSTANDER_GROUP), || !cases.iter().all(|c| c.is_finished()));
+        let neighbour = run_bystander_while(&mut siege, place(BYSTANDER_GROUP), || {
+            !cases.iter().all(|c| c.is_finished())
+        });
         let broken = |_| TestResult::fail("a case", "it panicked");
         let ended = cases.into_iter().map(|c| c.join().unwrap_or_else(broken));
         (ended.collect::<Vec<_>>(), neighbour)
     });
     tests.push(TestResult::from_result("a neighbour's group beside them", neighbour));
-    tests.push(run_on_ottla_only(kind, "resident peak of members", || siege.check_peak_memory(PEAK_ABOVE_IDLE_KIB)));
+    tests.push(run_on_ottla_only(kind, "resident peak of members", || {
+        siege.check_peak_memory(PEAK_ABOVE_IDLE_KIB)
+    }));
     Ok(tests)
 }
 
@@ -82,7 +87,11 @@ fn run_bystander_while(
         longest = longest.max(begin.elapsed());
         thread::sleep(Duration::from_millis(20));
     }
-    if longest < BYSTANDER_LATENCY_MAX { Ok(()) } else { Err(format!("it once waited for {longest:?}")) }
+    if longest < BYSTANDER_LATENCY_MAX {
+        Ok(())
+    } else {
+        Err(format!("it once waited for {longest:?}"))
+    }
 }
 
 /// Two members of one generation, which the first leads; neither has asked for its assignment.

@@ -14,7 +14,7 @@ use crate::differential;
 use crate::folder::SuiteDir;
 use crate::places::RunContext;
 use crate::verdict::{TestResult, Verdict};
-use crate::wire::connection::{Response, Connection};
+use crate::wire::connection::{Connection, Response};
 use crate::wire::schema::Schemas;
 use attacks::Attack;
 use serde_json::json;
@@ -26,7 +26,11 @@ use std::time::{Duration, Instant};
 const PEAK_ABOVE_IDLE_KIB: u64 = 32 * 1024;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
-pub fn run(places: &RunContext, folder: &SuiteDir, kind: BrokerKind) -> Result<Vec<TestResult>, String> {
+pub fn run(
+    places: &RunContext,
+    folder: &SuiteDir,
+    kind: BrokerKind,
+) -> Result<Vec<TestResult>, String> {
     let schemas = Schemas::load(&places.schemas_dir())?;
     let settings = folder.settings()?;
     let mut tests = Vec::new();
@@ -38,17 +42,27 @@ pub fn run(places: &RunContext, folder: &SuiteDir, kind: BrokerKind) -> Result<V
         tests.push(TestResult::from_result(name, outcome));
         siege.replace_dead_broker(places, folder)?;
     }
-    tests.push(TestResult::from_result("record batches", batches::check_malformed_batches(&mut siege)));
+    tests.push(TestResult::from_result(
+        "record batches",
+        batches::check_malformed_batches(&mut siege),
+    ));
     for codec in ["gzip", "snappy", "xerial", "lz4", "zstd"] {
-        tests.push(TestResult::from_result(format!("compression bomb {codec}"), batches::check_compression_bomb(&mut siege, codec)));
+        tests.push(TestResult::from_result(
+            format!("compression bomb {codec}"),
+            batches::check_compression_bomb(&mut siege, codec),
+        ));
         siege.replace_dead_broker(places, folder)?;
     }
     // Kafka answers with gigabytes.
     tests.push(run_on_ottla_only(kind, "one thing described 20 000 times", || {
         siege.send_attack(&attacks::repeated_describe_configs(&schemas)?)
     }));
-    tests.push(run_on_ottla_only(kind, "half frames that never end", || siege.send_partial_frames()));
-    tests.push(run_on_ottla_only(kind, "resident peak", || siege.check_peak_memory(PEAK_ABOVE_IDLE_KIB)));
+    tests.push(run_on_ottla_only(kind, "half frames that never end", || {
+        siege.send_partial_frames()
+    }));
+    tests.push(run_on_ottla_only(kind, "resident peak", || {
+        siege.check_peak_memory(PEAK_ABOVE_IDLE_KIB)
+    }));
     drop(siege);
     tests.extend(members::run(places, folder, kind, &schemas)?);
     tests.push(run_on_ottla_only(kind, "one warning line says why", || {
@@ -66,7 +80,11 @@ pub fn run(places: &RunContext, folder: &SuiteDir, kind: BrokerKind) -> Result<V
 }
 
 /// A test of what is promised of Ottla alone.
-fn run_on_ottla_only(kind: BrokerKind, name: &str, test: impl FnOnce() -> Result<(), String>) -> TestResult {
+fn run_on_ottla_only(
+    kind: BrokerKind,
+    name: &str,
+    test: impl FnOnce() -> Result<(), String>,
+) -> TestResult {
     match kind {
         BrokerKind::Ottla => TestResult::from_result(name, test()),
         BrokerKind::Kafka => {
@@ -89,7 +107,8 @@ pub struct HostileFixture<'a> {
 impl<'a> HostileFixture<'a> {
     fn new(schemas: &'a Schemas, broker: Broker) -> Result<HostileFixture<'a>, String> {
         let neighbour = Connection::open(&broker.bootstrap(), RESPONSE_TIMEOUT)?;
-        let mut siege = HostileFixture { schemas, broker, bystander: neighbour, idle_kib: 0, worst_kib: 0 };
+        let mut siege =
+            HostileFixture { schemas, broker, bystander: neighbour, idle_kib: 0, worst_kib: 0 };
         let topic =
             json!({ "topics": [{ "name": TOPIC, "numPartitions": 1, "replicationFactor": 1 }] });
         siege.bystander.call(schemas, "CreateTopics", 5, &topic)?;
@@ -99,13 +118,20 @@ impl<'a> HostileFixture<'a> {
     }
 
     /// Starts another broker if an attack has ended this one, so that later tests speak for themselves.
-    fn replace_dead_broker(&mut self, places: &RunContext, folder: &SuiteDir) -> Result<(), String> {
+    fn replace_dead_broker(
+        &mut self,
+        places: &RunContext,
+        folder: &SuiteDir,
+    ) -> Result<(), String> {
         if self.broker.is_running() {
             return Ok(());
         }
         let name = format!("hostile-after-{}", self.broker.port);
         let broker = Broker::start(self.broker.kind, places, &name, &folder.settings()?)?;
-        *self = HostileFixture { worst_kib: self.worst_kib, ..HostileFixture::new(self.schemas, broker)? };
+        *self = HostileFixture {
+            worst_kib: self.worst_kib,
+            ..HostileFixture::new(self.schemas, broker)?
+        };
         Ok(())
     }
 
@@ -206,7 +232,11 @@ fn check_memory_is_released(places: &RunContext, folder: &SuiteDir) -> Result<()
 }
 
 /// One attack on a fresh broker: exactly one warning, which tells who sent what and why it was refused.
-fn check_single_warning(places: &RunContext, folder: &SuiteDir, schemas: &Schemas) -> Result<(), String> {
+fn check_single_warning(
+    places: &RunContext,
+    folder: &SuiteDir,
+    schemas: &Schemas,
+) -> Result<(), String> {
     let broker = Broker::start(BrokerKind::Ottla, places, "hostile-warning", &folder.settings()?)?;
     let before = broker.log().len();
     let mut connection = Connection::open(&broker.bootstrap(), RESPONSE_TIMEOUT)?;

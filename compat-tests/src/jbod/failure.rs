@@ -4,7 +4,7 @@
 use super::JbodScenario;
 use crate::broker::{Broker, StopSignal};
 use crate::faults::disk::LoopDisk;
-use crate::faults::wire::{self, Ledger, KAFKA_STORAGE_ERROR};
+use crate::faults::wire::{self, KAFKA_STORAGE_ERROR, Ledger};
 use crate::folder::SuiteDir;
 use crate::restart::state::{self, Client};
 use crate::verdict::TestResult;
@@ -72,13 +72,22 @@ pub fn run(
     Ok(tests)
 }
 
-fn produce_expecting(client: &mut Client, account: &mut Ledger, topic: &str, wanted: i64) -> Result<(), String> {
+fn produce_expecting(
+    client: &mut Client,
+    account: &mut Ledger,
+    topic: &str,
+    wanted: i64,
+) -> Result<(), String> {
     let code = account.produce(client, (topic, 0), 5, 200)?;
     if code == wanted { Ok(()) } else { Err(format!("{topic} is answered with {code}")) }
 }
 
 /// Never an ok. Kafka may answer the first appends with UNKNOWN_SERVER_ERROR, before it gives the directory up.
-fn wait_for_storage_error(client: &mut Client, account: &mut Ledger, topic: &str) -> Result<(), String> {
+fn wait_for_storage_error(
+    client: &mut Client,
+    account: &mut Ledger,
+    topic: &str,
+) -> Result<(), String> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         match account.produce(client, (topic, 0), 5, 200)? {
@@ -138,7 +147,11 @@ fn check_without_directory(
     check_failure_is_reported(scene, broker)
 }
 
-fn check_all_recovered(scene: &JbodScenario, broker: &Broker, account: &mut Ledger) -> Result<(), String> {
+fn check_all_recovered(
+    scene: &JbodScenario,
+    broker: &Broker,
+    account: &mut Ledger,
+) -> Result<(), String> {
     let mut client = wire::open(scene.context, &broker.bootstrap())?;
     for place in account.partitions() {
         let asked = json!({ "topics": [{ "name": place.0 }], "allowAutoTopicCreation": false });

@@ -8,7 +8,7 @@ use crate::faults::disk::LoopDisk;
 use crate::folder::SuiteDir;
 use crate::places::RunContext;
 use crate::restart::load::{Load, script_command};
-use crate::restart::{history, capture_stdout, state, tools};
+use crate::restart::{capture_stdout, history, state, tools};
 use crate::verdict::TestResult;
 use serde_json::Value;
 use std::path::PathBuf;
@@ -19,7 +19,11 @@ const TOPIC: &str = "moved";
 const DISK_MIB: u64 = 64;
 const MOVES: usize = 3;
 
-pub fn run(places: &RunContext, folder: &SuiteDir, kind: BrokerKind) -> Result<Vec<TestResult>, String> {
+pub fn run(
+    places: &RunContext,
+    folder: &SuiteDir,
+    kind: BrokerKind,
+) -> Result<Vec<TestResult>, String> {
     let room = places.scratch_dir(&format!("jbod-{}", kind.to_string().to_lowercase()))?;
     let mut disk = LoopDisk::create(room.join("disk"), DISK_MIB, "")?;
     let dirs = [room.join("first"), disk.mount_point.join("logs"), room.join("third")];
@@ -32,11 +36,20 @@ pub fn run(places: &RunContext, folder: &SuiteDir, kind: BrokerKind) -> Result<V
     let scene = JbodScenario { context: places, dirs };
     state::create_topic(places, &broker.bootstrap(), TOPIC, 4)?;
     let mut tests = vec![
-        TestResult::from_result("the tool describes three directories", scene.check_description(&broker)),
-        TestResult::from_result("replicas move under load", scene.check_moves_under_load(&mut broker)),
+        TestResult::from_result(
+            "the tool describes three directories",
+            scene.check_description(&broker),
+        ),
+        TestResult::from_result(
+            "replicas move under load",
+            scene.check_moves_under_load(&mut broker),
+        ),
     ];
     broker.restart(StopSignal::Term)?;
-    tests.push(TestResult::from_result("all is there after a restart", scene.check_records(&broker)));
+    tests.push(TestResult::from_result(
+        "all is there after a restart",
+        scene.check_records(&broker),
+    ));
     tests.extend(failure::run(&scene, folder, &mut broker, &mut disk)?);
     Ok(tests)
 }
@@ -110,7 +123,12 @@ impl JbodScenario<'_> {
         let file = std::fs::File::create(&read).map_err(|e| e.to_string())?;
         reader.stdin(Stdio::null()).stdout(file).stderr(Stdio::null());
         let mut reader = reader.spawn().map_err(|e| e.to_string())?;
-        let load = Load { name: TOPIC, outages: MOVES, records_between_outages: 400, records_per_second: 2000 };
+        let load = Load {
+            name: TOPIC,
+            outages: MOVES,
+            records_between_outages: 400,
+            records_per_second: 2000,
+        };
         let loaded = load.run(self.context, broker, |broker, round| {
             let (partition, name) = (round % 2, format!("{TOPIC}-{}", round % 2));
             let to = &self.dirs[(self.find_dir_index(&name)? + 1) % self.dirs.len()];
@@ -149,7 +167,11 @@ impl JbodScenario<'_> {
 
     fn check_records(&self, broker: &Broker) -> Result<(), String> {
         let found = self.context.scratch_dir("jbod-load")?.join("found").display().to_string();
-        capture_stdout(script_command(self.context, "read_all.py", &[&broker.bootstrap(), TOPIC, &found])?)?;
+        capture_stdout(script_command(
+            self.context,
+            "read_all.py",
+            &[&broker.bootstrap(), TOPIC, &found],
+        )?)?;
         let text = std::fs::read_to_string(&found).map_err(|e| format!("{found}: {e}"))?;
         history::check(&self.read_acked()?, &history::parse(&text)?)
     }

@@ -20,7 +20,11 @@ struct Difference<'a> {
 struct Differences<'a>(Vec<Difference<'a>>);
 
 /// A test for each family that Ottla has or should have, and one for differences that are none.
-pub fn compare_pages(kafka: &str, ottla: &str, differences: &str) -> Result<Vec<TestResult>, String> {
+pub fn compare_pages(
+    kafka: &str,
+    ottla: &str,
+    differences: &str,
+) -> Result<Vec<TestResult>, String> {
     let (kafka, ottla) = (parse_families(kafka)?, parse_families(ottla)?);
     let differences = Differences::parse(differences);
     let mut tests = Vec::new();
@@ -37,11 +41,18 @@ pub fn compare_pages(kafka: &str, ottla: &str, differences: &str) -> Result<Vec<
     }
     let unused = differences.0.iter().filter(|line| !line.is_used.get());
     let unused = unused.map(|line| format!("{} {}", line.rule, line.pattern));
-    tests.push(TestResult::from_result("each listed difference applies", fail_if_any(unused.collect())));
+    tests.push(TestResult::from_result(
+        "each listed difference applies",
+        fail_if_any(unused.collect()),
+    ));
     Ok(tests)
 }
 
-fn compare_family(kafka: &MetricFamily, ottla: &MetricFamily, differences: &Differences) -> Result<(), String> {
+fn compare_family(
+    kafka: &MetricFamily,
+    ottla: &MetricFamily,
+    differences: &Differences,
+) -> Result<(), String> {
     let [wanted, found] = [kafka, ottla].map(|family| (family.kind, family.label_names()));
     if wanted != found {
         return Err(format!("type and labels: Kafka {wanted:?}, Ottla {found:?}"));

@@ -23,7 +23,10 @@ pub fn run(places: &RunContext) -> Result<Vec<TestResult>, String> {
     let mut tests = compare_with_kafka(places, &page)?;
     for file in ["deploy/grafana/ottla.json", "deploy/prometheus/alerts.yml"] {
         let queries = read(&places.root_dir.join("..").join(file))?;
-        tests.push(TestResult::from_result(format!("the metrics of {file} exist"), check_queried_metrics_exist(&page, &queries)));
+        tests.push(TestResult::from_result(
+            format!("the metrics of {file} exist"),
+            check_queried_metrics_exist(&page, &queries),
+        ));
     }
     Ok(tests)
 }
@@ -44,7 +47,8 @@ fn check_queried_metrics_exist(page: &str, queries: &str) -> Result<(), String> 
 pub fn self_check(places: &RunContext) -> Result<Vec<TestResult>, String> {
     let page = scrape_ottla(places)?;
     let passes = |page: &str| {
-        compare_with_kafka(places, page).is_ok_and(|tests| tests.iter().all(|t| t.verdict == Verdict::Pass))
+        compare_with_kafka(places, page)
+            .is_ok_and(|tests| tests.iter().all(|t| t.verdict == Verdict::Pass))
     };
     if !passes(&page) {
         return Err("the page fails before it is spoiled".into());
@@ -83,14 +87,17 @@ pub fn record(places: &RunContext, rules: &str) -> Result<(), String> {
     let http = format!("127.0.0.1:{}", ports::find_free()?);
     let agent = format!("{room}/jmx_prometheus_javaagent-{version}.jar={http}:{rules}");
     let wrapper = vec!["env".into(), format!("JAVA_TOOL_OPTIONS=-javaagent:{agent}")];
-    let kafka = Broker::start_wrapped(BrokerKind::Kafka, places, "metrics", &Settings::base(), wrapper)?;
+    let kafka =
+        Broker::start_wrapped(BrokerKind::Kafka, places, "metrics", &Settings::base(), wrapper)?;
     let page = run_load_and_scrape(places, &kafka, &http, KAFKA_PAUSE_SECONDS)?;
     let page = page.replace(&kafka.work_dir.display().to_string(), "");
     drop(kafka);
     let _ = std::fs::remove_dir_all(&places.work_dir);
     let lines: Vec<&str> = page.lines().filter(|line| should_record(line)).collect();
-    let text = format!("{}\n# rules {rules_hash}\n{}\n", fingerprint_line(places)?, lines.join("\n"));
-    std::fs::write(places.root_dir.join(KAFKA_SCRAPE_FILE), text).map_err(|e| format!("{KAFKA_SCRAPE_FILE}: {e}"))
+    let text =
+        format!("{}\n# rules {rules_hash}\n{}\n", fingerprint_line(places)?, lines.join("\n"));
+    std::fs::write(places.root_dir.join(KAFKA_SCRAPE_FILE), text)
+        .map_err(|e| format!("{KAFKA_SCRAPE_FILE}: {e}"))
 }
 
 /// Most of Kafka's page is about its JVM and about requests that were never sent.
@@ -105,14 +112,17 @@ fn should_record(line: &str) -> bool {
 fn fingerprint_line(places: &RunContext) -> Result<String, String> {
     let [kafka, exporter, client] =
         ["KAFKA", "JMX_EXPORTER", "CONFLUENT_KAFKA"].map(|name| places.pin(name));
-    let load = hash(&(read(&places.root_dir.join(LOAD_SCRIPT))? + &Settings::base().to_properties()));
+    let load =
+        hash(&(read(&places.root_dir.join(LOAD_SCRIPT))? + &Settings::base().to_properties()));
     Ok(format!("# Kafka {}, JMX exporter {}, client {}, load {load}", kafka?, exporter?, client?))
 }
 
 fn compare_with_kafka(places: &RunContext, page: &str) -> Result<Vec<TestResult>, String> {
     let record = read(&places.root_dir.join(KAFKA_SCRAPE_FILE))?;
     if record.lines().next() != Some(&fingerprint_line(places)?) {
-        return Err(format!("{KAFKA_SCRAPE_FILE} is stale: run `compat-tests/run record-metrics RULES`"));
+        return Err(format!(
+            "{KAFKA_SCRAPE_FILE} is stale: run `compat-tests/run record-metrics RULES`"
+        ));
     }
     compare::compare_pages(&record, page, &read(&places.root_dir.join("metrics/differences"))?)
 }
@@ -130,10 +140,19 @@ fn scrape_ottla(places: &RunContext) -> Result<String, String> {
 }
 
 /// The page at `http` after the load.
-fn run_load_and_scrape(places: &RunContext, broker: &Broker, http: &str, pause: u32) -> Result<String, String> {
+fn run_load_and_scrape(
+    places: &RunContext,
+    broker: &Broker,
+    http: &str,
+    pause: u32,
+) -> Result<String, String> {
     let python = format!("confluent-kafka-{}/bin/python", places.pin("CONFLUENT_KAFKA")?);
     let words = [broker.bootstrap(), format!("http://{http}/metrics"), pause.to_string()];
-    capture_stdout(Command::new(places.cache_dir.join(python)).arg(places.root_dir.join(LOAD_SCRIPT)).args(words))
+    capture_stdout(
+        Command::new(places.cache_dir.join(python))
+            .arg(places.root_dir.join(LOAD_SCRIPT))
+            .args(words),
+    )
 }
 
 fn capture_stdout(command: &mut Command) -> Result<String, String> {

@@ -52,7 +52,10 @@ pub fn check(acked: &[HistoryEntry], found: &[HistoryEntry]) -> Result<(), Strin
     if anomalies.is_empty() { Ok(()) } else { Err(anomalies.join("; ")) }
 }
 
-fn describe_first<'a>(what: &str, mut lines: impl Iterator<Item = &'a HistoryEntry>) -> Option<String> {
+fn describe_first<'a>(
+    what: &str,
+    mut lines: impl Iterator<Item = &'a HistoryEntry>,
+) -> Option<String> {
     let (partition, offset, number) = lines.next()?;
     Some(format!("{what}: record {number} at {partition}/{offset} and {} more", lines.count()))
 }

@@ -1,7 +1,7 @@
 //! An idempotent producer (`load.py`) that writes through outages of its broker; then every acknowledged
 //! record is looked for.
 
-use super::{history, capture_stdout, find_python};
+use super::{capture_stdout, find_python, history};
 use crate::broker::Broker;
 use crate::places::RunContext;
 use std::fs::File;
@@ -53,8 +53,12 @@ impl Load<'_> {
             false => Err(format!("the producer gave up records; {room:?}")),
         });
         // What was acknowledged has to be there however the producer ended.
-        let found = capture_stdout(script_command(places, "read_all.py", &[&bootstrap, self.name, &found])?)
-            .and_then(|_| compare(&acked, &found));
+        let found = capture_stdout(script_command(
+            places,
+            "read_all.py",
+            &[&bootstrap, self.name, &found],
+        )?)
+        .and_then(|_| compare(&acked, &found));
         match (outcome, found) {
             (Err(why), Err(lost)) => Err(format!("{why}; {lost}")),
             (Err(why), Ok(_)) => Err(format!("{why}; nothing acknowledged is missing")),
@@ -118,7 +122,11 @@ fn compare(acked: &str, found: &str) -> Result<usize, String> {
 }
 
 /// A script of the restart suite with its arguments.
-pub fn script_command(places: &RunContext, name: &str, arguments: &[&str]) -> Result<Command, String> {
+pub fn script_command(
+    places: &RunContext,
+    name: &str,
+    arguments: &[&str],
+) -> Result<Command, String> {
     let mut command = Command::new(find_python(places)?);
     let path: PathBuf = places.root_dir.join("restart").join(name);
     command.arg(path).args(arguments).stdin(Stdio::null());

@@ -18,12 +18,19 @@ use std::process::Command;
 /// kill -9 under load, in one run of the suite.
 const KILLS: usize = 5;
 
-pub fn run(places: &RunContext, folder: &SuiteDir, kind: BrokerKind) -> Result<Vec<TestResult>, String> {
+pub fn run(
+    places: &RunContext,
+    folder: &SuiteDir,
+    kind: BrokerKind,
+) -> Result<Vec<TestResult>, String> {
     let mut tests =
         vec![TestResult::from_result("the checker names planted anomalies", history::self_check())];
     let scene = RestartScenario { context: places };
     let mut broker = Broker::start(kind, places, "restart", &folder.settings()?)?;
-    tests.push(TestResult::from_result("idempotent load through kill -9", check_load_survives_kills(places, &mut broker)));
+    tests.push(TestResult::from_result(
+        "idempotent load through kill -9",
+        check_load_survives_kills(places, &mut broker),
+    ));
     for (how, name) in [(StopSignal::Term, "SIGTERM"), (StopSignal::Kill, "kill -9")] {
         tests.push(TestResult::from_result(
             format!("a group resumes after {name}"),
@@ -62,7 +69,12 @@ pub fn find_python(places: &RunContext) -> Result<PathBuf, String> {
 /// A producer writes through kills; then every acknowledged record is looked for.
 fn check_load_survives_kills(places: &RunContext, broker: &mut Broker) -> Result<(), String> {
     state::create_topic(places, &broker.bootstrap(), "load", 4)?;
-    let load = Load { name: "load", outages: KILLS, records_between_outages: 400, records_per_second: 2000 };
+    let load = Load {
+        name: "load",
+        outages: KILLS,
+        records_between_outages: 400,
+        records_per_second: 2000,
+    };
     load.run(places, broker, |broker, _| broker.restart(StopSignal::Kill)).map(|_| ())
 }
 
@@ -71,7 +83,12 @@ struct RestartScenario<'a> {
 }
 
 impl RestartScenario<'_> {
-    fn check_group_resumes(&self, broker: &mut Broker, how: StopSignal, name: &str) -> Result<(), String> {
+    fn check_group_resumes(
+        &self,
+        broker: &mut Broker,
+        how: StopSignal,
+        name: &str,
+    ) -> Result<(), String> {
         let topic = format!("group-{}", name.replace(' ', ""));
         let bootstrap = broker.bootstrap();
         state::create_topic(self.context, &bootstrap, &topic, 1)?;

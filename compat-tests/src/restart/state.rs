@@ -5,7 +5,7 @@ use crate::broker::{Broker, StopSignal};
 use crate::places::RunContext;
 use crate::wire::batch;
 use crate::wire::codec::to_hex;
-use crate::wire::connection::{Response, Connection};
+use crate::wire::connection::{Connection, Response};
 use crate::wire::schema::Schemas;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
@@ -90,7 +90,11 @@ pub fn produce(
 }
 
 /// Makes some of everything, restarts, and compares.
-pub fn check_survives_restart(places: &RunContext, broker: &mut Broker, how: StopSignal) -> Result<(), String> {
+pub fn check_survives_restart(
+    places: &RunContext,
+    broker: &mut Broker,
+    how: StopSignal,
+) -> Result<(), String> {
     let name = format!("state-{how:?}").to_lowercase();
     let bootstrap = broker.bootstrap();
     create_topic(places, &bootstrap, &name, 3)?;

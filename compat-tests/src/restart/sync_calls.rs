@@ -22,11 +22,18 @@ pub fn run(places: &RunContext, folder: &SuiteDir, kind: BrokerKind) -> Vec<Test
     let judge = |counted: &Result<(usize, usize), String>, fresh: bool| match counted {
         Err(why) => Err(why.clone()),
         Ok((first, second)) => {
-            let (n, max) = if fresh { (*first, FRESH_START_SYNCS_MAX) } else { (*second, WARM_START_SYNCS_MAX) };
+            let (n, max) = if fresh {
+                (*first, FRESH_START_SYNCS_MAX)
+            } else {
+                (*second, WARM_START_SYNCS_MAX)
+            };
             if n <= max { Ok(()) } else { Err(format!("{n} calls, at most {max} are allowed")) }
         }
     };
-    vec![TestResult::from_result(names[0], judge(&counted, true)), TestResult::from_result(names[1], judge(&counted, false))]
+    vec![
+        TestResult::from_result(names[0], judge(&counted, true)),
+        TestResult::from_result(names[1], judge(&counted, false)),
+    ]
 }
 
 /// Calls before the ready line of a fresh start, and of one after SIGTERM.
@@ -47,7 +54,8 @@ fn count_sync_calls(places: &RunContext, folder: &SuiteDir) -> Result<(usize, us
         text.lines().filter(|line| line.contains("sync") && !line.contains("resumed")).count()
     };
     let settings = folder.settings()?;
-    let mut broker = Broker::start_wrapped(BrokerKind::Ottla, places, "sync-calls", &settings, wrapper)?;
+    let mut broker =
+        Broker::start_wrapped(BrokerKind::Ottla, places, "sync-calls", &settings, wrapper)?;
     let fresh = calls();
     broker.stop(StopSignal::Term)?;
     // strace writes its file anew with each start.

@@ -76,7 +76,10 @@ pub fn check_dump_log(places: &RunContext, broker: &Broker) -> Vec<TestResult> {
     };
     [("log", 4), ("index", 4), ("timeindex", 4), ("snapshot", 1)]
         .map(|(extension, at_least)| {
-            TestResult::from_result(format!("the log dumper reads .{extension}"), test(extension, at_least))
+            TestResult::from_result(
+                format!("the log dumper reads .{extension}"),
+                test(extension, at_least),
+            )
         })
         .into()
 }

@@ -80,7 +80,13 @@ impl Inspector {
     }
 
     /// - `kind`: 2 for a topic, 4 for the broker's defaults (an empty name).
-    pub fn alter_config(&mut self, kind: i8, name: &str, key: &str, to: &str) -> Result<(), String> {
+    pub fn alter_config(
+        &mut self,
+        kind: i8,
+        name: &str,
+        key: &str,
+        to: &str,
+    ) -> Result<(), String> {
         let operation = if to == "-" { 1 } else { 0 };
         let value = if to == "-" { Value::Null } else { json!(to) };
         let config = json!({ "name": key, "configOperation": operation, "value": value });
@@ -141,8 +147,16 @@ impl Inspector {
         let (_, first) = self.fetch(topic, earliest)?;
         let latest = self.list_offset(topic, -1)?;
         let segments = self.list_base_offsets(topic, ".log");
-        let checkpoint = data::read_checkpoint(&self.data_dir, "log-start-offset-checkpoint", topic);
-        Ok(PartitionState { earliest, latest, error_below_start: below, first_batch_offset: first, segments, checkpoint })
+        let checkpoint =
+            data::read_checkpoint(&self.data_dir, "log-start-offset-checkpoint", topic);
+        Ok(PartitionState {
+            earliest,
+            latest,
+            error_below_start: below,
+            first_batch_offset: first,
+            segments,
+            checkpoint,
+        })
     }
 
     /// Base offsets of the files of partition 0 with this ending.

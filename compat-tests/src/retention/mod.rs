@@ -17,7 +17,11 @@ use std::time::{Duration, Instant};
 /// How long a broker may take to come to a state; both work every 400 ms.
 const TIMEOUT: Duration = Duration::from_secs(25);
 
-pub fn run(places: &RunContext, kafka: &mut Broker, other: &mut Broker) -> Result<Vec<TestResult>, String> {
+pub fn run(
+    places: &RunContext,
+    kafka: &mut Broker,
+    other: &mut Broker,
+) -> Result<Vec<TestResult>, String> {
     let play = |broker: &Broker| -> Vec<(String, Result<(), String>)> {
         let scenes = scenes::all();
         let mut looker = match Inspector::new(places, broker) {
@@ -50,7 +54,8 @@ pub fn run(places: &RunContext, kafka: &mut Broker, other: &mut Broker) -> Resul
 
 /// For the self-check: a state that differs in anything is told apart.
 pub fn self_check() -> Result<(), String> {
-    let state = look::PartitionState { earliest: 2, latest: 9, segments: vec![2, 5], ..Default::default() };
+    let state =
+        look::PartitionState { earliest: 2, latest: 9, segments: vec![2, 5], ..Default::default() };
     let changed = [
         look::PartitionState { earliest: 3, ..state.clone() },
         look::PartitionState { latest: 8, ..state.clone() },
@@ -65,7 +70,10 @@ pub fn self_check() -> Result<(), String> {
 }
 
 /// `kafka-get-offsets`, `kafka-delete-records` and `kafka-configs` on a topic of their own.
-fn check_shell_tools(places: &RunContext, broker: &Broker) -> Vec<(&'static str, Result<(), String>)> {
+fn check_shell_tools(
+    places: &RunContext,
+    broker: &Broker,
+) -> Vec<(&'static str, Result<(), String>)> {
     let bootstrap = broker.bootstrap();
     let prepared = Inspector::new(places, broker).and_then(|mut looker| {
         looker.create_topic("tools", scenes::UNLIMITED_RETENTION)?;

@@ -66,7 +66,8 @@ fn check_group_expires_with_last_offset(client: &mut Client) -> CheckResult {
 fn check_classic_group(client: &mut Client) -> CheckResult {
     commit(client, "classic", UNSUBSCRIBED_TOPIC, SHORT_RETENTION_MS)?;
     commit(client, "classic", SUBSCRIBED_TOPIC, LONG_RETENTION_MS as i64)?;
-    let name = [&(SUBSCRIBED_TOPIC.len() as i16).to_be_bytes(), SUBSCRIBED_TOPIC.as_bytes()].concat();
+    let name =
+        [&(SUBSCRIBED_TOPIC.len() as i16).to_be_bytes(), SUBSCRIBED_TOPIC.as_bytes()].concat();
     let subscription = [&[0, 0, 0, 0, 0, 1][..], &name, &(-1i32).to_be_bytes()].concat();
     let protocol = json!({ "name": "range", "metadata": to_hex(&subscription) });
     let joined = client.call(

@@ -6,7 +6,8 @@ use super::poll_until;
 /// One value of a batch; a batch of it takes a bit more.
 const VALUE_BYTES: usize = 500;
 /// Nothing goes.
-pub const UNLIMITED_RETENTION: &[(&str, &str)] = &[("retention.ms", "-1"), ("retention.bytes", "-1")];
+pub const UNLIMITED_RETENTION: &[(&str, &str)] =
+    &[("retention.ms", "-1"), ("retention.bytes", "-1")];
 const HOUR_MS: i64 = 3_600_000;
 
 /// What is done to a topic, one thing after the other.
@@ -134,7 +135,12 @@ pub fn all() -> Vec<RetentionScenario> {
         scene(
             "an empty cleanup.policy keeps everything above the log start",
             "no-policy",
-            &[TWO_BATCH_SEGMENTS, ("cleanup.policy", ""), ("retention.ms", "1"), ("retention.bytes", "1")],
+            &[
+                TWO_BATCH_SEGMENTS,
+                ("cleanup.policy", ""),
+                ("retention.ms", "1"),
+                ("retention.bytes", "1"),
+            ],
             vec![
                 Produce(6, -3 * HOUR_MS),
                 ExpectUnchanged(0, 6, &[0, 2, 4]),
@@ -233,7 +239,12 @@ impl RetentionScenario {
         Ok(())
     }
 
-    fn run_step(&self, looker: &mut Inspector, step: &RetentionStep, value: &str) -> Result<(), String> {
+    fn run_step(
+        &self,
+        looker: &mut Inspector,
+        step: &RetentionStep,
+        value: &str,
+    ) -> Result<(), String> {
         let topic = self.topic;
         match step {
             RetentionStep::Produce(count, from_now) => {
@@ -243,12 +254,16 @@ impl RetentionScenario {
             RetentionStep::ProduceAt(after) => {
                 looker.produce(topic, &[value], Some(1_700_000_000_000 + after)).map(|_| ())
             }
-            RetentionStep::ProduceWithoutTimestamp => looker.produce(topic, &[value], Some(-1)).map(|_| ()),
+            RetentionStep::ProduceWithoutTimestamp => {
+                looker.produce(topic, &[value], Some(-1)).map(|_| ())
+            }
             RetentionStep::SetTopicConfig(key, to) => looker.alter_config(2, topic, key, to),
             RetentionStep::SetBrokerDefault(key, to) => looker.alter_config(4, "", key, to),
             RetentionStep::DeleteRecords(offset) => looker.delete_records(topic, *offset),
             RetentionStep::ExpectDeletedFiles => {
-                let gone = |looker: &mut Inspector| looker.list_base_offsets(topic, ".log.deleted").is_empty();
+                let gone = |looker: &mut Inspector| {
+                    looker.list_base_offsets(topic, ".log.deleted").is_empty()
+                };
                 let when = |is_so: bool, why: &str| if is_so { Ok(()) } else { Err(why.into()) };
                 poll_until(|| Ok(when(!gone(looker), "no file is called .deleted")))?;
                 poll_until(|| Ok(when(gone(looker), "deleted files stay")))

@@ -155,7 +155,8 @@ impl History {
     }
 
     fn torn_transactions(&self) -> Vec<String> {
-        let torn = self.counts_by_txn().into_values().filter(|(count, copy)| *count != copy.txn_size);
+        let torn =
+            self.counts_by_txn().into_values().filter(|(count, copy)| *count != copy.txn_size);
         torn.map(|(count, copy)| format!("{count} of {} of {}", copy.txn_size, copy.txn)).collect()
     }
 
@@ -172,7 +173,8 @@ impl History {
     fn changed_records(&self) -> Vec<String> {
         let place = |copy: &CopiedRecord| (copy.partition, copy.offset);
         let places: BTreeMap<_, _> = self.copies.iter().map(|copy| (place(copy), copy)).collect();
-        let moved = self.live_reads.iter().filter(|(_, seen)| places.get(&place(seen)) != Some(&seen));
+        let moved =
+            self.live_reads.iter().filter(|(_, seen)| places.get(&place(seen)) != Some(&seen));
         moved.map(|(_, copy)| describe(copy)).collect()
     }
 

@@ -32,7 +32,11 @@ pub struct DelayingRelay {
 
 impl DelayingRelay {
     pub fn new(broker_port: u16, seed: u64) -> Arc<DelayingRelay> {
-        Arc::new(DelayingRelay { broker_port, random: AtomicU64::new(seed), ..DelayingRelay::default() })
+        Arc::new(DelayingRelay {
+            broker_port,
+            random: AtomicU64::new(seed),
+            ..DelayingRelay::default()
+        })
     }
 
     /// Everything goes straight through from now on.
@@ -73,7 +77,8 @@ impl DelayingRelay {
     /// Sends a copy later, by another connection, and waits for whatever comes back.
     fn maybe_replay(self: &Arc<Self>, frame: &[u8]) {
         let Some((key, version)) = key_and_version(frame) else { return };
-        let is_of_one = REPLAYABLE_REQUESTS.iter().any(|(of, since)| key == *of && version >= *since);
+        let is_of_one =
+            REPLAYABLE_REQUESTS.iter().any(|(of, since)| key == *of && version >= *since);
         if !is_of_one || !self.should_inject(REPLAY_ONE_IN) {
             return;
         }

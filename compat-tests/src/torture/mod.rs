@@ -14,13 +14,13 @@ use crate::folder::SuiteDir;
 use crate::places::RunContext;
 use crate::proxy::Proxy;
 use crate::restart::load::{Load, script_command};
-use crate::restart::{history as source, capture_stdout, state};
+use crate::restart::{capture_stdout, history as source, state};
 use crate::suite::Tier;
 use crate::verdict::TestResult;
 use clients::Copier;
 use history::{CopiedRecord, History};
 use late::DelayingRelay;
-use offsets::{OffsetWatcher, OffsetHistory};
+use offsets::{OffsetHistory, OffsetWatcher};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Child, Command};
@@ -37,10 +37,15 @@ const FAULTS: usize = 60;
 /// Clients may take so long to copy what is left when all is well again.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(90);
 
-pub fn run(places: &RunContext, folder: &SuiteDir, kind: BrokerKind) -> Result<Vec<TestResult>, String> {
+pub fn run(
+    places: &RunContext,
+    folder: &SuiteDir,
+    kind: BrokerKind,
+) -> Result<Vec<TestResult>, String> {
     let scene = FaultScenario { context: places, suite_dir: folder, seed: seed() };
     println!("    seed {}", scene.seed);
-    let planted = TestResult::from_result("the checker names planted anomalies", history::self_check());
+    let planted =
+        TestResult::from_result("the checker names planted anomalies", history::self_check());
     let outcome = run_workload(&scene, kind)?;
     let copies = outcome.histories.iter().map(|(name, history)| {
         let committed = history.txns.values().filter(|txn| txn.committed).count();
@@ -64,7 +69,8 @@ struct TortureResult {
 
 fn run_workload(scene: &FaultScenario<'_>, kind: BrokerKind) -> Result<TortureResult, String> {
     let places = scene.context;
-    let room = places.scratch_dir(&format!("torture-{}-clients", kind.to_string().to_lowercase()))?;
+    let room =
+        places.scratch_dir(&format!("torture-{}-clients", kind.to_string().to_lowercase()))?;
     let port = ports::find_free()?;
     let late = DelayingRelay::new(port, scene.seed);
     let joining = late.clone();
@@ -83,7 +89,12 @@ fn run_workload(scene: &FaultScenario<'_>, kind: BrokerKind) -> Result<TortureRe
 
     let mut faults = FaultInjector { random: Box::new(scene.random(1)), counts: BTreeMap::new() };
     let outages = if places.tier == Tier::Long { 10 * FAULTS } else { FAULTS };
-    let load = Load { name: "in", outages, records_between_outages: RECORDS_BETWEEN_FAULTS, records_per_second: RECORDS_PER_SECOND };
+    let load = Load {
+        name: "in",
+        outages,
+        records_between_outages: RECORDS_BETWEEN_FAULTS,
+        records_per_second: RECORDS_PER_SECOND,
+    };
     load.run(places, &mut broker, |broker, _| faults.inject(broker, &mut clients))?;
     late.disable();
     // One that an outage has left hanging is started again, as its supervisor would.
@@ -133,12 +144,21 @@ impl Drop for LiveReader {
     }
 }
 
-fn start_live_reader(places: &RunContext, port: u16, seen: &Path, clients: &[Copier]) -> Result<LiveReader, String> {
+fn start_live_reader(
+    places: &RunContext,
+    port: u16,
+    seen: &Path,
+    clients: &[Copier],
+) -> Result<LiveReader, String> {
     let script = places.root_dir.join("torture/watch.py");
     let log = std::fs::File::create(seen.with_extension("stderr")).map_err(|e| e.to_string())?;
     let mut command = Command::new(crate::restart::find_python(places)?);
     command.stderr(log).arg(script).arg(format!("127.0.0.1:{port}")).arg(seen);
-    command.args(clients.iter().map(output_topic)).spawn().map(LiveReader).map_err(|e| e.to_string())
+    command
+        .args(clients.iter().map(output_topic))
+        .spawn()
+        .map(LiveReader)
+        .map_err(|e| e.to_string())
 }
 
 struct FaultInjector {

@@ -1,7 +1,7 @@
 //! Looks at the committed offsets of the copying groups again and again; they may never go back.
 
 use crate::places::RunContext;
-use crate::wire::connection::{Response, Connection};
+use crate::wire::connection::{Connection, Response};
 use crate::wire::schema::Schemas;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -58,10 +58,15 @@ impl OffsetWatcher {
 }
 
 /// What the groups have committed now.
-pub fn fetch_current(places: &RunContext, bootstrap: &str, groups: &[String]) -> Result<OffsetHistory, String> {
+pub fn fetch_current(
+    places: &RunContext,
+    bootstrap: &str,
+    groups: &[String],
+) -> Result<OffsetHistory, String> {
     let schemas = Schemas::load(&places.schemas_dir())?;
     let mut connection = Connection::open(bootstrap, RESPONSE_TIMEOUT)?;
-    let found = fetch_offsets(&schemas, &mut connection, groups).ok_or("no answer to OffsetFetch")?;
+    let found =
+        fetch_offsets(&schemas, &mut connection, groups).ok_or("no answer to OffsetFetch")?;
     let mut seen = OffsetHistory::new();
     for (group, partition, offset) in found {
         seen.entry(group).or_default().push((partition, offset));

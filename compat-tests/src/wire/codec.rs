@@ -56,7 +56,9 @@ pub fn default_value(field: &Field, version: i16) -> Value {
         }
         (Some(Value::String(text)), FieldType::String) => json!(text),
         (Some(Value::String(text)), FieldType::Bool) => json!(text == "true"),
-        (Some(Value::String(text)), FieldType::Float64) => json!(text.parse::<f64>().unwrap_or(0.0)),
+        (Some(Value::String(text)), FieldType::Float64) => {
+            json!(text.parse::<f64>().unwrap_or(0.0))
+        }
         (Some(Value::String(text)), FieldType::Uuid) => json!(text),
         (Some(Value::String(text)), _) => json!(parse_integer(text).unwrap_or(0)),
         (Some(value), _) => value.clone(),
@@ -128,18 +130,28 @@ impl Writer {
         Ok(())
     }
 
-    fn write_tagged_fields(&mut self, tagged: &[(u32, &Field, Value)], path: &str) -> Result<(), String> {
+    fn write_tagged_fields(
+        &mut self,
+        tagged: &[(u32, &Field, Value)],
+        path: &str,
+    ) -> Result<(), String> {
         let at = self.out.len();
         put_varint(&mut self.out, tagged.len() as u64);
         self.record_length_field(format!("{path}tags"), LengthUnit::TaggedFields, at, true);
         for (tag, field, value) in tagged {
             put_varint(&mut self.out, u64::from(*tag));
-            let mut inner = Writer { version: self.version, out: Vec::new(), length_fields: Vec::new() };
+            let mut inner =
+                Writer { version: self.version, out: Vec::new(), length_fields: Vec::new() };
             inner.write_field(field, value, true, &format!("{path}{}", field.name))?;
             put_varint(&mut self.out, inner.out.len() as u64);
             let start = self.out.len();
             self.out.extend(inner.out);
-            self.length_fields.extend(inner.length_fields.into_iter().map(|s| LengthField { position: s.position + start, ..s }));
+            self.length_fields.extend(
+                inner
+                    .length_fields
+                    .into_iter()
+                    .map(|s| LengthField { position: s.position + start, ..s }),
+            );
         }
         Ok(())
     }
@@ -201,7 +213,9 @@ impl Writer {
                     self.out.extend(bytes);
                 }
             },
-            FieldType::Struct(fields) => self.write_fields(fields, value, compact, &format!("{path}."))?,
+            FieldType::Struct(fields) => {
+                self.write_fields(fields, value, compact, &format!("{path}."))?
+            }
             FieldType::Array(element) => {
                 if value.is_null() {
                     self.write_null(LengthUnit::Elements, compact, path);

@@ -155,7 +155,13 @@ pub fn encode_frame(
     Ok(out)
 }
 
-fn decode_response(s: &Schemas, api: &str, version: i16, correlation: i32, bytes: &[u8]) -> Response {
+fn decode_response(
+    s: &Schemas,
+    api: &str,
+    version: i16,
+    correlation: i32,
+    bytes: &[u8],
+) -> Response {
     let parse = || -> Result<Value, String> {
         let response = s.response(api)?;
         let header = s.get("ResponseHeader").ok_or("no schema of ResponseHeader")?;

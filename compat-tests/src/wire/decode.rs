@@ -66,7 +66,8 @@ impl Reader<'_> {
         let is_tagged = |f: &&Field| f.tagged.is_some_and(|(_, v)| v.contains(version));
         let (tagged, plain): (Vec<_>, Vec<_>) = present.partition(is_tagged);
         for field in plain {
-            let value = self.read_field(field, flexible).map_err(|e| format!("{}: {e}", field.name))?;
+            let value =
+                self.read_field(field, flexible).map_err(|e| format!("{}: {e}", field.name))?;
             object.insert(field.name.clone(), value);
         }
         for field in &tagged {
@@ -78,7 +79,11 @@ impl Reader<'_> {
         Ok(Value::Object(object))
     }
 
-    fn read_tagged_fields(&mut self, known: &[&Field], object: &mut Map<String, Value>) -> Result<(), String> {
+    fn read_tagged_fields(
+        &mut self,
+        known: &[&Field],
+        object: &mut Map<String, Value>,
+    ) -> Result<(), String> {
         let mut last = None;
         for _ in 0..self.read_varint()? {
             let tag = self.read_varint()? as u32;

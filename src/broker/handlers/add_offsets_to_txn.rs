@@ -6,7 +6,7 @@ use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::arc_str;
 use crate::common::TopicPartition;
-use crate::coordinator::txn::{AddPartitionsParams, TransactionVersion, ProducerIdAndEpoch};
+use crate::coordinator::txn::{AddPartitionsParams, ProducerIdAndEpoch, TransactionVersion};
 use crate::metadata::GROUP_TOPIC;
 use crate::protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use crate::security::{Access, Operation, Resource};

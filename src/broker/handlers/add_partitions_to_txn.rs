@@ -9,7 +9,10 @@ use crate::broker::border;
 use crate::broker::mentions::dedup_partitions;
 use crate::broker::shape::arc_str;
 use crate::common::TopicPartition;
-use crate::coordinator::txn::{AddPartitionsParams, TransactionVersion, ProducerIdAndEpoch, TxnCoordinatorError, VerifyPartitionsParams};
+use crate::coordinator::txn::{
+    AddPartitionsParams, ProducerIdAndEpoch, TransactionVersion, TxnCoordinatorError,
+    VerifyPartitionsParams,
+};
 use crate::metadata::is_internal_topic;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::add_partitions_to_txn_request::{
@@ -84,7 +87,9 @@ async fn handle_transaction(
     };
     if topics.iter().flat_map(topic_partitions).any(|partition| refusal(&partition).is_some()) {
         let rest = ErrorCode::OperationNotAttempted;
-        return topic_results(&dedup_topics(topics), |partition| refusal(&partition).unwrap_or(rest));
+        return topic_results(&dedup_topics(topics), |partition| {
+            refusal(&partition).unwrap_or(rest)
+        });
     }
     let outcome = match transaction.verify_only {
         true => find_missing_partitions(broker, transaction).await.map(Some),
@@ -92,10 +97,12 @@ async fn handle_transaction(
     };
     match outcome {
         Ok(None) => topic_results(topics, |_| ErrorCode::None),
-        Ok(Some(missing)) => topic_results(&dedup_topics(topics), |one| match missing.contains(&one) {
-            true => ErrorCode::TransactionAbortable,
-            false => ErrorCode::None,
-        }),
+        Ok(Some(missing)) => {
+            topic_results(&dedup_topics(topics), |one| match missing.contains(&one) {
+                true => ErrorCode::TransactionAbortable,
+                false => ErrorCode::None,
+            })
+        }
         Err(refusal) => {
             let code = border::txn_code_for_version(&refusal, version, 2);
             topic_results(topics, |_| code)
@@ -113,7 +120,11 @@ async fn add_partitions(
         transactional_id: arc_str(&transaction.transactional_id),
         producer: ProducerIdAndEpoch::new(*transaction.producer_id, transaction.producer_epoch),
         partitions: transaction.topics.iter().flat_map(topic_partitions).collect(),
-        client_version: if is_newest { TransactionVersion::V2 } else { TransactionVersion::default() },
+        client_version: if is_newest {
+            TransactionVersion::V2
+        } else {
+            TransactionVersion::default()
+        },
     };
     broker.txns.add_partitions(ask).await
 }

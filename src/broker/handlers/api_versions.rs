@@ -30,14 +30,19 @@ impl Handler for Api {
             return ApiVersionsResponse { error_code: code as i16, ..Default::default() };
         }
         let on_controller = call.listener.is_controller;
-        let served = api::supported_apis().filter(|row| !on_controller || row.scope == ListenerScope::Both);
+        let served =
+            api::supported_apis().filter(|row| !on_controller || row.scope == ListenerScope::Both);
         let api_keys = served.map(|row| ApiVersion {
             api_key: row.key as i16,
             min_version: row.advertised_min_version(),
             max_version: row.max_version,
         });
         let api_keys = api_keys.collect();
-        with_features(&broker.image(), version, ApiVersionsResponse { api_keys, ..Default::default() })
+        with_features(
+            &broker.image(),
+            version,
+            ApiVersionsResponse { api_keys, ..Default::default() },
+        )
     }
 }
 
@@ -57,7 +62,11 @@ pub fn unsupported_version_response() -> ApiVersionsResponse {
     }
 }
 
-fn validation_error(broker: &Broker, request: &ApiVersionsRequest, version: i16) -> Option<ErrorCode> {
+fn validation_error(
+    broker: &Broker,
+    request: &ApiVersionsRequest,
+    version: i16,
+) -> Option<ErrorCode> {
     let named = is_software_name(&request.client_software_name)
         && is_software_name(&request.client_software_version);
     if version >= 3 && !named {
@@ -81,7 +90,11 @@ fn is_software_name(name: &str) -> bool {
 }
 
 /// Versions before 4 are not told of features that start at level 0: clients of then fail on them.
-fn with_features(image: &Image, version: i16, response: ApiVersionsResponse) -> ApiVersionsResponse {
+fn with_features(
+    image: &Image,
+    version: i16,
+    response: ApiVersionsResponse,
+) -> ApiVersionsResponse {
     let finalized = image.features().filter(|(_, level)| *level > 0);
     let finalized = finalized.map(|(name, level)| FinalizedFeatureKey {
         name: wire_str(name),

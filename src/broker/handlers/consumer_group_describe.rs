@@ -1,13 +1,13 @@
 //! ConsumerGroupDescribe (key 69, KIP-848): epochs, members and their assignments. v1 says which
 //! protocol a member speaks (KIP-1099).
 
-use super::{Call, RepeatLimitedItem, Handler};
+use super::{Call, Handler, RepeatLimitedItem};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::shape::{GROUP_OPERATIONS, operations, arc_str, wire_str, optional_wire_str};
+use crate::broker::shape::{GROUP_OPERATIONS, arc_str, operations, optional_wire_str, wire_str};
 use crate::coordinator::group::GroupError;
 use crate::coordinator::group::consumer::{
-    ConsumerMemberDescription, ConsumerGroupDescription, AssignedTopic,
+    AssignedTopic, ConsumerGroupDescription, ConsumerMemberDescription,
 };
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::consumer_group_describe_response::{self as answer, DescribedGroup};
@@ -30,7 +30,9 @@ impl Handler for Api {
         Access::each(groups, Operation::Describe)
     }
 
-    fn repeat_limited_items(request: &ConsumerGroupDescribeRequest) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
+    fn repeat_limited_items(
+        request: &ConsumerGroupDescribeRequest,
+    ) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
         request.group_ids.iter().map(|group| (group.as_bytes(), [].as_slice(), 0))
     }
 
@@ -74,7 +76,9 @@ fn described_group(
         Err(error) => {
             let group = group.with_error_code(border::group_code(error) as i16);
             match error {
-                GroupError::Consumer(_) => group.with_error_message(Some(wire_str(&error.to_string()))),
+                GroupError::Consumer(_) => {
+                    group.with_error_message(Some(wire_str(&error.to_string())))
+                }
                 _ => group,
             }
         }
@@ -95,7 +99,11 @@ fn described_member(described: &ConsumerMemberDescription) -> answer::Member {
         .with_subscribed_topic_regex(Some(wire_str(&about.regex)))
         .with_assignment(wire_assignment(&described.assigned))
         .with_target_assignment(wire_assignment(&described.target))
-        .with_member_type(if about.classic.is_some() { MEMBER_TYPE_CLASSIC } else { MEMBER_TYPE_CONSUMER })
+        .with_member_type(if about.classic.is_some() {
+            MEMBER_TYPE_CLASSIC
+        } else {
+            MEMBER_TYPE_CONSUMER
+        })
 }
 
 fn wire_assignment(topics: &[AssignedTopic]) -> answer::Assignment {

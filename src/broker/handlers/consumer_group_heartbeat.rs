@@ -7,7 +7,9 @@ use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{arc_str, optional_arc_str, wire_str};
 use crate::common::TopicId;
-use crate::coordinator::group::consumer::{Assignment, ConsumerHeartbeatParams, ConsumerHeartbeatResult};
+use crate::coordinator::group::consumer::{
+    Assignment, ConsumerHeartbeatParams, ConsumerHeartbeatResult,
+};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,

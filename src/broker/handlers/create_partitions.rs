@@ -7,7 +7,9 @@ use crate::broker::memory::PartitionMemoryError;
 use crate::broker::mentions::has_unique;
 use crate::broker::shape::{arc_str, wire_str};
 use crate::common::BrokerId;
-use crate::controller::{CreatePartitionsParams, NewPartitions, ControllerError, CreatePartitionsResult};
+use crate::controller::{
+    ControllerError, CreatePartitionsParams, CreatePartitionsResult, NewPartitions,
+};
 use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use crate::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use crate::protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
@@ -69,12 +71,14 @@ fn to_params(topic: &CreatePartitionsTopic) -> NewPartitions {
 }
 
 fn topic_result(result: &CreatePartitionsResult) -> CreatePartitionsTopicResult {
-    let shaped = CreatePartitionsTopicResult::default().with_name(TopicName(wire_str(&result.name)));
+    let shaped =
+        CreatePartitionsTopicResult::default().with_name(TopicName(wire_str(&result.name)));
     match &result.result {
         Ok(()) => shaped,
         Err(refusal) => {
             // Kafka has no words for this one here.
-            let message = (*refusal != ControllerError::UnknownTopic).then(|| wire_str(&refusal.to_string()));
+            let message =
+                (*refusal != ControllerError::UnknownTopic).then(|| wire_str(&refusal.to_string()));
             shaped
                 .with_error_code(border::controller_code(refusal) as i16)
                 .with_error_message(message)

@@ -39,9 +39,15 @@ impl Handler for Api {
         let mut refusals = Vec::new();
         if let Err(shortage) = &reservation {
             // Applications create their topics at each start, and must hear that they exist.
-            for topic in ask.topics.extract_if(.., |topic| broker.new_partition_count(topic).is_some()) {
+            for topic in
+                ask.topics.extract_if(.., |topic| broker.new_partition_count(topic).is_some())
+            {
                 let name = TopicName(wire_str(&topic.name));
-                refusals.push(topic_error(name, PartitionMemoryError::CODE, Some(shortage.to_string())));
+                refusals.push(topic_error(
+                    name,
+                    PartitionMemoryError::CODE,
+                    Some(shortage.to_string()),
+                ));
             }
         }
         let names = ask.topics.iter().map(|topic| &*topic.name);
@@ -51,7 +57,11 @@ impl Handler for Api {
             Ok(results) => results.into_iter().map(topic_result).chain(refusals).collect(),
             Err(error) => {
                 let code = border::controller_call_code(&error);
-                request.topics.iter().map(|topic| topic_error(topic.name.clone(), code, None)).collect()
+                request
+                    .topics
+                    .iter()
+                    .map(|topic| topic_error(topic.name.clone(), code, None))
+                    .collect()
             }
         };
         CreateTopicsResponse::default().with_topics(topics)

@@ -10,7 +10,7 @@ use crate::protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
 use crate::protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
-use crate::replica::{RetriableReplicaError, ReplicaError};
+use crate::replica::{ReplicaError, RetriableReplicaError};
 use crate::security::{Access, Operation, Resource};
 
 /// What Kafka answers for a low watermark that is not known.
@@ -50,12 +50,19 @@ impl Handler for Api {
     }
 }
 
-fn delete_records(broker: &Broker, topic: &str, partition: i32, before: i64) -> Result<i64, ErrorCode> {
+fn delete_records(
+    broker: &Broker,
+    topic: &str,
+    partition: i32,
+    before: i64,
+) -> Result<i64, ErrorCode> {
     if metadata::is_internal_topic(topic) {
         return Err(ErrorCode::InvalidTopicException);
     }
-    let partition =
-        broker.replicas.partition(topic, partition).ok_or(RetriableReplicaError::UnknownPartition.into());
+    let partition = broker
+        .replicas
+        .partition(topic, partition)
+        .ok_or(RetriableReplicaError::UnknownPartition.into());
     let deleted = partition.and_then(|partition| partition.delete_records(before));
     deleted.map_err(|error: ReplicaError| border::replica_code(&error))
 }

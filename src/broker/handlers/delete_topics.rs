@@ -6,7 +6,7 @@ use crate::broker::border;
 use crate::broker::mentions::has_unique;
 use crate::broker::shape::{arc_str, wire_str};
 use crate::common::TopicId;
-use crate::controller::{DeleteTopicResult, DeleteTopicsParams, ControllerError, TopicReference};
+use crate::controller::{ControllerError, DeleteTopicResult, DeleteTopicsParams, TopicReference};
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::delete_topics_response::DeletableTopicResult;
 use crate::protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
@@ -88,9 +88,13 @@ mod tests {
 
     #[test]
     fn disabled_deletion_has_its_own_error_code_since_v3() {
-        let codes = [1, 2, 3, 6].map(|version| error_code_for_version(&ControllerError::DeletionDisabled, version));
+        let codes = [1, 2, 3, 6]
+            .map(|version| error_code_for_version(&ControllerError::DeletionDisabled, version));
         let (old, new) = (ErrorCode::InvalidRequest, ErrorCode::TopicDeletionDisabled);
         assert_eq!(codes, [old, old, new, new]);
-        assert_eq!(error_code_for_version(&ControllerError::UnknownTopic, 1), ErrorCode::UnknownTopicOrPartition);
+        assert_eq!(
+            error_code_for_version(&ControllerError::UnknownTopic, 1),
+            ErrorCode::UnknownTopicOrPartition
+        );
     }
 }

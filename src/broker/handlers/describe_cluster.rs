@@ -3,7 +3,7 @@
 
 use super::{Call, Handler};
 use crate::broker::Broker;
-use crate::broker::shape::{CLUSTER_OPERATIONS, operations, wire_str, optional_wire_str};
+use crate::broker::shape::{CLUSTER_OPERATIONS, operations, optional_wire_str, wire_str};
 use crate::common;
 use crate::controller::METADATA_FEATURE;
 use crate::metadata::Endpoint;
@@ -33,7 +33,9 @@ impl Handler for Api {
         let (request, version) = (&call.request, call.header.version);
         let own = if call.listener.is_controller { CONTROLLERS } else { BROKERS };
         let image = broker.image();
-        if own == CONTROLLERS && image.feature_level(METADATA_FEATURE) < CONTROLLER_REGISTRATION_VERSION {
+        if own == CONTROLLERS
+            && image.feature_level(METADATA_FEATURE) < CONTROLLER_REGISTRATION_VERSION
+        {
             let message = "Direct-to-controller communication is not supported with the current \
                            MetadataVersion.";
             return error_response(ErrorCode::UnsupportedVersion, message);
@@ -57,8 +59,13 @@ impl Handler for Api {
         let shown =
             image.brokers().filter(|node| request.include_fenced_brokers || !node.is_fenced);
         let brokers = shown.filter_map(|node| {
-            let shaped = described_node(node.id, &broker.endpoint_for(listener, node.id, &node.endpoints)?);
-            Some(shaped.with_rack(optional_wire_str(node.rack.as_ref())).with_is_fenced(node.is_fenced))
+            let shaped =
+                described_node(node.id, &broker.endpoint_for(listener, node.id, &node.endpoints)?);
+            Some(
+                shaped
+                    .with_rack(optional_wire_str(node.rack.as_ref()))
+                    .with_is_fenced(node.is_fenced),
+            )
         });
         response
             .with_controller_id(BrokerId(broker.random_alive_broker_id(&image)))

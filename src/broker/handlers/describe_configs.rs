@@ -1,15 +1,17 @@
 //! DescribeConfigs (key 32): effective configs with their sources. v1 synonyms (KIP-226), v3 types
 //! and docs (KIP-569).
 
-use super::{Call, RepeatLimitedItem, Handler};
+use super::{Call, Handler, RepeatLimitedItem};
 use crate::broker::shape::{config_resource, wire_str};
 use crate::broker::{Broker, loggers};
 use crate::config::{self, ConfigEntry};
-use crate::metadata::{ConfigResourceType, ConfigResource, Configs};
+use crate::metadata::{ConfigResource, ConfigResourceType, Configs};
 use crate::protocol::StrBytes;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::DescribeConfigsRequest;
-use crate::protocol::messages::describe_configs::{StreamedDescribeConfigsResponse, StreamedDescribeConfigsRequest};
+use crate::protocol::messages::describe_configs::{
+    StreamedDescribeConfigsRequest, StreamedDescribeConfigsResponse,
+};
 use crate::protocol::messages::describe_configs_request::DescribeConfigsResource;
 use crate::protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
@@ -27,20 +29,27 @@ type CodeAndMessage = (ErrorCode, String);
 impl Handler for Api {
     type Request = StreamedDescribeConfigsRequest;
 
-    fn access(StreamedDescribeConfigsRequest(request): &StreamedDescribeConfigsRequest) -> Access<'_> {
+    fn access(
+        StreamedDescribeConfigsRequest(request): &StreamedDescribeConfigsRequest,
+    ) -> Access<'_> {
         let resources = request.resources.iter();
         let resources = resources.map(|r| config_resource(r.resource_type, &r.resource_name));
         Access::each(resources, Operation::DescribeConfigs)
     }
 
-    fn repeat_limited_items(StreamedDescribeConfigsRequest(request): &StreamedDescribeConfigsRequest) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
+    fn repeat_limited_items(
+        StreamedDescribeConfigsRequest(request): &StreamedDescribeConfigsRequest,
+    ) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
         let resources = request.resources.iter();
         resources.map(|resource| {
             (resource.resource_name.as_bytes(), [].as_slice(), resource.resource_type.into())
         })
     }
 
-    async fn handle(broker: &Broker, call: &Call<StreamedDescribeConfigsRequest>) -> StreamedDescribeConfigsResponse {
+    async fn handle(
+        broker: &Broker,
+        call: &Call<StreamedDescribeConfigsRequest>,
+    ) -> StreamedDescribeConfigsResponse {
         let StreamedDescribeConfigsRequest(request) = &call.request;
         let results = request.resources.iter().map(|resource| {
             let result = DescribeConfigsResult::default()
@@ -64,7 +73,8 @@ fn describe_resource(
 ) -> Result<Vec<DescribeConfigsResourceResult>, CodeAndMessage> {
     let keys: Vec<&str> = resource.configuration_keys.iter().flatten().map(|key| &**key).collect();
     let name: &str = &resource.resource_name;
-    let shape = |rows: Vec<ConfigEntry>| rows.iter().map(|row| config_entry(row, request)).collect();
+    let shape =
+        |rows: Vec<ConfigEntry>| rows.iter().map(|row| config_entry(row, request)).collect();
     match ConfigResourceType::from_number(resource.resource_type) {
         Some(ConfigResourceType::Topic) => describe_topic(broker, name, &keys).map(shape),
         Some(ConfigResourceType::Broker) => describe_broker(broker, name, &keys).map(shape),
@@ -96,7 +106,11 @@ fn describe_resource(
     }
 }
 
-fn describe_topic(broker: &Broker, name: &str, keys: &[&str]) -> Result<Vec<ConfigEntry>, CodeAndMessage> {
+fn describe_topic(
+    broker: &Broker,
+    name: &str,
+    keys: &[&str],
+) -> Result<Vec<ConfigEntry>, CodeAndMessage> {
     if let Err(fault) = crate::controller::check_topic_name(name) {
         return Err((ErrorCode::InvalidTopicException, fault.to_string()));
     }
@@ -108,10 +122,15 @@ fn describe_topic(broker: &Broker, name: &str, keys: &[&str]) -> Result<Vec<Conf
     Ok(broker.config.load().describe_topic(&overrides, keys))
 }
 
-fn describe_broker(broker: &Broker, name: &str, keys: &[&str]) -> Result<Vec<ConfigEntry>, CodeAndMessage> {
+fn describe_broker(
+    broker: &Broker,
+    name: &str,
+    keys: &[&str],
+) -> Result<Vec<ConfigEntry>, CodeAndMessage> {
     if name.is_empty() {
         let image = broker.image();
-        let cluster = image.configs(&ConfigResource::all_brokers()).map(to_values).unwrap_or_default();
+        let cluster =
+            image.configs(&ConfigResource::all_brokers()).map(to_values).unwrap_or_default();
         return Ok(config::describe_cluster_default(&cluster, keys));
     }
     check_broker_id(broker, name, " or empty string,")?;
@@ -157,7 +176,10 @@ fn to_values(configs: &std::sync::Arc<Configs>) -> config::ConfigMap {
     configs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()
 }
 
-fn config_entry(row: &ConfigEntry, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
+fn config_entry(
+    row: &ConfigEntry,
+    request: &DescribeConfigsRequest,
+) -> DescribeConfigsResourceResult {
     let synonyms = row.synonyms.iter().filter(|_| request.include_synonyms).map(|synonym| {
         DescribeConfigsSynonym::default()
             .with_name(wire_str(&synonym.name))

@@ -1,12 +1,13 @@
 //! DescribeGroups (key 15): state, protocol and members of classic groups. An unknown group is
 //! state Dead; v6 also says GROUP_ID_NOT_FOUND with a message (KIP-1043).
 
-use super::{Call, RepeatLimitedItem, Handler};
+use super::{Call, Handler, RepeatLimitedItem};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::shape::{GROUP_OPERATIONS, operations, arc_str, wire_str, optional_wire_str};
+use crate::broker::shape::{GROUP_OPERATIONS, arc_str, operations, optional_wire_str, wire_str};
 use crate::coordinator::group::{
-    GroupClientError, ClassicMemberDescription, ClassicGroupDescription, GroupError, GroupId, ClassicGroupState,
+    ClassicGroupDescription, ClassicGroupState, ClassicMemberDescription, GroupClientError,
+    GroupError, GroupId,
 };
 use crate::protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use crate::protocol::messages::{self, DescribeGroupsRequest, DescribeGroupsResponse};
@@ -22,7 +23,9 @@ impl Handler for Api {
         Access::each(groups, Operation::Describe)
     }
 
-    fn repeat_limited_items(request: &DescribeGroupsRequest) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
+    fn repeat_limited_items(
+        request: &DescribeGroupsRequest,
+    ) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
         request.groups.iter().map(|group| (group.as_bytes(), [].as_slice(), 0))
     }
 
@@ -31,13 +34,18 @@ impl Handler for Api {
         let operations = operations(call.request.include_authorized_operations, GROUP_OPERATIONS);
         let described = broker.groups.describe_groups(ids).await;
         let groups = described.into_iter().map(|(id, outcome)| {
-            described_group(&id, outcome, call.header.version).with_authorized_operations(operations)
+            described_group(&id, outcome, call.header.version)
+                .with_authorized_operations(operations)
         });
         DescribeGroupsResponse::default().with_groups(groups.collect())
     }
 }
 
-fn described_group(id: &GroupId, outcome: Result<ClassicGroupDescription, GroupError>, version: i16) -> DescribedGroup {
+fn described_group(
+    id: &GroupId,
+    outcome: Result<ClassicGroupDescription, GroupError>,
+    version: i16,
+) -> DescribedGroup {
     let group = DescribedGroup::default().with_group_id(messages::GroupId(wire_str(id)));
     match outcome {
         Ok(description) => group
@@ -46,7 +54,9 @@ fn described_group(id: &GroupId, outcome: Result<ClassicGroupDescription, GroupE
             .with_protocol_data(wire_str(&description.protocol_data))
             .with_members(description.members.iter().map(described_member).collect()),
         Err(
-            error @ GroupError::Client(GroupClientError::GroupNotFound(_) | GroupClientError::NotClassic(_)),
+            error @ GroupError::Client(
+                GroupClientError::GroupNotFound(_) | GroupClientError::NotClassic(_),
+            ),
         ) => {
             let group = group.with_group_state(wire_str(ClassicGroupState::DEAD));
             if version < 6 {

@@ -13,7 +13,7 @@ use crate::protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use crate::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
-use crate::replica::{LogDirDescription, LogDescription};
+use crate::replica::{LogDescription, LogDirDescription};
 use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
@@ -62,8 +62,10 @@ fn dir_result(dir: LogDirDescription, has_cordons: bool) -> DescribeLogDirsResul
         let name = &log.partition.topic;
         match topics.last_mut().filter(|last| *last.name == **name) {
             Some(topic) => topic.partitions.push(partition_result(log)),
-            None => topics
-                .push(DescribeLogDirsTopic { name: wire_str(name), partitions: vec![partition_result(log)] }),
+            None => topics.push(DescribeLogDirsTopic {
+                name: wire_str(name),
+                partitions: vec![partition_result(log)],
+            }),
         }
     }
     DescribeLogDirsResult {

@@ -1,7 +1,7 @@
 //! DescribeProducers (key 61): what partitions know of their idempotent producers, and which of
 //! these have a transaction open (KIP-664).
 
-use super::{Call, RepeatLimitedItem, Handler};
+use super::{Call, Handler, RepeatLimitedItem};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::wire_str;
@@ -26,7 +26,9 @@ impl Handler for Api {
         Access::each(topics, Operation::Read)
     }
 
-    fn repeat_limited_items(request: &DescribeProducersRequest) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
+    fn repeat_limited_items(
+        request: &DescribeProducersRequest,
+    ) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
         let topics = request.topics.iter();
         topics.flat_map(|topic| {
             let name = topic.name.as_bytes();
@@ -43,9 +45,9 @@ impl Handler for Api {
             let partitions = topic.partition_indexes.iter().map(|index| {
                 let response = PartitionResponse::default().with_partition_index(*index);
                 match &refusal {
-                    Some((code, why)) => {
-                        response.with_error_code(*code as i16).with_error_message(Some(wire_str(why)))
-                    }
+                    Some((code, why)) => response
+                        .with_error_code(*code as i16)
+                        .with_error_message(Some(wire_str(why))),
                     None => describe_partition(broker, &topic.name, response),
                 }
             });
@@ -63,10 +65,15 @@ fn topic_error(broker: &Broker, topic: &str) -> Option<(ErrorCode, String)> {
         return Some((ErrorCode::InvalidTopicException, fault.to_string()));
     }
     let is_unknown = broker.image().topic(topic).is_none();
-    is_unknown.then(|| (ErrorCode::UnknownTopicOrPartition, ControllerError::UnknownTopic.to_string()))
+    is_unknown
+        .then(|| (ErrorCode::UnknownTopicOrPartition, ControllerError::UnknownTopic.to_string()))
 }
 
-fn describe_partition(broker: &Broker, topic: &str, response: PartitionResponse) -> PartitionResponse {
+fn describe_partition(
+    broker: &Broker,
+    topic: &str,
+    response: PartitionResponse,
+) -> PartitionResponse {
     let partition = broker.replicas.partition(topic, response.partition_index);
     let partition = partition.ok_or(RetriableReplicaError::UnknownPartition.into());
     match partition.and_then(|partition| partition.active_producers()) {

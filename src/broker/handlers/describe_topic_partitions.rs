@@ -50,10 +50,16 @@ impl Handler for Api {
         }
         let from =
             request.cursor.as_ref().map(|cursor| (&**cursor.topic_name, cursor.partition_index));
-        let mut page =
-            PageBuilder { image: &image, listener: &call.listener.name, remaining_partitions: limit, next_cursor: None };
+        let mut page = PageBuilder {
+            image: &image,
+            listener: &call.listener.name,
+            remaining_partitions: limit,
+            next_cursor: None,
+        };
         let topics = page.describe_topics(&names, from, !request.topics.is_empty());
-        DescribeTopicPartitionsResponse::default().with_topics(topics).with_next_cursor(page.next_cursor)
+        DescribeTopicPartitionsResponse::default()
+            .with_topics(topics)
+            .with_next_cursor(page.next_cursor)
     }
 }
 
@@ -199,7 +205,12 @@ mod tests {
     fn a_full_page_ends_before_the_next_topic_even_if_it_is_unknown() {
         let image = image();
         let page = |names: &[&str], left| {
-            let mut page = PageBuilder { image: &image, listener: "", remaining_partitions: left, next_cursor: None };
+            let mut page = PageBuilder {
+                image: &image,
+                listener: "",
+                remaining_partitions: left,
+                next_cursor: None,
+            };
             let topics = page.describe_topics(&names.iter().copied().collect(), None, true);
             (topics.len(), page.next_cursor)
         };

@@ -1,6 +1,6 @@
 //! DescribeTransactions (key 65): what the coordinator knows of transactional ids (KIP-664).
 
-use super::{Call, RepeatLimitedItem, Handler};
+use super::{Call, Handler, RepeatLimitedItem};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{arc_str, wire_str};
@@ -21,7 +21,9 @@ impl Handler for Api {
         Access::each(ids, Operation::Describe)
     }
 
-    fn repeat_limited_items(request: &DescribeTransactionsRequest) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
+    fn repeat_limited_items(
+        request: &DescribeTransactionsRequest,
+    ) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
         request.transactional_ids.iter().map(|id| (id.as_bytes(), [].as_slice(), 0))
     }
 
@@ -44,7 +46,9 @@ impl Handler for Api {
 
 fn transaction_state(id: &TransactionalId, txn: &TxnDescription) -> TransactionState {
     let topics = partitions_by_topic(&txn.partitions).into_iter().map(|(name, partitions)| {
-        TopicData::default().with_topic(messages::TopicName(wire_str(name))).with_partitions(partitions)
+        TopicData::default()
+            .with_topic(messages::TopicName(wire_str(name)))
+            .with_partitions(partitions)
     });
     TransactionState::default()
         .with_transactional_id(id.clone())

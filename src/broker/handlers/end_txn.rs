@@ -5,7 +5,7 @@ use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::arc_str;
-use crate::coordinator::txn::{TransactionVersion, EndTxnParams, ProducerIdAndEpoch};
+use crate::coordinator::txn::{EndTxnParams, ProducerIdAndEpoch, TransactionVersion};
 use crate::protocol::messages::{self, EndTxnRequest, EndTxnResponse};
 use crate::security::{Access, Operation, Resource};
 
@@ -24,7 +24,11 @@ impl Handler for Api {
             transactional_id: arc_str(&request.transactional_id),
             producer: ProducerIdAndEpoch::new(*request.producer_id, request.producer_epoch),
             commit: request.committed,
-            client_version: if version >= 5 { TransactionVersion::V2 } else { TransactionVersion::default() },
+            client_version: if version >= 5 {
+                TransactionVersion::V2
+            } else {
+                TransactionVersion::default()
+            },
             new_producer_id: None,
         });
         let response = EndTxnResponse::default();

@@ -16,7 +16,8 @@ use crate::protocol::messages::fetch::{
 use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::protocol::wire::ResponseRecords;
 use crate::replica::{
-    FetchPartition, FetchResult, FetchParams, IsolationLevel, RetriableReplicaError, FetchedPartition, LogReadInfo, FetchSessionParams, TopicRef,
+    FetchParams, FetchPartition, FetchResult, FetchSessionParams, FetchedPartition, IsolationLevel,
+    LogReadInfo, RetriableReplicaError, TopicRef,
 };
 use crate::security::{Access, Operation, Resource};
 
@@ -43,7 +44,8 @@ impl Handler for Api {
             _ => None,
         };
         let sessions = broker.replicas.sessions();
-        let opened = sessions.begin_fetch(session_params(broker, request, version), broker.env.clock.now());
+        let opened =
+            sessions.begin_fetch(session_params(broker, request, version), broker.env.clock.now());
         let fetching = match opened {
             Ok(fetching) => fetching,
             Err(error) => return error_response(border::fetch_session_code(&error)),
@@ -96,14 +98,19 @@ fn reject_follower(broker: &Broker, answer: &mut FetchResult) {
     for part in answer.partitions.iter_mut().filter(|part| part.result.is_ok()) {
         let partition = broker.replicas.partition(&part.topic.name(), part.partition);
         let epoch = partition.map_or(LeaderEpoch::NONE, |partition| partition.leader_epoch());
-        part.result = Err(RetriableReplicaError::NotLeader { leader: Some(broker.id), epoch }.into());
+        part.result =
+            Err(RetriableReplicaError::NotLeader { leader: Some(broker.id), epoch }.into());
     }
 }
 
 fn session_params(broker: &Broker, request: &FetchRequest, version: i16) -> FetchSessionParams {
     let by_topic_id = version >= 13;
     let topic = |name: &str, id: uuid::Uuid| {
-        if by_topic_id { broker.replicas.resolve_id(TopicId(id)) } else { broker.replicas.resolve_name(name) }
+        if by_topic_id {
+            broker.replicas.resolve_id(TopicId(id))
+        } else {
+            broker.replicas.resolve_name(name)
+        }
     };
     let mut parts = Vec::with_capacity(request.topics.len());
     for FetchTopic { topic: name, topic_id, partitions } in &request.topics {
@@ -238,7 +245,11 @@ fn partition_error(
     }
 }
 
-fn partition_data(partition_index: i32, read: LogReadInfo, records: ResponseRecords) -> PartitionData {
+fn partition_data(
+    partition_index: i32,
+    read: LogReadInfo,
+    records: ResponseRecords,
+) -> PartitionData {
     let aborted = read.aborted_transactions.map(|aborted| {
         let named = aborted.iter().map(|txn| AbortedTransaction {
             producer_id: txn.producer_id.0,
@@ -246,8 +257,9 @@ fn partition_data(partition_index: i32, read: LogReadInfo, records: ResponseReco
         });
         named.collect()
     });
-    let diverging =
-        read.diverging_epoch.map(|(epoch, end_offset)| EpochEndOffset { epoch: epoch.0, end_offset });
+    let diverging = read
+        .diverging_epoch
+        .map(|(epoch, end_offset)| EpochEndOffset { epoch: epoch.0, end_offset });
     PartitionData {
         partition_index,
         high_watermark: read.high_watermark,

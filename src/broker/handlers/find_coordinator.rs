@@ -49,7 +49,10 @@ impl Handler for Api {
     ) -> FindCoordinatorResponse {
         let (request, version) = (&call.request, call.header.version);
         if version < 4 {
-            return single_key_response(find_coordinator(broker, call, &request.key).await, version);
+            return single_key_response(
+                find_coordinator(broker, call, &request.key).await,
+                version,
+            );
         }
         let mut coordinators = Vec::with_capacity(request.coordinator_keys.len());
         for key in &request.coordinator_keys {
@@ -84,14 +87,19 @@ async fn find_coordinator(
     let endpoint =
         node.and_then(|node| broker.endpoint_for(&call.listener, node.id, &node.endpoints));
     match (leader, endpoint) {
-        (Some(id), Some(endpoint)) => {
-            Ok(CoordinatorEndpoint { id, host: wire_str(&endpoint.host), port: i32::from(endpoint.port) })
-        }
+        (Some(id), Some(endpoint)) => Ok(CoordinatorEndpoint {
+            id,
+            host: wire_str(&endpoint.host),
+            port: i32::from(endpoint.port),
+        }),
         _ => Err(Nowhere { code: ErrorCode::CoordinatorNotAvailable, message: None }),
     }
 }
 
-fn single_key_response(found: Result<CoordinatorEndpoint, Nowhere>, version: i16) -> FindCoordinatorResponse {
+fn single_key_response(
+    found: Result<CoordinatorEndpoint, Nowhere>,
+    version: i16,
+) -> FindCoordinatorResponse {
     let response = FindCoordinatorResponse::default();
     match found {
         Ok(place) => response
@@ -110,7 +118,11 @@ fn single_key_response(found: Result<CoordinatorEndpoint, Nowhere>, version: i16
     }
 }
 
-fn coordinator_entry(key: &StrBytes, found: Result<CoordinatorEndpoint, Nowhere>, is_known: bool) -> Coordinator {
+fn coordinator_entry(
+    key: &StrBytes,
+    found: Result<CoordinatorEndpoint, Nowhere>,
+    is_known: bool,
+) -> Coordinator {
     let coordinator = Coordinator::default().with_key(key.clone());
     match found {
         Ok(place) => coordinator

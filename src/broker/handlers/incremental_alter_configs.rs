@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{Call, Handler};
 use crate::broker::shape::{config_resource, wire_str};
 use crate::broker::{Broker, border, loggers};
-use crate::controller::{AlterConfigsParams, ConfigEdit, ConfigEdits, AlterConfigResult};
+use crate::controller::{AlterConfigResult, AlterConfigsParams, ConfigEdit, ConfigEdits};
 use crate::metadata::ConfigResourceType;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
@@ -42,7 +42,9 @@ impl Handler for Api {
             let ask = AlterConfigsParams { recipient: at, resources: others, validate_only };
             match broker.call_controller(ask, broker.request_timeout_ms()).await {
                 Ok(of_others) => results = of_others,
-                Err(error) => return error_response(request, border::controller_call_code(&error) as i16),
+                Err(error) => {
+                    return error_response(request, border::controller_call_code(&error) as i16);
+                }
             }
         }
         results.extend(loggers::alter(global(), broker.id, &levels, validate_only));
@@ -65,7 +67,10 @@ fn has_unknown_operation(resource: &AlterConfigsResource) -> bool {
     resource.configs.iter().any(|config| !(0..=3).contains(&config.config_operation))
 }
 
-fn error_response(request: &IncrementalAlterConfigsRequest, code: i16) -> IncrementalAlterConfigsResponse {
+fn error_response(
+    request: &IncrementalAlterConfigsRequest,
+    code: i16,
+) -> IncrementalAlterConfigsResponse {
     let responses = request.resources.iter().map(|resource| {
         AlterConfigsResourceResponse::default()
             .with_error_code(code)

@@ -5,8 +5,8 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::shape::{arc_str, optional_arc_str, wire_str, optional_wire_str};
-use crate::coordinator::group::{JoinParams, JoinGroupError, JoinResult, JoinProtocol};
+use crate::broker::shape::{arc_str, optional_arc_str, optional_wire_str, wire_str};
+use crate::coordinator::group::{JoinGroupError, JoinParams, JoinProtocol, JoinResult};
 use crate::protocol::messages::join_group_response::JoinGroupResponseMember;
 use crate::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use crate::security::{Access, Operation, Resource};

@@ -4,7 +4,7 @@
 use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
-use crate::broker::shape::{arc_str, optional_arc_str, wire_str, optional_wire_str};
+use crate::broker::shape::{arc_str, optional_arc_str, optional_wire_str, wire_str};
 use crate::coordinator::group::{LeaveParams, LeavingMember, MemberLeaveResult};
 use crate::protocol::messages::leave_group_response::MemberResponse;
 use crate::protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};

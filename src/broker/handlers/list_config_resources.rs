@@ -42,7 +42,8 @@ impl Handler for Api {
                 .with_error_code(ErrorCode::UnsupportedVersion as i16);
         }
         let image = broker.image();
-        let wanted = |kind: &&ConfigResourceType| asked.is_empty() || asked.contains(&(**kind as i8));
+        let wanted =
+            |kind: &&ConfigResourceType| asked.is_empty() || asked.contains(&(**kind as i8));
         let resources = known.iter().filter(wanted).flat_map(|kind| {
             let kind = *kind;
             resource_names(&image, kind, &call.listener.name).into_iter().map(move |name| {

@@ -13,7 +13,9 @@ use crate::protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use crate::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
-use crate::replica::{ListedOffset, IsolationLevel, OffsetSpec, RetriableReplicaError, ListOffsetParams};
+use crate::replica::{
+    IsolationLevel, ListOffsetParams, ListedOffset, OffsetSpec, RetriableReplicaError,
+};
 use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
@@ -87,7 +89,8 @@ fn to_params(
         .filter(|lookup| version >= first_version(*lookup))
         .ok_or(ErrorCode::UnsupportedVersion)?;
     let epoch = current_epoch(asked.current_leader_epoch);
-    let unknown = || border::list_offsets_code(&RetriableReplicaError::UnknownPartition.into(), version);
+    let unknown =
+        || border::list_offsets_code(&RetriableReplicaError::UnknownPartition.into(), version);
     let partition = broker.replicas.partition(topic, asked.partition_index).ok_or_else(unknown)?;
     Ok(ListOffsetParams { partition, spec: lookup, isolation, current_leader_epoch: epoch })
 }
@@ -102,7 +105,10 @@ fn first_version(lookup: OffsetSpec) -> i16 {
     }
 }
 
-fn partition_response(partition_index: i32, outcome: Result<ListedOffset, ErrorCode>) -> ListOffsetsPartitionResponse {
+fn partition_response(
+    partition_index: i32,
+    outcome: Result<ListedOffset, ErrorCode>,
+) -> ListOffsetsPartitionResponse {
     let (code, found) = match outcome {
         Ok(found) => (ErrorCode::None, found),
         Err(code) => (code, ListedOffset::NONE),

@@ -8,7 +8,7 @@ use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::wire_str;
 use crate::common::ProducerId;
-use crate::coordinator::txn::{TxnListing, TxnFilter, TxnState};
+use crate::coordinator::txn::{TxnFilter, TxnListing, TxnState};
 use crate::protocol::StrBytes;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::list_transactions_response::TransactionState;
@@ -54,7 +54,9 @@ impl Handler for Api {
             pattern,
         };
         match broker.txns.list(filter).await {
-            Ok(listed) => response.with_transaction_states(listed.iter().map(transaction_state).collect()),
+            Ok(listed) => {
+                response.with_transaction_states(listed.iter().map(transaction_state).collect())
+            }
             // Nothing was looked at.
             Err(refusal) => ListTransactionsResponse::default()
                 .with_error_code(border::txn_code(&refusal) as i16),

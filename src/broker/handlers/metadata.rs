@@ -8,8 +8,8 @@ use uuid::Uuid;
 
 use super::{Call, Handler};
 use crate::broker::shape::{
-    CLUSTER_OPERATIONS, AUTHORIZED_OPERATIONS_OMITTED, TOPIC_OPERATIONS, operations, arc_str, wire_str,
-    optional_wire_str,
+    AUTHORIZED_OPERATIONS_OMITTED, CLUSTER_OPERATIONS, TOPIC_OPERATIONS, arc_str, operations,
+    optional_wire_str, wire_str,
 };
 use crate::broker::{Broker, auto_create};
 use crate::common::TopicId;
@@ -53,7 +53,8 @@ impl Handler for Api {
             Some(topics) if version > 0 || !topics.is_empty() => topics,
             _ => {
                 let image = broker.image();
-                let topics = image.topics().iter().map(|topic| describe_topic(topic, &image, &asked));
+                let topics =
+                    image.topics().iter().map(|topic| describe_topic(topic, &image, &asked));
                 return to_response(broker, &image, call, topics.collect());
             }
         };
@@ -118,7 +119,8 @@ fn topic_error(
 ) -> MetadataResponseTopic {
     let is_internal = name.is_some_and(|name| metadata::is_internal_topic(name));
     let name = name.map(|name| TopicName(wire_str(name)));
-    let name = if asked.version < 12 { name.or_else(|| Some(TopicName(wire_str("")))) } else { name };
+    let name =
+        if asked.version < 12 { name.or_else(|| Some(TopicName(wire_str("")))) } else { name };
     MetadataResponseTopic::default()
         .with_error_code(code as i16)
         .with_name(name)
@@ -127,7 +129,11 @@ fn topic_error(
         .with_topic_authorized_operations(AUTHORIZED_OPERATIONS_OMITTED)
 }
 
-fn describe_topic(topic: &TopicImage, image: &Image, asked: &ResponseOptions<'_>) -> MetadataResponseTopic {
+fn describe_topic(
+    topic: &TopicImage,
+    image: &Image,
+    asked: &ResponseOptions<'_>,
+) -> MetadataResponseTopic {
     let partitions = topic.partitions.iter();
     let partitions =
         partitions.map(|(index, partition)| describe_partition(*index, partition, image, asked));
@@ -146,9 +152,9 @@ fn describe_partition(
     asked: &ResponseOptions<'_>,
 ) -> MetadataResponsePartition {
     let is_here = |id: &crate::common::BrokerId| {
-        image
-            .broker(*id)
-            .is_some_and(|node| !node.is_fenced && listener_endpoint(node, asked.listener).is_some())
+        image.broker(*id).is_some_and(|node| {
+            !node.is_fenced && listener_endpoint(node, asked.listener).is_some()
+        })
     };
     let ids = |ids: &[crate::common::BrokerId]| {
         // Version 0 names only replicas that can be reached.
@@ -183,7 +189,10 @@ fn describe_partition(
         .with_offline_replicas(offline.map(|id| BrokerId(id.0)).collect())
 }
 
-fn listener_endpoint<'a>(node: &'a metadata::BrokerRegistration, listener: &str) -> Option<&'a metadata::Endpoint> {
+fn listener_endpoint<'a>(
+    node: &'a metadata::BrokerRegistration,
+    listener: &str,
+) -> Option<&'a metadata::Endpoint> {
     node.endpoints.iter().find(|endpoint| *endpoint.name == *listener)
 }
 

@@ -49,7 +49,7 @@ use std::sync::Arc;
 
 use super::{Broker, dispatch};
 use crate::controller::Recipient;
-use crate::net::{CloseReason, IncomingRequest, ListenerInfo, RequestProgress, Reply};
+use crate::net::{CloseReason, IncomingRequest, ListenerInfo, Reply, RequestProgress};
 use crate::protocol::api::ApiKey;
 use crate::protocol::header::RequestHeader;
 use crate::protocol::wire::WireRequest;

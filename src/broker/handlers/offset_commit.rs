@@ -6,7 +6,9 @@ use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{arc_str, optional_arc_str, wire_str};
 use crate::common::TopicId;
-use crate::coordinator::group::{OffsetCommitPartition, OffsetCommitTopic, OffsetCommitParams, OffsetTopicResult};
+use crate::coordinator::group::{
+    OffsetCommitParams, OffsetCommitPartition, OffsetCommitTopic, OffsetTopicResult,
+};
 use crate::protocol::messages::offsets::{
     OffsetCommitRequestTopic, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };

@@ -25,12 +25,13 @@ impl Handler for Api {
             let partitions = topic.partitions.iter().map(|partition| partition.partition_index);
             (arc_str(&topic.name), partitions.collect())
         });
-        let ask =
-            OffsetDeleteParams { group_id: arc_str(&call.request.group_id), topics: topics.collect() };
+        let ask = OffsetDeleteParams {
+            group_id: arc_str(&call.request.group_id),
+            topics: topics.collect(),
+        };
         match broker.groups.delete_offsets(ask).await {
-            Ok(topics) => {
-                OffsetDeleteResponse::default().with_topics(topics.iter().map(topic_response).collect())
-            }
+            Ok(topics) => OffsetDeleteResponse::default()
+                .with_topics(topics.iter().map(topic_response).collect()),
             Err(error) => {
                 OffsetDeleteResponse::default().with_error_code(border::group_code(&error) as i16)
             }

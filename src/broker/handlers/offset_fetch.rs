@@ -1,13 +1,13 @@
 //! OffsetFetch (key 9): a group's committed positions. v2 can ask for all, v7 waits for open
 //! transactions (KIP-447), v8 asks for several groups (KIP-709), v10 by topic id (KIP-848).
 
-use super::{Call, RepeatLimitedItem, Handler};
+use super::{Call, Handler, RepeatLimitedItem};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{arc_str, optional_arc_str, wire_str};
 use crate::common::TopicId;
 use crate::coordinator::group::{
-    OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, GroupError, OffsetFetchParams,
+    FetchedOffset, FetchedTopicOffsets, GroupError, OffsetFetchParams, OffsetFetchTopic,
 };
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::offsets::{
@@ -28,7 +28,9 @@ impl Handler for Api {
         Access::each(groups, Operation::Describe)
     }
 
-    fn repeat_limited_items(request: &OffsetFetchRequest) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
+    fn repeat_limited_items(
+        request: &OffsetFetchRequest,
+    ) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
         let one = request.topics.iter().flatten().flat_map(|topic| {
             let name = topic.name.as_bytes();
             let id = request.group_id.as_bytes();
@@ -108,7 +110,10 @@ fn single_group_response(
     }
 }
 
-fn single_group_partition_error(partition_index: i32, error_code: i16) -> OffsetFetchResponsePartition {
+fn single_group_partition_error(
+    partition_index: i32,
+    error_code: i16,
+) -> OffsetFetchResponsePartition {
     OffsetFetchResponsePartition {
         partition_index,
         committed_offset: -1,
@@ -128,7 +133,11 @@ fn single_group_partition(partition: &FetchedOffset) -> OffsetFetchResponseParti
     }
 }
 
-fn group_params(group: &OffsetFetchRequestGroup, require_stable: bool, version: i16) -> OffsetFetchParams {
+fn group_params(
+    group: &OffsetFetchRequestGroup,
+    require_stable: bool,
+    version: i16,
+) -> OffsetFetchParams {
     let topics = group.topics.as_ref().map(|topics| {
         let topics = topics.iter().map(|topic| OffsetFetchTopic {
             id: TopicId(topic.topic_id),

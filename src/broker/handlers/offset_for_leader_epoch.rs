@@ -12,7 +12,7 @@ use crate::protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderTopicResult,
 };
 use crate::protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
-use crate::replica::{RetriableReplicaError, ReplicaError};
+use crate::replica::{ReplicaError, RetriableReplicaError};
 use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
@@ -30,7 +30,8 @@ impl Handler for Api {
         call: &Call<OffsetForLeaderEpochRequest>,
     ) -> OffsetForLeaderEpochResponse {
         let topics = call.request.topics.iter().map(|topic| {
-            let partitions = topic.partitions.iter().map(|asked| epoch_end_offset(broker, &topic.topic, asked));
+            let partitions =
+                topic.partitions.iter().map(|asked| epoch_end_offset(broker, &topic.topic, asked));
             OffsetForLeaderTopicResult::default()
                 .with_topic(topic.topic.clone())
                 .with_partitions(partitions.collect())
@@ -39,10 +40,16 @@ impl Handler for Api {
     }
 }
 
-fn epoch_end_offset(broker: &Broker, topic: &str, asked: &OffsetForLeaderPartition) -> EpochEndOffset {
+fn epoch_end_offset(
+    broker: &Broker,
+    topic: &str,
+    asked: &OffsetForLeaderPartition,
+) -> EpochEndOffset {
     let current = current_epoch(asked.current_leader_epoch);
-    let partition =
-        broker.replicas.partition(topic, asked.partition).ok_or(RetriableReplicaError::UnknownPartition.into());
+    let partition = broker
+        .replicas
+        .partition(topic, asked.partition)
+        .ok_or(RetriableReplicaError::UnknownPartition.into());
     let found = partition.and_then(|partition| {
         partition.offset_for_leader_epoch(LeaderEpoch(asked.leader_epoch), current)
     });

@@ -12,12 +12,14 @@ use bytes::Bytes;
 use super::Call;
 use crate::broker::Broker;
 use crate::broker::border::{self, LeaderHints, PartitionProduceError};
-use crate::broker::dispatch::{encode_response, decode_request};
+use crate::broker::dispatch::{decode_request, encode_response};
 use crate::broker::shape::{arc_str, wire_str};
-use crate::broker::transactions::{PartitionEnrollment, EnrollmentTarget, TransactionalWriter, enroll_partitions};
-use crate::common::{NO_OFFSET, VerificationGuard, TopicId};
+use crate::broker::transactions::{
+    EnrollmentTarget, PartitionEnrollment, TransactionalWriter, enroll_partitions,
+};
+use crate::common::{NO_OFFSET, TopicId, VerificationGuard};
 use crate::coordinator::txn::ProducerIdAndEpoch;
-use crate::net::{CloseReason, IncomingRequest, RequestProgress, Reply};
+use crate::net::{CloseReason, IncomingRequest, Reply, RequestProgress};
 use crate::protocol::StrBytes;
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::error::ErrorCode;
@@ -26,7 +28,10 @@ use crate::protocol::messages::produce::{
     TopicProduceData, TopicProduceResponse,
 };
 use crate::protocol::messages::{ProduceRequest, ProduceResponse};
-use crate::replica::{RetriableReplicaError, PartitionAppendResult, ProduceParams, ProduceResult, ReplicaClientError, ReplicaError, PartitionAppend};
+use crate::replica::{
+    PartitionAppend, PartitionAppendResult, ProduceParams, ProduceResult, ReplicaClientError,
+    ReplicaError, RetriableReplicaError,
+};
 
 /// The one client id that may write internal topics, as in Kafka.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
@@ -52,7 +57,9 @@ pub async fn serve(broker: &Arc<Broker>, incoming: IncomingRequest) -> RequestPr
         },
     };
     match broker.replicas.produce(to_params(broker, &call, &admitted)).await {
-        ProduceResult::Complete(outcomes) => RequestProgress::Done(to_reply(broker, &call, &admitted, outcomes)),
+        ProduceResult::Complete(outcomes) => {
+            RequestProgress::Done(to_reply(broker, &call, &admitted, outcomes))
+        }
         ProduceResult::Delayed(acks) => {
             let broker = broker.clone();
             RequestProgress::AwaitingAcks(Box::pin(async move {
@@ -88,7 +95,8 @@ async fn enroll_transactional_partitions(
                 let why = "Transactional records contained more than one producer ID";
                 return Err((ErrorCode::InvalidProducerIdMapping, why));
             }
-            let found = find_topic(broker, data, version).and_then(|topic| topic.partition(part.index));
+            let found =
+                find_topic(broker, data, version).and_then(|topic| topic.partition(part.index));
             // Where there is none the append says so.
             let Ok(partition) = found else { continue };
             targets.push((at, EnrollmentTarget { partition, base_sequence: header.base_sequence }));
@@ -96,7 +104,8 @@ async fn enroll_transactional_partitions(
     }
     let Some(owner) = producer else { return Ok(admitted) };
     let joining = PartitionEnrollment::for_produce(version);
-    let writer = TransactionalWriter { transactional_id: arc_str(id), producer: owner, enrollment: joining };
+    let writer =
+        TransactionalWriter { transactional_id: arc_str(id), producer: owner, enrollment: joining };
     let (places, targets): (Vec<usize>, Vec<EnrollmentTarget>) = targets.into_iter().unzip();
     for (at, proof) in places.into_iter().zip(enroll_partitions(broker, &writer, &targets).await) {
         admitted[at] = proof.map_err(|refusal| border::enrollment_error(&refusal, joining));
@@ -121,16 +130,27 @@ fn remove_duplicate_partitions(request: &mut ProduceRequest) {
 }
 
 /// What is to be appended: all that was not refused before.
-fn to_params(broker: &Broker, call: &Call<ProduceRequest>, admitted: &Enrollments) -> ProduceParams {
+fn to_params(
+    broker: &Broker,
+    call: &Call<ProduceRequest>,
+    admitted: &Enrollments,
+) -> ProduceParams {
     let (request, version) = (&call.request, call.header.version);
     let mut parts = Vec::with_capacity(request.topic_data.len());
     let mut admitted = admitted.iter();
     for data in &request.topic_data {
         for partition in &data.partition_data {
-            let Ok(proof) = admitted.next().unwrap_or(&Ok(VerificationGuard::NotRequired)) else { continue };
+            let Ok(proof) = admitted.next().unwrap_or(&Ok(VerificationGuard::NotRequired)) else {
+                continue;
+            };
             let records = partition.records.clone().unwrap_or_default();
             let topic = find_topic(broker, data, version);
-            parts.push(PartitionAppend { topic, partition: partition.index, records, verification_guard: *proof });
+            parts.push(PartitionAppend {
+                topic,
+                partition: partition.index,
+                records,
+                verification_guard: *proof,
+            });
         }
     }
     ProduceParams {
@@ -161,7 +181,9 @@ fn transactional_header(records: &Bytes) -> Option<BatchHeader> {
 
 fn has_transactional_records(request: &ProduceRequest) -> bool {
     let mut parts = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
-    parts.any(|part| part.records.as_ref().is_some_and(|records| transactional_header(records).is_some()))
+    parts.any(|part| {
+        part.records.as_ref().is_some_and(|records| transactional_header(records).is_some())
+    })
 }
 
 /// A partition's answer: of its append, or what it was refused with before.
@@ -171,7 +193,10 @@ enum PartitionOutcome<'a> {
 }
 
 /// Both kinds of answers, in the request's order.
-fn merge_outcomes(admitted: &Enrollments, outcomes: Vec<PartitionAppendResult>) -> impl Iterator<Item = PartitionOutcome<'_>> {
+fn merge_outcomes(
+    admitted: &Enrollments,
+    outcomes: Vec<PartitionAppendResult>,
+) -> impl Iterator<Item = PartitionOutcome<'_>> {
     let mut admitted = admitted.iter();
     let mut outcomes = outcomes.into_iter();
     std::iter::from_fn(move || match admitted.next() {

@@ -6,12 +6,15 @@ use super::{Call, Handler};
 use crate::broker::Broker;
 use crate::broker::border;
 use crate::broker::shape::{arc_str, optional_arc_str, wire_str};
-use crate::broker::transactions::{PartitionEnrollment, EnrollmentTarget, TransactionalWriter, enroll_partitions};
+use crate::broker::transactions::{
+    EnrollmentTarget, PartitionEnrollment, TransactionalWriter, enroll_partitions,
+};
 use crate::common::{ProducerEpoch, ProducerId, TopicId};
 use crate::coordinator::group::{
-    OffsetCommitPartition, OffsetCommitTopic, OffsetCommitParams, OffsetTransaction, OffsetTopicResult,
+    OffsetCommitParams, OffsetCommitPartition, OffsetCommitTopic, OffsetTopicResult,
+    OffsetTransaction,
 };
-use crate::coordinator::txn::{RetriableTxnError, ProducerIdAndEpoch, TxnCoordinatorError};
+use crate::coordinator::txn::{ProducerIdAndEpoch, RetriableTxnError, TxnCoordinatorError};
 use crate::metadata::GROUP_TOPIC;
 use crate::protocol::error::ErrorCode;
 use crate::protocol::messages::transactions::{
@@ -49,7 +52,9 @@ impl Handler for Api {
             topics: request.topics.iter().map(to_commit_topic).collect(),
             transaction: None,
         };
-        let outcomes = broker.groups.commit_in_transaction(ask, enroll_offsets_partition(broker, request, version));
+        let outcomes = broker
+            .groups
+            .commit_in_transaction(ask, enroll_offsets_partition(broker, request, version));
         let topics = outcomes.await.iter().map(|topic| topic_response(topic, version)).collect();
         TxnOffsetCommitResponse { topics, ..TxnOffsetCommitResponse::default() }
     }
@@ -63,7 +68,8 @@ async fn enroll_offsets_partition(
     version: i16,
 ) -> Result<OffsetTransaction, TxnCoordinatorError> {
     let index = broker.groups.coordinator_partition(&request.group_id);
-    let partition = broker.replicas.partition(GROUP_TOPIC, index).ok_or(RetriableTxnError::NotCoordinator)?;
+    let partition =
+        broker.replicas.partition(GROUP_TOPIC, index).ok_or(RetriableTxnError::NotCoordinator)?;
     let (producer_id, producer_epoch) =
         (ProducerId(request.producer_id), ProducerEpoch(request.producer_epoch));
     let writer = TransactionalWriter {
@@ -71,8 +77,11 @@ async fn enroll_offsets_partition(
         producer: ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch },
         enrollment: PartitionEnrollment::for_offset_commit(version),
     };
-    let admitted = enroll_partitions(broker, &writer, &[EnrollmentTarget { partition, base_sequence: -1 }]).await;
-    let proof = admitted.into_iter().next().unwrap_or(Err(RetriableTxnError::NotCoordinator.into()))?;
+    let admitted =
+        enroll_partitions(broker, &writer, &[EnrollmentTarget { partition, base_sequence: -1 }])
+            .await;
+    let proof =
+        admitted.into_iter().next().unwrap_or(Err(RetriableTxnError::NotCoordinator.into()))?;
     Ok(OffsetTransaction { producer_id, producer_epoch, guard: proof })
 }
 

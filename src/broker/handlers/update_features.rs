@@ -47,9 +47,9 @@ impl Handler for Api {
                     .with_error_code(border::controller_code(&refusal) as i16)
                     .with_error_message(Some(wire_str(&message)))
             }
-            Err(error) => {
-                answer.with_error_code(border::controller_call_code(&error) as i16).with_error_message(None)
-            }
+            Err(error) => answer
+                .with_error_code(border::controller_call_code(&error) as i16)
+                .with_error_message(None),
         }
     }
 }

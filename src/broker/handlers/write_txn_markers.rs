@@ -29,7 +29,8 @@ impl Handler for Api {
         call: &Call<WriteTxnMarkersRequest>,
     ) -> WriteTxnMarkersResponse {
         let markers = &call.request.markers;
-        let ends: Vec<(TopicPartition, TxnEnd)> = markers.iter().flat_map(partition_markers).collect();
+        let ends: Vec<(TopicPartition, TxnEnd)> =
+            markers.iter().flat_map(partition_markers).collect();
         let codes = broker.markers.write(ends.clone()).await;
         // Kafka answers by producer; of a partition that is named twice the last counts.
         let of_each = markers.iter().map(|marker| (marker.producer_id, CodesByTopic::new()));
@@ -45,7 +46,9 @@ impl Handler for Api {
 /// What became of one producer's markers.
 type CodesByTopic = BTreeMap<TopicName, BTreeMap<i32, ErrorCode>>;
 
-fn partition_markers(marker: &WritableTxnMarker) -> impl Iterator<Item = (TopicPartition, TxnEnd)> + '_ {
+fn partition_markers(
+    marker: &WritableTxnMarker,
+) -> impl Iterator<Item = (TopicPartition, TxnEnd)> + '_ {
     let end = TxnEnd {
         producer_id: ProducerId(marker.producer_id),
         producer_epoch: ProducerEpoch(marker.producer_epoch),

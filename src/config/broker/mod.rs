@@ -31,7 +31,7 @@ use super::listeners::Listeners;
 use super::notices::ConfigWarnings;
 use super::rules;
 use super::source::StaticConfig;
-use super::stored::{self, SettingFallback, IgnoredSetting};
+use super::stored::{self, IgnoredSetting, SettingFallback};
 use super::table::RawConfig;
 use super::topic::{self, TopicConfig};
 
@@ -143,7 +143,10 @@ impl BrokerConfig {
         let mut group = GroupKeys::read(&layers)?;
         group.normalize_assignor_names();
         let config = Self {
-            listeners: Listeners::from_keys(&node, layers.is_explicit("listener.security.protocol.map"))?,
+            listeners: Listeners::from_keys(
+                &node,
+                layers.is_explicit("listener.security.protocol.map"),
+            )?,
             node,
             network: NetworkKeys::read(&layers)?,
             cleaner: CleanerKeys::read(&layers)?,
@@ -162,10 +165,15 @@ impl BrokerConfig {
     /// The static values with these dynamic ones: `cluster` for all brokers, `own` for this one. A
     /// value that is wrong, that does not fit the others, or whose key may not change at run time,
     /// is left out and returned: it may come from a newer or an older version.
-    pub fn with_dynamic(&self, cluster: &ConfigMap, own: &ConfigMap) -> (Self, Vec<IgnoredSetting>) {
+    pub fn with_dynamic(
+        &self,
+        cluster: &ConfigMap,
+        own: &ConfigMap,
+    ) -> (Self, Vec<IgnoredSetting>) {
         let levels = [(DynamicScope::Cluster, cluster), (DynamicScope::Broker, own)];
         let mut refused: Vec<RejectedValue<'_>> = Vec::new();
-        let mut layers = ConfigLayers { statics: self.layers.statics.clone(), ..ConfigLayers::default() };
+        let mut layers =
+            ConfigLayers { statics: self.layers.statics.clone(), ..ConfigLayers::default() };
         for (level, values) in levels {
             let mut usable = ConfigMap::new();
             for (name, value) in values {
@@ -201,7 +209,8 @@ impl BrokerConfig {
             values.iter().map(move |(name, value)| (level, name, value))
         });
         let mut waiting: Vec<_> = all.filter(|(level, name, _)| is_usable(*level, name)).collect();
-        let fixed = ConfigLayers { statics: self.layers.statics.clone(), ..ConfigLayers::default() };
+        let fixed =
+            ConfigLayers { statics: self.layers.statics.clone(), ..ConfigLayers::default() };
         let mut config = Self::from_layers(fixed).unwrap_or_else(|_| self.clone());
         loop {
             let (before, mut errors) = (waiting.len(), Vec::new());
@@ -232,7 +241,8 @@ impl BrokerConfig {
         let key = known::broker_key(name);
         let is_secret = key.is_none_or(ConfigKey::is_sensitive);
         let value = if is_secret { "[hidden]" } else { value };
-        let is_overruled = level == DynamicScope::Cluster && self.layers.per_broker.contains_key(name);
+        let is_overruled =
+            level == DynamicScope::Cluster && self.layers.per_broker.contains_key(name);
         let instead = match stored::controls_deletion(name) && !is_overruled {
             true => {
                 let of_topic = topic::key_for_broker_synonym(name).unwrap_or(name);
@@ -247,7 +257,12 @@ impl BrokerConfig {
                 SettingFallback::Value(shown.to_owned())
             }
         };
-        IgnoredSetting { name: name.clone(), value: value.to_owned(), reason: error.to_string(), fallback: instead }
+        IgnoredSetting {
+            name: name.clone(),
+            value: value.to_owned(),
+            reason: error.to_string(),
+            fallback: instead,
+        }
     }
 
     /// What is set for a broker key.
@@ -289,7 +304,11 @@ impl BrokerConfig {
     ///
     /// # Errors
     /// [`ConfigError`] with Kafka's text; Kafka answers INVALID_REQUEST.
-    pub fn check_dynamic(&self, level: DynamicScope, values: &ConfigMap) -> Result<(), ConfigError> {
+    pub fn check_dynamic(
+        &self,
+        level: DynamicScope,
+        values: &ConfigMap,
+    ) -> Result<(), ConfigError> {
         dynamic::check(level, values)?;
         let mut layers = self.layers.clone();
         let before = std::mem::replace(layers.dynamic_mut(level), Arc::new(values.clone()));

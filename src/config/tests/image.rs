@@ -6,7 +6,10 @@ use crate::env::Files;
 
 type Pairs<'a> = &'a [(&'a str, &'a str)];
 
-fn load_in_image(variables: Pairs<'_>, files: Pairs<'_>) -> Result<(BrokerConfig, ConfigWarnings), ConfigError> {
+fn load_in_image(
+    variables: Pairs<'_>,
+    files: Pairs<'_>,
+) -> Result<(BrokerConfig, ConfigWarnings), ConfigError> {
     let sources = environment(&[variables, &[("OTTLA_IMAGE", "1")]].concat());
     load(&StartupSources { files: Files::with_contents(files), ..sources })
 }
@@ -96,7 +99,8 @@ fn printed_settings_round_trip() {
         ("KAFKA_SSL_KEYSTORE_FILENAME", "kafka.p12"),
         ("KAFKA_SSL_KEY_CREDENTIALS", "key"),
     ];
-    let (config, _) = load_in_image(&variables, &[("/etc/kafka/secrets/key", "secret\r\n")]).unwrap();
+    let (config, _) =
+        load_in_image(&variables, &[("/etc/kafka/secrets/key", "secret\r\n")]).unwrap();
     let text = config.static_properties();
     assert!(text.contains("\nssl.key.password=secret\n"), "{text}");
     assert!(text.contains("\nssl.keystore.location=/etc/kafka/secrets/kafka.p12\n"), "{text}");

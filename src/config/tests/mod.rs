@@ -33,9 +33,10 @@ fn key_columns(key: &ConfigKey) -> (String, String, String, bool) {
 /// The values allowed, as Kafka's tables print them.
 fn format_validator(key: &ConfigKey) -> String {
     match key.validator {
-        Validator::Any | Validator::ThrottledReplicas | Validator::ShareOffsetReset | Validator::NotEmptyList => {
-            String::new()
-        }
+        Validator::Any
+        | Validator::ThrottledReplicas
+        | Validator::ShareOffsetReset
+        | Validator::NotEmptyList => String::new(),
         Validator::AtLeast(least) => format!("[{least},...]"),
         Validator::Between(least, most) => format!("[{least},...,{most}]"),
         Validator::BetweenDoubles(least, most) => format!("[{least},...,{most}]"),
@@ -57,7 +58,8 @@ fn broker_keys_match_kafka_in_type_default_update_mode_and_validator() {
     };
     let is_throttle = |key: &ConfigKey| known::THROTTLE_KEYS.contains(&key.name);
     let own = broker_keys().filter(|key| !key.name.starts_with("ottla.") && !is_throttle(key));
-    let mut own: Vec<_> = own.map(|key| (key_columns(key), mode(key), format_validator(key))).collect();
+    let mut own: Vec<_> =
+        own.map(|key| (key_columns(key), mode(key), format_validator(key))).collect();
     own.sort();
     let kafka: Vec<_> = parse_tsv(include_str!("../fixtures/broker-keys.tsv"))
         .map(|f| {
@@ -76,8 +78,10 @@ fn broker_keys_match_kafka_in_type_default_update_mode_and_validator() {
 
 #[test]
 fn topic_keys_match_kafka_in_type_default_and_first_synonym() {
-    let own: Vec<_> =
-        TopicConfig::KEYS.iter().map(|key| (key_columns(key), key.broker_synonym.unwrap_or(""))).collect();
+    let own: Vec<_> = TopicConfig::KEYS
+        .iter()
+        .map(|key| (key_columns(key), key.broker_synonym.unwrap_or("")))
+        .collect();
     let kafka: Vec<_> = parse_tsv(include_str!("../fixtures/topic-keys.tsv"))
         .map(|f| {
             let first = f[4].split(',').next().unwrap();
@@ -89,8 +93,10 @@ fn topic_keys_match_kafka_in_type_default_and_first_synonym() {
 
 #[test]
 fn group_keys_match_kafka_in_type_default_and_synonym() {
-    let own: Vec<_> =
-        group::KEYS.iter().map(|key| (key_columns(key), key.broker_synonym.unwrap_or(""))).collect();
+    let own: Vec<_> = group::KEYS
+        .iter()
+        .map(|key| (key_columns(key), key.broker_synonym.unwrap_or("")))
+        .collect();
     let kafka: Vec<_> = parse_tsv(include_str!("../fixtures/group-keys.tsv"))
         .map(|f| ((f[0].to_owned(), f[1].to_owned(), f[2].to_owned(), f[3] == "internal"), f[4]))
         .collect();
@@ -152,7 +158,8 @@ fn format_entry(row: &ConfigEntry) -> String {
         .iter()
         .map(|one| format!("{}:{}={}", source(one.source), one.name, value(&one.value)))
         .collect();
-    let kind = row.config_type.map_or("UNKNOWN".to_owned(), |kind| format!("{kind:?}").to_uppercase());
+    let kind =
+        row.config_type.map_or("UNKNOWN".to_owned(), |kind| format!("{kind:?}").to_uppercase());
     [
         row.name.clone(),
         value(&row.value),
@@ -216,7 +223,8 @@ fn group_description_matches_kafka() {
 #[test]
 fn broker_description_matches_kafka() {
     let rows = fixture_config().describe_broker(&[]);
-    let own: BTreeMap<_, _> = rows.iter().map(|row| (row.name.as_str(), format_entry(row))).collect();
+    let own: BTreeMap<_, _> =
+        rows.iter().map(|row| (row.name.as_str(), format_entry(row))).collect();
     let kafka: BTreeMap<_, _> = parse_tsv(include_str!("../fixtures/describe-broker.tsv"))
         .map(|fields| (fields[0], fields.join("\t")))
         .collect();

@@ -6,7 +6,10 @@ use super::start::{environment, file};
 use crate::config::*;
 
 fn raw_file(content: impl Into<Vec<u8>>) -> StartupSources {
-    StartupSources { file: Some(("server.properties".to_owned(), content.into())), ..StartupSources::default() }
+    StartupSources {
+        file: Some(("server.properties".to_owned(), content.into())),
+        ..StartupSources::default()
+    }
 }
 
 fn encode_utf16(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
@@ -31,7 +34,10 @@ fn a_file_means_the_same_in_every_encoding_and_with_every_line_end() {
         let marked = format!("\u{feff}{text}{end}");
         let mut contents = vec![text.chars().map(|c| c as u8).collect::<Vec<_>>()];
         for text in [format!("\u{feff}# first part{end}{marked}"), marked, text] {
-            contents.extend([encode_utf16(&text, u16::to_le_bytes), encode_utf16(&text, u16::to_be_bytes)]);
+            contents.extend([
+                encode_utf16(&text, u16::to_le_bytes),
+                encode_utf16(&text, u16::to_be_bytes),
+            ]);
             contents.push(text.into());
         }
         for content in contents {

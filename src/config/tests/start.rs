@@ -199,7 +199,9 @@ fn an_error_names_the_line_that_it_comes_from() {
     ];
     for (text, line) in table {
         match load(&file(text)) {
-            Err(ConfigError::WithOrigin { origin: ConfigOrigin::File { line: at, .. }, .. }) => {
+            Err(ConfigError::WithOrigin {
+                origin: ConfigOrigin::File { line: at, .. }, ..
+            }) => {
                 assert_eq!(at, line, "{text}");
             }
             other => panic!("{text}: {other:?}"),

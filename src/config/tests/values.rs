@@ -246,7 +246,11 @@ fn broker_group_settings_must_be_consistent() {
         let mut statics = StaticConfig::default();
         statics.set(name, value, ConfigOrigin::OttlaDefault);
         statics.apply_ottla_defaults();
-        assert_eq!(message(BrokerConfig::from_statics(statics).map(drop)), answer, "{name}={value}");
+        assert_eq!(
+            message(BrokerConfig::from_statics(statics).map(drop)),
+            answer,
+            "{name}={value}"
+        );
     }
 }
 

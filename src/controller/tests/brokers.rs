@@ -42,7 +42,8 @@ fn a_broker_epoch_is_the_offset_of_its_registration() {
     lab.config.session_timeout = None; // the only broker lives here
     let again = lab.submit(registration(1, 2)).unwrap();
     assert_eq!(again.broker_epoch, 2);
-    let amended = lab.submit(RegisterBrokerParams { rack: Some("r".into()), ..registration(1, 2) }).unwrap();
+    let amended =
+        lab.submit(RegisterBrokerParams { rack: Some("r".into()), ..registration(1, 2) }).unwrap();
     assert_eq!(amended.broker_epoch, 2, "the same process keeps its epoch");
     assert_eq!(lab.image().broker(BrokerId(1)).unwrap().rack.as_deref(), Some("r"));
 }
@@ -75,8 +76,10 @@ fn invalid_registrations_are_rejected() {
 #[test]
 fn a_broker_is_fenced_until_it_has_caught_up() {
     let mut lab = ControllerFixture::new(1);
-    let epoch =
-        lab.submit(RegisterBrokerParams { is_caught_up: false, ..registration(2, 1) }).unwrap().broker_epoch;
+    let epoch = lab
+        .submit(RegisterBrokerParams { is_caught_up: false, ..registration(2, 1) })
+        .unwrap()
+        .broker_epoch;
     #[rustfmt::skip] // columns
     let table = [
         // heartbeat                                               caught up, fenced, stop
@@ -96,7 +99,10 @@ fn a_broker_is_fenced_until_it_has_caught_up() {
     let text = format!("Expected broker epoch {epoch}, but got broker epoch {}", epoch - 1);
     assert_eq!(code_and_message(&stale), (77, text));
     let unknown = lab.submit(heartbeat(5, 1, 9));
-    assert_eq!(code_and_message(&unknown), (77, "No broker registration found for broker id 5".into()));
+    assert_eq!(
+        code_and_message(&unknown),
+        (77, "No broker registration found for broker id 5".into())
+    );
 }
 
 #[test]
@@ -136,7 +142,11 @@ fn below_min_isr_the_last_members_stay_eligible() {
     let key =
         ConfigEdit { key: "min.insync.replicas".into(), operation: 0, value: Some("2".into()) };
     let resources = vec![ConfigEdits { kind: 2, name: "two".into(), edits: vec![key] }];
-    lab.submit(AlterConfigsParams { recipient: Recipient::Broker(BrokerId(1)), resources, validate_only: false });
+    lab.submit(AlterConfigsParams {
+        recipient: Recipient::Broker(BrokerId(1)),
+        resources,
+        validate_only: false,
+    });
     lab.now = Instant(Duration::from_secs(9));
     keep_alive(&mut lab, &[2, 3]);
     lab.fire_timers();
@@ -165,7 +175,8 @@ fn leadership_after_a_restart_depends_on_whether_the_shutdown_was_clean() {
         lab.now = Instant(Duration::from_secs(20));
         keep_alive(&mut lab, &[2, 3]);
         let previous_broker_epoch = if is_clean { current_epoch(&lab, 1) } else { -1 };
-        let ask = RegisterBrokerParams { is_caught_up, previous_broker_epoch, ..registration(1, 2) };
+        let ask =
+            RegisterBrokerParams { is_caught_up, previous_broker_epoch, ..registration(1, 2) };
         lab.submit(ask).unwrap();
         let what = format!("caught up {is_caught_up}, clean {is_clean}");
         assert_eq!(lab.partition_summary("one", 0), one, "{what}");
@@ -183,7 +194,8 @@ fn controlled_shutdown_hands_over_before_it_ends() {
     let mut lab = with_topics(ControllerFixture::new(3));
     let epoch = current_epoch(&lab, 1);
     let stop = BrokerHeartbeatParams { wants_shutdown: true, ..heartbeat(1, epoch, 99) };
-    let wait = BrokerHeartbeatResult { is_caught_up: true, is_fenced: false, should_shut_down: false };
+    let wait =
+        BrokerHeartbeatResult { is_caught_up: true, is_fenced: false, should_shut_down: false };
     assert_eq!(lab.submit(stop), Ok(wait));
     assert_eq!(lab.partition_summary("two", 0), "isr 2 elr  leader 2 epoch 1");
     assert_eq!(lab.partition_summary("one", 0), "isr 1 elr  leader none epoch 1");
@@ -336,7 +348,11 @@ fn replicas_in_a_failed_directory_cannot_lead_until_it_is_back() {
     assert_eq!(lab.image().broker(broker).unwrap().log_dirs, dirs[1..]);
     assert_eq!(lab.partition_summary("one", 0), "isr 1 elr  leader none epoch 1");
     assert_eq!(lab.partition_summary("two", 0), "isr 2 elr  leader 2 epoch 1");
-    assert_eq!(lab.partition_summary("three", 0), "isr 123 elr  leader 1 epoch 0", "another directory");
+    assert_eq!(
+        lab.partition_summary("three", 0),
+        "isr 123 elr  leader 1 epoch 0",
+        "another directory"
+    );
     assert_eq!(lab.partition_summary("new", 0), before, "not known where it is");
     let online = |lab: &ControllerFixture, name: &str| {
         let partition = lab.image().topic(name).unwrap().partition(0).unwrap();
@@ -369,11 +385,17 @@ fn a_replica_reassigned_to_an_online_directory_leads_again() {
     lab.create_topic("one", 1, 1);
     let (broker, topic) = (BrokerId(1), lab.image().topic("one").unwrap().id);
     let broker_epoch = current_epoch(&lab, 1);
-    let assign =
-        |dir: Uuid| AssignDirectoriesParams { broker, broker_epoch, replicas: vec![(topic, 0, dir)] };
+    let assign = |dir: Uuid| AssignDirectoriesParams {
+        broker,
+        broker_epoch,
+        replicas: vec![(topic, 0, dir)],
+    };
     assert_eq!(lab.submit(assign(dirs[0])), Ok(1));
     let failed = dirs[..1].to_vec();
-    assert_eq!(lab.submit(FailDirectoriesParams { broker, broker_epoch, failed_dirs: failed }), Ok(true));
+    assert_eq!(
+        lab.submit(FailDirectoriesParams { broker, broker_epoch, failed_dirs: failed }),
+        Ok(true)
+    );
     assert_eq!(lab.partition_summary("one", 0), "isr 1 elr  leader none epoch 1");
     assert_eq!(lab.submit(assign(dirs[1])), Ok(1));
     assert_eq!(lab.partition_summary("one", 0), "isr 1 elr  leader 1 epoch 2");

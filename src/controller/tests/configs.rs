@@ -20,9 +20,16 @@ fn edits(kind: i8, name: &str, edits: &[EditRow]) -> ConfigEdits {
     ConfigEdits { kind, name: name.to_owned(), edits: edits.iter().map(edit).collect() }
 }
 
-fn alter(lab: &mut ControllerFixture, resources: Vec<ConfigEdits>, validate_only: bool) -> Vec<(i16, String)> {
-    let results =
-        lab.submit(AlterConfigsParams { recipient: Recipient::Broker(BrokerId(1)), resources, validate_only });
+fn alter(
+    lab: &mut ControllerFixture,
+    resources: Vec<ConfigEdits>,
+    validate_only: bool,
+) -> Vec<(i16, String)> {
+    let results = lab.submit(AlterConfigsParams {
+        recipient: Recipient::Broker(BrokerId(1)),
+        resources,
+        validate_only,
+    });
     results.iter().map(|result| code_and_message(&result.result)).collect()
 }
 

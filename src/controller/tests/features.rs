@@ -78,7 +78,9 @@ fn upgrades_and_downgrades_match_kafka() {
     for (metadata, elr, updates, text) in table {
         let mut lab = fixture_at_levels(metadata, elr);
         let code = if text.is_empty() { 0 } else { 95 };
-        let levels = |lab: &ControllerFixture| [lab.image().feature_level(MV), lab.image().feature_level(ELR)];
+        let levels = |lab: &ControllerFixture| {
+            [lab.image().feature_level(MV), lab.image().feature_level(ELR)]
+        };
         let (before, end) = (levels(&lab), lab.end_offset());
         let validated = lab.submit(update_request(&updates, true));
         assert_eq!(code_and_message(&validated), (code, text.clone()), "{updates:?} validated");
@@ -104,7 +106,8 @@ fn every_registered_broker_must_support_the_level() {
         FeatureRange { name: ELR.into(), min: 0, max: 0 },
     ];
     assert!(lab.submit(older).is_ok());
-    let mut told_of = |updates: &[UpdateRow]| code_and_message(&lab.submit(update_request(updates, false))).1;
+    let mut told_of =
+        |updates: &[UpdateRow]| code_and_message(&lab.submit(update_request(updates, false))).1;
     assert_eq!(
         told_of(&[(MV, 31, UP)]),
         "Invalid update version 31 for feature metadata.version. Broker 2 only supports versions \
@@ -131,7 +134,11 @@ fn enabling_elr_makes_min_isr_cluster_wide() {
         }],
     };
     let resources = vec![set("1")];
-    lab.submit(AlterConfigsParams { recipient: Recipient::Broker(BrokerId(1)), resources, validate_only: false });
+    lab.submit(AlterConfigsParams {
+        recipient: Recipient::Broker(BrokerId(1)),
+        resources,
+        validate_only: false,
+    });
     let (_, written) = lab.submit_with_records(update_request(&[(ELR, 1, UP)], false));
     assert_eq!(written.len(), 3, "{written:?}");
     let value = |lab: &ControllerFixture, resource: &ConfigResource| {
@@ -141,7 +148,11 @@ fn enabling_elr_makes_min_isr_cluster_wide() {
     assert_eq!(value(&lab, &ConfigResource::broker(BrokerId(1))), None);
     // What the cluster has set stays.
     let resources = vec![set("")];
-    lab.submit(AlterConfigsParams { recipient: Recipient::Broker(BrokerId(1)), resources, validate_only: false });
+    lab.submit(AlterConfigsParams {
+        recipient: Recipient::Broker(BrokerId(1)),
+        resources,
+        validate_only: false,
+    });
     let (_, written) = lab.submit_with_records(update_request(&[(ELR, 1, UP)], false));
     assert_eq!(written.len(), 1, "{written:?}");
     assert_eq!(value(&lab, &ConfigResource::all_brokers()).as_deref(), Some("2"));

@@ -4,7 +4,7 @@ use arc_swap::ArcSwap;
 
 use super::*;
 use crate::machine::testing::{MemoryJournal, on_virtual_time, simulated_env};
-use crate::machine::{SubmitError, CommitSink, Journal, Runtime};
+use crate::machine::{CommitSink, Journal, Runtime, SubmitError};
 use crate::metadata::Publisher;
 
 struct HandleFixture {
@@ -99,7 +99,10 @@ fn producer_ids_are_never_reused() {
     on_virtual_time(async {
         let node = start_controller().await;
         let ids = ProducerIdAllocator::new(node.handle.clone(), BrokerId(1));
-        assert!(matches!(ids.allocate().await, Err(ProducerIdError::Rejected(_))), "not registered");
+        assert!(
+            matches!(ids.allocate().await, Err(ProducerIdError::Rejected(_))),
+            "not registered"
+        );
         node.register().await;
         let mut given = Vec::new();
         for _ in 0..1_001 {

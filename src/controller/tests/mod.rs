@@ -16,8 +16,8 @@ use super::*;
 use crate::common::{BrokerId, Offset};
 use crate::config::{ConfigEntry, ConfigSource};
 use crate::env::Instant;
-use crate::machine::{Context, ReplayEntry, Machine, Position, Ticket};
-use crate::metadata::{ConfigResourceType, ConfigResource, Configs, Endpoint, Image};
+use crate::machine::{Context, Machine, Position, ReplayEntry, Ticket};
+use crate::metadata::{ConfigResource, ConfigResourceType, Configs, Endpoint, Image};
 use crate::protocol::records::metadata::MetadataRecord;
 
 /// A controller, what it forgets at failover, and hands to move its time.
@@ -69,7 +69,10 @@ impl ControllerFixture {
         self.submit_with_records(request).0
     }
 
-    pub fn submit_with_records<Q: ControllerRequest>(&mut self, request: Q) -> (Q::Answer, Vec<MetadataRecord>) {
+    pub fn submit_with_records<Q: ControllerRequest>(
+        &mut self,
+        request: Q,
+    ) -> (Q::Answer, Vec<MetadataRecord>) {
         let (answer, records) = self.decide(request.into());
         let answer = Q::answer(answer).expect("the answer to this request");
         (answer, records)
@@ -195,7 +198,9 @@ pub(super) fn code_and_message<T>(outcome: &Result<T, ControllerError>) -> (i16,
         ControllerError::Feature(_) => 95,
         ControllerError::Broker(BrokerRequestError::DuplicateRegistration) => 101,
         ControllerError::Broker(BrokerRequestError::UnsupportedFeature { .. }) => 35,
-        ControllerError::Broker(BrokerRequestError::StaleEpoch { .. } | BrokerRequestError::NotRegistered(_)) => 77,
+        ControllerError::Broker(
+            BrokerRequestError::StaleEpoch { .. } | BrokerRequestError::NotRegistered(_),
+        ) => 77,
         ControllerError::Broker(BrokerRequestError::ProducerIdsExhausted) => -1,
     };
     (code, refusal.to_string())
@@ -210,7 +215,11 @@ impl ConfigRules for StubConfigRules {
         key.ends_with("cleanup.policy").then(|| "delete".to_owned())
     }
 
-    fn validate(&self, resource: &ConfigResource, proposed: &ProposedConfigs<'_>) -> Result<(), ControllerError> {
+    fn validate(
+        &self,
+        resource: &ConfigResource,
+        proposed: &ProposedConfigs<'_>,
+    ) -> Result<(), ControllerError> {
         for key in proposed.set_keys {
             let value = &proposed.settings[key];
             let fault = match key.as_str() {

@@ -29,8 +29,11 @@ impl ControllerFixture {
         let edit = ConfigEdit { key: key.into(), operation, value: Some(value.into()) };
         let resources = vec![ConfigEdits { kind, name: name.into(), edits: vec![edit] }];
         let at = BrokerId(self.node_id());
-        let results =
-            self.submit(AlterConfigsParams { recipient: Recipient::Broker(at), resources, validate_only: false });
+        let results = self.submit(AlterConfigsParams {
+            recipient: Recipient::Broker(at),
+            resources,
+            validate_only: false,
+        });
         code_and_message(&results[0].result)
     }
 }
@@ -64,8 +67,10 @@ fn topic_and_broker_configs_are_validated_and_described() {
     }
     let own = lab.image().topic_configs("t").unwrap();
     assert_eq!(own.get("cleanup.policy").map(String::as_str), Some("delete,compact"));
-    let topic =
-        NewTopic { configs: vec![("segment.ms".into(), Some("7".into()))], ..NewTopic::with_defaults("u") };
+    let topic = NewTopic {
+        configs: vec![("segment.ms".into(), Some("7".into()))],
+        ..NewTopic::with_defaults("u")
+    };
     let made = lab.submit(CreateTopicsParams { topics: vec![topic], validate_only: true });
     let configs = &made[0].result.as_ref().unwrap().configs;
     let row = |name: &str| {
@@ -136,8 +141,10 @@ fn invalid_stored_settings_do_not_block_other_changes() {
 fn the_offsets_topic_is_created_with_its_own_settings() {
     let mut lab = bootstrapped_fixture();
     let config = BrokerConfig::default();
-    let topics = [CONSUMER_OFFSETS, "t"]
-        .map(|name| NewTopic { replication_factor: 1, ..NewTopic::for_auto_creation(name, &config) });
+    let topics = [CONSUMER_OFFSETS, "t"].map(|name| NewTopic {
+        replication_factor: 1,
+        ..NewTopic::for_auto_creation(name, &config)
+    });
     let made = lab.submit(CreateTopicsParams { topics: topics.to_vec(), validate_only: false });
     assert!(made.iter().all(|made| made.result.is_ok()), "{made:?}");
     let topic = lab.image().topic(CONSUMER_OFFSETS).unwrap();

@@ -84,7 +84,11 @@ fn create_topics_validates_each_topic_as_kafka_does() {
     for (((asked, code, text), made), checked) in table.iter().zip(&made).zip(&checked) {
         assert_eq!(made.name, asked.name);
         assert_eq!(code_and_message(&made.result), (*code, text.clone()), "{asked:?}");
-        assert_eq!(code_and_message(&checked.result), (*code, text.clone()), "validate_only: {asked:?}");
+        assert_eq!(
+            code_and_message(&checked.result),
+            (*code, text.clone()),
+            "validate_only: {asked:?}"
+        );
         let made = made.result.as_ref().ok().map(|made| (made.partitions, made.configs.clone()));
         let checked = checked.result.as_ref().ok().map(|it| (it.partitions, it.configs.clone()));
         assert_eq!(made, checked, "{asked:?}");
@@ -109,8 +113,12 @@ fn a_duplicate_topic_is_rejected_once_and_not_created() {
 #[test]
 fn the_result_describes_the_created_topic() {
     let mut lab = ControllerFixture::new(3);
-    let topics = vec![NewTopic::with_defaults("default"), with_configs("own", &[("retention.ms", Some("7"))])];
-    let (made, records) = lab.submit_with_records(CreateTopicsParams { topics, validate_only: false });
+    let topics = vec![
+        NewTopic::with_defaults("default"),
+        with_configs("own", &[("retention.ms", Some("7"))]),
+    ];
+    let (made, records) =
+        lab.submit_with_records(CreateTopicsParams { topics, validate_only: false });
     let first = made[0].result.as_ref().unwrap();
     assert_eq!((first.partitions, first.replication_factor), (4, 1));
     let second = made[1].result.as_ref().unwrap();
@@ -159,7 +167,8 @@ fn a_request_that_exceeds_one_batch_is_rejected_entirely() {
     for (counts, text) in table {
         let mut lab = ControllerFixture::new(1);
         let topics = counts.iter().map(|count| topic(&format!("t{count}"), *count, 1)).collect();
-        let (made, records) = lab.submit_with_records(CreateTopicsParams { topics, validate_only: false });
+        let (made, records) =
+            lab.submit_with_records(CreateTopicsParams { topics, validate_only: false });
         let code = if text.is_empty() { 0 } else { 44 };
         for made in &made {
             assert_eq!(code_and_message(&made.result), (code, text.to_owned()), "{counts:?}");
@@ -168,7 +177,8 @@ fn a_request_that_exceeds_one_batch_is_rejected_entirely() {
     }
     let mut lab = ControllerFixture::new(1);
     lab.batch_bytes_max = 1_000;
-    let made = lab.submit(CreateTopicsParams { topics: vec![topic("t", 100, 1)], validate_only: false });
+    let made =
+        lab.submit(CreateTopicsParams { topics: vec![topic("t", 100, 1)], validate_only: false });
     assert_eq!(code_and_message(&made[0].result).0, 44, "by bytes");
 }
 
@@ -223,7 +233,10 @@ fn create_partitions_returns_a_result_per_topic() {
             let now = if validate_only && *now > 0 { 3 } else { *now };
             assert_eq!(found, now, "{asked:?}");
         }
-        assert_eq!(code_and_message(&results[table.len()].result), (42, "Duplicate topic name.".into()));
+        assert_eq!(
+            code_and_message(&results[table.len()].result),
+            (42, "Duplicate topic name.".into())
+        );
         assert_eq!(*lab.image() == before, validate_only);
     }
     let topics = vec![more("a", 9_000, None), more("b", 9_000, None)];
@@ -273,8 +286,10 @@ fn delete_topics_by_name_and_id() {
         (Some("__cluster_metadata"), none, 3, "This server does not host this topic-partition."),
     ];
     let results = lab.submit(DeleteTopicsParams { topics: asked.to_vec() });
-    let told: Vec<_> =
-        results.iter().map(|it| (it.name.as_deref(), it.id, code_and_message(&it.result))).collect();
+    let told: Vec<_> = results
+        .iter()
+        .map(|it| (it.name.as_deref(), it.id, code_and_message(&it.result)))
+        .collect();
     let expected: Vec<_> =
         expected.map(|(name, id, code, text)| (name, id, (code, text.to_owned()))).into();
     assert_eq!(told, expected);
@@ -320,7 +335,8 @@ fn fenced_brokers_hold_replicas_but_do_not_lead() {
     let all = with_assignments("all", &[(0, &[4, 2, 1])]);
     let only = with_assignments("only", &[(0, &[4])]);
     let uneven = with_assignments("uneven", &[(0, &[1]), (1, &[1, 2])]);
-    let made = lab.submit(CreateTopicsParams { topics: vec![all, only, uneven], validate_only: false });
+    let made =
+        lab.submit(CreateTopicsParams { topics: vec![all, only, uneven], validate_only: false });
     assert_eq!(lab.partition_summary("all", 0), "isr 21 elr  leader 2 epoch 0");
     let text = "All brokers specified in the manual partition assignment for partition 0 are \
                 fenced or in controlled shutdown.";

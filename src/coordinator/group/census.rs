@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::machine::GroupSoftState;
 use super::state::{GroupMachine, StoredGroup};
-use super::types::{CLASSIC_TYPE, CONSUMER_TYPE, GroupId, ClassicGroupState};
-use crate::machine::{SubmitError, NotReadyError, Runtime};
+use super::types::{CLASSIC_TYPE, CONSUMER_TYPE, ClassicGroupState, GroupId};
+use crate::machine::{NotReadyError, Runtime, SubmitError};
 use crate::telemetry::{MetricsPage, ScrapedMetric};
 
 const CLASSIC_STATES: [&str; 5] =
@@ -40,7 +40,10 @@ impl GroupCounts {
         for (id, kept) in groups.groups_from(GroupId::default()) {
             let count = match kept {
                 StoredGroup::Classic(_) => {
-                    let state = soft.classic_groups.get(id).map_or(ClassicGroupState::Empty, |live| live.state);
+                    let state = soft
+                        .classic_groups
+                        .get(id)
+                        .map_or(ClassicGroupState::Empty, |live| live.state);
                     self.classic.entry(state.name())
                 }
                 StoredGroup::Consumer(group) => self.consumer.entry(group.state()),
@@ -59,11 +62,19 @@ impl GroupCounts {
         by_state(ScrapedMetric::ClassicGroups, &self.classic, &CLASSIC_STATES);
         by_state(ScrapedMetric::NumGroupsInState, &self.classic, &CLASSIC_STATES);
         by_state(ScrapedMetric::ConsumerGroups, &self.consumer, &CONSUMER_STATES);
-        by_state(ScrapedMetric::GroupPartitions, &self.partitions, &["loading", "active", "failed"]);
+        by_state(
+            ScrapedMetric::GroupPartitions,
+            &self.partitions,
+            &["loading", "active", "failed"],
+        );
         let classic: usize = self.classic.values().sum();
         page.put(ScrapedMetric::NumGroups, classic);
         page.put_labelled(ScrapedMetric::Groups, &[CLASSIC_TYPE], classic);
-        page.put_labelled(ScrapedMetric::Groups, &[CONSUMER_TYPE], self.consumer.values().sum::<usize>());
+        page.put_labelled(
+            ScrapedMetric::Groups,
+            &[CONSUMER_TYPE],
+            self.consumer.values().sum::<usize>(),
+        );
         page.put(ScrapedMetric::Offsets, self.offsets);
         page.put(ScrapedMetric::NumOffsets, self.offsets);
     }

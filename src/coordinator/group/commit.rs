@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
 use super::live::ClassicGroup;
-use super::machine::{GroupAnswer, GroupEffect, ClassicGroups, GroupDecider, group_not_found};
+use super::machine::{ClassicGroups, GroupAnswer, GroupDecider, GroupEffect, group_not_found};
 use super::record::{GroupRecord, NAME_BYTES_MAX};
 use super::state::{CommittedOffset, OffsetKey};
 use super::types::{
-    OffsetCommitPartition, OffsetCommitTopic, ClassicGroupState, OffsetCommitParams, OffsetDeleteParams, OffsetTransaction,
-    OffsetTopicResult,
+    ClassicGroupState, OffsetCommitParams, OffsetCommitPartition, OffsetCommitTopic,
+    OffsetDeleteParams, OffsetTopicResult, OffsetTransaction,
 };
 use crate::common::{TopicId, TxnEnd};
 use crate::machine::AppendMode;
@@ -22,7 +22,11 @@ impl GroupDecider<'_> {
         self.respond(GroupAnswer::Commit(outcomes));
     }
 
-    fn commit_offsets(&mut self, groups: &ClassicGroups, ask: &OffsetCommitParams) -> OffsetResults {
+    fn commit_offsets(
+        &mut self,
+        groups: &ClassicGroups,
+        ask: &OffsetCommitParams,
+    ) -> OffsetResults {
         if ask.group_id.len() > NAME_BYTES_MAX {
             return Err(GroupClientError::NameTooLong.into());
         }
@@ -46,7 +50,8 @@ impl GroupDecider<'_> {
             for sent in &topic.partitions {
                 let metadata = sent.metadata.as_deref().unwrap_or_default();
                 if self.is_metadata_too_large(metadata, expire_timestamp_ms.is_some()) {
-                    partitions.push((sent.partition, Err(GroupClientError::MetadataTooLarge.into())));
+                    partitions
+                        .push((sent.partition, Err(GroupClientError::MetadataTooLarge.into())));
                     continue;
                 }
                 // One partition that the member has lost refuses the whole commit (KIP-1251).
@@ -63,7 +68,11 @@ impl GroupDecider<'_> {
         self.try_add_records(records)?;
         if let Some(transaction) = ask.transaction {
             let OffsetTransaction { producer_id, producer_epoch, guard: proof } = transaction;
-            self.decision.mode = AppendMode::Transactional { producer_id, producer_epoch, verification_guard: proof };
+            self.decision.mode = AppendMode::Transactional {
+                producer_id,
+                producer_epoch,
+                verification_guard: proof,
+            };
         }
         Ok(outcomes)
     }
@@ -107,7 +116,11 @@ impl GroupDecider<'_> {
     }
 
     /// Who may commit: a member of the current generation, and anybody while the group is empty.
-    fn validate_classic_commit(&mut self, groups: &ClassicGroups, ask: &OffsetCommitParams) -> Result<(), GroupError> {
+    fn validate_classic_commit(
+        &mut self,
+        groups: &ClassicGroups,
+        ask: &OffsetCommitParams,
+    ) -> Result<(), GroupError> {
         let is_unmanaged = ask.generation_id < 0;
         let Some(group) = groups.get(&ask.group_id) else {
             return self.validate_commit_without_members(ask);
@@ -122,7 +135,9 @@ impl GroupDecider<'_> {
         group.validate_generation(ask.generation_id)?;
         match group.state {
             // It has heard of the generation, but not of its assignment.
-            ClassicGroupState::CompletingRebalance => Err(RetriableGroupError::RebalanceInProgress.into()),
+            ClassicGroupState::CompletingRebalance => {
+                Err(RetriableGroupError::RebalanceInProgress.into())
+            }
             ClassicGroupState::Stable | ClassicGroupState::PreparingRebalance => {
                 self.renew_session(group, &ask.member_id);
                 Ok(())
@@ -149,7 +164,11 @@ impl GroupDecider<'_> {
         self.respond(GroupAnswer::DeleteOffsets(outcomes));
     }
 
-    fn delete_offsets(&mut self, group: Option<&ClassicGroup>, ask: OffsetDeleteParams) -> OffsetResults {
+    fn delete_offsets(
+        &mut self,
+        group: Option<&ClassicGroup>,
+        ask: OffsetDeleteParams,
+    ) -> OffsetResults {
         let mut records = Vec::new();
         let mut outcomes = Vec::with_capacity(ask.topics.len());
         let consumer = self.state.consumer_group(&ask.group_id);
@@ -180,7 +199,9 @@ impl GroupDecider<'_> {
 /// While it has members only a consumers' group can say which topics are not in use.
 fn validate_offset_delete(group: Option<&ClassicGroup>) -> Result<(), GroupClientError> {
     match group {
-        Some(group) if group.state != ClassicGroupState::Empty && !group.uses_consumer_protocol() => {
+        Some(group)
+            if group.state != ClassicGroupState::Empty && !group.uses_consumer_protocol() =>
+        {
             Err(GroupClientError::GroupNotEmpty)
         }
         _ => Ok(()),

@@ -8,23 +8,28 @@ use arc_swap::ArcSwap;
 use indexmap::IndexSet;
 
 use super::census::GroupCounts;
-use super::consumer::{self, ConsumerHeartbeatParams, ConsumerGroupDescription, ConsumerHeartbeatResult};
+use super::consumer::{
+    self, ConsumerGroupDescription, ConsumerHeartbeatParams, ConsumerHeartbeatResult,
+};
 use super::describe::ListGroupsFilter;
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
-use super::machine::{GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupWorld, DeletionProgress};
+use super::machine::{
+    DeletionProgress, GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupWorld,
+};
 use super::state::GroupMachine;
 use super::types::{
-    ClassicGroupDescription, GroupId, HeartbeatParams, JoinParams, JoinGroupError, JoinResult, LeaveParams, MemberLeaveResult,
-    ListGroupsParams, GroupListing, SyncParams, SyncResult, OffsetTopicResult,
+    ClassicGroupDescription, GroupId, GroupListing, HeartbeatParams, JoinGroupError, JoinParams,
+    JoinResult, LeaveParams, ListGroupsParams, MemberLeaveResult, OffsetTopicResult, SyncParams,
+    SyncResult,
 };
 use crate::common::{BrokerId, TopicName};
 use crate::config::{IgnoredSetting, ignored_group_settings};
 use crate::coordinator::hash::partition_for;
 use crate::coordinator::mismatched;
-use crate::coordinator::shards::{ShardMap, JournalProvider, Shards};
+use crate::coordinator::shards::{JournalProvider, ShardMap, Shards};
 use crate::env::{Env, Headroom};
-use crate::machine::{SubmitError, Journal, NotReadyError, Runtime};
-use crate::metadata::{ConfigResourceType, MetadataDelta, GROUP_TOPIC, Image, MetadataSubscriber};
+use crate::machine::{Journal, NotReadyError, Runtime, SubmitError};
+use crate::metadata::{ConfigResourceType, GROUP_TOPIC, Image, MetadataDelta, MetadataSubscriber};
 
 /// Told what has happened in groups, after it is committed.
 pub type GroupEffectHandler = Arc<dyn Fn(GroupEffect) + Send + Sync>;
@@ -74,11 +79,17 @@ impl GroupCoordinator {
     }
 
     /// The machine that keeps `group_id`, if this broker has it.
-    pub(super) fn shard_for_group(&self, group_id: &str) -> Result<Arc<Runtime<GroupMachine>>, GroupError> {
+    pub(super) fn shard_for_group(
+        &self,
+        group_id: &str,
+    ) -> Result<Arc<Runtime<GroupMachine>>, GroupError> {
         self.shard_for_partition(self.coordinator_partition(group_id))
     }
 
-    fn shard_for_partition(&self, partition: i32) -> Result<Arc<Runtime<GroupMachine>>, GroupError> {
+    fn shard_for_partition(
+        &self,
+        partition: i32,
+    ) -> Result<Arc<Runtime<GroupMachine>>, GroupError> {
         let shard = self.inner.shards.get(partition);
         shard.ok_or_else(|| RetriableGroupError::NotCoordinator.into())
     }
@@ -202,11 +213,13 @@ impl GroupCoordinator {
         for id in ids {
             let outcome = match validate_group_id(&id) {
                 Err(fault) => Err(fault.into()),
-                Ok(()) => match self.submit(&id, GroupRequest::DescribeConsumer(id.clone())).await {
-                    Ok(GroupAnswer::DescribeConsumer(outcome)) => outcome,
-                    Ok(other) => mismatched(&other),
-                    Err(error) => Err(error),
-                },
+                Ok(()) => {
+                    match self.submit(&id, GroupRequest::DescribeConsumer(id.clone())).await {
+                        Ok(GroupAnswer::DescribeConsumer(outcome)) => outcome,
+                        Ok(other) => mismatched(&other),
+                        Err(error) => Err(error),
+                    }
+                }
             };
             described.push((id, outcome));
         }
@@ -214,7 +227,10 @@ impl GroupCoordinator {
     }
 
     /// LeaveGroup: an outcome for each member, in the order asked for.
-    pub async fn leave_group(&self, ask: LeaveParams) -> Result<Vec<MemberLeaveResult>, GroupError> {
+    pub async fn leave_group(
+        &self,
+        ask: LeaveParams,
+    ) -> Result<Vec<MemberLeaveResult>, GroupError> {
         validate_group_id(&ask.group_id)?;
         match self.submit(&ask.group_id.clone(), GroupRequest::Leave(ask)).await? {
             GroupAnswer::Leave(left) => Ok(left),
@@ -242,7 +258,10 @@ impl GroupCoordinator {
     }
 
     /// ListGroups: the groups that this broker coordinates.
-    pub async fn list_groups(&self, ask: &ListGroupsParams) -> Result<Vec<GroupListing>, GroupError> {
+    pub async fn list_groups(
+        &self,
+        ask: &ListGroupsParams,
+    ) -> Result<Vec<GroupListing>, GroupError> {
         let filter = ListGroupsFilter::from(ask);
         let asked: Vec<_> = {
             let shards = self.inner.shards.all();
@@ -321,7 +340,9 @@ impl MetadataSubscriber for GroupCoordinator {
 
 /// Settings of groups that another version wrote: each is told when it comes or changes.
 fn warn_about_ignored_configs(delta: &MetadataDelta) {
-    for resource in delta.changed_configs().filter(|resource| resource.kind == ConfigResourceType::Group) {
+    for resource in
+        delta.changed_configs().filter(|resource| resource.kind == ConfigResourceType::Group)
+    {
         let left_out = |image: &Image| {
             image.configs(resource).map(|own| ignored_group_settings(own)).unwrap_or_default()
         };
@@ -352,7 +373,11 @@ impl GroupCoordinatorInner {
 }
 
 /// Looks the topics of a group's regular expressions up, and tells the group.
-fn spawn_regex_resolution(shared: &Weak<GroupCoordinatorInner>, group_id: GroupId, regexes: Vec<Arc<str>>) {
+fn spawn_regex_resolution(
+    shared: &Weak<GroupCoordinatorInner>,
+    group_id: GroupId,
+    regexes: Vec<Arc<str>>,
+) {
     let Some(shared) = shared.upgrade() else { return };
     let env = shared.env.clone();
     env.tasks.clone().spawn_data(async move {
@@ -371,8 +396,9 @@ fn spawn_regex_resolution(shared: &Weak<GroupCoordinatorInner>, group_id: GroupI
 async fn delete_offsets_of_topics(shards: Arc<ShardMap<GroupMachine>>, topics: Vec<TopicName>) {
     for shard in shards.values() {
         let request = || GroupRequest::TopicsDeleted(topics.clone());
-        while let Ok((GroupAnswer::TopicsDeleted(DeletionProgress::Partial), _)) = shard.submit(request()).await {
-        }
+        while let Ok((GroupAnswer::TopicsDeleted(DeletionProgress::Partial), _)) =
+            shard.submit(request()).await
+        {}
     }
 }
 
@@ -384,10 +410,11 @@ pub(super) fn validate_group_id(group_id: &str) -> Result<(), GroupClientError> 
 /// this one's storage failed or its leadership ended.
 pub(super) fn to_group_error(error: &SubmitError) -> GroupError {
     let not_now = match error {
-        SubmitError::NotReady(NotReadyError::NotEnoughReplicas) => RetriableGroupError::NotAvailable,
-        SubmitError::NotReady(NotReadyError::NotLeader | NotReadyError::Storage) | SubmitError::Interrupted => {
-            RetriableGroupError::NotCoordinator
+        SubmitError::NotReady(NotReadyError::NotEnoughReplicas) => {
+            RetriableGroupError::NotAvailable
         }
+        SubmitError::NotReady(NotReadyError::NotLeader | NotReadyError::Storage)
+        | SubmitError::Interrupted => RetriableGroupError::NotCoordinator,
         SubmitError::Loading => RetriableGroupError::Loading,
         SubmitError::ProducerRejected(fault) => return (*fault).into(),
     };

@@ -5,11 +5,13 @@ use std::collections::BTreeSet;
 use super::consumer::{ConsumerGroup, tombstones};
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
 use super::live::ClassicGroup;
-use super::machine::{GroupAnswer, GroupEffect, ClassicGroups, DeletionProgress, GroupDecider, group_not_found};
+use super::machine::{
+    ClassicGroups, DeletionProgress, GroupAnswer, GroupDecider, GroupEffect, group_not_found,
+};
 use super::record::GroupRecord;
-use super::state::{CommittedOffset, GroupMetadata, StoredGroup, OffsetKey};
+use super::state::{CommittedOffset, GroupMetadata, OffsetKey, StoredGroup};
 use super::timers::GroupTimer;
-use super::types::{GroupId, ClassicGroupState};
+use super::types::{ClassicGroupState, GroupId};
 use crate::common::TopicName;
 
 /// Groups looked at in one decision of the search for expired offsets.
@@ -38,7 +40,8 @@ impl GroupDecider<'_> {
             return Err(GroupClientError::GroupNotEmpty.into());
         }
         let committed = self.state.group_offsets(group_id).map(|(key, _)| key);
-        let keys: BTreeSet<&OffsetKey> = committed.chain(self.state.pending_offset_keys(group_id)).collect();
+        let keys: BTreeSet<&OffsetKey> =
+            committed.chain(self.state.pending_offset_keys(group_id)).collect();
         let tombstones = keys.into_iter().map(|key| GroupRecord::offset_tombstone(key.clone()));
         let group = match self.state.unsupported_group(group_id) {
             Some(other) => other.tombstones(group_id).collect(),
@@ -75,7 +78,10 @@ impl GroupDecider<'_> {
             let ticket = group.take_join_ticket(&member_id);
             self.reject_superseded_join(ticket, &member_id);
         }
-        self.respond_to_parked_syncs(&mut group, Some(&RetriableGroupError::RebalanceInProgress.into()));
+        self.respond_to_parked_syncs(
+            &mut group,
+            Some(&RetriableGroupError::RebalanceInProgress.into()),
+        );
         for member_id in group.pending_join.iter().chain(group.members.keys()) {
             self.cancel_session_timer(&group, member_id);
         }
@@ -140,7 +146,9 @@ impl GroupDecider<'_> {
                     let is_unused = !group.is_subscribed(&key.topic);
                     is_unused.then_some(committed.commit_timestamp_ms)
                 }
-                (Some(group), None) if !is_empty => retention_start_in_active_group(group, key, committed),
+                (Some(group), None) if !is_empty => {
+                    retention_start_in_active_group(group, key, committed)
+                }
                 _ => metadata.map(|metadata| retention_start_in_empty_group(metadata, committed)),
             };
             let is_expired = base_ms.is_some_and(|base| self.is_expired(committed, base));
@@ -150,7 +158,8 @@ impl GroupDecider<'_> {
                 all_expired = false;
             }
         }
-        let is_gone = all_expired && is_empty && self.state.pending_offset_keys(group_id).next().is_none();
+        let is_gone =
+            all_expired && is_empty && self.state.pending_offset_keys(group_id).next().is_none();
         if is_gone {
             records.extend(group_tombstones(group_id, consumer.map(|group| &**group)));
         }
@@ -186,8 +195,13 @@ fn retention_start_in_empty_group(metadata: &GroupMetadata, committed: &Committe
 
 /// With members only a stable consumers' group is sure of which topics it does not use; their
 /// offsets age from their commit.
-fn retention_start_in_active_group(group: &ClassicGroup, key: &OffsetKey, committed: &CommittedOffset) -> Option<i64> {
-    let knows_topics = group.state == ClassicGroupState::Stable && group.subscribed_topics.is_some();
+fn retention_start_in_active_group(
+    group: &ClassicGroup,
+    key: &OffsetKey,
+    committed: &CommittedOffset,
+) -> Option<i64> {
+    let knows_topics =
+        group.state == ClassicGroupState::Stable && group.subscribed_topics.is_some();
     let may_expire = knows_topics && !group.is_subscribed(&key.topic);
     may_expire.then_some(committed.commit_timestamp_ms)
 }

@@ -2,12 +2,12 @@
 
 use super::error::GroupClientError;
 use super::live::{ClassicGroup, ClassicMember};
-use super::machine::{GroupAnswer, ClassicGroups, GroupDecider, group_not_found};
+use super::machine::{ClassicGroups, GroupAnswer, GroupDecider, group_not_found};
 use super::state::{GroupMetadata, StoredGroup};
 use super::subscription;
 use super::types::{
-    CLASSIC_TYPE, CONSUMER_TYPE, ClassicMemberDescription, ClassicGroupDescription, GroupId, ClassicGroupState, ListGroupsParams,
-    GroupListing,
+    CLASSIC_TYPE, CONSUMER_TYPE, ClassicGroupDescription, ClassicGroupState,
+    ClassicMemberDescription, GroupId, GroupListing, ListGroupsParams,
 };
 
 /// [`ListGroups`] made ready to compare.
@@ -53,9 +53,11 @@ impl GroupDecider<'_> {
     pub fn decide_list(&mut self, groups: &ClassicGroups, filter: &ListGroupsFilter) {
         let all = self.state.groups_from(GroupId::default()).map(|(id, kept)| {
             let (protocol_type, state, group_type) = match (groups.get(id), kept) {
-                (_, StoredGroup::Consumer(group)) => {
-                    (Some(subscription::CONSUMER_PROTOCOL_TYPE.into()), group.state(), CONSUMER_TYPE)
-                }
+                (_, StoredGroup::Consumer(group)) => (
+                    Some(subscription::CONSUMER_PROTOCOL_TYPE.into()),
+                    group.state(),
+                    CONSUMER_TYPE,
+                ),
                 (_, StoredGroup::Unsupported(group)) => {
                     // Its members are gone: nobody here hears of them.
                     let name = group.type_name();

@@ -85,15 +85,17 @@ impl Event for GroupEffect {
     fn emit(self, metrics: &Metrics) {
         match self {
             // As fields of type `str`, clients' texts are quoted and escaped: none can end the line.
-            Self::RebalanceStarted(RebalanceStart { group_id, protocol, epoch, cause }) => tracing::info!(
-                group = truncate_for_log(&group_id),
-                protocol,
-                epoch,
-                reason = cause.reason.description(),
-                member = cause.member_id.as_deref().map(truncate_for_log),
-                client_reason = cause.client_reason.as_deref().map(truncate_for_log),
-                "preparing to rebalance"
-            ),
+            Self::RebalanceStarted(RebalanceStart { group_id, protocol, epoch, cause }) => {
+                tracing::info!(
+                    group = truncate_for_log(&group_id),
+                    protocol,
+                    epoch,
+                    reason = cause.reason.description(),
+                    member = cause.member_id.as_deref().map(truncate_for_log),
+                    client_reason = cause.client_reason.as_deref().map(truncate_for_log),
+                    "preparing to rebalance"
+                )
+            }
             Self::RebalanceCompleted => metrics.group_rebalances.inc(),
             Self::ConsumerEpochBumped => metrics.consumer_group_rebalances.inc(),
             Self::OffsetsCommitted { count } => metrics.offset_commits.inc_by(count as u64),

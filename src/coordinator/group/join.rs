@@ -5,9 +5,11 @@ use uuid::Uuid;
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
 use super::events::RebalanceReason;
 use super::live::{ClassicGroup, ClassicMember};
-use super::machine::{GroupAnswer, ClassicGroups, GroupDecider};
+use super::machine::{ClassicGroups, GroupAnswer, GroupDecider};
 use super::record::{GroupRecord, NAME_BYTES_MAX};
-use super::types::{ClassicGroupState, InstanceId, JoinParams, JoinGroupError, JoinResult, MemberId};
+use super::types::{
+    ClassicGroupState, InstanceId, JoinGroupError, JoinParams, JoinResult, MemberId,
+};
 use crate::env::Random;
 
 /// How long a new member waits in its first rebalance: it has no id yet to send heartbeats with,
@@ -22,7 +24,8 @@ impl GroupDecider<'_> {
         }
         if let Some(group) = self.state.unsupported_group(&id) {
             if !group.is_replaceable_by_classic() {
-                return self.reject_join(MemberId::default(), GroupClientError::InconsistentProtocol);
+                return self
+                    .reject_join(MemberId::default(), GroupClientError::InconsistentProtocol);
             }
             if ask.member_id.is_empty()
                 && let Err(error) = self.try_add_records(group.tombstones(&id).collect())
@@ -132,7 +135,8 @@ impl GroupDecider<'_> {
             is_new: true,
         });
         self.arm_session_timer(group, &member_id, NEW_MEMBER_TIMEOUT_MS);
-        let cause = RebalanceReason::Join.caused_by(&member_id).with_client_reason(ask.reason.as_ref());
+        let cause =
+            RebalanceReason::Join.caused_by(&member_id).with_client_reason(ask.reason.as_ref());
         self.prepare_or_complete_rebalance(group, cause);
     }
 
@@ -158,10 +162,16 @@ impl GroupDecider<'_> {
             // The leader rejoins when it has seen something that only it can see, such as new
             // partitions.
             ClassicGroupState::Stable => is_changed || group.is_leader(&member_id),
-            ClassicGroupState::Empty => return self.reject_join(member_id, GroupClientError::UnknownMember),
+            ClassicGroupState::Empty => {
+                return self.reject_join(member_id, GroupClientError::UnknownMember);
+            }
         };
         if rejoins {
-            let reason = if is_changed { RebalanceReason::Subscription } else { RebalanceReason::LeaderRejoin };
+            let reason = if is_changed {
+                RebalanceReason::Subscription
+            } else {
+                RebalanceReason::LeaderRejoin
+            };
             let cause = reason.caused_by(&member_id).with_client_reason(ask.reason.as_ref());
 
             self.rejoin_member(group, ask, &member_id);
@@ -192,7 +202,9 @@ impl GroupDecider<'_> {
         let before = group.clone();
         let Some(instance) = ask.group_instance_id.clone() else { return };
         let can_skip_assignment = ask.can_skip_assignment;
-        let cause = RebalanceReason::StaticRejoin.caused_by(&member_id).with_client_reason(ask.reason.as_ref());
+        let cause = RebalanceReason::StaticRejoin
+            .caused_by(&member_id)
+            .with_client_reason(ask.reason.as_ref());
         self.change_member_id(group, &instance, replaced, member_id.clone());
         self.renew_session(group, &member_id);
         self.rejoin_member(group, ask, &member_id);
@@ -212,7 +224,8 @@ impl GroupDecider<'_> {
                     return self.reject_join(MemberId::default(), error);
                 }
                 group.take_join_ticket(&member_id);
-                let joined = Self::static_rejoin_result(group, &member_id, &before, can_skip_assignment);
+                let joined =
+                    Self::static_rejoin_result(group, &member_id, &before, can_skip_assignment);
                 self.respond(GroupAnswer::Join(Ok(joined)));
             }
         }
@@ -220,7 +233,12 @@ impl GroupDecider<'_> {
 
     /// Without a rebalance a leader must not assign: it is told so, or (before version 9) told
     /// that somebody else leads, by the id that it had before.
-    fn static_rejoin_result(group: &ClassicGroup, member_id: &MemberId, before: &ClassicGroup, can_skip: bool) -> JoinResult {
+    fn static_rejoin_result(
+        group: &ClassicGroup,
+        member_id: &MemberId,
+        before: &ClassicGroup,
+        can_skip: bool,
+    ) -> JoinResult {
         let joined = Self::join_result(group, member_id);
         if can_skip {
             JoinResult { skip_assignment: group.is_leader(member_id), ..joined }
@@ -231,7 +249,13 @@ impl GroupDecider<'_> {
     }
 
     /// Gives a static member a new id; whoever still waits with the old one is fenced.
-    fn change_member_id(&mut self, group: &mut ClassicGroup, instance: &InstanceId, old: &MemberId, new: MemberId) {
+    fn change_member_id(
+        &mut self,
+        group: &mut ClassicGroup,
+        instance: &InstanceId,
+        old: &MemberId,
+        new: MemberId,
+    ) {
         let fenced = || GroupError::from(GroupClientError::FencedInstance);
         if let Some(ticket) = group.take_join_ticket(old) {
             let refused = JoinGroupError { member_id: old.clone(), error: fenced() };

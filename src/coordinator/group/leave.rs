@@ -3,8 +3,8 @@
 use super::error::{GroupClientError, GroupError};
 use super::events::RebalanceReason;
 use super::live::ClassicGroup;
-use super::machine::{GroupAnswer, ClassicGroups, GroupDecider};
-use super::types::{ClassicGroupState, LeaveParams, LeavingMember, MemberLeaveResult, MemberId};
+use super::machine::{ClassicGroups, GroupAnswer, GroupDecider};
+use super::types::{ClassicGroupState, LeaveParams, LeavingMember, MemberId, MemberLeaveResult};
 
 impl GroupDecider<'_> {
     pub fn decide_leave(&mut self, groups: &mut ClassicGroups, ask: LeaveParams) {

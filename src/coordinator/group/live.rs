@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::error::GroupClientError;
 use super::state::{GroupMetadata, MemberMetadata};
 use super::subscription;
-use super::types::{GroupId, ClassicGroupState, InstanceId, JoinedMember, MemberId, JoinProtocol};
+use super::types::{ClassicGroupState, GroupId, InstanceId, JoinProtocol, JoinedMember, MemberId};
 use crate::common::TopicName;
 use crate::coordinator::hash::java_bucket;
 use crate::machine::Ticket;
@@ -246,17 +246,26 @@ impl ClassicGroup {
         group_instance_id: Option<&InstanceId>,
     ) -> Result<(), GroupClientError> {
         if let Some(instance) = group_instance_id {
-            let current = self.static_members.get(instance).ok_or(GroupClientError::UnknownMember)?;
+            let current =
+                self.static_members.get(instance).ok_or(GroupClientError::UnknownMember)?;
             if **current != *member_id {
                 return Err(GroupClientError::FencedInstance);
             }
         }
-        if self.members.contains_key(member_id) { Ok(()) } else { Err(GroupClientError::UnknownMember) }
+        if self.members.contains_key(member_id) {
+            Ok(())
+        } else {
+            Err(GroupClientError::UnknownMember)
+        }
     }
 
     pub fn validate_generation(&self, sent: i32) -> Result<(), GroupClientError> {
         let current = self.generation_id;
-        if sent == current { Ok(()) } else { Err(GroupClientError::IllegalGeneration { sent, current }) }
+        if sent == current {
+            Ok(())
+        } else {
+            Err(GroupClientError::IllegalGeneration { sent, current })
+        }
     }
 
     /// Keeps the leader if it has joined, else takes another one that has.
@@ -299,7 +308,11 @@ impl ClassicGroup {
         let is_empty = self.members.is_empty();
         self.protocol_name = if is_empty { None } else { self.select_protocol() };
         self.subscribed_topics = self.compute_subscribed_topics();
-        let state = if is_empty { ClassicGroupState::Empty } else { ClassicGroupState::CompletingRebalance };
+        let state = if is_empty {
+            ClassicGroupState::Empty
+        } else {
+            ClassicGroupState::CompletingRebalance
+        };
         self.transition_to(state, now_ms);
         self.initial_delay = None;
         self.pending_sync.clear();

@@ -8,7 +8,8 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 
 use super::consumer::{
-    ConsumerHeartbeatParams, ConsumerGroupDescription, ConsumerHeartbeatResult, ResolvedRegex, TopicWatches,
+    ConsumerGroupDescription, ConsumerHeartbeatParams, ConsumerHeartbeatResult, ResolvedRegex,
+    TopicWatches,
 };
 use super::describe::ListGroupsFilter;
 use super::error::{GroupClientError, GroupError};
@@ -18,12 +19,13 @@ use super::record::GroupRecord;
 use super::state::{GroupMachine, StoredGroup};
 use super::timers::{GroupTimer, GroupTimers};
 use super::types::{
-    ClassicGroupDescription, GroupId, HeartbeatParams, JoinParams, JoinGroupError, JoinResult, LeaveParams, MemberLeaveResult,
-    GroupListing, OffsetCommitParams, OffsetDeleteParams, SyncParams, SyncResult, OffsetTopicResult,
+    ClassicGroupDescription, GroupId, GroupListing, HeartbeatParams, JoinGroupError, JoinParams,
+    JoinResult, LeaveParams, MemberLeaveResult, OffsetCommitParams, OffsetDeleteParams,
+    OffsetTopicResult, SyncParams, SyncResult,
 };
 use crate::common::{Offset, TopicName, TxnEnd};
 use crate::env::Instant;
-use crate::machine::{JournalBatch, Context, Decision, ReplayEntry, Machine, Position};
+use crate::machine::{Context, Decision, JournalBatch, Machine, Position, ReplayEntry};
 use crate::metadata::Image;
 
 /// Due timers that one look handles; the rest follow at once.
@@ -169,8 +171,18 @@ impl Machine for GroupMachine {
         (soft, decision)
     }
 
-    fn decide(&self, soft: &mut GroupSoftState, request: GroupRequest, cx: &GroupContext<'_>) -> Decision<Self> {
-        let GroupSoftState { classic_groups: groups, timers, topic_watches: watches, expiry_cursor: expiry_from } = soft;
+    fn decide(
+        &self,
+        soft: &mut GroupSoftState,
+        request: GroupRequest,
+        cx: &GroupContext<'_>,
+    ) -> Decision<Self> {
+        let GroupSoftState {
+            classic_groups: groups,
+            timers,
+            topic_watches: watches,
+            expiry_cursor: expiry_from,
+        } = soft;
         let mut turn = GroupDecider::new(self, timers, watches, cx);
         match request {
             GroupRequest::Join(ask) => turn.decide_join(groups, ask),
@@ -206,7 +218,11 @@ impl Machine for GroupMachine {
         self.apply(entry, at);
     }
 
-    fn expired_timers(&self, soft: &mut GroupSoftState, cx: &GroupContext<'_>) -> Vec<GroupRequest> {
+    fn expired_timers(
+        &self,
+        soft: &mut GroupSoftState,
+        cx: &GroupContext<'_>,
+    ) -> Vec<GroupRequest> {
         let passed = soft.timers.expired(cx.now, DUE_TIMERS_MAX).into_iter();
         passed.map(|(timer, at)| GroupRequest::TimerFired(timer, at)).collect()
     }
@@ -246,7 +262,10 @@ impl<'a> GroupDecider<'a> {
             topic_watches: watches,
             config: cx.inputs.config.load_full(),
             image: cx.inputs.image.load_full(),
-            last_topic_creation_offset: cx.inputs.last_topic_creation_offset.load(Ordering::Relaxed),
+            last_topic_creation_offset: cx
+                .inputs
+                .last_topic_creation_offset
+                .load(Ordering::Relaxed),
             cx,
             decision: Decision::default(),
             batch_bytes: JournalBatch::HEADER_BYTES,
@@ -266,7 +285,11 @@ impl<'a> GroupDecider<'a> {
     }
 
     /// The group in memory, brought there from its record if it has one.
-    pub fn load_classic_group<'g>(&self, groups: &'g mut ClassicGroups, id: &GroupId) -> Option<&'g mut ClassicGroup> {
+    pub fn load_classic_group<'g>(
+        &self,
+        groups: &'g mut ClassicGroups,
+        id: &GroupId,
+    ) -> Option<&'g mut ClassicGroup> {
         if !groups.contains_key(id) {
             let metadata = self.state.classic_metadata(id)?;
             groups.insert(id.clone(), Box::new(ClassicGroup::from_metadata(id.clone(), metadata)));

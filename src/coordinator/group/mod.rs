@@ -38,14 +38,19 @@ pub use coordinator::{GroupCoordinator, GroupEffectHandler};
 pub use describe::ListGroupsFilter;
 pub use error::{GroupClientError, GroupError, RetriableGroupError};
 pub use machine::{
-    GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupWorld, DeletionProgress, GroupSoftState,
+    DeletionProgress, GroupAnswer, GroupConfig, GroupEffect, GroupRequest, GroupSoftState,
+    GroupWorld,
 };
 pub use record::GroupRecord;
-pub use state::{CommittedOffset, GroupMetadata, GroupMachine, StoredGroup, MemberMetadata, OffsetKey};
+pub use state::{
+    CommittedOffset, GroupMachine, GroupMetadata, MemberMetadata, OffsetKey, StoredGroup,
+};
 pub use types::{
-    CLASSIC_TYPE, CONSUMER_TYPE, OffsetCommitPartition, OffsetCommitTopic, ClassicMemberDescription, ClassicGroupDescription,
-    OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, GroupId, ClassicGroupState, HeartbeatParams, InstanceId,
-    JoinParams, JoinGroupError, JoinResult, JoinedMember, LeaveParams, LeavingMember, MemberLeaveResult,
-    ListGroupsParams, GroupListing, MemberId, OffsetCommitParams, OffsetDeleteParams, OffsetFetchParams, OffsetTransaction,
-    JoinProtocol, SyncParams, SyncResult, OffsetTopicResult,
+    CLASSIC_TYPE, CONSUMER_TYPE, ClassicGroupDescription, ClassicGroupState,
+    ClassicMemberDescription, FetchedOffset, FetchedTopicOffsets, GroupId, GroupListing,
+    HeartbeatParams, InstanceId, JoinGroupError, JoinParams, JoinProtocol, JoinResult,
+    JoinedMember, LeaveParams, LeavingMember, ListGroupsParams, MemberId, MemberLeaveResult,
+    OffsetCommitParams, OffsetCommitPartition, OffsetCommitTopic, OffsetDeleteParams,
+    OffsetFetchParams, OffsetFetchTopic, OffsetTopicResult, OffsetTransaction, SyncParams,
+    SyncResult,
 };

@@ -5,13 +5,13 @@ use std::future::ready;
 
 use indexmap::map::{Entry, IndexMap};
 
-use super::coordinator::{GroupCoordinator, validate_group_id, to_group_error};
+use super::coordinator::{GroupCoordinator, to_group_error, validate_group_id};
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
 use super::machine::{GroupAnswer, GroupRequest};
 use super::state::{GroupMachine, OffsetKey};
 use super::types::{
-    OffsetCommitTopic, OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, OffsetCommitParams, OffsetDeleteParams,
-    OffsetFetchParams, OffsetTransaction, OffsetTopicResult,
+    FetchedOffset, FetchedTopicOffsets, OffsetCommitParams, OffsetCommitTopic, OffsetDeleteParams,
+    OffsetFetchParams, OffsetFetchTopic, OffsetTopicResult, OffsetTransaction,
 };
 use crate::common::{TopicId, TopicName, TxnEnd};
 use crate::coordinator::mismatched;
@@ -63,7 +63,8 @@ impl GroupCoordinator {
             return merge_results(outcomes, Vec::new());
         }
         ask.topics = known;
-        let sent: Vec<(TopicId, TopicName, Vec<i32>)> = ask.topics.iter().map(topic_partitions).collect();
+        let sent: Vec<(TopicId, TopicName, Vec<i32>)> =
+            ask.topics.iter().map(topic_partitions).collect();
         let committed = match transaction.await {
             Ok(transaction) => self.submit_commit(OffsetCommitParams { transaction, ..ask }).await,
             Err(error) => Err(error),
@@ -75,7 +76,10 @@ impl GroupCoordinator {
         merge_results(outcomes, committed)
     }
 
-    async fn submit_commit(&self, ask: OffsetCommitParams) -> Result<Vec<OffsetTopicResult>, GroupError> {
+    async fn submit_commit(
+        &self,
+        ask: OffsetCommitParams,
+    ) -> Result<Vec<OffsetTopicResult>, GroupError> {
         self.check_memory(&ask.group_id, |groups| adds_offsets(groups, &ask))?;
         match self.submit(&ask.group_id.clone(), GroupRequest::Commit(ask)).await? {
             GroupAnswer::Commit(outcome) => outcome,
@@ -103,7 +107,10 @@ impl GroupCoordinator {
     }
 
     /// OffsetFetch for one group: an entry for each partition asked for, unknown topic ids last.
-    pub async fn fetch_offsets(&self, ask: OffsetFetchParams) -> Result<Vec<FetchedTopicOffsets>, GroupError> {
+    pub async fn fetch_offsets(
+        &self,
+        ask: OffsetFetchParams,
+    ) -> Result<Vec<FetchedTopicOffsets>, GroupError> {
         let image = self.image();
         let (mut asked, mut unknown) = (None, Vec::new());
         if let Some(topics) = ask.topics {
@@ -119,14 +126,20 @@ impl GroupCoordinator {
         let shard = self.shard_for_group(&ask.group_id)?;
         let fetch = shard.read(|groups| {
             if let Some(group) = groups.consumer_group(&ask.group_id) {
-                group.validate_offset_fetch(&ask.group_id, ask.member_id.as_ref(), ask.member_epoch)?;
+                group.validate_offset_fetch(
+                    &ask.group_id,
+                    ask.member_id.as_ref(),
+                    ask.member_epoch,
+                )?;
             }
             Ok(groups.fetch_offsets(&ask.group_id, asked.as_deref(), ask.require_stable))
         });
         let fetched: Result<_, GroupError> =
             fetch.await.map_err(|error| match to_group_error(&error) {
                 // Consumers before 3.9 do not know the other code here and would give up.
-                GroupError::Retriable(RetriableGroupError::NotAvailable) => RetriableGroupError::NotCoordinator.into(),
+                GroupError::Retriable(RetriableGroupError::NotAvailable) => {
+                    RetriableGroupError::NotCoordinator.into()
+                }
                 error => error,
             })?;
         let mut fetched = fetched?;
@@ -178,7 +191,12 @@ fn adds_offsets(groups: &GroupMachine, ask: &OffsetCommitParams) -> bool {
 }
 
 /// The name of a topic that was asked for by id or by name; `None` for an id that no topic has.
-fn resolve_topic_name(image: &Image, id: TopicId, name: &TopicName, by_id: bool) -> Option<TopicName> {
+fn resolve_topic_name(
+    image: &Image,
+    id: TopicId,
+    name: &TopicName,
+    by_id: bool,
+) -> Option<TopicName> {
     if !by_id {
         return Some(name.clone());
     }
@@ -193,14 +211,22 @@ fn split_off_unknown_partitions(
 ) -> Result<(OffsetCommitTopic, Option<OffsetTopicResult>), OffsetTopicResult> {
     let (id, _, all) = topic_partitions(&topic);
     let Some(name) = resolve_topic_name(image, id, &topic.name, by_id) else {
-        return Err(reject_partitions(id, topic.name, all, &GroupClientError::UnknownTopicId(id).into()));
+        return Err(reject_partitions(
+            id,
+            topic.name,
+            all,
+            &GroupClientError::UnknownTopicId(id).into(),
+        ));
     };
     let error = GroupClientError::UnknownTopicOrPartition.into();
-    let Some(found) = image.topic(&name) else { return Err(reject_partitions(id, name, all, &error)) };
+    let Some(found) = image.topic(&name) else {
+        return Err(reject_partitions(id, name, all, &error));
+    };
     let (there, missing): (Vec<_>, Vec<_>) =
         topic.partitions.into_iter().partition(|sent| found.partition(sent.partition).is_some());
     let missing: Vec<i32> = missing.iter().map(|sent| sent.partition).collect();
-    let unknown = (!missing.is_empty()).then(|| reject_partitions(id, name.clone(), missing, &error));
+    let unknown =
+        (!missing.is_empty()).then(|| reject_partitions(id, name.clone(), missing, &error));
     // Kafka 4.4 keeps the id with an offset that is committed by name, too.
     Ok((OffsetCommitTopic { id: found.id, name, partitions: there }, unknown))
 }
@@ -210,7 +236,12 @@ fn topic_partitions(topic: &OffsetCommitTopic) -> (TopicId, TopicName, Vec<i32>)
     (topic.id, topic.name.clone(), partitions)
 }
 
-fn reject_partitions(id: TopicId, name: TopicName, partitions: Vec<i32>, error: &GroupError) -> OffsetTopicResult {
+fn reject_partitions(
+    id: TopicId,
+    name: TopicName,
+    partitions: Vec<i32>,
+    error: &GroupError,
+) -> OffsetTopicResult {
     let refuse = |partition| (partition, Err(error.clone()));
     OffsetTopicResult { id, name, partitions: partitions.into_iter().map(refuse).collect() }
 }
@@ -225,7 +256,10 @@ fn reject_unknown_topic_id(topic: OffsetFetchTopic) -> FetchedTopicOffsets {
 
 /// One entry for each topic, with its refused partitions first. Where none was refused Kafka leaves
 /// the entries as they were asked for, even two of the same topic.
-fn merge_results(refused: Vec<OffsetTopicResult>, decided: Vec<OffsetTopicResult>) -> Vec<OffsetTopicResult> {
+fn merge_results(
+    refused: Vec<OffsetTopicResult>,
+    decided: Vec<OffsetTopicResult>,
+) -> Vec<OffsetTopicResult> {
     if refused.is_empty() {
         return decided;
     }

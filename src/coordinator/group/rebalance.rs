@@ -2,16 +2,22 @@
 
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
 use super::events::{RebalanceCause, RebalanceReason, RebalanceStart};
-use super::live::{InitialRebalanceDelay, ClassicGroup, ClassicMember};
-use super::machine::{GroupAnswer, GroupEffect, ClassicGroups, GroupDecider};
+use super::live::{ClassicGroup, ClassicMember, InitialRebalanceDelay};
+use super::machine::{ClassicGroups, GroupAnswer, GroupDecider, GroupEffect};
 use super::record::GroupRecord;
 use super::timers::{GroupTimer, timeout_from_ms};
-use super::types::{CLASSIC_TYPE, ClassicGroupState, JoinGroupError, JoinResult, MemberId, SyncResult};
+use super::types::{
+    CLASSIC_TYPE, ClassicGroupState, JoinGroupError, JoinResult, MemberId, SyncResult,
+};
 use crate::machine::Ticket;
 
 impl GroupDecider<'_> {
     /// Starts a rebalance where one can start, else looks whether the running one is complete.
-    pub fn prepare_or_complete_rebalance(&mut self, group: &mut ClassicGroup, cause: RebalanceCause) {
+    pub fn prepare_or_complete_rebalance(
+        &mut self,
+        group: &mut ClassicGroup,
+        cause: RebalanceCause,
+    ) {
         if group.state == ClassicGroupState::PreparingRebalance {
             self.complete_if_all_joined(group);
         } else {
@@ -42,7 +48,8 @@ impl GroupDecider<'_> {
         if was_empty {
             let delay_ms = self.config.initial_rebalance_delay_ms;
             let remaining_ms = group.rebalance_timeout_ms().saturating_sub(delay_ms).max(0);
-            group.initial_delay = Some(InitialRebalanceDelay { delay_ms, remaining_ms, is_extended: false });
+            group.initial_delay =
+                Some(InitialRebalanceDelay { delay_ms, remaining_ms, is_extended: false });
             self.arm_join_timer(group, delay_ms);
         } else if group.have_all_members_joined() {
             self.complete_join(group);
@@ -69,8 +76,9 @@ impl GroupDecider<'_> {
     /// The next generation: dynamic members that have not joined are gone, the others hear of it.
     pub fn complete_join(&mut self, group: &mut ClassicGroup) {
         self.timers.cancel(&GroupTimer::Join(group.id.clone()));
-        let is_gone =
-            |member: &&ClassicMember| member.awaiting_join.is_none() && member.group_instance_id.is_none();
+        let is_gone = |member: &&ClassicMember| {
+            member.awaiting_join.is_none() && member.group_instance_id.is_none()
+        };
         let gone: Vec<MemberId> =
             group.members.values().filter(is_gone).map(|member| member.id.clone()).collect();
         for member_id in &gone {
@@ -136,7 +144,11 @@ impl GroupDecider<'_> {
     }
 
     /// Answers everybody who waits for an assignment; their sessions start anew.
-    pub fn respond_to_parked_syncs(&mut self, group: &mut ClassicGroup, error: Option<&GroupError>) {
+    pub fn respond_to_parked_syncs(
+        &mut self,
+        group: &mut ClassicGroup,
+        error: Option<&GroupError>,
+    ) {
         let mut answered = Vec::new();
         for member in group.members.values_mut() {
             let Some(ticket) = member.awaiting_sync.take() else { continue };
@@ -178,10 +190,17 @@ impl GroupDecider<'_> {
     fn handle_session_timeout(&mut self, group: &mut ClassicGroup, member_id: &MemberId) {
         if group.pending_join.contains(member_id) {
             group.remove_member(member_id);
-        } else if group.members.get(member_id).is_some_and(|member| !member.is_exempt_from_heartbeats()) {
+        } else if group
+            .members
+            .get(member_id)
+            .is_some_and(|member| !member.is_exempt_from_heartbeats())
+        {
             self.remove_member(group, member_id);
             if group.state != ClassicGroupState::PreparingRebalance {
-                return self.prepare_rebalance(group, RebalanceReason::SessionTimeout.caused_by(member_id));
+                return self.prepare_rebalance(
+                    group,
+                    RebalanceReason::SessionTimeout.caused_by(member_id),
+                );
             }
         } else {
             return;
@@ -216,7 +235,8 @@ impl GroupDecider<'_> {
     }
 
     fn arm_join_timer(&mut self, group: &ClassicGroup, timeout_ms: i32) {
-        self.timers.arm(GroupTimer::Join(group.id.clone()), self.cx.now + timeout_from_ms(timeout_ms));
+        self.timers
+            .arm(GroupTimer::Join(group.id.clone()), self.cx.now + timeout_from_ms(timeout_ms));
     }
 
     /// The member was heard of.
@@ -226,7 +246,12 @@ impl GroupDecider<'_> {
         }
     }
 
-    pub fn arm_session_timer(&mut self, group: &ClassicGroup, member_id: &MemberId, timeout_ms: i32) {
+    pub fn arm_session_timer(
+        &mut self,
+        group: &ClassicGroup,
+        member_id: &MemberId,
+        timeout_ms: i32,
+    ) {
         let timer = GroupTimer::Session(group.id.clone(), member_id.clone());
         self.timers.arm(timer, self.cx.now + timeout_from_ms(timeout_ms));
     }

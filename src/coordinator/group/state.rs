@@ -10,10 +10,11 @@ use super::error::RetriableGroupError;
 use super::other::UnsupportedGroup;
 use super::record::GroupRecord;
 use super::types::{
-    OffsetFetchTopic, FetchedOffset, FetchedTopicOffsets, GroupId, ClassicGroupState, InstanceId, MemberId,
+    ClassicGroupState, FetchedOffset, FetchedTopicOffsets, GroupId, InstanceId, MemberId,
+    OffsetFetchTopic,
 };
 use crate::common::{NO_OFFSET, Offset, ProducerId, TopicId, TopicName};
-use crate::machine::{ReplayEntry, EntryKind, Position};
+use crate::machine::{EntryKind, Position, ReplayEntry};
 use crate::protocol::records::group::UnsupportedGroupRecord;
 
 /// The groups of one partition of `__consumer_offsets`, as far as they are durable: offsets, and
@@ -96,7 +97,9 @@ pub struct StoredOffset {
 impl GroupMachine {
     pub(super) fn apply(&mut self, entry: ReplayEntry<&GroupRecord>, at: Position) {
         match (entry.kind, entry.record) {
-            (EntryKind::Marker { producer_id, commit, .. }, _) => self.complete_transaction(producer_id, commit),
+            (EntryKind::Marker { producer_id, commit, .. }, _) => {
+                self.complete_transaction(producer_id, commit)
+            }
             (_, None) => {}
             (_, Some(GroupRecord::Group { group_id, value })) => match value {
                 Some(metadata) => {
@@ -172,7 +175,8 @@ impl GroupMachine {
             self.pending_offsets.remove(&(producer_id, key.clone()));
             // A plain commit that came later stays; the log may have lost one in between to
             // compaction, so only the records' places tell.
-            let is_newer = self.offsets.get(&key).is_none_or(|old| old.position < committed.position);
+            let is_newer =
+                self.offsets.get(&key).is_none_or(|old| old.position < committed.position);
             if commit && is_newer {
                 self.put_offset(&key, committed);
             }
@@ -284,7 +288,11 @@ impl GroupMachine {
         // Offsets of a group that is gone may linger in the log; nobody sees them.
         let exists = self.groups.contains_key(group_id);
         let Some(topics) = topics else {
-            return if exists { self.fetch_all_offsets(group_id, require_stable) } else { Vec::new() };
+            return if exists {
+                self.fetch_all_offsets(group_id, require_stable)
+            } else {
+                Vec::new()
+            };
         };
         let fetch = |topic: &OffsetFetchTopic| FetchedTopicOffsets {
             id: topic.id,
@@ -297,7 +305,9 @@ impl GroupMachine {
                     if require_stable && exists && self.is_pending(&key) {
                         return FetchedOffset::unstable(*partition);
                     }
-                    let committed = self.committed_offset(&key).filter(|c| exists && c.matches_topic_id(topic.id));
+                    let committed = self
+                        .committed_offset(&key)
+                        .filter(|c| exists && c.matches_topic_id(topic.id));
                     FetchedOffset::new(*partition, committed)
                 })
                 .collect(),
@@ -305,7 +315,11 @@ impl GroupMachine {
         topics.iter().map(fetch).collect()
     }
 
-    fn fetch_all_offsets(&self, group_id: &GroupId, require_stable: bool) -> Vec<FetchedTopicOffsets> {
+    fn fetch_all_offsets(
+        &self,
+        group_id: &GroupId,
+        require_stable: bool,
+    ) -> Vec<FetchedTopicOffsets> {
         let mut topics: Vec<FetchedTopicOffsets> = Vec::new();
         for (key, committed) in self.group_offsets(group_id) {
             let partition = if require_stable && self.is_pending(key) {
@@ -373,6 +387,9 @@ impl FetchedOffset {
     }
 
     fn unstable(partition: i32) -> Self {
-        Self { result: Err(RetriableGroupError::UnstableOffset.into()), ..Self::new(partition, None) }
+        Self {
+            result: Err(RetriableGroupError::UnstableOffset.into()),
+            ..Self::new(partition, None)
+        }
     }
 }

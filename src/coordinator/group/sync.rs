@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
 use super::events::RebalanceReason;
 use super::live::ClassicGroup;
-use super::machine::{GroupAnswer, GroupEffect, ClassicGroups, GroupDecider};
+use super::machine::{ClassicGroups, GroupAnswer, GroupDecider, GroupEffect};
 use super::record::GroupRecord;
 use super::timers::GroupTimer;
 use super::types::{ClassicGroupState, HeartbeatParams, MemberId, SyncParams, SyncResult};
@@ -31,7 +31,9 @@ impl GroupDecider<'_> {
                 self.respond(GroupAnswer::Sync(Err(GroupClientError::UnknownMember.into())));
             }
             ClassicGroupState::PreparingRebalance => {
-                self.respond(GroupAnswer::Sync(Err(RetriableGroupError::RebalanceInProgress.into())));
+                self.respond(GroupAnswer::Sync(Err(
+                    RetriableGroupError::RebalanceInProgress.into()
+                )));
             }
             ClassicGroupState::CompletingRebalance => self.sync_while_completing(group, ask),
             ClassicGroupState::Stable => {
@@ -76,7 +78,10 @@ impl GroupDecider<'_> {
             }
             Err(error) => {
                 self.reset_assignments(group, &error);
-                self.prepare_rebalance(group, RebalanceReason::AssignmentTooLarge.caused_by(&ask.member_id));
+                self.prepare_rebalance(
+                    group,
+                    RebalanceReason::AssignmentTooLarge.caused_by(&ask.member_id),
+                );
             }
         }
     }
@@ -90,22 +95,30 @@ impl GroupDecider<'_> {
     }
 
     pub fn decide_heartbeat(&mut self, groups: &mut ClassicGroups, ask: &HeartbeatParams) {
-        let outcome = match (self.state.consumer_group(&ask.group_id).cloned(), groups.get(&ask.group_id))
-        {
-            (Some(group), _) => self.heartbeat_in_consumer_group(&group, ask),
-            (None, Some(group)) => self.heartbeat_in_classic_group(group, ask),
-            (None, None) => Err(GroupClientError::UnknownMember.into()),
-        };
+        let outcome =
+            match (self.state.consumer_group(&ask.group_id).cloned(), groups.get(&ask.group_id)) {
+                (Some(group), _) => self.heartbeat_in_consumer_group(&group, ask),
+                (None, Some(group)) => self.heartbeat_in_classic_group(group, ask),
+                (None, None) => Err(GroupClientError::UnknownMember.into()),
+            };
         self.respond(GroupAnswer::Heartbeat(outcome));
     }
 
-    fn heartbeat_in_classic_group(&mut self, group: &ClassicGroup, ask: &HeartbeatParams) -> Result<(), GroupError> {
+    fn heartbeat_in_classic_group(
+        &mut self,
+        group: &ClassicGroup,
+        ask: &HeartbeatParams,
+    ) -> Result<(), GroupError> {
         group.validate_member(&ask.member_id, ask.group_instance_id.as_ref())?;
         group.validate_generation(ask.generation_id)?;
         self.renew_session(group, &ask.member_id);
         match group.state {
-            ClassicGroupState::PreparingRebalance => Err(RetriableGroupError::RebalanceInProgress.into()),
-            ClassicGroupState::Empty | ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => Ok(()),
+            ClassicGroupState::PreparingRebalance => {
+                Err(RetriableGroupError::RebalanceInProgress.into())
+            }
+            ClassicGroupState::Empty
+            | ClassicGroupState::CompletingRebalance
+            | ClassicGroupState::Stable => Ok(()),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::error::GroupError;
-use crate::common::{Offset, ProducerEpoch, ProducerId, VerificationGuard, TopicId, TopicName};
+use crate::common::{Offset, ProducerEpoch, ProducerId, TopicId, TopicName, VerificationGuard};
 
 pub type GroupId = Arc<str>;
 /// Given out by the coordinator; empty: not known yet.

@@ -95,7 +95,8 @@ impl PatternTranslator<'_> {
 
     /// What follows `\Q` stands for itself, up to `\E` or the end.
     fn translate_quotation(&mut self) {
-        let quoted = self.cursor.take_until(r"\E").unwrap_or_else(|| std::mem::take(&mut self.cursor.rest));
+        let quoted =
+            self.cursor.take_until(r"\E").unwrap_or_else(|| std::mem::take(&mut self.cursor.rest));
         quoted.chars().for_each(|character| self.push_literal(character.into()));
     }
 
@@ -159,7 +160,11 @@ impl PatternTranslator<'_> {
     }
 
     fn push_set(&mut self, set: &str) {
-        if self.flags.ignores_case { self.push_item(&format!("(?i:{set})")) } else { self.push_item(set) }
+        if self.flags.ignores_case {
+            self.push_item(&format!("(?i:{set})"))
+        } else {
+            self.push_item(set)
+        }
     }
 
     fn push_item(&mut self, item: &str) {

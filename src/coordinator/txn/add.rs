@@ -25,7 +25,10 @@ impl TxnDecider<'_> {
     }
 
     /// Whether each partition is part of the producer's open transaction.
-    pub fn verify(&self, ask: VerifyPartitionsParams) -> Result<Vec<(TopicPartition, bool)>, TxnError> {
+    pub fn verify(
+        &self,
+        ask: VerifyPartitionsParams,
+    ) -> Result<Vec<(TopicPartition, bool)>, TxnError> {
         let txn = self.txn_for_producer(&ask.transactional_id, ask.producer)?;
         if txn.state.prepared_result().is_some() {
             return Err(TxnError::ConcurrentTransactions);

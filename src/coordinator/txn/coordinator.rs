@@ -10,20 +10,20 @@ use std::sync::atomic::{AtomicI16, Ordering};
 use arc_swap::ArcSwap;
 
 use super::error::{RetriableTxnError, TxnCoordinatorError};
-use super::machine::{TxnAnswer, TxnConfig, TxnEffect, TxnRequest, TxnInputs};
-use super::markers::{MarkerWriter, MarkerQueue};
+use super::machine::{TxnAnswer, TxnConfig, TxnEffect, TxnInputs, TxnRequest};
+use super::markers::{MarkerQueue, MarkerWriter};
 use super::state::Transactions;
 use super::types::{
-    AddPartitionsParams, TxnDescription, EndTxnParams, InitProducerIdParams, TxnListing, ProducerIdAndEpoch, TxnFilter,
-    VerifyPartitionsParams,
+    AddPartitionsParams, EndTxnParams, InitProducerIdParams, ProducerIdAndEpoch, TxnDescription,
+    TxnFilter, TxnListing, VerifyPartitionsParams,
 };
 use crate::common::{BrokerId, ProducerId, TopicPartition, TransactionalId};
 use crate::coordinator::hash::partition_for;
 use crate::coordinator::mismatched;
 use crate::coordinator::shards::{JournalProvider, Shards};
 use crate::env::Env;
-use crate::machine::{SubmitError, Journal, NotReadyError, Runtime};
-use crate::metadata::{MetadataDelta, Image, MetadataSubscriber, TXN_FEATURE, TXN_TOPIC};
+use crate::machine::{Journal, NotReadyError, Runtime, SubmitError};
+use crate::metadata::{Image, MetadataDelta, MetadataSubscriber, TXN_FEATURE, TXN_TOPIC};
 
 /// Gives a producer id that nobody has; `None`: none can be had now.
 pub type ProducerIdSource =
@@ -58,7 +58,14 @@ impl TxnCoordinator {
         let world = Arc::new(ArcSwap::from_pointee(world));
         let shards = Shards::new(TXN_TOPIC, broker_id, journals);
         let (image, owed) = (ArcSwap::default(), Arc::new(MarkerQueue::default()));
-        let shared = TxnCoordinatorInner { env: env.clone(), inputs: world, image, producer_ids: fresh, marker_queue: owed.clone(), shards };
+        let shared = TxnCoordinatorInner {
+            env: env.clone(),
+            inputs: world,
+            image,
+            producer_ids: fresh,
+            marker_queue: owed.clone(),
+            shards,
+        };
         let coordinator = Self { inner: Arc::new(shared) };
         let sending = owed.run_sender(Arc::downgrade(&coordinator.inner), writer);
         env.tasks.spawn_data(sending);
@@ -86,18 +93,27 @@ impl TxnCoordinator {
     ) -> Result<TxnAnswer, TxnCoordinatorError> {
         request.check(&self.inner.inputs.load().config.load())?;
         let shard = self.shard(id).ok_or(RetriableTxnError::NotCoordinator)?;
-        shard.submit(request).await.map(|(answer, _)| answer).map_err(|error| map_submit_error(&error))
+        shard
+            .submit(request)
+            .await
+            .map(|(answer, _)| answer)
+            .map_err(|error| map_submit_error(&error))
     }
 
     /// InitProducerId of a transactional id: who the client is from now on.
     ///
     /// # Errors
     /// [`TxnRefusal`]; nothing has changed, but that a transaction before may now be aborted.
-    pub async fn init_producer_id(&self, mut ask: InitProducerIdParams) -> Result<ProducerIdAndEpoch, TxnCoordinatorError> {
+    pub async fn init_producer_id(
+        &self,
+        mut ask: InitProducerIdParams,
+    ) -> Result<ProducerIdAndEpoch, TxnCoordinatorError> {
         loop {
             match self.submit(&ask.transactional_id, TxnRequest::Init(ask.clone())).await? {
                 TxnAnswer::Init(outcome) => return Ok(outcome?),
-                TxnAnswer::NeedsProducerId => ask.new_producer_id = Some(self.allocate_producer_id().await?),
+                TxnAnswer::NeedsProducerId => {
+                    ask.new_producer_id = Some(self.allocate_producer_id().await?)
+                }
                 other => mismatched(&other),
             }
         }
@@ -107,7 +123,10 @@ impl TxnCoordinator {
     ///
     /// # Errors
     /// [`TxnRefusal`]; nothing has changed.
-    pub async fn add_partitions(&self, ask: AddPartitionsParams) -> Result<(), TxnCoordinatorError> {
+    pub async fn add_partitions(
+        &self,
+        ask: AddPartitionsParams,
+    ) -> Result<(), TxnCoordinatorError> {
         match self.submit(&ask.transactional_id.clone(), TxnRequest::Add(ask)).await? {
             TxnAnswer::Add(outcome) => Ok(outcome?),
             other => mismatched(&other),
@@ -133,11 +152,16 @@ impl TxnCoordinator {
     ///
     /// # Errors
     /// [`TxnRefusal`]; nothing has changed.
-    pub async fn end_txn(&self, mut ask: EndTxnParams) -> Result<Option<ProducerIdAndEpoch>, TxnCoordinatorError> {
+    pub async fn end_txn(
+        &self,
+        mut ask: EndTxnParams,
+    ) -> Result<Option<ProducerIdAndEpoch>, TxnCoordinatorError> {
         loop {
             match self.submit(&ask.transactional_id, TxnRequest::End(ask.clone())).await? {
                 TxnAnswer::End(outcome) => return Ok(outcome?),
-                TxnAnswer::NeedsProducerId => ask.new_producer_id = Some(self.allocate_producer_id().await?),
+                TxnAnswer::NeedsProducerId => {
+                    ask.new_producer_id = Some(self.allocate_producer_id().await?)
+                }
                 other => mismatched(&other),
             }
         }
@@ -147,7 +171,10 @@ impl TxnCoordinator {
     ///
     /// # Errors
     /// [`TxnRefusal`].
-    pub async fn describe(&self, id: &TransactionalId) -> Result<TxnDescription, TxnCoordinatorError> {
+    pub async fn describe(
+        &self,
+        id: &TransactionalId,
+    ) -> Result<TxnDescription, TxnCoordinatorError> {
         match self.submit(id, TxnRequest::Describe(id.clone())).await? {
             TxnAnswer::Describe(outcome) => Ok(outcome?),
             other => mismatched(&other),

@@ -3,9 +3,9 @@
 use imbl::OrdSet;
 
 use super::error::TxnError;
-use super::machine::{TxnDecider, TxnAnswer};
+use super::machine::{TxnAnswer, TxnDecider};
 use super::state::TxnMetadata;
-use super::types::{TransactionVersion, EndTxnParams, ProducerIdAndEpoch, TxnState};
+use super::types::{EndTxnParams, ProducerIdAndEpoch, TransactionVersion, TxnState};
 use crate::common::{ProducerEpoch, ProducerId, TransactionalId};
 use crate::machine::Position;
 
@@ -40,17 +40,24 @@ impl TxnDecider<'_> {
                 self.prepare(ask, &txn, TransactionVersion::default(), none, txn.start_ms).map(drop)
             }
             state if state == TxnState::for_complete(ask.commit) => Ok(()),
-            _ => self.check_not_completing(&ask.transactional_id).and(Err(TxnError::InvalidTxnState)),
+            _ => {
+                self.check_not_completing(&ask.transactional_id).and(Err(TxnError::InvalidTxnState))
+            }
         }
     }
 
     /// Of clients that get a new epoch with each end; `None`: a fresh producer id is needed.
-    fn end_with_epoch_bump(&mut self, ask: &EndTxnParams) -> Result<Option<ProducerIdAndEpoch>, TxnError> {
+    fn end_with_epoch_bump(
+        &mut self,
+        ask: &EndTxnParams,
+    ) -> Result<Option<ProducerIdAndEpoch>, TxnError> {
         self.check_not_completing(&ask.transactional_id)?;
         let txn = self.state.get(&ask.transactional_id);
         let txn = txn.ok_or(TxnError::InvalidProducerIdMapping)?.clone();
         let start_ms = match classify_end(&txn, ask)? {
-            EndTxnAction::AlreadyComplete if !txn.producer.is_past_last_epoch() => return Ok(Some(txn.producer)),
+            EndTxnAction::AlreadyComplete if !txn.producer.is_past_last_epoch() => {
+                return Ok(Some(txn.producer));
+            }
             EndTxnAction::Prepare => txn.start_ms,
             // What is done already has no epoch left that the client could be told.
             EndTxnAction::AlreadyComplete | EndTxnAction::AbortEmpty => self.cx.now_ms,
@@ -73,9 +80,19 @@ impl TxnDecider<'_> {
         start_ms: i64,
     ) -> Result<TxnMetadata, TxnError> {
         let (id, now_ms) = (&ask.transactional_id, self.cx.now_ms);
-        let owner = if client.supports_epoch_bump() { txn.producer.with_bumped_epoch() } else { txn.producer };
+        let owner = if client.supports_epoch_bump() {
+            txn.producer.with_bumped_epoch()
+        } else {
+            txn.producer
+        };
         let state = TxnState::for_prepare(ask.commit);
-        let record = TxnMetadata { producer: owner, next_producer_id, start_ms, client_version: client, ..txn.transition_to(state, now_ms) };
+        let record = TxnMetadata {
+            producer: owner,
+            next_producer_id,
+            start_ms,
+            client_version: client,
+            ..txn.transition_to(state, now_ms)
+        };
         let at = self.write(id, Some(record.clone()))?;
         self.schedule_markers(id, &record, at);
         if client.supports_epoch_bump() {
@@ -86,11 +103,22 @@ impl TxnDecider<'_> {
 
     /// Aborts an open transaction against its producer's will: it has an older epoch from now on,
     /// by the end itself where every end gives a new one.
-    pub fn fence_and_abort(&mut self, id: &TransactionalId, txn: &TxnMetadata) -> Result<(), TxnError> {
-        let client = Some(self.transaction_version()).filter(|version| version.supports_epoch_bump());
+    pub fn fence_and_abort(
+        &mut self,
+        id: &TransactionalId,
+        txn: &TxnMetadata,
+    ) -> Result<(), TxnError> {
+        let client =
+            Some(self.transaction_version()).filter(|version| version.supports_epoch_bump());
         let client = client.unwrap_or_default();
         let (owner, commit, fresh) = (txn.producer, false, None);
-        let ask = EndTxnParams { transactional_id: id.clone(), producer: owner, commit, client_version: client, new_producer_id: fresh };
+        let ask = EndTxnParams {
+            transactional_id: id.clone(),
+            producer: owner,
+            commit,
+            client_version: client,
+            new_producer_id: fresh,
+        };
         let (none, start_ms) = (ProducerId::NONE, txn.start_ms);
         if client.supports_epoch_bump() {
             return self.prepare(&ask, txn, client, none, start_ms).map(drop);
@@ -140,7 +168,9 @@ fn classify_end(txn: &TxnMetadata, ask: &EndTxnParams) -> Result<EndTxnAction, T
     }
     match (txn.state, is_retry) {
         (TxnState::Ongoing, _) => Ok(EndTxnAction::Prepare),
-        (state, true) if state == TxnState::for_complete(ask.commit) => Ok(EndTxnAction::AlreadyComplete),
+        (state, true) if state == TxnState::for_complete(ask.commit) => {
+            Ok(EndTxnAction::AlreadyComplete)
+        }
         (_, false) if !ask.commit => Ok(EndTxnAction::AbortEmpty),
         _ => Err(TxnError::InvalidTxnState),
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use imbl::OrdSet;
 
 use super::error::TxnError;
-use super::machine::{TxnDecider, TxnAnswer};
+use super::machine::{TxnAnswer, TxnDecider};
 use super::state::TxnMetadata;
 use super::types::{InitProducerIdParams, ProducerIdAndEpoch, TxnState};
 use crate::common::{NO_TIMESTAMP, ProducerEpoch};
@@ -20,7 +20,10 @@ impl TxnDecider<'_> {
     }
 
     /// `None`: a fresh producer id is needed.
-    fn init_producer_id(&mut self, ask: &InitProducerIdParams) -> Result<Option<ProducerIdAndEpoch>, TxnError> {
+    fn init_producer_id(
+        &mut self,
+        ask: &InitProducerIdParams,
+    ) -> Result<Option<ProducerIdAndEpoch>, TxnError> {
         let id = &ask.transactional_id;
         self.check_not_completing(id)?;
         let txn = match (self.state.get(id), ask.new_producer_id) {
@@ -39,7 +42,11 @@ impl TxnDecider<'_> {
         self.take_over(ask, &txn)
     }
 
-    fn take_over(&mut self, ask: &InitProducerIdParams, txn: &TxnMetadata) -> Result<Option<ProducerIdAndEpoch>, TxnError> {
+    fn take_over(
+        &mut self,
+        ask: &InitProducerIdParams,
+        txn: &TxnMetadata,
+    ) -> Result<Option<ProducerIdAndEpoch>, TxnError> {
         let id = &ask.transactional_id;
         let (next, last) = self.next_producer_epoch(ask, txn)?;
         let owner = match (next, ask.new_producer_id) {
@@ -70,7 +77,8 @@ impl TxnDecider<'_> {
         let Some(expected) = ask.expected_producer.map(|owner| owner.epoch) else {
             return Ok((bumped, None));
         };
-        let is_current = txn.producer.epoch == ProducerEpoch::NONE || expected == txn.producer.epoch;
+        let is_current =
+            txn.producer.epoch == ProducerEpoch::NONE || expected == txn.producer.epoch;
         let is_retry = self.soft.last_epochs.get(&ask.transactional_id) == Some(&expected);
         match (is_current, is_retry) {
             (true, _) => Ok((bumped, Some(txn.producer.epoch))),

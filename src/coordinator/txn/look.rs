@@ -3,7 +3,7 @@
 use super::error::TxnError;
 use super::machine::TxnDecider;
 use super::state::TxnMetadata;
-use super::types::{TxnDescription, TxnListing, TxnFilter};
+use super::types::{TxnDescription, TxnFilter, TxnListing};
 use crate::common::TransactionalId;
 
 impl TxnDecider<'_> {
@@ -19,7 +19,8 @@ impl TxnDecider<'_> {
     }
 
     pub fn list(&self, filter: &TxnFilter) -> Vec<TxnListing> {
-        let wanted = self.state.iter().filter(|(id, (txn, _))| self.matches_filter(id, txn, filter));
+        let wanted =
+            self.state.iter().filter(|(id, (txn, _))| self.matches_filter(id, txn, filter));
         let listed = wanted.map(|(id, (txn, _))| TxnListing {
             transactional_id: id.clone(),
             producer_id: txn.producer.id,

@@ -11,12 +11,12 @@ use super::record::TxnRecord;
 use super::state::{Transactions, TxnMetadata};
 use super::sweep::{Sweep, SweepKind};
 use super::types::{
-    AddPartitionsParams, TransactionVersion, TxnDescription, EndTxnParams, InitProducerIdParams, TxnListing, TxnMarkers, ProducerIdAndEpoch,
-    TxnFilter, VerifyPartitionsParams,
+    AddPartitionsParams, EndTxnParams, InitProducerIdParams, ProducerIdAndEpoch,
+    TransactionVersion, TxnDescription, TxnFilter, TxnListing, TxnMarkers, VerifyPartitionsParams,
 };
 use crate::common::{ProducerEpoch, TopicPartition, TransactionalId};
 use crate::env::Instant;
-use crate::machine::{JournalBatch, Context, Decision, ReplayEntry, Machine, Position};
+use crate::machine::{Context, Decision, JournalBatch, Machine, Position, ReplayEntry};
 
 /// The broker's settings for transactions.
 pub use crate::config::TxnKeys as TxnConfig;
@@ -121,7 +121,12 @@ impl Machine for Transactions {
         (soft, decision)
     }
 
-    fn decide(&self, soft: &mut TxnSoftState, request: TxnRequest, cx: &TxnContext<'_>) -> Decision<Self> {
+    fn decide(
+        &self,
+        soft: &mut TxnSoftState,
+        request: TxnRequest,
+        cx: &TxnContext<'_>,
+    ) -> Decision<Self> {
         let mut turn = TxnDecider::new(self, soft, cx);
         let answer = match request {
             TxnRequest::Init(ask) => Some(turn.decide_init(&ask)),
@@ -183,7 +188,11 @@ impl<'a> TxnDecider<'a> {
     }
 
     /// The transaction of an id and a producer that must be the current one.
-    pub fn txn_for_producer(&self, id: &TransactionalId, owner: ProducerIdAndEpoch) -> Result<&'a Arc<TxnMetadata>, TxnError> {
+    pub fn txn_for_producer(
+        &self,
+        id: &TransactionalId,
+        owner: ProducerIdAndEpoch,
+    ) -> Result<&'a Arc<TxnMetadata>, TxnError> {
         let txn = self.state.get(id).filter(|txn| txn.producer.id == owner.id);
         let txn = txn.ok_or(TxnError::InvalidProducerIdMapping)?;
         if txn.producer == owner { Ok(txn) } else { Err(TxnError::ProducerFenced) }
@@ -200,7 +209,11 @@ impl<'a> TxnDecider<'a> {
     ///
     /// # Errors
     /// [`TxnError::TooLarge`]: nothing was added.
-    pub fn write(&mut self, id: &TransactionalId, txn: Option<TxnMetadata>) -> Result<Position, TxnError> {
+    pub fn write(
+        &mut self,
+        id: &TransactionalId,
+        txn: Option<TxnMetadata>,
+    ) -> Result<Position, TxnError> {
         let record = TxnRecord { transactional_id: id.clone(), value: txn.map(Arc::new) };
         let (bytes_max, bytes) =
             (self.cx.batch_bytes_max, self.batch_bytes + record.size_bytes_max());

@@ -10,7 +10,7 @@ use std::time::Duration;
 use imbl::OrdSet;
 use tokio::sync::Notify;
 
-use super::coordinator::{TxnCoordinatorInner, TxnCoordinator};
+use super::coordinator::{TxnCoordinator, TxnCoordinatorInner};
 use super::machine::TxnRequest;
 use super::types::TxnMarkers;
 use crate::common::{TopicPartition, TransactionalId};
@@ -28,7 +28,10 @@ pub type PartitionsToRetry = Vec<OrdSet<TopicPartition>>;
 pub trait MarkerWriter: Send + Sync + 'static {
     /// The partitions of each that are to be tried again, in order. A partition that is gone, or
     /// whose producer has gone on, is done.
-    fn write(&self, markers: Arc<[TxnMarkers]>) -> Pin<Box<dyn Future<Output = PartitionsToRetry> + Send>>;
+    fn write(
+        &self,
+        markers: Arc<[TxnMarkers]>,
+    ) -> Pin<Box<dyn Future<Output = PartitionsToRetry> + Send>>;
 }
 
 /// Markers on their way. A machine that is rebuilt owes again what is being sent already; sent twice,
@@ -85,14 +88,22 @@ impl MarkerQueue {
 
     /// Sends what is owed until the coordinator is gone. A slow partition delays only what it is
     /// sent together with.
-    pub(super) async fn run_sender(self: Arc<Self>, to: Weak<TxnCoordinatorInner>, writer: Arc<dyn MarkerWriter>) {
+    pub(super) async fn run_sender(
+        self: Arc<Self>,
+        to: Weak<TxnCoordinatorInner>,
+        writer: Arc<dyn MarkerWriter>,
+    ) {
         loop {
             self.wake.notified().await;
             let Some(shared) = to.upgrade() else { return };
             let markers = self.take_queued();
             if !markers.is_empty() {
                 let tasks = shared.env.tasks.clone();
-                tasks.spawn_data(send_with_retries(TxnCoordinator { inner: shared }, markers, writer.clone()));
+                tasks.spawn_data(send_with_retries(
+                    TxnCoordinator { inner: shared },
+                    markers,
+                    writer.clone(),
+                ));
             }
         }
     }

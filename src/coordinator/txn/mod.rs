@@ -21,12 +21,13 @@ mod tests;
 mod types;
 
 pub use coordinator::{ProducerIdSource, TxnCoordinator};
-pub use error::{RetriableTxnError, TxnError, TxnCoordinatorError};
-pub use machine::{TxnAnswer, TxnConfig, TxnEffect, TxnRequest, TxnInputs};
+pub use error::{RetriableTxnError, TxnCoordinatorError, TxnError};
+pub use machine::{TxnAnswer, TxnConfig, TxnEffect, TxnInputs, TxnRequest};
 pub use markers::{MarkerWriter, PartitionsToRetry};
 pub use record::TxnRecord;
 pub use state::{Transactions, TxnMetadata};
 pub use types::{
-    AddPartitionsParams, TransactionVersion, TxnDescription, EndTxnParams, InitProducerIdParams, TxnListing, TxnMarkers, ProducerIdAndEpoch,
-    TxnFilter, TxnState, VerifyPartitionsParams, partitions_by_topic,
+    AddPartitionsParams, EndTxnParams, InitProducerIdParams, ProducerIdAndEpoch,
+    TransactionVersion, TxnDescription, TxnFilter, TxnListing, TxnMarkers, TxnState,
+    VerifyPartitionsParams, partitions_by_topic,
 };

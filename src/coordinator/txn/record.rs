@@ -5,7 +5,7 @@ use std::sync::Arc;
 use imbl::OrdSet;
 
 use super::state::TxnMetadata;
-use super::types::{TransactionVersion, ProducerIdAndEpoch, TxnState, partitions_by_topic};
+use super::types::{ProducerIdAndEpoch, TransactionVersion, TxnState, partitions_by_topic};
 use crate::common::{ProducerId, TopicPartition, TransactionalId};
 use crate::coordinator::expect_encoded;
 use crate::machine::{JournalRecord, Record};
@@ -26,7 +26,10 @@ impl TxnRecord {
         /// A topic's lengths and tags, and a partition's number.
         const PARTITION_OVERHEAD_BYTES: usize = 16;
         let partitions = self.value.as_ref().map(|txn| {
-            txn.partitions.iter().map(|one| one.topic.len() + PARTITION_OVERHEAD_BYTES).sum::<usize>()
+            txn.partitions
+                .iter()
+                .map(|one| one.topic.len() + PARTITION_OVERHEAD_BYTES)
+                .sum::<usize>()
         });
         RECORD_OVERHEAD_BYTES + self.transactional_id.len() + partitions.unwrap_or(0)
     }
@@ -54,9 +57,10 @@ impl Record for TxnRecord {
 
 impl From<&TxnMetadata> for stored::TransactionLogValue {
     fn from(txn: &TxnMetadata) -> Self {
-        let topics = partitions_by_topic(&txn.partitions).into_iter().map(|(topic, partition_ids)| {
-            stored::PartitionsSchema { topic: topic.clone(), partition_ids }
-        });
+        let topics =
+            partitions_by_topic(&txn.partitions).into_iter().map(|(topic, partition_ids)| {
+                stored::PartitionsSchema { topic: topic.clone(), partition_ids }
+            });
         // Kafka has no list where no transaction can have partitions.
         let has_list = txn.state != TxnState::Empty;
         Self {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use super::record::TxnRecord;
-use super::types::{TransactionVersion, ProducerIdAndEpoch, TxnState};
+use super::types::{ProducerIdAndEpoch, TransactionVersion, TxnState};
 use crate::common::{NO_TIMESTAMP, ProducerEpoch, ProducerId, TopicPartition, TransactionalId};
 use crate::machine::Position;
 
@@ -66,7 +66,9 @@ impl Transactions {
         self.by_id.get(id).filter(|(_, stands)| *stands == at).map(|(txn, _)| txn)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&TransactionalId, &(Arc<TxnMetadata>, Position))> {
+    pub(super) fn iter(
+        &self,
+    ) -> impl Iterator<Item = (&TransactionalId, &(Arc<TxnMetadata>, Position))> {
         self.by_id.iter()
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::machine::{TxnDecider, TxnConfig};
+use super::machine::{TxnConfig, TxnDecider};
 use super::state::TxnMetadata;
 use super::types::TxnState;
 use crate::common::TransactionalId;
@@ -62,7 +62,8 @@ impl TxnDecider<'_> {
             }
         }
         let wait = if next.is_some() { Duration::ZERO } else { kind.interval(&self.config) };
-        self.soft.sweeps[kind as usize] = Sweep { kind, deadline: self.cx.now + wait, resume_from: next };
+        self.soft.sweeps[kind as usize] =
+            Sweep { kind, deadline: self.cx.now + wait, resume_from: next };
     }
 
     /// Whether this decision's batch had room for what time does to the id, if anything.

@@ -60,7 +60,8 @@ fn a_client_that_does_not_read_has_at_most_two_responses_queued() {
 fn stalled_clients_exceed_the_response_pool_by_at_most_one_response_each() {
     run_in_paused_time(async {
         let mut shared = test_context();
-        Arc::get_mut(&mut shared).expect("not shared yet").response_memory = MemoryPool::new(16 * MB);
+        Arc::get_mut(&mut shared).expect("not shared yet").response_memory =
+            MemoryPool::new(16 * MB);
         let mut clients: Vec<TestClient> = (0..100).map(|_| connect_to(&shared)).collect();
         for client in &mut clients {
             for id in 0..10 {

@@ -65,7 +65,11 @@ fn produces_without_acks_are_processed_after_the_client_closes() {
                     drop(stream);
                     connection.await.expect("it ended in order");
                 }
-                assert_eq!(*events.lock().expect("events"), start_events(0..=count), "{records_bytes}");
+                assert_eq!(
+                    *events.lock().expect("events"),
+                    start_events(0..=count),
+                    "{records_bytes}"
+                );
             }
         }
     });

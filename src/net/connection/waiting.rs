@@ -12,7 +12,7 @@ use crate::net::admission::InvalidFrameError;
 use crate::net::frames::FrameBuffer;
 use crate::net::memory::MemoryCharge;
 use crate::net::outbound::ResponseQueue;
-use crate::net::{RequestProgress, Reply, Service};
+use crate::net::{Reply, RequestProgress, Service};
 
 /// Taken at the end of what has arrived but was not read yet; the system holds less by default.
 const DRAIN_BYTES_MAX: usize = 8 << 20;
@@ -87,7 +87,8 @@ impl<S: Service> Connection<S> {
     /// a connection that has to wait for its next request anyway, as a consumer's does, only waits.
     pub(super) async fn yield_turn(&mut self) -> Result<(), DisconnectReason> {
         let mut has_waited = false;
-        if self.input == InputState::Open && !self.inbound.has_frame(self.context.limits.frame_bytes_max)
+        if self.input == InputState::Open
+            && !self.inbound.has_frame(self.context.limits.frame_bytes_max)
         {
             let mut waiting = pin!(self.wait_for_event());
             let watched = poll_fn(|cx| {
@@ -114,7 +115,9 @@ impl<S: Service> Connection<S> {
 
     /// Writes all answers. Nothing is read meanwhile, however long the peer takes.
     pub(super) async fn flush(&mut self) -> Result<(), DisconnectReason> {
-        if !self.outbound.is_empty() && matches!(self.reservation, Some(FrameReservation::Pending(_))) {
+        if !self.outbound.is_empty()
+            && matches!(self.reservation, Some(FrameReservation::Pending(_)))
+        {
             // Its turn would come unseen, and nobody else's after it.
             self.reservation = None;
         }
@@ -217,8 +220,9 @@ impl<S: Service> Connection<S> {
             return true;
         }
         let frames = &self.context.frame_memory;
-        let arriving =
-            self.reservation.get_or_insert_with(|| FrameReservation::Pending(frames.clone().charge_owned(claimed)));
+        let arriving = self
+            .reservation
+            .get_or_insert_with(|| FrameReservation::Pending(frames.clone().charge_owned(claimed)));
         if let FrameReservation::Pending(charging) = arriving {
             let Poll::Ready(charge) = charging.as_mut().poll(cx) else { return false };
             let timed_from = self.context.env.clock.now() + ARRIVAL_GRACE;
@@ -243,14 +247,19 @@ impl<S: Service> Connection<S> {
                     self.disconnect_reason = DisconnectReason::Shutdown;
                 }
             }
-            ConnectionEvent::Wrote(_) | ConnectionEvent::Read(_) | ConnectionEvent::CallFinished(_) => {}
+            ConnectionEvent::Wrote(_)
+            | ConnectionEvent::Read(_)
+            | ConnectionEvent::CallFinished(_) => {}
             ConnectionEvent::CallAbandoned | ConnectionEvent::Timer => {}
         }
         Ok(())
     }
 
     /// As [`Connection::handle`], while requests are outstanding: that is not idleness.
-    pub(super) fn handle_event_while_busy(&mut self, event: ConnectionEvent) -> Result<(), DisconnectReason> {
+    pub(super) fn handle_event_while_busy(
+        &mut self,
+        event: ConnectionEvent,
+    ) -> Result<(), DisconnectReason> {
         if !matches!(event, ConnectionEvent::Timer) {
             return self.handle_event(event);
         }
@@ -299,7 +308,8 @@ impl<S: Service> Connection<S> {
     /// Reads nothing more; requests that came before are worked off.
     fn drop_slow_frame(&mut self) {
         let reason = "it arrives too slowly while others wait for memory".to_owned();
-        self.disconnect_reason = self.reject_frame(&InvalidFrameError { api_key: None, version: None, reason });
+        self.disconnect_reason =
+            self.reject_frame(&InvalidFrameError { api_key: None, version: None, reason });
         (self.reservation, self.inbound) = (None, FrameBuffer::default());
         self.input = InputState::Closed;
     }

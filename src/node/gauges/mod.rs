@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::broker::Broker;
 use crate::common::BrokerId;
-use crate::metadata::{MetadataDelta, Image, PartitionRegistration};
+use crate::metadata::{Image, MetadataDelta, PartitionRegistration};
 use crate::net::MemoryPool;
 use crate::telemetry::{Metrics, MetricsPage, ScrapedMetric};
 
@@ -22,7 +22,8 @@ pub fn register(broker: &Arc<Broker>, frames: MemoryPool, draining: Arc<AtomicBo
     broker.publisher.subscribe(move |delta: &MetadataDelta| {
         // A subscriber is first told all that is there, which holds no change to count.
         if delta.before.end_offset > 0 {
-            let changes = delta.changed_partitions().filter_map(|one| Some((one.before?, one.after)));
+            let changes =
+                delta.changed_partitions().filter_map(|one| Some((one.before?, one.after)));
             changes.for_each(|(before, after)| count_change(&metrics, id, before, after));
         }
     });
@@ -48,7 +49,12 @@ pub fn register(broker: &Arc<Broker>, frames: MemoryPool, draining: Arc<AtomicBo
     });
 }
 
-fn count_change(metrics: &Metrics, id: BrokerId, before: &PartitionRegistration, after: &PartitionRegistration) {
+fn count_change(
+    metrics: &Metrics,
+    id: BrokerId,
+    before: &PartitionRegistration,
+    after: &PartitionRegistration,
+) {
     if before.leader == Some(id) && after.leader == Some(id) {
         let exceeds =
             |one: &[BrokerId], other: &[BrokerId]| one.iter().any(|id| !other.contains(id));
@@ -74,7 +80,8 @@ fn measure_cluster(page: &mut MetricsPage, image: &Image, id: BrokerId) {
     page.put(ScrapedMetric::OfflinePartitions, count(&|one| one.leader.is_none()));
     let imbalance = count(&|one| one.leader.as_ref() != one.replicas.first());
     page.put(ScrapedMetric::PreferredReplicaImbalance, imbalance);
-    let moves = |one: &PartitionRegistration| one.adding_replicas.len() + one.removing_replicas.len() > 0;
+    let moves =
+        |one: &PartitionRegistration| one.adding_replicas.len() + one.removing_replicas.len() > 0;
     page.put(ScrapedMetric::Reassigning, count(&|one| one.leader == Some(id) && moves(one)));
     page.put(ScrapedMetric::MetadataAppliedOffset, image.end_offset - 1);
     page.put(ScrapedMetric::MetadataVersion, image.feature_level("metadata.version"));

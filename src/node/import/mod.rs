@@ -56,7 +56,9 @@ pub fn read_kafka_metadata(
         };
         return refuse(dir, "it has logs, but there is no metadata of their cluster".to_owned());
     }
-    match read_log_or_bootstrap(files, (&log, &bootstrap), node).and_then(|read| read.into_imported(node)) {
+    match read_log_or_bootstrap(files, (&log, &bootstrap), node)
+        .and_then(|read| read.into_imported(node))
+    {
         Ok(imported) => {
             if let ImportedMetadata::Cluster(records) = &imported {
                 let (from, records) = (from.display(), records.len());
@@ -122,7 +124,8 @@ fn read_snapshot(
     node: BrokerId,
 ) -> Result<(), String> {
     let content = Bytes::from(files.read(path).map_err(|error| error_with_path(path, &error))?);
-    let read = reading.replay_file(&content, None, node).map_err(|error| error_with_path(path, &error))?;
+    let read =
+        reading.replay_file(&content, None, node).map_err(|error| error_with_path(path, &error))?;
     if read < content.len() {
         return Err(error_with_path(path, &format!("damaged at byte {read}")));
     }

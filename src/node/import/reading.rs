@@ -89,14 +89,18 @@ impl KafkaLogReplay {
         let record = match MetadataRecord::decode(value) {
             Ok(record) => KafkaLogRecord::Supported(record),
             // The error of the second look names a type that neither knows.
-            Err(DecodeError::UnknownKind { .. }) => {
-                KafkaLogRecord::KafkaOnly(KafkaOnlyRecord::decode(value).map_err(|error| error.to_string())?)
-            }
+            Err(DecodeError::UnknownKind { .. }) => KafkaLogRecord::KafkaOnly(
+                KafkaOnlyRecord::decode(value).map_err(|error| error.to_string())?,
+            ),
             Err(error) => return Err(error.to_string()),
         };
         match (&record, &mut self.open_transaction) {
-            (KafkaLogRecord::KafkaOnly(KafkaOnlyRecord::BeginTransaction(_)), _) => self.open_transaction = Some(Vec::new()),
-            (KafkaLogRecord::KafkaOnly(KafkaOnlyRecord::AbortTransaction(_)), _) => self.open_transaction = None,
+            (KafkaLogRecord::KafkaOnly(KafkaOnlyRecord::BeginTransaction(_)), _) => {
+                self.open_transaction = Some(Vec::new())
+            }
+            (KafkaLogRecord::KafkaOnly(KafkaOnlyRecord::AbortTransaction(_)), _) => {
+                self.open_transaction = None
+            }
             (KafkaLogRecord::KafkaOnly(KafkaOnlyRecord::EndTransaction(_)), open) => {
                 let ended = open.take().unwrap_or_default();
                 ended.iter().for_each(|record| self.apply(record));
@@ -151,8 +155,9 @@ impl KafkaLogReplay {
             if resource.kind == ConfigResourceType::ClientMetrics {
                 return Err(format!("it has client metrics `{name}`, unknown to this version"));
             }
-            let is_remote =
-                own.get(REMOTE_STORAGE_ENABLE).is_some_and(|on| on.trim().eq_ignore_ascii_case("true"));
+            let is_remote = own
+                .get(REMOTE_STORAGE_ENABLE)
+                .is_some_and(|on| on.trim().eq_ignore_ascii_case("true"));
             if resource.kind == ConfigResourceType::Topic && is_remote {
                 return Err(format!(
                     "topic `{name}` has `{REMOTE_STORAGE_ENABLE}`, and this version reads no remote storage"

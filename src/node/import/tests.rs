@@ -101,7 +101,8 @@ type ImportCase<'a> = (Vec<Vec<u8>>, Result<&'a [&'a str], &'a str>);
 #[test]
 fn unsupported_metadata_is_rejected_with_the_reason() {
     let (begin, end) = (BeginTransactionRecord::default(), EndTransactionRecord::default());
-    let (begin, end, abort) = (kafka_only(begin), kafka_only(end), kafka_only(AbortTransactionRecord::default()));
+    let (begin, end, abort) =
+        (kafka_only(begin), kafka_only(end), kafka_only(AbortTransactionRecord::default()));
     let no_acl = |id| kafka_only(RemoveAccessControlEntryRecord { id: uuid::Uuid::from_u128(id) });
     let no_password = |name: &str, mechanism| {
         kafka_only(RemoveUserScramCredentialRecord { name: name.into(), mechanism })
@@ -149,7 +150,11 @@ fn unsupported_metadata_is_rejected_with_the_reason() {
     ];
     for (records, expected) in table {
         let expected = expected.map(|names| names.iter().map(|it| (*it).to_owned()).collect());
-        assert_eq!(import_topic_names(&batch(0, &records)), expected.map_err(str::to_owned), "{records:?}");
+        assert_eq!(
+            import_topic_names(&batch(0, &records)),
+            expected.map_err(str::to_owned),
+            "{records:?}"
+        );
     }
 }
 
@@ -194,7 +199,12 @@ fn the_bootstrap_checkpoint_of_any_kafka_version_is_found() {
         }
         let dirs = [(parent.to_owned(), LogDirSummary::default())];
         let found = read_kafka_metadata(BrokerId(1), &files, parent, &dirs).unwrap();
-        assert_eq!(found, is_found.then(|| ImportedMetadata::Formatted(levels.clone())), "{}", all[0].0);
+        assert_eq!(
+            found,
+            is_found.then(|| ImportedMetadata::Formatted(levels.clone())),
+            "{}",
+            all[0].0
+        );
     }
 }
 
@@ -208,7 +218,10 @@ fn a_torn_tail_is_ignored_and_an_offset_gap_is_rejected() {
     let mut damaged =
         [&whole[..], &batch(2, &[topic("u", 2)]), &batch(3, &[topic("v", 3)])].concat();
     damaged[whole.len() + 70] ^= 1;
-    assert_eq!(import_topic_names(&damaged).unwrap_err(), format!("damaged at byte {}", whole.len()));
+    assert_eq!(
+        import_topic_names(&damaged).unwrap_err(),
+        format!("damaged at byte {}", whole.len())
+    );
 }
 
 #[test]
@@ -257,7 +270,9 @@ fn logs_written_by_old_and_new_kafka_versions_are_imported() {
             always.iter().chain(more).map(|name| (*name).to_owned()).collect();
         expected.sort_unstable();
         assert_eq!(import_topic_names(log), Ok(expected), "{version}");
-        let Ok(ImportedMetadata::Cluster(records)) = import_log(log) else { unreachable!("taken above") };
+        let Ok(ImportedMetadata::Cluster(records)) = import_log(log) else {
+            unreachable!("taken above")
+        };
         let keeps = |record: &MetadataRecord| match record {
             MetadataRecord::Config(config) => {
                 &*config.resource_name == "forever" && config.value.as_deref() == Some("-1")

@@ -16,7 +16,7 @@ use super::wire::SimConnection;
 use super::{SimContext, groups, topics};
 use crate::common::{Offset, ProducerEpoch, ProducerId};
 use crate::env::Random;
-use crate::protocol::batch::{BatchBuilder, Codec, Compression, BatchProducer, batches, records};
+use crate::protocol::batch::{BatchBuilder, BatchProducer, Codec, Compression, batches, records};
 
 /// A partition, and which topic of that name.
 type PartitionIncarnation = (&'static str, i32, u64);
@@ -78,7 +78,11 @@ impl SimClient {
         Some(())
     }
 
-    async fn run_random_action(&mut self, lab: &SimContext, wire: &mut SimConnection) -> Option<()> {
+    async fn run_random_action(
+        &mut self,
+        lab: &SimContext,
+        wire: &mut SimConnection,
+    ) -> Option<()> {
         match self.random.below(19) {
             0..7 => self.produce(lab, wire).await,
             7..11 => self.fetch(lab, wire).await,
@@ -131,15 +135,27 @@ impl SimClient {
         let response = wire.call(&request, 9).await?;
         for topic in &response.responses {
             for part in &topic.partition_responses {
-                let is = |sent: &&SentBatch| sent.target.0 == &**topic.name && sent.target.1 == part.index;
+                let is = |sent: &&SentBatch| {
+                    sent.target.0 == &**topic.name && sent.target.1 == part.index
+                };
                 let sent = sent.iter().find(is).expect("asked for");
-                self.handle_produce_response(lab, sent, part.error_code, part.base_offset, idempotent);
+                self.handle_produce_response(
+                    lab,
+                    sent,
+                    part.error_code,
+                    part.base_offset,
+                    idempotent,
+                );
             }
         }
         Some(())
     }
 
-    async fn ensure_producer_id(&mut self, lab: &SimContext, wire: &mut SimConnection) -> Option<()> {
+    async fn ensure_producer_id(
+        &mut self,
+        lab: &SimContext,
+        wire: &mut SimConnection,
+    ) -> Option<()> {
         let meaning: Vec<u64> = lab.model().topics.values().map(|t| t.incarnation).collect();
         if self.producer.is_none() || self.producer_incarnations != meaning {
             self.pending.clear();
@@ -150,13 +166,23 @@ impl SimClient {
         Some(())
     }
 
-    fn next_batch(&mut self, lab: &SimContext, place: PartitionIncarnation, idempotent: bool) -> SentBatch {
+    fn next_batch(
+        &mut self,
+        lab: &SimContext,
+        place: PartitionIncarnation,
+        idempotent: bool,
+    ) -> SentBatch {
         let mut model = lab.model();
         let by_default = model.flushes_by_default;
         let topic = model.topic(place.0);
         let durable = (topic.is_durable(by_default), topic.flushes_version);
         if idempotent && let Some((batch, values)) = self.pending.get(&place) {
-            return SentBatch { target: place, batch: batch.clone(), values: values.clone(), durable };
+            return SentBatch {
+                target: place,
+                batch: batch.clone(),
+                values: values.clone(),
+                durable,
+            };
         }
         let mut builder = BatchBuilder::new(0).codec(self.pick_codec());
         let count = 1 + self.random.below(4) as i32;
@@ -194,7 +220,14 @@ impl SimClient {
         })
     }
 
-    fn handle_produce_response(&mut self, lab: &SimContext, sent: &SentBatch, code: i16, base: Offset, idempotent: bool) {
+    fn handle_produce_response(
+        &mut self,
+        lab: &SimContext,
+        sent: &SentBatch,
+        code: i16,
+        base: Offset,
+        idempotent: bool,
+    ) {
         let (name, index, incarnation) = sent.target;
         let mut model = lab.model();
         model.acknowledged_batches += u64::from(code == 0);
@@ -258,7 +291,9 @@ impl SimClient {
     async fn list_offsets(&mut self, lab: &SimContext, wire: &mut SimConnection) -> Option<()> {
         let Some((name, index, incarnation)) = self.pick_partition(lab) else { return Some(()) };
         let least = lab.model().min_end_offset((name, index));
-        let Some((start, end)) = list_offset_range(lab, wire, (name, index)).await? else { return Some(()) };
+        let Some((start, end)) = list_offset_range(lab, wire, (name, index)).await? else {
+            return Some(());
+        };
         let mut model = lab.model();
         if model.topic(name).incarnation == incarnation {
             model.observe_offset_range((name, index), least, (start, end));
@@ -268,7 +303,10 @@ impl SimClient {
 }
 
 /// The inner `None`: there is none for now.
-async fn init_producer_id(lab: &SimContext, wire: &mut SimConnection) -> Option<Option<(i64, i16)>> {
+async fn init_producer_id(
+    lab: &SimContext,
+    wire: &mut SimConnection,
+) -> Option<Option<(i64, i16)>> {
     let request = InitProducerIdRequest::default()
         .with_transactional_id(None)
         .with_transaction_timeout_ms(60_000)
@@ -326,7 +364,10 @@ pub fn fetch_request(
 }
 
 /// Reads the records of whole batches; their offsets are dense from the first on.
-pub fn visit_records(bytes: Option<&Bytes>, mut stands: impl FnMut(Offset, RecordValue)) -> Option<Offset> {
+pub fn visit_records(
+    bytes: Option<&Bytes>,
+    mut stands: impl FnMut(Offset, RecordValue),
+) -> Option<Offset> {
     let mut next = None;
     for batch in batches(bytes?) {
         let (header, batch) = batch.expect("a whole batch, or the tail is cut in the answer");
@@ -334,7 +375,10 @@ pub fn visit_records(bytes: Option<&Bytes>, mut stands: impl FnMut(Offset, Recor
             let record = record.expect("a record");
             assert_eq!(*next.get_or_insert(record.offset), record.offset, "a hole");
             let value = record.value.expect("a value");
-            stands(record.offset, RecordValue::from_be_bytes(value[..8].try_into().expect("8 bytes")));
+            stands(
+                record.offset,
+                RecordValue::from_be_bytes(value[..8].try_into().expect("8 bytes")),
+            );
             next = Some(record.offset + 1);
         }
         assert_eq!(next, Some(header.next_offset()));

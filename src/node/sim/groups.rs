@@ -19,7 +19,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::client::{SimClient, topic_name};
-use super::model::{OffsetCommitModel, SurvivingData, Knowledge};
+use super::model::{Knowledge, OffsetCommitModel, SurvivingData};
 use super::wire::SimConnection;
 use super::{SimContext, TOPIC_NAMES};
 use crate::common::Offset;
@@ -58,9 +58,15 @@ async fn find_coordinator(lab: &SimContext, wire: &mut SimConnection, group: &st
 }
 
 /// Commits for the first topic, from no group member, and now and then reads it back.
-pub async fn commit_or_verify_offset(client: &mut SimClient, lab: &SimContext, wire: &mut SimConnection) -> Option<()> {
+pub async fn commit_or_verify_offset(
+    client: &mut SimClient,
+    lab: &SimContext,
+    wire: &mut SimConnection,
+) -> Option<()> {
     let group = private_group_name(client);
-    if lab.model().topic(TOPIC_NAMES[0]).exists != Knowledge::Known(true) || !find_coordinator(lab, wire, &group).await? {
+    if lab.model().topic(TOPIC_NAMES[0]).exists != Knowledge::Known(true)
+        || !find_coordinator(lab, wire, &group).await?
+    {
         return Some(());
     }
     if client.one_in(3) {
@@ -71,7 +77,12 @@ pub async fn commit_or_verify_offset(client: &mut SimClient, lab: &SimContext, w
     commit_offset(lab, wire, &group, offset).await
 }
 
-async fn commit_offset(lab: &SimContext, wire: &mut SimConnection, group: &str, offset: Offset) -> Option<()> {
+async fn commit_offset(
+    lab: &SimContext,
+    wire: &mut SimConnection,
+    group: &str,
+    offset: Offset,
+) -> Option<()> {
     let flushes = lab.model().flushes_by_default;
     let key = (group.to_owned(), 0);
     lab.model().commits.entry(key.clone()).or_default().requested.push(offset);
@@ -109,7 +120,12 @@ async fn commit_offset(lab: &SimContext, wire: &mut SimConnection, group: &str, 
 }
 
 /// What is committed must be what the model says.
-pub async fn verify_committed_offset(lab: &SimContext, wire: &mut SimConnection, group: &str, part: i32) -> Option<()> {
+pub async fn verify_committed_offset(
+    lab: &SimContext,
+    wire: &mut SimConnection,
+    group: &str,
+    part: i32,
+) -> Option<()> {
     let topic = OffsetFetchRequestTopics::default()
         .with_name(topic_name(TOPIC_NAMES[0]))
         .with_partition_indexes(vec![part]);
@@ -143,7 +159,11 @@ pub async fn verify_committed_offset(lab: &SimContext, wire: &mut SimConnection,
 }
 
 /// Joins the shared group, takes its assignment, stays for a while, and leaves or vanishes.
-pub async fn join_shared_group(client: &mut SimClient, lab: &SimContext, wire: &mut SimConnection) -> Option<()> {
+pub async fn join_shared_group(
+    client: &mut SimClient,
+    lab: &SimContext,
+    wire: &mut SimConnection,
+) -> Option<()> {
     if !find_coordinator(lab, wire, SHARED_GROUP).await? {
         return Some(());
     }
@@ -181,7 +201,9 @@ pub async fn join_shared_group(client: &mut SimClient, lab: &SimContext, wire: &
     let response = wire.call(&request, 5).await?;
     match response.error_code {
         0 => assert_eq!(response.assignment, member.as_bytes(), "another's assignment"),
-        code if REJOIN_ERRORS.contains(&code) || RETRIABLE_ERRORS.contains(&code) => return Some(()),
+        code if REJOIN_ERRORS.contains(&code) || RETRIABLE_ERRORS.contains(&code) => {
+            return Some(());
+        }
         code => lab.assert_error_allowed("sync", code),
     }
     heartbeat_and_leave(client, lab, wire, joined.generation_id, &member).await
@@ -215,7 +237,9 @@ async fn heartbeat_and_leave(
             .with_member_id(member.clone());
         match wire.call(&request, 4).await?.error_code {
             0 => {}
-            code if REJOIN_ERRORS.contains(&code) || RETRIABLE_ERRORS.contains(&code) => return Some(()),
+            code if REJOIN_ERRORS.contains(&code) || RETRIABLE_ERRORS.contains(&code) => {
+                return Some(());
+            }
             code => lab.assert_error_allowed("heartbeat", code),
         }
     }

@@ -4,7 +4,7 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{DescribeConfigsRequest, MetadataRequest};
 use kafka_protocol::protocol::StrBytes;
 
-use super::client::{list_offset_range, fetch_request, visit_records};
+use super::client::{fetch_request, list_offset_range, visit_records};
 use super::groups;
 use super::model::Knowledge;
 use super::wire::SimConnection;
@@ -24,7 +24,8 @@ pub async fn verify_after_startup(lab: &SimContext) -> Option<()> {
             topic.name.as_ref().is_some_and(|found| &***found == name)
         };
         let found = metadata.topics.iter().find(is);
-        lab.model().observe_topic(name, found.map(|topic| (topic.topic_id, topic.partitions.len())));
+        lab.model()
+            .observe_topic(name, found.map(|topic| (topic.topic_id, topic.partitions.len())));
         if found.is_some() {
             verify_topic_config(lab, &mut wire, name).await?;
         }
@@ -44,7 +45,8 @@ pub async fn verify_after_startup(lab: &SimContext) -> Option<()> {
             }
             let mut model = lab.model();
             let known = &mut model.topic(place.0).partitions[place.1 as usize];
-            let read = visit_records(part.records.as_ref(), |at, value| known.observe_record(at, value));
+            let read =
+                visit_records(part.records.as_ref(), |at, value| known.observe_record(at, value));
             let read = read.filter(|read| *read > next);
             next = read.unwrap_or_else(|| panic!("{place:?}: nothing at {next}, end {end}"));
         }
@@ -58,7 +60,11 @@ pub async fn verify_after_startup(lab: &SimContext) -> Option<()> {
 }
 
 /// The topic's own setting is what was last acknowledged.
-async fn verify_topic_config(lab: &SimContext, wire: &mut SimConnection, name: &'static str) -> Option<()> {
+async fn verify_topic_config(
+    lab: &SimContext,
+    wire: &mut SimConnection,
+    name: &'static str,
+) -> Option<()> {
     let key = StrBytes::from_static_str("flush.messages");
     let resource = DescribeConfigsResource::default()
         .with_resource_type(TOPIC_RESOURCE)

@@ -22,7 +22,7 @@ use crate::cli::NodeOptions;
 use crate::config::{self, StartupSources};
 use crate::env::{Clock, Env, FileOp, Files, Net, Random, SimFiles, SimNet, Tasks, TraceHash};
 use client::SimClient;
-use model::{SurvivingData, BrokerModel};
+use model::{BrokerModel, SurvivingData};
 use txns::{PRODUCER_COUNT, SimTxnProducer};
 
 const ADDRESS: &str = "127.0.0.1:9092";
@@ -165,7 +165,12 @@ fn run_seed(seed: u64, fates: FaultMix) -> NodeSimResult {
     let trace = (world.response_trace.lock().expect("free").value(), world.disk.trace());
     let model = world.model.lock().expect("free");
     let (acknowledged, committed) = (model.acknowledged_batches, model.txns.committed_count);
-    NodeSimResult { trace, boots: world.boots, acknowledged_batches: acknowledged, committed_txns: committed }
+    NodeSimResult {
+        trace,
+        boots: world.boots,
+        acknowledged_batches: acknowledged,
+        committed_txns: committed,
+    }
 }
 
 impl NodeSimulation {
@@ -195,7 +200,10 @@ impl NodeSimulation {
                 let power = on == FileOp::Sync || random.below(2) == 0;
                 FaultPlan::IoError { on, after_calls: spare, loses_power: power }
             }
-            _ => FaultPlan::DiskFull { start_ms: random.below(1_000), duration_ms: 1 + random.below(2_000) },
+            _ => FaultPlan::DiskFull {
+                start_ms: random.below(1_000),
+                duration_ms: 1 + random.below(2_000),
+            },
         }
     }
 
@@ -204,7 +212,12 @@ impl NodeSimulation {
         let on = [FileOp::Open, FileOp::Write][random.below(2) as usize];
         // EINTR, EAGAIN, ENOMEM, ENFILE, EMFILE.
         let errno = [4, 11, 12, 23, 24][random.below(5) as usize];
-        FaultPlan::Shortage { on, after_calls: random.below(300), failures: 1 + random.below(5), errno }
+        FaultPlan::Shortage {
+            on,
+            after_calls: random.below(300),
+            failures: 1 + random.below(5),
+            errno,
+        }
     }
 
     fn run_boot(&mut self, fate: FaultPlan) {
@@ -214,8 +227,12 @@ impl NodeSimulation {
         let tasks = runtime.block_on(async {
             let lab = self.new_context();
             match fate {
-                FaultPlan::KillAt(calls) | FaultPlan::PowerLossAt(calls) => self.disk.lose_power_after(calls),
-                FaultPlan::IoError { on, after_calls: spare, .. } => self.disk.inject_fault(on, spare, EIO),
+                FaultPlan::KillAt(calls) | FaultPlan::PowerLossAt(calls) => {
+                    self.disk.lose_power_after(calls)
+                }
+                FaultPlan::IoError { on, after_calls: spare, .. } => {
+                    self.disk.inject_fault(on, spare, EIO)
+                }
                 FaultPlan::Shortage { on, after_calls: spare, failures: in_a_row, errno } => {
                     (0..in_a_row).for_each(|_| self.disk.inject_fault(on, spare, errno));
                 }
@@ -244,7 +261,10 @@ impl NodeSimulation {
         assert_eq!(tasks.panicked_count(), 0, "a task panicked");
         let is_short = matches!(fate, FaultPlan::Shortage { .. });
         assert!(!is_short || !tasks.is_aborted(), "a shortage ended the process");
-        let power = matches!(fate, FaultPlan::PowerLossAt(_) | FaultPlan::IoError { loses_power: true, .. });
+        let power = matches!(
+            fate,
+            FaultPlan::PowerLossAt(_) | FaultPlan::IoError { loses_power: true, .. }
+        );
         if power {
             self.had_power_loss = true;
             self.disk.crash(self.random.next_u64());
@@ -341,6 +361,7 @@ fn node_settings(flushes_by_default: bool) -> NodeOptions {
     let argument = |(key, value): (&str, &str)| (key.to_owned(), key.to_owned(), value.to_owned());
     let arguments = keys.into_iter().map(argument).collect();
     let (config, notices) =
-        config::load(&StartupSources { arguments, ..StartupSources::default() }).expect("a configuration");
+        config::load(&StartupSources { arguments, ..StartupSources::default() })
+            .expect("a configuration");
     NodeOptions { config, notices, topics: Vec::new(), is_ephemeral: false, is_image: false }
 }

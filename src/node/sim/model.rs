@@ -114,7 +114,10 @@ impl OffsetCommitModel {
             SurvivingData::Synced => self.durable,
         };
         assert!(found >= least, "committed {found:?}, {least:?} was promised ({kept:?})");
-        assert!(found.is_none_or(|at| self.requested.contains(&at)), "{found:?} was never committed");
+        assert!(
+            found.is_none_or(|at| self.requested.contains(&at)),
+            "{found:?} was never committed"
+        );
         self.acknowledged = found;
         self.requested.retain(|asked| Some(*asked) <= found);
     }
@@ -165,16 +168,19 @@ impl BrokerModel {
     /// Partitions that are certainly there.
     pub fn existing_partitions(&self) -> Vec<(&'static str, i32)> {
         let there = self.topics.iter().filter(|(_, topic)| topic.exists == Knowledge::Known(true));
-        let places = there
-            .flat_map(|(name, topic)| (0..topic.partition_count_bounds.0).map(|index| (*name, index as i32)));
+        let places = there.flat_map(|(name, topic)| {
+            (0..topic.partition_count_bounds.0).map(|index| (*name, index as i32))
+        });
         places.collect()
     }
 
     /// The node is gone.
     pub fn record_termination(&mut self, kept: SurvivingData) {
         // A second crash before anybody looked takes no more away than the worse of both.
-        let worse = self.unverified_restart == Some(SurvivingData::Synced) || kept == SurvivingData::Synced;
-        self.unverified_restart = Some(if worse { SurvivingData::Synced } else { SurvivingData::Written });
+        let worse =
+            self.unverified_restart == Some(SurvivingData::Synced) || kept == SurvivingData::Synced;
+        self.unverified_restart =
+            Some(if worse { SurvivingData::Synced } else { SurvivingData::Written });
         if kept == SurvivingData::Synced && !self.flushes_by_default {
             self.txns.start_generation();
         }
@@ -247,6 +253,7 @@ impl TopicModel {
 
     /// Whether what is acknowledged now is on the disk.
     pub fn is_durable(&self, by_default: bool) -> bool {
-        self.flushes == Knowledge::Known(true) || (by_default && self.flushes == Knowledge::Known(false))
+        self.flushes == Knowledge::Known(true)
+            || (by_default && self.flushes == Knowledge::Known(false))
     }
 }

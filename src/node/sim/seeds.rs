@@ -4,7 +4,8 @@ use super::{FaultMix, NodeSimResult, run_seed};
 use crate::env::seeds;
 
 fn run_seeds(seeds: std::ops::Range<u64>, fates: FaultMix) -> NodeSimResult {
-    let mut all = NodeSimResult { trace: (0, 0), boots: 0, acknowledged_batches: 0, committed_txns: 0 };
+    let mut all =
+        NodeSimResult { trace: (0, 0), boots: 0, acknowledged_batches: 0, committed_txns: 0 };
     for outcome in seeds::run_each(seeds, |seed| run_seed(seed, fates)) {
         all.boots += outcome.boots;
         all.acknowledged_batches += outcome.acknowledged_batches;

@@ -28,7 +28,11 @@ const SET: i8 = 0;
 const DELETE: i8 = 1;
 
 /// Creates the client's topic if it is not there; else changes or, rarely, deletes it.
-pub async fn change_own_topic(client: &mut SimClient, lab: &SimContext, wire: &mut SimConnection) -> Option<()> {
+pub async fn change_own_topic(
+    client: &mut SimClient,
+    lab: &SimContext,
+    wire: &mut SimConnection,
+) -> Option<()> {
     let name = TOPIC_NAMES[client.id];
     let exists = lab.model().topic(name).exists;
     match exists {
@@ -43,7 +47,12 @@ pub async fn change_own_topic(client: &mut SimClient, lab: &SimContext, wire: &m
     }
 }
 
-async fn create_topic(client: &SimClient, lab: &SimContext, wire: &mut SimConnection, name: &'static str) -> Option<()> {
+async fn create_topic(
+    client: &SimClient,
+    lab: &SimContext,
+    wire: &mut SimConnection,
+    name: &'static str,
+) -> Option<()> {
     let count = 1 + client.random.below(2) as i32;
     let flushes = client.one_in(3);
     {
@@ -52,7 +61,8 @@ async fn create_topic(client: &SimClient, lab: &SimContext, wire: &mut SimConnec
         topic.exists = Knowledge::Unknown;
         topic.incarnation += 1;
         topic.partition_count_bounds = (count as usize, count as usize);
-        (topic.flushes, topic.flushes_version) = (Knowledge::Known(flushes), topic.flushes_version + 1);
+        (topic.flushes, topic.flushes_version) =
+            (Knowledge::Known(flushes), topic.flushes_version + 1);
     }
     // A batch of four records must fit.
     let segment_bytes = 1_200 + client.random.below(1_500);
@@ -88,7 +98,11 @@ fn topic_config(name: &'static str, value: String) -> CreatableTopicConfig {
         .with_value(Some(StrBytes::from_string(value)))
 }
 
-async fn delete_topic(lab: &SimContext, wire: &mut SimConnection, name: &'static str) -> Option<()> {
+async fn delete_topic(
+    lab: &SimContext,
+    wire: &mut SimConnection,
+    name: &'static str,
+) -> Option<()> {
     {
         let mut model = lab.model();
         let topic = model.topic(name);
@@ -106,7 +120,11 @@ async fn delete_topic(lab: &SimContext, wire: &mut SimConnection, name: &'static
     Some(())
 }
 
-async fn add_partition(lab: &SimContext, wire: &mut SimConnection, name: &'static str) -> Option<()> {
+async fn add_partition(
+    lab: &SimContext,
+    wire: &mut SimConnection,
+    name: &'static str,
+) -> Option<()> {
     let count = {
         let mut model = lab.model();
         let topic = model.topic(name);
@@ -135,7 +153,12 @@ async fn add_partition(lab: &SimContext, wire: &mut SimConnection, name: &'stati
     Some(())
 }
 
-async fn alter_flush_config(client: &SimClient, lab: &SimContext, wire: &mut SimConnection, name: &'static str) -> Option<()> {
+async fn alter_flush_config(
+    client: &SimClient,
+    lab: &SimContext,
+    wire: &mut SimConnection,
+    name: &'static str,
+) -> Option<()> {
     let flushes = client.one_in(2);
     {
         let mut model = lab.model();
@@ -159,7 +182,11 @@ async fn alter_flush_config(client: &SimClient, lab: &SimContext, wire: &mut Sim
     Some(())
 }
 
-pub async fn delete_records(client: &mut SimClient, lab: &SimContext, wire: &mut SimConnection) -> Option<()> {
+pub async fn delete_records(
+    client: &mut SimClient,
+    lab: &SimContext,
+    wire: &mut SimConnection,
+) -> Option<()> {
     let Some((name, index, incarnation)) = client.pick_partition(lab) else { return Some(()) };
     let to = {
         let mut model = lab.model();

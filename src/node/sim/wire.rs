@@ -42,7 +42,11 @@ impl SimConnection {
     }
 
     /// For a Produce that nobody answers; if it fails the connection is closed.
-    pub async fn send_without_response<R: Request>(&mut self, request: &R, version: i16) -> Option<()> {
+    pub async fn send_without_response<R: Request>(
+        &mut self,
+        request: &R,
+        version: i16,
+    ) -> Option<()> {
         self.may_be_closed = true;
         self.send(request, version).await
     }
@@ -76,7 +80,10 @@ impl SimConnection {
             return None;
         }
         let Some(frame) = read else { panic!("key {key}: no answer within {RESPONSE_TIMEOUT:?}") };
-        assert!(frame.is_some() || self.may_be_closed, "key {key}: the broker closed the connection");
+        assert!(
+            frame.is_some() || self.may_be_closed,
+            "key {key}: the broker closed the connection"
+        );
         let frame = frame?;
         self.context.trace_response(&frame);
         Some(frame)

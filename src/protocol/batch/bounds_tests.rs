@@ -30,17 +30,28 @@ fn large_records_are_scanned_compacted_and_recompressed_in_little_memory() {
         assert_bounded_memory(|| {
             let mut scan = RecordScanner::new(&sent).unwrap();
             for (offset, key, is_tombstone) in [(0, None, true), (1, Some(&b"k"[..]), false)] {
-                assert_eq!(scan.next_summary(), Ok(Some(RecordSummary { offset, key, is_tombstone })));
+                assert_eq!(
+                    scan.next_summary(),
+                    Ok(Some(RecordSummary { offset, key, is_tombstone }))
+                );
             }
             assert_eq!(scan.next_summary(), Ok(None));
         });
-        let (_, compacted) = assert_bounded_memory(|| retain_records(&sent, &[false, true], None)).unwrap();
+        let (_, compacted) =
+            assert_bounded_memory(|| retain_records(&sent, &[false, true], None)).unwrap();
         assert!(records(&compacted).eq(records(&sent).skip(1)), "{from:?}");
         let into = |codec| {
-            let rules = BatchRules { codec: Some(codec), max_bytes: 400_000, ..BatchRules::defaults(NOW_MS) };
+            let rules = BatchRules {
+                codec: Some(codec),
+                max_bytes: 400_000,
+                ..BatchRules::defaults(NOW_MS)
+            };
             assert_bounded_memory(|| check(&sent, &rules))
         };
-        assert!(records(&into(Codec::with_default_level(to)).unwrap().bytes).eq(records(&sent)), "{to:?}");
+        assert!(
+            records(&into(Codec::with_default_level(to)).unwrap().bytes).eq(records(&sent)),
+            "{to:?}"
+        );
         assert!(matches!(into(Codec::NONE), Err(BatchError::TooLarge { .. })));
     }
 }
@@ -48,7 +59,8 @@ fn large_records_are_scanned_compacted_and_recompressed_in_little_memory() {
 #[test]
 fn the_batches_of_a_request_share_one_work_budget() {
     for compression in Compression::ALL {
-        let (sent, rules) = (zero_filled_batch(compression, 600_000, 0), BatchRules::defaults(NOW_MS));
+        let (sent, rules) =
+            (zero_filled_batch(compression, 600_000, 0), BatchRules::defaults(NOW_MS));
         let fresh = || CheckBudget { work_bytes: 1 << 20, ..CheckBudget::PER_REQUEST };
         let mut allowance = fresh();
         let errors = [(); 2].map(|()| check_with_budget(&sent, &rules, &mut allowance).err());
@@ -56,7 +68,11 @@ fn the_batches_of_a_request_share_one_work_budget() {
         assert_eq!(errors, [None, second], "{compression:?}");
         let rules = BatchRules { codec: Some(Codec::with_default_level(Lz4)), ..rules };
         let error = check_with_budget(&sent, &rules, &mut fresh()).err();
-        assert_eq!(error, (compression != Lz4).then_some(BatchError::BudgetExceeded), "{compression:?}");
+        assert_eq!(
+            error,
+            (compression != Lz4).then_some(BatchError::BudgetExceeded),
+            "{compression:?}"
+        );
     }
 }
 
@@ -65,12 +81,16 @@ fn all_rejected_records_are_counted_but_the_listed_ones_are_limited_per_request(
     let mut builder = BatchBuilder::new(0);
     (0..9).for_each(|_| builder.push(NOW_MS, None, None, &[]));
     builder.push(2 * NOW_MS, Some(b"k"), None, &[]);
-    let (sent, rules) = (builder.build(), BatchRules { is_compacted: true, ..BatchRules::defaults(NOW_MS) });
+    let (sent, rules) =
+        (builder.build(), BatchRules { is_compacted: true, ..BatchRules::defaults(NOW_MS) });
     let mut allowance = CheckBudget { listed_errors: 15, ..CheckBudget::PER_REQUEST };
     for named in [10, 5, 3] {
         let refused = check_with_budget(&sent, &rules, &mut allowance);
         let Err(BatchError::InvalidRecords(faults)) = refused else { panic!("{refused:?}") };
-        assert_eq!((faults.listed.len(), faults.count, faults.has_timestamp_error()), (named, 10, true));
+        assert_eq!(
+            (faults.listed.len(), faults.count, faults.has_timestamp_error()),
+            (named, 10, true)
+        );
     }
 }
 

@@ -6,8 +6,8 @@ use super::error::BatchFramingError;
 use super::rebuild::recompress;
 use super::walk::{RecordInfo, walk_records};
 use super::{
-    BatchError, BatchHeader, Codec, Compression, HEADER_BYTES, InvalidBatchError, LOG_OVERHEAD_BYTES,
-    RecordError, RecordErrorKind, RecordErrors, TimestampType, compute_crc,
+    BatchError, BatchHeader, Codec, Compression, HEADER_BYTES, InvalidBatchError,
+    LOG_OVERHEAD_BYTES, RecordError, RecordErrorKind, RecordErrors, TimestampType, compute_crc,
 };
 use crate::common::{LeaderEpoch, NO_TIMESTAMP, Offset};
 
@@ -41,7 +41,13 @@ impl CheckedBatch {
         append_time_ms: Option<i64>,
     ) -> [u8; HEADER_BYTES] {
         let body = &self.bytes[HEADER_BYTES..];
-        self.header.encode_for_append(body, base_offset, leader_epoch, append_time_ms, self.max_timestamp)
+        self.header.encode_for_append(
+            body,
+            base_offset,
+            leader_epoch,
+            append_time_ms,
+            self.max_timestamp,
+        )
     }
 }
 
@@ -194,7 +200,9 @@ pub fn check_with_budget(
     }
     let work_bytes = allowance.work_bytes;
     let mut pass = RecordValidator::new(rules, &header, compression, allowance.listed_errors);
-    walk_records(batch, &header, rules.max_record_bytes, &mut allowance.work_bytes, |seen| pass.visit(seen))?;
+    walk_records(batch, &header, rules.max_record_bytes, &mut allowance.work_bytes, |seen| {
+        pass.visit(seen)
+    })?;
     if pass.errors.count > 0 {
         allowance.listed_errors = allowance.listed_errors.saturating_sub(pass.errors.listed.len());
         return Err(BatchError::InvalidRecords(pass.errors));
@@ -313,7 +321,8 @@ impl<'a> RecordValidator<'a> {
         let (timestamp, offset) = (seen.timestamp, i64::from(seen.offset_delta));
         if rules.timestamp_type == TimestampType::CreateTime && timestamp != NO_TIMESTAMP {
             let age = rules.now_ms.wrapping_sub(timestamp);
-            let outside = age > rules.timestamp_before_max_ms || age.wrapping_neg() > rules.timestamp_after_max_ms;
+            let outside = age > rules.timestamp_before_max_ms
+                || age.wrapping_neg() > rules.timestamp_after_max_ms;
             return outside.then(|| RecordErrorKind::Timestamp {
                 timestamp,
                 offset,

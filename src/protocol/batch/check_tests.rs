@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::common::{ProducerEpoch, ProducerId};
-use crate::protocol::batch::{BatchBuilder, RecordHeader, BatchProducer, records};
+use crate::protocol::batch::{BatchBuilder, BatchProducer, RecordHeader, records};
 use proptest::prelude::*;
 
 const NOW_MS: i64 = 1_700_000_000_000;
@@ -94,8 +94,12 @@ fn record_count_and_bytes_must_agree_in_every_codec() {
             let batch = patch(&good, 57, &i32::to_be_bytes(count));
             let batch = patch(&batch, 23, &(count - 1).to_be_bytes());
             match check(&batch, &rules()) {
-                Err(BatchError::Invalid(InvalidBatchError::TrailingBytes)) => assert!(left_over, "{codec:?}"),
-                Err(BatchError::Invalid(InvalidBatchError::Record { index: 3, .. })) => assert!(!left_over),
+                Err(BatchError::Invalid(InvalidBatchError::TrailingBytes)) => {
+                    assert!(left_over, "{codec:?}")
+                }
+                Err(BatchError::Invalid(InvalidBatchError::Record { index: 3, .. })) => {
+                    assert!(!left_over)
+                }
                 other => panic!("{codec:?}, {count} records: {other:?}"),
             }
         }
@@ -124,7 +128,8 @@ fn a_partition_in_a_request_must_hold_exactly_one_batch() {
     for (name, bytes, version, expected) in table {
         assert_eq!(extract_single_batch(&bytes, version), expected, "{name}");
     }
-    let headless = extract_single_batch(&patch(&good, 8, &[0, 0, 0, 40]), 9).expect_err("too small");
+    let headless =
+        extract_single_batch(&patch(&good, 8, &[0, 0, 0, 40]), 9).expect_err("too small");
     assert!(corrupt(&headless), "{headless:?}");
 }
 
@@ -169,14 +174,21 @@ fn records_that_share_a_timestamp_are_each_validated() {
     {
         builder.push(timestamp, key, None, &[]);
     }
-    let refused = check(&builder.build(), &BatchRules { is_compacted: true, timestamp_after_max_ms: 5, ..rules() });
+    let refused = check(
+        &builder.build(),
+        &BatchRules { is_compacted: true, timestamp_after_max_ms: 5, ..rules() },
+    );
     let Err(BatchError::InvalidRecords(faults)) = refused else { panic!("{refused:?}") };
     assert_eq!(faults.listed.iter().map(|fault| fault.batch_index).collect::<Vec<_>>(), [1, 2, 3]);
 }
 
 #[test]
 fn a_topic_with_log_append_time_accepts_any_timestamp() {
-    let append = BatchRules { timestamp_type: TimestampType::LogAppendTime, timestamp_after_max_ms: 0, ..rules() };
+    let append = BatchRules {
+        timestamp_type: TimestampType::LogAppendTime,
+        timestamp_after_max_ms: 0,
+        ..rules()
+    };
     assert!(check(&three_records(Codec::NONE).build(), &append).is_ok());
     let stamped = patch(&three_records(Codec::NONE).build(), 21, &8_i16.to_be_bytes());
     let error = check(&stamped, &append).expect_err("producer set the bit");
@@ -338,7 +350,11 @@ fn an_independent_decoder_reads_built_batches() {
 fn compress_in_blocks(plain: &Bytes, block_bytes: usize) -> Bytes {
     let mut bytes = plain[..HEADER_BYTES].to_vec();
     for block in plain[HEADER_BYTES..].chunks(block_bytes) {
-        bytes.extend(Codec::with_default_level(Compression::Snappy).compress(block).expect("bytes in memory"));
+        bytes.extend(
+            Codec::with_default_level(Compression::Snappy)
+                .compress(block)
+                .expect("bytes in memory"),
+        );
     }
     let length = (bytes.len() - LOG_OVERHEAD_BYTES) as u32;
     patch(&patch(&bytes.into(), 8, &length.to_be_bytes()), 22, &[Compression::Snappy.id()])

@@ -72,7 +72,11 @@ impl Codec {
     ///
     /// # Errors
     /// Those of `fill` and of `out`.
-    pub(super) fn compress_into<W: Write>(self, mut out: W, fill: InputWriter<'_>) -> io::Result<W> {
+    pub(super) fn compress_into<W: Write>(
+        self,
+        mut out: W,
+        fill: InputWriter<'_>,
+    ) -> io::Result<W> {
         match self.compression {
             Compression::None => feed_encoder(out, fill),
             Compression::Gzip => {
@@ -83,9 +87,15 @@ impl Codec {
             Compression::Snappy => {
                 out.write_all(XERIAL_MAGIC)?;
                 out.write_all([1_i32.to_be_bytes(); 2].as_flattened())?;
-                Ok(feed_encoder(XerialBlockWriter { out, encoder: snap::raw::Encoder::new() }, fill)?.out)
+                Ok(feed_encoder(
+                    XerialBlockWriter { out, encoder: snap::raw::Encoder::new() },
+                    fill,
+                )?
+                .out)
             }
-            Compression::Lz4 if self.level != LZ4_DEFAULT_LEVEL => compress_lz4_high(out, self.level, fill),
+            Compression::Lz4 if self.level != LZ4_DEFAULT_LEVEL => {
+                compress_lz4_high(out, self.level, fill)
+            }
             Compression::Lz4 => {
                 let info = lz4_flex::frame::FrameInfo::new()
                     .block_size(lz4_flex::frame::BlockSize::Max64KB)

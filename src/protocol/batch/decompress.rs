@@ -95,7 +95,9 @@ impl Decompressor {
             }
             Compression::Snappy => BlockDecoder::RawSnappy,
             Compression::Lz4 => BlockDecoder::Lz4(Lz4Frame::open(payload)?),
-            Compression::Zstd => BlockDecoder::Zstd(ZstdFrames::open(workspace.zstd.take(), payload)?),
+            Compression::Zstd => {
+                BlockDecoder::Zstd(ZstdFrames::open(workspace.zstd.take(), payload)?)
+            }
         })
     }
 
@@ -113,13 +115,19 @@ impl Decompressor {
         self.block_bytes = 0;
         let (payload, buffer) = (&mut self.payload, &mut self.workspace.buffer);
         let size = match &mut self.decoder {
-            BlockDecoder::Uncompressed => payload.reader().read(output_slice(buffer, OUTPUT_BLOCK_BYTES)),
-            BlockDecoder::Gzip(decoder) => read_gzip_block(decoder, output_slice(buffer, OUTPUT_BLOCK_BYTES)),
+            BlockDecoder::Uncompressed => {
+                payload.reader().read(output_slice(buffer, OUTPUT_BLOCK_BYTES))
+            }
+            BlockDecoder::Gzip(decoder) => {
+                read_gzip_block(decoder, output_slice(buffer, OUTPUT_BLOCK_BYTES))
+            }
             BlockDecoder::RawSnappy if payload.is_empty() => Ok(0),
             BlockDecoder::RawSnappy => read_snappy_block(&std::mem::take(payload), buffer),
             BlockDecoder::Xerial => read_xerial_block(payload, buffer),
             BlockDecoder::Lz4(frame) => frame.read_block(payload, buffer),
-            BlockDecoder::Zstd(frames) => frames.read_block(payload, output_slice(buffer, OUTPUT_BLOCK_BYTES)),
+            BlockDecoder::Zstd(frames) => {
+                frames.read_block(payload, output_slice(buffer, OUTPUT_BLOCK_BYTES))
+            }
             BlockDecoder::Finished => Ok(0),
         };
         let size = size.map_err(undecodable_error)?;
@@ -201,7 +209,8 @@ fn read_xerial_block(payload: &mut Bytes, buffer: &mut Vec<u8>) -> io::Result<us
             payload.advance(XERIAL_HEADER_BYTES);
         }
         let Ok(length) = payload.try_get_u32() else { return Ok(0) };
-        let size = read_snappy_block(payload.get(..length as usize).ok_or_else(truncated_error)?, buffer)?;
+        let size =
+            read_snappy_block(payload.get(..length as usize).ok_or_else(truncated_error)?, buffer)?;
         payload.advance(length as usize);
         if size > 0 {
             return Ok(size);
@@ -273,7 +282,8 @@ impl Lz4Frame {
             return Err(io::Error::other("lz4 block larger than its frame allows"));
         }
         let (packed, mut rest) = payload.split_at_checked(length).ok_or_else(truncated_error)?;
-        if self.flags & Self::BLOCK_CHECKSUMS != 0 && Self::read_u32(&mut rest)? != xxh32(packed, 0) {
+        if self.flags & Self::BLOCK_CHECKSUMS != 0 && Self::read_u32(&mut rest)? != xxh32(packed, 0)
+        {
             return Err(io::Error::other("lz4 block with a wrong checksum"));
         }
         let size = if word & Self::UNCOMPRESSED == 0 {

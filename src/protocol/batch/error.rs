@@ -123,14 +123,16 @@ impl RecordError {
                 "Timestamp {timestamp} of message with offset {offset} is out of range. \
                  The timestamp should be within [{earliest}, {latest}]"
             ),
-            AppendTime { offset, timestamp, key_size: key, value_size: value, compressed } => format!(
-                "Invalid timestamp type in message {}DefaultRecord(offset={offset}, \
+            AppendTime { offset, timestamp, key_size: key, value_size: value, compressed } => {
+                format!(
+                    "Invalid timestamp type in message {}DefaultRecord(offset={offset}, \
                  timestamp={timestamp}, key={} bytes, value={} bytes). Producer should not set \
                  timestamp type to LogAppendTime.",
-                if compressed { "Partial" } else { "" },
-                key.max(0),
-                value.max(0),
-            ),
+                    if compressed { "Partial" } else { "" },
+                    key.max(0),
+                    value.max(0),
+                )
+            }
         }
     }
 }
@@ -156,7 +158,8 @@ impl BatchError {
             );
         }
         let quoted = faults.listed.iter().take(RecordErrors::QUOTED_MAX);
-        let shown: Vec<String> = quoted.map(|fault| RecordErrorDisplay(fault, partition).to_string()).collect();
+        let shown: Vec<String> =
+            quoted.map(|fault| RecordErrorDisplay(fault, partition).to_string()).collect();
         Some(format!(
             "One or more records have been rejected due to {} record errors in total, and only \
              showing the first three errors at most: [{}]",

@@ -86,7 +86,8 @@ impl BatchHeader {
     /// looks at one byte.
     pub fn parse_transactional(bytes: &[u8]) -> Option<Self> {
         const ATTRIBUTES_LOW_BYTE: usize = 22;
-        let claims = bytes.get(ATTRIBUTES_LOW_BYTE).is_some_and(|low| i16::from(*low) & TRANSACTIONAL != 0);
+        let claims =
+            bytes.get(ATTRIBUTES_LOW_BYTE).is_some_and(|low| i16::from(*low) & TRANSACTIONAL != 0);
         if claims { Self::parse(bytes).ok() } else { None }
     }
 
@@ -160,7 +161,11 @@ impl BatchHeader {
         (self.attributes & DELETE_HORIZON != 0).then_some(self.base_timestamp)
     }
 
-    pub(super) fn encode_attributes(compression: Compression, transactional: bool, control: bool) -> i16 {
+    pub(super) fn encode_attributes(
+        compression: Compression,
+        transactional: bool,
+        control: bool,
+    ) -> i16 {
         i16::from(compression.id())
             | if transactional { TRANSACTIONAL } else { 0 }
             | if control { CONTROL } else { 0 }
@@ -199,7 +204,11 @@ impl BatchHeader {
                 let mut old = [0; HEADER_BYTES];
                 self.write(&mut old);
                 // CRC is linear: the difference of the two headers is carried past the body.
-                crc32c::crc32c_combine(compute_crc(&old) ^ compute_crc(&bytes), self.crc, body.len())
+                crc32c::crc32c_combine(
+                    compute_crc(&old) ^ compute_crc(&bytes),
+                    self.crc,
+                    body.len(),
+                )
             };
             bytes[17..21].copy_from_slice(&crc.to_be_bytes());
         }

@@ -18,11 +18,16 @@ mod records;
 mod scan;
 mod walk;
 
-pub use builder::{BatchBuilder, EndTxnMarker, BatchProducer};
-pub use check::{CheckBudget, CheckedBatch, BatchRules, check, check_with_budget, extract_single_batch, find_framing_error};
+pub use builder::{BatchBuilder, BatchProducer, EndTxnMarker};
+pub use check::{
+    BatchRules, CheckBudget, CheckedBatch, check, check_with_budget, extract_single_batch,
+    find_framing_error,
+};
 pub use codec::{Codec, Compression};
-pub use error::{BatchError, InvalidBatchError, RecordError, RecordErrorKind, RecordErrors, BatchFramingError};
+pub use error::{
+    BatchError, BatchFramingError, InvalidBatchError, RecordError, RecordErrorKind, RecordErrors,
+};
 pub use header::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, TimestampType, compute_crc};
 pub use rebuild::{build_empty_batch, retain_records};
-pub use records::{RecordHeader, Record, RecordIter, batches, records, records_with_limit};
-pub use scan::{RecordSummary, RecordScanner, RecordStamp};
+pub use records::{Record, RecordHeader, RecordIter, batches, records, records_with_limit};
+pub use scan::{RecordScanner, RecordStamp, RecordSummary};

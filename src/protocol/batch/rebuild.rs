@@ -35,9 +35,13 @@ pub fn retain_records(
         ..old
     };
     let mut stays = stays.iter();
-    rewrite(batch, header, Codec::with_default_level(old.compression()?), i32::MAX as usize, |stamp| {
-        stays.next()?.then_some(stamp.offset.wrapping_sub(old.base_offset) as i32)
-    })
+    rewrite(
+        batch,
+        header,
+        Codec::with_default_level(old.compression()?),
+        i32::MAX as usize,
+        |stamp| stays.next()?.then_some(stamp.offset.wrapping_sub(old.base_offset) as i32),
+    )
 }
 
 /// All records of a client's `batch` in another codec, at offsets without holes.
@@ -51,7 +55,8 @@ pub(super) fn recompress(
     max_bytes: usize,
 ) -> Result<(BatchHeader, Bytes), BatchError> {
     let old = BatchHeader::parse(batch)?;
-    let attributes = BatchHeader::encode_attributes(codec.compression, old.is_transactional(), false);
+    let attributes =
+        BatchHeader::encode_attributes(codec.compression, old.is_transactional(), false);
     let mut offset_deltas = 0..;
     rewrite(batch, BatchHeader { attributes, ..old }, codec, max_bytes, |_| offset_deltas.next())
 }

@@ -108,7 +108,9 @@ impl RecordCursor {
     fn read_record(&mut self) -> Result<Record, BatchError> {
         let index = self.index;
         self.index += 1;
-        let cut = || BatchError::Invalid(InvalidBatchError::Record { index, reason: "bytes end inside it" });
+        let cut = || {
+            BatchError::Invalid(InvalidBatchError::Record { index, reason: "bytes end inside it" })
+        };
         let body = match &mut self.input {
             RecordInput::Slice(rest) => {
                 let mut front = &rest[..];
@@ -124,10 +126,9 @@ impl RecordCursor {
             }
             RecordInput::Stream(stream) => stream.read_record_body(index, self.bytes_max)?.into(),
         };
-        parse_record(&body, &self.header, self.bytes_max).ok_or(BatchError::Invalid(InvalidBatchError::Record {
-            index,
-            reason: "its fields do not fit its size",
-        }))
+        parse_record(&body, &self.header, self.bytes_max).ok_or(BatchError::Invalid(
+            InvalidBatchError::Record { index, reason: "its fields do not fit its size" },
+        ))
     }
 }
 

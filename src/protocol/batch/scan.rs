@@ -3,7 +3,9 @@
 
 use bytes::Bytes;
 
-use super::walk::{RecordParseError, ByteSource, StreamSource, read_length, read_varint, read_varlong};
+use super::walk::{
+    ByteSource, RecordParseError, StreamSource, read_length, read_varint, read_varlong,
+};
 use super::{BatchError, BatchHeader, HEADER_BYTES, TimestampType};
 use crate::common::Offset;
 
@@ -42,7 +44,8 @@ impl RecordScanner {
         if size_bytes > batch.len() {
             return Err(BatchError::Corrupt { size_bytes, crc: header.crc });
         }
-        let stream = StreamSource::new(header.compression()?, batch.slice(HEADER_BYTES..size_bytes))?;
+        let stream =
+            StreamSource::new(header.compression()?, batch.slice(HEADER_BYTES..size_bytes))?;
         Ok(Self { header, stream, records_started: 0, record_end: 0, key: Vec::new() })
     }
 
@@ -66,13 +69,16 @@ impl RecordScanner {
     pub fn next_summary(&mut self) -> Result<Option<RecordSummary<'_>>, BatchError> {
         let Some(RecordStamp { offset, .. }) = self.next_stamp()? else { return Ok(None) };
         let has_key = self.read_key().map_err(|flaw| self.to_batch_error(flaw))?;
-        let is_tombstone = read_length(&mut self.stream).map_err(|flaw| self.to_batch_error(flaw))?.is_none();
+        let is_tombstone =
+            read_length(&mut self.stream).map_err(|flaw| self.to_batch_error(flaw))?.is_none();
         Ok(Some(RecordSummary { offset, key: has_key.then_some(&self.key[..]), is_tombstone }))
     }
 
     /// How much of the current record is still to be read.
     pub(super) fn remaining_record_bytes(&self) -> Result<usize, BatchError> {
-        self.record_end.checked_sub(self.stream.position()).ok_or_else(|| self.to_batch_error(RecordParseError::SizeMismatch))
+        self.record_end
+            .checked_sub(self.stream.position())
+            .ok_or_else(|| self.to_batch_error(RecordParseError::SizeMismatch))
     }
 
     pub(super) fn consume_record(&mut self, sink: impl FnMut(&[u8])) -> Result<(), BatchError> {
@@ -89,7 +95,10 @@ impl RecordScanner {
             (delta, TimestampType::CreateTime) => header.base_timestamp.wrapping_add(delta),
             (_, TimestampType::LogAppendTime) => header.max_timestamp,
         };
-        Ok(RecordStamp { offset: header.base_offset.wrapping_add(read_varint(stream)?.into()), timestamp })
+        Ok(RecordStamp {
+            offset: header.base_offset.wrapping_add(read_varint(stream)?.into()),
+            timestamp,
+        })
     }
 
     /// Returns whether there is one.

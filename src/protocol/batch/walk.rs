@@ -114,7 +114,13 @@ impl<V: FnMut(RecordInfo)> RecordWalker<'_, V> {
             TimestampType::CreateTime => self.header.base_timestamp.wrapping_add(timestamp_delta),
             TimestampType::LogAppendTime => self.header.max_timestamp,
         };
-        (self.visit)(RecordInfo { index: self.next_index, offset_delta, timestamp, key_size, value_size });
+        (self.visit)(RecordInfo {
+            index: self.next_index,
+            offset_delta,
+            timestamp,
+            key_size,
+            value_size,
+        });
         self.next_index += 1;
         Ok(())
     }
@@ -196,7 +202,13 @@ impl StreamSource {
     /// Those of [`Decompressed::new`].
     pub fn new(compression: Compression, payload: Bytes) -> Result<Self, BatchError> {
         let blocks = Decompressor::new(compression, payload)?;
-        Ok(Self { decompressor: blocks, position_in_block: 0, block_start: 0, bytes_max: usize::MAX, failure: None })
+        Ok(Self {
+            decompressor: blocks,
+            position_in_block: 0,
+            block_start: 0,
+            bytes_max: usize::MAX,
+            failure: None,
+        })
     }
 
     /// The next record without its length field. Memory grows with the bytes that are there, not with
@@ -204,11 +216,17 @@ impl StreamSource {
     ///
     /// # Errors
     /// As [`walk`].
-    pub fn read_record_body(&mut self, index: i32, bytes_max: usize) -> Result<Vec<u8>, BatchError> {
+    pub fn read_record_body(
+        &mut self,
+        index: i32,
+        bytes_max: usize,
+    ) -> Result<Vec<u8>, BatchError> {
         let mut body = Vec::new();
         let size = read_length(self).and_then(|size| size.ok_or(RecordParseError::Truncated));
         if size.as_ref().is_ok_and(|size| *size > bytes_max) {
-            return Err(InvalidBatchError::Record { index, reason: "it is too large to be read" }.into());
+            return Err(
+                InvalidBatchError::Record { index, reason: "it is too large to be read" }.into()
+            );
         }
         let read = size.and_then(|size| self.consume(size, |bytes| body.extend_from_slice(bytes)));
         read.map(|()| body).map_err(|flaw| self.to_batch_error(flaw, index))
@@ -236,7 +254,11 @@ impl StreamSource {
     }
 
     /// Hands the next `count` bytes to `sink`, a piece at a time.
-    pub fn consume(&mut self, mut count: usize, mut sink: impl FnMut(&[u8])) -> Result<(), RecordParseError> {
+    pub fn consume(
+        &mut self,
+        mut count: usize,
+        mut sink: impl FnMut(&[u8]),
+    ) -> Result<(), RecordParseError> {
         while count > 0 {
             if !self.fill() {
                 return Err(RecordParseError::Truncated);

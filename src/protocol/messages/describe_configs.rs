@@ -9,7 +9,9 @@ use super::describe_configs_response::DescribeConfigsResult;
 use crate::common::varint;
 use crate::protocol::api::ApiKey;
 use crate::protocol::error_codes::ErrorCodes;
-use crate::protocol::wire::{DecodeError, EncodeError, WireOutput, ResponseChunks, WireRequest, WireResponse};
+use crate::protocol::wire::{
+    DecodeError, EncodeError, ResponseChunks, WireOutput, WireRequest, WireResponse,
+};
 
 const FIRST_FLEXIBLE_VERSION: i16 = 4;
 

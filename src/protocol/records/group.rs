@@ -69,7 +69,8 @@ impl UnsupportedGroupRecord {
     fn decode(key: &[u8], value: Option<&[u8]>) -> Option<Self> {
         let (mut rest, kind) = split_prefix(key).ok()?;
         let kind = UnsupportedGroupType::from_record_type(kind)?;
-        let group_id = Arc::<str>::read(&mut rest, WireFormat { version: 0, flexible: false }).ok()?;
+        let group_id =
+            Arc::<str>::read(&mut rest, WireFormat { version: 0, flexible: false }).ok()?;
         let (key, value) = (Bytes::copy_from_slice(key), value.map(Bytes::copy_from_slice));
         Some(Self { kind, group_id, key, value })
     }
@@ -329,7 +330,11 @@ mod tests {
 
     #[test]
     fn records_of_unsupported_group_types_are_preserved_verbatim() {
-        let table = [(10, UnsupportedGroupType::Share), (15, UnsupportedGroupType::Share), (23, UnsupportedGroupType::Streams)];
+        let table = [
+            (10, UnsupportedGroupType::Share),
+            (15, UnsupportedGroupType::Share),
+            (23, UnsupportedGroupType::Streams),
+        ];
         for (kind, expected) in table {
             let key = [&[0, kind][..], b"\0\x01g\0\x06member"].concat();
             for value in [None, Some(&b"\0\x09of a later version"[..])] {

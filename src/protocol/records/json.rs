@@ -12,7 +12,7 @@ use super::group::split_prefix;
 use super::metadata;
 use crate::common::format_uuid;
 use crate::protocol::codec::{self, WireFormat, WireValue};
-use crate::protocol::schema::{HasMessageSchema, Field, FieldType, MessageSchema, Schema};
+use crate::protocol::schema::{Field, FieldType, HasMessageSchema, MessageSchema, Schema};
 use crate::protocol::wire::{DecodeError, FieldError};
 
 type JsonResult = Result<String, DecodeError>;
@@ -26,7 +26,8 @@ pub fn format_message(message: &MessageSchema, version: i16, mut bytes: Bytes) -
         return Err(DecodeError::Version { message: message.schema.name, version });
     }
     let at = WireFormat { version, flexible: message.flexible.contains(version) };
-    JsonConverter { format: at, is_consumer_protocol: false }.convert_struct(message.schema, &mut bytes)
+    JsonConverter { format: at, is_consumer_protocol: false }
+        .convert_struct(message.schema, &mut bytes)
 }
 
 /// A value of the metadata log, with its type and version.
@@ -74,7 +75,9 @@ impl JsonConverter {
     }
 
     fn convert_field(&mut self, field: &Field, bytes: &mut Bytes) -> JsonResult {
-        let value = self.convert_value(field, &field.kind, bytes).map_err(|error| error.in_field(field.name))?;
+        let value = self
+            .convert_value(field, &field.kind, bytes)
+            .map_err(|error| error.in_field(field.name))?;
         self.is_consumer_protocol |= field.name == "protocol_type" && value == r#""consumer""#;
         let mut words = field.name.split('_');
         let mut name = words.next().unwrap_or_default().to_owned();
@@ -98,10 +101,12 @@ impl JsonConverter {
             FieldType::Float64 => Some(format_java_double(f64::read(bytes, at)?)),
             FieldType::Uuid => Some(quote(&format_uuid(Uuid::read(bytes, at)?))),
             FieldType::String => Arc::<str>::read_nullable(bytes, at)?.map(|text| quote(&text)),
-            FieldType::Bytes | FieldType::Records => Bytes::read_nullable(bytes, at)?.map(|content| {
-                let base64 = || quote(&openssl::base64::encode_block(&content));
-                self.convert_consumer_protocol(field, &content).unwrap_or_else(base64)
-            }),
+            FieldType::Bytes | FieldType::Records => {
+                Bytes::read_nullable(bytes, at)?.map(|content| {
+                    let base64 = || quote(&openssl::base64::encode_block(&content));
+                    self.convert_consumer_protocol(field, &content).unwrap_or_else(base64)
+                })
+            }
             FieldType::Struct(schema) => {
                 let has_marker = is_nullable && matches!(field.kind, FieldType::Struct(_));
                 let is_present = !has_marker || i8::read(bytes, at)? > 0;
@@ -116,7 +121,9 @@ impl JsonConverter {
                 }
             },
         };
-        value.or_else(|| is_nullable.then(|| "null".to_owned())).ok_or(FieldError::UnexpectedNull.into())
+        value
+            .or_else(|| is_nullable.then(|| "null".to_owned()))
+            .ok_or(FieldError::UnexpectedNull.into())
     }
 
     fn convert_consumer_protocol(&self, field: &Field, content: &[u8]) -> Option<String> {
@@ -130,7 +137,10 @@ impl JsonConverter {
     }
 }
 
-fn convert_primitive<T: WireValue + Display>(bytes: &mut Bytes, at: WireFormat) -> Result<Option<String>, DecodeError> {
+fn convert_primitive<T: WireValue + Display>(
+    bytes: &mut Bytes,
+    at: WireFormat,
+) -> Result<Option<String>, DecodeError> {
     Ok(Some(T::read(bytes, at)?.to_string()))
 }
 
@@ -169,6 +179,8 @@ mod tests {
 
     #[test]
     fn a_record_truncated_anywhere_is_an_error() {
-        assert!((0..quota().len()).all(|end| format_metadata_record(quota().slice(..end)).is_err()));
+        assert!(
+            (0..quota().len()).all(|end| format_metadata_record(quota().slice(..end)).is_err())
+        );
     }
 }

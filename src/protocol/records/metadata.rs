@@ -90,8 +90,8 @@ pub(super) fn read_frame_header(bytes: &mut Bytes) -> Result<(u32, i16), DecodeE
     }
     let id = codec::read_varint(bytes)?;
     let version = codec::read_varint(bytes)?;
-    let version =
-        i16::try_from(version).map_err(|_| unknown_kind_error("metadata record version", version))?;
+    let version = i16::try_from(version)
+        .map_err(|_| unknown_kind_error("metadata record version", version))?;
     Ok((id, version))
 }
 

@@ -7,7 +7,8 @@ use super::transactions::{CleanerTxnTracker, MarkerDecision};
 use super::view::LastRecords;
 use crate::common::Offset;
 use crate::protocol::batch::{
-    BatchError, BatchHeader, EndTxnMarker, RecordSummary, Record, RecordScanner, build_empty_batch, retain_records, records,
+    BatchError, BatchHeader, EndTxnMarker, Record, RecordScanner, RecordSummary, build_empty_batch,
+    records, retain_records,
 };
 use crate::storage::txn_index::AbortedTxn;
 
@@ -56,7 +57,8 @@ impl BatchFilter<'_> {
         let horizon = header.delete_horizon();
         let is_over = horizon.is_some_and(|horizon| horizon <= self.now_ms);
         let goes_whole = can_go && (is_over || !header.is_control());
-        let header_stays = self.last_records.is_last(header) || header.next_offset() == self.end_offset;
+        let header_stays =
+            self.last_records.is_last(header) || header.next_offset() == self.end_offset;
         self.records_read += header.records_count.max(0) as u64;
         if goes_whole && !header_stays {
             return Ok(FilteredBatch { retention: BatchRetention::Discard, aborted_txn: entry });
@@ -80,7 +82,9 @@ impl BatchFilter<'_> {
                 BatchRetention::Rewritten(header, bytes)
             }
             0 => BatchRetention::Discard,
-            all if all as i64 == i64::from(header.records_count) && !begins_horizon => BatchRetention::Unchanged,
+            all if all as i64 == i64::from(header.records_count) && !begins_horizon => {
+                BatchRetention::Unchanged
+            }
             _ => {
                 let new =
                     begins_horizon.then(|| self.now_ms.saturating_add(self.delete_retention_ms));
@@ -100,11 +104,12 @@ impl BatchFilter<'_> {
         if !header.is_control() {
             return Ok((self.txns.observe_data(header), None));
         }
-        let MarkerDecision { can_discard: can_go, aborted_txn: entry } = match parse_control_batch(bytes)? {
-            ControlBatch::Marker(marker) => self.txns.observe_marker(header, Some(marker)),
-            ControlBatch::Emptied => self.txns.observe_marker(header, None),
-            ControlBatch::Other => MarkerDecision { can_discard: false, aborted_txn: None },
-        };
+        let MarkerDecision { can_discard: can_go, aborted_txn: entry } =
+            match parse_control_batch(bytes)? {
+                ControlBatch::Marker(marker) => self.txns.observe_marker(header, Some(marker)),
+                ControlBatch::Emptied => self.txns.observe_marker(header, None),
+                ControlBatch::Other => MarkerDecision { can_discard: false, aborted_txn: None },
+            };
         Ok((can_go, entry))
     }
 

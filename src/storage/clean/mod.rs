@@ -19,14 +19,14 @@ mod tests;
 
 use std::sync::Arc;
 
-use super::error::{IoContext, DiskError};
+use super::error::{DiskError, IoContext};
 use super::names::FileKind;
 use super::segment::SealedSegment;
 use crate::common::Offset;
 use crate::protocol::batch::RecordScanner;
-use filter::{ControlBatch, BatchFilter, parse_control_batch};
+use filter::{BatchFilter, ControlBatch, parse_control_batch};
 use offset_map::OffsetMap;
-use segments::{CleanerReader, CleanedSegment};
+use segments::{CleanedSegment, CleanerReader};
 use transactions::CleanerTxnTracker;
 
 pub use segments::CleanedSegment as Cleaned;
@@ -105,7 +105,14 @@ pub fn clean(
     limits: &CleanLimits,
     owner: &mut dyn CleanerHooks,
 ) -> Result<CleanStats, CleanError> {
-    let mut pass = CleanerPass { view, context: order, cleanable, limits, hooks: owner, stats: CleanStats::default() };
+    let mut pass = CleanerPass {
+        view,
+        context: order,
+        cleanable,
+        limits,
+        hooks: owner,
+        stats: CleanStats::default(),
+    };
     let map = pass.build_offset_map()?;
     let (end, until) = (map.latest_offset() + 1, cleanable.end_offset);
     let first = view.segments_below(end).first().map_or(0, |segment| segment.base_offset());
@@ -144,11 +151,16 @@ struct CleanerPass<'a> {
 
 impl CleanerPass<'_> {
     fn throttle(&mut self, bytes: u64) -> Result<(), CleanError> {
-        if bytes == 0 || self.hooks.should_continue(bytes) { Ok(()) } else { Err(CleanError::Aborted) }
+        if bytes == 0 || self.hooks.should_continue(bytes) {
+            Ok(())
+        } else {
+            Err(CleanError::Aborted)
+        }
     }
 
     fn build_offset_map(&mut self) -> Result<OffsetMap, CleanError> {
-        let CleanableRange { first_dirty_offset: first_dirty, end_offset: until, .. } = *self.cleanable;
+        let CleanableRange { first_dirty_offset: first_dirty, end_offset: until, .. } =
+            *self.cleanable;
         let random = &self.view.dir.random;
         let secret = (random.next_u64(), random.next_u64());
         // What is not cleaned has no holes but those of gone transactions: offsets count records.
@@ -158,7 +170,8 @@ impl CleanerPass<'_> {
         let mut map = map.ok_or(CleanError::OffsetMapTooSmall)?;
         map.set_latest_offset(first_dirty - 1);
         let active = &self.context.active_aborted;
-        let mut txns = CleanerTxnTracker::new(self.view.aborted_txns(first_dirty, until, active)?);
+        let mut txns =
+            CleanerTxnTracker::new(self.view.aborted_txns(first_dirty, until, active)?);
         for segment in self.view.segments_between(first_dirty, until) {
             if !self.map_segment(segment, &mut map, &mut txns)? {
                 break;
@@ -183,7 +196,9 @@ impl CleanerPass<'_> {
             self.throttle(read)?;
             let damaged = |error| batches.corrupt_batch_error(&header, &error);
             if header.is_control() {
-                if let ControlBatch::Marker(marker) = parse_control_batch(&bytes).map_err(damaged)? {
+                if let ControlBatch::Marker(marker) =
+                    parse_control_batch(&bytes).map_err(damaged)?
+                {
                     txns.observe_marker(&header, Some(marker));
                 }
             } else if !txns.observe_data(&header) {
@@ -220,7 +235,8 @@ impl CleanerPass<'_> {
                 index_bytes(FileKind::OffsetIndex)?,
                 index_bytes(FileKind::TimeIndex)?,
             ];
-            let most = [self.context.segment_bytes, self.context.index_bytes, self.context.index_bytes];
+            let most =
+                [self.context.segment_bytes, self.context.index_bytes, self.context.index_bytes];
             let together = |of: usize| sizes[of] + more[of] <= most[of];
             let reach = segment.next_base_offset - 1 - segments[from].base_offset();
             let near = segment.size_bytes == 0 || reach <= i64::from(i32::MAX);
@@ -274,7 +290,8 @@ impl CleanerPass<'_> {
                 self.stats.read_bytes += read;
                 self.throttle(read)?;
                 let filtered = filter.filter_batch(&header, &bytes);
-                let filtered = filtered.map_err(|error| batches.corrupt_batch_error(&header, &error))?;
+                let filtered =
+                    filtered.map_err(|error| batches.corrupt_batch_error(&header, &error))?;
                 cleaned.push(filtered, &header, &bytes, interval_bytes)?;
                 let written = cleaned.write_if_above(self.limits.io_bytes)?;
                 self.stats.written_bytes += written;

@@ -8,11 +8,13 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use super::tests::{DAY_MS, KeyedBatch, all_batches, config, retained_records, limits, run_pass_with, plain_batch};
+use super::tests::{
+    DAY_MS, KeyedBatch, all_batches, config, limits, plain_batch, retained_records, run_pass_with,
+};
 use super::{CleanError, CleanLimits};
 use crate::common::{Offset, ProducerEpoch, ProducerId};
-use crate::protocol::batch::{Compression, BatchProducer};
-use crate::storage::testing::{TestDisk, EPOCH, NOW, append, marker, row};
+use crate::protocol::batch::{BatchProducer, Compression};
+use crate::storage::testing::{EPOCH, NOW, TestDisk, append, marker, row};
 use crate::storage::{Log, LogDir};
 
 #[derive(Debug, Clone)]
@@ -93,7 +95,13 @@ impl CleanerHarness {
         &mut self.open.as_mut().expect("open").1
     }
 
-    fn add_to_model(&mut self, base: Offset, keys: &[(u8, bool)], values: &[String], aborted: bool) {
+    fn add_to_model(
+        &mut self,
+        base: Offset,
+        keys: &[(u8, bool)],
+        values: &[String],
+        aborted: bool,
+    ) {
         for (at, ((key, deleted), value)) in keys.iter().zip(values).enumerate() {
             let value = (!deleted).then(|| value.clone());
             let written = ModelRecord { key: format!("k{key}"), value, aborted, horizon: None };
@@ -101,7 +109,12 @@ impl CleanerHarness {
         }
     }
 
-    fn append(&mut self, keys: &[(u8, bool)], codec: usize, producer: Option<BatchProducer>) -> Offset {
+    fn append(
+        &mut self,
+        keys: &[(u8, bool)],
+        codec: usize,
+        producer: Option<BatchProducer>,
+    ) -> Offset {
         let end = self.log().end_offset();
         let values: Vec<String> = (0..keys.len()).map(|at| format!("value {end} {at}")).collect();
         let names: Vec<String> = keys.iter().map(|(key, _)| format!("k{key}")).collect();
@@ -110,7 +123,8 @@ impl CleanerHarness {
             (names[at].as_str(), value)
         };
         let records: Vec<(&str, Option<&str>)> = (0..keys.len()).map(record).collect();
-        let sent = KeyedBatch { records: &records, producer, codec: Compression::ALL[codec] }.build();
+        let sent =
+            KeyedBatch { records: &records, producer, codec: Compression::ALL[codec] }.build();
         let base = append(self.log(), &sent).unwrap();
         assert_eq!(base, end);
         self.add_to_model(base, keys, &values, false);
@@ -166,7 +180,9 @@ impl CleanerHarness {
                     self.sequence = known.map_or(0, |producer| producer.last_sequence() + 1);
                 }
             }
-            CleanerAction::Stop | CleanerAction::Kill | CleanerAction::Crash(_) => self.restart(step),
+            CleanerAction::Stop | CleanerAction::Kill | CleanerAction::Crash(_) => {
+                self.restart(step)
+            }
         }
     }
 

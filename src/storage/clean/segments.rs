@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::filter::{FilteredBatch, BatchRetention};
+use super::filter::{BatchRetention, FilteredBatch};
 use super::view::CleanView;
 use crate::common::Offset;
 use crate::env::{File, Files, OpenMode};
 use crate::protocol::batch::{BatchError, BatchHeader, HEADER_BYTES, compute_crc};
-use crate::storage::error::{IoContext, DiskError};
+use crate::storage::error::{DiskError, IoContext};
 use crate::storage::fd_cache::SegmentFiles;
 use crate::storage::names::{CLEANED_SUFFIX, FileKind};
 use crate::storage::segment::{ActiveSegment, BatchBounds, SEGMENT_BYTES_MAX, SealedSegment};
@@ -94,7 +94,11 @@ impl CleanerReader {
     }
 
     /// The batch before the position cannot be read.
-    pub(super) fn corrupt_batch_error(&self, header: &BatchHeader, error: &BatchError) -> DiskError {
+    pub(super) fn corrupt_batch_error(
+        &self,
+        header: &BatchHeader,
+        error: &BatchError,
+    ) -> DiskError {
         self.corruption_at(self.position - header.size_bytes() as u64, error.to_string())
     }
 
@@ -123,7 +127,8 @@ impl CleanedSegment {
         let (shared, place) = (&view.dir, view.location.clone());
         let base_offset = old.first().map_or(0, |segment| segment.base_offset());
         let (files, cache) = (shared.files.clone(), shared.fd_cache.clone());
-        let file = SegmentFiles::with_suffix(files.clone(), place, base_offset, cache, CLEANED_SUFFIX);
+        let file =
+            SegmentFiles::with_suffix(files.clone(), place, base_offset, cache, CLEANED_SUFFIX);
         // Of an earlier pass that failed.
         file.remove()?;
         let path = file.path(FileKind::Log);

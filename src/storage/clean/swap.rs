@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::segments::CleanedSegment;
 use crate::env::Files;
-use crate::storage::error::{IoContext, DiskError};
+use crate::storage::error::{DiskError, IoContext};
 use crate::storage::log::Log;
 use crate::storage::names::SWAP_SUFFIX;
 use crate::storage::segment::SealedSegment;

@@ -7,9 +7,12 @@ use super::*;
 use crate::common::{ProducerEpoch, ProducerId, VerificationGuard};
 use crate::env::FileOp;
 use crate::protocol::batch::{
-    BatchBuilder, BatchHeader, CheckedBatch, Codec, Compression, BatchProducer, Record, batches, records,
+    BatchBuilder, BatchHeader, BatchProducer, CheckedBatch, Codec, Compression, Record, batches,
+    records,
 };
-use crate::storage::testing::{TestDisk, EPOCH, NOW, abort_marker_offsets, append, contents, marker, row};
+use crate::storage::testing::{
+    EPOCH, NOW, TestDisk, abort_marker_offsets, append, contents, marker, row,
+};
 use crate::storage::{DeletedSegments, Log, LogConfig, LogDir};
 
 pub(super) const DAY_MS: i64 = 24 * 3_600_000;
@@ -219,7 +222,8 @@ fn unstable_unflushed_or_recent_records_are_not_cleanable() {
     let (_disk, _dir, mut log) = new_log();
     fill(&mut log, 40, 4);
     let flushed = log.active_base_offset();
-    let measure = |log: &Log, bounds: CleanBounds| log.clean_view().cleanable_range(&bounds).unwrap();
+    let measure =
+        |log: &Log, bounds: CleanBounds| log.clean_view().cleanable_range(&bounds).unwrap();
     let before = bounds(&mut log, None);
     let unflushed = measure(&log, before);
     assert_eq!((unflushed.end_offset, unflushed.awaits_flush), (0, true));
@@ -288,7 +292,8 @@ fn markers_outlive_their_records_until_the_delete_horizon() {
     log.roll(NOW).unwrap();
     let end = log.end_offset();
     run_pass(&mut log, None, NOW);
-    let values = |log: &Log| retained_records(log).into_iter().map(|(at, _, v)| (at, v.unwrap())).collect();
+    let values =
+        |log: &Log| retained_records(log).into_iter().map(|(at, _, v)| (at, v.unwrap())).collect();
     let text = |rows: &[(Offset, &str)]| -> Vec<(Offset, String)> {
         rows.iter().map(|(at, value)| (*at, (*value).to_owned())).collect()
     };
@@ -343,10 +348,19 @@ fn an_emptied_batch_keeps_the_last_sequence_so_that_a_retry_is_known_after_a_res
     disk.sim.kill();
     let (_dir, mut log) = disk.reopen(None);
     let retried = log
-        .append(&producer_batch(7, 2, false, &[("k", Some("v"))]), VerificationGuard::NotRequired, EPOCH, NOW, None)
+        .append(
+            &producer_batch(7, 2, false, &[("k", Some("v"))]),
+            VerificationGuard::NotRequired,
+            EPOCH,
+            NOW,
+            None,
+        )
         .unwrap();
     assert_eq!((retried.is_duplicate, retried.base_offset), (true, 2));
-    assert!(append(&mut log, &producer_batch(7, 4, false, &[("k", Some("v"))])).is_err(), "3 is next");
+    assert!(
+        append(&mut log, &producer_batch(7, 4, false, &[("k", Some("v"))])).is_err(),
+        "3 is next"
+    );
     assert_eq!(append(&mut log, &producer_batch(7, 3, false, &[("k", Some("v"))])).unwrap(), 5);
 }
 
@@ -384,7 +398,8 @@ fn replaced_segments_stay_readable_until_their_files_are_removed() {
     let order = log.clean_context();
     for _ in 0..2 {
         let view = log.clean_view();
-        let mut owner = TestHooks { log: &mut log, replaced: Vec::new(), remaining_calls: u64::MAX };
+        let mut owner =
+            TestHooks { log: &mut log, replaced: Vec::new(), remaining_calls: u64::MAX };
         clean(&view, &order, &cleanable, &limits(NOW), &mut owner).unwrap();
         std::mem::forget(owner.replaced);
         // Three files at most are open: the old ones are opened again under their new names.
@@ -549,7 +564,10 @@ fn emptied_segments_keep_the_log_start_offset_and_survive_recovery() {
     disk.sim.kill();
     // No checkpoint was written: everything is scanned.
     let (dir, mut log) = disk.reopen(None);
-    assert_eq!((retained_records(&log), log.start_offset(), log.end_offset()), (want.clone(), 0, end));
+    assert_eq!(
+        (retained_records(&log), log.start_offset(), log.end_offset()),
+        (want.clone(), 0, end)
+    );
     run_pass(&mut log, None, NOW);
     assert_eq!(retained_records(&log), want);
     disk.shut_down(dir, log);

@@ -29,7 +29,11 @@ impl CleanerTxnTracker {
     /// - `aborted`: those that overlap what the pass will see.
     pub(super) fn new(mut aborted: Vec<AbortedTxn>) -> Self {
         aborted.sort_by_key(|txn| std::cmp::Reverse(txn.first_offset));
-        Self { upcoming_aborted: aborted, open_aborted: HashMap::new(), open_committed: HashSet::new() }
+        Self {
+            upcoming_aborted: aborted,
+            open_aborted: HashMap::new(),
+            open_committed: HashSet::new(),
+        }
     }
 
     /// Whether the data batch is of an aborted transaction.
@@ -53,7 +57,9 @@ impl CleanerTxnTracker {
         marker: Option<EndTxnMarker>,
     ) -> MarkerDecision {
         self.open_aborted_up_to(header.last_offset());
-        let Some(marker) = marker else { return MarkerDecision { can_discard: true, aborted_txn: None } };
+        let Some(marker) = marker else {
+            return MarkerDecision { can_discard: true, aborted_txn: None };
+        };
         if marker.commit {
             let can_go = !self.open_committed.remove(&header.producer_id);
             return MarkerDecision { can_discard: can_go, aborted_txn: None };

@@ -28,12 +28,12 @@ impl Formatter {
         let formatter = match name.and_then(|name| name.strip_suffix("MessageFormatter")) {
             // What the logging formatter adds is below the level that Kafka's tools log at.
             Some("Default" | "Logging") => return Columns::new(properties).map(Self::Columns),
-            Some("Offsets") => {
-                Self::Coordinator(|kind| group::schemas_for_type(kind).filter(|_| kind < GROUP_METADATA))
-            }
-            Some("GroupMetadata") => {
-                Self::Coordinator(|kind| group::schemas_for_type(kind).filter(|_| kind == GROUP_METADATA))
-            }
+            Some("Offsets") => Self::Coordinator(|kind| {
+                group::schemas_for_type(kind).filter(|_| kind < GROUP_METADATA)
+            }),
+            Some("GroupMetadata") => Self::Coordinator(|kind| {
+                group::schemas_for_type(kind).filter(|_| kind == GROUP_METADATA)
+            }),
             Some("TransactionLog") => Self::Coordinator(txn::schemas_for_type),
             Some("NoOp") => Self::Silence,
             _ => return Err(unknown_class(class, CLASSES)),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use crate::env::{TerminationSignal, Files, Signals};
+use crate::env::{Files, Signals, TerminationSignal};
 use crate::tools::{ToolError, ToolResult};
 
 /// `timeout` and some shells send one signal twice: to the process, and to its group.
@@ -21,7 +21,8 @@ impl Shutdown {
         let failure = |error| ToolError::message(format!("Cannot watch for signals: {error}"));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(failure)?;
-        let signals = runtime.block_on(async { Signals::install(&Files::Real) }).map_err(failure)?;
+        let signals =
+            runtime.block_on(async { Signals::install(&Files::Real) }).map_err(failure)?;
         let request = Arc::new(OnceLock::new());
         let shutdown = Self(request.clone());
         super::spawn(move || runtime.block_on(await_signals(signals, &request)))?;

@@ -79,8 +79,9 @@ impl Decoder {
                 })
             }
             Self::Metadata => {
-                let payload = json::format_metadata_record(record.value.clone().unwrap_or_default())
-                    .unwrap_or_else(|error| format!("Error at {offset}, skipping. {error}"));
+                let payload =
+                    json::format_metadata_record(record.value.clone().unwrap_or_default())
+                        .unwrap_or_else(|error| format!("Error at {offset}, skipping. {error}"));
                 Texts { key: None, payload: Some(payload) }
             }
         })
@@ -121,7 +122,8 @@ fn coordinator_record(table: SchemaTable, record: &Record) -> Result<Texts, Deco
         let key = format!("Unknown record type {kind} at offset {}, skipping.", record.offset);
         return Ok(Texts { key: Some(key), payload: None });
     };
-    let key = format!(r#"{{"type":"{kind}","data":{}}}"#, json::format_message(&schemas.key, 0, key)?);
+    let key =
+        format!(r#"{{"type":"{kind}","data":{}}}"#, json::format_message(&schemas.key, 0, key)?);
     let payload = match record.value.clone() {
         None => "<DELETE>".to_owned(),
         Some(mut value) => {
@@ -167,5 +169,8 @@ pub fn control_record(record: &Record) -> ToolResult<String> {
         other => return Ok(format!("controlType: UNKNOWN({other})")),
     };
     let version = value.clone().try_get_i16().map_err(|_| invalid())?;
-    Ok(format!("{label} {}", json::format_message(&message, version, value).map_err(|_| invalid())?))
+    Ok(format!(
+        "{label} {}",
+        json::format_message(&message, version, value).map_err(|_| invalid())?
+    ))
 }

@@ -97,8 +97,9 @@ impl Input {
         let mut crc = None;
         for position in (batch.position..batch.end()).step_by(PIECE_BYTES) {
             let piece = self.read(position, PIECE_BYTES.min((batch.end() - position) as usize))?;
-            crc =
-                Some(crc.map_or_else(|| compute_crc(&piece), |crc| crc32c::crc32c_append(crc, &piece)));
+            crc = Some(
+                crc.map_or_else(|| compute_crc(&piece), |crc| crc32c::crc32c_append(crc, &piece)),
+            );
         }
         Ok(crc == Some(batch.header.crc))
     }

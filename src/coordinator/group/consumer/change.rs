@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::state::{
-    Assignment, ClassicMemberSettings, CurrentAssignment, GroupEpoch, MemberState, OwnedPartitions, ResolvedRegex, MemberSubscription,
-    TargetEpoch,
+    Assignment, ClassicMemberSettings, CurrentAssignment, GroupEpoch, MemberState,
+    MemberSubscription, OwnedPartitions, ResolvedRegex, TargetEpoch,
 };
 use crate::common::TopicId;
-use crate::coordinator::group::types::{GroupId, MemberId, JoinProtocol};
+use crate::coordinator::group::types::{GroupId, JoinProtocol, MemberId};
 use crate::protocol::records::consumer_group::{self as stored, ConsumerGroupRecord as Stored};
 
 /// One record of a consumer group; `None` removes. Without its epoch there is no group.
@@ -43,14 +43,16 @@ impl ConsumerChange {
     pub fn size_bytes_max(&self) -> usize {
         const LENGTH_BYTES: usize = 5;
         const UUID_BYTES: usize = 16;
-        let text = |text: &Option<Arc<str>>| LENGTH_BYTES + text.as_ref().map_or(0, |text| text.len());
+        let text =
+            |text: &Option<Arc<str>>| LENGTH_BYTES + text.as_ref().map_or(0, |text| text.len());
         match self {
             Self::Epoch(_) | Self::PartitionMetadata { .. } | Self::TargetEpoch(_) => 0,
             Self::Member(id, about) => {
                 let about = about.as_ref().map_or(0, |about| {
                     let topics = about.topics.iter().map(|topic| LENGTH_BYTES + topic.len());
                     let classic = about.classic.iter().flat_map(|classic| &classic.protocols);
-                    let protocols = classic.map(|p| 2 * LENGTH_BYTES + p.name.len() + p.metadata.len());
+                    let protocols =
+                        classic.map(|p| 2 * LENGTH_BYTES + p.name.len() + p.metadata.len());
                     let names = [&about.instance_id, &about.rack_id, &about.assignor];
                     let names: usize = names.into_iter().map(text).sum();
                     let client = about.client_id.len() + about.client_host.len();
@@ -61,7 +63,8 @@ impl ConsumerChange {
             }
             Self::Target(id, target) => {
                 let topics = target.iter().flat_map(|target| target.values());
-                id.len() + topics.map(|p| UUID_BYTES + 2 * LENGTH_BYTES + 4 * p.len()).sum::<usize>()
+                id.len()
+                    + topics.map(|p| UUID_BYTES + 2 * LENGTH_BYTES + 4 * p.len()).sum::<usize>()
             }
             Self::Current(id, current) => {
                 let owned =

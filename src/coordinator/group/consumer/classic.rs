@@ -9,7 +9,8 @@ use bytes::Bytes;
 use super::fence::validate_instance_owner;
 use super::heartbeat::{replace_static_member, unknown_member_error};
 use super::state::{
-    Assignment, ClassicMemberSettings, ConsumerGroup, ConsumerMember, MemberState, MemberSubscription,
+    Assignment, ClassicMemberSettings, ConsumerGroup, ConsumerMember, MemberState,
+    MemberSubscription,
 };
 use super::step::GroupDraft;
 use super::types::ConsumerGroupError;
@@ -17,12 +18,12 @@ use crate::common::format_uuid;
 use crate::config::MigrationPolicy;
 use crate::coordinator::group::error::{GroupClientError, GroupError, RetriableGroupError};
 use crate::coordinator::group::events::RebalanceReason;
-use crate::coordinator::group::machine::{GroupAnswer, ClassicGroups, GroupDecider};
+use crate::coordinator::group::machine::{ClassicGroups, GroupAnswer, GroupDecider};
 use crate::coordinator::group::subscription::CONSUMER_PROTOCOL_TYPE;
 use crate::coordinator::group::timers::GroupTimer;
 use crate::coordinator::group::types::{
-    GroupId, HeartbeatParams, InstanceId, JoinParams, JoinGroupError, JoinResult, LeaveParams, LeavingMember,
-    MemberLeaveResult, MemberId, SyncParams, SyncResult,
+    GroupId, HeartbeatParams, InstanceId, JoinGroupError, JoinParams, JoinResult, LeaveParams,
+    LeavingMember, MemberId, MemberLeaveResult, SyncParams, SyncResult,
 };
 use crate::env::Random;
 use crate::metadata::Image;
@@ -80,7 +81,8 @@ impl GroupDecider<'_> {
         let (session_ms, rebalance_ms) = (ask.session_timeout_ms, ask.rebalance_timeout_ms);
         let owned = resolve_topic_ids(&wanted.owned_partitions, &self.image);
         let about = merge_subscription(&before.subscription, ask, wanted);
-        let changed = self.update_subscription(&mut work, member_id, &before.subscription, about)?;
+        let changed =
+            self.update_subscription(&mut work, member_id, &before.subscription, about)?;
         self.update_group_epoch(&mut work, changed.topics_changed.then(|| cause.clone()));
         if downgrades {
             let is_stale = work.group.target_epoch.epoch < work.group.epoch.epoch;
@@ -88,7 +90,12 @@ impl GroupDecider<'_> {
                 self.reconcile_member(&mut work, member_id, changed.topics_changed, Some(&owned))?;
             }
             let generation_id = member_generation(&work.group, member_id);
-            self.downgrade_to_classic_group(groups, work, &BTreeSet::new(), is_stale.then_some(cause))?;
+            self.downgrade_to_classic_group(
+                groups,
+                work,
+                &BTreeSet::new(),
+                is_stale.then_some(cause),
+            )?;
             return Ok(join_result(member_id, generation_id, &first.name));
         }
         self.update_target_assignment(&mut work)?;
@@ -108,10 +115,16 @@ impl GroupDecider<'_> {
         ask: SyncParams,
     ) -> Result<SyncResult, GroupError> {
         let instance = ask.group_instance_id.as_ref();
-        let (member, classic) =
-            validate_classic_member(group, &ask.group_id, &ask.member_id, instance, ask.generation_id)?;
+        let (member, classic) = validate_classic_member(
+            group,
+            &ask.group_id,
+            &ask.member_id,
+            instance,
+            ask.generation_id,
+        )?;
         let first = classic.protocols.first().ok_or(GroupClientError::InconsistentProtocol)?;
-        let fits_type = ask.protocol_type.as_deref().is_none_or(|sent| sent == CONSUMER_PROTOCOL_TYPE);
+        let fits_type =
+            ask.protocol_type.as_deref().is_none_or(|sent| sent == CONSUMER_PROTOCOL_TYPE);
         if !fits_type || ask.protocol_name.as_ref().is_some_and(|sent| *sent != first.name) {
             return Err(GroupClientError::InconsistentProtocol.into());
         }
@@ -121,7 +134,12 @@ impl GroupDecider<'_> {
             return Err(RetriableGroupError::RebalanceInProgress.into());
         }
         self.timers.cancel(&GroupTimer::ClassicSync(ask.group_id.clone(), ask.member_id.clone()));
-        self.arm_member_timer(GroupTimer::Session, &ask.group_id, &ask.member_id, classic.session_timeout_ms);
+        self.arm_member_timer(
+            GroupTimer::Session,
+            &ask.group_id,
+            &ask.member_id,
+            classic.session_timeout_ms,
+        );
         let assigned = super::change::without_epochs(&member.current.assigned);
         Ok(SyncResult {
             assignment: encode_assignment(&assigned, &first.metadata, &self.image)?,
@@ -137,9 +155,19 @@ impl GroupDecider<'_> {
         ask: &HeartbeatParams,
     ) -> Result<(), GroupError> {
         let instance = ask.group_instance_id.as_ref();
-        let (member, classic) =
-            validate_classic_member(group, &ask.group_id, &ask.member_id, instance, ask.generation_id)?;
-        self.arm_member_timer(GroupTimer::Session, &ask.group_id, &ask.member_id, classic.session_timeout_ms);
+        let (member, classic) = validate_classic_member(
+            group,
+            &ask.group_id,
+            &ask.member_id,
+            instance,
+            ask.generation_id,
+        )?;
+        self.arm_member_timer(
+            GroupTimer::Session,
+            &ask.group_id,
+            &ask.member_id,
+            classic.session_timeout_ms,
+        );
         let can_move = match member.current.state {
             MemberState::Unrevoked => true,
             MemberState::Unreleased => !has_unreleased_partitions(group, &ask.member_id, member),
@@ -155,7 +183,12 @@ impl GroupDecider<'_> {
     /// From the first time that it is asked to, a member has its rebalance timeout to join.
     fn arm_rejoin_timer(&mut self, group: &GroupId, id: &MemberId, member: &ConsumerMember) {
         if !self.timers.is_armed(&GroupTimer::ClassicJoin(group.clone(), id.clone())) {
-            self.arm_member_timer(GroupTimer::ClassicJoin, group, id, member.subscription.rebalance_timeout_ms);
+            self.arm_member_timer(
+                GroupTimer::ClassicJoin,
+                group,
+                id,
+                member.subscription.rebalance_timeout_ms,
+            );
         }
     }
 
@@ -172,7 +205,9 @@ impl GroupDecider<'_> {
             let outcome = match resolve_leaving_member(group, &member, &ask.group_id) {
                 Ok(id) => {
                     cause.get_or_insert_with(|| {
-                        RebalanceReason::Leave.caused_by(&id).with_client_reason(member.reason.as_ref())
+                        RebalanceReason::Leave
+                            .caused_by(&id)
+                            .with_client_reason(member.reason.as_ref())
                     });
                     gone.insert(id);
                     Ok(())
@@ -182,7 +217,8 @@ impl GroupDecider<'_> {
             left.push(MemberLeaveResult { member, result: outcome });
         }
         if let Some(cause) = cause
-            && let Err(error) = self.fence_members(groups, GroupDraft::new(&ask.group_id, group), &gone, cause)
+            && let Err(error) =
+                self.fence_members(groups, GroupDraft::new(&ask.group_id, group), &gone, cause)
         {
             let failed = left.iter_mut().filter(|member| member.result.is_ok());
             failed.for_each(|member| member.result = Err(error.clone()));
@@ -216,7 +252,11 @@ fn member_generation(group: &ConsumerGroup, id: &MemberId) -> i32 {
     group.members.get(id).map_or(0, |member| member.current.epoch)
 }
 
-fn join_result(member_id: &MemberId, generation_id: i32, protocol: &std::sync::Arc<str>) -> JoinResult {
+fn join_result(
+    member_id: &MemberId,
+    generation_id: i32,
+    protocol: &std::sync::Arc<str>,
+) -> JoinResult {
     JoinResult {
         member_id: member_id.clone(),
         generation_id,
@@ -230,20 +270,27 @@ fn join_result(member_id: &MemberId, generation_id: i32, protocol: &std::sync::A
 
 /// Whether it speaks the consumer protocol, with an assignor that all classic members have.
 fn supports_protocols(group: &ConsumerGroup, ask: &JoinParams) -> bool {
-    let classic = || group.members.values().filter_map(|member| member.subscription.classic.as_ref());
+    let classic =
+        || group.members.values().filter_map(|member| member.subscription.classic.as_ref());
     let all_have = |name| classic().all(|side| side.protocols.iter().any(|p| p.name == name));
     *ask.protocol_type == *CONSUMER_PROTOCOL_TYPE
         && ask.protocols.iter().any(|protocol| all_have(protocol.name.clone()))
 }
 
-fn get_or_create_member(work: &mut GroupDraft, ask: &JoinParams, id: &MemberId) -> Result<ConsumerMember, GroupError> {
+fn get_or_create_member(
+    work: &mut GroupDraft,
+    ask: &JoinParams,
+    id: &MemberId,
+) -> Result<ConsumerMember, GroupError> {
     let known = work.group.members.get(id).cloned().unwrap_or_default();
     let Some(instance) = &ask.group_instance_id else { return Ok(known) };
     let found = work.group.static_member(instance).map(|(id, member)| (id.clone(), member.clone()));
     match found {
         None if ask.member_id.is_empty() => Ok(known),
         None => Err(ConsumerGroupError::UnknownInstance(instance.clone()).into()),
-        Some((owner, member)) if ask.member_id.is_empty() => Ok(replace_static_member(work, &owner, &member, id)),
+        Some((owner, member)) if ask.member_id.is_empty() => {
+            Ok(replace_static_member(work, &owner, &member, id))
+        }
         Some((owner, member)) => {
             validate_instance_owner(id, instance, &owner)?;
             Ok(member)
@@ -301,7 +348,11 @@ fn validate_classic_member<'g>(
 }
 
 /// Whether something that the member is to have is still with somebody else.
-fn has_unreleased_partitions(group: &ConsumerGroup, id: &MemberId, member: &ConsumerMember) -> bool {
+fn has_unreleased_partitions(
+    group: &ConsumerGroup,
+    id: &MemberId,
+    member: &ConsumerMember,
+) -> bool {
     let target = group.target_assignment(id);
     target.iter().any(|(topic, partitions)| {
         let assigned = member.current.assigned.get(topic);

@@ -6,22 +6,22 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::change::ConsumerChange;
-use super::classic::{resolve_topic_ids, encode_assignment};
+use super::classic::{encode_assignment, resolve_topic_ids};
 use super::hash;
 use super::heartbeat::not_found_error;
 use super::state::{
-    Assignment, ClassicMemberSettings, ConsumerGroup, ConsumerMember, CurrentAssignment, FIRST_EPOCH, GroupEpoch,
-    MemberState, MemberSubscription, TargetEpoch,
+    Assignment, ClassicMemberSettings, ConsumerGroup, ConsumerMember, CurrentAssignment,
+    FIRST_EPOCH, GroupEpoch, MemberState, MemberSubscription, TargetEpoch,
 };
 use super::step::GroupDraft;
 use crate::config::MigrationPolicy;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::events::RebalanceCause;
 use crate::coordinator::group::live::{ClassicGroup, ClassicMember};
-use crate::coordinator::group::machine::{GroupEffect, ClassicGroups, GroupDecider};
+use crate::coordinator::group::machine::{ClassicGroups, GroupDecider, GroupEffect};
 use crate::coordinator::group::record::GroupRecord;
 use crate::coordinator::group::subscription::CONSUMER_PROTOCOL_TYPE;
-use crate::coordinator::group::types::{GroupId, ClassicGroupState, MemberId};
+use crate::coordinator::group::types::{ClassicGroupState, GroupId, MemberId};
 use crate::protocol::records::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription,
 };
@@ -34,9 +34,15 @@ impl GroupDecider<'_> {
 
     /// # Errors
     /// Kafka's sentence, as "no such group": the member must stay with the classic protocol.
-    pub fn upgrade_to_consumer_group(&mut self, groups: &ClassicGroups, id: &GroupId) -> Result<GroupDraft, GroupError> {
+    pub fn upgrade_to_consumer_group(
+        &mut self,
+        groups: &ClassicGroups,
+        id: &GroupId,
+    ) -> Result<GroupDraft, GroupError> {
         let refused = |why: &str| {
-            not_found_error(format!("Cannot upgrade classic group {id} to consumer group because {why}"))
+            not_found_error(format!(
+                "Cannot upgrade classic group {id} to consumer group because {why}"
+            ))
         };
         let Some(group) = groups.get(id) else { return Ok(GroupDraft::replacing_classic(id)) };
         if !self.is_migration_allowed(MigrationPolicy::Upgrade) {
@@ -118,7 +124,11 @@ impl GroupDecider<'_> {
     }
 
     /// Whether only classic members are left when `leaving` are gone, and some are.
-    pub fn can_downgrade_without(&self, group: &ConsumerGroup, leaving: &BTreeSet<MemberId>) -> bool {
+    pub fn can_downgrade_without(
+        &self,
+        group: &ConsumerGroup,
+        leaving: &BTreeSet<MemberId>,
+    ) -> bool {
         let stays = group.members.iter().filter(|(id, _)| !leaving.contains(*id));
         let mut count = 0;
         for (_, member) in stays {
@@ -127,11 +137,17 @@ impl GroupDecider<'_> {
             }
             count += 1;
         }
-        count > 0 && self.is_migration_allowed(MigrationPolicy::Downgrade) && count <= self.classic_size_max()
+        count > 0
+            && self.is_migration_allowed(MigrationPolicy::Downgrade)
+            && count <= self.classic_size_max()
     }
 
     /// The same for a static member that a classic one replaces.
-    pub fn can_downgrade_by_replacing(&self, group: &ConsumerGroup, member: &ConsumerMember) -> bool {
+    pub fn can_downgrade_by_replacing(
+        &self,
+        group: &ConsumerGroup,
+        member: &ConsumerMember,
+    ) -> bool {
         let (all, classic) = (group.members.len(), group.classic_member_count());
         member.subscription.classic.is_none()
             && classic + 1 == all
@@ -160,9 +176,13 @@ impl GroupDecider<'_> {
         for member in live.members.values_mut() {
             let target = work.group.target_assignment(&member.id);
             let metadata = member.metadata(&protocol);
-            member.assignment = encode_assignment(&target, &metadata, &self.image).map_err(|error| {
-                not_found_error(format!("Cannot downgrade the classic group {}: {error}.", work.id))
-            })?;
+            member.assignment =
+                encode_assignment(&target, &metadata, &self.image).map_err(|error| {
+                    not_found_error(format!(
+                        "Cannot downgrade the classic group {}: {error}.",
+                        work.id
+                    ))
+                })?;
         }
         live.refresh_subscribed_topics();
         for change in tombstones(&work.group) {

@@ -41,7 +41,8 @@ pub struct AssignedTopic {
 
 impl GroupDecider<'_> {
     pub fn decide_describe_consumer(&mut self, id: &GroupId) {
-        let outcome = find_consumer_group(self.state, id).map(|group| self.describe_consumer_group(group));
+        let outcome =
+            find_consumer_group(self.state, id).map(|group| self.describe_consumer_group(group));
         self.respond(GroupAnswer::DescribeConsumer(outcome));
     }
 
@@ -72,10 +73,7 @@ fn with_topic_names(assignment: &Assignment, image: &Image) -> Vec<AssignedTopic
     let topics = assignment.iter().filter_map(|(id, partitions)| {
         let topic = image.topics().by_id(*id)?;
         let partitions = partitions.iter().copied().collect();
-        Some((
-            topic.name.clone(),
-            AssignedTopic { id: *id, name: topic.name.clone(), partitions },
-        ))
+        Some((topic.name.clone(), AssignedTopic { id: *id, name: topic.name.clone(), partitions }))
     });
     let by_name: BTreeMap<TopicName, AssignedTopic> = topics.collect();
     by_name.into_values().collect()

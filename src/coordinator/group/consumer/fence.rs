@@ -8,7 +8,9 @@ use super::hash;
 use super::heartbeat::{find_consumer_group, unknown_member_error};
 use super::state::{ConsumerGroup, ConsumerMember, CurrentAssignment, MemberState, TargetEpoch};
 use super::step::GroupDraft;
-use super::types::{ConsumerGroupError, ConsumerHeartbeatParams, ConsumerHeartbeatResult, STATIC_LEAVE_EPOCH};
+use super::types::{
+    ConsumerGroupError, ConsumerHeartbeatParams, ConsumerHeartbeatResult, STATIC_LEAVE_EPOCH,
+};
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::events::{RebalanceCause, RebalanceReason};
 use crate::coordinator::group::machine::{ClassicGroups, GroupDecider};
@@ -27,8 +29,10 @@ impl GroupDecider<'_> {
         let member = find_leaving_member(group, ask)?;
         let mut work = GroupDraft::new(id, group);
         if ask.member_epoch == STATIC_LEAVE_EPOCH {
-            let mut current =
-                CurrentAssignment { epoch: STATIC_LEAVE_EPOCH, ..CurrentAssignment::clone(&member.current) };
+            let mut current = CurrentAssignment {
+                epoch: STATIC_LEAVE_EPOCH,
+                ..CurrentAssignment::clone(&member.current)
+            };
             current.revoking.clear();
             current.assigned.values_mut().flat_map(|p| p.values_mut()).for_each(|epoch| *epoch = 0);
             let member_id = ask.member_id.clone();
@@ -85,11 +89,17 @@ impl GroupDecider<'_> {
         member: &MemberId,
         timeout_ms: i32,
     ) {
-        self.timers.arm(timer(group.clone(), member.clone()), self.cx.now + timeout_from_ms(timeout_ms));
+        self.timers
+            .arm(timer(group.clone(), member.clone()), self.cx.now + timeout_from_ms(timeout_ms));
     }
 
     pub fn cancel_member_timers(&mut self, group: &GroupId, member: &MemberId) {
-        for timer in [GroupTimer::Session, GroupTimer::Revocation, GroupTimer::ClassicJoin, GroupTimer::ClassicSync] {
+        for timer in [
+            GroupTimer::Session,
+            GroupTimer::Revocation,
+            GroupTimer::ClassicJoin,
+            GroupTimer::ClassicSync,
+        ] {
             self.timers.cancel(&timer(group.clone(), member.clone()));
         }
     }
@@ -110,7 +120,8 @@ impl GroupDecider<'_> {
             return;
         }
         let gone = BTreeSet::from([member.clone()]);
-        let fenced = self.fence_members(groups, GroupDraft::new(id, group), &gone, reason.caused_by(member));
+        let fenced =
+            self.fence_members(groups, GroupDraft::new(id, group), &gone, reason.caused_by(member));
         if fenced.is_err() {
             // No batch can take it: looked at again later, like a member that is still heard of.
             let session_ms = self.group_settings(id).session_timeout_ms;

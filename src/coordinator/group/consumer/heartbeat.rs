@@ -4,20 +4,25 @@ use std::sync::Arc;
 
 use super::change::{ConsumerChange, without_epochs};
 use super::fence::validate_instance_owner;
-use super::state::{Assignment, ConsumerGroup, ConsumerMember, CurrentAssignment, MemberState, MemberSubscription};
+use super::state::{
+    Assignment, ConsumerGroup, ConsumerMember, CurrentAssignment, MemberState, MemberSubscription,
+};
 use super::step::GroupDraft;
 use super::types::{
-    ConsumerGroupError, ConsumerHeartbeatParams, ConsumerHeartbeatResult, JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH,
+    ConsumerGroupError, ConsumerHeartbeatParams, ConsumerHeartbeatResult, JOIN_EPOCH, LEAVE_EPOCH,
+    STATIC_LEAVE_EPOCH,
 };
 use super::{assignor::Assignor, regex};
 use crate::common::format_uuid;
 use crate::config::GroupSettings;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::events::RebalanceReason;
-use crate::coordinator::group::machine::{GroupAnswer, GroupConfig, GroupEffect, ClassicGroups, GroupDecider};
+use crate::coordinator::group::machine::{
+    ClassicGroups, GroupAnswer, GroupConfig, GroupDecider, GroupEffect,
+};
 use crate::coordinator::group::state::GroupMachine;
 use crate::coordinator::group::timers::GroupTimer;
-use crate::coordinator::group::types::{GroupId, ClassicGroupState, InstanceId, MemberId};
+use crate::coordinator::group::types::{ClassicGroupState, GroupId, InstanceId, MemberId};
 use crate::env::Random;
 use crate::metadata::ConfigResource;
 
@@ -36,11 +41,15 @@ pub struct SubscriptionUpdate {
 ///
 /// # Errors
 /// [`ConsumerFault::InvalidRequest`], [`ConsumerFault::UnsupportedAssignor`].
-pub fn validate_heartbeat(ask: &ConsumerHeartbeatParams, config: &GroupConfig) -> Result<(), ConsumerGroupError> {
+pub fn validate_heartbeat(
+    ask: &ConsumerHeartbeatParams,
+    config: &GroupConfig,
+) -> Result<(), ConsumerGroupError> {
     let is_blank = |text: &str| text.trim().is_empty();
     let is_blank_option = |text: &Option<Arc<str>>| text.as_deref().is_some_and(is_blank);
     let invalid = |why| Err(ConsumerGroupError::InvalidRequest(why));
-    let needs_id = ask.requires_member_id || ask.member_epoch > JOIN_EPOCH || ask.member_epoch == LEAVE_EPOCH;
+    let needs_id =
+        ask.requires_member_id || ask.member_epoch > JOIN_EPOCH || ask.member_epoch == LEAVE_EPOCH;
     if needs_id && is_blank(&ask.member_id) {
         return invalid("MemberId can't be empty.");
     }
@@ -85,7 +94,11 @@ pub fn validate_heartbeat(ask: &ConsumerHeartbeatParams, config: &GroupConfig) -
 }
 
 impl GroupDecider<'_> {
-    pub fn decide_consumer_heartbeat(&mut self, groups: &mut ClassicGroups, ask: &ConsumerHeartbeatParams) {
+    pub fn decide_consumer_heartbeat(
+        &mut self,
+        groups: &mut ClassicGroups,
+        ask: &ConsumerHeartbeatParams,
+    ) {
         let outcome = match ask.member_epoch {
             LEAVE_EPOCH | STATIC_LEAVE_EPOCH => self.handle_leave_heartbeat(groups, ask),
             _ => self.handle_heartbeat(groups, ask),
@@ -113,13 +126,19 @@ impl GroupDecider<'_> {
         let cause = work.rebalance_cause(&member_id);
         let before = get_or_create_member(&mut work, ask, &member_id)?;
         let about = merge_subscription(&before.subscription, ask);
-        let changed = self.update_subscription(&mut work, &member_id, &before.subscription, about)?;
+        let changed =
+            self.update_subscription(&mut work, &member_id, &before.subscription, about)?;
         self.update_group_epoch(&mut work, changed.needs_epoch_bump.then_some(cause));
         self.update_target_assignment(&mut work)?;
         self.reconcile_member(&mut work, &member_id, changed.topics_changed, ask.owned.as_ref())?;
         self.write_draft(groups, &mut work)?;
         let settings = self.group_settings(&work.id);
-        self.arm_member_timer(GroupTimer::Session, &work.id, &member_id, settings.session_timeout_ms);
+        self.arm_member_timer(
+            GroupTimer::Session,
+            &work.id,
+            &member_id,
+            settings.session_timeout_ms,
+        );
         let member = work.group.members.get(&member_id).cloned().unwrap_or_default();
         self.update_revocation_timer(&work.id, &member_id, &before.current, &member);
         let is_full = ask.rebalance_timeout_ms != -1
@@ -252,13 +271,16 @@ impl GroupDecider<'_> {
             return Ok(is_resolved);
         }
         let last = work.group.regexes.values().next();
-        if last.is_some_and(|last| self.cx.now_ms <= last.timestamp_ms + REGEX_REFRESH_MIN_INTERVAL_MS) {
+        if last
+            .is_some_and(|last| self.cx.now_ms <= last.timestamp_ms + REGEX_REFRESH_MIN_INTERVAL_MS)
+        {
             return Ok(is_resolved);
         }
         let refresh_ms = i64::from(self.config.consumer_regex_refresh_interval_ms);
         is_due |= regexes.len() != work.group.regexes.len();
         is_due |= last.is_none_or(|last| {
-            last.version < self.last_topic_creation_offset || self.cx.now_ms > last.timestamp_ms + refresh_ms
+            last.version < self.last_topic_creation_offset
+                || self.cx.now_ms > last.timestamp_ms + refresh_ms
         });
         if is_due {
             watch.is_resolving = true;
@@ -279,7 +301,9 @@ impl GroupDecider<'_> {
         let Some(group) = self.state.consumer_group(id) else { return };
         let mut work = GroupDraft::new(id, group);
         let mut bump = false;
-        for (regex, resolved) in resolved.into_iter().filter(|(r, _)| group.regex_subscriber_count(r) > 0) {
+        for (regex, resolved) in
+            resolved.into_iter().filter(|(r, _)| group.regex_subscriber_count(r) > 0)
+        {
             bump |= match group.regexes.get(&regex) {
                 Some(before) => before.topics != resolved.topics,
                 None => !resolved.topics.is_empty(),
@@ -298,7 +322,10 @@ pub fn not_found_error(text: String) -> GroupError {
 
 /// # Errors
 /// [`ConsumerFault::GroupNotFound`]: there is no such group, or it is a classic one.
-pub fn find_consumer_group<'g>(groups: &'g GroupMachine, id: &GroupId) -> Result<&'g ConsumerGroup, GroupError> {
+pub fn find_consumer_group<'g>(
+    groups: &'g GroupMachine,
+    id: &GroupId,
+) -> Result<&'g ConsumerGroup, GroupError> {
     match groups.consumer_group(id) {
         Some(group) => Ok(group),
         None if groups.has_group(id) => {
@@ -318,7 +345,9 @@ fn get_or_create_member(
     let joins = ask.member_epoch == JOIN_EPOCH;
     let Some(instance) = &ask.instance_id else {
         let Some(member) = work.group.members.get(id) else {
-            return joins.then(ConsumerMember::default).ok_or_else(|| unknown_member_error(id, &work.id));
+            return joins
+                .then(ConsumerMember::default)
+                .ok_or_else(|| unknown_member_error(id, &work.id));
         };
         validate_member_epoch(&member.current, ask)?;
         return Ok(member.clone());
@@ -351,8 +380,11 @@ pub fn replace_static_member(
 ) -> ConsumerMember {
     let target = work.group.target_assignment(old);
     work.remove_member(old);
-    let current =
-        Arc::new(CurrentAssignment { epoch: 0, previous_epoch: 0, ..CurrentAssignment::clone(&member.current) });
+    let current = Arc::new(CurrentAssignment {
+        epoch: 0,
+        previous_epoch: 0,
+        ..CurrentAssignment::clone(&member.current)
+    });
     work.push(ConsumerChange::Member(new.clone(), Some(member.subscription.clone())));
     work.push(ConsumerChange::Target(new.clone(), Some(target)));
     work.push(ConsumerChange::Current(new.clone(), Some(current.clone())));
@@ -365,7 +397,10 @@ pub fn unknown_member_error(member: &MemberId, group: &GroupId) -> ConsumerGroup
 
 /// The epoch before the current one will do if the answer with the current one may have been
 /// lost: the member owns nothing that it was not given.
-fn validate_member_epoch(current: &CurrentAssignment, ask: &ConsumerHeartbeatParams) -> Result<(), ConsumerGroupError> {
+fn validate_member_epoch(
+    current: &CurrentAssignment,
+    ask: &ConsumerHeartbeatParams,
+) -> Result<(), ConsumerGroupError> {
     let sent = ask.member_epoch;
     let is_subset = |owned: &Assignment| {
         owned.iter().all(|(topic, partitions)| {
@@ -381,7 +416,10 @@ fn validate_member_epoch(current: &CurrentAssignment, ask: &ConsumerHeartbeatPar
 }
 
 /// What the member has told by now.
-fn merge_subscription(before: &MemberSubscription, ask: &ConsumerHeartbeatParams) -> MemberSubscription {
+fn merge_subscription(
+    before: &MemberSubscription,
+    ask: &ConsumerHeartbeatParams,
+) -> MemberSubscription {
     let or_before =
         |new: &Option<Arc<str>>, before: &Option<Arc<str>>| new.clone().or_else(|| before.clone());
     let rebalance_timeout_ms = match ask.rebalance_timeout_ms {

@@ -22,14 +22,15 @@ mod types;
 
 pub use change::ConsumerChange;
 pub use convert::tombstones;
-pub use describe::{ConsumerMemberDescription, ConsumerGroupDescription, AssignedTopic};
+pub use describe::{AssignedTopic, ConsumerGroupDescription, ConsumerMemberDescription};
 pub use heartbeat::validate_heartbeat;
 pub use regex::resolve_regexes;
 pub use state::{
-    Assignment, ClassicMemberSettings, ConsumerGroup, ConsumerMember, CurrentAssignment, GroupEpoch, MemberState,
-    OwnedPartitions, ResolvedRegex, MemberSubscription, TargetEpoch,
+    Assignment, ClassicMemberSettings, ConsumerGroup, ConsumerMember, CurrentAssignment,
+    GroupEpoch, MemberState, MemberSubscription, OwnedPartitions, ResolvedRegex, TargetEpoch,
 };
 pub use step::TopicWatches;
 pub use types::{
-    ConsumerGroupError, ConsumerHeartbeatParams, ConsumerHeartbeatResult, JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH,
+    ConsumerGroupError, ConsumerHeartbeatParams, ConsumerHeartbeatResult, JOIN_EPOCH, LEAVE_EPOCH,
+    STATIC_LEAVE_EPOCH,
 };

@@ -16,7 +16,10 @@ impl ConsumerGroup {
     ///
     /// # Errors
     /// Not a member, or not with this epoch.
-    pub fn validate_offset_commit(&self, ask: &OffsetCommitParams) -> Result<StaleCommitter<'_>, GroupError> {
+    pub fn validate_offset_commit(
+        &self,
+        ask: &OffsetCommitParams,
+    ) -> Result<StaleCommitter<'_>, GroupError> {
         let epoch = ask.generation_id;
         if epoch < 0 && self.members.is_empty() {
             return Ok(None);

@@ -26,12 +26,17 @@ impl Reconciler<'_> {
     ///
     /// # Errors
     /// [`ConsumerFault::Fenced`]: a member in a state that is not known must start anew.
-    pub fn reconcile(&self, member: &CurrentAssignment) -> Result<CurrentAssignment, ConsumerGroupError> {
+    pub fn reconcile(
+        &self,
+        member: &CurrentAssignment,
+    ) -> Result<CurrentAssignment, ConsumerGroupError> {
         Ok(match member.state {
             MemberState::Stable if member.epoch != self.target_epoch => {
                 self.move_towards_target(member, member.epoch)
             }
-            MemberState::Stable if self.subscription_changed => self.revoke_unsubscribed_topics(member),
+            MemberState::Stable if self.subscription_changed => {
+                self.revoke_unsubscribed_topics(member)
+            }
             MemberState::Stable => member.clone(),
             MemberState::Unrevoked if self.still_owns(&member.revoking) => {
                 match self.subscription_changed {
@@ -39,7 +44,9 @@ impl Reconciler<'_> {
                     false => member.clone(),
                 }
             }
-            MemberState::Unrevoked | MemberState::Unreleased => self.move_towards_target(member, member.epoch),
+            MemberState::Unrevoked | MemberState::Unreleased => {
+                self.move_towards_target(member, member.epoch)
+            }
             MemberState::Unknown if self.owned.is_none_or(|owned| !owned.is_empty()) => {
                 return Err(ConsumerGroupError::UnknownState);
             }
@@ -115,12 +122,23 @@ impl Reconciler<'_> {
             }
         }
         let state = if waits { MemberState::Unreleased } else { MemberState::Stable };
-        CurrentAssignment { state, assigned, revoking: OwnedPartitions::new(), ..empty_at_epoch(member, self.target_epoch) }
+        CurrentAssignment {
+            state,
+            assigned,
+            revoking: OwnedPartitions::new(),
+            ..empty_at_epoch(member, self.target_epoch)
+        }
     }
 }
 
 /// The member in `epoch`, without partitions.
 fn empty_at_epoch(member: &CurrentAssignment, epoch: i32) -> CurrentAssignment {
     let (assigned, revoking) = (OwnedPartitions::new(), OwnedPartitions::new());
-    CurrentAssignment { epoch, previous_epoch: member.epoch, state: member.state, assigned, revoking }
+    CurrentAssignment {
+        epoch,
+        previous_epoch: member.epoch,
+        state: member.state,
+        assigned,
+        revoking,
+    }
 }

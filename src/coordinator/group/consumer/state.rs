@@ -7,7 +7,7 @@ use imbl::OrdMap;
 
 use super::change::ConsumerChange;
 use crate::common::{TopicId, TopicName};
-use crate::coordinator::group::types::{InstanceId, MemberId, JoinProtocol};
+use crate::coordinator::group::types::{InstanceId, JoinProtocol, MemberId};
 
 /// Partitions by topic.
 pub type Assignment = BTreeMap<TopicId, BTreeSet<i32>>;
@@ -162,7 +162,11 @@ impl ConsumerGroup {
             ConsumerChange::Current(id, current) => match current {
                 Some(current) => self.set_current_assignment(id, current.clone()),
                 None if self.members.contains_key(id) => {
-                    let gone = CurrentAssignment { epoch: -1, previous_epoch: -1, ..CurrentAssignment::default() };
+                    let gone = CurrentAssignment {
+                        epoch: -1,
+                        previous_epoch: -1,
+                        ..CurrentAssignment::default()
+                    };
                     self.set_current_assignment(id, Arc::new(gone));
                 }
                 None => {}
@@ -290,7 +294,9 @@ impl ConsumerGroup {
     /// The assignor that most members ask for, if any asks for one.
     pub fn preferred_assignor(&self) -> Option<&Arc<str>> {
         let mut votes: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
-        for assignor in self.members.values().filter_map(|member| member.subscription.assignor.as_ref()) {
+        for assignor in
+            self.members.values().filter_map(|member| member.subscription.assignor.as_ref())
+        {
             *votes.entry(assignor).or_default() += 1;
         }
         votes.into_iter().max_by_key(|(_, count)| *count).map(|(name, _)| name)

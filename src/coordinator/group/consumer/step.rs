@@ -11,7 +11,7 @@ use super::{assignor, hash, reconcile};
 use crate::common::{Offset, TopicId};
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::events::{RebalanceCause, RebalanceReason, RebalanceStart};
-use crate::coordinator::group::machine::{GroupEffect, ClassicGroups, GroupDecider};
+use crate::coordinator::group::machine::{ClassicGroups, GroupDecider, GroupEffect};
 use crate::coordinator::group::record::GroupRecord;
 use crate::coordinator::group::timers::GroupTimer;
 use crate::coordinator::group::types::{CONSUMER_TYPE, GroupId, MemberId};
@@ -75,7 +75,12 @@ impl GroupDraft {
 
     /// The cause of the rebalance, should what this member is about to say begin one.
     pub fn rebalance_cause(&self, id: &MemberId) -> RebalanceCause {
-        if self.group.members.contains_key(id) { RebalanceReason::Subscription } else { RebalanceReason::Join }.caused_by(id)
+        if self.group.members.contains_key(id) {
+            RebalanceReason::Subscription
+        } else {
+            RebalanceReason::Join
+        }
+        .caused_by(id)
     }
 
     /// A record that is not of the consumer group.
@@ -95,18 +100,28 @@ impl GroupDecider<'_> {
     ///
     /// # Errors
     /// [`GroupError::TooLarge`]: nothing has changed.
-    pub fn write_draft(&mut self, groups: &mut ClassicGroups, work: &mut GroupDraft) -> Result<(), GroupError> {
+    pub fn write_draft(
+        &mut self,
+        groups: &mut ClassicGroups,
+        work: &mut GroupDraft,
+    ) -> Result<(), GroupError> {
         self.try_add_records(std::mem::take(&mut work.records))?;
         self.decision.effects.append(&mut work.effects);
         if work.was_classic {
             self.unload_classic_group(groups, &work.id);
             for (id, member) in &work.group.members {
                 let Some(classic) = &member.subscription.classic else { continue };
-                self.arm_member_timer(GroupTimer::Session, &work.id, id, classic.session_timeout_ms);
+                self.arm_member_timer(
+                    GroupTimer::Session,
+                    &work.id,
+                    id,
+                    classic.session_timeout_ms,
+                );
             }
         }
         if let Some(checked) = work.checked_image_offset {
-            self.topic_watches.entry(work.id.clone()).or_default().checked_image_offset = Some(checked);
+            self.topic_watches.entry(work.id.clone()).or_default().checked_image_offset =
+                Some(checked);
         }
         Ok(())
     }
@@ -154,7 +169,10 @@ impl GroupDecider<'_> {
     }
 
     /// The assignor that most members want, else the broker's first.
-    fn select_assignor(&self, group: &ConsumerGroup) -> Result<assignor::Assignor, ConsumerGroupError> {
+    fn select_assignor(
+        &self,
+        group: &ConsumerGroup,
+    ) -> Result<assignor::Assignor, ConsumerGroupError> {
         let name = self.assignor_name(group);
         assignor::Assignor::from_name(&name)
             .ok_or_else(|| ConsumerGroupError::Assignor(format!("there is no assignor {name}")))
@@ -186,7 +204,11 @@ impl GroupDecider<'_> {
     }
 
     /// Topics of a member that are there.
-    fn subscribed_topic_ids(&self, group: &ConsumerGroup, about: &MemberSubscription) -> BTreeSet<TopicId> {
+    fn subscribed_topic_ids(
+        &self,
+        group: &ConsumerGroup,
+        about: &MemberSubscription,
+    ) -> BTreeSet<TopicId> {
         let names = group.member_topics(about);
         names.iter().filter_map(|name| self.image.topics().id(name)).collect()
     }

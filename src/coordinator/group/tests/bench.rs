@@ -13,7 +13,9 @@ use super::super::*;
 use crate::config::BrokerConfig;
 use crate::env::Instant;
 use crate::machine::testing::assert_round_trip;
-use crate::machine::{Context, Decision, ReplayEntry, EntryKind, Machine, Position, Ticket, AppendMode};
+use crate::machine::{
+    AppendMode, Context, Decision, EntryKind, Machine, Position, ReplayEntry, Ticket,
+};
 use crate::metadata::Image;
 
 pub const START_MS: i64 = 1_700_000_000_000;
@@ -60,7 +62,11 @@ impl GroupFixture {
 
     fn decide(
         &mut self,
-        decide: impl FnOnce(&GroupMachine, &mut GroupSoftState, &Context<'_, GroupWorld>) -> Decision<GroupMachine>,
+        decide: impl FnOnce(
+            &GroupMachine,
+            &mut GroupSoftState,
+            &Context<'_, GroupWorld>,
+        ) -> Decision<GroupMachine>,
     ) -> Ticket {
         let world = GroupWorld::new(Arc::new(ArcSwap::from_pointee(self.config.clone())));
         world.image.store(self.image.clone());
@@ -173,7 +179,11 @@ impl GroupFixture {
         (member_id, ticket)
     }
 
-    pub fn sync(&mut self, joined: &JoinResult, assignments: &[(&MemberId, &'static [u8])]) -> Ticket {
+    pub fn sync(
+        &mut self,
+        joined: &JoinResult,
+        assignments: &[(&MemberId, &'static [u8])],
+    ) -> Ticket {
         let own = |(id, bytes): &(&MemberId, &'static [u8])| {
             (MemberId::clone(id), Bytes::from_static(bytes))
         };
@@ -192,10 +202,10 @@ impl GroupFixture {
 
     /// `members` dynamic members of group `g`, stable; the leader first.
     pub fn create_stable_group(&mut self, members: usize) -> Vec<JoinResult> {
-        let tickets: Vec<Ticket> =
-            (0..members).map(|_| self.join_with_id(join_as("")).1).collect();
+        let tickets: Vec<Ticket> = (0..members).map(|_| self.join_with_id(join_as("")).1).collect();
         self.advance_ms(10_000);
-        let mut joined: Vec<JoinResult> = tickets.into_iter().map(|t| self.expect_joined(t)).collect();
+        let mut joined: Vec<JoinResult> =
+            tickets.into_iter().map(|t| self.expect_joined(t)).collect();
         joined.sort_by_key(|member| member.member_id != member.leader);
         let synced: Vec<Ticket> = joined.iter().map(|member| self.sync(member, &[])).collect();
         synced.into_iter().for_each(|ticket| drop(self.expect_synced(ticket)));
@@ -296,8 +306,12 @@ pub fn protocol(name: &str) -> JoinProtocol {
 
 /// Commits `offset` for `t-0`.
 pub fn commit_as(member_id: &str, generation_id: i32, offset: i64) -> OffsetCommitParams {
-    let partition =
-        OffsetCommitPartition { partition: 0, offset, leader_epoch: -1, metadata: Some("m".into()) };
+    let partition = OffsetCommitPartition {
+        partition: 0,
+        offset,
+        leader_epoch: -1,
+        metadata: Some("m".into()),
+    };
     OffsetCommitParams {
         group_id: "g".into(),
         generation_id,
@@ -337,7 +351,9 @@ pub fn summarize(answer: &GroupAnswer) -> String {
         GroupAnswer::Join(outcome) => {
             result_label(&outcome.as_ref().map(|_| ()).map_err(|refused| refused.error.clone()))
         }
-        GroupAnswer::Sync(outcome) => result_label(&outcome.as_ref().map(|_| ()).map_err(Clone::clone)),
+        GroupAnswer::Sync(outcome) => {
+            result_label(&outcome.as_ref().map(|_| ()).map_err(Clone::clone))
+        }
         GroupAnswer::Heartbeat(outcome) => result_label(outcome),
         GroupAnswer::Leave(left) => {
             left.iter().map(|member| result_label(&member.result)).collect::<Vec<_>>().join(" ")
@@ -346,7 +362,9 @@ pub fn summarize(answer: &GroupAnswer) -> String {
             Ok(outcomes) => all(outcomes),
             Err(error) => result_label(&Err(error.clone())),
         },
-        GroupAnswer::Delete(outcome) => result_label(&outcome.as_ref().map(|_| ()).map_err(Clone::clone)),
+        GroupAnswer::Delete(outcome) => {
+            result_label(&outcome.as_ref().map(|_| ()).map_err(Clone::clone))
+        }
         GroupAnswer::ConsumerHeartbeat(outcome) => {
             result_label(&outcome.as_ref().map(|_| ()).map_err(Clone::clone))
         }

@@ -11,7 +11,7 @@ use crate::common::BrokerId;
 use crate::env::Env;
 use crate::machine::testing::{MemoryJournal, simulated_env};
 use crate::machine::{Journal, Position};
-use crate::metadata::{MetadataDelta, GROUP_TOPIC, Image, MetadataSubscriber};
+use crate::metadata::{GROUP_TOPIC, Image, MetadataDelta, MetadataSubscriber};
 use crate::protocol::records::metadata as records;
 use records::MetadataRecord;
 
@@ -48,7 +48,8 @@ impl CoordinatorFixture {
     pub fn restart(&mut self) {
         self.coordinator.stop();
         self.coordinator = new_coordinator(&self.env, &self.config, &self.journals);
-        self.coordinator.on_metadata_update(&MetadataDelta::between(Arc::default(), self.image.clone()));
+        self.coordinator
+            .on_metadata_update(&MetadataDelta::between(Arc::default(), self.image.clone()));
     }
 
     /// Lets every task come to rest.
@@ -63,7 +64,8 @@ impl CoordinatorFixture {
             after.apply(record, at);
         }
         let after = Arc::new(after);
-        self.coordinator.on_metadata_update(&MetadataDelta::between(self.image.clone(), after.clone()));
+        self.coordinator
+            .on_metadata_update(&MetadataDelta::between(self.image.clone(), after.clone()));
         self.image = after;
     }
 

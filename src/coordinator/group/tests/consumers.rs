@@ -32,7 +32,10 @@ pub fn image_with_topics(partitions: &[i32]) -> Arc<Image> {
 }
 
 pub fn fixture_with_topics(partitions: &[i32]) -> GroupFixture {
-    let mut bench = GroupFixture::with_config(GroupConfig { consumer_assignment_interval_ms: 0, ..default_config() });
+    let mut bench = GroupFixture::with_config(GroupConfig {
+        consumer_assignment_interval_ms: 0,
+        ..default_config()
+    });
     bench.image = image_with_topics(partitions);
     bench
 }
@@ -71,7 +74,10 @@ fn heartbeat_owning(id: &str, epoch: i32, owned: &[(u128, &[i32])]) -> ConsumerH
     let topic = |(n, partitions): &(u128, &[i32])| {
         (topic_id(*n), partitions.iter().copied().collect::<BTreeSet<i32>>())
     };
-    ConsumerHeartbeatParams { owned: Some(owned.iter().map(topic).collect()), ..heartbeat(id, epoch) }
+    ConsumerHeartbeatParams {
+        owned: Some(owned.iter().map(topic).collect()),
+        ..heartbeat(id, epoch)
+    }
 }
 
 fn format_assignment(assignment: &Assignment) -> String {
@@ -86,7 +92,9 @@ fn format_assignment(assignment: &Assignment) -> String {
 pub fn send(bench: &mut GroupFixture, ask: ConsumerHeartbeatParams) -> String {
     match bench.call(GroupRequest::ConsumerHeartbeat(ask)) {
         GroupAnswer::ConsumerHeartbeat(Ok(told)) => match &told.assignment {
-            Some(assignment) => format!("{} [{}]", told.member_epoch, format_assignment(assignment)),
+            Some(assignment) => {
+                format!("{} [{}]", told.member_epoch, format_assignment(assignment))
+            }
             None => told.member_epoch.to_string(),
         },
         other => summarize(&other),
@@ -185,7 +193,11 @@ fn target_assignment_is_computed_at_most_once_per_interval() {
     let mut bench = fixture_with_topics(&[2]);
     bench.config.consumer_assignment_interval_ms = 1_000;
     assert_eq!(send(&mut bench, first_heartbeat("a", &["t1"])), "2 [t1:0,1]");
-    assert_eq!(send(&mut bench, first_heartbeat("b", &["t1"])), "2 []", "too early for another one");
+    assert_eq!(
+        send(&mut bench, first_heartbeat("b", &["t1"])),
+        "2 []",
+        "too early for another one"
+    );
     assert_eq!(describe(&mut bench).state, "Assigning");
     assert_eq!(send(&mut bench, heartbeat("a", 2)), "2");
     bench.advance_ms(1_000);
@@ -204,11 +216,18 @@ fn group_uses_the_assignor_that_most_members_request() {
     assert_eq!(&*describe(&mut bench).assignor, "range");
     send(&mut bench, heartbeat("a", 2));
     send(&mut bench, first_heartbeat("b", &["t1", "t2"]));
-    let targets: Vec<String> =
-        bench.machine.consumer_group("g").unwrap().targets.values().map(|t| format_assignment(t)).collect();
+    let targets: Vec<String> = bench
+        .machine
+        .consumer_group("g")
+        .unwrap()
+        .targets
+        .values()
+        .map(|t| format_assignment(t))
+        .collect();
     assert_eq!(targets, ["t1:0 t2:0", "t1:1 t2:1"]);
-    let checked =
-        |ask: &ConsumerHeartbeatParams| validate_heartbeat(ask, &default_config()).map_err(|fault| fault.to_string());
+    let checked = |ask: &ConsumerHeartbeatParams| {
+        validate_heartbeat(ask, &default_config()).map_err(|fault| fault.to_string())
+    };
     assert_eq!(
         checked(&asks("a", "sticky")).unwrap_err(),
         "ServerAssignor sticky is not supported. Supported assignors: uniform, range."
@@ -245,7 +264,11 @@ fn returning_static_member_keeps_its_partitions() {
     assert_eq!(send(&mut bench, instance(first_heartbeat("b", &["t1"]))), "unreleased");
     assert_eq!(send(&mut bench, instance(heartbeat("b", 2))), "fenced");
     assert_eq!(send(&mut bench, instance(heartbeat("a", -2))), "-2");
-    assert_eq!(send(&mut bench, instance(first_heartbeat("b", &["t1"]))), "2 [t1:0,1]", "no rebalance");
+    assert_eq!(
+        send(&mut bench, instance(first_heartbeat("b", &["t1"]))),
+        "2 [t1:0,1]",
+        "no rebalance"
+    );
     assert_eq!(send(&mut bench, instance(heartbeat("a", 2))), "fenced");
     let stranger = ConsumerHeartbeatParams { instance_id: Some("j".into()), ..heartbeat("a", 2) };
     assert_eq!(send(&mut bench, stranger), "unknown member");
@@ -257,8 +280,11 @@ fn regex_is_resolved_by_an_effect_and_dropped_when_unused() {
     let mut bench = fixture_with_topics(&[1, 1]);
     // The first assignment does not wait for it.
     bench.config.consumer_assignment_interval_ms = 1_000;
-    let by =
-        |regex: &str, ask| ConsumerHeartbeatParams { regex: Some(regex.into()), topics: None, ..ask };
+    let by = |regex: &str, ask| ConsumerHeartbeatParams {
+        regex: Some(regex.into()),
+        topics: None,
+        ..ask
+    };
     assert_eq!(send(&mut bench, by("t[", first_heartbeat("a", &[]))), "regex");
     assert_eq!(send(&mut bench, by("t.*", first_heartbeat("a", &[]))), "1 []");
     let asked = bench.effects.pop();
@@ -269,8 +295,11 @@ fn regex_is_resolved_by_an_effect_and_dropped_when_unused() {
     bench.submit(GroupRequest::RegexesResolved(group_id, resolved));
     assert_eq!(send(&mut bench, heartbeat("a", 1)), "2 [t1:0 t2:0]");
     bench.advance_ms(1_000);
-    let none =
-        ConsumerHeartbeatParams { regex: Some("".into()), topics: Some(vec![]), ..heartbeat("a", 2) };
+    let none = ConsumerHeartbeatParams {
+        regex: Some("".into()),
+        topics: Some(vec![]),
+        ..heartbeat("a", 2)
+    };
     assert_eq!(send(&mut bench, none), "2 []");
     assert!(bench.machine.consumer_group("g").unwrap().regexes.is_empty());
 }
@@ -301,7 +330,10 @@ fn offset_commit_and_fetch_validate_the_member_epoch() {
         ("a", 1, true, "stale epoch"), ("a", 1, false, "generation"), ("b", 2, true, "unknown member"),
     ];
     for (member, epoch, knows_group_not_found, expected) in table {
-        let ask = OffsetCommitParams { supports_group_not_found: knows_group_not_found, ..commit(member, epoch) };
+        let ask = OffsetCommitParams {
+            supports_group_not_found: knows_group_not_found,
+            ..commit(member, epoch)
+        };
         assert_eq!(bench.commit(in_transaction(ask)), expected, "{member} {epoch}");
     }
     send(&mut bench, first_heartbeat("b", &["t1"]));
@@ -333,7 +365,8 @@ fn a_commit_with_an_older_epoch_is_written_whole_or_not_at_all() {
         ask.topics = vec![OffsetCommitTopic { id: topic_id(1), name: "t1".into(), partitions }];
         ask
     };
-    let before_v6 = |ask| OffsetCommitParams { supports_group_not_found: false, ..in_transaction(ask) };
+    let before_v6 =
+        |ask| OffsetCommitParams { supports_group_not_found: false, ..in_transaction(ask) };
     // It has kept partition 0 and given up 1.
     #[rustfmt::skip]
     let table = [
@@ -355,7 +388,8 @@ fn a_commit_with_an_older_epoch_is_written_whole_or_not_at_all() {
 fn upgrade_during_the_first_rebalance_does_not_return_epoch_zero() {
     let mut bench = fixture_with_topics(&[2]);
     let (_, waits) = bench.join_with_id(classic_join_as(""));
-    let by_regex = ConsumerHeartbeatParams { regex: Some("t.*".into()), ..first_heartbeat("new", &[]) };
+    let by_regex =
+        ConsumerHeartbeatParams { regex: Some("t.*".into()), ..first_heartbeat("new", &[]) };
     assert_eq!(send(&mut bench, by_regex), "1 []");
     assert!(bench.take_response(waits).is_some(), "the classic member joins anew");
 }
@@ -378,7 +412,11 @@ fn a_classic_group_is_converted_when_a_consumer_joins_and_back_when_it_leaves() 
     let ticket = bench.sync(&joined, &[(&member, all)]);
     bench.expect_synced(ticket);
     bench.config.consumer_migration_policy = crate::config::MigrationPolicy::Disabled;
-    assert_eq!(send(&mut bench, first_heartbeat("new", &["t1"])), "no group", "not with this policy");
+    assert_eq!(
+        send(&mut bench, first_heartbeat("new", &["t1"])),
+        "no group",
+        "not with this policy"
+    );
     bench.config.consumer_migration_policy = crate::config::MigrationPolicy::Bidirectional;
     assert_eq!(send(&mut bench, first_heartbeat("new", &["t1"])), "2 []");
     assert_eq!(bench.heartbeat(&member, 1), "rebalance");

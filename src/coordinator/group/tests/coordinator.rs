@@ -12,7 +12,8 @@ use records::MetadataRecord;
 impl CoordinatorFixture {
     async fn commit(&self, ask: OffsetCommitParams) -> Vec<String> {
         let outcomes = self.coordinator.commit_offsets(ask).await;
-        let one = |topic: &OffsetTopicResult| summarize(&GroupAnswer::Commit(Ok(vec![topic.clone()])));
+        let one =
+            |topic: &OffsetTopicResult| summarize(&GroupAnswer::Commit(Ok(vec![topic.clone()])));
         outcomes.iter().map(|topic| format!("{}: {}", topic.name, one(topic))).collect()
     }
 }
@@ -134,9 +135,12 @@ fn offsets_are_fetched_by_name_and_by_id() {
     on_virtual_time(async {
         let cluster = CoordinatorFixture::start().await;
         let group_id = cluster.group_id_for_partition(0);
-        cluster.commit(OffsetCommitParams { group_id: group_id.clone(), ..commit_as("", -1, 5) }).await;
+        cluster
+            .commit(OffsetCommitParams { group_id: group_id.clone(), ..commit_as("", -1, 5) })
+            .await;
         let (t, other) = (TopicId(uuid::Uuid::from_u128(2)), TopicId(uuid::Uuid::from_u128(9)));
-        let asked = |id, name: &str| OffsetFetchTopic { id, name: name.into(), partitions: vec![0] };
+        let asked =
+            |id, name: &str| OffsetFetchTopic { id, name: name.into(), partitions: vec![0] };
         let by_id = vec![asked(other, ""), asked(t, "")];
         let by_name = vec![asked(TopicId::NONE, "ghost"), asked(TopicId::NONE, "t")];
         #[rustfmt::skip]
@@ -172,8 +176,9 @@ fn invalid_requests_are_rejected_before_the_group_lookup() {
     on_virtual_time(async {
         let cluster = CoordinatorFixture::start().await;
         let join = |ask: JoinParams| cluster.coordinator.join_group(ask);
-        let refused =
-            |error: GroupClientError| Err(JoinGroupError { member_id: "m".into(), error: error.into() });
+        let refused = |error: GroupClientError| {
+            Err(JoinGroupError { member_id: "m".into(), error: error.into() })
+        };
         let no_group = JoinParams { group_id: "".into(), session_timeout_ms: 1, ..join_as("m") };
         assert_eq!(join(no_group).await, refused(GroupClientError::InvalidGroupId));
         for sent_ms in [5_999, 1_800_001] {
@@ -213,7 +218,10 @@ fn deleting_a_topic_or_a_group_deletes_its_offsets() {
         };
         let deleted = cluster.coordinator.delete_offsets(delete).await;
         assert_eq!(deleted.as_ref().map(Vec::len), Ok(2), "one entry for each topic");
-        assert_eq!(summarize(&GroupAnswer::DeleteOffsets(deleted)), "no topic no topic no topic ok");
+        assert_eq!(
+            summarize(&GroupAnswer::DeleteOffsets(deleted)),
+            "no topic no topic no topic ok"
+        );
         let ids = vec![cluster.group_id_for_partition(0), "nobody".into()];
         let deleted = cluster.coordinator.delete_groups([ids.clone(), ids].concat()).await;
         assert_eq!(deleted.len(), 2, "a group that is named twice is answered once");

@@ -15,10 +15,8 @@ fn to_rows(topics: &[FetchedTopicOffsets]) -> Vec<(String, i32, i64, String, boo
     let one = |topic: &FetchedTopicOffsets| {
         let name = topic.name.to_string();
         let all = topic.partitions.iter();
-        all.map(|p| {
-            (name.clone(), p.partition, p.offset, p.metadata.to_string(), p.result.is_ok())
-        })
-        .collect::<Vec<_>>()
+        all.map(|p| (name.clone(), p.partition, p.offset, p.metadata.to_string(), p.result.is_ok()))
+            .collect::<Vec<_>>()
     };
     topics.iter().flat_map(one).collect()
 }
@@ -191,7 +189,9 @@ fn a_group_with_more_offsets_than_fit_a_batch_is_deleted_in_steps() {
     bench.batch_bytes_max = 2_000;
     assert_eq!(bench.commit(ask), "too large");
     let mut steps = 1;
-    while bench.call(GroupRequest::Delete("g".into())) == GroupAnswer::Delete(Ok(DeletionProgress::Partial)) {
+    while bench.call(GroupRequest::Delete("g".into()))
+        == GroupAnswer::Delete(Ok(DeletionProgress::Partial))
+    {
         steps += 1;
     }
     assert!(steps > 1);

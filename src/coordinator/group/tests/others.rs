@@ -28,7 +28,8 @@ const STREAMS: (u8, u8) = (17, 19);
 fn unsupported_group_is_listed_and_keeps_its_offsets() {
     for ((metadata, member), name) in [(SHARE, "share"), (STREAMS, "streams")] {
         let mut bench = fixture_with_group(metadata, member);
-        let GroupAnswer::List(listed) = bench.call(GroupRequest::List(ListGroupsFilter::default())) else {
+        let GroupAnswer::List(listed) = bench.call(GroupRequest::List(ListGroupsFilter::default()))
+        else {
             panic!("a list")
         };
         assert_eq!((listed.len(), listed[0].group_type), (1, name));
@@ -43,7 +44,10 @@ fn unsupported_group_is_listed_and_keeps_its_offsets() {
 fn classic_group_can_replace_a_streams_group_but_not_a_share_group() {
     let mut share = fixture_with_group(SHARE.0, SHARE.1);
     let ticket = share.join(join_as(""));
-    assert_eq!(share.expect_join_error(ticket).error, GroupClientError::InconsistentProtocol.into());
+    assert_eq!(
+        share.expect_join_error(ticket).error,
+        GroupClientError::InconsistentProtocol.into()
+    );
     let mut streams = fixture_with_group(STREAMS.0, STREAMS.1);
     streams.join_with_id(join_as(""));
     streams.fail_over();
@@ -56,7 +60,6 @@ fn a_deleted_group_leaves_no_record() {
     let deleted = bench.call(GroupRequest::Delete("g".into()));
     assert_eq!(deleted, GroupAnswer::Delete(Ok(DeletionProgress::Done)));
     assert_eq!((bench.machine.group_count(), bench.machine.offset_count()), (0, 0));
-    let ends =
-        |record: &&GroupRecord| matches!(record, GroupRecord::Unsupported(it) if it.value.is_none());
+    let ends = |record: &&GroupRecord| matches!(record, GroupRecord::Unsupported(it) if it.value.is_none());
     assert_eq!(bench.log.iter().filter(ends).count(), 2);
 }

@@ -6,13 +6,16 @@ use std::sync::Arc;
 use super::super::events::{RebalanceReason, RebalanceStart};
 use super::super::*;
 use super::bench::*;
-use super::consumers::{send, heartbeat, fixture_with_topics, classic_join_as, image_with_topics, first_heartbeat};
+use super::consumers::{
+    classic_join_as, first_heartbeat, fixture_with_topics, heartbeat, image_with_topics, send,
+};
 use crate::telemetry::{Event, Metrics};
 
 /// The rebalances since the last look: protocol, epoch, reason, member and the client's reason.
 fn take_rebalances(bench: &mut GroupFixture) -> Vec<String> {
     let shown = |effect| {
-        let GroupEffect::RebalanceStarted(RebalanceStart { protocol, epoch, cause, .. }) = effect else {
+        let GroupEffect::RebalanceStarted(RebalanceStart { protocol, epoch, cause, .. }) = effect
+        else {
             return None;
         };
         let [member, said] = [cause.member_id, cause.client_reason].map(Option::unwrap_or_default);
@@ -44,7 +47,11 @@ fn classic_group_reports_the_cause_of_each_rebalance() {
     for (members, step, reason, said) in table {
         let mut bench = fixture_with_topics(&[]);
         let leader = bench.create_stable_group(members)[0].member_id.clone();
-        assert_eq!(take_rebalances(&mut bench), [format!("classic 1 Join {leader}")], "once for all members");
+        assert_eq!(
+            take_rebalances(&mut bench),
+            [format!("classic 1 Join {leader}")],
+            "once for all members"
+        );
         step(&mut bench, &leader);
         assert_eq!(take_rebalances(&mut bench), [format!("classic 2 {reason} {leader}{said}")]);
     }
@@ -65,7 +72,8 @@ fn classic_group_reports_why_a_rebalance_restarts() {
         [(silence, "SyncTimeout"), (restart, "StaticRejoin"), (overflow, "AssignmentTooLarge")];
     for (step, reason) in table {
         let mut bench = GroupFixture::new();
-        let ticket = bench.join(JoinParams { rebalance_timeout_ms: 20_000, ..static_join_as("", "i") });
+        let ticket =
+            bench.join(JoinParams { rebalance_timeout_ms: 20_000, ..static_join_as("", "i") });
         bench.advance_ms(10_000);
         let leader = bench.expect_joined(ticket);
         step(&mut bench, &leader);
@@ -123,7 +131,8 @@ fn only_existing_offsets_count_as_deleted() {
     bench.commit(commit_as("", -1, 1));
     for _ in 0..2 {
         let topics = vec![("t".into(), vec![0, 7])];
-        bench.call(GroupRequest::DeleteOffsets(OffsetDeleteParams { group_id: "g".into(), topics }));
+        bench
+            .call(GroupRequest::DeleteOffsets(OffsetDeleteParams { group_id: "g".into(), topics }));
         bench.effects.drain(..).for_each(|effect| effect.emit(&metrics));
         assert_eq!(metrics.offset_deletions.get(), 1);
     }
@@ -151,7 +160,10 @@ fn downgrade_reports_a_single_rebalance() {
     send(&mut bench, first_heartbeat("a", &["t1"]));
     bench.join(classic_join_as("old"));
     send(&mut bench, heartbeat("a", -1));
-    assert_eq!(take_rebalances(&mut bench), ["consumer 2 Join a", "consumer 3 Join old", "classic 4 Leave a"]);
+    assert_eq!(
+        take_rebalances(&mut bench),
+        ["consumer 2 Join a", "consumer 3 Join old", "classic 4 Leave a"]
+    );
 }
 
 #[test]

@@ -94,7 +94,8 @@ fn assignments_reach_their_members_byte_for_byte() {
     let mut bench = GroupFixture::new();
     let tickets: Vec<Ticket> = (0..3).map(|_| bench.join_with_id(join_as("")).1).collect();
     bench.advance_ms(10_000);
-    let joined: Vec<JoinResult> = tickets.into_iter().map(|ticket| bench.expect_joined(ticket)).collect();
+    let joined: Vec<JoinResult> =
+        tickets.into_iter().map(|ticket| bench.expect_joined(ticket)).collect();
     let (leaders, followers): (Vec<_>, Vec<_>) =
         joined.iter().partition(|member| member.member_id == member.leader);
     let leader = leaders[0];
@@ -141,7 +142,8 @@ fn member_that_does_not_sync_is_removed_after_the_rebalance_timeout() {
     let mut bench = GroupFixture::new();
     let tickets: Vec<Ticket> = (0..2).map(|_| bench.join_with_id(join_as("")).1).collect();
     bench.advance_ms(10_000);
-    let members: Vec<JoinResult> = tickets.into_iter().map(|ticket| bench.expect_joined(ticket)).collect();
+    let members: Vec<JoinResult> =
+        tickets.into_iter().map(|ticket| bench.expect_joined(ticket)).collect();
     let leader = members.iter().find(|m| m.member_id == m.leader).expect("a leader").clone();
     let ticket = bench.sync(&leader, &[]);
     bench.expect_synced(ticket);
@@ -236,7 +238,8 @@ fn rejoin_rebalances_only_for_changed_protocols_or_the_leader() {
     ];
     for (who, ask, state) in table {
         let mut bench = GroupFixture::new();
-        let members = if who == 0 { bench.create_stable_group(1) } else { bench.create_stable_group(2) };
+        let members =
+            if who == 0 { bench.create_stable_group(1) } else { bench.create_stable_group(2) };
         let member_id = members[who].member_id.clone();
         let ticket = bench.join(JoinParams { member_id, ..ask });
         assert_eq!(bench.state(), state);
@@ -262,7 +265,10 @@ fn second_join_of_a_member_supersedes_the_first() {
     let mut bench = GroupFixture::new();
     let (member_id, first) = bench.join_with_id(join_as(""));
     let second = bench.join(join_as(&member_id));
-    assert_eq!(bench.expect_join_error(first).error, RetriableGroupError::RebalanceInProgress.into());
+    assert_eq!(
+        bench.expect_join_error(first).error,
+        RetriableGroupError::RebalanceInProgress.into()
+    );
     bench.advance_ms(10_000);
     assert_eq!(bench.expect_joined(second).generation_id, 1);
 }
@@ -287,7 +293,11 @@ fn members_vote_for_a_protocol_that_all_support() {
         }
         bench.advance_ms(10_000);
         for ticket in tickets {
-            assert_eq!(bench.expect_joined(ticket).protocol_name.as_deref(), Some(chosen), "{members:?}");
+            assert_eq!(
+                bench.expect_joined(ticket).protocol_name.as_deref(),
+                Some(chosen),
+                "{members:?}"
+            );
         }
     }
 }
@@ -433,7 +443,9 @@ struct ModelClient {
 
 impl ModelClient {
     fn poll_response(&mut self, bench: &mut GroupFixture) {
-        let Some(answer) = self.pending.and_then(|ticket| bench.take_response(ticket)) else { return };
+        let Some(answer) = self.pending.and_then(|ticket| bench.take_response(ticket)) else {
+            return;
+        };
         self.pending = None;
         match answer {
             GroupAnswer::Join(Ok(joined)) => {
@@ -442,7 +454,9 @@ impl ModelClient {
                 (self.member_id, self.generation_id) = (joined.member_id, joined.generation_id);
             }
             GroupAnswer::Join(Err(refused)) => match refused.error {
-                GroupError::Retriable(RetriableGroupError::MemberIdRequired) => self.member_id = refused.member_id,
+                GroupError::Retriable(RetriableGroupError::MemberIdRequired) => {
+                    self.member_id = refused.member_id
+                }
                 GroupError::Client(_) => *self = Self::default(),
                 _ => {}
             },
@@ -466,8 +480,10 @@ fn run_steps(steps: &[RebalanceStep]) -> GroupFixture {
             }
             RebalanceStep::JoinStatic(at) => {
                 let name = ["i", "j"][at];
-                clients[at + 4] =
-                    ModelClient { pending: Some(bench.join(static_join_as("", name))), ..ModelClient::default() };
+                clients[at + 4] = ModelClient {
+                    pending: Some(bench.join(static_join_as("", name))),
+                    ..ModelClient::default()
+                };
             }
             RebalanceStep::Sync(at) if clients[at].pending.is_none() => {
                 let client = &clients[at];
@@ -478,12 +494,16 @@ fn run_steps(steps: &[RebalanceStep]) -> GroupFixture {
                 bench.heartbeat(&clients[at].member_id.clone(), clients[at].generation_id);
             }
             RebalanceStep::Leave(at) => {
-                bench.call(leave_request(vec![leaving_member(&clients[at].member_id.clone(), None)]));
+                bench.call(leave_request(vec![leaving_member(
+                    &clients[at].member_id.clone(),
+                    None,
+                )]));
             }
             RebalanceStep::AdvanceMs(ms) => bench.advance_ms(ms),
             RebalanceStep::FailOver => {
                 bench.fail_over();
-                generation_id = bench.machine.classic_metadata("g").map_or(0, |group| group.generation_id);
+                generation_id =
+                    bench.machine.classic_metadata("g").map_or(0, |group| group.generation_id);
                 clients.iter_mut().for_each(|client| client.pending = None);
             }
             RebalanceStep::Join(_) | RebalanceStep::Sync(_) => {}
@@ -527,6 +547,10 @@ fn a_protocol_that_a_member_names_twice_is_chosen_like_any_other() {
         let protocols = names.iter().map(|name| protocol(name)).collect();
         let (_, ticket) = bench.join_with_id(JoinParams { protocols, ..join_as("") });
         bench.advance_ms(10_000);
-        assert_eq!(bench.expect_joined(ticket).protocol_name.as_deref(), Some("range"), "{names:?}");
+        assert_eq!(
+            bench.expect_joined(ticket).protocol_name.as_deref(),
+            Some("range"),
+            "{names:?}"
+        );
     }
 }

@@ -60,7 +60,8 @@ fn a_returning_static_member_takes_its_assignment_over_without_a_rebalance() {
         let expected: &[u8] = if leads { b"first" } else { b"second" };
         assert_eq!(bench.expect_synced(ticket), expected);
         // The log knows the new id.
-        let ids: Vec<_> = bench.last_group_record().members.iter().map(|m| m.member_id.clone()).collect();
+        let ids: Vec<_> =
+            bench.last_group_record().members.iter().map(|m| m.member_id.clone()).collect();
         assert!(ids.contains(&joined.member_id) && !ids.contains(&old.member_id));
         // The old one learns by its instance id that it is replaced, else that it is unknown.
         let beat = HeartbeatParams {
@@ -83,11 +84,13 @@ fn a_static_member_that_changes_the_chosen_protocol_starts_a_rebalance() {
     };
     let tickets = [bench.join(both("", "i")), bench.join(both("", "j"))];
     bench.advance_ms(10_000);
-    let members: Vec<JoinResult> = tickets.into_iter().map(|ticket| bench.expect_joined(ticket)).collect();
+    let members: Vec<JoinResult> =
+        tickets.into_iter().map(|ticket| bench.expect_joined(ticket)).collect();
     let leader = members.iter().find(|m| m.member_id == m.leader).expect("a leader").clone();
     let ticket = bench.sync(&leader, &[]);
     bench.expect_synced(ticket);
-    let ticket = bench.join(JoinParams { protocols: vec![protocol("sticky")], ..static_join_as("", "i") });
+    let ticket =
+        bench.join(JoinParams { protocols: vec![protocol("sticky")], ..static_join_as("", "i") });
     assert_eq!((bench.take_response(ticket), bench.state()), (None, "PreparingRebalance"));
 }
 
@@ -108,7 +111,8 @@ fn a_member_replaced_while_the_leader_assigns_starts_a_rebalance() {
     let mut bench = GroupFixture::new();
     let tickets = [bench.join(static_join_as("", "i")), bench.join(static_join_as("", "j"))];
     bench.advance_ms(10_000);
-    let members: Vec<JoinResult> = tickets.into_iter().map(|ticket| bench.expect_joined(ticket)).collect();
+    let members: Vec<JoinResult> =
+        tickets.into_iter().map(|ticket| bench.expect_joined(ticket)).collect();
     let at = usize::from(members[0].member_id == members[0].leader);
     let (follower, leader) = (&members[at], &members[1 - at]);
     let syncs = bench.submit(GroupRequest::Sync(SyncParams {
@@ -126,11 +130,17 @@ fn static_members_are_kept_through_a_rebalance_until_their_session_ends() {
     let mut bench = GroupFixture::new();
     let members = create_stable_static_group(&mut bench);
     let (leader, name) = &members[0];
-    let ticket =
-        bench.join(JoinParams { rebalance_timeout_ms: 20_000, ..static_join_as(&leader.member_id, name) });
+    let ticket = bench.join(JoinParams {
+        rebalance_timeout_ms: 20_000,
+        ..static_join_as(&leader.member_id, name)
+    });
     bench.advance_ms(30_000);
     assert_eq!(bench.heartbeat(&members[1].0.member_id, 1), "rebalance");
-    assert_eq!(bench.take_response(ticket), None, "the rebalance timeout is the longest of the members'");
+    assert_eq!(
+        bench.take_response(ticket),
+        None,
+        "the rebalance timeout is the longest of the members'"
+    );
     bench.advance_ms(30_000);
     let joined = bench.expect_joined(ticket);
     assert_eq!((joined.generation_id, joined.members.len()), (2, 2), "the silent one counts");

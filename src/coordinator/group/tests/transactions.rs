@@ -2,7 +2,7 @@
 
 use super::super::*;
 use super::bench::*;
-use crate::common::{ProducerEpoch, ProducerId, VerificationGuard, TopicId, TxnEnd};
+use crate::common::{ProducerEpoch, ProducerId, TopicId, TxnEnd, VerificationGuard};
 
 const PRODUCER: (ProducerId, ProducerEpoch) = (ProducerId(9), ProducerEpoch(0));
 
@@ -36,11 +36,15 @@ fn transactional_offsets_become_visible_when_the_transaction_commits() {
         let stable = bench.machine.fetch_offsets(&"g".into(), Some(&asked), true);
         let outcomes: Vec<_> = stable[0].partitions.iter().map(|p| p.result.clone()).collect();
         assert_eq!(outcomes, [Err(RetriableGroupError::UnstableOffset.into()), Ok(())]);
-        assert!(bench.machine.fetch_offsets(&"g".into(), None, true)[0].partitions[0].result.is_err());
+        assert!(
+            bench.machine.fetch_offsets(&"g".into(), None, true)[0].partitions[0].result.is_err()
+        );
         assert_eq!(bench.offsets(), ["t-0=1"]);
         assert_eq!(bench.call(end_transaction(commits)), GroupAnswer::EndTransaction);
         assert_eq!(bench.offsets(), [if commits { "t-0=2" } else { "t-0=1" }]);
-        assert!(bench.machine.fetch_offsets(&"g".into(), None, true)[0].partitions[0].result.is_ok());
+        assert!(
+            bench.machine.fetch_offsets(&"g".into(), None, true)[0].partitions[0].result.is_ok()
+        );
     }
 }
 

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 
-use super::super::machine::{TxnSoftState, TxnInputs};
+use super::super::machine::{TxnInputs, TxnSoftState};
 use super::super::*;
 use crate::common::{ProducerId, TopicPartition};
 use crate::config::BrokerConfig;
 use crate::env::Instant;
 use crate::machine::testing::assert_round_trip;
-use crate::machine::{Context, Decision, ReplayEntry, Machine, Position, Ticket};
+use crate::machine::{Context, Decision, Machine, Position, ReplayEntry, Ticket};
 
 pub const START_MS: i64 = 1_700_000_000_000;
 pub const ID: &str = "payments";
@@ -43,7 +43,17 @@ impl TxnFixture {
         let (soft, _) = txns.on_elected(&context(&world, Duration::ZERO, 1, 0));
         let (log, owed, now) = (Vec::new(), Vec::new(), Duration::ZERO);
         let (batch_bytes_max, epoch, next_producer_id) = (1 << 20, 1, 1000);
-        Self { txns, soft, log, pending_markers: owed, batch_bytes_max, inputs: world, epoch, now, next_producer_id }
+        Self {
+            txns,
+            soft,
+            log,
+            pending_markers: owed,
+            batch_bytes_max,
+            inputs: world,
+            epoch,
+            now,
+            next_producer_id,
+        }
     }
 
     fn apply_decision(&mut self, decision: Decision<Transactions>) -> Option<TxnAnswer> {
@@ -102,9 +112,17 @@ impl TxnFixture {
         self.init_as(None, 60_000)
     }
 
-    pub fn init_as(&mut self, expected: Option<ProducerIdAndEpoch>, timeout_ms: i32) -> Result<ProducerIdAndEpoch, TxnError> {
-        let mut ask =
-            InitProducerIdParams { transactional_id: ID.into(), timeout_ms, expected_producer: expected, new_producer_id: None };
+    pub fn init_as(
+        &mut self,
+        expected: Option<ProducerIdAndEpoch>,
+        timeout_ms: i32,
+    ) -> Result<ProducerIdAndEpoch, TxnError> {
+        let mut ask = InitProducerIdParams {
+            transactional_id: ID.into(),
+            timeout_ms,
+            expected_producer: expected,
+            new_producer_id: None,
+        };
         let mut answer = self.submit(TxnRequest::Init(ask.clone()));
         if answer == Some(TxnAnswer::NeedsProducerId) {
             ask.new_producer_id = Some(self.allocate_producer_id());
@@ -121,10 +139,20 @@ impl TxnFixture {
         ProducerId(self.next_producer_id)
     }
 
-    pub fn add(&mut self, owner: ProducerIdAndEpoch, client: i16, partition: i32) -> Result<(), TxnError> {
+    pub fn add(
+        &mut self,
+        owner: ProducerIdAndEpoch,
+        client: i16,
+        partition: i32,
+    ) -> Result<(), TxnError> {
         let partitions = [TopicPartition::new("t", partition)].into_iter().collect();
         let client = TransactionVersion(client);
-        let ask = AddPartitionsParams { transactional_id: ID.into(), producer: owner, partitions, client_version: client };
+        let ask = AddPartitionsParams {
+            transactional_id: ID.into(),
+            producer: owner,
+            partitions,
+            client_version: client,
+        };
         match self.submit(TxnRequest::Add(ask)) {
             Some(TxnAnswer::Add(outcome)) => outcome,
             other => panic!("{other:?}"),
@@ -138,7 +166,13 @@ impl TxnFixture {
         commit: bool,
     ) -> Result<Option<ProducerIdAndEpoch>, TxnError> {
         let (transactional_id, client) = (ID.into(), TransactionVersion(client));
-        let mut ask = EndTxnParams { transactional_id, producer: owner, commit, client_version: client, new_producer_id: None };
+        let mut ask = EndTxnParams {
+            transactional_id,
+            producer: owner,
+            commit,
+            client_version: client,
+            new_producer_id: None,
+        };
         let mut answer = self.submit(TxnRequest::End(ask.clone()));
         if answer == Some(TxnAnswer::NeedsProducerId) {
             ask.new_producer_id = Some(self.allocate_producer_id());
@@ -153,7 +187,8 @@ impl TxnFixture {
     /// Writes the oldest markers that are owed, and says so.
     pub fn write_markers(&mut self) -> TxnMarkers {
         let markers = self.pending_markers.remove(0);
-        let written = TxnRequest::Written(markers.transactional_id.clone(), markers.prepare_position);
+        let written =
+            TxnRequest::Written(markers.transactional_id.clone(), markers.prepare_position);
         assert_eq!(self.submit(written), Some(TxnAnswer::Written));
         markers
     }

@@ -13,7 +13,7 @@ use crate::common::{BrokerId, ProducerId, TopicPartition};
 use crate::env::Env;
 use crate::machine::testing::{MemoryJournal, on_virtual_time, simulated_env};
 use crate::machine::{Journal, JournalError, Position};
-use crate::metadata::{MetadataDelta, Image, MetadataSubscriber, TXN_TOPIC};
+use crate::metadata::{Image, MetadataDelta, MetadataSubscriber, TXN_TOPIC};
 use crate::protocol::records::metadata::{PartitionRecord, TopicRecord};
 
 /// Partitions that take markers, or do not.
@@ -24,7 +24,10 @@ struct FakeMarkerWriter {
 }
 
 impl MarkerWriter for FakeMarkerWriter {
-    fn write(&self, markers: Arc<[TxnMarkers]>) -> Pin<Box<dyn Future<Output = PartitionsToRetry> + Send>> {
+    fn write(
+        &self,
+        markers: Arc<[TxnMarkers]>,
+    ) -> Pin<Box<dyn Future<Output = PartitionsToRetry> + Send>> {
         let refuse = self.unavailable.lock().unwrap();
         let left = markers.iter().map(|one| {
             let (left, written): (Vec<_>, Vec<_>) =
@@ -80,20 +83,43 @@ impl TxnCoordinatorFixture {
 
     async fn init(&self, id: &str) -> Result<ProducerIdAndEpoch, TxnCoordinatorError> {
         let (transactional_id, timeout_ms) = (id.into(), 60_000);
-        let ask = InitProducerIdParams { transactional_id, timeout_ms, expected_producer: None, new_producer_id: None };
+        let ask = InitProducerIdParams {
+            transactional_id,
+            timeout_ms,
+            expected_producer: None,
+            new_producer_id: None,
+        };
         self.txns.init_producer_id(ask).await
     }
 
-    async fn add(&self, owner: ProducerIdAndEpoch, partitions: &[i32]) -> Result<(), TxnCoordinatorError> {
+    async fn add(
+        &self,
+        owner: ProducerIdAndEpoch,
+        partitions: &[i32],
+    ) -> Result<(), TxnCoordinatorError> {
         let partitions = partitions.iter().map(|index| TopicPartition::new("t", *index));
         let (partitions, client) = (partitions.collect(), TransactionVersion::default());
-        let ask = AddPartitionsParams { transactional_id: ID.into(), producer: owner, partitions, client_version: client };
+        let ask = AddPartitionsParams {
+            transactional_id: ID.into(),
+            producer: owner,
+            partitions,
+            client_version: client,
+        };
         self.txns.add_partitions(ask).await
     }
 
-    async fn commit(&self, owner: ProducerIdAndEpoch) -> Result<Option<ProducerIdAndEpoch>, TxnCoordinatorError> {
+    async fn commit(
+        &self,
+        owner: ProducerIdAndEpoch,
+    ) -> Result<Option<ProducerIdAndEpoch>, TxnCoordinatorError> {
         let (transactional_id, client) = (ID.into(), TransactionVersion::default());
-        let ask = EndTxnParams { transactional_id, producer: owner, commit: true, client_version: client, new_producer_id: None };
+        let ask = EndTxnParams {
+            transactional_id,
+            producer: owner,
+            commit: true,
+            client_version: client,
+            new_producer_id: None,
+        };
         self.txns.end_txn(ask).await
     }
 }

@@ -13,7 +13,7 @@ use TxnError::{
     ProducerFenced,
 };
 use TxnState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
-use bench::{TxnFixture, ID};
+use bench::{ID, TxnFixture};
 
 const LAST_EPOCH: i16 = i16::MAX - 1;
 
@@ -170,7 +170,11 @@ fn an_exhausted_epoch_rotates_the_producer_id() {
     bench.add(last, 2, 0).unwrap();
     let next = bench.end(last, 2, true).unwrap().unwrap();
     assert_eq!(next, id_and_epoch(1002, 0));
-    assert_eq!(bench.write_markers().producer, id_and_epoch(1001, i16::MAX), "the markers are the old one's");
+    assert_eq!(
+        bench.write_markers().producer,
+        id_and_epoch(1001, i16::MAX),
+        "the markers are the old one's"
+    );
     assert_eq!(bench.end(last, 2, true), Ok(Some(next)), "asked again, late");
     bench.add(next, 2, 0).unwrap();
 }
@@ -293,7 +297,8 @@ fn verification_reports_whether_a_partition_is_in_the_transaction() {
     let me = bench.init().unwrap();
     let verify = |bench: &mut TxnFixture, owner| {
         let partitions = vec![TopicPartition::new("t", 0), TopicPartition::new("t", 9)];
-        let ask = VerifyPartitionsParams { transactional_id: ID.into(), producer: owner, partitions };
+        let ask =
+            VerifyPartitionsParams { transactional_id: ID.into(), producer: owner, partitions };
         match bench.submit(TxnRequest::Verify(ask)) {
             Some(TxnAnswer::Verify(found)) => {
                 found.map(|found| found.into_iter().map(|(_, is_in)| is_in).collect::<Vec<_>>())
@@ -316,19 +321,20 @@ fn transactions_are_listed_by_state_producer_and_age() {
     let me = bench.init().unwrap();
     bench.add(me, 0, 3).unwrap();
     bench.advance(Duration::from_secs(1));
-    let listed = |bench: &mut TxnFixture, states: Option<&[TxnState]>, ids: &[i64], longer_than_ms| {
-        let producer_ids = ids.iter().copied().map(ProducerId).collect();
-        let filter = TxnFilter {
-            states: states.map(|states| states.iter().copied().collect()),
-            producer_ids,
-            longer_than_ms,
-            pattern: None,
+    let listed =
+        |bench: &mut TxnFixture, states: Option<&[TxnState]>, ids: &[i64], longer_than_ms| {
+            let producer_ids = ids.iter().copied().map(ProducerId).collect();
+            let filter = TxnFilter {
+                states: states.map(|states| states.iter().copied().collect()),
+                producer_ids,
+                longer_than_ms,
+                pattern: None,
+            };
+            match bench.submit(TxnRequest::List(filter.into())) {
+                Some(TxnAnswer::List(listed)) => listed.len(),
+                other => panic!("{other:?}"),
+            }
         };
-        match bench.submit(TxnRequest::List(filter.into())) {
-            Some(TxnAnswer::List(listed)) => listed.len(),
-            other => panic!("{other:?}"),
-        }
-    };
     let any: Option<&[TxnState]> = None;
     #[rustfmt::skip]
     let table: [(_, &[i64], i64, usize); 8] = [
@@ -345,7 +351,8 @@ fn transactions_are_listed_by_state_producer_and_age() {
         let got = listed(&mut bench, states, ids, longer_than_ms);
         assert_eq!(got, count, "{states:?} {ids:?} {longer_than_ms}");
     }
-    let ask = |bench: &mut TxnFixture, id: &str| match bench.submit(TxnRequest::Describe(id.into())) {
+    let ask = |bench: &mut TxnFixture, id: &str| match bench.submit(TxnRequest::Describe(id.into()))
+    {
         Some(TxnAnswer::Describe(outcome)) => outcome,
         other => panic!("{other:?}"),
     };
@@ -360,7 +367,12 @@ fn empty_ids_and_invalid_timeouts_are_rejected_before_routing() {
     let config = bench::config();
     let init = |id: &str, timeout_ms| {
         let (transactional_id, expected, fresh) = (id.into(), None, None);
-        TxnRequest::Init(InitProducerIdParams { transactional_id, timeout_ms, expected_producer: expected, new_producer_id: fresh })
+        TxnRequest::Init(InitProducerIdParams {
+            transactional_id,
+            timeout_ms,
+            expected_producer: expected,
+            new_producer_id: fresh,
+        })
     };
     for (timeout_ms, outcome) in [
         (0, Err(InvalidTransactionTimeout)),
@@ -382,7 +394,12 @@ fn an_oversized_transaction_is_rejected_and_changes_nothing() {
     let id: TransactionalId = ID.into();
     let partitions = (0..100_000).map(|index| TopicPartition::new("t", index)).collect();
     let client = TransactionVersion(2);
-    let ask = AddPartitionsParams { transactional_id: id, producer: me, partitions, client_version: client };
+    let ask = AddPartitionsParams {
+        transactional_id: id,
+        producer: me,
+        partitions,
+        client_version: client,
+    };
     let answer = bench.submit(TxnRequest::Add(ask));
     assert!(matches!(answer, Some(TxnAnswer::Add(Err(TxnError::TooLarge { .. })))), "{answer:?}");
     bench.end(me, 2, true).unwrap();

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::super::*;
-use super::bench::{TxnFixture, ID};
+use super::bench::{ID, TxnFixture};
 use crate::env::{Random, seeds};
 use crate::machine::Position;
 
@@ -31,7 +31,12 @@ fn run(seed: u64) -> (usize, usize) {
     let version = if random.below(2) == 0 { 0 } else { 2 };
     let client = |_| RandomProducer { producer: None, version, sent_ends: Vec::new() };
     let clients = (0..3).map(client).collect();
-    let mut lab = TxnSimulation { fixture: TxnFixture::new(version), random, clients, completed_positions: Vec::new() };
+    let mut lab = TxnSimulation {
+        fixture: TxnFixture::new(version),
+        random,
+        clients,
+        completed_positions: Vec::new(),
+    };
     lab.fixture.init().expect("the first");
     lab.fixture.set_producer_epoch([0, i16::MAX - 4][lab.random.below(2) as usize]);
     for _ in 0..STEPS {
@@ -39,7 +44,8 @@ fn run(seed: u64) -> (usize, usize) {
         lab.step();
         assert_valid_transitions(&lab.fixture.log, before.max(2));
     }
-    let ended = |state| lab.fixture.log.iter().filter(|record| record_state(record) == state).count();
+    let ended =
+        |state| lab.fixture.log.iter().filter(|record| record_state(record) == state).count();
     (ended(TxnState::CompleteCommit), ended(TxnState::CompleteAbort))
 }
 
@@ -100,7 +106,8 @@ impl TxnSimulation {
         if client.sent_ends.is_empty() {
             return;
         }
-        let (owner, commit) = client.sent_ends[self.random.below(client.sent_ends.len() as u64) as usize];
+        let (owner, commit) =
+            client.sent_ends[self.random.below(client.sent_ends.len() as u64) as usize];
         let (current, before) = (self.fixture.producer(), self.fixture.log.len());
         let _ = self.fixture.end(owner, client.version, commit);
         let may_write = owner == current;

@@ -17,7 +17,10 @@ use super::super::SimContext;
 use super::super::wire::SimConnection;
 use super::model::TxnNumber;
 use super::read::read_committed;
-use super::{RETRIABLE_ERRORS, TXN_ENDED_ERRORS, PARTITION_COUNT, ATTEMPTS_MAX, group_id, ensure_topics, topic_name, transactional_id};
+use super::{
+    ATTEMPTS_MAX, PARTITION_COUNT, RETRIABLE_ERRORS, TXN_ENDED_ERRORS, ensure_topics, group_id,
+    topic_name, transactional_id,
+};
 use crate::common::{Offset, ProducerEpoch, ProducerId};
 use crate::env::Random;
 use crate::protocol::batch::{BatchBuilder, BatchProducer};
@@ -93,7 +96,11 @@ impl SimTxnProducer {
         }
     }
 
-    async fn run_random_action(&mut self, lab: &SimContext, wire: &mut SimConnection) -> Option<()> {
+    async fn run_random_action(
+        &mut self,
+        lab: &SimContext,
+        wire: &mut SimConnection,
+    ) -> Option<()> {
         if self.identity.is_none() || self.is_in_doubt {
             return self.init_producer_id(lab, wire).await.map(drop);
         }
@@ -103,7 +110,9 @@ impl SimTxnProducer {
         match self.random.below(16) {
             0..6 => self.produce(lab, wire).await,
             6..8 => self.commit_offset(lab, wire).await,
-            8..11 if self.open_txn.is_some() => self.end_txn(lab, wire, self.random.below(4) > 0).await,
+            8..11 if self.open_txn.is_some() => {
+                self.end_txn(lab, wire, self.random.below(4) > 0).await
+            }
             11 => self.send_zombie_end_txn(lab, wire).await,
             12 => {
                 // Somebody else begins with the same id; this one does not know yet.
@@ -129,7 +138,11 @@ impl SimTxnProducer {
 
     /// InitProducerId until it is answered; what was open before is aborted, or was committed.
     /// The inner value: whether it was.
-    pub async fn init_producer_id(&mut self, lab: &SimContext, wire: &mut SimConnection) -> Option<bool> {
+    pub async fn init_producer_id(
+        &mut self,
+        lab: &SimContext,
+        wire: &mut SimConnection,
+    ) -> Option<bool> {
         self.sync_generation(lab);
         self.abandon_txn(lab);
         let timeout_ms = if self.random.below(3) == 0 { 2_000 } else { 60_000 };
@@ -246,7 +259,12 @@ impl SimTxnProducer {
         Some(())
     }
 
-    async fn add_partition(&self, wire: &mut SimConnection, owner: IdAndEpoch, part: i32) -> Option<i16> {
+    async fn add_partition(
+        &self,
+        wire: &mut SimConnection,
+        owner: IdAndEpoch,
+        part: i32,
+    ) -> Option<i16> {
         let topic = AddPartitionsToTxnTopic::default()
             .with_name(topic_name(self.generation))
             .with_partitions(vec![part]);
@@ -304,7 +322,12 @@ impl SimTxnProducer {
         Some(())
     }
 
-    async fn end_txn(&mut self, lab: &SimContext, wire: &mut SimConnection, commit: bool) -> Option<()> {
+    async fn end_txn(
+        &mut self,
+        lab: &SimContext,
+        wire: &mut SimConnection,
+        commit: bool,
+    ) -> Option<()> {
         let (Some(owner), Some(number)) = (self.identity, self.open_txn) else { return Some(()) };
         if commit {
             lab.model().txns.record_commit_request(number);
@@ -347,7 +370,11 @@ impl SimTxnProducer {
     }
 
     /// Who this client was once ends its transaction: nobody's transaction may end by it.
-    async fn send_zombie_end_txn(&mut self, lab: &SimContext, wire: &mut SimConnection) -> Option<()> {
+    async fn send_zombie_end_txn(
+        &mut self,
+        lab: &SimContext,
+        wire: &mut SimConnection,
+    ) -> Option<()> {
         let Some((owner, is_new)) = self.zombie else { return Some(()) };
         let commit = self.random.below(2) == 0;
         let code = self.send_end_txn(wire, owner, (is_new, commit)).await?.error_code;

@@ -11,7 +11,10 @@ use super::super::SimContext;
 use super::super::wire::SimConnection;
 use super::client::SimTxnProducer;
 use super::read::read_committed;
-use super::{RETRIABLE_ERRORS, PARTITION_COUNT, ATTEMPTS_MAX, PRODUCER_COUNT, group_id, ensure_topics, topic_name};
+use super::{
+    ATTEMPTS_MAX, PARTITION_COUNT, PRODUCER_COUNT, RETRIABLE_ERRORS, ensure_topics, group_id,
+    topic_name,
+};
 use crate::common::Offset;
 
 /// Reads all that is committed. `None`: the node is gone.
@@ -45,7 +48,10 @@ async fn read_all_partitions(lab: &SimContext, wire: &mut SimConnection) -> Opti
 
 /// Ends all transactions by taking their ids over: then no partition has anything open, and what
 /// is there is what was promised.
-pub async fn end_all_and_verify(lab: &SimContext, writers: &mut [SimTxnProducer; PRODUCER_COUNT]) -> Option<()> {
+pub async fn end_all_and_verify(
+    lab: &SimContext,
+    writers: &mut [SimTxnProducer; PRODUCER_COUNT],
+) -> Option<()> {
     let mut wire = SimConnection::open(lab).await?;
     let generation = lab.model().txns.generation;
     if !ensure_topics(lab, &mut wire, generation).await? {
@@ -59,7 +65,8 @@ pub async fn end_all_and_verify(lab: &SimContext, writers: &mut [SimTxnProducer;
     let is_all = read_all_partitions(lab, &mut wire).await?;
     let mut positions = Vec::new();
     for writer in 0..PRODUCER_COUNT {
-        let Some(position) = fetch_committed_offset(lab, &mut wire, (generation, writer)).await? else {
+        let Some(position) = fetch_committed_offset(lab, &mut wire, (generation, writer)).await?
+        else {
             return Some(());
         };
         positions.push(position);

@@ -8,7 +8,7 @@ mod model;
 mod read;
 
 pub use client::SimTxnProducer;
-pub use look::{verify_committed, end_all_and_verify};
+pub use look::{end_all_and_verify, verify_committed};
 pub use model::TxnModel;
 
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -48,7 +48,11 @@ fn group_id(generation: u64, writer: usize) -> GroupId {
 }
 
 /// Makes the topic, and those of the coordinators. The inner value: whether they are there.
-async fn ensure_topics(lab: &SimContext, wire: &mut SimConnection, generation: u64) -> Option<bool> {
+async fn ensure_topics(
+    lab: &SimContext,
+    wire: &mut SimConnection,
+    generation: u64,
+) -> Option<bool> {
     let topic = CreatableTopic::default()
         .with_name(topic_name(generation))
         .with_num_partitions(PARTITION_COUNT)

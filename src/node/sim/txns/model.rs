@@ -42,7 +42,12 @@ pub struct TxnModel {
 impl TxnModel {
     pub fn begin(&mut self, writer: usize) -> TxnNumber {
         self.last_number += 1;
-        let txn = TxnExpectation { producer: writer, values: BTreeSet::new(), offset: None, state: ExpectedTxnState::Open };
+        let txn = TxnExpectation {
+            producer: writer,
+            values: BTreeSet::new(),
+            offset: None,
+            state: ExpectedTxnState::Open,
+        };
         self.txns.insert(self.last_number, txn);
         self.last_number
     }
@@ -60,7 +65,9 @@ impl TxnModel {
 
     /// A commit is asked for.
     pub fn record_commit_request(&mut self, number: TxnNumber) {
-        if let Some(txn) = self.txns.get_mut(&number).filter(|txn| txn.state == ExpectedTxnState::Open) {
+        if let Some(txn) =
+            self.txns.get_mut(&number).filter(|txn| txn.state == ExpectedTxnState::Open)
+        {
             txn.state = ExpectedTxnState::Unknown;
         }
     }
@@ -68,14 +75,20 @@ impl TxnModel {
     pub fn record_commit(&mut self, number: TxnNumber) {
         self.committed_count += 1;
         if let Some(txn) = self.txns.get_mut(&number) {
-            assert_ne!(txn.state, ExpectedTxnState::Aborted, "{number} was aborted and is committed");
+            assert_ne!(
+                txn.state,
+                ExpectedTxnState::Aborted,
+                "{number} was aborted and is committed"
+            );
             txn.state = ExpectedTxnState::Committed;
         }
     }
 
     /// It can be committed no more; what was asked before stays unknown.
     pub fn record_abort(&mut self, number: TxnNumber) {
-        if let Some(txn) = self.txns.get_mut(&number).filter(|txn| txn.state == ExpectedTxnState::Open) {
+        if let Some(txn) =
+            self.txns.get_mut(&number).filter(|txn| txn.state == ExpectedTxnState::Open)
+        {
             txn.state = ExpectedTxnState::Aborted;
         }
     }
@@ -106,14 +119,17 @@ impl TxnModel {
             let (position, offset) = (positions[txn.producer], txn.offset);
             let is_whole = seen == txn.values.len();
             match txn.state {
-                ExpectedTxnState::Committed => assert!(is_whole, "{number}: {seen} are left of {txn:?}"),
+                ExpectedTxnState::Committed => {
+                    assert!(is_whole, "{number}: {seen} are left of {txn:?}")
+                }
                 ExpectedTxnState::Unknown => {
                     assert!(seen == 0 || is_whole, "{number} is torn: {seen} of {txn:?}");
                     let shows = match txn.values.is_empty() {
                         true => offset.is_some_and(|offset| position >= Some(offset)),
                         false => is_whole,
                     };
-                    txn.state = if shows { ExpectedTxnState::Committed } else { ExpectedTxnState::Aborted };
+                    txn.state =
+                        if shows { ExpectedTxnState::Committed } else { ExpectedTxnState::Aborted };
                 }
                 ExpectedTxnState::Open | ExpectedTxnState::Aborted => {
                     assert_eq!(seen, 0, "{number} was never committed: {txn:?}");

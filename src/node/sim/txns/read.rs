@@ -47,13 +47,19 @@ pub async fn read_committed(
     }
     assert!(found.last_stable_offset <= found.high_watermark);
     let mut model = lab.model();
-    let next = visit_committed_records(found, from, |at, value| model.txns.observe_record(part, at, value));
+    let next = visit_committed_records(found, from, |at, value| {
+        model.txns.observe_record(part, at, value)
+    });
     assert!(next <= found.last_stable_offset.max(from), "read past the last stable offset");
     Some(Some((next, found.high_watermark)))
 }
 
 /// Shows what counts; the offset after the last batch.
-fn visit_committed_records(found: &PartitionData, from: Offset, mut sees: impl FnMut(Offset, RecordValue)) -> Offset {
+fn visit_committed_records(
+    found: &PartitionData,
+    from: Offset,
+    mut sees: impl FnMut(Offset, RecordValue),
+) -> Offset {
     let mut aborted: Vec<_> = found.aborted_transactions.iter().flatten().collect();
     aborted.sort_by_key(|txn| std::cmp::Reverse(txn.first_offset));
     let (mut skipped, mut next) = (BTreeSet::new(), from);
@@ -75,7 +81,10 @@ fn visit_committed_records(found: &PartitionData, from: Offset, mut sees: impl F
                 }
             } else if record.offset >= from && !skipped.contains(&producer) {
                 let value = record.value.expect("a value");
-                sees(record.offset, RecordValue::from_be_bytes(value[..].try_into().expect("8 bytes")));
+                sees(
+                    record.offset,
+                    RecordValue::from_be_bytes(value[..].try_into().expect("8 bytes")),
+                );
             }
         }
     }

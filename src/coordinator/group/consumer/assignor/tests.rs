@@ -34,11 +34,18 @@ fn format_assignments(assigned: &[Assignment]) -> Vec<String> {
 #[test]
 fn range_splits_every_topic_the_same_way() {
     let alike = group(&[("a", &[1, 2]), ("b", &[1, 2]), ("c", &[1])], &[5, 2]);
-    assert_eq!(format_assignments(&Assignor::Range.assign(&alike)), ["1:0,1 2:0", "1:2,3 2:1", "1:4"]);
+    assert_eq!(
+        format_assignments(&Assignor::Range.assign(&alike)),
+        ["1:0,1 2:0", "1:2,3 2:1", "1:4"]
+    );
     let mut with_static = alike;
     with_static.members[2].instance_id = Some("i".into());
     let assigned = Assignor::Range.assign(&with_static);
-    assert_eq!(format_assignments(&assigned), ["1:2,3 2:0", "1:4 2:1", "1:0,1"], "static members first");
+    assert_eq!(
+        format_assignments(&assigned),
+        ["1:2,3 2:0", "1:4 2:1", "1:0,1"],
+        "static members first"
+    );
 }
 
 #[test]

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::super::super::consumer::ConsumerGroupError;
 use super::super::super::*;
 use super::super::bench::{join_as, leaving_member, sync_as};
-use super::member::{SimMember, ProtocolMix};
+use super::member::{ProtocolMix, SimMember};
 use super::{PARTITIONS, REBALANCE_TIMEOUT_MS, SESSION_TIMEOUT_MS};
 use crate::protocol::records::consumer_protocol::{ConsumerProtocolAssignment, TopicPartition};
 
@@ -36,7 +36,9 @@ impl SimMember {
                     }
                 }
                 Err(JoinGroupError { member_id: given, error }) => match error {
-                    GroupError::Retriable(RetriableGroupError::MemberIdRequired) => member_id = given,
+                    GroupError::Retriable(RetriableGroupError::MemberIdRequired) => {
+                        member_id = given
+                    }
                     GroupError::Retriable(_) => self.sleep_up_to_ms(300).await,
                     // A join whose answer it did not hear has its instance id.
                     GroupError::Client(
@@ -76,7 +78,9 @@ impl SimMember {
         }
         let coordinator = self.sim.coordinator();
         let syncing = coordinator.sync_group(self.sync_params(joined, joined.generation_id));
-        let Some(outcome) = self.await_response("a sync", syncing).await else { return GenerationEnd::Rejoin };
+        let Some(outcome) = self.await_response("a sync", syncing).await else {
+            return GenerationEnd::Rejoin;
+        };
         self.trace(&format!("sync {outcome:?}"));
         let synced = match outcome {
             Ok(synced) => synced,
@@ -84,7 +88,9 @@ impl SimMember {
             Err(GroupError::Client(GroupClientError::IllegalGeneration { .. })) => {
                 return GenerationEnd::Rejoin;
             }
-            Err(GroupError::Client(GroupClientError::UnknownMember)) => return GenerationEnd::Evicted,
+            Err(GroupError::Client(GroupClientError::UnknownMember)) => {
+                return GenerationEnd::Evicted;
+            }
             Err(error) => panic!("sync of {} in {}: {error:?}", self.id, self.group_id),
         };
         let partitions = decode_assignment(&synced.assignment);
@@ -95,7 +101,8 @@ impl SimMember {
     async fn sync_with_future_generation(&self, joined: &JoinResult) {
         let ask = self.sync_params(joined, joined.generation_id + 1);
         let coordinator = self.sim.coordinator();
-        let Some(outcome) = self.await_response("a wrong sync", coordinator.sync_group(ask)).await else {
+        let Some(outcome) = self.await_response("a wrong sync", coordinator.sync_group(ask)).await
+        else {
             return;
         };
         assert!(outcome.is_err(), "a sync of a generation to come: {outcome:?}");

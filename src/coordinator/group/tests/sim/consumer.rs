@@ -1,7 +1,8 @@
 //! A member that speaks the consumer protocol (KIP-848).
 
 use super::super::super::consumer::{
-    Assignment, ConsumerGroupError, ConsumerHeartbeatParams, ConsumerHeartbeatResult, LEAVE_EPOCH, STATIC_LEAVE_EPOCH,
+    Assignment, ConsumerGroupError, ConsumerHeartbeatParams, ConsumerHeartbeatResult, LEAVE_EPOCH,
+    STATIC_LEAVE_EPOCH,
 };
 use super::super::super::*;
 use super::REBALANCE_TIMEOUT_MS;
@@ -32,7 +33,8 @@ impl SimMember {
         for _ in 0..3 + self.random.below(40) {
             let ask = self.heartbeat_params(&known, by_regex);
             let coordinator = self.sim.coordinator();
-            let beat = self.await_response("a heartbeat", coordinator.consumer_heartbeat(ask)).await;
+            let beat =
+                self.await_response("a heartbeat", coordinator.consumer_heartbeat(ask)).await;
             self.trace(&format!("heartbeat {beat:?}"));
             match beat {
                 Some(Ok(told)) => self.apply_response(&mut known, told),
@@ -49,7 +51,8 @@ impl SimMember {
             self.sim.sleep_ms(100 + self.random.below(1_200)).await;
             if self.one_in(25) {
                 self.release_partitions();
-                (known.owned, known.needs_full_heartbeat, known.may_be_fenced) = (Vec::new(), true, true);
+                (known.owned, known.needs_full_heartbeat, known.may_be_fenced) =
+                    (Vec::new(), true, true);
                 self.sleep_up_to_ms(15_000).await;
             }
         }
@@ -57,7 +60,11 @@ impl SimMember {
         self.leave_or_crash(&known).await;
     }
 
-    fn heartbeat_params(&self, known: &SimConsumerState, by_regex: bool) -> ConsumerHeartbeatParams {
+    fn heartbeat_params(
+        &self,
+        known: &SimConsumerState,
+        by_regex: bool,
+    ) -> ConsumerHeartbeatParams {
         let SimConsumerState { needs_full_heartbeat: says_all, .. } = *known;
         let owned: Assignment = match known.owned.is_empty() {
             true => Assignment::new(),

@@ -39,7 +39,12 @@ pub struct SimMember {
 }
 
 impl SimMember {
-    pub fn new(lab: Arc<GroupSim>, id: u64, (group_id, plan): (GroupId, ProtocolMix), random: Random) -> Self {
+    pub fn new(
+        lab: Arc<GroupSim>,
+        id: u64,
+        (group_id, plan): (GroupId, ProtocolMix),
+        random: Random,
+    ) -> Self {
         let is_static = random.below(3) == 0;
         let instance_id = is_static.then(|| format!("i{id}").into());
         Self { sim: lab, id, group_id, random, protocols: plan, instance_id }
@@ -86,13 +91,20 @@ impl SimMember {
             let patience = Duration::from_millis(self.random.below(300));
             return clock.timeout_at(clock.deadline_in(patience), work).await;
         }
-        let answer = clock.timeout_at(clock.deadline_in(Duration::from_millis(RESPONSE_TIMEOUT_MS)), work).await;
+        let answer = clock
+            .timeout_at(clock.deadline_in(Duration::from_millis(RESPONSE_TIMEOUT_MS)), work)
+            .await;
         assert!(answer.is_some(), "{what} of {} in {} is not answered", self.id, self.group_id);
         answer
     }
 
     /// Commits for one of `partitions` as a member of `epoch`, or looks what is committed.
-    pub async fn commit_or_verify_offset(&self, member_id: &MemberId, epoch: i32, partitions: &[i32]) {
+    pub async fn commit_or_verify_offset(
+        &self,
+        member_id: &MemberId,
+        epoch: i32,
+        partitions: &[i32],
+    ) {
         let Some(partition) =
             partitions.get(self.random.below(partitions.len() as u64 + 1) as usize)
         else {
@@ -105,7 +117,8 @@ impl SimMember {
         let offset = self.sim.model().next_offset();
         let ask = self.commit_params(member_id, epoch, *partition, offset);
         let coordinator = self.sim.coordinator();
-        let Some(outcomes) = self.await_response("a commit", coordinator.commit_offsets(ask)).await else {
+        let Some(outcomes) = self.await_response("a commit", coordinator.commit_offsets(ask)).await
+        else {
             return;
         };
         self.trace(&format!("commit {outcomes:?}"));

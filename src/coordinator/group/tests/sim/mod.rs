@@ -18,8 +18,8 @@ use super::cluster::CoordinatorFixture;
 use crate::common::Offset;
 use crate::env::{Env, Random, Tasks, TraceHash};
 use crate::machine::testing::{MemoryJournal, on_virtual_time, simulated_env};
-use crate::machine::{ReplayEntry, Journal, Machine, Record};
-use member::{SimMember, ProtocolMix};
+use crate::machine::{Journal, Machine, Record, ReplayEntry};
+use member::{ProtocolMix, SimMember};
 use model::GroupModel;
 
 /// Partitions of topic `t`, which all members read.
@@ -92,7 +92,8 @@ fn run_seed(seed: u64) -> GroupSimStats {
             tasks: Tasks::simulated(Random::seeded(random.next_u64())),
             ..simulated_env(random.next_u64())
         };
-        let cluster = CoordinatorFixture::start_with(env.clone(), random_config(&random), PARTITIONS).await;
+        let cluster =
+            CoordinatorFixture::start_with(env.clone(), random_config(&random), PARTITIONS).await;
         let groups = [cluster.group_id_for_partition(0), cluster.group_id_for_partition(1)];
         let lab = Arc::new(GroupSim {
             env: env.clone(),
@@ -104,7 +105,9 @@ fn run_seed(seed: u64) -> GroupSimStats {
         });
         let hands = (0..2).map(|partition| {
             let (lab, random) = (lab.clone(), Random::seeded(random.next_u64()));
-            env.tasks.spawn_data(async move { JournalDriver::new(&lab, partition, random).run(&lab).await })
+            env.tasks.spawn_data(async move {
+                JournalDriver::new(&lab, partition, random).run(&lab).await
+            })
         });
         let hands: Vec<_> = hands.collect();
         let plans = groups.map(|group_id| (group_id, ProtocolMix::choose(&random)));
@@ -197,7 +200,8 @@ impl JournalDriver {
             lab.sleep_ms(self.random.below(3_000)).await;
         }
         let committed = *self.journal.committed().borrow();
-        let kept = self.batch_ends.get(self.random.below(self.batch_ends.len() as u64 + 1) as usize);
+        let kept =
+            self.batch_ends.get(self.random.below(self.batch_ends.len() as u64 + 1) as usize);
         let kept = kept.copied().unwrap_or(committed);
         self.journal.truncate_to(kept);
         self.batch_ends = vec![kept];
