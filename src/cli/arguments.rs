@@ -1,4 +1,4 @@
-//! Arguments and their errors.
+//! Declares the command-line arguments and translates clap's errors.
 
 use std::ffi::OsString;
 use std::str::FromStr;
@@ -63,7 +63,7 @@ enum Subcommand {
     },
 }
 
-/// `key=value` of `--set`.
+/// The `key=value` of a `--set` argument.
 #[derive(Debug, Clone)]
 struct Setting {
     key: String,
@@ -91,11 +91,11 @@ fn parse_http_port(text: &str) -> Result<i32, String> {
     if text == "-1" {
         return Ok(-1);
     }
-    let wrong = |_| "a port is a number from 0 to 65535, or -1 for no HTTP at all".to_owned();
-    parse_port(text).map(i32::from).map_err(wrong)
+    let range_error = |_| "a port is a number from 0 to 65535, or -1 for no HTTP at all".to_owned();
+    parse_port(text).map(i32::from).map_err(range_error)
 }
 
-/// What the arguments ask for.
+/// The parsed arguments, before any file or environment variable has been read.
 pub(super) enum Invocation {
     Run(Arguments),
     Healthcheck { bootstrap: Option<String> },
@@ -103,13 +103,13 @@ pub(super) enum Invocation {
 }
 
 /// # Errors
-/// [`Failure`] with exit code 2.
+/// The arguments are invalid (exit code 2).
 pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Invocation, Failure> {
     match Arguments::try_parse_from(arguments) {
         Ok(Arguments { command: Some(Subcommand::Healthcheck { bootstrap }), .. }) => {
             Ok(Invocation::Healthcheck { bootstrap })
         }
-        // Where the tools are built in, they have taken their command lines before this.
+        // If the tools are built in, `tools::dispatch` has already handled their command lines.
         Ok(Arguments { command: Some(Subcommand::Tools { .. }), .. }) => {
             Err(Failure::usage(match cfg!(feature = "tools") {
                 true => "`tools` must be the first argument",
@@ -127,7 +127,7 @@ pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Inv
 }
 
 impl Arguments {
-    /// The settings among the arguments: as written, key, value.
+    /// The arguments that are settings, each as its original text, its key and its value.
     pub fn settings(&self) -> Vec<(String, String, String)> {
         let mut settings = Vec::new();
         for (option, list) in [("--override", &self.overrides), ("--set", &self.set)] {
@@ -146,20 +146,20 @@ impl Arguments {
     }
 }
 
-/// clap's error in the form of the house.
+/// Rewrites a clap error in the form that all of Ottla's command-line errors have.
 fn usage_failure(error: &clap::Error) -> Failure {
     let context = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => Some(text.as_str()),
         Some(ContextValue::Strings(texts)) => texts.first().map(String::as_str),
         _ => None,
     };
-    // `--port <N>` without what follows the name.
-    let plain = |text: &str| text.split(' ').next().unwrap_or(text).to_owned();
-    let argument = context(ContextKind::InvalidArg).map(plain).unwrap_or_default();
+    // Reduces `--port <N>` to `--port`.
+    let option_name = |text: &str| text.split(' ').next().unwrap_or(text).to_owned();
+    let argument = context(ContextKind::InvalidArg).map(option_name).unwrap_or_default();
     let value = context(ContextKind::InvalidValue).unwrap_or_default();
     let help = "`ottla --help` lists all arguments".to_owned();
     let did_you_mean = |kind| match context(kind) {
-        Some(near) => format!("did you mean `{near}`?"),
+        Some(suggestion) => format!("did you mean `{suggestion}`?"),
         None => help.clone(),
     };
     match error.kind() {
@@ -178,7 +178,7 @@ fn usage_failure(error: &clap::Error) -> Failure {
             Failure::usage(format!("`{argument}` cannot be `{value}`")).hint(source.unwrap_or(help))
         }
         ErrorKind::ArgumentConflict => {
-            let other = context(ContextKind::PriorArg).map(plain).unwrap_or_default();
+            let other = context(ContextKind::PriorArg).map(option_name).unwrap_or_default();
             if other == argument || other.is_empty() {
                 return Failure::usage(format!("`{argument}` is given twice")).hint(help);
             }

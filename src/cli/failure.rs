@@ -1,13 +1,13 @@
-//! How an end with an error is told: what is wrong, where, the way out.
+//! The form of a command-line error: what is wrong, where, and what to do about it.
 
 use std::fmt;
 
 use crate::config::{ConfigError, broker_key};
 
-/// An end of the program with an error.
+/// An error that ends the program.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
-    /// 2 for wrong use, 1 for a failure.
+    /// The code is 2 for a usage error and 1 for a runtime error.
     pub exit_code: u8,
     message: String,
     location: Option<String>,
@@ -15,23 +15,23 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// The program was told something that it cannot do: exit code 2.
+    /// The arguments or settings are invalid.
     pub fn usage(message: impl fmt::Display) -> Self {
         Self { exit_code: 2, message: message.to_string(), location: None, hint: None }
     }
 
-    /// The program could not do what it was told: exit code 1.
+    /// A valid command could not be carried out.
     pub fn runtime(message: impl fmt::Display) -> Self {
         Self { exit_code: 1, ..Self::usage(message) }
     }
 
-    /// Where: a file and line, an argument, an address.
+    /// Adds the location: a file and line, an argument or an address.
     #[must_use]
     pub fn at(self, place: impl fmt::Display) -> Self {
         Self { location: Some(place.to_string()), ..self }
     }
 
-    /// The way out.
+    /// Adds what the user can do about it.
     #[must_use]
     pub fn hint(self, hint: impl fmt::Display) -> Self {
         Self { hint: Some(hint.to_string()), ..self }
@@ -65,7 +65,7 @@ impl From<ConfigError> for Failure {
     }
 }
 
-/// What the key is for, and what it is when nobody sets it.
+/// Describes the setting that has an invalid value, including its default.
 fn value_hint(error: &ConfigError) -> Option<String> {
     let ConfigError::InvalidValue { name, .. } = error else { return None };
     let key = broker_key(name)?;

@@ -1,4 +1,5 @@
-//! `ottla healthcheck`: speaks two requests with a broker, by hand, as a stranger would.
+//! `ottla healthcheck` sends ApiVersions and Metadata. It encodes them by hand, independently of
+//! the broker's codec.
 
 use std::io;
 use std::time::Duration;
@@ -9,25 +10,22 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::failure::Failure;
 use crate::env::{Env, Stream};
 
-/// Longest wait for connection and both answers together.
+/// The limit for connecting and receiving both responses.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// No answer to these two requests of a sane broker is larger.
+/// A larger response to these two requests cannot come from a Kafka broker.
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 const METADATA: i16 = 3;
 const API_VERSIONS: i16 = 18;
 
-/// Whether the broker at `bootstrap` (`host:port`) serves: a line for people.
-///
-/// # Errors
-/// [`Failure`] with exit code 1.
+/// Checks that the broker at `bootstrap` (`host:port`) responds, and returns a one-line summary.
 pub async fn healthcheck(env: &Env, bootstrap: &str) -> Result<String, Failure> {
     let deadline = env.clock.deadline_in(TIMEOUT);
-    let asked = async {
+    let exchange = async {
         let mut stream = env.net.connect(bootstrap).await?;
         probe(&mut stream).await
     };
-    match env.clock.timeout_at(deadline, asked).await {
+    match env.clock.timeout_at(deadline, exchange).await {
         Some(Ok(line)) => Ok(line),
         Some(Err(error)) => Err(Failure::runtime(format!("the broker does not serve: {error}"))
             .at(bootstrap)
@@ -43,13 +41,13 @@ async fn probe(stream: &mut Stream) -> io::Result<String> {
         Ok(code) => return Err(invalid_response(&format!("ApiVersions answered error {code}"))),
         Err(_) => return Err(invalid_response("the answer to ApiVersions is cut")),
     }
-    // No topics, and none to be created.
+    // The body has an empty topic list and disallows auto-creation.
     let metadata = call(stream, METADATA, 4, &[0, 0, 0, 0, 0]).await?;
     read_metadata(&metadata)
         .ok_or_else(|| invalid_response("the answer to Metadata makes no sense"))
 }
 
-/// Sends one request with header version 1 and an empty client id; returns the answer's body.
+/// Sends one request with header version 1 and an empty client id, and returns the response body.
 async fn call(stream: &mut Stream, key: i16, version: i16, body: &[u8]) -> io::Result<Vec<u8>> {
     let mut frame = Vec::new();
     frame.put_i32(10 + body.len() as i32);
@@ -63,30 +61,30 @@ async fn call(stream: &mut Stream, key: i16, version: i16, body: &[u8]) -> io::R
     if !(4..=RESPONSE_BYTES_MAX).contains(&size) {
         return Err(invalid_response("what answers there is no Kafka broker"));
     }
-    let mut answer = vec![0; size];
-    stream.read_exact(&mut answer).await?;
-    if (&answer[..]).get_i32() != i32::from(key) {
+    let mut response = vec![0; size];
+    stream.read_exact(&mut response).await?;
+    if (&response[..]).get_i32() != i32::from(key) {
         return Err(invalid_response("the answer belongs to another request"));
     }
-    answer.drain(..4);
-    Ok(answer)
+    response.drain(..4);
+    Ok(response)
 }
 
 /// Metadata v4: throttle time, brokers (id, host, port, rack), cluster id, controller, topics.
-fn read_metadata(mut answer: &[u8]) -> Option<String> {
-    answer.try_get_i32().ok()?;
-    let brokers = answer.try_get_i32().ok().filter(|brokers| *brokers > 0)?;
+fn read_metadata(mut response: &[u8]) -> Option<String> {
+    response.try_get_i32().ok()?;
+    let brokers = response.try_get_i32().ok().filter(|brokers| *brokers > 0)?;
     for _ in 0..brokers {
-        answer.try_get_i32().ok()?;
-        read_nullable_string(&mut answer)??;
-        answer.try_get_i32().ok()?;
-        read_nullable_string(&mut answer)?;
+        response.try_get_i32().ok()?;
+        read_nullable_string(&mut response)??;
+        response.try_get_i32().ok()?;
+        read_nullable_string(&mut response)?;
     }
-    let cluster = read_nullable_string(&mut answer)?.unwrap_or_default();
+    let cluster = read_nullable_string(&mut response)?.unwrap_or_default();
     Some(format!("healthy: cluster {cluster}, brokers {brokers}"))
 }
 
-/// A nullable string: `None` when it is cut, `Some(None)` for null.
+/// Returns `None` if the input is truncated, and `Some(None)` for a null string.
 fn read_nullable_string(bytes: &mut &[u8]) -> Option<Option<String>> {
     let Ok(size) = usize::try_from(bytes.try_get_i16().ok()?) else { return Some(None) };
     let text = bytes.get(..size)?;
@@ -144,16 +142,16 @@ mod tests {
             (vec![0],     metadata(1), "the answer to ApiVersions is cut"),
         ];
         for (versions, metadata, line) in table {
-            let (mut near, far) = Stream::pair(4096);
-            let (got, ()) = tokio::join!(
+            let (mut client, server) = Stream::pair(4096);
+            let (actual, ()) = tokio::join!(
                 async {
-                    let got = probe(&mut near).await.unwrap_or_else(|error| error.to_string());
-                    drop(near);
-                    got
+                    let actual = probe(&mut client).await.unwrap_or_else(|error| error.to_string());
+                    drop(client);
+                    actual
                 },
-                respond(far, [versions.clone(), metadata])
+                respond(server, [versions.clone(), metadata])
             );
-            assert_eq!(got, line, "{versions:?}");
+            assert_eq!(actual, line, "{versions:?}");
         }
     }
 }

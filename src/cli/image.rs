@@ -7,7 +7,8 @@ use super::failure::Failure;
 use crate::config::BrokerConfig;
 use crate::env::{Files, process};
 
-/// Where the images of Apache and Bitnami take a mounted file of settings. The last is the image's.
+/// The paths at which Apache's and Bitnami's images expect a mounted settings file. The last one is
+/// the image's own default.
 const SETTINGS_FILES: &[&str] = &[
     "/mnt/shared/config/server.properties",
     "/bitnami/kafka/config/server.properties",
@@ -26,7 +27,7 @@ pub(super) fn settings_file(files: &Files) -> Option<String> {
     SETTINGS_FILES.iter().find(|path| files.exists(path.as_ref())).map(|path| (*path).to_owned())
 }
 
-/// Tells the health check where a client listener is bound.
+/// Records the client listener's address for the health check.
 pub fn publish_address(files: &Files, mut address: SocketAddr) {
     if address.ip().is_unspecified() {
         address.set_ip(Ipv4Addr::LOCALHOST.into());

@@ -1,7 +1,6 @@
-//! The command line: arguments, what they ask for, how an error is told.
-//! Lives here: arguments, reading of the files that they name, `ottla healthcheck`.
-//! May not live here: defaults and bounds of settings (`config/`), starting a node (`node.rs`),
-//! ending the process (`main.rs` does, with the exit code that it is given).
+//! Turns the command line, the environment and the files that they name into a [`Command`].
+//!
+//! Defaults and bounds of settings belong to `config`, and running the command to `program.rs`.
 
 mod arguments;
 mod failure;
@@ -29,7 +28,7 @@ const TOPICS_VARIABLE: &str = "OTTLA_TOPICS";
 #[derive(Debug)]
 pub enum Command {
     Run(Box<NodeOptions>),
-    /// Ask the broker at this address whether it serves; see [`healthcheck`].
+    /// Check the broker at this address; see [`healthcheck()`].
     Healthcheck {
         bootstrap: String,
     },
@@ -38,25 +37,25 @@ pub enum Command {
         arguments: Vec<OsString>,
         log: PathBuf,
     },
-    /// Print this on stdout and end well: help, version or settings.
+    /// Print the help, version or settings on stdout and exit successfully.
     Show(String),
 }
 
-/// A node to start.
+/// Everything that is needed to start a node.
 #[derive(Debug)]
 pub struct NodeOptions {
     pub config: BrokerConfig,
-    /// To be told once logging is set up.
+    /// Warnings about the settings, to be logged once logging is set up.
     pub notices: ConfigWarnings,
     /// Topics to create before the node is ready.
     pub topics: Vec<TopicSpec>,
-    /// The data directory does not exist yet, and is to be removed at the end.
+    /// Whether the data directory is temporary and must be removed at shutdown.
     pub is_ephemeral: bool,
-    /// Whether it runs in Ottla's container image.
+    /// Whether the node runs in Ottla's container image.
     pub is_image: bool,
 }
 
-/// What the command line is read in.
+/// The parts of the process's environment that parsing depends on. Tests supply their own.
 pub struct ProcessContext {
     pub variables: Vec<(OsString, OsString)>,
     pub files: Files,
@@ -65,7 +64,6 @@ pub struct ProcessContext {
 }
 
 impl ProcessContext {
-    /// The process's own.
     pub fn current(files: Files, random: &Random) -> Self {
         let variables = std::env::vars_os().collect();
         Self { variables, files, ephemeral_dir: ephemeral_dir(random) }
@@ -78,17 +76,13 @@ pub fn ephemeral_dir(random: &Random) -> String {
     std::env::temp_dir().join(name).to_string_lossy().into_owned()
 }
 
-/// Reads the command line, and the file and variables that belong to it.
-/// - `arguments`: with the program's name in front.
-///
-/// # Errors
-/// [`Failure`] ready to be shown, with its exit code.
+/// Parses `arguments`, which begin with the program's name, and loads the settings.
 pub fn parse(
     arguments: impl IntoIterator<Item = OsString>,
-    around: &ProcessContext,
+    context: &ProcessContext,
 ) -> Result<Command, Failure> {
     let mut words: Vec<_> = arguments.into_iter().collect();
-    let (mut sources, unreadable) = read_environment(around);
+    let (mut sources, unreadable) = read_environment(context);
     let default_log_dir = if sources.is_image() { "/opt/kafka/logs" } else { "logs" };
     let log_dir = sources.variable("LOG_DIR").unwrap_or(default_log_dir);
     let (log, mut daemon) = (Path::new(log_dir).join("kafkaServer.out"), None);
@@ -102,38 +96,42 @@ pub fn parse(
     let arguments = match arguments::parse(words)? {
         Invocation::Run(arguments) => arguments,
         Invocation::Healthcheck { bootstrap } => {
-            let own = || sources.is_image().then(|| image::published_address(&around.files))?;
-            let bootstrap = bootstrap.or_else(own).unwrap_or_else(|| "localhost:9092".to_owned());
+            let published =
+                || sources.is_image().then(|| image::published_address(&context.files))?;
+            let bootstrap =
+                bootstrap.or_else(published).unwrap_or_else(|| "localhost:9092".to_owned());
             return Ok(Command::Healthcheck { bootstrap });
         }
         Invocation::Show(text) => return Ok(Command::Show(text)),
     };
-    add_arguments(&mut sources, &arguments, around)?;
+    add_arguments(&mut sources, &arguments, context)?;
     let (config, notices) = config::load(&sources)?;
     let notices = ConfigWarnings { non_utf8_variables: unreadable, ..notices };
     let (topics, is_image) = (initial_topics(&sources, arguments.topic)?, sources.is_image());
     if is_image {
-        image::check_volumes(&config, &around.files)?;
+        image::check_volumes(&config, &context.files)?;
     }
-    let run = NodeOptions { config, notices, topics, is_ephemeral: arguments.ephemeral, is_image };
+    let options =
+        NodeOptions { config, notices, topics, is_ephemeral: arguments.ephemeral, is_image };
     Ok(match daemon {
-        _ if arguments.print_config => Command::Show(format_config(&run)),
+        _ if arguments.print_config => Command::Show(format_config(&options)),
         Some(arguments) => Command::Daemon { arguments, log },
-        None => Command::Run(Box::new(run)),
+        None => Command::Run(Box::new(options)),
     })
 }
 
-/// A start from these settings no longer sees the cause of the image's warnings, so they go along.
-fn format_config(run: &NodeOptions) -> String {
-    let warnings = run.notices.container.iter().flat_map(|warning| warning.split(['\r', '\n']));
+/// Includes the image's warnings as comments, because a startup from the printed settings could no
+/// longer detect their cause.
+fn format_config(options: &NodeOptions) -> String {
+    let warnings = options.notices.container.iter().flat_map(|warning| warning.split(['\r', '\n']));
     let comments: Vec<_> = warnings.map(|line| format!("# warning: {line}\n")).collect();
-    comments.concat() + &run.config.static_properties()
+    comments.concat() + &options.config.static_properties()
 }
 
 /// The variables as a source of settings, and the names of those whose values are not UTF-8.
-fn read_environment(around: &ProcessContext) -> (StartupSources, Vec<String>) {
+fn read_environment(context: &ProcessContext) -> (StartupSources, Vec<String>) {
     let (mut variables, mut unreadable) = (Vec::new(), Vec::new());
-    for (name, value) in &around.variables {
+    for (name, value) in &context.variables {
         let name = name.to_string_lossy().into_owned();
         match value.to_str() {
             Some(value) => variables.push((name, value.to_owned())),
@@ -144,7 +142,7 @@ fn read_environment(around: &ProcessContext) -> (StartupSources, Vec<String>) {
         }
     }
     (
-        StartupSources { variables, files: around.files.clone(), ..StartupSources::default() },
+        StartupSources { variables, files: context.files.clone(), ..StartupSources::default() },
         unreadable,
     )
 }
@@ -152,12 +150,12 @@ fn read_environment(around: &ProcessContext) -> (StartupSources, Vec<String>) {
 fn add_arguments(
     sources: &mut StartupSources,
     arguments: &Arguments,
-    around: &ProcessContext,
+    context: &ProcessContext,
 ) -> Result<(), Failure> {
     (sources.arguments, sources.port) = (arguments.settings(), arguments.port);
-    let mounted = || sources.is_image().then(|| image::settings_file(&around.files))?;
+    let mounted = || sources.is_image().then(|| image::settings_file(&context.files))?;
     if let Some(path) = arguments.config.clone().or_else(mounted) {
-        let bytes = around
+        let bytes = context
             .files
             .read_bounded(path.as_ref(), StartupSources::FILE_BYTES_MAX)
             .map_err(|error| {
@@ -166,7 +164,7 @@ fn add_arguments(
         sources.file = Some((path, bytes));
     }
     if arguments.ephemeral {
-        let dir = around.ephemeral_dir.clone();
+        let dir = context.ephemeral_dir.clone();
         sources.arguments.push(("--ephemeral".to_owned(), "log.dirs".to_owned(), dir));
     }
     Ok(())

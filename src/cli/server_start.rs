@@ -1,4 +1,4 @@
-//! `kafka-server-start [-daemon] FILE [--override KEY=VALUE]…`, as a command line of Ottla's own.
+//! Translates `kafka-server-start [-daemon] FILE [--override KEY=VALUE]…` into Ottla's arguments.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -9,7 +9,7 @@ pub(super) const USAGE: &str =
     "kafka-server-start [-daemon] server.properties [--override property=value]*";
 
 pub(super) struct ServerStart {
-    /// The same request in Ottla's arguments, with a program name in front.
+    /// The equivalent arguments for `ottla`, beginning with a program name.
     pub arguments: Vec<OsString>,
     /// With `-daemon`: the arguments of the process that is to run in the background.
     pub daemon: Option<Vec<OsString>>,

@@ -1,4 +1,4 @@
-//! What the command line means, and how it is told what is wrong.
+//! How command lines are interpreted, and how mistakes in them are reported.
 
 use super::*;
 
@@ -10,14 +10,14 @@ fn context_with(variables: &[(&str, &str)]) -> ProcessContext {
     }
 }
 
-fn parse_line(line: &str, around: &ProcessContext) -> Result<Command, Failure> {
+fn parse_line(line: &str, context: &ProcessContext) -> Result<Command, Failure> {
     let words = std::iter::once("ottla").chain(line.split_whitespace());
-    parse(words.map(OsString::from), around)
+    parse(words.map(OsString::from), context)
 }
 
 fn parse_options(line: &str) -> NodeOptions {
     match parse_line(line, &context_with(&[])) {
-        Ok(Command::Run(run)) => *run,
+        Ok(Command::Run(options)) => *options,
         Ok(other) => panic!("{other:?}"),
         Err(failure) => panic!("{failure}"),
     }
@@ -45,28 +45,28 @@ fn without_arguments_it_is_a_broker_on_localhost_9092() {
 
 #[test]
 fn arguments_override_all_other_sources() {
-    let run = parse_options(
+    let options = parse_options(
         "--port 0 --http-port 8080 --data-dir /d --topic a --topic b:3:2 \
                    --set num.partitions=7 --set num.partitions=8",
     );
-    assert_eq!(run.config.listeners.client[0].port, 0);
-    assert_eq!(run.config.ottla.http_port, 8080);
-    assert_eq!(run.config.log.directories(), ["/d"]);
-    assert_eq!(run.config.topics.num_partitions, 8);
+    assert_eq!(options.config.listeners.client[0].port, 0);
+    assert_eq!(options.config.ottla.http_port, 8080);
+    assert_eq!(options.config.log.directories(), ["/d"]);
+    assert_eq!(options.config.topics.num_partitions, 8);
     let spec = |name: &str, partitions, replicas| TopicSpec {
         name: name.to_owned(),
         partitions,
         replicas,
         configs: Default::default(),
     };
-    assert_eq!(run.topics, [spec("a", None, None), spec("b", Some(3), Some(2))]);
+    assert_eq!(options.topics, [spec("a", None, None), spec("b", Some(3), Some(2))]);
 }
 
 #[test]
 fn an_ephemeral_node_keeps_its_data_in_a_new_directory() {
-    let run = parse_options("--ephemeral");
-    assert!(run.is_ephemeral);
-    assert_eq!(run.config.log.directories(), ["/tmp/ottla-1"]);
+    let options = parse_options("--ephemeral");
+    assert!(options.is_ephemeral);
+    assert_eq!(options.config.log.directories(), ["/tmp/ottla-1"]);
 }
 
 #[test]
@@ -90,12 +90,12 @@ fn healthcheck_has_a_default_address() {
 
 #[test]
 fn help_and_version_are_shown() {
-    let shown = |line| match parse_line(line, &context_with(&[])) {
+    let output_of = |line| match parse_line(line, &context_with(&[])) {
         Ok(Command::Show(text)) => text,
         other => panic!("{other:?}"),
     };
-    assert!(shown("--version").starts_with("ottla "));
-    insta::assert_snapshot!("help", shown("--help"));
+    assert!(output_of("--version").starts_with("ottla "));
+    insta::assert_snapshot!("help", output_of("--help"));
 }
 
 #[test]
@@ -114,9 +114,9 @@ fn invalid_arguments_are_reported_with_a_hint() {
         "--ephemeral --data-dir d",
         "--config /no/such/file",
     ];
-    let told: Vec<_> =
+    let output: Vec<_> =
         lines.iter().map(|line| format!("$ ottla {line}\n{}", failure_text(line))).collect();
-    insta::assert_snapshot!("wrong_arguments", told.join("\n\n"));
+    insta::assert_snapshot!("wrong_arguments", output.join("\n\n"));
 }
 
 #[test]
@@ -143,9 +143,9 @@ fn invalid_settings_are_reported_with_their_origin_and_a_hint() {
         "--set ottla.http.port=99999",
         "--port 1 --set listeners=PLAINTEXT://:1,SSL://:2",
     ];
-    let told: Vec<_> =
+    let output: Vec<_> =
         lines.iter().map(|line| format!("$ ottla {line}\n{}", failure_text(line))).collect();
-    insta::assert_snapshot!("wrong_settings", told.join("\n\n"));
+    insta::assert_snapshot!("wrong_settings", output.join("\n\n"));
 }
 
 #[test]
@@ -153,9 +153,9 @@ fn a_wrong_line_of_the_file_is_named() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("server.properties");
     Files::Real.write(&path, b"# mine\nnum.partitions=3\nlog.retention.ms=soon\n").unwrap();
-    let told = failure_text(&format!("--config {}", path.display()));
-    let told = told.replace(&dir.path().display().to_string(), "DIR");
-    insta::assert_snapshot!("wrong_file", told);
+    let output = failure_text(&format!("--config {}", path.display()));
+    let output = output.replace(&dir.path().display().to_string(), "DIR");
+    insta::assert_snapshot!("wrong_file", output);
 }
 
 #[test]
@@ -176,15 +176,16 @@ fn a_variable_of_ours_that_is_not_utf8_is_named() {
     let latin1 = |name: &str| (name.into(), OsString::from_vec(b"/m\xfcll".to_vec()));
     let variables = ["KAFKA_LOG_DIRS", "HOME"].map(latin1).to_vec();
     let command = parse_line("", &ProcessContext { variables, ..context_with(&[]) });
-    let Ok(Command::Run(run)) = command else { panic!("it starts") };
-    assert_eq!(run.notices.non_utf8_variables, ["KAFKA_LOG_DIRS"]);
+    let Ok(Command::Run(options)) = command else { panic!("it starts") };
+    assert_eq!(options.notices.non_utf8_variables, ["KAFKA_LOG_DIRS"]);
 }
 
 #[test]
 fn a_topic_argument_overrides_the_same_topic_in_the_environment() {
-    let around = context_with(&[("OTTLA_TOPICS", "a:2\nb:3")]);
-    let Ok(Command::Run(run)) = parse_line("--topic b:5", &around) else { panic!() };
-    let topics: Vec<_> = run.topics.iter().map(|it| (it.name.as_str(), it.partitions)).collect();
+    let context = context_with(&[("OTTLA_TOPICS", "a:2\nb:3")]);
+    let Ok(Command::Run(options)) = parse_line("--topic b:5", &context) else { panic!() };
+    let topics: Vec<_> =
+        options.topics.iter().map(|it| (it.name.as_str(), it.partitions)).collect();
     assert_eq!(topics, [("a", Some(2)), ("b", Some(5))]);
 }
 
@@ -192,12 +193,12 @@ fn a_topic_argument_overrides_the_same_topic_in_the_environment() {
 fn kafkas_start_script_takes_its_file_and_overrides_but_not_kafkas_variables() {
     let files = Files::with_contents(&[("/k/s.properties", "num.partitions=3\nnode.id=4")]);
     let variables = [("KAFKA_NUM_PARTITIONS", "9"), ("OTTLA_HTTP_PORT", "1"), ("LOG_DIR", "/l")];
-    let around = ProcessContext { files, ..context_with(&variables) };
-    let parse = |line: String| parse(line.split(' ').map(OsString::from), &around);
+    let context = ProcessContext { files, ..context_with(&variables) };
+    let parse = |line: String| parse(line.split(' ').map(OsString::from), &context);
     for script in ["/bin/kafka-server-start.sh", "kafka-server-start", "ottla tools server-start"] {
         let line = format!("{script} /k/s.properties --override node.id=5 --override=port=1");
-        let Ok(Command::Run(run)) = parse(line) else { panic!("{script}") };
-        let BrokerConfig { topics, node, ottla, .. } = run.config;
+        let Ok(Command::Run(options)) = parse(line) else { panic!("{script}") };
+        let BrokerConfig { topics, node, ottla, .. } = options.config;
         assert_eq!((topics.num_partitions, node.node_id, ottla.http_port), (3, 5, 1));
         assert_eq!(parse(script.to_owned()).unwrap_err().exit_code, 1);
         let daemon = parse(format!("{script} -daemon /k/s.properties"));

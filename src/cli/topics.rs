@@ -11,15 +11,15 @@ const SYNTAX_HINT: &str = "write NAME[:PARTITIONS[:REPLICAS]][:KEY=VALUE]..., su
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicSpec {
     pub name: String,
-    /// `None`: `num.partitions`.
+    /// The default is `num.partitions`.
     pub partitions: Option<i32>,
-    /// `None`: `default.replication.factor`.
+    /// The default is `default.replication.factor`.
     pub replicas: Option<i16>,
     pub configs: ConfigMap,
 }
 
-/// Topics apart by `;` or line ends, and by commas as long as no setting has begun: a comma after
-/// that belongs to the value, as in `cleanup.policy=compact,delete`.
+/// Topics separated by `;`, line ends or commas. After the first setting, a comma belongs to the
+/// value, as in `cleanup.policy=compact,delete`.
 #[derive(Debug, Clone)]
 pub(super) struct TopicList(pub Vec<TopicSpec>);
 
@@ -55,7 +55,7 @@ impl FromStr for TopicSpec {
     }
 }
 
-/// `Some(None)` where nothing is written, `None` for what is no number from 1 on.
+/// Returns `Some(None)` for an absent field, and `None` if the text is not a positive number.
 fn parse_positive<T: FromStr + PartialOrd + From<u8>>(text: Option<&str>) -> Option<Option<T>> {
     match text {
         None => Some(None),
@@ -83,12 +83,12 @@ mod tests {
     use super::*;
 
     fn summary(text: &str) -> Result<String, String> {
-        let one = |TopicSpec { name, partitions, replicas, configs }| {
+        let describe = |TopicSpec { name, partitions, replicas, configs }| {
             let configs: Vec<_> = configs.iter().map(|(k, v)| format!(" {k}={v}")).collect();
             let (partitions, replicas) = (partitions.unwrap_or(0), replicas.unwrap_or(0));
             format!("[{name} {partitions} {replicas}{}]", configs.concat())
         };
-        Ok(text.parse::<TopicList>()?.0.into_iter().map(one).collect())
+        Ok(text.parse::<TopicList>()?.0.into_iter().map(describe).collect())
     }
 
     #[test]

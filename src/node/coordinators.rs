@@ -1,4 +1,4 @@
-//! The coordinators of groups and transactions, with what they are made of.
+//! Builds the group and transaction coordinators and connects them to their topics' partitions.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ pub struct Coordinators {
     pub settings: DynamicSettings,
 }
 
-/// What the coordinators' settings are changed through.
+/// The coordinators' own copies of their settings, which a dynamic change replaces.
 #[derive(Clone)]
 pub struct DynamicSettings {
     group: Arc<ArcSwap<GroupKeys>>,
@@ -38,11 +38,11 @@ pub struct DynamicSettings {
 impl DynamicSettings {
     pub fn subscribe(&self, reconfiguration: &mut DynamicConfigPublisher) {
         let Self { group, txn } = self.clone();
-        reconfiguration.subscribe(Reconfigurable::Groups, move |changed| {
-            group.store(Arc::new(changed.config.group.clone()));
+        reconfiguration.subscribe(Reconfigurable::Groups, move |update| {
+            group.store(Arc::new(update.config.group.clone()));
         });
-        reconfiguration.subscribe(Reconfigurable::Transactions, move |changed| {
-            txn.store(Arc::new(changed.config.txn.clone()));
+        reconfiguration.subscribe(Reconfigurable::Transactions, move |update| {
+            txn.store(Arc::new(update.config.txn.clone()));
         });
     }
 }
@@ -55,12 +55,12 @@ impl Coordinators {
         metadata: &ControllerServer,
         (metrics, replicas): (&Arc<Metrics>, &Arc<Replicas>),
     ) -> Self {
-        let now = config.load();
-        let id = BrokerId(now.node.node_id);
-        let group = Arc::new(ArcSwap::from_pointee(now.group.clone()));
-        let txn = Arc::new(ArcSwap::from_pointee(now.txn.clone()));
-        // The configuration has refused every number that is no codec.
-        let codec = Compression::from_id(now.group.offsets_topic_compression_codec as u8);
+        let current = config.load();
+        let id = BrokerId(current.node.node_id);
+        let group = Arc::new(ArcSwap::from_pointee(current.group.clone()));
+        let txn = Arc::new(ArcSwap::from_pointee(current.txn.clone()));
+        // Loading the configuration has already rejected ids that name no codec.
+        let codec = Compression::from_id(current.group.offsets_topic_compression_codec as u8);
         let groups = Arc::new(GroupCoordinator::new(
             env.clone(),
             id,
@@ -100,7 +100,7 @@ fn producer_id_source(ids: Arc<ProducerIdAllocator>) -> ProducerIdSource {
     })
 }
 
-/// The partitions of a coordinator's topic, as its machines write to them.
+/// Gives a coordinator the local partitions of its `topic` as journals.
 fn journal_provider(
     replicas: &Arc<Replicas>,
     topic: &'static str,

@@ -1,4 +1,4 @@
-//! Tells the controller which log directories of this broker take no new replicas (KIP-1066).
+//! Reports to the controller which log directories accept no new replicas (KIP-1066).
 
 use std::sync::Arc;
 
@@ -10,10 +10,10 @@ use crate::controller::{CordonDirectoriesParams, supports_cordons};
 pub async fn start_reporting(broker: &Arc<Broker>) {
     let mut applied = broker.publisher.applied_offset();
     report(broker).await;
-    let follower = Arc::downgrade(broker);
+    let weak_broker = Arc::downgrade(broker);
     broker.env.tasks.spawn_control(async move {
         while applied.changed().await.is_ok()
-            && let Some(broker) = follower.upgrade()
+            && let Some(broker) = weak_broker.upgrade()
         {
             report(&broker).await;
         }

@@ -1,24 +1,25 @@
-//! What the process's file descriptors are spent on. A connection costs one. A partition costs one
-//! for each segment that is written, read or sent from, as long as it is open: the log engine closes
-//! those that nobody uses, so that any number of partitions works with few of them, and slower. An
-//! index costs one only while it is mapped.
+//! Divides the process's file descriptors between connections and log segments.
 //!
-//! Something is kept in reserve that neither clients nor readers can use up: for the runtimes, the
-//! listeners and the metadata log ([`ALWAYS`]), and in each log directory for what is written aside
-//! or synced (checkpoints, new segments, indexes, [`OF_DIR`]). Of the rest connections get three
-//! quarters and segments one: a segment can be opened again, a client can not come in.
+//! A connection needs one descriptor, as does each open segment; an index needs one only while it
+//! is being mapped. Storage closes idle segments, so any number of partitions works with few
+//! descriptors, only more slowly.
+//!
+//! A reserve is set aside first: [`RESERVED_PER_NODE`] for the runtimes, listeners and metadata
+//! log, and [`RESERVED_PER_DIR`] for checkpoints, flushes and new files. Connections get three
+//! quarters of the rest, because a closed segment can be reopened while a client without a
+//! descriptor is locked out.
 
 use crate::env::descriptors;
 
-/// A node without clients has some thirty open; the rest is for HTTP and for files open for a moment.
+/// An idle node has about thirty descriptors open. The rest are for HTTP and short-lived files.
 const RESERVED_PER_NODE: usize = 64;
 /// A flush syncs 32 files at once; the cleaner, a move and the checkpoints need one or two each.
 const RESERVED_PER_DIR: usize = 40;
-/// So many listeners are part of [`ALWAYS`]; more are taken from the share of connections.
+/// [`RESERVED_PER_NODE`] covers this many listeners. Further ones reduce the connections' share.
 const LISTENERS_RESERVED: usize = 4;
-/// A socket for each family of addresses, each with a connection that waits to be let in.
+/// A listener has a socket per address family, each with one connection awaiting admission.
 const DESCRIPTORS_PER_LISTENER: usize = 4;
-/// With fewer to share between clients and segments the node would do little but wait.
+/// With fewer descriptors for connections and segments, the node would mostly wait for one.
 const SHARED_MIN: usize = 24;
 
 /// Segments that may be open at once in each of `dirs` log directories.
@@ -40,19 +41,20 @@ pub fn listeners_max(dirs: usize) -> usize {
 }
 
 fn connections_within(shared: usize, listeners: usize) -> usize {
-    let further = listeners.min(listeners_within(shared)).saturating_sub(LISTENERS_RESERVED);
-    shared - shared / 4 - further * DESCRIPTORS_PER_LISTENER
+    let extra_listeners =
+        listeners.min(listeners_within(shared)).saturating_sub(LISTENERS_RESERVED);
+    shared - shared / 4 - extra_listeners * DESCRIPTORS_PER_LISTENER
 }
 
 fn listeners_within(shared: usize) -> usize {
     LISTENERS_RESERVED + shared / 8 / DESCRIPTORS_PER_LISTENER
 }
 
-/// Why the process cannot work with the descriptors that the system allows it, if that is so.
+/// Returns a message for the operator if the descriptor limit is too low to run.
 pub fn shortage_reason(dirs: usize) -> Option<String> {
-    let (limit, least) = (limit(), reserved_count(dirs) + SHARED_MIN);
-    (limit < least).then(|| {
-        format!("the limit on open files (`ulimit -Hn`) is {limit}, at least {least} are needed")
+    let (limit, required) = (limit(), reserved_count(dirs) + SHARED_MIN);
+    (limit < required).then(|| {
+        format!("the limit on open files (`ulimit -Hn`) is {limit}, at least {required} are needed")
     })
 }
 
@@ -91,10 +93,14 @@ mod tests {
     #[test]
     fn any_number_of_listeners_leaves_most_descriptors_to_connections() {
         for shared in [SHARED_MIN, 152, 920, 20_000] {
-            let (usual, left) = (connections_within(shared, 2), connections_within(shared, 5_000));
-            let of_listeners =
+            let (usual, remaining) =
+                (connections_within(shared, 2), connections_within(shared, 5_000));
+            let listener_descriptors =
                 (listeners_within(shared) - LISTENERS_RESERVED) * DESCRIPTORS_PER_LISTENER;
-            assert!(left + of_listeners <= usual && left > usual * 3 / 4, "{shared}");
+            assert!(
+                remaining + listener_descriptors <= usual && remaining > usual * 3 / 4,
+                "{shared}"
+            );
         }
     }
 }

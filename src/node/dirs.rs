@@ -1,4 +1,5 @@
-//! The log directories of a node: opened at the start, told to the controller, given up one by one.
+//! Opens a node's directories at startup. Everything is locked and validated before the first
+//! write, so a rejected startup changes nothing on disk.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -6,7 +7,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::error::NodeError;
-use super::{MemoryBudget, descriptors, import, missing, quorum};
+use super::{MemoryBudget, descriptors, import, lost_replicas, quorum};
 use crate::common::BrokerId;
 use crate::config::BrokerConfig;
 use crate::controller::{AssignDirectoriesParams, ControllerHandle, FailDirectoriesParams};
@@ -17,30 +18,30 @@ use crate::replica::{AssignDirsCallback, Replicas, ReplicasConfig, ReportFailedD
 use crate::storage::{LockedDir, LogDir, LogDirOptions, LogDirOwner, StorageError};
 use crate::telemetry::Metrics;
 
-/// What the start found.
+/// The directories of a node, validated and opened.
 pub struct OpenedDirs {
-    /// At least one.
+    /// The online log directories; there is at least one.
     pub dirs: Vec<LogDir>,
-    /// Those that the system would not let us use, as absolute paths.
+    /// The absolute paths of the directories that failed with an I/O error.
     pub offline: Vec<String>,
     pub metadata: quorum::MetadataDir,
-    /// What Kafka left, if these were its directories.
+    /// Kafka's metadata, if this is the first startup on directories that Kafka wrote or formatted.
     pub imported: Option<import::ImportedMetadata>,
 }
 
-/// The directory whose loss ends the process, since the metadata is in it.
+/// The directory that holds the metadata log. The node cannot run without it.
 fn metadata_parent(config: &BrokerConfig) -> PathBuf {
     let first = || PathBuf::from(&config.log.directories()[0]);
     config.node.metadata_log_dir.as_ref().map_or_else(first, PathBuf::from)
 }
 
-/// The log directories, held and looked at; dropped, they are as they were.
+/// The log directories, locked and inspected but not yet modified.
 struct LockedDirs {
-    /// In the order of the configuration.
+    /// The usable directories, in the order of `log.dirs`.
     dirs: Vec<LockedDir>,
-    /// Those that the system would not let us use.
+    /// The directories that failed with an I/O error.
     offline: Vec<(PathBuf, StorageError)>,
-    /// Who uses them.
+    /// The cluster and node to which all directories must belong.
     identity: LogDirOwner,
 }
 
@@ -48,25 +49,25 @@ impl LockedDirs {
     fn lock(config: &BrokerConfig, env: &Env, parent: &Path) -> Result<Self, NodeError> {
         let node_id = BrokerId(config.node.node_id);
         let identity = LogDirOwner { cluster_id: config.ottla.cluster_id.clone(), node_id };
-        let mut taken = Self { dirs: Vec::new(), offline: Vec::new(), identity };
+        let mut locked = Self { dirs: Vec::new(), offline: Vec::new(), identity };
         for path in config.log.directories().iter().map(PathBuf::from) {
-            if taken.dirs.iter().any(|dir| dir.path() == path) {
-                // Once with a slash at its end, once without.
+            if locked.dirs.iter().any(|dir| dir.path() == path) {
+                // The same path is configured with and without a trailing slash.
                 continue;
             }
-            match LockedDir::acquire(&env.files, &path, &taken.identity) {
-                Ok(dir) => taken.add(dir)?,
+            match LockedDir::acquire(&env.files, &path, &locked.identity) {
+                Ok(dir) => locked.add(dir)?,
                 Err(error) if is_disk_failure(&error) && path != parent => {
-                    taken.offline.push((path, error));
+                    locked.offline.push((path, error));
                 }
                 Err(error) => return Err(error.into()),
             }
         }
-        match taken.offline.pop() {
-            Some((_, error)) if taken.dirs.is_empty() => Err(error.into()),
+        match locked.offline.pop() {
+            Some((_, error)) if locked.dirs.is_empty() => Err(error.into()),
             last => {
-                taken.offline.extend(last);
-                Ok(taken)
+                locked.offline.extend(last);
+                Ok(locked)
             }
         }
     }
@@ -76,32 +77,40 @@ impl LockedDirs {
         if cluster_id.is_some() {
             self.identity.cluster_id.clone_from(cluster_id);
         }
-        let is_copy = |other: &&LockedDir| id.is_some() && other.summary().directory_id == id;
-        if let Some(other) = self.dirs.iter().find(is_copy) {
-            let [one, other] = [other.path(), dir.path()].map(|path| path.display().to_string());
-            return Err(NodeError::DuplicateDirectoryId { first: one, second: other });
+        let is_copy = |second: &&LockedDir| id.is_some() && second.summary().directory_id == id;
+        if let Some(second) = self.dirs.iter().find(is_copy) {
+            let [first, second] =
+                [second.path(), dir.path()].map(|path| path.display().to_string());
+            return Err(NodeError::DuplicateDirectoryId { first, second });
         }
         self.dirs.push(dir);
         Ok(())
     }
 
-    /// Where there is no metadata yet, these directories may not have been in use.
-    /// - `is_begun`: its place was made ready for it.
-    fn check_unused(&self, files: &Files, parent: &Path, is_begun: bool) -> Result<(), NodeError> {
+    /// Called when `parent` has no metadata log. Fails if a log directory has been used before,
+    /// because its metadata must then be somewhere else. For `is_prepared`, see
+    /// [`quorum::MetadataDir::is_prepared`].
+    fn check_unused(
+        &self,
+        files: &Files,
+        parent: &Path,
+        is_prepared: bool,
+    ) -> Result<(), NodeError> {
         let has_metadata = |dir: &&LockedDir| {
             let names = files.list(&dir.path().join(quorum::DIR_NAME)).unwrap_or_default();
-            // A killed start leaves the first file half written.
+            // A killed startup may have left a half-written `.tmp` file.
             let is_log = |name: &str| !name.starts_with('.') && !name.ends_with(".tmp");
             dir.path() != parent && names.iter().any(|entry| is_log(&entry.name))
         };
-        let used = self.dirs.iter().find(|dir| dir.is_formatted()).filter(|_| !is_begun);
+        let used = self.dirs.iter().find(|dir| dir.is_formatted()).filter(|_| !is_prepared);
         match self.dirs.iter().find(has_metadata).or(used) {
             Some(used) => Err(NodeError::no_metadata(parent, used.path())),
             None => Ok(()),
         }
     }
 
-    /// Kafka's tool leaves the same in every log directory, also where the metadata went to another.
+    /// Fails if any directory has logs. `kafka-storage format` leaves a bootstrap checkpoint in
+    /// every directory, so finding only that does not prove that the cluster is new.
     fn check_empty(&self, parent: &Path) -> Result<(), NodeError> {
         match self.dirs.iter().find(|dir| dir.summary().has_logs) {
             Some(used) => Err(NodeError::no_metadata(parent, used.path())),
@@ -109,45 +118,46 @@ impl LockedDirs {
         }
     }
 
-    /// What Kafka or its tool has left.
+    /// Reads the metadata that Kafka or `kafka-storage format` left, if there is any.
     fn import(
         &self,
         files: &Files,
         parent: &Path,
     ) -> Result<Option<import::ImportedMetadata>, NodeError> {
-        let found = |dir: &LockedDir| (dir.path().to_owned(), dir.summary().clone());
-        let found: Vec<_> = self.dirs.iter().map(found).collect();
+        let inspections = |dir: &LockedDir| (dir.path().to_owned(), dir.summary().clone());
+        let inspections: Vec<_> = self.dirs.iter().map(inspections).collect();
         let mut imported =
-            import::read_kafka_metadata(self.identity.node_id, files, parent, &found)?;
+            import::read_kafka_metadata(self.identity.node_id, files, parent, &inspections)?;
         if let Some(import::ImportedMetadata::Cluster(records)) = &mut imported {
             self.dirs.iter().try_for_each(check_message_format)?;
-            missing::mark_lost_replicas(records, self.identity.node_id, &found);
+            lost_replicas::mark_lost_replicas(records, self.identity.node_id, &inspections);
         }
         Ok(imported)
     }
 
-    /// A directory without `meta.properties` is a new one, or one whose disk is not there: then the
-    /// node had more than it has now.
-    /// - `had`: what it registered last.
-    fn check_no_disk_is_missing(&self, had: &[Uuid]) -> Result<(), NodeError> {
-        let here: Vec<Uuid> =
+    /// A directory without `meta.properties` is either new or the mount point of an absent disk.
+    /// Fails if it may be the latter, that is, if one of the `registered` directories is
+    /// unaccounted for.
+    fn check_no_disk_is_missing(&self, registered: &[Uuid]) -> Result<(), NodeError> {
+        let present: Vec<Uuid> =
             self.dirs.iter().filter_map(|dir| dir.summary().directory_id).collect();
-        let missing = had.iter().filter(|id| !here.contains(id)).count();
+        let missing = registered.iter().filter(|id| !present.contains(id)).count();
         let new = self.dirs.iter().find(|dir| !dir.is_formatted());
-        match new.filter(|_| had.is_empty() || missing > self.offline.len()) {
+        match new.filter(|_| registered.is_empty() || missing > self.offline.len()) {
             Some(new) => Err(NodeError::EmptyDirectory { dir: new.path().display().to_string() }),
             None => Ok(()),
         }
     }
 
-    /// Metadata in a directory without `meta.properties` does not say which cluster it is of, but it
-    /// names log directories. These are all of one cluster, so it is enough that it knows one.
+    /// Fails if the metadata belongs to another cluster. Without a `meta.properties` it has no
+    /// cluster id, so it is recognised by the directory ids in it. One match suffices, because the
+    /// log directories are already known to share a cluster.
     fn check_same_cluster(&self, image: &Image, parent: &Path) -> Result<(), NodeError> {
-        let is_here =
+        let is_present =
             |id: &Uuid| self.dirs.iter().any(|dir| dir.summary().directory_id == Some(*id));
         let registered = image.broker(self.identity.node_id).map(|node| node.log_dirs.to_vec());
         let mut known = registered.unwrap_or_default();
-        if !known.iter().any(is_here) {
+        if !known.iter().any(is_present) {
             // A directory that was offline at the last start is named only by its replicas.
             for record in image.to_records() {
                 if let MetadataRecord::Partition(partition) = record {
@@ -156,58 +166,61 @@ impl LockedDirs {
             }
             known.retain(|id| Replicas::is_assigned_directory(*id));
         }
-        // Beside a dead directory, a start that was killed may have made one and not registered it.
+        // If another directory is offline, a killed startup may have formatted this one without
+        // registering it.
         let is_used = |dir: &&LockedDir| {
             dir.summary().has_logs || (dir.is_formatted() && self.offline.is_empty())
         };
         match self.dirs.iter().find(is_used) {
-            Some(used) if !known.is_empty() && !known.iter().any(is_here) => {
-                let [dir, of] = [parent, used.path()].map(|path| path.display().to_string());
-                Err(NodeError::ForeignMetadata { dir, log_dir: of })
+            Some(used) if !known.is_empty() && !known.iter().any(is_present) => {
+                let [dir, log_dir] = [parent, used.path()].map(|path| path.display().to_string());
+                Err(NodeError::ForeignMetadata { dir, log_dir })
             }
             _ => Ok(()),
         }
     }
 
-    /// Opens them all; the one that holds the metadata is made first, so that a start that is killed
-    /// is known for one.
+    /// Returns the opened directories and the paths of the offline ones. The metadata's directory
+    /// is formatted first, so that the next startup recognises an interrupted one.
     fn open(
         self,
         env: &Env,
         options: &LogDirOptions,
         parent: &Path,
     ) -> Result<(Vec<LogDir>, Vec<String>), NodeError> {
-        let Self { dirs, offline: mut dead, mut identity } = self;
+        let Self { dirs, mut offline, mut identity } = self;
         let mut opened = Vec::with_capacity(dirs.len());
         let mut in_order: Vec<_> = dirs.into_iter().enumerate().collect();
         in_order.sort_by_key(|(_, dir)| dir.path() != parent);
-        for (at, dir) in in_order {
+        for (index, dir) in in_order {
             let path = dir.path().to_owned();
             match dir.open(&env.random, &identity, options) {
                 Ok(dir) => {
                     identity.cluster_id = Some(dir.cluster_id().to_owned());
-                    opened.push((at, dir));
+                    opened.push((index, dir));
                 }
-                Err(error) if is_disk_failure(&error) && path != parent => dead.push((path, error)),
+                Err(error) if is_disk_failure(&error) && path != parent => {
+                    offline.push((path, error))
+                }
                 Err(error) => return Err(error.into()),
             }
         }
-        opened.sort_by_key(|(at, _)| *at);
-        let mut told = Vec::with_capacity(dead.len());
-        for (path, error) in &dead {
+        opened.sort_by_key(|(index, _)| *index);
+        let mut offline_paths = Vec::with_capacity(offline.len());
+        for (path, error) in &offline {
             let absolute = env.files.absolute(path).unwrap_or(path.clone()).display().to_string();
             tracing::error!(dir = absolute, %error, "log directory offline");
-            told.push(absolute);
+            offline_paths.push(absolute);
         }
-        match dead.pop() {
+        match offline.pop() {
             Some((_, error)) if opened.is_empty() => Err(error.into()),
-            _ => Ok((opened.into_iter().map(|(_, dir)| dir).collect(), told)),
+            _ => Ok((opened.into_iter().map(|(_, dir)| dir).collect(), offline_paths)),
         }
     }
 }
 
-/// Whether the node is to start without the directory. What the machine is short of ends the start
-/// instead, since the directory would stay offline long after it has passed.
+/// Whether the node should start with this directory offline. A shortage of descriptors or memory
+/// fails the startup instead, since the directory would stay offline long after the shortage ends.
 fn is_disk_failure(error: &StorageError) -> bool {
     matches!(error, StorageError::Disk(error) if !error.is_shortage())
 }
@@ -227,30 +240,31 @@ fn check_message_format(dir: &LockedDir) -> Result<(), NodeError> {
     }
 }
 
-/// Opens all log directories. One that fails is left out, unless it is the last one or holds the
-/// metadata.
-/// - `refuse`: what else is against a start, seen the metadata.
+/// Opens all log directories. One that fails stays offline, unless it is the last one or holds the
+/// metadata. `precondition` sees the metadata and may reject the startup before anything is
+/// written.
 ///
 /// # Errors
-/// [`NodeError`]; unless a disk failed nothing has changed then.
+/// Nothing on disk has changed, unless the error is a disk failure.
 pub fn open(
     config: &BrokerConfig,
     env: &Env,
-    refuse: impl FnOnce(&Image) -> Result<(), NodeError>,
+    precondition: impl FnOnce(&Image) -> Result<(), NodeError>,
 ) -> Result<OpenedDirs, NodeError> {
     let parent = metadata_parent(config);
-    let taken = LockedDirs::lock(config, env, &parent)?;
-    let home = taken.dirs.iter().find(|dir| dir.path() == parent);
-    let (is_beside, is_made) = (home.is_none(), home.is_some_and(LockedDir::is_formatted));
-    let mut metadata = quorum::MetadataDir::inspect(env, &parent, &taken.identity, is_beside)?;
+    let locked = LockedDirs::lock(config, env, &parent)?;
+    let metadata_home = locked.dirs.iter().find(|dir| dir.path() == parent);
+    let (is_dedicated, is_formatted) =
+        (metadata_home.is_none(), metadata_home.is_some_and(LockedDir::is_formatted));
+    let mut metadata = quorum::MetadataDir::inspect(env, &parent, &locked.identity, is_dedicated)?;
     if metadata.is_fresh() {
-        taken.check_unused(&env.files, &parent, is_made || metadata.is_prepared())?;
-    } else if is_beside && !metadata.has_cluster_id() {
-        taken.check_same_cluster(&metadata.image(), &parent)?;
+        locked.check_unused(&env.files, &parent, is_formatted || metadata.is_prepared())?;
+    } else if is_dedicated && !metadata.has_cluster_id() {
+        locked.check_same_cluster(&metadata.image(), &parent)?;
     }
-    let node = taken.identity.node_id;
+    let node = locked.identity.node_id;
     let imported = match metadata.is_fresh() {
-        true => taken.import(&env.files, &parent)?,
+        true => locked.import(&env.files, &parent)?,
         false => None,
     };
     let mut image = metadata.image();
@@ -259,18 +273,18 @@ pub fn open(
         records.iter().for_each(|record| image.apply_record(record));
     }
     match image.broker(node) {
-        Some(broker) => taken.check_no_disk_is_missing(&broker.log_dirs)?,
-        None if metadata.is_fresh() => taken.check_empty(&parent)?,
-        // An operator took it out of the cluster: it registers again.
+        Some(broker) => locked.check_no_disk_is_missing(&broker.log_dirs)?,
+        None if metadata.is_fresh() => locked.check_empty(&parent)?,
+        // An operator unregistered this broker. It will register again.
         None => {}
     }
-    refuse(&image)?;
+    precondition(&image)?;
 
-    // From here on things change.
-    let kafkas = image.broker(node).filter(|_| imported.is_some());
-    metadata.create(env, kafkas.map(|broker| &**broker))?;
-    if is_beside || (is_made && metadata.is_fresh()) {
-        // A new log directory syncs its own names.
+    // All checks have passed. The first write follows.
+    let kafka_registration = image.broker(node).filter(|_| imported.is_some());
+    metadata.create(env, kafka_registration.map(|broker| &**broker))?;
+    if is_dedicated || (is_formatted && metadata.is_fresh()) {
+        // Formatting a new log directory syncs it anyway, so only these cases need it here.
         metadata.sync_parent(env)?;
     }
     let options = LogDirOptions {
@@ -278,22 +292,19 @@ pub fn open(
         reserve_bytes: config.ottla.disk_reserve_bytes.map(i64::unsigned_abs),
         written_by_kafka: matches!(imported, Some(import::ImportedMetadata::Cluster(_))),
     };
-    let (dirs, dead) = taken.open(env, &options, &parent)?;
-    if let Some(home) = dirs.iter().find(|dir| dir.path() == parent) {
-        metadata.set_directory_id(home.directory_id());
+    let (dirs, offline) = locked.open(env, &options, &parent)?;
+    if let Some(metadata_home) = dirs.iter().find(|dir| dir.path() == parent) {
+        metadata.set_directory_id(metadata_home.directory_id());
     }
-    Ok(OpenedDirs { dirs, offline: dead, metadata, imported })
+    Ok(OpenedDirs { dirs, offline, metadata, imported })
 }
 
 /// Opens the logs in all directories.
-///
-/// # Errors
-/// [`NodeError`].
 pub fn open_replicas(
     (config, image): (&BrokerConfig, &Image),
     env: &Env,
     metrics: &Arc<Metrics>,
-    (dirs, dead_dirs): (Vec<LogDir>, Vec<String>),
+    (dirs, offline_dirs): (Vec<LogDir>, Vec<String>),
     last_epoch: Option<i64>,
     budget: MemoryBudget,
 ) -> Result<Arc<Replicas>, NodeError> {
@@ -310,7 +321,7 @@ pub fn open_replicas(
         memory: budget.replica_limits(),
         session_slots: super::session_slots(config),
         directories: super::settings::directory_settings(config),
-        unopened_dirs: dead_dirs,
+        unopened_dirs: offline_dirs,
         on_dir_failed: Box::new(move |dir, was_last| {
             abort_if_essential(&tasks, dir, was_last, &parent)
         }),
@@ -318,7 +329,7 @@ pub fn open_replicas(
     Ok(Replicas::open(settings, env.clone(), metrics.clone(), dirs, last_epoch, image)?)
 }
 
-/// Goes on while there is a directory left, and the metadata.
+/// Aborts the process if the failed directory was the last one or held the metadata.
 fn abort_if_essential(tasks: &Tasks, dir: &Path, was_last: bool, metadata: &Path) {
     let which = match (was_last, dir == metadata) {
         (true, _) => "last",
@@ -329,26 +340,26 @@ fn abort_if_essential(tasks: &Tasks, dir: &Path, was_last: bool, metadata: &Path
     tasks.abort_process();
 }
 
-/// Moves replicas between directories and keeps the controller in the picture, until dropped.
+/// Moves replicas between directories, and reports assignments and failures to the controller.
 pub fn run_directory_tasks(
     replicas: Arc<Replicas>,
     controller: &ControllerHandle,
     broker: BrokerId,
 ) -> impl Future<Output = ()> + use<> {
-    let tell_failed = failure_reporter(controller.clone(), broker);
-    replicas.run_moves(assignment_reporter(controller.clone(), broker), tell_failed)
+    let report_failures = failure_reporter(controller.clone(), broker);
+    replicas.run_moves(assignment_reporter(controller.clone(), broker), report_failures)
 }
 
-/// Tells the controller which directories this broker's replicas are in.
+/// Reports to the controller which directories hold this broker's replicas.
 fn assignment_reporter(controller: ControllerHandle, broker: BrokerId) -> AssignDirsCallback {
     Box::new(move |replicas| {
         let controller = controller.clone();
         Box::pin(async move {
             let Some(node) = controller.image().broker(broker).cloned() else { return false };
-            let wanted = replicas.len();
-            let ask = AssignDirectoriesParams { broker, broker_epoch: node.epoch, replicas };
-            match controller.submit(ask).await {
-                Ok(Ok(known)) => known == wanted,
+            let replica_count = replicas.len();
+            let request = AssignDirectoriesParams { broker, broker_epoch: node.epoch, replicas };
+            match controller.submit(request).await {
+                Ok(Ok(assigned_count)) => assigned_count == replica_count,
                 Ok(Err(error)) => {
                     tracing::warn!(%error, "replica directories were not taken by the controller");
                     false
@@ -362,7 +373,7 @@ fn assignment_reporter(controller: ControllerHandle, broker: BrokerId) -> Assign
     })
 }
 
-/// Tells the controller which directories of this broker have failed.
+/// Reports this broker's failed directories to the controller.
 fn failure_reporter(controller: ControllerHandle, broker: BrokerId) -> ReportFailedDirsCallback {
     Box::new(move |failed| {
         let controller = controller.clone();
@@ -370,9 +381,9 @@ fn failure_reporter(controller: ControllerHandle, broker: BrokerId) -> ReportFai
             loop {
                 let Some(node) = controller.image().broker(broker).cloned() else { return false };
                 let failed = failed.clone();
-                let ask =
+                let request =
                     FailDirectoriesParams { broker, broker_epoch: node.epoch, failed_dirs: failed };
-                match controller.submit(ask).await {
+                match controller.submit(request).await {
                     Ok(Ok(true)) => return true,
                     Ok(Ok(false)) => {}
                     Ok(Err(error)) => {

@@ -1,4 +1,4 @@
-//! Why a node does not start, in the sentence that the operator sees.
+//! The errors of startup and shutdown, with hints for the operator.
 
 use std::io;
 use std::path::Path;
@@ -10,7 +10,7 @@ use crate::metadata::PublishError;
 use crate::quorum::QuorumError;
 use crate::storage::{LogDirError, StorageError};
 
-/// Nothing runs after one of these.
+/// The reason why a node failed to start or to shut down cleanly.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
     #[error("cannot listen on {address}: {source}")]
@@ -23,7 +23,7 @@ pub enum NodeError {
         "log directories `{first}` and `{second}` have the same id: one is a copy of the other"
     )]
     DuplicateDirectoryId { first: String, second: String },
-    /// As where a disk is not mounted.
+    /// The usual cause is a disk that is not mounted.
     #[error(
         "log directory `{dir}` is empty or missing, and one that this node had is not there: it may \
          be that one"
@@ -39,7 +39,7 @@ pub enum NodeError {
     ForeignMetadata { dir: String, log_dir: String },
     #[error("`{dir}`: {source}")]
     Directory { dir: String, source: io::Error },
-    /// A directory of Kafka's that this version cannot take over; nothing in it was touched.
+    /// This version cannot import Kafka's directory. Nothing in it was modified.
     #[error("`{dir}` cannot be taken over from Kafka: {reason}")]
     Import { dir: String, reason: String },
     #[error(transparent)]
@@ -57,12 +57,12 @@ pub enum NodeError {
 }
 
 impl NodeError {
-    /// - `dir`: where the metadata should be.
-    pub(super) fn no_metadata(dir: &Path, of: &Path) -> Self {
-        Self::NoMetadata { dir: dir.display().to_string(), log_dir: of.display().to_string() }
+    /// The metadata that belongs to `log_dir` was expected in `dir`.
+    pub(super) fn no_metadata(dir: &Path, log_dir: &Path) -> Self {
+        Self::NoMetadata { dir: dir.display().to_string(), log_dir: log_dir.display().to_string() }
     }
 
-    /// With the way out, where there is one.
+    /// Converts the error for the command line, adding a hint where the remedy is known.
     pub fn into_failure(self) -> Failure {
         let failure = Failure::runtime(&self);
         match &self {
@@ -80,7 +80,7 @@ impl NodeError {
             }
             Self::Quorum(QuorumError::InUse { .. }) => failure
                 .hint("another Ottla uses this directory; stop it, or give another `--data-dir`"),
-            Self::Storage(StorageError::LogDir(fault)) => failure.hint(storage_hint(fault)),
+            Self::Storage(StorageError::LogDir(error)) => failure.hint(storage_hint(error)),
             Self::DuplicateDirectoryId { .. } => failure.hint("leave the copy out of `log.dirs`"),
             Self::EmptyDirectory { .. } => failure.hint(
                 "mount its disk; if it is a new one, leave it out of `log.dirs` for one start: what \
@@ -94,8 +94,8 @@ impl NodeError {
     }
 }
 
-fn storage_hint(fault: &LogDirError) -> &'static str {
-    match fault {
+fn storage_hint(error: &LogDirError) -> &'static str {
+    match error {
         LogDirError::InUse { .. } => "stop the other process, or give another `--data-dir`",
         LogDirError::NotALogDirectory { .. } => "give an empty directory with `--data-dir`",
         LogDirError::ClusterIdMismatch { .. } => {

@@ -1,5 +1,5 @@
-//! The port of `/health` and `/metrics`. One that was asked for must be free; the default one gives
-//! way, so that several brokers start on one host.
+//! The port of `/health` and `/metrics`. A configured port must be free. The default port falls
+//! back to a free one, so that several brokers can start on one host.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use crate::env::{BoundSocket, Env, Listener};
 use crate::http;
 use crate::telemetry::Metrics;
 
-/// The HTTP port, taken but not open.
+/// The HTTP port, bound but not yet listening.
 pub struct HttpPort {
     socket: BoundSocket,
     address: SocketAddr,
@@ -23,9 +23,9 @@ impl HttpPort {
     /// Returns `None` where HTTP is switched off.
     pub fn reserve(config: &BrokerConfig, env: &Env) -> Result<Option<Self>, NodeError> {
         let Ok(port) = u16::try_from(config.ottla.http_port) else { return Ok(None) };
-        let taken = Self::bind(port, config, env)
+        let reservation = Self::bind(port, config, env)
             .or_else(|error| Self::fall_back_to_free_port(error, config, env));
-        taken.map(Some)
+        reservation.map(Some)
     }
 
     pub fn open(
@@ -34,7 +34,7 @@ impl HttpPort {
         metrics: &Arc<Metrics>,
         draining: &Arc<AtomicBool>,
     ) -> Result<(http::HttpServer, SocketAddr), NodeError> {
-        // Two nodes that start together can both take a port; only one of them can open it.
+        // Two nodes that start together can both bind a port, but only one can listen on it.
         let (listener, address) = self
             .listen()
             .or_else(|error| Self::fall_back_to_free_port(error, config, env)?.listen())?;
@@ -47,8 +47,8 @@ impl HttpPort {
     }
 
     fn bind(port: u16, config: &BrokerConfig, env: &Env) -> Result<Self, NodeError> {
-        let (mut bound, address) = listeners::bind(&config.ottla.http_host, port, env)?;
-        Ok(Self { socket: bound.swap_remove(0), address })
+        let (mut sockets, address) = listeners::bind(&config.ottla.http_host, port, env)?;
+        Ok(Self { socket: sockets.swap_remove(0), address })
     }
 
     fn listen(self) -> Result<(Listener, SocketAddr), NodeError> {
@@ -80,20 +80,20 @@ mod tests {
 
     #[test]
     fn only_the_default_port_falls_back_to_a_free_one() {
-        let live = async |node: &crate::node::Node| {
-            let take = |config| HttpPort::reserve(&config, &node.env).map(Option::unwrap);
-            let [first, second] = [(); 2].map(|()| take(BrokerConfig::default()).unwrap());
+        let scenario = async |node: &crate::node::Node| {
+            let reserve = |config| HttpPort::reserve(&config, &node.env).map(Option::unwrap);
+            let [first, second] = [(); 2].map(|()| reserve(BrokerConfig::default()).unwrap());
             assert_eq!(first.address.port(), 9664);
             assert_ne!(second.address.port(), 9664);
             let variables = vec![("KAFKA_OTTLA_HTTP_PORT".into(), "9664".into())];
             let (explicit, _) =
                 load(&StartupSources { variables, ..StartupSources::default() }).unwrap();
-            let message = take(explicit).err().unwrap().into_failure().to_string();
+            let message = reserve(explicit).err().unwrap().into_failure().to_string();
             assert!(
                 message.contains("`--http-port`") && !message.contains("`--port`"),
                 "{message}"
             );
         };
-        TestHost::new().start(&[("log.dirs", "/a")], live, false).unwrap();
+        TestHost::new().start(&[("log.dirs", "/a")], scenario, false).unwrap();
     }
 }

@@ -1,4 +1,5 @@
-//! The node's ports: taken first, so that they are known and registered, opened last.
+//! Binds the listeners' ports. This is the first step of startup, because the broker registers
+//! their numbers. They begin to accept connections in the last step (`socket_server.rs`).
 
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -10,22 +11,21 @@ use crate::env::{BoundSocket, Env};
 use crate::metadata::Endpoint;
 use crate::net::{AdvertisedHost, ListenerInfo};
 
-/// A port that is taken but not open.
+/// A listener whose port is bound but not yet listening.
 pub struct BoundListener {
     pub info: Arc<ListenerInfo>,
-    /// One per address of the host's name: some clients try IPv6 first.
+    /// One socket for each address of the host name, because some clients try IPv6 first.
     pub sockets: Vec<BoundSocket>,
     pub address: SocketAddr,
     pub endpoint: EndPoint,
 }
 
-/// Takes the ports of all listeners, the clients' first.
+/// Binds all listeners. Client listeners come first in the result.
 pub fn bind_all(config: &BrokerConfig, env: &Env) -> Result<Vec<BoundListener>, NodeError> {
     let all = config.listeners.client.iter().chain(&config.listeners.controller);
     all.map(|endpoint| bind_listener(endpoint, config, env)).collect()
 }
 
-/// Takes the port of one of the listeners of `config`.
 pub fn bind_listener(
     endpoint: &EndPoint,
     config: &BrokerConfig,
@@ -34,10 +34,11 @@ pub fn bind_listener(
     let (listeners, port) = (&config.listeners, endpoint.port);
     let mut all = listeners.client.iter().chain(&listeners.controller);
     // Two listeners may share a port, one for each family of addresses.
-    let (bound, address) = match port != 0 && all.any(|it| it != endpoint && it.port == port) {
-        true => bind_each_address(&endpoint.host, port, env)?,
-        false => bind(&endpoint.host, port, env)?,
-    };
+    let (sockets, address) =
+        match port != 0 && all.any(|other| other != endpoint && other.port == port) {
+            true => bind_each_address(&endpoint.host, port, env)?,
+            false => bind(&endpoint.host, port, env)?,
+        };
     let is_controller = listeners.controller.contains(endpoint);
     let host =
         match config.ottla.advertise_per_client && listeners.advertises_no_host(&endpoint.name) {
@@ -45,11 +46,11 @@ pub fn bind_listener(
             false => AdvertisedHost::Registered,
         };
     let info = ListenerInfo { name: endpoint.name.as_str().into(), is_controller, host };
-    Ok(BoundListener { info: Arc::new(info), sockets: bound, address, endpoint: endpoint.clone() })
+    Ok(BoundListener { info: Arc::new(info), sockets, address, endpoint: endpoint.clone() })
 }
 
-/// Takes `host:port` with one socket at least. As in Java, `0.0.0.0` and the empty host are every
-/// address of the machine, those of IPv6 too where it has any. Port 0 is a free one.
+/// Binds at least one socket to `host:port`. As in Java, `0.0.0.0` and the empty host mean every
+/// address of the machine, including IPv6. Port 0 picks a free port.
 pub fn bind(host: &str, port: u16, env: &Env) -> Result<(Vec<BoundSocket>, SocketAddr), NodeError> {
     if matches!(host, "" | "0.0.0.0")
         && let Ok(bound) = env.net.bind((Ipv6Addr::UNSPECIFIED, port).into())
@@ -60,34 +61,34 @@ pub fn bind(host: &str, port: u16, env: &Env) -> Result<(Vec<BoundSocket>, Socke
     bind_each_address(host, port, env)
 }
 
-/// Takes the same port on every address that the name has.
+/// Binds the same port on every address that `host` resolves to.
 fn bind_each_address(
     host: &str,
     port: u16,
     env: &Env,
 ) -> Result<(Vec<BoundSocket>, SocketAddr), NodeError> {
-    let shown = format!("{}:{port}", if host.is_empty() { "0.0.0.0" } else { host });
-    let wrong = |source| NodeError::Bind { address: shown.clone(), source };
-    let (mut taken, mut first, mut failed) = (Vec::new(), None::<SocketAddr>, None);
+    let display_address = format!("{}:{port}", if host.is_empty() { "0.0.0.0" } else { host });
+    let bind_error = |source| NodeError::Bind { address: display_address.clone(), source };
+    let (mut sockets, mut first, mut last_error) = (Vec::new(), None::<SocketAddr>, None);
     for mut address in resolve(host, port, env)? {
         address.set_port(first.map_or(port, |first| first.port()));
         match env.net.bind(address) {
-            Ok(bound) => {
-                first.get_or_insert(bound.local_addr().map_err(wrong)?);
-                taken.push(bound);
+            Ok(socket) => {
+                first.get_or_insert(socket.local_addr().map_err(bind_error)?);
+                sockets.push(socket);
             }
             // A machine without IPv6 still resolves names to it.
-            Err(error) if error.kind() != ErrorKind::AddrInUse => failed = Some(error),
-            Err(error) => return Err(wrong(error)),
+            Err(error) if error.kind() != ErrorKind::AddrInUse => last_error = Some(error),
+            Err(error) => return Err(bind_error(error)),
         }
     }
     match first {
-        Some(first) => Ok((taken, first)),
-        None => Err(wrong(failed.unwrap_or_else(|| ErrorKind::AddrNotAvailable.into()))),
+        Some(first) => Ok((sockets, first)),
+        None => Err(bind_error(last_error.unwrap_or_else(|| ErrorKind::AddrNotAvailable.into()))),
     }
 }
 
-/// IPv4 first: that is what clients of a name without an IPv6 stack reach.
+/// Sorts IPv4 addresses first, because every client can reach those.
 fn resolve(host: &str, port: u16, env: &Env) -> Result<Vec<SocketAddr>, NodeError> {
     if host.is_empty() {
         return Ok(vec![SocketAddr::from((Ipv4Addr::UNSPECIFIED, port))]);
@@ -100,17 +101,17 @@ fn resolve(host: &str, port: u16, env: &Env) -> Result<Vec<SocketAddr>, NodeErro
     Ok(addresses)
 }
 
-/// What is told of the listeners, by name.
+/// The addresses that the node gives to clients.
 pub struct AdvertisedEndpoints {
     pub broker: Vec<Endpoint>,
-    /// To those who ask the controllers.
+    /// The addresses for clients that connect to the controller directly.
     pub controller: Vec<Endpoint>,
 }
 
-/// What is told of the listeners. The machine's own name is looked up once: that may take a while.
+/// Resolves the machine's own name only once for all listeners, because that can be slow.
 pub fn advertised_endpoints(
     config: &BrokerConfig,
-    taken: &[BoundListener],
+    bound: &[BoundListener],
     env: &Env,
 ) -> AdvertisedEndpoints {
     let own_host = resolvable_host_name(env);
@@ -124,11 +125,11 @@ pub fn advertised_endpoints(
             security_protocol: listener.endpoint.protocol as i16,
         })
     };
-    let of = |is_controller: bool| {
-        let listeners = taken.iter().filter(|one| one.info.is_controller == is_controller);
+    let endpoints = |is_controller: bool| {
+        let listeners = bound.iter().filter(|one| one.info.is_controller == is_controller);
         listeners.filter_map(endpoint).collect()
     };
-    AdvertisedEndpoints { broker: of(false), controller: of(true) }
+    AdvertisedEndpoints { broker: endpoints(false), controller: endpoints(true) }
 }
 
 /// The machine's name, if the machine itself can resolve it.

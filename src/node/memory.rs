@@ -1,5 +1,5 @@
-//! How a memory ceiling is shared out. Lasting state may take half of it. The other half is for what
-//! requests, answers and the cleaner hold for a while, whose limits shrink to fit.
+//! Derives limits from the memory ceiling (D12). Long-lived state may use half of the ceiling. The
+//! other half is for requests, responses and the cleaner, whose limits shrink to fit.
 
 use crate::broker::{FetchQuota, PartitionQuota};
 use crate::config::{BrokerConfig, CleanerKeys, MEMORY_BYTES_MIN};
@@ -7,23 +7,23 @@ use crate::env::{Env, Files, Headroom, container, heap};
 use crate::net::MemoryPool;
 use crate::replica::ReplicaMemoryLimits;
 
-/// The size of the account of frames where `queued.max.request.bytes` is not set.
+/// The size of the frame pool unless `queued.max.request.bytes` is set.
 const FRAMES_BYTES_MAX: u64 = 256 << 20;
 const DECODED_BYTES_MAX: u64 = 128 << 20;
 const RESPONSES_BYTES_MAX: u64 = 64 << 20;
-/// What a partition takes in a fetch session, and in the Fetch that waits for it.
+/// The memory of one partition in a fetch session and in the Fetch that waits on it.
 const SESSION_PARTITION_BYTES: u64 = 640;
 /// Each thread that serves clients keeps some megabytes for the codecs.
 const BYTES_PER_THREAD: u64 = 16 << 20;
 const BYTES_PER_HEAVY_CHECK: u64 = 128 << 20;
-/// A connection may hold an eighth of this outside the accounts while there are few of them.
+/// While connections are few, each may hold an eighth of this outside the pools.
 const BYTES_PER_UNCROWDED_CONNECTION: u64 = 2 << 20;
-/// In a crowd it may hold a quarter of this.
+/// Above the crowding threshold, a connection may hold a quarter of this outside the pools.
 const BYTES_PER_CONNECTION: u64 = 128 << 10;
 /// A socket's send buffer grows to a quarter of this.
 const BYTES_PER_SENDFILE_CONNECTION: u64 = 16 << 20;
 
-/// The limits that follow from the memory ceiling, or from there being none.
+/// The memory ceiling, if there is one, and the limits that follow from it.
 #[derive(Debug, Clone, Copy)]
 pub struct MemoryBudget {
     pub ceiling_bytes: Option<u64>,
@@ -39,9 +39,9 @@ impl MemoryBudget {
         Self { ceiling_bytes: lowest.map(|bytes| bytes.max(MEMORY_BYTES_MIN as u64)) }
     }
 
-    /// One of `parts` equal parts of the ceiling, and at most `most`.
-    fn share(self, parts: u64, most: u64) -> u64 {
-        self.ceiling_bytes.map_or(most, |ceiling| most.min(ceiling / parts))
+    /// The ceiling divided by `divisor`, capped at `max`.
+    fn share(self, divisor: u64, max: u64) -> u64 {
+        self.ceiling_bytes.map_or(max, |ceiling| max.min(ceiling / divisor))
     }
 
     /// How many threads may serve clients, if that is fewer than `cores`.
@@ -54,51 +54,51 @@ impl MemoryBudget {
         self.share(8, config.network.socket_request_max_bytes as u64) as i32
     }
 
-    /// What one request may take once it is decoded.
+    /// The most memory that one decoded request may use.
     pub(super) fn decoded_request_bytes(self) -> usize {
         self.share(16, usize::MAX as u64) as usize
     }
 
-    /// The account of frames that arrive or are served.
+    /// The pool for request frames that are being received or handled.
     pub(super) fn frame_pool(self, config: &BrokerConfig) -> MemoryPool {
         let setting = u64::try_from(config.network.queued_max_request_bytes).ok();
         self.pool(8, setting.filter(|bytes| *bytes > 0).unwrap_or(FRAMES_BYTES_MAX))
     }
 
-    /// The account of decoded requests.
     pub(super) fn decoded_request_pool(self) -> MemoryPool {
         self.pool(16, DECODED_BYTES_MAX)
     }
 
-    /// The account of answers that their clients have not taken yet.
+    /// The pool for responses that clients have not read yet.
     pub(super) fn response_pool(self) -> MemoryPool {
         self.pool(32, RESPONSES_BYTES_MAX)
     }
 
-    fn pool(self, parts: u64, most: u64) -> MemoryPool {
-        MemoryPool::new(self.share(parts, most) as usize)
+    fn pool(self, divisor: u64, max: u64) -> MemoryPool {
+        MemoryPool::new(self.share(divisor, max) as usize)
     }
 
     pub(super) fn replica_limits(self) -> ReplicaMemoryLimits {
-        let most = ReplicaMemoryLimits::default();
-        let Some(ceiling) = self.ceiling_bytes else { return most };
+        let defaults = ReplicaMemoryLimits::default();
+        let Some(ceiling) = self.ceiling_bytes else { return defaults };
         ReplicaMemoryLimits {
-            copied_bytes: self.share(32, most.copied_bytes as u64) as usize,
+            copied_bytes: self.share(32, defaults.copied_bytes as u64) as usize,
             session_partitions: Some((ceiling / 16 / SESSION_PARTITION_BYTES) as usize),
-            heavy_checks: self.share(BYTES_PER_HEAVY_CHECK, most.heavy_checks as u64).max(1)
+            heavy_checks: self.share(BYTES_PER_HEAVY_CHECK, defaults.heavy_checks as u64).max(1)
                 as usize,
             // However small the batch, an encoder takes up to 4, 16, 90 and 800 MB at these levels.
             zstd_level: match ceiling >> 20 {
                 0..512 => 3,
                 512..4096 => 9,
                 4096..32_768 => 19,
-                _ => most.zstd_level,
+                _ => defaults.zstd_level,
             },
             journal_read_bytes: (ceiling / 4096) as usize,
         }
     }
 
-    /// Less than all state may take, so that a node full of topics still has room for their clients.
+    /// Partitions get only a third of the ceiling, so that a node full of topics still has memory
+    /// for groups and producers.
     pub(super) fn partition_quota(self) -> PartitionQuota {
         PartitionQuota::new(self.ceiling_bytes.map(|ceiling| ceiling / 3))
     }
@@ -120,7 +120,7 @@ impl MemoryBudget {
         self.share(BYTES_PER_CONNECTION, usize::MAX as u64) as usize
     }
 
-    /// The cleaner's settings with a map of keys that fits. A smaller map only costs more passes.
+    /// Shrinks the cleaner's offset map to fit. A smaller map only costs more passes.
     pub(super) fn cleaner_config(self, config: &BrokerConfig) -> CleanerKeys {
         let dedupe_buffer_size = self.share(16, config.cleaner.dedupe_buffer_size as u64) as i64;
         CleanerKeys { dedupe_buffer_size, ..config.cleaner.clone() }
@@ -133,7 +133,7 @@ impl MemoryBudget {
         })
     }
 
-    /// Logs the limits that clients can meet, unless the ceiling is so high that they will not.
+    /// Logs the lowered limits, unless the ceiling is too high for clients to notice them.
     pub(super) fn log_limits(self, config: &BrokerConfig) {
         let (request_bytes, connections) = (self.frame_bytes(config), self.connections_max());
         if request_bytes < config.network.socket_request_max_bytes {

@@ -1,4 +1,4 @@
-//! What clients are told by a node with a ceiling of 32 MiB. The tests say how large the process is.
+//! How a node with a ceiling of 32 MiB responds. The tests fake the process's resident size.
 
 use std::time::Duration;
 
@@ -26,9 +26,9 @@ const UNAVAILABLE: i16 = ErrorCode::CoordinatorNotAvailable as i16;
 const EXISTS: i16 = ErrorCode::TopicAlreadyExists as i16;
 const POLICY: i16 = ErrorCode::PolicyViolation as i16;
 
-fn with_node(live: impl AsyncFnOnce(&Node)) {
+fn with_node(scenario: impl AsyncFnOnce(&Node)) {
     let settings = [("log.dirs", "/a"), ("ottla.memory.max.bytes", "33554432")];
-    TestHost::new().start(&settings, live, false).unwrap();
+    TestHost::new().start(&settings, scenario, false).unwrap();
 }
 
 async fn set_resident_mib(node: &Node, mib: u64) {
@@ -47,19 +47,20 @@ async fn send<R: Request>(node: &Node, request: R, version: i16) -> R::Response 
     let mut stream = node.env.net.connect(&node.address.to_string()).await.unwrap();
     stream.write_u32(frame.len() as u32).await.unwrap();
     stream.write_all(&frame).await.unwrap();
-    let mut answer = vec![0; stream.read_u32().await.unwrap() as usize];
-    stream.read_exact(&mut answer).await.unwrap();
-    let mut answer = Bytes::from(answer);
-    ResponseHeader::decode(&mut answer, R::Response::header_version(version)).unwrap();
-    R::Response::decode(&mut answer, version).unwrap()
+    let mut response = vec![0; stream.read_u32().await.unwrap() as usize];
+    stream.read_exact(&mut response).await.unwrap();
+    let mut response = Bytes::from(response);
+    ResponseHeader::decode(&mut response, R::Response::header_version(version)).unwrap();
+    R::Response::decode(&mut response, version).unwrap()
 }
 
 async fn create(node: &Node, names: &[&'static str], partitions: i32) -> Vec<i16> {
     let topic =
         CreatableTopic::default().with_num_partitions(partitions).with_replication_factor(1);
     let topics = names.iter().map(|name| topic.clone().with_name(TopicName((*name).into())));
-    let answer = send(node, CreateTopicsRequest::default().with_topics(topics.collect()), 7).await;
-    answer.topics.iter().map(|topic| topic.error_code).collect()
+    let response =
+        send(node, CreateTopicsRequest::default().with_topics(topics.collect()), 7).await;
+    response.topics.iter().map(|topic| topic.error_code).collect()
 }
 
 #[test]

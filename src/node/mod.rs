@@ -1,5 +1,20 @@
-//! One node, wired: which room gets which, in which order they start and stop.
-//! Lives here: the start and the end of a node. May not live here: protocol or storage logic.
+//! Wires the modules into one node, and starts and stops them in order. Protocol and storage logic
+//! do not belong here.
+//!
+//! [`Node::start`] goes through these steps:
+//! 1. Bind the ports without listening (`listeners.rs`, `http_port.rs`).
+//! 2. Lock, validate and open the directories (`dirs.rs`), importing Kafka's (`import/`).
+//! 3. Open the quorum and start the controller (`quorum.rs`).
+//! 4. Open the logs, build the coordinators, and subscribe them to the metadata.
+//! 5. Register the broker and create the initial topics (`topics.rs`).
+//! 6. Listen (`socket_server.rs`).
+//!
+//! A fresh directory costs four fsyncs: `meta.properties` and the quorum's first log file, each
+//! with its directory. A startup after a clean shutdown costs one, for the registration.
+//!
+//! `settings.rs`, `memory.rs` and `descriptors.rs` derive each module's limits, `reconfigure.rs`
+//! applies dynamic settings, and `gauges/` reads node-wide metrics. `sim/` runs a whole node on the
+//! simulated `env`.
 
 mod coordinators;
 mod cordon;
@@ -9,13 +24,12 @@ mod error;
 mod gauges;
 mod http_port;
 mod import;
-mod life;
+mod lifecycle;
 mod listeners;
+mod lost_replicas;
 mod memory;
 #[cfg(test)]
 mod memory_tests;
-mod missing;
-mod ports;
 mod quorum;
 mod reconfigure;
 mod runtimes;
@@ -24,6 +38,7 @@ mod settings;
 mod settings_tests;
 #[cfg(test)]
 mod sim;
+mod socket_server;
 #[cfg(test)]
 mod testing;
 mod topics;
@@ -51,17 +66,17 @@ use crate::telemetry::Metrics;
 
 use coordinators::Coordinators;
 use http_port::HttpPort;
-use ports::SocketServer;
 use reconfigure::{DynamicConfigPublisher, Reconfigurable};
+use socket_server::SocketServer;
 
 pub use error::NodeError;
-pub use life::{ExitReason, Lifecycle};
+pub use lifecycle::{ExitReason, Lifecycle};
 pub use memory::MemoryBudget;
 pub use runtimes::Runtimes;
 
 /// How long connections may take to finish their requests at shutdown.
 pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
-/// How long the HTTP server may finish answers at the end.
+/// How long the HTTP server may take to finish its responses at shutdown.
 const HTTP_GRACE: Duration = Duration::from_millis(10);
 
 /// A running node.
@@ -74,47 +89,49 @@ pub struct Node {
     draining: Arc<AtomicBool>,
     address: SocketAddr,
     ready_line: String,
-    /// To be removed at the end (`--ephemeral`).
+    /// The data directory, if shutdown must remove it (`--ephemeral`).
     ephemeral_dir: Option<PathBuf>,
 }
 
 impl Node {
-    /// Starts a node; it serves when this returns.
-    ///
-    /// # Errors
-    /// [`NodeError`]: nothing serves then.
-    pub async fn start(run: NodeOptions, env: Env) -> Result<Self, NodeError> {
-        let NodeOptions { config, topics, is_ephemeral, .. } = run;
+    /// Starts a node. It serves clients by the time this returns.
+    pub async fn start(options: NodeOptions, env: Env) -> Result<Self, NodeError> {
+        let NodeOptions { config, topics, is_ephemeral, .. } = options;
         let metrics = Arc::new(Metrics::new());
         let budget = MemoryBudget::from_config(&config, &env.files);
         budget.log_limits(&config);
         let frames = budget.frame_pool(&config);
         let headroom = budget.headroom(&env, &frames);
-        let taken = listeners::bind_all(&config, &env)?;
-        let address = taken[0].address;
+        let bound_listeners = listeners::bind_all(&config, &env)?;
+        let address = bound_listeners[0].address;
         let http_port = HttpPort::reserve(&config, &env)?;
         let opened = dirs::open(&config, &env, |image| topics::check(&config, &topics, image))?;
-        let dirs::OpenedDirs { dirs, offline: dead, metadata, imported } = opened;
+        let dirs::OpenedDirs { dirs, offline, metadata, imported } = opened;
         let cluster_id: Arc<str> = dirs[0].cluster_id().into();
-        let told = listeners::advertised_endpoints(&config, &taken, &env);
-        let ids = dirs.iter().map(LogDir::directory_id).collect();
-        let mut registration =
-            quorum::registration(&config, told.broker.clone(), ids, env.random.uuid());
+        let advertised = listeners::advertised_endpoints(&config, &bound_listeners, &env);
+        let directory_ids = dirs.iter().map(LogDir::directory_id).collect();
+        let mut registration = quorum::registration(
+            &config,
+            advertised.broker.clone(),
+            directory_ids,
+            env.random.uuid(),
+        );
         let metadata = quorum::start(&config, &env, metadata, &registration, imported).await?;
         let id = BrokerId(config.node.node_id);
         let last_epoch = metadata.previous_broker_epoch(id);
         let image = metadata.publisher.image();
-        // From here on there is one configuration: the live one.
+        // From here on, the configuration includes the dynamic settings stored in the metadata.
         let config = Arc::new(settings::with_dynamic(&config, &image));
-        let live = Arc::new(ArcSwap::new(config.clone()));
-        let dirs = (dirs, dead);
+        let live_config = Arc::new(ArcSwap::new(config.clone()));
+        let dirs = (dirs, offline);
         let replicas =
             dirs::open_replicas((&config, &image), &env, &metrics, dirs, last_epoch, budget)?;
         drop(image);
         let coordinators =
-            Coordinators::new(&env, &live, &headroom, &metadata, (&metrics, &replicas));
+            Coordinators::new(&env, &live_config, &headroom, &metadata, (&metrics, &replicas));
         let cleaner = LogCleaner::start(replicas.clone(), budget.cleaner_config(&config));
-        let port_changes = subscribe(&live, &metadata, (&replicas, cleaner), &coordinators, budget);
+        let port_changes =
+            subscribe(&live_config, &metadata, (&replicas, cleaner), &coordinators, budget);
         if !metadata.is_fresh {
             registration.previous_broker_epoch =
                 last_epoch.filter(|_| replicas.had_clean_shutdown()).unwrap_or(-1);
@@ -126,7 +143,7 @@ impl Node {
             cluster_id,
             env: env.clone(),
             metrics: metrics.clone(),
-            config: live,
+            config: live_config,
             publisher: metadata.publisher.clone(),
             replicas,
             groups: coordinators.groups,
@@ -135,7 +152,7 @@ impl Node {
             producer_ids: coordinators.producer_ids,
             controller: metadata.handle.clone(),
             quorum: metadata.quorum.clone(),
-            controller_endpoints: told.controller,
+            controller_endpoints: advertised.controller,
             authorizer: Authorizer::default(),
             request_counters: RequestCounters::default(),
             headroom,
@@ -146,26 +163,26 @@ impl Node {
         let draining = Arc::new(AtomicBool::new(false));
         gauges::register(&broker, frames.clone(), draining.clone());
         start_housekeeping(&broker).await;
-        let ports = SocketServer::open(taken, &broker, budget, frames)?;
+        let socket_server = SocketServer::open(bound_listeners, &broker, budget, frames)?;
         let http = http_port.map(|port| port.open((&config, &env), &metrics, &draining));
         let (http, http_address) = http.transpose()?.unzip();
-        ports.open_dynamic(port_changes);
-        let ready_line = ready_line(&broker, &told.broker, http_address, &config);
-        let ephemeral = is_ephemeral.then(|| PathBuf::from(&config.log.directories()[0]));
+        socket_server.open_dynamic(port_changes);
+        let ready_line = ready_line(&broker, &advertised.broker, http_address, &config);
+        let ephemeral_dir = is_ephemeral.then(|| PathBuf::from(&config.log.directories()[0]));
         Ok(Self {
             env,
             broker,
             metadata,
-            socket_server: ports,
+            socket_server,
             http,
             draining,
             address,
             ready_line,
-            ephemeral_dir: ephemeral,
+            ephemeral_dir,
         })
     }
 
-    /// `ottla ready {…}`: the one line on stdout, for whoever started the node.
+    /// The `ottla ready {…}` line, which scripts read from stdout.
     pub fn ready_line(&self) -> &str {
         &self.ready_line
     }
@@ -175,16 +192,16 @@ impl Node {
         self.address
     }
 
-    /// What serves the listeners, for a caller in this process.
+    /// Lets benchmarks send requests without a socket.
     #[cfg(feature = "internals")]
     pub fn dispatch(&self) -> crate::broker::Dispatcher {
         crate::broker::Dispatcher::new(self.broker.clone())
     }
 
-    /// Stops in order, every wait under one deadline, none longer than its reason lasts.
+    /// Closes the listeners, waits up to `grace` for requests in progress, and flushes the logs.
     ///
     /// # Errors
-    /// What failed to be made durable; the next start then recovers as after a crash.
+    /// Something could not be made durable. The next startup then recovers as after a crash.
     pub async fn shut_down(self, grace: Duration) -> Result<(), NodeError> {
         let clock = &self.env.clock;
         let deadline = clock.deadline_in(grace);
@@ -263,7 +280,7 @@ fn subscribe(
     port_changes
 }
 
-/// Kafka's cache has eight parts, which share the slots: what is over a multiple is not used.
+/// Kafka splits the slots evenly over eight cache shards and leaves the remainder unused.
 fn session_slots(config: &BrokerConfig) -> usize {
     let slots = config.network.max_incremental_fetch_session_cache_slots;
     usize::try_from(slots).unwrap_or(0) / 8 * 8
@@ -272,8 +289,8 @@ fn session_slots(config: &BrokerConfig) -> usize {
 fn housekeeping_intervals(config: &BrokerConfig) -> HousekeepingIntervals {
     let millis = |ms: i64| Duration::from_millis(ms.max(1) as u64);
     let flush = config.log.flush_scheduler_interval_ms;
-    // Kafka does not repeat a task whose interval is not positive. All three checkpoints are written
-    // together, and with them missing logs are made, so that this task goes on in any case.
+    // Kafka does not repeat a task whose interval is not positive. Here one task writes all three
+    // checkpoints and also creates missing logs, so it always runs.
     let checkpoints = [
         config.topics.replica_high_watermark_checkpoint_interval_ms,
         config.log.flush_offset_checkpoint_interval_ms.into(),
@@ -295,7 +312,8 @@ fn ready_line(
     http: Option<SocketAddr>,
     config: &BrokerConfig,
 ) -> String {
-    let bootstrap = endpoints.first().map(|one| format!("{}:{}", one.host, one.port));
+    let bootstrap =
+        endpoints.first().map(|endpoint| format!("{}:{}", endpoint.host, endpoint.port));
     let ready = serde_json::json!({
         "bootstrap": bootstrap,
         "http": http,

@@ -1,4 +1,5 @@
-//! The metadata side of a node: quorum, controller, publication, registration.
+//! The controller side of a node: inspects the metadata directory, opens the quorum on it, and
+//! starts the controller.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,23 +24,23 @@ use crate::storage::{LockedDir, LogDirError, LogDirOwner, StorageError};
 
 pub use crate::config::METADATA_DIR_NAME as DIR_NAME;
 
-/// Records of one batch at most, of those that a log begins with.
+/// The initial records of a new metadata log are split into batches of this size.
 const BOOTSTRAP_BATCH_RECORDS_MAX: usize = 500;
 
-/// The running metadata side.
+/// The running quorum member and controller, and the publisher of the metadata that they commit.
 pub struct ControllerServer {
     pub quorum: Arc<Quorum>,
     pub controller: Arc<Runtime<Controller>>,
     pub handle: ControllerHandle,
     pub publisher: Arc<Publisher>,
-    /// Whether this start made the cluster.
+    /// Whether this startup created the cluster, whose first records register this broker.
     pub is_fresh: bool,
     _parent_lock: Option<FileLock>,
     _import_rollback: Option<ImportRollback>,
 }
 
 impl ControllerServer {
-    /// Of the broker's registration before this start; a fresh cluster has none.
+    /// The epoch of the broker's registration before this startup. A fresh cluster has none.
     pub fn previous_broker_epoch(&self, id: BrokerId) -> Option<i64> {
         let image = self.publisher.image();
         let node = image.broker(id).filter(|_| !self.is_fresh);
@@ -47,24 +48,24 @@ impl ControllerServer {
     }
 }
 
-/// The directory that a first start on Kafka's directories makes. Kafka does not start beside it, so
-/// it goes again unless this broker comes to register.
+/// Removes Ottla's metadata directory on drop if an import from Kafka ended before this broker
+/// registered. Kafka refuses to start while that directory exists.
 struct ImportRollback {
     files: Files,
     dir: PathBuf,
     publisher: Arc<Publisher>,
     node: BrokerId,
-    /// Of Kafka's registration.
+    /// The incarnation id in the registration that was imported from Kafka.
     kafka_incarnation: Uuid,
 }
 
 impl Drop for ImportRollback {
     fn drop(&mut self) {
         let image = self.publisher.image();
-        let is_kafkas =
+        let is_imported =
             |node: &Arc<BrokerRegistration>| node.incarnation_id == self.kafka_incarnation;
-        // Who has registered may have been taken out of the cluster since.
-        if image.end_offset > 0 && !image.broker(self.node).is_some_and(is_kafkas) {
+        // A missing registration means that this broker registered and was later unregistered.
+        if image.end_offset > 0 && !image.broker(self.node).is_some_and(is_imported) {
             return;
         }
         if let Err(error) = self.files.remove_dir_all(&self.dir) {
@@ -74,108 +75,108 @@ impl Drop for ImportRollback {
     }
 }
 
-/// The metadata as a start found it, held and read; dropped, the directory is as it was.
+/// The metadata directory, locked and read. Nothing is written before [`Self::create`].
 pub struct MetadataDir {
     parent: PathBuf,
     dir: PathBuf,
     is_prepared: bool,
     log: crate::quorum::QuorumStorage,
     publisher: Arc<Publisher>,
-    /// Of the disk that it is on, where that has one.
+    /// The id in the parent directory's `meta.properties`, if there is one.
     directory_id: Option<Uuid>,
-    /// The directory that holds it, where that is no log directory: a broker of Kafka's holds it too.
+    /// A formatted `metadata.log.dir` outside `log.dirs`. It is locked as Kafka would lock it.
     dedicated_parent: Option<LockedDir>,
     import_rollback: Option<ImportRollback>,
 }
 
 impl MetadataDir {
+    /// Locks and replays the metadata log under `parent`. `is_dedicated` means that `parent` is not
+    /// one of the log directories.
+    ///
     /// # Errors
-    /// [`NodeError`]; a record that this version cannot read is one, since what the node does not
-    /// understand it cannot serve.
+    /// The log is in use, is corrupt, belongs to another node, or has a record or feature level
+    /// that this version does not support.
     pub fn inspect(
         env: &Env,
         parent: &Path,
         identity: &LogDirOwner,
-        is_beside: bool,
+        is_dedicated: bool,
     ) -> Result<Self, NodeError> {
         let (dir, publisher) = (parent.join(DIR_NAME), Arc::new(Publisher::new()));
-        let is_kafkas = is_beside && env.files.exists(&parent.join("meta.properties"));
-        let take = || LockedDir::acquire(&env.files, parent, identity);
-        let beside = is_kafkas.then(take).transpose()?;
-        let is_begun = beside.is_some() || env.files.exists(&dir);
+        let is_formatted = is_dedicated && env.files.exists(&parent.join("meta.properties"));
+        let lock = || LockedDir::acquire(&env.files, parent, identity);
+        let dedicated_parent = is_formatted.then(lock).transpose()?;
+        let is_prepared = dedicated_parent.is_some() || env.files.exists(&dir);
         let log =
             crate::quorum::QuorumStorage::load_and_preview(&env.files, &dir, publisher.clone())?;
         if let Some(error) = publisher.failure().borrow().clone() {
             return Err(error.into());
         }
-        let (found, asked) =
+        let (stored, configured) =
             (log.owner().map_or(identity.node_id, |(node, _)| node), identity.node_id);
-        if found != asked {
-            let (found, asked) = (found.0, asked.0);
-            let fault = LogDirError::NodeIdMismatch { dir, stored: found, expected: asked };
+        if stored != configured {
+            let (stored, configured) = (stored.0, configured.0);
+            let fault = LogDirError::NodeIdMismatch { dir, stored, expected: configured };
             return Err(StorageError::from(fault).into());
         }
         check_features(&publisher.image())?;
-        let directory_id = beside.as_ref().and_then(|dir| dir.summary().directory_id);
+        let directory_id = dedicated_parent.as_ref().and_then(|dir| dir.summary().directory_id);
         let parent = parent.to_path_buf();
         Ok(Self {
             parent,
             dir,
-            is_prepared: is_begun,
+            is_prepared,
             log,
             publisher,
             directory_id,
-            dedicated_parent: beside,
+            dedicated_parent,
             import_rollback: None,
         })
     }
 
-    /// Nothing was ever written.
+    /// Whether no metadata log exists yet.
     pub fn is_fresh(&self) -> bool {
         self.log.owner().is_none()
     }
 
-    /// Its place was made ready for it, by a start that was killed soon after, or by Kafka's tool.
+    /// Whether an interrupted startup or `kafka-storage format` chose this place for the metadata.
     pub fn is_prepared(&self) -> bool {
         self.is_prepared
     }
 
-    /// It is in a directory of its own with a `meta.properties`, whose cluster id was checked.
+    /// Whether the dedicated parent has a `meta.properties`, whose cluster id has been checked.
     pub fn has_cluster_id(&self) -> bool {
         self.dedicated_parent.is_some()
     }
 
-    /// What the node stopped with.
+    /// The metadata as of the last shutdown.
     pub fn image(&self) -> Arc<Image> {
         self.publisher.image()
     }
 
-    /// The id of the disk that it is on.
     pub fn set_directory_id(&mut self, directory_id: Uuid) {
         self.directory_id = Some(directory_id);
     }
 
-    /// - `kafkas`: this broker as Kafka's metadata has it, if that is to be taken over.
-    ///
-    /// # Errors
-    /// [`NodeError::Directory`].
+    /// Creates the directory. During an import, `kafka_registration` is this broker's registration
+    /// in Kafka's metadata.
     pub fn create(
         &mut self,
         env: &Env,
-        kafkas: Option<&BrokerRegistration>,
+        kafka_registration: Option<&BrokerRegistration>,
     ) -> Result<(), NodeError> {
         let dir = || self.dir.display().to_string();
-        if kafkas.is_some() {
-            // Said beforehand, since a signal ends a start at once and no `Trial` is dropped then.
+        if kafka_registration.is_some() {
+            // Logged in advance, because a signal ends startup without dropping `ImportRollback`.
             tracing::warn!(
                 "taking over from Kafka, which does not start beside `{}`: if this start is cut \
                  short, start again to go on, or remove that directory to go back to Kafka",
                 dir()
             );
         }
-        let made = env.files.create_dir_all(&self.dir);
-        made.map_err(|source| NodeError::Directory { dir: dir(), source })?;
-        self.import_rollback = kafkas.map(|broker| ImportRollback {
+        let created = env.files.create_dir_all(&self.dir);
+        created.map_err(|source| NodeError::Directory { dir: dir(), source })?;
+        self.import_rollback = kafka_registration.map(|broker| ImportRollback {
             files: env.files.clone(),
             dir: self.dir.clone(),
             publisher: self.publisher.clone(),
@@ -185,10 +186,7 @@ impl MetadataDir {
         Ok(())
     }
 
-    /// Makes the name of its directory durable.
-    ///
-    /// # Errors
-    /// [`NodeError::Directory`].
+    /// Makes the creation of the directory durable.
     pub fn sync_parent(&self, env: &Env) -> Result<(), NodeError> {
         let dir = || self.parent.display().to_string();
         let synced = env.files.sync_dir(&self.parent);
@@ -196,28 +194,26 @@ impl MetadataDir {
     }
 }
 
-/// What the cluster has agreed on must be served, or this broker could not register.
+/// Fails if this version does not support a finalized feature level, since it could not register.
 fn check_features(image: &Image) -> Result<(), NodeError> {
     for (name, level) in image.features() {
         let known = FEATURES.iter().find(|feature| *feature.name == **name);
         let (min, max) = known.map_or((0, 0), |feature| (feature.min, feature.max));
         if !(min..=max).contains(&level) {
             let feature = name.to_string();
-            let fault = BrokerRequestError::UnsupportedFeature { feature, level, min, max };
-            return Err(NodeError::Register(fault.into()));
+            let error = BrokerRequestError::UnsupportedFeature { feature, level, min, max };
+            return Err(NodeError::Register(error.into()));
         }
     }
     Ok(())
 }
 
-/// Opens the quorum, or makes one, and starts the controller on it.
-///
-/// # Errors
-/// [`NodeError`].
+/// Opens the quorum, creating it if the directory is fresh, and waits until the controller is
+/// active.
 pub async fn start(
     config: &BrokerConfig,
     env: &Env,
-    found: MetadataDir,
+    metadata_dir: MetadataDir,
     registration: &RegisterBrokerParams,
     imported: Option<ImportedMetadata>,
 ) -> Result<ControllerServer, NodeError> {
@@ -226,11 +222,11 @@ pub async fn start(
         log,
         publisher,
         directory_id,
-        dedicated_parent: beside,
-        import_rollback: _trial,
+        dedicated_parent,
+        import_rollback: _import_rollback,
         ..
-    } = found;
-    // A log that is there knows whose it is.
+    } = metadata_dir;
+    // An existing log records the directory id of its voter.
     let directory_id = log.owner().map(|(_, id)| id).or(directory_id);
     let min_isr = config.topic_defaults.min_insync_replicas;
     let records = match imported {
@@ -248,7 +244,7 @@ pub async fn start(
         address: voter_address(config),
         bootstrap_batches: records
             .chunks(BOOTSTRAP_BATCH_RECORDS_MAX)
-            .map(|part| encode_metadata_batch(part, now_ms))
+            .map(|chunk| encode_metadata_batch(chunk, now_ms))
             .collect(),
         write_mode: if env.tasks.has_threads() {
             WalWriteMode::DedicatedThread
@@ -266,26 +262,26 @@ pub async fn start(
         |node: &Arc<BrokerRegistration>| node.incarnation_id == registration.incarnation_id;
     let is_fresh =
         image.end_offset == fresh_end && image.broker(registration.id).is_some_and(is_this_start);
-    let world = Arc::new(ArcSwap::from_pointee(ControllerConfig::new(config, true)));
-    let runtime = controller::new_runtime(quorum.clone(), publisher.clone(), env.clone(), world);
+    let settings = Arc::new(ArcSwap::from_pointee(ControllerConfig::new(config, true)));
+    let runtime = controller::new_runtime(quorum.clone(), publisher.clone(), env.clone(), settings);
     let controller = Arc::new(runtime);
     env.tasks.spawn_control(controller.run());
     env.tasks.spawn_control(abort_on_unreadable_record(publisher.clone()));
     controller.wait_until_leading().await?;
     let handle = ControllerHandle::new(controller.clone(), publisher.clone());
-    let _beside = beside.and_then(LockedDir::into_lock);
+    let _parent_lock = dedicated_parent.and_then(LockedDir::into_lock);
     Ok(ControllerServer {
         quorum,
         controller,
         handle,
         publisher,
         is_fresh,
-        _parent_lock: _beside,
-        _import_rollback: _trial,
+        _parent_lock,
+        _import_rollback,
     })
 }
 
-/// A later record that cannot be read ends the process by name.
+/// Aborts the process if a record that is committed later cannot be decoded.
 async fn abort_on_unreadable_record(publisher: Arc<Publisher>) {
     let mut failure = publisher.failure();
     drop(publisher);
@@ -300,7 +296,7 @@ fn voter_address(config: &BrokerConfig) -> String {
     listener.map(|listener| format!("{}:{}", listener.host, listener.port)).unwrap_or_default()
 }
 
-/// What this broker says of itself when it starts.
+/// Builds the request with which this broker registers.
 pub fn registration(
     config: &BrokerConfig,
     endpoints: Vec<Endpoint>,

@@ -1,8 +1,8 @@
-//! Dynamic settings of this broker, while it runs: who takes up a change.
+//! Applies dynamic broker settings while the node runs.
 //!
-//! Rooms read the live configuration at each use, and there is no other. What holds something that
-//! was made of it, such as threads, open ports or the settings of each log, subscribes here to its
-//! [`Part`].
+//! Code that reads the live configuration at each use needs nothing from here. A component that
+//! copies settings or builds something from them, such as threads or open ports, is a
+//! [`Reconfigurable`] and is called when they change.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use super::settings;
 use crate::config::BrokerConfig;
 use crate::metadata::{Image, MetadataDelta, Publisher};
 
-/// What somebody holds a copy of, or has made something of.
+/// A component that must be notified when its settings change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reconfigurable {
     Cleaner,
@@ -33,26 +33,26 @@ impl Reconfigurable {
         Self::TopicDefaults,
     ];
 
-    /// Whether the two configurations differ in it.
-    fn is_affected(self, one: &BrokerConfig, other: &BrokerConfig) -> bool {
+    /// Whether the change from `before` to `after` touches this component's settings.
+    fn is_affected(self, before: &BrokerConfig, after: &BrokerConfig) -> bool {
         match self {
-            Self::Cleaner => one.cleaner != other.cleaner,
+            Self::Cleaner => before.cleaner != after.cleaner,
             Self::Directories => {
-                settings::directory_settings(one) != settings::directory_settings(other)
+                settings::directory_settings(before) != settings::directory_settings(after)
             }
             Self::SocketServer => {
-                one.network != other.network
-                    || one.listeners != other.listeners
-                    || one.listener_limits().ne(other.listener_limits())
+                before.network != after.network
+                    || before.listeners != after.listeners
+                    || before.listener_limits().ne(after.listener_limits())
             }
-            Self::Groups => one.group != other.group,
-            Self::Transactions => one.txn != other.txn,
-            Self::TopicDefaults => one.topic_defaults != other.topic_defaults,
+            Self::Groups => before.group != after.group,
+            Self::Transactions => before.txn != after.txn,
+            Self::TopicDefaults => before.topic_defaults != after.topic_defaults,
         }
     }
 }
 
-/// The configuration after a change, and the metadata that brought it.
+/// The configuration after a change, and the image that contains the change.
 pub struct ConfigUpdate<'a> {
     pub config: &'a BrokerConfig,
     pub image: &'a Image,
@@ -60,34 +60,33 @@ pub struct ConfigUpdate<'a> {
 
 type ReconfigureFn = Box<dyn Fn(&ConfigUpdate<'_>) + Send + Sync>;
 
-/// Keeps the live configuration, and those who hold something made of it.
+/// Replaces the live configuration when the metadata changes it, and notifies the components.
 pub struct DynamicConfigPublisher {
     live_config: Arc<ArcSwap<BrokerConfig>>,
     subscribers: Vec<(Reconfigurable, ReconfigureFn)>,
 }
 
 impl DynamicConfigPublisher {
-    /// - `live`: what all rooms read.
-    pub fn new(live: Arc<ArcSwap<BrokerConfig>>) -> Self {
-        Self { live_config: live, subscribers: Vec::new() }
+    pub fn new(live_config: Arc<ArcSwap<BrokerConfig>>) -> Self {
+        Self { live_config, subscribers: Vec::new() }
     }
 
-    /// `configure` is called with each configuration that differs in `part` from the one before, on
-    /// the thread that publishes metadata: it must not wait.
+    /// Calls `configure` after each change that affects `component`. It runs on the thread that
+    /// publishes metadata and must not block.
     pub fn subscribe(
         &mut self,
-        part: Reconfigurable,
+        component: Reconfigurable,
         configure: impl Fn(&ConfigUpdate<'_>) + Send + Sync + 'static,
     ) {
-        self.subscribers.push((part, Box::new(configure)));
+        self.subscribers.push((component, Box::new(configure)));
     }
 
     /// Takes up all changes from here on. Whoever subscribes to the metadata afterwards finds the
     /// configuration changed already.
     pub fn begin(self, publisher: &Publisher) {
-        for part in Reconfigurable::ALL {
-            let is_taken_up = self.subscribers.iter().any(|(of, _)| of == part);
-            crate::invariant!(is_taken_up, "nobody takes up {part:?}");
+        for component in Reconfigurable::ALL {
+            let is_taken_up = self.subscribers.iter().any(|(of, _)| of == component);
+            crate::invariant!(is_taken_up, "nobody takes up {component:?}");
         }
         publisher.subscribe(move |delta: &MetadataDelta| {
             if settings::has_broker_config_change(delta) {
@@ -100,10 +99,10 @@ impl DynamicConfigPublisher {
         let before = self.live_config.load_full();
         let config = Arc::new(settings::with_dynamic(&before, image));
         self.live_config.store(config.clone());
-        let changed = ConfigUpdate { config: &config, image };
-        for (part, configure) in &self.subscribers {
-            if part.is_affected(&before, &config) {
-                configure(&changed);
+        let update = ConfigUpdate { config: &config, image };
+        for (component, configure) in &self.subscribers {
+            if component.is_affected(&before, &config) {
+                configure(&update);
             }
         }
     }
@@ -114,21 +113,21 @@ mod tests {
     use super::*;
     use crate::config::{ConfigKey, ConfigMap, ConfigType, UpdateMode, Validator, honoured_keys};
 
-    /// A value that is right, and not the one that holds.
+    /// A valid value that differs from the default.
     fn non_default_value(key: &ConfigKey) -> String {
-        let now = key.default_text().unwrap_or("100000");
+        let default = key.default_text().unwrap_or("100000");
         match (key.validator, key.config_type) {
             (Validator::OneOf(words), _) => {
-                words.iter().find(|word| **word != now).unwrap().to_string()
+                words.iter().find(|word| **word != default).unwrap().to_string()
             }
-            (Validator::ListOf(words), _) if now != words[0] => words[0].to_owned(),
+            (Validator::ListOf(words), _) if default != words[0] => words[0].to_owned(),
             (Validator::GzipLevel, _) => "3".to_owned(),
-            (_, ConfigType::Boolean) => (now == "false").to_string(),
+            (_, ConfigType::Boolean) => (default == "false").to_string(),
             (_, ConfigType::Double) => "0.25".to_owned(),
             (_, ConfigType::Int | ConfigType::Long | ConfigType::Short) => {
-                match now.parse::<i64>().unwrap() {
-                    most if most > 1 << 30 => (most / 2).to_string(),
-                    few => (few + 1).to_string(),
+                match default.parse::<i64>().unwrap() {
+                    large if large > 1 << 30 => (large / 2).to_string(),
+                    small => (small + 1).to_string(),
                 }
             }
             _ => non_default_text(key.name).to_owned(),
@@ -144,7 +143,7 @@ mod tests {
         }
     }
 
-    /// With it goes what it cannot stand without.
+    /// Other settings that must change together with `name`.
     fn prerequisites(name: &str) -> Vec<(&'static str, &'static str)> {
         let map = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OTHER:PLAINTEXT";
         match name {
@@ -158,23 +157,23 @@ mod tests {
         let before = BrokerConfig::default();
         let mut problems = Vec::new();
         for key in honoured_keys().filter(|key| key.update_mode != UpdateMode::ReadOnly) {
-            // The first only says what the names of listeners mean. The second is for recoveries, so
-            // the next start takes it up, as in Kafka.
+            // The first only defines listener names. The second is used in recovery, so it takes
+            // effect at the next startup, as in Kafka.
             if matches!(
                 key.name,
                 "listener.security.protocol.map" | "num.recovery.threads.per.data.dir"
             ) {
                 continue;
             }
-            let beside =
+            let required =
                 prerequisites(key.name).into_iter().map(|(name, value)| (name, value.to_owned()));
-            let own: ConfigMap = beside
+            let overrides: ConfigMap = required
                 .chain([(key.name, non_default_value(key))])
                 .map(|(name, value)| (name.to_owned(), value))
                 .collect();
-            let (after, left_out) = before.with_dynamic(&ConfigMap::new(), &own);
-            problems.extend(left_out.iter().map(ToString::to_string));
-            if !Reconfigurable::ALL.iter().any(|part| part.is_affected(&before, &after)) {
+            let (after, ignored) = before.with_dynamic(&ConfigMap::new(), &overrides);
+            problems.extend(ignored.iter().map(ToString::to_string));
+            if !Reconfigurable::ALL.iter().any(|component| component.is_affected(&before, &after)) {
                 problems.push(format!("{}: nobody is told of it", key.name));
             }
         }

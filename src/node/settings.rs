@@ -1,4 +1,4 @@
-//! What the rooms are made with, from the configuration.
+//! Translates the broker's configuration into the settings types of the lower modules.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -12,7 +12,7 @@ use crate::metadata::{ConfigResource, Image, MetadataDelta};
 use crate::net::{ConnectionLimit, ConnectionLimits, ConnectionSettings};
 use crate::replica::DirectorySettings;
 
-/// Longer than any connection lives.
+/// A timeout that no connection will reach.
 const NO_IDLE_TIMEOUT: Duration = Duration::from_secs(i32::MAX as u64);
 
 pub fn per_connection_limits(config: &BrokerConfig, budget: MemoryBudget) -> ConnectionSettings {
@@ -77,28 +77,28 @@ pub fn directory_settings(config: &BrokerConfig) -> DirectorySettings {
     }
 }
 
-/// Kafka divides what was used by the length of all windows but one, so that much may come at once.
+/// Kafka averages a rate over all windows but one, which allows a burst of that length.
 fn quota(per_second: i64, windows: i32, window_seconds: i32) -> Quota {
     let burst = Duration::from_secs((windows - 1).max(1) as u64 * window_seconds as u64);
     Quota { per_second: per_second as f64, burst }
 }
 
-/// `config` with the dynamic values of `image` in place of its own; what is wrong there is told once
-/// here.
+/// Replaces the dynamic values in `config` with those of `image`. Invalid ones are logged and
+/// ignored.
 pub fn with_dynamic(config: &BrokerConfig, image: &Image) -> BrokerConfig {
     let values = |resource| -> ConfigMap {
-        image.configs(&resource).map(|own| (**own).clone()).unwrap_or_default()
+        image.configs(&resource).map(|overrides| (**overrides).clone()).unwrap_or_default()
     };
-    let own = values(ConfigResource::broker(BrokerId(config.node.node_id)));
-    let (changed, refused) = config.with_dynamic(&values(ConfigResource::all_brokers()), &own);
-    for error in refused {
+    let overrides = values(ConfigResource::broker(BrokerId(config.node.node_id)));
+    let (updated, ignored) =
+        config.with_dynamic(&values(ConfigResource::all_brokers()), &overrides);
+    for error in ignored {
         tracing::warn!(%error, "dynamic config value left out");
     }
-    changed.warnings_since(config).log();
-    changed
+    updated.warnings_since(config).log();
+    updated
 }
 
-/// Whether the step changes a config of brokers.
 pub fn has_broker_config_change(delta: &MetadataDelta) -> bool {
     delta
         .changed_configs()

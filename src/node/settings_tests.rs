@@ -1,4 +1,4 @@
-//! Settings do what they say, also when they change while the node runs.
+//! Settings take effect, including those that change while the node runs.
 
 use std::time::Duration;
 
@@ -18,8 +18,8 @@ const PROTOCOLS: (&str, &str) = (
     "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,EXTRA:PLAINTEXT,OTHER:PLAINTEXT",
 );
 
-fn with_node(settings: Settings<'_>, live: impl AsyncFnOnce(&Node)) {
-    TestHost::new().start(&[&[DIRS], settings].concat(), live, false).unwrap();
+fn with_node(settings: Settings<'_>, scenario: impl AsyncFnOnce(&Node)) {
+    TestHost::new().start(&[&[DIRS], settings].concat(), scenario, false).unwrap();
 }
 
 async fn pause(node: &Node, seconds: u64) {
@@ -37,7 +37,7 @@ async fn set_at(node: &Node, at: Recipient, key: &str, value: &str) -> Result<()
     });
     let outcome = results.await.unwrap().remove(0).result;
     pause(node, 1).await;
-    outcome.map_err(|refusal| refusal.to_string())
+    outcome.map_err(|error| error.to_string())
 }
 
 async fn set(node: &Node, key: &str, value: &str) -> Result<(), String> {
@@ -55,12 +55,12 @@ enum ProbeResult {
     Closed,
 }
 
-/// What becomes of an ApiVersions request within five seconds.
+/// Sends an ApiVersions request and waits up to five seconds for the response.
 async fn probe(node: &Node, stream: &mut Stream) -> ProbeResult {
     let exchange = async {
         stream.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff]).await?;
-        let mut answer = vec![0; stream.read_u32().await? as usize];
-        stream.read_exact(&mut answer).await
+        let mut response = vec![0; stream.read_u32().await? as usize];
+        stream.read_exact(&mut response).await
     };
     let clock = &node.env.clock;
     match clock.timeout_at(clock.deadline_in(Duration::from_secs(5)), exchange).await {
@@ -78,23 +78,23 @@ async fn connect(node: &Node, port: u16, expected: ProbeResult) -> Stream {
 
 #[test]
 fn listeners_come_and_go_and_are_there_after_a_restart() {
-    let (mut lab, settings) = (TestHost::new(), [DIRS, ADVERTISED, PROTOCOLS]);
-    let first_life = async |node: &Node| {
+    let (mut host, settings) = (TestHost::new(), [DIRS, ADVERTISED, PROTOCOLS]);
+    let first_run = async |node: &Node| {
         let mut bystander = connect(node, 9092, ProbeResult::Served).await;
         set(node, "listeners", &listeners_with(",EXTRA://:9094")).await.unwrap();
-        let mut guest = connect(node, 9094, ProbeResult::Served).await;
+        let mut client = connect(node, 9094, ProbeResult::Served).await;
         set(node, "listeners", &listeners_with(",OTHER://:9094")).await.unwrap();
-        assert_eq!(probe(node, &mut guest).await, ProbeResult::Closed);
+        assert_eq!(probe(node, &mut client).await, ProbeResult::Closed);
         connect(node, 9094, ProbeResult::Served).await;
         assert_eq!(probe(node, &mut bystander).await, ProbeResult::Served);
     };
-    lab.start(&settings, first_life, false).unwrap();
-    let second_life = async |node: &Node| {
+    host.start(&settings, first_run, false).unwrap();
+    let second_run = async |node: &Node| {
         connect(node, 9094, ProbeResult::Served).await;
         set(node, "listeners", &listeners_with("")).await.unwrap();
         assert!(node.env.net.connect("127.0.0.1:9094").await.is_err());
     };
-    lab.start(&settings, second_life, false).unwrap();
+    host.start(&settings, second_run, false).unwrap();
 }
 
 #[test]
@@ -104,8 +104,8 @@ fn no_change_of_listeners_locks_clients_out() {
         set(node, "listeners", "PLAINTEXT://:7,CONTROLLER://:8,EXTRA://:9094").await.unwrap();
         connect(node, 9092, ProbeResult::Served).await;
         connect(node, 9093, ProbeResult::Served).await;
-        let refusal = set(node, "listeners", &listeners_with("")).await.unwrap_err();
-        assert!(refusal.contains("must be a subset of listeners"), "{refusal}");
+        let error = set(node, "listeners", &listeners_with("")).await.unwrap_err();
+        assert!(error.contains("must be a subset of listeners"), "{error}");
     });
 }
 
@@ -116,7 +116,7 @@ fn a_connection_over_the_limit_waits_until_one_ends_or_the_limit_rises() {
             set(node, key, "1").await.unwrap();
             let first = connect(node, 9092, ProbeResult::Served).await;
             let mut second = connect(node, 9092, ProbeResult::Waiting).await;
-            let _of_controller = connect(node, 9093, ProbeResult::Served).await;
+            let _controller_client = connect(node, 9093, ProbeResult::Served).await;
             drop(first);
             assert_eq!(probe(node, &mut second).await, ProbeResult::Served);
             let mut third = connect(node, 9092, ProbeResult::Waiting).await;
@@ -184,8 +184,8 @@ fn changes_that_cannot_work_are_refused_with_the_reason() {
     ];
     with_node(&[], async |node| {
         for (key, value, reason) in table {
-            let refusal = set(node, key, value).await.expect_err(key);
-            assert!(refusal.contains(reason), "{key}: {refusal}");
+            let error = set(node, key, value).await.expect_err(key);
+            assert!(error.contains(reason), "{key}: {error}");
         }
     });
 }
@@ -195,7 +195,7 @@ async fn create(node: &Node, topic: &str) -> Result<(), String> {
     created.map_err(|error| error.to_string())
 }
 
-/// Of each directory whether it is cordoned, and how many logs it has.
+/// For each directory, whether it is cordoned and how many logs it has.
 fn directories(node: &Node) -> Vec<(bool, usize)> {
     let dirs = node.broker.replicas.describe_dirs(None).into_iter().filter_map(|dir| dir.online);
     dirs.map(|dir| (dir.is_cordoned, dir.logs.len())).collect()
@@ -203,8 +203,8 @@ fn directories(node: &Node) -> Vec<(bool, usize)> {
 
 #[test]
 fn a_cordoned_directory_takes_no_new_replica() {
-    let (mut lab, key) = (TestHost::new(), "cordoned.log.dirs");
-    let first_life = async |node: &Node| {
+    let (mut host, key) = (TestHost::new(), "cordoned.log.dirs");
+    let first_run = async |node: &Node| {
         set(node, key, "/a").await.unwrap();
         create(node, "u:3").await.unwrap();
         assert_eq!(directories(node), [(true, 2), (false, 5)]);
@@ -213,8 +213,8 @@ fn a_cordoned_directory_takes_no_new_replica() {
         set(node, key, "*").await.unwrap();
         assert!(create(node, "v").await.unwrap_err().contains("cordoned"));
     };
-    lab.start(&[DIRS], first_life, true).unwrap();
-    let second_life = async |node: &Node| {
+    host.start(&[DIRS], first_run, true).unwrap();
+    let second_run = async |node: &Node| {
         assert!(create(node, "v").await.unwrap_err().contains("cordoned"));
         let controller = Recipient::Controller(node.broker.id);
         set_at(node, controller, key, "").await.unwrap();
@@ -222,7 +222,7 @@ fn a_cordoned_directory_takes_no_new_replica() {
         create(node, "v").await.unwrap();
         assert_eq!(directories(node), [(false, 3), (false, 5)]);
     };
-    lab.start(&[DIRS], second_life, false).unwrap();
+    host.start(&[DIRS], second_run, false).unwrap();
 }
 
 #[test]
@@ -274,8 +274,11 @@ fn a_non_positive_interval_does_not_run_its_task_continuously() {
         ("log.flush.scheduler.interval.ms", "0", 5),
     ] {
         with_node(&[(key, value)], async |node| {
-            let every = super::housekeeping_intervals(&node.broker.config.load());
-            assert_eq!((every.checkpoints.as_secs(), every.flush), (checkpoint_seconds, None));
+            let intervals = super::housekeeping_intervals(&node.broker.config.load());
+            assert_eq!(
+                (intervals.checkpoints.as_secs(), intervals.flush),
+                (checkpoint_seconds, None)
+            );
         });
     }
 }

@@ -1,4 +1,5 @@
-//! A whole node on a simulated disk and network, started and stopped as often as a test likes.
+//! A simulated machine on which tests start, stop and kill a whole node. Its disk survives
+//! restarts.
 
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ pub struct TestHost {
     pub disk: SimFiles,
     pub files: Files,
     start_count: u64,
-    /// To be made, if it is not there.
+    /// The topic that each startup creates, in the syntax of `--topic`.
     pub topic: &'static str,
 }
 
@@ -29,11 +30,12 @@ impl TestHost {
         Self { files: Files::Sim(disk.clone()), disk, start_count: 0, topic: "t:4" }
     }
 
-    /// One life of a node: what `live` says of it, or why it did not start.
+    /// Starts a node, runs `scenario` on it, and shuts it down or kills it. Returns the scenario's
+    /// result or the startup error.
     pub fn start<T>(
         &mut self,
         settings: Settings<'_>,
-        live: impl AsyncFnOnce(&Node) -> T,
+        scenario: impl AsyncFnOnce(&Node) -> T,
         is_killed: bool,
     ) -> Result<T, String> {
         self.start_count += 1;
@@ -41,7 +43,7 @@ impl TestHost {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().start_paused(true).build().expect("a runtime");
         let disk = self.disk.clone();
-        let said = runtime.block_on(async {
+        let result = runtime.block_on(async {
             let env = Env {
                 clock: Clock::simulated(NOW_MS),
                 files: self.files.clone(),
@@ -49,29 +51,29 @@ impl TestHost {
                 tasks: Tasks::simulated(Random::seeded(random.next_u64())),
                 random,
             };
-            let life = async {
+            let run = async {
                 let node = Node::start(node_options(settings, self.topic), env).await;
                 let node = node.map_err(|error| error.to_string())?;
-                let said = live(&node).await;
+                let result = scenario(&node).await;
                 if !is_killed {
                     node.shut_down(Duration::from_secs(5)).await.expect("stopped in order");
                 }
-                Ok(said)
+                Ok(result)
             };
             tokio::select! {
                 biased;
                 () = disk.power_lost() => Err("the power has gone".to_owned()),
-                said = life => said,
+                result = run => result,
             }
         });
         drop(runtime);
         self.disk.kill();
-        said
+        result
     }
 
     pub fn startup_error(&mut self, settings: Settings<'_>) -> String {
-        let said = self.start(settings, async |_| (), false).err();
-        said.unwrap_or_else(|| panic!("it starts: {settings:?}"))
+        let result = self.start(settings, async |_| (), false).err();
+        result.unwrap_or_else(|| panic!("it starts: {settings:?}"))
     }
 }
 
@@ -99,20 +101,20 @@ pub async fn produce(node: &Node, partition: i32, count: usize) {
     let mut batch = BatchBuilder::new(0);
     (0..count).for_each(|_| batch.push(NOW_MS, None, Some(b"value"), &[]));
     let (topic, records) = (node.broker.replicas.topic("t").expect("there"), batch.build());
-    let part = PartitionAppend {
+    let append = PartitionAppend {
         topic: Ok(topic),
         partition,
         records,
         verification_guard: VerificationGuard::NotRequired,
     };
-    let ask = ProduceParams {
+    let params = ProduceParams {
         acks: -1,
         timeout: Duration::from_secs(5),
         version: 9,
         internal_topics_allowed: false,
-        partitions: vec![part],
+        partitions: vec![append],
     };
-    let outcomes = match node.broker.replicas.produce(ask).await {
+    let outcomes = match node.broker.replicas.produce(params).await {
         ProduceResult::Complete(outcomes) => outcomes,
         ProduceResult::Delayed(wait) => wait.wait().await,
     };

@@ -1,4 +1,4 @@
-//! The topics that a node is told to create as it starts.
+//! Creates the topics of `--topic` and `OTTLA_TOPICS` during startup.
 
 use super::error::NodeError;
 use crate::broker::Broker;
@@ -13,20 +13,20 @@ fn topic_error(name: &str, reason: impl ToString) -> NodeError {
     NodeError::Topic { name: name.to_owned(), reason: reason.to_string() }
 }
 
-/// Refuses the topics that could not be created, while nothing has changed yet.
-/// - `image`: has the topics that exist.
+/// Validates the topics that `image` lacks, so that a mistake fails startup before anything is
+/// written.
 pub fn check(config: &BrokerConfig, topics: &[TopicSpec], image: &Image) -> Result<(), NodeError> {
     let default = config.topics.default_replication_factor;
     for topic in topics.iter().filter(|topic| image.topic(&topic.name).is_none()) {
-        let asked = topic.replicas.map_or(default, i32::from);
-        let placed = match asked {
+        let requested = topic.replicas.map_or(default, i32::from);
+        let placement_check = match requested {
             1 => Ok(()),
-            2.. => Err(PlacementError::TooFewBrokers { requested: asked, brokers: 1 }),
+            2.. => Err(PlacementError::TooFewBrokers { requested, brokers: 1 }),
             _ => Err(PlacementError::NotPositive),
         };
-        let named = check_topic_name(&topic.name).map_err(ControllerError::from);
-        named
-            .and(placed.map_err(ControllerError::from))
+        let name_check = check_topic_name(&topic.name).map_err(ControllerError::from);
+        name_check
+            .and(placement_check.map_err(ControllerError::from))
             .map_err(|error| topic_error(&topic.name, error))?;
         TopicConfig::resolve(&config.topic_defaults, &topic.configs)
             .map_err(|error| topic_error(&topic.name, error))?;
@@ -34,7 +34,7 @@ pub fn check(config: &BrokerConfig, topics: &[TopicSpec], image: &Image) -> Resu
     Ok(())
 }
 
-/// Creates those that do not exist. The others stay as they are, with their settings.
+/// Creates the missing topics. Existing ones keep their partitions and settings.
 pub async fn create(broker: &Broker, topics: Vec<TopicSpec>) -> Result<(), NodeError> {
     let missing = topics.into_iter().filter(|topic| broker.image().topic(&topic.name).is_none());
     let topics: Vec<_> = missing.map(new_topic).collect();

@@ -1,19 +1,19 @@
-//! How idle the threads are that serve clients. They do the work of Kafka's network threads and of
-//! its request handlers, so that both of its ratios come from them. The runtime adds up their busy
-//! time anyway, and scrapes compare it with what earlier scrapes saw: no timer runs for this.
+//! Measures how idle the data runtime's threads are. They do the work of both Kafka's network
+//! threads and its request handlers, so both idle ratios come from them. Tokio already accumulates
+//! busy time, and each scrape compares it with an earlier one, so no timer is needed.
 
 use std::time::Duration;
 
 use crate::telemetry::{MetricsPage, ScrapedMetric};
 
-/// The recent time is at least this long, as in Kafka, however many scrape.
+/// As in Kafka, the recent ratio covers at least this long, however frequent the scrapes are.
 const WINDOW: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub struct IdleTracker {
     older: BusyTimes,
     newer: BusyTimes,
-    /// A thread tells its busy time late, and a counter may not fall when it does.
+    /// A thread reports its busy time late, and the idle counter must not decrease when it does.
     reported_idle_time: Duration,
 }
 
@@ -24,7 +24,7 @@ struct BusyTimes {
 }
 
 impl IdleTracker {
-    /// - `now`, `busy`: the time since the start, and how much of it each thread has worked.
+    /// `now` is the time since startup, and `busy` is how much of it each thread has worked.
     pub fn measure(&mut self, page: &mut MetricsPage, now: Duration, busy: Vec<Duration>) {
         if now >= self.newer.at + WINDOW {
             let snapshot = BusyTimes { at: now, busy: busy.clone() };
@@ -45,8 +45,8 @@ impl IdleTracker {
     }
 }
 
-fn idle_share(busy: Duration, of: Duration) -> f64 {
-    if of.is_zero() { 1.0 } else { of.saturating_sub(busy).div_duration_f64(of) }
+fn idle_share(busy: Duration, total: Duration) -> f64 {
+    if total.is_zero() { 1.0 } else { total.saturating_sub(busy).div_duration_f64(total) }
 }
 
 #[cfg(test)]

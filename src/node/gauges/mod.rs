@@ -1,4 +1,4 @@
-//! What is read of the whole node when somebody scrapes: the cluster, the quorum, requests, groups,
+//! Node-wide metrics that are read at scrape time: the cluster, the quorum, requests, groups,
 //! threads and the process.
 
 mod idle;
@@ -13,27 +13,28 @@ use crate::metadata::{Image, MetadataDelta, PartitionRegistration};
 use crate::net::MemoryPool;
 use crate::telemetry::{Metrics, MetricsPage, ScrapedMetric};
 
-/// Kafka's numbers for a broker that serves and for one that stops.
+/// The values of Kafka's `BrokerState` metric.
 const RUNNING: i64 = 3;
 const STOPPING: i64 = 7;
 
 pub fn register(broker: &Arc<Broker>, frames: MemoryPool, draining: Arc<AtomicBool>) {
     let (metrics, id, clock) = (broker.metrics.clone(), broker.id, &broker.env.clock);
     broker.publisher.subscribe(move |delta: &MetadataDelta| {
-        // A subscriber is first told all that is there, which holds no change to count.
+        // The first delta replays the existing image, so it has no changes to count.
         if delta.before.end_offset > 0 {
-            let changes =
-                delta.changed_partitions().filter_map(|one| Some((one.before?, one.after)));
+            let changes = delta
+                .changed_partitions()
+                .filter_map(|change| Some((change.before?, change.after)));
             changes.for_each(|(before, after)| count_change(&metrics, id, before, after));
         }
     });
     let started_ms = clock.wall_ms() - clock.now().0.as_millis() as i64;
-    // The broker holds the metrics, so they may not hold it.
-    let (weak, mut idleness) = (Arc::downgrade(broker), idle::IdleTracker::default());
+    // The broker owns the metrics, so a strong reference would be a cycle.
+    let (weak, mut idle_tracker) = (Arc::downgrade(broker), idle::IdleTracker::default());
     broker.metrics.on_scrape(move |page| {
         let Some(broker) = weak.upgrade() else { return };
-        let stops = draining.load(Ordering::Relaxed);
-        page.put(ScrapedMetric::BrokerState, if stops { STOPPING } else { RUNNING });
+        let is_stopping = draining.load(Ordering::Relaxed);
+        page.put(ScrapedMetric::BrokerState, if is_stopping { STOPPING } else { RUNNING });
         page.put(ScrapedMetric::StartTimeMs, started_ms);
         page.put(ScrapedMetric::StartTime, started_ms as f64 / 1e3);
         page.put(ScrapedMetric::RequestMemory, frames.used_bytes());
@@ -44,7 +45,7 @@ pub fn register(broker: &Arc<Broker>, frames: MemoryPool, draining: Arc<AtomicBo
         measure_quorum(page, &broker);
         broker.request_counters.report_metrics(page);
         broker.groups.count_groups().write_metrics(page);
-        idleness.measure(page, broker.env.clock.now().0, broker.env.tasks.busy_times());
+        idle_tracker.measure(page, broker.env.clock.now().0, broker.env.tasks.busy_times());
         process::measure(page, &broker.env.files);
     });
 }
@@ -72,22 +73,26 @@ fn measure_cluster(page: &mut MetricsPage, image: &Image, id: BrokerId) {
     page.put(ScrapedMetric::ActiveBrokers, alive);
     page.put(ScrapedMetric::FencedBrokers, all - alive);
     page.put(ScrapedMetric::Topics, image.topics().len());
-    let count = |holds: &dyn Fn(&PartitionRegistration) -> bool| {
+    let count = |predicate: &dyn Fn(&PartitionRegistration) -> bool| {
         let partitions = image.topics().iter().flat_map(|topic| topic.partitions.values());
-        partitions.filter(|partition| holds(partition)).count()
+        partitions.filter(|partition| predicate(partition)).count()
     };
     page.put(ScrapedMetric::ClusterPartitions, count(&|_| true));
-    page.put(ScrapedMetric::OfflinePartitions, count(&|one| one.leader.is_none()));
-    let imbalance = count(&|one| one.leader.as_ref() != one.replicas.first());
+    page.put(ScrapedMetric::OfflinePartitions, count(&|partition| partition.leader.is_none()));
+    let imbalance = count(&|partition| partition.leader.as_ref() != partition.replicas.first());
     page.put(ScrapedMetric::PreferredReplicaImbalance, imbalance);
-    let moves =
-        |one: &PartitionRegistration| one.adding_replicas.len() + one.removing_replicas.len() > 0;
-    page.put(ScrapedMetric::Reassigning, count(&|one| one.leader == Some(id) && moves(one)));
+    let is_reassigning = |partition: &PartitionRegistration| {
+        partition.adding_replicas.len() + partition.removing_replicas.len() > 0
+    };
+    page.put(
+        ScrapedMetric::Reassigning,
+        count(&|partition| partition.leader == Some(id) && is_reassigning(partition)),
+    );
     page.put(ScrapedMetric::MetadataAppliedOffset, image.end_offset - 1);
     page.put(ScrapedMetric::MetadataVersion, image.feature_level("metadata.version"));
 }
 
-/// This node is the quorum's only voter: either it leads or nobody does.
+/// This node is the only voter, so the quorum has no leader unless this node leads.
 fn measure_quorum(page: &mut MetricsPage, broker: &Broker) {
     let leadership = *broker.quorum.leadership().borrow();
     let committed = *broker.quorum.committed().borrow();
@@ -115,7 +120,7 @@ mod tests {
 
     #[test]
     fn cordoned_directories_are_named_and_counted() {
-        let live = async |node: &Node| {
+        let scenario = async |node: &Node| {
             assert_metric(node, "cordonedlogdirectorycount 2");
             for (path, value) in [("/a", 1), ("/b", 0), ("/c", 1)] {
                 assert_metric(
@@ -125,12 +130,12 @@ mod tests {
             }
         };
         let settings = [("log.dirs", "/a,/b,/c"), ("cordoned.log.dirs", "/c,/a")];
-        TestHost::new().start(&settings, live, false).unwrap();
+        TestHost::new().start(&settings, scenario, false).unwrap();
     }
 
     #[test]
     fn produce_errors_are_counted_with_acks_0() {
-        let live = async |node: &Node| {
+        let scenario = async |node: &Node| {
             for (topic, error) in [(b"t", "INVALID_RECORD"), (b"u", "UNKNOWN_TOPIC_OR_PARTITION")] {
                 // Produce v3 with acks=0 and no records for partition 0.
                 let head = b"\0\0\0\x25\0\0\0\x03\0\0\0\0\0\0\xff\xff\0\0\0\0\0\0\0\0\0\x01\0\x01";
@@ -144,7 +149,7 @@ mod tests {
                 );
             }
         };
-        TestHost::new().start(&[("log.dirs", "/a")], live, false).unwrap();
+        TestHost::new().start(&[("log.dirs", "/a")], scenario, false).unwrap();
     }
 
     #[test]

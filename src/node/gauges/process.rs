@@ -1,4 +1,4 @@
-//! What Linux says of this process. What it does not say is left out.
+//! Process metrics from `/proc`. A value that cannot be read is omitted.
 
 use std::path::Path;
 
@@ -9,9 +9,9 @@ use crate::telemetry::{MetricsPage, ScrapedMetric};
 const TICKS_PER_SECOND: f64 = 100.0;
 
 pub fn measure(page: &mut MetricsPage, files: &Files) {
-    let own = Path::new("/proc/self");
+    let proc_dir = Path::new("/proc/self");
     let [stat, status, io] = ["stat", "status", "io"].map(|name| {
-        String::from_utf8_lossy(&files.read(&own.join(name)).unwrap_or_default()).into_owned()
+        String::from_utf8_lossy(&files.read(&proc_dir.join(name)).unwrap_or_default()).into_owned()
     });
     for (reading, text, key, unit) in [
         (ScrapedMetric::ResidentMemory, &status, "VmRSS:", 1_024),
@@ -24,18 +24,18 @@ pub fn measure(page: &mut MetricsPage, files: &Files) {
             page.put(reading, count * unit);
         }
     }
-    // User and system time are counted from behind the program's name, which may hold anything.
+    // Fields are counted from the end of the program's name, which may contain spaces.
     if let Some((_, fields)) = stat.rsplit_once(')')
         && let Some((user, system)) = nth_number(fields, 11).zip(nth_number(fields, 12))
     {
         page.put(ScrapedMetric::CpuTime, (user + system) as f64 / TICKS_PER_SECOND);
     }
-    if let Ok(open) = files.list(&own.join("fd")) {
+    if let Ok(open) = files.list(&proc_dir.join("fd")) {
         page.put(ScrapedMetric::OpenDescriptors, open.len());
     }
     page.put(ScrapedMetric::DescriptorLimit, descriptors::limit());
 }
 
-fn nth_number(words: &str, at: usize) -> Option<u64> {
-    words.split_whitespace().nth(at)?.parse().ok()
+fn nth_number(words: &str, index: usize) -> Option<u64> {
+    words.split_whitespace().nth(index)?.parse().ok()
 }

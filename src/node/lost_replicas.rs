@@ -1,5 +1,6 @@
-//! What a Kafka directory says of log directories that are not here. Before Kafka 3.7 nobody wrote down
-//! which directory a replica is in, so where a log is nowhere it has to be taken for missing.
+//! Detects absent log directories during an import. Before 3.7, Kafka did not record which
+//! directory holds a replica, so a log that cannot be found must be assumed to be on a missing
+//! disk.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -11,8 +12,8 @@ use crate::protocol::records::metadata::MetadataRecord;
 use crate::replica::Replicas;
 use crate::storage::LogDirSummary;
 
-/// Marks in `records` the partitions of `node` whose logs are in none of `dirs` and may be in another
-/// one.
+/// Assigns the replicas of `node` to the lost directory if their logs are in none of `dirs` and
+/// their directory is unknown. Does nothing if all registered directories are present.
 pub fn mark_lost_replicas(
     records: &mut [MetadataRecord],
     node: BrokerId,
@@ -24,9 +25,10 @@ pub fn mark_lost_replicas(
         }
         _ => None,
     });
-    let had = registered.unwrap_or_default();
-    let is_here = |id: &Uuid| dirs.iter().any(|(_, found)| found.directory_id == Some(*id));
-    if !had.is_empty() && had.iter().all(is_here) {
+    let registered_dirs = registered.unwrap_or_default();
+    let is_present =
+        |id: &Uuid| dirs.iter().any(|(_, inspection)| inspection.directory_id == Some(*id));
+    if !registered_dirs.is_empty() && registered_dirs.iter().all(is_present) {
         return;
     }
     let mut topics = HashMap::new();
@@ -36,14 +38,16 @@ pub fn mark_lost_replicas(
                 topics.insert(topic.topic_id, topic.name.clone());
             }
             MetadataRecord::Partition(partition) => {
-                let at = partition.replicas.iter().position(|replica| *replica == node.0);
+                let index = partition.replicas.iter().position(|replica| *replica == node.0);
                 let topic = topics.get(&partition.topic_id);
-                let (Some(at), Some(topic)) = (at, topic) else { continue };
+                let (Some(index), Some(topic)) = (index, topic) else { continue };
                 let name = TopicPartition::new(&**topic, partition.partition_id);
                 partition.directories.resize(partition.replicas.len(), Uuid::nil());
-                let is_known = Replicas::is_assigned_directory(partition.directories[at]);
-                if !is_known && !dirs.iter().any(|(_, found)| found.partitions.contains(&name)) {
-                    partition.directories[at] = Replicas::LOST_DIRECTORY_ID;
+                let is_known = Replicas::is_assigned_directory(partition.directories[index]);
+                if !is_known
+                    && !dirs.iter().any(|(_, inspection)| inspection.partitions.contains(&name))
+                {
+                    partition.directories[index] = Replicas::LOST_DIRECTORY_ID;
                 }
             }
             _ => {}
@@ -79,15 +83,15 @@ mod tests {
         ]
     }
 
-    /// Of a directory with the log of `t-0` only; of each partition what is known then.
+    /// The directory of each partition after importing a directory that holds only `t-0`.
     fn directories_after_marking(log_dirs: &[u128], directory_id: Option<u128>) -> Vec<u128> {
         let mut records = records(log_dirs.iter().copied().map(Uuid::from_u128).collect());
-        let found = LogDirSummary {
+        let inspection = LogDirSummary {
             directory_id: directory_id.map(Uuid::from_u128),
             partitions: [TopicPartition::new("t", 0)].into(),
             ..LogDirSummary::default()
         };
-        mark_lost_replicas(&mut records, BrokerId(1), &[("/a".into(), found)]);
+        mark_lost_replicas(&mut records, BrokerId(1), &[("/a".into(), inspection)]);
         let directory = |record: &MetadataRecord| match record {
             MetadataRecord::Partition(it) => Some(it.directories.first().map_or(0, Uuid::as_u128)),
             _ => None,
@@ -106,11 +110,11 @@ mod tests {
             (&[500],       Some(500), [0, 0,    1,    700]),
             (&[500],       None,      [0, LOST, LOST, 700]),
         ];
-        for (registered, here, directories) in table {
+        for (registered, present, directories) in table {
             assert_eq!(
-                directories_after_marking(registered, here),
+                directories_after_marking(registered, present),
                 directories,
-                "{registered:?} {here:?}"
+                "{registered:?} {present:?}"
             );
         }
     }

@@ -1,4 +1,4 @@
-//! When the process ends: what a signal means while the node starts, serves, or stops.
+//! Decides what a termination signal does while the node starts, runs or shuts down.
 
 use std::time::Duration;
 
@@ -6,30 +6,29 @@ use tokio::sync::watch;
 
 use crate::env::{Clock, Signals, TerminationSignal};
 
-/// One wish to end may come as several signals: a terminal that closes and its shell both send one,
-/// and so do programs that pass on what the whole group has got.
+/// Signals this close together count as one. A closing terminal and its shell each send one, and
+/// wrappers forward a signal that the whole process group has already received.
 const DUPLICATE_SIGNAL_WINDOW: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum LifecyclePhase {
     Starting,
     Running,
-    /// Asked to end.
     Stopping,
 }
 
-/// Known to the node, which works through it, and to the main thread, which waits for signals and is
-/// never held up by the node.
+/// The node's phase, shared between the control thread and the main thread. The main thread waits
+/// for signals and never blocks on the node.
 pub struct Lifecycle(watch::Sender<LifecyclePhase>);
 
-/// How it came to the end.
+/// Why the process exits.
 #[derive(Debug, PartialEq, Eq)]
 pub enum ExitReason<T> {
-    /// The node has ended by itself or in order.
+    /// The node shut down or failed, with this result.
     Finished(T),
-    /// A start was to end; what it has on disk is as after a crash.
+    /// A signal arrived during startup. The next startup recovers as after a crash.
     StartupInterrupted(TerminationSignal),
-    /// The stop was to end, too. What was not yet flushed is as after a crash.
+    /// A second signal arrived during shutdown. The next startup recovers as after a crash.
     ShutdownInterrupted(TerminationSignal),
 }
 
@@ -40,7 +39,7 @@ impl Default for Lifecycle {
 }
 
 impl Lifecycle {
-    /// The start is over. False: the node is to stop and does not serve any more.
+    /// Ends the startup phase. Returns `false` if a stop has been requested in the meantime.
     pub fn mark_running(&self) -> bool {
         self.0.send_if_modified(|phase| {
             let was_starting = *phase == LifecyclePhase::Starting;
@@ -51,40 +50,38 @@ impl Lifecycle {
         })
     }
 
-    /// Returns when the node is to stop.
     pub async fn wait_for_stop_request(&self) {
         // The sender lives in `self`, so waiting cannot fail.
         let _ = self.0.subscribe().wait_for(|phase| *phase == LifecyclePhase::Stopping).await;
     }
 
-    /// Waits for the end.
-    /// - `ended`: what the node comes to.
-    /// - `may_cut_start`: false where a start leaves something that only a stop takes away.
+    /// Handles signals until `node_result` resolves or a signal forces an exit. Pass
+    /// `may_interrupt_startup: false` if startup creates something that only a shutdown removes.
     pub async fn wait_for_exit<T>(
         &self,
         mut signals: Signals,
         clock: &Clock,
-        ended: impl Future<Output = T>,
-        may_cut_start: bool,
+        node_result: impl Future<Output = T>,
+        may_interrupt_startup: bool,
     ) -> ExitReason<T> {
-        tokio::pin!(ended);
+        tokio::pin!(node_result);
         let signal = tokio::select! {
             biased;
-            outcome = &mut ended => return ExitReason::Finished(outcome),
+            outcome = &mut node_result => return ExitReason::Finished(outcome),
             signal = signals.next() => signal,
         };
-        let asked_at = clock.now();
+        let first_signal_at = clock.now();
         if self.0.send_replace(LifecyclePhase::Stopping) == LifecyclePhase::Starting
-            && may_cut_start
+            && may_interrupt_startup
         {
             return ExitReason::StartupInterrupted(signal);
         }
         loop {
             tokio::select! {
                 biased;
-                outcome = &mut ended => return ExitReason::Finished(outcome),
+                outcome = &mut node_result => return ExitReason::Finished(outcome),
                 signal = signals.next() => {
-                    if clock.now() - asked_at >= DUPLICATE_SIGNAL_WINDOW {
+                    if clock.now() - first_signal_at >= DUPLICATE_SIGNAL_WINDOW {
                         return ExitReason::ShutdownInterrupted(signal);
                     }
                 }
@@ -104,11 +101,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_signal_interrupts_startup_or_begins_a_shutdown_that_a_second_interrupts() {
-        /// When the node ends after it was asked to, in ms; `u64::MAX`: it hangs.
+        /// The duration of a shutdown that never finishes.
         const HANGS: u64 = u64::MAX;
         #[rustfmt::skip]
         let table = [
-            // serves  may cut  signals, at ms                   stop takes  comes to
+            // running, may interrupt, signals (at ms), shutdown ms, expected
             (false,    true,    vec![(5, Terminate)],              HANGS,      ExitReason::StartupInterrupted(Terminate)),
             (false,    true,    vec![(5, HangUp)],                 0,          ExitReason::StartupInterrupted(HangUp)),
             (false,    false,   vec![(5, Terminate)],              10,         ExitReason::Finished(())),
@@ -118,32 +115,32 @@ mod tests {
             (true,     true,    vec![(5, Terminate), (400, Interrupt)], 4_000, ExitReason::ShutdownInterrupted(Interrupt)),
             (true,     true,    vec![(5, Terminate), (20, Terminate), (9_000, Terminate)], HANGS, ExitReason::ShutdownInterrupted(Terminate)),
         ];
-        for (serves, may_cut, sent, stop_ms, comes_to) in table {
-            let (clock, life) = (Clock::simulated(NOW_MS), Lifecycle::default());
-            if serves {
-                assert!(life.mark_running());
+        for (is_running, may_interrupt, schedule, stop_ms, expected) in table {
+            let (clock, lifecycle) = (Clock::simulated(NOW_MS), Lifecycle::default());
+            if is_running {
+                assert!(lifecycle.mark_running());
             }
             let (send, signals) = Signals::simulated();
             let node = async {
-                life.wait_for_stop_request().await;
+                lifecycle.wait_for_stop_request().await;
                 clock.sleep(Duration::from_millis(stop_ms)).await;
             };
             let sender = async {
-                for (at_ms, signal) in &sent {
+                for (at_ms, signal) in &schedule {
                     clock.sleep_until(crate::env::Instant(Duration::from_millis(*at_ms))).await;
                     send.send(*signal).unwrap();
                 }
                 std::future::pending::<()>().await;
             };
             tokio::select! {
-                end = life.wait_for_exit(signals, &clock, node, may_cut) => {
-                    assert_eq!(end, comes_to, "{sent:?}");
+                end = lifecycle.wait_for_exit(signals, &clock, node, may_interrupt) => {
+                    assert_eq!(end, expected, "{schedule:?}");
                 }
                 () = sender => unreachable!(),
             }
             assert!(
-                !life.mark_running(),
-                "a node that is to end does not begin to serve: {sent:?}"
+                !lifecycle.mark_running(),
+                "a node that is to end does not begin to serve: {schedule:?}"
             );
         }
     }
@@ -151,9 +148,10 @@ mod tests {
     #[tokio::test]
     async fn a_node_that_ends_by_itself_needs_no_signal() {
         let (_send, signals) = Signals::simulated();
-        let (tell, ended) = oneshot::channel();
-        tell.send("the start failed").unwrap();
-        let end = Lifecycle::default().wait_for_exit(signals, &Clock::real(), ended, true).await;
+        let (sender, node_result) = oneshot::channel();
+        sender.send("the start failed").unwrap();
+        let end =
+            Lifecycle::default().wait_for_exit(signals, &Clock::real(), node_result, true).await;
         assert_eq!(end, ExitReason::Finished(Ok("the start failed")));
     }
 }

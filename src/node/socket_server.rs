@@ -1,4 +1,4 @@
-//! The open listeners of a node, which follow `listeners` and the connection limits as they change.
+//! The node's open listeners, kept in step with `listeners` and the connection limits.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -12,7 +12,7 @@ use crate::broker::{Broker, Dispatcher};
 use crate::config::{BrokerConfig, EndPoint};
 use crate::net::{self, ConnectionQuotas, MemoryPool, ShutdownSignal, WarningRateLimits};
 
-/// The listeners that are open, and what their connections share.
+/// The open listeners, and the quotas and memory pools that their connections share.
 pub struct SocketServer {
     broker: Arc<Broker>,
     dispatch: Arc<Dispatcher>,
@@ -23,7 +23,7 @@ pub struct SocketServer {
     response_pool: MemoryPool,
     /// Counts the connections of all listeners.
     stop: ShutdownSignal,
-    /// `None` once the node stops.
+    /// The open listeners, or `None` after shutdown has begun.
     listeners: Mutex<Option<Vec<OpenListener>>>,
 }
 
@@ -35,16 +35,15 @@ struct OpenListener {
 }
 
 impl SocketServer {
-    /// Opens the ports: from here on a client that connects is served.
-    /// - `taken`: the listeners of the static configuration.
+    /// Starts accepting connections on the listeners of the static configuration.
     pub fn open(
-        taken: Vec<BoundListener>,
+        bound_listeners: Vec<BoundListener>,
         broker: &Arc<Broker>,
         budget: MemoryBudget,
-        frames: MemoryPool,
+        frame_pool: MemoryPool,
     ) -> Result<Arc<Self>, NodeError> {
         let config = broker.config.load_full();
-        let ports = Arc::new(Self {
+        let server = Arc::new(Self {
             broker: broker.clone(),
             dispatch: Arc::new(Dispatcher::new(broker.clone())),
             quotas: ConnectionQuotas::new(settings::connection_limits(
@@ -53,29 +52,29 @@ impl SocketServer {
                 budget,
             )),
             budget,
-            frame_pool: frames,
+            frame_pool,
             decoded_request_pool: budget.decoded_request_pool(),
             response_pool: budget.response_pool(),
             stop: ShutdownSignal::default(),
             listeners: Mutex::new(Some(Vec::new())),
         });
-        for listener in taken {
-            if ports.should_stay_open(&listener.endpoint, listener.info.is_controller, &config) {
-                ports.listen(listener, &config)?;
+        for listener in bound_listeners {
+            if server.should_stay_open(&listener.endpoint, listener.info.is_controller, &config) {
+                server.listen(listener, &config)?;
             }
         }
-        Ok(ports)
+        Ok(server)
     }
 
-    /// Opens the listeners of the dynamic configuration, now and as it changes. This comes after all
-    /// static ports are open, so that a stored listener cannot take one and stop every start.
-    /// - `changes`: notified when the listeners or limits of the live configuration have changed.
+    /// Opens the dynamically configured listeners, now and whenever `changes` is notified. Call it
+    /// after all static ports are open, so that a stored listener cannot occupy one and fail every
+    /// startup.
     pub fn open_dynamic(self: &Arc<Self>, changes: Arc<Notify>) {
         self.open_added(&self.broker.config.load_full());
         self.broker.env.tasks.spawn_data(self.clone().apply_config_changes(changes));
     }
 
-    /// Ends all listeners. The result tells when their connections have ended too.
+    /// Closes all listeners. The caller can wait on the result for their connections to finish.
     pub fn close(&self) -> &ShutdownSignal {
         self.stop.trigger();
         self.listeners().take().into_iter().flatten().for_each(|listener| listener.stop.trigger());
@@ -89,7 +88,7 @@ impl SocketServer {
                 () = self.stop.triggered() => return,
                 () = changes.notified() => {}
             }
-            let (ports, config) = (self.clone(), self.broker.config.load_full());
+            let (server, config) = (self.clone(), self.broker.config.load_full());
             for removed in self.close_removed(&config) {
                 // Another listener may be about to take its port.
                 for acceptor in removed.acceptors {
@@ -99,12 +98,12 @@ impl SocketServer {
             }
             // Both look up host names, which may take seconds.
             let reconfigured = self.broker.env.tasks.spawn_blocking(move || {
-                ports.quotas.configure(settings::connection_limits(
+                server.quotas.configure(settings::connection_limits(
                     &config,
-                    &ports.broker.env.net,
-                    ports.budget,
+                    &server.broker.env.net,
+                    server.budget,
                 ));
-                ports.open_added(&config);
+                server.open_added(&config);
             });
             if let Err(error) = reconfigured.await {
                 tracing::error!(%error, "the listeners could not be reconfigured");
@@ -112,8 +111,8 @@ impl SocketServer {
         }
     }
 
-    /// A node registers its addresses once, at its start. As in Kafka, a listener that others are
-    /// sent to therefore keeps its static address, whatever is set later.
+    /// A node registers its addresses only at startup. As in Kafka, an advertised listener
+    /// therefore keeps its static address, whatever is configured later.
     fn should_stay_open(
         &self,
         endpoint: &EndPoint,
@@ -125,8 +124,9 @@ impl SocketServer {
             return true;
         }
         let image = self.broker.image();
-        let mut registered = image.broker(self.broker.id).into_iter().flat_map(|it| &it.endpoints);
-        let is_advertised = is_controller || registered.any(|it| *it.name == *endpoint.name);
+        let mut registered =
+            image.broker(self.broker.id).into_iter().flat_map(|other| &other.endpoints);
+        let is_advertised = is_controller || registered.any(|other| *other.name == *endpoint.name);
         if is_advertised {
             tracing::warn!(
                 listener = %endpoint,
@@ -139,37 +139,42 @@ impl SocketServer {
     fn close_removed(&self, config: &BrokerConfig) -> Vec<OpenListener> {
         let mut open = self.listeners();
         let Some(open) = open.as_mut() else { return Vec::new() };
-        let removed = open
-            .extract_if(.., |it| !self.should_stay_open(&it.endpoint, it.is_controller, config));
+        let removed = open.extract_if(.., |other| {
+            !self.should_stay_open(&other.endpoint, other.is_controller, config)
+        });
         removed.inspect(|listener| listener.stop.trigger()).collect()
     }
 
-    /// A listener that cannot be opened costs only itself: the setting is stored by now, and a node
-    /// that stopped over it could not be reached to take it back.
+    /// Only logs a listener that cannot be opened. The setting is already stored, and if the node
+    /// stopped, the operator could not reach it to undo the change.
     fn open_added(&self, config: &BrokerConfig) {
-        let most = descriptors::listeners_max(config.log.directories().len());
+        let listeners_max = descriptors::listeners_max(config.log.directories().len());
         for endpoint in &config.listeners.client {
             if self.listeners().iter().flatten().any(|open| open.endpoint.name == endpoint.name) {
                 continue;
             }
-            if self.listeners().iter().flatten().count() >= most {
+            if self.listeners().iter().flatten().count() >= listeners_max {
                 tracing::error!(
                     listener = %endpoint,
-                    most,
+                    most = listeners_max,
                     "this listener and those after it are not opened: `ulimit -n` allows no more"
                 );
                 return;
             }
-            let taken = listeners::bind_listener(endpoint, config, &self.broker.env);
-            match taken.and_then(|taken| self.listen(taken, config)) {
+            let bound_listener = listeners::bind_listener(endpoint, config, &self.broker.env);
+            match bound_listener.and_then(|bound_listener| self.listen(bound_listener, config)) {
                 Ok(()) => tracing::info!(listener = %endpoint, "listener opened"),
                 Err(error) => tracing::error!(listener = %endpoint, %error, "listener not opened"),
             }
         }
     }
 
-    fn listen(&self, taken: BoundListener, config: &BrokerConfig) -> Result<(), NodeError> {
-        let BoundListener { endpoint, info, sockets: bound, address } = taken;
+    fn listen(
+        &self,
+        bound_listener: BoundListener,
+        config: &BrokerConfig,
+    ) -> Result<(), NodeError> {
+        let BoundListener { endpoint, info, sockets: bound, address } = bound_listener;
         let sockets: Result<Vec<_>, _> = bound.into_iter().map(|bound| bound.listen()).collect();
         let sockets =
             sockets.map_err(|source| NodeError::Bind { address: address.to_string(), source })?;
