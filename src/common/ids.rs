@@ -1,4 +1,4 @@
-//! Newtypes for Kafka's ids and epochs, and the base64url form Kafka prints UUIDs in.
+//! Newtypes for Kafka's ids and epochs, and Kafka's base64url text form of UUIDs.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-/// A record's position in a partition; as an end it is the first position not included.
+/// A record's position in a partition. End offsets are exclusive.
 pub type Offset = i64;
 /// Kafka's "no offset" on the wire.
 pub const NO_OFFSET: Offset = -1;
-/// Kafka's "no timestamp" on the wire, in milliseconds since the Unix epoch otherwise.
+/// Kafka's "no timestamp" on the wire. Other timestamps are milliseconds since the Unix epoch.
 pub const NO_TIMESTAMP: i64 = -1;
 
 macro_rules! number_newtype {
@@ -28,13 +28,13 @@ macro_rules! number_newtype {
 }
 
 number_newtype! {
-    /// `node.id` of a broker or controller, ≥ 0.
+    /// The `node.id` of a broker or controller; never negative.
     BrokerId(i32);
-    /// Counts a partition's leaders; -1 where unknown.
+    /// Increases with each change of a partition's leader; -1 if unknown.
     LeaderEpoch(i32);
     /// Identifies a producer (KIP-98); -1 for a producer without idempotence.
     ProducerId(i64);
-    /// Counts the incarnations of one producer id (KIP-98); -1 without idempotence.
+    /// Distinguishes successive instances of one producer id (KIP-98); -1 without idempotence.
     ProducerEpoch(i16);
 }
 
@@ -50,9 +50,9 @@ impl ProducerEpoch {
     pub const NONE: Self = Self(-1);
 }
 
-/// A topic's name, 1 to 249 bytes of `[a-zA-Z0-9._-]`, shared.
+/// A cheaply cloneable topic name: 1 to 249 bytes of `[a-zA-Z0-9._-]`.
 pub type TopicName = Arc<str>;
-/// The name under which a producer's transactions survive its restarts (KIP-98).
+/// Identifies a transactional producer across its restarts (KIP-98).
 pub type TransactionalId = Arc<str>;
 
 /// A topic's id (KIP-516); all zero means "none".
@@ -62,8 +62,8 @@ pub struct TopicId(pub Uuid);
 impl TopicId {
     pub const NONE: Self = Self(Uuid::nil());
 
-    /// Written as text, the two differ in one character at most. Ids are random, so that one is
-    /// the other with a damaged bit.
+    /// Whether the text forms of two ids differ in at most one character. Ids are random, so a near
+    /// match is a corrupt copy of the same id, not another topic.
     pub fn is_near_match(self, other: Self) -> bool {
         let (own, other) = (self.to_string(), other.to_string());
         own.bytes().zip(other.bytes()).filter(|(a, b)| a != b).count() <= 1
@@ -84,7 +84,7 @@ impl FromStr for TopicId {
     }
 }
 
-/// One partition of a topic, by name.
+/// A partition, identified by topic name and index.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPartition {
     pub topic: TopicName,
@@ -122,25 +122,24 @@ pub fn format_uuid(id: Uuid) -> String {
 #[error("`{0}` is not a UUID: 22 characters of base64url are needed")]
 pub struct ParseUuidError(pub String);
 
-/// Reads what [`format_uuid`] writes.
+/// Parses the output of [`format_uuid`].
 ///
 /// # Errors
-/// [`ParseUuidError`] for another length, a character outside base64url, or spare bits that are
-/// not zero.
+/// Fails on a wrong length, a character outside base64url, or non-zero trailing bits.
 pub fn parse_uuid(text: &str) -> Result<Uuid, ParseUuidError> {
-    let wrong = || ParseUuidError(text.to_owned());
+    let invalid = || ParseUuidError(text.to_owned());
     if text.len() != 22 {
-        return Err(wrong());
+        return Err(invalid());
     }
     let mut bits: u128 = 0;
-    for (at, byte) in text.bytes().enumerate() {
-        let sextet = BASE64_URL.iter().position(|b| *b == byte).ok_or_else(wrong)? as u128;
-        if at < 21 {
+    for (index, byte) in text.bytes().enumerate() {
+        let sextet = BASE64_URL.iter().position(|b| *b == byte).ok_or_else(invalid)? as u128;
+        if index < 21 {
             bits = bits << 6 | sextet;
         } else if sextet & 0xf == 0 {
             bits = bits << 2 | sextet >> 4;
         } else {
-            return Err(wrong());
+            return Err(invalid());
         }
     }
     Ok(Uuid::from_u128(bits))

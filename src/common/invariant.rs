@@ -1,7 +1,9 @@
-//! `invariant!`: our own mistakes stop the process by name, before they reach the disk.
+//! The `invariant!` macro, which aborts the process on a bug before the bug can corrupt data.
 
-/// Stops the process when `condition` does not hold: recovery is fast and tested, a broken
-/// invariant carried on is not. In tests it panics. A client's bytes must never reach one.
+/// Aborts the process if `condition` is false; in tests it panics instead.
+///
+/// Crash recovery is fast and tested, whereas running on with a broken invariant is not. Never use
+/// this to validate client input.
 macro_rules! invariant {
     ($condition:expr, $($message:tt)+) => {
         if !$condition {
@@ -15,7 +17,7 @@ macro_rules! invariant {
 }
 pub(crate) use invariant;
 
-/// What [`invariant!`](crate::invariant) calls; not for direct use.
+/// Logs the broken invariant and aborts. Prefer [`invariant!`](crate::invariant) to a direct call.
 #[cold]
 pub fn broken_invariant(at: &str, condition: &str, message: &str) -> ! {
     tracing::error!(at, condition, message, "invariant broken, stopping");

@@ -1,5 +1,12 @@
-//! What every room shares: ids and epochs, byte helpers, the `invariant!` macro.
-//! May not live here: I/O, time, anything that knows of a topic's data or a request.
+//! Small types and helpers that every module may use.
+//!
+//! - `ids`: newtypes for ids and epochs, and Kafka's UUID format.
+//! - `invariant`: the `invariant!` macro.
+//! - `token_bucket`: rate limiting.
+//! - `txn_end`, `verification_guard`: transaction types that coordinators and partitions share.
+//! - `varint`: Kafka's variable-length integers.
+//!
+//! I/O, clocks, and anything that interprets records or requests do not belong here.
 
 mod ids;
 mod invariant;

@@ -1,9 +1,9 @@
-/// Why a batch may be part of a transaction (KIP-890).
+/// Shows an append that the batch's partition is part of the producer's transaction (KIP-890).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum VerificationGuard {
-    /// Nobody asks: the batch is not transactional, or verification is off.
+    /// The batch is not transactional, or verification is disabled.
     NotRequired,
-    /// What was given out when the verification of the batch began; `None`: the log had the
-    /// producer's transaction open then, and must still have it.
+    /// The token that the log issued when verification began. `None` means that the log already had
+    /// the producer's transaction open, in which case it must still be open at the append.
     Required(Option<u64>),
 }

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-/// How much may be used each second, and for how long unused quota is saved up.
+/// A rate per second, and how long unused quota accumulates for bursts.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Quota {
     pub per_second: f64,
     pub burst: Duration,
 }
 
-/// What was used and is not paid off yet. The quota comes with each call, since it may change.
+/// Tracks usage against a quota. The quota is passed to each call because it can be reconfigured.
 #[derive(Debug, Default)]
 pub struct TokenBucket {
     debt: f64,
@@ -17,11 +17,11 @@ pub struct TokenBucket {
 }
 
 impl TokenBucket {
-    /// Records the use of `amount`, and returns how long to pause until the quota is kept again.
-    /// - `now`: time since any fixed moment.
+    /// Records the use of `amount` and returns how long the caller must pause to stay within the
+    /// quota. `now` is monotonic time since any fixed origin.
     pub fn record(&mut self, amount: f64, quota: Quota, now: Duration) -> Duration {
-        let paid = now.saturating_sub(self.updated_at).as_secs_f64() * quota.per_second;
-        (self.debt, self.updated_at) = ((self.debt - paid).max(0.0) + amount, now);
+        let refilled = now.saturating_sub(self.updated_at).as_secs_f64() * quota.per_second;
+        (self.debt, self.updated_at) = ((self.debt - refilled).max(0.0) + amount, now);
         let excess = self.debt - quota.per_second * quota.burst.as_secs_f64();
         if excess <= 0.0 {
             return Duration::ZERO;

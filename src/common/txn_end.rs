@@ -1,13 +1,16 @@
+//! The contents of a transaction marker.
+
 use super::{ProducerEpoch, ProducerId};
 
-/// The end of a producer's transaction in one partition, as its marker says it.
+/// The commit or abort of a producer's transaction in one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TxnEnd {
     pub producer_id: ProducerId,
     pub producer_epoch: ProducerEpoch,
     pub commit: bool,
-    /// Of the transaction coordinator that ends it.
+    /// The epoch of the transaction coordinator that ends the transaction.
     pub coordinator_epoch: i32,
-    /// Level of `transaction.version`: from 2 on the epoch is one above the transaction's.
+    /// The `transaction.version` level. From level 2 on, `producer_epoch` is one higher than the
+    /// epoch of the transaction's records.
     pub transaction_version: i16,
 }

@@ -3,7 +3,7 @@
 
 use bytes::BufMut;
 
-/// Why a variable-length integer could not be read.
+/// Why a varint could not be read. A failed read consumes no input.
 #[derive(Debug, Clone, Copy, thiserror::Error, PartialEq, Eq)]
 pub enum VarintError {
     #[error("the bytes end inside a varint")]
@@ -12,10 +12,7 @@ pub enum VarintError {
     TooLong,
 }
 
-/// Reads an unsigned varint of at most 5 bytes from the front of `bytes` and moves past it.
-///
-/// # Errors
-/// [`VarintError`]; `bytes` is left as it was.
+/// Reads an unsigned varint of at most 5 bytes and advances `bytes` past it.
 pub fn read_u32(bytes: &mut &[u8]) -> Result<u32, VarintError> {
     let mut rest = *bytes;
     let value = read(&mut rest, 5)?;
@@ -25,38 +22,29 @@ pub fn read_u32(bytes: &mut &[u8]) -> Result<u32, VarintError> {
 }
 
 /// Reads an unsigned varint of at most 10 bytes.
-///
-/// # Errors
-/// [`VarintError`]; `bytes` is left as it was.
 pub fn read_u64(bytes: &mut &[u8]) -> Result<u64, VarintError> {
     read(bytes, 10)
 }
 
-/// Reads a zig-zag varint, as in record fields. Bits above the 32nd are dropped, as Kafka does.
-///
-/// # Errors
-/// [`VarintError`]; `bytes` is left as it was.
+/// Reads a zig-zag varint, as in record fields. Bits above the 32nd are dropped, as in Kafka.
 pub fn read_i32(bytes: &mut &[u8]) -> Result<i32, VarintError> {
     let raw = read(bytes, 5)? as u32;
     Ok((raw >> 1) as i32 ^ -((raw & 1) as i32))
 }
 
 /// Reads a zig-zag varlong, as in a record's timestamp delta. Bits above the 64th are dropped.
-///
-/// # Errors
-/// [`VarintError`]; `bytes` is left as it was.
 pub fn read_i64(bytes: &mut &[u8]) -> Result<i64, VarintError> {
     let raw = read_u64(bytes)?;
     Ok((raw >> 1) as i64 ^ -((raw & 1) as i64))
 }
 
-fn read(bytes: &mut &[u8], longest: usize) -> Result<u64, VarintError> {
+fn read(bytes: &mut &[u8], bytes_max: usize) -> Result<u64, VarintError> {
     let mut value: u64 = 0;
-    for at in 0..longest {
-        let byte = *bytes.get(at).ok_or(VarintError::Truncated)?;
-        value |= u64::from(byte & 0x7f) << (7 * at);
+    for index in 0..bytes_max {
+        let byte = *bytes.get(index).ok_or(VarintError::Truncated)?;
+        value |= u64::from(byte & 0x7f) << (7 * index);
         if byte & 0x80 == 0 {
-            *bytes = &bytes[at + 1..];
+            *bytes = &bytes[index + 1..];
             return Ok(value);
         }
     }
@@ -87,17 +75,17 @@ pub fn write_i64(out: &mut impl BufMut, value: i64) {
     write_u64(out, (value << 1 ^ value >> 63) as u64);
 }
 
-/// Bytes that [`write_u64`] takes for `value`.
+/// The number of bytes that [`write_u64`] writes for `value`.
 pub fn size_u64(value: u64) -> usize {
     (64 - (value | 1).leading_zeros() as usize).div_ceil(7)
 }
 
-/// Bytes that [`write_i32`] takes for `value`.
+/// The number of bytes that [`write_i32`] writes for `value`.
 pub fn size_i32(value: i32) -> usize {
     size_u64(u64::from((value << 1 ^ value >> 31) as u32))
 }
 
-/// Bytes that [`write_i64`] takes for `value`.
+/// The number of bytes that [`write_i64`] writes for `value`.
 pub fn size_i64(value: i64) -> usize {
     size_u64((value << 1 ^ value >> 63) as u64)
 }

@@ -1,12 +1,14 @@
-//! Changes that a running broker refuses, although it would start with their result. The texts are
-//! Kafka's.
+//! Rules that compare the configuration before and after a dynamic change.
+//!
+//! A running broker rejects these changes even though the result would be valid at startup. The
+//! messages are Kafka's.
 
 use super::broker::BrokerConfig;
 use super::error::ConfigError;
 use super::known::LISTENER_KEYS;
 use super::listeners::EndPoint;
 
-/// Threads that Kafka takes up while it runs, in steps of at most half or double.
+/// Thread pools that Kafka resizes at run time, by at most a factor of two per change.
 const THREAD_COUNT_KEYS: &[&str] = &[
     "background.threads",
     "num.io.threads",
@@ -18,8 +20,7 @@ const THREAD_COUNT_KEYS: &[&str] = &[
     "remote.log.reader.threads",
 ];
 
-/// # Errors
-/// [`ConfigError::Rule`] for the first step that is not allowed.
+/// Returns an error for the first rule that the change from `before` to `after` violates.
 pub(super) fn check(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), ConfigError> {
     if after.listeners.controller.is_empty() && !before.listeners.controller.is_empty() {
         return Err(ConfigError::rule(
@@ -38,7 +39,8 @@ pub(super) fn check(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), C
 
 fn check_each_listener(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), String> {
     for listener in &before.listeners.client {
-        let values = |name| [before, after].map(|it| it.listener_int_value(&listener.name, name));
+        let values =
+            |name| [before, after].map(|config| config.listener_int_value(&listener.name, name));
         for name in LISTENER_KEYS {
             if let [Some(1..), Some(0)] = values(name) {
                 return Err(format!("Invalid {name} 0"));
@@ -51,13 +53,15 @@ fn check_each_listener(before: &BrokerConfig, after: &BrokerConfig) -> Result<()
 
 fn check_threads(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), String> {
     let current = i64::from(before.cleaner.threads);
-    let step = match i64::from(after.cleaner.threads) {
+    let violation = match i64::from(after.cleaner.threads) {
         few if few < current / 2 => Some("reduced to less than half"),
         many if many > current * 2 => Some("increased to more than double"),
         _ => None,
     };
-    if let Some(step) = step {
-        return Err(format!("Log cleaner threads cannot be {step} the current value {current}"));
+    if let Some(violation) = violation {
+        return Err(format!(
+            "Log cleaner threads cannot be {violation} the current value {current}"
+        ));
     }
     let check =
         |name: &&str| check_thread_count(name, [before.int_value(name), after.int_value(name)]);
@@ -65,36 +69,37 @@ fn check_threads(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), Stri
 }
 
 fn check_thread_count(name: &str, counts: [Option<i64>; 2]) -> Result<(), String> {
-    let [Some(current), Some(wanted)] = counts else { return Ok(()) };
-    let bound = match wanted {
+    let [Some(current), Some(requested)] = counts else { return Ok(()) };
+    let bound = match requested {
         few if few < current / 2 => "be at least half",
         many if many > current * 2 => "not be greater than double",
         _ => return Ok(()),
     };
     Err(format!(
-        "Dynamic thread count update validation failed for {name}={wanted}, value should {bound} \
+        "Dynamic thread count update validation failed for {name}={requested}, value should {bound} \
          the current value {current}"
     ))
 }
 
-/// Clients would go on being sent to an advertised listener that was taken away.
+/// An advertised listener must not be removed, because clients would still be directed to it.
 fn check_advertised(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), String> {
     let name = |endpoint: &EndPoint| format!("ListenerName({})", endpoint.name);
     let advertised: Vec<_> = before.listeners.advertised.iter().map(name).collect();
     let listeners = &after.listeners;
-    let all: Vec<_> = listeners.client.iter().chain(&listeners.controller).map(name).collect();
-    if advertised.iter().all(|name| all.contains(name)) {
+    let configured: Vec<_> =
+        listeners.client.iter().chain(&listeners.controller).map(name).collect();
+    if advertised.iter().all(|name| configured.contains(name)) {
         return Ok(());
     }
     Err(format!(
         "Advertised listeners 'Set({})' must be a subset of listeners 'Set({})'",
         advertised.join(", "),
-        all.join(", ")
+        configured.join(", ")
     ))
 }
 
-/// Kafka checks the limits of tiered storage at each change of the topics' defaults, also where
-/// tiered storage is off.
+/// Kafka checks the tiered storage limits whenever the topic defaults change, even if tiered
+/// storage is disabled.
 fn check_local_retention(before: &BrokerConfig, after: &BrokerConfig) -> Result<(), String> {
     const SAME_AS_RETENTION: i64 = -2;
     let topic = &after.topic_defaults;

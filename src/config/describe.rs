@@ -1,4 +1,5 @@
-//! What DescribeConfigs says of topics, groups and brokers. Source: answers of Apache Kafka 4.4.
+//! Builds the DescribeConfigs entries of topics, groups and brokers. The behaviour follows recorded
+//! responses of Apache Kafka 4.4.
 
 use super::ConfigMap;
 use super::broker::BrokerConfig;
@@ -8,7 +9,7 @@ use super::known;
 use super::table::RawConfig;
 use super::topic::TopicConfig;
 
-/// Where a described value comes from; the number is `config_source` on the wire.
+/// Where a value comes from. The discriminant is `config_source` on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(i8)]
 pub enum ConfigSource {
@@ -20,31 +21,31 @@ pub enum ConfigSource {
     DynamicGroup = 8,
 }
 
-/// A value that stands, or would stand without the ones before it.
+/// A candidate for an entry's value. It applies unless a synonym of higher precedence exists.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigSynonym {
     pub name: String,
-    /// `None`: null, as for what is sensitive.
+    /// `None` is sent as null, for example for a sensitive value.
     pub value: Option<String>,
     pub source: ConfigSource,
 }
 
-/// One entry of a DescribeConfigs answer.
+/// One entry of a DescribeConfigs response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigEntry {
     pub name: String,
     pub value: Option<String>,
     pub source: ConfigSource,
-    /// `None`: the key is unknown.
+    /// `None` if the key is unknown.
     pub config_type: Option<ConfigType>,
     pub is_read_only: bool,
     pub is_sensitive: bool,
-    /// Strongest first.
+    /// The synonyms in descending order of precedence.
     pub synonyms: Vec<ConfigSynonym>,
     pub doc: Option<&'static str>,
 }
 
-/// Keys that stand for each other, strongest first. Every other key stands for itself.
+/// Keys that are synonyms of each other, in descending order of precedence.
 const SYNONYM_CHAINS: &[&[&str]] = &[
     &["log.retention.ms", "log.retention.minutes", "log.retention.hours"],
     &["log.roll.ms", "log.roll.hours"],
@@ -57,12 +58,12 @@ fn synonym_chain(name: &str) -> Vec<&str> {
         return chain.to_vec();
     }
     match known::strip_listener_prefix(name) {
-        plain if plain == name => vec![name],
-        plain => vec![name, plain],
+        unprefixed if unprefixed == name => vec![name],
+        unprefixed => vec![name, unprefixed],
     }
 }
 
-/// The row of a topic or a group: the first synonym is where its value comes from.
+/// Builds the entry of a topic or group key. Its source is that of the first synonym.
 fn alterable_entry(
     key: &ConfigKey,
     value: Option<String>,
@@ -81,29 +82,30 @@ fn alterable_entry(
 }
 
 impl BrokerConfig {
-    /// The rows of a topic with the values `overrides` of its own: a wrong one is shown as it is
-    /// stored, so that it can be corrected, one that nobody knows is not, as in Kafka.
-    /// - `names`: those asked for; empty: all.
+    /// Describes the keys in `names`, or all keys if it is empty, for a topic with `overrides`.
+    ///
+    /// As in Kafka, an invalid value is returned as stored, so that it can be corrected, and an
+    /// unknown key is omitted.
     pub fn describe_topic(&self, overrides: &ConfigMap, names: &[&str]) -> Vec<ConfigEntry> {
-        let shown = TopicConfig::KEYS.iter().filter(|key| {
-            let is_asked = names.is_empty() || names.contains(&key.name);
-            is_asked && (!key.is_internal || overrides.contains_key(key.name))
+        let visible = TopicConfig::KEYS.iter().filter(|key| {
+            let is_requested = names.is_empty() || names.contains(&key.name);
+            is_requested && (!key.is_internal || overrides.contains_key(key.name))
         });
-        shown.map(|key| self.topic_entry(key, overrides)).collect()
+        visible.map(|key| self.topic_entry(key, overrides)).collect()
     }
 
     fn topic_entry(&self, key: &ConfigKey, overrides: &ConfigMap) -> ConfigEntry {
         let mut synonyms = Vec::new();
-        let own = overrides.get(key.name).map(|text| canonical_value(key, text));
-        if let Some(value) = &own {
+        let override_value = overrides.get(key.name).map(|text| canonical_value(key, text));
+        if let Some(value) = &override_value {
             synonyms.push(ConfigSynonym {
                 name: key.name.to_owned(),
                 value: Some(value.clone()),
                 source: ConfigSource::DynamicTopic,
             });
         }
-        if let Some(first) = key.broker_synonym {
-            synonyms.extend(self.synonyms(first));
+        if let Some(broker_key) = key.broker_synonym {
+            synonyms.extend(self.synonyms(broker_key));
         }
         let inherited = || match (self.topic_defaults.derived(key.name), key.broker_synonym) {
             (Some(number), _) => Some(number.to_string()),
@@ -113,65 +115,65 @@ impl BrokerConfig {
             }
             (None, None) => key.default_text().map(|text| canonical_value(key, text)),
         };
-        alterable_entry(key, own.or_else(inherited), synonyms)
+        alterable_entry(key, override_value.or_else(inherited), synonyms)
     }
 
-    /// The rows of a group, which need not exist, with the values `own`.
-    /// - `names`: those asked for; empty: all.
-    pub fn describe_group(&self, own: &ConfigMap, names: &[&str]) -> Vec<ConfigEntry> {
+    /// Describes the keys in `names`, or all keys if it is empty, for a group with `overrides`. The
+    /// group need not exist.
+    pub fn describe_group(&self, overrides: &ConfigMap, names: &[&str]) -> Vec<ConfigEntry> {
         let is_set = |key: &ConfigKey| {
-            own.contains_key(key.name)
+            overrides.contains_key(key.name)
                 || key.broker_synonym.is_some_and(|name| self.is_explicit(name))
         };
-        let shown = group::KEYS.iter().filter(|key| {
-            let is_asked = names.is_empty() || names.contains(&key.name);
-            is_asked && (!key.is_internal || is_set(key))
+        let visible = group::KEYS.iter().filter(|key| {
+            let is_requested = names.is_empty() || names.contains(&key.name);
+            is_requested && (!key.is_internal || is_set(key))
         });
-        shown.map(|key| self.group_entry(key, own)).collect()
+        visible.map(|key| self.group_entry(key, overrides)).collect()
     }
 
-    fn group_entry(&self, key: &ConfigKey, own: &ConfigMap) -> ConfigEntry {
-        // Kafka has no typed values of internal keys at hand.
-        let as_shown =
+    fn group_entry(&self, key: &ConfigKey, overrides: &ConfigMap) -> ConfigEntry {
+        // Kafka has no parsed values for internal keys, so it returns them verbatim.
+        let normalize =
             |text: &String| if key.is_internal { text.clone() } else { canonical_value(key, text) };
-        let own = own.get(key.name).map(as_shown);
-        let one = |value: String, source| ConfigSynonym {
+        let overrides = overrides.get(key.name).map(normalize);
+        let synonym = |value: String, source| ConfigSynonym {
             name: key.name.to_owned(),
             value: Some(value),
             source,
         };
         let mut synonyms = Vec::new();
-        synonyms.extend(own.clone().map(|value| one(value, ConfigSource::DynamicGroup)));
+        synonyms.extend(overrides.clone().map(|value| synonym(value, ConfigSource::DynamicGroup)));
         let default = key.default_text().map(str::to_owned);
         match key.broker_synonym {
             Some(name) => synonyms.extend(self.synonyms(name)),
-            None => synonyms.extend(default.clone().map(|it| one(it, ConfigSource::Default))),
+            None => synonyms.extend(default.clone().map(|it| synonym(it, ConfigSource::Default))),
         }
         let inherited = || match self.broker_value(key.broker_synonym?)? {
-            // `streams.assignor.name`: the first of the broker's assignors.
+            // `streams.assignor.name` defaults to the first of the broker's assignors.
             ConfigValue::List(names) if key.config_type == ConfigType::String => {
                 names.into_iter().next()
             }
             value => Some(value.render()),
         };
-        alterable_entry(key, own.or_else(inherited).or(default), synonyms)
+        alterable_entry(key, overrides.or_else(inherited).or(default), synonyms)
     }
 
-    /// The rows of this broker: every key of Kafka, and whatever else is set.
-    /// - `names`: those asked for; empty: all.
+    /// Describes this broker's keys in `names`. If that is empty, describes all of Kafka's public
+    /// keys and any other key that is set.
     pub fn describe_broker(&self, names: &[&str]) -> Vec<ConfigEntry> {
         let layers = &self.layers;
-        let is_own = |name: &str| name.starts_with("ottla.");
-        let mut shown: Vec<&str> = known::broker_keys()
-            .filter(|key| !key.is_internal && !is_own(key.name))
+        let is_ottla_key = |name: &str| name.starts_with("ottla.");
+        let mut visible: Vec<&str> = known::broker_keys()
+            .filter(|key| !key.is_internal && !is_ottla_key(key.name))
             .map(|key| key.name)
             .chain(layers.per_broker.keys().chain(layers.cluster.keys()).map(String::as_str))
             .chain(layers.statics.iter().map(|(name, _, _)| name))
             .filter(|name| names.is_empty() || names.contains(name))
             .collect();
-        shown.sort_unstable();
-        shown.dedup();
-        shown.into_iter().map(|name| self.broker_entry(name)).collect()
+        visible.sort_unstable();
+        visible.dedup();
+        visible.into_iter().map(|name| self.broker_entry(name)).collect()
     }
 
     fn broker_entry(&self, name: &str) -> ConfigEntry {
@@ -190,16 +192,16 @@ impl BrokerConfig {
         }
     }
 
-    /// The values of `name` and of the keys that stand in for it, by source; nothing before the
-    /// first value of `name` itself.
+    /// The values of `name` and its synonyms, ordered by source. The list starts at the first value
+    /// of `name` itself.
     fn synonyms(&self, name: &str) -> Vec<ConfigSynonym> {
         let layers = &self.layers;
         let chain = synonym_chain(name);
         let mut synonyms = Vec::new();
-        let own = |name: &str| layers.per_broker.get(name).cloned();
+        let per_broker = |name: &str| layers.per_broker.get(name).cloned();
         let cluster = |name: &str| layers.cluster.get(name).cloned();
-        let fixed = |name: &str| layers.statics.raw_value(name).map(str::to_owned);
-        // A prefixed key has no default: the plain one's follows.
+        let static_value = |name: &str| layers.statics.raw_value(name).map(str::to_owned);
+        // A listener-prefixed key has no default of its own; the unprefixed key supplies it.
         let default = |name: &str| {
             let key = known::broker_key(name).filter(|key| key.name == name)?;
             key.default_text().filter(|_| !known::THROTTLE_KEYS.contains(&name)).map(str::to_owned)
@@ -207,29 +209,29 @@ impl BrokerConfig {
         let mut add = |source: ConfigSource, values: &dyn Fn(&str) -> Option<String>| {
             for name in &chain {
                 if let Some(text) = values(name) {
-                    let is_open = known::broker_key(name).is_some_and(|key| !key.is_sensitive());
-                    // As written: only what stands in the end is in its type's form.
-                    let value = is_open.then_some(text);
+                    let is_visible = known::broker_key(name).is_some_and(|key| !key.is_sensitive());
+                    // Synonyms are returned verbatim. Only the entry's value is normalized.
+                    let value = is_visible.then_some(text);
                     synonyms.push(ConfigSynonym { name: (*name).to_owned(), value, source });
                 }
             }
         };
-        add(ConfigSource::DynamicBroker, &own);
+        add(ConfigSource::DynamicBroker, &per_broker);
         add(ConfigSource::DynamicDefaultBroker, &cluster);
-        add(ConfigSource::StaticBroker, &fixed);
+        add(ConfigSource::StaticBroker, &static_value);
         add(ConfigSource::Default, &default);
         let first = synonyms.iter().position(|synonym| synonym.name == name);
         synonyms.split_off(first.unwrap_or(synonyms.len()))
     }
 }
 
-/// The rows of the resource with the empty name: the dynamic values for all brokers.
-/// - `names`: those asked for; empty: all.
+/// Describes the cluster-wide dynamic values (the broker resource with an empty name). A non-empty
+/// `names` restricts the result to those keys.
 pub fn describe_cluster_default(cluster: &ConfigMap, names: &[&str]) -> Vec<ConfigEntry> {
-    let asked =
+    let requested =
         cluster.iter().filter(|(name, _)| names.is_empty() || names.contains(&name.as_str()));
     let source = ConfigSource::DynamicDefaultBroker;
-    asked
+    requested
         .map(|(name, text)| {
             let key = known::broker_key(name);
             let value = visible_value(key, text);
@@ -247,13 +249,13 @@ pub fn describe_cluster_default(cluster: &ConfigMap, names: &[&str]) -> Vec<Conf
         .collect()
 }
 
-/// A value as it may be shown: not at all where it is, or may be, a secret.
+/// The value that clients may see, or `None` if the key is sensitive or unknown.
 fn visible_value(key: Option<&ConfigKey>, text: &str) -> Option<String> {
     let key = key.filter(|key| !key.is_sensitive())?;
     Some(canonical_value(key, text))
 }
 
-/// `text` in its type's own form; what does not parse is shown as it is.
+/// Normalizes `text` for the key's type. Text that does not parse is returned unchanged.
 fn canonical_value(key: &ConfigKey, text: &str) -> String {
     key.parse(text).map_or_else(|_| text.to_owned(), |parsed| parsed.render())
 }

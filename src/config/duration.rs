@@ -1,8 +1,9 @@
-//! ISO 8601 durations as Java's `Duration.parse` reads them: `PnDTnHnMn.nS`.
+//! Parses ISO 8601 durations (`PnDTnHnMn.nS`) like Java's `Duration.parse`.
 
 const NANOS_PER_SECOND: i128 = 1_000_000_000;
 
-/// The length in nanoseconds; `None`: not a duration, or one whose seconds are no `i64`.
+/// Returns the duration in nanoseconds, or `None` if `text` is malformed or its seconds overflow an
+/// `i64`.
 pub fn parse(text: &str) -> Option<i128> {
     let text = text.to_ascii_uppercase();
     let (is_negative, rest) = match text.strip_prefix('-') {
@@ -29,20 +30,20 @@ pub fn parse(text: &str) -> Option<i128> {
     Some(if is_negative { -nanos } else { nanos })
 }
 
-/// Takes `number unit` off the front of `rest`, in nanoseconds. The outer `None`: what stands
-/// before the unit is no number; the inner one: the unit is not there.
-fn take_component(rest: &mut &str, unit: char, seconds: i128) -> Option<Option<i128>> {
+/// Consumes a number followed by `unit` from `rest` and returns it in nanoseconds. Returns
+/// `Some(None)` if the unit is absent, and `None` if the number is malformed.
+fn take_component(rest: &mut &str, unit: char, unit_seconds: i128) -> Option<Option<i128>> {
     let Some((number, after)) = rest.split_once(unit) else { return Some(None) };
     let (whole, fraction) = match number.split_once(['.', ',']) {
         Some(parts) if unit == 'S' => parts,
         Some(_) => return None,
         None => (number, ""),
     };
-    let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-    if fraction.len() > 9 || !digits(fraction) {
+    let is_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
+    if fraction.len() > 9 || !is_digits(fraction) {
         return None;
     }
-    let whole_nanos = i128::from(whole.parse::<i64>().ok()?) * seconds * NANOS_PER_SECOND;
+    let whole_nanos = i128::from(whole.parse::<i64>().ok()?) * unit_seconds * NANOS_PER_SECOND;
     let fraction_nanos: i128 = format!("{fraction:0<9}").parse().ok()?;
     *rest = after;
     let is_negative = whole.starts_with('-');

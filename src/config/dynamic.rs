@@ -1,4 +1,4 @@
-//! Which broker keys may be changed while the node runs, and at which level.
+//! Rules for which broker keys can be changed at run time, and in which scope.
 
 use super::ConfigMap;
 use super::error::ConfigError;
@@ -7,46 +7,45 @@ use super::known;
 use super::providers::PROVIDERS_KEY;
 use super::rules::NO_CLEANER_THREAD;
 
-/// Whom dynamic broker values are for.
+/// The brokers that a dynamic value applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DynamicScope {
-    /// All brokers: the resource with the empty name.
+    /// All brokers. On the wire this is the broker resource with an empty name.
     Cluster,
     /// One broker.
     Broker,
 }
 
-/// Checks all dynamic values of one level, in Kafka's order of rules. A name that nobody knows is
-/// accepted, as by Kafka: a plug-in may read it.
-///
-/// # Errors
-/// [`ConfigError`] with Kafka's text.
-pub(super) fn check(level: DynamicScope, values: &ConfigMap) -> Result<(), ConfigError> {
+/// Validates all dynamic values of one scope, with Kafka's messages and order of checks. As in
+/// Kafka, unknown keys are accepted, because a plug-in might read them.
+pub(super) fn check(scope: DynamicScope, values: &ConfigMap) -> Result<(), ConfigError> {
     let known = || {
-        let row = |name: &'_ String| known::broker_key(name);
-        values.iter().filter_map(move |(name, value)| Some((name, value, row(name)?)))
+        let look_up = |name: &'_ String| known::broker_key(name);
+        values.iter().filter_map(move |(name, value)| Some((name, value, look_up(name)?)))
     };
-    let refuse = |because: &str, is_wrong: &dyn Fn(&str, &ConfigKey) -> bool| {
-        let wrong: Vec<_> = known()
-            .filter(|(name, _, key)| is_wrong(name, key))
+    let reject_if = |message: &str, is_invalid: &dyn Fn(&str, &ConfigKey) -> bool| {
+        let invalid: Vec<_> = known()
+            .filter(|(name, _, key)| is_invalid(name, key))
             .map(|(name, _, _)| name.as_str())
             .collect();
-        match wrong.as_slice() {
+        match invalid.as_slice() {
             [] => Ok(()),
-            names => Err(ConfigError::rule(format!("{because}: [{}]", names.join(", ")))),
+            names => Err(ConfigError::rule(format!("{message}: [{}]", names.join(", ")))),
         }
     };
-    refuse("Cannot update these configs dynamically", &|name, key| {
+    reject_if("Cannot update these configs dynamically", &|name, key| {
         name == key.name && !key.is_dynamic()
     })?;
-    refuse(
+    reject_if(
         "These security configs can be dynamically updated only per-listener using the listener \
          prefix",
         &|name, _| {
-            ["ssl.key.", "ssl.keystore.", "ssl.truststore."].iter().any(|it| name.starts_with(it))
+            ["ssl.key.", "ssl.keystore.", "ssl.truststore."]
+                .iter()
+                .any(|prefix| name.starts_with(prefix))
         },
     )?;
-    refuse(
+    reject_if(
         "Config providers can be set only at the start, since any client could read the broker's \
          files through them",
         &|name, _| name == PROVIDERS_KEY,
@@ -61,7 +60,7 @@ pub(super) fn check(level: DynamicScope, values: &ConfigMap) -> Result<(), Confi
     }
     let per_broker: Vec<_> =
         values.keys().map(String::as_str).filter(|name| is_per_broker(name)).collect();
-    if level == DynamicScope::Broker || per_broker.is_empty() {
+    if scope == DynamicScope::Broker || per_broker.is_empty() {
         return Ok(());
     }
     Err(ConfigError::rule(format!(
@@ -72,14 +71,14 @@ pub(super) fn check(level: DynamicScope, values: &ConfigMap) -> Result<(), Confi
 
 fn is_per_broker(name: &str) -> bool {
     match known::strip_listener_prefix(name) {
-        plain if plain != name => {
-            !known::LISTENER_KEYS.contains(&plain) && plain != "num.network.threads"
+        unprefixed if unprefixed != name => {
+            !known::LISTENER_KEYS.contains(&unprefixed) && unprefixed != "num.network.threads"
         }
         _ => known::broker_key(name).is_some_and(|key| key.update_mode == UpdateMode::PerBroker),
     }
 }
 
-/// Kafka reads a list with a repeated entry, but does not let a broker be given one while it runs.
+/// Kafka tolerates duplicate list entries when parsing, but rejects them in a dynamic change.
 pub(super) fn check_duplicates(before: &ConfigMap, after: &ConfigMap) -> Result<(), ConfigError> {
     for (name, text) in after.iter().filter(|(name, text)| before.get(*name) != Some(*text)) {
         if let Some(key) = known::broker_key(name)
@@ -94,12 +93,10 @@ pub(super) fn check_duplicates(before: &ConfigMap, after: &ConfigMap) -> Result<
 }
 
 impl DynamicScope {
-    /// Checks a stored value by itself.
-    ///
-    /// # Errors
-    /// [`ConfigError`] with Kafka's text.
+    /// Validates a single stored value, regardless of other keys.
     pub fn check_stored_value(self, name: &str, value: &str) -> Result<(), ConfigError> {
-        // An earlier release stored such limits. Nobody could connect to take one back.
+        // An earlier release could store a limit of 0, which would keep the operator from
+        // connecting to remove it.
         if known::LISTENER_KEYS.contains(&known::strip_listener_prefix(name))
             && value.trim().parse() == Ok(0)
         {
@@ -109,16 +106,16 @@ impl DynamicScope {
     }
 }
 
-/// A rule between keys as a dynamic change is told of it.
+/// Rewords the violation of a cross-key rule the way Kafka reports it for a dynamic change.
 pub(super) fn to_alter_error(error: ConfigError) -> ConfigError {
-    // Kafka's messages that begin like this have no other words before them.
-    let bare = ["group.", "Error ", "max.connections.per.ip.overrides"];
+    // Kafka does not add "requirement failed" to messages that start like this.
+    let verbatim = ["group.", "Error ", "max.connections.per.ip.overrides"];
     match error {
         ConfigError::Rule { reason, hint } if reason == NO_CLEANER_THREAD => {
             ConfigError::Rule { reason: "/ by zero".to_owned(), hint }
         }
         ConfigError::Rule { reason, hint }
-            if !bare.iter().any(|start| reason.starts_with(start)) =>
+            if !verbatim.iter().any(|start| reason.starts_with(start)) =>
         {
             ConfigError::Rule { reason: format!("requirement failed: {reason}"), hint }
         }

@@ -1,21 +1,21 @@
-//! What can be wrong with a configuration, and who has to act.
+//! The error type of configuration parsing and validation.
 
 use super::source::ConfigOrigin;
 
-/// A configuration that the node, or a topic, cannot have.
+/// An invalid broker, topic or group configuration.
 #[derive(Debug, Clone, thiserror::Error, PartialEq, Eq)]
 pub enum ConfigError {
-    /// The value is not one of its key; the text is Kafka's.
+    /// The value is invalid for its key. The message is Kafka's.
     #[error("Invalid value {value} for configuration {name}: {reason}")]
     InvalidValue { name: String, value: String, reason: String },
-    /// No such key for this kind of resource; the text is Kafka's.
+    /// This type of resource has no such key. The message is Kafka's.
     #[error("Unknown {resource} config name: {name}")]
     UnknownName { resource: &'static str, name: String },
-    /// Values that are right alone but not together, or a key that must be set; Kafka's text
-    /// where Kafka has the rule.
+    /// Another rule is violated: for example, values conflict or a required key is missing. The
+    /// message is Kafka's if Kafka has the same rule.
     #[error("{reason}")]
     Rule { reason: String, hint: Option<String> },
-    /// An error of the start-up configuration with the place that it comes from.
+    /// An error in the static configuration, with the place where the offending value was set.
     #[error("{error}")]
     WithOrigin { error: Box<ConfigError>, origin: ConfigOrigin },
 }

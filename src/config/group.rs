@@ -1,5 +1,6 @@
-//! The configuration of a group: every group key of Kafka 4.4, said once together with the broker
-//! key that is its default, and Kafka's rules for them.
+//! The group keys of Kafka 4.4, their broker defaults, and Kafka's validation rules for them.
+//!
+//! The doc comment of a key is sent to clients by DescribeConfigs.
 
 use super::ConfigMap;
 use super::broker::{BrokerConfig, GroupKeys};
@@ -9,14 +10,15 @@ use super::known;
 use super::stored::{IgnoredSetting, SettingFallback};
 use super::table::row;
 
-/// `broker "k"`: the broker key `k` is the default; without it the row's own default is.
+/// Declares the group keys. With `broker "k"`, the broker key `k` supplies the default instead of
+/// the row.
 macro_rules! group_keys {
     ($(
         $(#[doc = $doc:literal])+
         $name:literal: $type:ty = $default:tt, $valid:expr
             $(, broker $broker:literal)? $(, flag $internal:ident)?;
     )+) => {
-        /// Every group key of Kafka 4.4, in the order in which Kafka looks at their values.
+        /// Every group key of Kafka 4.4, in the order in which Kafka validates them.
         pub(super) const KEYS: &[ConfigKey] = &[
             $(row!(
                 $type, $name, $default, $valid, ReadOnly,
@@ -109,7 +111,8 @@ group_keys! {
     "errors.deadletterqueue.copy.record.enable": bool = "false", Any;
 }
 
-/// Broker keys that bound group keys: least, most. In the order in which Kafka looks at them.
+/// Group keys with the broker keys that hold their minimum and maximum, in Kafka's order of
+/// validation.
 #[rustfmt::skip] // columns
 const BOUNDS: &[(&str, Option<&str>, Option<&str>)] = &[
     ("consumer.heartbeat.interval.ms",
@@ -145,38 +148,35 @@ const RACK_TAGS_KEY: &str = "streams.rack.aware.assignment.tags";
 const STREAMS_ASSIGNOR_KEY: &str = "streams.assignor.name";
 const DLQ_TOPIC_KEY: &str = "errors.deadletterqueue.topic.name";
 
-/// The row of a group key.
+/// Looks up a group key by name.
 pub(super) fn key(name: &str) -> Option<&'static ConfigKey> {
     KEYS.iter().find(|key| key.name == name)
 }
 
-/// Checks one value by itself.
-///
-/// # Errors
-/// [`ConfigError`] with Kafka's text.
+/// Validates a single value, regardless of other keys. Errors have Kafka's messages.
 pub fn validate(name: &str, value: &str) -> Result<(), ConfigError> {
     let unknown = || ConfigError::UnknownName { resource: "group", name: name.to_owned() };
     key(name).ok_or_else(unknown)?.parse(value).map(drop)
 }
 
-/// What of a group's stored settings cannot be read.
-pub fn ignored_settings(own: &ConfigMap) -> Vec<IgnoredSetting> {
-    let leave = |(name, value): (&String, &String)| {
+/// Returns the stored settings of a group that are unknown or invalid.
+pub fn ignored_settings(overrides: &ConfigMap) -> Vec<IgnoredSetting> {
+    let to_ignored = |(name, value): (&String, &String)| {
         let reason = validate(name, value).err()?.to_string();
-        let instead = match key(name) {
+        let fallback = match key(name) {
             Some(_) => SettingFallback::Value("the broker's setting for groups".to_owned()),
             None => SettingFallback::NoEffect,
         };
-        Some(IgnoredSetting { name: name.clone(), value: value.clone(), reason, fallback: instead })
+        Some(IgnoredSetting { name: name.clone(), value: value.clone(), reason, fallback })
     };
-    own.iter().filter_map(leave).collect()
+    overrides.iter().filter_map(to_ignored).collect()
 }
 
 impl BrokerConfig {
-    /// Checks all values of a group as AlterConfigs and IncrementalAlterConfigs do.
+    /// Validates a group's complete set of overrides for AlterConfigs and IncrementalAlterConfigs.
     ///
     /// # Errors
-    /// [`ConfigError`] with Kafka's text; Kafka answers INVALID_CONFIG.
+    /// The error has Kafka's message. Kafka responds with `INVALID_CONFIG`.
     pub fn check_group(&self, values: &ConfigMap) -> Result<(), ConfigError> {
         if let Some(name) = values.keys().find(|name| key(name).is_none()) {
             return Err(ConfigError::UnknownName { resource: "group", name: name.clone() });
@@ -190,8 +190,8 @@ impl BrokerConfig {
         }
         self.check_bounds(&parsed)?;
         self.check_assignor(&parsed)?;
-        for family in ["consumer", "share", "streams"] {
-            self.check_session_timeout(family, &parsed)?;
+        for group_type in ["consumer", "share", "streams"] {
+            self.check_session_timeout(group_type, &parsed)?;
         }
         match find_value(&parsed, DLQ_TOPIC_KEY) {
             Some(ConfigValue::Text(topic)) if topic.starts_with("__") => Err(ConfigError::rule(
@@ -202,17 +202,17 @@ impl BrokerConfig {
     }
 
     fn check_bounds(&self, parsed: &[(&str, ConfigValue)]) -> Result<(), ConfigError> {
-        for (name, least, most) in BOUNDS {
+        for (name, min, max) in BOUNDS {
             let Some(ConfigValue::Int(value)) = find_value(parsed, name) else { continue };
-            let least = least.and_then(|name| self.int_value(name));
-            let most = most.and_then(|name| self.int_value(name));
-            if least.is_none_or(|least| least <= *value) && most.is_none_or(|most| *value <= most) {
+            let min = min.and_then(|name| self.int_value(name));
+            let max = max.and_then(|name| self.int_value(name));
+            if min.is_none_or(|min| min <= *value) && max.is_none_or(|max| *value <= max) {
                 continue;
             }
-            let bound = match (least, most) {
-                (Some(least), Some(most)) => format!("in the range {least} to {most} inclusive."),
-                (Some(least), None) => format!("greater than or equal to {least}"),
-                (None, Some(most)) => format!("less than or equal to {most}"),
+            let bound = match (min, max) {
+                (Some(min), Some(max)) => format!("in the range {min} to {max} inclusive."),
+                (Some(min), None) => format!("greater than or equal to {min}"),
+                (None, Some(max)) => format!("less than or equal to {max}"),
                 (None, None) => continue,
             };
             return Err(ConfigError::rule(format!("{name} must be {bound}")));
@@ -237,32 +237,32 @@ impl BrokerConfig {
         )))
     }
 
-    /// A member must have time for a heartbeat before its session is over.
+    /// The session timeout must exceed the heartbeat interval.
     fn check_session_timeout(
         &self,
-        family: &str,
+        group_type: &str,
         parsed: &[(&str, ConfigValue)],
     ) -> Result<(), ConfigError> {
-        let session = format!("{family}.session.timeout.ms");
-        let heartbeat = format!("{family}.heartbeat.interval.ms");
-        let own = |name: &str| match find_value(parsed, name) {
+        let session = format!("{group_type}.session.timeout.ms");
+        let heartbeat = format!("{group_type}.heartbeat.interval.ms");
+        let group_value = |name: &str| match find_value(parsed, name) {
             Some(ConfigValue::Int(value)) => Some(*value),
             _ => None,
         };
-        let (own_session, own_heartbeat) = (own(&session), own(&heartbeat));
-        if own_session.is_none() && own_heartbeat.is_none() {
+        let (group_session, group_heartbeat) = (group_value(&session), group_value(&heartbeat));
+        if group_session.is_none() && group_heartbeat.is_none() {
             return Ok(());
         }
         let broker = |name: &str| self.int_value(&format!("group.{name}"));
-        let lasts = own_session.or_else(|| broker(&session));
-        let needed = own_heartbeat.or_else(|| broker(&heartbeat));
-        match lasts > needed {
+        let session_ms = group_session.or_else(|| broker(&session));
+        let heartbeat_ms = group_heartbeat.or_else(|| broker(&heartbeat));
+        match session_ms > heartbeat_ms {
             true => Ok(()),
             false => Err(ConfigError::rule(format!("{session} must be greater than {heartbeat}"))),
         }
     }
 
-    /// What holds for a broker key, with a typed field or without.
+    /// The effective value of any broker key, including those without a typed field.
     pub(super) fn broker_value(&self, name: &str) -> Option<ConfigValue> {
         let key = known::broker_key(name)?;
         key.parse(self.raw_value(name).or(key.default_text())?).ok()
@@ -277,10 +277,10 @@ impl BrokerConfig {
 }
 
 fn find_value<'a>(parsed: &'a [(&str, ConfigValue)], name: &str) -> Option<&'a ConfigValue> {
-    parsed.iter().find(|(own, _)| *own == name).map(|(_, value)| value)
+    parsed.iter().find(|(key_name, _)| *key_name == name).map(|(_, value)| value)
 }
 
-/// Kafka says it of the text, before it looks at any value.
+/// Kafka checks the raw text for duplicate tags before it parses any value.
 fn check_tags(values: &ConfigMap) -> Result<(), ConfigError> {
     let text = values.get(RACK_TAGS_KEY).map_or("", |text| text.trim());
     let mut tags: Vec<_> = text.split(',').map(str::trim).collect();
@@ -293,26 +293,27 @@ fn check_tags(values: &ConfigMap) -> Result<(), ConfigError> {
     }
 }
 
-/// What a consumer group (KIP-848) runs by.
+/// The effective settings of a consumer group (KIP-848).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GroupSettings {
-    /// How long a member may be silent.
+    /// How long a member may go without a heartbeat.
     pub session_timeout_ms: i32,
-    /// How often members are told to send a heartbeat.
+    /// The heartbeat interval that is sent to members.
     pub heartbeat_interval_ms: i32,
-    /// Least time between two assignments.
+    /// The minimum time between two assignments.
     pub assignment_interval_ms: i32,
 }
 
 impl GroupSettings {
-    /// The group's own values, moved into the bounds of the broker where these have changed since
-    /// they were set; the broker's where it has none.
-    /// - `own`: as the metadata image keeps them; `None`: the group sets nothing.
-    pub fn resolve(own: Option<&ConfigMap>, keys: &GroupKeys) -> Self {
+    /// Applies a group's `overrides` from the metadata image, if any, to the broker's defaults.
+    /// Overrides are clamped to the broker's bounds, which may have changed since they were set.
+    pub fn resolve(overrides: Option<&ConfigMap>, keys: &GroupKeys) -> Self {
         let value = |name: &str, broker: i32, min: i32, max: i32| {
-            let own = own.and_then(|own| own.get(name)?.trim().parse::<i32>().ok());
-            // Kafka looks at the lower bound first: with bounds that cross, it wins.
-            own.map_or(broker, |own| if own < min { min } else { own.min(max) })
+            let overrides =
+                overrides.and_then(|overrides| overrides.get(name)?.trim().parse::<i32>().ok());
+            // Kafka checks the lower bound first, so it wins if the bounds cross.
+            overrides
+                .map_or(broker, |overrides| if overrides < min { min } else { overrides.min(max) })
         };
         Self {
             session_timeout_ms: value(
@@ -351,7 +352,7 @@ mod tests {
         let assignment = "consumer.assignment.interval.ms";
         #[rustfmt::skip]
         let table: &[(GroupOverrides<'_>, [i32; 3])] = &[
-            // own                     session, heartbeat, assignment
+            // overrides               session, heartbeat, assignment
             (&[],                      [45_000, 5_000, 1_000]),
             (&[(session, "50000")],    [50_000, 5_000, 1_000]),
             (&[(session, " 50000 ")],  [50_000, 5_000, 1_000]),
@@ -364,34 +365,36 @@ mod tests {
             (&[(session, "soon")],     [45_000, 5_000, 1_000]),
             (&[("share.session.timeout.ms", "50000")], [45_000, 5_000, 1_000]),
         ];
-        for (own, [session, heartbeat, assignment]) in table {
-            let pairs = own.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-            let got = GroupSettings::resolve(Some(&pairs.collect()), &keys);
+        for (overrides, [session, heartbeat, assignment]) in table {
+            let pairs =
+                overrides.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+            let actual = GroupSettings::resolve(Some(&pairs.collect()), &keys);
             let expected = GroupSettings {
                 session_timeout_ms: *session,
                 heartbeat_interval_ms: *heartbeat,
                 assignment_interval_ms: *assignment,
             };
-            assert_eq!(got, expected, "{own:?}");
+            assert_eq!(actual, expected, "{overrides:?}");
         }
         assert_eq!(GroupSettings::resolve(None, &keys).session_timeout_ms, 45_000);
     }
 
     #[test]
     fn invalid_stored_group_settings_are_reported() {
-        let own = [
+        let overrides = [
             ("consumer.colour", "red"),
             ("consumer.session.timeout.ms", "soon"),
             ("share.isolation.level", "read_committed"),
         ];
-        let own = own.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let told: Vec<_> = ignored_settings(&own.into()).iter().map(ToString::to_string).collect();
+        let overrides = overrides.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let messages: Vec<_> =
+            ignored_settings(&overrides.into()).iter().map(ToString::to_string).collect();
         let expected = [
             "consumer.colour=red: Unknown group config name: consumer.colour; it has no effect",
             "consumer.session.timeout.ms=soon: Invalid value soon for configuration \
              consumer.session.timeout.ms: Not a number of type INT; the broker's setting for groups \
              holds",
         ];
-        assert_eq!(told, expected);
+        assert_eq!(messages, expected);
     }
 }

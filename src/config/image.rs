@@ -1,4 +1,8 @@
-//! The conventions of Apache's, Confluent's and Bitnami's images, which hold in Ottla's image only.
+//! Emulates the conventions of the Apache, Confluent and Bitnami container images: their variables,
+//! listeners and data directories. They apply only in Ottla's image, which sets `OTTLA_IMAGE=1`.
+//!
+//! The vendors implement these in start scripts. Doing it in the binary makes it testable and works
+//! on a read-only root file system. `cli` handles the images' files and ready lines.
 
 use std::path::Path;
 
@@ -11,7 +15,7 @@ use super::table::RawConfig;
 use super::variables::{BITNAMI_PREFIX, strip_quotes};
 use crate::env::{Files, container};
 
-/// The image's declared volume, then where the other images keep their data by default.
+/// The volume that Ottla's image declares, followed by the other images' default data directories.
 const DATA_DIRS: [&str; 4] =
     ["/var/lib/kafka/data", "/bitnami/kafka/data", "/tmp/kraft-combined-logs", "/tmp/kafka-logs"];
 
@@ -22,10 +26,10 @@ const BUILTIN_AUTHORIZERS: [&str; 2] = [
     "kafka.security.authorizer.AclAuthorizer",
 ];
 
-/// Turns the variables of the images' start scripts into the settings that they stand for.
+/// Translates the variables of the vendors' start scripts into the equivalent settings.
 ///
 /// # Errors
-/// A file of credentials cannot be read.
+/// Fails if a credentials file cannot be read.
 pub(super) fn translate_variables(
     statics: &mut StaticConfig,
     sources: &StartupSources,
@@ -33,7 +37,7 @@ pub(super) fn translate_variables(
     if let Some((id, origin)) = statics.remove("kraft.cluster.id") {
         statics.set_if_absent("ottla.cluster.id", &id, origin);
     }
-    // With ZooKeeper, -1 asked for any id.
+    // In ZooKeeper mode, -1 requested a generated id.
     if statics.raw_value("broker.id") == Some("-1") {
         statics.remove("broker.id");
     }
@@ -74,17 +78,19 @@ fn translate_secrets(statics: &mut StaticConfig, files: &Files) -> Result<(), Co
     Ok(())
 }
 
-/// Whether `name` sets up Kafka's own authorizer so that it allows everything until an ACL exists.
-/// Ottla refuses to create or import ACLs, so it lets nobody in whom Kafka would keep out.
+/// Whether `name` is part of configuring Kafka's built-in authorizer to allow everything while no
+/// ACL exists. Ignoring that is safe: Ottla neither creates nor imports ACLs, so it admits no
+/// client that Kafka would deny.
 pub(super) fn is_allow_all_authorizer_key(name: &str, statics: &StaticConfig) -> bool {
     let keys = ["authorizer.class.name", "allow.everyone.if.no.acl.found"];
-    let [class, is_open] = keys.map(|key| statics.raw_value(key).unwrap_or_default().trim());
+    let [class, allow_everyone] = keys.map(|key| statics.raw_value(key).unwrap_or_default().trim());
     keys.contains(&name)
         && BUILTIN_AUTHORIZERS.contains(&class)
-        && is_open.eq_ignore_ascii_case("true")
+        && allow_everyone.eq_ignore_ascii_case("true")
 }
 
-/// Bitnami's image listens on 9092 whatever is advertised, so its users advertise a mapped port.
+/// Whether to listen on 9092 regardless of the advertised port. Bitnami's image does, so its users
+/// advertise a mapped port.
 pub(super) fn keeps_default_port(statics: &StaticConfig) -> bool {
     let key = "advertised.listeners";
     matches!(statics.origin(key), Some(ConfigOrigin::Variable(name)) if name.starts_with(BITNAMI_PREFIX))
@@ -93,10 +99,10 @@ pub(super) fn keeps_default_port(statics: &StaticConfig) -> bool {
             .is_some_and(|list| list.starts_with("PLAINTEXT:") && !list.contains(','))
 }
 
-/// Makes the node reachable from outside its container, as far as nothing else is set.
+/// Sets defaults that make the node reachable from outside its container.
 pub(super) fn expose_listeners(statics: &mut StaticConfig, client_port: Option<u16>) {
     statics.set_if_absent("ottla.http.host", "0.0.0.0", ConfigOrigin::OttlaDefault);
-    // `--port` would pick a free one, which nobody could have mapped.
+    // `--port` would otherwise select a random HTTP port, which cannot be mapped in advance.
     statics.set_if_absent("ottla.http.port", "9664", ConfigOrigin::OttlaDefault);
     statics.set_if_absent("ottla.advertise.per.client", "true", ConfigOrigin::OttlaDefault);
     let names = statics.raw_value("controller.listener.names").unwrap_or("CONTROLLER");
@@ -110,22 +116,22 @@ pub(super) fn expose_listeners(statics: &mut StaticConfig, client_port: Option<u
     let (mut listeners, origin) =
         statics.remove("listeners").unwrap_or((listeners, ConfigOrigin::OttlaDefault));
     if !statics.contains("advertised.listeners") {
-        // An empty host is every address too, and leaves open what is advertised.
+        // An empty host also binds every address, but leaves the advertised host unspecified.
         listeners = listeners.replace("://0.0.0.0:", "://:").replace("://[::]:", "://:");
     }
     if listeners.contains("PLAINTEXT_HOST://") {
-        // Confluent's local image knows this name without being told.
+        // Confluent's local image predefines this listener name.
         let map = format!("{controller}:PLAINTEXT,PLAINTEXT:PLAINTEXT,PLAINTEXT_HOST:PLAINTEXT");
         statics.set_if_absent("listener.security.protocol.map", &map, ConfigOrigin::OttlaDefault);
     }
     statics.set("listeners", listeners, origin);
 }
 
-/// Picks the data directory where none is set: the one that has a node, else one that was mounted.
-/// Returns a warning if a mounted one stays unused.
+/// Selects the data directory if none is configured: a formatted one, else a mounted one, else the
+/// image's volume. Returns a warning if a mounted directory stays unused.
 ///
 /// # Errors
-/// Several have a node, so that any choice would hide data.
+/// Fails if several directories are formatted, because any choice would hide data.
 pub(super) fn select_data_dir(
     statics: &mut StaticConfig,
     files: &Files,
@@ -136,10 +142,11 @@ pub(super) fn select_data_dir(
     let mut mounts = container::mount_points(files);
     mounts.retain(|mount| !Path::new("/tmp").starts_with(mount));
     let [volume, others @ ..] = DATA_DIRS;
-    let mounted =
-        others.into_iter().find(|dir| mounts.iter().any(|it| Path::new(dir).starts_with(it)));
-    let has_node = |dir: &&str| files.exists(&Path::new(dir).join("meta.properties"));
-    let dir = match DATA_DIRS.into_iter().filter(has_node).collect::<Vec<_>>().as_slice() {
+    let mounted = others
+        .into_iter()
+        .find(|dir| mounts.iter().any(|mount_point| Path::new(dir).starts_with(mount_point)));
+    let is_formatted = |dir: &&str| files.exists(&Path::new(dir).join("meta.properties"));
+    let dir = match DATA_DIRS.into_iter().filter(is_formatted).collect::<Vec<_>>().as_slice() {
         [] => mounted.unwrap_or(volume),
         [dir] => dir,
         several => {
@@ -155,8 +162,11 @@ pub(super) fn select_data_dir(
     }))
 }
 
-/// In the images `CLUSTER_ID` is only what a new directory is formatted with, and Testcontainers
-/// formats with another id than it sets. Returns a warning if the directory's own id stands.
+/// Drops the configured cluster id if the data directory already has one, and returns a warning if
+/// they differ.
+///
+/// The vendors' images use `CLUSTER_ID` only to format a new directory, and Testcontainers formats
+/// with a different id than it sets.
 pub(super) fn prefer_stored_cluster_id(
     statics: &mut StaticConfig,
     files: &Files,

@@ -1,12 +1,13 @@
-//! One row of a config table, and Kafka's rules for the text of a value.
-//! Messages are Kafka's (`ConfigDef`): clients and tests look at them.
+//! The definition of a config key, and the parsing and validation of its values.
+//!
+//! The error messages match Kafka's `ConfigDef`, because clients and tests depend on them.
 
 use std::collections::BTreeSet;
 
 use super::duration;
 use super::error::ConfigError;
 
-/// Kafka's type of a config value; `code` is what DescribeConfigs says.
+/// The type of a config value, as in Kafka's `ConfigDef.Type`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConfigType {
     Boolean,
@@ -21,7 +22,7 @@ pub enum ConfigType {
 }
 
 impl ConfigType {
-    /// `config_type` of DescribeConfigs v3; 0 is "unknown". Source: `DescribeConfigsResponse`.
+    /// The `config_type` field of `DescribeConfigsResponse` v3, where 0 means unknown.
     pub fn code(self) -> i8 {
         match self {
             Self::Boolean => 1,
@@ -51,62 +52,63 @@ impl ConfigType {
     }
 }
 
-/// What stands when nothing is set.
+/// The value of a key that is not set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DefaultValue {
-    /// Must be set.
+    /// The key has no default and must be set.
     Required,
-    /// Null: "not set" has a meaning of its own.
+    /// The default is null, which has a meaning of its own.
     Null,
     Text(&'static str),
 }
 
-/// Which values of the right type are allowed.
+/// A constraint on a value beyond its type.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Validator {
     Any,
     AtLeast(i64),
     Between(i64, i64),
     BetweenDoubles(f64, f64),
-    /// Level 1 to 9, or -1 for the library's own.
+    /// A level from 1 to 9, or -1 for the library's default.
     GzipLevel,
     OneOf(&'static [&'static str]),
     OneOfAnyCase(&'static [&'static str]),
-    /// A list of these; may be empty.
+    /// A possibly empty list of the given words.
     ListOf(&'static [&'static str]),
-    /// A list of these; may not be empty.
+    /// A non-empty list of the given words.
     SomeOf(&'static [&'static str]),
-    /// A list that may not be empty.
+    /// Any non-empty list.
     NotEmptyList,
     NotEmpty,
     /// `partition:broker,…` or `*`.
     ThrottledReplicas,
-    /// `earliest`, `latest` or `by_duration:` and an ISO 8601 duration that is not negative.
+    /// `earliest`, `latest`, or `by_duration:` followed by a non-negative ISO 8601 duration.
     ShareOffsetReset,
 }
 
-/// Who may change a broker key while the node runs.
+/// Whether a broker key can be changed at run time; Kafka's "update mode".
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UpdateMode {
     ReadOnly,
-    /// For one broker only.
+    /// Can be changed for individual brokers only.
     PerBroker,
-    /// For one broker, or for all as the default.
+    /// Can be changed for individual brokers, or as a cluster-wide default.
     ClusterWide,
 }
 
-/// What this Ottla does with a key of Kafka's.
+/// How Ottla treats one of Kafka's keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeySupport {
     Yes,
-    /// There is nothing here that it could tune.
+    /// The key tunes a part of Kafka that has no counterpart in Ottla.
     NoEffect,
+    /// The key belongs to a feature that Ottla does not implement yet.
     NotYet,
-    /// Set to anything but its default it stops the start: going on would be unsafe.
+    /// Ignoring the key would be unsafe, so any non-default value is rejected with this reason.
     Refused(&'static str),
 }
 
-/// One key of a config table.
+/// The definition of a config key, from one row of a key table.
 #[derive(Debug, Clone, Copy)]
 pub struct ConfigKey {
     pub name: &'static str,
@@ -115,14 +117,15 @@ pub struct ConfigKey {
     pub validator: Validator,
     pub update_mode: UpdateMode,
     pub support: KeySupport,
-    /// Known, but not shown by DescribeConfigs.
+    /// Whether DescribeConfigs omits the key unless it is set.
     pub is_internal: bool,
-    /// For a topic or group key: the broker key whose value stands when none is set.
+    /// For a topic or group key, the broker key that supplies its default.
     pub broker_synonym: Option<&'static str>,
+    /// The documentation in DescribeConfigs. For a key that is not honoured, this is the reason.
     pub doc: &'static str,
 }
 
-/// A value that is right for its key.
+/// A parsed and validated value.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ConfigValue {
     Null,
@@ -142,7 +145,7 @@ impl ConfigKey {
         self.config_type == ConfigType::Password
     }
 
-    /// The default as text; `None` where it is null or the key must be set.
+    /// The default as text, or `None` if it is null or the key is required.
     pub fn default_text(&self) -> Option<&'static str> {
         match self.default {
             DefaultValue::Required | DefaultValue::Null => None,
@@ -150,29 +153,28 @@ impl ConfigKey {
         }
     }
 
-    /// Reads `text` as a value of this key.
-    ///
-    /// # Errors
-    /// [`ConfigError`] with Kafka's message.
+    /// Parses and validates `text` as a value of this key. Errors have Kafka's messages.
     pub fn parse(&self, text: &str) -> Result<ConfigValue, ConfigError> {
-        let refuse = |shown: &str, reason: String| {
-            let shown = if self.is_sensitive() { "[hidden]" } else { shown };
-            ConfigError::invalid_value(self.name, shown, reason)
+        let invalid = |value_text: &str, reason: String| {
+            let value_text = if self.is_sensitive() { "[hidden]" } else { value_text };
+            ConfigError::invalid_value(self.name, value_text, reason)
         };
-        let parsed = self.parse_type(text.trim()).map_err(|reason| refuse(text, reason))?;
+        let parsed = self.parse_type(text.trim()).map_err(|reason| invalid(text, reason))?;
         match &parsed {
             ConfigValue::List(items) => self.check_list(items)?,
             ConfigValue::Text(text) if self.validator == Validator::ShareOffsetReset => {
                 self.check_offset_reset(text)?;
             }
-            one => self.validator.check(one).map_err(|reason| refuse(&one.render(), reason))?,
+            scalar => {
+                self.validator.check(scalar).map_err(|reason| invalid(&scalar.render(), reason))?
+            }
         }
         Ok(parsed)
     }
 
     fn parse_type(&self, text: &str) -> Result<ConfigValue, String> {
-        let number = |lowest: i64, highest: i64| match text.parse::<i64>() {
-            Ok(value) if (lowest..=highest).contains(&value) => Ok(ConfigValue::Int(value)),
+        let number = |min: i64, max: i64| match text.parse::<i64>() {
+            Ok(value) if (min..=max).contains(&value) => Ok(ConfigValue::Int(value)),
             _ => Err(format!("Not a number of type {}", self.config_type.name())),
         };
         match self.config_type {
@@ -195,7 +197,8 @@ impl ConfigKey {
             }
             ConfigType::List if text.is_empty() => Ok(ConfigValue::List(Vec::new())),
             ConfigType::List => {
-                // Kafka takes an entry that is named twice for one, in all lists but this kind.
+                // Kafka removes duplicate entries from all lists except those of throttled
+                // replicas.
                 let (may_repeat, mut seen) =
                     (self.validator == Validator::ThrottledReplicas, BTreeSet::new());
                 let items =
@@ -207,29 +210,29 @@ impl ConfigKey {
 
     fn check_list(&self, items: &[String]) -> Result<(), ConfigError> {
         let name = self.name;
-        let words: &[&str] = match self.validator {
-            Validator::ListOf(words) | Validator::SomeOf(words) => words,
+        let allowed: &[&str] = match self.validator {
+            Validator::ListOf(allowed) | Validator::SomeOf(allowed) => allowed,
             Validator::ThrottledReplicas => return self.check_throttled(items),
             _ => &[],
         };
         if items.is_empty()
             && matches!(self.validator, Validator::SomeOf(_) | Validator::NotEmptyList)
         {
-            let those = match words {
+            let valid_values = match allowed {
                 [] => "any non-empty value".to_owned(),
-                words => format!("[{}]", words.join(", ")),
+                allowed => format!("[{}]", allowed.join(", ")),
             };
             return Err(ConfigError::rule(format!(
-                "Configuration '{name}' must not be empty. Valid values include: {those}"
+                "Configuration '{name}' must not be empty. Valid values include: {valid_values}"
             )));
         }
         if items.iter().any(String::is_empty) {
             let reason = format!("Configuration '{name}' values must not be empty.");
             return Err(ConfigError::rule(reason));
         }
-        match items.iter().find(|item| !words.is_empty() && !words.contains(&item.as_str())) {
+        match items.iter().find(|item| !allowed.is_empty() && !allowed.contains(&item.as_str())) {
             Some(item) => {
-                let reason = format!("String must be one of: {}", words.join(", "));
+                let reason = format!("String must be one of: {}", allowed.join(", "));
                 Err(ConfigError::invalid_value(name, item, reason))
             }
             None => Ok(()),
@@ -237,9 +240,9 @@ impl ConfigKey {
     }
 
     fn check_offset_reset(&self, text: &str) -> Result<(), ConfigError> {
-        let is_span = |span: &str| duration::parse(span).is_some_and(|nanos| nanos >= 0);
+        let is_duration = |span: &str| duration::parse(span).is_some_and(|nanos| nanos >= 0);
         if matches!(text, "earliest" | "latest")
-            || text.strip_prefix("by_duration:").is_some_and(is_span)
+            || text.strip_prefix("by_duration:").is_some_and(is_duration)
         {
             return Ok(());
         }
@@ -270,37 +273,36 @@ impl ConfigKey {
 
 impl Validator {
     fn check(&self, parsed: &ConfigValue) -> Result<(), String> {
-        let at_least = |lowest: &dyn std::fmt::Display| format!("Value must be at least {lowest}");
-        let at_most =
-            |highest: &dyn std::fmt::Display| format!("Value must be no more than {highest}");
+        let at_least = |min: &dyn std::fmt::Display| format!("Value must be at least {min}");
+        let at_most = |max: &dyn std::fmt::Display| format!("Value must be no more than {max}");
         let reason = match (*self, parsed) {
-            (Self::AtLeast(lowest) | Self::Between(lowest, _), ConfigValue::Int(value))
-                if *value < lowest =>
+            (Self::AtLeast(min) | Self::Between(min, _), ConfigValue::Int(value))
+                if *value < min =>
             {
-                at_least(&lowest)
+                at_least(&min)
             }
-            (Self::Between(_, highest), ConfigValue::Int(value)) if *value > highest => {
-                at_most(&highest)
+            (Self::Between(_, max), ConfigValue::Int(value)) if *value > max => at_most(&max),
+            (Self::BetweenDoubles(min, _), ConfigValue::Double(value)) if *value < min => {
+                at_least(&min)
             }
-            (Self::BetweenDoubles(lowest, _), ConfigValue::Double(value)) if *value < lowest => {
-                at_least(&lowest)
-            }
-            // NaN is no more in the range than it is below it.
-            (Self::BetweenDoubles(_, highest), ConfigValue::Double(value))
-                if *value > highest || value.is_nan() =>
+            // NaN fails both comparisons, so it needs an explicit check.
+            (Self::BetweenDoubles(_, max), ConfigValue::Double(value))
+                if *value > max || value.is_nan() =>
             {
-                at_most(&highest)
+                at_most(&max)
             }
             (Self::GzipLevel, ConfigValue::Int(value)) if !matches!(value, -1 | 1..=9) => {
                 "Value must be between 1 and 9 or equal to -1".to_owned()
             }
-            (Self::OneOf(words), ConfigValue::Text(text)) if !words.contains(&text.as_str()) => {
-                format!("String must be one of: {}", words.join(", "))
-            }
-            (Self::OneOfAnyCase(words), ConfigValue::Text(text))
-                if !words.iter().any(|word| word.eq_ignore_ascii_case(text)) =>
+            (Self::OneOf(allowed), ConfigValue::Text(text))
+                if !allowed.contains(&text.as_str()) =>
             {
-                format!("String must be one of (case insensitive): {}", words.join(", "))
+                format!("String must be one of: {}", allowed.join(", "))
+            }
+            (Self::OneOfAnyCase(allowed), ConfigValue::Text(text))
+                if !allowed.iter().any(|word| word.eq_ignore_ascii_case(text)) =>
+            {
+                format!("String must be one of (case insensitive): {}", allowed.join(", "))
             }
             (Self::NotEmpty, ConfigValue::Text(text)) if text.is_empty() => {
                 "String must be non-empty".to_owned()
@@ -312,7 +314,8 @@ impl Validator {
 }
 
 impl ConfigValue {
-    /// The value as DescribeConfigs shows it; empty for null, which callers know by itself.
+    /// Formats the value as DescribeConfigs does. Null becomes the empty string, so callers that
+    /// care must check for it first.
     pub fn render(&self) -> String {
         match self {
             Self::Null => String::new(),
@@ -325,7 +328,8 @@ impl ConfigValue {
     }
 }
 
-/// Java allows a letter for the type behind the digits, and has one spelling for each special value.
+/// Parses a double like Java, which allows a type suffix and only the spellings `NaN` and
+/// `Infinity`.
 fn parse_java_double(text: &str) -> Option<f64> {
     if text.ends_with("NaN") || text.ends_with("Infinity") {
         return text.parse().ok();
@@ -334,11 +338,11 @@ fn parse_java_double(text: &str) -> Option<f64> {
     number.parse().ok().filter(|_| number.contains(|c: char| c.is_ascii_digit()))
 }
 
-/// A double as Java prints it: plain from 0.001 up to 10 000 000, with an exponent elsewhere, and
-/// at least one digit after the point.
+/// Formats a double like Java: in decimal from 0.001 up to 10 000 000, otherwise with an exponent,
+/// and always with a digit after the point.
 fn format_java_double(value: f64) -> String {
-    let size = value.abs();
-    if size == 0.0 || (1e-3..1e7).contains(&size) {
+    let magnitude = value.abs();
+    if magnitude == 0.0 || (1e-3..1e7).contains(&magnitude) {
         return format!("{value:?}");
     }
     if !value.is_finite() {

@@ -1,8 +1,8 @@
-//! Keeps a node on its data where the first release read the same settings differently.
+//! Keeps a node on its existing data if the first release parsed its settings differently.
 //!
-//! That release took every file for UTF-8 with `\n` between its lines, and knew neither
-//! `KAFKA_CFG_*` nor providers. A node that it started from such settings has its data in another
-//! directory, or under another id, than they say. Read correctly, they would start an empty node.
+//! That release read every file as UTF-8 with `\n` line endings, and supported neither
+//! `KAFKA_CFG_*` nor providers. A node that it started from such settings uses a different
+//! directory or id than they specify. Parsing them correctly would start an empty node.
 
 use std::path::{Path, PathBuf};
 
@@ -13,10 +13,10 @@ use super::source::{ConfigOrigin, StaticConfig};
 use super::table::RawConfig;
 use super::variables::{BITNAMI_PREFIX, OTTLA_PREFIX, key_for_variable};
 
-/// Directory of the quorum's log, below the metadata directory.
+/// The directory of the quorum's log, inside the metadata directory.
 pub const METADATA_DIR_NAME: &str = "__ottla_metadata";
 
-/// The keys that say where a node's data is, and whose it is.
+/// The keys that determine a node's identity and the location of its data.
 pub(super) const IDENTITY_KEYS: &[&str] = &[
     "log.dirs",
     "log.dir",
@@ -27,8 +27,8 @@ pub(super) const IDENTITY_KEYS: &[&str] = &[
     "ottla.cluster.id",
 ];
 
-/// Goes back to the legacy reading of [`IDENTITY_KEYS`] if that names an existing node and the
-/// correct reading does not. Returns the keys that were overruled.
+/// Restores the legacy values of [`IDENTITY_KEYS`] if they refer to an existing node and the
+/// correctly parsed values do not. Returns the keys that were overridden.
 pub(super) fn preserve_identity(
     statics: &mut StaticConfig,
     sources: &StartupSources,
@@ -43,18 +43,19 @@ pub(super) fn preserve_identity(
     {
         return Vec::new();
     }
-    // A node of its own is never left for another one, also when one of its disks is new or missing.
-    if let Some(own) = existing_metadata_dir(statics, sources)
-        && Some(own) != existing_metadata_dir(&legacy, sources)
+    // If the correct settings have a metadata log of their own, never switch to another node's,
+    // even if a log directory is new or missing.
+    if let Some(metadata_dir) = existing_metadata_dir(statics, sources)
+        && Some(metadata_dir) != existing_metadata_dir(&legacy, sources)
     {
         return Vec::new();
     }
     differing.iter().for_each(|key| statics.copy_from(&legacy, key));
-    // It names the directories as they were meant, and would stop the start.
-    let cordons = "cordoned.log.dirs";
-    if differing.iter().any(|key| key.starts_with("log.dir")) && statics.contains(cordons) {
-        statics.remove(cordons);
-        differing.push(cordons);
+    // This key refers to the intended directories, so it would now fail validation.
+    let cordoned_key = "cordoned.log.dirs";
+    if differing.iter().any(|key| key.starts_with("log.dir")) && statics.contains(cordoned_key) {
+        statics.remove(cordoned_key);
+        differing.push(cordoned_key);
     }
     differing
 }
@@ -62,7 +63,7 @@ pub(super) fn preserve_identity(
 fn parse_as_first_release(sources: &StartupSources) -> StaticConfig {
     let mut statics = StaticConfig::default();
     if let Some((path, bytes)) = &sources.file {
-        // The escape of a surrogate stood for its letters.
+        // The first release read the escape of a surrogate literally, without its backslash.
         let mut text = String::from_utf8_lossy(bytes).into_owned();
         for digit in "89abcdefABCDEF".chars() {
             for letters in [format!("ud{digit}"), format!("uD{digit}")] {
@@ -74,8 +75,8 @@ fn parse_as_first_release(sources: &StartupSources) -> StaticConfig {
         }
     }
     for (name, value) in &sources.variables {
-        let was_known = !name.starts_with(BITNAMI_PREFIX) && !name.starts_with(OTTLA_PREFIX);
-        if let Some(key) = key_for_variable(name).filter(|_| was_known) {
+        let was_supported = !name.starts_with(BITNAMI_PREFIX) && !name.starts_with(OTTLA_PREFIX);
+        if let Some(key) = key_for_variable(name).filter(|_| was_supported) {
             statics.set(key, value, ConfigOrigin::Variable(name.clone()));
         }
     }
@@ -83,12 +84,12 @@ fn parse_as_first_release(sources: &StartupSources) -> StaticConfig {
     statics
 }
 
-/// Whether Ottla has run on the directories that these settings name, with the ids that they name.
+/// Whether Ottla has already run on the configured directories with the configured ids.
 pub(super) fn refers_to_existing_node(statics: &StaticConfig, sources: &StartupSources) -> bool {
     let identity = identity_settings(statics);
     let Ok(log) = LogKeys::read(&identity) else { return false };
     let setting = |key: &str| identity.raw_value(key).map(str::trim);
-    let is_its_own = |dir: &String| {
+    let has_matching_ids = |dir: &String| {
         let Ok(bytes) = sources.files.read(&Path::new(dir).join("meta.properties")) else {
             return false;
         };
@@ -99,16 +100,17 @@ pub(super) fn refers_to_existing_node(statics: &StaticConfig, sources: &StartupS
             _ => true,
         })
     };
-    existing_metadata_dir(statics, sources).is_some() && log.directories().iter().all(is_its_own)
+    existing_metadata_dir(statics, sources).is_some()
+        && log.directories().iter().all(has_matching_ids)
 }
 
-/// The directory of the metadata log that these settings name, if it exists.
+/// The configured directory of the metadata log, if it exists.
 fn existing_metadata_dir(statics: &StaticConfig, sources: &StartupSources) -> Option<PathBuf> {
     let identity = identity_settings(statics);
     let log = LogKeys::read(&identity).ok()?;
     let parent = identity.raw_value("metadata.log.dir").unwrap_or(&log.directories()[0]).trim();
     let dir = Path::new(parent).join(METADATA_DIR_NAME);
-    // One directory may be written as `data` in one reading and with its whole path in the other.
+    // The two parsers may yield a relative and an absolute path for the same directory.
     sources.files.exists(&dir).then(|| std::path::absolute(&dir).unwrap_or(dir))
 }
 

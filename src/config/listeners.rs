@@ -1,4 +1,5 @@
-//! `listeners`, `advertised.listeners` and their kin: parsed, and checked by Kafka's rules.
+//! Parses `listeners`, `advertised.listeners` and related keys, and validates them by Kafka's
+//! rules.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -6,7 +7,7 @@ use std::net::IpAddr;
 use super::broker::NodeKeys;
 use super::error::ConfigError;
 
-/// How bytes on a listener are protected; the number is Kafka's, as in registration records.
+/// A listener's security protocol. The discriminant is Kafka's id, as used in registration records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(i16)]
 pub enum SecurityProtocol {
@@ -26,20 +27,20 @@ impl SecurityProtocol {
         }
     }
 
-    fn from_name(word: &str) -> Option<Self> {
+    fn from_name(protocol_name: &str) -> Option<Self> {
         let all = [Self::Plaintext, Self::Ssl, Self::SaslPlaintext, Self::SaslSsl];
-        all.into_iter().find(|protocol| protocol.as_str().eq_ignore_ascii_case(word))
+        all.into_iter().find(|protocol| protocol.as_str().eq_ignore_ascii_case(protocol_name))
     }
 }
 
-/// One listener's address, to bind or to tell clients.
+/// The bind address or advertised address of a listener.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EndPoint {
-    /// Upper case, as Kafka normalizes it.
+    /// The listener name, normalized to upper case as in Kafka.
     pub name: String,
-    /// Empty: every address (to bind), or the machine's name (to advertise).
+    /// An empty host binds every address and advertises the machine's host name.
     pub host: String,
-    /// 0: a free one.
+    /// Port 0 selects a free port.
     pub port: u16,
     pub protocol: SecurityProtocol,
 }
@@ -57,29 +58,29 @@ impl fmt::Display for EndPoint {
 /// The listeners of the node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listeners {
-    /// For clients and brokers, in the order written; at least one.
+    /// The listeners for clients and brokers, in configured order; never empty.
     pub client: Vec<EndPoint>,
-    /// For controllers, in the order written; may be none on a node that is its own quorum.
+    /// The controller listeners, in configured order. A single-node quorum may have none.
     pub controller: Vec<EndPoint>,
-    /// What clients are told, by name, for some or all of the client listeners; host and port may
-    /// be still to be filled in (see [`Listeners::advertised_for`]).
+    /// The advertised addresses of some or all client listeners. Host and port may be unspecified;
+    /// [`Listeners::advertised_for`] fills them in.
     pub advertised: Vec<EndPoint>,
-    /// What is told of each controller listener: itself, if nothing else is written.
+    /// The advertised address of each controller listener, which defaults to its bind address.
     pub controller_advertised: Vec<EndPoint>,
-    /// Name of the advertised listener that brokers use.
+    /// The name of the advertised listener that other brokers use.
     pub inter_broker: String,
 }
 
 impl Listeners {
-    /// Parses and checks.
-    /// - `map_is_set`: whether `listener.security.protocol.map` was written by someone; if not,
-    ///   controller listeners are plaintext, as long as no other protocol is in use.
+    /// Parses and validates the listener keys. Errors have Kafka's messages.
     ///
-    /// # Errors
-    /// [`ConfigError::Rule`] with Kafka's text.
-    pub(super) fn from_keys(node: &NodeKeys, map_is_set: bool) -> Result<Self, ConfigError> {
+    /// `is_map_explicit` says whether the operator has set `listener.security.protocol.map`. If
+    /// not, controller listeners default to plaintext, provided that no other protocol is in use.
+    pub(super) fn from_keys(node: &NodeKeys, is_map_explicit: bool) -> Result<Self, ConfigError> {
         let mut protocols = parse_protocol_map(&node.listener_security_protocol_map)?;
-        if !map_is_set && node.listeners.iter().all(|text| is_plaintext_or_controller(text, node)) {
+        if !is_map_explicit
+            && node.listeners.iter().all(|text| is_plaintext_or_controller(text, node))
+        {
             let names = node.controller_listener_names.iter().map(|name| name.to_uppercase());
             protocols.extend(names.map(|name| (name, SecurityProtocol::Plaintext)));
         }
@@ -88,13 +89,14 @@ impl Listeners {
         let (controller, client): (Vec<_>, Vec<_>) =
             all.iter().cloned().partition(|endpoint| is_controller(&endpoint.name, node));
         let advertised = match &node.advertised_listeners {
-            Some(written) => parse_endpoints(written, &protocols)?,
+            Some(entries) => parse_endpoints(entries, &protocols)?,
             None => client.clone(),
         };
         let (told, advertised): (Vec<_>, Vec<_>) =
-            advertised.into_iter().partition(|one| is_controller(&one.name, node));
-        let told =
-            |own: &EndPoint| told.iter().find(|one| one.name == own.name).unwrap_or(own).clone();
+            advertised.into_iter().partition(|listener| is_controller(&listener.name, node));
+        let told = |own: &EndPoint| {
+            told.iter().find(|listener| listener.name == own.name).unwrap_or(own).clone()
+        };
         let controller_advertised = controller.iter().map(told).collect();
         let inter_broker = match &node.inter_broker_listener_name {
             Some(name) => name.to_uppercase(),
@@ -108,18 +110,22 @@ impl Listeners {
         Ok(listeners)
     }
 
-    /// What is told of listener `name` once it is bound to `port`.
-    /// - `own_host`: the machine's name, for a listener on every address that has no advertised
-    ///   host.
-    pub fn advertised_for(&self, name: &str, port: u16, own_host: &str) -> Option<(String, u16)> {
-        let mut told = self.advertised.iter().chain(&self.controller_advertised);
-        let endpoint = told.find(|endpoint| endpoint.name == name)?;
-        let host = if endpoint.host.is_empty() { own_host } else { &endpoint.host };
+    /// The advertised host and port of listener `name`, which is bound to `port`. `default_host`,
+    /// usually the machine's name, is used if the listener advertises no host.
+    pub fn advertised_for(
+        &self,
+        name: &str,
+        port: u16,
+        default_host: &str,
+    ) -> Option<(String, u16)> {
+        let mut advertised = self.advertised.iter().chain(&self.controller_advertised);
+        let endpoint = advertised.find(|endpoint| endpoint.name == name)?;
+        let host = if endpoint.host.is_empty() { default_host } else { &endpoint.host };
         let port = if endpoint.port == 0 { port } else { endpoint.port };
         Some((host.to_owned(), port))
     }
 
-    /// Whether the settings leave the advertised host of listener `name` open.
+    /// Whether the advertised host of listener `name` is unspecified.
     pub fn advertises_no_host(&self, name: &str) -> bool {
         let mut all = self.advertised.iter().chain(&self.controller_advertised);
         all.any(|endpoint| endpoint.name == name && endpoint.host.is_empty())
@@ -146,8 +152,8 @@ impl Listeners {
                 format!("set `inter.broker.listener.name={}`", self.advertised[0].name),
             ));
         }
-        let unknown = |endpoint: &EndPoint| all.iter().all(|known| known.name != endpoint.name);
-        if self.advertised.iter().any(unknown) {
+        let is_unknown = |endpoint: &EndPoint| all.iter().all(|known| known.name != endpoint.name);
+        if self.advertised.iter().any(is_unknown) {
             return Err(ConfigError::rule(format!(
                 "advertised.listeners listener names must be equal to or a subset of the ones \
                  defined in listeners. Found {}. The valid options based on the current \
@@ -177,7 +183,7 @@ impl Listeners {
 
     fn check_protocols(&self) -> Result<(), ConfigError> {
         let all = self.client.iter().chain(&self.controller);
-        match all.into_iter().find(|one| one.protocol != SecurityProtocol::Plaintext) {
+        match all.into_iter().find(|listener| listener.protocol != SecurityProtocol::Plaintext) {
             Some(endpoint) => Err(ConfigError::rule_with_hint(
                 format!("listener {endpoint}: {} is not built yet", endpoint.protocol.as_str()),
                 "listeners of this version are PLAINTEXT",
@@ -188,7 +194,9 @@ impl Listeners {
 }
 
 fn is_controller(name: &str, node: &NodeKeys) -> bool {
-    node.controller_listener_names.iter().any(|one| one.eq_ignore_ascii_case(name))
+    node.controller_listener_names
+        .iter()
+        .any(|controller_name| controller_name.eq_ignore_ascii_case(name))
 }
 
 fn is_plaintext_or_controller(text: &str, node: &NodeKeys) -> bool {
@@ -217,7 +225,7 @@ type SecurityProtocolMap = Vec<(String, SecurityProtocol)>;
 fn parse_protocol_map(text: &str) -> Result<SecurityProtocolMap, ConfigError> {
     let mut protocols = SecurityProtocolMap::new();
     for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
-        let (name, word) = entry.rsplit_once(':').ok_or_else(|| {
+        let (name, protocol_name) = entry.rsplit_once(':').ok_or_else(|| {
             ConfigError::rule_with_hint(
                 format!(
                     "Error parsing configuration property 'listener.security.protocol.map': \
@@ -226,11 +234,11 @@ fn parse_protocol_map(text: &str) -> Result<SecurityProtocolMap, ConfigError> {
                 format!("write `{entry}:PLAINTEXT`"),
             )
         })?;
-        let protocol = SecurityProtocol::from_name(word.trim()).ok_or_else(|| {
+        let protocol = SecurityProtocol::from_name(protocol_name.trim()).ok_or_else(|| {
             ConfigError::rule_with_hint(
                 format!(
                     "Invalid security protocol `{}` defined in listener.security.protocol.map",
-                    word.trim()
+                    protocol_name.trim()
                 ),
                 "PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL are security protocols",
             )
@@ -240,21 +248,21 @@ fn parse_protocol_map(text: &str) -> Result<SecurityProtocolMap, ConfigError> {
     Ok(protocols)
 }
 
-fn listener_error_message(written: &[String], reason: &str) -> String {
-    format!("Error creating broker listeners from '[{}]': {reason}", written.join(", "))
+fn listener_error_message(entries: &[String], reason: &str) -> String {
+    format!("Error creating broker listeners from '[{}]': {reason}", entries.join(", "))
 }
 
 fn parse_endpoints(
-    written: &[String],
+    entries: &[String],
     protocols: &SecurityProtocolMap,
 ) -> Result<Vec<EndPoint>, ConfigError> {
     let mut endpoints: Vec<EndPoint> = Vec::new();
-    for text in written {
-        let endpoint = parse_endpoint(written, text, protocols)?;
+    for text in entries {
+        let endpoint = parse_endpoint(entries, text, protocols)?;
         if endpoints.iter().any(|other| other.name == endpoint.name) {
-            let list = written.join(", ");
+            let list = entries.join(", ");
             let reason = format!("Each listener must have a different name, listeners: [{list}]");
-            return Err(ConfigError::rule(listener_error_message(written, &reason)));
+            return Err(ConfigError::rule(listener_error_message(entries, &reason)));
         }
         endpoints.push(endpoint);
     }
@@ -262,36 +270,36 @@ fn parse_endpoints(
 }
 
 fn parse_endpoint(
-    written: &[String],
+    entries: &[String],
     text: &str,
     protocols: &SecurityProtocolMap,
 ) -> Result<EndPoint, ConfigError> {
-    let wrong = || {
+    let parse_error = || {
         ConfigError::rule_with_hint(
             listener_error_message(
-                written,
+                entries,
                 &format!("Unable to parse {text} to a broker endpoint"),
             ),
             "write NAME://host:port, such as PLAINTEXT://localhost:9092",
         )
     };
-    let (name, address) = text.split_once("://").ok_or_else(wrong)?;
-    let (host, port) = address.rsplit_once(':').ok_or_else(wrong)?;
+    let (name, address) = text.split_once("://").ok_or_else(parse_error)?;
+    let (host, port) = address.rsplit_once(':').ok_or_else(parse_error)?;
     let bracketed = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
     let host = bracketed.unwrap_or(host);
     let is_host_byte =
         |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte) || byte == b'%';
     let is_host = host.bytes().all(|byte| is_host_byte(byte) || byte == b':');
-    let port: u16 = port.parse().map_err(|_| wrong())?;
+    let port: u16 = port.parse().map_err(|_| parse_error())?;
     if name.is_empty() || !is_host {
-        return Err(wrong());
+        return Err(parse_error());
     }
     let name = name.to_uppercase();
     let protocol = protocols.iter().find(|(known, _)| *known == name).map(|(_, p)| *p);
     let protocol = protocol.ok_or_else(|| {
         ConfigError::rule_with_hint(
             listener_error_message(
-                written,
+                entries,
                 &format!("No security protocol defined for listener {name}"),
             ),
             format!("add `{name}:PLAINTEXT` to `listener.security.protocol.map`"),
@@ -301,24 +309,26 @@ fn parse_endpoint(
 }
 
 /// Two listeners may share a port only when one is on an IPv4 and one on an IPv6 address.
-fn check_ports(written: &[String], all: &[EndPoint]) -> Result<(), ConfigError> {
-    let list = written.join(", ");
-    for (at, one) in all.iter().enumerate() {
-        let same: Vec<_> =
-            all[at..].iter().filter(|other| other.port == one.port && one.port != 0).collect();
+fn check_ports(entries: &[String], all: &[EndPoint]) -> Result<(), ConfigError> {
+    let list = entries.join(", ");
+    for (index, listener) in all.iter().enumerate() {
+        let same_port: Vec<_> = all[index..]
+            .iter()
+            .filter(|other| other.port == listener.port && listener.port != 0)
+            .collect();
         let addresses: Vec<IpAddr> =
-            same.iter().filter_map(|endpoint| endpoint.host.parse().ok()).collect();
-        let reason = match (same.as_slice(), addresses.as_slice()) {
+            same_port.iter().filter_map(|endpoint| endpoint.host.parse().ok()).collect();
+        let reason = match (same_port.as_slice(), addresses.as_slice()) {
             ([] | [_], _) => continue,
             ([_, _], [a, b]) if a.is_ipv4() != b.is_ipv4() => continue,
             (_, []) => format!("Each listener must have a different port, listeners: [{list}]"),
             _ => format!(
                 "If you have two listeners on the same port then one needs to be IPv4 and the \
                  other IPv6, listeners: [{list}], port: {}",
-                one.port
+                listener.port
             ),
         };
-        return Err(ConfigError::rule(listener_error_message(written, &reason)));
+        return Err(ConfigError::rule(listener_error_message(entries, &reason)));
     }
     Ok(())
 }

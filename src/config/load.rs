@@ -1,5 +1,5 @@
-//! From the sources of a start to a [`BrokerConfig`]: file, environment, arguments, each over the
-//! one before, and what has to be said about them.
+//! Loads the static configuration at startup. Arguments override the environment, which overrides
+//! the properties file.
 
 use super::broker::{BrokerConfig, NodeKeys};
 use super::error::ConfigError;
@@ -10,25 +10,26 @@ use super::source::{ConfigOrigin, StaticConfig};
 use super::{encoding, image, known, legacy, properties, providers, variables};
 use crate::env::{Files, SimFiles};
 
-/// What a node is started with.
+/// The inputs of a node's static configuration.
 #[derive(Clone)]
 pub struct StartupSources {
-    /// Path as given, and content, of `server.properties`.
+    /// The path, as given, and the content of `server.properties`.
     pub file: Option<(String, Vec<u8>)>,
-    /// The environment; variables that are none of Ottla's are passed over.
+    /// The environment. Unrelated variables are ignored.
     pub variables: Vec<(String, String)>,
-    /// Kafka's scripts take no settings from `KAFKA_*`, so under their names only `OTTLA_*` counts.
+    /// Whether the program runs under the name of one of Kafka's scripts. Those take no settings
+    /// from `KAFKA_*`, so only `OTTLA_*` variables apply.
     pub is_kafka_script: bool,
-    /// Arguments in their order: as written (`--port 9093`), key, value.
+    /// Command-line settings, in order: the original text (`--port 9093`), the key and the value.
     pub arguments: Vec<(String, String, String)>,
-    /// `--port`: stands over the port of the only client listener, whoever wrote it.
+    /// The `--port` flag, which overrides the port of the only client listener from any source.
     pub port: Option<u16>,
-    /// Where the files are that settings refer to. They are only read.
+    /// The file system for reading the files that settings refer to. Nothing is written.
     pub files: Files,
 }
 
 impl Default for StartupSources {
-    /// No settings, and no files.
+    /// Returns sources with no settings and an empty file system.
     fn default() -> Self {
         let files = Files::Sim(SimFiles::default());
         Self {
@@ -43,7 +44,7 @@ impl Default for StartupSources {
 }
 
 impl StartupSources {
-    /// No file of settings is this large, so one that is was named by mistake.
+    /// The size limit of a settings file. A larger file must have been specified by mistake.
     pub const FILE_BYTES_MAX: u64 = 4 << 20;
 
     /// The value of an environment variable.
@@ -51,7 +52,7 @@ impl StartupSources {
         self.variables.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
-    /// Whether this is a start inside Ottla's container image, which sets the variable.
+    /// Whether the node runs in Ottla's container image, which sets `OTTLA_IMAGE`.
     pub fn is_image(&self) -> bool {
         self.variable("OTTLA_IMAGE") == Some("1")
     }
@@ -60,18 +61,18 @@ impl StartupSources {
         let mut statics = StaticConfig::default();
         if let Some((path, bytes)) = &self.file {
             for (line, key, value) in properties::parse(&encoding::decode(path, bytes)?) {
-                // Text that was copied from a web page has no-break spaces around its keys.
+                // Text copied from a web page can have no-break spaces around its keys.
                 statics.set(key.trim(), value, ConfigOrigin::File { path: path.clone(), line });
             }
         }
-        let counts =
+        let applies =
             |name: &str| !self.is_kafka_script || name.starts_with(variables::OTTLA_PREFIX);
         let is_image = self.is_image();
         let all = self.variables.iter().map(|(name, value)| match is_image {
             true => (name.as_str(), variables::strip_quotes(value)),
             false => (name.as_str(), value.as_str()),
         });
-        variables::apply(&mut statics, all.filter(|(name, _)| counts(name)));
+        variables::apply(&mut statics, all.filter(|(name, _)| applies(name)));
         self.apply_arguments(&mut statics);
         Ok(statics)
     }
@@ -83,27 +84,27 @@ impl StartupSources {
     }
 }
 
-/// Reads, checks and judges all sources.
+/// Merges and validates all sources, and returns the configuration with warnings for the operator.
 ///
 /// # Errors
-/// The first thing that is wrong, with its place: [`ConfigError::At`].
+/// Returns the first problem, as [`ConfigError::WithOrigin`] if it can be traced to a setting.
 pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), ConfigError> {
     let mut statics = sources.merge()?;
     let unresolved = providers::resolve(&mut statics, sources)?;
-    let (mut overruled, mut of_image) = (Vec::new(), Vec::new());
+    let (mut legacy_overrides, mut container) = (Vec::new(), Vec::new());
     if sources.is_image() {
         image::translate_variables(&mut statics, sources)?;
-        of_image.extend(image::select_data_dir(&mut statics, &sources.files)?);
-        of_image.extend(image::prefer_stored_cluster_id(&mut statics, &sources.files));
+        container.extend(image::select_data_dir(&mut statics, &sources.files)?);
+        container.extend(image::prefer_stored_cluster_id(&mut statics, &sources.files));
     } else if !sources.is_kafka_script {
-        // The release that misread settings had neither the image nor the scripts.
-        overruled = legacy::preserve_identity(&mut statics, sources);
+        // The first release had neither the image nor the scripts.
+        legacy_overrides = legacy::preserve_identity(&mut statics, sources);
     }
     check_identity_is_resolved(&statics, &unresolved, sources)?;
-    let notices = ConfigWarnings {
+    let warnings = ConfigWarnings {
         unresolved,
-        legacy_overrides: overruled,
-        container: of_image,
+        legacy_overrides,
+        container,
         ..check_key_support(&statics, sources)?
     };
     let keeps_port = sources.is_image() && image::keeps_default_port(&statics);
@@ -118,16 +119,17 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
     }
     statics.apply_ottla_defaults();
     let config = BrokerConfig::from_statics(statics.clone()).map_err(|error| {
-        let culprit = offending_key(&error, &statics);
-        match culprit.and_then(|name| statics.origin(&name)) {
+        let key = offending_key(&error, &statics);
+        match key.and_then(|name| statics.origin(&name)) {
             Some(origin) => error.with_origin(origin),
             None => error,
         }
     })?;
-    Ok((config, notices))
+    Ok((config, warnings))
 }
 
-/// A directory named after a variable that is missing would be begun as an empty node.
+/// Rejects unresolved variables in the identity keys. Otherwise the node would start empty in a
+/// directory named after the placeholder.
 fn check_identity_is_resolved(
     statics: &StaticConfig,
     unresolved: &[String],
@@ -147,17 +149,20 @@ fn check_identity_is_resolved(
     }
 }
 
-/// Gives the only client listener another port, and its advertised address too, where that had the
-/// listener's port. Several brokers on one machine then also need several HTTP ports.
+/// Applies `--port` to the only client listener, and to its advertised address if that had the same
+/// port. The HTTP port then defaults to a free one, so that several brokers can share a machine.
 fn set_port(statics: &mut StaticConfig, port: u16) -> Result<(), ConfigError> {
     let origin = ConfigOrigin::Argument(format!("--port {port}"));
     statics.set_if_absent("ottla.http.port", "0", ConfigOrigin::OttlaDefault);
-    let mut written = statics.clone();
-    written.apply_ottla_defaults();
-    let node = NodeKeys::read(&written)?;
+    let mut with_defaults = statics.clone();
+    with_defaults.apply_ottla_defaults();
+    let node = NodeKeys::read(&with_defaults)?;
     let is_client = |text: &str| {
         let name = text.split("://").next().unwrap_or(text);
-        !node.controller_listener_names.iter().any(|one| one.eq_ignore_ascii_case(name))
+        !node
+            .controller_listener_names
+            .iter()
+            .any(|controller| controller.eq_ignore_ascii_case(name))
     };
     let clients: Vec<_> = node.listeners.iter().filter(|text| is_client(text)).collect();
     let [client] = clients.as_slice() else {
@@ -170,12 +175,14 @@ fn set_port(statics: &mut StaticConfig, port: u16) -> Result<(), ConfigError> {
         )
         .with_origin(&origin));
     };
-    let (_, old) = client.rsplit_once(':').unwrap_or(("", ""));
-    let moved = |text: &String| match text.rsplit_once(':') {
-        Some((address, at)) if at == old && is_client(text) => format!("{address}:{port}"),
+    let (_, old_port) = client.rsplit_once(':').unwrap_or(("", ""));
+    let with_new_port = |text: &String| match text.rsplit_once(':') {
+        Some((address, current_port)) if current_port == old_port && is_client(text) => {
+            format!("{address}:{port}")
+        }
         _ => text.clone(),
     };
-    let list = |texts: &[String]| texts.iter().map(moved).collect::<Vec<_>>().join(",");
+    let list = |texts: &[String]| texts.iter().map(with_new_port).collect::<Vec<_>>().join(",");
     statics.set("listeners", list(&node.listeners), origin.clone());
     if let Some(advertised) = &node.advertised_listeners {
         statics.set("advertised.listeners", list(advertised), origin);
@@ -183,7 +190,7 @@ fn set_port(statics: &mut StaticConfig, port: u16) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// The key that an error speaks of, where that is one which was set.
+/// Finds the configured key that `error` is about.
 fn offending_key(error: &ConfigError, statics: &StaticConfig) -> Option<String> {
     let reason = match error {
         ConfigError::InvalidValue { name, .. } => return Some(name.clone()),
@@ -196,43 +203,45 @@ fn offending_key(error: &ConfigError, statics: &StaticConfig) -> Option<String> 
         });
         return Some(advertised.map_or("listeners", |(name, _, _)| name).to_owned());
     }
-    let named = statics.iter().filter(|(name, _, origin)| {
+    let mentioned = statics.iter().filter(|(name, _, origin)| {
         **origin != ConfigOrigin::OttlaDefault && reason.contains(name)
     });
-    named.max_by_key(|(name, _, _)| name.len()).map(|(name, _, _)| name.to_owned())
+    mentioned.max_by_key(|(name, _, _)| name.len()).map(|(name, _, _)| name.to_owned())
 }
 
-/// A key that somebody typed for this start, or that only Ottla can know, is a mistake; one in a
-/// file or the environment may be meant for something else.
 fn unknown_key_error(name: &str) -> ConfigError {
     let hint = match known::nearest_broker_key(name) {
-        Some(near) => format!("did you mean `{near}`?"),
+        Some(suggestion) => format!("did you mean `{suggestion}`?"),
         None => "neither Kafka 4.4 nor Ottla has a key of that name".to_owned(),
     };
     ConfigError::rule_with_hint(format!("unknown key `{name}`"), hint)
 }
 
 fn check_key_support(
+    // Collects warnings about unknown and ineffective keys, and rejects keys that are unsafe to
+    // ignore.
     statics: &StaticConfig,
     sources: &StartupSources,
 ) -> Result<ConfigWarnings, ConfigError> {
-    let mut notices = ConfigWarnings::default();
+    let mut warnings = ConfigWarnings::default();
     for (name, value, origin) in
         statics.iter().filter(|(name, _, _)| !name.starts_with(PROVIDERS_KEY))
     {
         if sources.is_image() && image::is_allow_all_authorizer_key(name, statics) {
             let reason = "There are no ACLs, so everyone is allowed everything";
-            notices.no_effect.entry(reason).or_default().push(name.to_owned());
+            warnings.no_effect.entry(reason).or_default().push(name.to_owned());
             continue;
         }
         let Some(key) = known::broker_key(name) else {
-            // Scripts that were written for Kafka pass keys of other versions with `--override`.
-            let is_meant_for_us = matches!(origin, ConfigOrigin::Argument(text) if !text.starts_with("--override"))
+            // An unknown key on the command line or under `ottla.` is a mistake, but one in a file
+            // or the environment may be meant for something else. `--override` is exempt, because
+            // scripts written for Kafka use it to pass keys of other versions.
+            let must_be_known = matches!(origin, ConfigOrigin::Argument(text) if !text.starts_with("--override"))
                 || name.starts_with("ottla.");
-            if is_meant_for_us && !known::is_plugin_key(name) {
+            if must_be_known && !known::is_plugin_key(name) {
                 return Err(unknown_key_error(name).with_origin(origin));
             }
-            notices.add_unless_honoured(name, None);
+            warnings.add_unless_honoured(name, None);
             continue;
         };
         let is_default = value.trim().is_empty() || Some(value.trim()) == key.default_text();
@@ -244,12 +253,12 @@ fn check_key_support(
                 return Err(ConfigError::rule_with_hint(reason, hint).with_origin(origin));
             }
             KeySupport::Yes | KeySupport::NotYet | KeySupport::NoEffect => {
-                notices.add_unless_honoured(name, Some(key))
+                warnings.add_unless_honoured(name, Some(key))
             }
         }
         if key.support != KeySupport::Yes || known::LISTENER_KEYS.contains(&key.name) {
             key.parse(value).map_err(|error| error.with_origin(origin))?;
         }
     }
-    Ok(notices)
+    Ok(warnings)
 }

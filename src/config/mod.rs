@@ -1,8 +1,35 @@
-//! The configuration: every key of Kafka 4.4 and Ottla's own, declared once in tables.
-//! Lives here: the tables ([`TopicConfig`], the families of [`BrokerConfig`]), the sources of
-//! static values, Kafka's rules and messages for values, what DescribeConfigs says.
-//! May not live here: I/O other than reading what a start's settings refer to, defaults or bounds
-//! said a second time, what a value does.
+//! Configuration: every key of Kafka 4.4 and Ottla's own, with Kafka's validation rules and
+//! messages.
+//!
+//! Each key is declared once, in a table with its type, default, bounds and documentation:
+//!
+//! - `broker/`, `topic` and `group` declare the keys behind [`BrokerConfig`], [`TopicConfig`] and
+//!   [`GroupSettings`]. `known/` declares the remaining broker keys, grouped by why they have no
+//!   effect.
+//! - `table` has the macros, `key` parses values, and `value` converts them to field types.
+//! - `describe` builds DescribeConfigs entries, and `reference` generates the tables of
+//!   `docs/configuration.md`.
+//!
+//! At startup, [`load()`] merges the file (`encoding`, `properties`), the environment (`variables`)
+//! and the arguments into a `static_config`. It resolves `providers`, applies `container_image`
+//! conventions, validates the result (`rules`, `listeners`) and collects `warnings`.
+//!
+//! Dynamic values come from the metadata log. `dynamic` and `changes` validate a requested change,
+//! and `stored` handles stored values that this version cannot use. Other modules see one live
+//! [`BrokerConfig`]. State that is derived from it (listeners, threads, log settings) subscribes to
+//! changes in `node/reconfigure.rs`.
+//!
+//! # Invariants
+//!
+//! - A change to how settings are parsed must never move a node away from its data; see `legacy`.
+//! - Every honoured key has a reader outside this module, and every dynamic one has a subscriber.
+//!   Tests enforce both.
+//!
+//! To add a key, add its row, its reader and, if it is dynamic, its subscriber. Then run the tests
+//! with `UPDATE_DOCS=1` to regenerate the reference.
+//!
+//! This module does not act on values, and does no I/O except reading the files that startup
+//! settings refer to.
 
 use std::collections::BTreeMap;
 
@@ -62,19 +89,19 @@ pub use topic::TopicConfig;
 pub use value::{CleanupPolicy, CompressionType, MigrationPolicy, TimestampType};
 pub use variables::{key_for_variable, strip_quotes};
 
-/// Config values by name, as the metadata image keeps them for one resource.
+/// The raw config values of one resource by key name, as stored in the metadata image.
 pub type ConfigMap = BTreeMap<String, String>;
 
-/// The settings of a properties file in any common encoding; `path` is for messages.
+/// Parses a properties file in any supported encoding. `path` is used only in error messages.
 ///
 /// # Errors
-/// [`ConfigError::At`] for a file that is not text.
+/// Fails if the file is not text.
 pub fn read_properties(path: &str, bytes: &[u8]) -> Result<ConfigMap, ConfigError> {
     let lines = properties::parse(&encoding::decode(path, bytes)?);
     Ok(lines.into_iter().map(|(_, key, value)| (key, value)).collect())
 }
 
-/// Fuzz target: any bytes as the lines of `server.properties`.
+/// Fuzz target that parses arbitrary bytes as `server.properties`.
 #[cfg(any(test, feature = "internals"))]
 pub(crate) fn fuzz_properties(data: &[u8]) {
     let Ok(text) = encoding::decode("server.properties", data) else { return };

@@ -1,29 +1,30 @@
-//! What the operator is told about a configuration that works, but not quite as it is written.
+//! Warnings about a configuration that is usable but does not take effect exactly as written.
 
 use std::collections::BTreeMap;
 
 use super::key::{ConfigKey, KeySupport};
 use super::known;
 
-/// Findings that do not stop a node; each kind is one line of the log.
+/// Configuration problems that do not prevent the node from running.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConfigWarnings {
-    /// Keys of Kafka that change nothing here, by the reason.
+    /// Kafka keys that have no effect in Ottla, grouped by reason.
     pub no_effect: BTreeMap<&'static str, Vec<String>>,
-    /// Keys that nobody knows, with the nearest known name.
+    /// Unknown keys, each with the closest known key if there is one.
     pub unknown: Vec<(String, Option<&'static str>)>,
     /// Environment variables whose value is not UTF-8.
     pub non_utf8_variables: Vec<String>,
-    /// Keys with a variable that its provider does not have.
+    /// Keys whose value has a variable that its provider could not resolve.
     pub unresolved: Vec<String>,
-    /// Keys that are read as an earlier release read them, since the node's data is there.
+    /// Keys that keep the value which the first release parsed, because the node's data depends on
+    /// it.
     pub legacy_overrides: Vec<&'static str>,
-    /// Warnings about the volumes that the container image has found.
+    /// Warnings about the data directories found in the container.
     pub container: Vec<String>,
 }
 
 impl ConfigWarnings {
-    /// Takes note of `name` unless it is honoured. `key` is its row, if Kafka's table has one.
+    /// Records a warning for `name` unless it is honoured. `key` is its definition, if it has one.
     pub(super) fn add_unless_honoured(&mut self, name: &str, key: Option<&'static ConfigKey>) {
         let reason = match key {
             Some(key) if key.support != KeySupport::Yes => key.doc.trim().trim_end_matches('.'),
@@ -43,7 +44,7 @@ impl ConfigWarnings {
         self.no_effect.entry(reason).or_default().push(name.to_owned());
     }
 
-    /// Says each kind in one line of the log, or nothing.
+    /// Logs one line for each category that has warnings.
     pub fn log(&self) {
         self.container.iter().for_each(|warning| tracing::warn!(warning));
         if !self.no_effect.is_empty() {
@@ -53,8 +54,8 @@ impl ConfigWarnings {
             tracing::warn!(names, "some settings of Kafka change nothing here");
         }
         if !self.unknown.is_empty() {
-            let names = self.unknown.iter().map(|(name, near)| match near {
-                Some(near) => format!("{name} (did you mean {near}?)"),
+            let names = self.unknown.iter().map(|(name, suggestion)| match suggestion {
+                Some(suggestion) => format!("{name} (did you mean {suggestion}?)"),
                 None => name.clone(),
             });
             let names = names.collect::<Vec<_>>().join(", ");

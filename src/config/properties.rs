@@ -1,15 +1,15 @@
 //! Java's properties syntax: comments, separators, continued lines, escapes.
 //! Source: `java.util.Properties.load`.
 
-/// One setting: the number of its first line (from 1), key and value.
+/// A setting's first line number (1-based), key and value.
 pub type PropertyLine = (usize, String, String);
 
-/// Reads the text of a properties file. Nothing is refused, as in Java: a line without a separator
-/// is a key with an empty value, an unfinished `\u` escape stands for itself.
+/// Parses the text of a properties file. This never fails: a line without a separator is a key with
+/// an empty value, as in Java, and an incomplete `\u` escape is taken literally.
 pub fn parse(text: &str) -> Vec<PropertyLine> {
     let mut settings = Vec::new();
     let mut lines = text.lines().enumerate();
-    while let Some((at, line)) = lines.next() {
+    while let Some((index, line)) = lines.next() {
         let mut logical = line.trim_start_matches(is_blank).to_owned();
         if logical.is_empty() || logical.starts_with(['#', '!']) {
             continue;
@@ -21,16 +21,16 @@ pub fn parse(text: &str) -> Vec<PropertyLine> {
             logical.push_str(last);
         }
         let (key, value) = split_key_value(&logical);
-        settings.push((at + 1, unescape(key), unescape(value)));
+        settings.push((index + 1, unescape(key), unescape(value)));
     }
     settings
 }
 
-/// One setting as a line that [`parse`] and Java read back as it is.
+/// Formats a setting as a line that both [`parse`] and Java read back unchanged.
 pub(super) fn format_line(key: &str, value: &str) -> String {
     let escape = |text: &str, special: &[u8]| -> String {
-        let unit = |(at, unit): (usize, u16)| match u8::try_from(unit) {
-            Ok(byte) if special.contains(&byte) || (at, byte) == (0, b' ') => {
+        let unit = |(index, unit): (usize, u16)| match u8::try_from(unit) {
+            Ok(byte) if special.contains(&byte) || (index, byte) == (0, b' ') => {
                 format!("\\{}", char::from(byte))
             }
             Ok(byte @ b' '..=b'~') => char::from(byte).to_string(),
@@ -49,13 +49,13 @@ fn ends_in_continuation(line: &str) -> bool {
     line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1
 }
 
-/// The key ends at the first `=`, `:` or blank without a backslash before it.
+/// The key ends at the first unescaped `=`, `:` or whitespace.
 fn split_key_value(line: &str) -> (&str, &str) {
     let mut escaped = false;
     let mut end = line.len();
-    for (at, c) in line.char_indices() {
+    for (index, c) in line.char_indices() {
         if !escaped && (matches!(c, '=' | ':') || is_blank(c)) {
-            end = at;
+            end = index;
             break;
         }
         escaped = c == '\\' && !escaped;
@@ -66,34 +66,34 @@ fn split_key_value(line: &str) -> (&str, &str) {
 }
 
 fn unescape(text: &str) -> String {
-    let mut plain = String::with_capacity(text.len());
+    let mut unescaped = String::with_capacity(text.len());
     let mut rest = text.chars();
     while let Some(c) = rest.next() {
         if c != '\\' {
-            plain.push(c);
+            unescaped.push(c);
             continue;
         }
         match rest.next() {
-            Some('t') => plain.push('\t'),
-            Some('n') => plain.push('\n'),
-            Some('r') => plain.push('\r'),
-            Some('f') => plain.push('\u{c}'),
+            Some('t') => unescaped.push('\t'),
+            Some('n') => unescaped.push('\n'),
+            Some('r') => unescaped.push('\r'),
+            Some('f') => unescaped.push('\u{c}'),
             Some('u') => match parse_unicode_escape(rest.as_str()) {
                 Some((c, after)) => {
-                    plain.push(c);
+                    unescaped.push(c);
                     rest = after.chars();
                 }
-                None => plain.push('u'),
+                None => unescaped.push('u'),
             },
-            Some(other) => plain.push(other),
+            Some(other) => unescaped.push(other),
             None => {}
         }
     }
-    plain
+    unescaped
 }
 
-/// The character of the digits behind a `\u`, and the text after them. Java writes a character above
-/// U+FFFF as two escapes.
+/// Decodes the hex digits after `\u`, and returns the character and the remaining text. Java writes
+/// characters above U+FFFF as a surrogate pair of two escapes.
 fn parse_unicode_escape(text: &str) -> Option<(char, &str)> {
     fn parse_code_unit(text: &str) -> Option<(u16, &str)> {
         let (digits, rest) = text.split_at_checked(4)?;
@@ -134,13 +134,14 @@ mod tests {
             ("a=1\r\nb=2\r\n",         &[(1, "a", "1"), (2, "b", "2")]),
         ];
         for (text, settings) in table {
-            let got = parse(text);
-            let got: Vec<_> = got.iter().map(|(at, k, v)| (*at, k.as_str(), v.as_str())).collect();
-            assert_eq!(got, settings, "{text:?}");
+            let actual = parse(text);
+            let actual: Vec<_> =
+                actual.iter().map(|(index, k, v)| (*index, k.as_str(), v.as_str())).collect();
+            assert_eq!(actual, settings, "{text:?}");
         }
     }
 
-    /// A backslash before each character, and the escapes that have a letter, as `store` writes.
+    /// Escapes every character with a backslash, using `\n` and `\r` as `Properties.store` does.
     fn escape_all(text: &str) -> String {
         text.chars()
             .map(|c| match c {
@@ -157,7 +158,7 @@ mod tests {
             ..ProptestConfig::with_cases(256)
         })]
 
-        /// Whatever is escaped comes back, and nothing that is not stops the reader.
+        /// Also checks that arbitrary input does not make the parser panic.
         #[test]
         fn escaped_keys_and_values_round_trip(
             key in "[a-e=: #!.\\\\]{1,9}",

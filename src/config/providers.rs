@@ -1,5 +1,5 @@
-//! `config.providers` (KIP-421): `${provider:[path:]key}` in a static value stands for an
-//! environment variable, a setting in another file, or the content of a file.
+//! Config providers (KIP-421). In a static value, `${provider:[path:]key}` expands to an
+//! environment variable, a property of another file, or the content of a file.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -23,18 +23,18 @@ enum ConfigProvider {
     },
     File(AllowedPaths),
     Directory(AllowedPaths),
-    /// A Java class other than Kafka's three, or none: it resolves nothing.
+    /// The class is missing or is not one of Kafka's three providers. It resolves no variables.
     Unavailable,
 }
 
-/// The directories that a provider may read in; an empty list allows all.
+/// The directories that a provider may read from. An empty list allows all.
 struct AllowedPaths(Vec<PathBuf>);
 
-/// Replaces the variables in all values. One that its provider does not have stays as it is written,
-/// as in Kafka; the keys with such a variable are returned.
+/// Expands the variables in all values, and returns the keys that still have unresolved ones. As in
+/// Kafka, an unresolved variable is left as it is.
 ///
 /// # Errors
-/// [`ConfigError::At`] for a wrong parameter of a provider, or a file that cannot be read.
+/// Fails on an invalid provider parameter or an unreadable file.
 pub(super) fn resolve(
     statics: &mut StaticConfig,
     sources: &StartupSources,
@@ -63,7 +63,7 @@ pub(super) fn resolve(
     Ok(unresolved)
 }
 
-/// The text with its variables replaced, and whether their providers had them all.
+/// Returns the expanded text, and whether the providers resolved all their variables.
 fn substitute(
     mut text: &str,
     providers: &BTreeMap<&str, ConfigProvider>,
@@ -74,10 +74,10 @@ fn substitute(
         && let Some((variable, after)) = rest.split_once('}')
     {
         let mut value = None;
-        if let Some((name, address)) = variable.split_once(':')
+        if let Some((name, reference)) = variable.split_once(':')
             && let Some(provider) = providers.get(name)
         {
-            let (path, key) = address.split_once(':').unwrap_or(("", address));
+            let (path, key) = reference.split_once(':').unwrap_or(("", reference));
             value = provider.look_up(path, key, sources)?;
             is_complete &= value.is_some();
         }
@@ -149,16 +149,16 @@ impl ConfigProvider {
                 use ErrorKind::{IsADirectory, NotADirectory, NotFound};
                 let dir = allowed.resolve_if_allowed(path).filter(|_| !key.contains('/'));
                 let Some(file) = dir.map(|dir| dir.join(key)) else { return Ok(None) };
-                let shown = file.display().to_string();
+                let file_name = file.display().to_string();
                 match sources.files.read_bounded(&file, StartupSources::FILE_BYTES_MAX) {
-                    Ok(bytes) => encoding::decode(&shown, &bytes).map(Some),
+                    Ok(bytes) => encoding::decode(&file_name, &bytes).map(Some),
                     Err(error)
                         if [NotFound, NotADirectory, IsADirectory].contains(&error.kind()) =>
                     {
                         Ok(None)
                     }
                     Err(error) => Err(ConfigError::rule(format!(
-                        "Could not read file {shown} for property {key}: {error}"
+                        "Could not read file {file_name} for property {key}: {error}"
                     ))),
                 }
             }
@@ -180,7 +180,7 @@ impl AllowedPaths {
         entries.map(check).collect::<Result<_, _>>().map(Self)
     }
 
-    /// The path to open, if it may be opened.
+    /// Returns the path to open, or `None` if it is not allowed.
     fn resolve_if_allowed(&self, path: &str) -> Option<PathBuf> {
         if self.0.is_empty() {
             return (!path.is_empty()).then(|| path.into());
@@ -189,7 +189,7 @@ impl AllowedPaths {
     }
 }
 
-/// The path without `..`, so that its beginning says where it leads.
+/// Resolves `..` lexically, so that it cannot be used to evade a prefix check.
 fn normalize_path(path: &str) -> PathBuf {
     let mut result = PathBuf::new();
     for component in Path::new(path).components() {

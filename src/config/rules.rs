@@ -1,21 +1,20 @@
-//! Rules between keys, in Kafka's words where Kafka has the rule.
+//! Validation rules that a single row of a key table cannot express, mostly between several keys.
+//! The messages are Kafka's if Kafka has the same rule.
 
 use super::broker::BrokerConfig;
 use super::error::ConfigError;
 
-/// Below this ceiling a node could not take the largest request of a producer with default settings
-/// beside its own state.
+/// The lowest memory ceiling. Below it, a node could not hold its own state plus the largest
+/// request of a producer with default settings.
 pub const MEMORY_BYTES_MIN: i64 = 32 << 20;
 
-/// Checks what no key says alone. `is_set`: whether a key was written by someone.
-///
-/// # Errors
-/// [`ConfigError::Rule`] for the first rule that does not hold.
+/// Returns an error for the first rule that is violated. `is_explicit` says whether the operator
+/// has set a key.
 pub(super) fn check(
     config: &BrokerConfig,
-    is_set: &dyn Fn(&str) -> bool,
+    is_explicit: &dyn Fn(&str) -> bool,
 ) -> Result<(), ConfigError> {
-    check_identity(config, is_set)?;
+    check_identity(config, is_explicit)?;
     check_logs(config)?;
     check_network(config)?;
     check_timeouts(config)?;
@@ -27,7 +26,7 @@ pub(super) fn check(
             return reject(&format!("Unknown compression type id: {codec} ({name})"));
         }
     }
-    // These are sent to clients and stored in records, whose strings have a length of 16 bits.
+    // These values go into responses and records, whose strings have a 16-bit length.
     for name in ["broker.rack", "listeners", "advertised.listeners", "ottla.cluster.id"] {
         if config.raw_value(name).is_some_and(|text| i16::try_from(text.len()).is_err()) {
             return reject(&format!("{name} must not be longer than {} bytes", i16::MAX));
@@ -48,8 +47,9 @@ pub(super) fn check(
 
 fn check_network(config: &BrokerConfig) -> Result<(), ConfigError> {
     let network = &config.network;
-    let request = i64::from(network.socket_request_max_bytes);
-    if network.queued_max_request_bytes > 0 && network.queued_max_request_bytes < request {
+    let request_max_bytes = i64::from(network.socket_request_max_bytes);
+    if network.queued_max_request_bytes > 0 && network.queued_max_request_bytes < request_max_bytes
+    {
         return reject(
             "queued.max.request.bytes must be larger or equal to socket.request.max.bytes",
         );
@@ -61,8 +61,8 @@ fn check_network(config: &BrokerConfig) -> Result<(), ConfigError> {
              property is set.",
         );
     }
-    let is_of_host = |c: char| c.is_ascii_alphanumeric() || "-%._:[]".contains(c);
-    match overrides.iter().find(|(host, _)| !host.chars().all(is_of_host)) {
+    let is_host_char = |c: char| c.is_ascii_alphanumeric() || "-%._:[]".contains(c);
+    match overrides.iter().find(|(host, _)| !host.chars().all(is_host_char)) {
         Some((host, _)) => {
             reject(&format!("max.connections.per.ip.overrides contains invalid addresses : {host}"))
         }
@@ -94,7 +94,10 @@ fn check_timeouts(config: &BrokerConfig) -> Result<(), ConfigError> {
     }
 }
 
-fn check_identity(config: &BrokerConfig, is_set: &dyn Fn(&str) -> bool) -> Result<(), ConfigError> {
+fn check_identity(
+    config: &BrokerConfig,
+    is_explicit: &dyn Fn(&str) -> bool,
+) -> Result<(), ConfigError> {
     let node = &config.node;
     if node.broker_id != -1 && node.broker_id != node.node_id {
         return reject(
@@ -102,14 +105,14 @@ fn check_identity(config: &BrokerConfig, is_set: &dyn Fn(&str) -> bool) -> Resul
              please use `node.id` instead.",
         );
     }
-    if is_set("inter.broker.listener.name") && is_set("security.inter.broker.protocol") {
+    if is_explicit("inter.broker.listener.name") && is_explicit("security.inter.broker.protocol") {
         return reject(
             "Only one of inter.broker.listener.name and security.inter.broker.protocol should be \
              set.",
         );
     }
     for role in ["broker", "controller"] {
-        if !node.process_roles.iter().any(|one| one == role) {
+        if !node.process_roles.iter().any(|configured| configured == role) {
             return Err(ConfigError::rule_with_hint(
                 format!(
                     "process.roles={} is not built yet: a node is broker and controller",
@@ -175,7 +178,7 @@ fn check_logs(config: &BrokerConfig) -> Result<(), ConfigError> {
     if topic.segment_jitter_ms < 0 {
         return reject("log.roll.jitter.ms must be greater than or equal to 0");
     }
-    // Kafka starts with it, and then refuses every change of every topic.
+    // Kafka starts with a negative value, but then rejects every change to any topic.
     if topic.flush_ms < 0 {
         let name = match config.log.flush_interval_ms {
             Some(_) => "log.flush.interval.ms",
@@ -188,8 +191,8 @@ fn check_logs(config: &BrokerConfig) -> Result<(), ConfigError> {
 }
 
 fn check_cordoned_dirs(config: &BrokerConfig) -> Result<(), ConfigError> {
-    let (cordoned, all) = (config.log.cordoned_directories(), config.log.directories());
-    let missing: Vec<_> = cordoned.iter().filter(|dir| !all.contains(dir)).cloned().collect();
+    let (cordoned, log_dirs) = (config.log.cordoned_directories(), config.log.directories());
+    let missing: Vec<_> = cordoned.iter().filter(|dir| !log_dirs.contains(dir)).cloned().collect();
     if missing.iter().any(|dir| dir == "*") {
         return reject("When cordoned.log.dirs is set to *, it must not contain other values");
     }
@@ -203,7 +206,7 @@ fn check_cordoned_dirs(config: &BrokerConfig) -> Result<(), ConfigError> {
     ))
 }
 
-/// How the value of the first key must stand to that of the second.
+/// The required relation of the first key's value to the second key's value.
 enum Relation {
     AtLeast,
     AtMost,
@@ -212,7 +215,7 @@ enum Relation {
 
 type KeyRule = (&'static str, Relation, &'static str);
 
-/// Said of the keys of consumer, share and streams groups, which begin with `group.<family>.`.
+/// Rules for consumer, share and streams groups alike. The names omit the prefix `group.<type>.`.
 const COMMON_GROUP_RULES: &[KeyRule] = &[
     ("max.heartbeat.interval.ms", Relation::AtLeast, "min.heartbeat.interval.ms"),
     ("heartbeat.interval.ms", Relation::AtLeast, "min.heartbeat.interval.ms"),
@@ -243,44 +246,44 @@ const STREAMS_GROUP_RULES: &[KeyRule] = &[
 ];
 
 fn check_groups(config: &BrokerConfig) -> Result<(), ConfigError> {
-    let known = ["uniform", "range"];
+    let builtin = ["uniform", "range"];
     let assignors = &config.group.consumer_assignors;
-    if let Some(other) = assignors.iter().find(|name| !known.contains(&name.as_str())) {
+    if let Some(other) = assignors.iter().find(|name| !builtin.contains(&name.as_str())) {
         return Err(ConfigError::rule_with_hint(
             format!("Class {other} cannot be found (group.consumer.assignors)"),
             "the assignors `uniform` and `range` are built in, and Ottla loads no Java classes",
         ));
     }
-    let families: [(&str, &[KeyRule]); 3] =
+    let group_types: [(&str, &[KeyRule]); 3] =
         [("consumer", &[]), ("share", SHARE_GROUP_RULES), ("streams", STREAMS_GROUP_RULES)];
-    for (family, own) in families {
-        for (left, relation, right) in COMMON_GROUP_RULES.iter().chain(own) {
-            let [left, right] = [left, right].map(|name| format!("group.{family}.{name}"));
-            let (Some(one), Some(other)) = (config.int_value(&left), config.int_value(&right))
+    for (group_type, specific_rules) in group_types {
+        for (left, relation, right) in COMMON_GROUP_RULES.iter().chain(specific_rules) {
+            let [left, right] = [left, right].map(|name| format!("group.{group_type}.{name}"));
+            let (Some(value), Some(other)) = (config.int_value(&left), config.int_value(&right))
             else {
                 continue;
             };
-            let (holds, words) = match relation {
-                Relation::AtLeast => (one >= other, "greater than or equal to"),
-                Relation::AtMost => (one <= other, "less than or equal to"),
-                Relation::LessThan => (one < other, "less than"),
+            let (is_satisfied, description) = match relation {
+                Relation::AtLeast => (value >= other, "greater than or equal to"),
+                Relation::AtMost => (value <= other, "less than or equal to"),
+                Relation::LessThan => (value < other, "less than"),
             };
-            if !holds {
-                return reject(&format!("{left} must be {words} {right}"));
+            if !is_satisfied {
+                return reject(&format!("{left} must be {description} {right}"));
             }
         }
     }
     Ok(())
 }
 
-/// Kafka has no rule for it and fails on a division.
+/// Kafka has no such rule and fails with a division by zero.
 pub(super) const NO_CLEANER_THREAD: &str = "log.cleaner.threads must be at least 1";
 
 fn check_cleaner(config: &BrokerConfig) -> Result<(), ConfigError> {
     let cleaner = &config.cleaner;
-    let each = cleaner.dedupe_buffer_size.checked_div(i64::from(cleaner.threads));
-    let Some(each_bytes) = each else { return reject(NO_CLEANER_THREAD) };
-    if each_bytes <= 1 << 20 {
+    let per_thread = cleaner.dedupe_buffer_size.checked_div(i64::from(cleaner.threads));
+    let Some(per_thread_bytes) = per_thread else { return reject(NO_CLEANER_THREAD) };
+    if per_thread_bytes <= 1 << 20 {
         return reject("log.cleaner.dedupe.buffer.size must be at least 1MB per cleaner thread.");
     }
     Ok(())

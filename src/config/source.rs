@@ -1,14 +1,14 @@
-//! Where a static value comes from, and the layers of static values.
+//! The merged static settings, each with its origin, and Ottla's defaults.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use super::table::RawConfig;
 
-/// The place of a start-up value, as it is shown to who has to correct it.
+/// Where a static value was set. Error messages show this to the operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConfigOrigin {
-    /// Ottla's own choice where nothing is set.
+    /// A default that Ottla supplies instead of Kafka's.
     OttlaDefault,
     File {
         path: String,
@@ -30,8 +30,8 @@ impl fmt::Display for ConfigOrigin {
     }
 }
 
-/// See [`Statics::fill_from_house`]. The replicas of the coordinators' topics are what one node can
-/// hold.
+/// See [`StaticConfig::apply_ottla_defaults`]. The internal topics get one replica, which is all
+/// that a single node can hold.
 const OTTLA_DEFAULTS: &[(&str, &str)] = &[
     ("node.id", "1"),
     ("process.roles", "broker,controller"),
@@ -42,7 +42,7 @@ const OTTLA_DEFAULTS: &[(&str, &str)] = &[
     ("transaction.state.log.min.isr", "1"),
 ];
 
-/// Static values by key; a later layer's value stands.
+/// Static values by key. Setting a key again overrides its value.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StaticConfig {
     values: BTreeMap<String, (String, ConfigOrigin)>,
@@ -59,8 +59,9 @@ impl StaticConfig {
         }
     }
 
-    /// What Ottla chooses where nothing is set: with these alone it is a broker on
-    /// `localhost:9092`. They are shown as static values, as the image's own file is of Kafka.
+    /// Fills in Ottla's defaults, which on their own give a broker on `localhost:9092`.
+    /// DescribeConfigs reports them as static values, as Kafka does for the settings file in its
+    /// image.
     pub fn apply_ottla_defaults(&mut self) {
         self.sync_aliases("node.id", "broker.id");
         for (name, value) in OTTLA_DEFAULTS {
@@ -72,16 +73,16 @@ impl StaticConfig {
         self.sync_aliases("node.id", "broker.id");
     }
 
-    /// Either of two names for the same thing stands for both.
-    fn sync_aliases(&mut self, one: &str, other: &str) {
-        for (from, to) in [(one, other), (other, one)] {
-            if let (Some(found), false) = (self.values.get(from).cloned(), self.contains(to)) {
-                self.values.insert(to.to_owned(), found);
+    /// If only one of two equivalent keys is set, copies its value to the other.
+    fn sync_aliases(&mut self, name: &str, alias: &str) {
+        for (from, to) in [(name, alias), (alias, name)] {
+            if let (Some(entry), false) = (self.values.get(from).cloned(), self.contains(to)) {
+                self.values.insert(to.to_owned(), entry);
             }
         }
     }
 
-    /// Makes `name` what it is in `other`, set or not.
+    /// Copies `name` from `other`, or removes it if `other` does not set it.
     pub(super) fn copy_from(&mut self, other: &Self, name: &str) {
         match other.values.get(name) {
             Some(entry) => self.values.insert(name.to_owned(), entry.clone()),
@@ -97,7 +98,7 @@ impl StaticConfig {
         self.values.contains_key(name)
     }
 
-    /// Whether someone, not Ottla, has set `name`.
+    /// Whether the operator has set `name`, as opposed to a default applying.
     pub fn is_explicit(&self, name: &str) -> bool {
         self.origin(name).is_some_and(|origin| *origin != ConfigOrigin::OttlaDefault)
     }
@@ -106,7 +107,7 @@ impl StaticConfig {
         self.values.get(name).map(|(_, origin)| origin)
     }
 
-    /// Name, value and origin, by name.
+    /// Yields the name, value and origin of each setting, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str, &ConfigOrigin)> {
         self.values.iter().map(|(name, (value, origin))| (name.as_str(), value.as_str(), origin))
     }

@@ -1,32 +1,34 @@
-//! Stored settings meet a version that did not check them: an older or a newer one, or Kafka. What
-//! cannot be read costs itself alone, and where it decides over deletion nothing is deleted.
+//! Applies stored settings that were validated by another version of Ottla, or by Kafka.
+//!
+//! An unusable setting is ignored without affecting the others. If it controls deletion, no records
+//! are deleted.
 
 use std::fmt;
 
 use super::key::{ConfigKey, ConfigValue, Validator};
 use super::topic::{self, SingleValue, TopicConfig};
 
-/// Parts of the names of settings that say which records may go.
+/// A key controls deletion if one of its dot-separated parts is in this list.
 const DELETION_KEY_PARTS: &[&str] = &["retention", "cleanup", "compaction"];
 
-/// A stored setting that does not hold as it stands.
+/// A stored setting that cannot be applied as it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IgnoredSetting {
     pub name: String,
-    /// As stored, but for secrets.
+    /// The stored value, or a placeholder if it may be sensitive.
     pub value: String,
     pub reason: String,
     pub fallback: SettingFallback,
 }
 
-/// What holds in the place of a setting that was left out.
+/// The behaviour that replaces an ignored setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SettingFallback {
-    /// Nobody here asks for it.
+    /// The key is unknown, so nothing reads it.
     NoEffect,
-    /// The nearest value allowed, or what holds without the setting.
+    /// The nearest allowed value, or the value that applies without the setting.
     Value(String),
-    /// Which records may go is not known, so that none goes.
+    /// It is unclear which records may be deleted, so none are.
     RetainAllRecords,
 }
 
@@ -44,52 +46,52 @@ impl fmt::Display for SettingFallback {
 
 impl fmt::Display for IgnoredSetting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { name, value, reason, fallback: instead } = self;
-        write!(f, "{name}={value}: {reason}; {instead}")
+        let Self { name, value, reason, fallback } = self;
+        write!(f, "{name}={value}: {reason}; {fallback}")
     }
 }
 
-/// Whether a setting of this name, known or not, says which records may go.
+/// Whether a key, known or not, controls which records are deleted.
 pub(super) fn controls_deletion(name: &str) -> bool {
     name.split('.').any(|part| DELETION_KEY_PARTS.contains(&part))
 }
 
 impl ConfigKey {
-    /// For a number that other versions allow: the nearest one allowed now. Numbers below one may
-    /// have had a meaning of their own.
+    /// Returns the nearest allowed value for an out-of-range number. Numbers below 1 are not
+    /// clamped, because they may have had a special meaning in another version.
     fn clamp_to_range(&self, text: &str) -> Option<String> {
-        let wanted = text.trim().parse::<i64>().ok().filter(|wanted| *wanted > 0)?;
+        let stored = text.trim().parse::<i64>().ok().filter(|stored| *stored > 0)?;
         let nearest = match self.validator {
-            Validator::AtLeast(least) => wanted.max(least),
-            Validator::Between(least, most) => wanted.clamp(least, most),
+            Validator::AtLeast(min) => stored.max(min),
+            Validator::Between(min, max) => stored.clamp(min, max),
             _ => return None,
         };
-        (nearest != wanted).then(|| ConfigValue::Int(nearest).render())
+        (nearest != stored).then(|| ConfigValue::Int(nearest).render())
     }
 }
 
 impl TopicConfig {
-    /// This broker default with a topic's stored values over it. Never fails: what cannot be read
-    /// is in [`TopicConfig::left_out`].
+    /// Applies a topic's stored overrides to these broker defaults. This never fails: unusable
+    /// settings are listed in [`TopicConfig::ignored_settings`].
     pub fn with_stored<'a>(&self, stored: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
         let mut config = self.clone();
         for (name, text) in stored {
             let Err(error) = config.set(name, &SingleValue(text)) else { continue };
             let nearest = topic::key(name).and_then(|key| key.clamp_to_range(text));
-            let instead = match nearest {
+            let fallback = match nearest {
                 Some(nearest) if config.set(name, &SingleValue(&nearest)).is_ok() => {
                     SettingFallback::Value(nearest)
                 }
                 _ if controls_deletion(name) => SettingFallback::RetainAllRecords,
                 _ => config.shown(name).map_or(SettingFallback::NoEffect, SettingFallback::Value),
             };
-            config.ignore_setting(name, text, error.to_string(), instead);
+            config.ignore_setting(name, text, error.to_string(), fallback);
         }
         if config.remote_storage_enable {
             config.remote_storage_enable = false;
             let reason = "there is no remote storage here".to_owned();
-            let instead = SettingFallback::Value("false".to_owned());
-            config.ignore_setting("remote.storage.enable", "true", reason, instead);
+            let fallback = SettingFallback::Value("false".to_owned());
+            config.ignore_setting("remote.storage.enable", "true", reason, fallback);
         }
         config
     }
@@ -99,20 +101,21 @@ impl TopicConfig {
         name: &str,
         text: &str,
         reason: String,
-        instead: SettingFallback,
+        fallback: SettingFallback,
     ) {
         let (name, value) = (name.to_owned(), text.to_owned());
-        self.left_out.push(IgnoredSetting { name, value, reason, fallback: instead });
+        self.left_out.push(IgnoredSetting { name, value, reason, fallback });
     }
 
-    /// Whether the cleaner may work on the topic's logs.
+    /// Whether the cleaner may compact the topic's logs.
     pub fn is_compacted(&self) -> bool {
         self.cleanup_policy.compact && !self.retains_all_records()
     }
 
-    /// Whether a setting that says which records may go cannot be read: then none may.
+    /// Whether deletion and compaction are suspended because a setting that controls them is
+    /// unusable.
     pub fn retains_all_records(&self) -> bool {
-        self.left_out.iter().any(|left| left.fallback == SettingFallback::RetainAllRecords)
+        self.left_out.iter().any(|ignored| ignored.fallback == SettingFallback::RetainAllRecords)
     }
 }
 
@@ -130,12 +133,12 @@ mod tests {
     fn invalid_stored_setting_does_not_affect_the_others() {
         #[rustfmt::skip] // columns
         let table = [
-            // Of Kafka 3.x.
+            // Settings that Kafka 3.x accepts.
             ("message.downconversion.enable",           "false",   SettingFallback::NoEffect),
             ("message.format.version",                  "2.8-IV1", SettingFallback::NoEffect),
             ("message.timestamp.difference.max.ms",     "1000",    SettingFallback::NoEffect),
             ("segment.bytes",                           "14",      value("1048576")),
-            // Of whoever else.
+            // Settings from any other source.
             ("a.key.of.a.later.version",                "",        SettingFallback::NoEffect),
             ("a.later.retention.rule",                  "x",       RETAIN_ALL),
             ("compression.type",                        "brotli",  value("Producer")),
@@ -144,7 +147,7 @@ mod tests {
             ("min.cleanable.dirty.ratio",               "9",       value("0.5")),
             ("flush.messages",                          "0",       value("9223372036854775807")),
             ("remote.storage.enable",                   "true",    value("false")),
-            // What says which records may go.
+            // Settings that control deletion.
             ("retention.ms",                            "7 days",  RETAIN_ALL),
             ("retention.ms",                            "-5",      RETAIN_ALL),
             ("retention.bytes",                         "1g",      RETAIN_ALL),
@@ -153,21 +156,25 @@ mod tests {
             ("min.compaction.lag.ms",                   "-1",      RETAIN_ALL),
             ("max.compaction.lag.ms",                   "0",       RETAIN_ALL),
         ];
-        for (name, text, instead) in table {
-            let own = [("preallocate", "true"), (name, text), ("segment.ms", "77")];
-            let config = TopicConfig::default().with_stored(own);
+        for (name, text, fallback) in table {
+            let overrides = [("preallocate", "true"), (name, text), ("segment.ms", "77")];
+            let config = TopicConfig::default().with_stored(overrides);
             assert_eq!((config.preallocate, config.segment_ms), (true, 77), "{name}");
-            let [left] = &config.left_out[..] else { panic!("{name}: {:?}", config.left_out) };
-            assert_eq!((&*left.name, &*left.value, &left.fallback), (name, text, &instead));
-            assert_eq!(config.retains_all_records(), instead == RETAIN_ALL, "{name}");
+            let [ignored] = &config.left_out[..] else { panic!("{name}: {:?}", config.left_out) };
+            assert_eq!(
+                (&*ignored.name, &*ignored.value, &ignored.fallback),
+                (name, text, &fallback)
+            );
+            assert_eq!(config.retains_all_records(), fallback == RETAIN_ALL, "{name}");
         }
     }
 
     #[test]
     fn valid_stored_settings_apply_like_requested_ones() {
-        let own = [("retention.ms", "-1"), ("cleanup.policy", "compact"), ("segment.ms", " 5 ")];
+        let overrides =
+            [("retention.ms", "-1"), ("cleanup.policy", "compact"), ("segment.ms", " 5 ")];
         let default = TopicConfig::default();
-        assert_eq!(default.with_stored(own), default.with_overrides(own).unwrap());
+        assert_eq!(default.with_stored(overrides), default.with_overrides(overrides).unwrap());
     }
 
     #[test]

@@ -1,18 +1,20 @@
-//! `config_keys!`: one row gives the typed field, its key, bounds, default, dynamic mode and doc.
+//! The macros behind the key tables. One row declares a typed field with its key name, default,
+//! validator, update mode and documentation.
 
 use super::error::ConfigError;
 use super::key::{ConfigKey, ConfigValue, DefaultValue};
 use super::value::Value;
 
-/// Where the text of a key comes from; `None`: not set.
+/// A source of unparsed config values.
 pub(crate) trait RawConfig {
+    /// The text of the key `name`, or `None` if it is not set.
     fn raw_value(&self, name: &str) -> Option<&str>;
 }
 
-/// The typed value of `key`: what is set, or its default.
+/// Reads the typed value of `key` from `raw`, falling back to its default.
 ///
 /// # Errors
-/// [`ConfigError`] when the text is wrong, or the key must be set and is not.
+/// Fails if the value is invalid or a required key is not set.
 pub(crate) fn read_typed<T: Value>(
     key: &ConfigKey,
     texts: &dyn RawConfig,
@@ -27,12 +29,19 @@ pub(crate) fn read_typed<T: Value>(
             )));
         }
     };
-    let shown = texts.raw_value(key.name).unwrap_or_default();
+    let value_text = texts.raw_value(key.name).unwrap_or_default();
     T::from_parsed(parsed)
-        .ok_or_else(|| ConfigError::invalid_value(key.name, shown, "Not allowed here"))
+        .ok_or_else(|| ConfigError::invalid_value(key.name, value_text, "Not allowed here"))
 }
 
-/// Declares a family of broker keys: a struct with a typed field per row, its `KEYS`, and `read`.
+/// Declares a family of broker keys: a struct with a typed field per row, its `KEYS`, and `read`. A
+/// row has this form:
+///
+/// ```text
+/// /// Documentation, which DescribeConfigs sends to clients.
+/// field: Type = "default" | null | required, Validator;
+///     key "key.name", dynamic UpdateMode[, internal];
+/// ```
 macro_rules! config_keys {
     (
         $(#[doc = $head:literal])+ $family:ident;
@@ -55,7 +64,7 @@ macro_rules! config_keys {
                 ),)+
             ];
 
-            /// The field of each key.
+            /// Pairs of key name and field name.
             #[cfg(test)]
             pub(in $crate::config) const FIELDS: &'static [(&'static str, &'static str)] =
                 &[$(($name, stringify!($field)),)+];
@@ -76,7 +85,7 @@ macro_rules! config_keys {
     };
 }
 
-/// One [`Key`] of an honoured row.
+/// Builds the [`ConfigKey`] of an honoured key.
 macro_rules! row {
     (
         $type:ty, $name:expr, $default:tt, $valid:expr, $dynamic:ident, $broker:expr,
@@ -108,7 +117,7 @@ macro_rules! fallback {
     };
 }
 
-/// `internal` or nothing; any other flag of a row is none of this macro's business.
+/// Expands to whether a row's optional flag is `internal`.
 macro_rules! is_internal {
     (internal) => {
         true

@@ -1,5 +1,7 @@
-//! The configuration of a topic: every topic key of Kafka 4.4, said once together with the broker
-//! key that is its default.
+//! The topic keys of Kafka 4.4, each declared together with the broker key that supplies its
+//! default.
+//!
+//! The doc comment of a key is sent to clients by DescribeConfigs.
 
 use super::ConfigMap;
 use super::broker::LogKeys;
@@ -9,9 +11,11 @@ use super::stored::IgnoredSetting;
 use super::table::{RawConfig, read_typed, row};
 use super::value::{CleanupPolicy, CompressionType, TimestampType};
 
-/// `same "k"`: the broker key `k` has the type, bounds, default and doc of the topic key.
-/// `broker "k" by f`: `k` is declared in [`LogKeys`] with a unit or default of its own, and `f`
-/// makes the topic's default of it and of its kin.
+/// Declares [`TopicConfig`]. A row names its broker default in one of two ways:
+///
+/// - `same "k"` also declares the broker key `k`, with the same type, bounds, default and doc.
+/// - `broker "k" by f` refers to a key in [`LogKeys`] that has its own unit or default. `f` derives
+///   the topic's default from that key and its synonyms.
 macro_rules! topic_keys {
     ($(
         $(#[doc = $doc:literal])+
@@ -20,11 +24,12 @@ macro_rules! topic_keys {
                 $(, same $same:literal)? $(, broker $first:literal by $by:expr)?
                 $(, flag $internal:ident)?;
     )+) => {
-        /// What a topic is kept by: its own values, else the broker's, else Kafka's defaults.
+        /// A topic's effective configuration: its overrides, else the broker's values, else Kafka's
+        /// defaults.
         #[derive(Debug, Clone, PartialEq)]
         pub struct TopicConfig {
             $($(#[doc = $doc])+ pub $field: $type,)+
-            /// Stored settings that do not hold as they stand.
+            /// The stored settings that could not be applied.
             pub left_out: Vec<IgnoredSetting>,
         }
 
@@ -37,7 +42,7 @@ macro_rules! topic_keys {
                 ),)+
             ];
 
-            /// The field of each key.
+            /// Pairs of key name and field name.
             #[cfg(test)]
             pub(in crate::config) const FIELDS: &'static [(&'static str, &'static str)] =
                 &[$(($name, stringify!($field)),)+];
@@ -47,7 +52,7 @@ macro_rules! topic_keys {
                 $(topic_keys!(@broker [$type, $default, $valid, $($doc),+] $($same)?),)+
             ];
 
-            /// What a topic without values of its own gets on a broker with these keys.
+            /// Reads the defaults for topics from the broker's configuration.
             pub(super) fn of_broker(texts: &dyn RawConfig, log: &LogKeys) -> Result<Self, ConfigError> {
                 Ok(Self {
                     $($field: topic_keys!(
@@ -59,7 +64,7 @@ macro_rules! topic_keys {
                 })
             }
 
-            /// The value of a key that is made of broker keys with other units.
+            /// The value of `name`, if its default is derived from several broker keys.
             pub(super) fn derived(&self, name: &str) -> Option<i64> {
                 $($(
                     if name == $name {
@@ -70,7 +75,7 @@ macro_rules! topic_keys {
                 None
             }
 
-            /// The value of a key for people to read.
+            /// Formats the value of `name` for log messages.
             pub(super) fn shown(&self, name: &str) -> Option<String> {
                 match name {
                     $($name => Some(format!("{:?}", self.$field)),)+
@@ -78,7 +83,7 @@ macro_rules! topic_keys {
                 }
             }
 
-            /// Sets one value; the topic key must be known.
+            /// Parses and sets one value. Fails if the key is unknown or the value is invalid.
             pub(super) fn set(&mut self, name: &str, one: &dyn RawConfig) -> Result<(), ConfigError> {
                 match name {
                     $($name => {
@@ -232,20 +237,17 @@ topic_keys! {
         key "unclean.leader.election.enable", same "unclean.leader.election.enable";
 }
 
-/// The row of a topic key.
+/// Looks up a topic key by name.
 pub fn key(name: &str) -> Option<&'static ConfigKey> {
     TopicConfig::KEYS.iter().find(|key| key.name == name)
 }
 
-/// The topic key whose default this broker key is.
+/// The topic key whose default comes from the broker key `name`.
 pub(super) fn key_for_broker_synonym(name: &str) -> Option<&'static str> {
     TopicConfig::KEYS.iter().find(|key| key.broker_synonym == Some(name)).map(|key| key.name)
 }
 
-/// Checks one value as CreateTopics and AlterConfigs do.
-///
-/// # Errors
-/// [`ConfigError`] with Kafka's text.
+/// Validates a single value for CreateTopics and AlterConfigs. Errors have Kafka's messages.
 pub fn validate(name: &str, value: &str) -> Result<(), ConfigError> {
     key(name).ok_or_else(|| unknown_key_error(name))?.parse(value).map(|_| ())
 }
@@ -261,7 +263,7 @@ impl Default for TopicConfig {
     }
 }
 
-/// The text of the one key that is looked at.
+/// A source that returns the same text for any key.
 pub(super) struct SingleValue<'a>(pub &'a str);
 
 impl RawConfig for SingleValue<'_> {
@@ -271,11 +273,11 @@ impl RawConfig for SingleValue<'_> {
 }
 
 impl TopicConfig {
-    /// This broker default with the values over it that a client asks for. What is stored goes by
-    /// [`TopicConfig::with_stored`].
+    /// Applies the overrides that a client requests to these broker defaults. For stored overrides,
+    /// use [`TopicConfig::with_stored`].
     ///
     /// # Errors
-    /// [`ConfigError`] for an unknown name, a wrong value, or values that exclude each other.
+    /// Fails on an unknown key, an invalid value, or conflicting values.
     pub fn with_overrides<'a>(
         &self,
         overrides: impl IntoIterator<Item = (&'a str, &'a str)>,
@@ -288,10 +290,7 @@ impl TopicConfig {
         Ok(config)
     }
 
-    /// [`TopicConfig::with`] for a stored map.
-    ///
-    /// # Errors
-    /// See there.
+    /// Like [`TopicConfig::with_overrides`], for a map of overrides.
     pub fn resolve(broker_default: &Self, overrides: &ConfigMap) -> Result<Self, ConfigError> {
         broker_default
             .with_overrides(overrides.iter().map(|(name, value)| (name.as_str(), value.as_str())))
@@ -302,8 +301,8 @@ impl TopicConfig {
         self.internal_segment_bytes.unwrap_or(self.segment_bytes)
     }
 
-    /// The age at which a segment rolls. The active segment is never compacted, so that a record
-    /// which must be compacted sooner may not stay in it.
+    /// The age at which a segment rolls. The active segment is never compacted, so in a compacted
+    /// topic it must roll within `max.compaction.lag.ms`.
     pub fn segment_age_ms(&self) -> i64 {
         match self.cleanup_policy.compact {
             true => self.segment_ms.min(self.max_compaction_lag_ms),
@@ -312,11 +311,11 @@ impl TopicConfig {
     }
 
     fn check(&self) -> Result<(), ConfigError> {
-        let (least, most) = (self.min_compaction_lag_ms, self.max_compaction_lag_ms);
-        if least > most {
+        let (min_lag_ms, max_lag_ms) = (self.min_compaction_lag_ms, self.max_compaction_lag_ms);
+        if min_lag_ms > max_lag_ms {
             return Err(ConfigError::rule(format!(
-                "conflict topic config setting min.compaction.lag.ms ({least}) > \
-                 max.compaction.lag.ms ({most})"
+                "conflict topic config setting min.compaction.lag.ms ({min_lag_ms}) > \
+                 max.compaction.lag.ms ({max_lag_ms})"
             )));
         }
         if self.remote_storage_enable {
@@ -329,7 +328,7 @@ impl TopicConfig {
     }
 }
 
-/// Broker keys that come from topic keys, in the table's order.
+/// The broker keys that the topic table declares, in table order.
 pub(super) fn broker_keys() -> impl Iterator<Item = &'static ConfigKey> {
     TopicConfig::BROKER_KEYS.iter().flat_map(|keys| keys.iter())
 }
@@ -343,12 +342,12 @@ mod tests {
         let default = TopicConfig::default();
         assert_eq!((default.retention_ms, default.segment_ms), (604_800_000, 604_800_000));
         assert_eq!((default.flush_ms, default.segment_jitter_ms), (i64::MAX, 0));
-        let own = default
+        let config = default
             .with_overrides([("retention.ms", "-1"), ("cleanup.policy", "compact")])
             .unwrap();
-        assert_eq!(own.retention_ms, -1);
-        assert_eq!(own.cleanup_policy, CleanupPolicy { delete: false, compact: true });
-        assert_eq!(own.segment_bytes, default.segment_bytes);
+        assert_eq!(config.retention_ms, -1);
+        assert_eq!(config.cleanup_policy, CleanupPolicy { delete: false, compact: true });
+        assert_eq!(config.segment_bytes, default.segment_bytes);
     }
 
     #[test]
@@ -362,13 +361,13 @@ mod tests {
             ("delete",         "10000",    "100",                 10_000),
         ];
         for (policy, segment_ms, lag_ms, age_ms) in table {
-            let own = [
+            let overrides = [
                 ("cleanup.policy", policy),
                 ("segment.ms", segment_ms),
                 ("max.compaction.lag.ms", lag_ms),
             ];
-            let config = TopicConfig::default().with_overrides(own).unwrap();
-            assert_eq!(config.segment_age_ms(), age_ms, "{own:?}");
+            let config = TopicConfig::default().with_overrides(overrides).unwrap();
+            assert_eq!(config.segment_age_ms(), age_ms, "{overrides:?}");
         }
     }
 }

@@ -1,12 +1,12 @@
-//! From a checked value to the Rust type of its field.
+//! Converts validated values to the Rust types of config fields.
 
 use super::key::{ConfigType, ConfigValue};
 
 /// A Rust type that a config field may have.
 pub trait Value: Sized {
     const KIND: ConfigType;
-    /// `None` only where the key's row allows values that the type has not: a mistake in a table,
-    /// found by the test that reads every default.
+    /// Returns `None` only if the key's row allows a value that the type cannot represent. That is
+    /// a bug in the table, which the test that reads every default detects.
     fn from_parsed(parsed: ConfigValue) -> Option<Self>;
 }
 
@@ -106,7 +106,8 @@ macro_rules! words {
 }
 
 words! {
-    /// `compression.type`: what a batch is stored with. In the order that Kafka names them.
+    /// `compression.type`: the codec that batches are stored with. The order is that of Kafka's
+    /// error message.
     CompressionType {
         Uncompressed = "uncompressed",
         Zstd = "zstd",
@@ -115,14 +116,14 @@ words! {
         Gzip = "gzip",
         Producer = "producer",
     }
-    /// `message.timestamp.type`: whose clock stamps a record.
+    /// `message.timestamp.type`: whether the producer or the broker sets a record's timestamp.
     TimestampType {
         CreateTime = "CreateTime",
         LogAppendTime = "LogAppendTime",
     }
 }
 
-/// `cleanup.policy`; neither: keep for ever.
+/// `cleanup.policy`. With neither flag set, records are retained forever.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CleanupPolicy {
     pub delete: bool,
@@ -142,19 +143,19 @@ impl Value for CleanupPolicy {
     }
 }
 
-/// `group.consumer.migration.policy`: what a group may turn into while members come and go.
+/// `group.consumer.migration.policy`: which online conversions between group types are allowed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MigrationPolicy {
     Disabled,
-    /// From consumer to classic, with the last member that speaks the consumer protocol.
+    /// A consumer group becomes classic when its last consumer-protocol member leaves.
     Downgrade,
-    /// From classic to consumer, with the first member that speaks the consumer protocol.
+    /// A classic group becomes a consumer group when the first consumer-protocol member joins.
     Upgrade,
     Bidirectional,
 }
 
 impl MigrationPolicy {
-    /// Written in any case; in the order that Kafka names them.
+    /// The case-insensitive names, in the order of Kafka's error message.
     pub const WORDS: &'static [&'static str] =
         &["DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL"];
 }
@@ -163,7 +164,7 @@ impl Value for MigrationPolicy {
     const KIND: ConfigType = ConfigType::String;
     fn from_parsed(parsed: ConfigValue) -> Option<Self> {
         let text = String::from_parsed(parsed)?;
-        let at = Self::WORDS.iter().position(|word| word.eq_ignore_ascii_case(&text))?;
-        [Self::Disabled, Self::Downgrade, Self::Upgrade, Self::Bidirectional].get(at).copied()
+        let index = Self::WORDS.iter().position(|word| word.eq_ignore_ascii_case(&text))?;
+        [Self::Disabled, Self::Downgrade, Self::Upgrade, Self::Bidirectional].get(index).copied()
     }
 }

@@ -1,17 +1,17 @@
-//! Settings in the environment, by the rules of the Apache, Confluent and Bitnami images.
+//! Reads settings from environment variables, like the Apache, Confluent and Bitnami images.
 
 use super::broker::OttlaKeys;
 use super::known;
 use super::source::{ConfigOrigin, StaticConfig};
 use super::table::RawConfig;
 
-/// Bitnami's image has this where the others have `KAFKA_`.
+/// The prefix that Bitnami's image uses instead of `KAFKA_`.
 pub(super) const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 
-/// Ottla's own keys need no `KAFKA_` in front: `OTTLA_HTTP_PORT` is `ottla.http.port`.
+/// Ottla's own keys need no `KAFKA_` prefix: `OTTLA_HTTP_PORT` sets `ottla.http.port`.
 pub(super) const OTTLA_PREFIX: &str = "OTTLA_";
 
-/// Variables of the images' scripts that are no properties of the broker.
+/// Variables that configure the images' scripts or the JVM, not the broker.
 const SCRIPT_VARIABLES: &[&str] = &[
     "KAFKA_HEAP_OPTS",
     "KAFKA_OPTS",
@@ -30,34 +30,36 @@ const SCRIPT_VARIABLES: &[&str] = &[
 const NEVER_EMPTY_KEYS: &[&str] =
     &["inter.broker.listener.name", "listener.security.protocol.map", "metadata.log.dir"];
 
-/// The property that an environment variable sets: `KAFKA_` or `KAFKA_CFG_` taken off, lower case,
-/// `___` is `-`, `__` is `_`, `_` is `.`.
+/// The key that an environment variable sets. The prefix `KAFKA_` or `KAFKA_CFG_` is removed and
+/// the rest is lowercased; `___` becomes `-`, `__` becomes `_`, and `_` becomes `.`.
 pub fn key_for_variable(name: &str) -> Option<String> {
     if matches!(name, "CLUSTER_ID" | "KAFKA_CLUSTER_ID" | "KAFKA_CFG_CLUSTER_ID") {
         return Some("ottla.cluster.id".to_owned());
     }
     if name.starts_with(OTTLA_PREFIX) {
-        // Other programs set such variables too, so a name that is no key is no mistake.
+        // Other programs also set variables with this prefix, so an unknown name is not an error.
         let key = name.to_lowercase().replace('_', ".");
-        return OttlaKeys::KEYS.iter().any(|own| own.name == key).then_some(key);
+        return OttlaKeys::KEYS.iter().any(|ottla_key| ottla_key.name == key).then_some(key);
     }
     if SCRIPT_VARIABLES.contains(&name) || name.starts_with("KAFKA_LOG4J_") {
         return None;
     }
     let rest = name.strip_prefix(BITNAMI_PREFIX).or(name.strip_prefix("KAFKA_"))?.to_lowercase();
-    // From the longest run to the shortest, as the wrapper does, through signs no name has.
+    // Replace the longest runs first, as Kafka's Docker wrapper does. Control characters serve as
+    // placeholders.
     let plain = rest.replace("___", "\u{1}").replace("__", "\u{2}").replace('_', ".");
     Some(plain.replace('\u{1}', "-").replace('\u{2}', "_"))
 }
 
-/// `--env-file` and the list form of compose's `environment` keep quotes as part of the value.
+/// Removes surrounding quotes, which `--env-file` and the list form of Compose's `environment`
+/// leave in the value.
 pub fn strip_quotes(text: &str) -> &str {
-    let inside = |quote: char| text.trim().strip_prefix(quote)?.strip_suffix(quote);
-    inside('"').or(inside('\'')).unwrap_or(text)
+    let unquote = |quote: char| text.trim().strip_prefix(quote)?.strip_suffix(quote);
+    unquote('"').or(unquote('\'')).unwrap_or(text)
 }
 
-/// Kubernetes describes every service of a namespace in variables that begin with its name, which
-/// may be `kafka`, `kafka-ottla` or `ottla-http`.
+/// Whether this is one of the variables that Kubernetes injects for each service in the namespace.
+/// They start with the service's name, which may be `kafka`, `kafka-ottla` or `ottla-http`.
 fn is_service_link(name: &str, value: &str) -> bool {
     let has_port_number =
         name.split("_PORT_").skip(1).any(|rest| rest.starts_with(|c: char| c.is_ascii_digit()));
@@ -67,7 +69,7 @@ fn is_service_link(name: &str, value: &str) -> bool {
         || (name.ends_with("_PORT") && value.starts_with("tcp://"))
 }
 
-/// Sets what the variables say. Where both forms name one key, the plain one counts.
+/// Applies the variables to `statics`. `KAFKA_` takes precedence over `KAFKA_CFG_`.
 pub(super) fn apply<'a>(
     statics: &mut StaticConfig,
     variables: impl Iterator<Item = (&'a str, &'a str)>,
@@ -79,7 +81,7 @@ pub(super) fn apply<'a>(
         if is_service_link(name, value) {
             continue;
         }
-        // A compose file passes `NAME: ${NAME}` as empty where nobody has set it.
+        // Compose passes `NAME: ${NAME}` as an empty value if the variable is not set.
         if !value.trim().is_empty() || may_be_empty(&key) {
             statics.set(key, value, ConfigOrigin::Variable(name.to_owned()));
         }
@@ -91,8 +93,8 @@ fn may_be_empty(name: &str) -> bool {
         && known::broker_key(name).is_some_and(|key| key.parse("").is_ok())
 }
 
-/// Where the environment advertises listeners and nothing says where to listen, the images listen
-/// on the advertised ports of every address.
+/// If the environment sets `advertised.listeners` but nothing sets `listeners`, listens on the
+/// advertised ports on all addresses, as the vendors' images do.
 pub(super) fn derive_listeners(statics: &mut StaticConfig) {
     let name = "advertised.listeners";
     let (Some(advertised), Some(origin @ ConfigOrigin::Variable(_))) =
@@ -100,12 +102,12 @@ pub(super) fn derive_listeners(statics: &mut StaticConfig) {
     else {
         return;
     };
-    let on_every_address = |entry: &str| {
+    let to_wildcard = |entry: &str| {
         let (name, address) = entry.split_once("://")?;
         Some(format!("{name}://0.0.0.0:{}", address.rsplit_once(':')?.1))
     };
     let entries = advertised.split(',');
     let listeners: Vec<_> =
-        entries.map(|entry| on_every_address(entry).unwrap_or_else(|| entry.to_owned())).collect();
+        entries.map(|entry| to_wildcard(entry).unwrap_or_else(|| entry.to_owned())).collect();
     statics.set_if_absent("listeners", &listeners.join(","), origin.clone());
 }

@@ -1,32 +1,34 @@
-//! What the kernel tells a process about the container around it: memory limit, mounts, gateways.
-//! What cannot be read counts as absent, because none of these files exists on every system.
+//! Reads the container's memory limit, mounts and gateways from procfs and sysfs.
+//!
+//! An unreadable file counts as empty, because none of these files exists on every system.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 
 use super::Files;
 
-/// Version 1 of control groups shows "no limit" as a number near `i64::MAX`.
+/// cgroup v1 reports "no limit" as a number near `i64::MAX`.
 const UNLIMITED_BYTES: u64 = 1 << 60;
 
 fn read_text(files: &Files, path: impl AsRef<Path>) -> String {
     String::from_utf8_lossy(&files.read(path.as_ref()).unwrap_or_default()).into_owned()
 }
 
-/// The lowest memory limit of this process's control group and of those above it.
+/// The lowest memory limit, in bytes, of this process's cgroup and its ancestors.
 pub fn memory_limit(files: &Files) -> Option<u64> {
-    let limit_of = |line: &str| {
+    let cgroup_limit = |line: &str| {
         let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
         let (root, name) = match controllers {
             "" => ("/sys/fs/cgroup", "memory.max"),
             "memory" => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
             _ => return None,
         };
-        // In a container the group itself may be mounted as the root, which is the last ancestor.
-        let paths = Path::new(group).ancestors().map(|it| Path::new(root).join(it).join(name));
+        // A container may mount its own cgroup as the root, which is the last ancestor.
+        let paths =
+            Path::new(group).ancestors().map(|ancestor| Path::new(root).join(ancestor).join(name));
         paths.filter_map(|path| read_text(files, path).trim().parse::<u64>().ok()).min()
     };
-    let lowest = read_text(files, "/proc/self/cgroup").lines().filter_map(limit_of).min();
+    let lowest = read_text(files, "/proc/self/cgroup").lines().filter_map(cgroup_limit).min();
     lowest.filter(|bytes| *bytes < UNLIMITED_BYTES)
 }
 
@@ -35,7 +37,8 @@ pub fn mount_points(files: &Files) -> Vec<PathBuf> {
     mounts.lines().filter_map(|line| line.split(' ').nth(1)).map(PathBuf::from).collect()
 }
 
-/// Whether a route leads over `address`. Networks can be joined at any time, so this reads afresh.
+/// Whether `address` is the gateway of a route. The routing table is read on every call, because a
+/// container can join a network at any time.
 pub fn is_gateway(files: &Files, address: IpAddr) -> bool {
     let gateways = |path: &str, column: usize| -> Vec<u128> {
         let routes = read_text(files, path);

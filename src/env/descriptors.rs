@@ -1,18 +1,17 @@
-//! How many files and sockets the process may have open at once.
+//! The process's limit on open file descriptors (`RLIMIT_NOFILE`).
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Raises the limit to what the system allows this process, as a JVM does at its start: shells and
-/// services begin with 1 024, which a thousand connections use up.
-/// - Returns the limit that holds now.
+/// Raises the soft limit to the hard limit, as a JVM does at startup, and returns the resulting
+/// limit. Shells and services default to 1024, which a thousand connections exhaust.
 pub fn raise_limit() -> u64 {
     let before = getrlimit(Resource::Nofile);
-    // Refused where another process has just lowered the hard limit: then the old one holds.
+    // This fails if another process has just lowered the hard limit; the soft limit then stays.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: before.maximum, ..before });
     limit()
 }
 
-/// The limit that holds now.
+/// The current soft limit.
 pub fn limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }

@@ -1,18 +1,18 @@
-//! Faults of the simulated files: which call fails, when, and with what.
+//! Fault injection for the simulated file system.
 
 use std::io;
 
-/// What a fault meets.
+/// A class of file system calls that a fault can be injected into.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FileOp {
     Write,
     /// fsync of a file or a directory.
     Sync,
-    /// fsync of a file.
+    /// fsync of a file only.
     SyncData,
-    /// Making, renaming or removing a name.
+    /// Creating, renaming or removing a directory entry.
     DirChange,
-    /// What needs a descriptor: opening a file, or a directory to list or sync it.
+    /// Any call that needs a new descriptor: opening a file, or listing or syncing a directory.
     Open,
 }
 
@@ -24,38 +24,37 @@ impl FileOp {
 
 struct InjectedFault {
     op: FileOp,
-    /// Calls that still succeed before this one fails, once.
+    /// How many matching calls succeed before the fault fires. It fires once.
     calls_to_skip: u64,
     errno: i32,
 }
 
-/// Those that are still to come.
+/// The faults that have been injected but have not fired yet.
 #[derive(Default)]
 pub(super) struct FaultInjector {
     pending: Vec<InjectedFault>,
-    /// Since the last crash or kill.
+    /// The number of faults that have fired since the last crash or kill.
     pub hit_count: u64,
 }
 
 impl FaultInjector {
-    pub fn add(&mut self, on: FileOp, spare: u64, errno: i32) {
-        self.pending.push(InjectedFault { op: on, calls_to_skip: spare, errno });
+    pub fn add(&mut self, op: FileOp, calls_to_skip: u64, errno: i32) {
+        self.pending.push(InjectedFault { op, calls_to_skip, errno });
     }
 
-    /// A call is made.
-    ///
-    /// # Errors
-    /// It fails.
+    /// Counts `call` against the pending faults and returns the error of one that is due.
     pub fn intercept(&mut self, call: FileOp) -> io::Result<()> {
-        let mut hit = None;
-        for (at, fault) in self.pending.iter_mut().enumerate().filter(|(_, f)| f.op.matches(call)) {
+        let mut due = None;
+        for (index, fault) in
+            self.pending.iter_mut().enumerate().filter(|(_, f)| f.op.matches(call))
+        {
             match fault.calls_to_skip.checked_sub(1) {
-                Some(spare) => fault.calls_to_skip = spare,
-                None => hit = Some(at),
+                Some(calls_to_skip) => fault.calls_to_skip = calls_to_skip,
+                None => due = Some(index),
             }
         }
-        let Some(at) = hit else { return Ok(()) };
+        let Some(index) = due else { return Ok(()) };
         self.hit_count += 1;
-        Err(io::Error::from_raw_os_error(self.pending.remove(at).errno))
+        Err(io::Error::from_raw_os_error(self.pending.remove(index).errno))
     }
 }

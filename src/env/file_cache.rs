@@ -1,5 +1,7 @@
-//! The page cache between files and clients: what it holds of a file, and who waits for the disk
-//! where it does not. May not live here: what the bytes mean.
+//! Serving file contents from the page cache without blocking connection threads.
+//!
+//! [`File::is_cached`] probes whether a read would wait for the disk, and [`DiskReaders`] runs the
+//! reads that would. Nothing here interprets the bytes.
 
 use std::any::Any;
 use std::io::{self, IoSliceMut};
@@ -13,33 +15,33 @@ use tokio::sync::Semaphore;
 
 use super::{File, Tasks};
 
-/// Bytes between two looks of [`File::is_cached`]: less than the kernel reads ahead.
+/// The distance between two probes of [`File::is_cached`]; smaller than the kernel's readahead.
 const PROBE_INTERVAL_BYTES: usize = 64 << 10;
-/// Read at a time to bring a file into the page cache; it is on the stack. The kernel reads ahead, in
-/// larger pages than after `fadvise`, which costs three times the CPU.
+/// The size of the stack buffer for prefetching. Plain reads make the kernel read ahead in larger
+/// pages than `fadvise` does, which costs three times the CPU.
 const PREFETCH_CHUNK_BYTES: usize = 64 << 10;
-/// Threads that read from disks for clients at once, which bounds what they take of memory.
+/// The number of threads that may read from disk for clients at once. This bounds their memory use.
 const CONCURRENT_READS_MAX: usize = 16;
-/// What `statfs` says of a tmpfs.
+/// The `f_type` that `statfs` reports for tmpfs.
 const TMPFS_MAGIC: u64 = 0x0102_1994;
 
 impl File {
-    /// Whether reading or sending these bytes will hardly wait for the disk; `None`: the file
-    /// system cannot tell (overlayfs, FUSE, NFS).
+    /// Whether the range appears to be in the page cache, judged by sampling. Returns `None` if the
+    /// file system does not support the probe (overlayfs, FUSE, NFS).
     pub fn is_cached(&self, position: u64, count: usize) -> Option<bool> {
         let Self::Real(file) = self else { return Some(true) };
         let last = position + count.saturating_sub(1) as u64;
-        for at in
+        for file_position in
             (position..last).step_by(PROBE_INTERVAL_BYTES).chain([last]).take_while(|_| count > 0)
         {
             let mut byte = [0];
             let buffers = &mut [IoSliceMut::new(&mut byte)];
-            match rustix::io::preadv2(file, buffers, at, ReadWriteFlags::NOWAIT) {
+            match rustix::io::preadv2(file, buffers, file_position, ReadWriteFlags::NOWAIT) {
                 Ok(1) => {}
                 Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => {
-                    let is_memory =
-                        fstatfs(file).is_ok_and(|found| found.f_type as u64 == TMPFS_MAGIC);
-                    return is_memory.then_some(true);
+                    let is_tmpfs =
+                        fstatfs(file).is_ok_and(|stats| stats.f_type as u64 == TMPFS_MAGIC);
+                    return is_tmpfs.then_some(true);
                 }
                 _ => return Some(false),
             }
@@ -48,27 +50,27 @@ impl File {
     }
 }
 
-/// Bytes of a file that are sent without being held in memory.
+/// A byte range of a file that can be sent without copying it into memory.
 #[derive(Clone)]
 pub struct FileSlice {
     pub file: Arc<File>,
     pub position: u64,
     pub size_bytes: usize,
-    /// Nobody has written or read them lately: the disk may have to be waited for.
+    /// Whether the range has not been written or read recently, so that it may be on disk only.
     pub is_cold: bool,
-    /// Who waits for it then; `None`: the sender.
+    /// The pool that prefetches a cold range. With `None`, the sender itself blocks on the disk.
     pub readers: Option<Arc<DiskReaders>>,
-    /// Who counts the file as open lives as long as this.
+    /// Keeps alive the object that accounts for the file's open descriptor.
     pub owner: Option<Arc<dyn Any + Send + Sync>>,
 }
 
 impl FileSlice {
-    /// Bytes that are in the page cache.
+    /// Creates a slice that is assumed to be in the page cache.
     pub fn new(file: Arc<File>, position: u64, size_bytes: usize) -> Self {
         Self { file, position, size_bytes, is_cold: false, readers: None, owner: None }
     }
 
-    /// Drops `count` bytes at the front.
+    /// Skips the first `count` bytes.
     pub fn advance(&mut self, count: usize) {
         let count = count.min(self.size_bytes);
         self.position += count as u64;
@@ -83,8 +85,8 @@ impl FileSlice {
 
 impl PartialEq for FileSlice {
     fn eq(&self, other: &Self) -> bool {
-        let place = |slice: &Self| (slice.position, slice.size_bytes);
-        Arc::ptr_eq(&self.file, &other.file) && place(self) == place(other)
+        let range = |slice: &Self| (slice.position, slice.size_bytes);
+        Arc::ptr_eq(&self.file, &other.file) && range(self) == range(other)
     }
 }
 
@@ -94,8 +96,8 @@ impl std::fmt::Debug for FileSlice {
     }
 }
 
-/// Those who wait for disks so that clients are served: a few threads of the blocking pool, in the
-/// order of asking, and an account of what answers hold in memory. One per node.
+/// Runs disk reads for clients on a few blocking threads, in FIFO order, and limits the memory that
+/// copied records occupy in unsent responses. Each node has one.
 pub struct DiskReaders {
     tasks: Tasks,
     permits: Arc<Semaphore>,
@@ -104,62 +106,56 @@ pub struct DiskReaders {
 }
 
 impl DiskReaders {
-    /// - `copied_bytes_max`: what records that were copied for unsent answers may take together.
+    /// `copied_bytes_max` limits the total size of the records copied into unsent responses.
     pub fn new(tasks: Tasks, copied_bytes_max: usize) -> Arc<Self> {
-        let turns = Arc::new(Semaphore::new(CONCURRENT_READS_MAX));
-        Arc::new(Self {
-            tasks,
-            permits: turns,
-            copied_bytes: AtomicUsize::new(0),
-            copied_bytes_max,
-        })
+        let permits = Arc::new(Semaphore::new(CONCURRENT_READS_MAX));
+        Arc::new(Self { tasks, permits, copied_bytes: AtomicUsize::new(0), copied_bytes_max })
     }
 
-    /// Does what may wait for a disk, when it is its turn. `None`: it panicked, or the node stops.
+    /// Runs `work` on the blocking pool once a permit is free. Returns `None` if it panicked or the
+    /// node is shutting down.
     pub async fn run<R: Send + 'static>(
         &self,
         work: impl FnOnce() -> R + Send + 'static,
     ) -> Option<R> {
-        let turn = self.permits.clone().acquire_owned().await.ok()?;
-        let in_turn = move || {
-            let done = work();
-            drop(turn);
-            done
+        let permit = self.permits.clone().acquire_owned().await.ok()?;
+        let job = move || {
+            let result = work();
+            drop(permit);
+            result
         };
-        self.tasks.spawn_blocking(in_turn).await.ok()
+        self.tasks.spawn_blocking(job).await.ok()
     }
 
-    /// Brings `slices` into the page cache.
-    ///
-    /// # Errors
-    /// What the system says of the first that cannot be read.
+    /// Reads `slices` into the page cache, stopping at the first I/O error.
     pub async fn prefetch(self: Arc<Self>, slices: Vec<FileSlice>) -> io::Result<()> {
         self.run(move || read_into_page_cache(&slices)).await.unwrap_or(Ok(()))
     }
 
-    /// Room for a copy of so many bytes, which an answer holds until it is sent; `None`: answers
-    /// hold as much as they may.
+    /// Reserves memory for records that are copied into a response. Returns `None` if that would
+    /// exceed the limit.
     pub fn try_reserve(self: &Arc<Self>, size_bytes: usize) -> Option<CopyReservation> {
-        let fits =
-            |held: usize| Some(held + size_bytes).filter(|held| *held <= self.copied_bytes_max);
-        self.copied_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits).ok()?;
+        let add_if_fits = |reserved: usize| {
+            Some(reserved + size_bytes).filter(|reserved| *reserved <= self.copied_bytes_max)
+        };
+        self.copied_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add_if_fits).ok()?;
         Some(CopyReservation { readers: self.clone(), size_bytes })
     }
 
-    /// Bytes that answers hold now.
+    /// The number of bytes that are currently reserved.
     pub fn copied_bytes(&self) -> usize {
         self.copied_bytes.load(Ordering::Relaxed)
     }
 }
 
-/// Memory that an answer may take; dropping it gives it back.
+/// Memory reserved for copied records. Dropping the reservation releases it.
 pub struct CopyReservation {
     readers: Arc<DiskReaders>,
     size_bytes: usize,
 }
 
 impl CopyReservation {
-    /// The same bytes; the room is taken until the last clone of them is dropped.
+    /// Ties the reservation to `bytes`, so that it is released with their last clone.
     pub fn attach(self, bytes: Bytes) -> Bytes {
         Bytes::from_owner(ReservedBytes { bytes, _reservation: self })
     }
@@ -186,10 +182,10 @@ fn read_into_page_cache(slices: &[FileSlice]) -> io::Result<()> {
     let mut buffer = [0; PREFETCH_CHUNK_BYTES];
     for slice in slices {
         let end = slice.position + slice.size_bytes as u64;
-        for at in (slice.position..end).step_by(PREFETCH_CHUNK_BYTES) {
-            let count = (end - at).min(PREFETCH_CHUNK_BYTES as u64) as usize;
-            // A file that has become shorter is found out when it is sent.
-            slice.file.read_at(&mut buffer[..count], at)?;
+        for file_position in (slice.position..end).step_by(PREFETCH_CHUNK_BYTES) {
+            let count = (end - file_position).min(PREFETCH_CHUNK_BYTES as u64) as usize;
+            // A short read is ignored here: the sender detects a truncated file.
+            slice.file.read_at(&mut buffer[..count], file_position)?;
         }
     }
     Ok(())
@@ -213,14 +209,14 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn all_reads_complete_within_the_concurrency_limit() {
         let readers = DiskReaders::new(Tasks::current(), COPIED_BYTES_MAX);
-        let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(0)));
+        let (running, peak) = (Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(0)));
         let reads = (0..500).map(|number| {
-            let (readers, running, most) = (readers.clone(), running.clone(), most.clone());
+            let (readers, running, peak) = (readers.clone(), running.clone(), peak.clone());
             tokio::task::spawn(async move {
                 let read = readers.run(move || {
                     let now = running.fetch_add(1, Ordering::SeqCst) + 1;
-                    let mut most = most.lock().unwrap();
-                    *most = now.max(*most);
+                    let mut peak = peak.lock().unwrap();
+                    *peak = now.max(*peak);
                     running.fetch_sub(1, Ordering::SeqCst);
                     number
                 });
@@ -230,7 +226,7 @@ mod tests {
         for (number, read) in reads.collect::<Vec<_>>().into_iter().enumerate() {
             assert_eq!(read.await.unwrap(), Some(number));
         }
-        assert!((1..=CONCURRENT_READS_MAX).contains(&*most.lock().unwrap()));
+        assert!((1..=CONCURRENT_READS_MAX).contains(&*peak.lock().unwrap()));
         assert_eq!(readers.run(|| panic!("a read breaks")).await, None::<()>);
         assert_eq!(readers.permits.available_permits(), CONCURRENT_READS_MAX);
     }
@@ -238,12 +234,12 @@ mod tests {
     #[tokio::test]
     async fn copies_are_counted_until_their_last_clone_is_dropped() {
         let readers = DiskReaders::new(Tasks::current(), COPIED_BYTES_MAX);
-        let kept =
+        let copy =
             readers.try_reserve(COPIED_BYTES_MAX - 10).unwrap().attach(Bytes::from_static(b"kept"));
         assert!(readers.try_reserve(11).is_none());
-        let (small, part) = (readers.try_reserve(10), kept.slice(1..2));
+        let (small, part) = (readers.try_reserve(10), copy.slice(1..2));
         assert!(small.is_some() && readers.try_reserve(1).is_none());
-        drop(kept);
+        drop(copy);
         assert_eq!((&part[..], readers.try_reserve(1).is_none()), (&b"e"[..], true));
         drop((part, small));
         assert_eq!(readers.copied_bytes(), 0);
@@ -259,7 +255,7 @@ mod tests {
             assert_ne!(written.is_cached(position, count), Some(false), "{position} + {count}");
         }
         assert_eq!(open(Path::new("/proc/version")).is_cached(0, 10), None);
-        // Shorter than it was when it was planned: found out by who sends it.
+        // Prefetching past the end of the file succeeds; the sender detects the truncation.
         let readers = DiskReaders::new(Tasks::current(), COPIED_BYTES_MAX);
         readers.prefetch(vec![FileSlice::new(written, 200_000, 200_000)]).await.unwrap();
     }

@@ -1,5 +1,7 @@
-//! The file door: positioned reads and writes, atomic replacement, directory fsync, locks.
-//! The simulated side is in `files_sim.rs`.
+//! The file system interface: positioned reads and writes, atomic replacement and fsync.
+//!
+//! Methods return the operating system's error unless they document otherwise. The simulated
+//! implementation is in `files_sim.rs`, and file locks are in `lock.rs`.
 
 use std::convert::Infallible;
 use std::fs;
@@ -13,13 +15,13 @@ use super::files_sim::{SimFile, SimFiles};
 use super::shortage::{fatal_sync_error, is_resource_shortage};
 use super::tasks::try_map_parallel;
 
-/// Calls of fsync that run side by side in [`Files::sync_many`]: the file system then commits
-/// them together.
+/// The number of concurrent fsyncs in [`Files::sync_many`]. The file system commits concurrent
+/// calls together.
 const SYNC_THREADS: usize = 8;
-/// Parts of one vectored write; a batch has two.
+/// The maximum number of buffers in one `pwritev`; a batch needs two.
 const PARTS_MAX: usize = 4;
 
-/// Where files live.
+/// The real file system or a simulated one.
 #[derive(Clone, Default)]
 pub enum Files {
     #[default]
@@ -27,27 +29,27 @@ pub enum Files {
     Sim(SimFiles),
 }
 
-/// What [`Files::open`] does when the file is there, or not.
+/// The access mode of [`Files::open`], and whether the file must exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OpenMode {
-    /// Must exist; reading only.
+    /// Opens an existing file for reading.
     Read,
-    /// Must exist; reading and writing.
+    /// Opens an existing file for reading and writing.
     ReadWrite,
-    /// Made if missing, kept if there.
+    /// Creates the file if it is missing, and does not truncate an existing one.
     Create,
-    /// Must not exist.
+    /// Creates the file, and fails if it exists.
     CreateNew,
 }
 
-/// One name in a directory.
+/// An entry returned by [`Files::list`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DirEntry {
     pub name: String,
     pub is_dir: bool,
 }
 
-/// The size of a volume.
+/// The capacity of a volume, and how much of it this process can still use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DiskSpace {
     pub total_bytes: u64,
@@ -55,7 +57,7 @@ pub struct DiskSpace {
 }
 
 impl Files {
-    /// A simulated disk with these files, each a path and its text.
+    /// Creates a simulated file system from pairs of path and content.
     #[cfg(test)]
     pub fn with_contents(contents: &[(&str, &str)]) -> Self {
         let files = Self::Sim(SimFiles::default());
@@ -66,8 +68,6 @@ impl Files {
         files
     }
 
-    /// # Errors
-    /// What the system says.
     pub fn open(&self, path: &Path, mode: OpenMode) -> io::Result<File> {
         if let Self::Sim(sim) = self {
             return sim.open(path, mode).map(File::Sim);
@@ -83,10 +83,7 @@ impl Files {
         options.open(path).map(File::Real)
     }
 
-    /// The whole content of a small file.
-    ///
-    /// # Errors
-    /// What the system says.
+    /// Reads a small file completely.
     pub fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         let Self::Sim(_) = self else { return fs::read(path) };
         let (file, mut content) = (self.open(path, OpenMode::Read)?, Vec::new());
@@ -94,10 +91,10 @@ impl Files {
         Ok(content)
     }
 
-    /// The whole content of a file that somebody has named, and which may be a pipe or have no end.
+    /// Reads a user-specified file, which may be a pipe or an endless device.
     ///
     /// # Errors
-    /// What the system says, or that there are more than `bytes_max` bytes.
+    /// `FileTooLarge` if the file has more than `bytes_max` bytes.
     pub fn read_bounded(&self, path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
         let mut content = Vec::new();
         match self {
@@ -113,11 +110,8 @@ impl Files {
         Ok(content)
     }
 
-    /// Replaces `path` so that a crash leaves the old or the new content: temporary file,
-    /// fdatasync, rename, and fsync of the directory.
-    ///
-    /// # Errors
-    /// What the system says; the old content then still stands.
+    /// Replaces `path` atomically: writes a temporary file, syncs it, renames it, and syncs the
+    /// directory. After a crash or an error the file has either its old or its new content.
     pub fn write_atomic(&self, path: &Path, content: &[u8]) -> io::Result<()> {
         let temporary = with_suffix(path, ".tmp");
         let file = self.open(&temporary, OpenMode::Create)?;
@@ -128,10 +122,7 @@ impl Files {
         self.sync_dir(path.parent().unwrap_or(Path::new(".")))
     }
 
-    /// Writes a file that may be lost by a crash, in one go.
-    ///
-    /// # Errors
-    /// What the system says.
+    /// Writes a whole file without syncing it, so a crash may lose it.
     pub fn write(&self, path: &Path, content: &[u8]) -> io::Result<()> {
         let Self::Sim(_) = self else { return fs::write(path, content) };
         let file = self.open(path, OpenMode::Create)?;
@@ -139,10 +130,7 @@ impl Files {
         file.write_all_at(&[content], 0)
     }
 
-    /// Sorted by name.
-    ///
-    /// # Errors
-    /// What the system says.
+    /// Lists the entries of `dir`, sorted by name.
     pub fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         if let Self::Sim(sim) = self {
             return sim.list(dir);
@@ -157,8 +145,6 @@ impl Files {
         Ok(entries)
     }
 
-    /// # Errors
-    /// What the system says.
     pub fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         match self {
             Self::Real => fs::create_dir_all(dir),
@@ -166,8 +152,6 @@ impl Files {
         }
     }
 
-    /// # Errors
-    /// What the system says.
     pub fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         match self {
             Self::Real => fs::rename(from, to),
@@ -175,8 +159,6 @@ impl Files {
         }
     }
 
-    /// # Errors
-    /// What the system says.
     pub fn remove_file(&self, path: &Path) -> io::Result<()> {
         match self {
             Self::Real => fs::remove_file(path),
@@ -184,8 +166,6 @@ impl Files {
         }
     }
 
-    /// # Errors
-    /// What the system says.
     pub fn remove_dir_all(&self, dir: &Path) -> io::Result<()> {
         match self {
             Self::Real => fs::remove_dir_all(dir),
@@ -193,10 +173,10 @@ impl Files {
         }
     }
 
-    /// The path from the root on; the file need not exist.
+    /// Makes `path` absolute. The file need not exist.
     ///
     /// # Errors
-    /// The working directory is not known.
+    /// Fails if the working directory cannot be determined.
     pub fn absolute(&self, path: &Path) -> io::Result<PathBuf> {
         match self {
             Self::Real => std::path::absolute(path),
@@ -204,19 +184,16 @@ impl Files {
         }
     }
 
-    /// How much the volume of `path` holds, and how much of it this process could still fill.
-    ///
-    /// # Errors
-    /// What the system says.
+    /// The size and free space of the volume that contains `path`.
     pub fn disk_space(&self, path: &Path) -> io::Result<DiskSpace> {
         if let Self::Sim(sim) = self {
             return sim
                 .list(path)
                 .map(|_| DiskSpace { total_bytes: 1 << 40, usable_bytes: 1 << 39 });
         }
-        let found = rustix::fs::statvfs(path)?;
-        let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
-        Ok(DiskSpace { total_bytes: bytes(found.f_blocks), usable_bytes: bytes(found.f_bavail) })
+        let stats = rustix::fs::statvfs(path)?;
+        let bytes = |blocks: u64| blocks.saturating_mul(stats.f_frsize);
+        Ok(DiskSpace { total_bytes: bytes(stats.f_blocks), usable_bytes: bytes(stats.f_bavail) })
     }
 
     pub fn exists(&self, path: &Path) -> bool {
@@ -226,32 +203,31 @@ impl Files {
         }
     }
 
-    /// Makes creations, renames and removals in `dir` durable. Where there is no descriptor for it
-    /// somebody will have given one back in a moment, and that is waited for: most who ask could do
-    /// nothing but give the directory up.
+    /// Makes creations, renames and removals in `dir` durable.
+    ///
+    /// If no descriptor is available, this retries briefly: such a shortage usually passes quickly,
+    /// and most callers could only take the directory offline.
     ///
     /// # Errors
-    /// What the system says; never to be retried, the kernel may have dropped the change, unless it
-    /// was [short](super::is_shortage) of something to begin with.
+    /// Only a [resource shortage](super::is_resource_shortage) may be retried. After any other
+    /// error the kernel may have dropped the changes.
     pub fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let try_once = || match self {
             Self::Real => fs::File::open(dir)?.sync_all().map_err(fatal_sync_error),
             Self::Sim(sim) => sim.sync_dir(dir),
         };
-        for pause_ms in [1, 2, 4, 8, 16] {
+        for backoff_ms in [1, 2, 4, 8, 16] {
             match try_once() {
                 Err(error) if is_resource_shortage(&error) => {}
-                done => return done,
+                result => return result,
             }
             if matches!(self, Self::Real) {
-                std::thread::sleep(Duration::from_millis(pause_ms));
+                std::thread::sleep(Duration::from_millis(backoff_ms));
             }
         }
         try_once()
     }
 
-    /// # Errors
-    /// What the system says.
     pub fn file_size(&self, path: &Path) -> io::Result<u64> {
         match self {
             Self::Real => fs::metadata(path).map(|metadata| metadata.len()),
@@ -259,56 +235,55 @@ impl Files {
         }
     }
 
-    /// When the content was last changed, in milliseconds since the Unix epoch; `None` where that is
-    /// not kept.
-    ///
-    /// # Errors
-    /// What the system says.
+    /// The modification time in milliseconds since the Unix epoch, or `None` if it is not recorded.
     pub fn modified_ms(&self, path: &Path) -> io::Result<Option<i64>> {
         let modified = match self {
             Self::Real => fs::metadata(path)?.modified()?,
             Self::Sim(sim) => return sim.modified_ms(path),
         };
-        let since = modified.duration_since(std::time::UNIX_EPOCH);
-        Ok(since.ok().and_then(|since| i64::try_from(since.as_millis()).ok()))
+        let since_epoch = modified.duration_since(std::time::UNIX_EPOCH);
+        Ok(since_epoch.ok().and_then(|since_epoch| i64::try_from(since_epoch.as_millis()).ok()))
     }
 
-    /// Bytes that a file below `dir` may still take.
-    ///
-    /// # Errors
-    /// What the system says.
+    /// The free space available to files under `dir`.
     pub fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
         match self {
             Self::Real => {
-                let found = rustix::fs::statvfs(dir)?;
-                Ok(found.f_bavail.saturating_mul(found.f_frsize))
+                let stats = rustix::fs::statvfs(dir)?;
+                Ok(stats.f_bavail.saturating_mul(stats.f_frsize))
             }
             Self::Sim(sim) => Ok(sim.free_bytes()),
         }
     }
 
-    /// How many calls of fsync are worth making side by side.
+    /// The number of fsyncs worth running concurrently.
     pub fn sync_threads(&self) -> usize {
         if matches!(self, Self::Sim(_)) { 1 } else { SYNC_THREADS }
     }
 
-    /// fdatasync of each of `files`, side by side where it pays; all are tried.
+    /// Calls fdatasync on every file, even after a failure. More than two files are synced
+    /// concurrently.
     ///
     /// # Errors
-    /// The first that failed, with its place in `files`; never to be retried.
+    /// Returns the first error with its index in `files`. A failed sync must not be retried.
     pub fn sync_many(&self, files: &[&File]) -> Result<(), (usize, io::Error)> {
-        let in_turn = |(from, files): (usize, &[&File])| {
-            let synced = files.iter().map(|file| file.sync_data()).enumerate();
-            let mut failed = synced.filter_map(|(at, done)| Some((from + at, done.err()?)));
-            let first = failed.next();
-            failed.for_each(drop);
-            Ok::<_, Infallible>(first)
+        let sync_chunk = |(first_index, files): (usize, &[&File])| {
+            let results = files.iter().map(|file| file.sync_data()).enumerate();
+            let mut errors =
+                results.filter_map(|(index, result)| Some((first_index + index, result.err()?)));
+            let first_error = errors.next();
+            errors.for_each(drop);
+            Ok::<_, Infallible>(first_error)
         };
         let threads = if files.len() <= 2 { 1 } else { self.sync_threads() };
-        let share = files.len().div_ceil(threads).max(1);
-        let parts = files.chunks(share).enumerate().map(|(at, part)| (at * share, part)).collect();
-        let Ok(done) = try_map_parallel(threads, parts, in_turn);
-        done.into_iter().flatten().next().map_or(Ok(()), Err)
+        let chunk_len = files.len().div_ceil(threads).max(1);
+        let chunks = files
+            .chunks(chunk_len)
+            .enumerate()
+            .map(|(index, chunk)| (index * chunk_len, chunk))
+            .collect();
+        let Ok(result) = try_map_parallel(threads, chunks, sync_chunk);
+        result.into_iter().flatten().next().map_or(Ok(()), Err)
     }
 }
 
@@ -329,7 +304,7 @@ impl File {
     /// Fills `buffer` from `position`.
     ///
     /// # Errors
-    /// `UnexpectedEof` when the file ends before.
+    /// `UnexpectedEof` if the file is too short.
     pub fn read_exact_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
         match self {
             Self::Real(file) => file.read_exact_at(buffer, position),
@@ -340,10 +315,7 @@ impl File {
         }
     }
 
-    /// Fills as much of `buffer` as the file has from `position`; returns how much.
-    ///
-    /// # Errors
-    /// What the system says.
+    /// Reads from `position` until `buffer` is full or the file ends, and returns the byte count.
     pub fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         let file = match self {
             Self::Real(file) => file,
@@ -361,37 +333,37 @@ impl File {
         Ok(filled)
     }
 
-    /// Appends `count` bytes from `position` to `out`, without clearing memory first.
+    /// Reads `count` bytes at `position` and appends them to `out`, without zeroing memory first.
     ///
     /// # Errors
-    /// `UnexpectedEof` when the file ends before; `out` is then as it was.
+    /// `UnexpectedEof` if the file is too short. On any error `out` is unchanged.
     pub fn read_append(&self, out: &mut Vec<u8>, position: u64, count: usize) -> io::Result<()> {
-        let (before, end) = (out.len(), out.len() + count);
+        let (original_len, end) = (out.len(), out.len() + count);
         let Self::Real(file) = self else {
             out.resize(end, 0);
-            let read = self.read_exact_at(&mut out[before..], position);
-            return read.inspect_err(|_| out.truncate(before));
+            let read = self.read_exact_at(&mut out[original_len..], position);
+            return read.inspect_err(|_| out.truncate(original_len));
         };
-        // A large answer that finds no memory is refused; it does not end the process.
+        // If memory runs out, a large read must fail instead of aborting the process.
         out.try_reserve_exact(count).map_err(|_| io::Error::from(io::ErrorKind::OutOfMemory))?;
         while out.len() < end {
-            let next = position + (out.len() - before) as u64;
+            let next = position + (out.len() - original_len) as u64;
             let spare = rustix::buffer::spare_capacity(out);
-            let outcome = match rustix::io::pread(file, spare, next) {
+            let result = match rustix::io::pread(file, spare, next) {
                 Ok(0) => Err(io::Error::from(io::ErrorKind::UnexpectedEof)),
                 Err(rustix::io::Errno::INTR) | Ok(_) => Ok(()),
                 Err(error) => Err(error.into()),
             };
-            outcome.inspect_err(|_| out.truncate(before))?;
+            result.inspect_err(|_| out.truncate(original_len))?;
         }
         out.truncate(end);
         Ok(())
     }
 
-    /// Writes all `parts` one after the other from `position`, with one call where possible.
+    /// Writes `parts` back to back at `position`, with one system call if possible.
     ///
     /// # Errors
-    /// What the system says; bytes past `position` are then unknown.
+    /// After an error, the content from `position` on is undefined.
     pub fn write_all_at(&self, parts: &[&[u8]], position: u64) -> io::Result<()> {
         match self {
             Self::Real(file) => write_vectored(file, parts, position),
@@ -399,8 +371,6 @@ impl File {
         }
     }
 
-    /// # Errors
-    /// What the system says.
     pub fn set_len(&self, size_bytes: u64) -> io::Result<()> {
         match self {
             Self::Real(file) => file.set_len(size_bytes),
@@ -408,8 +378,6 @@ impl File {
         }
     }
 
-    /// # Errors
-    /// What the system says.
     pub fn size_bytes(&self) -> io::Result<u64> {
         match self {
             Self::Real(file) => file.metadata().map(|m| m.len()),
@@ -417,11 +385,11 @@ impl File {
         }
     }
 
-    /// Reserves blocks from `position` on and leaves the length as it is; [`File::set_len`] gives
-    /// back those behind the end.
+    /// Preallocates blocks from `position` on without changing the file's length. [`File::set_len`]
+    /// releases the blocks past the end.
     ///
     /// # Errors
-    /// What the system says; not every file system can do it, nor can the simulated one.
+    /// Some file systems, including the simulated one, do not support preallocation.
     pub fn allocate(&self, position: u64, size_bytes: u64) -> io::Result<()> {
         let Self::Real(file) = self else { return Err(io::ErrorKind::Unsupported.into()) };
         Ok(rustix::fs::fallocate(
@@ -432,10 +400,10 @@ impl File {
         )?)
     }
 
-    /// fdatasync.
+    /// Calls fdatasync.
     ///
     /// # Errors
-    /// What the system says; never to be retried, the kernel may have dropped the pages.
+    /// A failed sync must not be retried, because the kernel may have dropped the dirty pages.
     pub fn sync_data(&self) -> io::Result<()> {
         match self {
             Self::Real(file) => file.sync_data().map_err(fatal_sync_error),
@@ -443,7 +411,7 @@ impl File {
         }
     }
 
-    /// The descriptor, where there is one (for `mmap` and `sendfile`).
+    /// The descriptor for `mmap` and `sendfile`. A simulated file has none.
     pub fn as_fd(&self) -> Option<BorrowedFd<'_>> {
         match self {
             Self::Real(file) => Some(file.as_fd()),
@@ -467,7 +435,7 @@ fn write_vectored(file: &fs::File, parts: &[&[u8]], mut position: u64) -> io::Re
     if written == total {
         return Ok(());
     }
-    // A short write (a signal, a nearly full disk): the rest goes part by part.
+    // After a short write (a signal, a nearly full disk), write the remainder part by part.
     let mut skip = written;
     position += written as u64;
     for part in parts {

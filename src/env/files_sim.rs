@@ -1,7 +1,9 @@
-//! Simulated files: in memory, with what is durable kept apart from what only the page cache
-//! has. A crash keeps the durable part and, by a seed, pieces of the rest: whole writes, torn
-//! ones, none; of each directory a prefix of its unsynced changes. The power may go at any call
-//! that changes something. Nothing here is told to the rooms above: to them it is a file system.
+//! An in-memory file system that simulates crashes and I/O errors.
+//!
+//! It tracks durable state separately from changes that are only in the page cache. A crash
+//! preserves the durable state. A seed decides whether each unsynced write survives, is torn or is
+//! lost, and which prefix of each directory's unsynced changes survives. Power can fail at any
+//! mutating call. The code under test sees an ordinary file system.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,16 +18,16 @@ use super::random::Random;
 use super::shortage::fatal_sync_error;
 use super::trace::TraceHash;
 
-/// A crash tears a write at these borders, as a disk does.
+/// The granularity at which a crash tears a write, as on a real disk.
 const SECTOR_BYTES: usize = 512;
 const ROOT_INODE: usize = 0;
 const ENOSPC: i32 = 28;
 
-/// A file system in memory. Cloning shares it.
+/// An in-memory file system. Clones share the same files.
 #[derive(Clone)]
 pub struct SimFiles(Arc<Mutex<SimDisk>>);
 
-/// How often the disk was asked so far.
+/// The number of calls so far, by class.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct FileOpCounts {
     pub writes: u64,
@@ -35,7 +37,7 @@ pub struct FileOpCounts {
 }
 
 struct SimDisk {
-    /// Handles and locks of an earlier life are stale.
+    /// Increases with each crash or kill. Handles and locks of an earlier generation are stale.
     generation: u64,
     inodes: Vec<Inode>,
     locks: Vec<PathBuf>,
@@ -43,9 +45,9 @@ struct SimDisk {
     counts: FileOpCounts,
     modified_ms: BTreeMap<usize, i64>,
     free_bytes: u64,
-    /// Calls that change something until the power goes.
+    /// How many mutating calls succeed before the power fails, if a failure is scheduled.
     calls_until_power_loss: Option<u64>,
-    /// The power has gone: every call fails until [`SimFiles::crash`] or [`SimFiles::kill`].
+    /// While this is true, every call fails. [`SimFiles::crash`] and [`SimFiles::kill`] reset it.
     powered_off: watch::Sender<bool>,
     is_full: bool,
     trace: TraceHash,
@@ -58,7 +60,7 @@ enum Inode {
 
 type DirEntries = BTreeMap<String, usize>;
 
-/// One atomic change of a directory: names set or removed (a rename is both).
+/// An atomic directory change: each name is linked to an inode or removed. A rename does both.
 type DirChange = Vec<(String, Option<usize>)>;
 
 #[derive(Clone)]
@@ -81,8 +83,8 @@ impl FileChange {
         }
     }
 
-    /// What of this change a crash leaves: all, nothing, a prefix, or some sectors. A sector that
-    /// is lost keeps what the disk had there, zeros behind the end of the file.
+    /// Returns the parts of this change that survive a crash: all, none, a prefix, or random
+    /// sectors. A lost sector keeps its previous content, or zeros past the old end of the file.
     fn tear(self, random: &Random) -> Vec<Self> {
         let (position, bytes) = match self {
             Self::Write { position, bytes } => (position, bytes),
@@ -92,18 +94,18 @@ impl FileChange {
             0 => vec![Self::Write { position, bytes }],
             1 => Vec::new(),
             2 => {
-                let kept = random.below(bytes.len() as u64 + 1) as usize;
-                vec![Self::Write { position, bytes: bytes[..kept].to_vec() }]
+                let surviving = random.below(bytes.len() as u64 + 1) as usize;
+                vec![Self::Write { position, bytes: bytes[..surviving].to_vec() }]
             }
             _ => {
-                let grown = Self::Write { position: position + bytes.len(), bytes: Vec::new() };
+                let extension = Self::Write { position: position + bytes.len(), bytes: Vec::new() };
                 let sectors = (position..).step_by(SECTOR_BYTES).zip(bytes.chunks(SECTOR_BYTES));
-                let kept = sectors.filter(|_| random.below(2) == 1);
-                let kept = kept.map(|(position, sector)| {
+                let surviving = sectors.filter(|_| random.below(2) == 1);
+                let surviving = surviving.map(|(position, sector)| {
                     let bytes = sector.to_vec();
                     Self::Write { position, bytes }
                 });
-                kept.chain([grown]).collect()
+                surviving.chain([extension]).collect()
             }
         }
     }
@@ -141,10 +143,10 @@ impl Default for SimFiles {
     }
 }
 
-/// The test's side.
+/// Controls and observations for tests.
 impl SimFiles {
-    /// Power loss: what was not synced is kept, torn or dropped as `seed` says. Open files and
-    /// locks of before are stale.
+    /// Simulates a reboot after power loss. `seed` decides which unsynced changes survive, are torn
+    /// or are lost. Open files and locks become stale.
     pub fn crash(&self, seed: u64) {
         let mut state = self.state();
         let random = Random::seeded(seed);
@@ -152,64 +154,67 @@ impl SimFiles {
         for inode in &mut state.inodes {
             match inode {
                 Inode::Dir { names, durable, pending } => {
-                    let kept = random.below(pending.len() as u64 + 1) as usize;
-                    pending[..kept].iter().for_each(|change| apply_dir_change(durable, change));
+                    let surviving = random.below(pending.len() as u64 + 1) as usize;
+                    pending[..surviving]
+                        .iter()
+                        .for_each(|change| apply_dir_change(durable, change));
                     pending.clear();
                     names.clone_from(durable);
                 }
                 Inode::File { content, durable, pending } => {
-                    let kept = pending.drain(..).flat_map(|change| change.tear(&random));
-                    kept.for_each(|change| change.apply(durable));
+                    let surviving = pending.drain(..).flat_map(|change| change.tear(&random));
+                    surviving.for_each(|change| change.apply(durable));
                     content.clone_from(durable);
                 }
             }
         }
     }
 
-    /// `kill -9` of the process: the page cache stays, open files and locks are gone.
+    /// Simulates `kill -9`: the page cache survives, but open files and locks become stale.
     pub fn kill(&self) {
         self.state().restart();
     }
 
-    /// The power goes at the call after `spare` more that write, sync or change a name: that call
-    /// fails with half of it done, and so does every one after it.
-    pub fn lose_power_after(&self, spare: u64) {
-        self.state().calls_until_power_loss = Some(spare);
+    /// Cuts the power after `calls_to_skip` more writes, syncs or directory changes. The next such
+    /// call fails, possibly half done, and all later calls fail too.
+    pub fn lose_power_after(&self, calls_to_skip: u64) {
+        self.state().calls_until_power_loss = Some(calls_to_skip);
     }
 
     pub fn has_power(&self) -> bool {
         !*self.state().powered_off.borrow()
     }
 
-    /// Resolves when the power has gone.
+    /// Completes when the power fails.
     pub async fn power_lost(&self) {
-        let mut dead = self.state().powered_off.subscribe();
+        let mut powered_off = self.state().powered_off.subscribe();
         // The sender lives in `self`, so waiting cannot fail.
-        let _ = dead.wait_for(|dead| *dead).await;
+        let _ = powered_off.wait_for(|powered_off| *powered_off).await;
     }
 
-    /// While it is full nothing is written and no name is made (ENOSPC).
+    /// While the disk is full, writes and file creation fail with `ENOSPC`.
     pub fn set_full(&self, is_full: bool) {
         self.state().is_full = is_full;
     }
 
-    /// Calls that failed by [`SimFiles::fail`] or for lack of space since the last crash or kill.
+    /// The number of calls since the last crash or kill that hit an injected fault or a full disk.
     pub fn faults_hit(&self) -> u64 {
         self.state().faults.hit_count
     }
 
-    /// A hash of all that was written, synced and named so far, in order.
+    /// A hash of the sequence of writes, syncs and directory changes so far.
     pub fn trace(&self) -> u64 {
         self.state().trace.value()
     }
 
-    /// The call of this kind after `spare` more fails once with `errno` (EIO 5, ENOSPC 28, EMFILE
-    /// 24). A failed write leaves half its bytes; a failed fsync drops what it should have saved.
-    pub fn inject_fault(&self, on: FileOp, spare: u64, errno: i32) {
-        self.state().faults.add(on, spare, errno);
+    /// Makes one call of class `op` fail with `errno` (EIO 5, ENOSPC 28, EMFILE 24), after
+    /// `calls_to_skip` have succeeded. A failed write stores half its bytes, and a failed fsync
+    /// discards the changes that it should have made durable.
+    pub fn inject_fault(&self, op: FileOp, calls_to_skip: u64, errno: i32) {
+        self.state().faults.add(op, calls_to_skip, errno);
     }
 
-    /// What the disk says is free; a write does not ask it.
+    /// Sets the reported free space. Writes are not checked against it.
     pub fn set_free_bytes(&self, free_bytes: u64) {
         self.state().free_bytes = free_bytes;
     }
@@ -244,7 +249,8 @@ impl SimDisk {
         if *self.powered_off.borrow() { Err(stale_handle_error()) } else { Ok(()) }
     }
 
-    fn begin_op(&mut self, on: FileOp, needs_room: bool) -> io::Result<()> {
+    /// Counts a mutating call, and fails it on power loss, a full disk or an injected fault.
+    fn begin_op(&mut self, op: FileOp, needs_space: bool) -> io::Result<()> {
         self.check_power()?;
         match self.calls_until_power_loss {
             None => {}
@@ -253,22 +259,23 @@ impl SimDisk {
                 self.powered_off.send_replace(true);
                 return Err(stale_handle_error());
             }
-            Some(spare) => self.calls_until_power_loss = Some(spare - 1),
+            Some(calls_to_skip) => self.calls_until_power_loss = Some(calls_to_skip - 1),
         }
-        if self.is_full && needs_room {
+        if self.is_full && needs_space {
             self.faults.hit_count += 1;
             return Err(io::Error::from_raw_os_error(ENOSPC));
         }
-        match on {
+        match op {
             FileOp::Write => self.counts.writes += 1,
             FileOp::Sync | FileOp::SyncData => self.counts.syncs += 1,
             FileOp::DirChange => self.counts.dir_changes += 1,
             FileOp::Open => {}
         }
-        self.faults.intercept(on)
+        self.faults.intercept(op)
     }
 
-    /// For what is opened. It changes nothing, so that the power does not go here.
+    /// Simulates allocating a descriptor. This changes nothing on disk, so it never triggers a
+    /// power loss.
     fn take_descriptor(&mut self) -> io::Result<()> {
         self.check_power()?;
         self.faults.intercept(FileOp::Open)
@@ -276,18 +283,18 @@ impl SimDisk {
 
     fn find(&self, path: &Path) -> io::Result<usize> {
         self.check_power()?;
-        let mut at = ROOT_INODE;
+        let mut inode = ROOT_INODE;
         for component in path.components() {
             let Component::Normal(name) = component else { continue };
-            let Inode::Dir { names, .. } = &self.inodes[at] else {
+            let Inode::Dir { names, .. } = &self.inodes[inode] else {
                 return Err(not_found_error(path));
             };
-            at = *names.get(&*name.to_string_lossy()).ok_or_else(|| not_found_error(path))?;
+            inode = *names.get(&*name.to_string_lossy()).ok_or_else(|| not_found_error(path))?;
         }
-        Ok(at)
+        Ok(inode)
     }
 
-    /// The directory that holds `path`, and the name in it.
+    /// Returns the inode of the parent directory and the file name.
     fn parent(&self, path: &Path) -> io::Result<(usize, String)> {
         let name = path.file_name().ok_or_else(|| not_found_error(path))?;
         let dir = self.find(path.parent().unwrap_or(Path::new("")))?;
@@ -299,9 +306,9 @@ impl SimDisk {
             self.trace.update(name.as_bytes());
             self.trace.update(&[u8::from(target.is_some())]);
         }
-        // A rename needs none, and a removal gives some.
-        let needs_room = matches!(change.as_slice(), [(_, Some(_))]);
-        self.begin_op(FileOp::DirChange, needs_room)?;
+        // Only creating an entry needs free space; renames and removals do not.
+        let needs_space = matches!(change.as_slice(), [(_, Some(_))]);
+        self.begin_op(FileOp::DirChange, needs_space)?;
         let Inode::Dir { names, pending, .. } = &mut self.inodes[dir] else {
             return Err(io::Error::from(io::ErrorKind::NotADirectory));
         };
@@ -312,37 +319,37 @@ impl SimDisk {
 
     fn create(&mut self, path: &Path, inode: Inode) -> io::Result<usize> {
         let (dir, name) = self.parent(path)?;
-        let made = self.inodes.len();
-        self.change_dir(dir, vec![(name, Some(made))])?;
+        let new_inode = self.inodes.len();
+        self.change_dir(dir, vec![(name, Some(new_inode))])?;
         self.inodes.push(inode);
-        Ok(made)
+        Ok(new_inode)
     }
 
     fn sync(&mut self, inode: usize) -> io::Result<()> {
         self.trace.update(&inode.to_be_bytes());
-        let on = match self.inodes[inode] {
+        let op = match self.inodes[inode] {
             Inode::Dir { .. } => FileOp::Sync,
             Inode::File { .. } => FileOp::SyncData,
         };
-        let failed = self.begin_op(on, false);
+        let result = self.begin_op(op, false);
         if self.check_power().is_err() {
-            return failed;
+            return result;
         }
         match &mut self.inodes[inode] {
             Inode::Dir { durable, pending, .. } => {
                 let pending = std::mem::take(pending);
-                if failed.is_ok() {
+                if result.is_ok() {
                     pending.iter().for_each(|change| apply_dir_change(durable, change));
                 }
             }
             Inode::File { durable, pending, .. } => {
                 let pending = std::mem::take(pending);
-                if failed.is_ok() {
+                if result.is_ok() {
                     pending.iter().for_each(|change| change.apply(durable));
                 }
             }
         }
-        failed
+        result
     }
 
     fn change_file(&mut self, inode: usize, mut change: FileChange) -> io::Result<()> {
@@ -354,12 +361,12 @@ impl SimDisk {
             }
             FileChange::SetLen(size) => self.trace.update(&size.to_be_bytes()),
         }
-        let needs_room = matches!(change, FileChange::Write { .. });
-        let failed = self.begin_op(FileOp::Write, needs_room);
-        if failed.is_err() {
+        let needs_space = matches!(change, FileChange::Write { .. });
+        let result = self.begin_op(FileOp::Write, needs_space);
+        if result.is_err() {
             match &mut change {
                 FileChange::Write { bytes, .. } => bytes.truncate(bytes.len() / 2),
-                FileChange::SetLen(_) => return failed,
+                FileChange::SetLen(_) => return result,
             }
         }
         let Inode::File { content, pending, .. } = &mut self.inodes[inode] else {
@@ -367,7 +374,7 @@ impl SimDisk {
         };
         change.apply(content);
         pending.push(change);
-        failed
+        result
     }
 
     fn content(&self, inode: usize) -> io::Result<&Vec<u8>> {
@@ -378,7 +385,7 @@ impl SimDisk {
     }
 }
 
-/// The door's side; each does what the method of `Files` of the same name does.
+/// The simulated counterparts of the methods of `Files`.
 impl SimFiles {
     pub(super) fn open(&self, path: &Path, mode: OpenMode) -> io::Result<SimFile> {
         let mut state = self.state();
@@ -404,18 +411,18 @@ impl SimFiles {
         state.content(state.find(path)?).map(|content| content.len() as u64)
     }
 
-    /// Time does not pass here: what [`SimFiles::set_modified`] said.
+    /// Returns the time set by [`SimFiles::set_modified`]. Writes do not update it.
     pub(super) fn modified_ms(&self, path: &Path) -> io::Result<Option<i64>> {
         let state = self.state();
         let inode = state.find(path)?;
         Ok(state.modified_ms.get(&inode).copied())
     }
 
-    /// Says when a file was last changed.
-    pub fn set_modified(&self, path: &Path, at_ms: i64) -> io::Result<()> {
+    /// Sets a file's modification time.
+    pub fn set_modified(&self, path: &Path, modified_ms: i64) -> io::Result<()> {
         let mut state = self.state();
         let inode = state.find(path)?;
-        state.modified_ms.insert(inode, at_ms);
+        state.modified_ms.insert(inode, modified_ms);
         Ok(())
     }
 
@@ -426,8 +433,10 @@ impl SimFiles {
             return Err(io::Error::from(io::ErrorKind::NotADirectory));
         };
         let is_dir = |inode: usize| matches!(state.inodes[inode], Inode::Dir { .. });
-        let entry =
-            |(name, at): (&String, &usize)| DirEntry { name: name.clone(), is_dir: is_dir(*at) };
+        let entry = |(name, child): (&String, &usize)| DirEntry {
+            name: name.clone(),
+            is_dir: is_dir(*child),
+        };
         Ok(names.iter().map(entry).collect())
     }
 
@@ -455,7 +464,7 @@ impl SimFiles {
         state.change_dir(from_dir, vec![(from_name, None)])
     }
 
-    /// A file, or a directory with all that is in it.
+    /// Removes a file, or a directory recursively.
     pub(super) fn remove(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state();
         state.find(path)?;
@@ -486,7 +495,7 @@ impl SimFiles {
     pub(super) fn lock(&self, path: &Path) -> io::Result<SimLock> {
         self.open(path, OpenMode::Create)?;
         let mut state = self.state();
-        if state.locks.iter().any(|held| held == path) {
+        if state.locks.iter().any(|locked_path| locked_path == path) {
             return Err(io::Error::from(io::ErrorKind::WouldBlock));
         }
         state.locks.push(path.to_owned());
@@ -494,7 +503,7 @@ impl SimFiles {
     }
 }
 
-/// A held lock; dropping gives it back, unless a crash already did.
+/// A simulated file lock, released on drop or by a crash.
 pub struct SimLock {
     files: SimFiles,
     path: PathBuf,
@@ -502,7 +511,7 @@ pub struct SimLock {
 }
 
 impl SimLock {
-    /// No crash has taken it.
+    /// Whether there has been no crash or kill since the lock was acquired.
     pub(super) fn is_current(&self) -> bool {
         self.files.state().generation == self.generation
     }
@@ -512,7 +521,7 @@ impl Drop for SimLock {
     fn drop(&mut self) {
         let mut state = self.files.state();
         if state.generation == self.generation {
-            state.locks.retain(|held| *held != self.path);
+            state.locks.retain(|locked_path| *locked_path != self.path);
         }
     }
 }
@@ -536,7 +545,7 @@ impl SimFile {
         if state.generation == self.generation { Ok(state) } else { Err(stale_handle_error()) }
     }
 
-    /// Bytes read; fewer than asked at the end of the file.
+    /// Returns the number of bytes read, which is less than requested at the end of the file.
     pub(super) fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         let state = self.state()?;
         let content = state.content(self.inode)?;

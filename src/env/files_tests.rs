@@ -1,4 +1,4 @@
-//! Behaviours of the simulated files, and of both sides of the door.
+//! Tests of the simulated file system, and of its agreement with the real one.
 
 use super::*;
 use crate::env::{File, Files, is_resource_shortage};
@@ -59,24 +59,25 @@ fn a_kill_keeps_the_page_cache_and_frees_the_lock() {
     sim.kill();
     assert_eq!(files.read(&path("a")).unwrap(), b"cached");
     assert!(file.write_all_at(&[b"x"], 0).is_err(), "a handle of before is stale");
-    let again = files.lock(&path(".lock")).unwrap();
+    let new_lock = files.lock(&path(".lock")).unwrap();
     drop(lock);
     assert!(files.lock(&path(".lock")).is_err(), "the old guard does not free the new lock");
-    drop(again);
+    drop(new_lock);
     assert!(files.lock(&path(".lock")).is_ok());
 }
 
 #[test]
 fn atomic_replacement_leaves_old_or_new() {
-    let seen = (0..64).map(|seed| {
+    let contents = (0..64).map(|seed| {
         let (sim, files) = sim_disk();
         files.write_atomic(&path("a"), b"old").unwrap();
-        sim.inject_fault(FileOp::Sync, 1, 5); // the directory's fsync: the rename may be lost
+        // Fail the directory's fsync, so that the rename may be lost.
+        sim.inject_fault(FileOp::Sync, 1, 5);
         assert!(files.write_atomic(&path("a"), b"new").is_err());
         sim.crash(seed);
         files.read(&path("a")).unwrap()
     });
-    for content in seen {
+    for content in contents {
         assert!(content == b"old" || content == b"new", "{content:?}");
     }
 }
@@ -114,14 +115,14 @@ fn failed_open_is_a_resource_shortage_but_failed_fsync_is_not() {
         sim.inject_fault(FileOp::Open, 0, errno);
         assert!(is_resource_shortage(&files.open(&path("b"), OpenMode::Create).err().unwrap()));
         assert!(!files.exists(&path("b")));
-        // It waits for a while, not for ever.
+        // `sync_dir` retries only a limited number of times.
         (0..7).for_each(|_| sim.inject_fault(FileOp::Open, 0, errno));
         assert!(is_resource_shortage(&files.sync_dir(Path::new(DIR)).unwrap_err()));
         files.sync_dir(Path::new(DIR)).unwrap();
         sim.inject_fault(FileOp::SyncData, 0, errno);
         assert!(!is_resource_shortage(&file.sync_data().unwrap_err()), "what it dropped is lost");
     }
-    // ENOSPC, EDQUOT: of a thin volume, or a server's disk.
+    // fsync reports ENOSPC or EDQUOT on thin-provisioned volumes and network file systems.
     for errno in [28, 122] {
         sim.inject_fault(FileOp::SyncData, 0, errno);
         assert_eq!(file.sync_data().unwrap_err().kind(), io::ErrorKind::Other, "{errno}");

@@ -1,19 +1,21 @@
-//! Whether there is memory for more lasting state: partitions, groups, producers.
+//! Decides whether there is memory for more long-lived state: partitions, groups and producers.
 //!
-//! State has too many shapes to be counted where it is made, so this measures the process instead.
+//! There are too many kinds of state to account for individually, so this measures the process's
+//! memory instead. Code that adds such state checks [`Headroom`] first (decision D12).
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use super::{Env, Instant, heap};
 
-/// Requests add only a few megabytes of state in this time.
+/// How long a measurement is reused. Requests add only a few megabytes of state in this time.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
-/// Giving freed memory back takes milliseconds, during which other threads cannot allocate.
+/// Trimming is rate-limited because it blocks other threads' allocations for milliseconds.
 const TRIM_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The share of a memory ceiling that state may take. The default has no limit. Cloning shares it.
+/// The part of the memory ceiling that is available to long-lived state. The default is unlimited.
+/// Clones share one meter.
 #[derive(Clone, Default)]
 pub struct Headroom(Option<Arc<MemoryMeter>>);
 
@@ -33,7 +35,8 @@ struct MemorySample {
 }
 
 impl Headroom {
-    /// - `in_flight_bytes`: what requests hold for the moment, which has a limit of its own.
+    /// `in_flight_bytes` returns the memory held by requests in flight. It has a separate limit and
+    /// is subtracted from the measurement.
     pub fn new(
         env: Env,
         limit_bytes: u64,
@@ -43,17 +46,18 @@ impl Headroom {
         Self(Some(Arc::new(MemoryMeter { env, limit_bytes, in_flight_bytes, sample })))
     }
 
+    /// Whether long-lived state exceeds its limit.
     pub fn is_exhausted(&self) -> bool {
         self.0.as_ref().is_some_and(|meter| !meter.fits(0, meter.limit_bytes))
     }
 
-    /// Whether state has grown by another quarter. What ordinary clients cannot work without, and
-    /// what they do not ask for a second time, is refused only then.
+    /// Whether state exceeds its limit by more than a quarter. Operations that ordinary clients
+    /// depend on, or do not retry, are rejected only at this point.
     pub fn is_critical(&self) -> bool {
         self.is_critical_with(0)
     }
 
-    /// Whether `bytes` more would make it critical.
+    /// Whether adding `bytes` would make memory use critical.
     pub fn is_critical_with(&self, bytes: u64) -> bool {
         self.0.as_ref().is_some_and(|meter| !meter.fits(bytes, meter.limit_bytes / 4 * 5))
     }
@@ -93,7 +97,7 @@ impl MemoryMeter {
         heap::anonymous_bytes(&self.env.files).saturating_sub((self.in_flight_bytes)() as u64)
     }
 
-    /// Whether `interval` has passed since `last`, which then becomes the present.
+    /// Whether `interval` has passed since `last`. If so, `last` is set to the current time.
     fn is_due(&self, last: &mut Option<Instant>, interval: Duration) -> bool {
         let now = self.env.clock.now();
         let is_due = last.is_none_or(|last| now - last >= interval);

@@ -1,17 +1,18 @@
-//! Memory that was freed goes back to the system. glibc keeps what is freed below the end of its heaps,
-//! so that a broker which was busy once would stay as large for ever.
-//! May not live here: how much anybody may take.
+//! Tunes the allocator and returns freed memory to the operating system.
+//!
+//! glibc retains freed memory unless it lies at the top of a heap, so without trimming a broker
+//! would stay at its peak size forever. Memory budgets do not belong here.
 
 use std::time::Duration;
 
 use super::{Env, Files};
 
-/// Up to this ceiling, memory is saved at some cost in speed.
+/// With a memory ceiling up to this size, the broker trades some speed for lower memory use.
 pub const LOW_CEILING_BYTES: u64 = 1 << 30;
-/// A process of this size has nothing worth giving back.
+/// A process up to this resident size is not worth trimming.
 const TRIM_THRESHOLD_KIB: u64 = 32 << 10;
 const TRIM_INTERVAL: Duration = Duration::from_secs(5);
-/// While what there is stays in use, it is looked at less and less.
+/// The interval doubles up to this maximum while trimming releases little memory.
 const TRIM_INTERVAL_MAX: Duration = Duration::from_secs(80);
 
 #[cfg(target_env = "gnu")]
@@ -19,15 +20,15 @@ const M_ARENA_MAX: std::ffi::c_int = -8;
 
 #[cfg(target_env = "gnu")]
 unsafe extern "C" {
-    /// Any thread may call it at any time; who allocates meanwhile waits, some milliseconds for a
-    /// hundred megabytes.
+    /// Safe to call from any thread at any time. Concurrent allocations block, for a few
+    /// milliseconds per hundred megabytes.
     safe fn malloc_trim(pad: usize) -> std::ffi::c_int;
-    /// Takes the allocator's own lock, and refuses what it does not know.
+    /// Safe because it takes the allocator's lock and rejects unknown parameters.
     safe fn mallopt(parameter: std::ffi::c_int, value: std::ffi::c_int) -> std::ffi::c_int;
 }
 
-/// glibc reserves 64 MiB of addresses for the heap of each thread, so that under `ulimit -v` a few
-/// threads leave none for anything else. To be called before a thread is started.
+/// Limits the number of arenas under `ulimit -v`. glibc reserves 64 MiB of address space for each
+/// thread's arena, so a few threads could exhaust the limit. Call this before spawning threads.
 pub fn tune_for_address_space_limit() {
     #[cfg(target_env = "gnu")]
     if let Some(limit) = rustix::process::getrlimit(rustix::process::Resource::As).current {
@@ -36,9 +37,9 @@ pub fn tune_for_address_space_limit() {
     }
 }
 
-/// Each thread's heap keeps up to 64 MiB that were freed, which a low memory ceiling cannot spare.
-/// Below one, threads share few heaps and large blocks go back at once. To be called before the
-/// runtimes start.
+/// Under a low memory ceiling, makes threads share a few arenas and releases large blocks
+/// immediately. By default each thread's arena retains up to 64 MiB of freed memory. Call this
+/// before the runtimes start.
 pub fn tune_for_ceiling(ceiling_bytes: u64) {
     if ceiling_bytes <= LOW_CEILING_BYTES {
         #[cfg(target_env = "gnu")]
@@ -52,56 +53,57 @@ pub fn tune_for_ceiling(ceiling_bytes: u64) {
     }
 }
 
-/// Gives what was freed back to the system now.
+/// Returns freed memory to the operating system now.
 pub(super) fn trim() {
     malloc_trim(0);
 }
 
-/// Other allocators give back by themselves.
+/// Other allocators release freed memory on their own.
 #[cfg(not(target_env = "gnu"))]
 fn malloc_trim(_pad: usize) -> std::ffi::c_int {
     0
 }
 
-/// Whether the system has so much memory at once. Who finds none when he has to ends the process.
+/// Whether an allocation of `bytes` would succeed now. Use this before a large infallible
+/// allocation, whose failure would abort the process.
 pub fn can_allocate(bytes: usize) -> bool {
-    let mut room = Vec::<u8>::new();
-    let found = room.try_reserve_exact(bytes);
-    // Or the compiler leaves out what nobody uses.
-    std::hint::black_box(&room);
-    found.is_ok()
+    let mut probe = Vec::<u8>::new();
+    let result = probe.try_reserve_exact(bytes);
+    // Keep the compiler from optimizing the unused allocation away.
+    std::hint::black_box(&probe);
+    result.is_ok()
 }
 
-/// Gives back what was freed, from time to time; never returns.
+/// Trims the heap periodically. Never returns.
 pub async fn trim_periodically(env: &Env) {
-    let mut pause = TRIM_INTERVAL;
+    let mut interval = TRIM_INTERVAL;
     loop {
-        env.clock.sleep(pause).await;
-        let before = resident_kib(&env.files);
-        let mut after = before;
-        if before > TRIM_THRESHOLD_KIB {
+        env.clock.sleep(interval).await;
+        let before_kib = resident_kib(&env.files);
+        let mut after_kib = before_kib;
+        if before_kib > TRIM_THRESHOLD_KIB {
             let _ = env.tasks.spawn_blocking(trim).await;
-            after = resident_kib(&env.files);
+            after_kib = resident_kib(&env.files);
         }
-        pause = next_trim_interval(pause, before, after);
+        interval = next_trim_interval(interval, before_kib, after_kib);
     }
 }
 
-fn next_trim_interval(pause: Duration, before_kib: u64, after_kib: u64) -> Duration {
+fn next_trim_interval(interval: Duration, before_kib: u64, after_kib: u64) -> Duration {
     let is_in_use = before_kib > TRIM_THRESHOLD_KIB && after_kib > before_kib - before_kib / 16;
-    if is_in_use { (2 * pause).min(TRIM_INTERVAL_MAX) } else { TRIM_INTERVAL }
+    if is_in_use { (2 * interval).min(TRIM_INTERVAL_MAX) } else { TRIM_INTERVAL }
 }
 
 fn resident_kib(files: &Files) -> u64 {
     status_kib(files, "VmRSS:")
 }
 
-/// The memory that the kernel cannot take back, as it can the pages of files.
+/// The resident anonymous memory, which unlike file pages the kernel cannot reclaim.
 pub(super) fn anonymous_bytes(files: &Files) -> u64 {
     status_kib(files, "RssAnon:") << 10
 }
 
-/// 0 where the system does not say.
+/// Reads a field of `/proc/self/status`; 0 if it is unavailable.
 fn status_kib(files: &Files, field: &str) -> u64 {
     let status = files.read("/proc/self/status".as_ref()).unwrap_or_default();
     let status = String::from_utf8_lossy(&status);
@@ -115,8 +117,8 @@ mod tests {
 
     #[test]
     fn trimming_backs_off_only_while_it_releases_nothing() {
-        let seconds = |pause, before_mib: u64, after_mib: u64| {
-            next_trim_interval(Duration::from_secs(pause), before_mib << 10, after_mib << 10)
+        let seconds = |interval, before_mib: u64, after_mib: u64| {
+            next_trim_interval(Duration::from_secs(interval), before_mib << 10, after_mib << 10)
                 .as_secs()
         };
         assert_eq!(seconds(5, 12, 12), 5, "small");
@@ -141,10 +143,10 @@ mod tests {
         }
         setrlimit(Resource::As, Rlimit { current: Some(900 << 20), maximum: None }).unwrap();
         tune_for_address_space_limit();
-        let all = std::sync::Barrier::new(THREADS);
+        let barrier = std::sync::Barrier::new(THREADS);
         std::thread::scope(|scope| {
             for _ in 0..THREADS {
-                scope.spawn(|| (can_allocate(100), all.wait()));
+                scope.spawn(|| (can_allocate(100), barrier.wait()));
             }
         });
         assert!(can_allocate(300 << 20));
@@ -152,10 +154,10 @@ mod tests {
 
     #[test]
     fn threads_do_not_use_up_a_limited_address_space() {
-        let mut other = std::process::Command::new(std::env::current_exe().unwrap());
-        other.args(["--ignored", "heap::tests::under_a_limit"]).env("OTTLA_TEST_LIMITED", "1");
-        let said = String::from_utf8(other.output().unwrap().stdout).unwrap();
-        assert!(said.contains("1 passed"), "{said}");
+        let mut child = std::process::Command::new(std::env::current_exe().unwrap());
+        child.args(["--ignored", "heap::tests::under_a_limit"]).env("OTTLA_TEST_LIMITED", "1");
+        let stdout = String::from_utf8(child.output().unwrap().stdout).unwrap();
+        assert!(stdout.contains("1 passed"), "{stdout}");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Locks of directories: one process at a time, and one node in it.
+//! Lock files, which reserve a directory for one node in one process.
 
 use std::fs;
 use std::io;
@@ -11,12 +11,14 @@ use rustix::io::Errno;
 use super::Files;
 use super::files_sim::SimLock;
 
-/// File systems whose servers keep both kinds of locks as one, and so would refuse the second of
-/// them: NFS, CIFS, SMB2.
+/// The `statfs` magic numbers of NFS, CIFS and SMB2. Their servers treat `flock` and POSIX locks as
+/// the same lock, so taking the second would fail.
 const UNIFIED_LOCK_FILE_SYSTEMS: [u32; 3] = [0x6969, 0xff53_4d42, 0xfe53_4d42];
 
-/// Holds a lock file's lock; dropping gives it back, and removes the file if the lock made it and
-/// was not to be kept: whoever only looked leaves no trace.
+/// An exclusive lock on a file, released on drop.
+///
+/// If locking created the file, dropping also removes it unless [`FileLock::keep_file`] was called.
+/// A caller that only inspects a directory therefore leaves it unchanged.
 pub struct FileLock {
     files: Files,
     path: PathBuf,
@@ -30,7 +32,7 @@ enum LockHandle {
 }
 
 impl FileLock {
-    /// The file stays from now on.
+    /// Leaves the file in place when the lock is dropped.
     #[must_use]
     pub fn keep_file(mut self) -> Self {
         self.remove_on_drop = false;
@@ -45,19 +47,20 @@ impl Drop for FileLock {
             LockHandle::Sim(lock) => lock.is_current(),
         };
         if self.remove_on_drop && is_current {
-            // Before the lock goes. What stays is an empty file.
+            // Remove the file while the lock is still held. A failure only leaves an empty file.
             let _ = self.files.remove_file(&self.path);
         }
     }
 }
 
 impl Files {
-    /// Takes the exclusive lock of `path` (made if missing) until the result is dropped.
+    /// Locks `path` exclusively, creating the file if it is missing.
     ///
     /// # Errors
-    /// `WouldBlock` when another process, a JVM included, or another node in this one holds it.
+    /// `WouldBlock` if another process (including a JVM) or another node in this process holds the
+    /// lock.
     pub fn lock(&self, path: &Path) -> io::Result<FileLock> {
-        let (held, is_trace) = match self {
+        let (handle, remove_on_drop) = match self {
             Self::Sim(sim) => {
                 let is_new = !sim.exists(path);
                 (LockHandle::Sim(sim.lock(path)?), is_new)
@@ -65,45 +68,41 @@ impl Files {
             Self::Real => loop {
                 let (file, is_new) = open_or_create(path)?;
                 let file = lock_exclusive(file)?;
-                // Whoever held it may have removed it between our two steps.
-                let of_path = fs::metadata(path).map(|found| found.ino()).ok();
-                if of_path == Some(file.metadata()?.ino()) {
+                // The previous holder may have removed the file between the open and the lock.
+                let path_inode = fs::metadata(path).map(|metadata| metadata.ino()).ok();
+                if path_inode == Some(file.metadata()?.ino()) {
                     break (LockHandle::Real(file), is_new);
                 }
             },
         };
-        Ok(FileLock {
-            files: self.clone(),
-            path: path.to_owned(),
-            remove_on_drop: is_trace,
-            handle: held,
-        })
+        Ok(FileLock { files: self.clone(), path: path.to_owned(), remove_on_drop, handle })
     }
 }
 
+/// Returns the file and whether this call created it.
 fn open_or_create(path: &Path) -> io::Result<(fs::File, bool)> {
     match fs::OpenOptions::new().create_new(true).write(true).open(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-            let there = fs::OpenOptions::new().create(true).truncate(false).write(true).open(path);
-            there.map(|file| (file, false))
+            let existing =
+                fs::OpenOptions::new().create(true).truncate(false).write(true).open(path);
+            existing.map(|file| (file, false))
         }
-        made => made.map(|file| (file, true)),
+        created => created.map(|file| (file, true)),
     }
 }
 
-/// Two locks: a JVM takes the POSIX one of the whole file and does not see the other, which in turn
-/// keeps out other nodes in this process.
+/// Takes two locks. The POSIX lock on the whole file excludes a JVM, which does not see `flock`.
+/// The `flock` excludes other nodes in this process.
 fn lock_exclusive(file: fs::File) -> Result<fs::File, Errno> {
     if let Err(errno) = flock(&file, FlockOperation::NonBlockingLockExclusive) {
         if errno == Errno::WOULDBLOCK {
-            // The holder may be in this process, which loses its POSIX lock of a file as soon as it
-            // closes any descriptor of it.
+            // Leak the descriptor. The holder may be in this process, and closing any descriptor of
+            // a file releases the process's POSIX lock on it.
             std::mem::forget(file);
         }
         return Err(errno);
     }
-    if fstatfs(&file)
-        .is_ok_and(|system| UNIFIED_LOCK_FILE_SYSTEMS.contains(&(system.f_type as u32)))
+    if fstatfs(&file).is_ok_and(|stats| UNIFIED_LOCK_FILE_SYSTEMS.contains(&(stats.f_type as u32)))
     {
         return Ok(file);
     }
@@ -136,14 +135,14 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(".lock");
         let is_free = || {
-            let mut other = Command::new(std::env::current_exe().unwrap());
-            other.args(["--ignored", "--exact", "env::lock::tests::in_another_process"]);
-            other.env(PATH_VARIABLE, &path).output().unwrap().status.success()
+            let mut child = Command::new(std::env::current_exe().unwrap());
+            child.args(["--ignored", "--exact", "env::lock::tests::in_another_process"]);
+            child.env(PATH_VARIABLE, &path).output().unwrap().status.success()
         };
         let lock = Files::Real.lock(&path).unwrap().keep_file();
         assert!(!is_free());
-        let again = Files::Real.lock(&path).err().map(|error| error.kind());
-        assert_eq!(again, Some(io::ErrorKind::WouldBlock));
+        let second_attempt = Files::Real.lock(&path).err().map(|error| error.kind());
+        assert_eq!(second_attempt, Some(io::ErrorKind::WouldBlock));
         assert!(!is_free(), "a refused one took it away");
         drop(lock);
         assert!(is_free());

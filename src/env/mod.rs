@@ -1,7 +1,19 @@
-//! The doors: clock, random, files, network, tasks and threads, standard streams, signals. Every outside effect of the
-//! broker goes through one of them, so that a test can run a node on virtual time, seeded
-//! random and simulated files. `clippy.toml` closes the originals everywhere else.
-//! May not live here: what a file or a socket means.
+//! The node's interfaces to the outside world: clock, randomness, files, network and tasks.
+//!
+//! Every side effect of the broker goes through this module. The interfaces in [`Env`] have a real
+//! and a simulated implementation, so that a test can run a whole node deterministically.
+//! `clippy.toml` forbids the underlying std and tokio calls elsewhere.
+//!
+//! - Time and randomness: `clock`, `random`.
+//! - Files: `files`, `lock`, `file_cache` (the page cache), `shortage` (retriable errors).
+//! - Network: `net`.
+//! - Tasks and threads: `tasks`, `standby_thread`.
+//! - Memory: `heap` (the allocator), `headroom` (the memory ceiling).
+//! - The process: `process`, `signals`, `descriptors`, `container`, and `background_writer` for
+//!   stdout and stderr.
+//! - Simulation: `files_sim`, `faults`, `net_sim`, `seeds`, `trace_hash`.
+//!
+//! Code that interprets the contents of a file or a connection does not belong here.
 
 #![expect(clippy::disallowed_methods, reason = "the doors are where the originals are used")]
 
@@ -46,7 +58,7 @@ pub use signals::{Signals, TerminationSignal};
 pub use tasks::{Tasks, try_map_parallel};
 pub use trace::TraceHash;
 
-/// All doors of one node. Cloning shares them.
+/// The interfaces of one node. Clones share the same state.
 #[derive(Clone)]
 pub struct Env {
     pub clock: Clock,

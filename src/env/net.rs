@@ -1,5 +1,7 @@
-//! The network door: a listener in two steps (bind, then listen) and a byte stream.
-//! The simulated side is in `net_sim.rs`.
+//! The network interface: listeners, which bind and listen in separate steps, and byte streams.
+//!
+//! Methods return the operating system's error unless they document otherwise. The simulated
+//! implementation is in `net_sim.rs`.
 
 use std::io::{self, IoSlice};
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -16,14 +18,14 @@ use tokio::net::{TcpListener, TcpStream};
 use super::FileSlice;
 use super::net_sim::{SimBoundSocket, SimListener, SimNet};
 
-/// How sockets are made.
+/// The real network or a simulated one.
 #[derive(Clone)]
 pub enum Net {
     Real {
-        /// Accept queue of each listener (`socket.listen.backlog.size`).
+        /// The length of each listener's accept queue (`socket.listen.backlog.size`).
         backlog: u32,
     },
-    /// In-memory streams ([`Stream::pair`]) between the nodes and clients that share it.
+    /// In-memory streams ([`Stream::pair`]) between the nodes and clients that share the network.
     Sim(SimNet),
 }
 
@@ -33,17 +35,14 @@ impl Default for Net {
     }
 }
 
-/// An address that is taken but does not accept yet: the port is known, clients are refused.
+/// A socket that is bound but not listening yet: its port is known, but connections are refused.
 pub enum BoundSocket {
     Real { socket: Socket, backlog: u32 },
     Sim(SimBoundSocket),
 }
 
 impl Net {
-    /// Takes `address` (port 0: a free one). `[::]` is every address, those of IPv4 too.
-    ///
-    /// # Errors
-    /// What the system says, `AddrInUse` above all.
+    /// Binds `address`. Port 0 picks a free port, and `[::]` covers IPv4 as well as IPv6.
     pub fn bind(&self, address: SocketAddr) -> io::Result<BoundSocket> {
         let backlog = match self {
             Self::Real { backlog } => *backlog,
@@ -51,8 +50,8 @@ impl Net {
         };
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
         socket.set_reuse_address(true)?;
-        // Connections inherit it: a peer whose machine is gone is found out, also where a silent
-        // connection may last for ever.
+        // Accepted connections inherit keepalive, which detects a dead peer even if idle
+        // connections never time out.
         socket.set_keepalive(true)?;
         if address.is_ipv6() && address.ip().is_unspecified() {
             socket.set_only_v6(false)?;
@@ -62,10 +61,10 @@ impl Net {
         Ok(BoundSocket::Real { socket, backlog })
     }
 
-    /// Connects to the first address of `host:port` that answers.
+    /// Connects to the first reachable address of `host:port`.
     ///
     /// # Errors
-    /// What the system says of the last address tried.
+    /// Returns the error of the last address tried.
     pub async fn connect(&self, address: &str) -> io::Result<Stream> {
         if let Self::Sim(sim) = self {
             return sim.connect(address);
@@ -75,10 +74,7 @@ impl Net {
         Ok(Stream::Tcp(stream))
     }
 
-    /// The addresses of `host`, with `port`.
-    ///
-    /// # Errors
-    /// What the system's resolver says.
+    /// Resolves `host` with the system's blocking resolver.
     pub fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
         match self {
             Self::Real { .. } => (host, port).to_socket_addrs().map(Iterator::collect),
@@ -86,7 +82,7 @@ impl Net {
         }
     }
 
-    /// The machine's own name.
+    /// The host name of this machine.
     pub fn host_name(&self) -> String {
         match self {
             Self::Real { .. } => rustix::system::uname().nodename().to_string_lossy().into_owned(),
@@ -96,8 +92,6 @@ impl Net {
 }
 
 impl BoundSocket {
-    /// # Errors
-    /// What the system says.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         let socket = match self {
             Self::Real { socket, .. } => socket,
@@ -106,10 +100,10 @@ impl BoundSocket {
         socket.local_addr()?.as_socket().ok_or_else(|| io::Error::other("not an IP address"))
     }
 
-    /// Opens the port; from here on a client that connects is served.
+    /// Starts accepting connections.
     ///
     /// # Errors
-    /// What the system says: `AddrInUse` when another listener was faster.
+    /// `AddrInUse` if another socket started listening on the port first.
     pub fn listen(self) -> io::Result<Listener> {
         match self {
             Self::Real { socket, backlog } => {
@@ -121,17 +115,17 @@ impl BoundSocket {
     }
 }
 
-/// An open port.
+/// A listening socket.
 pub enum Listener {
     Tcp(TcpListener),
     Sim(SimListener),
 }
 
 impl Listener {
-    /// The next connection, with `TCP_NODELAY` set, and the peer's address.
+    /// Accepts a connection, sets `TCP_NODELAY`, and returns it with the peer's address.
     ///
     /// # Errors
-    /// What the system says; `EMFILE` and the like pass, so the caller waits and goes on.
+    /// Errors such as `EMFILE` are transient; the caller should back off and retry.
     pub async fn accept(&self) -> io::Result<(Stream, SocketAddr)> {
         let listener = match self {
             Self::Tcp(listener) => listener,
@@ -139,12 +133,10 @@ impl Listener {
         };
         let (stream, peer) = listener.accept().await?;
         stream.set_nodelay(true)?;
-        // A socket for both families shows an IPv4 peer as `::ffff:a.b.c.d`.
+        // A dual-stack socket reports an IPv4 peer as `::ffff:a.b.c.d`.
         Ok((Stream::Tcp(stream), SocketAddr::new(peer.ip().to_canonical(), peer.port())))
     }
 
-    /// # Errors
-    /// What the system says.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         match self {
             Self::Tcp(listener) => listener.local_addr(),
@@ -153,29 +145,27 @@ impl Listener {
     }
 }
 
-/// A connection's bytes.
+/// The byte stream of a connection.
 pub enum Stream {
     Tcp(TcpStream),
     Simulated(DuplexStream),
 }
 
 impl Stream {
-    /// Two ends of an in-memory connection with `buffer` bytes each way.
-    pub fn pair(buffer: usize) -> (Self, Self) {
-        let (a, b) = tokio::io::duplex(buffer);
+    /// Creates both ends of an in-memory connection that buffers `buffer_bytes` in each direction.
+    pub fn pair(buffer_bytes: usize) -> (Self, Self) {
+        let (a, b) = tokio::io::duplex(buffer_bytes);
         (Self::Simulated(a), Self::Simulated(b))
     }
 
-    /// The address of this machine that the peer has reached; a simulated stream has none.
+    /// The local address that the peer connected to. A simulated stream has none.
     pub fn local_ip(&self) -> Option<std::net::IpAddr> {
         let Self::Tcp(stream) = self else { return None };
         Some(stream.local_addr().ok()?.ip().to_canonical())
     }
 
-    /// As `poll_write_vectored`, for bytes that more follow: they need not leave at once.
-    ///
-    /// # Errors
-    /// What the system says.
+    /// Like `poll_write_vectored`, but sets `MSG_MORE`: more data follows, so the kernel may delay
+    /// sending.
     pub fn poll_write_more(
         &mut self,
         cx: &mut Context<'_>,
@@ -186,15 +176,12 @@ impl Stream {
             Self::Simulated(stream) => return Pin::new(stream).poll_write_vectored(cx, slices),
         };
         poll_io(stream, cx, |fd| {
-            let mut nothing = SendAncillaryBuffer::default();
-            Ok(sendmsg(fd, slices, &mut nothing, SendFlags::MORE | SendFlags::NOSIGNAL)?)
+            let mut ancillary = SendAncillaryBuffer::default();
+            Ok(sendmsg(fd, slices, &mut ancillary, SendFlags::MORE | SendFlags::NOSIGNAL)?)
         })
     }
 
-    /// Ready when the peer may take something.
-    ///
-    /// # Errors
-    /// What the system says.
+    /// Polls for write readiness.
     pub fn poll_writable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
             Self::Tcp(stream) => stream.poll_write_ready(cx),
@@ -202,10 +189,11 @@ impl Stream {
         }
     }
 
-    /// Sends what the peer takes now of the first `count` bytes of `slice`, by `sendfile`.
+    /// Sends up to `count` bytes from the start of `slice` with `sendfile`, and returns the number
+    /// sent.
     ///
     /// # Errors
-    /// What the system says; `UnexpectedEof` when the file ends inside the slice.
+    /// `UnexpectedEof` if the file ends inside the slice.
     pub fn poll_send_file(
         &mut self,
         cx: &mut Context<'_>,
@@ -225,10 +213,7 @@ impl Stream {
         }
     }
 
-    /// As [`Stream::poll_send_file`], by reading and writing.
-    ///
-    /// # Errors
-    /// The same.
+    /// Like [`Stream::poll_send_file`], but copies the bytes through a buffer.
     pub fn poll_copy_file(
         &mut self,
         cx: &mut Context<'_>,
@@ -241,19 +226,19 @@ impl Stream {
         Pin::new(self).poll_write(cx, &bytes)
     }
 
-    /// Keeps the kernel from growing the socket's buffer to megabytes.
+    /// Fixes the size of the send buffer, which the kernel would otherwise grow to megabytes.
     pub fn limit_send_buffer(&self, bytes: usize) {
         if let Self::Tcp(stream) = self {
-            // A socket that refuses works as before.
+            // If this fails, the socket still works with its default buffer.
             let _ = SockRef::from(stream).set_send_buffer_size(bytes);
         }
     }
 }
 
-/// Without `sendfile`: so much is read for one write.
+/// The maximum size of one write when a file is sent without `sendfile`.
 const COPY_CHUNK_BYTES: usize = 64 << 10;
 
-/// Runs `io` while the socket can be written to.
+/// Runs `io` once the socket is writable, retrying on `WouldBlock` and `Interrupted`.
 fn poll_io(
     stream: &TcpStream,
     cx: &mut Context<'_>,
@@ -264,7 +249,7 @@ fn poll_io(
         match stream.try_io(Interest::WRITABLE, || io(stream.as_fd())) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            done => return Poll::Ready(done),
+            result => return Poll::Ready(result),
         }
     }
 }
@@ -334,8 +319,8 @@ mod tests {
         let bound = net.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = bound.local_addr().unwrap().to_string();
         let listener = bound.listen().unwrap();
-        let (near, accepted) = tokio::join!(net.connect(&address), listener.accept());
-        let (Ok(_near), Ok((Stream::Tcp(stream), _))) = (near, accepted) else {
+        let (client, accepted) = tokio::join!(net.connect(&address), listener.accept());
+        let (Ok(_client), Ok((Stream::Tcp(stream), _))) = (client, accepted) else {
             panic!("not connected")
         };
         assert!(SockRef::from(&stream).keepalive().unwrap() && stream.nodelay().unwrap());

@@ -1,5 +1,6 @@
-//! A simulated network: ports of one machine, and in-memory streams between what listens there
-//! and what connects. Nothing is lost or reordered; a node that dies takes its streams with it.
+//! A simulated network: the ports of a single host, connected by in-memory streams.
+//!
+//! Data is never lost or reordered. A node's streams close when the node dies.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,26 +11,26 @@ use tokio::sync::mpsc;
 
 use super::net::Stream;
 
-/// Bytes that a stream holds each way.
+/// The buffer size of a stream in each direction.
 const STREAM_BUFFER_BYTES: usize = 1 << 16;
 const FIRST_EPHEMERAL_PORT: u16 = 32_768;
 
 type AcceptQueue = mpsc::UnboundedSender<(Stream, SocketAddr)>;
 
-/// The machine's ports. Cloning shares them.
+/// A simulated host's ports. Clones share the same network.
 #[derive(Clone, Default)]
 pub struct SimNet(Arc<Mutex<SimPorts>>);
 
 #[derive(Default)]
 struct SimPorts {
-    /// `None`: taken, not open.
+    /// The accept queue of each bound port, or `None` if the port is not listening yet.
     bound: BTreeMap<u16, Option<AcceptQueue>>,
-    /// Ports given to clients so far.
+    /// The source port of the most recent connection.
     last_client_port: u16,
 }
 
 impl SimNet {
-    /// Every host is this machine, unless it is written as an address.
+    /// Parses `host` as an IP address. Any host name resolves to localhost.
     pub(super) fn address(host: &str, port: u16) -> SocketAddr {
         SocketAddr::new(host.parse().unwrap_or(Ipv4Addr::LOCALHOST.into()), port)
     }
@@ -51,15 +52,15 @@ impl SimNet {
         let port = address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
         let port: u16 = port.ok_or(io::ErrorKind::InvalidInput)?;
         let mut ports = self.ports();
-        let own_port = ports.last_client_port.wrapping_add(1);
-        let Some(Some(calls)) = ports.bound.get(&port) else {
+        let client_port = ports.last_client_port.wrapping_add(1);
+        let Some(Some(accept_queue)) = ports.bound.get(&port) else {
             return Err(io::ErrorKind::ConnectionRefused.into());
         };
-        let (near, far) = Stream::pair(STREAM_BUFFER_BYTES);
-        let peer = Self::address("", own_port);
-        calls.send((far, peer)).map_err(|_| io::ErrorKind::ConnectionRefused)?;
-        ports.last_client_port = own_port;
-        Ok(near)
+        let (client, server) = Stream::pair(STREAM_BUFFER_BYTES);
+        let peer = Self::address("", client_port);
+        accept_queue.send((server, peer)).map_err(|_| io::ErrorKind::ConnectionRefused)?;
+        ports.last_client_port = client_port;
+        Ok(client)
     }
 
     fn ports(&self) -> MutexGuard<'_, SimPorts> {
@@ -67,7 +68,7 @@ impl SimNet {
     }
 }
 
-/// A taken port; given back when dropped.
+/// A bound port, released on drop.
 pub struct SimBoundSocket {
     net: SimNet,
     address: SocketAddr,
@@ -79,9 +80,9 @@ impl SimBoundSocket {
     }
 
     pub(super) fn listen(self) -> SimListener {
-        let (sender, calls) = mpsc::unbounded_channel();
+        let (sender, incoming) = mpsc::unbounded_channel();
         self.net.ports().bound.insert(self.address.port(), Some(sender));
-        SimListener { socket: self, incoming: tokio::sync::Mutex::new(calls) }
+        SimListener { socket: self, incoming: tokio::sync::Mutex::new(incoming) }
     }
 }
 
@@ -91,7 +92,7 @@ impl Drop for SimBoundSocket {
     }
 }
 
-/// An open port.
+/// A listening port.
 pub struct SimListener {
     socket: SimBoundSocket,
     incoming: tokio::sync::Mutex<mpsc::UnboundedReceiver<(Stream, SocketAddr)>>,
@@ -103,9 +104,9 @@ impl SimListener {
     }
 
     pub(super) async fn accept(&self) -> io::Result<(Stream, SocketAddr)> {
-        let call = self.incoming.lock().await.recv().await;
-        // The sender stays among the ports for as long as the listener lives.
-        call.ok_or_else(|| io::ErrorKind::NotConnected.into())
+        let connection = self.incoming.lock().await.recv().await;
+        // This cannot fail: the port table holds the sender for as long as the listener exists.
+        connection.ok_or_else(|| io::ErrorKind::NotConnected.into())
     }
 }
 
@@ -123,12 +124,12 @@ mod tests {
         assert!(net.bind(address).is_err(), "taken");
         assert!(net.connect(&address.to_string()).await.is_err(), "not open");
         let listener = bound.listen().unwrap();
-        let mut near = net.connect(&address.to_string()).await.unwrap();
-        let (mut far, _) = listener.accept().await.unwrap();
-        near.write_all(b"x").await.unwrap();
-        assert_eq!(far.read_u8().await.unwrap(), b'x');
-        drop(far);
-        assert_eq!(near.read(&mut [0]).await.unwrap(), 0, "closed by the peer");
+        let mut client = net.connect(&address.to_string()).await.unwrap();
+        let (mut server, _) = listener.accept().await.unwrap();
+        client.write_all(b"x").await.unwrap();
+        assert_eq!(server.read_u8().await.unwrap(), b'x');
+        drop(server);
+        assert_eq!(client.read(&mut [0]).await.unwrap(), 0, "closed by the peer");
         drop(listener);
         assert!(net.connect(&address.to_string()).await.is_err(), "closed");
         assert!(net.bind(address).is_ok(), "free");

@@ -1,9 +1,9 @@
-//! Standard output and error. Whether anybody reads them is not ours to say: who writes a line goes
-//! on, a thread of its own brings it there.
+//! Writes lines to stdout or stderr from a background thread, so that a stalled reader cannot block
+//! the broker.
 //!
-//! tracing-appender does the same for logs, but not this: its end prints to stdout when the reader is
-//! stuck, so that it hangs or panics there; an abort loses the line that says why; and its queue
-//! counts lines, not bytes.
+//! tracing-appender is not used for three reasons. Its shutdown prints to stdout when the reader is
+//! stalled, which hangs or panics. An abort loses the line that explains it. And its queue is
+//! bounded in lines, not in bytes.
 
 use std::collections::VecDeque;
 use std::io;
@@ -14,16 +14,16 @@ use std::time::Duration;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 
-/// Bytes that may wait for the reader.
 const QUEUE_BYTES_MAX: usize = 1 << 20;
-/// What a line costs beside its bytes.
+/// The memory that a queued line needs in addition to its text.
 const LINE_OVERHEAD_BYTES: usize = size_of::<Vec<u8>>();
-/// A pipe takes as much whole or not at all, so that the lines of several processes do not mix.
+/// Pipe writes up to this size (`PIPE_BUF`) are atomic, so lines of different processes do not
+/// interleave.
 const ATOMIC_WRITE_BYTES: usize = 4096;
-/// How long a writer waits for a reader that has kept up until now.
+/// How long a caller waits for a reader that has kept up so far.
 const WRITE_TIMEOUT: Duration = Duration::from_millis(50);
 
-/// A stream of lines that holds nobody up. Cloning shares it.
+/// A line writer that drops lines instead of blocking on a stalled reader. Clones share one queue.
 #[derive(Clone)]
 pub struct BackgroundWriter(Arc<LineChannel>);
 
@@ -37,15 +37,15 @@ struct LineChannel {
 #[derive(Default)]
 struct LineQueue {
     lines: VecDeque<Vec<u8>>,
-    /// Of `lines`, each with its [`LINE_BYTES`].
+    /// The size of `lines`, including [`LINE_OVERHEAD_BYTES`] for each.
     size_bytes: usize,
-    /// Lines taken in since the start, and those of them that are written or given up.
+    /// Running totals. A line is completed once it has been written or its write has failed.
     enqueued_lines: u64,
     completed_lines: u64,
-    /// Lines that found no room and were not told of yet. Until they are, no other is taken, so that
-    /// the log has one gap, with its size where it is.
+    /// The number of dropped lines that have not been reported yet. Until they are, all new lines
+    /// are dropped too, so that the log has a single gap and the report marks its position.
     dropped_lines: u64,
-    /// Somebody has waited in vain, and nobody does again before all is written.
+    /// Set when a wait has timed out. Callers then stop waiting until the queue has drained.
     is_reader_slow: bool,
 }
 
@@ -61,40 +61,40 @@ impl LineQueue {
 }
 
 impl BackgroundWriter {
-    /// - `tell_lost`: called with the number of lines that found no room, once there is some; what it
-    ///   writes here comes after the lines before the gap.
+    /// Spawns the writer thread.
     ///
-    /// # Errors
-    /// What the system says when it cannot start a thread.
+    /// Once the queue has drained, `report_dropped` is called with the number of lines that were
+    /// dropped. Anything that it writes appears at the position of the gap.
     pub fn new(
         name: &str,
         stream: impl AsFd + Send + 'static,
-        tell_lost: impl Fn(u64) + Send + 'static,
+        report_dropped: impl Fn(u64) + Send + 'static,
     ) -> io::Result<Self> {
-        let shared = Arc::new(LineChannel::default());
-        let mine = shared.clone();
-        let carry = move || mine.run_writer(&stream, &tell_lost);
+        let channel = Arc::new(LineChannel::default());
+        let thread_channel = channel.clone();
+        let run = move || thread_channel.run_writer(&stream, &report_dropped);
         let builder = std::thread::Builder::new().name(name.to_owned()).stack_size(256 << 10);
-        builder.spawn(carry).map(|_| Self(shared))
+        builder.spawn(run).map(|_| Self(channel))
     }
 
-    /// Hands a line over, with its end. One that finds no room is counted instead.
+    /// Queues `line`, which includes its newline. If the queue stays full, the line is dropped and
+    /// counted.
     pub fn write(&self, line: &[u8]) {
         drop(self.0.enqueue(line));
     }
 
-    /// As [`Outlet::write`], for what may be the last word of the process: returns when it is
-    /// written, as long as the reader keeps up.
+    /// Like [`Self::write`], but waits until the line is written unless the reader is slow. Use it
+    /// for lines that may be the last before the process exits.
     pub fn write_through(&self, line: &[u8]) {
         let queue = self.0.enqueue(line);
-        let mine = queue.enqueued_lines;
-        drop(self.0.wait_briefly(queue, |queue| queue.completed_lines >= mine));
+        let line_number = queue.enqueued_lines;
+        drop(self.0.wait_briefly(queue, |queue| queue.completed_lines >= line_number));
     }
 
-    /// Returns when all is written, or after `patience`.
-    pub fn flush(&self, patience: Duration) {
-        let waits = |queue: &mut LineQueue| !queue.is_drained();
-        drop(self.0.lines_written.wait_timeout_while(self.0.lock(), patience, waits));
+    /// Waits until all queued lines are written, for at most `timeout`.
+    pub fn flush(&self, timeout: Duration) {
+        let should_wait = |queue: &mut LineQueue| !queue.is_drained();
+        drop(self.0.lines_written.wait_timeout_while(self.0.lock(), timeout, should_wait));
     }
 }
 
@@ -119,47 +119,51 @@ impl LineChannel {
         queue
     }
 
+    /// Waits up to [`WRITE_TIMEOUT`] for `condition`, unless the reader is known to be slow.
     fn wait_briefly<'a>(
         &self,
         queue: MutexGuard<'a, LineQueue>,
-        is_so: impl Fn(&LineQueue) -> bool,
+        condition: impl Fn(&LineQueue) -> bool,
     ) -> MutexGuard<'a, LineQueue> {
-        let waits = |queue: &mut LineQueue| !queue.is_reader_slow && !is_so(queue);
-        let waited = self.lines_written.wait_timeout_while(queue, WRITE_TIMEOUT, waits);
-        let (mut queue, outcome) = waited.unwrap_or_else(PoisonError::into_inner);
-        if outcome.timed_out() {
+        let should_wait = |queue: &mut LineQueue| !queue.is_reader_slow && !condition(queue);
+        let result = self.lines_written.wait_timeout_while(queue, WRITE_TIMEOUT, should_wait);
+        let (mut queue, wait) = result.unwrap_or_else(PoisonError::into_inner);
+        if wait.timed_out() {
             queue.is_reader_slow = true;
             self.lines_written.notify_all();
         }
         queue
     }
 
-    /// The life of the thread.
-    fn run_writer(&self, stream: &impl AsFd, tell_lost: &impl Fn(u64)) {
-        let (mut bytes, mut refused) = (Vec::new(), 0);
+    /// The main loop of the writer thread.
+    fn run_writer(&self, stream: &impl AsFd, report_dropped: &impl Fn(u64)) {
+        let (mut bytes, mut failed_lines) = (Vec::new(), 0);
         loop {
-            let lines = self.next_chunk(&mut bytes, tell_lost);
-            // A stream that takes nothing (closed, a full disk) is told of it when it does again.
+            let lines = self.next_chunk(&mut bytes, report_dropped);
+            // Failed writes (a closed pipe, a full disk) are reported as dropped lines once a write
+            // succeeds again.
             match write_all(stream, &bytes) {
-                Ok(()) => self.lock().dropped_lines += std::mem::take(&mut refused),
-                Err(_) => refused += lines,
+                Ok(()) => self.lock().dropped_lines += std::mem::take(&mut failed_lines),
+                Err(_) => failed_lines += lines,
             }
             self.lock().completed_lines += lines;
             self.lines_written.notify_all();
         }
     }
 
-    /// Waits for lines and takes as many as go out at once.
-    fn next_chunk(&self, bytes: &mut Vec<u8>, tell_lost: &impl Fn(u64)) -> u64 {
+    /// Waits for lines, moves as many as fit one atomic write into `bytes`, and returns their
+    /// number.
+    fn next_chunk(&self, bytes: &mut Vec<u8>, report_dropped: &impl Fn(u64)) -> u64 {
         bytes.clear();
         let mut queue = self.lock();
         while queue.lines.is_empty() {
             if queue.dropped_lines > 0 {
-                let lost = std::mem::take(&mut queue.dropped_lines);
-                // Nobody waits for this thread, nor does it for itself.
+                let dropped_lines = std::mem::take(&mut queue.dropped_lines);
+                // Disable waiting: the callback writes to this queue, and this thread must not wait
+                // for itself.
                 queue.is_reader_slow = true;
                 drop(queue);
-                tell_lost(lost);
+                report_dropped(dropped_lines);
                 self.lines_written.notify_all();
                 queue = self.lock();
                 continue;
@@ -186,7 +190,7 @@ fn write_all(stream: &impl AsFd, mut bytes: &[u8]) -> Result<(), Errno> {
         match rustix::io::write(stream, bytes) {
             Ok(count) => bytes = &bytes[count..],
             Err(Errno::INTR) => {}
-            // Who shares the stream with us may have made it one that does not wait.
+            // Another process that shares the stream may have made it non-blocking.
             Err(Errno::AGAIN) => {
                 let mut writable = [PollFd::new(stream, PollFlags::OUT)];
                 match poll(&mut writable, None) {

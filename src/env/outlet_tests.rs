@@ -1,36 +1,36 @@
-//! What a reader gets, and what a writer waits for, over real pipes.
+//! Tests of [`BackgroundWriter`] over real pipes.
 
 use std::io::{PipeReader, Read, Write, pipe};
 use std::sync::mpsc;
 
 use super::*;
 
-/// Longer than any wait here takes, unless it lasts for ever.
+/// A timeout that only a hung test reaches.
 const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn piped_writer() -> (BackgroundWriter, PipeReader) {
-    let (reader, writer) = pipe().unwrap();
-    (writer_to(writer), reader)
+    let (reader, pipe_writer) = pipe().unwrap();
+    (writer_to(pipe_writer), reader)
 }
 
-/// As in the process: the loss is told in a line of the same stream, as an error.
+/// Creates a writer that reports dropped lines to its own stream, as the broker's logger does.
 fn writer_to(stream: impl AsFd + Send + 'static) -> BackgroundWriter {
-    let (tell, me) = mpsc::channel::<BackgroundWriter>();
-    let outlet = BackgroundWriter::new("outlet", stream, move |lost| {
-        let me = me.recv().unwrap();
-        me.write_through(format!("lost {lost}\n").as_bytes());
+    let (sender, own_writer) = mpsc::channel::<BackgroundWriter>();
+    let writer = BackgroundWriter::new("outlet", stream, move |dropped| {
+        let own_writer = own_writer.recv().unwrap();
+        own_writer.write_through(format!("lost {dropped}\n").as_bytes());
     });
-    let outlet = outlet.unwrap();
-    // As many as any test here needs.
-    (0..9).for_each(|_| tell.send(outlet.clone()).unwrap());
-    outlet
+    let writer = writer.unwrap();
+    // Each report consumes one clone; nine are enough for every test here.
+    (0..9).for_each(|_| sender.send(writer.clone()).unwrap());
+    writer
 }
 
 fn line(number: usize) -> String {
     format!("line {number:06} {}\n", "x".repeat(200))
 }
 
-/// Reads until a line begins with `last`.
+/// Reads until the latest complete line starts with `last`.
 fn read_until(reader: &mut PipeReader, last: &str) -> Vec<String> {
     let (mut text, mut bytes) = (String::new(), [0; 1 << 16]);
     while !text.lines().next_back().is_some_and(|line| line.starts_with(last))
@@ -45,75 +45,80 @@ fn read_until(reader: &mut PipeReader, last: &str) -> Vec<String> {
 
 #[test]
 fn a_reader_that_keeps_up_gets_every_line_whole_and_in_order() {
-    let (outlet, mut reader) = piped_writer();
+    let (writer, mut reader) = piped_writer();
     let reader = std::thread::Builder::new().spawn(move || read_until(&mut reader, "end"));
-    // Several times what may wait.
+    // Write several times the capacity of the queue.
     let count = 5 * QUEUE_BYTES_MAX / line(0).len();
-    (0..count).for_each(|number| outlet.write(line(number).as_bytes()));
-    outlet.write_through(b"end\n");
+    (0..count).for_each(|number| writer.write(line(number).as_bytes()));
+    writer.write_through(b"end\n");
     let lines = reader.unwrap().join().unwrap();
     assert_eq!(lines.len(), count + 1);
-    assert!(lines.iter().zip(0..count).all(|(got, number)| *got == line(number).trim_end()));
+    assert!(
+        lines.iter().zip(0..count).all(|(received, number)| *received == line(number).trim_end())
+    );
 }
 
 #[test]
 fn write_through_delivers_the_line_after_earlier_ones() {
-    let (outlet, mut reader) = piped_writer();
-    outlet.write(b"first\n");
-    outlet.write_through(b"last words\n");
+    let (writer, mut reader) = piped_writer();
+    writer.write(b"first\n");
+    writer.write_through(b"last words\n");
     let mut bytes = [0; 64];
-    let mut got = Vec::new();
-    while got.len() < b"first\nlast words\n".len() {
-        // It would wait for ever, were they not there: nothing else is ever written.
+    let mut received = Vec::new();
+    while received.len() < b"first\nlast words\n".len() {
+        // Nothing else is ever written, so this would hang if the lines were missing.
         let count = reader.read(&mut bytes).unwrap();
-        got.extend_from_slice(&bytes[..count]);
+        received.extend_from_slice(&bytes[..count]);
     }
-    assert_eq!(got, b"first\nlast words\n");
+    assert_eq!(received, b"first\nlast words\n");
 }
 
 #[test]
 fn stalled_reader_does_not_block_callers_and_the_gap_is_reported_in_place() {
-    let (outlet, mut reader) = piped_writer();
-    // Far more than the pipe and the queue hold; it would not come to an end if each one waited.
+    let (writer, mut reader) = piped_writer();
+    // Write far more than the pipe and the queue hold. The test would not finish if every call
+    // waited.
     let count = 10 * QUEUE_BYTES_MAX / line(0).len();
-    (0..count).for_each(|number| outlet.write_through(line(number).as_bytes()));
-    outlet.flush(Duration::ZERO);
-    let held = outlet.0.lock().size_bytes;
-    assert!(held <= QUEUE_BYTES_MAX, "{held} bytes wait");
+    (0..count).for_each(|number| writer.write_through(line(number).as_bytes()));
+    writer.flush(Duration::ZERO);
+    let queued_bytes = writer.0.lock().size_bytes;
+    assert!(queued_bytes <= QUEUE_BYTES_MAX, "{queued_bytes} bytes wait");
 
     let lines = read_until(&mut reader, "lost");
-    let (told, kept) = lines.split_last().unwrap();
-    assert_eq!(*told, format!("lost {}", count - kept.len()));
-    assert!(kept.iter().enumerate().all(|(number, got)| *got == line(number).trim_end()));
+    let (report, delivered) = lines.split_last().unwrap();
+    assert_eq!(*report, format!("lost {}", count - delivered.len()));
+    assert!(
+        delivered.iter().enumerate().all(|(number, received)| *received == line(number).trim_end())
+    );
 
-    outlet.flush(LONG_TIMEOUT);
-    outlet.write(b"after\n");
+    writer.flush(LONG_TIMEOUT);
+    writer.write(b"after\n");
     assert_eq!(read_until(&mut reader, "after"), ["after"]);
 }
 
 #[test]
 fn closed_pipe_or_full_disk_does_not_block_callers() {
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
-    let (closed, writer) = pipe().unwrap();
+    let (closed, pipe_writer) = pipe().unwrap();
     drop(closed);
-    for outlet in [writer_to(full), writer_to(writer)] {
-        (0..1000).for_each(|number| outlet.write(line(number).as_bytes()));
-        outlet.write_through(b"end\n");
-        outlet.flush(LONG_TIMEOUT);
-        assert!(outlet.0.lock().is_drained());
+    for writer in [writer_to(full), writer_to(pipe_writer)] {
+        (0..1000).for_each(|number| writer.write(line(number).as_bytes()));
+        writer.write_through(b"end\n");
+        writer.flush(LONG_TIMEOUT);
+        assert!(writer.0.lock().is_drained());
     }
 }
 
 #[test]
 fn nonblocking_stream_loses_no_lines() {
-    let (mut reader, writer) = pipe().unwrap();
-    let flags = rustix::fs::fcntl_getfl(&writer).unwrap();
-    rustix::fs::fcntl_setfl(&writer, flags | rustix::fs::OFlags::NONBLOCK).unwrap();
-    let mut full = writer.try_clone().unwrap();
+    let (mut reader, pipe_writer) = pipe().unwrap();
+    let flags = rustix::fs::fcntl_getfl(&pipe_writer).unwrap();
+    rustix::fs::fcntl_setfl(&pipe_writer, flags | rustix::fs::OFlags::NONBLOCK).unwrap();
+    let mut full = pipe_writer.try_clone().unwrap();
     while full.write(&[b'x'; 1024]).is_ok() {}
     full.write_all(b"\n").unwrap_err();
-    let outlet = writer_to(writer);
-    outlet.write(b"\nend\n");
+    let writer = writer_to(pipe_writer);
+    writer.write(b"\nend\n");
     let lines = read_until(&mut reader, "end");
     assert!(lines.len() == 2 && lines[0].bytes().all(|byte| byte == b'x'));
 }

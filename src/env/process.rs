@@ -1,4 +1,4 @@
-//! Who this process is to the system, and how it starts a copy of itself.
+//! The process's user and group, and restarting the program as a daemon.
 
 use std::ffi::OsString;
 use std::io;
@@ -13,17 +13,18 @@ pub fn user_and_group() -> (u32, u32) {
     (rustix::process::getuid().as_raw(), rustix::process::getgid().as_raw())
 }
 
-/// The owner of `path`, if that is another user and this one may not write to it.
+/// The owner of `path`, if it is another user and this process lacks write permission.
 pub fn foreign_owner_if_unwritable(path: &Path) -> Option<u32> {
     let is_denied = access(path, Access::WRITE_OK) == Err(Errno::ACCESS);
     let owner = stat(path).ok()?.st_uid;
     (is_denied && owner != user_and_group().0).then_some(owner)
 }
 
-/// Starts this program in the background, out of reach of the terminal's signals.
+/// Starts this program in the background with its output appended to `log`. It gets its own process
+/// group, so that it does not receive the terminal's signals.
 ///
 /// # Errors
-/// `log` cannot be created, or the system starts no process.
+/// Fails if `log` cannot be opened or the process cannot be spawned.
 pub fn spawn_daemon(arguments: &[OsString], log: &Path) -> io::Result<()> {
     log.parent().map_or(Ok(()), std::fs::create_dir_all)?;
     let log = std::fs::File::options().create(true).append(true).open(log)?;

@@ -1,10 +1,10 @@
-//! The random door: the kernel's generator, or a seeded one that repeats.
+//! Randomness from the kernel, or from a seeded generator for reproducible tests.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
 use uuid::Uuid;
 
-/// A source of random numbers. Cloning shares the sequence.
+/// A source of random numbers. Clones share one sequence.
 #[derive(Clone)]
 pub enum Random {
     Os,
@@ -26,7 +26,7 @@ impl Random {
         }
     }
 
-    /// Uniform in `0..bound`; `bound` must not be 0.
+    /// A uniformly distributed number in `0..bound`. `bound` must not be 0.
     pub fn below(&self, bound: u64) -> u64 {
         ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
     }
@@ -43,7 +43,7 @@ impl Random {
     }
 }
 
-/// SplitMix64: small, and good enough where nobody attacks the sequence.
+/// One step of SplitMix64, a small generator that is not cryptographically secure.
 fn split_mix(state: &mut u64) -> u64 {
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mut z = *state;

@@ -1,24 +1,24 @@
-//! Running simulations seed by seed.
+//! Helpers for running a simulation over a range of seeds.
 
 use std::ops::Range;
 use std::panic::{RefUnwindSafe, catch_unwind};
 
-/// What each of `seeds` came to; a failure names its seed.
+/// Lazily calls `run` for each seed and yields the results. A panic is reported with its seed.
 pub fn run_each<O>(
     seeds: Range<u64>,
     run: impl Fn(u64) -> O + RefUnwindSafe,
 ) -> impl Iterator<Item = O> {
     seeds.map(move |seed| {
-        let ran = catch_unwind(|| run(seed));
-        ran.unwrap_or_else(|_| panic!("seed {seed} failed, see above"))
+        let result = catch_unwind(|| run(seed));
+        result.unwrap_or_else(|_| panic!("seed {seed} failed, see above"))
     })
 }
 
-/// `OTTLA_SIM_SEEDS=FIRST..END`, for long runs.
+/// The seed range for long runs, from `OTTLA_SIM_SEEDS=FIRST..END`.
 pub fn from_env() -> Range<u64> {
-    let wanted = std::env::var("OTTLA_SIM_SEEDS").unwrap_or("1000..11000".to_owned());
-    let numbers = wanted
+    let text = std::env::var("OTTLA_SIM_SEEDS").unwrap_or("1000..11000".to_owned());
+    let range = text
         .split_once("..")
         .and_then(|(first, end)| Some(first.parse::<u64>().ok()?..end.parse::<u64>().ok()?));
-    numbers.expect("OTTLA_SIM_SEEDS=FIRST..END")
+    range.expect("OTTLA_SIM_SEEDS=FIRST..END")
 }

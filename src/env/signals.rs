@@ -1,4 +1,4 @@
-//! The signals that ask the process to end: SIGTERM, SIGINT, and SIGHUP of a terminal that closes.
+//! The signals that request a shutdown: SIGTERM, SIGINT, and SIGHUP from a closing terminal.
 
 use std::fmt;
 use std::io;
@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 
 use super::Files;
 
-/// One of them. Its text is the name that `kill` knows.
+/// A signal that requests a shutdown. It displays as its usual name, such as `SIGTERM`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TerminationSignal {
     HangUp = 1,
@@ -17,7 +17,7 @@ pub enum TerminationSignal {
 }
 
 impl TerminationSignal {
-    /// What a shell, and a JVM, say of a process that a signal has ended.
+    /// The exit code that shells and the JVM use for a process terminated by this signal.
     pub fn exit_code(self) -> u8 {
         128 + self as u8
     }
@@ -33,42 +33,40 @@ impl fmt::Display for TerminationSignal {
     }
 }
 
-/// The signals from now on, one after another.
+/// A stream of termination signals.
 pub enum Signals {
     Real {
         terminate: Signal,
         interrupt: Signal,
-        /// `None`: it is ignored.
+        /// `None` if the process was started with SIGHUP ignored.
         hang_up: Option<Signal>,
     },
     Simulated(mpsc::UnboundedReceiver<TerminationSignal>),
 }
 
 impl Signals {
-    /// Takes the signals from the system, which then no longer ends the process by itself. Called
-    /// inside a runtime with I/O.
-    ///
-    /// # Errors
-    /// What the system says when it refuses.
+    /// Installs the signal handlers, after which the signals no longer terminate the process by
+    /// default. Must be called inside a runtime with I/O enabled.
     pub fn install(files: &Files) -> io::Result<Self> {
-        // Started with `nohup` the process outlives its terminal, as a JVM does.
+        // Under `nohup` the process outlives its terminal, as a JVM does.
         let status = files.read("/proc/self/status".as_ref()).unwrap_or_default();
-        let stays = is_ignored(&String::from_utf8_lossy(&status), TerminationSignal::HangUp);
+        let ignores_hang_up =
+            is_ignored(&String::from_utf8_lossy(&status), TerminationSignal::HangUp);
         ignore_sigquit()?;
         Ok(Self::Real {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
-            hang_up: if stays { None } else { Some(signal(SignalKind::hangup())?) },
+            hang_up: if ignores_hang_up { None } else { Some(signal(SignalKind::hangup())?) },
         })
     }
 
-    /// Those that a test sends.
+    /// Creates a stream that yields the signals which a test sends.
     pub fn simulated() -> (mpsc::UnboundedSender<TerminationSignal>, Self) {
-        let (send, signals) = mpsc::unbounded_channel();
-        (send, Self::Simulated(signals))
+        let (sender, signals) = mpsc::unbounded_channel();
+        (sender, Self::Simulated(signals))
     }
 
-    /// The next one; several of a kind that come at once are one.
+    /// Waits for the next signal. Simultaneous signals of the same kind are coalesced.
     pub async fn next(&mut self) -> TerminationSignal {
         let next = match self {
             Self::Real { terminate, interrupt, hang_up } => {
@@ -89,20 +87,21 @@ impl Signals {
         };
         match next {
             Some(signal) => signal,
-            // There will be no other.
+            // The source is closed, so no further signal can arrive.
             None => std::future::pending().await,
         }
     }
 }
 
-/// A JVM answers SIGQUIT with a list of its threads and lives on, and so operators send it to a broker
-/// that seems to hang. There is no such list here, but nothing ends either.
+/// Operators send SIGQUIT to a Kafka broker that seems to hang, because a JVM prints a thread dump
+/// and keeps running. Ottla has no thread dump, but must not terminate either.
 fn ignore_sigquit() -> io::Result<()> {
-    // What was taken from the system once is not given back.
+    // tokio leaves the handler installed after the stream is dropped.
     signal(SignalKind::quit()).map(drop)
 }
 
-/// - `status`: the text of `/proc/self/status`; without one nothing is ignored.
+/// Whether `status`, the content of `/proc/self/status`, lists `signal` as ignored. Returns false
+/// if it has no valid mask.
 fn is_ignored(status: &str, signal: TerminationSignal) -> bool {
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());

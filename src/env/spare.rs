@@ -1,17 +1,18 @@
-//! One thread of the blocking pool that is always there. The pool panics when it has none and the
-//! system starts none, and work that found all of them busy waits until one is free, which may be
-//! never: so somebody stands by in the pool, and makes way for work that does not get to begin.
+//! Keeps one thread of the blocking pool in reserve for when the system cannot spawn more.
+//!
+//! In that situation tokio panics if the pool has no thread, and if all its threads are busy, new
+//! jobs may wait forever. A standby job therefore occupies one thread, and yields it whenever
+//! queued jobs fail to start.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
 
-/// Work that the pool has a thread for begins sooner.
+/// A job starts well within this time if the pool has a thread for it.
 const STALL_TIMEOUT: Duration = Duration::from_millis(20);
 
-/// Who gives work to the pool. Nobody stands by any more once it is dropped, so that the runtime can
-/// end.
+/// The handle of the standby job. Dropping it ends the job, so that the runtime can shut down.
 pub(super) struct StandbyThread(Arc<PoolMonitor>);
 
 #[derive(Default)]
@@ -22,20 +23,20 @@ struct PoolMonitor {
 
 #[derive(Default)]
 struct PoolBacklog {
-    /// Given to the pool, and not yet begun.
+    /// The number of jobs that have been submitted but have not started.
     queued_jobs: usize,
     started_jobs: u64,
     is_closed: bool,
 }
 
-/// One piece of work until it begins.
+/// Counts a job as queued until the guard is dropped.
 pub(super) struct QueuedJobGuard(Arc<PoolMonitor>);
 
 impl Drop for QueuedJobGuard {
     fn drop(&mut self) {
-        let mut work = self.0.lock();
-        work.queued_jobs -= 1;
-        work.started_jobs += 1;
+        let mut backlog = self.0.lock();
+        backlog.queued_jobs -= 1;
+        backlog.started_jobs += 1;
     }
 }
 
@@ -47,14 +48,14 @@ impl Drop for StandbyThread {
 }
 
 impl StandbyThread {
-    /// Stands by in the pool of `runtime`.
+    /// Spawns the standby job on the blocking pool of `runtime`.
     pub fn start(runtime: &Handle) -> Self {
-        let pool = Arc::new(PoolMonitor::default());
-        pool.clone().stand_by(runtime.clone());
-        Self(pool)
+        let monitor = Arc::new(PoolMonitor::default());
+        monitor.clone().stand_by(runtime.clone());
+        Self(monitor)
     }
 
-    /// To be dropped when the work begins.
+    /// Counts a job as queued. The job must drop the guard when it starts.
     pub fn register_job(&self) -> QueuedJobGuard {
         self.0.lock().queued_jobs += 1;
         self.0.changed.notify_one();
@@ -67,27 +68,29 @@ impl PoolMonitor {
         let pool = runtime.clone();
         pool.spawn_blocking(move || {
             if self.wait_for_stall() {
-                // Behind all that waits; this thread takes it up, should there be no other.
+                // Requeue behind the stalled jobs. This thread runs them first, and then the new
+                // standby job if no other thread has.
                 self.stand_by(runtime);
             }
         });
     }
 
-    /// Returns when there was work for a while and none of it began; false: it is over.
+    /// Returns true once jobs have been queued for [`STALL_TIMEOUT`] without any starting, or false
+    /// on shutdown.
     fn wait_for_stall(&self) -> bool {
-        let mut work = self.lock();
+        let mut backlog = self.lock();
         loop {
-            while work.queued_jobs == 0 && !work.is_closed {
-                work = self.changed.wait(work).unwrap_or_else(PoisonError::into_inner);
+            while backlog.queued_jobs == 0 && !backlog.is_closed {
+                backlog = self.changed.wait(backlog).unwrap_or_else(PoisonError::into_inner);
             }
-            if work.is_closed {
+            if backlog.is_closed {
                 return false;
             }
-            let begun = work.started_jobs;
-            drop(work);
+            let started_jobs = backlog.started_jobs;
+            drop(backlog);
             std::thread::sleep(STALL_TIMEOUT);
-            work = self.lock();
-            if work.queued_jobs > 0 && work.started_jobs == begun {
+            backlog = self.lock();
+            if backlog.queued_jobs > 0 && backlog.started_jobs == started_jobs {
                 return true;
             }
         }
@@ -105,24 +108,24 @@ mod tests {
 
     #[test]
     fn jobs_start_even_if_all_other_threads_are_blocked() {
-        // A pool that may have two threads stands for a system that starts no more.
+        // A pool of at most two threads simulates a system that cannot spawn more.
         let runtime = Builder::new_current_thread().max_blocking_threads(2).build().unwrap();
-        let spare = StandbyThread::start(runtime.handle());
+        let standby = StandbyThread::start(runtime.handle());
         let submit = |work: Box<dyn FnOnce() + Send>| {
-            let waiting = spare.register_job();
+            let queued = standby.register_job();
             runtime.spawn_blocking(move || {
-                drop(waiting);
+                drop(queued);
                 work();
             })
         };
-        let (free, busy) = std::sync::mpsc::channel::<()>();
-        submit(Box::new(move || _ = busy.recv()));
+        let (unblock, blocker) = std::sync::mpsc::channel::<()>();
+        submit(Box::new(move || _ = blocker.recv()));
         for _ in 0..3 {
-            let done = submit(Box::new(|| ()));
-            runtime.block_on(done).unwrap();
+            let job = submit(Box::new(|| ()));
+            runtime.block_on(job).unwrap();
         }
-        drop((free, spare));
-        // It waits for whoever is still in the pool.
+        drop((unblock, standby));
+        // Dropping the runtime waits for all jobs, so this checks that the standby job ends.
         drop(runtime);
     }
 }

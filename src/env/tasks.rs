@@ -1,6 +1,7 @@
-//! Tasks and threads: two runtimes, data and control, and counted spawning; and the end of the
-//! process they run in. Simulated, everything is a task of one runtime and the process only
-//! counts as ended.
+//! Spawning tasks and threads, and aborting the process.
+//!
+//! A real node has a data runtime and a control runtime. In simulation everything is a task on one
+//! runtime, and an abort only sets a flag.
 
 use std::future::Future;
 use std::io;
@@ -17,15 +18,17 @@ use super::spare::StandbyThread;
 
 const BLOCKING_DELAY_US_MAX: u64 = 3_000;
 
-/// Where tasks run. `data` serves clients; `control` runs the quorum, the controller and the
-/// broker's heartbeats, so that a slow disk may delay clients but never leadership.
+/// Spawns and counts a node's tasks.
+///
+/// The `data` runtime serves clients. The `control` runtime runs the quorum, the controller and the
+/// broker's heartbeats, so that a slow disk can delay clients but never affects leadership.
 #[derive(Clone)]
 pub struct Tasks {
     data: Handle,
     control: Handle,
     counts: Arc<TaskCounts>,
     process: ProcessMode,
-    /// Of a process that lives on when the system starts no more threads for it.
+    /// Keeps blocking work running when the system cannot spawn threads. `None` in tests and tools.
     standby: Option<Arc<StandbyThread>>,
 }
 
@@ -53,54 +56,55 @@ impl Drop for RunningTaskGuard {
 }
 
 impl Tasks {
-    /// Of the whole process.
+    /// Creates the spawner of a real node.
     pub fn new(data: Handle, control: Handle) -> Self {
-        let spare = Some(Arc::new(StandbyThread::start(&data)));
-        Self { data, control, counts: Arc::default(), process: ProcessMode::Real, standby: spare }
+        let standby = Some(Arc::new(StandbyThread::start(&data)));
+        Self { data, control, counts: Arc::default(), process: ProcessMode::Real, standby }
     }
 
-    /// Both kinds on the runtime this is called in: for tests and tools.
+    /// Runs data and control tasks on the current runtime. Meant for tests and tools.
     pub fn current() -> Self {
         let (data, control) = (Handle::current(), Handle::current());
         Self { data, control, counts: Arc::default(), process: ProcessMode::Real, standby: None }
     }
 
-    /// As [`Tasks::current`], without threads: what would block runs in a task's turn.
-    /// It begins up to [`BLOCKING_DELAY_US_MAX`] later, as on a pool that is busy.
+    /// Like [`Tasks::current`], but without threads. Blocking work runs in a task, after a random
+    /// delay of up to [`BLOCKING_DELAY_US_MAX`] that imitates a busy pool.
     pub fn simulated(random: Random) -> Self {
         let process = ProcessMode::Simulated(Arc::new(watch::Sender::new(false)), random);
         Self { process, ..Self::current() }
     }
 
-    /// False where time is virtual: it would run away while a thread works.
+    /// Whether threads may be used. In simulation they may not, because virtual time would race
+    /// ahead while a thread works.
     pub fn has_threads(&self) -> bool {
         matches!(self.process, ProcessMode::Real)
     }
 
-    /// Ends the process at once, as `kill -9` would. Simulated, it returns, and only the test
-    /// knows that nothing of what follows ever happened.
+    /// Aborts the process immediately, like `kill -9`. In simulation this sets a flag and returns;
+    /// the test must disregard whatever the node does afterwards.
     pub fn abort_process(&self) {
         match &self.process {
             ProcessMode::Real => std::process::abort(),
-            ProcessMode::Simulated(ended, _) => _ = ended.send_replace(true),
+            ProcessMode::Simulated(aborted, _) => _ = aborted.send_replace(true),
         }
     }
 
-    /// Whether the simulated process has ended.
+    /// Whether the simulated process has aborted.
     pub fn is_aborted(&self) -> bool {
         match &self.process {
             ProcessMode::Real => false,
-            ProcessMode::Simulated(ended, _) => *ended.borrow(),
+            ProcessMode::Simulated(aborted, _) => *aborted.borrow(),
         }
     }
 
-    /// Resolves when the simulated process has ended.
+    /// Completes when the simulated process aborts.
     pub async fn wait_for_abort(&self) {
         match &self.process {
             ProcessMode::Real => std::future::pending().await,
             // The sender lives in `self`, so waiting cannot fail.
-            ProcessMode::Simulated(ended, _) => {
-                _ = ended.subscribe().wait_for(|ended| *ended).await
+            ProcessMode::Simulated(aborted, _) => {
+                _ = aborted.subscribe().wait_for(|aborted| *aborted).await
             }
         }
     }
@@ -124,25 +128,25 @@ impl Tasks {
         F: Future<Output: Send + 'static> + Send + 'static,
     {
         self.counts.running.fetch_add(1, Ordering::Relaxed);
-        let counted = RunningTaskGuard(self.counts.clone());
-        // In place the task would have room for the work twice: given to it, and awaited.
+        let guard = RunningTaskGuard(self.counts.clone());
+        // Unboxed, the task would store the future twice: as a capture and in the await state.
         let work = Box::pin(work);
         runtime.spawn(async move {
-            let _counted = counted;
+            let _guard = guard;
             work.await
         })
     }
 
-    /// Work that may wait for a disk or burn CPU; runs on the data runtime's blocking pool.
+    /// Runs disk-bound or CPU-heavy work on the data runtime's blocking pool.
     pub fn spawn_blocking<R: Send + 'static>(
         &self,
         work: impl FnOnce() -> R + Send + 'static,
     ) -> JoinHandle<R> {
         match &self.process {
             ProcessMode::Real => {
-                let waiting = self.standby.as_ref().map(|spare| spare.register_job());
+                let queued = self.standby.as_ref().map(|standby| standby.register_job());
                 self.data.spawn_blocking(move || {
-                    drop(waiting);
+                    drop(queued);
                     work()
                 })
             }
@@ -156,16 +160,13 @@ impl Tasks {
         }
     }
 
-    /// A named thread of its own for a single writer (quorum log, flusher).
-    ///
-    /// # Errors
-    /// What the system says when it cannot start one.
+    /// Spawns a dedicated, named thread, such as the quorum's log writer or the flusher.
     pub fn spawn_thread(&self, name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
         let builder = std::thread::Builder::new().name(name.to_owned()).stack_size(256 << 10);
         builder.spawn(work).map(|_| ())
     }
 
-    /// How long each thread of the data runtime has worked since it began.
+    /// The cumulative busy time of each worker thread of the data runtime.
     pub fn busy_times(&self) -> Vec<Duration> {
         let runtime = self.data.metrics();
         (0..runtime.num_workers())
@@ -173,22 +174,22 @@ impl Tasks {
             .collect()
     }
 
-    /// Tasks spawned here that have not ended; work on threads is not counted.
+    /// The number of spawned tasks that have not finished. Work on threads is not counted.
     pub fn running_count(&self) -> usize {
         self.counts.running.load(Ordering::Relaxed)
     }
 
-    /// Tasks spawned here that ended in a panic.
+    /// The number of spawned tasks that have panicked.
     pub fn panicked_count(&self) -> usize {
         self.counts.panicked.load(Ordering::Relaxed)
     }
 }
 
-/// Does `work` on each item, on up to `threads` threads, the calling one among them; with 1 in
-/// order. Returns what each gave, in the order of the items.
+/// Maps `items` on up to `threads` threads, including the calling one, and returns the results in
+/// input order. With one thread the items are processed sequentially.
 ///
 /// # Errors
-/// The first that any thread met; the items that were not begun by then are left.
+/// Returns an error of `work`. Items that have not started by then are skipped.
 pub fn try_map_parallel<T: Send, R: Send, E: Send>(
     threads: usize,
     items: Vec<T>,
@@ -197,34 +198,34 @@ pub fn try_map_parallel<T: Send, R: Send, E: Send>(
     if threads <= 1 || items.len() <= 1 {
         return items.into_iter().map(work).collect();
     }
-    let others = threads.min(items.len()) - 1;
-    let (left, failed) = (Mutex::new(items.into_iter().enumerate()), AtomicBool::new(false));
-    let take = || left.lock().unwrap_or_else(PoisonError::into_inner).next();
+    let helpers = threads.min(items.len()) - 1;
+    let (remaining, failed) = (Mutex::new(items.into_iter().enumerate()), AtomicBool::new(false));
+    let next_item = || remaining.lock().unwrap_or_else(PoisonError::into_inner).next();
     let worker = || {
-        let mut done = Vec::new();
-        while let Some((at, item)) = take() {
+        let mut results = Vec::new();
+        while let Some((index, item)) = next_item() {
             if failed.load(Ordering::Relaxed) {
                 break;
             }
-            let outcome = work(item);
-            failed.fetch_or(outcome.is_err(), Ordering::Relaxed);
-            done.push((at, outcome?));
+            let result = work(item);
+            failed.fetch_or(result.is_err(), Ordering::Relaxed);
+            results.push((index, result?));
         }
-        Ok(done)
+        Ok(results)
     };
-    let mut done = std::thread::scope(|scope| {
-        // Those that the system does not start are not missed.
-        let start = |_| std::thread::Builder::new().spawn_scoped(scope, worker).ok();
-        let others: Vec<_> = (0..others).filter_map(start).collect();
-        let mut done = worker()?;
-        for other in others {
-            let outcome = other.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-            done.extend(outcome?);
+    let mut results = std::thread::scope(|scope| {
+        // If a thread cannot be spawned, the others take over its share.
+        let spawn = |_| std::thread::Builder::new().spawn_scoped(scope, worker).ok();
+        let helpers: Vec<_> = (0..helpers).filter_map(spawn).collect();
+        let mut results = worker()?;
+        for helper in helpers {
+            let result = helper.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+            results.extend(result?);
         }
-        Ok(done)
+        Ok(results)
     })?;
-    done.sort_unstable_by_key(|(at, _)| *at);
-    Ok(done.into_iter().map(|(_, given)| given).collect())
+    results.sort_unstable_by_key(|(index, _)| *index);
+    Ok(results.into_iter().map(|(_, value)| value).collect())
 }
 
 #[cfg(test)]
@@ -236,30 +237,32 @@ mod tests {
     #[test]
     fn each_item_is_mapped_once_and_results_keep_their_order() {
         for threads in [0, 1, 2, 7] {
-            let done = try_map_parallel(threads, (0..100).collect(), |n: i32| Ok::<_, ()>(n * 2));
-            assert_eq!(done, Ok((0..100).map(|n| n * 2).collect()), "{threads} threads");
+            let results =
+                try_map_parallel(threads, (0..100).collect(), |n: i32| Ok::<_, ()>(n * 2));
+            assert_eq!(results, Ok((0..100).map(|n| n * 2).collect()), "{threads} threads");
             assert_eq!(try_map_parallel(threads, vec![], Ok::<i32, ()>), Ok(vec![]));
         }
     }
 
     #[test]
     fn the_requested_number_of_threads_run_concurrently() {
-        // Nobody goes on before three are there.
-        let three = Barrier::new(3);
-        let done = try_map_parallel(3, vec![(); 3], |()| Ok::<_, ()>(three.wait().is_leader()));
-        assert_eq!(done.map(|all| all.iter().filter(|first| **first).count()), Ok(1));
+        // The barrier opens only if three threads run concurrently.
+        let barrier = Barrier::new(3);
+        let results =
+            try_map_parallel(3, vec![(); 3], |()| Ok::<_, ()>(barrier.wait().is_leader()));
+        assert_eq!(results.map(|all| all.iter().filter(|first| **first).count()), Ok(1));
     }
 
     #[test]
     fn the_first_error_stops_further_work() {
         for threads in [1, 2] {
-            let begun = AtomicUsize::new(0);
-            let done = try_map_parallel(threads, (0..1000).collect(), |n: i32| {
-                begun.fetch_add(1, Ordering::Relaxed);
+            let started = AtomicUsize::new(0);
+            let results = try_map_parallel(threads, (0..1000).collect(), |n: i32| {
+                started.fetch_add(1, Ordering::Relaxed);
                 if n == 0 { Err("no") } else { Ok(n) }
             });
-            assert_eq!(done, Err("no"), "{threads} threads");
-            assert!(threads > 1 || begun.load(Ordering::Relaxed) == 1);
+            assert_eq!(results, Err("no"), "{threads} threads");
+            assert!(threads > 1 || started.load(Ordering::Relaxed) == 1);
         }
     }
 }

@@ -1,6 +1,6 @@
-//! To compare two runs of one seed.
+//! A hash of a simulation's events, for checking that two runs of one seed are identical.
 
-/// A running hash (FNV-1a) of what happened.
+/// A running FNV-1a hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TraceHash(u64);
 
@@ -11,8 +11,8 @@ impl Default for TraceHash {
 }
 
 impl TraceHash {
-    pub fn update(&mut self, what: &[u8]) {
-        for byte in what {
+    pub fn update(&mut self, bytes: &[u8]) {
+        for byte in bytes {
             self.0 = (self.0 ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
         }
     }

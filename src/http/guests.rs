@@ -1,5 +1,5 @@
-//! How many HTTP connections there may be. They come out of the file descriptors that are kept for the
-//! node itself, and those who watch it often leave their connections open.
+//! Limits the number of HTTP connections. They use file descriptors that are reserved for the node
+//! itself, and monitoring systems often leave connections open.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -13,38 +13,40 @@ use tokio::sync::oneshot;
 
 use crate::env::Stream;
 
-/// Above this the oldest connection is closed for a new one, so that whoever asks is answered.
+/// At this limit a new connection evicts the oldest one, so that new clients are always served.
 const CONNECTIONS_MAX: usize = 16;
 
-/// The connections that are open, the oldest first.
+/// The open connections, oldest first. Dropping a sender evicts its connection.
 #[derive(Default)]
 pub struct HttpConnections(VecDeque<oneshot::Sender<Infallible>>);
 
 impl HttpConnections {
     pub fn register(&mut self, stream: Stream) -> HttpConnection {
-        self.0.retain(|guest| !guest.is_closed());
+        self.0.retain(|connection| !connection.is_closed());
         while self.0.len() >= CONNECTIONS_MAX {
             self.0.pop_front();
         }
-        let (stays, told) = oneshot::channel();
-        self.0.push_back(stays);
-        HttpConnection { stream, eviction: Some(told) }
+        let (sender, eviction) = oneshot::channel();
+        self.0.push_back(sender);
+        HttpConnection { stream, eviction: Some(eviction) }
     }
 }
 
-/// One connection; it ends when its place is needed.
+/// A connection whose reads and writes fail once it is evicted.
 pub struct HttpConnection {
     stream: Stream,
-    /// Closed when it has to go; `None`: it was told.
+    /// Completes on eviction, and is `None` afterwards.
     eviction: Option<oneshot::Receiver<Infallible>>,
 }
 
 impl HttpConnection {
+    /// Returns the stream and arranges for the task to be woken on eviction.
+    ///
     /// # Errors
-    /// `ConnectionAborted` when the place is needed.
+    /// `ConnectionAborted` if the connection has been evicted.
     fn stream_unless_evicted(&mut self, cx: &mut Context<'_>) -> io::Result<&mut Stream> {
-        if let Some(told) = &mut self.eviction
-            && Pin::new(told).poll(cx).is_ready()
+        if let Some(eviction) = &mut self.eviction
+            && Pin::new(eviction).poll(cx).is_ready()
         {
             self.eviction = None;
         }
@@ -91,23 +93,26 @@ mod tests {
 
     #[tokio::test]
     async fn oldest_connection_is_evicted_at_the_limit() {
-        let mut guests = HttpConnections::default();
+        let mut connections = HttpConnections::default();
         let mut connect = || {
-            let (near, far) = Stream::pair(100);
-            (near, guests.register(far))
+            let (client, server) = Stream::pair(100);
+            (client, connections.register(server))
         };
         let mut open: Vec<_> = (0..CONNECTIONS_MAX).map(|_| connect()).collect();
-        // Who has gone makes room first.
+        // A closed connection frees its slot, so the next one evicts nothing.
         open.remove(3);
-        let (_near, mut newest) = connect();
-        let (near, oldest) = &mut open[0];
-        near.write_all(b"?").await.expect("open");
+        let (_client, mut newest) = connect();
+        let (client, oldest) = &mut open[0];
+        client.write_all(b"?").await.expect("open");
         assert_eq!(oldest.read_u8().await.expect("it stays"), b'?');
-        let mut waits = std::pin::pin!(oldest.read_u8());
+        let mut pending_read = std::pin::pin!(oldest.read_u8());
         let mut context = Context::from_waker(std::task::Waker::noop());
-        assert!(waits.as_mut().poll(&mut context).is_pending());
+        assert!(pending_read.as_mut().poll(&mut context).is_pending());
         let _last = connect();
-        assert_eq!(waits.await.expect_err("it has to go").kind(), io::ErrorKind::ConnectionAborted);
+        assert_eq!(
+            pending_read.await.expect_err("it has to go").kind(),
+            io::ErrorKind::ConnectionAborted
+        );
         assert!(open[0].1.write_all(b"!").await.is_err());
         newest.write_all(b"!").await.expect("it stays");
     }

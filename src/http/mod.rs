@@ -1,6 +1,10 @@
-//! The operator's door: `/health` and `/metrics` over HTTP.
-//! Lives here: paths, their answers, the server's life. May not live here: Kafka frames, what
-//! health means (the caller says it), what is measured.
+//! The HTTP server for operators: `/health` and `/metrics`.
+//!
+//! This file has the routes and the server's lifecycle. `connections` limits the number of open
+//! connections, and `renderer` renders one metrics page at a time, off the control runtime.
+//!
+//! The Kafka protocol, the definition of health (the caller supplies a probe) and the metrics
+//! themselves do not belong here.
 
 mod guests;
 mod scrapes;
@@ -24,16 +28,16 @@ use crate::telemetry::Metrics;
 use guests::{HttpConnection, HttpConnections};
 use scrapes::MetricsRenderer;
 
-/// How the node is, as `/health` tells it.
+/// The node's health, as reported by `/health`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Health {
-    /// 200 if so, 503 if not.
+    /// Selects the status code: 200 if ready, otherwise 503.
     pub is_ready: bool,
-    /// A word for people: `starting`, `running`, `draining`.
+    /// The lifecycle phase, for human readers: `starting`, `running` or `draining`.
     pub phase: &'static str,
 }
 
-/// Asks the node how it is; called for each request, so it must not wait.
+/// Returns the node's health. It is called for every request and must not block.
 pub type HealthProbe = Arc<dyn Fn() -> Health + Send + Sync>;
 
 #[derive(Clone)]
@@ -49,10 +53,10 @@ pub struct HttpServer {
     env: Env,
 }
 
-/// Waiting after an accept that failed for lack of descriptors.
+/// The delay after a failed accept, which usually means that descriptors have run out.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// Serves on the control runtime until [`Server::close`].
+/// Serves HTTP on the control runtime until [`HttpServer::close`] is called.
 pub fn serve(
     listener: Listener,
     env: &Env,
@@ -60,16 +64,16 @@ pub fn serve(
     probe: HealthProbe,
 ) -> HttpServer {
     let (stop, stopped) = oneshot::channel::<Infallible>();
-    let scrapes = Arc::new(MetricsRenderer::new(metrics, env.tasks.clone()));
-    let router = router(HttpContext { renderer: scrapes, probe });
+    let renderer = Arc::new(MetricsRenderer::new(metrics, env.tasks.clone()));
+    let router = router(HttpContext { renderer, probe });
     let incoming =
         HttpListener { listener, env: env.clone(), connections: HttpConnections::default() };
     let task = env.tasks.spawn_control(async move {
-        let until_dropped = async move {
+        let shutdown = async move {
             let _ = stopped.await;
         };
-        let served = axum::serve(incoming, router).with_graceful_shutdown(until_dropped).await;
-        if let Err(error) = served {
+        let result = axum::serve(incoming, router).with_graceful_shutdown(shutdown).await;
+        if let Err(error) = result {
             tracing::error!(%error, "HTTP server ended");
         }
     });
@@ -77,7 +81,8 @@ pub fn serve(
 }
 
 impl HttpServer {
-    /// Takes no more connections, finishes answers for at most `grace`, then lets go.
+    /// Stops accepting connections and waits up to `grace` for responses in flight, then aborts the
+    /// server task.
     pub async fn close(mut self, grace: Duration) {
         drop(self.stop);
         let deadline = self.env.clock.deadline_in(grace);
@@ -87,22 +92,22 @@ impl HttpServer {
     }
 }
 
-fn router(shared: HttpContext) -> Router {
+fn router(context: HttpContext) -> Router {
     Router::new()
         .route("/health", get(handle_health))
         .route("/metrics", get(handle_metrics))
-        .with_state(shared)
+        .with_state(context)
 }
 
-async fn handle_health(State(shared): State<HttpContext>) -> Response {
-    let Health { is_ready, phase } = (shared.probe)();
+async fn handle_health(State(context): State<HttpContext>) -> Response {
+    let Health { is_ready, phase } = (context.probe)();
     let status = if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let body = format!("{{\"ready\":{is_ready},\"phase\":\"{phase}\"}}\n");
     (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
-async fn handle_metrics(State(shared): State<HttpContext>) -> Response {
-    match shared.renderer.render().await {
+async fn handle_metrics(State(context): State<HttpContext>) -> Response {
+    match context.renderer.render().await {
         Ok(text) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
             .into_response(),
         Err(error) => {
@@ -111,7 +116,7 @@ async fn handle_metrics(State(shared): State<HttpContext>) -> Response {
     }
 }
 
-/// The door's listener in the shape that axum takes.
+/// Adapts [`Listener`] to axum.
 struct HttpListener {
     listener: Listener,
     env: Env,
@@ -144,8 +149,8 @@ mod tests {
     use super::*;
 
     fn context_with(health: Health) -> State<HttpContext> {
-        let scrapes = Arc::new(MetricsRenderer::new(Arc::default(), crate::env::Tasks::current()));
-        State(HttpContext { renderer: scrapes, probe: Arc::new(move || health) })
+        let renderer = Arc::new(MetricsRenderer::new(Arc::default(), crate::env::Tasks::current()));
+        State(HttpContext { renderer, probe: Arc::new(move || health) })
     }
 
     async fn body(response: Response) -> String {
@@ -171,8 +176,8 @@ mod tests {
     async fn metrics_are_in_prometheus_text_form() {
         let response =
             handle_metrics(context_with(Health { is_ready: true, phase: "running" })).await;
-        let kind = response.headers()[header::CONTENT_TYPE].to_str().unwrap().to_owned();
-        assert!(kind.starts_with("text/plain; version=0.0.4"), "{kind}");
+        let content_type = response.headers()[header::CONTENT_TYPE].to_str().unwrap().to_owned();
+        assert!(content_type.starts_with("text/plain; version=0.0.4"), "{content_type}");
         assert!(body(response).await.contains("# TYPE ottla_frames_refused_total counter"));
     }
 }

@@ -1,5 +1,7 @@
-//! Pages of metrics are made one at a time. With many partitions a page takes long, and a thread
-//! cannot be called back: scrapers that time out and ask again would pile up threads and work.
+//! Renders one metrics page at a time.
+//!
+//! With many partitions rendering is slow, and blocking work cannot be cancelled. Scrapers that
+//! time out and retry would otherwise pile up threads.
 
 use std::sync::{Arc, OnceLock};
 
@@ -14,9 +16,9 @@ use crate::telemetry::Metrics;
 pub struct MetricsRenderer {
     metrics: Arc<Metrics>,
     tasks: Tasks,
-    /// Held by the thread that makes a page, even if its scraper has gone.
+    /// Held until rendering finishes, even if the scraper has disconnected.
     render_lock: Arc<Mutex<()>>,
-    /// The page that has not been begun yet, which all who are waiting will share.
+    /// The page whose rendering has not started yet. All waiting scrapes share it.
     next_page: ArcSwap<OnceLock<Bytes>>,
 }
 
@@ -25,18 +27,20 @@ impl MetricsRenderer {
         Self { metrics, tasks, render_lock: Arc::default(), next_page: ArcSwap::default() }
     }
 
-    /// A page that was begun after this call. It is not made on the control runtime: with a hundred
-    /// thousand partitions the controller would stand still for a second at each scrape.
+    /// Returns a page whose rendering started after this call.
+    ///
+    /// Rendering runs on the blocking pool. On the control runtime, a scrape of 100 000 partitions
+    /// would stall the controller for a second.
     pub async fn render(&self) -> Result<Bytes, JoinError> {
         let page = self.next_page.load_full();
-        let turn = self.render_lock.clone().lock_owned().await;
+        let guard = self.render_lock.clone().lock_owned().await;
         if let Some(text) = page.get() {
             return Ok(text.clone());
         }
         self.next_page.store(Arc::default());
         let metrics = self.metrics.clone();
         let work = move || {
-            let _turn = turn;
+            let _guard = guard;
             page.get_or_init(|| metrics.render().into()).clone()
         };
         self.tasks.spawn_blocking(work).await
@@ -53,27 +57,27 @@ mod tests {
 
     #[tokio::test]
     async fn waiting_scrapes_share_one_fresh_page_and_cancelled_scrapes_render_none() {
-        let scrapes = MetricsRenderer::new(Arc::default(), Tasks::current());
-        let ((release, held), mut pages) = (std::sync::mpsc::channel::<()>(), 0);
-        scrapes.metrics.on_scrape(move |page| {
-            // The time runs out only if the page is made on the runtime's own thread.
-            let _ = held.recv_timeout(Duration::from_secs(60));
+        let renderer = MetricsRenderer::new(Arc::default(), Tasks::current());
+        let ((release, blocker), mut pages) = (std::sync::mpsc::channel::<()>(), 0);
+        renderer.metrics.on_scrape(move |page| {
+            // This times out only if the page is rendered on the runtime's own thread.
+            let _ = blocker.recv_timeout(Duration::from_secs(60));
             pages += 1;
             page.put(ScrapedMetric::Leaders, pages);
         });
-        let ask = |_| {
-            let mut page = Box::pin(scrapes.render());
+        let start_scrape = |_| {
+            let mut page = Box::pin(renderer.render());
             assert!(page.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
             page
         };
-        (0..20).map(ask).for_each(drop);
-        let waiting: Vec<_> = (0..5).map(ask).collect();
+        (0..20).map(start_scrape).for_each(drop);
+        let waiting: Vec<_> = (0..5).map(start_scrape).collect();
         drop(release);
         let text =
             |page: Result<Bytes, JoinError>| String::from_utf8(page.unwrap().into()).unwrap();
         for page in waiting {
             assert!(text(page.await).contains("leadercount 2\n"));
         }
-        assert!(text(scrapes.render().await).contains("leadercount 3\n"));
+        assert!(text(renderer.render().await).contains("leadercount 3\n"));
     }
 }

@@ -1,17 +1,13 @@
-//! A limit on warnings that a peer can cause as often as it likes.
+//! Rate limiting for warnings that a peer can trigger at will.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-/// Lets one line through per interval and counts those it held back.
+/// Allows one log line per interval and counts the suppressed ones.
 ///
-/// ```
-/// # use std::time::Duration;
-/// # use ottla::telemetry::RateLimit;
-/// let limit = RateLimit::per(Duration::from_secs(10));
-/// let now = Duration::from_secs(5); // of the node's monotonic clock
-/// if let Some(suppressed) = limit.pass(now) {
-///     tracing::warn!(suppressed, "request frame refused, closing the connection");
+/// ```text
+/// if let Some(suppressed) = limit.try_acquire(clock.now().0) {
+///     tracing::warn!(suppressed, "invalid request frame, closing the connection");
 /// }
 /// ```
 pub struct RateLimit {
@@ -30,8 +26,8 @@ impl RateLimit {
         Self { interval, state: Mutex::default() }
     }
 
-    /// `now`: monotonic, as in `env::Instant`. `Some(held back since the last line)` when a line
-    /// may be written, `None` otherwise.
+    /// If a line may be logged now, returns the number of lines suppressed since the previous one.
+    /// `now` is monotonic time, as in `env::Instant`.
     pub fn try_acquire(&self, now: Duration) -> Option<u64> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if now < state.next_allowed_at {
@@ -52,7 +48,7 @@ mod tests {
         let limit = RateLimit::once_per(Duration::from_secs(10));
         #[rustfmt::skip]
         let table = [
-            // at s  passes
+            // second  expected
             (0,      Some(0)),
             (1,      None),
             (9,      None),
@@ -60,8 +56,8 @@ mod tests {
             (19,     None),
             (100,    Some(1)),
         ];
-        for (second, passes) in table {
-            assert_eq!(limit.try_acquire(Duration::from_secs(second)), passes, "at {second} s");
+        for (second, expected) in table {
+            assert_eq!(limit.try_acquire(Duration::from_secs(second)), expected, "at {second} s");
         }
     }
 }

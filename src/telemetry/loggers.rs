@@ -1,8 +1,8 @@
-//! The levels of the process's logs, which can be changed while it runs (KIP-412).
+//! Log levels that can be changed at run time (KIP-412).
 //!
-//! A logger has the name that `ottla.log.filter` has for it: a room of this program, or whatever
-//! else that filter names. The level of one that has none of its own is that of the nearest name
-//! before it, in the end `root`'s.
+//! A logger is a target in the sense of `ottla.log.filter`: one of this crate's modules, or any
+//! other target in that filter. A logger without an explicit level inherits from the longest
+//! matching prefix, and finally from `root`.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
@@ -13,7 +13,7 @@ use tracing_subscriber::filter::Targets;
 /// Name of the logger that all others inherit from.
 pub const ROOT: &str = "root";
 
-/// The rooms of this program.
+/// The top-level modules, which are always listed as loggers.
 pub(crate) const MODULES: &[&str] = &[
     "broker",
     "cli",
@@ -39,19 +39,19 @@ static GLOBAL: OnceLock<Loggers> = OnceLock::new();
 
 type ApplyFilter = Box<dyn Fn(Targets) + Send + Sync>;
 
-/// All loggers, with what makes their levels hold.
+/// The process's loggers, with a callback that applies their levels to the subscriber.
 pub struct Loggers {
-    /// Levels that somebody has set, by name; `root` is always there.
+    /// The explicitly set levels by logger name. `root` is always present.
     explicit_levels: Mutex<BTreeMap<String, Level>>,
     apply: ApplyFilter,
 }
 
-/// Lets [`of_process`] find them; only the first are kept.
+/// Makes `loggers` available through [`global`]. Only the first call has an effect.
 pub(super) fn set_global(loggers: Loggers) {
     let _ = GLOBAL.set(loggers);
 }
 
-/// `None` before the process has set its logs up.
+/// The process's loggers, or `None` before logging is initialized.
 pub fn global() -> Option<&'static Loggers> {
     GLOBAL.get()
 }
@@ -59,35 +59,35 @@ pub fn global() -> Option<&'static Loggers> {
 impl Loggers {
     pub(super) fn new(targets: &Targets, apply: impl Fn(Targets) + Send + Sync + 'static) -> Self {
         let root = targets.default_level().unwrap_or(Level::OFF);
-        let set = targets.iter().map(|(name, level)| (name.to_owned(), level));
-        let set = set.chain([(ROOT.to_owned(), root)]).collect();
-        Self { explicit_levels: Mutex::new(set), apply: Box::new(apply) }
+        let levels = targets.iter().map(|(name, level)| (name.to_owned(), level));
+        let levels = levels.chain([(ROOT.to_owned(), root)]).collect();
+        Self { explicit_levels: Mutex::new(levels), apply: Box::new(apply) }
     }
 
-    /// Loggers whose levels nobody listens to.
+    /// Creates loggers that are not connected to a subscriber.
     #[cfg(test)]
     pub(crate) fn detached(filter: &str) -> Self {
         Self::new(&filter.parse().unwrap(), |_| {})
     }
 
-    /// Name and level of each, by name.
+    /// The effective level of every logger.
     pub fn levels(&self) -> BTreeMap<String, Level> {
-        let set = self.lock_levels();
-        let rooms = MODULES.iter().map(|room| format!("ottla::{room}"));
-        let names = rooms.chain(["ottla".to_owned()]).chain(set.keys().cloned());
-        names.map(|name| (name.clone(), effective_level(&set, &name))).collect()
+        let levels = self.lock_levels();
+        let modules = MODULES.iter().map(|module| format!("ottla::{module}"));
+        let names = modules.chain(["ottla".to_owned()]).chain(levels.keys().cloned());
+        names.map(|name| (name.clone(), effective_level(&levels, &name))).collect()
     }
 
-    /// Sets the level of a logger; `None` gives it back to the one that it inherits from.
+    /// Sets the level of a logger. With `None` the logger inherits its level again.
     pub fn set_level(&self, name: &str, level: Option<Level>) {
-        let mut set = self.lock_levels();
+        let mut levels = self.lock_levels();
         match level {
-            Some(level) => drop(set.insert(name.to_owned(), level)),
-            None => drop(set.remove(name)),
+            Some(level) => drop(levels.insert(name.to_owned(), level)),
+            None => drop(levels.remove(name)),
         }
-        let own = set.iter().filter(|(name, _)| *name != ROOT);
-        let targets = Targets::new().with_default(effective_level(&set, ROOT));
-        (self.apply)(targets.with_targets(own.map(|(name, level)| (name.clone(), *level))));
+        let non_root = levels.iter().filter(|(name, _)| *name != ROOT);
+        let targets = Targets::new().with_default(effective_level(&levels, ROOT));
+        (self.apply)(targets.with_targets(non_root.map(|(name, level)| (name.clone(), *level))));
     }
 
     fn lock_levels(&self) -> MutexGuard<'_, BTreeMap<String, Level>> {
@@ -95,11 +95,12 @@ impl Loggers {
     }
 }
 
-/// As `Targets` picks one: the longest name that `name` begins with.
-fn effective_level(set: &BTreeMap<String, Level>, name: &str) -> Level {
-    let before = set.iter().filter(|(other, _)| *other != ROOT && name.starts_with(other.as_str()));
-    let nearest = before.max_by_key(|(other, _)| other.len()).map(|(_, level)| *level);
-    nearest.or_else(|| set.get(ROOT).copied()).unwrap_or(Level::OFF)
+/// Uses the longest configured prefix of `name`, as `Targets` does.
+fn effective_level(levels: &BTreeMap<String, Level>, name: &str) -> Level {
+    let prefixes =
+        levels.iter().filter(|(prefix, _)| *prefix != ROOT && name.starts_with(prefix.as_str()));
+    let longest = prefixes.max_by_key(|(prefix, _)| prefix.len()).map(|(_, level)| *level);
+    longest.or_else(|| levels.get(ROOT).copied()).unwrap_or(Level::OFF)
 }
 
 #[cfg(test)]
@@ -110,23 +111,24 @@ mod tests {
 
     #[test]
     fn level_change_applies_immediately_to_the_logger_and_its_descendants() {
-        let now = Arc::new(Mutex::new(Targets::new()));
-        let applied = now.clone();
-        let start: Targets = "info,ottla::net=warn".parse().unwrap();
-        let loggers = Loggers::new(&start, move |targets| *applied.lock().unwrap() = targets);
-        let shows =
-            |target: &str, level: tracing::Level| now.lock().unwrap().would_enable(target, &level);
+        let current = Arc::new(Mutex::new(Targets::new()));
+        let applied = current.clone();
+        let initial: Targets = "info,ottla::net=warn".parse().unwrap();
+        let loggers = Loggers::new(&initial, move |targets| *applied.lock().unwrap() = targets);
+        let is_enabled = |target: &str, level: tracing::Level| {
+            current.lock().unwrap().would_enable(target, &level)
+        };
 
         loggers.set_level("ottla::broker", Some(Level::DEBUG));
-        assert!(shows("ottla::broker::handlers::fetch", tracing::Level::DEBUG));
-        assert!(!shows("ottla::replica", tracing::Level::DEBUG));
-        assert!(!shows("ottla::net", tracing::Level::INFO), "what stood before stays");
+        assert!(is_enabled("ottla::broker::handlers::fetch", tracing::Level::DEBUG));
+        assert!(!is_enabled("ottla::replica", tracing::Level::DEBUG));
+        assert!(!is_enabled("ottla::net", tracing::Level::INFO), "what stood before stays");
         loggers.set_level("ottla", Some(Level::ERROR));
-        assert!(!shows("ottla::replica", tracing::Level::WARN));
+        assert!(!is_enabled("ottla::replica", tracing::Level::WARN));
         loggers.set_level("ottla::broker", None);
-        assert!(!shows("ottla::broker::handlers::fetch", tracing::Level::WARN));
+        assert!(!is_enabled("ottla::broker::handlers::fetch", tracing::Level::WARN));
         loggers.set_level(ROOT, Some(Level::TRACE));
-        assert!(shows("hyper", tracing::Level::TRACE));
+        assert!(is_enabled("hyper", tracing::Level::TRACE));
     }
 
     #[test]

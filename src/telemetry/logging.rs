@@ -1,4 +1,4 @@
-//! Logs: one line per event, where whoever sets them up sends them.
+//! Sets up `tracing` to pass each event, as a single line, to a caller-supplied sink.
 
 use std::io;
 
@@ -11,7 +11,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use super::loggers::{self, Loggers};
 
-/// The filter is not `level` or `room=level,…`, or logging was set up twice.
+/// The filter is not of the form `level` or `target=level,…`, or logging was initialized twice.
 #[derive(Debug, thiserror::Error)]
 pub enum LogFilterError {
     #[error("log filter `{filter}` is not understood: {reason}")]
@@ -20,13 +20,11 @@ pub enum LogFilterError {
     AlreadySet,
 }
 
-/// Sets the process's subscriber up, once.
-/// - `filter`: `info`, or targets with levels, such as `warn,ottla::broker=debug`.
-/// - `has_colours`: a person reads them on a terminal.
-/// - `write`: takes each line whole, with its end.
+/// Installs the global subscriber. Call this once.
 ///
-/// # Errors
-/// [`LogFilterError`].
+/// - `filter`: a level such as `info`, or targets with levels such as `warn,ottla::broker=debug`.
+/// - `has_colours`: whether to use ANSI colours, for a terminal.
+/// - `write`: receives each complete line, including its newline.
 pub fn init_logging(
     filter: &str,
     has_colours: bool,
@@ -43,12 +41,12 @@ pub fn init_logging(
         .with(filter)
         .try_init()
         .map_err(|_| LogFilterError::AlreadySet)?;
-    // The subscriber lives as long as the process, so that this cannot fail.
+    // Reloading cannot fail, because the subscriber lives as long as the process.
     loggers::set_global(Loggers::new(&targets, move |targets| drop(handle.reload(targets))));
     Ok(())
 }
 
-/// Gives `tracing` a writer for each line, which knows the line's level.
+/// Creates a writer for each event, so that the sink receives the event's level.
 struct LogWriterFactory<F>(F);
 
 struct LogLineWriter<'a, F> {
@@ -63,14 +61,15 @@ impl<'a, F: Fn(Level, &[u8]) + 'a> MakeWriter<'a> for LogWriterFactory<F> {
         LogLineWriter { write: &self.0, level: Level::INFO }
     }
 
-    fn make_writer_for(&'a self, about: &Metadata<'_>) -> Self::Writer {
-        LogLineWriter { write: &self.0, level: *about.level() }
+    fn make_writer_for(&'a self, metadata: &Metadata<'_>) -> Self::Writer {
+        LogLineWriter { write: &self.0, level: *metadata.level() }
     }
 }
 
 impl<F: Fn(Level, &[u8])> io::Write for LogLineWriter<'_, F> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        // Errors and paths may hold anybody's text, which must not pass for a line of its own.
+        // Errors and paths can contain untrusted text. Escape line breaks to prevent forged log
+        // lines.
         let text = String::from_utf8_lossy(line.strip_suffix(b"\n").unwrap_or(line));
         let text = text.replace('\n', "\\n").replace('\r', "\\r") + "\n";
         (self.write)(self.level, text.as_bytes());
@@ -87,9 +86,10 @@ fn parse_filter(filter: &str) -> Result<Targets, LogFilterError> {
         filter: filter.to_owned(),
         reason: format!("{error}"),
     })?;
-    // What goes wrong in the quorum is told by the quorum room, in an operator's words.
-    let named = targets.iter().any(|(target, _)| target == "openraft");
-    Ok(if named { targets } else { targets.with_target("openraft", LevelFilter::OFF) })
+    // Silence openraft by default: the `quorum` module reports problems in terms that suit
+    // operators.
+    let has_openraft = targets.iter().any(|(target, _)| target == "openraft");
+    Ok(if has_openraft { targets } else { targets.with_target("openraft", LevelFilter::OFF) })
 }
 
 #[cfg(test)]
@@ -101,9 +101,9 @@ mod tests {
     #[test]
     fn each_event_is_one_line_and_comes_with_its_level() {
         let lines = std::sync::Arc::new(Mutex::new(Vec::new()));
-        let to = lines.clone();
+        let sink = lines.clone();
         let write = move |level, line: &[u8]| {
-            to.lock().unwrap().push((level, String::from_utf8_lossy(line).into_owned()));
+            sink.lock().unwrap().push((level, String::from_utf8_lossy(line).into_owned()));
         };
         let layer =
             tracing_subscriber::fmt::layer().with_writer(LogWriterFactory(write)).without_time();
@@ -132,9 +132,10 @@ mod tests {
             ("info,openraft=debug",       "openraft::core",   Level::DEBUG,  Some(true)),
             ("loud=very",                 "ottla",            Level::ERROR,  None),
         ];
-        for (filter, target, level, shown) in table {
-            let got = parse_filter(filter).ok().map(|targets| targets.would_enable(target, &level));
-            assert_eq!(got, shown, "{filter}: {target} {level}");
+        for (filter, target, level, expected) in table {
+            let actual =
+                parse_filter(filter).ok().map(|targets| targets.would_enable(target, &level));
+            assert_eq!(actual, expected, "{filter}: {target} {level}");
         }
     }
 }

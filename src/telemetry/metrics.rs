@@ -1,4 +1,4 @@
-//! What holds the values of the table's rows, and the scrape.
+//! Storage for the counted metrics of `table.rs`, and the rendering of a scrape.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use super::table::Metrics;
 pub(super) type ScrapeCallbacks = Mutex<Vec<Box<dyn FnMut(&mut MetricsPage) + Send>>>;
 
 impl Metrics {
-    /// All handles of the table, at zero.
+    /// Creates all metrics with the value zero.
     pub fn new() -> Self {
         Self::at_zero().unwrap_or_else(|error| {
             crate::common::broken_invariant(
@@ -25,13 +25,13 @@ impl Metrics {
         })
     }
 
-    /// `read` runs at each [`Metrics::text`]: for what is cheaper to ask for than to keep (sizes of
-    /// logs, counts of groups).
-    pub fn on_scrape(&self, read: impl FnMut(&mut MetricsPage) + Send + 'static) {
-        lock(&self.readers).push(Box::new(read));
+    /// Registers a callback that runs on every [`Metrics::render`]. Use it for values that are
+    /// cheaper to compute on demand than to maintain, such as log sizes and group counts.
+    pub fn on_scrape(&self, callback: impl FnMut(&mut MetricsPage) + Send + 'static) {
+        lock(&self.readers).push(Box::new(callback));
     }
 
-    /// Drops the series of a topic that is deleted. The broker's totals keep what it counted.
+    /// Removes the series of a deleted topic. Its counts remain in the broker's totals.
     pub fn remove_topic(&self, topic: &str) {
         let counters = [
             &self.messages_in,
@@ -46,10 +46,10 @@ impl Metrics {
         counters.into_iter().for_each(|counter| counter.remove(topic));
     }
 
-    /// The text form of Prometheus, version 0.0.4.
+    /// Renders all metrics in the Prometheus text format, version 0.0.4.
     pub fn render(&self) -> String {
         let mut page = MetricsPage::new();
-        lock(&self.readers).iter_mut().for_each(|read| read(&mut page));
+        lock(&self.readers).iter_mut().for_each(|callback| read(&mut page));
         self.sections().chain(page.0).map(FamilySection::finish).collect()
     }
 }
@@ -60,7 +60,7 @@ impl Default for Metrics {
     }
 }
 
-/// Holds the value of a row that is counted, or its values by one label.
+/// Stores a counted metric: a single value, or one for each value of a label.
 pub(super) trait MetricHandle {
     fn at_zero() -> prometheus::Result<Self>
     where
@@ -69,7 +69,8 @@ pub(super) trait MetricHandle {
     fn show(&self, section: &mut FamilySection);
 }
 
-/// The library wants a name for each handle; those that are shown come from the table.
+/// The `prometheus` crate requires a name for each handle, but the exposed names come from the
+/// table.
 fn placeholder_opts() -> Opts {
     Opts::new("unnamed", "unnamed")
 }
@@ -103,7 +104,7 @@ handles! {
     IntGauge, IntGaugeVec;
 }
 
-/// The values of a handle with one label, in the order of that label.
+/// The values of a handle that has one label, sorted by label.
 fn values_by_label(handle: &dyn Collector) -> Vec<(String, i64)> {
     let mut values = Vec::new();
     for family in handle.collect() {
@@ -120,10 +121,11 @@ fn values_by_label(handle: &dyn Collector) -> Vec<(String, i64)> {
     values
 }
 
-/// A counter for each topic. The broker's total, which has no label, is summed at a scrape.
+/// A counter per topic. The broker's total, a series without a label, is summed at scrape time.
 pub struct TopicCounter {
     by_topic: IntCounterVec,
-    /// What deleted topics had counted. A scrape holds the lock, so that it sees each topic once.
+    /// The sum of the counts of deleted topics. A scrape holds this lock, so that it counts a topic
+    /// that is being removed exactly once.
     removed_total: Mutex<u64>,
 }
 
@@ -133,10 +135,10 @@ impl TopicCounter {
     }
 
     pub fn remove(&self, topic: &str) {
-        let mut forgotten = lock(&self.removed_total);
+        let mut removed_total = lock(&self.removed_total);
         let counter = self.for_topic(topic);
         if self.by_topic.remove_label_values(&[topic]).is_ok() {
-            *forgotten += counter.get();
+            *removed_total += counter.get();
         }
     }
 }
@@ -147,22 +149,22 @@ impl MetricHandle for TopicCounter {
     }
 
     fn show(&self, section: &mut FamilySection) {
-        let forgotten = lock(&self.removed_total);
+        let removed_total = lock(&self.removed_total);
         let topics = values_by_label(&self.by_topic);
-        let total = *forgotten + topics.iter().map(|(_, count)| *count as u64).sum::<u64>();
-        drop(forgotten);
+        let total = *removed_total + topics.iter().map(|(_, count)| *count as u64).sum::<u64>();
+        drop(removed_total);
         section.put(&[], &total);
         topics.iter().for_each(|(topic, count)| section.put(&[topic], count));
     }
 }
 
-/// Quantiles of how long something took, shown in milliseconds.
+/// Quantiles of a duration, exposed in milliseconds.
 pub struct LatencyHistogram(Mutex<Distribution>);
 
 impl LatencyHistogram {
-    /// As [`Distribution::record`].
-    pub fn record(&self, took: Duration, count: u64, now: Duration) {
-        lock(&self.0).record(took.as_micros() as u64, count, now);
+    /// See [`Distribution::record`].
+    pub fn record(&self, duration: Duration, count: u64, now: Duration) {
+        lock(&self.0).record(duration.as_micros() as u64, count, now);
     }
 }
 
@@ -188,22 +190,22 @@ mod tests {
     use super::*;
 
     fn lines_containing(metrics: &Metrics, word: &str) -> Vec<String> {
-        let is_wanted = |line: &&str| line.contains(word) && !line.starts_with("# HELP");
-        metrics.render().lines().filter(is_wanted).map(str::to_owned).collect()
+        let is_match = |line: &&str| line.contains(word) && !line.starts_with("# HELP");
+        metrics.render().lines().filter(is_match).map(str::to_owned).collect()
     }
 
     #[test]
     fn broker_total_does_not_decrease_when_a_topic_is_removed() {
         let metrics = Metrics::new();
         let name = "kafka_server_brokertopicmetrics_bytesin_total";
-        let shown = || lines_containing(&metrics, name)[1..].concat().replace(name, ";");
+        let series = || lines_containing(&metrics, name)[1..].concat().replace(name, ";");
         metrics.bytes_in.for_topic("a").inc_by(7);
         metrics.bytes_in.for_topic("b").inc_by(2);
-        assert_eq!(shown(), r#"; 9;{topic="a"} 7;{topic="b"} 2"#);
+        assert_eq!(series(), r#"; 9;{topic="a"} 7;{topic="b"} 2"#);
         ["a", "a", "never"].into_iter().for_each(|topic| metrics.remove_topic(topic));
-        assert_eq!(shown(), r#"; 9;{topic="b"} 2"#);
+        assert_eq!(series(), r#"; 9;{topic="b"} 2"#);
         metrics.bytes_in.for_topic("a").inc();
-        assert_eq!(shown(), r#"; 10;{topic="a"} 1;{topic="b"} 2"#);
+        assert_eq!(series(), r#"; 10;{topic="a"} 1;{topic="b"} 2"#);
     }
 
     #[test]

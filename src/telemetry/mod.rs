@@ -1,8 +1,17 @@
-//! What the node tells its operator: metrics by Kafka's names, events, logs on stderr.
-//! Lives here: the table of metrics ([`Metrics`]), the [`Event`] trait (a counter and its log
-//! line in one place), the limit on repeated warnings, the set-up of `tracing`.
-//! May not live here: what is measured, and events of other rooms (each tells its own); the
-//! clock (a time comes as an argument); HTTP (`http/` serves [`Metrics::text`]).
+//! Metrics under Kafka's names, and logging.
+//!
+//! - `table`: the declaration of every metric.
+//! - `metrics`, `distribution`: storage for counters, gauges and quantiles.
+//! - `page`: the Prometheus text format.
+//! - `logging`, `loggers`: the `tracing` subscriber and its run-time levels.
+//! - `rate_limit`: the limit on repeated warnings.
+//!
+//! To add a metric, add a row to `table.rs`. Prefer `scraped!`, and supply the value from a
+//! [`Metrics::on_scrape`] callback. Otherwise use `counted!` and update it from an [`Event`]. Then
+//! regenerate `docs/metrics.md` by running the tests with `UPDATE_DOCS=1`.
+//!
+//! Each module takes its own measurements and defines its own events. This one reads no clock
+//! (times are arguments) and knows no HTTP (`http` serves [`Metrics::render`]).
 
 mod distribution;
 mod limit;
@@ -19,7 +28,8 @@ pub use metrics::TopicCounter;
 pub use page::MetricsPage;
 pub use table::{Metrics, ScrapedMetric};
 
-/// Something worth counting, logging, or both, told once by the room where it happened.
+/// An occurrence that is counted, logged, or both. Doing both in one place keeps them consistent.
+/// The module in which the event occurs emits it, once.
 pub trait Event {
     fn emit(self, metrics: &Metrics);
 }

@@ -1,26 +1,28 @@
-//! One scrape in Prometheus' text form, version 0.0.4. The lines are written here and not by a
-//! registry, because Kafka's families mix series with and without labels or have a label in their
-//! name, and because a registry would keep ten series for every partition between scrapes.
+//! Renders a scrape in the Prometheus text format, version 0.0.4.
+//!
+//! A `prometheus::Registry` does not fit: Kafka's families mix labelled and unlabelled series or
+//! embed a label in the name, and a registry would retain ten series per partition between scrapes.
 
 use std::fmt::{Display, Write};
 
 use super::table::ScrapedMetric;
 
-/// A row of the table.
+/// The description of a metric, from one row of `table.rs`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct MetricFamily {
-    /// Where the exporter makes a label part of the name, it stands there in braces.
+    /// The metric name. A label that the JMX exporter embeds in the name appears in braces.
     pub name: &'static str,
     /// `counter` or `gauge`.
     pub kind: &'static str,
-    /// In alphabetical order.
+    /// The label names, in alphabetical order.
     pub labels: &'static [&'static str],
     pub help: &'static str,
-    /// A second name and its kind, which earlier versions gave it and Kafka does not have.
+    /// A second name and type that Kafka does not have, for dashboards built on earlier Ottla
+    /// versions.
     pub alias: Option<(&'static str, &'static str)>,
 }
 
-/// The lines of one family so far.
+/// The rendered lines of one metric family.
 pub(super) struct FamilySection {
     family: &'static MetricFamily,
     lines: String,
@@ -32,18 +34,24 @@ impl FamilySection {
         Self { family, lines: String::new(), alias_lines: String::new() }
     }
 
-    /// - `labels`: a value for each of the family's labels, or none for the broker's total.
+    /// Adds a series. `labels` has a value for each of the family's labels, or is empty for the
+    /// broker's total.
     pub fn put(&mut self, labels: &[&str], value: &dyn Display) {
         let family = self.family;
         debug_assert!(labels.is_empty() || labels.len() == family.labels.len(), "{}", family.name);
         if let [label] = labels
-            && let Some((before, rest)) = family.name.split_once('{')
-            && let Some((_, after)) = rest.split_once('}')
+            && let Some((prefix, rest)) = family.name.split_once('{')
+            && let Some((_, suffix)) = rest.split_once('}')
         {
-            let word = label.to_lowercase().replace(|c: char| !c.is_ascii_alphanumeric(), "_");
-            let mut own = String::new();
-            family.write(&mut own, (&format!("{before}{word}{after}"), family.kind), &[], value);
-            self.lines.push_str(&own);
+            let infix = label.to_lowercase().replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+            let mut series = String::new();
+            family.write(
+                &mut series,
+                (&format!("{prefix}{infix}{suffix}"), family.kind),
+                &[],
+                value,
+            );
+            self.lines.push_str(&series);
         } else {
             family.write(&mut self.lines, (family.name, family.kind), labels, value);
         }
@@ -58,7 +66,8 @@ impl FamilySection {
 }
 
 impl MetricFamily {
-    /// Appends a series to the lines of one name. Writing to a `String` cannot fail.
+    /// Appends a series to `out`, preceded by the `HELP` and `TYPE` lines if it is the first.
+    /// Results are ignored because writing to a `String` cannot fail.
     fn write(
         &self,
         out: &mut String,
@@ -70,8 +79,8 @@ impl MetricFamily {
             let _ = writeln!(out, "# HELP {name} {}\n# TYPE {name} {kind}", self.help.trim());
         }
         out.push_str(name);
-        for (at, (label, text)) in self.labels.iter().zip(labels).enumerate() {
-            out.extend([if at == 0 { "{" } else { "," }, *label, "=\""]);
+        for (index, (label, text)) in self.labels.iter().zip(labels).enumerate() {
+            out.extend([if index == 0 { "{" } else { "," }, *label, "=\""]);
             for character in text.chars() {
                 match character {
                     '\n' => out.push_str("\\n"),
@@ -85,7 +94,8 @@ impl MetricFamily {
     }
 }
 
-/// Takes what is read at a scrape, in any order. Nothing of it is kept for the next one.
+/// Collects the scraped metrics of one scrape, in any order. Nothing carries over to the next
+/// scrape.
 pub struct MetricsPage(pub(super) Vec<FamilySection>);
 
 impl MetricsPage {
@@ -93,12 +103,13 @@ impl MetricsPage {
         Self(ScrapedMetric::FAMILIES.iter().map(FamilySection::new).collect())
     }
 
-    pub fn put(&mut self, reading: ScrapedMetric, number: impl Display) {
-        self.put_labelled(reading, &[], number);
+    pub fn put(&mut self, metric: ScrapedMetric, value: impl Display) {
+        self.put_labelled(metric, &[], value);
     }
 
-    /// - `labels`: their values, in the order of the table's row.
-    pub fn put_labelled(&mut self, reading: ScrapedMetric, labels: &[&str], number: impl Display) {
-        self.0[reading as usize].put(labels, &number);
+    /// Adds a series. `labels` holds the label values in the order of the metric's row in the
+    /// table.
+    pub fn put_labelled(&mut self, metric: ScrapedMetric, labels: &[&str], value: impl Display) {
+        self.0[metric as usize].put(labels, &value);
     }
 }

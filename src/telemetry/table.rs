@@ -1,7 +1,9 @@
-//! The table of metrics. Names, labels and types are those that Kafka 4.4 has under the example
-//! rules for KRaft of Prometheus' JMX exporter (`kafka-kraft-3_0_0.yml`), so that dashboards made
-//! for Kafka work; the compat suite `metrics` compares them. A name that Kafka does not have starts
-//! with `ottla_`, or is an `alias` that earlier versions offered.
+//! The table of all metrics. Each row's doc comment, a single line, is its `HELP` text.
+//!
+//! Names, labels and types match Kafka 4.4 under the Prometheus JMX exporter's example rules for
+//! KRaft (`kafka-kraft-3_0_0.yml`), so that Kafka dashboards work. The compat suite `metrics`
+//! compares them. A name that Kafka lacks starts with `ottla_`, or is an `alias` from an earlier
+//! Ottla version.
 
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
@@ -20,15 +22,15 @@ macro_rules! family {
     };
 }
 
-/// What is counted when it happens: a field of [`Metrics`] for each row. On hot paths the handle
-/// of a series with labels is taken once and kept.
+/// Declares metrics that are updated as events happen. Each row becomes a field of [`Metrics`]. Hot
+/// paths should look up a labelled series once and keep its handle.
 macro_rules! counted {
     ($(
         #[doc = $help:literal]
         $kind:ident $field:ident $([$label:literal])? in $handle:ty: $name:literal
             $(, alias $alias_kind:ident $alias:literal)?;
     )+) => {
-        /// Every metric of one node, ready to count.
+        /// The counted metrics of one node, and the callbacks that supply its scraped metrics.
         pub struct Metrics {
             pub(super) readers: ScrapeCallbacks,
             $(#[doc = $help] pub $field: $handle,)+
@@ -54,14 +56,15 @@ macro_rules! counted {
     };
 }
 
-/// What costs nothing until somebody scrapes: a variant of [`Reading`] for each row.
+/// Declares metrics that are computed only at scrape time. Each row becomes a variant of
+/// [`ScrapedMetric`].
 macro_rules! read {
     ($(
         #[doc = $help:literal]
         $kind:ident $variant:ident $([$($label:literal),+])?: $name:literal
             $(, alias $alias_kind:ident $alias:literal)?;
     )+) => {
-        /// A metric that a room puts on the page at each scrape; see [`Metrics::on_scrape`].
+        /// A metric that is computed on each scrape; see [`Metrics::on_scrape`].
         #[derive(Debug, Clone, Copy)]
         pub enum ScrapedMetric {
             $(#[doc = $help] $variant,)+
@@ -75,36 +78,36 @@ macro_rules! read {
 }
 
 counted! {
-    /// Records appended, those of coordinators and markers of transactions included.
+    /// Records appended, including coordinator records and transaction markers.
     counter messages_in["topic"] in TopicCounter: "kafka_server_brokertopicmetrics_messagesin_total";
     /// Bytes of record batches appended, as producers sent them.
     counter bytes_in["topic"] in TopicCounter: "kafka_server_brokertopicmetrics_bytesin_total";
     /// Bytes of record batches sent to consumers.
     counter bytes_out["topic"] in TopicCounter: "kafka_server_brokertopicmetrics_bytesout_total";
-    /// Bytes of record batches refused because they are larger than max.message.bytes.
+    /// Bytes of record batches rejected for exceeding max.message.bytes.
     counter bytes_rejected["topic"] in TopicCounter: "kafka_server_brokertopicmetrics_bytesrejected_total";
-    /// Appends to partitions that producers and coordinators have tried.
+    /// Partition appends attempted by producers and coordinators.
     counter produce_requests["topic"] in TopicCounter: "kafka_server_brokertopicmetrics_totalproducerequests_total";
-    /// Partitions asked for by Fetch requests.
+    /// Partitions requested in Fetch requests.
     counter fetch_requests["topic"] in TopicCounter: "kafka_server_brokertopicmetrics_totalfetchrequests_total";
-    /// Appends that failed, other than for leadership, size, checksum or storage.
+    /// Failed appends, excluding leadership, size, checksum and storage errors.
     counter failed_produce_requests["topic"] in TopicCounter: "kafka_server_brokertopicmetrics_failedproducerequests_total";
-    /// Reads that met damaged records or had a negative size.
+    /// Reads that found corrupt records or requested a negative size.
     counter failed_fetch_requests["topic"] in TopicCounter: "kafka_server_brokertopicmetrics_failedfetchrequests_total";
-    /// Record batches refused for their checksum.
+    /// Record batches rejected for an invalid checksum.
     counter invalid_crc in IntCounter: "kafka_server_brokertopicmetrics_invalidmessagecrcrecords_total";
-    /// Record batches refused for their format version.
+    /// Record batches rejected for an invalid format version.
     counter invalid_magic in IntCounter: "kafka_server_brokertopicmetrics_invalidmagicnumberrecords_total";
-    /// Record batches refused for offsets or sequences that do not follow each other.
+    /// Record batches rejected for non-consecutive offsets or sequence numbers.
     counter invalid_sequence in IntCounter: "kafka_server_brokertopicmetrics_invalidoffsetorsequencerecords_total";
-    /// Records without a key refused by compacted topics.
+    /// Records rejected by compacted topics for having no key.
     counter no_key_compacted in IntCounter: "kafka_server_brokertopicmetrics_nokeycompactedtopicrecords_total";
 
-    /// Frames refused before decoding, each closed its connection.
+    /// Request frames rejected before decoding; each closes its connection.
     counter frames_refused in IntCounter: "ottla_frames_refused_total";
-    /// Request handlers that panicked, each closed its connection.
+    /// Panics in request handlers; each closes its connection.
     counter handler_panics in IntCounter: "ottla_handler_panics_total";
-    /// Connections open now.
+    /// Open connections.
     gauge connections["listener"] in IntGaugeVec: "kafka_server_socket_server_metrics_listener_{listener}_networkprocessor_0_connection_count",
         alias gauge "kafka_server_socketservermetrics_connection_count";
     /// Connections accepted.
@@ -113,52 +116,52 @@ counted! {
     /// Connections closed.
     counter connections_closed["listener"] in IntCounterVec: "kafka_server_socket_server_metrics_listener_{listener}_networkprocessor_0_connection_close_total",
         alias counter "kafka_server_socketservermetrics_connection_close_total";
-    /// Connections refused for a limit (max.connections and its kin).
+    /// Connections rejected by a connection limit, such as max.connections.per.ip.
     counter connections_refused["listener"] in IntCounterVec: "ottla_connections_refused_total";
     /// Connections closed for being idle.
     gauge connections_idle_closed in IntCounter: "kafka_network_socketserver_expiredconnectionskilledcount",
         alias counter "kafka_network_socketserver_expiredconnectionskilled_total";
 
-    /// Fetch sessions that lost their place to others.
+    /// Fetch sessions evicted from the cache.
     counter fetch_sessions_evicted in IntCounter: "kafka_server_fetchsessioncache_incrementalfetchsessionevictions_total";
     /// Log directories taken offline by an I/O error.
     gauge log_dirs_offline in IntGauge: "kafka_log_logmanager_offlinelogdirectorycount";
-    /// Requests that wait: Produce for acknowledgements, Fetch for data.
+    /// Delayed requests: Produce waiting for acknowledgements, Fetch waiting for data.
     gauge delayed["delayedOperation"] in IntGaugeVec: "kafka_server_delayedoperationpurgatory_numdelayedoperations";
-    /// Milliseconds that the flush of a log took.
+    /// Duration of log flushes, in milliseconds.
     gauge flush_time["quantile"] in LatencyHistogram: "kafka_log_logflushstats_logflushrateandtimems";
-    /// Flushes of logs.
+    /// Log flushes.
     counter flushes in IntCounter: "kafka_log_logflushstats_logflushrateandtimems_count_total";
-    /// Times that a partition led here lost in-sync replicas.
+    /// ISR shrinks of partitions led by this broker.
     counter isr_shrinks in IntCounter: "kafka_server_replicamanager_isrshrinks_total";
-    /// Times that a partition led here gained in-sync replicas.
+    /// ISR expansions of partitions led by this broker.
     counter isr_expands in IntCounter: "kafka_server_replicamanager_isrexpands_total";
-    /// Leaders elected that may lack committed records.
+    /// Elections of a leader that may lack committed records.
     counter unclean_elections in IntCounter: "kafka_controller_controllerstats_uncleanleaderelections_total";
 
-    /// Largest part of the memory for keys that a cleaner used in its last pass, in percent.
+    /// Highest utilization of a cleaner's deduplication buffer in its last pass, in percent.
     gauge cleaner_buffer_percent in IntGauge: "kafka_log_logcleaner_max_buffer_utilization_percent";
-    /// Bytes that the last passes of all cleaners wrote, in percent of those read.
+    /// Bytes written in the cleaners' last passes, as a percentage of the bytes read.
     gauge cleaner_recopy_percent in IntGauge: "kafka_log_logcleaner_cleaner_recopy_percent";
-    /// Longest last pass of a cleaner, in seconds.
+    /// Longest duration of any cleaner's last pass, in seconds.
     gauge cleaner_max_secs in IntGauge: "kafka_log_logcleaner_max_clean_time_secs";
-    /// Longest time that a log waits beyond max.compaction.lag.ms, in seconds.
+    /// Longest delay of a compaction beyond max.compaction.lag.ms, in seconds.
     gauge cleaner_max_delay_secs in IntGauge: "kafka_log_logcleaner_max_compaction_delay_secs";
-    /// Cleaners that should run and do not.
+    /// Cleaners that should be running but are not.
     gauge cleaner_dead_threads in IntGauge: "kafka_log_logcleaner_deadthreadcount";
-    /// Part of the dirtiest log that is not compacted yet, in percent.
+    /// Uncompacted share of the dirtiest log, in percent.
     gauge cleaner_max_dirty_percent in IntGauge: "kafka_log_logcleanermanager_max_dirty_percent";
     /// Milliseconds since a cleaner last looked for work.
     gauge cleaner_since_run_ms in IntGauge: "kafka_log_logcleanermanager_time_since_last_run_ms";
-    /// Partitions that cannot be compacted because a pass failed on them.
+    /// Partitions that are no longer compacted because a pass failed.
     gauge uncleanable_partitions["logDirectory"] in IntGaugeVec: "kafka_log_logcleanermanager_uncleanable_partitions_count";
-    /// Bytes that wait in those partitions.
+    /// Uncompacted bytes in uncleanable partitions.
     gauge uncleanable_bytes["logDirectory"] in IntGaugeVec: "kafka_log_logcleanermanager_uncleanable_bytes";
 
-    /// Rebalances of classic groups completed.
+    /// Completed rebalances of classic groups.
     gauge group_rebalances in IntCounter: "kafka_server_group_coordinator_metrics_group_completed_rebalance_count",
         alias counter "kafka_server_groupcoordinatormetrics_group_completed_rebalance_count";
-    /// Rebalances of consumer groups (KIP-848), other than for a member that went.
+    /// Rebalances of consumer groups (KIP-848), excluding those caused by a member leaving.
     gauge consumer_group_rebalances in IntCounter: "kafka_server_group_coordinator_metrics_consumer_group_rebalance_count",
         alias counter "kafka_server_groupcoordinatormetrics_consumer_group_rebalance_count";
     /// Offsets committed.
@@ -173,66 +176,66 @@ counted! {
 read! {
     /// Requests received.
     counter Requests["request", "version"]: "kafka_network_requestmetrics_requests_total";
-    /// Error codes in answers, NONE included.
+    /// Error codes in responses, including NONE.
     counter Errors["error", "request"]: "kafka_network_requestmetrics_errors_total";
-    /// Milliseconds from the start of a request until its answer is ready to be sent.
+    /// Milliseconds from the start of a request until its response is ready to send.
     gauge TotalTime["quantile", "request"]: "kafka_network_requestmetrics_totaltimems";
-    /// Requests that the total times stand for.
+    /// Requests represented by the total time quantiles.
     counter TotalTimeCount["request"]: "kafka_network_requestmetrics_totaltimems_count_total";
-    /// Milliseconds of that until the request was answered or began to wait.
+    /// Milliseconds from the start of a request until it completes or begins to wait.
     gauge LocalTime["quantile", "request"]: "kafka_network_requestmetrics_localtimems";
-    /// Requests that the local times stand for.
+    /// Requests represented by the local time quantiles.
     counter LocalTimeCount["request"]: "kafka_network_requestmetrics_localtimems_count_total";
-    /// Milliseconds after that: waiting for records, members, a commit or the disk.
+    /// Milliseconds that a request waits for records, group members, a commit or the disk.
     gauge RemoteTime["quantile", "request"]: "kafka_network_requestmetrics_remotetimems";
-    /// Requests that the remote times stand for.
+    /// Requests represented by the remote time quantiles.
     counter RemoteTimeCount["request"]: "kafka_network_requestmetrics_remotetimems_count_total";
-    /// Bytes of a request's body.
+    /// Size of request bodies, in bytes.
     gauge RequestBytes["quantile", "request"]: "kafka_network_requestmetrics_requestbytes";
-    /// Requests that the sizes stand for.
+    /// Requests represented by the size quantiles.
     counter RequestBytesCount["request"]: "kafka_network_requestmetrics_requestbytes_count_total";
 
     /// Bytes of requests in memory.
     gauge RequestMemory: "kafka_network_socketserver_memorypoolused";
-    /// Share of the recent time in which a thread that serves clients was idle, from 0 to 1.
+    /// Recent idle ratio of one thread that serves clients, from 0 to 1.
     gauge ThreadIdle["networkProcessor"]: "kafka_network_processor_idlepercent";
-    /// Share of the recent time in which the threads that serve clients were idle, from 0 to 1.
+    /// Recent average idle ratio of the threads that serve clients, from 0 to 1.
     gauge NetworkIdle: "kafka_network_socketserver_networkprocessoravgidlepercent";
-    /// Share of the time since the start in which those threads were idle, from 0 to 1.
+    /// Average idle ratio since startup of the threads that serve clients, from 0 to 1.
     gauge HandlerIdle: "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent";
-    /// Nanoseconds for which those threads were idle, on average.
+    /// Average idle time of the threads that serve clients, in nanoseconds.
     counter HandlerIdleTime: "kafka_server_kafkarequesthandlerpool_requesthandleravgidlepercent_count_total";
 
     /// State of the broker: 3 running, 7 shutting down.
     gauge BrokerState: "kafka_server_kafkaserver_brokerstate";
-    /// When the broker started, in milliseconds since 1970.
+    /// Start time of the broker, in milliseconds since the Unix epoch.
     gauge StartTimeMs: "kafka_server_app_info_start_time_ms";
     /// Partitions on this broker.
     gauge Partitions: "kafka_server_replicamanager_partitioncount";
     /// Partitions led by this broker.
     gauge Leaders: "kafka_server_replicamanager_leadercount";
-    /// Led partitions with fewer in-sync replicas than replicas.
+    /// Leader partitions with fewer in-sync replicas than replicas.
     gauge UnderReplicated: "kafka_server_replicamanager_underreplicatedpartitions";
-    /// Led partitions with fewer in-sync replicas than min.insync.replicas.
+    /// Leader partitions with fewer in-sync replicas than min.insync.replicas.
     gauge UnderMinIsr: "kafka_server_replicamanager_underminisrpartitioncount";
-    /// Led partitions with exactly min.insync.replicas in-sync replicas.
+    /// Leader partitions with exactly min.insync.replicas in-sync replicas.
     gauge AtMinIsr: "kafka_server_replicamanager_atminisrpartitioncount";
-    /// Led partitions that are being reassigned.
+    /// Leader partitions that are being reassigned.
     gauge Reassigning: "kafka_server_replicamanager_reassigningpartitions";
-    /// Partitions of offline log directories.
+    /// Partitions in offline log directories.
     gauge OfflineReplicas: "kafka_server_replicamanager_offlinereplicacount";
-    /// Idempotent and transactional producers remembered.
+    /// Idempotent and transactional producers whose state is retained.
     gauge ProducerIds: "kafka_server_replicamanager_produceridcount";
-    /// Led partitions with a transaction open five minutes beyond transaction.max.timeout.ms.
+    /// Leader partitions with a transaction open five minutes beyond transaction.max.timeout.ms.
     gauge LateTransactions: "kafka_server_replicamanager_partitionswithlatetransactionscount";
     /// Fetch sessions in the cache.
     gauge FetchSessions: "kafka_server_fetchsessioncache_numincrementalfetchsessions";
     /// Partitions in cached fetch sessions.
     gauge FetchSessionPartitions: "kafka_server_fetchsessioncache_numincrementalfetchpartitionscached";
-    /// Requests that wait; unlike in Kafka, none that is answered stays counted.
+    /// Delayed requests; unlike in Kafka, completed requests are never included.
     gauge PurgatorySize["delayedOperation"]: "kafka_server_delayedoperationpurgatory_purgatorysize";
 
-    /// Bytes of a partition's log.
+    /// Size of a partition's log, in bytes.
     gauge LogSize["partition", "topic"]: "kafka_log_log_size";
     /// Log start offset of a partition.
     gauge LogStartOffset["partition", "topic"]: "kafka_log_log_logstartoffset";
@@ -240,21 +243,21 @@ read! {
     gauge LogEndOffset["partition", "topic"]: "kafka_log_log_logendoffset";
     /// Segments of a partition's log.
     gauge LogSegments["partition", "topic"]: "kafka_log_log_numlogsegments";
-    /// Replicas of a partition; 0 where it is not led.
+    /// Replicas of a partition; 0 unless this broker is the leader.
     gauge PartitionReplicas["partition", "topic"]: "kafka_cluster_partition_replicascount";
-    /// In-sync replicas of a partition; 0 where it is not led.
+    /// In-sync replicas of a partition; 0 unless this broker is the leader.
     gauge PartitionInSync["partition", "topic"]: "kafka_cluster_partition_insyncreplicascount";
-    /// 1 if a led partition has fewer in-sync replicas than replicas.
+    /// 1 if a leader partition has fewer in-sync replicas than replicas.
     gauge PartitionUnderReplicated["partition", "topic"]: "kafka_cluster_partition_underreplicated";
-    /// 1 if a led partition has fewer in-sync replicas than min.insync.replicas.
+    /// 1 if a leader partition has fewer in-sync replicas than min.insync.replicas.
     gauge PartitionUnderMinIsr["partition", "topic"]: "kafka_cluster_partition_underminisr";
-    /// 1 if a led partition has exactly min.insync.replicas in-sync replicas.
+    /// 1 if a leader partition has exactly min.insync.replicas in-sync replicas.
     gauge PartitionAtMinIsr["partition", "topic"]: "kafka_cluster_partition_atminisr";
-    /// Offsets that open transactions hold back from readers of committed records.
+    /// Offsets that open transactions withhold from read_committed consumers.
     gauge LastStableOffsetLag["partition", "topic"]: "kafka_cluster_partition_laststableoffsetlag";
     /// 1 if a log directory is offline.
     gauge LogDirectoryOffline["logDirectory"]: "kafka_log_logmanager_logdirectoryoffline";
-    /// 1 if a log directory is cordoned, so that it takes no new partitions.
+    /// 1 if a log directory is cordoned and accepts no new partitions.
     gauge LogDirectoryCordoned["logDirectory"]: "kafka_log_logmanager_logdirectorycordoned";
     /// Log directories that are cordoned.
     gauge CordonedLogDirectories: "kafka_log_logmanager_cordonedlogdirectorycount";
@@ -265,13 +268,13 @@ read! {
     gauge ActiveBrokers: "kafka_controller_kafkacontroller_activebrokercount";
     /// Brokers registered and fenced.
     gauge FencedBrokers: "kafka_controller_kafkacontroller_fencedbrokercount";
-    /// Topics of the cluster.
+    /// Topics in the cluster.
     gauge Topics: "kafka_controller_kafkacontroller_globaltopiccount";
-    /// Partitions of the cluster.
+    /// Partitions in the cluster.
     gauge ClusterPartitions: "kafka_controller_kafkacontroller_globalpartitioncount";
-    /// Partitions of the cluster without a leader.
+    /// Partitions in the cluster without a leader.
     gauge OfflinePartitions: "kafka_controller_kafkacontroller_offlinepartitionscount";
-    /// Partitions of the cluster that are not led by their first replica.
+    /// Partitions in the cluster that are not led by their preferred replica.
     gauge PreferredReplicaImbalance: "kafka_controller_kafkacontroller_preferredreplicaimbalancecount";
     /// Offset of the newest committed metadata record.
     gauge MetadataCommittedOffset: "kafka_controller_kafkacontroller_lastcommittedrecordoffset";
@@ -280,7 +283,7 @@ read! {
         alias gauge "kafka_server_brokermetadatametrics_last_applied_record_offset";
     /// Level of the feature metadata.version.
     gauge MetadataVersion: "kafka_server_metadataloader_currentmetadataversion";
-    /// 1 for what this node is in the quorum: leader or unattached.
+    /// 1 for this node's current quorum state: leader or unattached.
     gauge QuorumState["state"]: "kafka_server_raft_metrics_current_state";
     /// Id of the quorum's leader; -1 while there is none.
     gauge QuorumLeader: "kafka_server_raft_metrics_current_leader";
@@ -291,38 +294,38 @@ read! {
     /// End offset of the metadata log.
     gauge QuorumEndOffset: "kafka_server_raft_metrics_log_end_offset";
 
-    /// Groups on this broker: classic, consumer.
+    /// Groups on this broker by protocol: classic, consumer.
     gauge Groups["protocol"]: "kafka_server_group_coordinator_metrics_protocol_{protocol}_group_count",
         alias gauge "kafka_server_groupcoordinatormetrics_group_count";
-    /// Classic groups: empty, preparingrebalance, completingrebalance, stable, dead.
+    /// Classic groups by state: empty, preparingrebalance, completingrebalance, stable, dead.
     gauge ClassicGroups["state"]: "kafka_server_group_coordinator_metrics_state_{state}_classic_group_count";
-    /// Consumer groups: empty, assigning, reconciling, stable, dead.
+    /// Consumer groups by state: empty, assigning, reconciling, stable, dead.
     gauge ConsumerGroups["state"]: "kafka_server_group_coordinator_metrics_state_{state}_consumer_group_count";
-    /// Partitions of the group coordinator: loading, active, failed.
+    /// Group coordinator partitions by state: loading, active, failed.
     gauge GroupPartitions["state"]: "kafka_server_group_coordinator_metrics_state_{state}_num_partitions";
-    /// Committed offsets that are kept.
+    /// Committed offsets currently stored.
     gauge Offsets: "kafka_server_group_coordinator_metrics_offset_count";
     /// Classic groups on this broker.
     gauge NumGroups: "kafka_coordinator_group_groupmetadatamanager_numgroups";
-    /// Classic groups: empty, preparingrebalance, completingrebalance, stable, dead.
+    /// Classic groups by state: empty, preparingrebalance, completingrebalance, stable, dead.
     gauge NumGroupsInState["state"]: "kafka_coordinator_group_groupmetadatamanager_numgroups{state}";
-    /// Committed offsets that are kept.
+    /// Committed offsets currently stored.
     gauge NumOffsets: "kafka_coordinator_group_groupmetadatamanager_numoffsets";
 
     /// Bytes that the process has read from disks.
     gauge DiskReadBytes: "kafka_server_kafkaserver_linux_disk_read_bytes";
     /// Bytes that the process has written to disks.
     gauge DiskWriteBytes: "kafka_server_kafkaserver_linux_disk_write_bytes";
-    /// Seconds of CPU that the process has used.
+    /// CPU time used by the process, in seconds.
     counter CpuTime: "process_cpu_seconds_total";
     /// Bytes of resident memory.
     gauge ResidentMemory: "process_resident_memory_bytes";
     /// Bytes of virtual memory.
     gauge VirtualMemory: "process_virtual_memory_bytes";
-    /// Open files and sockets.
+    /// Open file descriptors.
     gauge OpenDescriptors: "process_open_fds";
-    /// Limit of open files and sockets.
+    /// Limit on open file descriptors.
     gauge DescriptorLimit: "process_max_fds";
-    /// When the broker started, in seconds since 1970.
+    /// Start time of the broker, in seconds since the Unix epoch.
     gauge StartTime: "process_start_time_seconds";
 }

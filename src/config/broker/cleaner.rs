@@ -1,9 +1,9 @@
-//! The log cleaner, which compacts logs; how far and when is said by topic keys.
+//! Broker keys of the log cleaner. Topic keys control when and how far each log is compacted.
 
 use crate::config::table::config_keys;
 
 config_keys! {
-    /// Memory, speed and threads of the log cleaner.
+    /// The log cleaner's threads, memory and throttle.
     CleanerKeys;
 
     /// Whether compacted topics are compacted at all.

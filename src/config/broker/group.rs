@@ -1,10 +1,10 @@
-//! Groups and their committed offsets.
+//! Broker keys of groups and their committed offsets.
 
 use crate::config::table::config_keys;
 use crate::config::value::MigrationPolicy;
 
 config_keys! {
-    /// The classic and the consumer group protocol (KIP-848), and `__consumer_offsets`.
+    /// Settings of classic groups, consumer groups (KIP-848) and `__consumer_offsets`.
     GroupKeys;
 
     /// How long the first member of an empty group waits for others, in milliseconds.
@@ -88,18 +88,18 @@ config_keys! {
         key "group.consumer.session.timeout.ms", dynamic ReadOnly;
 }
 
-/// Java classes of the built-in assignors, and their names.
+/// The Java class name and the short name of each built-in assignor.
 const ASSIGNOR_CLASSES: [(&str, &str); 2] = [
     ("org.apache.kafka.coordinator.group.assignor.UniformAssignor", "uniform"),
     ("org.apache.kafka.coordinator.group.assignor.RangeAssignor", "range"),
 ];
 
 impl GroupKeys {
-    /// An assignor may be given by its class.
+    /// Replaces the class names of built-in assignors with their short names.
     pub(in crate::config) fn normalize_assignor_names(&mut self) {
-        for given in &mut self.consumer_assignors {
-            if let Some((_, name)) = ASSIGNOR_CLASSES.iter().find(|(class, _)| class == given) {
-                *given = (*name).to_owned();
+        for assignor in &mut self.consumer_assignors {
+            if let Some((_, name)) = ASSIGNOR_CLASSES.iter().find(|(class, _)| class == assignor) {
+                *assignor = (*name).to_owned();
             }
         }
     }

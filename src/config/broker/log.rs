@@ -1,5 +1,7 @@
-//! Log directories and what the log engine does on its own. What is also a topic key stands in
-//! `topic.rs`, except where the broker's key has another unit or no default.
+//! Broker keys of log directories and background log maintenance.
+//!
+//! Defaults for topic keys are declared in `config/topic.rs`, unless the broker key has a different
+//! unit or no default.
 
 use crate::config::table::config_keys;
 
@@ -81,12 +83,12 @@ const HOUR_MS: i64 = 3_600_000;
 const MINUTE_MS: i64 = 60_000;
 
 impl LogKeys {
-    /// The directories in use, at least one.
+    /// The log directories; never empty.
     pub fn directories(&self) -> &[String] {
         self.dirs.as_deref().unwrap_or(&self.dir)
     }
 
-    /// The directories that take no new replicas.
+    /// The log directories that accept no new replicas.
     pub fn cordoned_directories(&self) -> &[String] {
         if self.cordoned_dirs == ["*"] { self.directories() } else { &self.cordoned_dirs }
     }

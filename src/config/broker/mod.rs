@@ -1,5 +1,7 @@
-//! The configuration of the node: one family of keys per file, read together into
-//! [`BrokerConfig`].
+//! [`BrokerConfig`], the node's effective configuration.
+//!
+//! Each submodule declares one family of honoured keys. This file combines them and layers dynamic
+//! values over static ones. The doc comment of a key is sent to clients by DescribeConfigs.
 
 mod cleaner;
 mod group;
@@ -35,7 +37,8 @@ use super::stored::{self, IgnoredSetting, SettingFallback};
 use super::table::RawConfig;
 use super::topic::{self, TopicConfig};
 
-/// Every value that this node runs by, dynamic ones included. Immutable: a change makes a new one.
+/// The node's effective configuration, including dynamic values. It is immutable: a change creates
+/// a new instance.
 #[derive(Debug, Clone, PartialEq)]
 pub struct BrokerConfig {
     pub node: NodeKeys,
@@ -46,14 +49,14 @@ pub struct BrokerConfig {
     pub group: GroupKeys,
     pub txn: TxnKeys,
     pub ottla: OttlaKeys,
-    /// What a topic without values of its own gets.
+    /// The configuration of a topic without overrides.
     pub topic_defaults: TopicConfig,
-    /// The listeners, parsed and checked.
+    /// The parsed and validated listeners.
     pub listeners: Listeners,
     pub(in crate::config) layers: ConfigLayers,
 }
 
-/// The values of one broker by source, strongest first.
+/// A broker's raw values by source, in descending order of precedence.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(in crate::config) struct ConfigLayers {
     pub per_broker: Arc<ConfigMap>,
@@ -61,7 +64,7 @@ pub(in crate::config) struct ConfigLayers {
     pub statics: Arc<StaticConfig>,
 }
 
-/// A dynamic value that is left out: level, name, value and why.
+/// A stored dynamic value that cannot be applied, with the reason.
 type RejectedValue<'a> = (DynamicScope, &'a String, &'a String, ConfigError);
 
 impl RawConfig for ConfigLayers {
@@ -72,8 +75,8 @@ impl RawConfig for ConfigLayers {
 }
 
 impl ConfigLayers {
-    fn dynamic_mut(&mut self, level: DynamicScope) -> &mut Arc<ConfigMap> {
-        match level {
+    fn dynamic_mut(&mut self, scope: DynamicScope) -> &mut Arc<ConfigMap> {
+        match scope {
             DynamicScope::Cluster => &mut self.cluster,
             DynamicScope::Broker => &mut self.per_broker,
         }
@@ -101,7 +104,7 @@ pub fn honoured_keys() -> impl Iterator<Item = &'static ConfigKey> {
     families.into_iter().flatten().chain(topic::broker_keys())
 }
 
-/// The field of each honoured key, those of topics included.
+/// The key name and field name of each honoured broker and topic key.
 #[cfg(test)]
 pub(crate) fn key_fields() -> impl Iterator<Item = (&'static str, &'static str)> {
     let families = [
@@ -119,22 +122,22 @@ pub(crate) fn key_fields() -> impl Iterator<Item = (&'static str, &'static str)>
 }
 
 impl BrokerConfig {
-    /// Reads and checks static values; those that only Ottla has a default for must be in them
-    /// (`load` sees to it).
+    /// Parses and validates static values. They must already include Ottla's defaults, which `load`
+    /// adds.
     ///
     /// # Errors
-    /// [`ConfigError`] for the first value that is wrong.
+    /// Returns the error of the first invalid value.
     pub fn from_statics(statics: StaticConfig) -> Result<Self, ConfigError> {
         Self::from_layers(ConfigLayers { statics: Arc::new(statics), ..ConfigLayers::default() })
     }
 
-    /// The static settings as a file of properties. Defaults of Ottla's own keys are left out, because
-    /// a port that is written down counts as one that was asked for.
+    /// Formats the static settings as a properties file. Defaults of Ottla's own keys are omitted:
+    /// when read back, a default port would count as explicitly requested.
     pub fn static_properties(&self) -> String {
         let statics = &self.layers.statics;
-        let is_shown = |name: &str| statics.is_explicit(name) || !name.starts_with("ottla.");
-        let shown = statics.iter().filter(|(name, _, _)| is_shown(name));
-        shown.map(|(name, value, _)| super::properties::format_line(name, value)).collect()
+        let is_printed = |name: &str| statics.is_explicit(name) || !name.starts_with("ottla.");
+        let printed = statics.iter().filter(|(name, _, _)| is_printed(name));
+        printed.map(|(name, value, _)| super::properties::format_line(name, value)).collect()
     }
 
     fn from_layers(layers: ConfigLayers) -> Result<Self, ConfigError> {
@@ -162,61 +165,64 @@ impl BrokerConfig {
         Ok(config)
     }
 
-    /// The static values with these dynamic ones: `cluster` for all brokers, `own` for this one. A
-    /// value that is wrong, that does not fit the others, or whose key may not change at run time,
-    /// is left out and returned: it may come from a newer or an older version.
+    /// Combines the static values with stored dynamic ones: `cluster` for all brokers, and
+    /// `per_broker` for this one.
+    ///
+    /// A value that is invalid, conflicts with others or belongs to a read-only key is ignored and
+    /// returned. This never fails, because another version may have stored the value.
     pub fn with_dynamic(
         &self,
         cluster: &ConfigMap,
-        own: &ConfigMap,
+        per_broker: &ConfigMap,
     ) -> (Self, Vec<IgnoredSetting>) {
-        let levels = [(DynamicScope::Cluster, cluster), (DynamicScope::Broker, own)];
-        let mut refused: Vec<RejectedValue<'_>> = Vec::new();
+        let scopes = [(DynamicScope::Cluster, cluster), (DynamicScope::Broker, per_broker)];
+        let mut rejected: Vec<RejectedValue<'_>> = Vec::new();
         let mut layers =
             ConfigLayers { statics: self.layers.statics.clone(), ..ConfigLayers::default() };
-        for (level, values) in levels {
+        for (scope, values) in scopes {
             let mut usable = ConfigMap::new();
             for (name, value) in values {
-                match level.check_stored_value(name, value) {
+                match scope.check_stored_value(name, value) {
                     Ok(()) => drop(usable.insert(name.clone(), value.clone())),
-                    Err(error) => refused.push((level, name, value, error)),
+                    Err(error) => rejected.push((scope, name, value, error)),
                 }
             }
-            *layers.dynamic_mut(level) = Arc::new(usable);
+            *layers.dynamic_mut(scope) = Arc::new(usable);
         }
         let mut config = match Self::from_layers(layers.clone()) {
             Ok(config) => config,
-            // Each value is right alone, but not together with the others.
-            Err(_) => self.with_compatible_values(&layers, levels, &mut refused),
+            // The values are valid individually, but conflict with each other.
+            Err(_) => self.with_compatible_values(&layers, scopes, &mut rejected),
         };
-        let left_out = refused.into_iter().map(|refused| config.ignore_setting(refused)).collect();
-        (config, left_out)
+        let ignored =
+            rejected.into_iter().map(|rejected| config.ignore_setting(rejected)).collect();
+        (config, ignored)
     }
 
-    /// Takes in one value after the other, those that wait for another one again, as long as that
-    /// makes a configuration.
+    /// Applies the values one at a time, skipping those that make the configuration invalid.
+    /// Skipped values may depend on later ones, so they are retried until a pass makes no progress.
     fn with_compatible_values<'a>(
         &self,
         usable: &ConfigLayers,
-        levels: [(DynamicScope, &'a ConfigMap); 2],
-        refused: &mut Vec<RejectedValue<'a>>,
+        scopes: [(DynamicScope, &'a ConfigMap); 2],
+        rejected: &mut Vec<RejectedValue<'a>>,
     ) -> Self {
-        let is_usable = |level: DynamicScope, name: &String| match level {
+        let is_usable = |scope: DynamicScope, name: &String| match scope {
             DynamicScope::Cluster => usable.cluster.contains_key(name),
             DynamicScope::Broker => usable.per_broker.contains_key(name),
         };
-        let all = levels.into_iter().flat_map(|(level, values)| {
-            values.iter().map(move |(name, value)| (level, name, value))
+        let all = scopes.into_iter().flat_map(|(scope, values)| {
+            values.iter().map(move |(name, value)| (scope, name, value))
         });
-        let mut waiting: Vec<_> = all.filter(|(level, name, _)| is_usable(*level, name)).collect();
+        let mut waiting: Vec<_> = all.filter(|(scope, name, _)| is_usable(*scope, name)).collect();
         let fixed =
             ConfigLayers { statics: self.layers.statics.clone(), ..ConfigLayers::default() };
         let mut config = Self::from_layers(fixed).unwrap_or_else(|_| self.clone());
         loop {
             let (before, mut errors) = (waiting.len(), Vec::new());
-            waiting.retain(|(level, name, value)| {
+            waiting.retain(|(scope, name, value)| {
                 let mut layers = config.layers.clone();
-                Arc::make_mut(layers.dynamic_mut(*level)).insert((*name).clone(), (*value).clone());
+                Arc::make_mut(layers.dynamic_mut(*scope)).insert((*name).clone(), (*value).clone());
                 match Self::from_layers(layers) {
                     Ok(with_it) => config = with_it,
                     Err(error) => {
@@ -228,52 +234,53 @@ impl BrokerConfig {
             });
             if waiting.len() == before {
                 let left = waiting.into_iter().zip(errors);
-                refused
-                    .extend(left.map(|((level, name, value), error)| (level, name, value, error)));
+                rejected
+                    .extend(left.map(|((scope, name, value), error)| (scope, name, value, error)));
                 return config;
             }
         }
     }
 
-    /// Says what holds instead. Where that was to say which records may go, none goes of topics
-    /// that do not say it themselves.
-    fn ignore_setting(&mut self, (level, name, value, error): RejectedValue<'_>) -> IgnoredSetting {
+    /// Determines the fallback for a rejected value. If the setting controls deletion, topics that
+    /// do not override it retain all their records.
+    fn ignore_setting(&mut self, (scope, name, value, error): RejectedValue<'_>) -> IgnoredSetting {
         let key = known::broker_key(name);
         let is_secret = key.is_none_or(ConfigKey::is_sensitive);
         let value = if is_secret { "[hidden]" } else { value };
-        let is_overruled =
-            level == DynamicScope::Cluster && self.layers.per_broker.contains_key(name);
-        let instead = match stored::controls_deletion(name) && !is_overruled {
+        let is_overridden =
+            scope == DynamicScope::Cluster && self.layers.per_broker.contains_key(name);
+        let fallback = match stored::controls_deletion(name) && !is_overridden {
             true => {
-                let of_topic = topic::key_for_broker_synonym(name).unwrap_or(name);
-                let instead = SettingFallback::RetainAllRecords;
-                self.topic_defaults.ignore_setting(of_topic, value, error.to_string(), instead);
+                let topic_key = topic::key_for_broker_synonym(name).unwrap_or(name);
+                let fallback = SettingFallback::RetainAllRecords;
+                self.topic_defaults.ignore_setting(topic_key, value, error.to_string(), fallback);
                 SettingFallback::RetainAllRecords
             }
             false => {
-                let stands = self.raw_value(name).or(key.and_then(ConfigKey::default_text));
-                let shown =
-                    if is_secret { "what was set before" } else { stands.unwrap_or("null") };
-                SettingFallback::Value(shown.to_owned())
+                let effective = self.raw_value(name).or(key.and_then(ConfigKey::default_text));
+                let text =
+                    if is_secret { "what was set before" } else { effective.unwrap_or("null") };
+                SettingFallback::Value(text.to_owned())
             }
         };
         IgnoredSetting {
             name: name.clone(),
             value: value.to_owned(),
             reason: error.to_string(),
-            fallback: instead,
+            fallback,
         }
     }
 
-    /// What is set for a broker key.
+    /// The configured text of a broker key, without falling back to the table's default.
     pub(in crate::config) fn raw_value(&self, name: &str) -> Option<&str> {
         self.layers.raw_value(name)
     }
 
-    /// The number that holds for one listener: its own, else the broker's.
+    /// The listener's override of an integer key, or else the broker's value.
     pub(in crate::config) fn listener_int_value(&self, listener: &str, name: &str) -> Option<i64> {
-        let own = self.raw_value(&format!("listener.name.{}.{name}", listener.to_lowercase()));
-        own.and_then(|text| text.trim().parse().ok()).or_else(|| self.int_value(name))
+        let listener_value =
+            self.raw_value(&format!("listener.name.{}.{name}", listener.to_lowercase()));
+        listener_value.and_then(|text| text.trim().parse().ok()).or_else(|| self.int_value(name))
     }
 
     /// The name of each listener with its `max.connections` and `max.connection.creation.rate`.
@@ -284,34 +291,34 @@ impl BrokerConfig {
         })
     }
 
-    /// What is to be said of the dynamic values that are new since `before`.
+    /// The warnings about dynamic values that have changed since `before`.
     pub fn warnings_since(&self, before: &Self) -> ConfigWarnings {
-        let mut notices = ConfigWarnings::default();
+        let mut warnings = ConfigWarnings::default();
         let names = self.layers.per_broker.keys().chain(self.layers.cluster.keys());
         for name in names.filter(|name| self.raw_value(name) != before.raw_value(name)) {
-            notices.add_unless_honoured(name, known::broker_key(name));
+            warnings.add_unless_honoured(name, known::broker_key(name));
         }
-        notices
+        warnings
     }
 
-    /// Whether someone, not Ottla, has set `name`.
+    /// Whether the operator has set `name`, as opposed to a default applying.
     pub fn is_explicit(&self, name: &str) -> bool {
         self.layers.is_explicit(name)
     }
 
-    /// Checks what AlterConfigs and IncrementalAlterConfigs would make of one level: `values` are
-    /// all of that level after the change, those of the other level stay.
+    /// Validates an AlterConfigs or IncrementalAlterConfigs change. `values` is the complete set
+    /// for `scope` after the change; the other scope stays as it is.
     ///
     /// # Errors
-    /// [`ConfigError`] with Kafka's text; Kafka answers INVALID_REQUEST.
+    /// The error has Kafka's message. Kafka responds with `INVALID_REQUEST`.
     pub fn check_dynamic(
         &self,
-        level: DynamicScope,
+        scope: DynamicScope,
         values: &ConfigMap,
     ) -> Result<(), ConfigError> {
-        dynamic::check(level, values)?;
+        dynamic::check(scope, values)?;
         let mut layers = self.layers.clone();
-        let before = std::mem::replace(layers.dynamic_mut(level), Arc::new(values.clone()));
+        let before = std::mem::replace(layers.dynamic_mut(scope), Arc::new(values.clone()));
         dynamic::check_duplicates(&before, values)?;
         let after = Self::from_layers(layers).map_err(dynamic::to_alter_error)?;
         changes::check(self, &after)
@@ -319,7 +326,7 @@ impl BrokerConfig {
 }
 
 impl Default for BrokerConfig {
-    /// What Ottla is without any setting.
+    /// The configuration of a node started without any settings.
     fn default() -> Self {
         let mut statics = StaticConfig::default();
         statics.apply_ottla_defaults();

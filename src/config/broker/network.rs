@@ -1,4 +1,4 @@
-//! Sockets, connections and requests.
+//! Broker keys of sockets, connections and requests.
 
 use crate::config::ConfigError;
 use crate::config::table::config_keys;
@@ -52,10 +52,10 @@ config_keys! {
 }
 
 impl NetworkKeys {
-    /// `max.connections.per.ip.overrides` by host.
+    /// Parses `max.connections.per.ip.overrides` into pairs of host and limit.
     ///
     /// # Errors
-    /// [`ConfigError`] for an entry that is not `host:number`.
+    /// Fails on an entry that is not of the form `host:number`.
     pub fn connection_overrides(&self) -> Result<Vec<(String, i32)>, ConfigError> {
         let text = &self.max_connections_per_ip_overrides;
         let entries = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());

@@ -1,9 +1,9 @@
-//! Who the node is, and where it listens.
+//! Broker keys of the node's identity and listeners.
 
 use crate::config::table::config_keys;
 
 config_keys! {
-    /// Identity, roles, listeners and the quorum, as written; `Listeners` has them parsed.
+    /// The node's identity, roles, listeners and quorum. `Listeners` holds the parsed listeners.
     NodeKeys;
 
     /// Number of this node, the same after each start.

@@ -1,9 +1,9 @@
-//! Ottla's own keys; each is shown by DescribeConfigs only when it is set.
+//! Ottla's own keys. DescribeConfigs lists them only when they are set.
 
 use crate::config::table::config_keys;
 
 config_keys! {
-    /// What Kafka has no key for.
+    /// Settings that have no equivalent in Kafka.
     OttlaKeys;
 
     /// Host of the HTTP listener for `/health` and `/metrics`.

@@ -1,9 +1,9 @@
-//! Topics and their replicas, as far as it is not a topic's own config.
+//! Broker keys of topic management. Per-topic settings are in `config/topic.rs`.
 
 use crate::config::table::config_keys;
 
 config_keys! {
-    /// How topics are made, and replicas kept.
+    /// Settings of topic creation, topic deletion and replica checkpoints.
     TopicKeys;
 
     /// Partitions of a topic that is created without a number.

@@ -1,9 +1,9 @@
-//! Transactions and their coordinator.
+//! Broker keys of transactions and their coordinator.
 
 use crate::config::table::config_keys;
 
 config_keys! {
-    /// Transactions (KIP-98, KIP-890) and `__transaction_state`.
+    /// Settings of transactions (KIP-98, KIP-890) and `__transaction_state`.
     TxnKeys;
 
     /// Longest time that a transaction may ask for, in milliseconds.

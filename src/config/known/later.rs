@@ -1,5 +1,5 @@
-//! Keys of what Ottla does not do yet: two-phase commit, the newer groups, quotas, tiered storage,
-//! several nodes.
+//! Keys of features that Ottla does not implement yet: two-phase commit, share and streams groups,
+//! quotas, tiered storage and multi-node clusters.
 
 use super::other_keys;
 

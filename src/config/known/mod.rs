@@ -1,5 +1,9 @@
-//! All broker keys of Kafka 4.4: those honoured, which have typed fields, and the others, which
-//! are known so that a configuration made for Kafka starts and its owner is told.
+//! The registry of all broker keys of Kafka 4.4.
+//!
+//! Honoured keys have typed fields in `config/broker/`. The others are declared here, so that a
+//! configuration written for Kafka still starts and the operator learns which keys have no effect.
+//! `not_implemented`, `security` and `tuning` hold them in one table per reason, and `suggest`
+//! finds the key that a misspelt name was meant to be.
 
 mod later;
 mod security;
@@ -12,7 +16,8 @@ use hashbrown::HashMap;
 use super::broker::honoured_keys;
 use super::key::ConfigKey;
 
-/// Rows of keys without a typed field. The table's doc is the reason that an operator is told.
+/// Declares a table of keys that have no typed field. The table's doc comment is the reason shown
+/// in the operator's warning and in DescribeConfigs.
 macro_rules! other_keys {
     (
         #[doc = $doc:literal] $table:ident, $honour:ident;
@@ -60,17 +65,17 @@ other_keys! {
     "config.providers": List = "", Any, ClusterWide;
 }
 
-/// Honoured keys that a listener may have a value of its own for, behind `listener.name.<name>.`.
+/// Honoured keys that a listener can override with the prefix `listener.name.<name>.`.
 pub(super) const LISTENER_KEYS: [&str; 2] = ["max.connections", "max.connection.creation.rate"];
 
-/// The throttles, which Kafka has in a table of their own and describes without a default.
+/// The throttle keys, which Kafka defines separately and describes without a default.
 pub(super) const THROTTLE_KEYS: [&str; 3] = [
     "leader.replication.throttled.rate",
     "follower.replication.throttled.rate",
     "replica.alter.log.dirs.io.max.bytes.per.second",
 ];
 
-/// Settings of Kafka's own authorizer, which are no rows of its table.
+/// Settings of Kafka's built-in authorizer, which are not among Kafka's broker keys.
 const AUTHORIZER_KEYS: &[&str] = &["super.users", "allow.everyone.if.no.acl.found"];
 
 /// Every broker key of Kafka 4.4 and Ottla's own.
@@ -90,95 +95,94 @@ pub fn broker_keys() -> impl Iterator<Item = &'static ConfigKey> {
     honoured_keys().chain(others.into_iter().flatten())
 }
 
-/// By name; made once of the tables, which never change.
 static BY_NAME: LazyLock<HashMap<&'static str, &'static ConfigKey>> =
     LazyLock::new(|| broker_keys().map(|key| (key.name, key)).collect());
 
-/// The row of a broker key, or of the key behind a `listener.name.<listener>.` prefix.
+/// Looks up a broker key by name, ignoring a `listener.name.<listener>.` prefix.
 pub fn broker_key(name: &str) -> Option<&'static ConfigKey> {
     BY_NAME.get(strip_listener_prefix(name)).copied()
 }
 
-/// The key behind a `listener.name.<listener>.` prefix; without one, `name` itself.
+/// Removes the `listener.name.<listener>.` prefix, if there is one.
 pub(super) fn strip_listener_prefix(name: &str) -> &str {
     let prefixed = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
     prefixed.map_or(name, |(_, key)| key)
 }
 
-/// Whether `name` belongs to a plug-in of Kafka's (authorizer, tiered storage), and is thus no
-/// mistake although no table has it.
+/// Whether `name` belongs to a Kafka plug-in (authorizer, tiered storage). Such a key is in no
+/// table, but is not a typo.
 pub(super) fn is_plugin_key(name: &str) -> bool {
     AUTHORIZER_KEYS.contains(&name)
         || name.starts_with("rsm.config.")
         || name.starts_with("rlmm.config.")
 }
 
-/// How often each letter is in a name; all that is no small letter counts as one.
+/// How often each lowercase letter occurs in a name. All other bytes share index 0.
 type LetterCounts = [u8; 32];
 
 fn count_letters(name: &str) -> LetterCounts {
     let mut letters = LetterCounts::default();
     for byte in name.bytes() {
-        let at = if byte.is_ascii_lowercase() { byte - b'a' + 1 } else { 0 };
-        letters[usize::from(at)] = letters[usize::from(at)].saturating_add(1);
+        let index = if byte.is_ascii_lowercase() { byte - b'a' + 1 } else { 0 };
+        letters[usize::from(index)] = letters[usize::from(index)].saturating_add(1);
     }
     letters
 }
 
-/// All names with their letters, the shortest first.
+/// All key names with their letter counts, shortest first.
 static BY_LENGTH: LazyLock<Vec<(&'static str, LetterCounts)>> = LazyLock::new(|| {
     let mut names: Vec<_> = broker_keys().map(|key| (key.name, count_letters(key.name))).collect();
     names.sort_unstable_by_key(|(name, _)| name.len());
     names
 });
 
-/// The known broker key whose spelling is nearest to `name`, if it is near enough to be meant.
+/// The broker key that is closest in spelling to `name`, if it is close enough to suggest.
 ///
-/// A file made for something else may hold hundreds of names: only those few known ones are
-/// compared that can be near by their length and letters, since no edit changes either by more than
-/// one.
+/// Another program's file can contain hundreds of unknown names, so candidates are prefiltered by
+/// length and letter counts. A single edit changes each by at most one.
 pub fn nearest_broker_key(name: &str) -> Option<&'static str> {
     let limit = max_edit_distance(name);
-    let near = candidates(name, limit).map(|known| (edit_distance(name, known), known));
-    near.filter(|(distance, _)| *distance <= limit).min().map(|(_, name)| name)
+    let closest = candidates(name, limit).map(|known| (edit_distance(name, known), known));
+    closest.filter(|(distance, _)| *distance <= limit).min().map(|(_, name)| name)
 }
 
-/// Edits that may lie between what was written and what was meant.
+/// The largest number of edits that still counts as a typo.
 fn max_edit_distance(name: &str) -> usize {
     (name.len() / 4).clamp(1, 4)
 }
 
 fn candidates(name: &str, limit: usize) -> impl Iterator<Item = &'static str> {
-    let own = count_letters(name);
-    let from = BY_LENGTH.partition_point(|(known, _)| known.len() + limit < name.len());
-    let longest = name.len() + limit;
+    let name_letters = count_letters(name);
+    let start = BY_LENGTH.partition_point(|(known, _)| known.len() + limit < name.len());
+    let len_max = name.len() + limit;
     let may_be_near = move |known: &LetterCounts| {
-        let more = |a: &LetterCounts, b: &LetterCounts| -> usize {
+        let surplus = |a: &LetterCounts, b: &LetterCounts| -> usize {
             a.iter().zip(b).map(|(a, b)| usize::from(a.saturating_sub(*b))).sum()
         };
-        more(&own, known).max(more(known, &own)) <= limit
+        surplus(&name_letters, known).max(surplus(known, &name_letters)) <= limit
     };
-    let like_it = BY_LENGTH[from..].iter().take_while(move |(known, _)| known.len() <= longest);
-    like_it.filter(move |(_, letters)| may_be_near(letters)).map(|(known, _)| *known)
+    let similar_length =
+        BY_LENGTH[start..].iter().take_while(move |(known, _)| known.len() <= len_max);
+    similar_length.filter(move |(_, letters)| may_be_near(letters)).map(|(known, _)| *known)
 }
 
-/// Edit distance (insert, delete, replace, swap of neighbours) in bytes.
+/// The number of byte insertions, deletions, substitutions and adjacent swaps between `a` and `b`.
 fn edit_distance(a: &str, b: &str) -> usize {
     let (a, b) = (a.as_bytes(), b.as_bytes());
-    let mut before: Vec<usize> = Vec::new();
-    let mut last: Vec<usize> = (0..=b.len()).collect();
+    let mut second_last_row: Vec<usize> = Vec::new();
+    let mut last_row: Vec<usize> = (0..=b.len()).collect();
     for i in 1..=a.len() {
         let mut row = vec![i; b.len() + 1];
         for j in 1..=b.len() {
-            let replaced = last[j - 1] + usize::from(a[i - 1] != b[j - 1]);
-            row[j] = replaced.min(last[j] + 1).min(row[j - 1] + 1);
+            let substitution = last_row[j - 1] + usize::from(a[i - 1] != b[j - 1]);
+            row[j] = substitution.min(last_row[j] + 1).min(row[j - 1] + 1);
             if i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1] {
-                row[j] = row[j].min(before[j - 2] + 1);
+                row[j] = row[j].min(second_last_row[j - 2] + 1);
             }
         }
-        before = std::mem::replace(&mut last, row);
+        second_last_row = std::mem::replace(&mut last_row, row);
     }
-    last[b.len()]
+    last_row[b.len()]
 }
 
 #[cfg(test)]
@@ -197,55 +201,55 @@ mod tests {
             ("zookeeper.connect",         None),
             ("x",                         None),
         ];
-        for (written, meant) in table {
-            assert_eq!(nearest_broker_key(written), meant, "{written}");
+        for (misspelt, intended) in table {
+            assert_eq!(nearest_broker_key(misspelt), intended, "{misspelt}");
         }
     }
 
-    /// What [`nearest_broker_key`] leaves out before it compares changes no answer.
     #[test]
     fn prefilter_agrees_with_exhaustive_search() {
-        let plain = |name: &str| {
+        let exhaustive_search = |name: &str| {
             let limit = max_edit_distance(name);
-            let near = broker_keys().map(|key| (edit_distance(name, key.name), key.name));
-            near.filter(|(distance, _)| *distance <= limit).min().map(|(_, name)| name)
+            let closest = broker_keys().map(|key| (edit_distance(name, key.name), key.name));
+            closest.filter(|(distance, _)| *distance <= limit).min().map(|(_, name)| name)
         };
-        let mut found = 0;
-        for (at, key) in broker_keys().enumerate().step_by(7) {
-            let (cut, edits) = (at % key.name.len(), at % 6);
-            let mut written = key.name.as_bytes().to_vec();
+        let mut suggestions = 0;
+        for (index, key) in broker_keys().enumerate().step_by(7) {
+            let (first_position, edits) = (index % key.name.len(), index % 6);
+            let mut misspelt = key.name.as_bytes().to_vec();
             for edit in 0..edits {
-                let place = (cut + 3 * edit) % (written.len() - 1);
-                match (at + edit) % 4 {
-                    0 => written.swap(place, place + 1),
-                    1 => _ = written.remove(place),
-                    2 => written.insert(place, b'X'),
-                    _ => written[place] = b'e',
+                let position = (first_position + 3 * edit) % (misspelt.len() - 1);
+                match (index + edit) % 4 {
+                    0 => misspelt.swap(position, position + 1),
+                    1 => _ = misspelt.remove(position),
+                    2 => misspelt.insert(position, b'X'),
+                    _ => misspelt[position] = b'e',
                 }
             }
-            let written = String::from_utf8(written).unwrap();
-            let near = nearest_broker_key(&written);
-            assert_eq!(near, plain(&written), "{written}");
-            found += usize::from(near.is_some());
+            let misspelt = String::from_utf8(misspelt).unwrap();
+            let closest = nearest_broker_key(&misspelt);
+            assert_eq!(closest, exhaustive_search(&misspelt), "{misspelt}");
+            suggestions += usize::from(closest.is_some());
         }
-        assert!(found > 20, "{found}");
+        assert!(suggestions > 20, "{suggestions}");
     }
 
-    /// Each comparison of two spellings costs microseconds, and all keys with each of a file that
-    /// is another program's would cost the start half a second.
+    /// Each comparison takes microseconds. Comparing every key with every name in another program's
+    /// file would add half a second to startup.
     #[test]
     fn prefilter_leaves_few_candidates_for_unrelated_names() {
-        let compared = |name: &str| candidates(name, max_edit_distance(name)).count();
-        let foreign = (0..400).map(|at| format!("some.other.{}.setting.{at}", at * 31 % 17));
-        let most = foreign.map(|name| compared(&name)).max();
-        assert!(most < Some(4), "{most:?}");
+        let candidate_count = |name: &str| candidates(name, max_edit_distance(name)).count();
+        let unrelated =
+            (0..400).map(|index| format!("some.other.{}.setting.{index}", index * 31 % 17));
+        let max_count = unrelated.map(|name| candidate_count(&name)).max();
+        assert!(max_count < Some(4), "{max_count:?}");
     }
 
     #[test]
     fn no_key_is_in_two_tables() {
         let mut names: Vec<_> = broker_keys().map(|key| key.name).collect();
         names.sort_unstable();
-        let twice: Vec<_> = names.windows(2).filter(|pair| pair[0] == pair[1]).collect();
-        assert!(twice.is_empty(), "{twice:?}");
+        let duplicates: Vec<_> = names.windows(2).filter(|pair| pair[0] == pair[1]).collect();
+        assert!(duplicates.is_empty(), "{duplicates:?}");
     }
 }

@@ -1,5 +1,5 @@
-//! Keys that tune what Ottla does not have: thread pools, Java metrics, purgatories, the
-//! segments of Kafka's own metadata log.
+//! Keys that tune parts of Kafka with no counterpart in Ottla: thread pools, Java metrics,
+//! purgatories, and the segments of Kafka's metadata log.
 
 use super::other_keys;
 

@@ -1,4 +1,4 @@
-//! The settings of a start inside the container image.
+//! Tests of the settings that apply in the container image.
 
 use super::start::environment;
 use crate::config::{BrokerConfig, ConfigError, ConfigWarnings, StartupSources, load};
@@ -18,7 +18,7 @@ fn load_in_image(
 fn data_dir_prefers_existing_data_then_a_mounted_volume() {
     #[rustfmt::skip]
     let table = [
-        // mounted          has a node                  chosen                      warnings
+        // mounted          formatted                   chosen                      warnings
         ("/",               "/none",                    "/var/lib/kafka/data",      0),
         ("/tmp",            "/none",                    "/var/lib/kafka/data",      0),
         ("/tmp",            "/tmp/kraft-combined-logs", "/tmp/kraft-combined-logs", 0),
@@ -27,12 +27,13 @@ fn data_dir_prefers_existing_data_then_a_mounted_volume() {
         ("/bitnami/kafka",  "/var/lib/kafka/data",      "/var/lib/kafka/data",      1),
         ("/bitnami/kafka/config", "/none",              "/var/lib/kafka/data",      0),
     ];
-    for (mount, node, chosen, warnings) in table {
-        let (mounts, identity) = (format!("disk {mount} ext4"), format!("{node}/meta.properties"));
-        let (config, notices) =
+    for (mount, formatted, chosen, warning_count) in table {
+        let (mounts, identity) =
+            (format!("disk {mount} ext4"), format!("{formatted}/meta.properties"));
+        let (config, warnings) =
             load_in_image(&[], &[("/proc/self/mounts", &mounts), (&identity, "")]).unwrap();
-        assert_eq!(config.log.directories(), [chosen], "{mount} {node}");
-        assert_eq!(notices.container.len(), warnings, "{mount} {node}");
+        assert_eq!(config.log.directories(), [chosen], "{mount} {formatted}");
+        assert_eq!(warnings.container.len(), warning_count, "{mount} {formatted}");
     }
 }
 
@@ -51,8 +52,8 @@ fn a_cluster_id_is_for_a_new_directory_only() {
     let variables = [("KAFKA_KRAFT_CLUSTER_ID", "new")];
     assert_eq!(load_in_image(&variables, &[]).unwrap().0.ottla.cluster_id.as_deref(), Some("new"));
     let formatted = [("/var/lib/kafka/data/meta.properties", "cluster.id=old")];
-    let (config, notices) = load_in_image(&variables, &formatted).unwrap();
-    assert_eq!((config.ottla.cluster_id, notices.container.len()), (None, 1));
+    let (config, warnings) = load_in_image(&variables, &formatted).unwrap();
+    assert_eq!((config.ottla.cluster_id, warnings.container.len()), (None, 1));
 }
 
 #[test]
@@ -65,10 +66,10 @@ fn a_host_is_chosen_per_client_only_where_none_is_advertised() {
         ("KAFKA_LISTENERS",                "PLAINTEXT://kafka:9092",   false),
         ("KAFKA_ADVERTISED_LISTENERS",     "PLAINTEXT://kafka:9092,",  false),
     ];
-    for (name, value, is_open) in table {
+    for (name, value, has_no_host) in table {
         let (config, _) = load_in_image(&[(name, value)], &[]).unwrap();
         assert!(config.ottla.advertise_per_client);
-        assert_eq!(config.listeners.advertises_no_host("PLAINTEXT"), is_open, "{name}={value}");
+        assert_eq!(config.listeners.advertises_no_host("PLAINTEXT"), has_no_host, "{name}={value}");
     }
     assert!(!BrokerConfig::default().ottla.advertise_per_client);
 }
@@ -86,10 +87,10 @@ fn variables_of_other_images_and_kubernetes_do_not_fail_startup() {
         ("OTTLA_SERVICE_HOST", "192.0.2.1"),
         ("OTTLA_HTTP_PORT", "tcp://192.0.2.1:9664"),
     ];
-    let (_, notices) = load_in_image(&variables, &[]).unwrap();
-    let named: Vec<_> = notices.no_effect.into_values().flatten().collect();
-    assert_eq!(named, ["enable.kraft", "zookeeper.connect"]);
-    assert_eq!(notices.unknown, []);
+    let (_, warnings) = load_in_image(&variables, &[]).unwrap();
+    let reported: Vec<_> = warnings.no_effect.into_values().flatten().collect();
+    assert_eq!(reported, ["enable.kraft", "zookeeper.connect"]);
+    assert_eq!(warnings.unknown, []);
 }
 
 #[test]
@@ -105,8 +106,8 @@ fn printed_settings_round_trip() {
     assert!(text.contains("\nssl.key.password=secret\n"), "{text}");
     assert!(text.contains("\nssl.keystore.location=/etc/kafka/secrets/kafka.p12\n"), "{text}");
     let file = Some(("kafka.properties".to_owned(), text.clone().into_bytes()));
-    let (again, _) = load(&StartupSources { file, ..StartupSources::default() }).unwrap();
-    assert_eq!((again.static_properties(), again.node.node_id), (text, 1));
+    let (reloaded, _) = load(&StartupSources { file, ..StartupSources::default() }).unwrap();
+    assert_eq!((reloaded.static_properties(), reloaded.node.node_id), (text, 1));
 }
 
 #[test]
@@ -120,17 +121,19 @@ fn quotes_from_an_env_file_are_stripped() {
 
 #[test]
 fn authorizer_fails_startup_unless_it_would_allow_everything() {
-    let with = |class: &str, is_open: &str| {
-        let open = ("KAFKA_ALLOW_EVERYONE_IF_NO_ACL_FOUND", is_open);
-        load_in_image(&[("KAFKA_AUTHORIZER_CLASS_NAME", class), open], &[])
+    let load_with = |class: &str, allow_everyone: &str| {
+        let variable = ("KAFKA_ALLOW_EVERYONE_IF_NO_ACL_FOUND", allow_everyone);
+        load_in_image(&[("KAFKA_AUTHORIZER_CLASS_NAME", class), variable], &[])
     };
     let standard = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    let (_, notices) = with(standard, "true").unwrap();
-    let named: Vec<_> = notices.no_effect.into_values().flatten().collect();
-    assert_eq!(named, ["allow.everyone.if.no.acl.found", "authorizer.class.name"]);
-    for (class, is_open) in [(standard, "false"), (standard, ""), ("com.example.Own", "true")] {
-        let error = with(class, is_open).unwrap_err().to_string();
-        assert!(error.contains("cannot be honoured"), "{class} {is_open}: {error}");
+    let (_, warnings) = load_with(standard, "true").unwrap();
+    let reported: Vec<_> = warnings.no_effect.into_values().flatten().collect();
+    assert_eq!(reported, ["allow.everyone.if.no.acl.found", "authorizer.class.name"]);
+    for (class, allow_everyone) in
+        [(standard, "false"), (standard, ""), ("com.example.Own", "true")]
+    {
+        let error = load_with(class, allow_everyone).unwrap_err().to_string();
+        assert!(error.contains("cannot be honoured"), "{class} {allow_everyone}: {error}");
     }
 }
 

@@ -1,5 +1,5 @@
-//! The tables and the answers made of them, compared with what Apache Kafka 4.4 has and says
-//! (`fixtures/`, recorded from it).
+//! Compares the key tables and DescribeConfigs entries with `fixtures/`, which were recorded from
+//! Apache Kafka 4.4.
 
 mod image;
 mod sources;
@@ -30,16 +30,16 @@ fn key_columns(key: &ConfigKey) -> (String, String, String, bool) {
     (key.name.to_owned(), kind, format_default(key), key.is_internal)
 }
 
-/// The values allowed, as Kafka's tables print them.
+/// Formats the valid values as Kafka's tables do.
 fn format_validator(key: &ConfigKey) -> String {
     match key.validator {
         Validator::Any
         | Validator::ThrottledReplicas
         | Validator::ShareOffsetReset
         | Validator::NotEmptyList => String::new(),
-        Validator::AtLeast(least) => format!("[{least},...]"),
-        Validator::Between(least, most) => format!("[{least},...,{most}]"),
-        Validator::BetweenDoubles(least, most) => format!("[{least},...,{most}]"),
+        Validator::AtLeast(min) => format!("[{min},...]"),
+        Validator::Between(min, max) => format!("[{min},...,{max}]"),
+        Validator::BetweenDoubles(min, max) => format!("[{min},...,{max}]"),
         Validator::GzipLevel => "[1,...,9] or -1".to_owned(),
         Validator::OneOf(words) | Validator::ListOf(words) | Validator::SomeOf(words) => {
             format!("[{}]", words.join(", "))
@@ -57,28 +57,28 @@ fn broker_keys_match_kafka_in_type_default_update_mode_and_validator() {
         UpdateMode::ClusterWide => "cluster-wide",
     };
     let is_throttle = |key: &ConfigKey| known::THROTTLE_KEYS.contains(&key.name);
-    let own = broker_keys().filter(|key| !key.name.starts_with("ottla.") && !is_throttle(key));
-    let mut own: Vec<_> =
-        own.map(|key| (key_columns(key), mode(key), format_validator(key))).collect();
-    own.sort();
+    let ottla = broker_keys().filter(|key| !key.name.starts_with("ottla.") && !is_throttle(key));
+    let mut ottla: Vec<_> =
+        ottla.map(|key| (key_columns(key), mode(key), format_validator(key))).collect();
+    ottla.sort();
     let kafka: Vec<_> = parse_tsv(include_str!("../fixtures/broker-keys.tsv"))
         .map(|f| {
             let row = (f[0].to_owned(), f[1].to_owned(), f[2].to_owned(), f[3] == "internal");
-            // Of what is written in a file neither can be told: there is no null in it, and an empty
-            // list of voters is none.
+            // Neither validator matters for a properties file: it cannot express null, and an empty
+            // voter list means that the key is not set.
             let valid = f[5].replace("non-null string", "").replace("non-empty list", "");
             (row, f[4], valid)
         })
         .collect();
-    for (own, kafka) in own.iter().zip(&kafka) {
-        assert_eq!(own, kafka);
+    for (ottla, kafka) in ottla.iter().zip(&kafka) {
+        assert_eq!(ottla, kafka);
     }
-    assert_eq!(own.len(), kafka.len());
+    assert_eq!(ottla.len(), kafka.len());
 }
 
 #[test]
 fn topic_keys_match_kafka_in_type_default_and_first_synonym() {
-    let own: Vec<_> = TopicConfig::KEYS
+    let ottla: Vec<_> = TopicConfig::KEYS
         .iter()
         .map(|key| (key_columns(key), key.broker_synonym.unwrap_or("")))
         .collect();
@@ -88,19 +88,19 @@ fn topic_keys_match_kafka_in_type_default_and_first_synonym() {
             ((f[0].to_owned(), f[1].to_owned(), f[2].to_owned(), f[3] == "internal"), first)
         })
         .collect();
-    assert_eq!(own, kafka);
+    assert_eq!(ottla, kafka);
 }
 
 #[test]
 fn group_keys_match_kafka_in_type_default_and_synonym() {
-    let own: Vec<_> = group::KEYS
+    let ottla: Vec<_> = group::KEYS
         .iter()
         .map(|key| (key_columns(key), key.broker_synonym.unwrap_or("")))
         .collect();
     let kafka: Vec<_> = parse_tsv(include_str!("../fixtures/group-keys.tsv"))
         .map(|f| ((f[0].to_owned(), f[1].to_owned(), f[2].to_owned(), f[3] == "internal"), f[4]))
         .collect();
-    assert_eq!(own, kafka);
+    assert_eq!(ottla, kafka);
     for broker in group::KEYS.iter().filter_map(|key| key.broker_synonym) {
         assert!(broker_key(broker).is_some(), "{broker}");
     }
@@ -118,7 +118,7 @@ fn every_key_has_documentation_and_a_valid_default() {
     }
 }
 
-/// The node that the answers were recorded from.
+/// The configuration of the Kafka node that the fixtures were recorded from.
 fn fixture_config() -> BrokerConfig {
     let file =
         ("server.properties".to_owned(), include_str!("../fixtures/server.properties").into());
@@ -132,14 +132,14 @@ fn fixture_config() -> BrokerConfig {
         ("log.cleanup.policy", ""),
         ("foo.bar", "5000"),
     ]);
-    let own = values(&[
+    let per_broker = values(&[
         ("num.io.threads", "10"),
         ("listener.name.plaintext.ssl.keystore.type", "PKCS12"),
         ("sasl.jaas.config", "abc"),
         ("message.max.bytes", "2000000"),
     ]);
-    let (config, refused) = load(&sources).unwrap().0.with_dynamic(&cluster, &own);
-    assert_eq!(refused, []);
+    let (config, ignored) = load(&sources).unwrap().0.with_dynamic(&cluster, &per_broker);
+    assert_eq!(ignored, []);
     config
 }
 
@@ -156,7 +156,9 @@ fn format_entry(row: &ConfigEntry) -> String {
     let synonyms: Vec<_> = row
         .synonyms
         .iter()
-        .map(|one| format!("{}:{}={}", source(one.source), one.name, value(&one.value)))
+        .map(|synonym| {
+            format!("{}:{}={}", source(synonym.source), synonym.name, value(&synonym.value))
+        })
         .collect();
     let kind =
         row.config_type.map_or("UNKNOWN".to_owned(), |kind| format!("{kind:?}").to_uppercase());
@@ -184,12 +186,12 @@ fn topic_description_matches_kafka() {
         ("remote.log.copy.disable", "true"),
     ];
     let overrides = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-    let rows = fixture_config().describe_topic(&overrides, &[]);
-    let own: Vec<_> = rows.iter().map(format_entry).collect();
+    let entries = fixture_config().describe_topic(&overrides, &[]);
+    let ottla: Vec<_> = entries.iter().map(format_entry).collect();
     let kafka: Vec<_> = parse_tsv(include_str!("../fixtures/describe-topic.tsv"))
         .map(|fields| fields.join("\t"))
         .collect();
-    assert_eq!(own, kafka);
+    assert_eq!(ottla, kafka);
 }
 
 #[test]
@@ -201,7 +203,7 @@ fn group_description_matches_kafka() {
         ("group.consumer.assignment.interval.ms", "2000"),
         ("group.share.assignor.offload.enable", "FALSE"),
     ]);
-    let own = values(&[
+    let overrides = values(&[
         ("consumer.session.timeout.ms", " 50000 "),
         ("consumer.assignor.offload.enable", " TRUE "),
         ("streams.rack.aware.assignment.tags", " a , b "),
@@ -210,9 +212,10 @@ fn group_description_matches_kafka() {
         ("share.renew.acknowledge.enable", "FALSE"),
         ("streams.acceptable.recovery.lag", "5"),
     ]);
-    let (config, refused) = fixture_config().with_dynamic(&cluster, &ConfigMap::new());
-    assert_eq!(refused, []);
-    let mut lines: Vec<_> = config.describe_group(&own, &[]).iter().map(format_entry).collect();
+    let (config, ignored) = fixture_config().with_dynamic(&cluster, &ConfigMap::new());
+    assert_eq!(ignored, []);
+    let mut lines: Vec<_> =
+        config.describe_group(&overrides, &[]).iter().map(format_entry).collect();
     lines.sort();
     let kafka: Vec<_> = parse_tsv(include_str!("../fixtures/describe-group.tsv"))
         .map(|fields| fields.join("\t"))
@@ -222,41 +225,41 @@ fn group_description_matches_kafka() {
 
 #[test]
 fn broker_description_matches_kafka() {
-    let rows = fixture_config().describe_broker(&[]);
-    let own: BTreeMap<_, _> =
-        rows.iter().map(|row| (row.name.as_str(), format_entry(row))).collect();
+    let entries = fixture_config().describe_broker(&[]);
+    let ottla: BTreeMap<_, _> =
+        entries.iter().map(|row| (row.name.as_str(), format_entry(row))).collect();
     let kafka: BTreeMap<_, _> = parse_tsv(include_str!("../fixtures/describe-broker.tsv"))
         .map(|fields| (fields[0], fields.join("\t")))
         .collect();
-    for (name, line) in &own {
+    for (name, line) in &ottla {
         // Kafka forgets the static hours once milliseconds are set dynamically.
         if *name != "log.retention.hours" {
             assert_eq!(Some(line), kafka.get(name), "{name}");
         }
     }
-    let missing: Vec<_> = kafka.keys().filter(|name| !own.contains_key(**name)).collect();
+    let missing: Vec<_> = kafka.keys().filter(|name| !ottla.contains_key(**name)).collect();
     assert!(missing.is_empty(), "not described: {missing:?}");
 }
 
 #[test]
 fn cluster_default_description_matches_kafka() {
     let config = fixture_config();
-    let own: Vec<_> =
+    let ottla: Vec<_> =
         describe_cluster_default(&config.layers.cluster, &[]).iter().map(format_entry).collect();
     let kafka: Vec<_> = parse_tsv(include_str!("../fixtures/describe-default.tsv"))
         .map(|fields| fields.join("\t"))
         .collect();
-    assert_eq!(own, kafka);
+    assert_eq!(ottla, kafka);
 }
 
 #[test]
 fn requested_names_filter_the_entries() {
     let config = BrokerConfig::default();
     let names = ["retention.ms", "no.such.key", "segment.bytes"];
-    let rows = config.describe_topic(&ConfigMap::new(), &names);
-    let got: Vec<_> = rows.iter().map(|row| row.name.as_str()).collect();
-    assert_eq!(got, ["retention.ms", "segment.bytes"]);
-    let rows = config.describe_broker(&["node.id", "no.such.key", "ottla.http.port"]);
-    let got: Vec<_> = rows.iter().map(|row| row.name.as_str()).collect();
-    assert_eq!(got, ["node.id"]);
+    let entries = config.describe_topic(&ConfigMap::new(), &names);
+    let actual: Vec<_> = entries.iter().map(|row| row.name.as_str()).collect();
+    assert_eq!(actual, ["retention.ms", "segment.bytes"]);
+    let entries = config.describe_broker(&["node.id", "no.such.key", "ottla.http.port"]);
+    let actual: Vec<_> = entries.iter().map(|row| row.name.as_str()).collect();
+    assert_eq!(actual, ["node.id"]);
 }

@@ -1,4 +1,4 @@
-//! Settings as people write them: files of any editor, variables of any image, providers.
+//! Tests of file encodings, environment variables, config providers and legacy parsing.
 
 use std::path::Path;
 
@@ -29,11 +29,11 @@ fn load_error(sources: &StartupSources) -> String {
 fn a_file_means_the_same_in_every_encoding_and_with_every_line_end() {
     let lines =
         ["node.id = 7", "# Größe", "log.dirs:/müll,\\", "   /b ", "\u{a0}num.partitions\t3"];
-    for end in ["\n", "\r\n", "\r"] {
-        let text = lines.join(end);
-        let marked = format!("\u{feff}{text}{end}");
+    for line_ending in ["\n", "\r\n", "\r"] {
+        let text = lines.join(line_ending);
+        let with_bom = format!("\u{feff}{text}{line_ending}");
         let mut contents = vec![text.chars().map(|c| c as u8).collect::<Vec<_>>()];
-        for text in [format!("\u{feff}# first part{end}{marked}"), marked, text] {
+        for text in [format!("\u{feff}# first part{line_ending}{with_bom}"), with_bom, text] {
             contents.extend([
                 encode_utf16(&text, u16::to_le_bytes),
                 encode_utf16(&text, u16::to_be_bytes),
@@ -41,8 +41,8 @@ fn a_file_means_the_same_in_every_encoding_and_with_every_line_end() {
             contents.push(text.into());
         }
         for content in contents {
-            let (config, notices) = load(&raw_file(&*content)).unwrap();
-            assert_eq!(notices, ConfigWarnings::default(), "{content:?}");
+            let (config, warnings) = load(&raw_file(&*content)).unwrap();
+            assert_eq!(warnings, ConfigWarnings::default(), "{content:?}");
             assert_eq!((config.node.node_id, config.topics.num_partitions), (7, 3));
             assert_eq!(config.log.directories(), ["/müll", "/b"]);
         }
@@ -67,8 +67,8 @@ fn mixed_or_unsupported_encodings_are_rejected() {
         (b"PK\x03\x04\0\0".to_vec(), "not text"),
     ];
     for (content, reason) in table {
-        let refusal = load_error(&raw_file(content));
-        assert!(refusal.contains(reason), "{refusal}");
+        let message = load_error(&raw_file(content));
+        assert!(message.contains(reason), "{message}");
     }
 }
 
@@ -134,9 +134,13 @@ fn providers_resolve_variables() {
         ("${env:MY_LOOP}", "${env:MY_LOOP}"),
         ("${MY_ZONE}${other:x}${env:MY_ZONE", "${MY_ZONE}${other:x}${env:MY_ZONE"),
     ];
-    for (written, rack) in table {
-        let (config, notices) = load(&with_providers(&format!("broker.rack={written}"))).unwrap();
-        assert_eq!((config.node.rack.as_deref(), notices), (Some(rack), ConfigWarnings::default()));
+    for (placeholder, rack) in table {
+        let (config, warnings) =
+            load(&with_providers(&format!("broker.rack={placeholder}"))).unwrap();
+        assert_eq!(
+            (config.node.rack.as_deref(), warnings),
+            (Some(rack), ConfigWarnings::default())
+        );
     }
     assert!(load_error(&with_providers("a=${file:/gone:b}")).contains("from file /gone"));
     assert!(load_error(&with_providers("a=${env:path:b}")).contains("Path is not supported"));
@@ -144,7 +148,7 @@ fn providers_resolve_variables() {
 
 #[test]
 fn unresolved_variable_is_reported_and_rejected_in_a_log_dir() {
-    for written in [
+    for placeholder in [
         "${env:MY_DISK}",
         "${env:NOT_MY_ZONE}",
         "${file:/etc/other:disk}",
@@ -153,10 +157,13 @@ fn unresolved_variable_is_reported_and_rejected_in_a_log_dir() {
         "${dir:/secrets:/etc/other}",
         "${vault:disk}",
     ] {
-        let (config, notices) = load(&with_providers(&format!("broker.rack={written}"))).unwrap();
-        assert_eq!(config.node.rack.as_deref(), Some(written));
-        assert_eq!(notices.unresolved, ["broker.rack"]);
-        assert!(load_error(&with_providers(&format!("log.dirs=/{written}"))).contains(written));
+        let (config, warnings) =
+            load(&with_providers(&format!("broker.rack={placeholder}"))).unwrap();
+        assert_eq!(config.node.rack.as_deref(), Some(placeholder));
+        assert_eq!(warnings.unresolved, ["broker.rack"]);
+        assert!(
+            load_error(&with_providers(&format!("log.dirs=/{placeholder}"))).contains(placeholder)
+        );
     }
 }
 
@@ -173,16 +180,17 @@ fn node_keeps_data_created_under_legacy_parsing() {
         (with_providers("log.dirs=/${env:MY_ZONE}"), ("/${env:MY_ZONE}", 1), ("/z", 1)),
         (StartupSources { variables, ..file("log.dirs=/a") }, ("/a", 1), ("/a", 0)),
     ];
-    for (sources, misread, meant) in table {
-        for (existing, expected) in [(None, meant), (Some(misread), misread), (Some(meant), meant)]
+    for (sources, legacy, intended) in table {
+        for (existing, expected) in
+            [(None, intended), (Some(legacy), legacy), (Some(intended), intended)]
         {
             if let Some((dir, id)) = existing {
                 write_file(&sources, &format!("{dir}/meta.properties"), &format!("node.id={id}"));
                 write_file(&sources, &format!("{dir}/{METADATA_DIR_NAME}/log"), "");
             }
-            let (config, notices) = load(&sources).unwrap();
+            let (config, warnings) = load(&sources).unwrap();
             assert_eq!((&*config.log.directories()[0], config.node.node_id), expected);
-            assert_eq!(notices.legacy_overrides.is_empty(), expected == meant);
+            assert_eq!(warnings.legacy_overrides.is_empty(), expected == intended);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Static settings: their sources, listeners, and the rules that stop a start.
+//! Tests of static settings: precedence, listeners, and the rules that fail startup.
 
 use crate::config::*;
 
@@ -32,7 +32,7 @@ fn variables_become_keys_by_the_rules_of_the_image() {
 
 #[test]
 fn the_environment_of_testcontainers_starts_a_node() {
-    let (config, notices) = load(&environment(&[
+    let (config, warnings) = load(&environment(&[
         ("CLUSTER_ID", "4L6g3nShT-eMCtK--X86sw"),
         ("KAFKA_LISTENERS", "PLAINTEXT://0.0.0.0:9092,BROKER://0.0.0.0:9093,CONTROLLER://0.0.0.0:9094,TC-0://kafka:19092"),
         ("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://h:32768,BROKER://b:9093,TC-0://kafka:19092"),
@@ -55,14 +55,14 @@ fn the_environment_of_testcontainers_starts_a_node() {
     assert_eq!(client, expected);
     assert_eq!(listeners.controller[0].to_string(), "CONTROLLER://0.0.0.0:9094");
     assert_eq!(listeners.inter_broker, "BROKER");
-    let told = |name| listeners.advertised_for(name, 1, "machine");
-    assert_eq!(told("PLAINTEXT"), Some(("h".to_owned(), 32768)));
-    assert_eq!(told("TC-0"), Some(("kafka".to_owned(), 19092)));
-    assert_eq!(told("CONTROLLER"), Some(("0.0.0.0".to_owned(), 9094)));
-    assert_eq!(told("OTHER"), None);
+    let resolved = |name| listeners.advertised_for(name, 1, "machine");
+    assert_eq!(resolved("PLAINTEXT"), Some(("h".to_owned(), 32768)));
+    assert_eq!(resolved("TC-0"), Some(("kafka".to_owned(), 19092)));
+    assert_eq!(resolved("CONTROLLER"), Some(("0.0.0.0".to_owned(), 9094)));
+    assert_eq!(resolved("OTHER"), None);
     assert_eq!(config.ottla.cluster_id.as_deref(), Some("4L6g3nShT-eMCtK--X86sw"));
     assert_eq!(config.group.initial_rebalance_delay_ms, 0);
-    assert_eq!(notices, ConfigWarnings::default());
+    assert_eq!(warnings, ConfigWarnings::default());
 }
 
 #[test]
@@ -76,8 +76,8 @@ fn controller_listener_uses_its_advertised_address() {
     let listeners = load(&file).unwrap().0.listeners;
     let table = [("PLAINTEXT", "h", 1), ("CONTROLLER", "c", 2), ("SECOND", "machine", 7)];
     for (name, host, port) in table {
-        let told = listeners.advertised_for(name, 7, "machine");
-        assert_eq!(told, Some((host.to_owned(), port)), "{name}");
+        let resolved = listeners.advertised_for(name, 7, "machine");
+        assert_eq!(resolved, Some((host.to_owned(), port)), "{name}");
     }
 }
 
@@ -102,7 +102,7 @@ fn duplicate_log_directories_are_merged() {
 
 #[test]
 fn ineffective_and_unknown_keys_are_reported_once() {
-    let (_, notices) =
+    let (_, warnings) =
         load(&file("num.io.threads=4;ssl.protocol=TLSv1.3;num.partition=3;my.own=1;super.users=a"))
             .unwrap();
     let reasons = [
@@ -110,9 +110,12 @@ fn ineffective_and_unknown_keys_are_reported_once() {
         ("Security is not built yet", "ssl.protocol"),
         ("Ottla loads no Java plug-ins", "super.users"),
     ];
-    assert_eq!(notices.no_effect, reasons.map(|(why, name)| (why, vec![name.into()])).into());
+    assert_eq!(
+        warnings.no_effect,
+        reasons.map(|(reason, name)| (reason, vec![name.into()])).into()
+    );
     let unknown = [("my.own", None), ("num.partition", Some("num.partitions"))];
-    assert_eq!(notices.unknown, unknown.map(|(name, near)| (name.to_owned(), near)));
+    assert_eq!(warnings.unknown, unknown.map(|(name, suggestion)| (name.to_owned(), suggestion)));
 }
 
 #[test]
@@ -127,13 +130,14 @@ fn node_id_and_broker_id_are_aliases() {
 fn port_flag_changes_listener_and_advertised_address_together() {
     #[rustfmt::skip]
     let table = [
-        // listeners                              advertised                bound                      told
+        // listeners                              advertised                bound
+        // resolved
         ("",                                      "",                       "PLAINTEXT://localhost:7", "localhost:7"),
         ("PLAINTEXT://:9092,CONTROLLER://:9093",  "PLAINTEXT://h:9092",     "PLAINTEXT://:7",          "h:7"),
         ("PLAINTEXT://0.0.0.0:9092",              "PLAINTEXT://h:32000",    "PLAINTEXT://0.0.0.0:7",   "h:32000"),
         ("PLAINTEXT://:9092",                     "",                       "PLAINTEXT://:7",          "machine:7"),
     ];
-    for (listeners, advertised, bound, told) in table {
+    for (listeners, advertised, bound, resolved) in table {
         let lines = [("listeners", listeners), ("advertised.listeners", advertised)]
             .iter()
             .filter(|(_, value)| !value.is_empty())
@@ -143,7 +147,7 @@ fn port_flag_changes_listener_and_advertised_address_together() {
         let (config, _) = load(&sources).unwrap();
         assert_eq!(config.listeners.client[0].to_string(), bound);
         let (host, port) = config.listeners.advertised_for("PLAINTEXT", 7, "machine").unwrap();
-        assert_eq!(format!("{host}:{port}"), told, "{listeners} {advertised}");
+        assert_eq!(format!("{host}:{port}"), resolved, "{listeners} {advertised}");
     }
 }
 
@@ -153,7 +157,7 @@ fn listener_validation_matches_kafka() {
                CONTROLLER:PLAINTEXT";
     #[rustfmt::skip]
     let table = [
-        // file                                                                       answer
+        // file                                                                       expected
         ("listeners=PLAINTEXT://h:1,CONTROLLER://:2",                                 "ok"),
         ("listeners=plaintext://h:1,controller://:2",                                 "ok"),
         ("listeners=PLAINTEXT://h:0,A://h:0;MAP",                                     "ok"),
@@ -175,14 +179,14 @@ fn listener_validation_matches_kafka() {
         ("listeners=PLAINTEXT://0.0.0.0:1",                                           "advertised.listeners cannot use the nonroutable meta-address 0.0.0.0. Use a routable IP address."),
         ("listener.security.protocol.map=PLAINTEXT:PLAIN",                            "Invalid security protocol `PLAIN` defined in listener.security.protocol.map"),
     ];
-    for (text, answer) in table {
-        let got = match load(&file(&text.replace("MAP", map))) {
+    for (text, expected) in table {
+        let actual = match load(&file(&text.replace("MAP", map))) {
             Ok(_) => "ok".to_owned(),
             Err(ConfigError::WithOrigin { error, .. }) => error.to_string(),
             Err(error) => error.to_string(),
         };
-        let (_, got) = got.rsplit_once("]': ").unwrap_or(("", &got));
-        assert_eq!(got, answer, "{text}");
+        let (_, actual) = actual.rsplit_once("]': ").unwrap_or(("", &actual));
+        assert_eq!(actual, expected, "{text}");
     }
 }
 
@@ -200,9 +204,10 @@ fn an_error_names_the_line_that_it_comes_from() {
     for (text, line) in table {
         match load(&file(text)) {
             Err(ConfigError::WithOrigin {
-                origin: ConfigOrigin::File { line: at, .. }, ..
+                origin: ConfigOrigin::File { line: actual_line, .. },
+                ..
             }) => {
-                assert_eq!(at, line, "{text}");
+                assert_eq!(actual_line, line, "{text}");
             }
             other => panic!("{text}: {other:?}"),
         }

@@ -1,4 +1,4 @@
-//! Values of topics and dynamic values of brokers: what is refused, in Kafka's words.
+//! Tests that topic, group and dynamic broker values are validated with Kafka's rules and messages.
 
 use crate::config::*;
 
@@ -17,7 +17,7 @@ fn topic_value_validation_matches_kafka() {
                      [partitionId]:[brokerId],[partitionId]:[brokerId],...";
     #[rustfmt::skip]
     let table = [
-        // key                       value          reason, or the whole answer
+        // key                       value          reason, or `=` and the full message
         ("foo.bar",                  "1",           "=Unknown topic config name: foo.bar"),
         ("message.format.version",   "3.0",         "=Unknown topic config name: message.format.version"),
         ("cleanup.policy",           "zip",         "String must be one of: compact, delete"),
@@ -55,16 +55,16 @@ fn topic_value_validation_matches_kafka() {
         ("flush.messages",           "0",           "Value must be at least 1"),
     ];
     for (name, value, reason) in table {
-        let answer = match reason.strip_prefix('=') {
+        let expected = match reason.strip_prefix('=') {
             Some(whole) => whole.to_owned(),
             None if reason == OK => OK.to_owned(),
             None => format!("Invalid value {value} for configuration {name}: {reason}"),
         };
-        assert_eq!(message(topic::validate(name, value)), answer, "{name}={value}");
+        assert_eq!(message(topic::validate(name, value)), expected, "{name}={value}");
     }
     let name = "leader.replication.throttled.replicas";
-    let answer = format!("Invalid value [1:2, *] for configuration {name}: {throttled}");
-    assert_eq!(message(topic::validate(name, "1:2,*")), answer);
+    let expected = format!("Invalid value [1:2, *] for configuration {name}: {throttled}");
+    assert_eq!(message(topic::validate(name, "1:2,*")), expected);
 }
 
 #[test]
@@ -78,9 +78,9 @@ fn conflicting_topic_values_are_rejected() {
           remote log storage."),
         (&[("retention.bytes", "10"), ("local.retention.bytes", "100")], OK),
     ];
-    for (values, answer) in table {
+    for (values, expected) in table {
         let result = TopicConfig::default().with_overrides(values.iter().copied());
-        assert_eq!(message(result.map(|_| ())), answer, "{values:?}");
+        assert_eq!(message(result.map(|_| ())), expected, "{values:?}");
     }
 }
 
@@ -118,13 +118,13 @@ fn dynamic_broker_value_validation_matches_kafka() {
         (Cluster, &[("log.cleaner.threads", "3")], "Invalid value org.apache.kafka.common.config.ConfigException: Log cleaner threads cannot be increased to more than double the current value 1 for configuration Invalid dynamic configuration"),
         (Cluster, &[("log.cleaner.threads", "0")], "/ by zero"),
         (Cluster, &[("log.cleaner.dedupe.buffer.size", "1048576")], "requirement failed: log.cleaner.dedupe.buffer.size must be at least 1MB per cleaner thread."),
-        // Kafka accepts it, and then no topic can be changed any more.
+        // Kafka accepts this value, but then rejects every change to any topic.
         (Cluster, &[("log.flush.interval.ms", "-4")], "requirement failed: log.flush.interval.ms must be greater than or equal to 0"),
     ];
-    for (level, values, answer) in table {
+    for (scope, values, expected) in table {
         let map = values.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned())).collect();
-        let result = BrokerConfig::default().check_dynamic(level, &map);
-        assert_eq!(message(result), answer, "{level:?} {values:?}");
+        let result = BrokerConfig::default().check_dynamic(scope, &map);
+        assert_eq!(message(result), expected, "{scope:?} {values:?}");
     }
 }
 
@@ -139,7 +139,7 @@ fn precedence_is_per_broker_then_cluster_then_static() {
     };
     #[rustfmt::skip]
     let table = [
-        // file                    for all      own          what stands
+        // file                    cluster      per broker   expected
         ("",                       None,        None,        1_048_588),
         ("message.max.bytes=1",    None,        None,        1),
         ("message.max.bytes=1",    Some("2"),   None,        2),
@@ -147,11 +147,11 @@ fn precedence_is_per_broker_then_cluster_then_static() {
         ("message.max.bytes=1",    None,        Some("3"),   3),
         ("message.max.bytes=1",    Some("2"),   Some("bad"), 2),
     ];
-    for (file, cluster, own, stands) in table {
-        let (config, refused) = statics(file).with_dynamic(&values(cluster), &values(own));
-        let got = config.topic_defaults.max_message_bytes;
-        assert_eq!(got, stands, "{file} {cluster:?} {own:?}");
-        assert_eq!(refused.len(), usize::from(own == Some("bad")));
+    for (file, cluster, per_broker, expected) in table {
+        let (config, rejected) = statics(file).with_dynamic(&values(cluster), &values(per_broker));
+        let actual = config.topic_defaults.max_message_bytes;
+        assert_eq!(actual, expected, "{file} {cluster:?} {per_broker:?}");
+        assert_eq!(rejected.len(), usize::from(per_broker == Some("bad")));
     }
 }
 
@@ -192,39 +192,39 @@ fn group_value_validation_matches_kafka() {
         (&[("errors.deadletterqueue.topic.name", "__x")],     "errors.deadletterqueue.topic.name: DLQ topic name must not start with '__'"),
         (&[("errors.deadletterqueue.topic.name", "dlq")],     OK),
     ];
-    for (pairs, answer) in table {
+    for (pairs, expected) in table {
         let values = pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-        let got = BrokerConfig::default().check_group(&values.collect());
-        assert_eq!(message(got), *answer, "{pairs:?}");
+        let actual = BrokerConfig::default().check_group(&values.collect());
+        assert_eq!(message(actual), *expected, "{pairs:?}");
     }
 }
 
 #[test]
 fn group_session_timeout_must_exceed_the_heartbeat_interval() {
-    // Only where the broker's bounds overlap can a value within them be too long.
+    // The rule can only be violated if the broker's bounds for the two keys overlap.
     let mut statics = StaticConfig::default();
-    let close = ["session.timeout.ms", "heartbeat.interval.ms"];
+    let suffixes = ["session.timeout.ms", "heartbeat.interval.ms"];
     for (name, value) in [("min.session.timeout.ms", "6000"), ("session.timeout.ms", "7000")] {
-        for family in ["consumer", "share", "streams"] {
-            statics.set(format!("group.{family}.{name}"), value, ConfigOrigin::OttlaDefault);
+        for group_type in ["consumer", "share", "streams"] {
+            statics.set(format!("group.{group_type}.{name}"), value, ConfigOrigin::OttlaDefault);
         }
     }
     statics.apply_ottla_defaults();
     let config = BrokerConfig::from_statics(statics).unwrap();
-    for family in ["consumer", "share", "streams"] {
-        let [session, heartbeat] = close.map(|name| format!("{family}.{name}"));
-        let refused = format!("{session} must be greater than {heartbeat}");
+    for group_type in ["consumer", "share", "streams"] {
+        let [session, heartbeat] = suffixes.map(|name| format!("{group_type}.{name}"));
+        let rejected = format!("{session} must be greater than {heartbeat}");
         #[rustfmt::skip]
         let table: [(&[(&str, &str)], &str); 5] = [
             (&[(&session, "6000")],                        OK),
             (&[(&heartbeat, "6999")],                      OK),
-            (&[(&heartbeat, "7000")],                      &refused),
+            (&[(&heartbeat, "7000")],                      &rejected),
             (&[(&session, "8000"), (&heartbeat, "7000")],  OK),
-            (&[(&session, "8000"), (&heartbeat, "8000")],  &refused),
+            (&[(&session, "8000"), (&heartbeat, "8000")],  &rejected),
         ];
-        for (pairs, answer) in table {
+        for (pairs, expected) in table {
             let values = pairs.iter().map(|(name, value)| ((*name).into(), (*value).into()));
-            assert_eq!(message(config.check_group(&values.collect())), answer, "{pairs:?}");
+            assert_eq!(message(config.check_group(&values.collect())), expected, "{pairs:?}");
         }
     }
 }
@@ -242,13 +242,13 @@ fn broker_group_settings_must_be_consistent() {
         ("group.consumer.migration.policy",           "Disabled", OK),
         ("group.consumer.session.timeout.ms",         "60000", OK),
     ];
-    for (name, value, answer) in table {
+    for (name, value, expected) in table {
         let mut statics = StaticConfig::default();
         statics.set(name, value, ConfigOrigin::OttlaDefault);
         statics.apply_ottla_defaults();
         assert_eq!(
             message(BrokerConfig::from_statics(statics).map(drop)),
-            answer,
+            expected,
             "{name}={value}"
         );
     }
@@ -259,8 +259,8 @@ fn invalid_stored_broker_value_does_not_affect_the_others() {
     let values = |pairs: Pairs| -> ConfigMap {
         pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
     };
-    let (big, retention) = (("message.max.bytes", "5"), ("log.retention.ms", "-1"));
-    // The first one fits only with the second, and no value can help the third.
+    let (max_bytes, retention) = (("message.max.bytes", "5"), ("log.retention.ms", "-1"));
+    // The first value is valid only together with the second. The third is never valid.
     let cleaner = [
         ("log.cleaner.dedupe.buffer.size", "2000000"),
         ("log.cleaner.threads", "1"),
@@ -268,39 +268,44 @@ fn invalid_stored_broker_value_does_not_affect_the_others() {
     ];
     #[rustfmt::skip]
     let table: &[(Pairs, Pairs, &[&str], bool)] = &[
-        // for all               own                                left out                           all is kept
-        (&[big, retention],      &[],                               &[],                               false),
-        (&[big, retention],      &cleaner[..2],                     &[],                               false),
-        (&[big, retention],      &cleaner[..1],                     &["log.cleaner.dedupe.buffer.size"], false),
-        (&[big, retention],      &cleaner,                          &["log.flush.interval.ms"],        false),
-        (&[big, retention],      &[("num.partitions", "3")],        &["num.partitions"],               false),
-        (&[big, retention],      &[("log.retention.ms", "soon")],   &["log.retention.ms"],             true),
-        (&[big, ("log.retention.ms", "soon")], &[retention],        &["log.retention.ms"],             false),
-        (&[big, retention, ("log.cleanup.policy", "zip")], &[],     &["log.cleanup.policy"],           true),
+        // cluster               per broker                         ignored
+        // retains all
+        (&[max_bytes, retention],      &[],                               &[],                               false),
+        (&[max_bytes, retention],      &cleaner[..2],                     &[],                               false),
+        (&[max_bytes, retention],      &cleaner[..1],                     &["log.cleaner.dedupe.buffer.size"], false),
+        (&[max_bytes, retention],      &cleaner,                          &["log.flush.interval.ms"],        false),
+        (&[max_bytes, retention],      &[("num.partitions", "3")],        &["num.partitions"],               false),
+        (&[max_bytes, retention],      &[("log.retention.ms", "soon")],   &["log.retention.ms"],             true),
+        (&[max_bytes, ("log.retention.ms", "soon")], &[retention],        &["log.retention.ms"],             false),
+        (&[max_bytes, retention, ("log.cleanup.policy", "zip")], &[],     &["log.cleanup.policy"],           true),
     ];
     let mut statics = StaticConfig::default();
     statics.set("log.cleaner.threads", "4", ConfigOrigin::OttlaDefault);
     statics.apply_ottla_defaults();
-    let fixed = BrokerConfig::from_statics(statics).unwrap();
-    for (cluster, own, expected, keeps_all) in table {
-        let (config, left) = fixed.with_dynamic(&values(cluster), &values(own));
-        let names: Vec<_> = left.iter().map(|left| left.name.as_str()).collect();
-        assert_eq!(names, *expected, "{cluster:?} {own:?}");
-        assert_eq!(config.topic_defaults.max_message_bytes, 5, "{own:?}");
-        assert_eq!(config.topic_defaults.retains_all_records(), *keeps_all, "{cluster:?} {own:?}");
+    let static_config = BrokerConfig::from_statics(statics).unwrap();
+    for (cluster, per_broker, expected, retains_all) in table {
+        let (config, ignored) = static_config.with_dynamic(&values(cluster), &values(per_broker));
+        let names: Vec<_> = ignored.iter().map(|ignored| ignored.name.as_str()).collect();
+        assert_eq!(names, *expected, "{cluster:?} {per_broker:?}");
+        assert_eq!(config.topic_defaults.max_message_bytes, 5, "{per_broker:?}");
+        assert_eq!(
+            config.topic_defaults.retains_all_records(),
+            *retains_all,
+            "{cluster:?} {per_broker:?}"
+        );
     }
 }
 
 #[test]
 fn lists_and_doubles_are_read_as_in_java() {
-    for (name, written, read) in [
+    for (name, input, expected) in [
         ("cleanup.policy", "delete, compact,delete", "delete,compact"),
         ("leader.replication.throttled.replicas", "0:1,,0:1,", "0:1,,0:1,"),
         ("leader.replication.throttled.replicas", "*,", "*,"),
         ("min.cleanable.dirty.ratio", "0.5d", "0.5"),
         ("min.cleanable.dirty.ratio", ".25F", "0.25"),
     ] {
-        assert_eq!(topic::key(name).unwrap().parse(written).unwrap().render(), read);
+        assert_eq!(topic::key(name).unwrap().parse(input).unwrap().render(), expected);
     }
 }
 
@@ -310,7 +315,7 @@ fn running_broker_rejects_the_same_changes_as_kafka() {
     let (config, _) =
         load(&super::start::file("listeners=PLAINTEXT://:1,CONTROLLER://:2;log.retention.bytes=5"))
             .unwrap();
-    for (level, name, value, reason) in [
+    for (scope, name, value, reason) in [
         (Broker, "listeners", "PLAINTEXT://:1", Some("controller.listener.names must")),
         (Broker, "log.cleanup.policy", "delete,delete", Some("must not be duplicated")),
         (Broker, "principal.builder.class", "com.example.Own", Some("no Java classes")),
@@ -323,20 +328,20 @@ fn running_broker_rejects_the_same_changes_as_kafka() {
         (Broker, "listener.name.a.connections.max.reauth.ms", "1", None),
         (Cluster, "listener.name.a.plain.sasl.jaas.config", "x", Some("broker id must")),
     ] {
-        let answer = message(config.check_dynamic(level, &[(name.into(), value.into())].into()));
-        assert!(reason.map_or(answer == OK, |it| answer.contains(it)), "{name}: {answer}");
+        let actual = message(config.check_dynamic(scope, &[(name.into(), value.into())].into()));
+        assert!(reason.map_or(actual == OK, |part| actual.contains(part)), "{name}: {actual}");
     }
 }
 
 #[test]
 fn stored_connection_limit_of_zero_is_ignored() {
-    let plain = BrokerConfig::default();
+    let default = BrokerConfig::default();
     for prefix in ["", "listener.name.plaintext."] {
         for key in ["max.connections", "max.connection.creation.rate"] {
             let stored = ConfigMap::from([(format!("{prefix}{key}"), "0".to_owned())]);
-            let (config, left_out) = plain.with_dynamic(&stored, &stored);
-            assert!(config.listener_limits().eq(plain.listener_limits()), "{stored:?}");
-            assert_eq!(left_out.len(), 2);
+            let (config, ignored) = default.with_dynamic(&stored, &stored);
+            assert!(config.listener_limits().eq(default.listener_limits()), "{stored:?}");
+            assert_eq!(ignored.len(), 2);
         }
     }
 }
