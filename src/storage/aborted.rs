@@ -1,5 +1,6 @@
-//! What a read-committed consumer is told beside its records: the aborted transactions that they
-//! may belong to. As the read is, it is planned under the partition's lock and looked up without it.
+//! The aborted transactions that accompany a read-committed fetch.
+//!
+//! Like the read itself, the lookup is planned under the partition lock and runs without it.
 
 use std::sync::Arc;
 
@@ -14,20 +15,20 @@ use super::view::{LogSlices, ReadPlan, SegmentView};
 use super::walk::HeaderReader;
 use crate::common::Offset;
 
-/// What the active segment says, whose indexes are in memory.
+/// The part of the active segment's in-memory indexes that the lookup needs.
 pub(super) struct ActiveAbortedTxns {
     txns: Arc<Vec<AbortedTxn>>,
-    /// The index entry of a batch behind all that the read may bring of this segment; `None`: there
-    /// is none yet.
+    /// The index entry of a batch beyond everything the read can return from this segment, or
+    /// `None` if no such batch is indexed yet.
     upper_bound: Option<OffsetEntry>,
 }
 
 impl Log {
-    /// [`Log::plan_read`] for a read-committed consumer.
-    /// - `max_bytes`: at least what the plan will be looked up with.
+    /// Like [`Log::plan_read`], for a read-committed consumer. `max_bytes` must be at least the
+    /// limit that is later passed to [`ReadPlan::locate`].
     ///
     /// # Errors
-    /// Those of [`Log::plan_read`].
+    /// The same as [`Log::plan_read`].
     pub fn plan_read_committed(
         &self,
         from: Offset,
@@ -36,17 +37,17 @@ impl Log {
     ) -> Result<ReadPlan, StorageError> {
         let offsets = self.active.offset_index.entries();
         let relative = (from - self.active.base_offset()).clamp(0, i64::from(u32::MAX)) as u32;
-        // The first batch comes whole, whatever its size: it ends before the next one's entry.
+        // The first batch is returned whole regardless of its size; it ends before the index entry
+        // of any later batch.
         let first = offsets.partition_point(|entry| entry.relative_offset < relative);
         let end = offsets
             .get(first)
             .map(|entry| (entry.position as usize).saturating_add(max_bytes.max(1)));
-        let behind = end.and_then(|end| {
+        let upper_bound = end.and_then(|end| {
             let after = offsets.partition_point(|entry| (entry.position as usize) < end);
             offsets.get(after).copied()
         });
-        let aborted =
-            ActiveAbortedTxns { txns: self.active.aborted_txns.clone(), upper_bound: behind };
+        let aborted = ActiveAbortedTxns { txns: self.active.aborted_txns.clone(), upper_bound };
         let mut plan = self.plan_read(from, until)?;
         plan.active_aborted = Some(aborted);
         Ok(plan)
@@ -54,73 +55,73 @@ impl Log {
 }
 
 impl ReadPlan {
-    /// The aborted transactions that records in `slices`, which this plan found, may belong to.
-    /// There may be more of them, up to the next batch that has an index entry, as in Kafka.
+    /// Returns the aborted transactions that overlap `slices`, which must come from this plan. As
+    /// in Kafka, the list may include further transactions, up to the next indexed batch.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub fn aborted_txns(&self, slices: &LogSlices) -> Result<Vec<AbortedTxn>, DiskError> {
-        let mut found = Vec::new();
+        let mut overlapping = Vec::new();
         let (Some(active), Some((first, end))) = (&self.active_aborted, slices.end) else {
-            return Ok(found);
+            return Ok(overlapping);
         };
-        let piece = self.view.segment(first);
-        let behind = match piece.sealed {
-            Some(_) => index::first_from_position(&piece.file.offset_index()?, end),
+        let segment = self.view.segment(first);
+        let upper_bound = match segment.sealed {
+            Some(_) => index::first_from_position(&segment.file.offset_index()?, end),
             None => active.upper_bound,
         };
-        let until = behind.map_or(Ok(None), |entry| verified_index_offset(piece, entry))?;
-        let until = until.unwrap_or(piece.next_base_offset);
-        for at in first..self.view.segment_count() {
-            let txns = match self.view.segment(at).sealed {
+        let until = upper_bound.map_or(Ok(None), |entry| verified_index_offset(segment, entry))?;
+        let until = until.unwrap_or(segment.next_base_offset);
+        for segment_index in first..self.view.segment_count() {
+            let txns = match self.view.segment(segment_index).sealed {
                 Some(sealed) => sealed.aborted_txns()?,
                 None => active.txns.clone(),
             };
-            if !collect_overlapping(&txns, self.from, until, &mut found) {
+            if !collect_overlapping(&txns, self.from, until, &mut overlapping) {
                 break;
             }
         }
-        Ok(found)
+        Ok(overlapping)
     }
 }
 
-/// The offset that an index entry names, if its batch says the same: what an index says too little
-/// would show a consumer records that were aborted.
+/// Returns the offset of an index entry if the batch it points to confirms it. An offset that is
+/// too low would shorten the list and expose aborted records to the consumer.
 fn verified_index_offset(
-    piece: SegmentView<'_>,
+    segment: SegmentView<'_>,
     entry: OffsetEntry,
 ) -> Result<Option<Offset>, DiskError> {
-    let offset = piece.file.base_offset + i64::from(entry.relative_offset);
-    match HeaderReader::new(piece.file, entry.position, piece.size_bytes)?.next() {
+    let offset = segment.file.base_offset + i64::from(entry.relative_offset);
+    match HeaderReader::new(segment.file, entry.position, segment.size_bytes)?.next() {
         Ok(Some((_, header))) if header.last_offset() == offset => return Ok(Some(offset)),
         Err(error) if !error.is_corruption() => return Err(error),
-        _ => piece.file.report_corrupt_index(FileKind::OffsetIndex),
+        _ => segment.file.report_corrupt_index(FileKind::OffsetIndex),
     }
     Ok(None)
 }
 
 impl SealedSegment {
-    /// The aborted transactions whose marker is here.
+    /// Returns the aborted transactions whose markers are in this segment.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub(super) fn aborted_txns(&self) -> Result<Arc<Vec<AbortedTxn>>, DiskError> {
         self.file.aborted_txns(|files| rebuild_aborted_txns(files, &self.file, self.size_bytes))
     }
 }
 
-/// Adds those of one segment's transactions that overlap `from..until`; says whether the segments
-/// behind it may have more.
+/// Collects one segment's transactions that overlap `from..until`. Returns whether later segments
+/// may contain more.
 pub(super) fn collect_overlapping(
     txns: &[AbortedTxn],
     from: Offset,
     until: Offset,
-    found: &mut Vec<AbortedTxn>,
+    overlapping: &mut Vec<AbortedTxn>,
 ) -> bool {
     let first = txns.partition_point(|txn| txn.last_offset < from);
     for txn in &txns[first..] {
         if txn.first_offset < until {
-            found.push(*txn);
+            overlapping.push(*txn);
         }
         if txn.last_stable_offset >= until {
             return false;
@@ -169,25 +170,25 @@ mod tests {
         check(&disk.reopen(Some(7)).1);
     }
 
-    /// Transactions that overlap, five at a time; returns producer, first offset and marker of the
-    /// aborted ones.
+    /// Appends transactions with five open at a time. Returns the producer id, first offset and
+    /// marker offset of each aborted one.
     fn append_overlapping_txns(log: &mut Log) -> Vec<(i64, Offset, Offset)> {
-        let (mut firsts, mut aborted) = (Vec::new(), Vec::new());
+        let (mut first_offsets, mut aborted) = (Vec::new(), Vec::new());
         for at in 0..100 {
-            firsts.push(append(log, &producer_batch(at, 0, 0, 2, true)).unwrap());
+            first_offsets.push(append(log, &producer_batch(at, 0, 0, 2, true)).unwrap());
             let Some(producer) = at.checked_sub(4).filter(|producer| *producer >= 0) else {
                 continue;
             };
             let (commit, end) = (producer % 3 != 0, log.end_offset());
             log.append_marker(&marker(producer, 0, commit, 0), Some(end), 0, EPOCH, NOW).unwrap();
-            aborted.extend((!commit).then_some((producer, firsts[producer as usize], end)));
+            aborted.extend((!commit).then_some((producer, first_offsets[producer as usize], end)));
         }
         aborted
     }
 
     #[test]
     fn a_read_lists_all_overlapping_aborted_txns_and_few_others() {
-        // In offsets: two batches that have an index entry, and what stands between.
+        // The slack covers two indexed batches and the batches between them.
         const SLACK_OFFSETS: Offset = 10;
         let one_segment = LogConfig { segment_bytes: 1 << 20, ..small_config() };
         for config in [small_config(), one_segment] {
@@ -200,13 +201,17 @@ mod tests {
                 let plan = log.plan_read_committed(from, until, max_bytes).unwrap();
                 let slices = plan.locate(max_bytes, true).unwrap();
                 let read = batches(&slices.read().unwrap()).last().unwrap().unwrap().0;
-                let told = plan.aborted_txns(&slices).unwrap();
+                let listed = plan.aborted_txns(&slices).unwrap();
                 for (producer, first, marker) in &aborted {
-                    let is_told = told.iter().any(|txn| txn.producer_id == ProducerId(*producer));
+                    let is_listed =
+                        listed.iter().any(|txn| txn.producer_id == ProducerId(*producer));
                     let must = *marker >= from && *first <= read.last_offset();
                     let may = *marker >= from && *first <= read.last_offset() + SLACK_OFFSETS;
-                    assert!(is_told || !must, "{producer} is missing, read from {from}: {told:?}");
-                    assert!(may || !is_told, "{producer} is told, read from {from}: {told:?}");
+                    assert!(
+                        is_listed || !must,
+                        "{producer} is missing, read from {from}: {listed:?}"
+                    );
+                    assert!(may || !is_listed, "{producer} is told, read from {from}: {listed:?}");
                 }
             }
         }

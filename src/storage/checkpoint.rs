@@ -1,6 +1,6 @@
-//! Kafka's checkpoint text: a line with the version 0, a line with the count, then the rows.
-//! `recovery-point-offset-checkpoint`, `log-start-offset-checkpoint`,
-//! `replication-offset-checkpoint` and `cleaner-offset-checkpoint` hold `topic partition offset` rows.
+//! Kafka's checkpoint file format: a version line (0), a count line, then one line per row.
+//!
+//! The four offset checkpoints of a log directory have `topic partition offset` rows.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ pub(super) const HIGH_WATERMARK_FILE: &str = "replication-offset-checkpoint";
 
 const VERSION: &str = "0";
 
-/// Why a text file of ours cannot be read.
+/// A syntax error in a checkpoint or another text file of a log directory.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {reason}")]
 pub struct MalformedFileError {
@@ -32,30 +32,29 @@ pub(super) fn encode<R: fmt::Display>(rows: impl ExactSizeIterator<Item = R>) ->
     out.into_bytes()
 }
 
-/// The rows with their line numbers.
+/// Returns the rows with their line numbers.
 ///
 /// # Errors
-/// [`Malformed`]: another version, or more or fewer rows than announced.
+/// [`MalformedFileError`] if the version is unknown or the row count is wrong.
 pub(super) fn decode(bytes: &[u8]) -> Result<Vec<(usize, &str)>, MalformedFileError> {
-    let wrong = |line, what: &str| MalformedFileError { line, reason: what.to_owned() };
-    let text = std::str::from_utf8(bytes).map_err(|_| wrong(1, "not text"))?;
+    let malformed = |line, reason: &str| MalformedFileError { line, reason: reason.to_owned() };
+    let text = std::str::from_utf8(bytes).map_err(|_| malformed(1, "not text"))?;
     let mut lines = text.lines().enumerate().map(|(at, line)| (at + 1, line));
     if lines.next().is_none_or(|(_, line)| line != VERSION) {
-        return Err(wrong(1, "the version 0 is expected"));
+        return Err(malformed(1, "the version 0 is expected"));
     }
     let count = lines.next().and_then(|(_, line)| line.parse::<usize>().ok());
-    let count = count.ok_or_else(|| wrong(2, "the number of rows is expected"))?;
+    let count = count.ok_or_else(|| malformed(2, "the number of rows is expected"))?;
     let rows: Vec<(usize, &str)> = lines.collect();
     if rows.len() != count {
-        return Err(wrong(2, &format!("{count} rows are announced, {} are there", rows.len())));
+        return Err(malformed(2, &format!("{count} rows are announced, {} are there", rows.len())));
     }
     Ok(rows)
 }
 
-/// Offsets by partition.
 pub(super) type CheckpointOffsets = BTreeMap<TopicPartition, Offset>;
 
-/// The offset of one partition.
+/// One row of an offset checkpoint.
 pub(super) struct OffsetRow<'a>(pub &'a TopicPartition, pub Offset);
 
 impl fmt::Display for OffsetRow<'_> {
@@ -68,17 +67,17 @@ pub(super) fn encode_offsets(offsets: &CheckpointOffsets) -> Vec<u8> {
     encode(offsets.iter().map(|(partition, offset)| OffsetRow(partition, *offset)))
 }
 
-/// Whether there is a row of `partition` in what [`encode_offsets`] made. Its rows are in order, so
-/// that few of them are looked at: each new log asks.
+/// Returns whether `encoded`, the output of [`encode_offsets`], has a row for `partition`. This
+/// runs for every new log, so it binary-searches the sorted rows instead of decoding them.
 pub(super) fn has_row(encoded: &[u8], partition: &TopicPartition) -> bool {
-    let is_end = |byte: &u8| *byte == b'\n';
-    let Some(head) = encoded.iter().position(is_end) else { return false };
-    let Some(count) = encoded[head + 1..].iter().position(is_end) else { return false };
+    let is_newline = |byte: &u8| *byte == b'\n';
+    let Some(head) = encoded.iter().position(is_newline) else { return false };
+    let Some(count) = encoded[head + 1..].iter().position(is_newline) else { return false };
     let mut rows = &encoded[head + count + 2..];
     while !rows.is_empty() {
         let middle = rows.len() / 2;
-        let start = rows[..middle].iter().rposition(is_end).map_or(0, |before| before + 1);
-        let end = rows[middle..].iter().position(is_end).map_or(rows.len(), |at| middle + at);
+        let start = rows[..middle].iter().rposition(is_newline).map_or(0, |before| before + 1);
+        let end = rows[middle..].iter().position(is_newline).map_or(rows.len(), |at| middle + at);
         match compare_row(&rows[start..end], partition) {
             Ordering::Equal => return true,
             Ordering::Greater => rows = &rows[..start],
@@ -88,7 +87,7 @@ pub(super) fn has_row(encoded: &[u8], partition: &TopicPartition) -> bool {
     false
 }
 
-/// Where a row stands to that of `partition`.
+/// Compares the partition named in `row` with `partition`.
 fn compare_row(row: &[u8], partition: &TopicPartition) -> Ordering {
     let mut words = row.split(|byte| *byte == b' ');
     let topic = words.next().unwrap_or_default();
@@ -96,21 +95,23 @@ fn compare_row(row: &[u8], partition: &TopicPartition) -> Ordering {
     topic.cmp(partition.topic.as_bytes()).then(number.cmp(&Some(partition.partition)))
 }
 
+/// Parses an offset checkpoint.
+///
 /// # Errors
-/// [`Malformed`].
+/// [`MalformedFileError`] with the first invalid line.
 pub(super) fn decode_offsets(bytes: &[u8]) -> Result<CheckpointOffsets, MalformedFileError> {
     let mut offsets = CheckpointOffsets::new();
     for (number, line) in decode(bytes)? {
-        let wrong =
+        let malformed =
             || MalformedFileError { line: number, reason: format!("`{line}` is no offset entry") };
         let mut words = line.split(' ');
         let (Some(topic), Some(partition), Some(offset), None) =
             (words.next(), words.next(), words.next(), words.next())
         else {
-            return Err(wrong());
+            return Err(malformed());
         };
-        let partition = partition.parse().map_err(|_| wrong())?;
-        let offset = offset.parse().map_err(|_| wrong())?;
+        let partition = partition.parse().map_err(|_| malformed())?;
+        let offset = offset.parse().map_err(|_| malformed())?;
         offsets.insert(TopicPartition::new(topic, partition), offset);
     }
     Ok(offsets)

@@ -1,5 +1,5 @@
-//! Flipped bits: each byte of each file of a log directory in turn, after a clean stop and after a
-//! kill. What is read is what was written; what cannot be read is said; what can be made anew is.
+//! Tests with corrupt, missing and foreign files. Reads must return only records that were written,
+//! unreadable data must be reported, and rebuildable files must be rebuilt.
 
 use std::path::PathBuf;
 
@@ -10,16 +10,16 @@ use super::testing::{
 use super::{LoadLogsParams, Log, LogConfig, LogDir, LogDirError, LogDirOwner, StorageError};
 use crate::common::{BrokerId, LeaderEpoch, Offset, TopicPartition, VerificationGuard};
 
-/// All files of the directory, as one start left them.
+/// A copy of all files in a log directory after a shutdown.
 struct DirFixture {
     files: Vec<(PathBuf, Vec<u8>)>,
     shutdown: &'static str,
-    /// The last registered epoch: of the clean mark, or none.
+    /// The broker epoch of the clean shutdown marker, if there is one.
     last_epoch: Option<i64>,
     expected: ObservedLog,
 }
 
-/// What a log says of itself.
+/// Everything that can be observed by reading a log.
 #[derive(Debug, Clone, PartialEq)]
 struct ObservedLog {
     records: Vec<(Offset, String)>,
@@ -31,7 +31,7 @@ struct ObservedLog {
 }
 
 fn records(log: &Log) -> Result<Vec<(Offset, String)>, String> {
-    let (mut found, mut next, mut refused) = (Vec::new(), log.start_offset(), false);
+    let (mut found, mut next, mut saw_corruption) = (Vec::new(), log.start_offset(), false);
     if log.end_offset() > 100 {
         return Err(format!("the log ends at {}", log.end_offset()));
     }
@@ -39,10 +39,10 @@ fn records(log: &Log) -> Result<Vec<(Offset, String)>, String> {
         let slices = log.read(next, log.end_offset(), 300, true);
         let read = match slices.and_then(|slices| Ok(slices.read()?)) {
             Ok(bytes) => decode_records(&bytes),
-            // A reader may go on behind what it is refused.
+            // A consumer may skip past a corrupt batch.
             Err(StorageError::Disk(error)) if error.is_corruption() => {
                 next += 1;
-                refused = true;
+                saw_corruption = true;
                 continue;
             }
             Err(error) => return Err(format!("reading {next}: {error}")),
@@ -50,11 +50,11 @@ fn records(log: &Log) -> Result<Vec<(Offset, String)>, String> {
         let read: Vec<_> = read.into_iter().filter(|(offset, _)| *offset >= next).collect();
         match read.first() {
             Some((first, _)) if *first == next => {}
-            // The batch that was refused does not say any more how far it went.
-            Some(_) if refused => {}
+            // The offset range of the corrupt batch is unknown.
+            Some(_) if saw_corruption => {}
             other => return Err(format!("reading {next} silently finds {other:?}")),
         }
-        (next, refused) = (read[read.len() - 1].0 + 1, false);
+        (next, saw_corruption) = (read[read.len() - 1].0 + 1, false);
         found.extend(read);
     }
     Ok(found)
@@ -81,7 +81,7 @@ fn config() -> LogConfig {
     LogConfig { segment_bytes: 700, ..small_config() }
 }
 
-/// A log with several segments, a producer, an aborted transaction, two epochs.
+/// Builds a log with several segments, a producer, an aborted transaction and two epochs.
 fn build_fixture(clean: bool) -> DirFixture {
     let disk = TestDisk::new(config());
     let dir = disk.open().unwrap();
@@ -103,10 +103,10 @@ fn build_fixture(clean: bool) -> DirFixture {
             log.assign_epoch(LeaderEpoch(1));
         }
     }
-    let known = observe(&log).unwrap();
+    let observed = observe(&log).unwrap();
     log.flush().unwrap();
     dir.write_checkpoints([row(&log)]).unwrap();
-    let (how, last_epoch) = match clean {
+    let (shutdown, last_epoch) = match clean {
         true => {
             disk.shut_down(dir, log);
             ("after a clean stop", Some(7))
@@ -120,11 +120,11 @@ fn build_fixture(clean: bool) -> DirFixture {
             files.push((path.clone(), disk.files.read(&path).unwrap()));
         }
     }
-    DirFixture { files, shutdown: how, last_epoch, expected: known }
+    DirFixture { files, shutdown, last_epoch, expected: observed }
 }
 
 impl DirFixture {
-    /// The directory with one bit of one file turned over.
+    /// Restores the directory with one bit of one file flipped.
     fn with_flipped_bit(&self, file: usize, at: usize, bit: usize) -> TestDisk {
         let disk = TestDisk::new(config());
         disk.files.create_dir_all(&disk.path.join("orders-0")).unwrap();
@@ -138,7 +138,7 @@ impl DirFixture {
         disk
     }
 
-    /// - `harmless`: nothing may be missing.
+    /// Loads the directory and checks the log. If `harmless` is set, nothing may be missing.
     fn check(
         &self,
         disk: &TestDisk,
@@ -152,31 +152,31 @@ impl DirFixture {
             {
                 return Ok(());
             }
-            // A node id or a cluster id without a checksum before it is another one.
+            // An id mismatch would mean that the checksum missed the flipped bit.
             Err(error) => return Err(format!("{error}")),
         };
         let config = |_: &TopicPartition| disk.config.clone();
-        let loading = LoadLogsParams {
+        let params = LoadLogsParams {
             last_broker_epoch: last_epoch,
             now_ms: NOW,
             threads: 1,
             config: &config,
         };
-        let loaded = dir.load(&loading).map_err(|error| format!("load: {error}"))?;
+        let loaded = dir.load(&params).map_err(|error| format!("load: {error}"))?;
         let found = loaded.logs.first().ok_or("no log")?;
         if found.partition != partition() {
             return Err("another partition".to_owned());
         }
         if harmless {
-            let known = observe(&found.log)?;
-            return match known == self.expected {
+            let observed = observe(&found.log)?;
+            return match observed == self.expected {
                 true => Ok(()),
-                false => Err(format!("{known:?} is not {:?}", self.expected)),
+                false => Err(format!("{observed:?} is not {:?}", self.expected)),
             };
         }
         let (records, end_offset) = (records(&found.log)?, found.log.end_offset());
-        let strange = records.iter().find(|record| !self.expected.records.contains(record));
-        match strange {
+        let unexpected = records.iter().find(|record| !self.expected.records.contains(record));
+        match unexpected {
             Some(record) => Err(format!("{record:?} was never written")),
             None if end_offset > self.expected.end_offset => {
                 Err(format!("the log ends at {end_offset}"))
@@ -189,26 +189,29 @@ impl DirFixture {
 #[test]
 fn a_flipped_bit_is_never_served_and_never_stops_the_other_logs() {
     let (mut flips, mut problems) = (0, Vec::new());
-    for left in [build_fixture(true), build_fixture(false)] {
-        for (file, (path, bytes)) in left.files.iter().enumerate() {
+    for fixture in [build_fixture(true), build_fixture(false)] {
+        for (file, (path, bytes)) in fixture.files.iter().enumerate() {
             let name = path.file_name().unwrap().to_string_lossy().into_owned();
-            // Without a checksum an entry that can be passes for one; so does a row of text.
+            // These indexes and checkpoints have no checksum, so plausible changes go undetected.
             let is_data = name.ends_with(".log");
-            let unsure = name.ends_with(".txnindex") || name.contains("checkpoint");
-            // Two bits of each byte: one in turn, and the one that makes a number negative.
+            let lacks_checksum = name.ends_with(".txnindex") || name.contains("checkpoint");
+            // Flip two bits per byte: a rotating one, and the sign bit.
             let bits = (0..bytes.len()).flat_map(|at| [(at, at * 5 % 8), (at, 7)]);
             for (at, bit) in bits {
-                let disk = left.with_flipped_bit(file, at, bit);
-                let mut outcome = left.check(&disk, left.last_epoch, !is_data && !unsure);
-                if outcome.is_ok() {
+                let disk = fixture.with_flipped_bit(file, at, bit);
+                let mut result =
+                    fixture.check(&disk, fixture.last_epoch, !is_data && !lacks_checksum);
+                if result.is_ok() {
                     disk.sim.kill();
-                    let again = left.check(&disk, None, !is_data && !unsure);
-                    outcome = again.map_err(|why| format!("at the second start: {why}"));
+                    let again = fixture.check(&disk, None, !is_data && !lacks_checksum);
+                    result = again.map_err(|why| format!("at the second start: {why}"));
                 }
                 flips += 1;
-                if let Err(why) = outcome {
-                    problems
-                        .push(format!("bit {bit} of byte {at} of {name} {}: {why}", left.shutdown));
+                if let Err(why) = result {
+                    problems.push(format!(
+                        "bit {bit} of byte {at} of {name} {}: {why}",
+                        fixture.shutdown
+                    ));
                 }
             }
         }
@@ -243,30 +246,30 @@ fn only_client_appends_are_rejected_and_only_while_below_the_reserve() {
     let random = crate::env::Random::seeded(1);
     let dir = LogDir::open(&disk.files, &random, &disk.path, &identity, &options).unwrap();
     let mut log = disk.create(&dir);
-    let one = batch(&[(NOW, "0123456789")]);
-    let size = one.bytes.len() as u64;
+    let single = batch(&[(NOW, "0123456789")]);
+    let size = single.bytes.len() as u64;
     #[rustfmt::skip]
     let table = [
-        // free                taken
+        // free                accepted
         (10_000 + size,        true),
         (10_000 + size - 1,    false),
         (0,                    false),
         (1 << 40,              true),
     ];
-    for (free_bytes, taken) in table {
+    for (free_bytes, accepted) in table {
         disk.sim.set_free_bytes(free_bytes);
-        let outcome = append(&mut log, &one);
-        assert_eq!(outcome.is_ok(), taken, "{free_bytes} free: {outcome:?}");
-        if let Err(error) = outcome {
+        let result = append(&mut log, &single);
+        assert_eq!(result.is_ok(), accepted, "{free_bytes} free: {result:?}");
+        if let Err(error) = result {
             assert!(matches!(&error, StorageError::Disk(disk) if disk.is_full()), "{error}");
             let end = log.end_offset();
-            log.append_journal(&one, end, VerificationGuard::NotRequired, EPOCH, NOW).unwrap();
+            log.append_journal(&single, end, VerificationGuard::NotRequired, EPOCH, NOW).unwrap();
         }
     }
-    // What is free is asked again before half the reserve is written.
+    // Free space is queried again before half the reserve has been written.
     let mut written = 0;
     disk.sim.set_free_bytes(0);
-    while append(&mut log, &one).is_ok() {
+    while append(&mut log, &single).is_ok() {
         written += size;
         assert!(written <= 5_000, "{written} bytes");
     }
@@ -274,17 +277,17 @@ fn only_client_appends_are_rejected_and_only_while_below_the_reserve() {
 
 #[test]
 fn corruption_inside_a_segment_is_reported_with_file_and_position() {
-    let left = build_fixture(true);
+    let fixture = build_fixture(true);
     let name = "00000000000000000000.log";
-    let file = left.files.iter().position(|(path, _)| path.ends_with(name)).unwrap();
-    let disk = left.with_flipped_bit(file, 140, 4);
+    let file = fixture.files.iter().position(|(path, _)| path.ends_with(name)).unwrap();
+    let disk = fixture.with_flipped_bit(file, 140, 4);
     let (_dir, log) = disk.reopen(Some(7));
     let read = log.read(1, log.end_offset(), 300, true).unwrap().read();
-    let said = read.unwrap_err().to_string();
-    assert!(said.contains(name) && said.contains("the batch at byte "), "{said}");
+    let message = read.unwrap_err().to_string();
+    assert!(message.contains(name) && message.contains("the batch at byte "), "{message}");
 }
 
-/// After a clean stop nothing is scanned; the first reader pays for the checksums of all others.
+/// Nothing is scanned after a clean shutdown; the first reader verifies the CRCs for all others.
 #[test]
 fn batches_are_verified_once_and_then_sent_from_their_file() {
     let disk = TestDisk::new(small_config());
@@ -297,8 +300,8 @@ fn batches_are_verified_once_and_then_sent_from_their_file() {
     let (_dir, mut log) = disk.reopen(Some(7));
     let read = |log: &Log, from: Offset| {
         let slices = log.read(from, log.end_offset(), 10_000, true).unwrap();
-        let (unchecked, bytes) = (slices.is_unverified(), slices.read().unwrap());
-        (unchecked, decode_records(&bytes).len())
+        let (unverified, bytes) = (slices.is_unverified(), slices.read().unwrap());
+        (unverified, decode_records(&bytes).len())
     };
     assert_eq!(read(&log, 3), (true, 3));
     assert_eq!(read(&log, 3), (false, 3), "who goes on in the middle pays for all who do");
@@ -325,7 +328,7 @@ fn truncation_invalidates_verified_ranges() {
     assert_eq!(contents(&log, 4).len(), 4);
 }
 
-/// Removing indexes is what operators are told to do when Kafka complains of one.
+/// Removing index files is the usual advice to operators when Kafka reports a corrupt one.
 #[test]
 fn aborted_transactions_stay_aborted_whichever_indexes_are_removed() {
     let all_aborted = |log: &Log| {
@@ -339,7 +342,8 @@ fn aborted_transactions_stay_aborted_whichever_indexes_are_removed() {
         let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
-        // Some lie within a segment, some span several, and the last ends in the active one.
+        // Some transactions fit in one segment, some span several, and the last ends in the active
+        // one.
         for (id, between) in [(1, 0), (2, 20), (3, 1), (4, 9), (5, 12)] {
             append(&mut log, &producer_batch(id, 0, 0, 2, true)).unwrap();
             fill(&mut log, between);
@@ -348,10 +352,10 @@ fn aborted_transactions_stay_aborted_whichever_indexes_are_removed() {
         let before = all_aborted(&log);
         assert_eq!(before.len(), 4);
         disk.shut_down(dir, log);
-        let home = disk.path.join("orders-0");
-        for entry in disk.files.list(&home).unwrap() {
+        let partition_dir = disk.path.join("orders-0");
+        for entry in disk.files.list(&partition_dir).unwrap() {
             if removed.iter().any(|end| entry.name.ends_with(end)) {
-                disk.files.remove_file(&home.join(entry.name)).unwrap();
+                disk.files.remove_file(&partition_dir.join(entry.name)).unwrap();
             }
         }
         for start in 0..2 {
@@ -362,7 +366,7 @@ fn aborted_transactions_stay_aborted_whichever_indexes_are_removed() {
     }
 }
 
-/// A topic that was compacted once has holes in its offsets, whatever its policy is today.
+/// A topic that was ever compacted has offset gaps, regardless of its current policy.
 #[test]
 fn offset_gaps_in_an_imported_log_survive_every_later_recovery() {
     let table: [(&str, &[u8], Option<i64>, bool); 4] = [
@@ -371,7 +375,7 @@ fn offset_gaps_in_an_imported_log_survive_every_later_recovery() {
         ("its checkpoint is damaged", b"?", None, false),
         ("Kafka was killed", b"0\n1\norders 0 0\n", None, true),
     ];
-    for (what, recovery_points, last_epoch, is_kafkas) in table {
+    for (case, recovery_points, last_epoch, written_by_kafka) in table {
         let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
@@ -384,13 +388,13 @@ fn offset_gaps_in_an_imported_log_survive_every_later_recovery() {
         let checkpoint = disk.path.join("recovery-point-offset-checkpoint");
         disk.files.write(&checkpoint, recovery_points).unwrap();
         let mut dir = disk.open().unwrap();
-        dir.written_by_kafka = is_kafkas;
-        assert_eq!(contents(&disk.load(&dir, last_epoch).logs[0].log, 0).len(), 20, "{what}");
+        dir.written_by_kafka = written_by_kafka;
+        assert_eq!(contents(&disk.load(&dir, last_epoch).logs[0].log, 0).len(), 20, "{case}");
         drop(dir);
         for kill in 0..2 {
             disk.sim.kill();
             let (dir, log) = disk.reopen(None);
-            assert_eq!(contents(&log, 0).len(), 20, "{what}, kill {kill}");
+            assert_eq!(contents(&log, 0).len(), 20, "{case}, kill {kill}");
             dir.write_checkpoints([row(&log)]).unwrap();
         }
     }
@@ -399,12 +403,12 @@ fn offset_gaps_in_an_imported_log_survive_every_later_recovery() {
 #[test]
 fn recovery_preserves_intact_stray_records_but_not_torn_ones() {
     let at = |offset: Offset| {
-        let mut one = crate::protocol::batch::BatchBuilder::new(offset);
-        one.push(NOW, None, Some(b"kept"), &[]);
-        one.build().to_vec()
+        let mut single = crate::protocol::batch::BatchBuilder::new(offset);
+        single.push(NOW, None, Some(b"kept"), &[]);
+        single.build().to_vec()
     };
     let legacy = super::legacy_message;
-    // What follows offset 0 in the first segment, the second segment, and whether they are kept.
+    // Columns: name, bytes after offset 0 in the first segment, second segment, preserved.
     let table = [
         ("a hole within a segment", [at(3), at(4)].concat(), at(9), true),
         ("a hole between segments", Vec::new(), at(9), true),
@@ -413,26 +417,28 @@ fn recovery_preserves_intact_stray_records_but_not_torn_ones() {
         ("half a batch", at(1)[..65].to_vec(), at(9), false),
         ("a length and zeros", [&at(1)[..12], &[0; 200][..]].concat(), at(9), false),
     ];
-    for (what, tail, second, is_kept) in table {
+    for (case, tail, second, is_preserved) in table {
         let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         fill(&mut log, 1);
         disk.shut_down(dir, log);
-        let home = disk.path.join("orders-0");
-        let first = home.join("00000000000000000000.log");
+        let partition_dir = disk.path.join("orders-0");
+        let first = partition_dir.join("00000000000000000000.log");
         let content = [disk.files.read(&first).unwrap(), tail.clone()].concat();
         disk.files.write(&first, &content).unwrap();
-        disk.files.write(&home.join("00000000000000000009.log"), &second).unwrap();
-        let expected = if is_kept { [tail, second].concat() } else { Vec::new() };
+        disk.files.write(&partition_dir.join("00000000000000000009.log"), &second).unwrap();
+        let expected = if is_preserved { [tail, second].concat() } else { Vec::new() };
         for start in 0..2 {
-            assert_eq!(disk.reopen(None).1.end_offset(), 1, "{what}");
+            assert_eq!(disk.reopen(None).1.end_offset(), 1, "{case}");
             disk.sim.kill();
-            let names = disk.files.list(&home).unwrap().into_iter().map(|entry| entry.name);
+            let names =
+                disk.files.list(&partition_dir).unwrap().into_iter().map(|entry| entry.name);
             let strays = names.filter(|name| name.ends_with("-stray"));
-            let kept: Vec<u8> =
-                strays.flat_map(|name| disk.files.read(&home.join(name)).unwrap()).collect();
-            assert!(kept == expected, "{what}, start {start}");
+            let preserved: Vec<u8> = strays
+                .flat_map(|name| disk.files.read(&partition_dir.join(name)).unwrap())
+                .collect();
+            assert!(preserved == expected, "{case}, start {start}");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The checkpoint files of a log directory: recovery points, high watermarks, log starts, and up to
-//! where logs are compacted. One writer at a time.
+//! Reading and writing the checkpoint files of a log directory: recovery points, high watermarks,
+//! log start offsets and cleaner offsets. One lock serializes all writers.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -15,18 +15,18 @@ use super::names::{DirName, parse_dir};
 use crate::common::{Offset, TopicPartition};
 use crate::env::DirEntry;
 
-/// What the checkpoints say of one log.
+/// The checkpointed offsets of one log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckpointRow {
     pub partition: TopicPartition,
     pub recovery_point: Offset,
-    /// `None`: the log starts with its first segment, which needs no word.
+    /// `None` if the log starts at its first segment's base offset, which needs no row.
     pub start_offset: Option<Offset>,
     pub high_watermark: Offset,
 }
 
 impl Log {
-    /// What the checkpoints are to say of this log.
+    /// Returns the offsets to checkpoint for this log.
     pub fn checkpoint_row(
         &self,
         partition: TopicPartition,
@@ -43,26 +43,26 @@ impl Log {
 }
 
 impl LogDir {
-    /// A deleted log of the same name may still stand in the checkpoints; its word may not pass
-    /// for one on the log that is made now. Topics are often deleted and made again by the hundred:
-    /// with the first of them go the rows of all logs that are not there any more.
+    /// Removes the rows of a deleted log named `partition`, so that a new log of that name does not
+    /// inherit them. Topics are often recreated by the hundred, so the first rewrite also drops the
+    /// rows of every other log that no longer exists.
     pub(super) fn remove_stale_checkpoint_rows(
         &self,
         partition: &TopicPartition,
     ) -> Result<(), DiskError> {
         let is_closed = self.lock_checkpoints();
-        let is_named = |content: &Vec<u8>| checkpoint::has_row(content, partition);
-        if *is_closed || !self.checkpoint_cache().values().any(is_named) {
+        let has_row = |content: &Vec<u8>| checkpoint::has_row(content, partition);
+        if *is_closed || !self.checkpoint_cache().values().any(has_row) {
             return Ok(());
         }
-        let there = self.list_partitions()?;
-        let without = |(name, content): (&&'static str, &Vec<u8>)| {
+        let existing = self.list_partitions()?;
+        let without_stale = |(name, content): (&&'static str, &Vec<u8>)| {
             let mut offsets = checkpoint::decode_offsets(content).ok()?;
             let before = offsets.len();
-            offsets.retain(|row, _| row != partition && there.contains(row));
+            offsets.retain(|row, _| row != partition && existing.contains(row));
             (offsets.len() < before).then(|| (*name, checkpoint::encode_offsets(&offsets)))
         };
-        let contents: Vec<_> = self.checkpoint_cache().iter().filter_map(without).collect();
+        let contents: Vec<_> = self.checkpoint_cache().iter().filter_map(without_stale).collect();
         let mut plan = FlushPlan::default();
         for (name, content) in &contents {
             self.plan_replacement(name, content, &mut plan)?;
@@ -72,7 +72,7 @@ impl LogDir {
         Ok(())
     }
 
-    /// Whose logs are in this directory, those included that are still copied here.
+    /// Lists the partitions that have a current or future log in this directory.
     fn list_partitions(&self) -> Result<HashSet<TopicPartition>, DiskError> {
         let entries = self.context.files.list(&self.path).context("list", &self.path)?;
         let partition = |entry: DirEntry| match parse_dir(&entry.name) {
@@ -82,12 +82,14 @@ impl LogDir {
         Ok(entries.into_iter().filter_map(partition).collect())
     }
 
-    /// Writes the three checkpoints of all logs of this directory; unchanged ones are left alone,
-    /// and after a clean stop all are. `rows` are taken once nobody else writes: of a log that was
-    /// deleted meanwhile there must be none, for the next one of its name.
+    /// Writes the recovery point, high watermark and log start checkpoints. Unchanged files are
+    /// skipped, and nothing is written after a clean shutdown.
+    ///
+    /// `rows` is consumed under the checkpoint lock. It must not yield a log that has been deleted
+    /// by then, because the next log of that name would inherit the row.
     ///
     /// # Errors
-    /// [`DiskError`]; the old ones then still stand.
+    /// [`DiskError`]; files that were not replaced keep their previous content.
     pub fn write_checkpoints(
         &self,
         rows: impl IntoIterator<Item = CheckpointRow>,
@@ -104,20 +106,20 @@ impl LogDir {
         Ok(())
     }
 
-    /// Up to where each log is compacted, as written down.
+    /// Reads the offset up to which each log has been compacted.
     ///
     /// # Errors
-    /// [`OperatorFault::Unreadable`]; [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub fn read_cleaner_checkpoint(
         &self,
     ) -> Result<BTreeMap<TopicPartition, Offset>, StorageError> {
         self.read_checkpoint(CLEANER_FILE)
     }
 
-    /// Writes down up to where each log is compacted.
+    /// Stores the offset up to which each log has been compacted.
     ///
     /// # Errors
-    /// [`DiskError`]; the old file then still stands.
+    /// [`DiskError`]; the previous file then remains in place.
     pub fn write_cleaner_checkpoint(
         &self,
         offsets: &BTreeMap<TopicPartition, Offset>,
@@ -140,26 +142,27 @@ impl LogDir {
         plan: &mut FlushPlan,
     ) -> Result<Vec<(&'static str, Vec<u8>)>, DiskError> {
         let rows: BTreeMap<_, _> = rows.iter().map(|row| (&row.partition, row)).collect();
-        let offsets = |of: fn(&CheckpointRow) -> Option<Offset>| -> Vec<u8> {
-            let rows = rows.values().filter_map(|row| Some(OffsetRow(&row.partition, of(row)?)));
+        let offsets = |column: fn(&CheckpointRow) -> Option<Offset>| -> Vec<u8> {
+            let rows =
+                rows.values().filter_map(|row| Some(OffsetRow(&row.partition, column(row)?)));
             checkpoint::encode(rows.collect::<Vec<_>>().into_iter())
         };
         let mut contents = vec![
             (RECOVERY_POINT_FILE, offsets(|row| Some(row.recovery_point))),
-            // Before the starts: on disk no log starts above its high watermark.
+            // High watermarks go first, so that no log start offset on disk ever exceeds one.
             (HIGH_WATERMARK_FILE, offsets(|row| Some(row.high_watermark))),
             (LOG_START_FILE, offsets(|row| row.start_offset)),
         ];
-        let written = self.checkpoint_cache();
-        contents.retain(|(name, content)| written.get(name) != Some(content));
-        drop(written);
+        let cache = self.checkpoint_cache();
+        contents.retain(|(name, content)| cache.get(name) != Some(content));
+        drop(cache);
         for (name, content) in &contents {
             self.plan_replacement(name, content, plan)?;
         }
         Ok(contents)
     }
 
-    /// Writes `content` beside `name`; the plan puts it in place.
+    /// Writes `content` to a temporary file and adds its sync and rename to `plan`.
     pub(super) fn plan_replacement(
         &self,
         name: &str,
@@ -179,17 +182,17 @@ impl LogDir {
         name: &'static str,
     ) -> Result<CheckpointOffsets, StorageError> {
         let path = self.path.join(name);
-        // Kafka makes the file before it has anything to say in it.
+        // Kafka creates the file empty before it has any rows to write.
         let bytes = read_if_exists(&self.context.files, &path)?.filter(|bytes| !bytes.is_empty());
         let Some(bytes) = bytes else { return Ok(CheckpointOffsets::new()) };
         match checkpoint::decode_offsets(&bytes) {
             Ok(offsets) => {
-                // In our order, whoever wrote it.
+                // `has_row` needs sorted rows, and Kafka does not sort them.
                 self.checkpoint_cache().insert(name, checkpoint::encode_offsets(&offsets));
                 Ok(offsets)
             }
             Err(error) => {
-                // As if it were missing: more is scanned, and it is written anew.
+                // Treating the file as missing means a longer scan; it is rewritten later.
                 tracing::error!(file = %path.display(), %error, "checkpoint is damaged, it is left out");
                 Ok(CheckpointOffsets::new())
             }

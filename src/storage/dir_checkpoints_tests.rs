@@ -1,10 +1,10 @@
-//! What the checkpoints say of logs that were deleted and made again, and what that costs.
+//! Tests of checkpoint rows for recreated logs, and of the fsyncs that removing them costs.
 
 use super::super::testing::{NOW, TestDisk, fill, small_config, topic_id};
 use super::*;
 
 const TOPICS: usize = 40;
-/// Each of the checkpoints that name a log, and their directory.
+/// One fsync for each of the three checkpoints, and one for the directory.
 const SYNCS_PER_REWRITE: u64 = 4;
 
 fn name(topic: usize) -> TopicPartition {
@@ -15,16 +15,16 @@ fn create_log(disk: &TestDisk, dir: &LogDir, topic: usize) -> Log {
     dir.create_log(&name(topic), topic_id(), disk.config.clone(), NOW).unwrap()
 }
 
-/// Logs of three records, of which two are deleted, as their checkpoints say.
+/// Creates logs of three records with a checkpointed start offset of 2.
 fn create_checkpointed_logs(disk: &TestDisk, dir: &LogDir) -> Vec<Log> {
-    let one = |topic| {
+    let create = |topic| {
         let mut log = create_log(disk, dir, topic);
         fill(&mut log, 3);
         log.flush().unwrap();
         log.advance_start_offset(2).unwrap();
         log
     };
-    let logs: Vec<Log> = (0..TOPICS).map(one).collect();
+    let logs: Vec<Log> = (0..TOPICS).map(create).collect();
     write_checkpoints(dir, &logs);
     logs
 }
@@ -39,28 +39,29 @@ fn recreating_many_topics_costs_one_rewrite_and_keeps_the_other_rows() {
     let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     let logs = create_checkpointed_logs(&disk, &dir);
-    let stays = |topic: usize| topic.is_multiple_of(4);
-    for (topic, log) in logs.iter().enumerate().filter(|(topic, _)| !stays(*topic)) {
+    let is_retained = |topic: usize| topic.is_multiple_of(4);
+    for (topic, log) in logs.iter().enumerate().filter(|(topic, _)| !is_retained(*topic)) {
         dir.delete_log(&name(topic), log).unwrap();
     }
     let before = disk.sim.counts().syncs;
-    let again: Vec<usize> = (0..TOPICS).filter(|topic| !stays(*topic)).collect();
-    let mut made: Vec<Log> = again.iter().map(|topic| create_log(&disk, &dir, *topic)).collect();
+    let recreated: Vec<usize> = (0..TOPICS).filter(|topic| !is_retained(*topic)).collect();
+    let mut created: Vec<Log> =
+        recreated.iter().map(|topic| create_log(&disk, &dir, *topic)).collect();
     assert_eq!(disk.sim.counts().syncs - before, SYNCS_PER_REWRITE);
     dir.sync_entries().unwrap();
-    for log in &mut made {
+    for log in &mut created {
         fill(log, 1);
         log.flush().unwrap();
     }
-    drop((dir, logs, made));
+    drop((dir, logs, created));
     disk.sim.crash(0);
 
     let dir = disk.open().unwrap();
     let loaded = disk.load(&dir, None).logs;
     for topic in 0..TOPICS {
-        let found = loaded.iter().find(|found| found.partition == name(topic)).unwrap();
-        let start = if stays(topic) { 2 } else { 0 };
-        assert_eq!(found.log.start_offset(), start, "topic {topic}");
+        let entry = loaded.iter().find(|entry| entry.partition == name(topic)).unwrap();
+        let start = if is_retained(topic) { 2 } else { 0 };
+        assert_eq!(entry.log.start_offset(), start, "topic {topic}");
     }
 }
 
@@ -78,12 +79,12 @@ fn topics_with_new_names_cost_no_rewrite() {
 fn stale_rows_are_found_in_an_unsorted_checkpoint() {
     let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
-    // Kafka writes them as its maps give them.
+    // Kafka writes the rows in hash map order.
     let text = "0\n3\ntopic-9 0 70\ntopic-1 0 50\ntopic-5 0 60\n";
     disk.files.write(&disk.path.join(LOG_START_FILE), text.as_bytes()).unwrap();
     disk.load(&dir, None);
-    let made: Vec<Log> =
+    let created: Vec<Log> =
         [1, 5, 9].into_iter().map(|topic| create_log(&disk, &dir, topic)).collect();
-    assert!(made.iter().all(|log| log.start_offset() == 0));
+    assert!(created.iter().all(|log| log.start_offset() == 0));
     assert_eq!(dir.read_checkpoint(LOG_START_FILE).unwrap(), CheckpointOffsets::new());
 }

@@ -1,4 +1,4 @@
-//! Why the log engine says no, by who has to act.
+//! The errors of the storage layer, grouped by the party that has to act.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -6,24 +6,25 @@ use std::path::{Path, PathBuf};
 use crate::common::{Offset, ProducerEpoch, ProducerId, TopicPartition};
 use crate::env::is_resource_shortage;
 
-/// Why the log engine says no.
+/// Any error of the storage layer.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
-    /// The client did wrong; the same request will fail again.
+    /// The client's request is invalid and will fail again if repeated.
     #[error(transparent)]
     Client(#[from] LogClientError),
-    /// The writer decided on another end than the log's: it must read and decide again.
+    /// The batch was built for a different log end offset. The writer must reload and decide again.
     #[error("the log ends at {actual}, the batch was made for {expected}")]
     EndOffsetMismatch { expected: Offset, actual: Offset },
-    /// The directory is not this node's to use; a person must choose.
+    /// This node cannot use the directory; the operator has to intervene.
     #[error(transparent)]
     LogDir(#[from] LogDirError),
-    /// The disk failed. Nothing that was answered before is lost; what failed is not in the log.
+    /// A file operation failed. Acknowledged data is intact, and the failed write is not in the
+    /// log.
     #[error(transparent)]
     Disk(#[from] DiskError),
 }
 
-/// What a client asked that this log cannot do.
+/// A read or append that the log rejects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum LogClientError {
     #[error("offset {offset} is not within {start}..={end}")]
@@ -35,7 +36,7 @@ pub enum LogClientError {
         producer_id: ProducerId,
         epoch: ProducerEpoch,
         sent: i32,
-        /// Last sequence known under that epoch; -1 when there is none.
+        /// The last sequence appended in that epoch, or -1 if there is none.
         last: i32,
     },
     #[error("producer {producer_id}: epoch {sent} is below {current}")]
@@ -68,7 +69,7 @@ pub enum LogDirError {
     MalformedFile { file: PathBuf, line: usize, reason: String },
 }
 
-/// The system refused a file operation, or a file holds what cannot be.
+/// A failed file operation, or corrupt file content.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {operation} `{}`: {source}", path.display())]
 pub struct DiskError {
@@ -78,41 +79,42 @@ pub struct DiskError {
 }
 
 impl DiskError {
-    /// No space is left: the directory is sound, and goes on when space returns.
+    /// The disk is out of space. The directory is healthy and resumes when space is freed.
     pub fn is_full(&self) -> bool {
         matches!(self.source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
     }
 
-    /// The process or its machine is short of descriptors, memory or threads, or a signal came
-    /// between. Nothing was done, and nothing is said of the disk.
+    /// The process or the host ran out of file descriptors, memory or threads, or a signal
+    /// interrupted the call. The operation had no effect and says nothing about the disk's health.
     pub fn is_shortage(&self) -> bool {
         is_resource_shortage(&self.source)
     }
 
-    /// What could not be done is to be tried again later, by whoever wanted it.
+    /// The caller should retry the operation later.
     pub fn is_transient(&self) -> bool {
         self.is_full() || self.is_shortage()
     }
 
-    /// The one rule for when a log directory goes offline: neither for what passes nor for a single
-    /// file that is damaged or deleted.
+    /// Decides whether this error takes the log directory offline. Transient errors do not, and
+    /// neither does a single corrupt or deleted file.
     pub fn fails_directory(&self) -> bool {
         !(self.is_transient() || self.is_corruption() || self.is_deleted())
     }
 
-    /// The file holds what this engine never writes.
-    pub fn corrupt(path: &Path, what: impl Into<String>) -> Self {
-        let source = io::Error::new(io::ErrorKind::InvalidData, what.into());
+    /// Creates the error for invalid file content.
+    pub fn corrupt(path: &Path, reason: impl Into<String>) -> Self {
+        let source = io::Error::new(io::ErrorKind::InvalidData, reason.into());
         Self { operation: "use", path: path.to_owned(), source }
     }
 
-    /// The segment was deleted while a reader still held it.
+    /// Creates the error for a segment that was deleted while a reader still referred to it.
     pub(super) fn deleted(path: &Path) -> Self {
         let source = io::Error::new(io::ErrorKind::NotFound, "the segment was deleted meanwhile");
         Self { operation: "use", path: path.to_owned(), source }
     }
 
-    /// See [`DiskError::deleted`]; a file that is missing for another reason has a system's error.
+    /// The segment was deleted on purpose. A file that is missing for any other reason carries an
+    /// OS error code.
     pub fn is_deleted(&self) -> bool {
         self.source.kind() == io::ErrorKind::NotFound && self.source.raw_os_error().is_none()
     }
@@ -122,13 +124,13 @@ impl DiskError {
     }
 }
 
-/// Says which file an I/O error is about.
+/// Adds the operation and the path to an I/O error.
 pub(super) trait IoContext<T> {
-    fn context(self, doing: &'static str, path: &Path) -> Result<T, DiskError>;
+    fn context(self, operation: &'static str, path: &Path) -> Result<T, DiskError>;
 }
 
 impl<T> IoContext<T> for io::Result<T> {
-    fn context(self, doing: &'static str, path: &Path) -> Result<T, DiskError> {
-        self.map_err(|source| DiskError { operation: doing, path: path.to_owned(), source })
+    fn context(self, operation: &'static str, path: &Path) -> Result<T, DiskError> {
+        self.map_err(|source| DiskError { operation, path: path.to_owned(), source })
     }
 }

@@ -1,4 +1,4 @@
-//! Segment files, opened on demand; how many are open at once is bounded.
+//! The cache that limits how many segments of a log directory are open at once.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
@@ -15,97 +15,98 @@ use super::txn_index::{self, AbortedTxn};
 use crate::common::Offset;
 use crate::env::{File, Files, OpenMode, is_resource_shortage, too_many_open_files};
 
-/// More open segments than this would not make a log faster.
+/// Caching more open segments than this brings no speedup.
 const CACHED_SEGMENTS_MAX: usize = 4096;
-/// A short sweep looks at this many of the oldest files, and of the newest.
+/// A short sweep examines this many segments at each end of the queue.
 const SHORT_SWEEP_FILES: usize = 16;
 
-/// Closes the segment files used least of late (CLOCK: a file used since the hand last passed is
-/// spared once). One that somebody reads or sends from stays open, as closing it would free nothing.
+/// Closes the least recently used segments, by the CLOCK algorithm: a segment used since the last
+/// sweep is spared once. A file that is being read or sent is never evicted, because that would not
+/// free its descriptor.
 ///
-/// Lock order: a file's own lock, then the hand, then other files' locks if they are free.
+/// Lock order: a segment's own lock, then `queue`, then other segments' locks with `try_lock`.
 pub(super) struct FdCache {
-    /// Open at once, those in use included. Beyond it a file is opened for a moment only, for which the
-    /// process keeps some descriptors in reserve.
+    /// The limit on open segments, including pinned ones. Beyond it, files are opened only briefly,
+    /// using descriptors that the process keeps in reserve.
     open_max: usize,
     queue: Mutex<VecDeque<Weak<SegmentFiles>>>,
-    /// How many are in `hand`.
+    /// The length of `queue`, readable without the lock.
     open_count: AtomicUsize,
-    /// How many sweeps are still to be short ones, after a full one found all files in use.
+    /// The number of short sweeps before the next full one; set when a full sweep falls short.
     short_sweeps: AtomicUsize,
     shortage_reported: AtomicBool,
 }
 
 impl FdCache {
     pub(super) fn new(open_max: usize) -> Arc<Self> {
-        let (hand, shortage_told) = (Mutex::default(), AtomicBool::new(false));
-        let (open_max, open_now) = (open_max.max(1), AtomicUsize::new(0));
+        let (queue, shortage_reported) = (Mutex::default(), AtomicBool::new(false));
+        let (open_max, open_count) = (open_max.max(1), AtomicUsize::new(0));
         Arc::new(Self {
             open_max,
-            queue: hand,
-            open_count: open_now,
+            queue,
+            open_count,
             short_sweeps: AtomicUsize::new(0),
-            shortage_reported: shortage_told,
+            shortage_reported,
         })
     }
 
-    /// Runs `open`, which takes a descriptor for a moment; where there is none it closes some files
-    /// and tries again.
+    /// Runs `open`, which needs a file descriptor. On a shortage, evicts a quarter of the cache and
+    /// retries once.
     ///
     /// # Errors
-    /// What the system says.
+    /// The error of the last attempt.
     pub(super) fn open_with_eviction<T>(&self, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
         open().or_else(|error| {
             if !is_resource_shortage(&error) {
                 return Err(error);
             }
             self.report_shortage(&error);
-            let open_now = self.lock_queue().len();
+            let open_count = self.lock_queue().len();
             self.short_sweeps.store(0, Ordering::Relaxed);
-            self.evict_until(open_now - open_now.div_ceil(4));
+            self.evict_until(open_count - open_count.div_ceil(4));
             open()
         })
     }
 
-    /// Makes room for one file more, unless all that may be open are in use.
+    /// Frees a slot for one more segment, unless all open segments are in use.
     fn evict_for_insert(&self) {
         self.evict_until(self.open_max.min(CACHED_SEGMENTS_MAX) - 1);
     }
 
     fn insert(&self, segment: &Arc<SegmentFiles>) {
-        let mut hand = self.lock_queue();
-        hand.push_back(Arc::downgrade(segment));
-        self.open_count.store(hand.len(), Ordering::Relaxed);
+        let mut queue = self.lock_queue();
+        queue.push_back(Arc::downgrade(segment));
+        self.open_count.store(queue.len(), Ordering::Relaxed);
     }
 
-    /// Whether there is room for a file that is open now to stay so, however long its user takes.
+    /// Returns whether an open file may stay open indefinitely without exceeding the limit.
     fn can_pin(&self) -> bool {
         let is_over = |open: usize| open > self.open_max;
         !is_over(self.open_count.load(Ordering::Relaxed))
             || !is_over(self.evict_until(self.open_max))
     }
 
-    /// Closes files until `wanted` are left, or those in use; returns how many are.
-    fn evict_until(&self, wanted: usize) -> usize {
-        let mut hand = self.lock_queue();
-        // A Fetch of thousands of partitions holds all their files. A full sweep for each further
-        // one would take a time that grows with the square of their number.
+    /// Evicts unused segments until `target` remain. Returns the number still open.
+    fn evict_until(&self, target: usize) -> usize {
+        let mut queue = self.lock_queue();
+        // A Fetch of thousands of partitions pins all their files. A full sweep for each additional
+        // file would take quadratic time.
         let short_sweeps = match self.short_sweeps.load(Ordering::Relaxed).checked_sub(1) {
             Some(remaining) => {
-                sweep_ends(&mut hand, wanted);
+                sweep_ends(&mut queue, target);
                 remaining
             }
             None => {
-                sweep_all(&mut hand, wanted);
-                if hand.len() > wanted { hand.len() / (2 * SHORT_SWEEP_FILES) } else { 0 }
+                sweep_all(&mut queue, target);
+                if queue.len() > target { queue.len() / (2 * SHORT_SWEEP_FILES) } else { 0 }
             }
         };
         self.short_sweeps.store(short_sweeps, Ordering::Relaxed);
-        self.open_count.store(hand.len(), Ordering::Relaxed);
-        hand.len()
+        self.open_count.store(queue.len(), Ordering::Relaxed);
+        queue.len()
     }
 
-    /// Once: with more to do than there are descriptors it is so all the time.
+    /// Logs only once, because a workload that exceeds the descriptor limit does so constantly.
     fn report_shortage(&self, error: &io::Error) {
         if !self.shortage_reported.swap(true, Ordering::Relaxed) {
             tracing::warn!(%error, "not all segments in use can be open at once, some wait their turn");
@@ -117,95 +118,97 @@ impl FdCache {
     }
 }
 
-fn sweep_all(hand: &mut VecDeque<Weak<SegmentFiles>>, wanted: usize) {
-    // Whole rounds, so that the newest files are at the end again if both are fruitless.
+fn sweep_all(queue: &mut VecDeque<Weak<SegmentFiles>>, target: usize) {
+    // Whole rounds preserve the order of the queue if nothing can be evicted.
     for _round in 0..2 {
-        for _ in 0..hand.len() {
-            if hand.len() <= wanted {
+        for _ in 0..queue.len() {
+            if queue.len() <= target {
                 return;
             }
-            let Some(oldest) = hand.pop_front() else { return };
+            let Some(oldest) = queue.pop_front() else { return };
             let Some(segment) = oldest.upgrade() else { continue };
             if segment.recently_used.swap(false, Ordering::Relaxed) || !segment.close_if_unused() {
-                hand.push_back(oldest);
+                queue.push_back(oldest);
             }
         }
     }
 }
 
-/// The newest files may have been opened for a moment only, and the oldest are released first.
-fn sweep_ends(hand: &mut VecDeque<Weak<SegmentFiles>>, wanted: usize) {
-    let newest = hand.len().saturating_sub(SHORT_SWEEP_FILES)..hand.len();
-    for at in (0..SHORT_SWEEP_FILES.min(newest.start)).chain(newest).rev() {
-        if hand.len() > wanted && hand[at].upgrade().is_none_or(|segment| segment.close_if_unused())
+/// Tries only the likeliest candidates: the newest files, which may have been opened just briefly,
+/// and the oldest, which are released first.
+fn sweep_ends(queue: &mut VecDeque<Weak<SegmentFiles>>, target: usize) {
+    let newest = queue.len().saturating_sub(SHORT_SWEEP_FILES)..queue.len();
+    for index in (0..SHORT_SWEEP_FILES.min(newest.start)).chain(newest).rev() {
+        if queue.len() > target
+            && queue[index].upgrade().is_none_or(|segment| segment.close_if_unused())
         {
-            hand.remove(at);
+            queue.remove(index);
         }
     }
 }
 
-/// The files of one segment. Readers hold it, so that they can go on while the log rolls,
-/// deletes or is renamed.
+/// The files of one segment. Readers hold a reference, so they can continue while the log rolls,
+/// deletes the segment or is renamed.
 pub struct SegmentFiles {
     files: Files,
     location: Arc<LogLocation>,
     pub(super) base_offset: Offset,
     cache: Arc<FdCache>,
-    /// What stands behind the names of the files: nothing, or one of Kafka's words for files that
-    /// are not yet, or no longer, the log's. Changed under `open`, so that nobody opens a name
-    /// that is just changing hands.
+    /// Empty while the segment is part of the log, otherwise `.cleaned`, `.swap` or `.deleted`. It
+    /// changes only under the `handles` lock, so no file is opened in the middle of a rename.
     suffix: RwLock<String>,
     handles: Mutex<SegmentHandles>,
     recently_used: AtomicBool,
     corruption_reported: AtomicBool,
     corrupt_index_reported: AtomicBool,
-    /// What of the data was found sound since the start.
+    /// The byte ranges whose CRCs have been verified since startup.
     pub(super) verified: VerifiedRanges,
 }
 
 #[derive(Default)]
 struct SegmentHandles {
-    /// Whether the cache counts this segment.
+    /// Whether the segment is in the cache's queue.
     is_cached: bool,
     log: Option<Arc<File>>,
     offset_index: Option<Arc<MappedIndex>>,
     time_index: Option<Arc<MappedIndex>>,
-    /// 32 bytes for each aborted transaction of the segment.
+    /// The decoded transaction index, 32 bytes per entry.
     aborted_txns: Option<Arc<Vec<AbortedTxn>>>,
 }
 
 impl SegmentFiles {
     pub(super) fn new(
         files: Files,
-        place: Arc<LogLocation>,
+        location: Arc<LogLocation>,
         base_offset: Offset,
         cache: Arc<FdCache>,
     ) -> Arc<Self> {
-        Self::with_suffix(files, place, base_offset, cache, "")
+        Self::with_suffix(files, location, base_offset, cache, "")
     }
 
-    /// The files of a segment that is no part of the log: `suffix` stands behind their names.
+    /// Refers to a segment that is not part of the log and whose file names end in `suffix`.
     pub(super) fn with_suffix(
         files: Files,
-        place: Arc<LogLocation>,
+        location: Arc<LogLocation>,
         base_offset: Offset,
         cache: Arc<FdCache>,
         suffix: &str,
     ) -> Arc<Self> {
-        let (open, used) = (Mutex::default(), AtomicBool::new(false));
+        let (handles, recently_used) = (Mutex::default(), AtomicBool::new(false));
         let suffix = RwLock::new(suffix.to_owned());
-        let (damage_told, index_told) = (AtomicBool::new(false), AtomicBool::new(false));
+        let (corruption_reported, corrupt_index_reported) =
+            (AtomicBool::new(false), AtomicBool::new(false));
         Arc::new(Self {
             files,
-            location: place,
+            location,
             base_offset,
             cache,
             suffix,
-            handles: open,
-            recently_used: used,
-            corruption_reported: damage_told,
+            handles,
+            recently_used,
+            corruption_reported,
             verified: VerifiedRanges::default(),
-            corrupt_index_reported: index_told,
+            corrupt_index_reported,
         })
     }
 
@@ -214,7 +217,7 @@ impl SegmentFiles {
         self.path_with_suffix(kind, &suffix)
     }
 
-    /// Within the log's directory; there need not be all of them.
+    /// The names of the index files, relative to the partition directory. Some may not exist.
     pub(super) fn index_file_names(&self) -> impl Iterator<Item = PathBuf> {
         let suffix = self.suffix.read().unwrap_or_else(PoisonError::into_inner).clone();
         let name =
@@ -222,7 +225,7 @@ impl SegmentFiles {
         FileKind::LOG_AND_INDEXES.into_iter().skip(1).map(name)
     }
 
-    /// An empty plan for the log that this is of.
+    /// Creates an empty flush plan for this segment's log.
     pub(super) fn new_flush_plan(&self) -> FlushPlan {
         FlushPlan::for_log(&self.location)
     }
@@ -231,23 +234,23 @@ impl SegmentFiles {
         self.location.file_path(&format!("{}{suffix}", segment_file_name(self.base_offset, kind)))
     }
 
-    /// Of the producers at the segment's base; it keeps its name through a swap.
+    /// The path of the producer snapshot at the base offset, which a swap does not rename.
     pub(super) fn snapshot_path(&self) -> PathBuf {
         self.path_with_suffix(FileKind::Snapshot, "")
     }
 
-    /// Whether the files have the names of a log's segment.
+    /// Returns whether the files have their regular names, without a suffix.
     pub(super) fn is_in_log(&self) -> bool {
         self.suffix.read().unwrap_or_else(PoisonError::into_inner).is_empty()
     }
 
-    /// Gives all files of the segment but its snapshot another suffix, the data first, as Kafka
-    /// does: recovery tells by that how far a swap has come. Who has them open does not notice.
+    /// Renames the data and index files; open handles are unaffected. As in Kafka the data file
+    /// goes first, which lets recovery determine how far a swap got.
     ///
     /// # Errors
-    /// [`DiskError`]; what was renamed has its old name again, unless that failed too.
+    /// [`DiskError`]; completed renames are rolled back unless that fails too.
     pub(super) fn change_suffix(&self, suffix: &str) -> Result<(), DiskError> {
-        let _nobody_opens = self.lock_handles();
+        let _handles = self.lock_handles();
         let old = self.suffix.read().unwrap_or_else(PoisonError::into_inner).clone();
         let mut renamed: Vec<(PathBuf, PathBuf)> = Vec::new();
         for kind in FileKind::LOG_AND_INDEXES {
@@ -268,25 +271,25 @@ impl SegmentFiles {
         Ok(())
     }
 
-    /// [`SegmentFile::rename`] to `.deleted`, or to a name like it where an earlier segment of this
-    /// offset still has that.
+    /// Changes the suffix to `.deleted`, or to `.<n>.deleted` if an earlier segment with this base
+    /// offset still awaits removal.
     ///
     /// # Errors
-    /// [`DiskError`], as there.
+    /// The same as [`SegmentFiles::change_suffix`].
     pub(super) fn mark_deleted(&self) -> Result<(), DiskError> {
         let is_free = |suffix: &String| {
-            let taken = |kind| self.files.exists(&self.path_with_suffix(kind, suffix));
-            !FileKind::LOG_AND_INDEXES.into_iter().any(taken)
+            let exists = |kind| self.files.exists(&self.path_with_suffix(kind, suffix));
+            !FileKind::LOG_AND_INDEXES.into_iter().any(exists)
         };
-        let others = (1_u64..).map(|number| format!(".{number}{DELETED_SUFFIX}"));
-        let free = std::iter::once(DELETED_SUFFIX.to_owned()).chain(others).find(is_free);
+        let numbered = (1_u64..).map(|number| format!(".{number}{DELETED_SUFFIX}"));
+        let free = std::iter::once(DELETED_SUFFIX.to_owned()).chain(numbered).find(is_free);
         self.change_suffix(&free.unwrap_or_else(|| DELETED_SUFFIX.to_owned()))
     }
 
-    /// Gives the snapshot at the segment's base the name that deleted files wait under.
+    /// Adds the `.deleted` suffix to the producer snapshot at the base offset, if there is one.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub(super) fn mark_snapshot_deleted(&self) -> Result<(), DiskError> {
         let (from, to) =
             (self.snapshot_path(), self.path_with_suffix(FileKind::Snapshot, DELETED_SUFFIX));
@@ -296,18 +299,18 @@ impl SegmentFiles {
         }
     }
 
-    /// Removes all files of a segment that was set aside, and a snapshot that was; those that are
-    /// not there (any more) do no harm.
+    /// Removes the data and index files, and the snapshot if it is marked deleted. Missing files
+    /// are ignored.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub(super) fn remove(&self) -> Result<(), DiskError> {
         let snapshot = self.path_with_suffix(FileKind::Snapshot, DELETED_SUFFIX);
         let paths = FileKind::LOG_AND_INDEXES.into_iter().map(|kind| self.path(kind));
         for path in paths.chain([snapshot]) {
             match self.files.remove_file(&path) {
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
-                outcome => outcome.context("remove", &path)?,
+                result => result.context("remove", &path)?,
             }
         }
         Ok(())
@@ -318,7 +321,7 @@ impl SegmentFiles {
         suffix.ends_with(DELETED_SUFFIX) || self.location.is_deleted()
     }
 
-    /// Opening a file failed: is it because the segment's files are gone for good?
+    /// Turns "not found" into [`DiskError::deleted`] if the segment or its log was deleted.
     fn classify_open_error(&self, error: DiskError) -> DiskError {
         match error.source.kind() == ErrorKind::NotFound && self.is_deleted() {
             true => DiskError::deleted(&error.path),
@@ -326,14 +329,14 @@ impl SegmentFiles {
         }
     }
 
-    /// Says once that a file of this segment is damaged: whoever reads it may ask again and again.
+    /// Logs corrupt data once per segment, since clients may retry the read indefinitely.
     pub(super) fn report_corruption(&self, error: &DiskError) {
         if !self.corruption_reported.swap(true, Ordering::Relaxed) {
             tracing::error!(%error, "segment is damaged");
         }
     }
 
-    /// Says once that an index file holds what cannot be; it is not believed, or made anew.
+    /// Logs a corrupt index once per segment. The caller ignores or rebuilds the index.
     pub(super) fn report_corrupt_index(&self, kind: FileKind) {
         if !self.corrupt_index_reported.swap(true, Ordering::Relaxed) {
             let file = self.path(kind);
@@ -341,14 +344,14 @@ impl SegmentFiles {
         }
     }
 
-    /// [`SegmentFile::log`] for who may hold it for as long as a slow client takes: there is an end to
-    /// those.
+    /// Like [`SegmentFiles::open_log`], for a caller that may hold the file for as long as a slow
+    /// client takes to read it.
     ///
     /// # Errors
-    /// [`DiskError`]; a shortage where as many files as may be open are held.
+    /// [`DiskError`], which is a shortage if the maximum number of files is already pinned.
     pub(super) fn pin_log(self: &Arc<Self>) -> Result<Arc<File>, DiskError> {
         let file = self.open_log()?;
-        // The cache has one, and we do: with a third somebody holds it already.
+        // The cache and this function hold one reference each; a third means it is already pinned.
         if Arc::strong_count(&file) > 2 || self.cache.can_pin() {
             return Ok(file);
         }
@@ -357,85 +360,85 @@ impl SegmentFiles {
         Err(error).context("keep open", &self.path(FileKind::Log))
     }
 
-    /// The data, opened if it is not; to be let go of in a moment.
+    /// Returns the data file, opening it if necessary. The caller must release it promptly.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub(super) fn open_log(self: &Arc<Self>) -> Result<Arc<File>, DiskError> {
-        let open = self.lock_handles();
-        if let Some(file) = &open.log {
+        let handles = self.lock_handles();
+        if let Some(file) = &handles.log {
             self.recently_used.store(true, Ordering::Relaxed);
             return Ok(file.clone());
         }
-        self.open_handle(open, |open| {
+        self.open_handle(handles, |handles| {
             let path = self.path(FileKind::Log);
             let file =
                 self.cache.open_with_eviction(|| self.files.open(&path, OpenMode::ReadWrite));
-            Ok(open.log.insert(Arc::new(file.context("open", &path)?)).clone())
+            Ok(handles.log.insert(Arc::new(file.context("open", &path)?)).clone())
         })
     }
 
     /// The offset index of a sealed segment.
     pub(super) fn offset_index(self: &Arc<Self>) -> Result<Arc<MappedIndex>, DiskError> {
-        let open = self.lock_handles();
-        if let Some(map) = &open.offset_index {
+        let handles = self.lock_handles();
+        if let Some(map) = &handles.offset_index {
             self.recently_used.store(true, Ordering::Relaxed);
             return Ok(map.clone());
         }
-        self.open_handle(open, |open| {
-            Ok(open.offset_index.insert(self.map_index(FileKind::OffsetIndex)?).clone())
+        self.open_handle(handles, |handles| {
+            Ok(handles.offset_index.insert(self.map_index(FileKind::OffsetIndex)?).clone())
         })
     }
 
     /// The time index of a sealed segment.
     pub(super) fn time_index(self: &Arc<Self>) -> Result<Arc<MappedIndex>, DiskError> {
-        let open = self.lock_handles();
-        if let Some(map) = &open.time_index {
+        let handles = self.lock_handles();
+        if let Some(map) = &handles.time_index {
             self.recently_used.store(true, Ordering::Relaxed);
             return Ok(map.clone());
         }
-        self.open_handle(open, |open| {
-            Ok(open.time_index.insert(self.map_index(FileKind::TimeIndex)?).clone())
+        self.open_handle(handles, |handles| {
+            Ok(handles.time_index.insert(self.map_index(FileKind::TimeIndex)?).clone())
         })
     }
 
-    /// The aborted transactions whose marker is in a sealed segment, by ascending markers.
-    /// - `anew`: finds them in the batches, for a damaged index; it is written anew.
+    /// Returns the transaction index of a sealed segment, ordered by marker offset. If the file is
+    /// corrupt, `rebuild` derives the entries from the batches and the file is rewritten.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub(super) fn aborted_txns(
         self: &Arc<Self>,
-        anew: impl FnOnce(&Files) -> Result<Vec<AbortedTxn>, DiskError>,
+        rebuild: impl FnOnce(&Files) -> Result<Vec<AbortedTxn>, DiskError>,
     ) -> Result<Arc<Vec<AbortedTxn>>, DiskError> {
-        let open = self.lock_handles();
-        if let Some(aborted) = &open.aborted_txns {
+        let handles = self.lock_handles();
+        if let Some(aborted) = &handles.aborted_txns {
             self.recently_used.store(true, Ordering::Relaxed);
             return Ok(aborted.clone());
         }
-        let read = self.open_handle(open, |open| {
+        let read = self.open_handle(handles, |handles| {
             let path = self.path(FileKind::TxnIndex);
             let bytes = match self.cache.open_with_eviction(|| self.files.read(&path)) {
-                // There is a file only where there is an entry.
+                // A segment without aborted transactions has no index file.
                 Err(error) if error.kind() == ErrorKind::NotFound && !self.is_deleted() => {
                     Vec::new()
                 }
                 read => read.context("read", &path)?,
             };
             let read = txn_index::decode(&bytes).map(Arc::new);
-            open.aborted_txns.clone_from(&read);
+            handles.aborted_txns.clone_from(&read);
             Ok(read)
         })?;
         if let Some(aborted) = read {
             return Ok(aborted);
         }
         self.report_corrupt_index(FileKind::TxnIndex);
-        let aborted = Arc::new(anew(&self.files)?);
-        self.open_handle(self.lock_handles(), |open| {
+        let aborted = Arc::new(rebuild(&self.files)?);
+        self.open_handle(self.lock_handles(), |handles| {
             if !self.is_deleted() {
                 txn_index::append(&self.files, &self.path(FileKind::TxnIndex), &aborted, 0)?;
             }
-            Ok(open.aborted_txns.insert(aborted).clone())
+            Ok(handles.aborted_txns.insert(aborted).clone())
         })
     }
 
@@ -448,45 +451,45 @@ impl SegmentFiles {
 
     fn open_handle<T>(
         self: &Arc<Self>,
-        mut open: MutexGuard<'_, SegmentHandles>,
-        with: impl FnOnce(&mut SegmentHandles) -> Result<T, DiskError>,
+        mut handles: MutexGuard<'_, SegmentHandles>,
+        open: impl FnOnce(&mut SegmentHandles) -> Result<T, DiskError>,
     ) -> Result<T, DiskError> {
-        if !open.is_cached {
+        if !handles.is_cached {
             self.cache.evict_for_insert();
         }
-        let filled = with(&mut open).map_err(|error| self.classify_open_error(error))?;
+        let handle = open(&mut handles).map_err(|error| self.classify_open_error(error))?;
         self.recently_used.store(true, Ordering::Relaxed);
-        if !std::mem::replace(&mut open.is_cached, true) {
+        if !std::mem::replace(&mut handles.is_cached, true) {
             self.cache.insert(self);
         }
-        Ok(filled)
+        Ok(handle)
     }
 
-    /// False: somebody opens it just now, or holds its data.
+    /// Evicts the segment. Returns `false` if it is being opened or its data file is in use.
     fn close_if_unused(&self) -> bool {
-        let mut open = match self.handles.try_lock() {
-            Ok(open) => open,
+        let mut handles = match self.handles.try_lock() {
+            Ok(handles) => handles,
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
             Err(TryLockError::WouldBlock) => return false,
         };
-        let is_held = open.log.as_ref().is_some_and(|file| Arc::strong_count(file) > 1);
+        let is_held = handles.log.as_ref().is_some_and(|file| Arc::strong_count(file) > 1);
         if !is_held {
-            *open = SegmentHandles::default();
+            *handles = SegmentHandles::default();
         }
         !is_held
     }
 
-    /// Drops descriptors and maps; those in use live on with their users. The cache goes on counting,
-    /// or a segment that is opened again would be counted twice.
+    /// Drops the cached descriptor and mappings; readers keep the ones they hold. The segment stays
+    /// in the cache's queue, because reopening would otherwise add it a second time.
     pub(super) fn close(&self) {
-        let mut open = self.lock_handles();
-        *open = SegmentHandles { is_cached: open.is_cached, ..SegmentHandles::default() };
+        let mut handles = self.lock_handles();
+        *handles = SegmentHandles { is_cached: handles.is_cached, ..SegmentHandles::default() };
     }
 
-    /// Drops the maps only, before an index is written anew. The cache goes on counting.
+    /// Drops only the cached indexes, before they are rewritten.
     pub(super) fn close_indexes(&self) {
-        let mut open = self.lock_handles();
-        (open.offset_index, open.time_index, open.aborted_txns) = (None, None, None);
+        let mut handles = self.lock_handles();
+        (handles.offset_index, handles.time_index, handles.aborted_txns) = (None, None, None);
     }
 
     fn lock_handles(&self) -> MutexGuard<'_, SegmentHandles> {
@@ -506,13 +509,13 @@ mod tests {
 
     fn segments(count: Offset, open_max: usize) -> Vec<Arc<SegmentFiles>> {
         let (files, cache) = (Files::Sim(Default::default()), FdCache::new(open_max));
-        let place = Arc::new(LogLocation::new("/t-0".into()));
-        files.create_dir_all(&place.dir()).unwrap();
-        let make = |base| {
-            files.write(&place.segment_path(base, FileKind::Log), &[base as u8]).unwrap();
-            SegmentFiles::new(files.clone(), place.clone(), base, cache.clone())
+        let location = Arc::new(LogLocation::new("/t-0".into()));
+        files.create_dir_all(&location.dir()).unwrap();
+        let create = |base| {
+            files.write(&location.segment_path(base, FileKind::Log), &[base as u8]).unwrap();
+            SegmentFiles::new(files.clone(), location.clone(), base, cache.clone())
         };
-        (0..count).map(make).collect()
+        (0..count).map(create).collect()
     }
 
     #[test]
@@ -525,7 +528,10 @@ mod tests {
             first[320].recently_used.store(true, Ordering::Relaxed);
             assert!(segment.pin_log().is_err());
             full_sweeps += usize::from(!first[320].recently_used.load(Ordering::Relaxed));
-            assert_eq!(segments.iter().filter(|it| it.lock_handles().log.is_some()).count(), 641);
+            assert_eq!(
+                segments.iter().filter(|other| other.lock_handles().log.is_some()).count(),
+                641
+            );
         }
         assert!(full_sweeps < further.len() / 8, "{full_sweeps}");
         drop(held);

@@ -1,5 +1,7 @@
-//! What must reach the disk before the recovery point may move. A plan is made under the
-//! partition's lock and run without it, alone or with those of other logs.
+//! Flushing: everything that must reach the disk before a log's recovery point can advance.
+//!
+//! A [`FlushPlan`] is built under the partition lock and runs without it, alone or together with
+//! the plans of other logs.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -15,37 +17,36 @@ use crate::env::{File, Files, OpenMode, try_map_parallel};
 
 /// Files to sync, then temporary files to rename into place, then directories to sync.
 ///
-/// A log does not stand still between plan and run: it may be deleted or moved as a whole, and
-/// retention or the cleaner may take files of it. What is gone by then has to last no longer.
+/// Before the plan runs, the log may be deleted or moved, and retention or the cleaner may remove
+/// some of its files. Such files no longer need to be durable and are skipped.
 #[derive(Debug, Default)]
 #[must_use = "nothing is on disk before it has run"]
 pub struct FlushPlan {
-    /// The log that the names below are in; without one they are paths that must be there.
+    /// The partition directory that `files` and `renames` are relative to. If `None`, they are full
+    /// paths and must exist.
     location: Option<Arc<LogLocation>>,
     pub(super) segments: Vec<Arc<SegmentFiles>>,
     pub(super) files: Vec<PathBuf>,
-    /// Within one directory.
+    /// Pairs of old and new name, each within one directory.
     pub(super) renames: Vec<(PathBuf, PathBuf)>,
-    /// Absolute paths.
+    /// The full paths of directories to sync.
     pub(super) dirs: Vec<PathBuf>,
-    /// The log's own directory, too.
     pub(super) syncs_partition_dir: bool,
-    /// What the file of epochs says until the plan has run, if it is among them.
+    /// The old content of the leader epoch checkpoint, if this plan replaces it.
     pub(super) previous_epochs: Option<LeaderEpochs>,
-    /// Offsets of the snapshots among the files.
+    /// The offsets of the producer snapshots in `files`.
     pub(super) snapshots: Vec<Offset>,
-    /// All segments below it are wholly durable once the plan has run.
+    /// After the plan has run, all segments below this offset are durable, including indexes.
     pub(super) synced_until: Offset,
-    /// All data below it is durable once the plan has run.
+    /// After the plan has run, all records below this offset are durable.
     pub(super) until: Offset,
 }
 
 impl FlushPlan {
-    pub(super) fn for_log(place: &Arc<LogLocation>) -> Self {
-        Self { location: Some(place.clone()), ..Self::default() }
+    pub(super) fn for_log(location: &Arc<LogLocation>) -> Self {
+        Self { location: Some(location.clone()), ..Self::default() }
     }
 
-    /// Nothing needs to be done.
     pub fn is_empty(&self) -> bool {
         self.segments.is_empty()
             && self.files.is_empty()
@@ -60,46 +61,49 @@ impl FlushPlan {
     /// Runs this plan.
     ///
     /// # Errors
-    /// [`DiskError`]: what of it is durable is unknown. After one that [passes](DiskError::passes) it
-    /// is to be planned again; else the directory must go offline.
+    /// [`DiskError`]; it is then unknown which files are durable. After a
+    /// [transient](DiskError::is_transient) error the flush must be planned again; otherwise the
+    /// directory must go offline.
     pub fn run(&self, files: &Files) -> Result<(), DiskError> {
         run_flush_plans(files, std::slice::from_ref(self))
     }
 
-    /// Does something with what is at `path`; `None` where that is gone.
+    /// Runs `action` on the resolved `path`. Returns `None` if the log no longer has that file.
     fn with_path<T>(
         &self,
         path: &Path,
-        doing: &'static str,
-        act: impl FnOnce(&Path) -> io::Result<T>,
+        operation: &'static str,
+        action: impl FnOnce(&Path) -> io::Result<T>,
     ) -> Result<Option<T>, DiskError> {
-        let Some(place) = &self.location else { return act(path).context(doing, path).map(Some) };
-        place.with_dir(|dir| {
+        let Some(location) = &self.location else {
+            return action(path).context(operation, path).map(Some);
+        };
+        location.with_dir(|dir| {
             let path = dir.join(path);
-            match act(&path) {
+            match action(&path) {
                 Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-                outcome => outcome.context(doing, &path).map(Some),
+                result => result.context(operation, &path).map(Some),
             }
         })
     }
 }
 
-/// Runs several plans as one: all files are synced side by side, then come the renames, then
-/// every directory once, those of logs side by side too.
+/// Runs several plans together: syncs all files in parallel, performs the renames, then syncs each
+/// directory once (partition directories in parallel).
 ///
 /// # Errors
-/// [`DiskError`], as [`FlushPlan::run`].
+/// The same as [`FlushPlan::run`].
 pub fn run_flush_plans(files: &Files, plans: &[FlushPlan]) -> Result<(), DiskError> {
-    let mut open = SyncBatch { files, pending: Vec::new() };
+    let mut batch = SyncBatch { files, pending: Vec::new() };
     for plan in plans {
         for segment in &plan.segments {
-            open.add(|| match segment.open_log() {
+            batch.add(|| match segment.open_log() {
                 Err(error) if error.is_deleted() => Ok(None),
-                outcome => outcome.map(|file| Some((file, segment.path(FileKind::Log)))),
+                result => result.map(|file| Some((file, segment.path(FileKind::Log)))),
             })?;
         }
         for path in &plan.files {
-            open.add(|| {
+            batch.add(|| {
                 plan.with_path(path, "open", |path| {
                     let file = files.open(path, OpenMode::ReadWrite)?;
                     Ok((Arc::new(file), path.to_owned()))
@@ -107,7 +111,7 @@ pub fn run_flush_plans(files: &Files, plans: &[FlushPlan]) -> Result<(), DiskErr
             })?;
         }
     }
-    open.sync()?;
+    batch.sync()?;
     for plan in plans {
         for (from, to) in &plan.renames {
             let name = to.file_name().unwrap_or_default();
@@ -118,16 +122,15 @@ pub fn run_flush_plans(files: &Files, plans: &[FlushPlan]) -> Result<(), DiskErr
     dirs.sort();
     dirs.dedup();
     dirs.into_iter().try_for_each(|dir| files.sync_dir(dir).context("sync", dir))?;
-    let own_dirs: Vec<&FlushPlan> = plans.iter().filter(|plan| plan.syncs_partition_dir).collect();
+    let dir_plans: Vec<&FlushPlan> = plans.iter().filter(|plan| plan.syncs_partition_dir).collect();
     let sync = |plan: &FlushPlan| plan.with_path(Path::new(""), "sync", |dir| files.sync_dir(dir));
-    try_map_parallel(files.sync_threads(), own_dirs, sync).map(drop)
+    try_map_parallel(files.sync_threads(), dir_plans, sync).map(drop)
 }
 
-/// Bytes that are read and written again in one go.
 const REWRITE_CHUNK_BYTES: usize = 1 << 20;
 
 impl Log {
-    /// Writes all data again that no flush has covered as far as a start can tell.
+    /// Rewrites in place all data that recovery had to scan, so that the next flush writes it out.
     pub(super) fn rewrite_unflushed(&mut self) -> Result<(), DiskError> {
         let sealed = self.sealed.iter().filter(|one| one.base_offset() >= self.verified_from);
         let files = sealed.map(|one| &one.file).chain([&self.active.file]);
@@ -149,18 +152,19 @@ impl Log {
     }
 }
 
-/// Files that a flush of many logs holds open: few, since they come out of the reserve that the
-/// process keeps (see `node/descriptors.rs`).
+/// The number of files that a flush holds open at once. It is small because the descriptors come
+/// from the process's reserve (see `node/descriptors.rs`).
 const SYNC_BATCH_FILES: usize = 32;
 
-/// Files on their way to the disk.
+/// Open files that are waiting to be synced together.
 struct SyncBatch<'a> {
     files: &'a Files,
     pending: Vec<(Arc<File>, PathBuf)>,
 }
 
 impl SyncBatch<'_> {
-    /// Opens one more, if it is there; where nothing can be opened those before it go first.
+    /// Adds the file that `open` returns, if any. On a descriptor shortage, syncs and closes the
+    /// pending files and retries.
     fn add(
         &mut self,
         open: impl Fn() -> Result<Option<(Arc<File>, PathBuf)>, DiskError>,
@@ -177,9 +181,9 @@ impl SyncBatch<'_> {
     }
 
     fn sync(&mut self) -> Result<(), DiskError> {
-        let list: Vec<&File> = self.pending.iter().map(|(file, _)| &**file).collect();
-        if let Err((at, source)) = self.files.sync_many(&list) {
-            return Err(source).context("sync", &self.pending[at].1);
+        let handles: Vec<&File> = self.pending.iter().map(|(file, _)| &**file).collect();
+        if let Err((index, source)) = self.files.sync_many(&handles) {
+            return Err(source).context("sync", &self.pending[index].1);
         }
         self.pending.clear();
         Ok(())

@@ -1,6 +1,8 @@
-//! What a recovery may meet in a segment that no crash leaves there: the holes of a compaction that
-//! was done elsewhere, and messages of the formats 0 and 1. Neither is a torn end, so neither is
-//! ever deleted as one.
+//! Segment content that a crash cannot explain: offset gaps from compaction on another broker, and
+//! messages in formats 0 and 1.
+//!
+//! Recovery must not mistake either for a torn write. Intact records that do not continue the log
+//! are preserved in `-stray` files instead of being deleted.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,7 +17,7 @@ use crate::common::Offset;
 use crate::env::{File, Files, OpenMode};
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES};
 
-/// The segments in a log's directory with their base offsets, in order.
+/// Lists the data files in a partition directory, ordered by base offset.
 fn list_segments(files: &Files, dir: &Path) -> Result<Vec<(Offset, PathBuf)>, DiskError> {
     let mut segments = Vec::new();
     for entry in files.list(dir).context("list", dir)? {
@@ -27,124 +29,128 @@ fn list_segments(files: &Files, dir: &Path) -> Result<Vec<(Offset, PathBuf)>, Di
     Ok(segments)
 }
 
-/// Whether offsets are left out within a sealed segment of the log in `dir`. A crash takes the end
-/// of a file or spoils a batch; only compaction takes batches out from between others.
+/// Returns whether a sealed segment in `dir` has an offset gap. A crash loses the end of a file or
+/// corrupts a batch; only compaction removes batches from between intact ones.
 pub(super) fn was_compacted(files: &Files, dir: &Path) -> Result<bool, DiskError> {
     let mut sealed = list_segments(files, dir)?;
     sealed.pop();
     for (mut next, path) in sealed {
         let file = files.open(&path, OpenMode::Read).context("open", &path)?;
-        let mut is_hole = false;
+        let mut has_gap = false;
         let stop = skip_batches(&file, |header| {
-            is_hole = header.base_offset > next;
+            has_gap = header.base_offset > next;
             header.base_offset == std::mem::replace(&mut next, header.next_offset())
         });
         let stop = stop.context("read", &path)?;
-        if is_hole && is_batch(&file, stop).context("read", &path)? {
+        if has_gap && is_batch(&file, stop).context("read", &path)? {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-/// A segment of the log in `dir` with a message of format 0 or 1. A topic that went back to an old
-/// format shows it at the front of the next segment, so only the last one is read through.
+/// Finds a segment in `dir` with a message in format 0 or 1. A downgrade to an old format is
+/// visible at the start of the following segment, so only the last segment is read to its end.
 pub(super) fn find_legacy_segment(files: &Files, dir: &Path) -> Result<Option<PathBuf>, DiskError> {
     let mut is_last = true;
     for (_, path) in list_segments(files, dir)?.into_iter().rev() {
         let file = files.open(&path, OpenMode::Read).context("open", &path)?;
-        let at = if is_last { skip_batches(&file, |_| true).context("read", &path)? } else { 0 };
-        if is_legacy_message(&file, at).context("read", &path)? {
+        let position =
+            if is_last { skip_batches(&file, |_| true).context("read", &path)? } else { 0 };
+        if is_legacy_message(&file, position).context("read", &path)? {
             return Ok(Some(path));
         }
-        // An empty segment shows nothing of the one before it.
-        is_last &= at == 0;
+        // If the last segment is empty, the previous one must be read to its end too.
+        is_last &= position == 0;
     }
     Ok(None)
 }
 
-/// The position of the first thing in `file` that is no batch, or one that is not `skipped`.
-fn skip_batches(file: &File, mut skipped: impl FnMut(&BatchHeader) -> bool) -> io::Result<u64> {
-    let (mut window, end, mut at) = (FileWindow::new(file), file.size_bytes()?, 0);
-    while at < end
-        && let Ok(header) = BatchHeader::parse(window.get(at, HEADER_BYTES, end)?)
-        && skipped(&header)
+/// Returns the position of the first unparsable header, or of the first one not to be skipped.
+fn skip_batches(file: &File, mut should_skip: impl FnMut(&BatchHeader) -> bool) -> io::Result<u64> {
+    let (mut window, end, mut position) = (FileWindow::new(file), file.size_bytes()?, 0);
+    while position < end
+        && let Ok(header) = BatchHeader::parse(window.get(position, HEADER_BYTES, end)?)
+        && should_skip(&header)
     {
-        at += header.size_bytes() as u64;
+        position += header.size_bytes() as u64;
     }
-    Ok(at.min(end))
+    Ok(position.min(end))
 }
 
-/// Whether a whole batch or message with the right checksum begins at byte `at`.
-pub(super) fn is_intact(file: &File, at: u64) -> io::Result<bool> {
-    Ok(is_batch(file, at)? || is_legacy_message(file, at)?)
+/// Returns whether a complete batch or legacy message with a valid CRC starts at `position`.
+pub(super) fn is_intact(file: &File, position: u64) -> io::Result<bool> {
+    Ok(is_batch(file, position)? || is_legacy_message(file, position)?)
 }
 
-fn is_batch(file: &File, at: u64) -> io::Result<bool> {
+fn is_batch(file: &File, position: u64) -> io::Result<bool> {
     let (mut window, size_bytes) = (FileWindow::new(file), file.size_bytes()?);
-    let Ok(header) = BatchHeader::parse(window.get(at, HEADER_BYTES, size_bytes)?) else {
+    let Ok(header) = BatchHeader::parse(window.get(position, HEADER_BYTES, size_bytes)?) else {
         return Ok(false);
     };
-    let end = at + header.size_bytes() as u64;
-    Ok(end <= size_bytes && window.batch_crc(at..end)? == header.crc)
+    let end = position + header.size_bytes() as u64;
+    Ok(end <= size_bytes && window.batch_crc(position..end)? == header.crc)
 }
 
-/// All formats have their length and their magic byte at the same places. The checksum tells a
-/// message of format 0 from a batch of which a crash left only the length, and zeros.
-fn is_legacy_message(file: &File, at: u64) -> io::Result<bool> {
+/// Returns whether a valid message in format 0 or 1 starts at `position`.
+///
+/// The length and the magic byte are at the same positions in all formats. The CRC distinguishes a
+/// format 0 message from a torn batch that consists of its length followed by zeros.
+fn is_legacy_message(file: &File, position: u64) -> io::Result<bool> {
     const LENGTH_AT: usize = 8;
     const MAGIC_AT: usize = 16;
     const LENGTH_MIN: u64 = 14;
-    let mut front = [0; MAGIC_AT + 1];
-    file.read_at(&mut front, at)?;
-    let mut fields = &front[LENGTH_AT..];
+    let mut prefix = [0; MAGIC_AT + 1];
+    file.read_at(&mut prefix, position)?;
+    let mut fields = &prefix[LENGTH_AT..];
     let (length, claimed_crc) = (u64::from(fields.get_u32()), fields.get_u32());
-    let end = at + LOG_OVERHEAD_BYTES as u64 + length;
-    if front[MAGIC_AT] >= 2 || length < LENGTH_MIN || end > file.size_bytes()? {
+    let end = position + LOG_OVERHEAD_BYTES as u64 + length;
+    if prefix[MAGIC_AT] >= 2 || length < LENGTH_MIN || end > file.size_bytes()? {
         return Ok(false);
     }
-    let (mut window, mut crc, mut at) =
-        (FileWindow::new(file), flate2::Crc::new(), at + MAGIC_AT as u64);
-    while at < end {
-        let part = window.get(at, 1, end)?;
-        crc.update(part);
-        at += part.len() as u64;
+    let (mut window, mut crc, mut position) =
+        (FileWindow::new(file), flate2::Crc::new(), position + MAGIC_AT as u64);
+    while position < end {
+        let chunk = window.get(position, 1, end)?;
+        crc.update(chunk);
+        position += chunk.len() as u64;
     }
     Ok(crc.sum() == claimed_crc)
 }
 
-/// `<segment>.<32 hex digits>-stray`, which neither a start nor retention removes.
-fn stray_path(shared: &LogDirContext, segment: &Path) -> PathBuf {
-    segment.with_extension(format!("log.{}-stray", shared.random.uuid().simple()))
+/// Returns `<segment>.<32 hex digits>-stray`, a name that neither startup nor retention removes.
+fn stray_path(context: &LogDirContext, segment: &Path) -> PathBuf {
+    segment.with_extension(format!("log.{}-stray", context.random.uuid().simple()))
 }
 
-/// Takes a segment out of its log by a rename. Its indexes are left to the caller.
-pub(super) fn mark_stray(shared: &LogDirContext, segment: &Path) -> Result<(), DiskError> {
-    let to = stray_path(shared, segment);
-    shared.files.rename(segment, &to).context("rename", segment)?;
+/// Takes a data file out of its log by renaming it. The caller removes its indexes.
+pub(super) fn mark_stray(context: &LogDirContext, segment: &Path) -> Result<(), DiskError> {
+    let to = stray_path(context, segment);
+    context.files.rename(segment, &to).context("rename", segment)?;
     tracing::error!(to = %to.display(), "segment does not continue its log, it is set aside");
     Ok(())
 }
 
-/// Makes a durable copy of `segment` from byte `from` on, so that it may be cut there.
+/// Durably copies `segment` from byte `from` to its end, so that it can be truncated there.
 pub(super) fn copy_tail_to_stray(
-    shared: &LogDirContext,
+    context: &LogDirContext,
     segment: &Path,
     from: u64,
 ) -> Result<(), DiskError> {
-    let (files, to) = (&shared.files, stray_path(shared, segment));
-    let unfinished = segment.with_extension(format!("log{TMP_SUFFIX}"));
+    let (files, to) = (&context.files, stray_path(context, segment));
+    let temporary = segment.with_extension(format!("log{TMP_SUFFIX}"));
     let copy = || -> io::Result<()> {
         let source = files.open(segment, OpenMode::Read)?;
-        let target = files.open(&unfinished, OpenMode::Create)?;
-        let (mut window, end, mut at) = (FileWindow::new(&source), source.size_bytes()?, from);
-        while at < end {
-            let part = window.get(at, 1, end)?;
-            target.write_all_at(&[part], at - from)?;
-            at += part.len() as u64;
+        let target = files.open(&temporary, OpenMode::Create)?;
+        let (mut window, end, mut position) =
+            (FileWindow::new(&source), source.size_bytes()?, from);
+        while position < end {
+            let chunk = window.get(position, 1, end)?;
+            target.write_all_at(&[chunk], position - from)?;
+            position += chunk.len() as u64;
         }
         target.sync_data()?;
-        files.rename(&unfinished, &to)?;
+        files.rename(&temporary, &to)?;
         to.parent().map_or(Ok(()), |dir| files.sync_dir(dir))
     };
     copy().context("write", &to)?;

@@ -1,5 +1,5 @@
-//! Moves between log directories (KIP-113): a future log is filled with what the current one holds,
-//! byte for byte, and takes its place by a rename.
+//! Future logs, for moves between log directories (KIP-113). A future log receives a byte-for-byte
+//! copy of the current log and then replaces it by a rename.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,11 +14,10 @@ use crate::common::{Offset, TopicId, TopicPartition};
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES, compute_crc};
 
 impl LogDir {
-    /// Makes an empty future log whose first record will have `start_offset`. Durable with
-    /// [`LogDir::sync_created`].
+    /// Creates an empty future log at `start_offset`. It is durable after [`LogDir::sync_entries`].
     ///
     /// # Errors
-    /// [`OperatorFault::NameTooLong`], see [`LogDir::has_room_for_future`]; [`DiskError`].
+    /// [`LogDirError::NameTooLong`] (see [`LogDir::is_future_name_valid`]) or [`DiskError`].
     pub fn create_future(
         &self,
         partition: &TopicPartition,
@@ -36,15 +35,15 @@ impl LogDir {
         Ok(log)
     }
 
-    /// Whether the directory of a future log of `partition` has a name that the system takes.
+    /// Returns whether the directory name of a future log for `partition` fits the length limit.
     pub fn is_future_name_valid(partition: &TopicPartition) -> bool {
         future_dir_name(partition, uuid::Uuid::nil()).is_some()
     }
 
-    /// Gives a future log the name of the current one. Readers that hold its segments go on.
+    /// Renames a future log to the partition's regular directory name. Readers are unaffected.
     ///
     /// # Errors
-    /// [`DiskError`]; the log then still has its old name.
+    /// [`DiskError`]; the log then keeps its old name.
     pub fn promote_future(&self, partition: &TopicPartition, log: &Log) -> Result<(), DiskError> {
         let to = self.vacate_partition_dir(partition)?;
         if self.context.files.exists(&to) {
@@ -58,21 +57,19 @@ impl LogDir {
 }
 
 impl Log {
-    /// Appends whole batches as another log has them, offsets and leader epochs included; a batch
-    /// cut short at the end of `batches` is left for the next call. An empty log begins where the
-    /// first batch does.
+    /// Appends batches from another log unchanged, including offsets and leader epochs. A partial
+    /// batch at the end is ignored. An empty log moves its start to the first batch.
     ///
     /// # Errors
-    /// [`DiskError`]: what is before the failed batch is appended; [`DiskError::is_damage`] for a
-    /// batch whose checksum is wrong.
+    /// [`DiskError`] on an I/O error or a wrong CRC. The preceding batches have been appended.
     pub fn append_copied(&mut self, batches: &[u8], now_ms: i64) -> Result<(), DiskError> {
         let (mut rest, config) = (batches, self.config.load_full());
         while let Ok(header) = BatchHeader::parse(rest) {
             let Some((batch, next)) = rest.split_at_checked(header.size_bytes()) else { break };
             rest = next;
             if compute_crc(batch) != header.crc {
-                let what = format!("the batch at offset {} is damaged", header.base_offset);
-                return Err(DiskError::corrupt(&self.location.dir(), what));
+                let reason = format!("the batch at offset {} is damaged", header.base_offset);
+                return Err(DiskError::corrupt(&self.location.dir(), reason));
             }
             if header.last_offset() < self.end_offset {
                 continue;
@@ -80,24 +77,26 @@ impl Log {
             if self.size_bytes() == 0 && header.base_offset != self.end_offset {
                 self.truncate_fully(header.base_offset, now_ms)?;
             }
-            let Some((front, body)) = batch.split_first_chunk::<HEADER_BYTES>() else { break };
+            let Some((header_bytes, body)) = batch.split_first_chunk::<HEADER_BYTES>() else {
+                break;
+            };
             let marker = parse_txn_marker(&header, || bytes::Bytes::copy_from_slice(batch));
-            self.write_batch((front, body), &header, marker, now_ms, &config)?;
+            self.write_batch((header_bytes, body), &header, marker, now_ms, &config)?;
         }
         Ok(())
     }
 
-    /// Drops what it has and goes on from `offset`: the other log was cut at its start past all
-    /// that was copied.
+    /// Discards the copy and restarts it at `offset`, after the source log's start offset has moved
+    /// past everything copied so far.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub fn restart_copy(&mut self, offset: Offset, now_ms: i64) -> Result<(), DiskError> {
         self.truncate_fully(offset, now_ms)
     }
 
-    /// Takes over what `other`, which holds the same records, knows of its producers and epochs
-    /// beyond them, and its configs: batches that retention has taken included.
+    /// Takes over the producer state, leader epochs and configuration of `other`, which holds the
+    /// same records. That state also reflects batches that retention has deleted.
     pub fn take_state_from(&mut self, other: &mut Log) {
         let snapshot_offset = self.producers.snapshot_offset.min(other.producers.end_offset);
         self.producers = std::mem::take(&mut other.producers);
@@ -106,7 +105,7 @@ impl Log {
         self.config = other.config.clone();
     }
 
-    /// Has its configs from the cell of the partition that it belongs to.
+    /// Makes the log follow the live configuration of its partition.
     pub fn set_config(&mut self, config: Arc<ArcSwap<LogConfig>>) {
         self.config = config;
     }

@@ -1,4 +1,4 @@
-//! Fuzz targets of the files beside the segments.
+//! Fuzz targets for the decoders of index, snapshot, checkpoint and metadata files.
 
 use super::index::{ActiveIndex, IndexEntry, OffsetEntry, TimeEntry, last_entry, lookup};
 use super::leader_epochs::LeaderEpochs;
@@ -7,12 +7,12 @@ use super::small_files::{CleanShutdownMarker, decode_partition_metadata};
 use super::{names, snapshot};
 
 fn check_index<E: IndexEntry>(data: &[u8]) {
-    let (of_sealed, active) = (last_entry::<E>(data), ActiveIndex::<E>::decode(data));
-    if let Some(entry) = of_sealed {
+    let (last_sealed, active) = (last_entry::<E>(data), ActiveIndex::<E>::decode(data));
+    if let Some(entry) = last_sealed {
         lookup::<E>(data, entry.key());
     }
     if let Some(active) = active {
-        assert_eq!(active.last(), of_sealed);
+        assert_eq!(active.last(), last_sealed);
         for entry in active.entries() {
             assert_eq!(active.lookup(entry.key()), Some(*entry));
             assert_eq!(lookup::<E>(data, entry.key()), Some(*entry));
@@ -35,7 +35,7 @@ pub fn txn_index(data: &[u8]) {
     assert_eq!(bytes, data);
 }
 
-/// As it is, and with the version and CRC that let it in.
+/// Decodes the input as it is, and again with a valid version and CRC to reach the entry decoder.
 pub fn producer_snapshot(data: &[u8]) {
     assert!(snapshot::decode(data).is_none_or(|producers| producers.len() <= data.len()));
     if data.len() < 10 {
@@ -46,28 +46,28 @@ pub fn producer_snapshot(data: &[u8]) {
     let crc = crc32c::crc32c(&bytes[6..]);
     bytes[2..6].copy_from_slice(&crc.to_be_bytes());
     let Some(producers) = snapshot::decode(&bytes) else { return };
-    let written = snapshot::encode(producers.iter().map(|(id, producer)| (*id, producer)));
-    let again = snapshot::decode(&written).expect("what we wrote");
-    assert_eq!(again.len(), producers.len());
+    let encoded = snapshot::encode(producers.iter().map(|(id, producer)| (*id, producer)));
+    let decoded = snapshot::decode(&encoded).expect("what we wrote");
+    assert_eq!(decoded.len(), producers.len());
 }
 
 pub fn checkpoint(data: &[u8]) {
     let Ok(offsets) = super::checkpoint::decode_offsets(data) else { return };
-    let written = super::checkpoint::encode_offsets(&offsets);
-    assert_eq!(super::checkpoint::decode_offsets(&written).expect("what we wrote"), offsets);
+    let encoded = super::checkpoint::encode_offsets(&offsets);
+    assert_eq!(super::checkpoint::decode_offsets(&encoded).expect("what we wrote"), offsets);
 }
 
 pub fn leader_epochs(data: &[u8]) {
     let Ok(epochs) = LeaderEpochs::decode(data) else { return };
-    let again = LeaderEpochs::decode(&epochs.encode()).expect("what we wrote");
-    assert_eq!(again.entries(), epochs.entries());
+    let decoded = LeaderEpochs::decode(&epochs.encode()).expect("what we wrote");
+    assert_eq!(decoded.entries(), epochs.entries());
 }
 
-/// `meta.properties`, `partition.metadata`, the clean mark, names of files and directories.
+/// Covers `meta.properties`, `partition.metadata`, the clean shutdown marker and file names.
 pub fn small_files(data: &[u8]) {
-    if let Some(mark) = CleanShutdownMarker::decode(data) {
-        let again = CleanShutdownMarker::decode(mark.encode().as_bytes());
-        assert_eq!(again.map(|again| again.encode()), Some(mark.encode()));
+    if let Some(marker) = CleanShutdownMarker::decode(data) {
+        let decoded = CleanShutdownMarker::decode(marker.encode().as_bytes());
+        assert_eq!(decoded.map(|decoded| decoded.encode()), Some(marker.encode()));
     }
     let text = String::from_utf8_lossy(data);
     if let Ok(meta) = MetaProperties::decode(&text) {

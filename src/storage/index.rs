@@ -1,15 +1,18 @@
 //! The offset index and the time index of a segment.
-//! `.index`: 8-byte entries (relative last offset of a batch u32, its position u32), one each
-//! `index.interval.bytes`. `.timeindex`: 12-byte entries (largest timestamp so far i64, relative
-//! last offset of the batch that has it u32). Both big-endian and ascending, without checksum:
-//! after an unclean stop they are made anew from the segment.
+//!
+//! - `.index` has one 8-byte entry per `index.interval.bytes`: a batch's relative last offset (u32)
+//!   and its position (u32).
+//! - `.timeindex` has 12-byte entries: the largest timestamp so far (i64) and the relative last
+//!   offset of the batch that contains it (u32).
+//!
+//! Both are big-endian and ascending. They have no checksum, so recovery rebuilds them.
 
 use std::path::Path;
 
 use super::error::{DiskError, IoContext};
 use crate::env::{Files, OpenMode};
 
-/// An active index goes to its file in pieces of this many entries.
+/// An active index is written to its file in chunks of this many entries.
 const WRITE_CHUNK_ENTRIES: usize = 512;
 
 /// One entry of an index file.
@@ -17,9 +20,9 @@ pub(super) trait IndexEntry: Copy + PartialEq + std::fmt::Debug {
     const BYTES: usize;
     type Key: Ord + Copy;
     fn encode(&self, out: &mut Vec<u8>);
-    /// `bytes` has [`IndexEntry::BYTES`].
+    /// `bytes` must be at least [`IndexEntry::BYTES`] long.
     fn decode(bytes: &[u8]) -> Self;
-    /// What the entries ascend by.
+    /// The value by which entries are sorted.
     fn key(&self) -> Self::Key;
 }
 
@@ -82,45 +85,44 @@ fn be_u32(bytes: &[u8]) -> u32 {
 /// The last entry of a sealed index whose key is ≤ `key`; `None` when the first is above.
 /// Cost: one binary search over the mapped bytes.
 pub(super) fn lookup<E: IndexEntry>(bytes: &[u8], key: E::Key) -> Option<E> {
-    count_up_to::<E>(bytes, key).checked_sub(1).map(|at| entry_at(bytes, at))
+    count_up_to::<E>(bytes, key).checked_sub(1).map(|slot| entry_at(bytes, slot))
 }
 
-/// How many entries of a sealed index have a key ≤ `key`.
+/// Counts the entries of a sealed index whose key is ≤ `key`.
 pub(super) fn count_up_to<E: IndexEntry>(bytes: &[u8], key: E::Key) -> usize {
     count_while::<E>(bytes, |entry| entry.key() <= key)
 }
 
-/// How many entries of a sealed index come before the first one for which `holds` does not.
-fn count_while<E: IndexEntry>(bytes: &[u8], holds: impl Fn(&E) -> bool) -> usize {
+/// Counts the leading entries of a sealed index that satisfy `predicate`, by binary search.
+fn count_while<E: IndexEntry>(bytes: &[u8], predicate: impl Fn(&E) -> bool) -> usize {
     let (mut low, mut high) = (0, bytes.len() / E::BYTES);
     while low < high {
         let middle = low + (high - low) / 2;
-        if holds(&entry_at(bytes, middle)) { low = middle + 1 } else { high = middle }
+        if predicate(&entry_at(bytes, middle)) { low = middle + 1 } else { high = middle }
     }
     low
 }
 
-/// The first entry of a sealed index whose batch begins at or behind `position`.
+/// The first entry of a sealed index whose batch starts at or after `position`.
 pub(super) fn first_from_position(bytes: &[u8], position: u32) -> Option<OffsetEntry> {
     let before = count_while::<OffsetEntry>(bytes, |entry| entry.position < position);
     (before < bytes.len() / OffsetEntry::BYTES).then(|| entry_at(bytes, before))
 }
 
-/// The entry at place `at` of a sealed index, which has more than that.
-pub(super) fn entry_at<E: IndexEntry>(bytes: &[u8], at: usize) -> E {
-    E::decode(&bytes[at * E::BYTES..])
+/// Decodes one entry of a sealed index; `slot` must be in range.
+pub(super) fn entry_at<E: IndexEntry>(bytes: &[u8], slot: usize) -> E {
+    E::decode(&bytes[slot * E::BYTES..])
 }
 
-/// The last entry of an index file's bytes.
 pub(super) fn last_entry<E: IndexEntry>(bytes: &[u8]) -> Option<E> {
-    (bytes.len() / E::BYTES).checked_sub(1).map(|at| E::decode(&bytes[at * E::BYTES..]))
+    (bytes.len() / E::BYTES).checked_sub(1).map(|slot| E::decode(&bytes[slot * E::BYTES..]))
 }
 
-/// The index of the active segment: in memory, written to its file in pieces.
+/// An index of the active segment, held in memory and written to its file in chunks.
 #[derive(Debug)]
 pub(super) struct ActiveIndex<E> {
     entries: Vec<E>,
-    /// Entries that the file has; `None`: the next write makes the file anew.
+    /// The number of entries in the file, or `None` if the next write must recreate it.
     written_count: Option<usize>,
 }
 
@@ -129,13 +131,13 @@ impl<E: IndexEntry> ActiveIndex<E> {
         Self { entries: Vec::new(), written_count: None }
     }
 
-    /// The index as a clean stop left it; `None` when the bytes cannot be one.
+    /// Loads a complete index file. Returns `None` if it has partial or unordered entries.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let entries: Vec<E> = bytes.chunks_exact(E::BYTES).map(E::decode).collect();
         let ascending = entries.windows(2).all(|pair| pair[0].key() < pair[1].key());
-        let whole = bytes.len() == entries.len() * E::BYTES;
-        let written = Some(entries.len());
-        (ascending && whole).then_some(Self { entries, written_count: written })
+        let is_complete = bytes.len() == entries.len() * E::BYTES;
+        let written_count = Some(entries.len());
+        (ascending && is_complete).then_some(Self { entries, written_count })
     }
 
     pub(super) fn entries(&self) -> &[E] {
@@ -148,10 +150,10 @@ impl<E: IndexEntry> ActiveIndex<E> {
 
     /// The last entry whose key is ≤ `key`.
     pub(super) fn lookup(&self, key: E::Key) -> Option<E> {
-        self.count_up_to(key).checked_sub(1).map(|at| self.entries[at])
+        self.count_up_to(key).checked_sub(1).map(|slot| self.entries[slot])
     }
 
-    /// How many entries have a key ≤ `key`.
+    /// Counts the entries whose key is ≤ `key`.
     pub(super) fn count_up_to(&self, key: E::Key) -> usize {
         self.entries.partition_point(|entry| entry.key() <= key)
     }
@@ -160,9 +162,9 @@ impl<E: IndexEntry> ActiveIndex<E> {
         self.entries.push(entry);
     }
 
-    /// Keeps the first entries for which `kept` holds.
-    pub(super) fn truncate(&mut self, kept: impl Fn(&E) -> bool) {
-        let count = self.entries.partition_point(|entry| kept(entry));
+    /// Keeps only the leading entries that satisfy `retain`.
+    pub(super) fn truncate(&mut self, retain: impl Fn(&E) -> bool) {
+        let count = self.entries.partition_point(|entry| retain(entry));
         self.entries.truncate(count);
         self.written_count = None;
     }
@@ -175,16 +177,16 @@ impl<E: IndexEntry> ActiveIndex<E> {
         self.entries.len() - self.written_count.unwrap_or(0) >= WRITE_CHUNK_ENTRIES
     }
 
-    /// Brings the file up to date (page cache only).
+    /// Writes the unwritten entries to the file, without syncing it.
     ///
     /// # Errors
-    /// [`DiskError`]; the next call tries again.
+    /// [`DiskError`]; the next call retries.
     pub(super) fn write(&mut self, files: &Files, path: &Path) -> Result<(), DiskError> {
-        let written = match self.written_count {
-            Some(written) if written == self.entries.len() => return Ok(()),
-            Some(written) => written,
+        let written_count = match self.written_count {
+            Some(written_count) if written_count == self.entries.len() => return Ok(()),
+            Some(written_count) => written_count,
             None => {
-                // Unlinked, not shortened: a reader may have the old file mapped.
+                // Unlink rather than truncate, because a reader may have the old file mapped.
                 if files.exists(path) {
                     files.remove_file(path).context("remove", path)?;
                 }
@@ -192,10 +194,10 @@ impl<E: IndexEntry> ActiveIndex<E> {
             }
         };
         let file = files.open(path, OpenMode::Create).context("open", path)?;
-        let new = &self.entries[written..];
+        let new = &self.entries[written_count..];
         let mut bytes = Vec::with_capacity(new.len() * E::BYTES);
         new.iter().for_each(|entry| entry.encode(&mut bytes));
-        file.write_all_at(&[&bytes], (written * E::BYTES) as u64).context("write", path)?;
+        file.write_all_at(&[&bytes], (written_count * E::BYTES) as u64).context("write", path)?;
         self.written_count = Some(self.entries.len());
         Ok(())
     }
@@ -230,8 +232,8 @@ mod tests {
         files.write(path, b"left over from before").unwrap();
         let mut index = ActiveIndex::empty();
         let mut whole = Vec::new();
-        for at in 0..1_500 {
-            let entry = TimeEntry { timestamp: i64::from(at) * 10, relative_offset: at };
+        for slot in 0..1_500 {
+            let entry = TimeEntry { timestamp: i64::from(slot) * 10, relative_offset: slot };
             index.push(entry);
             entry.encode(&mut whole);
             if index.has_full_chunk() {
@@ -245,18 +247,18 @@ mod tests {
 
     proptest! {
         #[test]
-        fn sealed_and_active_lookups_agree(mut keys in proptest::collection::vec(0u32..1_000, 0..50), asked in 0u32..1_100) {
+        fn sealed_and_active_lookups_agree(mut keys in proptest::collection::vec(0u32..1_000, 0..50), target in 0u32..1_100) {
             keys.sort_unstable();
             keys.dedup();
             let (mut index, mut bytes) = (ActiveIndex::empty(), Vec::new());
-            for (at, key) in keys.iter().enumerate() {
-                let entry = OffsetEntry { relative_offset: *key, position: at as u32 };
+            for (slot, key) in keys.iter().enumerate() {
+                let entry = OffsetEntry { relative_offset: *key, position: slot as u32 };
                 index.push(entry);
                 entry.encode(&mut bytes);
             }
-            let want = keys.iter().rposition(|key| *key <= asked).map(|at| at as u32);
-            prop_assert_eq!(index.lookup(asked).map(|entry| entry.position), want);
-            prop_assert_eq!(lookup::<OffsetEntry>(&bytes, asked).map(|entry| entry.position), want);
+            let expected = keys.iter().rposition(|key| *key <= target).map(|slot| slot as u32);
+            prop_assert_eq!(index.lookup(target).map(|entry| entry.position), expected);
+            prop_assert_eq!(lookup::<OffsetEntry>(&bytes, target).map(|entry| entry.position), expected);
             prop_assert_eq!(last_entry::<OffsetEntry>(&bytes), index.last());
         }
     }

@@ -1,4 +1,4 @@
-//! A look at a directory before anything in it is touched.
+//! Locking and inspecting a log directory before anything in it is modified.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -16,58 +16,55 @@ use crate::common::TopicPartition;
 use crate::env::{FileLock, Files};
 
 pub const LOCK_FILE: &str = ".lock";
-/// What a directory may hold beside hidden files before it is ours.
+/// The entries, apart from hidden files, that a directory without `meta.properties` may contain.
 const ALLOWED_BEFORE_FORMAT: [&str; 4] =
     ["lost+found", "meta.properties.tmp", "__ottla_metadata", "bootstrap.checkpoint"];
 
-/// What a directory is.
+/// The result of inspecting a log directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LogDirSummary {
-    /// `None`: it has no `meta.properties`, or is not there.
+    /// `None` if the directory or its `meta.properties` does not exist.
     pub cluster_id: Option<String>,
-    /// `None` too where Kafka before 3.7 made it.
+    /// Also `None` if the directory was formatted by Kafka before 3.7.
     pub directory_id: Option<Uuid>,
-    /// It has logs of partitions.
     pub has_logs: bool,
-    /// The partitions whose logs it has.
+    /// The partitions that have a log in this directory.
     pub partitions: BTreeSet<TopicPartition>,
 }
 
-/// A log directory that this process holds, looked at and not changed: dropped, it is as it was.
+/// A log directory that is locked and inspected but not yet opened. Dropping it leaves the
+/// directory unchanged.
 pub struct LockedDir {
     pub(super) files: Files,
     pub(super) path: PathBuf,
-    /// `None`: there is no directory yet.
+    /// `None` if the directory does not exist yet.
     pub(super) lock: Option<FileLock>,
     pub(super) meta: Option<MetaProperties>,
     summary: LogDirSummary,
 }
 
 impl LockedDir {
-    /// Takes the directory, if there is one, and looks whose it is.
+    /// Locks the directory, if it exists, and checks that it belongs to `owner`.
     ///
     /// # Errors
-    /// [`OperatorFault`] when it is another's, in use, or no log directory; [`DiskError`].
-    pub fn acquire(
-        files: &Files,
-        path: &Path,
-        identity: &LogDirOwner,
-    ) -> Result<Self, StorageError> {
+    /// [`LogDirError`] if it is in use, belongs to another node or cluster, or is not a log
+    /// directory; [`DiskError`] if it cannot be read.
+    pub fn acquire(files: &Files, path: &Path, owner: &LogDirOwner) -> Result<Self, StorageError> {
         let (files, path) = (files.clone(), path.to_owned());
-        let found = LogDirSummary::default();
+        let summary = LogDirSummary::default();
         match files.list(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                return Ok(Self { files, path, lock: None, meta: None, summary: found });
+                return Ok(Self { files, path, lock: None, meta: None, summary });
             }
-            // A disk that has failed is not one that is missing.
+            // A failed disk must not be mistaken for a missing directory.
             listed => drop(listed.context("list", &path)?),
         }
         let lock = Some(lock_dir(&files, &path)?);
         let bytes = read_if_exists(&files, &path.join(META_PROPERTIES))?;
-        let meta = bytes.map(|bytes| check_owner(&path, &bytes, identity)).transpose()?;
-        let mut taken = Self { files, path, lock, meta, summary: found };
-        taken.inspect()?;
-        Ok(taken)
+        let meta = bytes.map(|bytes| check_owner(&path, &bytes, owner)).transpose()?;
+        let mut locked = Self { files, path, lock, meta, summary };
+        locked.inspect()?;
+        Ok(locked)
     }
 
     fn inspect(&mut self) -> Result<(), StorageError> {
@@ -75,9 +72,9 @@ impl LockedDir {
             let entries = self.files.list(&self.path).context("list", &self.path)?;
             let is_foreign =
                 |name: &str| !name.starts_with('.') && !ALLOWED_BEFORE_FORMAT.contains(&name);
-            if let Some(found) = entries.into_iter().find(|entry| is_foreign(&entry.name)) {
+            if let Some(foreign) = entries.into_iter().find(|entry| is_foreign(&entry.name)) {
                 let dir = self.path.clone();
-                return Err(LogDirError::NotALogDirectory { dir, file_name: found.name }.into());
+                return Err(LogDirError::NotALogDirectory { dir, file_name: foreign.name }.into());
             }
             return Ok(());
         }
@@ -100,12 +97,12 @@ impl LockedDir {
         &self.summary
     }
 
-    /// A segment with a message of format 0 or 1 (before Kafka 0.11), which Kafka still serves and
-    /// this engine does not read.
-    /// - Cost: one small read of each segment, and a walk through the last one of each log.
+    /// Finds a segment with a message in format 0 or 1 (before Kafka 0.11), which Kafka still
+    /// serves but Ottla cannot read. This costs one small read per segment and a scan of the batch
+    /// headers in each log's last segment.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub fn find_legacy_segment(&self) -> Result<Option<PathBuf>, DiskError> {
         for partition in &self.summary.partitions {
             let dir = self.path.join(partition.to_string());
@@ -116,12 +113,12 @@ impl LockedDir {
         Ok(None)
     }
 
-    /// Keeps others out, though nothing is opened here.
+    /// Keeps the directory locked without opening it.
     pub fn into_lock(self) -> Option<FileLock> {
         self.lock.map(FileLock::keep_file)
     }
 
-    /// Whether somebody has made it a log directory before.
+    /// Returns whether the directory has a `meta.properties`.
     pub fn is_formatted(&self) -> bool {
         self.meta.is_some()
     }

@@ -1,11 +1,11 @@
-//! Which leader wrote what (KIP-101, KIP-320): for each epoch the first offset written in it.
-//! `leader-epoch-checkpoint` holds it as text: version 0, count, then `epoch start_offset` lines.
-//! Invariant: epochs and start offsets both ascend.
+//! The leader epoch cache (KIP-101, KIP-320): the first offset written in each leader epoch.
+//!
+//! It is stored in `leader-epoch-checkpoint`, with `epoch start_offset` rows.
 
 use super::checkpoint::{self, MalformedFileError};
 use crate::common::{LeaderEpoch, NO_OFFSET, Offset};
 
-/// The epochs of one log.
+/// The leader epochs of one log. Epochs and start offsets are both strictly ascending.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LeaderEpochs {
     entries: Vec<(LeaderEpoch, Offset)>,
@@ -16,13 +16,12 @@ impl LeaderEpochs {
         &self.entries
     }
 
-    /// The newest epoch.
     pub fn latest(&self) -> Option<LeaderEpoch> {
         self.entries.last().map(|entry| entry.0)
     }
 
-    /// From `start_offset` on `epoch` writes. What contradicts it (as high an epoch, as high an
-    /// offset) is dropped. Returns whether anything changed.
+    /// Records that `epoch` starts at `start_offset`, and removes entries whose epoch or offset is
+    /// not lower. Returns whether anything changed.
     pub(super) fn assign(&mut self, epoch: LeaderEpoch, start_offset: Offset) -> bool {
         if epoch.0 < 0 || self.latest() == Some(epoch) && start_offset >= self.latest_start_offset()
         {
@@ -37,14 +36,13 @@ impl LeaderEpochs {
         self.entries.last().map_or(NO_OFFSET, |entry| entry.1)
     }
 
-    /// The epoch that wrote `offset`.
     pub fn epoch_for_offset(&self, offset: Offset) -> Option<LeaderEpoch> {
         let after = self.entries.partition_point(|(_, start)| *start <= offset);
-        after.checked_sub(1).map(|at| self.entries[at].0)
+        after.checked_sub(1).map(|index| self.entries[index].0)
     }
 
-    /// Where `epoch` ends: the largest epoch ≤ it that is known, and the first offset after it
-    /// (C098). `None` where Kafka answers -1, -1: for a newer epoch, or none.
+    /// Returns the largest known epoch ≤ `epoch` and its exclusive end offset (C098). Returns
+    /// `None`, which is (-1, -1) on the wire, if `epoch` is undefined or newer than all known ones.
     pub fn end_offset_for(
         &self,
         epoch: LeaderEpoch,
@@ -59,17 +57,17 @@ impl LeaderEpochs {
         }
         let after = self.entries.partition_point(|(e, _)| *e <= epoch);
         let end_offset = self.entries[after].1;
-        // Older than all that is known: the client is told its own epoch ended where we begin.
-        let known = after.checked_sub(1).map_or(epoch, |at| self.entries[at].0);
-        Some((known, end_offset))
+        // An epoch older than all entries is reported as ending where the first entry starts.
+        let floor_epoch = after.checked_sub(1).map_or(epoch, |index| self.entries[index].0);
+        Some((floor_epoch, end_offset))
     }
 
-    /// The log now ends at `end_offset`.
+    /// Removes the epochs that start at or after `end_offset`.
     pub(super) fn truncate_from_end(&mut self, end_offset: Offset) {
         self.entries.retain(|(_, start)| *start < end_offset);
     }
 
-    /// The log now starts at `start_offset`, in the epoch it has there.
+    /// Removes the epochs that end before `start_offset`, and starts the first remaining one there.
     pub(super) fn truncate_from_start(&mut self, start_offset: Offset) {
         let below = self.entries.partition_point(|(_, start)| *start <= start_offset);
         if let Some(first) = below.checked_sub(1) {
@@ -82,20 +80,20 @@ impl LeaderEpochs {
         checkpoint::encode(self.entries.iter().map(|(epoch, start)| format!("{epoch} {start}")))
     }
 
-    /// Reads what [`LeaderEpochs::encode`] writes.
+    /// Parses a leader epoch checkpoint.
     ///
     /// # Errors
-    /// [`Malformed`]; the epochs are then found again in the batches.
+    /// [`MalformedFileError`]; the caller then rebuilds the epochs from the batches.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, MalformedFileError> {
         let mut epochs = Self::default();
         for (number, line) in checkpoint::decode(bytes)? {
-            let wrong = || MalformedFileError {
+            let malformed = || MalformedFileError {
                 line: number,
                 reason: format!("`{line}` is no epoch entry"),
             };
-            let (epoch, start) = line.split_once(' ').ok_or_else(wrong)?;
-            let epoch = LeaderEpoch(epoch.parse().map_err(|_| wrong())?);
-            let start = start.parse().map_err(|_| wrong())?;
+            let (epoch, start) = line.split_once(' ').ok_or_else(malformed)?;
+            let epoch = LeaderEpoch(epoch.parse().map_err(|_| malformed())?);
+            let start = start.parse().map_err(|_| malformed())?;
             epochs.assign(epoch, start);
         }
         Ok(epochs)
@@ -128,10 +126,11 @@ mod tests {
             (8, None),
             (-1, None),
         ];
-        for (asked, want) in table {
-            let got =
-                epochs.end_offset_for(LeaderEpoch(asked), 45).map(|(epoch, end)| (epoch.0, end));
-            assert_eq!(got, want, "epoch {asked}");
+        for (requested, expected) in table {
+            let actual = epochs
+                .end_offset_for(LeaderEpoch(requested), 45)
+                .map(|(epoch, end)| (epoch.0, end));
+            assert_eq!(actual, expected, "epoch {requested}");
         }
         assert_eq!(LeaderEpochs::default().end_offset_for(LeaderEpoch(0), 45), None);
     }
@@ -139,9 +138,9 @@ mod tests {
     #[test]
     fn c024_each_offset_has_the_epoch_of_its_record() {
         let epochs = epochs(&[(2, 10), (4, 20)]);
-        let of = |offset| epochs.epoch_for_offset(offset).map(|epoch| epoch.0);
+        let epoch_at = |offset| epochs.epoch_for_offset(offset).map(|epoch| epoch.0);
         assert_eq!(
-            [of(9), of(10), of(19), of(20), of(99)],
+            [epoch_at(9), epoch_at(10), epoch_at(19), epoch_at(20), epoch_at(99)],
             [None, Some(2), Some(2), Some(4), Some(4)]
         );
     }

@@ -1,7 +1,8 @@
-//! Putting a partition's directory in order before it is opened: what an interrupted change left
-//! is finished or undone, as Kafka's suffixes say. `.cleaned`, `.deleted` and `.tmp` go; a `.swap`
-//! segment takes the place of those it was made from, if all its files have come that far: files
-//! are renamed from `.cleaned` one by one, so while one is left the swap has not begun.
+//! Completing or rolling back interrupted file operations in a partition directory at startup.
+//!
+//! The rules follow Kafka's suffixes. `.cleaned`, `.deleted` and `.tmp` files are removed. A
+//! `.swap` segment replaces the segments it covers, but only if all its files have that suffix:
+//! they are renamed one by one, so a remaining `.cleaned` file means the swap had not begun.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -15,52 +16,57 @@ use crate::common::Offset;
 use crate::env::{Files, OpenMode};
 use crate::protocol::batch::BatchHeader;
 
-/// Read ahead for headers.
+/// The read-ahead size for batch headers.
 const WINDOW_BYTES: usize = 64 << 10;
 
-/// What a partition's directory holds, in order.
+/// The contents of a partition directory, ordered by offset.
 #[derive(Debug, Default)]
 pub(super) struct PartitionDirListing {
     pub segments: Vec<ListedSegment>,
-    /// Offsets of the snapshots.
+    /// The offsets of the producer snapshots.
     pub snapshots: BTreeSet<Offset>,
     pub has_epoch_checkpoint: bool,
 }
 
-/// A segment that has data.
+/// A segment whose data file exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ListedSegment {
     pub base_offset: Offset,
-    /// Both index files are there.
+    /// Both the offset index and the time index exist.
     pub is_indexed: bool,
 }
 
-/// Cleans the directory up and lists what is left.
+/// Cleans up the directory and lists the remaining files.
 ///
 /// # Errors
-/// [`DiskError`].
+/// [`DiskError`] if a file operation fails.
 pub(super) fn clean_up_and_list(
     files: &Files,
-    place: &LogLocation,
+    location: &LogLocation,
 ) -> Result<PartitionDirListing, DiskError> {
-    let dir = place.dir();
+    let dir = location.dir();
     let mut names: Vec<String> = Vec::new();
     let listed = files.list(&dir).context("list", &dir)?;
-    let half = listed.iter().filter_map(|entry| entry.name.strip_suffix(CLEANED_SUFFIX));
-    let half = half.filter_map(parse_segment_file).map(|(base, _)| base).min();
-    let undone = |name: &str| {
-        let base =
-            name.strip_suffix(SWAP_SUFFIX).and_then(parse_segment_file).map(|(base, _)| base);
-        base.zip(half).is_some_and(|(base, half)| base >= half)
+    let first_cleaned = listed.iter().filter_map(|entry| entry.name.strip_suffix(CLEANED_SUFFIX));
+    let first_cleaned =
+        first_cleaned.filter_map(parse_segment_file).map(|(base_offset, _)| base_offset).min();
+    let is_incomplete_swap = |name: &str| {
+        let base_offset = name
+            .strip_suffix(SWAP_SUFFIX)
+            .and_then(parse_segment_file)
+            .map(|(base_offset, _)| base_offset);
+        base_offset
+            .zip(first_cleaned)
+            .is_some_and(|(base_offset, first_cleaned)| base_offset >= first_cleaned)
     };
-    // A `.cleaned` file goes last, since it says that its swap has not begun.
+    // `.cleaned` files are removed last: they are the evidence that the swap had not begun.
     let (cleaned, listed): (Vec<_>, Vec<_>) =
         listed.into_iter().partition(|entry| entry.name.ends_with(CLEANED_SUFFIX));
     for entry in listed.into_iter().chain(cleaned).filter(|entry| !entry.is_dir) {
-        let gone = [CLEANED_SUFFIX, DELETED_SUFFIX, TMP_SUFFIX]
+        let is_obsolete = [CLEANED_SUFFIX, DELETED_SUFFIX, TMP_SUFFIX]
             .iter()
-            .any(|end| entry.name.ends_with(end));
-        if gone || undone(&entry.name) {
+            .any(|suffix| entry.name.ends_with(suffix));
+        if is_obsolete || is_incomplete_swap(&entry.name) {
             remove_if_exists(files, &dir.join(&entry.name))?;
         } else {
             names.push(entry.name);
@@ -70,51 +76,53 @@ pub(super) fn clean_up_and_list(
         finish_swaps(files, &dir, &mut names)?;
     }
     let mut kinds: BTreeMap<Offset, Vec<FileKind>> = BTreeMap::new();
-    for (base, kind) in names.iter().filter_map(|name| parse_segment_file(name)) {
-        kinds.entry(base).or_default().push(kind);
+    for (base_offset, kind) in names.iter().filter_map(|name| parse_segment_file(name)) {
+        kinds.entry(base_offset).or_default().push(kind);
     }
-    let has_epochs = names.iter().any(|name| name == EPOCH_CHECKPOINT);
+    let has_epoch_checkpoint = names.iter().any(|name| name == EPOCH_CHECKPOINT);
     let mut listing =
-        PartitionDirListing { has_epoch_checkpoint: has_epochs, ..PartitionDirListing::default() };
+        PartitionDirListing { has_epoch_checkpoint, ..PartitionDirListing::default() };
     let newest_snapshot = kinds.iter().rev().find(|(_, kinds)| kinds.contains(&FileKind::Snapshot));
-    let newest_snapshot = newest_snapshot.map(|(base, _)| *base);
-    for (base, kinds) in kinds {
+    let newest_snapshot = newest_snapshot.map(|(base_offset, _)| *base_offset);
+    for (base_offset, kinds) in kinds {
         let has = |kind| kinds.contains(&kind);
         let has_data = has(FileKind::Log);
-        if has(FileKind::Snapshot) && (has_data || newest_snapshot == Some(base)) {
-            listing.snapshots.insert(base);
+        if has(FileKind::Snapshot) && (has_data || newest_snapshot == Some(base_offset)) {
+            listing.snapshots.insert(base_offset);
         }
         if has_data {
-            let indexed = has(FileKind::OffsetIndex) && has(FileKind::TimeIndex);
-            listing.segments.push(ListedSegment { base_offset: base, is_indexed: indexed });
+            let is_indexed = has(FileKind::OffsetIndex) && has(FileKind::TimeIndex);
+            listing.segments.push(ListedSegment { base_offset, is_indexed });
             continue;
         }
-        // Indexes without data, and snapshots that no segment begins with, but the newest.
+        // Without a data file these are orphans. Only the newest snapshot is still useful.
         for kind in kinds {
-            if kind != FileKind::Snapshot || newest_snapshot != Some(base) {
-                remove_if_exists(files, &place.segment_path(base, kind))?;
+            if kind != FileKind::Snapshot || newest_snapshot != Some(base_offset) {
+                remove_if_exists(files, &location.segment_path(base_offset, kind))?;
             }
         }
     }
     Ok(listing)
 }
 
-/// Old segments within the offsets of the swapped-in ones go first; a crash in between finds the
-/// swap files again.
+/// Renames `.swap` files into place. The segments they cover are removed first, so that the
+/// procedure can simply be repeated after another crash.
 fn finish_swaps(files: &Files, dir: &Path, names: &mut Vec<String>) -> Result<(), DiskError> {
     let swapped: Vec<String> =
         names.iter().filter_map(|name| name.strip_suffix(SWAP_SUFFIX)).map(str::to_owned).collect();
     for name in &swapped {
-        let Some((base, FileKind::Log)) = parse_segment_file(name) else { continue };
-        let next = read_next_offset(files, &dir.join(format!("{name}{SWAP_SUFFIX}")), base)?;
+        let Some((base_offset, FileKind::Log)) = parse_segment_file(name) else { continue };
+        let next = read_next_offset(files, &dir.join(format!("{name}{SWAP_SUFFIX}")), base_offset)?;
         for old in names.iter().filter(|old| !old.ends_with(SWAP_SUFFIX)) {
-            let inside = |(at, kind)| at >= base && at < next && kind != FileKind::Snapshot;
-            if parse_segment_file(old).is_some_and(inside) {
+            let is_covered = |(offset, kind)| {
+                offset >= base_offset && offset < next && kind != FileKind::Snapshot
+            };
+            if parse_segment_file(old).is_some_and(is_covered) {
                 remove_if_exists(files, &dir.join(old))?;
             }
         }
     }
-    // The data first: once it has its name, what else is named so is new, too.
+    // Data files go first. Once they are in place, a repeat after a crash removes nothing more.
     let is_data = |name: &&String| matches!(parse_segment_file(name), Some((_, FileKind::Log)));
     let (data, others): (Vec<_>, Vec<_>) = swapped.iter().partition(is_data);
     for name in data.into_iter().chain(others) {
@@ -126,21 +134,21 @@ fn finish_swaps(files: &Files, dir: &Path, names: &mut Vec<String>) -> Result<()
     Ok(())
 }
 
-/// The offset after the last batch of a swapped-in segment.
-fn read_next_offset(files: &Files, path: &Path, base: Offset) -> Result<Offset, DiskError> {
+/// Returns the offset after the last batch of a `.swap` segment.
+fn read_next_offset(files: &Files, path: &Path, base_offset: Offset) -> Result<Offset, DiskError> {
     let file = files.open(path, OpenMode::Read).context("open", path)?;
-    let (mut window, mut position, mut next) = (vec![0; WINDOW_BYTES], 0, base + 1);
+    let (mut window, mut position, mut next) = (vec![0; WINDOW_BYTES], 0, base_offset + 1);
     loop {
         let read = file.read_at(&mut window, position).context("read", path)?;
-        let mut at = 0;
-        while let Ok(header) = BatchHeader::parse(&window[at.min(read)..read]) {
+        let mut cursor = 0;
+        while let Ok(header) = BatchHeader::parse(&window[cursor.min(read)..read]) {
             next = header.next_offset();
-            at += header.size_bytes();
+            cursor += header.size_bytes();
         }
-        if at == 0 {
+        if cursor == 0 {
             return Ok(next);
         }
-        position += at as u64;
+        position += cursor as u64;
     }
 }
 

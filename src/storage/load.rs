@@ -1,6 +1,7 @@
-//! Opening a log: after a clean stop by its indexes and snapshots, after any other by a scan of
-//! all segments past the recovery point. The tail is cut at the first batch that is not whole and
-//! CRC-valid; indexes, producers and epochs are made anew from what is left. Offsets never change.
+//! Opening one log from its indexes and snapshots, without reading its records.
+//!
+//! After a clean shutdown this covers every segment. Otherwise it covers the segments below the
+//! recovery point, and `recovery.rs` scans the rest.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -27,46 +28,46 @@ use super::walk::{HeaderReader, RecoveryReader, ValidBatch, for_each_header};
 use crate::common::{NO_OFFSET, Offset};
 use crate::env::OpenMode;
 
-/// Entries of the offset index that are gone back from a snapshot: at least as many batches, and of
-/// small ones 256 KiB.
+/// How many offset index entries before a snapshot are searched for recent batches. They span at
+/// least as many batches, and at least 256 KiB at the default index interval.
 const LOOKBACK_INDEX_ENTRIES: usize = 64;
 
-/// What a scan found behind the last batch that it took of a segment.
+/// The bytes that follow the last valid batch of a recovered segment.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SegmentTail {
     Empty,
-    /// A part of a batch, as a crash leaves it. It is cut off.
+    /// A partial or corrupt batch, as a crash leaves it. It is truncated.
     Torn,
-    /// Whole records that do not continue the log. They are set aside.
+    /// Intact records that do not continue the log. They are moved to a stray file.
     Stray,
 }
 
-/// A log that is about to be opened, or made.
+/// The inputs for opening or creating one log.
 pub(super) struct LogLoader {
     pub dir: Arc<LogDirContext>,
     pub location: Arc<LogLocation>,
     pub config: Arc<ArcSwap<LogConfig>>,
-    /// The directory was stopped cleanly, so indexes and snapshots can be trusted.
+    /// If set, indexes and snapshots can be trusted.
     pub had_clean_shutdown: bool,
-    /// From the checkpoint; `None` where it has none.
+    /// `None` if it is unknown how much of the log was flushed.
     pub recovery_point: Option<Offset>,
     pub start_offset: Offset,
-    /// From the checkpoint, which was written before that of the start.
+    /// The checkpointed high watermark, which is always written before the log start offset.
     pub high_watermark: Option<Offset>,
-    /// Written by Kafka, which may have compacted it by settings that nobody here knows of.
+    /// Kafka may have compacted the log under settings that are unknown here.
     pub written_by_kafka: bool,
     pub now_ms: i64,
 }
 
 impl LogLoader {
-    /// Opens the log of a directory that exists; an empty one gets its first segment.
+    /// Opens the log in an existing directory, creating the first segment if there is none.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub(super) fn load(mut self) -> Result<Log, DiskError> {
         match self.try_load() {
             Err(error) if error.is_corruption() && self.had_clean_shutdown => {
-                // What a clean stop left is not what is there now.
+                // The files have changed since the clean shutdown, so fall back to recovery.
                 tracing::error!(%error, "log is damaged, its last segment is looked at anew");
                 if let Some(dir) = self.location.dir().parent() {
                     remove_clean_shutdown_marker(&self.dir.files, dir)?;
@@ -74,27 +75,27 @@ impl LogLoader {
                 self.had_clean_shutdown = false;
                 self.try_load()
             }
-            outcome => outcome,
+            result => result,
         }
     }
 
     fn try_load(&self) -> Result<Log, DiskError> {
-        let PartitionDirListing { segments, snapshots, has_epoch_checkpoint: has_epochs } =
+        let PartitionDirListing { segments, snapshots, has_epoch_checkpoint } =
             clean_up_and_list(&self.dir.files, &self.location)?;
         let Some(first) = segments.first() else { return self.create_log() };
         let mut log = self.empty_log(first.base_offset);
-        let saved = if has_epochs { read_epochs(&log)? } else { None };
-        log.epochs = saved.clone().unwrap_or_default();
-        log.checkpointed_epochs = saved.clone().unwrap_or_default();
+        let checkpointed = if has_epoch_checkpoint { read_epochs(&log)? } else { None };
+        log.epochs = checkpointed.clone().unwrap_or_default();
+        log.checkpointed_epochs = checkpointed.clone().unwrap_or_default();
         let recovery_point = self.recovery_point.unwrap_or(0);
-        let trusted = match self.had_clean_shutdown {
+        let trusted_count = match self.had_clean_shutdown {
             true => segments.len() - 1,
-            // The segment that holds the recovery point is the first to be scanned.
+            // Recovery starts with the segment that contains the recovery point.
             false => segments
                 .partition_point(|segment| segment.base_offset <= recovery_point)
                 .saturating_sub(1),
         };
-        for pair in segments[..=trusted].windows(2) {
+        for pair in segments[..=trusted_count].windows(2) {
             self.open_sealed(
                 &mut log,
                 pair[0].base_offset,
@@ -103,34 +104,37 @@ impl LogLoader {
                 &snapshots,
             )?;
         }
-        let unindexed = segments[..trusted].iter().find(|segment| !segment.is_indexed);
+        let unindexed = segments[..trusted_count].iter().find(|segment| !segment.is_indexed);
         log.unsynced_from =
-            unindexed.map_or(segments[trusted].base_offset, |segment| segment.base_offset);
+            unindexed.map_or(segments[trusted_count].base_offset, |segment| segment.base_offset);
         if self.had_clean_shutdown {
-            self.open_active(&mut log, segments[trusted].base_offset, &snapshots)?;
+            self.open_active(&mut log, segments[trusted_count].base_offset, &snapshots)?;
         }
-        if saved.is_none() {
+        if checkpointed.is_none() {
             rebuild_epochs(&mut log)?;
         }
-        log.verified_from =
-            if self.had_clean_shutdown { log.end_offset } else { segments[trusted].base_offset };
+        log.verified_from = if self.had_clean_shutdown {
+            log.end_offset
+        } else {
+            segments[trusted_count].base_offset
+        };
         if self.had_clean_shutdown {
             log.durable_until = log.end_offset;
-            // A stop has nothing to save of a log without records, so it saved not even its name.
+            // Shutdown does not flush an empty log, so even its directory entry may not be durable.
             (log.dir_unsynced, log.metadata_unsynced) = (log.end_offset == 0, log.end_offset == 0);
             rebuild_producers(&mut log, &snapshots, self.now_ms)?;
         } else {
-            let bases = segments[trusted..].iter().map(|s| s.base_offset).collect();
-            self.recover(&mut log, bases, snapshots)?;
+            let base_offsets = segments[trusted_count..].iter().map(|s| s.base_offset).collect();
+            self.recover(&mut log, base_offsets, snapshots)?;
             log.durable_until = recovery_point.min(log.end_offset);
         }
         self.restore_start_offset(&mut log)?;
-        // A node opens thousands of logs at once and uses few of them soon.
+        // A node loads thousands of logs at once, and few of them are used right away.
         log.active.file.close();
         Ok(log)
     }
 
-    /// A log that begins now, with the file of its first segment.
+    /// Creates an empty log and the data file of its first segment.
     fn create_log(&self) -> Result<Log, DiskError> {
         let log = self.empty_log(self.start_offset);
         let path = log.active.file.path(FileKind::Log);
@@ -138,12 +142,12 @@ impl LogLoader {
         Ok(log)
     }
 
-    /// A log without records; its active segment is still to be opened.
+    /// Builds the in-memory state of an empty log, without touching any file.
     fn empty_log(&self, base_offset: Offset) -> Log {
-        let shared = self.dir.clone();
+        let dir = self.dir.clone();
         let file = self.segment_files(base_offset);
         let mut log = Log {
-            dir: shared,
+            dir,
             location: self.location.clone(),
             config: self.config.clone(),
             sealed: Arc::default(),
@@ -180,22 +184,22 @@ impl LogLoader {
         self.config.load().index_interval_bytes
     }
 
-    /// Takes in a sealed segment whose data is known to be durable and whole.
+    /// Adds a sealed segment whose data is known to be durable, rebuilding missing indexes.
     fn open_sealed(
         &self,
         log: &mut Log,
         base_offset: Offset,
         next_base_offset: Offset,
-        indexed: bool,
+        is_indexed: bool,
         snapshots: &BTreeSet<Offset>,
     ) -> Result<(), DiskError> {
         let file = self.segment_files(base_offset);
         let size_bytes = self.segment_size(&file)?;
-        if !indexed {
-            let (mut anew, _) = self.reindex(log, (&file, size_bytes), snapshots)?;
-            anew.size_bytes = size_bytes;
+        if !is_indexed {
+            let (mut rebuilt, _) = self.reindex(log, (&file, size_bytes), snapshots)?;
+            rebuilt.size_bytes = size_bytes;
             log.producers.end_offset = next_base_offset;
-            anew.seal_indexes(&self.dir.files)?;
+            rebuilt.seal_indexes(&self.dir.files)?;
         }
         let sealed = Arc::new(SealedSegment::new(file, size_bytes, next_base_offset));
         Arc::make_mut(&mut log.sealed).push(sealed);
@@ -203,8 +207,8 @@ impl LogLoader {
         Ok(())
     }
 
-    /// Indexes the segment that follows those `log` has so far. A transaction that it aborts may
-    /// have begun in one of them.
+    /// Rebuilds the indexes of the segment that follows those already in `log`. This needs the
+    /// producer state, because a transaction aborted here may have started in an earlier segment.
     fn reindex(
         &self,
         log: &mut Log,
@@ -224,8 +228,7 @@ impl LogLoader {
         )
     }
 
-    /// Opens the last segment after a clean stop: the log end is found behind the last entry of
-    /// its index.
+    /// Opens the last segment after a clean shutdown.
     fn open_active(
         &self,
         log: &mut Log,
@@ -251,8 +254,8 @@ impl LogLoader {
                 jitter_ms,
             ),
             None => {
-                let anew = self.reindex(log, (&file, size_bytes), snapshots)?;
-                anew.1.map_or(Ok(anew.0), Err)?
+                let rebuilt = self.reindex(log, (&file, size_bytes), snapshots)?;
+                rebuilt.1.map_or(Ok(rebuilt.0), Err)?
             }
         };
         let entry = log.active.offset_index.last();
@@ -260,31 +263,32 @@ impl LogLoader {
         let mut max_timestamp = log.active.indexed_max_timestamp();
         let mut headers = HeaderReader::new(&file, from, size_bytes)?;
         while let Some((position, header)) = headers.next()? {
-            let hole = header.base_offset > log.end_offset;
-            let torn = hole && self.contiguous_from().is_some_and(|from| header.base_offset > from);
-            let wrong = match entry.filter(|entry| entry.position == position) {
+            let has_gap = header.base_offset > log.end_offset;
+            let torn =
+                has_gap && self.contiguous_from().is_some_and(|from| header.base_offset > from);
+            let is_misplaced = match entry.filter(|entry| entry.position == position) {
                 Some(entry) => {
                     header.last_offset() != base_offset + i64::from(entry.relative_offset)
                 }
                 None => torn,
             };
-            if wrong {
-                let what =
+            if is_misplaced {
+                let reason =
                     format!("the batch at byte {position}: not one with its offset was there");
-                return Err(DiskError::corrupt(&file.path(FileKind::Log), what));
+                return Err(DiskError::corrupt(&file.path(FileKind::Log), reason));
             }
             log.end_offset = header.next_offset();
             max_timestamp = max_timestamp.including(&header);
         }
         if self.contiguous_from().is_some_and(|from| log.end_offset - 1 > from) {
-            let what = format!("it ends at {}, which nobody wrote down", log.end_offset);
-            return Err(DiskError::corrupt(&file.path(FileKind::Log), what));
+            let reason = format!("it ends at {}, which nobody wrote down", log.end_offset);
+            return Err(DiskError::corrupt(&file.path(FileKind::Log), reason));
         }
         log.active.max_timestamp = max_timestamp;
         Ok(())
     }
 
-    /// Whether the batches say what the end of the time index does: it has no checksum.
+    /// Checks the last entry of the time index, which has no checksum, against its batch.
     fn is_time_index_valid(
         &self,
         file: &Arc<SegmentFiles>,
@@ -293,24 +297,27 @@ impl LogLoader {
     ) -> bool {
         let Some(entry) = indexes.time_index.last() else { return true };
         let offset = file.base_offset + i64::from(entry.relative_offset);
-        let from = indexes.offset_index.lookup(entry.relative_offset).map_or(0, |at| at.position);
-        let found = find_batch(file, from, size_bytes, offset).ok().flatten();
-        let is_true = found.is_some_and(|found| found.header.max_timestamp == entry.timestamp);
-        if !is_true {
+        let from = indexes
+            .offset_index
+            .lookup(entry.relative_offset)
+            .map_or(0, |indexed| indexed.position);
+        let batch = find_batch(file, from, size_bytes, offset).ok().flatten();
+        let is_valid = batch.is_some_and(|batch| batch.header.max_timestamp == entry.timestamp);
+        if !is_valid {
             file.report_corrupt_index(FileKind::TimeIndex);
         }
-        is_true
+        is_valid
     }
 
-    /// Reads every batch of the segments from `bases[0]` on; cuts where the first is not valid.
+    /// Scans the segments at `base_offsets` and truncates the log at the first invalid batch.
     fn recover(
         &self,
         log: &mut Log,
-        bases: Vec<Offset>,
+        base_offsets: Vec<Offset>,
         mut snapshots: BTreeSet<Offset>,
     ) -> Result<(), DiskError> {
         let files = &self.dir.files;
-        let first = bases[0];
+        let first = base_offsets[0];
         log.end_offset = log.end_offset.max(first);
         for offset in snapshots.split_off(&(first + 1)) {
             let path = self.location.segment_path(offset, FileKind::Snapshot);
@@ -318,14 +325,14 @@ impl LogLoader {
         }
         log.epochs.truncate_from_end(first);
         rebuild_producers(log, &snapshots, self.now_ms)?;
-        for (at, base_offset) in bases.iter().enumerate() {
+        for (index, base_offset) in base_offsets.iter().enumerate() {
             let tail = self.recover_segment(log, *base_offset)?;
-            let Some(next) = bases.get(at + 1).copied() else { break };
+            let Some(next) = base_offsets.get(index + 1).copied() else { break };
             if tail != SegmentTail::Empty
                 || next < log.end_offset
-                || self.is_torn(log.end_offset, &bases[at + 1..])?
+                || self.is_torn(log.end_offset, &base_offsets[index + 1..])?
             {
-                for later in bases[at + 1..].iter().rev() {
+                for later in base_offsets[index + 1..].iter().rev() {
                     self.discard_segment(log, *later, tail)?;
                 }
                 let dir = self.location.dir();
@@ -336,8 +343,9 @@ impl LogLoader {
         Ok(())
     }
 
-    /// Takes out a segment that lies behind the end of its log. Only a torn batch proves that a
-    /// crash ended the log there; a hole in the offsets may as well be compaction's.
+    /// Discards a segment beyond the recovered end of the log. It is deleted only if it is empty or
+    /// a torn batch proves that a crash ended the log. A mere offset gap could also come from
+    /// compaction, so in that case the segment is preserved as a stray file.
     fn discard_segment(
         &self,
         log: &Log,
@@ -368,8 +376,9 @@ impl LogLoader {
         log.write_snapshot()
     }
 
-    /// Whether the end of the segment before the `later` ones was lost in a crash that left them:
-    /// nothing was written behind it. (Compaction empties segments too, but never the last.)
+    /// Returns whether a gap between `end_offset` and the `later` segments was caused by a crash.
+    /// It was if offsets must be contiguous there, or if all later segments are empty: compaction
+    /// empties segments too, but never the last one.
     fn is_torn(&self, end_offset: Offset, later: &[Offset]) -> Result<bool, DiskError> {
         if later[0] <= end_offset {
             return Ok(false);
@@ -385,13 +394,14 @@ impl LogLoader {
         Ok(true)
     }
 
-    /// See [`ValidBatches::new`]: what is below the recovery point was durable, so a hole there,
-    /// or in a compacted log, is compaction's.
+    /// The offset from which a gap means lost data, or `None` if gaps are legal anywhere. Data
+    /// below the recovery point was durable, so a gap there, or in a compacted log, comes from
+    /// compaction.
     fn contiguous_from(&self) -> Option<Offset> {
         self.recovery_point.filter(|_| !self.written_by_kafka && !self.config.load().compacted)
     }
 
-    /// Makes `base_offset`'s segment the active one, with what of it is valid.
+    /// Makes the segment at `base_offset` the active one and truncates it to its valid batches.
     fn recover_segment(
         &self,
         log: &mut Log,
@@ -409,8 +419,8 @@ impl LogLoader {
             );
             log.epochs.assign(header.leader_epoch, header.base_offset);
             let marker = parse_txn_marker(&header, || Bytes::copy_from_slice(bytes));
-            if let Some((ended, stable)) = log.producers.apply(&header, marker) {
-                log.active.index_completed_txn(&ended, stable);
+            if let Some((completed, last_stable_offset)) = log.producers.apply(&header, marker) {
+                log.active.index_completed_txn(&completed, last_stable_offset);
             }
             log.end_offset = header.next_offset();
         }
@@ -420,17 +430,17 @@ impl LogLoader {
             return Ok(SegmentTail::Empty);
         }
         let path = file.path(FileKind::Log);
-        let open = file.open_log()?;
-        let tail = if foreign::is_intact(&open, valid_bytes).context("read", &path)? {
+        let handle = file.open_log()?;
+        let tail = if foreign::is_intact(&handle, valid_bytes).context("read", &path)? {
             foreign::copy_tail_to_stray(&self.dir, &path, valid_bytes)?;
             SegmentTail::Stray
         } else {
             self.report_truncation(log, &path, valid_bytes, batches.file_bytes());
             SegmentTail::Torn
         };
-        open.set_len(valid_bytes).context("truncate", &path)?;
-        // Or a second crash could bring the cut part back behind what is appended next.
-        open.sync_data().context("sync", &path)?;
+        handle.set_len(valid_bytes).context("truncate", &path)?;
+        // Without this sync, a second crash could resurrect the truncated bytes after new appends.
+        handle.sync_data().context("sync", &path)?;
         Ok(tail)
     }
 
@@ -445,12 +455,13 @@ impl LogLoader {
         }
     }
 
-    /// The log starts where its checkpoint says, or with its first segment. A log that lost all it
-    /// had above its start begins anew there, so that no offset is given twice.
+    /// Sets the log start offset from the checkpoint or the first segment. A log that lost all
+    /// records above its start offset restarts empty there, so that no lower offset is reused.
     fn restore_start_offset(&self, log: &mut Log) -> Result<(), DiskError> {
         let mut start_offset = self.start_offset.max(log.first_base_offset());
-        let never_was = self.high_watermark.is_some_and(|committed| committed < self.start_offset);
-        if log.end_offset < start_offset && never_was {
+        let is_uncommitted =
+            self.high_watermark.is_some_and(|committed| committed < self.start_offset);
+        if log.end_offset < start_offset && is_uncommitted {
             let (dir, start) = (log.location.dir(), start_offset);
             tracing::error!(
                 dir = %dir.display(), start,
@@ -468,25 +479,26 @@ impl LogLoader {
     }
 }
 
-/// `None`: the file is missing or damaged.
+/// Reads the leader epoch checkpoint. Returns `None` if it is missing or corrupt.
 fn read_epochs(log: &Log) -> Result<Option<LeaderEpochs>, DiskError> {
     let path = log.location.file_path(EPOCH_CHECKPOINT);
     match log.dir.files.read(&path) {
         Ok(bytes) => {
-            let told = |error| tracing::warn!(file = %path.display(), %error, "leader epochs are made anew");
-            Ok(LeaderEpochs::decode(&bytes).map_err(told).ok())
+            let report = |error| tracing::warn!(file = %path.display(), %error, "leader epochs are made anew");
+            Ok(LeaderEpochs::decode(&bytes).map_err(report).ok())
         }
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error).context("read", &path),
     }
 }
 
-/// Finds the epochs in the batches of all segments that the log has.
+/// Derives the leader epochs from the batch headers of all segments loaded so far.
 fn rebuild_epochs(log: &mut Log) -> Result<(), DiskError> {
     let sealed = log.sealed.iter().map(|s| (s.file.clone(), s.size_bytes));
     let active = (log.active.file.clone(), log.active.size_bytes);
-    let pieces: Vec<_> = sealed.chain([active]).filter(|(_, size_bytes)| *size_bytes > 0).collect();
-    for (file, size_bytes) in pieces {
+    let segments: Vec<_> =
+        sealed.chain([active]).filter(|(_, size_bytes)| *size_bytes > 0).collect();
+    for (file, size_bytes) in segments {
         for_each_header(&file, size_bytes, |_, header| {
             log.epochs.assign(header.leader_epoch, header.base_offset);
             Ok(())
@@ -495,19 +507,19 @@ fn rebuild_epochs(log: &mut Log) -> Result<(), DiskError> {
     Ok(())
 }
 
-/// Sets the producers to what they are at the log's end: from the newest of `snapshots` that can
-/// be read, then batch by batch.
+/// Rebuilds the producer state at the log end offset: loads the newest valid one of `snapshots`,
+/// then replays the batches after it.
 pub(super) fn rebuild_producers(
     log: &mut Log,
     snapshots: &BTreeSet<Offset>,
     now_ms: i64,
 ) -> Result<(), DiskError> {
-    let shared = log.dir.clone();
+    let dir = log.dir.clone();
     log.producers = ProducerTable::new(log.first_base_offset());
     for offset in snapshots.range(..=log.end_offset).rev() {
         let path = log.location.segment_path(*offset, FileKind::Snapshot);
-        // An earlier call has removed it if it was damaged.
-        let Some(bytes) = read_if_exists(&shared.files, &path)? else { continue };
+        // An earlier call may have removed this snapshot as corrupt.
+        let Some(bytes) = read_if_exists(&dir.files, &path)? else { continue };
         if let Some(producers) = snapshot::decode(&bytes) {
             log.producers = ProducerTable::new(*offset);
             producers.into_iter().for_each(|(id, producer)| log.producers.restore(id, producer));
@@ -516,42 +528,44 @@ pub(super) fn rebuild_producers(
             break;
         }
         tracing::warn!(file = %path.display(), "snapshot of producers is damaged, it is removed");
-        shared.files.remove_file(&path).context("remove", &path)?;
+        dir.files.remove_file(&path).context("remove", &path)?;
     }
     let from = log.producers.end_offset;
     let sealed = log.sealed.iter().filter(|s| s.next_base_offset > from);
-    let mut pieces: Vec<_> = sealed.map(|s| (s.file.clone(), s.size_bytes)).collect();
-    pieces.push((log.active.file.clone(), log.active.size_bytes));
+    let mut segments: Vec<_> = sealed.map(|s| (s.file.clone(), s.size_bytes)).collect();
+    segments.push((log.active.file.clone(), log.active.size_bytes));
     if from < log.end_offset {
-        pieces.iter().try_for_each(|(file, size)| replay_segment(log, file, *size, from))?;
+        segments.iter().try_for_each(|(file, size)| replay_segment(log, file, *size, from))?;
     }
     log.producers.end_offset = log.end_offset;
     Ok(())
 }
 
-/// Finds again what a snapshot leaves out: the batches before the last one of each producer, of which
-/// a retry may still come when the answers were lost with the broker.
+/// Restores each producer's recent batches from the log, since a snapshot stores only the last one.
+/// A client may still retry any of them if the responses were lost in the restart.
 fn restore_recent_batches(log: &mut Log, snapshot_offset: Offset) -> Result<(), DiskError> {
     if log.producers.by_id.is_empty() {
         return Ok(());
     }
-    let mut missing = LOOKBACK_INDEX_ENTRIES;
-    let mut pieces = Vec::new();
+    let mut remaining_entries = LOOKBACK_INDEX_ENTRIES;
+    let mut segments = Vec::new();
     if log.active.base_offset() < snapshot_offset {
-        let (position, found) = log.active.lookback_position(snapshot_offset, missing);
-        missing -= found;
-        pieces.push((log.active.file.clone(), position, log.active.size_bytes));
+        let (position, entry_count) =
+            log.active.lookback_position(snapshot_offset, remaining_entries);
+        remaining_entries -= entry_count;
+        segments.push((log.active.file.clone(), position, log.active.size_bytes));
     }
     for sealed in log.sealed.iter().rev().filter(|s| s.base_offset() < snapshot_offset) {
-        if missing == 0 || pieces.len() == BATCHES_RETAINED {
+        if remaining_entries == 0 || segments.len() == BATCHES_RETAINED {
             break;
         }
-        let (position, found) = sealed.lookback_position(snapshot_offset, missing)?;
-        missing -= found;
-        pieces.push((sealed.file.clone(), position, sealed.size_bytes));
+        let (position, entry_count) =
+            sealed.lookback_position(snapshot_offset, remaining_entries)?;
+        remaining_entries -= entry_count;
+        segments.push((sealed.file.clone(), position, sealed.size_bytes));
     }
     let mut tail = ProducerTable::new(NO_OFFSET);
-    for (file, position, end) in pieces.into_iter().rev() {
+    for (file, position, end) in segments.into_iter().rev() {
         apply_data_batches(&mut tail, HeaderReader::new(&file, position, end)?, snapshot_offset)?;
         file.close();
     }
@@ -572,7 +586,7 @@ fn apply_data_batches(
                 }
             }
             Ok(_) => return Ok(()),
-            // Who reads it is told; here it only means that less is known.
+            // A fetch of these bytes reports the corruption; here it only limits the lookback.
             Err(error) if error.is_corruption() => return Ok(()),
             Err(error) => return Err(error),
         }

@@ -1,7 +1,7 @@
-//! One partition's log: a chain of segments, the producers that wrote to it, the epochs of its
-//! leaders. Owned by its partition, under one lock.
-//! Invariant: offsets are dense at the end: a batch gets the end offset and moves it by its count;
-//! state changes after the write, and only if it succeeded.
+//! The log of one partition: its segments, producer state and leader epochs, and the append path.
+//!
+//! Invariants: an appended batch starts at the log end offset and advances it by its record count.
+//! In-memory state changes only after the write has succeeded.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::common::{LeaderEpoch, NO_TIMESTAMP, Offset, VerificationGuard};
 use crate::env::{Files, OpenMode, Random};
 use crate::protocol::batch::{BatchHeader, CheckedBatch, EndTxnMarker, HEADER_BYTES, records};
 
-/// What a topic's configuration says to the log engine; changes reach running logs.
+/// The topic settings that affect storage. Changes apply to open logs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogConfig {
     /// `segment.bytes`
@@ -38,7 +38,7 @@ pub struct LogConfig {
     pub segment_index_bytes: u32,
     /// `index.interval.bytes`
     pub index_interval_bytes: u32,
-    /// `cleanup.policy` has `compact`: holes in the offsets are no damage.
+    /// `cleanup.policy` includes `compact`, so offset gaps do not indicate corruption.
     pub compacted: bool,
     /// `preallocate`
     pub preallocate: bool,
@@ -58,7 +58,7 @@ impl Default for LogConfig {
     }
 }
 
-/// What all logs of a directory share.
+/// The resources shared by all logs of one log directory.
 pub(super) struct LogDirContext {
     pub files: Files,
     pub random: Random,
@@ -66,51 +66,52 @@ pub(super) struct LogDirContext {
     /// `producer.id.expiration.ms`
     pub producer_expiration_ms: AtomicI64,
     pub reserve: DiskReserve,
-    /// The sum of their [`Preallocation`]s.
+    /// The total size of the logs' [`Preallocation`]s.
     pub preallocated_bytes: AtomicU64,
 }
 
-/// Where an appended batch stands.
+/// The result of an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogAppendInfo {
     pub base_offset: Offset,
     pub last_offset: Offset,
-    /// The broker's time where the topic has LogAppendTime, else -1.
+    /// The broker's timestamp if the topic uses LogAppendTime, otherwise -1. For a duplicate, it is
+    /// the largest timestamp of the original batch.
     pub log_append_time: i64,
-    /// A retry: nothing was written, the offsets are those of the first time. It is to be answered
-    /// once they are committed.
+    /// The batch was a retry: nothing was written, and the offsets are those of the original. The
+    /// response must still wait until they are committed.
     pub is_duplicate: bool,
-    /// A new segment was begun: [`Log::plan_flush`] up to its base offset is due.
+    /// A new segment was started. The caller should flush up to its base offset.
     pub rolled: bool,
 }
 
+/// The log of one partition. Its owner guards it with the partition lock.
 pub struct Log {
     pub(super) dir: Arc<LogDirContext>,
     pub(super) location: Arc<LogLocation>,
     pub(super) config: Arc<ArcSwap<LogConfig>>,
-    /// By base offset. Copied when it changes, so that readers keep theirs.
+    /// The sealed segments by base offset. The list is copy-on-write, so readers keep a snapshot.
     pub(super) sealed: Arc<Vec<Arc<SealedSegment>>>,
     pub(super) active: ActiveSegment,
     pub(super) preallocation: Option<Preallocation>,
     pub(super) producers: ProducerTable,
     pub(super) epochs: LeaderEpochs,
-    /// What their file says.
+    /// The content of the leader epoch checkpoint.
     pub(super) checkpointed_epochs: LeaderEpochs,
     pub(super) start_offset: Offset,
     pub(super) end_offset: Offset,
-    /// All data below it is durable.
+    /// All records below this offset are durable.
     pub(super) durable_until: Offset,
-    /// Base offset of the first segment of which not all is durable: data, indexes, and the
-    /// snapshot behind it.
+    /// The base offset of the first segment whose data, indexes or closing snapshot are unsynced.
     pub(super) unsynced_from: Offset,
-    /// Files were made or removed since the directory was synced.
+    /// Files were created or removed since the partition directory was last synced.
     pub(super) dir_unsynced: bool,
-    /// Batches from it on were written or looked at in this life of the process; those below are
-    /// looked at when they are read.
+    /// Batches from this offset on were written or recovered by this process. Older ones have their
+    /// CRCs verified when first read.
     pub(super) verified_from: Offset,
     /// `partition.metadata` was never synced.
     pub(super) metadata_unsynced: bool,
-    /// Snapshot files that no flush has made durable yet, ascending.
+    /// The offsets of the producer snapshots that are not yet durable, in ascending order.
     pub(super) snapshots_unsynced: Vec<Offset>,
 }
 
@@ -120,7 +121,7 @@ impl Log {
         self.start_offset
     }
 
-    /// The first offset on this disk; differs from the start once older data is remote.
+    /// The first offset stored locally. It differs from the start offset only with remote storage.
     pub fn local_start_offset(&self) -> Offset {
         self.start_offset.max(self.first_base_offset())
     }
@@ -130,21 +131,22 @@ impl Log {
         self.end_offset
     }
 
-    /// All data below it is durable.
+    /// All records below this offset are durable.
     pub fn durable_until(&self) -> Offset {
         self.durable_until
     }
 
-    /// A start after a crash scans the segment that holds it, and all later ones; so it lies inside
-    /// the first segment whose indexes are not durable, though all its data may be. (At its end it
-    /// would lie in the next one as soon as the log rolls.)
+    /// The offset whose segment, with all later ones, must be scanned after a crash.
+    ///
+    /// It lies inside the first segment whose indexes are not durable, even if all its data is.
+    /// That segment's end offset would not do, because it belongs to the next segment after a roll.
     pub fn recovery_point(&self) -> Offset {
         let unsynced = self.sealed.iter().find(|s| s.base_offset() >= self.unsynced_from);
         let next = unsynced.map_or(self.end_offset, |segment| segment.next_base_offset);
         self.durable_until.min((next - 1).max(self.first_base_offset()))
     }
 
-    /// Bytes of all segments.
+    /// The total size of the data files.
     pub fn size_bytes(&self) -> u64 {
         let sealed: u64 = self.sealed.iter().map(|s| u64::from(s.size_bytes)).sum();
         sealed + u64::from(self.active.size_bytes)
@@ -154,7 +156,6 @@ impl Log {
         self.sealed.len() + 1
     }
 
-    /// Base offset of the segment that is appended to.
     pub fn active_base_offset(&self) -> Offset {
         self.active.base_offset()
     }
@@ -163,7 +164,7 @@ impl Log {
         &self.producers
     }
 
-    /// For verifications to begin (KIP-890).
+    /// Gives access for starting a transaction verification (KIP-890).
     pub fn producers_mut(&mut self) -> &mut ProducerTable {
         &mut self.producers
     }
@@ -172,90 +173,87 @@ impl Log {
         &self.epochs
     }
 
-    /// The epoch that wrote `offset`.
+    /// The leader epoch in which `offset` was written.
     pub fn epoch_for_offset(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.epochs.epoch_for_offset(offset)
     }
 
-    /// See [`LeaderEpochs::end_of`].
+    /// See [`LeaderEpochs::end_offset_for`].
     pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         self.epochs.end_offset_for(epoch, self.end_offset)
     }
 
-    /// A new leader writes from the end on.
+    /// Starts a new leader epoch at the log end offset.
     pub fn assign_epoch(&mut self, epoch: LeaderEpoch) {
         self.epochs.assign(epoch, self.end_offset);
     }
 
-    /// The first offset that a read-committed consumer must wait for; `None`: nothing is open. Of a
-    /// transaction whose first records were deleted it is the log start.
+    /// The first offset that read-committed consumers must wait for, or `None` if no transaction is
+    /// pending. It is never below the log start offset.
     pub fn first_unstable_offset(&mut self, high_watermark: Offset) -> Option<Offset> {
         let first = self.producers.first_unstable_offset(high_watermark);
         first.map(|first| first.max(self.start_offset))
     }
 
-    /// Forgets producers that have been silent for `producer.id.expiration.ms`.
+    /// Removes producers that have been idle for `producer.id.expiration.ms`.
     pub fn expire_producers(&mut self, now_ms: i64) {
         self.producers.expire(now_ms, self.dir.producer_expiration_ms.load(Ordering::Relaxed));
     }
 
-    /// Appends a client's batch, or finds that it is a retry.
-    /// - `append_time`: the broker's time for LogAppendTime; `None` for CreateTime.
-    /// - Cost: one vectored write, no allocation.
+    /// Appends a client's batch unless it is a duplicate, with one vectored write and no
+    /// allocation. `append_time` is the broker's time for LogAppendTime and `None` for CreateTime.
     ///
     /// # Errors
-    /// [`StorageError::Client`] before anything is written; [`StorageError::Disk`] with nothing
-    /// appended.
+    /// [`StorageError::Client`] or [`StorageError::Disk`]. Nothing is appended in either case.
     pub fn append(
         &mut self,
         batch: &CheckedBatch,
-        proof: VerificationGuard,
+        guard: VerificationGuard,
         leader_epoch: LeaderEpoch,
         now_ms: i64,
         append_time: Option<i64>,
     ) -> Result<LogAppendInfo, StorageError> {
         if batch.header.has_producer_id() {
-            if let Some(seen) = self.producers.find_duplicate(&batch.header) {
+            if let Some(original) = self.producers.find_duplicate(&batch.header) {
                 return Ok(LogAppendInfo {
-                    base_offset: seen.base_offset(),
-                    last_offset: seen.last_offset,
-                    log_append_time: seen.timestamp,
+                    base_offset: original.base_offset(),
+                    last_offset: original.last_offset,
+                    log_append_time: original.timestamp,
                     is_duplicate: true,
                     rolled: false,
                 });
             }
-            self.producers.check(&batch.header, AppendOrigin::Client, proof)?;
+            self.producers.check(&batch.header, AppendOrigin::Client, guard)?;
         }
         let path = || self.active.file.path(FileKind::Log);
         self.dir.reserve.charge(batch.bytes.len(), path)?;
         self.write(batch, None, leader_epoch, now_ms, append_time)
     }
 
-    /// Appends a coordinator's batch, plain or transactional, if it was made for the log's end.
+    /// Appends a coordinator's batch, plain or transactional, if the log ends at `expected_base`.
     ///
     /// # Errors
-    /// [`StorageError::Moved`], and those of [`Log::append`].
+    /// [`StorageError::EndOffsetMismatch`], and the errors of [`Log::append`].
     pub fn append_journal(
         &mut self,
         batch: &CheckedBatch,
         expected_base: Offset,
-        proof: VerificationGuard,
+        guard: VerificationGuard,
         leader_epoch: LeaderEpoch,
         now_ms: i64,
     ) -> Result<LogAppendInfo, StorageError> {
         self.check_end_offset(expected_base)?;
         if batch.header.has_producer_id() {
-            self.producers.check(&batch.header, AppendOrigin::Coordinator, proof)?;
+            self.producers.check(&batch.header, AppendOrigin::Coordinator, guard)?;
         }
         self.write(batch, None, leader_epoch, now_ms, None)
     }
 
-    /// Appends the batch of a transaction marker.
-    /// - `expected_base`: where it must stand, if that matters.
-    /// - `transaction_version`: level of `transaction.version` that its epoch goes by.
+    /// Appends a transaction marker. If `expected_base` is given, the log must end there.
+    /// `transaction_version` is the `transaction.version` level whose epoch rules apply.
     ///
     /// # Errors
-    /// [`StorageError::Moved`], and those of [`Log::append`].
+    /// [`StorageError::EndOffsetMismatch`], and the errors of [`Log::append`].
     pub fn append_marker(
         &mut self,
         batch: &CheckedBatch,
@@ -275,15 +273,15 @@ impl Log {
     }
 
     fn check_end_offset(&self, expected: Offset) -> Result<(), StorageError> {
-        let found = self.end_offset;
-        if expected == found {
+        let actual = self.end_offset;
+        if expected == actual {
             Ok(())
         } else {
-            Err(StorageError::EndOffsetMismatch { expected, actual: found })
+            Err(StorageError::EndOffsetMismatch { expected, actual })
         }
     }
 
-    /// Writes a batch that may be written; a full disk is told.
+    /// Writes a validated batch, and logs when the disk becomes full or recovers.
     fn write(
         &mut self,
         batch: &CheckedBatch,
@@ -292,13 +290,13 @@ impl Log {
         now_ms: i64,
         append_time: Option<i64>,
     ) -> Result<LogAppendInfo, StorageError> {
-        let written = self.write_at_end(batch, marker, leader_epoch, now_ms, append_time);
-        match &written {
+        let result = self.write_at_end(batch, marker, leader_epoch, now_ms, append_time);
+        match &result {
             Ok(_) => self.dir.reserve.report_if_recovered(),
             Err(StorageError::Disk(error)) => self.dir.reserve.report_if_full(error),
             Err(_) => {}
         }
-        written
+        result
     }
 
     fn write_at_end(
@@ -310,7 +308,7 @@ impl Log {
         append_time: Option<i64>,
     ) -> Result<LogAppendInfo, StorageError> {
         let base_offset = self.end_offset;
-        let front = batch.patched_header(base_offset, leader_epoch, append_time);
+        let header_bytes = batch.patched_header(base_offset, leader_epoch, append_time);
         let max_timestamp = append_time.unwrap_or(batch.max_timestamp);
         let header = BatchHeader { base_offset, leader_epoch, max_timestamp, ..batch.header };
         crate::invariant!(header.last_offset() >= base_offset, "offsets run back: {header:?}");
@@ -320,7 +318,7 @@ impl Log {
             return Err(LogClientError::BatchExceedsSegment { size_bytes, segment_bytes }.into());
         }
         let body = &batch.bytes[HEADER_BYTES..];
-        let rolled = self.write_batch((&front, body), &header, marker, now_ms, &config)?;
+        let rolled = self.write_batch((&header_bytes, body), &header, marker, now_ms, &config)?;
         Ok(LogAppendInfo {
             base_offset,
             last_offset: header.last_offset(),
@@ -330,33 +328,33 @@ impl Log {
         })
     }
 
-    /// Writes a batch whose header says where it stands; returns whether a segment was begun.
+    /// Writes a batch whose offsets are already assigned. Returns whether the log rolled.
     pub(super) fn write_batch(
         &mut self,
-        (front, body): (&[u8; HEADER_BYTES], &[u8]),
+        (header_bytes, body): (&[u8; HEADER_BYTES], &[u8]),
         header: &BatchHeader,
         marker: Option<EndTxnMarker>,
         now_ms: i64,
         config: &LogConfig,
     ) -> Result<bool, DiskError> {
-        let rolled = self.should_roll(config, front.len() + body.len(), header, now_ms)?;
+        let rolled = self.should_roll(config, header_bytes.len() + body.len(), header, now_ms)?;
         if rolled {
             self.roll(now_ms)?;
         }
-        let appending = BatchBounds::from(header);
-        self.active.append(front, body, &appending, config.index_interval_bytes)?;
+        let bounds = BatchBounds::from(header);
+        self.active.append(header_bytes, body, &bounds, config.index_interval_bytes)?;
         self.end_offset = header.next_offset();
         self.epochs.assign(header.leader_epoch, header.base_offset);
         self.active.write_full_index_chunks(&self.dir.files);
         self.preallocate(config);
-        if let Some((ended, stable)) = self.producers.apply(header, marker) {
-            self.active.index_completed_txn(&ended, stable);
+        if let Some((completed, last_stable_offset)) = self.producers.apply(header, marker) {
+            self.active.index_completed_txn(&completed, last_stable_offset);
         }
         Ok(rolled)
     }
 
-    /// Kafka's rule: by size, by the age of the first record, by full indexes, by offsets that no
-    /// longer fit four bytes.
+    /// Applies Kafka's rules: roll when the segment or an index is full, when relative offsets
+    /// would overflow, or when the first record is too old.
     fn should_roll(
         &mut self,
         config: &LogConfig,
@@ -368,31 +366,31 @@ impl Log {
         if active.size_bytes == 0 {
             return Ok(false);
         }
-        let after = u64::from(active.size_bytes) + size_bytes as u64;
+        let new_size_bytes = u64::from(active.size_bytes) + size_bytes as u64;
         let index_bytes = config.segment_index_bytes as usize;
-        let full = after > u64::from(config.segment_bytes).min(SEGMENT_BYTES_MAX)
+        let is_full = new_size_bytes > u64::from(config.segment_bytes).min(SEGMENT_BYTES_MAX)
             || active.offset_index.entries().len() >= index_bytes / 8
             || active.time_index.entries().len() + 1 >= index_bytes / 12
             || header.last_offset() - active.base_offset() > i64::from(i32::MAX);
-        if full {
+        if is_full {
             return Ok(true);
         }
-        let waited_ms = active.age_ms(now_ms, header.max_timestamp)?;
-        Ok(waited_ms > config.segment_ms - active.jitter_ms)
+        let age_ms = active.age_ms(now_ms, header.max_timestamp)?;
+        Ok(age_ms > config.segment_ms - active.jitter_ms)
     }
 
-    /// Seals the active segment and begins a new one at the end offset. The snapshot of producers
-    /// at that point is what a later recovery begins with. An empty active segment stays.
+    /// Seals the active segment, unless it is empty, and starts a new one at the log end offset.
+    /// Also writes the producer snapshot from which recovery of the new segment would start.
     ///
     /// # Errors
-    /// [`DiskError`]; the log is then as it was.
+    /// [`DiskError`]; the log is then unchanged.
     pub fn roll(&mut self, now_ms: i64) -> Result<(), DiskError> {
         if self.active.size_bytes == 0 {
             return Ok(());
         }
-        let shared = self.dir.clone();
+        let dir = self.dir.clone();
         self.release_preallocation();
-        self.active.complete_indexes(&shared.files)?;
+        self.active.complete_indexes(&dir.files)?;
         self.write_snapshot()?;
         let next = self.create_segment(self.end_offset, now_ms)?;
         let old = std::mem::replace(&mut self.active, next);
@@ -402,54 +400,52 @@ impl Log {
         Ok(())
     }
 
-    /// Makes the files of an empty segment. What an earlier failed try left is cut to nothing.
+    /// Creates an empty segment, truncating any file left by an earlier failed attempt.
     pub(super) fn create_segment(
         &mut self,
         base_offset: Offset,
         now_ms: i64,
     ) -> Result<ActiveSegment, DiskError> {
-        let shared = &self.dir;
-        let (place, cache) = (self.location.clone(), shared.fd_cache.clone());
-        let file = SegmentFiles::new(shared.files.clone(), place, base_offset, cache);
+        let dir = &self.dir;
+        let (location, cache) = (self.location.clone(), dir.fd_cache.clone());
+        let file = SegmentFiles::new(dir.files.clone(), location, base_offset, cache);
         let path = file.path(FileKind::Log);
-        let made =
-            shared.fd_cache.open_with_eviction(|| shared.files.open(&path, OpenMode::Create));
-        let made = made.context("create", &path)?;
-        made.set_len(0).context("truncate", &path)?;
+        let created = dir.fd_cache.open_with_eviction(|| dir.files.open(&path, OpenMode::Create));
+        let created = created.context("create", &path)?;
+        created.set_len(0).context("truncate", &path)?;
         self.dir_unsynced = true;
         Ok(ActiveSegment::empty(file, now_ms, self.random_jitter_ms()))
     }
 
     pub(super) fn random_jitter_ms(&self) -> i64 {
         let config = self.config.load();
-        let most = config.segment_jitter_ms.min(config.segment_ms).max(0) as u64;
-        if most == 0 { 0 } else { self.dir.random.below(most) as i64 }
+        let jitter_max_ms = config.segment_jitter_ms.min(config.segment_ms).max(0) as u64;
+        if jitter_max_ms == 0 { 0 } else { self.dir.random.below(jitter_max_ms) as i64 }
     }
 
-    /// Writes the producers' state at the end offset, unless that snapshot is there.
+    /// Writes a producer snapshot at the log end offset, unless it already exists.
     pub(super) fn write_snapshot(&mut self) -> Result<(), DiskError> {
         if self.producers.snapshot_offset >= self.producers.end_offset {
             return Ok(());
         }
         let offset = self.producers.end_offset;
         let path = self.location.segment_path(offset, FileKind::Snapshot);
-        let count = self.producers.by_id.iter().map(|(id, producer)| (*id, producer));
-        let content = snapshot::encode(count);
-        let written =
-            self.dir.fd_cache.open_with_eviction(|| self.dir.files.write(&path, &content));
-        written.context("write", &path)?;
+        let producers = self.producers.by_id.iter().map(|(id, producer)| (*id, producer));
+        let content = snapshot::encode(producers);
+        let result = self.dir.fd_cache.open_with_eviction(|| self.dir.files.write(&path, &content));
+        result.context("write", &path)?;
         self.producers.snapshot_offset = offset;
         self.snapshots_unsynced.push(offset);
         self.dir_unsynced = true;
         Ok(())
     }
 
-    /// What must be synced so that all below `until` (usually the active segment's base after a
-    /// roll, or the end) survives a crash. Run it without the lock, then [`Log::flushed`], or
-    /// [`Log::not_flushed`] to plan it again.
+    /// Plans a flush of everything below `until`, usually the log end offset or, after a roll, the
+    /// active segment's base offset. Run the plan without the partition lock, then call
+    /// [`Log::complete_flush`] or [`Log::abort_flush`].
     ///
     /// # Errors
-    /// [`DiskError`] of writing the epochs' file.
+    /// [`DiskError`] if the leader epoch checkpoint cannot be written.
     pub fn plan_flush(&mut self, until: Offset) -> Result<FlushPlan, DiskError> {
         let mut plan = FlushPlan::for_log(&self.location);
         plan.until = until;
@@ -472,31 +468,32 @@ impl Log {
         plan.files.extend(plan.snapshots.iter().map(name));
         if std::mem::take(&mut self.metadata_unsynced) {
             plan.files.push(PARTITION_METADATA.into());
-            // The log's own name too: whoever made it may not have come to that yet.
+            // The log's creator may not have synced the parent directory yet.
             plan.dirs.extend(self.location.dir().parent().map(Path::to_path_buf));
         }
         plan.syncs_partition_dir |= std::mem::take(&mut self.dir_unsynced);
         Ok(plan)
     }
 
-    /// An epoch that wrote nothing yet is not worth a file: the next leader's would replace it.
+    /// Adds the leader epoch checkpoint to `plan` if it has changed. An epoch without records is
+    /// left out, because the next epoch would replace it anyway.
     fn plan_epoch_checkpoint(&mut self, plan: &mut FlushPlan) -> Result<(), DiskError> {
-        let mut written = self.epochs.clone();
-        written.truncate_from_end(self.end_offset);
-        if written == self.checkpointed_epochs {
+        let mut epochs = self.epochs.clone();
+        epochs.truncate_from_end(self.end_offset);
+        if epochs == self.checkpointed_epochs {
             return Ok(());
         }
         let name = format!("{EPOCH_CHECKPOINT}.tmp");
         let temporary = self.location.file_path(&name);
-        self.dir.files.write(&temporary, &written.encode()).context("write", &temporary)?;
+        self.dir.files.write(&temporary, &epochs.encode()).context("write", &temporary)?;
         plan.files.push(name.clone().into());
         plan.renames.push((name.into(), EPOCH_CHECKPOINT.into()));
         plan.syncs_partition_dir = true;
-        plan.previous_epochs = Some(std::mem::replace(&mut self.checkpointed_epochs, written));
+        plan.previous_epochs = Some(std::mem::replace(&mut self.checkpointed_epochs, epochs));
         Ok(())
     }
 
-    /// The plan has run. One plan of a log may be under way at a time.
+    /// Records that `plan` succeeded. Only one plan per log may be in flight at a time.
     pub fn complete_flush(&mut self, plan: &FlushPlan) {
         self.durable_until = self.durable_until.max(plan.until.min(self.end_offset));
         let synced_until = plan.synced_until.min(self.active.base_offset());
@@ -504,7 +501,7 @@ impl Log {
         self.snapshots_unsynced.retain(|offset| !plan.snapshots.contains(offset));
     }
 
-    /// The plan did not run to its end: the next one has to do all of it.
+    /// Records that `plan` failed, so that the next plan repeats all of its work.
     pub fn abort_flush(&mut self, plan: &FlushPlan) {
         self.dir_unsynced |= plan.syncs_partition_dir;
         self.metadata_unsynced |=
@@ -514,10 +511,10 @@ impl Log {
         }
     }
 
-    /// Makes all that is appended durable, under the lock.
+    /// Flushes the whole log without releasing the partition lock.
     ///
     /// # Errors
-    /// [`DiskError`]; as [`FlushPlan::run`].
+    /// The same as [`FlushPlan::run`].
     pub fn flush(&mut self) -> Result<(), DiskError> {
         let plan = self.plan_flush(self.end_offset)?;
         plan.run(&self.dir.files).inspect_err(|_| self.abort_flush(&plan))?;
@@ -525,16 +522,16 @@ impl Log {
         Ok(())
     }
 
-    /// Leaves all files as a clean start finds them; nothing may be appended after it. The plan is
-    /// to be run before the directory is marked clean.
+    /// Completes the indexes and the snapshot for a clean shutdown; no append may follow. The
+    /// returned plan must run before the directory is marked clean.
     ///
     /// # Errors
     /// [`DiskError`]; the directory must then not be marked clean.
     pub fn close(&mut self) -> Result<FlushPlan, DiskError> {
         self.release_preallocation();
         self.write_snapshot()?;
-        let shared = self.dir.clone();
-        let completed = self.active.complete_indexes(&shared.files)?;
+        let dir = self.dir.clone();
+        let completed = self.active.complete_indexes(&dir.files)?;
         let mut plan = self.plan_flush(self.end_offset)?;
         if completed {
             plan.files.extend(self.active.file.index_file_names());
@@ -547,7 +544,7 @@ impl Log {
     }
 }
 
-/// The marker in a control batch that ends a transaction; `None` for any other batch.
+/// Returns the marker of a control batch that ends a transaction, or `None` for any other batch.
 pub(super) fn parse_txn_marker(
     header: &BatchHeader,
     bytes: impl FnOnce() -> bytes::Bytes,

@@ -1,5 +1,7 @@
-//! One log directory: whose it is, the logs in it, its checkpoints, its clean mark.
-//! Invariant: one process at a time; the clean mark stands only while all in it is durable.
+//! One log directory: opening and formatting it, creating and deleting logs, and clean shutdown.
+//!
+//! Invariants: only one process uses a directory at a time. The clean shutdown marker is written
+//! only after everything else in the directory is durable.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -25,26 +27,25 @@ use super::small_files::{CLEAN_SHUTDOWN, CleanShutdownMarker, encode_partition_m
 use crate::common::{BrokerId, Offset, TopicId, TopicPartition, format_uuid};
 use crate::env::{FileLock, Files, Random};
 
-/// Stands while a failure of this directory is to be seen to by the next start.
+/// The file that tells the next startup that this directory had an I/O failure.
 pub(super) const FAILURE_MARKER: &str = ".ottla_failed";
 pub const META_PROPERTIES: &str = "meta.properties";
 
-/// Who opens a directory.
+/// The cluster and node that a log directory must belong to.
 #[derive(Debug, Clone)]
 pub struct LogDirOwner {
-    /// `None`: whatever the directory says, or a new one for a fresh directory.
+    /// `None` accepts the stored cluster id, or generates one for a new directory.
     pub cluster_id: Option<String>,
     pub node_id: BrokerId,
 }
 
-/// Limits of a directory.
+/// The settings of a log directory.
 #[derive(Debug, Clone)]
 pub struct LogDirOptions {
-    /// Segments that are open at once, at most.
     pub open_segments_max: usize,
-    /// `ottla.disk.reserve.bytes`; 0: none is kept.
+    /// `ottla.disk.reserve.bytes`: 0 disables the reserve, and `None` selects the default.
     pub reserve_bytes: Option<u64>,
-    /// Kafka has left it, and this is the first start here: it keeps another order of writes.
+    /// This is the first startup on a directory from Kafka, which orders its writes differently.
     pub written_by_kafka: bool,
 }
 
@@ -54,42 +55,41 @@ impl Default for LogDirOptions {
     }
 }
 
-/// A deleted log whose files are still there.
+/// A deleted log whose files have not been removed yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeletedLog {
     pub(super) dir: PathBuf,
 }
 
-/// A log directory, held by this process. Shared by all its partitions.
+/// An open, locked log directory, shared by all its partitions.
 pub struct LogDir {
     pub(super) path: PathBuf,
     meta: MetaProperties,
     directory_id: Uuid,
     pub(super) written_by_kafka: bool,
     pub(super) context: Arc<LogDirContext>,
-    /// Partition directories were made or renamed since the last sync.
+    /// Partition directories were created or renamed since the last sync.
     pub(super) unsynced: AtomicBool,
-    /// What the checkpoint files hold, so that an unchanged one is not written again.
+    /// The current content of each checkpoint file, used to skip unchanged ones.
     checkpoint_cache: Mutex<BTreeMap<&'static str, Vec<u8>>>,
-    /// One writer of checkpoints at a time, and none after a clean stop.
+    /// Serializes checkpoint writers, and stops them after a clean shutdown.
     is_closed: Mutex<bool>,
     _lock: FileLock,
 }
 
 impl LogDir {
-    /// Takes the directory, making it if it is not there (two fsyncs then; one after a stop that
-    /// was not clean).
+    /// Combines [`LockedDir::acquire`] and [`LockedDir::open`].
     ///
     /// # Errors
-    /// [`OperatorFault`] when it is another's, in use, or no log directory; [`DiskError`].
+    /// The errors of both.
     pub fn open(
         files: &Files,
         random: &Random,
         path: &Path,
-        identity: &LogDirOwner,
+        owner: &LogDirOwner,
         options: &LogDirOptions,
     ) -> Result<Self, StorageError> {
-        LockedDir::acquire(files, path, identity)?.open(random, identity, options)
+        LockedDir::acquire(files, path, owner)?.open(random, owner, options)
     }
 
     pub fn path(&self) -> &Path {
@@ -100,7 +100,7 @@ impl LogDir {
         &self.meta.cluster_id
     }
 
-    /// Sets `producer.id.expiration.ms` for all logs here; it is a day until then.
+    /// Sets `producer.id.expiration.ms` for all logs in this directory. The default is one day.
     pub fn set_producer_expiration(&self, expiration_ms: i64) {
         self.context.producer_expiration_ms.store(expiration_ms, Ordering::Relaxed);
     }
@@ -109,11 +109,11 @@ impl LogDir {
         self.directory_id
     }
 
-    /// Makes the directory and first segment of a partition. Durable with
-    /// [`LogDir::sync_created`], once for a batch of partitions.
+    /// Creates a partition's directory and first segment. One call of [`LogDir::sync_entries`]
+    /// makes any number of new directories durable.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub fn create_log(
         &self,
         partition: &TopicPartition,
@@ -126,8 +126,9 @@ impl LogDir {
         self.create_log_in(dir, topic_id, config, (0, now_ms))
     }
 
-    /// The path for a new log of `partition`. An earlier one may still be there, if a full disk or
-    /// a shortage kept it from being renamed; its records must not become the new one's.
+    /// Returns the path for a new log of `partition`, first renaming any non-empty predecessor to a
+    /// stray directory. A deleted log can still be there if a transient error prevented its rename,
+    /// and the new log must not inherit its records.
     pub(super) fn vacate_partition_dir(
         &self,
         partition: &TopicPartition,
@@ -152,7 +153,7 @@ impl LogDir {
         let content = encode_partition_metadata(topic_id);
         self.context.files.write(&metadata, content.as_bytes()).context("write", &metadata)?;
         self.unsynced.store(true, Ordering::Relaxed);
-        let opening = LogLoader {
+        let loader = LogLoader {
             dir: self.context.clone(),
             location: Arc::new(LogLocation::new(dir)),
             config,
@@ -163,30 +164,30 @@ impl LogDir {
             written_by_kafka: false,
             now_ms,
         };
-        opening.load()
+        loader.load()
     }
 
-    /// Gives a log that had none (or whose file a crash emptied) its topic id.
+    /// Writes the topic id of a log whose `partition.metadata` is missing or unusable.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub fn set_topic_id(&self, log: &mut Log, topic_id: TopicId) -> Result<(), DiskError> {
         let path = log.location.file_path(PARTITION_METADATA);
         let content = encode_partition_metadata(topic_id);
-        // The one that is there may be whole but for a bit; a torn one would pass for never flushed.
+        // The write must be atomic: recovery takes a torn file to mean the log was never flushed.
         self.context.files.write_atomic(&path, content.as_bytes()).context("write", &path)?;
         log.metadata_unsynced = true;
         Ok(())
     }
 
-    /// Makes the creations and deletions of partitions so far durable: one fsync, or none.
+    /// Makes all partition creations and deletions so far durable, with at most one fsync.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub fn sync_entries(&self) -> Result<(), DiskError> {
         if self.unsynced.swap(false, Ordering::Relaxed) {
             let synced = self.context.files.sync_dir(&self.path).context("sync", &self.path);
-            // After a shortage the next call has it to do.
+            // After a transient error the next call must sync again.
             self.unsynced
                 .fetch_or(synced.as_ref().is_err_and(DiskError::is_transient), Ordering::Relaxed);
             synced?;
@@ -194,11 +195,11 @@ impl LogDir {
         Ok(())
     }
 
-    /// Takes a log out of the directory by a rename; its files go with [`LogDir::remove`]. Readers
-    /// that hold its segments go on.
+    /// Renames a log to a `-delete` directory. Readers that hold its segments can continue;
+    /// [`LogDir::remove_deleted`] removes the files later.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub fn delete_log(
         &self,
         partition: &TopicPartition,
@@ -210,17 +211,17 @@ impl LogDir {
     pub(super) fn rename_to_deleted(
         &self,
         partition: &TopicPartition,
-        place: &LogLocation,
+        location: &LogLocation,
     ) -> Result<DeletedLog, DiskError> {
         let name = deleted_dir_name(partition, self.context.random.uuid());
-        self.retire_dir(place, &name).map(|dir| DeletedLog { dir })
+        self.retire_dir(location, &name).map(|dir| DeletedLog { dir })
     }
 
-    /// Takes a log out of the directory by a rename, under a name that ends with `-stray`; nobody
-    /// but its owner ever removes it. Returns where it is.
+    /// Renames a log to a `-stray` directory, which only the operator removes. Returns the new
+    /// path.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub fn mark_stray(&self, partition: &TopicPartition, log: &Log) -> Result<PathBuf, DiskError> {
         self.rename_to_stray(partition, &log.location)
     }
@@ -228,32 +229,32 @@ impl LogDir {
     pub(super) fn rename_to_stray(
         &self,
         partition: &TopicPartition,
-        place: &LogLocation,
+        location: &LogLocation,
     ) -> Result<PathBuf, DiskError> {
-        self.retire_dir(place, &stray_dir_name(partition, self.context.random.uuid()))
+        self.retire_dir(location, &stray_dir_name(partition, self.context.random.uuid()))
     }
 
-    fn retire_dir(&self, place: &LogLocation, name: &str) -> Result<PathBuf, DiskError> {
+    fn retire_dir(&self, location: &LogLocation, name: &str) -> Result<PathBuf, DiskError> {
         let to = self.path.join(name);
         let rename = |from: &Path| self.context.files.rename(from, &to).context("rename", from);
-        place.relocate(&to, true, rename)?;
+        location.relocate(&to, true, rename)?;
         self.unsynced.store(true, Ordering::Relaxed);
         Ok(to)
     }
 
-    /// Removes the files of a deleted log (after `file.delete.delay.ms`).
+    /// Removes the files of a deleted log. The caller first waits for `file.delete.delay.ms`.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub fn remove_deleted(&self, deleted: &DeletedLog) -> Result<(), DiskError> {
         self.context.files.remove_dir_all(&deleted.dir).context("remove", &deleted.dir)
     }
 
-    /// The last step of a clean stop, with the plans of [`Log::close`] of every log: makes all
-    /// durable, then marks the directory clean. `rows` are of after the close.
+    /// Finishes a clean shutdown: runs the plans from [`Log::close`] of every log, then writes the
+    /// checkpoints and the clean shutdown marker. `rows` must reflect the closed logs.
     ///
     /// # Errors
-    /// [`DiskError`]; the directory is then not marked, and the next start scans.
+    /// [`DiskError`]; no marker is written then, and the next startup runs recovery.
     pub fn close_cleanly(
         &self,
         plans: &[FlushPlan],
@@ -275,17 +276,17 @@ impl LogDir {
         run_flush_plans(&self.context.files, plans)?;
         let mut plan = FlushPlan::default();
         self.plan_checkpoints(rows, &mut plan)?;
-        // Renamed last of the directory's files, so that it never stands without the others.
-        let mark = CleanShutdownMarker::new(broker_epoch).encode();
-        self.plan_replacement(CLEAN_SHUTDOWN, mark.as_bytes(), &mut plan)?;
+        // The marker is renamed last, so that it never exists without the checkpoints.
+        let marker = CleanShutdownMarker::new(broker_epoch).encode();
+        self.plan_replacement(CLEAN_SHUTDOWN, marker.as_bytes(), &mut plan)?;
         plan.run(&self.context.files)
     }
 
-    /// A file that could not be synced may still be read from the page cache, as long as this boot
-    /// lasts: the next start is told not to believe that.
+    /// Tells the next startup not to trust unflushed data. Until the host reboots, data whose fsync
+    /// failed can still be read from the page cache as if it were on disk.
     pub fn write_failure_marker(&self) {
         let path = self.path.join(FAILURE_MARKER);
-        // Not synced: with the page cache the reason goes too.
+        // The marker needs no sync, because it matters only as long as the page cache survives.
         if let Err(error) = self.context.files.write(&path, b"") {
             tracing::warn!(file = %path.display(), %error, "the next start is not told of the failure");
         }
@@ -303,14 +304,15 @@ impl LogDir {
 }
 
 impl LockedDir {
-    /// Opens the directory, making it ours if it is nobody's. What it costs says [`LogDir::open`].
+    /// Opens the directory, creating and formatting it if necessary. Formatting costs two fsyncs,
+    /// and opening after an unclean shutdown costs one.
     ///
     /// # Errors
-    /// [`DiskError`]; [`OperatorFault::InUse`] when it was made by another process meanwhile.
+    /// [`DiskError`], or [`LogDirError::InUse`] if another process created it in the meantime.
     pub fn open(
         self,
         random: &Random,
-        identity: &LogDirOwner,
+        owner: &LogDirOwner,
         options: &LogDirOptions,
     ) -> Result<LogDir, StorageError> {
         let Self { files, path, lock, meta, .. } = self;
@@ -322,19 +324,20 @@ impl LockedDir {
             }
         };
         let mut meta = meta.unwrap_or_else(|| MetaProperties {
-            cluster_id: identity.cluster_id.clone().unwrap_or_else(|| format_uuid(random.uuid())),
-            node_id: identity.node_id,
+            cluster_id: owner.cluster_id.clone().unwrap_or_else(|| format_uuid(random.uuid())),
+            node_id: owner.node_id,
             directory_id: None,
         });
         let directory_id = match meta.directory_id {
             Some(id) => {
-                // A killed start may have left it, or the directory beside it, to the page cache.
+                // A killed startup may have left the entries of `meta.properties` and the metadata
+                // log's directory in the page cache only.
                 if !files.exists(&path.join(CLEAN_SHUTDOWN)) {
                     files.sync_dir(&path).context("sync", &path)?;
                 }
                 id
             }
-            // A new directory, or one of before Kafka 3.7.
+            // The directory is new, or was formatted by Kafka before 3.7.
             None => {
                 let id = random.uuid();
                 meta.directory_id = Some(id);
@@ -364,11 +367,10 @@ impl LockedDir {
     }
 }
 
-/// `None`: there is no such file.
 pub(super) fn read_if_exists(files: &Files, path: &Path) -> Result<Option<Vec<u8>>, DiskError> {
     match files.read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        outcome => outcome.context("read", path).map(Some),
+        result => result.context("read", path).map(Some),
     }
 }
 
@@ -379,19 +381,21 @@ fn malformed_file_error(path: &Path, error: MalformedFileError) -> LogDirError {
 pub(super) fn check_owner(
     dir: &Path,
     bytes: &[u8],
-    identity: &LogDirOwner,
+    owner: &LogDirOwner,
 ) -> Result<MetaProperties, LogDirError> {
     let text = String::from_utf8_lossy(bytes);
     let path = dir.join(META_PROPERTIES);
     let meta = MetaProperties::decode(&text).map_err(|error| malformed_file_error(&path, error))?;
     let dir = dir.to_owned();
-    if let Some(asked) = identity.cluster_id.as_ref().filter(|asked| **asked != meta.cluster_id) {
-        let (found, asked) = (meta.cluster_id, asked.clone());
-        return Err(LogDirError::ClusterIdMismatch { dir, stored: found, expected: asked });
+    if let Some(expected) =
+        owner.cluster_id.as_ref().filter(|expected| **expected != meta.cluster_id)
+    {
+        let (stored, expected) = (meta.cluster_id, expected.clone());
+        return Err(LogDirError::ClusterIdMismatch { dir, stored, expected });
     }
-    if meta.node_id != identity.node_id {
-        let (found, asked) = (meta.node_id.0, identity.node_id.0);
-        return Err(LogDirError::NodeIdMismatch { dir, stored: found, expected: asked });
+    if meta.node_id != owner.node_id {
+        let (stored, expected) = (meta.node_id.0, owner.node_id.0);
+        return Err(LogDirError::NodeIdMismatch { dir, stored, expected });
     }
     Ok(meta)
 }

@@ -1,5 +1,4 @@
-//! Behaviours of a log directory: whose it is, what a start and a stop cost, what each kind of
-//! stop leaves.
+//! Tests of a log directory: ownership, the cost of startup and shutdown, and recovery.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,10 +15,10 @@ use crate::env::{FileOp, Random};
 
 fn open_error(disk: &TestDisk, cluster: &str, node: i32) -> LogDirError {
     let cluster_id = Some(cluster.to_owned());
-    let identity = LogDirOwner { cluster_id, node_id: BrokerId(node) };
+    let owner = LogDirOwner { cluster_id, node_id: BrokerId(node) };
     let options = LogDirOptions::default();
-    match LogDir::open(&disk.files, &Random::seeded(1), &disk.path, &identity, &options) {
-        Err(StorageError::LogDir(fault)) => fault,
+    match LogDir::open(&disk.files, &Random::seeded(1), &disk.path, &owner, &options) {
+        Err(StorageError::LogDir(rejection)) => rejection,
         Err(error) => panic!("{error}"),
         Ok(_) => panic!("opened"),
     }
@@ -53,9 +52,9 @@ fn a_foreign_or_locked_directory_is_rejected_with_a_clear_message() {
 fn an_unformatted_directory_with_foreign_files_is_rejected() {
     let disk = TestDisk::new(small_config());
     disk.files.write(&disk.path.join("thesis.tex"), b"years of work").unwrap();
-    let fault = open_error(&disk, "cluster", 1);
+    let rejection = open_error(&disk, "cluster", 1);
     assert_eq!(
-        fault,
+        rejection,
         LogDirError::NotALogDirectory { dir: disk.path.clone(), file_name: "thesis.tex".into() }
     );
     disk.files.remove_file(&disk.path.join("thesis.tex")).unwrap();
@@ -121,21 +120,21 @@ fn only_a_clean_shutdown_marker_of_the_last_broker_epoch_is_trusted() {
     let table = [
         // last registered epoch  trusted
         (Some(7),                 true),
-        (Some(8),                 false), // the mark's removal was lost in a crash
+        (Some(8),                 false), // a crash undid the marker's removal
         (None,                    false),
     ];
-    for (last, trusted) in table {
+    for (last_epoch, trusted) in table {
         let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         fill(&mut log, 20);
         disk.shut_down(dir, log);
         let dir = disk.open().unwrap();
-        let loaded = disk.load(&dir, last);
+        let loaded = disk.load(&dir, last_epoch);
         assert_eq!(
             (loaded.had_clean_shutdown, loaded.logs[0].log.end_offset()),
             (trusted, 20),
-            "{last:?}"
+            "{last_epoch:?}"
         );
         assert_eq!(loaded.logs[0].high_watermark, 20);
         drop(dir);
@@ -153,9 +152,9 @@ fn a_clean_start_reads_the_tail_only_and_scans_nothing() {
         append(&mut log, &producer_batch(1, 0, at, 1, false)).unwrap();
     }
     assert!(log.segment_count() > 1);
-    let damaged = disk.path.join("orders-0/00000000000000000000.log");
+    let corrupt = disk.path.join("orders-0/00000000000000000000.log");
     disk.shut_down(dir, log);
-    let file = disk.files.open(&damaged, crate::env::OpenMode::ReadWrite).unwrap();
+    let file = disk.files.open(&corrupt, crate::env::OpenMode::ReadWrite).unwrap();
     file.write_all_at(&[&[0xff; 100]], 1_000).unwrap();
     let (_dir, mut log) = disk.reopen(Some(7));
     assert_eq!((log.end_offset(), log.durable_until()), (2_000, 2_000));
@@ -174,17 +173,17 @@ fn a_clean_start_reads_the_tail_only_and_scans_nothing() {
 
 #[test]
 fn a_retry_of_any_of_the_last_five_batches_is_known_after_a_restart() {
-    for (how, rolls) in [("clean", 0), ("crash", 1), ("crash", 4)] {
+    for (shutdown, rolls) in [("clean", 0), ("crash", 1), ("crash", 4)] {
         let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         for at in 0..40 {
             if at >= 40 - rolls {
-                log.roll(NOW).unwrap(); // those before it stand behind a snapshot
+                log.roll(NOW).unwrap(); // the snapshot now covers the earlier batches
             }
             append(&mut log, &producer_batch(1, 0, at, 1, false)).unwrap();
         }
-        let (_dir, mut log) = restart(&disk, how, dir, log);
+        let (_dir, mut log) = restart(&disk, shutdown, dir, log);
         for at in 35..40 {
             let retry = log
                 .append(
@@ -195,14 +194,19 @@ fn a_retry_of_any_of_the_last_five_batches_is_known_after_a_restart() {
                     None,
                 )
                 .unwrap();
-            assert!(retry.is_duplicate && retry.base_offset == i64::from(at), "{how}: {at}");
+            assert!(retry.is_duplicate && retry.base_offset == i64::from(at), "{shutdown}: {at}");
         }
     }
 }
 
-/// Ends the log by a clean stop, a kill, or a crash after a flush, and opens it again.
-fn restart(disk: &TestDisk, how: &str, dir: LogDir, mut log: super::Log) -> (LogDir, super::Log) {
-    let last = match how {
+/// Reopens the log after a clean shutdown, a kill, or a flush followed by a crash.
+fn restart(
+    disk: &TestDisk,
+    shutdown: &str,
+    dir: LogDir,
+    mut log: super::Log,
+) -> (LogDir, super::Log) {
+    let last_epoch = match shutdown {
         "clean" => {
             disk.shut_down(dir, log);
             Some(7)
@@ -220,24 +224,28 @@ fn restart(disk: &TestDisk, how: &str, dir: LogDir, mut log: super::Log) -> (Log
             None
         }
     };
-    disk.reopen(last)
+    disk.reopen(last_epoch)
 }
 
 #[test]
 fn the_same_log_comes_back_after_a_clean_stop_a_kill_and_a_crash_after_a_flush() {
-    for how in ["clean", "kill", "crash"] {
+    for shutdown in ["clean", "kill", "crash"] {
         let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         for at in 0..40 {
             append(&mut log, &producer_batch(1, 0, at, 1, false)).unwrap();
         }
-        let (want, size_bytes) = (contents(&log, 0), log.size_bytes());
+        let (expected, size_bytes) = (contents(&log, 0), log.size_bytes());
         let (epochs, times) = (log.epochs().clone(), log.max_timestamp().unwrap());
-        let (_dir, mut log) = restart(&disk, how, dir, log);
-        assert_eq!((contents(&log, 0), log.size_bytes()), (want, size_bytes), "{how}");
-        assert_eq!((log.epochs(), log.max_timestamp().unwrap()), (&epochs, times), "{how}");
-        assert_eq!(append(&mut log, &producer_batch(1, 0, 40, 1, false)).unwrap(), 40, "{how}");
+        let (_dir, mut log) = restart(&disk, shutdown, dir, log);
+        assert_eq!((contents(&log, 0), log.size_bytes()), (expected, size_bytes), "{shutdown}");
+        assert_eq!((log.epochs(), log.max_timestamp().unwrap()), (&epochs, times), "{shutdown}");
+        assert_eq!(
+            append(&mut log, &producer_batch(1, 0, 40, 1, false)).unwrap(),
+            40,
+            "{shutdown}"
+        );
     }
 }
 
@@ -254,14 +262,14 @@ fn recovery_rebuilds_identical_indexes() {
         let read = |name: String| (disk.files.read(&dir.join(&name)).unwrap(), name);
         names.map(read).collect::<Vec<_>>()
     };
-    let want = files(&disk);
-    for (_, name) in want.iter().filter(|(_, name)| name.ends_with("index")) {
+    let expected = files(&disk);
+    for (_, name) in expected.iter().filter(|(_, name)| name.ends_with("index")) {
         disk.files.write(&disk.path.join("orders-0").join(name), b"damaged").unwrap();
     }
     disk.files.remove_file(&disk.path.join("recovery-point-offset-checkpoint")).unwrap();
     let (dir, log) = disk.reopen(None);
     disk.shut_down(dir, log);
-    assert_eq!(files(&disk), want);
+    assert_eq!(files(&disk), expected);
 }
 
 #[test]
@@ -279,7 +287,7 @@ fn missing_or_corrupt_auxiliary_files_are_rebuilt() {
             for at in 0..30 {
                 append(&mut log, &producer_batch(1, 0, at, 1, false)).unwrap();
             }
-            let want = contents(&log, 0);
+            let expected = contents(&log, 0);
             disk.shut_down(dir, log);
             let path = disk.path.join("orders-0").join(name);
             match content {
@@ -287,7 +295,7 @@ fn missing_or_corrupt_auxiliary_files_are_rebuilt() {
                 None => disk.files.remove_file(&path).unwrap(),
             }
             let (_dir, log) = disk.reopen(Some(7));
-            assert_eq!(contents(&log, 0), want, "{name}: {content:?}");
+            assert_eq!(contents(&log, 0), expected, "{name}: {content:?}");
             assert_eq!(log.epoch_for_offset(29), Some(EPOCH), "{name}: {content:?}");
             let producer = log.producers().iter().next().map(|(_, p)| p.last_sequence());
             assert_eq!(producer, Some(29), "{name}: {content:?}");
@@ -321,14 +329,14 @@ fn loading_ignores_other_directories_and_reports_deleted_logs() {
 fn a_log_that_lost_its_topic_id_becomes_stray_only_if_it_was_never_flushed() {
     #[rustfmt::skip]
     let table = [
-        // flushed  partition.metadata         kept
+        // flushed  partition.metadata         loaded
         (false,     &b""[..],                  false),
         (false,     b"version: 0\ntopic_id: T", false),
         (false,     &[0; 43],                  false),
-        (false,     &[b'?'; 43],               true), // not torn but damaged
+        (false,     &[b'?'; 43],               true), // corrupt rather than torn
         (true,      b"",                       true),
     ];
-    for (flushed, metadata, kept) in table {
+    for (flushed, metadata, is_loaded) in table {
         let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
@@ -341,11 +349,11 @@ fn a_log_that_lost_its_topic_id_becomes_stray_only_if_it_was_never_flushed() {
         drop(log);
         let mut loaded = disk.load(&dir, None);
         let found = (loaded.logs.len(), loaded.deleted.len());
-        assert_eq!(found, (usize::from(kept), 0), "{flushed} {metadata:?}");
+        assert_eq!(found, (usize::from(is_loaded), 0), "{flushed} {metadata:?}");
         let names = disk.files.list(&disk.path).unwrap();
         let strays = names.iter().filter(|entry| entry.name.ends_with("-stray"));
-        assert_eq!(strays.count(), usize::from(!kept), "{flushed} {metadata:?}");
-        if kept {
+        assert_eq!(strays.count(), usize::from(!is_loaded), "{flushed} {metadata:?}");
+        if is_loaded {
             assert_eq!(loaded.logs[0].topic_id, None);
             dir.set_topic_id(&mut loaded.logs[0].log, topic_id()).unwrap();
             assert_eq!(disk.load(&dir, None).logs[0].topic_id, Some(topic_id()));
@@ -355,14 +363,20 @@ fn a_log_that_lost_its_topic_id_becomes_stray_only_if_it_was_never_flushed() {
 
 #[test]
 fn an_empty_log_without_a_topic_id_is_deleted_unless_kafka_wrote_it() {
-    for (records, is_kafkas, found) in [(0, false, (0, 1)), (0, true, (1, 0)), (3, true, (1, 0))] {
+    for (records, written_by_kafka, found) in
+        [(0, false, (0, 1)), (0, true, (1, 0)), (3, true, (1, 0))]
+    {
         let disk = TestDisk::new(small_config());
         let mut dir = disk.open().unwrap();
         fill(&mut disk.create(&dir), records);
         disk.files.remove_file(&disk.path.join("orders-0/partition.metadata")).unwrap();
-        dir.written_by_kafka = is_kafkas;
+        dir.written_by_kafka = written_by_kafka;
         let loaded = disk.load(&dir, None);
-        assert_eq!((loaded.logs.len(), loaded.deleted.len()), found, "{records} {is_kafkas}");
+        assert_eq!(
+            (loaded.logs.len(), loaded.deleted.len()),
+            found,
+            "{records} {written_by_kafka}"
+        );
     }
 }
 
@@ -400,7 +414,7 @@ fn files_left_by_a_killed_startup_are_durable_after_the_next_startup() {
     assert!(calls > 4, "{calls}");
 }
 
-/// Whoever makes a log syncs the directory that holds it later and elsewhere.
+/// The log's creator syncs the parent directory separately, and possibly later.
 #[test]
 fn the_first_flush_of_a_log_makes_its_directory_entry_durable() {
     let disk = TestDisk::new(small_config());
@@ -414,23 +428,22 @@ fn the_first_flush_of_a_log_makes_its_directory_entry_durable() {
     assert_eq!(log.end_offset(), 3);
 }
 
-/// The housekeeping, the cleaner and moves between directories write them when they come to it, and
-/// so does who makes a log anew whose name is in them.
+/// Housekeeping, the cleaner, directory moves and log creation all write checkpoints independently.
 #[test]
 fn checkpoints_can_be_written_concurrently() {
     let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     let log = disk.create(&dir);
-    let together = std::sync::Barrier::new(3);
+    let barrier = std::sync::Barrier::new(3);
     let write = |from: i64| {
-        together.wait();
+        barrier.wait();
         for at in from..from + 3_000 {
             let row = CheckpointRow { recovery_point: at, high_watermark: at, ..row(&log) };
             dir.write_checkpoints([row]).unwrap();
         }
     };
-    let make_anew = || {
-        together.wait();
+    let recreate = || {
+        barrier.wait();
         for _ in 0..3_000 {
             dir.delete_log(&partition(), &disk.create(&dir)).unwrap();
         }
@@ -438,7 +451,7 @@ fn checkpoints_can_be_written_concurrently() {
     std::thread::scope(|scope| {
         scope.spawn(|| write(0));
         scope.spawn(|| write(10_000));
-        scope.spawn(make_anew);
+        scope.spawn(recreate);
     });
 }
 
@@ -470,7 +483,7 @@ fn an_interrupted_cleaning_is_finished_or_undone() {
     let bases: Vec<i64> = log.segments().iter().map(|segment| segment.base_offset).collect();
     disk.shut_down(dir, log);
     let at = |base: i64, suffix: &str| disk.path.join(format!("orders-0/{base:020}{suffix}"));
-    // The first two segments were made into one that holds the first one's batches.
+    // The swap file merges the first two segments, without the second one's first batch.
     let content = disk.files.read(&at(bases[0], ".log")).unwrap();
     let second = disk.files.read(&at(bases[1], ".log")).unwrap();
     let merged = [&content[..], &second[second.len() / 7..]].concat();
@@ -479,8 +492,8 @@ fn an_interrupted_cleaning_is_finished_or_undone() {
     disk.files.write(&at(bases[2], ".index.deleted"), b"").unwrap();
     let (_dir, log) = disk.reopen(Some(7));
     let read: Vec<i64> = contents(&log, 0).into_iter().map(|(offset, _)| offset).collect();
-    let want: Vec<i64> = (0..30).filter(|offset| *offset != bases[1]).collect();
-    assert_eq!(read, want);
+    let expected: Vec<i64> = (0..30).filter(|offset| *offset != bases[1]).collect();
+    assert_eq!(read, expected);
     for name in disk.files.list(Path::new("/data/orders-0")).unwrap() {
         assert!(!name.name.ends_with("swap") && !name.name.ends_with("cleaned"), "{}", name.name);
     }
@@ -513,7 +526,7 @@ fn a_segment_that_rolled_at_the_recovery_point_is_not_trusted_before_its_files_a
         append(&mut log, &producer_batch(1, 0, 0, 1, false)).unwrap();
         log.flush().unwrap();
         dir.write_checkpoints([row(&log)]).unwrap();
-        log.roll(NOW).unwrap(); // exactly at what is durable: index and snapshot are not
+        log.roll(NOW).unwrap(); // the data is durable, but its index and snapshot are not
         append(&mut log, &batch(&[(NOW, "x")])).unwrap();
         drop((dir, log));
         disk.sim.kill();
@@ -565,11 +578,12 @@ fn a_changed_config_reaches_running_logs() {
     assert_eq!(log.segment_count(), 2);
 }
 
-/// The end of a sealed segment did not reach the disk, the next segment did. Before anything was
-/// ever compacted that is no hole of compaction; but who knows what Kafka did.
+/// A sealed segment lost its end while the next segment reached the disk. The gap cannot come from
+/// compaction unless a cleaner has run, which is always possible in a directory from Kafka.
 #[test]
 fn a_gap_before_the_first_checkpoint_truncates_the_log_unless_a_cleaner_has_run() {
-    for (cleaned, is_kafkas, end) in [(false, false, 4), (true, false, 9), (false, true, 9)] {
+    for (cleaned, written_by_kafka, end) in [(false, false, 4), (true, false, 9), (false, true, 9)]
+    {
         let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
@@ -586,13 +600,13 @@ fn a_gap_before_the_first_checkpoint_truncates_the_log_unless_a_cleaner_has_run(
         let bytes = disk.files.read(&first).unwrap();
         disk.files.write(&first, &bytes[..bytes.len() - size_bytes as usize / 5]).unwrap();
         let mut dir = disk.open().unwrap();
-        dir.written_by_kafka = is_kafkas;
+        dir.written_by_kafka = written_by_kafka;
         let log = &disk.load(&dir, None).logs[0].log;
-        assert_eq!(log.end_offset(), end, "a cleaner was at work: {cleaned} {is_kafkas}");
+        assert_eq!(log.end_offset(), end, "a cleaner was at work: {cleaned} {written_by_kafka}");
     }
 }
 
-/// The kernel takes pages that it could not write for written.
+/// After a failed fsync, the kernel marks the unwritten pages as clean.
 #[test]
 fn data_that_a_failed_fsync_left_in_the_page_cache_is_durable_after_a_restart() {
     let disk = TestDisk::new(small_config());

@@ -1,4 +1,4 @@
-//! Behaviours of a log: appending, rolling, reading, searching by time, trimming.
+//! Tests of a single log: appends, rolls, reads, timestamp search, truncation and flushes.
 
 use std::path::Path;
 
@@ -16,16 +16,16 @@ fn appended_records_are_read_back_across_segments() {
     let disk = TestDisk::new(small_config());
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
-    let mut want = Vec::new();
+    let mut expected = Vec::new();
     for at in 0..50 {
         let value = format!("value {at}");
         assert_eq!(append(&mut log, &batch(&[(NOW, &value), (NOW, "x")])).unwrap(), 2 * at);
-        want.extend([(2 * at, value), (2 * at + 1, "x".to_owned())]);
+        expected.extend([(2 * at, value), (2 * at + 1, "x".to_owned())]);
     }
     assert!(log.segment_count() > 5, "{}", log.segment_count());
-    assert_eq!(contents(&log, 0), want);
+    assert_eq!(contents(&log, 0), expected);
     for from in 0..100 {
-        assert_eq!(contents(&log, from), want[from as usize..], "from {from}");
+        assert_eq!(contents(&log, from), expected[from as usize..], "from {from}");
     }
     assert_eq!(log.size_bytes() % 2, 0);
 }
@@ -42,9 +42,9 @@ fn a_read_is_bounded_as_kip_74_says() {
         // from until max_bytes  min_one  read
         (0, 5, 10 * size,     false, 5 * size),
         (0, 5, 2 * size,      false, 2 * size),
-        (0, 5, 2 * size + 7,  false, 2 * size + 7), // the last may be cut, as Kafka does
+        (0, 5, 2 * size + 7,  false, 2 * size + 7), // the last batch may be partial
         (0, 5, size - 1,      false, 0),
-        (0, 5, size - 1,      true,  size), // the first comes whole
+        (0, 5, size - 1,      true,  size), // the first batch is returned whole
         (0, 5, 0,             true,  size),
         (0, 3, 10 * size,     true,  3 * size), // not above the high watermark
         (3, 3, 10 * size,     true,  0),
@@ -57,9 +57,11 @@ fn a_read_is_bounded_as_kip_74_says() {
         assert_eq!(slices.size_bytes(), read, "{row:?}");
         assert_eq!(slices.read().unwrap().len(), read, "{row:?}");
     }
-    for asked in [-1, 6] {
-        let fault = LogClientError::OffsetOutOfRange { offset: asked, start: 0, end: 5 };
-        assert!(matches!(log.read(asked, 5, 1, true), Err(StorageError::Client(f)) if f == fault));
+    for target in [-1, 6] {
+        let rejection = LogClientError::OffsetOutOfRange { offset: target, start: 0, end: 5 };
+        assert!(
+            matches!(log.read(target, 5, 1, true), Err(StorageError::Client(f)) if f == rejection)
+        );
     }
 }
 
@@ -87,8 +89,8 @@ fn the_header_is_patched_and_the_crc_stays_right() {
 #[test]
 fn a_log_rolls_by_size_time_index_and_not_when_empty() {
     let wide = LogConfig { index_interval_bytes: 0, ..LogConfig::default() };
-    let one = batch(&[(NOW, "x")]);
-    let size = one.bytes.len() as u32;
+    let single = batch(&[(NOW, "x")]);
+    let size = single.bytes.len() as u32;
     #[rustfmt::skip]
     let table = [
         // config, second batch at, segments after two and three batches
@@ -99,15 +101,15 @@ fn a_log_rolls_by_size_time_index_and_not_when_empty() {
         (LogConfig { segment_index_bytes: 8, ..wide.clone() },      NOW,     (2, 3)),
         (LogConfig { segment_ms: 0, ..wide },                       NOW - 5, (1, 1)),
     ];
-    for (at, (config, second, want)) in table.into_iter().enumerate() {
+    for (at, (config, second, expected)) in table.into_iter().enumerate() {
         let disk = TestDisk::new(config);
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
-        append(&mut log, &one).unwrap();
+        append(&mut log, &single).unwrap();
         append(&mut log, &batch(&[(second, "y")])).unwrap();
         let two = log.segment_count();
         append(&mut log, &batch(&[(second, "z")])).unwrap();
-        assert_eq!((two, log.segment_count()), want, "row {at}");
+        assert_eq!((two, log.segment_count()), expected, "row {at}");
         assert_eq!(contents(&log, 0).len(), 3, "row {at}");
     }
 }
@@ -118,7 +120,7 @@ fn a_log_rolls_where_offsets_no_longer_fit_the_index() {
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     append(&mut log, &batch(&[(NOW, "x")])).unwrap();
-    // As a compacted log of a leader would be copied: few records, far apart.
+    // A copy of a compacted log can have few records with offsets far apart.
     let mut far = batch(&[(NOW, "y")]);
     far.header.last_offset_delta = i32::MAX - 1;
     append(&mut log, &far).unwrap();
@@ -167,7 +169,7 @@ fn timestamp_lookup_finds_individual_records() {
         TestDisk::new(LogConfig { segment_bytes: 250, index_interval_bytes: 0, ..small_config() });
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
-    // Times go back and forth, within batches too.
+    // Timestamps are out of order, both across and within batches.
     for records in [
         [(100, "a"), (300, "b")],
         [(200, "c"), (250, "d")],
@@ -189,9 +191,9 @@ fn timestamp_lookup_finds_individual_records() {
         (600, Some((600, 6))),
         (601, None),
     ];
-    for (asked, want) in table {
-        let found = log.offset_for_timestamp(asked, 10).unwrap();
-        assert_eq!(found.map(|f| (f.timestamp, f.offset)), want, "at {asked}");
+    for (target, expected) in table {
+        let found = log.offset_for_timestamp(target, 10).unwrap();
+        assert_eq!(found.map(|f| (f.timestamp, f.offset)), expected, "at {target}");
     }
     assert_eq!(log.offset_for_timestamp(501, 6).unwrap(), None, "not committed yet");
     assert_eq!(log.max_timestamp().unwrap().map(|f| (f.timestamp, f.offset)), Some((600, 6)));
@@ -261,9 +263,9 @@ fn c001_a_retry_of_the_last_five_batches_gets_its_first_offset() {
     }
     for (sequence, count) in [(0, 1), (4, 2), (7, 1)] {
         let error = append(&mut log, &producer_batch(9, 0, sequence, count, false)).unwrap_err();
-        let refused =
+        let is_rejected =
             matches!(error, StorageError::Client(LogClientError::OutOfOrderSequence { .. }));
-        assert!(refused, "{sequence} × {count}: {error}");
+        assert!(is_rejected, "{sequence} × {count}: {error}");
     }
     assert_eq!(log.end_offset(), 6);
 }
@@ -278,10 +280,10 @@ fn a_transaction_whose_first_records_were_deleted_is_open_from_the_log_start_on(
     assert_eq!(log.first_unstable_offset(5), Some(3));
 }
 
-/// KIP-890: with a new epoch in each transaction the marker of the one before is told by its epoch.
+/// KIP-890: each transaction has a new epoch, which identifies the previous one's marker.
 #[test]
 fn a_marker_clears_only_the_verification_of_its_own_transaction() {
-    for (version, marked, outcome) in [(2, 1, true), (2, 2, false), (0, 1, false)] {
+    for (version, marker_epoch, is_accepted) in [(2, 1, true), (2, 2, false), (0, 1, false)] {
         let disk = TestDisk::new(small_config());
         let mut log = disk.create(&disk.open().unwrap());
         let next = super::VerificationEntry {
@@ -292,10 +294,10 @@ fn a_marker_clears_only_the_verification_of_its_own_transaction() {
             bumps_epoch: true,
         };
         log.producers_mut().start_verification(ProducerId(1), next);
-        log.append_marker(&marker(1, marked, true, 0), None, version, EPOCH, NOW).unwrap();
+        log.append_marker(&marker(1, marker_epoch, true, 0), None, version, EPOCH, NOW).unwrap();
         let first = producer_batch(1, 1, 0, 1, true);
         let appended = log.append(&first, VerificationGuard::Required(Some(7)), EPOCH, NOW, None);
-        assert_eq!(appended.is_ok(), outcome, "version {version}, epoch {marked}");
+        assert_eq!(appended.is_ok(), is_accepted, "version {version}, epoch {marker_epoch}");
     }
 }
 
@@ -312,12 +314,12 @@ fn a_journal_append_must_match_the_log_end_offset() {
     assert!(matches!(error, StorageError::EndOffsetMismatch { expected: 0, actual: 1 }), "{error}");
     append(&mut log, &producer_batch(1, 3, 0, 1, true)).unwrap();
     let fenced = log.append_marker(&marker(1, 2, true, 0), Some(2), 0, EPOCH, NOW).unwrap_err();
-    let want = LogClientError::StaleEpoch {
+    let expected = LogClientError::StaleEpoch {
         producer_id: ProducerId(1),
         sent: ProducerEpoch(2),
         current: ProducerEpoch(3),
     };
-    assert!(matches!(fenced, StorageError::Client(fault) if fault == want), "{fenced}");
+    assert!(matches!(fenced, StorageError::Client(rejection) if rejection == expected), "{fenced}");
     // A coordinator writes for a producer without sequences.
     log.append_journal(
         &producer_batch(1, 3, -1, 1, true),
@@ -352,7 +354,7 @@ fn a_failed_write_leaves_nothing_and_the_next_one_succeeds() {
 #[test]
 fn a_failed_roll_leaves_the_log_as_it_was() {
     // Each file operation of a roll fails once.
-    for (on, spare) in [
+    for (on, skipped_calls) in [
         (FileOp::Write, 0),
         (FileOp::Write, 1),
         (FileOp::Write, 2),
@@ -366,9 +368,9 @@ fn a_failed_roll_leaves_the_log_as_it_was() {
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         fill(&mut log, 4);
-        disk.sim.inject_fault(on, spare, 28);
+        disk.sim.inject_fault(on, skipped_calls, 28);
         let failed = log.roll(NOW).is_err();
-        assert!(failed, "{on:?} {spare} is not part of a roll");
+        assert!(failed, "{on:?} {skipped_calls} is not part of a roll");
         assert_eq!((log.segment_count(), log.end_offset()), (1, 4));
         log.roll(NOW).unwrap();
         append(&mut log, &batch(&[(NOW, "next")])).unwrap();
@@ -399,8 +401,8 @@ fn truncation_rolls_back_batches_producers_and_epochs() {
         assert!(!log.truncate_to(to, NOW).unwrap());
         assert_eq!((log.end_offset(), contents(&log, 0).len() as i64), (to, to));
         let latest = log.epochs().latest();
-        let want = (to > 0).then(|| LeaderEpoch((to as i32 - 1) / 10));
-        assert_eq!(latest, want, "to {to}");
+        let expected = (to > 0).then(|| LeaderEpoch((to as i32 - 1) / 10));
+        assert_eq!(latest, expected, "to {to}");
         let next = log.append(
             &producer_batch(1, 0, to as i32, 1, false),
             VerificationGuard::NotRequired,
@@ -436,14 +438,14 @@ fn reads_continue_while_the_log_rolls_and_is_deleted() {
     fill(&mut log, 10);
     let plan = log.plan_read(0, 10).unwrap();
     let slices = plan.locate(200, true).unwrap();
-    let held = slices.file_slice().unwrap();
+    let pinned = slices.file_slice().unwrap();
     fill(&mut log, 10);
     assert_eq!(decode_records(&slices.read().unwrap()).len(), 2);
     let deleted = dir.delete_log(&super::testing::partition(), &log).unwrap();
     assert_eq!(decode_records(&plan.locate(200, true).unwrap().read().unwrap()).len(), 2);
     dir.remove_deleted(&deleted).unwrap();
     let mut byte = [0];
-    held.file.read_exact_at(&mut byte, held.position).unwrap();
+    pinned.file.read_exact_at(&mut byte, pinned.position).unwrap();
     drop(log);
     assert!(disk.load(&dir, None).logs.is_empty());
 }
@@ -455,13 +457,13 @@ fn reading_a_removed_log_reports_deletion() {
     let mut log = disk.create(&dir);
     fill(&mut log, 30);
     let (early, late) = (log.plan_read(0, 30).unwrap(), log.plan_read(0, 30).unwrap());
-    let held = early.locate(200, true).unwrap();
+    let pinned = early.locate(200, true).unwrap();
     log.sealed.iter().for_each(|segment| segment.file.close());
     let deleted = dir.delete_log(&super::testing::partition(), &log).unwrap();
     dir.remove_deleted(&deleted).unwrap();
-    let told = late.locate(200, true).unwrap_err();
-    assert!(told.is_deleted(), "{told}");
-    assert_eq!(decode_records(&held.read().unwrap()).len(), 2, "what is open can be read");
+    let error = late.locate(200, true).unwrap_err();
+    assert!(error.is_deleted(), "{error}");
+    assert_eq!(decode_records(&pinned.read().unwrap()).len(), 2, "what is open can be read");
 }
 
 #[test]
@@ -471,16 +473,16 @@ fn reading_a_truncated_segment_reports_deletion() {
     let mut log = disk.create(&dir);
     fill(&mut log, 30);
     let plans = [log.plan_read(0, 30).unwrap(), log.plan_read(20, 30).unwrap()];
-    let held = plans[1].locate(200, true).unwrap();
+    let pinned = plans[1].locate(200, true).unwrap();
     log.sealed.iter().for_each(|segment| segment.file.close());
     log.truncate_to(10, NOW).unwrap();
     assert!(plans[1].locate(200, true).unwrap_err().is_deleted());
-    assert!(!decode_records(&held.read().unwrap()).is_empty(), "what is open can be read");
+    assert!(!decode_records(&pinned.read().unwrap()).is_empty(), "what is open can be read");
     log.sealed.iter().for_each(|segment| segment.file.close());
     log.truncate_fully(100, NOW).unwrap();
     assert!(plans[0].locate(200, true).unwrap_err().is_deleted());
-    let left = disk.files.list(Path::new("/data/orders-0")).unwrap();
-    assert!(left.iter().all(|entry| !entry.name.ends_with(".deleted")), "{left:?}");
+    let remaining = disk.files.list(Path::new("/data/orders-0")).unwrap();
+    assert!(remaining.iter().all(|entry| !entry.name.ends_with(".deleted")), "{remaining:?}");
 }
 
 #[test]
@@ -500,7 +502,7 @@ fn deleted_segments_are_renamed_and_stay_readable_until_removed() {
     assert_eq!((names(".log.deleted"), segments), (files - 1, files));
     assert_eq!(names(".index.deleted"), files - 1);
     assert!(!decode_records(&early.locate(200, true).unwrap().read().unwrap()).is_empty());
-    // The cache closes what is not used; its files can then no longer be opened.
+    // Evict the old segments from the cache, so that they cannot be read once removed.
     fill(&mut log, 60);
     (0..60).for_each(|at| drop(log.read(log.start_offset() + at, 200, 1, true)));
     deleted.remove().unwrap();
@@ -536,12 +538,12 @@ fn the_recovery_point_moves_only_by_a_flush() {
 
 #[test]
 fn a_failed_fsync_names_its_file_and_does_not_move_the_recovery_point() {
-    for spare in 0..5 {
+    for skipped_calls in 0..5 {
         let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         fill(&mut log, 20);
-        disk.sim.inject_fault(FileOp::Sync, spare, 5);
+        disk.sim.inject_fault(FileOp::Sync, skipped_calls, 5);
         let error = log.flush().unwrap_err();
         assert!(error.path.starts_with("/data/orders-0") && !error.is_full(), "{error}");
         assert_eq!((log.durable_until(), log.recovery_point()), (0, 0));
@@ -549,7 +551,7 @@ fn a_failed_fsync_names_its_file_and_does_not_move_the_recovery_point() {
     }
 }
 
-/// What happens to a log between a plan and its run.
+/// A named change to a log between planning a flush and running it.
 type Interference = (&'static str, fn(&LogDir, &mut Log));
 
 #[test]
@@ -557,15 +559,15 @@ fn a_flush_skips_files_deleted_since_it_was_planned() {
     let table: [Interference; 4] = [
         ("nothing", |_, _| {}),
         ("retention", |_, log| {
-            let gone = log.delete_segments_below(log.end_offset()).unwrap();
-            gone.remove().unwrap();
+            let deleted = log.delete_segments_below(log.end_offset()).unwrap();
+            deleted.remove().unwrap();
         }),
         ("the log is deleted", |dir, log| drop(dir.delete_log(&partition(), log).unwrap())),
         ("and its files are removed", |dir, log| {
             dir.remove_deleted(&dir.delete_log(&partition(), log).unwrap()).unwrap();
         }),
     ];
-    for (what, meanwhile) in table {
+    for (case, interfere) in table {
         let disk = TestDisk::new(small_config());
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
@@ -574,8 +576,8 @@ fn a_flush_skips_files_deleted_since_it_was_planned() {
         }
         assert!(log.segment_count() > 3);
         let plan = log.plan_flush(log.end_offset()).unwrap();
-        meanwhile(&dir, &mut log);
-        plan.run(&disk.files).unwrap_or_else(|error| panic!("{what}: {error}"));
+        interfere(&dir, &mut log);
+        plan.run(&disk.files).unwrap_or_else(|error| panic!("{case}: {error}"));
         log.complete_flush(&plan);
     }
 }

@@ -1,5 +1,7 @@
-//! `meta.properties`: whose directory it is. Java properties: `version`, `cluster.id`, `node.id`
-//! (`broker.id` in version 0) and `directory.id`. Ours begin with a comment that has a checksum.
+//! `meta.properties`, which identifies a log directory and its owner.
+//!
+//! It is a Java properties file with `version`, `cluster.id`, `node.id` (`broker.id` in version 0)
+//! and `directory.id`. Ottla adds a checksum in a leading comment.
 
 use uuid::Uuid;
 
@@ -11,7 +13,7 @@ use crate::common::{BrokerId, format_uuid, parse_uuid};
 pub struct MetaProperties {
     pub cluster_id: String,
     pub node_id: BrokerId,
-    /// `None` in files of before Kafka 3.7.
+    /// `None` in files written by Kafka before 3.7.
     pub directory_id: Option<Uuid>,
 }
 
@@ -25,40 +27,41 @@ impl MetaProperties {
         format!("{CRC_PREFIX}{:08x}\n{rows}", crc_of_rows(&rows))
     }
 
-    /// Reads what [`MetaProperties::encode`] or Kafka writes.
+    /// Parses a file written by Ottla or Kafka.
     ///
     /// # Errors
-    /// [`Malformed`]: a key is missing or its value is not what it must be.
+    /// [`MalformedFileError`] for a missing key, an invalid value or a checksum mismatch.
     pub fn decode(text: &str) -> Result<Self, MalformedFileError> {
         let mut version = None;
         let (mut cluster_id, mut node_id, mut directory_id) = (None, None, None);
-        // Some editors put a mark before the text.
+        // Some editors prepend a byte order mark.
         let text = text.trim_start_matches('\u{feff}');
-        for (at, line) in text.lines().enumerate() {
+        for (index, line) in text.lines().enumerate() {
             let line = line.trim_start();
             if let Some(crc) = line.strip_prefix(CRC_PREFIX)
                 && u32::from_str_radix(crc, 16) != Ok(crc_of_rows(text))
             {
-                let what = "the rows have another checksum than this line says; if they were \
+                let reason = "the rows have another checksum than this line says; if they were \
                             edited on purpose, remove it";
-                return Err(MalformedFileError { line: at + 1, reason: what.to_owned() });
+                return Err(MalformedFileError { line: index + 1, reason: reason.to_owned() });
             }
             if line.is_empty() || line.starts_with(['#', '!']) {
                 continue;
             }
-            let wrong = |what: &str| MalformedFileError { line: at + 1, reason: what.to_owned() };
+            let malformed =
+                |reason: &str| MalformedFileError { line: index + 1, reason: reason.to_owned() };
             let (key, value) =
-                line.split_once(['=', ':']).ok_or_else(|| wrong("no `key=value`"))?;
+                line.split_once(['=', ':']).ok_or_else(|| malformed("no `key=value`"))?;
             let value = unescape_value(value.trim());
             match key.trim() {
                 "version" => version = Some(value),
                 "cluster.id" => cluster_id = Some(value),
                 "node.id" | "broker.id" => {
-                    let id = value.parse().map_err(|_| wrong("the node id is not a number"))?;
+                    let id = value.parse().map_err(|_| malformed("the node id is not a number"))?;
                     node_id = Some(BrokerId(id));
                 }
                 "directory.id" => {
-                    let id = parse_uuid(&value).map_err(|error| wrong(&error.to_string()))?;
+                    let id = parse_uuid(&value).map_err(|error| malformed(&error.to_string()))?;
                     directory_id = Some(id);
                 }
                 _ => {}
@@ -80,10 +83,10 @@ impl MetaProperties {
     }
 }
 
-/// A comment to Kafka; a file without it is believed as it is.
+/// Starts the checksum line, which Kafka reads as a comment. The line is optional.
 const CRC_PREFIX: &str = "#crc32c=";
 
-/// CRC-32C of all rows but comments.
+/// The CRC-32C of all lines except comments.
 fn crc_of_rows(text: &str) -> u32 {
     let rows = text.lines().filter(|line| !line.starts_with('#'));
     rows.fold(0, |crc, row| {

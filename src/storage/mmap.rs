@@ -1,4 +1,4 @@
-//! Read-only mapping of sealed indexes: the only `unsafe` of the project.
+//! Read-only memory mapping of sealed indexes. This is the only `unsafe` code in the module.
 
 use std::io;
 use std::ops::Deref;
@@ -8,8 +8,7 @@ use crate::env::File;
 /// The bytes of a sealed index.
 pub(super) enum MappedIndex {
     Map(memmap2::Mmap),
-    /// Of a simulated file, of an empty one, which cannot be mapped, or where the system maps no
-    /// more for this process.
+    /// A copy, used for simulated files, for empty files and when `mmap` fails.
     Owned(Vec<u8>),
 }
 
@@ -17,17 +16,17 @@ impl MappedIndex {
     /// Maps the whole of `file`.
     ///
     /// # Errors
-    /// What the system says.
+    /// Any I/O error from reading the file.
     pub(super) fn new(file: &File) -> io::Result<Self> {
         let size_bytes = file.size_bytes()? as usize;
         let (Some(fd), 1..) = (file.as_fd(), size_bytes) else {
             return Self::read(file, size_bytes);
         };
-        // SAFETY: a mapping is sound while nobody shortens or writes the file. The file is an
-        // index of a sealed segment: this process, which holds the directory's lock, never writes
-        // or truncates one in place; it replaces the file after all maps of it are dropped from
-        // the cache, and deletes by unlink, which keeps the mapped pages. A bad sector could still
-        // end in SIGBUS; so indexes alone, disposable and small, are mapped, never data.
+        // SAFETY: the mapping is sound as long as the file is not modified or truncated. The file
+        // is a sealed segment's index, and this process, which holds the directory lock, never
+        // changes one in place: it replaces or deletes it by unlinking, which keeps the mapped
+        // pages valid. A bad sector could still raise SIGBUS, so only small, rebuildable indexes
+        // are mapped, never data.
         let map = unsafe { memmap2::Mmap::map(&fd) };
         map.map(Self::Map).or_else(|_| Self::read(file, size_bytes))
     }

@@ -1,10 +1,35 @@
-//! The log engine, in Kafka's on-disk format byte for byte.
-//! Lives here: log directories and their checkpoints, logs, segments and their indexes, what a log
-//! knows of producers and leader epochs, recovery. May not live here: the high watermark, who
-//! leads, waiting, sockets, Kafka error codes (`broker::border` maps [`StorageError`]).
-//! Invariants: what was acknowledged as durable is never lost; offsets are never given twice; a
-//! failed write is not in the log. All calls block; a log is owned by its partition, under one
-//! lock, and readers take a plan from it that they look up without the lock.
+//! The log storage engine, in Kafka's on-disk format byte for byte.
+//!
+//! All calls block. A [`Log`] is owned by its partition and guarded by the partition lock. Reads,
+//! flushes and compaction take a plan or a snapshot under that lock and do their I/O without it.
+//! `docs/data.md` describes the behaviour for operators, including everything a startup deletes.
+//!
+//! # Files
+//!
+//! - Log directory: `locked_dir` (lock and inspect), `log_dir` (create and delete logs, shut down),
+//!   `dir_checkpoints`, `disk_reserve`, `future_log` (moves between directories).
+//! - Startup: `load_dir` (all logs), then for each log `startup_cleanup`, `load` and, after a
+//!   crash, `recovery`. They use `reindex`, `producer_replay` and `foreign_records`.
+//! - Writing: `log` (append and roll), `producer_state`, `leader_epochs`, `flush`, `preallocation`,
+//!   `truncation` (at both ends), `clean` (compaction).
+//! - Reading: `view` (a snapshot of the segments), `read`, `aborted_txns`, `timestamp_search`,
+//!   `verification` (CRC checks on first read).
+//! - Segments: `segment` (the active one), `sealed_segment`, `segment_files`, `fd_cache`,
+//!   `batch_reader`, `mmap`.
+//! - File formats: `file_names`, `index`, `txn_index`, `producer_snapshot`, `checkpoint`,
+//!   `meta_properties`, `partition_metadata`, `clean_shutdown`.
+//!
+//! # Invariants
+//!
+//! - A record below [`Log::durable_until`] survives any crash, at the same offset.
+//! - A failed append leaves nothing in the log.
+//! - Startup never deletes data that it cannot account for. It leaves such data alone or renames it
+//!   to `…-stray`.
+//!
+//! # Out of scope
+//!
+//! High watermarks, leadership, waiting and scheduling belong to `replica`. Sockets belong to
+//! `net`, and `broker` maps [`StorageError`] to Kafka's error codes.
 
 mod aborted;
 mod checkpoint;

@@ -1,7 +1,6 @@
-//! The log engine against a simple model: a list of records. Whatever is appended, rolled,
-//! flushed, trimmed, stopped, killed or crashed, the log holds a prefix of the model that is no
-//! shorter than what was synced (after a crash) or all of it (after a kill or a clean stop), under
-//! the same offsets.
+//! Model-based tests of a log against a list of records. After any sequence of actions, the log
+//! must hold a prefix of the model at the same offsets: all flushed records after a crash, and all
+//! records after a kill or a clean shutdown.
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -15,9 +14,9 @@ use crate::env::FileOp;
 
 #[derive(Debug, Clone)]
 enum LogAction {
-    /// Records a batch.
+    /// Appends one batch with records of these sizes.
     Append(Vec<u8>),
-    /// One record by the idempotent producer.
+    /// Appends one record as the idempotent producer.
     Produce,
     Retry(u8),
     Roll,
@@ -52,13 +51,13 @@ fn any_action() -> impl Strategy<Value = LogAction> {
     ]
 }
 
-/// What the log must hold.
+/// The expected state of the log.
 #[derive(Default)]
 struct LogModel {
-    /// From offset 0 on; the producer's records are named by their sequence.
+    /// The record values, indexed by offset.
     records: Vec<String>,
     start: Offset,
-    /// All below it survives a crash.
+    /// All records below this offset must survive a crash.
     synced: Offset,
     /// Lower bound of the log start after a restart without a checkpoint.
     saved_start: Offset,
@@ -83,7 +82,7 @@ impl LogModel {
 
 struct LogHarness {
     disk: TestDisk,
-    /// `None` only while it is being opened anew.
+    /// `None` only during a restart.
     open: Option<(LogDir, Log)>,
     model: LogModel,
 }
@@ -106,8 +105,8 @@ impl LogHarness {
         &mut self.open.as_mut().expect("open").1
     }
 
-    fn apply(&mut self, step: &LogAction) {
-        match step {
+    fn apply(&mut self, action: &LogAction) {
+        match action {
             LogAction::Append(sizes) => self.append(sizes),
             LogAction::Produce => self.produce(),
             LogAction::Retry(which) => self.retry(*which),
@@ -140,7 +139,7 @@ impl LogHarness {
                 self.log().advance_start_offset(to).unwrap();
                 self.log().delete_segments_below(to).unwrap();
                 self.model.start = to;
-                // What is removed cannot come back; what is only below the start may.
+                // Deleted segments cannot return, but records merely below the start offset can.
                 let first = self.log().segments();
                 let first = first.first().map(|s| s.base_offset);
                 let first = first.unwrap_or(self.log().active_base_offset());
@@ -148,7 +147,8 @@ impl LogHarness {
             }
             LogAction::Truncate(at) => {
                 let to = self.model.end() - Offset::from(*at) % 5;
-                // Never below the log start (a high watermark is above it), batches of 3 included.
+                // Truncation never goes below the log start offset; a batch has up to three
+                // records.
                 if to >= self.model.start + 3 {
                     self.log().truncate_to(to, NOW).unwrap();
                     let end = self.log().end_offset();
@@ -156,16 +156,16 @@ impl LogHarness {
                     self.apply(&LogAction::Checkpoint);
                 }
             }
-            LogAction::FailedWrite(spare) => {
-                self.disk.sim.inject_fault(FileOp::Write, u64::from(*spare), 28);
-                for _ in 0..=*spare {
+            LogAction::FailedWrite(skipped_calls) => {
+                self.disk.sim.inject_fault(FileOp::Write, u64::from(*skipped_calls), 28);
+                for _ in 0..=*skipped_calls {
                     let value = format!("at {}", self.model.end());
                     if append(self.log(), &batch(&[(NOW, &value)])).is_ok() {
                         self.model.records.push(value);
                     }
                 }
             }
-            LogAction::Stop | LogAction::Kill | LogAction::Crash(_) => self.restart(step),
+            LogAction::Stop | LogAction::Kill | LogAction::Crash(_) => self.restart(action),
         }
     }
 
@@ -191,7 +191,7 @@ impl LogHarness {
         self.model.records.push("v".to_owned());
     }
 
-    /// A retry of the newest batch is always recognized; of an older one it is, or it is refused.
+    /// A retry of the newest batch must be recognized; an older one is recognized or rejected.
     fn retry(&mut self, which: u8) {
         let back = usize::from(which) % 7;
         let Some(at) = self.model.produced.len().checked_sub(back + 1) else { return };
@@ -212,10 +212,10 @@ impl LogHarness {
         assert_eq!(self.log().end_offset(), end);
     }
 
-    fn restart(&mut self, how: &LogAction) {
+    fn restart(&mut self, action: &LogAction) {
         let (dir, log) = self.open.take().expect("open");
         let mut last = None;
-        match how {
+        match action {
             LogAction::Stop => {
                 self.disk.shut_down(dir, log);
                 last = Some(7);
@@ -233,41 +233,41 @@ impl LogHarness {
         }
         self.open = Some(self.disk.reopen(last));
         let end = self.log().end_offset();
-        let least = match how {
+        let min_end = match action {
             LogAction::Crash(_) => self.model.synced,
             _ => self.model.end(),
         };
         assert!(
-            (least..=self.model.end()).contains(&end),
-            "{least} ≤ {end} ≤ {}",
+            (min_end..=self.model.end()).contains(&end),
+            "{min_end} ≤ {end} ≤ {}",
             self.model.end()
         );
         let start = self.log().start_offset();
         let (low, high) = (self.model.saved_start, self.model.start.max(self.model.saved_start));
-        let low = if matches!(how, LogAction::Crash(_)) { 0 } else { low };
+        let low = if matches!(action, LogAction::Crash(_)) { 0 } else { low };
         assert!((low..=high).contains(&start), "{low} ≤ {start} ≤ {high}");
         self.model.truncate(end);
         self.model.start = start;
         self.model.saved_start = self.model.saved_start.min(start);
-        // A log that lost all above its start begins there without knowing who wrote below it.
+        // A log that lost all records above its start offset also loses its producer state.
         let forgotten = self.log().producers().iter().next().is_none() && start == end;
-        if matches!(how, LogAction::Crash(_)) && forgotten {
+        if matches!(action, LogAction::Crash(_)) && forgotten {
             self.model.produced.clear();
         }
     }
 
-    fn check(&mut self, whole: bool) {
+    fn check(&mut self, check_records: bool) {
         let (start, end) = (self.model.start, self.model.end());
         assert_eq!((self.log().start_offset(), self.log().end_offset()), (start, end));
-        if !whole {
+        if !check_records {
             return;
         }
         let read = contents(self.log(), start);
-        let want = self.model.records[start as usize..].iter().cloned();
-        let want: Vec<(Offset, String)> = (start..).zip(want).collect();
-        assert_eq!(read, want);
-        let known = self.log().producers().iter().next().map(|(_, p)| p.last_sequence());
-        assert_eq!(known, self.model.produced.last().map(|(sequence, _)| *sequence));
+        let expected = self.model.records[start as usize..].iter().cloned();
+        let expected: Vec<(Offset, String)> = (start..).zip(expected).collect();
+        assert_eq!(read, expected);
+        let last_sequence = self.log().producers().iter().next().map(|(_, p)| p.last_sequence());
+        assert_eq!(last_sequence, self.model.produced.last().map(|(sequence, _)| *sequence));
     }
 }
 
@@ -279,17 +279,16 @@ proptest! {
     })]
 
     #[test]
-    fn the_log_matches_the_model(steps in proptest::collection::vec(any_action(), 1..60)) {
-        let mut world = LogHarness::new();
-        for step in &steps {
-            world.apply(step);
-            world.check(!matches!(step, LogAction::Append(_) | LogAction::Produce | LogAction::Retry(_)));
+    fn the_log_matches_the_model(actions in proptest::collection::vec(any_action(), 1..60)) {
+        let mut harness = LogHarness::new();
+        for action in &actions {
+            harness.apply(action);
+            harness.check(!matches!(action, LogAction::Append(_) | LogAction::Produce | LogAction::Retry(_)));
         }
-        world.check(true);
+        harness.check(true);
     }
 
-    /// A tail torn at any byte, or with any bit flipped, loses whole batches from there on and
-    /// nothing before.
+    /// Tearing the tail at any byte, or flipping any bit, loses that batch and the later ones only.
     #[test]
     fn a_torn_tail_is_truncated_at_the_first_invalid_batch(
         count in 1usize..12,
@@ -303,7 +302,7 @@ proptest! {
             append(&mut log, &batch(&[(NOW, &format!("record {at:02}"))])).unwrap();
         }
         dir.write_checkpoints([row(&log)]).unwrap();
-        let (size, want) = (log.size_bytes() as usize, contents(&log, 0));
+        let (size, expected) = (log.size_bytes() as usize, contents(&log, 0));
         drop((dir, log));
         disk.sim.kill();
         let path = disk.path.join("orders-0/00000000000000000000.log");
@@ -314,12 +313,12 @@ proptest! {
             None => bytes.truncate(at),
         }
         disk.files.write(&path, &bytes).unwrap();
-        let kept = at / (size / count);
+        let intact_count = at / (size / count);
         let (_dir, mut log) = disk.reopen(None);
         // The leader epoch (bytes 12 to 16) is outside the CRC, in Kafka's format as in ours.
         let in_epoch = flip.is_some() && (12..16).contains(&(at % (size / count)));
-        let end = if in_epoch { count } else { kept };
-        prop_assert_eq!(contents(&log, 0), &want[..end]);
+        let end = if in_epoch { count } else { intact_count };
+        prop_assert_eq!(contents(&log, 0), &expected[..end]);
         prop_assert_eq!(append(&mut log, &batch(&[(NOW, "next")])).unwrap(), end as Offset);
     }
 }

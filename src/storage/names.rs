@@ -1,4 +1,4 @@
-//! Names on disk: segment files by base offset, partition directories by topic and number.
+//! The names of segment files and partition directories, and the current location of a log.
 
 use std::path::{Path, PathBuf};
 use std::sync::{PoisonError, RwLock};
@@ -7,15 +7,15 @@ use uuid::Uuid;
 
 use crate::common::{Offset, TopicPartition};
 
-/// Longest name a file system takes.
+/// The longest file name that file systems accept.
 const NAME_BYTES_MAX: usize = 255;
-/// What deleted segment files wait under.
+/// Marks the files of a deleted segment until they are removed.
 pub(super) const DELETED_SUFFIX: &str = ".deleted";
-/// A segment that the cleaner writes, not whole yet.
+/// Marks a segment that the cleaner is still writing.
 pub(super) const CLEANED_SUFFIX: &str = ".cleaned";
-/// A cleaned segment that is whole and takes the place of those it was made from.
+/// Marks a complete cleaned segment that is about to replace its sources.
 pub(super) const SWAP_SUFFIX: &str = ".swap";
-/// A file that is written beside the one whose place it takes.
+/// Marks a file that will be renamed into place once it is complete.
 pub(super) const TMP_SUFFIX: &str = ".tmp";
 const FUTURE_DIR_SUFFIX: &str = "-future";
 const DELETE_DIR_SUFFIX: &str = "-delete";
@@ -23,14 +23,14 @@ const STRAY_DIR_SUFFIX: &str = "-stray";
 pub(super) const EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 pub(super) const PARTITION_METADATA: &str = "partition.metadata";
 
-/// A file of a segment, by its suffix.
+/// The kinds of files that are named after an offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum FileKind {
     Log,
     OffsetIndex,
     TimeIndex,
     TxnIndex,
-    /// State of producers before the segment's first record.
+    /// The producer state before the segment's first record.
     Snapshot,
 }
 
@@ -38,7 +38,7 @@ impl FileKind {
     pub(super) const ALL: [Self; 5] =
         [Self::Log, Self::OffsetIndex, Self::TimeIndex, Self::TxnIndex, Self::Snapshot];
 
-    /// What belongs to the segment's data; the data itself comes first.
+    /// The files that are renamed and removed together. The data file must come first.
     pub(super) const LOG_AND_INDEXES: [Self; 4] =
         [Self::Log, Self::OffsetIndex, Self::TimeIndex, Self::TxnIndex];
 
@@ -53,34 +53,34 @@ impl FileKind {
     }
 }
 
-/// `00000000000000000042.log`
+/// Formats a name such as `00000000000000000042.log`.
 pub(super) fn segment_file_name(base_offset: Offset, kind: FileKind) -> String {
     format!("{base_offset:020}{}", kind.suffix())
 }
 
-/// Reads what [`segment_file`] writes; `None` for any other name.
+/// The inverse of [`segment_file_name`]; returns `None` for any other name.
 pub(super) fn parse_segment_file(name: &str) -> Option<(Offset, FileKind)> {
     let (digits, suffix) = name.split_at_checked(20)?;
     let kind = FileKind::ALL.into_iter().find(|kind| kind.suffix() == suffix)?;
     digits.bytes().all(|byte| byte.is_ascii_digit()).then(|| digits.parse().ok())?.zip(Some(kind))
 }
 
-/// Whether a file of this name may be a log's own: another program's next to it are not.
+/// Returns whether a log could have created a file with this name.
 pub(super) fn is_log_file(name: &str) -> bool {
-    let aside = [DELETED_SUFFIX, CLEANED_SUFFIX, SWAP_SUFFIX, TMP_SUFFIX];
-    let name = aside.iter().find_map(|end| name.strip_suffix(end)).unwrap_or(name);
+    let suffixes = [DELETED_SUFFIX, CLEANED_SUFFIX, SWAP_SUFFIX, TMP_SUFFIX];
+    let name = suffixes.iter().find_map(|suffix| name.strip_suffix(suffix)).unwrap_or(name);
     [PARTITION_METADATA, EPOCH_CHECKPOINT].contains(&name) || parse_segment_file(name).is_some()
 }
 
-/// What a directory beside `meta.properties` is.
+/// The meaning of a subdirectory's name in a log directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum DirName {
     Partition(TopicPartition),
-    /// Deleted, by Kafka or here, its files not yet removed.
+    /// A log that Kafka or Ottla has deleted but not yet removed.
     Deleted,
-    /// What a move between log directories has copied so far.
+    /// The destination of an unfinished move between log directories.
     Future(TopicPartition),
-    /// Set aside, by Kafka or here (`-stray`).
+    /// A log that Kafka or Ottla has set aside for the operator.
     Stray,
     Other,
 }
@@ -92,8 +92,8 @@ pub(super) fn parse_dir(name: &str) -> DirName {
     if name.ends_with(STRAY_DIR_SUFFIX) {
         return DirName::Stray;
     }
-    if let Some(moving) = name.strip_suffix(FUTURE_DIR_SUFFIX) {
-        let partition = moving.rsplit_once('.').map(|(partition, _)| parse_dir(partition));
+    if let Some(stem) = name.strip_suffix(FUTURE_DIR_SUFFIX) {
+        let partition = stem.rsplit_once('.').map(|(partition, _)| parse_dir(partition));
         return match partition {
             Some(DirName::Partition(partition)) => DirName::Future(partition),
             _ => DirName::Stray,
@@ -101,7 +101,7 @@ pub(super) fn parse_dir(name: &str) -> DirName {
     }
     let parsed = name.rsplit_once('-').and_then(|(topic, digits)| {
         let number: i32 = digits.parse().ok()?;
-        // Neither `+1` nor `01`, which is what people and their tools call copies.
+        // Reject `+1` and `01`: such names are typical of manual copies.
         let is_number = number >= 0 && number.to_string() == digits;
         (is_number && !topic.is_empty() && topic != "__cluster_metadata").then_some((topic, number))
     });
@@ -111,8 +111,8 @@ pub(super) fn parse_dir(name: &str) -> DirName {
     }
 }
 
-/// Whether a name that has lost its suffix ends with a partition's number and an id: what is removed
-/// for its name must have one that nobody gives by hand.
+/// Returns whether `name` ends in `-<partition>.<32 hex digits>`. Directories are removed based on
+/// their names alone, so the pattern must be one that no operator would choose by accident.
 fn has_partition_and_id(name: &str) -> bool {
     name.rsplit_once('.').is_some_and(|(partition, id)| {
         let number = partition.rsplit_once('-').map_or("", |(_, number)| number);
@@ -121,29 +121,29 @@ fn has_partition_and_id(name: &str) -> bool {
     })
 }
 
-/// `<topic>-<partition>.<32 hex digits>-delete`, the topic cut where the name would be too long.
+/// Formats `<topic>-<partition>.<32 hex digits>-delete`, shortening the topic name to fit.
 pub(super) fn deleted_dir_name(partition: &TopicPartition, id: Uuid) -> String {
     retired_dir_name(partition, id, DELETE_DIR_SUFFIX)
 }
 
-/// As [`deleted_dir`], with `-stray`.
+/// Like [`deleted_dir_name`], with the suffix `-stray`.
 pub(super) fn stray_dir_name(partition: &TopicPartition, id: Uuid) -> String {
     retired_dir_name(partition, id, STRAY_DIR_SUFFIX)
 }
 
 fn retired_dir_name(partition: &TopicPartition, id: Uuid, suffix: &str) -> String {
     let suffix = format!("-{}.{}{suffix}", partition.partition, id.simple());
-    let kept = partition.topic.len().min(NAME_BYTES_MAX - suffix.len());
-    format!("{}{suffix}", &partition.topic[..kept])
+    let topic_bytes = partition.topic.len().min(NAME_BYTES_MAX - suffix.len());
+    format!("{}{suffix}", &partition.topic[..topic_bytes])
 }
 
-/// `<topic>-<partition>.<32 hex digits>-future`; `None` where the name would be too long.
+/// Formats `<topic>-<partition>.<32 hex digits>-future`, or returns `None` if that is too long.
 pub(super) fn future_dir_name(partition: &TopicPartition, id: Uuid) -> Option<String> {
     let name = format!("{partition}.{}{FUTURE_DIR_SUFFIX}", id.simple());
     (name.len() <= NAME_BYTES_MAX).then_some(name)
 }
 
-/// A log's directory, which a deletion renames under those that still read it.
+/// The current path of a partition directory, which can be renamed while readers still use it.
 #[derive(Debug)]
 pub(super) struct LogLocation(RwLock<LocationState>);
 
@@ -166,9 +166,9 @@ impl LogLocation {
         self.0.read().unwrap_or_else(PoisonError::into_inner).dir.join(name)
     }
 
-    /// Runs `act` on the directory, which keeps its name meanwhile.
-    pub(super) fn with_dir<T>(&self, act: impl FnOnce(&Path) -> T) -> T {
-        act(&self.0.read().unwrap_or_else(PoisonError::into_inner).dir)
+    /// Runs `action` on the directory's path, blocking renames until it returns.
+    pub(super) fn with_dir<T>(&self, action: impl FnOnce(&Path) -> T) -> T {
+        action(&self.0.read().unwrap_or_else(PoisonError::into_inner).dir)
     }
 
     /// Whether the log as a whole was deleted; its files may be gone.
@@ -180,17 +180,17 @@ impl LogLocation {
         self.file_path(&segment_file_name(base_offset, kind))
     }
 
-    /// Runs `rename`, by which the directory becomes `to`. Whoever could not open a file under the
-    /// old name hears from [`Place::is_deleted`] only after it.
+    /// Runs `rename` and records the new path under one lock. A reader that fails to open a file at
+    /// the old path therefore gets an up-to-date result from [`LogLocation::is_deleted`].
     pub(super) fn relocate<E>(
         &self,
         to: &Path,
         is_deleted: bool,
         rename: impl FnOnce(&Path) -> Result<(), E>,
     ) -> Result<(), E> {
-        let mut place = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        rename(&place.dir)?;
-        *place = LocationState { dir: to.to_owned(), is_deleted };
+        let mut state = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        rename(&state.dir)?;
+        *state = LocationState { dir: to.to_owned(), is_deleted };
         Ok(())
     }
 }
@@ -239,8 +239,8 @@ mod tests {
             ("orders-00", DirName::Other),
             ("-1", DirName::Other),
         ];
-        for (name, is) in table {
-            assert_eq!(parse_dir(name), is, "{name}");
+        for (name, expected) in table {
+            assert_eq!(parse_dir(name), expected, "{name}");
         }
     }
 

@@ -1,7 +1,8 @@
-//! What a log knows of the producers that wrote to it (KIP-98): the last five batches of each,
-//! its epoch, its open transaction. It is decided on before a byte is written and changed after.
-//! Invariant: offsets only grow; a producer's epoch never goes back but by a client's fault in a
-//! log that came from elsewhere.
+//! Per-log producer state (KIP-98): each producer's epoch, last five batches and open transaction.
+//!
+//! A batch is checked against this state before it is written, and applied to it afterwards.
+//! Offsets only grow. A producer's epoch never decreases, except when replaying an imported log to
+//! which a faulty client wrote.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +10,12 @@ use super::error::LogClientError;
 use crate::common::{NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, VerificationGuard};
 use crate::protocol::batch::{BatchHeader, EndTxnMarker};
 
-/// Batches per producer that a retry is recognized by (KIP-98: five requests may be in flight).
+/// The number of batches per producer retained for duplicate detection (five may be in flight).
 pub(super) const BATCHES_RETAINED: usize = 5;
 const NO_SEQUENCE: i32 = -1;
-/// Kafka's "no coordinator epoch".
 pub(super) const NO_COORDINATOR_EPOCH: i32 = -1;
 
-/// One batch of a producer, as its retry is recognized.
+/// The fields of an appended batch that are needed to recognize and acknowledge a retry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct BatchMetadata {
     pub last_sequence: i32,
@@ -40,7 +40,7 @@ impl BatchMetadata {
         self.last_offset - i64::from(self.offset_delta)
     }
 
-    /// Sequences wrap from 2³¹−1 to 0.
+    /// The sequence of the first record. Sequences wrap from 2³¹−1 to 0.
     pub fn base_sequence(&self) -> i32 {
         match self.last_sequence.checked_sub(self.offset_delta) {
             Some(base) if base >= 0 => base,
@@ -49,7 +49,7 @@ impl BatchMetadata {
     }
 }
 
-/// One producer.
+/// The state of one producer in one log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProducerEntry {
     pub epoch: ProducerEpoch,
@@ -57,9 +57,9 @@ pub struct ProducerEntry {
     batch_count: u8,
     /// Epoch of the coordinator that wrote the last marker; -1 before the first.
     pub coordinator_epoch: i32,
-    /// Of its last batch or marker.
+    /// The timestamp of the producer's last batch or marker.
     pub last_timestamp: i64,
-    /// Where its open transaction begins in this log.
+    /// The first offset of the producer's open transaction, if it has one.
     pub txn_first_offset: Option<Offset>,
 }
 
@@ -75,12 +75,12 @@ impl ProducerEntry {
         }
     }
 
-    /// The remembered batches, oldest first.
+    /// The most recent batches, oldest first.
     pub fn batches(&self) -> &[BatchMetadata] {
         &self.batches[..usize::from(self.batch_count)]
     }
 
-    /// Sequence of its last record; -1 when none is known.
+    /// The sequence of the producer's last record, or -1 if none is known.
     pub fn last_sequence(&self) -> i32 {
         self.batches().last().map_or(NO_SEQUENCE, |batch| batch.last_sequence)
     }
@@ -106,32 +106,32 @@ impl ProducerEntry {
     }
 }
 
-/// A transaction that is over in this log.
+/// A transaction whose marker has been appended to this log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CompletedTxn {
     pub producer_id: ProducerId,
     pub first_offset: Offset,
-    /// Of the marker.
+    /// The offset of the marker.
     pub last_offset: Offset,
     pub committed: bool,
 }
 
-/// Who wrote the batch that is about to be appended.
+/// The source of a batch, which determines how it is validated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AppendOrigin {
-    /// A producer: sequences must follow.
+    /// A producer, whose sequences must be consecutive.
     Client,
-    /// A coordinator on behalf of a producer: it has no sequences.
+    /// A coordinator writing on behalf of a producer, without sequences.
     Coordinator,
 }
 
-/// Proof that a transactional append was verified with its coordinator (KIP-890).
+/// The state of verifying a transaction's first append with its coordinator (KIP-890).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct VerificationEntry {
     /// Distinguishes this verification from an earlier one of the same producer.
     pub guard: u64,
     pub epoch: ProducerEpoch,
-    /// No batch with a higher first sequence may come before this one.
+    /// The lowest base sequence under verification. Batches with a higher one must not overtake it.
     pub lowest_sequence: i32,
     pub started_ms: i64,
     /// The client bumps its epoch with each transaction (transaction version 2).
@@ -142,14 +142,14 @@ pub struct VerificationEntry {
 #[derive(Debug, Default)]
 pub struct ProducerTable {
     pub(super) by_id: BTreeMap<ProducerId, ProducerEntry>,
-    /// First offset → producer, of open transactions.
+    /// The open transactions, by first offset.
     ongoing: BTreeMap<Offset, ProducerId>,
-    /// First offset → transaction, of ended ones whose marker no high watermark has passed.
+    /// The completed transactions whose markers are not below the high watermark, by first offset.
     unreplicated: BTreeMap<Offset, CompletedTxn>,
     pub(super) verifications: BTreeMap<ProducerId, VerificationEntry>,
-    /// The offset after the last batch that is counted in.
+    /// The offset after the last applied batch.
     pub(super) end_offset: Offset,
-    /// Of the newest snapshot file.
+    /// The offset of the newest snapshot file.
     pub(super) snapshot_offset: Offset,
 }
 
@@ -162,46 +162,46 @@ impl ProducerTable {
         self.by_id.get(&id)
     }
 
-    /// By producer id.
+    /// Iterates in order of producer id.
     pub fn iter(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
         self.by_id.iter().map(|(id, producer)| (*id, producer))
     }
 
-    /// The batch that `header` is a retry of, if it is one of the last five (C001).
+    /// Returns the original if `header` repeats one of its producer's last five batches (C001).
     pub(super) fn find_duplicate(&self, header: &BatchHeader) -> Option<BatchMetadata> {
         let producer = self.by_id.get(&header.producer_id)?;
-        let same = |batch: &&BatchMetadata| {
+        let has_same_sequences = |batch: &&BatchMetadata| {
             batch.base_sequence() == header.base_sequence
                 && batch.last_sequence == header.last_sequence()
         };
         let current = header.producer_epoch == producer.epoch;
-        current.then(|| producer.batches().iter().find(same).copied()).flatten()
+        current.then(|| producer.batches().iter().find(has_same_sequences).copied()).flatten()
     }
 
-    /// Judges a data batch before it is written; Kafka's order.
+    /// Validates a data batch before it is written, with the checks in Kafka's order.
     ///
     /// # Errors
-    /// [`ClientFault::StaleEpoch`], [`ClientFault::NoTransaction`],
-    /// [`ClientFault::OutOfOrderSequence`], [`ClientFault::InsideTransaction`].
+    /// [`LogClientError::StaleEpoch`], [`LogClientError::NoTransaction`],
+    /// [`LogClientError::OutOfOrderSequence`] or [`LogClientError::InsideTransaction`].
     pub(super) fn check(
         &self,
         header: &BatchHeader,
         origin: AppendOrigin,
-        proof: VerificationGuard,
+        guard: VerificationGuard,
     ) -> Result<(), LogClientError> {
         let (producer_id, sent_epoch) = (header.producer_id, header.producer_epoch);
-        let known = self.by_id.get(&producer_id);
-        if let Some(current) = known.map(|producer| producer.epoch).filter(|e| sent_epoch < *e) {
+        let entry = self.by_id.get(&producer_id);
+        if let Some(current) = entry.map(|producer| producer.epoch).filter(|e| sent_epoch < *e) {
             return Err(LogClientError::StaleEpoch { producer_id, sent: sent_epoch, current });
         }
-        if header.is_transactional() && !self.is_verified(producer_id, sent_epoch, proof) {
+        if header.is_transactional() && !self.is_verified(producer_id, sent_epoch, guard) {
             return Err(LogClientError::NoTransaction { producer_id });
         }
         if origin == AppendOrigin::Client {
-            self.check_sequence(header, known)?;
+            self.check_sequence(header, entry)?;
         }
-        let inside = known.is_some_and(|producer| producer.txn_first_offset.is_some());
-        if inside && !header.is_transactional() {
+        let is_in_txn = entry.is_some_and(|producer| producer.txn_first_offset.is_some());
+        if is_in_txn && !header.is_transactional() {
             return Err(LogClientError::InsideTransaction { producer_id });
         }
         Ok(())
@@ -210,17 +210,17 @@ impl ProducerTable {
     /// Whether the producer has a transaction open in this log, in this epoch.
     pub fn has_transaction(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
         let producer = self.by_id.get(&id);
-        producer.is_some_and(|known| known.epoch == epoch && known.txn_first_offset.is_some())
+        producer.is_some_and(|entry| entry.epoch == epoch && entry.txn_first_offset.is_some())
     }
 
-    /// Whether a transactional batch belongs to an open transaction: one that has begun here, or
-    /// one that was verified, which no marker has ended since.
-    fn is_verified(&self, id: ProducerId, epoch: ProducerEpoch, proof: VerificationGuard) -> bool {
-        match proof {
+    /// Returns whether a transactional batch may be appended: its transaction is already open in
+    /// this log, or it was verified and no marker has been written since.
+    fn is_verified(&self, id: ProducerId, epoch: ProducerEpoch, guard: VerificationGuard) -> bool {
+        match guard {
             VerificationGuard::NotRequired => true,
             VerificationGuard::Required(_) if self.has_transaction(id, epoch) => true,
-            VerificationGuard::Required(guard) => {
-                guard.is_some() && guard == self.verifications.get(&id).map(|held| held.guard)
+            VerificationGuard::Required(token) => {
+                token.is_some() && token == self.verifications.get(&id).map(|pending| pending.guard)
             }
         }
     }
@@ -228,37 +228,40 @@ impl ProducerTable {
     fn check_sequence(
         &self,
         header: &BatchHeader,
-        known: Option<&ProducerEntry>,
+        entry: Option<&ProducerEntry>,
     ) -> Result<(), LogClientError> {
         let (producer_id, epoch) = (header.producer_id, header.producer_epoch);
         let sent = header.base_sequence;
-        let refuse =
+        let reject =
             |last| Err(LogClientError::OutOfOrderSequence { producer_id, epoch, sent, last });
-        let verifying = self.verifications.get(&producer_id).filter(|v| v.epoch == epoch);
-        if let Some(verifying) = verifying {
-            let too_early = sent > verifying.lowest_sequence;
-            let not_first = verifying.bumps_epoch && known.is_none() && sent != 0;
+        let verification = self.verifications.get(&producer_id).filter(|v| v.epoch == epoch);
+        if let Some(verification) = verification {
+            let too_early = sent > verification.lowest_sequence;
+            let not_first = verification.bumps_epoch && entry.is_none() && sent != 0;
             if too_early || not_first {
-                return refuse(NO_SEQUENCE);
+                return reject(NO_SEQUENCE);
             }
         }
-        // Without a state any sequence may come: it expired, or its records were deleted (C003).
-        let Some(producer) = known.filter(|producer| producer.epoch.0 >= 0) else { return Ok(()) };
+        // An unknown producer may use any sequence: its state may have expired, or its records may
+        // have been deleted (C003).
+        let Some(producer) = entry.filter(|producer| producer.epoch.0 >= 0) else { return Ok(()) };
         let last = match producer.epoch == epoch {
             true => producer.last_sequence(),
             false => NO_SEQUENCE,
         };
         let next = if last == i32::MAX { 0 } else { last + 1 };
-        if sent == next { Ok(()) } else { refuse(last) }
+        if sent == next { Ok(()) } else { reject(last) }
     }
 
-    /// Judges a transaction marker before it is written. From version 2 of transactions on the
-    /// epoch goes up with each of them, so that a late marker is told from the next transaction's;
-    /// one that is written again, with nothing open, does no harm (KIP-890). Above the highest epoch
-    /// there is none for its marker.
+    /// Validates a transaction marker before it is written.
+    ///
+    /// From transaction version 2 on, each marker bumps the epoch (KIP-890), so a marker with the
+    /// open transaction's own epoch is a late one from the previous transaction. There are two
+    /// exceptions: a repeated marker is harmless while no transaction is open, and the maximum
+    /// epoch cannot be bumped.
     ///
     /// # Errors
-    /// [`ClientFault::StaleEpoch`], [`ClientFault::StaleCoordinator`].
+    /// [`LogClientError::StaleEpoch`] or [`LogClientError::StaleCoordinator`].
     pub(super) fn check_marker(
         &self,
         header: &BatchHeader,
@@ -266,22 +269,22 @@ impl ProducerTable {
         transaction_version: i16,
     ) -> Result<(), LogClientError> {
         let (producer_id, sent_epoch) = (header.producer_id, header.producer_epoch);
-        let Some(known) = self.by_id.get(&producer_id) else { return Ok(()) };
-        let has_next = known.txn_first_offset.is_some() && sent_epoch.0 < i16::MAX;
-        let is_late = transaction_version >= 2 && sent_epoch == known.epoch && has_next;
-        if sent_epoch < known.epoch || is_late {
-            let (sent, current) = (sent_epoch, known.epoch);
+        let Some(entry) = self.by_id.get(&producer_id) else { return Ok(()) };
+        let has_next = entry.txn_first_offset.is_some() && sent_epoch.0 < i16::MAX;
+        let is_late = transaction_version >= 2 && sent_epoch == entry.epoch && has_next;
+        if sent_epoch < entry.epoch || is_late {
+            let (sent, current) = (sent_epoch, entry.epoch);
             return Err(LogClientError::StaleEpoch { producer_id, sent, current });
         }
-        let (sent, current) = (marker.coordinator_epoch, known.coordinator_epoch);
+        let (sent, current) = (marker.coordinator_epoch, entry.coordinator_epoch);
         if sent < current {
             return Err(LogClientError::StaleCoordinator { producer_id, sent, current });
         }
         Ok(())
     }
 
-    /// Counts in a batch that is in the log; `marker` for a control batch that is one. Returns the
-    /// transaction that the marker ended, and the last stable offset that follows.
+    /// Applies a batch that is in the log. If it is a marker that ends a transaction, returns that
+    /// transaction and the resulting last stable offset.
     pub(super) fn apply(
         &mut self,
         header: &BatchHeader,
@@ -321,47 +324,47 @@ impl ProducerTable {
         None
     }
 
-    fn complete_txn(&mut self, ended: CompletedTxn) -> (CompletedTxn, Offset) {
-        self.ongoing.remove(&ended.first_offset);
-        self.unreplicated.insert(ended.first_offset, ended);
-        let after = ended.last_offset + 1;
-        (ended, self.ongoing.keys().next().copied().unwrap_or(after))
+    fn complete_txn(&mut self, completed: CompletedTxn) -> (CompletedTxn, Offset) {
+        self.ongoing.remove(&completed.first_offset);
+        self.unreplicated.insert(completed.first_offset, completed);
+        let after = completed.last_offset + 1;
+        (completed, self.ongoing.keys().next().copied().unwrap_or(after))
     }
 
-    /// The first offset whose transaction is open, or ended by a marker at or above
-    /// `high_watermark`; what the high watermark has passed is forgotten.
+    /// Returns the first offset of the oldest transaction that is open or whose marker is at or
+    /// above `high_watermark`. Completed transactions below the high watermark are dropped.
     pub(super) fn first_unstable_offset(&mut self, high_watermark: Offset) -> Option<Offset> {
-        self.unreplicated.retain(|_, ended| ended.last_offset >= high_watermark);
+        self.unreplicated.retain(|_, completed| completed.last_offset >= high_watermark);
         let first = |offsets: Option<&Offset>| offsets.copied();
         let ongoing = first(self.ongoing.keys().next());
         let unreplicated = first(self.unreplicated.keys().next());
         ongoing.into_iter().chain(unreplicated).min()
     }
 
-    /// Notes that a transactional append of this producer is being verified (KIP-890); a second
-    /// one shares the guard, and one of an older epoch changes nothing.
+    /// Registers the verification of a transactional append (KIP-890) and returns its guard.
+    /// Concurrent verifications share the first guard; one with an older epoch changes nothing.
     pub fn start_verification(&mut self, id: ProducerId, new: VerificationEntry) -> u64 {
-        let held = self.verifications.entry(id).or_insert(new);
-        if new.epoch > held.epoch {
-            (held.epoch, held.lowest_sequence) = (new.epoch, new.lowest_sequence);
-        } else if new.epoch == held.epoch {
-            held.lowest_sequence = held.lowest_sequence.min(new.lowest_sequence);
+        let pending = self.verifications.entry(id).or_insert(new);
+        if new.epoch > pending.epoch {
+            (pending.epoch, pending.lowest_sequence) = (new.epoch, new.lowest_sequence);
+        } else if new.epoch == pending.epoch {
+            pending.lowest_sequence = pending.lowest_sequence.min(new.lowest_sequence);
         }
-        held.guard
+        pending.guard
     }
 
-    /// A marker was written: what was verified before it is void. From version 2 of transactions on
-    /// the marker has the epoch of the next transaction, whose first append may be under way.
+    /// Invalidates the producer's verification after a marker. From transaction version 2 on, the
+    /// marker carries the next transaction's epoch, so a verification with that epoch stays valid.
     pub(super) fn clear_verification(&mut self, marker: &BatchHeader, transaction_version: i16) {
-        let of_next = |held: &VerificationEntry| {
-            transaction_version >= 2 && held.epoch == marker.producer_epoch
+        let is_next_txn = |pending: &VerificationEntry| {
+            transaction_version >= 2 && pending.epoch == marker.producer_epoch
         };
-        if !self.verifications.get(&marker.producer_id).is_some_and(of_next) {
+        if !self.verifications.get(&marker.producer_id).is_some_and(is_next_txn) {
             self.verifications.remove(&marker.producer_id);
         }
     }
 
-    /// Puts in what a snapshot holds.
+    /// Inserts an entry from a snapshot.
     pub(super) fn restore(&mut self, id: ProducerId, producer: ProducerEntry) {
         if let Some(first_offset) = producer.txn_first_offset {
             self.ongoing.insert(first_offset, id);
@@ -369,26 +372,28 @@ impl ProducerTable {
         self.by_id.insert(id, producer);
     }
 
-    /// Takes over the batches of each producer whose last one `tail` knows too.
+    /// Copies each producer's recent batches from `tail`, if both tables agree on its last batch.
     pub(super) fn adopt_recent_batches(&mut self, tail: &Self) {
         for (id, producer) in &mut self.by_id {
-            let Some(read) = tail.by_id.get(id) else { continue };
-            if read.epoch == producer.epoch && read.batches().last() == producer.batches().last() {
-                (producer.batches, producer.batch_count) = (read.batches, read.batch_count);
+            let Some(replayed) = tail.by_id.get(id) else { continue };
+            if replayed.epoch == producer.epoch
+                && replayed.batches().last() == producer.batches().last()
+            {
+                (producer.batches, producer.batch_count) = (replayed.batches, replayed.batch_count);
             }
         }
     }
 
-    /// Forgets producers without an open transaction that wrote nothing for `expiration_ms`
-    /// (`producer.id.expiration.ms`), and verifications that began as long ago.
+    /// Removes producers that have no open transaction and have been idle for `expiration_ms`, and
+    /// verifications of that age.
     pub(super) fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
         self.by_id.retain(|_, producer| !producer.is_expired(now_ms, expiration_ms));
         self.verifications.retain(|_, v| now_ms - v.started_ms < expiration_ms);
     }
 
-    /// The log start moved: ended transactions below it no longer matter.
+    /// Drops the completed transactions below a new log start offset.
     pub(super) fn remove_txns_below(&mut self, log_start_offset: Offset) {
-        self.unreplicated.retain(|_, ended| ended.last_offset >= log_start_offset);
+        self.unreplicated.retain(|_, completed| completed.last_offset >= log_start_offset);
     }
 }
 

@@ -1,4 +1,4 @@
-//! Behaviours of the producer state: KIP-98's rules as tables.
+//! Table-driven tests of the producer state rules of KIP-98 and KIP-890.
 
 use super::*;
 use crate::protocol::batch::{BatchBuilder, BatchProducer as Writer};
@@ -6,7 +6,7 @@ use crate::storage::testing::txn_end;
 
 const DAY_MS: i64 = 24 * 3_600_000;
 
-/// A header as it stands in the log: `count` records from `base_offset` on.
+/// Builds the header of a batch with `count` records at offset `base`.
 fn header(
     base: Offset,
     (id, epoch): (i64, i16),
@@ -36,15 +36,15 @@ fn marker_header(
     (built.header, Some(marker))
 }
 
-/// Producer 1, epoch 5, wrote sequences up to `last` in one batch.
+/// Builds a table in which producer 1, epoch 5, has written sequence `last`.
 fn table_with_sequence(last: i32) -> ProducerTable {
     let mut producers = ProducerTable::default();
     producers.apply(&header(0, (1, 5), last, 1, false), None);
     producers
 }
 
-fn label(outcome: Result<(), LogClientError>) -> &'static str {
-    match outcome {
+fn label(result: Result<(), LogClientError>) -> &'static str {
+    match result {
         Ok(()) => "ok",
         Err(LogClientError::OutOfOrderSequence { .. }) => "order",
         Err(LogClientError::StaleEpoch { .. }) => "epoch",
@@ -62,7 +62,7 @@ fn sequences_follow_and_epochs_begin_at_zero() {
         // last known  producer, epoch  sequence   client     coordinator
         (9,            (1, 5),          10,        "ok",      "ok"),
         (9,            (1, 5),          11,        "order",   "ok"),
-        (9,            (1, 5),          9,         "order",   "ok"), // a retry is found before
+        (9,            (1, 5),          9,         "order",   "ok"), // retries are detected earlier
         (9,            (1, 5),          0,         "order",   "ok"),
         (i32::MAX,     (1, 5),          0,         "ok",      "ok"), // it wraps
         (i32::MAX,     (1, 5),          1,         "order",   "ok"),
@@ -71,10 +71,10 @@ fn sequences_follow_and_epochs_begin_at_zero() {
         (9,            (1, 4),          10,        "epoch",   "epoch"),
         (9,            (2, 0),          7,         "ok",      "ok"), // C003: no state, any sequence
     ];
-    for (last, who, sequence, client, coordinator) in table {
+    for (last, producer, sequence, client, coordinator) in table {
         let producers = table_with_sequence(last);
-        let sent = header(1, who, sequence, 1, false);
-        let row = (last, who, sequence);
+        let sent = header(1, producer, sequence, 1, false);
+        let row = (last, producer, sequence);
         assert_eq!(
             label(producers.check(&sent, AppendOrigin::Client, VerificationGuard::NotRequired)),
             client,
@@ -110,10 +110,10 @@ fn a_retry_is_the_same_range_under_the_same_epoch() {
         (6,      18,      3,     None),
         (4,      18,      3,     None),
     ];
-    for (epoch, sequence, count, want) in table {
+    for (epoch, sequence, count, expected) in table {
         let sent = header(0, (1, epoch), sequence, count, false);
-        let found = producers.find_duplicate(&sent).map(|batch| batch.base_offset());
-        assert_eq!(found, want, "{epoch} {sequence} {count}");
+        let original = producers.find_duplicate(&sent).map(|batch| batch.base_offset());
+        assert_eq!(original, expected, "{epoch} {sequence} {count}");
     }
 }
 
@@ -146,8 +146,8 @@ fn a_transaction_is_open_until_its_marker_is_committed() {
     );
     assert_eq!(producers.first_unstable_offset(4), Some(0));
     let (end, marker) = marker_header(4, (1, 0), false);
-    let (ended, stable) = producers.apply(&end, marker).expect("one was open");
-    assert_eq!((ended.first_offset, ended.last_offset, ended.committed), (0, 4, false));
+    let (completed, stable) = producers.apply(&end, marker).expect("one was open");
+    assert_eq!((completed.first_offset, completed.last_offset, completed.committed), (0, 4, false));
     assert_eq!(stable, 2, "the other one is still open");
     assert_eq!(producers.first_unstable_offset(4), Some(0), "the marker is not committed");
     assert_eq!(producers.first_unstable_offset(5), Some(2));
@@ -185,8 +185,8 @@ fn silent_producers_expire_unless_a_transaction_is_open() {
     producers.apply(&header(1, (2, 0), 0, 1, true), None); // at 1001
     producers.apply(&header(2, (3, 0), 0, 1, false), None); // at 1002
     producers.expire(1_001 + DAY_MS, DAY_MS);
-    let left: Vec<i64> = producers.iter().map(|(id, _)| id.0).collect();
-    assert_eq!(left, [2, 3]);
+    let remaining: Vec<i64> = producers.iter().map(|(id, _)| id.0).collect();
+    assert_eq!(remaining, [2, 3]);
 }
 
 #[test]
@@ -254,32 +254,32 @@ fn another_epoch_does_not_disturb_a_pending_verification() {
     assert_eq!(label(checked), "order", "the next one begins anew");
 }
 
-/// Clients go on after a stale epoch, and give up where their transaction is not known.
+/// Clients recover from a stale epoch, but treat an unknown transaction as fatal.
 #[test]
 fn a_stale_epoch_is_reported_before_a_missing_transaction() {
     let mut producers = ProducerTable::default();
     producers.apply(&header(0, (1, 5), 0, 1, true), None);
     let (end, marker) = marker_header(1, (1, 6), false);
     producers.apply(&end, marker);
-    for (epoch, outcome) in [(5, "epoch"), (6, "no transaction")] {
+    for (epoch, expected) in [(5, "epoch"), (6, "no transaction")] {
         let sent = header(2, (1, epoch), 0, 1, true);
         assert_eq!(
             label(producers.check(&sent, AppendOrigin::Client, VerificationGuard::Required(None))),
-            outcome
+            expected
         );
     }
 }
 
-/// Such a producer cannot be fenced; its transaction must end all the same.
+/// Such a producer's epoch cannot be bumped, but its transaction must still end.
 #[test]
 fn a_marker_with_the_maximum_epoch_ends_a_transaction_of_the_same_epoch() {
-    for (epoch, outcome) in [(5, "epoch"), (i16::MAX, "ok")] {
+    for (epoch, expected) in [(5, "epoch"), (i16::MAX, "ok")] {
         let mut producers = ProducerTable::default();
         producers.apply(&header(0, (1, epoch), 0, 1, true), None);
         let (end, marker) = marker_header(1, (1, epoch), false);
         assert_eq!(
             label(producers.check_marker(&end, marker.expect("one"), 2)),
-            outcome,
+            expected,
             "{epoch}"
         );
     }

@@ -1,4 +1,4 @@
-//! Making the indexes of a segment anew from its batches, where one is missing or damaged.
+//! Rebuilding a segment's missing or corrupt indexes from its batches.
 
 use std::sync::Arc;
 
@@ -17,11 +17,11 @@ use super::walk::{for_each_header, read_batch};
 use crate::env::Files;
 use crate::protocol::batch::BatchHeader;
 
-/// Indexes a segment as far as its headers can be read, and returns what is wrong there.
-/// - `producers`: as they are at the segment's base; they are taken on to its end.
+/// Indexes a segment up to the first corrupt header, and returns that corruption along with it.
+/// `producers` must be the state at the base offset, and is advanced to the segment's end.
 ///
 /// # Errors
-/// [`DiskError`] other than damage.
+/// Any [`DiskError`] other than corruption.
 pub(super) fn rebuild_indexes(
     files: &Files,
     (file, size_bytes): (&Arc<SegmentFiles>, u32),
@@ -31,28 +31,28 @@ pub(super) fn rebuild_indexes(
 ) -> Result<(ActiveSegment, Option<DiskError>), DiskError> {
     file.close_indexes();
     let mut segment = ActiveSegment::empty(file.clone(), now_ms, 0);
-    let damage = for_each_header(file, size_bytes, |position, header| {
+    let corruption = for_each_header(file, size_bytes, |position, header| {
         segment.index_batch(&BatchBounds::from(header), header.size_bytes() as u32, interval_bytes);
         match replay_batch(producers, file, position, header) {
-            // What follows a damaged marker is indexed all the same: retention goes by its time.
+            // Batches after a corrupt marker are still indexed: retention needs their timestamps.
             Err(error) if error.is_corruption() => {}
             aborted => segment.index_aborted_txn(aborted?),
         }
         Ok(())
     })?;
-    // A sound file knows more than the batches do once some are compacted away or damaged.
-    let written = read_if_exists(files, &file.path(FileKind::TxnIndex))?;
-    let written = written.and_then(|bytes| txn_index::decode(&bytes));
-    if let Some(written) = written.filter(|written| !written.is_empty()) {
-        segment.aborted_txns = Arc::new(written);
+    // Prefer a valid transaction index: it also covers batches since compacted or corrupted.
+    let stored = read_if_exists(files, &file.path(FileKind::TxnIndex))?;
+    let stored = stored.and_then(|bytes| txn_index::decode(&bytes));
+    if let Some(stored) = stored.filter(|stored| !stored.is_empty()) {
+        segment.aborted_txns = Arc::new(stored);
     }
-    Ok((segment, damage))
+    Ok((segment, corruption))
 }
 
-/// Finds the aborted transactions of a sealed segment in its batches.
+/// Derives the aborted transactions of a sealed segment from its batches.
 ///
 /// # Errors
-/// [`DiskError`].
+/// [`DiskError`] if a file operation fails.
 pub(super) fn rebuild_aborted_txns(
     files: &Files,
     file: &Arc<SegmentFiles>,
@@ -67,19 +67,20 @@ pub(super) fn rebuild_aborted_txns(
     Ok(aborted)
 }
 
-/// The producers in the snapshot at a segment's base; none where it is missing or damaged.
+/// Reads the producer snapshot at a segment's base offset. A missing or corrupt one counts as
+/// empty.
 pub(super) fn read_producers_at_base(
     files: &Files,
     file: &SegmentFiles,
 ) -> Result<ProducerTable, DiskError> {
     let mut producers = ProducerTable::new(file.base_offset);
-    let known = read_if_exists(files, &file.path(FileKind::Snapshot))?;
-    let known = known.and_then(|bytes| snapshot::decode(&bytes)).unwrap_or_default();
-    known.into_iter().for_each(|(id, producer)| producers.restore(id, producer));
+    let entries = read_if_exists(files, &file.path(FileKind::Snapshot))?;
+    let entries = entries.and_then(|bytes| snapshot::decode(&bytes)).unwrap_or_default();
+    entries.into_iter().for_each(|(id, producer)| producers.restore(id, producer));
     Ok(producers)
 }
 
-/// Tells `producers` of the batch at `position`, and returns the transaction that it aborts.
+/// Applies the batch at `position` to `producers`, and returns the transaction it aborts, if any.
 pub(super) fn replay_batch(
     producers: &mut ProducerTable,
     file: &Arc<SegmentFiles>,
@@ -90,6 +91,8 @@ pub(super) fn replay_batch(
         true => read_batch(file, position, header)?,
         false => Bytes::new(),
     };
-    let ended = producers.apply(header, parse_txn_marker(header, || control));
-    Ok(ended.and_then(|(ended, stable)| AbortedTxn::from_completed(&ended, stable)))
+    let completed = producers.apply(header, parse_txn_marker(header, || control));
+    Ok(completed.and_then(|(completed, last_stable_offset)| {
+        AbortedTxn::from_completed(&completed, last_stable_offset)
+    }))
 }

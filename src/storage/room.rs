@@ -1,6 +1,7 @@
-//! Room on the disk of a log directory. Below a reserve clients' appends are refused, so that
-//! coordinators, indexes, checkpoints and the metadata log still find some; a full disk is told
-//! once when it begins and once when it is over.
+//! The free space reserve of a log directory (decision D8).
+//!
+//! Client appends are rejected below the reserve, so that coordinators, indexes, checkpoints and
+//! the metadata log can still write. A full disk is logged once, and so is its recovery.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,24 +10,24 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use super::error::DiskError;
 use crate::env::Files;
 
-/// Kept where nobody says how much; of a small disk a tenth, or it would take no record at all.
+/// Returns 32 MiB, capped at a tenth of the disk so that a small disk still accepts records.
 fn default_reserve_bytes(total_bytes: u64) -> u64 {
     (32 << 20).min(total_bytes / 10)
 }
 
-/// Shared by all logs of a directory.
+/// The free space accounting shared by all logs of a directory.
 pub(super) struct DiskReserve {
     files: Files,
     dir: PathBuf,
-    /// 0: none is kept.
+    /// 0 disables the reserve.
     reserve_bytes: u64,
-    /// What may be appended before the disk is asked again.
+    /// The bytes that may be appended before free space is queried again.
     budget_bytes: AtomicI64,
     is_full: AtomicBool,
 }
 
 impl DiskReserve {
-    /// - `reserve_bytes`: `ottla.disk.reserve.bytes`.
+    /// `reserve_bytes` is `ottla.disk.reserve.bytes`, if it is set.
     pub(super) fn new(files: &Files, dir: &Path, reserve_bytes: Option<u64>) -> Self {
         let total_bytes = || files.disk_space(dir).map_or(u64::MAX, |space| space.total_bytes);
         let reserve_bytes = reserve_bytes.unwrap_or_else(|| default_reserve_bytes(total_bytes()));
@@ -34,11 +35,11 @@ impl DiskReserve {
         Self { files, dir, reserve_bytes, budget_bytes: AtomicI64::new(0), is_full: false.into() }
     }
 
-    /// Takes room for a client's batch that goes to the end of `path()`.
-    /// - Cost: one atomic; a look at the disk each time half the reserve was appended.
+    /// Accounts for a client's batch that is about to be appended to `path()`. This costs one
+    /// atomic operation, plus a free space query each time half the reserve has been appended.
     ///
     /// # Errors
-    /// A full disk: less than the reserve would be left. The next call asks the disk again.
+    /// A disk-full error if the batch would use the reserve. The next call queries the disk again.
     pub(super) fn charge(
         &self,
         size_bytes: usize,
@@ -48,31 +49,32 @@ impl DiskReserve {
         if self.reserve_bytes == 0 || self.budget_bytes.fetch_sub(size, Ordering::Relaxed) >= size {
             return Ok(());
         }
-        // A disk that does not even say how full it is will say more when it is written to.
+        // If the query fails, let the write proceed and report the real problem.
         let Ok(free_bytes) = self.files.free_bytes(&self.dir) else { return Ok(()) };
         let spare = free_bytes.saturating_sub(self.reserve_bytes);
         if spare < size_bytes as u64 {
             self.budget_bytes.store(0, Ordering::Relaxed);
             let reserve_bytes = self.reserve_bytes;
-            let what = format!("{free_bytes} bytes are free, {reserve_bytes} are kept in reserve");
-            let source = io::Error::new(io::ErrorKind::StorageFull, what);
+            let reason =
+                format!("{free_bytes} bytes are free, {reserve_bytes} are kept in reserve");
+            let source = io::Error::new(io::ErrorKind::StorageFull, reason);
             let error = DiskError { operation: "append to", path: path(), source };
             self.report_if_full(&error);
             return Err(error);
         }
-        let most = spare.min(self.reserve_bytes / 2);
-        let most = i64::try_from(most).unwrap_or(i64::MAX);
-        self.budget_bytes.store(most.saturating_sub(size), Ordering::Relaxed);
+        let budget = spare.min(self.reserve_bytes / 2);
+        let budget = i64::try_from(budget).unwrap_or(i64::MAX);
+        self.budget_bytes.store(budget.saturating_sub(size), Ordering::Relaxed);
         self.report_if_recovered();
         Ok(())
     }
 
-    /// What clients may still fill; nothing where the disk does not say.
+    /// The free space above the reserve, or 0 if the query fails.
     pub(super) fn spare_bytes(&self) -> u64 {
         self.files.free_bytes(&self.dir).map_or(0, |free| free.saturating_sub(self.reserve_bytes))
     }
 
-    /// Says that the disk is full, if `error` does and it was not said yet.
+    /// Logs the first disk-full error since the last recovery.
     pub(super) fn report_if_full(&self, error: &DiskError) {
         if error.is_full() && !self.is_full.swap(true, Ordering::Relaxed) {
             let dir = self.dir.display();
@@ -80,15 +82,15 @@ impl DiskReserve {
         }
     }
 
-    /// Something was written: the disk is not full any more. The little that comes and goes on a full
-    /// one is not told, be it a coordinator's batch or a small one that still fits above the reserve.
+    /// Logs the recovery from a full disk after a successful write. A margin is required, so that a
+    /// coordinator's batch or a small one that still fits does not make the state flap.
     pub(super) fn report_if_recovered(&self) {
-        let has_room = || {
-            let left = self.budget_bytes.load(Ordering::Relaxed).max(0) as u64;
-            left >= self.reserve_bytes / 4
+        let has_margin = || {
+            let budget = self.budget_bytes.load(Ordering::Relaxed).max(0) as u64;
+            budget >= self.reserve_bytes / 4
         };
         if self.is_full.load(Ordering::Relaxed)
-            && has_room()
+            && has_margin()
             && self.is_full.swap(false, Ordering::Relaxed)
         {
             tracing::info!(dir = %self.dir.display(), "log directory has room again");
@@ -102,26 +104,26 @@ mod tests {
 
     #[test]
     fn a_small_disk_keeps_a_small_reserve() {
-        for (total_bytes, kept) in [(1 << 40, 32 << 20), (100 << 20, 10 << 20), (0, 0)] {
-            assert_eq!(default_reserve_bytes(total_bytes), kept);
+        for (total_bytes, expected) in [(1 << 40, 32 << 20), (100 << 20, 10 << 20), (0, 0)] {
+            assert_eq!(default_reserve_bytes(total_bytes), expected);
         }
     }
 
     #[test]
     fn a_full_disk_recovers_only_with_a_clear_margin() {
         let sim = crate::env::SimFiles::default();
-        let room = DiskReserve::new(&Files::Sim(sim.clone()), Path::new("/"), Some(1000));
-        let take = |free_bytes, size_bytes| {
+        let reserve = DiskReserve::new(&Files::Sim(sim.clone()), Path::new("/"), Some(1000));
+        let charge = |free_bytes, size_bytes| {
             sim.set_free_bytes(free_bytes);
-            let taken = room.charge(size_bytes, PathBuf::new);
-            // As after each write, of a coordinator too.
-            room.report_if_recovered();
-            (taken.is_ok(), room.is_full.load(Ordering::Relaxed))
+            let result = reserve.charge(size_bytes, PathBuf::new);
+            // The log does this after every write, including a coordinator's.
+            reserve.report_if_recovered();
+            (result.is_ok(), reserve.is_full.load(Ordering::Relaxed))
         };
-        assert_eq!(take(1300, 100), (true, false));
-        assert_eq!(take(1100, 500), (false, true));
-        assert_eq!(take(1100, 50), (true, true), "a small one fits");
-        assert_eq!(take(1100, 500), (false, true), "and is no news");
-        assert_eq!(take(9000, 100), (true, false));
+        assert_eq!(charge(1300, 100), (true, false));
+        assert_eq!(charge(1100, 500), (false, true));
+        assert_eq!(charge(1100, 50), (true, true), "a small one fits");
+        assert_eq!(charge(1100, 500), (false, true), "and is no news");
+        assert_eq!(charge(9000, 100), (true, false));
     }
 }

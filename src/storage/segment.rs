@@ -1,5 +1,7 @@
-//! One segment of a log: the active one, which is appended to, and sealed ones, which are not.
-//! Who may write: the log that owns the active segment, under its partition's lock.
+//! The active segment of a log and its in-memory indexes.
+//!
+//! Only the owning log writes to it, under the partition lock. Recovery and the cleaner also use
+//! [`ActiveSegment`] to build indexes.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
@@ -17,10 +19,10 @@ use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
 
 /// Positions in a segment are 31 bits (Kafka's `.index` format).
 pub(super) const SEGMENT_BYTES_MAX: u64 = i32::MAX as u64;
-/// Batches of the newest part whose place is known without a look at the file.
+/// The number of recent batches whose exact positions are held in memory.
 const TAIL_BATCHES: usize = 64;
 
-/// The largest timestamp of a segment, and the last offset of the batch that has it first.
+/// A segment's largest timestamp, and the last offset of the first batch that contains it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct MaxTimestamp {
     pub timestamp: i64,
@@ -36,7 +38,7 @@ impl MaxTimestamp {
     }
 }
 
-/// The index files of a segment, read whole.
+/// The three indexes of a segment, loaded into memory.
 pub(super) struct SegmentIndexes {
     pub offset_index: ActiveIndex<OffsetEntry>,
     pub time_index: ActiveIndex<TimeEntry>,
@@ -44,10 +46,11 @@ pub(super) struct SegmentIndexes {
 }
 
 impl SegmentIndexes {
-    /// Reads them; `None` when one is missing or damaged, so that all are to be made anew.
+    /// Reads the index files. Returns `None` if one is missing or corrupt; the caller then rebuilds
+    /// all of them.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub(super) fn read(
         files: &Files,
         file: &SegmentFiles,
@@ -57,34 +60,37 @@ impl SegmentIndexes {
             let path = file.path(kind);
             match files.read(&path) {
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-                outcome => outcome.context("read", &path).map(Some),
+                result => result.context("read", &path).map(Some),
             }
         };
-        let damaged = |kind| move || file.report_corrupt_index(kind);
+        let report = |kind| move || file.report_corrupt_index(kind);
         let Some(bytes) = read(FileKind::OffsetIndex)? else { return Ok(None) };
-        let offsets = ActiveIndex::<OffsetEntry>::decode(&bytes);
-        let offsets = offsets.filter(|o| o.last().is_none_or(|last| last.position < size_bytes));
-        let offsets = report_if_none(offsets, damaged(FileKind::OffsetIndex));
+        let offset_index = ActiveIndex::<OffsetEntry>::decode(&bytes);
+        let offset_index =
+            offset_index.filter(|o| o.last().is_none_or(|last| last.position < size_bytes));
+        let offset_index = report_if_none(offset_index, report(FileKind::OffsetIndex));
         let Some(bytes) = read(FileKind::TimeIndex)? else { return Ok(None) };
-        let times =
-            report_if_none(ActiveIndex::<TimeEntry>::decode(&bytes), damaged(FileKind::TimeIndex));
-        let aborted = txn_index::decode(&read(FileKind::TxnIndex)?.unwrap_or_default());
-        let aborted = report_if_none(aborted, damaged(FileKind::TxnIndex));
-        let (Some(offsets), Some(times), Some(aborted)) = (offsets, times, aborted) else {
+        let time_index =
+            report_if_none(ActiveIndex::<TimeEntry>::decode(&bytes), report(FileKind::TimeIndex));
+        let aborted_txns = txn_index::decode(&read(FileKind::TxnIndex)?.unwrap_or_default());
+        let aborted_txns = report_if_none(aborted_txns, report(FileKind::TxnIndex));
+        let (Some(offset_index), Some(time_index), Some(aborted_txns)) =
+            (offset_index, time_index, aborted_txns)
+        else {
             return Ok(None);
         };
-        Ok(Some(Self { offset_index: offsets, time_index: times, aborted_txns: aborted }))
+        Ok(Some(Self { offset_index, time_index, aborted_txns }))
     }
 }
 
-fn report_if_none<T>(read: Option<T>, tell: impl FnOnce()) -> Option<T> {
-    if read.is_none() {
-        tell();
+fn report_if_none<T>(index: Option<T>, report: impl FnOnce()) -> Option<T> {
+    if index.is_none() {
+        report();
     }
-    read
+    index
 }
 
-/// What the segment needs to know of a batch that it appends.
+/// The fields of a batch header that the indexes need.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct BatchBounds {
     pub base_offset: Offset,
@@ -99,7 +105,7 @@ impl From<&BatchHeader> for BatchBounds {
     }
 }
 
-/// A batch found in a segment.
+/// A batch header and its position in the data file.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PositionedHeader {
     pub position: u32,
@@ -113,7 +119,7 @@ impl PositionedHeader {
     }
 }
 
-/// Where a batch is.
+/// The position and size of a batch in the data file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct BatchLocation {
     pub position: u32,
@@ -121,12 +127,12 @@ pub(super) struct BatchLocation {
     pub size_bytes: usize,
 }
 
-/// What memory tells of the place of an offset in the active segment.
+/// The position of an offset in the active segment, as far as it is known without I/O.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PositionHint {
-    /// The batch that holds it.
+    /// The batch that contains the offset.
     Exact(BatchLocation),
-    /// A batch at or before it.
+    /// The position of a batch at or before the offset.
     ScanFrom(u32),
 }
 
@@ -137,27 +143,27 @@ pub(super) struct ActiveSegment {
     pub size_bytes: u32,
     pub offset_index: ActiveIndex<OffsetEntry>,
     pub time_index: ActiveIndex<TimeEntry>,
-    /// Aborted transactions whose marker is here. Copied when one is added while a reader has them.
+    /// The aborted transactions whose markers are in this segment. The list is copy-on-write.
     pub aborted_txns: Arc<Vec<AbortedTxn>>,
-    /// How many of them the file has; `None`: it is to be made anew.
+    /// The number of entries in the transaction index file, or `None` if it must be recreated.
     aborted_written: Option<usize>,
     /// Bytes since the last entry of the offset index.
     unindexed_bytes: u32,
     pub max_timestamp: MaxTimestamp,
-    /// Largest timestamp of the first batch: rolling by time counts from it. `None`: not known
-    /// yet, or nothing written.
+    /// The first batch's largest timestamp, from which `segment.ms` counts. `None` if the segment
+    /// is empty or that batch has not been read yet.
     first_timestamp: Option<i64>,
     pub created_ms: i64,
-    /// `segment.jitter.ms` drawn for this segment.
+    /// This segment's random share of `segment.jitter.ms`.
     pub jitter_ms: i64,
-    /// (base offset, position) of the newest batches, without holes between them.
+    /// The base offsets and positions of the most recent batches, with no offset gaps between them.
     tail: VecDeque<(Offset, u32)>,
     /// The offset after the newest batch.
     tail_end: Offset,
 }
 
 impl ActiveSegment {
-    /// An empty segment whose file is there.
+    /// Creates the state of an empty segment, without touching its files.
     pub(super) fn empty(file: Arc<SegmentFiles>, created_ms: i64, jitter_ms: i64) -> Self {
         let max_timestamp = MaxTimestamp { timestamp: NO_TIMESTAMP, offset: file.base_offset };
         Self {
@@ -177,8 +183,7 @@ impl ActiveSegment {
         }
     }
 
-    /// A segment whose indexes are as a clean stop left them, or as they are to be made anew. The
-    /// largest timestamp is still to be found.
+    /// Creates the state of an existing segment. The caller must still set `max_timestamp`.
     pub(super) fn with_indexes(
         file: Arc<SegmentFiles>,
         size_bytes: u32,
@@ -198,11 +203,11 @@ impl ActiveSegment {
         self.file.base_offset
     }
 
-    /// Writes one batch behind the last and takes it into the indexes.
-    /// - `index_interval_bytes`: `index.interval.bytes`.
+    /// Appends one batch to the data file and indexes it.
+    ///
     /// # Errors
-    /// [`DiskError`]: nothing is appended; what was half written is cut off, or lies behind the
-    /// end where nobody reads and recovery cuts.
+    /// [`DiskError`]; nothing is appended then. A partial write is truncated, or else lies past the
+    /// segment's size, where it is never read and recovery removes it.
     pub(super) fn append(
         &mut self,
         header: &[u8; HEADER_BYTES],
@@ -214,7 +219,7 @@ impl ActiveSegment {
         crate::invariant!(position + size <= SEGMENT_BYTES_MAX, "the log rolls first");
         let file = self.file.open_log()?;
         if let Err(source) = file.write_all_at(&[header, body], position) {
-            // A second failure changes nothing: the bytes lie behind the end either way.
+            // If this fails too, the partial bytes still lie past `size_bytes`.
             drop(file.set_len(position));
             return Err(source).context("append to", &self.file.path(FileKind::Log));
         }
@@ -222,8 +227,8 @@ impl ActiveSegment {
         Ok(())
     }
 
-    /// Takes a batch that stands at the end of the file into the indexes, as Kafka does: the entry
-    /// is made when a batch begins more than the interval behind the last one.
+    /// Indexes the batch that follows the last indexed one. As in Kafka, it gets an entry if it
+    /// starts more than `interval_bytes` after the previous entry.
     pub(super) fn index_batch(
         &mut self,
         batch: &BatchBounds,
@@ -256,7 +261,7 @@ impl ActiveSegment {
         self.size_bytes += size_bytes;
     }
 
-    /// Enters the largest timestamp so far, unless the index has it.
+    /// Adds the largest timestamp so far to the time index, unless it is already there.
     fn index_max_timestamp(&mut self) {
         let MaxTimestamp { timestamp, offset } = self.max_timestamp;
         if timestamp > self.time_index.last().map_or(NO_TIMESTAMP, |entry| entry.timestamp) {
@@ -265,8 +270,8 @@ impl ActiveSegment {
         }
     }
 
-    /// Writes what the index files lack when a piece is full. They are disposable, so a failure
-    /// waits for the next time; sealing reports it.
+    /// Writes each index that has a full chunk of new entries. Indexes can be rebuilt, so a failure
+    /// is ignored and retried later; sealing the segment reports it.
     pub(super) fn write_full_index_chunks(&mut self, files: &Files) {
         if self.offset_index.has_full_chunk() {
             drop(self.offset_index.write(files, &self.file.path(FileKind::OffsetIndex)));
@@ -276,9 +281,13 @@ impl ActiveSegment {
         }
     }
 
-    /// Takes in a transaction that a marker in this segment ended.
-    pub(super) fn index_completed_txn(&mut self, ended: &CompletedTxn, last_stable_offset: Offset) {
-        self.index_aborted_txn(AbortedTxn::from_completed(ended, last_stable_offset));
+    /// Adds a transaction that ended in this segment to the transaction index, if it was aborted.
+    pub(super) fn index_completed_txn(
+        &mut self,
+        completed: &CompletedTxn,
+        last_stable_offset: Offset,
+    ) {
+        self.index_aborted_txn(AbortedTxn::from_completed(completed, last_stable_offset));
     }
 
     pub(super) fn index_aborted_txn(&mut self, aborted: Option<AbortedTxn>) {
@@ -287,11 +296,11 @@ impl ActiveSegment {
         }
     }
 
-    /// Completes the index files, as a roll or a clean stop leaves them. Returns whether there was
-    /// anything to write; an empty segment has no index.
+    /// Completes the index files for a roll or a clean shutdown. Returns whether anything was
+    /// written; an empty segment gets no index files.
     ///
     /// # Errors
-    /// [`DiskError`]; can be tried again.
+    /// [`DiskError`]; the call can be retried.
     pub(super) fn complete_indexes(&mut self, files: &Files) -> Result<bool, DiskError> {
         if self.size_bytes == 0 {
             return Ok(false);
@@ -301,18 +310,18 @@ impl ActiveSegment {
         if complete && self.aborted_written == Some(self.aborted_txns.len()) {
             return Ok(false);
         }
-        // First, since a segment that has the other two passes for indexed.
+        // The transaction index goes first: a segment with the other two counts as fully indexed.
         self.write_txn_index(files)?;
         self.offset_index.write(files, &self.file.path(FileKind::OffsetIndex))?;
         self.time_index.write(files, &self.file.path(FileKind::TimeIndex))?;
         Ok(true)
     }
 
-    /// [`ActiveSegment::complete_indexes`] for a segment that is sealed: an empty one, which
-    /// compaction may leave, gets empty index files.
+    /// Like [`ActiveSegment::complete_indexes`], but also creates index files for an empty segment,
+    /// which compaction can produce.
     ///
     /// # Errors
-    /// [`DiskError`]; can be tried again.
+    /// [`DiskError`]; the call can be retried.
     pub(super) fn seal_indexes(&mut self, files: &Files) -> Result<(), DiskError> {
         if self.size_bytes > 0 {
             return self.complete_indexes(files).map(|_| ());
@@ -337,17 +346,18 @@ impl ActiveSegment {
         Ok(())
     }
 
-    /// How long records have waited for this segment to roll (`segment.ms`), counted from the
-    /// first batch's time where it has one. The first call after a start reads it from the file.
+    /// Returns the segment's age for `segment.ms`: from the first batch's timestamp to `timestamp`,
+    /// or from creation to `now_ms` if that batch has none. The first call after startup reads the
+    /// batch from the file.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub(super) fn age_ms(&mut self, now_ms: i64, timestamp: i64) -> Result<i64, DiskError> {
         if self.first_timestamp.is_none() && self.size_bytes > 0 {
             let first = HeaderReader::new(&self.file, 0, self.size_bytes)?.next();
             self.first_timestamp = match first {
                 Ok(first) => first.map(|(_, header)| header.max_timestamp),
-                // Reading it is refused; writing goes on.
+                // A corrupt first batch must not block appends.
                 Err(error) if error.is_corruption() => Some(NO_TIMESTAMP),
                 Err(error) => return Err(error),
             };
@@ -358,10 +368,11 @@ impl ActiveSegment {
         })
     }
 
-    /// Where the batch that holds `offset` is, from memory: exactly for the newest ones.
+    /// Locates `offset` without I/O. The result is exact for the most recent batches.
     pub(super) fn position_hint(&self, offset: Offset) -> PositionHint {
         let newer = self.tail.partition_point(|(base, _)| *base <= offset);
-        if let Some((base_offset, position)) = newer.checked_sub(1).and_then(|at| self.tail.get(at))
+        if let Some((base_offset, position)) =
+            newer.checked_sub(1).and_then(|slot| self.tail.get(slot))
         {
             if offset >= self.tail_end {
                 return PositionHint::ScanFrom(*position);
@@ -377,7 +388,7 @@ impl ActiveSegment {
         )
     }
 
-    /// A position at or before the batch that holds `offset`, from memory.
+    /// Returns a position at or before the batch that contains `offset`, without I/O.
     pub(super) fn position_before(&self, offset: Offset) -> u32 {
         match self.position_hint(offset) {
             PositionHint::Exact(BatchLocation { position, .. })
@@ -385,24 +396,23 @@ impl ActiveSegment {
         }
     }
 
-    /// The position of the index entry that is the `count`th before `offset`, or the segment's begin;
-    /// how many entries lie between.
+    /// Steps back `count` index entries from `offset`, stopping at the start of the segment.
+    /// Returns the position reached and the number of entries passed.
     pub(super) fn lookback_position(&self, offset: Offset, count: usize) -> (u32, usize) {
         let before =
             self.offset_index.count_up_to(previous_relative_offset(self.base_offset(), offset));
-        step_back(before, count, |at| self.offset_index.entries()[at])
+        step_back(before, count, |slot| self.offset_index.entries()[slot])
     }
 
-    /// Cuts the file at `position` and the indexes with it; `offset` is the new end. The largest
-    /// timestamp is found anew.
+    /// Truncates the data at `position` and the indexes at `offset`, the new end offset.
     ///
     /// # Errors
-    /// [`DiskError`]; the segment is then as it was, in memory.
+    /// [`DiskError`]; if truncating the file fails, the in-memory state is unchanged.
     pub(super) fn truncate(&mut self, position: u32, offset: Offset) -> Result<(), DiskError> {
         let path = self.file.path(FileKind::Log);
         let file = self.file.open_log()?;
         file.set_len(u64::from(position)).context("truncate", &path)?;
-        // Or a crash could bring the cut part back behind what is appended next.
+        // Without this sync, a crash could resurrect the truncated bytes after new appends.
         file.sync_data().context("sync", &path)?;
         let relative = offset - self.base_offset();
         self.offset_index.truncate(|entry| i64::from(entry.relative_offset) < relative);
@@ -418,22 +428,22 @@ impl ActiveSegment {
         self.recompute_max_timestamp()
     }
 
-    /// Sets the largest timestamp from the last entry of the time index and what follows it.
+    /// Recomputes `max_timestamp` from the last time index entry and the batches after it.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub(super) fn recompute_max_timestamp(&mut self) -> Result<(), DiskError> {
-        let mut found = self.indexed_max_timestamp();
-        let from = self.position_before(found.offset);
+        let mut max = self.indexed_max_timestamp();
+        let from = self.position_before(max.offset);
         let mut headers = HeaderReader::new(&self.file, from, self.size_bytes)?;
         while let Some((_, header)) = headers.next()? {
-            found = found.including(&header);
+            max = max.including(&header);
         }
-        self.max_timestamp = found;
+        self.max_timestamp = max;
         Ok(())
     }
 
-    /// What the time index says; after a clean stop it is the segment's largest.
+    /// The last time index entry. After a clean shutdown it is the segment's largest timestamp.
     pub(super) fn indexed_max_timestamp(&self) -> MaxTimestamp {
         let base_offset = self.base_offset();
         self.time_index.last().map_or(
@@ -451,7 +461,6 @@ impl ActiveSegment {
 pub(super) struct SealedSegment {
     pub file: Arc<SegmentFiles>,
     pub size_bytes: u32,
-    /// Base offset of the next segment.
     pub next_base_offset: Offset,
     max_timestamp: OnceLock<MaxTimestamp>,
 }
@@ -469,24 +478,24 @@ impl SealedSegment {
         self.file.base_offset
     }
 
-    /// The last entry of the time index, if the batch it speaks of says the same, else what all
-    /// batches say; found once.
+    /// Returns the largest timestamp and caches it. It comes from the last time index entry if its
+    /// batch confirms it, and from a scan of all headers otherwise.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub(super) fn max_timestamp(&self) -> Result<MaxTimestamp, DiskError> {
-        if let Some(known) = self.max_timestamp.get() {
-            return Ok(*known);
+        if let Some(cached) = self.max_timestamp.get() {
+            return Ok(*cached);
         }
         let none = MaxTimestamp { timestamp: NO_TIMESTAMP, offset: self.base_offset() };
-        let found = match last_entry::<TimeEntry>(&self.file.time_index()?) {
+        let max = match last_entry::<TimeEntry>(&self.file.time_index()?) {
             Some(entry) if self.locate_time_entry(&entry)?.is_some() => {
                 self.resolve_time_entry(&entry)
             }
             Some(_) => self.scan_max_timestamp(none)?,
             None => none,
         };
-        Ok(*self.max_timestamp.get_or_init(|| found))
+        Ok(*self.max_timestamp.get_or_init(|| max))
     }
 
     fn resolve_time_entry(&self, entry: &TimeEntry) -> MaxTimestamp {
@@ -494,52 +503,53 @@ impl SealedSegment {
         MaxTimestamp { timestamp: entry.timestamp, offset }
     }
 
-    /// Where the batch is that an entry of the time index names, if it has its timestamp: the index
-    /// has no checksum, and retention believes it. `None` is told.
+    /// Returns the position of the batch that `entry` refers to, or logs a corrupt index and
+    /// returns `None` if the timestamps differ. The index has no checksum, yet retention relies on
+    /// it.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub(super) fn locate_time_entry(&self, entry: &TimeEntry) -> Result<Option<u32>, DiskError> {
         let MaxTimestamp { timestamp, offset } = self.resolve_time_entry(entry);
         let from = self.position_before(offset)?;
-        let found = match find_batch(&self.file, from, self.size_bytes, offset) {
-            Ok(found) => found.filter(|found| found.header.max_timestamp == timestamp),
+        let batch = match find_batch(&self.file, from, self.size_bytes, offset) {
+            Ok(batch) => batch.filter(|batch| batch.header.max_timestamp == timestamp),
             Err(error) if error.is_corruption() => None,
             Err(error) => return Err(error),
         };
-        if found.is_none() {
+        if batch.is_none() {
             self.file.report_corrupt_index(FileKind::TimeIndex);
         }
-        Ok(found.map(|found| found.position))
+        Ok(batch.map(|batch| batch.position))
     }
 
-    /// As far as the batches can be read.
-    fn scan_max_timestamp(&self, mut found: MaxTimestamp) -> Result<MaxTimestamp, DiskError> {
+    /// Scans the batch headers, up to the first corrupt one, for the largest timestamp.
+    fn scan_max_timestamp(&self, mut max: MaxTimestamp) -> Result<MaxTimestamp, DiskError> {
         let mut headers = HeaderReader::new(&self.file, 0, self.size_bytes)?;
         loop {
             match headers.next() {
-                Ok(Some((_, header))) => found = found.including(&header),
-                Ok(None) => return Ok(found),
-                Err(error) if error.is_corruption() => return Ok(found),
+                Ok(Some((_, header))) => max = max.including(&header),
+                Ok(None) => return Ok(max),
+                Err(error) if error.is_corruption() => return Ok(max),
                 Err(error) => return Err(error),
             }
         }
     }
 
-    /// A position at or before the batch that holds `offset`, by the index.
+    /// Looks up a position at or before the batch that contains `offset`.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub(super) fn position_before(&self, offset: Offset) -> Result<u32, DiskError> {
         let relative = (offset - self.base_offset()).clamp(0, i64::from(u32::MAX)) as u32;
         let entry = lookup::<OffsetEntry>(&self.file.offset_index()?, relative);
         Ok(entry.map_or(0, |entry| entry.position).min(self.size_bytes))
     }
 
-    /// As [`ActiveSegment::position_back`].
+    /// See [`ActiveSegment::lookback_position`].
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub(super) fn lookback_position(
         &self,
         offset: Offset,
@@ -548,28 +558,28 @@ impl SealedSegment {
         let entries = self.file.offset_index()?;
         let before = previous_relative_offset(self.base_offset(), offset);
         let before = index::count_up_to::<OffsetEntry>(&entries, before);
-        let (position, found) = step_back(before, count, |at| index::entry_at(&entries, at));
-        Ok((position.min(self.size_bytes), found))
+        let (position, entry_count) =
+            step_back(before, count, |slot| index::entry_at(&entries, slot));
+        Ok((position.min(self.size_bytes), entry_count))
     }
 }
 
-/// The offset before `offset`, as an index has it.
+/// Returns `offset - 1` relative to `base_offset`, clamped to the range of an index key.
 fn previous_relative_offset(base_offset: Offset, offset: Offset) -> u32 {
     (offset - base_offset - 1).clamp(0, i64::from(u32::MAX)) as u32
 }
 
-/// Goes `count` entries back from the first `before` ones, or to the segment's begin.
+/// Steps back `count` entries from slot `before`. Returns the position and the steps taken.
 fn step_back(before: usize, count: usize, entry: impl Fn(usize) -> OffsetEntry) -> (u32, usize) {
-    let at = before.checked_sub(count);
-    at.map_or((0, before), |at| (entry(at).position, count))
+    let slot = before.checked_sub(count);
+    slot.map_or((0, before), |slot| (entry(slot).position, count))
 }
 
-/// The first batch from `position` on whose last offset is ≥ `offset`; `None` when `end` comes
-/// first. A position that turns out to be no batch's, or one behind the offset (a damaged index),
-/// is not trusted: the walk begins again at the front.
+/// Finds the first batch in `position..end` whose last offset is ≥ `offset`. If `position` came
+/// from a corrupt index and is not a batch at or before `offset`, the search restarts at 0.
 ///
 /// # Errors
-/// [`DiskError`].
+/// [`DiskError`] if a file operation fails.
 pub(super) fn find_batch(
     file: &Arc<SegmentFiles>,
     position: u32,
@@ -577,17 +587,17 @@ pub(super) fn find_batch(
     offset: Offset,
 ) -> Result<Option<PositionedHeader>, DiskError> {
     let mut headers = HeaderReader::new(file, position, end)?;
-    let mut first = true;
+    let mut is_first = true;
     loop {
         let (position, header) = match headers.next() {
             Ok(Some(next)) => next,
-            Ok(None) if first && position > 0 => {
-                // No entry of an index names the end.
+            Ok(None) if is_first && position > 0 => {
+                // A valid index entry never points to the end of the segment.
                 file.report_corrupt_index(FileKind::OffsetIndex);
                 return find_batch(file, 0, end, offset);
             }
             Ok(None) => return Ok(None),
-            Err(error) if first && position > 0 && error.is_corruption() => {
+            Err(error) if is_first && position > 0 && error.is_corruption() => {
                 file.report_corrupt_index(FileKind::OffsetIndex);
                 return find_batch(file, 0, end, offset);
             }
@@ -598,13 +608,13 @@ pub(super) fn find_batch(
                 return Err(error);
             }
         };
-        if first && position > 0 && header.base_offset > offset {
+        if is_first && position > 0 && header.base_offset > offset {
             file.report_corrupt_index(FileKind::OffsetIndex);
             return find_batch(file, 0, end, offset);
         }
         if header.last_offset() >= offset {
             return Ok(Some(PositionedHeader { position, header }));
         }
-        first = false;
+        is_first = false;
     }
 }

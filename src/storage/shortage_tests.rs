@@ -1,5 +1,4 @@
-//! The log engine where descriptors or memory run out for a moment: nothing is lost, and what was
-//! put off can be done later.
+//! Tests of temporary descriptor and memory shortages: no data is lost, and retries succeed.
 
 use super::error::DiskError;
 use super::testing::*;
@@ -13,41 +12,40 @@ const SHORTAGES: [i32; 5] = [4, 11, 12, 23, 24];
 
 #[test]
 fn only_real_disk_failures_take_a_directory_offline() {
-    let of = |errno| {
+    let error_for = |errno| {
         let source = std::io::Error::from_raw_os_error(errno);
         DiskError { operation: "open", path: "/data/a".into(), source }
     };
     for errno in SHORTAGES {
-        assert!(of(errno).is_shortage() && !of(errno).fails_directory(), "{errno}");
+        assert!(error_for(errno).is_shortage() && !error_for(errno).fails_directory(), "{errno}");
     }
-    // EIO, EROFS, EACCES, ENODEV, and a file that is missing though nobody deleted it.
+    // EIO, EROFS, EACCES, ENODEV, and ENOENT for a file that the broker did not delete.
     for errno in [5, 30, 13, 19, 2] {
-        assert!(of(errno).fails_directory() && !of(errno).is_transient(), "{errno}");
+        assert!(error_for(errno).fails_directory() && !error_for(errno).is_transient(), "{errno}");
     }
-    assert!(of(ENOSPC).is_full() && !of(ENOSPC).fails_directory());
+    assert!(error_for(ENOSPC).is_full() && !error_for(ENOSPC).fails_directory());
     assert!(!DiskError::corrupt("/data/a".as_ref(), "torn").fails_directory());
 }
 
-/// Does `work` until it succeeds; how often it was put off.
+/// Repeats `work` until it succeeds, and returns its result and the number of retries.
 fn retry_on_shortage<T, E: Into<StorageError>>(mut work: impl FnMut() -> Result<T, E>) -> (T, u32) {
-    let mut put_off = 0;
+    let mut retries = 0;
     loop {
         match work().map_err(Into::into) {
-            Ok(done) => return (done, put_off),
-            Err(StorageError::Disk(error)) if error.is_shortage() && put_off < 20 => put_off += 1,
-            Err(error) => panic!("after {put_off} tries: {error}"),
+            Ok(value) => return (value, retries),
+            Err(StorageError::Disk(error)) if error.is_shortage() && retries < 20 => retries += 1,
+            Err(error) => panic!("after {retries} tries: {error}"),
         }
     }
 }
 
-/// A log's whole day: appends that roll, reads, a flush, retention, a checkpoint, a clean stop.
-/// Returns how often something was put off.
-fn run_workload(disk: &TestDisk, faults: impl Fn()) -> u32 {
+/// Runs appends with rolls, a read, flushes, retention and a checkpoint. Returns the retry count.
+fn run_workload(disk: &TestDisk, inject_faults: impl Fn()) -> u32 {
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
-    faults();
-    let mut put_off = 0;
-    let mut count = |times: u32| put_off += times;
+    inject_faults();
+    let mut retries = 0;
+    let mut count = |times: u32| retries += times;
     for at in 0..30 {
         let (batch, epoch) = (producer_batch(1, 0, at, 1, false), LeaderEpoch(at / 7));
         let append = || log.append(&batch, VerificationGuard::NotRequired, epoch, NOW, None);
@@ -60,7 +58,7 @@ fn run_workload(disk: &TestDisk, faults: impl Fn()) -> u32 {
     count(retry_on_shortage(|| log.delete_segments_below(5).map(drop)).1);
     count(retry_on_shortage(|| log.flush()).1);
     count(retry_on_shortage(|| dir.write_checkpoints([row(&log)])).1);
-    put_off
+    retries
 }
 
 #[test]
@@ -72,15 +70,15 @@ fn a_pinned_segment_blocks_neither_reads_nor_appends() {
     fill(&mut log, 30);
     disk.shut_down(dir, log);
     let (dir, mut log) = disk.reopen(Some(7));
-    let held = log.read(0, 30, 300, true).unwrap();
-    let beside = log.read(10, 30, 300, true).unwrap();
-    assert!(held.file_slice().is_some() && beside.file_slice().is_none());
-    assert_eq!(decode_records(&beside.read().unwrap())[0].0, 10);
-    // The first append after a start looks at what is there.
+    let pinned = log.read(0, 30, 300, true).unwrap();
+    let unpinned = log.read(10, 30, 300, true).unwrap();
+    assert!(pinned.file_slice().is_some() && unpinned.file_slice().is_none());
+    assert_eq!(decode_records(&unpinned.read().unwrap())[0].0, 10);
+    // The first append after startup reads the segment's first batch.
     fill(&mut log, 30);
     log.flush().unwrap();
-    assert_eq!(decode_records(&held.read().unwrap())[0].0, 0);
-    drop((held, dir));
+    assert_eq!(decode_records(&pinned.read().unwrap())[0].0, 0);
+    drop((pinned, dir));
     assert_eq!(offsets(&log), (0..60).collect::<Vec<_>>());
 }
 
@@ -106,23 +104,31 @@ fn offsets(log: &Log) -> Vec<Offset> {
 
 #[test]
 fn a_shortage_at_any_call_delays_and_loses_nothing() {
-    let mut put_off = 0;
+    let mut retries = 0;
     for (on, calls, errno) in [(FileOp::Open, 200, 24), (FileOp::Write, 90, 12)] {
-        for spare in 0..calls {
-            // One is often gone with the second try; many in a row come through to who asked.
+        for skipped_calls in 0..calls {
+            // The cache's own retry often hides a single fault; several in a row reach the caller.
             for in_a_row in [1, 6] {
                 let disk = TestDisk::new(small_config());
-                put_off += run_workload(&disk, || {
-                    (0..in_a_row).for_each(|_| disk.sim.inject_fault(on, spare, errno));
+                retries += run_workload(&disk, || {
+                    (0..in_a_row).for_each(|_| disk.sim.inject_fault(on, skipped_calls, errno));
                 });
-                disk.sim.crash(spare);
+                disk.sim.crash(skipped_calls);
                 let log = disk.reopen(None).1;
                 let start = log.start_offset();
-                assert!(start <= 5, "{on:?} {spare}: begins at {start}");
-                assert_eq!(offsets(&log), (start..30).collect::<Vec<_>>(), "{on:?} {spare}");
-                assert_eq!(log.epochs().latest().map(|epoch| epoch.0), Some(4), "{on:?} {spare}");
+                assert!(start <= 5, "{on:?} {skipped_calls}: begins at {start}");
+                assert_eq!(
+                    offsets(&log),
+                    (start..30).collect::<Vec<_>>(),
+                    "{on:?} {skipped_calls}"
+                );
+                assert_eq!(
+                    log.epochs().latest().map(|epoch| epoch.0),
+                    Some(4),
+                    "{on:?} {skipped_calls}"
+                );
             }
         }
     }
-    assert!(put_off > 0, "nobody was told of any");
+    assert!(retries > 0, "nobody was told of any");
 }

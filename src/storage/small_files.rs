@@ -1,5 +1,4 @@
-//! The two smallest files: `partition.metadata`, which names a partition's topic id, and
-//! `.kafka_cleanshutdown`, which says that a directory was left in order.
+//! `partition.metadata`, which stores the topic id of a partition directory.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,25 +11,25 @@ pub(super) fn encode_partition_metadata(topic_id: TopicId) -> String {
     format!("version: 0\ntopic_id: {topic_id}")
 }
 
-/// `None` for an empty file: a crash took its content.
+/// Returns `None` if the file is empty or all zeros, as a crash can leave it.
 ///
 /// # Errors
-/// [`Malformed`].
+/// [`MalformedFileError`] for any other invalid content.
 pub(super) fn decode_partition_metadata(text: &str) -> Result<Option<TopicId>, MalformedFileError> {
     if text.trim_matches('\0').is_empty() {
         return Ok(None);
     }
-    let wrong = |line, what: String| MalformedFileError { line, reason: what };
+    let malformed = |line, reason: String| MalformedFileError { line, reason };
     let mut lines = text.lines();
     if lines.next() != Some("version: 0") {
-        return Err(wrong(1, "`version: 0` is expected".to_owned()));
+        return Err(malformed(1, "`version: 0` is expected".to_owned()));
     }
     let id = lines.next().and_then(|line| line.strip_prefix("topic_id: "));
-    let id = id.ok_or_else(|| wrong(2, "`topic_id: ` is expected".to_owned()))?;
-    id.trim_end().parse().map(Some).map_err(|error| wrong(2, format!("{error}")))
+    let id = id.ok_or_else(|| malformed(2, "`topic_id: ` is expected".to_owned()))?;
+    id.trim_end().parse().map(Some).map_err(|error| malformed(2, format!("{error}")))
 }
 
-/// Whether a crash came before all of the file was on the disk: its end is missing, or zeros.
+/// Returns whether a crash left the file incomplete: too short, or partly zeros.
 pub(super) fn is_torn_partition_metadata(bytes: &[u8]) -> bool {
     bytes.contains(&0) || bytes.len() < encode_partition_metadata(TopicId::NONE).len()
 }
@@ -52,9 +51,9 @@ impl CleanShutdownMarker {
         format!(r#"{{"version":{},"brokerEpoch":{}}}"#, self.version, self.broker_epoch)
     }
 
-    /// `None` for what is not such a file: the directory then counts as not stopped cleanly.
+    /// Returns `None` for invalid content, which counts as an unclean shutdown.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        serde_json::from_slice(bytes).ok().filter(|read: &Self| read.version == 0)
+        serde_json::from_slice(bytes).ok().filter(|marker: &Self| marker.version == 0)
     }
 }
 
@@ -82,9 +81,9 @@ mod tests {
 
     #[test]
     fn the_marker_matches_kafka_and_round_trips() {
-        let clean = CleanShutdownMarker::new(42);
-        assert_eq!(clean.encode(), r#"{"version":0,"brokerEpoch":42}"#);
-        assert_eq!(CleanShutdownMarker::decode(clean.encode().as_bytes()), Some(clean));
+        let marker = CleanShutdownMarker::new(42);
+        assert_eq!(marker.encode(), r#"{"version":0,"brokerEpoch":42}"#);
+        assert_eq!(CleanShutdownMarker::decode(marker.encode().as_bytes()), Some(marker));
         for text in ["", "\0\0\0", "{", r#"{"version":1,"brokerEpoch":42}"#, r#"{"version":0}"#] {
             assert_eq!(CleanShutdownMarker::decode(text.as_bytes()), None, "{text}");
         }

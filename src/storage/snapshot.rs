@@ -1,7 +1,9 @@
-//! `.snapshot`: the producers of a log at an offset, Kafka's ProducerSnapshot v1. Version i16 = 1,
-//! CRC-32C u32 of all that follows, count i32, then 46 bytes each: producer id i64, epoch i16,
-//! last sequence i32, last offset i64, offset delta i32, timestamp i64, coordinator epoch i32,
-//! first offset of the open transaction i64 (-1: none). Big-endian.
+//! `.snapshot` files: the producer state at one offset, in Kafka's ProducerSnapshot v1 format.
+//!
+//! All fields are big-endian. The header has the version (i16, 1), the CRC-32C of the rest (u32)
+//! and the entry count (i32). Each 46-byte entry has the producer id (i64), epoch (i16), last
+//! sequence (i32), last offset (i64), offset delta (i32), timestamp (i64), coordinator epoch (i32)
+//! and the first offset of the open transaction (i64, -1 if none).
 
 use bytes::{Buf, BufMut};
 
@@ -12,7 +14,7 @@ const VERSION: i16 = 1;
 const PREFIX_BYTES: usize = 2 + 4;
 const ENTRY_BYTES: usize = 46;
 
-/// The file's bytes; of each producer only the last batch is kept, as in Kafka.
+/// Encodes a snapshot. As in Kafka, it stores only the last batch of each producer.
 pub(super) fn encode<'a>(
     producers: impl ExactSizeIterator<Item = (ProducerId, &'a ProducerEntry)>,
 ) -> Vec<u8> {
@@ -41,8 +43,8 @@ pub(super) fn encode<'a>(
     out
 }
 
-/// Reads what [`encode`] writes; `None` for another version, a wrong CRC or a wrong size: the
-/// caller then looks for an older snapshot.
+/// Decodes a snapshot. Returns `None` if the version, CRC or size is wrong; the caller then falls
+/// back to an older snapshot.
 pub fn decode(mut bytes: &[u8]) -> Option<Vec<(ProducerId, ProducerEntry)>> {
     if bytes.len() < PREFIX_BYTES + 4 || bytes.get_i16() != VERSION {
         return None;
@@ -87,19 +89,19 @@ mod tests {
         });
         producer.last_timestamp = 5;
         producer.txn_first_offset = Some(100);
-        let one = [(ProducerId(1_000), &producer)];
-        let bytes = encode(one.into_iter());
+        let producers = [(ProducerId(1_000), &producer)];
+        let bytes = encode(producers.into_iter());
         #[rustfmt::skip]
-        let want = [
+        let expected = [
             0, 0, 0, 1,
             0, 0, 0, 0, 0, 0, 3, 0xe8, 0, 3,
             0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 109, 0, 0, 0, 4,
             0, 0, 0, 0, 0, 0, 0, 5, 0xff, 0xff, 0xff, 0xff,
             0, 0, 0, 0, 0, 0, 0, 100,
         ];
-        assert_eq!(&bytes[6..], want);
+        assert_eq!(&bytes[6..], expected);
         assert_eq!(bytes[..2], [0, 1]);
-        assert_eq!(bytes[2..6], crc32c::crc32c(&want).to_be_bytes());
+        assert_eq!(bytes[2..6], crc32c::crc32c(&expected).to_be_bytes());
     }
 
     proptest! {
@@ -109,7 +111,7 @@ mod tests {
             (epoch, sequence, offset, delta) in any::<(i16, i32, i64, i32)>(),
             (timestamp, coordinator) in any::<(i64, i32)>(),
             txn in proptest::option::of(0i64..1_000),
-            (at, bit) in (0usize..1_000, 0u8..8),
+            (position, bit) in (0usize..1_000, 0u8..8),
         ) {
             let mut producer = ProducerEntry::new(ProducerEpoch(epoch));
             if offset >= 0 {
@@ -118,13 +120,13 @@ mod tests {
             producer.last_timestamp = timestamp;
             producer.coordinator_epoch = coordinator;
             producer.txn_first_offset = txn;
-            let all: Vec<(ProducerId, ProducerEntry)> = ids.into_iter().map(|id| (ProducerId(id), producer.clone())).collect();
-            let mut bytes = encode(all.iter().map(|(id, producer)| (*id, producer)));
-            prop_assert_eq!(decode(&bytes), Some(all));
-            let at = at % bytes.len();
-            bytes[at] ^= 1 << bit;
+            let producers: Vec<(ProducerId, ProducerEntry)> = ids.into_iter().map(|id| (ProducerId(id), producer.clone())).collect();
+            let mut bytes = encode(producers.iter().map(|(id, producer)| (*id, producer)));
+            prop_assert_eq!(decode(&bytes), Some(producers));
+            let position = position % bytes.len();
+            bytes[position] ^= 1 << bit;
             prop_assert_eq!(decode(&bytes), None);
-            prop_assert_eq!(decode(&bytes[..at]), None);
+            prop_assert_eq!(decode(&bytes[..position]), None);
         }
     }
 }

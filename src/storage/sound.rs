@@ -1,4 +1,8 @@
-//! Which bytes of a segment had right checksums when they were read: those need no second look.
+//! Verifying batches on their first read (decision D7).
+//!
+//! Startup does not read flushed data, so batches from before startup have their CRCs and offsets
+//! checked before they are first served. Each segment has one [`VerifiedRanges`], shared by all
+//! readers, which survives eviction from the descriptor cache.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,13 +10,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::common::Offset;
 
-/// Ranges remembered beside the front; each is a reader that began in the middle.
+/// The maximum number of ranges besides the prefix. Each stems from a reader starting mid-segment.
 const RANGES_MAX: usize = 32;
 
-/// Of one segment, since the start.
+/// The byte ranges of one segment that have been verified since startup.
 #[derive(Debug, Default)]
 pub(super) struct VerifiedRanges {
-    /// Bytes from the front whose checksums were found right: all, in the end.
+    /// The length of the verified prefix, readable without the lock.
     prefix_bytes: AtomicU64,
     ranges: Mutex<RangeList>,
     verify_lock: Mutex<()>,
@@ -20,91 +24,91 @@ pub(super) struct VerifiedRanges {
 
 #[derive(Debug, Default)]
 struct RangeList {
-    /// What follows the front has no smaller offset.
+    /// Batches after the prefix must start at or above this offset.
     prefix_end_offset: Offset,
-    /// Others, in order; none touches the front or the next one.
+    /// The other verified ranges, in order. None touches the prefix or its neighbour.
     islands: Vec<VerifiedRange>,
 }
 
-/// Batches whose checksums are right.
+/// A run of verified batches.
 #[derive(Debug, Clone)]
 pub(super) struct VerifiedRange {
     pub bytes: Range<u64>,
-    /// What follows them has no smaller offset.
+    /// Batches after this range must start at or above this offset.
     pub end_offset: Offset,
 }
 
 impl VerifiedRanges {
-    /// Whether all checksums in these bytes were found right.
+    /// Returns whether all of `bytes` has been verified.
     pub(super) fn covers(&self, bytes: &Range<u64>) -> bool {
         bytes.end <= self.prefix_bytes.load(Ordering::Relaxed)
-            || self.range_at(bytes.start).is_some_and(|known| bytes.end <= known.bytes.end)
+            || self.range_at(bytes.start).is_some_and(|range| bytes.end <= range.bytes.end)
     }
 
-    /// What is known of the bytes from `position` on.
+    /// Returns the verified range that contains `position`.
     pub(super) fn range_at(&self, position: u64) -> Option<VerifiedRange> {
         let ranges = lock(&self.ranges);
-        let front = 0..self.prefix_bytes.load(Ordering::Relaxed);
-        if front.contains(&position) {
-            return Some(VerifiedRange { bytes: front, end_offset: ranges.prefix_end_offset });
+        let prefix = 0..self.prefix_bytes.load(Ordering::Relaxed);
+        if prefix.contains(&position) {
+            return Some(VerifiedRange { bytes: prefix, end_offset: ranges.prefix_end_offset });
         }
-        ranges.islands.iter().find(|known| known.bytes.contains(&position)).cloned()
+        ranges.islands.iter().find(|range| range.bytes.contains(&position)).cloned()
     }
 
-    /// Notes that the checksums in these bytes are right. Where there is no room for one more range
-    /// the smallest is forgotten, which costs a second look; never the new one, whose reader goes on.
+    /// Adds a range, merging it with those it touches. At the limit, the smallest old range is
+    /// dropped and must be verified again; the new one stays, because its reader will extend it.
     pub(super) fn insert(&self, mut new: VerifiedRange) {
         if new.bytes.is_empty() {
             return;
         }
         let mut ranges = lock(&self.ranges);
-        let RangeList { prefix_end_offset: front_end, islands: others } = &mut *ranges;
-        others.retain(|known| {
-            let touches = known.bytes.start <= new.bytes.end && new.bytes.start <= known.bytes.end;
+        let RangeList { prefix_end_offset, islands } = &mut *ranges;
+        islands.retain(|range| {
+            let touches = range.bytes.start <= new.bytes.end && new.bytes.start <= range.bytes.end;
             if touches {
-                new.bytes.start = new.bytes.start.min(known.bytes.start);
-                if known.bytes.end > new.bytes.end {
-                    (new.bytes.end, new.end_offset) = (known.bytes.end, known.end_offset);
+                new.bytes.start = new.bytes.start.min(range.bytes.start);
+                if range.bytes.end > new.bytes.end {
+                    (new.bytes.end, new.end_offset) = (range.bytes.end, range.end_offset);
                 }
             }
             !touches
         });
-        let front = self.prefix_bytes.load(Ordering::Relaxed);
-        if new.bytes.start <= front {
-            if new.bytes.end > front {
-                *front_end = new.end_offset;
+        let prefix = self.prefix_bytes.load(Ordering::Relaxed);
+        if new.bytes.start <= prefix {
+            if new.bytes.end > prefix {
+                *prefix_end_offset = new.end_offset;
                 self.prefix_bytes.store(new.bytes.end, Ordering::Relaxed);
             }
-            if others.is_empty() {
-                others.shrink_to_fit();
+            if islands.is_empty() {
+                islands.shrink_to_fit();
             }
             return;
         }
-        if others.len() >= RANGES_MAX {
-            let size = |at: &usize| others[*at].bytes.end - others[*at].bytes.start;
-            if let Some(smallest) = (0..others.len()).min_by_key(size) {
-                others.remove(smallest);
+        if islands.len() >= RANGES_MAX {
+            let size = |index: &usize| islands[*index].bytes.end - islands[*index].bytes.start;
+            if let Some(smallest) = (0..islands.len()).min_by_key(size) {
+                islands.remove(smallest);
             }
         }
-        let place = others.partition_point(|known| known.bytes.start < new.bytes.start);
-        others.insert(place, new);
+        let slot = islands.partition_point(|range| range.bytes.start < new.bytes.start);
+        islands.insert(slot, new);
     }
 
-    /// The segment was cut to `size_bytes` and ends at `end_offset`: what follows will be other batches.
+    /// Forgets everything past `size_bytes`, after the segment was truncated to `end_offset`.
     pub(super) fn truncate(&self, size_bytes: u64, end_offset: Offset) {
         let mut ranges = lock(&self.ranges);
-        let RangeList { prefix_end_offset: front_end, islands: others } = &mut *ranges;
-        others.retain(|known| known.bytes.start < size_bytes);
-        for known in others.iter_mut().filter(|known| known.bytes.end > size_bytes) {
-            (known.bytes.end, known.end_offset) = (size_bytes, end_offset);
+        let RangeList { prefix_end_offset, islands } = &mut *ranges;
+        islands.retain(|range| range.bytes.start < size_bytes);
+        for range in islands.iter_mut().filter(|range| range.bytes.end > size_bytes) {
+            (range.bytes.end, range.end_offset) = (size_bytes, end_offset);
         }
         if self.prefix_bytes.load(Ordering::Relaxed) > size_bytes {
-            *front_end = end_offset;
+            *prefix_end_offset = end_offset;
             self.prefix_bytes.store(size_bytes, Ordering::Relaxed);
         }
     }
 
-    /// One looks at a time, so that those who want the same bytes do not all read them.
+    /// Serializes verification, so that concurrent readers do not all check the same bytes.
     pub(super) fn lock_verification(&self) -> MutexGuard<'_, ()> {
         lock(&self.verify_lock)
     }
@@ -121,38 +125,40 @@ mod tests {
 
     const SIZE: u64 = 500;
 
-    /// Each byte is a batch, with an offset that is ten times its place.
-    fn insert(sound: &VerifiedRanges, bytes: Range<u64>) {
+    /// Treats each byte as a batch whose offset is ten times its position.
+    fn insert(verified: &VerifiedRanges, bytes: Range<u64>) {
         let end_offset = bytes.end as Offset * 10;
-        sound.insert(VerifiedRange { bytes, end_offset });
+        verified.insert(VerifiedRange { bytes, end_offset });
     }
 
-    fn covered(sound: &VerifiedRanges) -> Vec<bool> {
-        (0..SIZE).map(|at| sound.covers(&(at..at + 1))).collect()
+    fn covered(verified: &VerifiedRanges) -> Vec<bool> {
+        (0..SIZE).map(|position| verified.covers(&(position..position + 1))).collect()
     }
 
     #[test]
     fn exactly_the_inserted_ranges_are_covered_in_any_order() {
         for seed in 0..200 {
-            let (random, sound) = (Random::seeded(seed), VerifiedRanges::default());
+            let (random, verified) = (Random::seeded(seed), VerifiedRanges::default());
             let mut known = vec![false; SIZE as usize];
             for _ in 0..RANGES_MAX {
                 let start = random.below(SIZE);
                 let end = start + random.below(SIZE - start).min(40);
-                insert(&sound, start..end);
+                insert(&verified, start..end);
                 known[start as usize..end as usize].fill(true);
-                assert_eq!(covered(&sound), known, "seed {seed}");
-                for at in 0..SIZE {
-                    let end = known[at as usize..].iter().position(|known| !known);
-                    let end = end.map_or(SIZE, |length| at + length as u64);
-                    let found = sound.range_at(at).map(|known| (known.bytes.end, known.end_offset));
-                    assert_eq!(found, (end > at).then_some((end, end as Offset * 10)));
+                assert_eq!(covered(&verified), known, "seed {seed}");
+                for position in 0..SIZE {
+                    let end = known[position as usize..].iter().position(|known| !known);
+                    let end = end.map_or(SIZE, |length| position + length as u64);
+                    let actual = verified
+                        .range_at(position)
+                        .map(|known| (known.bytes.end, known.end_offset));
+                    assert_eq!(actual, (end > position).then_some((end, end as Offset * 10)));
                 }
             }
-            insert(&sound, 0..SIZE);
-            assert!(sound.covers(&(0..SIZE)));
+            insert(&verified, 0..SIZE);
+            assert!(verified.covers(&(0..SIZE)));
             assert_eq!(
-                lock(&sound.ranges).islands.capacity(),
+                lock(&verified.ranges).islands.capacity(),
                 0,
                 "a segment that is sound costs nothing"
             );
@@ -161,31 +167,31 @@ mod tests {
 
     #[test]
     fn truncated_bytes_are_no_longer_covered() {
-        let sound = VerifiedRanges::default();
+        let verified = VerifiedRanges::default();
         for bytes in [0..100, 150..250, 300..400] {
-            insert(&sound, bytes);
+            insert(&verified, bytes);
         }
-        for (size_bytes, at) in [(200, 150), (50, 0)] {
-            sound.truncate(size_bytes, 7);
+        for (size_bytes, position) in [(200, 150), (50, 0)] {
+            verified.truncate(size_bytes, 7);
             assert_eq!(
-                covered(&sound).iter().rposition(|known| *known),
+                covered(&verified).iter().rposition(|known| *known),
                 Some(size_bytes as usize - 1)
             );
-            let known = sound.range_at(at).unwrap();
+            let known = verified.range_at(position).unwrap();
             assert_eq!((known.bytes.end, known.end_offset), (size_bytes, 7));
         }
     }
 
     #[test]
     fn the_range_count_is_bounded_and_the_newest_range_is_never_evicted() {
-        let sound = VerifiedRanges::default();
-        for place in 1..10_000 {
-            insert(&sound, place * 100..place * 100 + 50);
-            assert!(lock(&sound.ranges).islands.len() <= RANGES_MAX);
+        let verified = VerifiedRanges::default();
+        for slot in 1..10_000 {
+            insert(&verified, slot * 100..slot * 100 + 50);
+            assert!(lock(&verified.ranges).islands.len() <= RANGES_MAX);
         }
-        for at in (0..1000).step_by(10) {
-            insert(&sound, 7_000_001 + at..7_000_001 + at + 10);
+        for position in (0..1000).step_by(10) {
+            insert(&verified, 7_000_001 + position..7_000_001 + position + 10);
         }
-        assert!(sound.covers(&(7_000_001..7_001_001)));
+        assert!(verified.covers(&(7_000_001..7_001_001)));
     }
 }

@@ -1,4 +1,4 @@
-//! What the tests of this room share: a simulated disk with one log directory, and batches.
+//! Test fixtures: a simulated disk with one log directory, and batch builders.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ use crate::protocol::batch::{
 pub(super) const NOW: i64 = 1_700_000_000_000;
 pub(super) const EPOCH: LeaderEpoch = LeaderEpoch(0);
 
-/// A disk, and a log directory on it.
+/// A simulated disk with one log directory.
 pub(super) struct TestDisk {
     pub sim: SimFiles,
     pub files: Files,
@@ -43,37 +43,36 @@ impl TestDisk {
     }
 
     pub fn open(&self) -> Result<LogDir, StorageError> {
-        let identity = LogDirOwner { cluster_id: Some("cluster".to_owned()), node_id: BrokerId(1) };
+        let owner = LogDirOwner { cluster_id: Some("cluster".to_owned()), node_id: BrokerId(1) };
         let open_segments_max = self.open_segments_max;
         let options = LogDirOptions { open_segments_max, ..LogDirOptions::default() };
-        LogDir::open(&self.files, &Random::seeded(1), &self.path, &identity, &options)
+        LogDir::open(&self.files, &Random::seeded(1), &self.path, &owner, &options)
     }
 
     pub fn load(&self, dir: &LogDir, last_broker_epoch: Option<i64>) -> LoadLogsResult {
         let config = |_: &TopicPartition| self.config.clone();
-        let loading =
-            LoadLogsParams { last_broker_epoch, now_ms: NOW, threads: 1, config: &config };
-        dir.load(&loading).unwrap()
+        let params = LoadLogsParams { last_broker_epoch, now_ms: NOW, threads: 1, config: &config };
+        dir.load(&params).unwrap()
     }
 
-    /// Makes the one log that most tests use.
+    /// Creates the log that most tests use.
     pub fn create(&self, dir: &LogDir) -> Log {
         let log = dir.create_log(&partition(), topic_id(), self.config.clone(), NOW).unwrap();
         dir.sync_entries().unwrap();
         log
     }
 
-    /// Opens the directory and the one log in it, after a stop of any kind.
+    /// Opens the directory and its only log, after any kind of shutdown.
     pub fn reopen(&self, last_broker_epoch: Option<i64>) -> (LogDir, Log) {
         let dir = self.open().unwrap();
         let mut loaded = self.load(&dir, last_broker_epoch);
         assert_eq!(loaded.logs.len(), 1);
-        let found = loaded.logs.remove(0);
-        assert_eq!((found.partition, found.topic_id), (partition(), Some(topic_id())));
-        (dir, found.log)
+        let entry = loaded.logs.remove(0);
+        assert_eq!((entry.partition, entry.topic_id), (partition(), Some(topic_id())));
+        (dir, entry.log)
     }
 
-    /// A clean stop under broker epoch 7.
+    /// Shuts down cleanly with broker epoch 7.
     pub fn shut_down(&self, dir: LogDir, mut log: Log) {
         let plan = log.close().unwrap();
         let plans = [plan];
@@ -94,12 +93,12 @@ pub(super) fn topic_id() -> TopicId {
     "TwABAgMEBQYHCAkKCwwNDg".parse().unwrap()
 }
 
-/// Small segments and an index entry for nearly each batch.
+/// A configuration with small segments and dense indexes.
 pub(super) fn small_config() -> LogConfig {
     LogConfig { segment_bytes: 600, index_interval_bytes: 100, ..LogConfig::default() }
 }
 
-/// A batch of one record a value, each with its own timestamp.
+/// Builds a batch from (timestamp, value) pairs.
 pub(super) fn batch(records: &[(i64, &str)]) -> CheckedBatch {
     let mut builder = BatchBuilder::new(0);
     for (timestamp, value) in records {
@@ -108,7 +107,7 @@ pub(super) fn batch(records: &[(i64, &str)]) -> CheckedBatch {
     builder.build_checked()
 }
 
-/// A batch of `count` records by producer `id`, from `sequence` on.
+/// Builds a batch of `count` records from producer `id`, starting at `sequence`.
 pub(super) fn producer_batch(
     id: i64,
     epoch: i16,
@@ -128,7 +127,7 @@ pub(super) fn marker(id: i64, epoch: i16, commit: bool, coordinator_epoch: i32) 
     BatchBuilder::marker(0, &end, NOW).build_checked()
 }
 
-/// As a batch's builder takes it, which knows of no transaction versions.
+/// Builds the input of a marker batch. The builder ignores the transaction version.
 pub(super) fn txn_end((id, epoch): (i64, i16), marker: EndTxnMarker) -> TxnEnd {
     TxnEnd {
         producer_id: ProducerId(id),
@@ -151,47 +150,47 @@ pub(super) fn fill(log: &mut Log, count: usize) {
     }
 }
 
-/// All records from `from` to the end: (offset, value), read through many small reads.
+/// Returns the offset and value of every record from `from` on, using many small reads.
 pub(super) fn contents(log: &Log, from: Offset) -> Vec<(Offset, String)> {
-    let (mut found, mut next) = (Vec::new(), from);
+    let (mut decoded, mut next) = (Vec::new(), from);
     while next < log.end_offset() {
         let bytes = log.read(next, log.end_offset(), 300, true).unwrap().read().unwrap();
         let read = decode_records(&bytes);
         assert!(!read.is_empty(), "nothing at {next}, the log ends at {}", log.end_offset());
         next = read.last().unwrap().0 + 1;
-        found.extend(read.into_iter().filter(|(offset, _)| *offset >= from));
+        decoded.extend(read.into_iter().filter(|(offset, _)| *offset >= from));
     }
-    found
+    decoded
 }
 
-/// The aborted transactions that a read-committed consumer is told of, by their markers, on its way
-/// from `from` to the end through many small reads.
+/// Returns the marker offsets of the aborted transactions that a read-committed consumer receives
+/// while reading from `from` to the end in many small reads.
 pub(super) fn abort_marker_offsets(log: &Log, from: Offset) -> Result<Vec<Offset>, StorageError> {
-    let (mut found, mut next) = (BTreeSet::new(), from);
+    let (mut offsets, mut next) = (BTreeSet::new(), from);
     while next < log.end_offset() {
         let plan = log.plan_read_committed(next, log.end_offset(), 300)?;
         let slices = plan.locate(300, true)?;
-        found.extend(plan.aborted_txns(&slices)?.iter().map(|txn| txn.last_offset));
+        offsets.extend(plan.aborted_txns(&slices)?.iter().map(|txn| txn.last_offset));
         let last = batches(&slices.read()?).last();
         next = last.map_or(log.end_offset(), |batch| batch.unwrap().0.next_offset());
     }
-    Ok(found.into_iter().collect())
+    Ok(offsets.into_iter().collect())
 }
 
-/// The records of the whole batches in `bytes`.
+/// Decodes the records of the complete batches in `bytes`.
 pub(super) fn decode_records(bytes: &Bytes) -> Vec<(Offset, String)> {
-    let mut found = Vec::new();
+    let mut decoded = Vec::new();
     for batch in batches(bytes) {
         for record in records(&batch.unwrap().1) {
             let record = record.unwrap();
             let value = record.value.map(|value| String::from_utf8_lossy(&value).into_owned());
-            found.push((record.offset, value.unwrap_or_default()));
+            decoded.push((record.offset, value.unwrap_or_default()));
         }
     }
-    found
+    decoded
 }
 
-/// A message of format 0 or 1 at offset 3, with `length` bytes behind its length field.
+/// Builds a message in format 0 or 1 at offset 3, with `length` bytes after its length field.
 pub(crate) fn legacy_message(magic: u8, length: u32) -> Vec<u8> {
     let mut body = vec![0; length as usize - 4];
     body[0] = magic;

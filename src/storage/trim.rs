@@ -1,5 +1,5 @@
-//! Making a log shorter: at its start (DeleteRecords, retention) and at its end (a follower that
-//! must give up what its leader does not have).
+//! Shortening a log: at the start for DeleteRecords and retention, and at the end to discard
+//! records that the leader does not have.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,18 +15,17 @@ use super::segment::{ActiveSegment, SealedSegment, find_batch};
 use crate::common::Offset;
 use crate::env::OpenMode;
 
-/// A segment that has records, as retention judges it.
+/// The properties of a segment that retention decides on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SegmentInfo {
     pub base_offset: Offset,
-    /// Where the next one begins; of the active one the log end.
+    /// The log end offset if this is the active segment.
     pub next_base_offset: Offset,
     pub size_bytes: u64,
     pub is_active: bool,
 }
 
-/// Segments that are no longer in the log; who still reads them can go on until their files are
-/// removed.
+/// Segments that have left the log. They stay readable until their files are removed.
 #[derive(Debug, Default)]
 pub struct DeletedSegments(Vec<Arc<SegmentFiles>>);
 
@@ -39,22 +38,22 @@ impl DeletedSegments {
         self.0.is_empty()
     }
 
-    /// Removes their files (after `file.delete.delay.ms`). What went with its partition's directory
-    /// is no longer there.
+    /// Removes the files, ignoring those that were already removed with their partition directory.
+    /// The caller first waits for `file.delete.delay.ms`.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub fn remove(&self) -> Result<(), DiskError> {
         self.0.iter().try_for_each(|segment| segment.remove())
     }
 }
 
 impl Log {
-    /// Moves the log start to `offset`; returns whether it moved. Whole segments below it stay
-    /// until [`Log::delete_segments_below`].
+    /// Raises the log start offset and returns whether it moved. Segments below it remain until
+    /// [`Log::delete_segments_below`].
     ///
     /// # Errors
-    /// [`ClientFault::OutOfRange`]: `offset` is above the log end.
+    /// [`LogClientError::OffsetOutOfRange`] if `offset` is above the log end offset.
     pub fn advance_start_offset(&mut self, offset: Offset) -> Result<bool, StorageError> {
         let (start, end) = (self.start_offset, self.end_offset);
         if offset > end {
@@ -69,7 +68,7 @@ impl Log {
         Ok(true)
     }
 
-    /// The segments that have records, oldest first; the active one last.
+    /// Lists the segments, oldest first. An empty active segment is omitted.
     pub fn segments(&self) -> Vec<SegmentInfo> {
         let sealed = self.sealed.iter().map(|segment| SegmentInfo {
             base_offset: segment.base_offset(),
@@ -86,44 +85,47 @@ impl Log {
         sealed.chain((active.size_bytes > 0).then_some(active)).collect()
     }
 
-    /// The largest timestamp of the segment that begins at `base_offset`, in milliseconds since the
-    /// Unix epoch; where no record has one, when its file was last written (as in Kafka). `None`:
-    /// not even that is known, or there is no such segment.
+    /// Returns the largest timestamp (Unix milliseconds) of the segment at `base_offset`. As in
+    /// Kafka, the file's modification time stands in if no record has one. Returns `None` if that
+    /// is unknown too, or if there is no such segment.
     ///
     /// # Errors
-    /// [`DiskError`] of looking at a file.
+    /// [`DiskError`] if a file operation fails.
     pub fn segment_largest_timestamp(&self, base_offset: Offset) -> Result<Option<i64>, DiskError> {
-        let active = self.active.base_offset() == base_offset;
-        let (file, newest) = if active {
+        let is_active = self.active.base_offset() == base_offset;
+        let (file, timestamp) = if is_active {
             (&self.active.file, self.active.max_timestamp.timestamp)
         } else {
-            let at = self.sealed.binary_search_by_key(&base_offset, |s| s.base_offset());
-            let Some(segment) = at.ok().and_then(|at| self.sealed.get(at)) else { return Ok(None) };
+            let index = self.sealed.binary_search_by_key(&base_offset, |s| s.base_offset());
+            let Some(segment) = index.ok().and_then(|index| self.sealed.get(index)) else {
+                return Ok(None);
+            };
             (&segment.file, segment.max_timestamp()?.timestamp)
         };
-        if newest >= 0 {
-            return Ok(Some(newest));
+        if timestamp >= 0 {
+            return Ok(Some(timestamp));
         }
         let path = file.path(FileKind::Log);
         self.dir.files.modified_ms(&path).context("stat", &path)
     }
 
-    /// Takes the sealed segments that end at or below `offset` out of the log; the log start moves
-    /// up to what is left. Their files get the names of deleted ones and are to be removed later:
-    /// readers that hold them go on until then. What was not flushed yet costs fsyncs: the snapshot
-    /// behind each segment that goes must be durable, or a crash in between would forget the
-    /// producers.
+    /// Deletes the sealed segments that end at or below `offset`, and raises the log start offset
+    /// to the first remaining one. The files are only renamed, so readers can continue until
+    /// [`DeletedSegments::remove`].
+    ///
+    /// Deleting unflushed segments costs fsyncs: the snapshot that follows each one must be durable
+    /// first, or a crash would lose the producer state.
     ///
     /// # Errors
-    /// [`DiskError`]; a segment whose renaming failed is out of the log all the same, and the next
-    /// load finds it below the log start.
+    /// [`DiskError`]. A segment whose rename failed has still left the log, and the next load finds
+    /// it below the log start offset.
     pub fn delete_segments_below(&mut self, offset: Offset) -> Result<DeletedSegments, DiskError> {
         let count = self.sealed.partition_point(|segment| segment.next_base_offset <= offset);
         if count == 0 {
             return Ok(DeletedSegments::default());
         }
         self.sync_snapshots(count)?;
-        let gone: Vec<_> = Arc::make_mut(&mut self.sealed).drain(..count).collect();
+        let deleted: Vec<_> = Arc::make_mut(&mut self.sealed).drain(..count).collect();
         let first = self.first_base_offset();
         if self.start_offset < first {
             self.start_offset = first;
@@ -131,22 +133,23 @@ impl Log {
             self.producers.remove_txns_below(first);
         }
         self.dir_unsynced = true;
-        for segment in &gone {
+        for segment in &deleted {
             segment.file.mark_deleted()?;
             if self.producers.snapshot_offset != segment.base_offset() {
                 segment.file.mark_snapshot_deleted()?;
             }
         }
-        Ok(DeletedSegments::new(&gone))
+        Ok(DeletedSegments::new(&deleted))
     }
 
-    /// Cuts the log so that it ends at `offset`, or below where a batch holds it in its middle;
-    /// returns whether anything was cut. Producers and epochs go back with it. The caller writes the
-    /// checkpoints before it appends: a recovery point above the end would let the next start trust
-    /// what is not durable (as Kafka does).
+    /// Truncates the log to `offset`, or to the start of the batch that contains it, and rolls back
+    /// the producer state and leader epochs. Returns whether anything was removed.
+    ///
+    /// As in Kafka, the caller must write the checkpoints before the next append: a recovery point
+    /// above the log end would make the next startup trust unflushed data.
     ///
     /// # Errors
-    /// [`DiskError`]; the log may then hold less than before, and must be loaded anew.
+    /// [`DiskError`]; the log may then be partly truncated and must be reloaded.
     pub fn truncate_to(&mut self, offset: Offset, now_ms: i64) -> Result<bool, DiskError> {
         if offset >= self.end_offset {
             return Ok(false);
@@ -162,10 +165,10 @@ impl Log {
         }
         let active = &mut self.active;
         let from = active.position_before(offset);
-        let found = find_batch(&active.file, from, active.size_bytes, offset)?;
-        self.end_offset = found.map_or(offset, |found| found.header.base_offset.min(offset));
+        let batch = find_batch(&active.file, from, active.size_bytes, offset)?;
+        self.end_offset = batch.map_or(offset, |batch| batch.header.base_offset.min(offset));
         active
-            .truncate(found.map_or(active.size_bytes, |found| found.position), self.end_offset)?;
+            .truncate(batch.map_or(active.size_bytes, |batch| batch.position), self.end_offset)?;
         self.start_offset = self.start_offset.min(self.end_offset);
         self.durable_until = self.durable_until.min(self.end_offset);
         self.unsynced_from = self.unsynced_from.min(self.active.base_offset());
@@ -177,10 +180,10 @@ impl Log {
         Ok(true)
     }
 
-    /// Drops everything; the next record gets `offset`.
+    /// Removes all records and restarts the log at `offset`.
     ///
     /// # Errors
-    /// [`DiskError`], as [`Log::truncate_to`].
+    /// [`DiskError`]; the log may then be partly truncated and must be reloaded.
     pub fn truncate_fully(&mut self, offset: Offset, now_ms: i64) -> Result<(), DiskError> {
         self.remove_segment_files(&self.active.file.clone())?;
         let sealed = std::mem::take(&mut self.sealed);
@@ -196,11 +199,11 @@ impl Log {
         self.sync_dir()
     }
 
-    /// Makes the snapshots behind the first `count` sealed segments durable, if no flush has.
+    /// Syncs the unflushed snapshots that follow the first `count` sealed segments.
     fn sync_snapshots(&mut self, count: usize) -> Result<(), DiskError> {
-        let behind = self.sealed[..count].iter().map(|segment| segment.next_base_offset);
+        let end_offsets = self.sealed[..count].iter().map(|segment| segment.next_base_offset);
         let unsynced: Vec<_> =
-            behind.filter(|offset| self.snapshots_unsynced.contains(offset)).collect();
+            end_offsets.filter(|offset| self.snapshots_unsynced.contains(offset)).collect();
         for offset in &unsynced {
             let path = self.location.segment_path(*offset, FileKind::Snapshot);
             let file = self.dir.files.open(&path, OpenMode::ReadWrite).context("open", &path)?;
@@ -214,7 +217,7 @@ impl Log {
         Ok(())
     }
 
-    /// What was removed must not come back behind what is appended next.
+    /// Syncs the partition directory, so that a crash cannot resurrect removed files.
     fn sync_dir(&mut self) -> Result<(), DiskError> {
         let dir = self.location.dir();
         let synced = self.dir.fd_cache.open_with_eviction(|| self.dir.files.sync_dir(&dir));
@@ -223,12 +226,12 @@ impl Log {
         Ok(())
     }
 
-    /// The last sealed segment becomes the active one.
+    /// Makes the last sealed segment the active one.
     fn reopen_last_sealed(&mut self, now_ms: i64) -> Result<(), DiskError> {
         let Some(last) = Arc::make_mut(&mut self.sealed).pop() else {
             return Err(DiskError::corrupt(&self.location.dir(), "no segment is left to cut"));
         };
-        // Its indexes will be written anew: no map of them may stay in the cache.
+        // The index files will be rewritten, so no mapping of them may stay cached.
         last.file.close_indexes();
         let (files, jitter_ms) = (&self.dir.files, self.random_jitter_ms());
         let indexes = super::segment::SegmentIndexes::read(files, &last.file, last.size_bytes)?;
@@ -241,17 +244,17 @@ impl Log {
                 let interval_bytes = self.config.load().index_interval_bytes;
                 let mut producers = read_producers_at_base(files, &last.file)?;
                 let segment = (&last.file, last.size_bytes);
-                let anew = rebuild_indexes(files, segment, &mut producers, interval_bytes, now_ms)?;
-                anew.1.map_or(Ok(anew.0), Err)?
+                let rebuilt =
+                    rebuild_indexes(files, segment, &mut producers, interval_bytes, now_ms)?;
+                rebuilt.1.map_or(Ok(rebuilt.0), Err)?
             }
         };
         self.end_offset = last.next_base_offset;
         Ok(())
     }
 
-    /// Removes all files of a segment but its snapshot, newest data first. Under the name of deleted
-    /// ones, so that a reader that had not opened them yet looks again; Kafka lets them wait for
-    /// such readers.
+    /// Removes a segment's data and index files at once, whereas Kafka delays this for readers.
+    /// They are marked deleted first, so that a reader that has not opened them yet retries.
     pub(super) fn remove_segment_files(&self, segment: &SegmentFiles) -> Result<(), DiskError> {
         let files = &self.dir.files;
         segment.mark_deleted()?;
@@ -264,13 +267,15 @@ impl Log {
         Ok(())
     }
 
-    /// Removes the snapshots above `offset`; returns those that are left.
+    /// Removes the snapshots above `offset` and returns the offsets of the remaining ones.
     fn remove_snapshots_above(&self, offset: Offset) -> Result<BTreeSet<Offset>, DiskError> {
         let (files, dir) = (&self.dir.files, self.location.dir());
-        let mut kept = BTreeSet::new();
+        let mut retained = BTreeSet::new();
         for entry in files.list(&dir).context("list", &dir)? {
             match parse_segment_file(&entry.name) {
-                Some((at, FileKind::Snapshot)) if at <= offset => drop(kept.insert(at)),
+                Some((snapshot, FileKind::Snapshot)) if snapshot <= offset => {
+                    drop(retained.insert(snapshot))
+                }
                 Some((_, FileKind::Snapshot)) => {
                     let path = dir.join(&entry.name);
                     files.remove_file(&path).context("remove", &path)?;
@@ -278,6 +283,6 @@ impl Log {
                 _ => {}
             }
         }
-        Ok(kept)
+        Ok(retained)
     }
 }

@@ -1,7 +1,8 @@
-//! `.txnindex`: the aborted transactions whose marker stands in a segment; read-committed
-//! consumers skip their records. 34-byte entries, big-endian: version i16 = 0, producer id i64,
-//! first offset i64, last offset i64 (of the marker), last stable offset then i64. The file is
-//! there only when it has an entry.
+//! `.txnindex` files: the aborted transactions whose markers are in a segment. Read-committed
+//! consumers use them to skip aborted records.
+//!
+//! Each big-endian, 34-byte entry has the version (i16, 0) and four i64 fields in the order of
+//! [`AbortedTxn`]. The file exists only if it has entries.
 
 use std::path::Path;
 
@@ -20,19 +21,22 @@ pub const ENTRY_BYTES: usize = 34;
 pub struct AbortedTxn {
     pub producer_id: ProducerId,
     pub first_offset: Offset,
-    /// Of the marker.
+    /// The offset of the abort marker.
     pub last_offset: Offset,
-    /// Below it no transaction was open when the marker was written.
+    /// No transaction was open below this offset once the marker was written.
     pub last_stable_offset: Offset,
 }
 
 impl AbortedTxn {
-    /// `None`: it was committed.
-    pub(super) fn from_completed(ended: &CompletedTxn, last_stable_offset: Offset) -> Option<Self> {
-        (!ended.committed).then_some(Self {
-            producer_id: ended.producer_id,
-            first_offset: ended.first_offset,
-            last_offset: ended.last_offset,
+    /// Returns `None` for a committed transaction.
+    pub(super) fn from_completed(
+        completed: &CompletedTxn,
+        last_stable_offset: Offset,
+    ) -> Option<Self> {
+        (!completed.committed).then_some(Self {
+            producer_id: completed.producer_id,
+            first_offset: completed.first_offset,
+            last_offset: completed.last_offset,
             last_stable_offset,
         })
     }
@@ -45,15 +49,15 @@ impl AbortedTxn {
         out.put_i64(self.last_stable_offset);
     }
 
-    /// Whether such a transaction can have been.
+    /// Checks the fields for consistency, since the file has no checksum.
     fn is_plausible(&self) -> bool {
-        let ends = 0 <= self.first_offset && self.first_offset <= self.last_offset;
+        let is_ordered = 0 <= self.first_offset && self.first_offset <= self.last_offset;
         let stable =
             0 <= self.last_stable_offset && self.last_stable_offset <= self.last_offset + 1;
-        ends && stable && self.producer_id.0 >= 0
+        is_ordered && stable && self.producer_id.0 >= 0
     }
 
-    /// One entry of the file; `None` if it is cut short or of another version.
+    /// Decodes one entry. Returns `None` if it is truncated or has an unknown version.
     pub fn decode(mut bytes: &[u8]) -> Option<Self> {
         (bytes.len() >= ENTRY_BYTES && bytes.get_i16() == VERSION).then(|| Self {
             producer_id: ProducerId(bytes.get_i64()),
@@ -64,20 +68,20 @@ impl AbortedTxn {
     }
 }
 
-/// The entries of a file, by ascending markers; `None` when it is damaged and must be made anew.
+/// Decodes a file, which is ordered by marker offset. Returns `None` if it is corrupt.
 pub(super) fn decode(bytes: &[u8]) -> Option<Vec<AbortedTxn>> {
     let entries = bytes.chunks_exact(ENTRY_BYTES).map(AbortedTxn::decode);
     let entries: Vec<AbortedTxn> = entries.collect::<Option<_>>()?;
-    let can_be = bytes.len().is_multiple_of(ENTRY_BYTES)
+    let is_valid = bytes.len().is_multiple_of(ENTRY_BYTES)
         && entries.iter().all(AbortedTxn::is_plausible)
-        && entries.is_sorted_by(|one, next| one.last_offset < next.last_offset);
-    can_be.then_some(entries)
+        && entries.is_sorted_by(|previous, next| previous.last_offset < next.last_offset);
+    is_valid.then_some(entries)
 }
 
-/// Writes the entries from number `from` on behind those the file has.
+/// Writes `entries[from..]` to a file that already holds the first `from` entries.
 ///
 /// # Errors
-/// [`DiskError`].
+/// [`DiskError`] if a file operation fails.
 pub(super) fn append(
     files: &Files,
     path: &Path,

@@ -1,5 +1,7 @@
-//! Reading a log. What a reader needs is taken under the partition's lock, in constant time; the
-//! looking up and reading is done without it, on segments that no longer change or only grow.
+//! Reading a log by offset.
+//!
+//! A [`ReadPlan`] is taken under the partition lock, in constant time. Locating and reading the
+//! bytes needs no lock, because the planned segments are immutable or append-only.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -23,10 +25,10 @@ use crate::common::{LeaderEpoch, Offset};
 use crate::env::{File, FileSlice};
 use crate::protocol::batch::{BatchHeader, RecordScanner};
 
-/// Found for a reader who has to hold them in memory; more only if the first batch is.
+/// The size limit of a read that must be copied into memory, unless its first batch is larger.
 const COPIED_BYTES_MAX: usize = 64 << 10;
 
-/// The segments of a log at one moment.
+/// The segments of a log at one point in time.
 #[derive(Clone)]
 pub(super) struct LogView {
     sealed: Arc<Vec<Arc<SealedSegment>>>,
@@ -37,13 +39,13 @@ pub(super) struct LogView {
     compacted: bool,
 }
 
-/// One segment as a reader sees it.
+/// One segment of a [`LogView`].
 #[derive(Clone, Copy)]
 pub(super) struct SegmentView<'a> {
     pub file: &'a Arc<SegmentFiles>,
     pub size_bytes: u32,
     pub next_base_offset: Offset,
-    /// `None`: the active one, whose index is not in a file.
+    /// `None` for the active segment, whose index files may be incomplete.
     pub sealed: Option<&'a Arc<SealedSegment>>,
 }
 
@@ -63,8 +65,8 @@ impl LogView {
         self.sealed.len() + 1
     }
 
-    pub fn segment(&self, at: usize) -> SegmentView<'_> {
-        match self.sealed.get(at) {
+    pub fn segment(&self, index: usize) -> SegmentView<'_> {
+        match self.sealed.get(index) {
             Some(sealed) => SegmentView {
                 file: &sealed.file,
                 size_bytes: sealed.size_bytes,
@@ -80,7 +82,7 @@ impl LogView {
         }
     }
 
-    /// Bytes of the segments that begin above `base_offset`.
+    /// The total size of the segments after the one at `base_offset`.
     fn bytes_after(&self, base_offset: Offset) -> u64 {
         if base_offset == self.active.base_offset {
             return 0;
@@ -89,7 +91,7 @@ impl LogView {
         sealed.map(|s| u64::from(s.size_bytes)).sum::<u64>() + u64::from(self.active_bytes)
     }
 
-    /// The last segment that begins at or below `offset`.
+    /// The index of the last segment that starts at or below `offset`.
     pub fn segment_index(&self, offset: Offset) -> usize {
         if offset >= self.active.base_offset {
             return self.sealed.len();
@@ -98,127 +100,129 @@ impl LogView {
     }
 }
 
-/// A read that is planned but not looked up yet.
+/// A read of `from..until` whose bytes have not been located yet.
 pub struct ReadPlan {
     pub(super) view: LogView,
     pub(super) from: Offset,
     until: Offset,
-    /// Where `from` and `until` are, if they are in the active segment.
+    /// The hints apply only if `from` or `until` is in the active segment.
     from_hint: PositionHint,
     until_hint: PositionHint,
-    /// For read-committed consumers.
+    /// Present only for read-committed consumers.
     pub(super) active_aborted: Option<ActiveAbortedTxns>,
 }
 
 impl ReadPlan {
-    /// Finds the bytes: whole batches from the one that holds `from` on, of one segment, at most
-    /// `max_bytes` of them (the last batch may be cut short, as Kafka does). When the first alone is
-    /// larger, it comes whole if `min_one`, else nothing.
+    /// Locates up to `max_bytes` within one segment, starting at the batch that contains `from`. As
+    /// in Kafka, the last batch may be partial. If the first batch alone exceeds the limit, it is
+    /// returned whole when `min_one` is set; otherwise the result is empty.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub fn locate(&self, max_bytes: usize, min_one: bool) -> Result<LogSlices, DiskError> {
         if self.from >= self.until {
             return Ok(LogSlices::EMPTY);
         }
-        for at in self.view.segment_index(self.from)..self.view.segment_count() {
-            let piece = self.view.segment(at);
-            if let Some(first) = self.locate_batch(piece, self.from, self.from_hint)? {
+        for index in self.view.segment_index(self.from)..self.view.segment_count() {
+            let segment = self.view.segment(index);
+            if let Some(first) = self.locate_batch(segment, self.from, self.from_hint)? {
                 if first.base_offset >= self.until {
                     return Ok(LogSlices::EMPTY);
                 }
-                let slices = self.slice(piece, first, max_bytes, min_one)?;
+                let slices = self.slice(segment, first, max_bytes, min_one)?;
                 let end = first.position + slices.size_bytes() as u32;
-                return Ok(LogSlices { end: Some((at, end)), ..slices });
+                return Ok(LogSlices { end: Some((index, end)), ..slices });
             }
         }
         Ok(LogSlices::EMPTY)
     }
 
-    /// Whether the read begins in an older segment than the one it may go up to.
+    /// Returns whether `from` is in an older segment than `until`.
     pub fn starts_in_older_segment(&self) -> bool {
         self.view.segment_index(self.from) < self.view.segment_index(self.until)
     }
 
-    /// The first batch of `piece` that ends at or above `offset`.
+    /// Locates the first batch of `segment` whose last offset is ≥ `offset`.
     fn locate_batch(
         &self,
-        piece: SegmentView<'_>,
+        segment: SegmentView<'_>,
         offset: Offset,
         hint: PositionHint,
     ) -> Result<Option<BatchLocation>, DiskError> {
-        let from = match (piece.sealed, hint) {
+        let from = match (segment.sealed, hint) {
             (Some(sealed), _) => sealed.position_before(offset)?,
-            (None, PositionHint::Exact(located)) => return Ok(Some(located)),
+            (None, PositionHint::Exact(location)) => return Ok(Some(location)),
             (None, PositionHint::ScanFrom(position)) => position,
         };
-        let mut found = find_batch(piece.file, from, piece.size_bytes, offset)?;
-        let hole = found.is_none_or(|found| found.header.base_offset > offset);
-        if hole && from > 0 && !self.view.compacted {
-            // Where the index points may be a batch whose offset is damaged.
-            found = find_batch(piece.file, 0, piece.size_bytes, offset)?;
+        let mut batch = find_batch(segment.file, from, segment.size_bytes, offset)?;
+        let has_gap = batch.is_none_or(|batch| batch.header.base_offset > offset);
+        if has_gap && from > 0 && !self.view.compacted {
+            // The indexed batch may have a corrupt offset, so search again from the start.
+            batch = find_batch(segment.file, 0, segment.size_bytes, offset)?;
         }
-        if let Some(PositionedHeader { position, header }) = found
-            && header.next_offset() > piece.next_base_offset
+        if let Some(PositionedHeader { position, header }) = batch
+            && header.next_offset() > segment.next_base_offset
         {
-            let (base, end) = (header.base_offset, piece.next_base_offset);
-            let what = format!("the batch at byte {position}: offset {base} is behind {end}");
-            let damage = DiskError::corrupt(&piece.file.path(FileKind::Log), what);
-            piece.file.report_corruption(&damage);
-            return Err(damage);
+            let (base, end) = (header.base_offset, segment.next_base_offset);
+            let reason = format!("the batch at byte {position}: offset {base} is behind {end}");
+            let error = DiskError::corrupt(&segment.file.path(FileKind::Log), reason);
+            segment.file.report_corruption(&error);
+            return Err(error);
         }
-        Ok(found.map(|found| found.location()))
+        Ok(batch.map(|batch| batch.location()))
     }
 
     fn slice(
         &self,
-        piece: SegmentView<'_>,
+        segment: SegmentView<'_>,
         first: BatchLocation,
         max_bytes: usize,
         min_one: bool,
     ) -> Result<LogSlices, DiskError> {
-        let end = if self.until >= piece.next_base_offset {
-            piece.size_bytes
+        let end = if self.until >= segment.next_base_offset {
+            segment.size_bytes
         } else {
-            let stop = self.locate_batch(piece, self.until, self.until_hint)?;
-            stop.map_or(piece.size_bytes, |found| found.position)
+            let stop = self.locate_batch(segment, self.until, self.until_hint)?;
+            stop.map_or(segment.size_bytes, |batch| batch.position)
         };
         let first_bytes = first.size_bytes;
         let available_bytes = end.saturating_sub(first.position) as usize;
-        let wanted = match max_bytes {
+        let requested_bytes = match max_bytes {
             max if max >= first_bytes => max,
             _ if min_one => first_bytes,
             _ => return Ok(LogSlices { available_bytes, ..LogSlices::EMPTY }),
         };
         let position = u64::from(first.position);
-        let open = match piece.file.pin_log() {
+        let pinned = match segment.file.pin_log() {
             Err(error) if error.is_shortage() => None,
             opened => Some(opened?),
         };
-        let most = if open.is_some() { usize::MAX } else { first_bytes.max(COPIED_BYTES_MAX) };
-        let size_bytes = wanted.min(available_bytes).min(most);
-        let newer = self.view.bytes_after(piece.file.base_offset);
-        let bytes_to_end = newer + u64::from(piece.size_bytes.saturating_sub(first.position));
-        let (end_offset, end) = (piece.next_base_offset, u64::from(piece.size_bytes));
-        let expected = SegmentBounds { end_offset, size_bytes: end };
-        let is_checked = first.base_offset >= self.view.verified_from
-            || piece.file.verified.covers(&(position..position + size_bytes as u64));
-        let unchecked = (!is_checked).then_some(expected);
-        let file = piece.file.clone();
-        let slice = LogSlice { file, pinned: open, position, size_bytes, unverified: unchecked };
+        let limit_bytes =
+            if pinned.is_some() { usize::MAX } else { first_bytes.max(COPIED_BYTES_MAX) };
+        let size_bytes = requested_bytes.min(available_bytes).min(limit_bytes);
+        let later_bytes = self.view.bytes_after(segment.file.base_offset);
+        let bytes_to_end =
+            later_bytes + u64::from(segment.size_bytes.saturating_sub(first.position));
+        let (end_offset, end) = (segment.next_base_offset, u64::from(segment.size_bytes));
+        let bounds = SegmentBounds { end_offset, size_bytes: end };
+        let is_verified = first.base_offset >= self.view.verified_from
+            || segment.file.verified.covers(&(position..position + size_bytes as u64));
+        let unverified = (!is_verified).then_some(bounds);
+        let file = segment.file.clone();
+        let slice = LogSlice { file, pinned, position, size_bytes, unverified };
         Ok(LogSlices { slice: Some(slice), bytes_to_end, available_bytes, end: None })
     }
 }
 
-/// Bytes of a segment, not read yet.
+/// A byte range of a segment's data file.
 #[derive(Debug, Clone)]
 struct LogSlice {
     file: Arc<SegmentFiles>,
-    /// So that it can be read whatever becomes of the segment; `None`: too many are held open.
+    /// Keeps the file readable even if the segment is deleted. `None` if too many files are pinned.
     pinned: Option<Arc<File>>,
     position: u64,
     size_bytes: usize,
-    /// Nobody has looked at all of these batches since the start.
+    /// The bounds to verify the batches against, or `None` if they need no verification.
     unverified: Option<SegmentBounds>,
 }
 
@@ -231,7 +235,7 @@ impl LogSlice {
         self.pinned.clone().map_or_else(|| self.file.open_log(), Ok)
     }
 
-    /// Looks at batches that nobody has looked at, and leaves those before the first damaged one.
+    /// Verifies the batches if necessary, and ends the slice before the first corrupt one.
     fn verify(&mut self, window: &mut FileWindow<'_>) -> Result<(), DiskError> {
         let Some(expected) = self.unverified.take() else { return Ok(()) };
         let (range, sound) = (self.range(), &self.file.verified);
@@ -256,20 +260,20 @@ impl LogSlice {
     }
 }
 
-/// What a read found: local bytes, of one segment.
+/// The located bytes of a read, all in one local segment.
 #[derive(Debug, Clone)]
 pub struct LogSlices {
     slice: Option<LogSlice>,
     bytes_to_end: u64,
     available_bytes: usize,
-    /// The segment that was read, by its place in the plan, and the position behind the last byte.
+    /// The segment's index in the plan's view, and the file position after the last byte.
     pub(super) end: Option<(usize, u32)>,
 }
 
 impl LogSlices {
     pub const EMPTY: Self = Self { slice: None, bytes_to_end: 0, available_bytes: 0, end: None };
 
-    /// What there is to read of the segment, whatever the limits of this read left of it.
+    /// The readable bytes in this segment, before the size limit of the read was applied.
     pub fn available_bytes(&self) -> usize {
         self.available_bytes
     }
@@ -282,16 +286,16 @@ impl LogSlices {
         self.slice.as_ref().map_or(0, |slice| slice.size_bytes)
     }
 
-    /// Nobody has looked at all of them since the start: [`LogSlices::looked_at`] does.
+    /// Returns whether [`LogSlices::verify`] must run before the bytes are sent from the file.
     pub fn is_unverified(&self) -> bool {
         self.slice.as_ref().is_some_and(|slice| slice.unverified.is_some())
     }
 
-    /// Without what is damaged and behind it. Reads all that nobody has looked at since the start,
-    /// little of it at a time.
+    /// Verifies the batches, reading in small chunks, and drops the first corrupt one and all after
+    /// it.
     ///
     /// # Errors
-    /// [`DiskError`], also when the first batch is damaged.
+    /// [`DiskError`] on an I/O error, or if the first batch is corrupt.
     pub fn verify(mut self) -> Result<Self, DiskError> {
         if let Some(slice) = &mut self.slice {
             let open = slice.open_file()?;
@@ -300,24 +304,24 @@ impl LogSlices {
         Ok(self)
     }
 
-    /// From the first byte to the log end: what is far from it may not be in the page cache.
+    /// The distance from the first byte to the log end. Distant data may not be in the page cache.
     pub fn bytes_to_end(&self) -> u64 {
         self.bytes_to_end
     }
 
-    /// The bytes where they are; `None`: there are none, or they are to be [read](LogSlices::read)
-    /// soon, as too many segments are held open.
+    /// Returns the bytes as a file range for zero-copy sending. `None` means that there are none,
+    /// or that too many files are pinned and the caller must [read](LogSlices::read) them promptly.
     pub fn file_slice(&self) -> Option<FileSlice> {
-        let LogSlice { file, pinned: open, position, size_bytes, .. } = self.slice.as_ref()?;
-        let slice = FileSlice::new(open.clone()?, *position, *size_bytes);
-        // The segment counts as open until it is sent, be it deleted meanwhile.
+        let LogSlice { file, pinned, position, size_bytes, .. } = self.slice.as_ref()?;
+        let slice = FileSlice::new(pinned.clone()?, *position, *size_bytes);
+        // The owner keeps the segment counted as open until it is sent, even if it is deleted.
         Some(FileSlice { owner: Some(file.clone()), ..slice })
     }
 
-    /// The bytes; of batches that nobody has looked at since the start, those before the first damaged one.
+    /// Copies the bytes into memory, after verifying them as [`LogSlices::verify`] does.
     ///
     /// # Errors
-    /// [`DiskError`], also when the first batch is damaged.
+    /// [`DiskError`] on an I/O error, or if the first batch is corrupt.
     pub fn read(&self) -> Result<Bytes, DiskError> {
         let Some(slice) = &self.slice else { return Ok(Bytes::new()) };
         let open = slice.open_file()?;
@@ -335,7 +339,7 @@ impl LogSlices {
     }
 }
 
-/// A record found by its time.
+/// The result of a timestamp search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TimestampAndOffset {
     pub timestamp: i64,
@@ -343,124 +347,128 @@ pub struct TimestampAndOffset {
     pub leader_epoch: LeaderEpoch,
 }
 
-/// A search by time that is planned but not done yet.
+/// A search by timestamp, planned under the partition lock and run without it.
 pub struct TimestampSearch {
     view: LogView,
     start_offset: Offset,
     active_max: MaxTimestamp,
     timestamp: i64,
-    /// Where to begin to look in the active segment: at this offset, which is near the position.
+    /// The offset at which the search starts in the active segment, at or after `hint_position`.
     hint_offset: Offset,
     hint_position: u32,
-    /// What the time index says of that batch.
+    /// The timestamp that the time index gives for `hint_offset`.
     hint_timestamp: Option<i64>,
 }
 
 impl TimestampSearch {
-    /// The first record at or above the log start whose timestamp is ≥ the one asked for; single
-    /// records are looked at, compressed ones too.
+    /// Finds the first record at or above the log start offset whose timestamp is ≥ the target.
+    /// Individual records are examined, also in compressed batches.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub fn first_at_or_after(&self) -> Result<Option<TimestampAndOffset>, DiskError> {
-        for at in self.view.segment_index(self.start_offset)..self.view.segment_count() {
-            let piece = self.view.segment(at);
-            let max = match piece.sealed {
+        for index in self.view.segment_index(self.start_offset)..self.view.segment_count() {
+            let segment = self.view.segment(index);
+            let max = match segment.sealed {
                 Some(sealed) => sealed.max_timestamp()?,
                 None => self.active_max,
             };
             if max.timestamp >= self.timestamp
-                && let Some(found) = self.search_segment(piece)?
+                && let Some(record) = self.search_segment(segment)?
             {
-                return Ok(Some(found));
+                return Ok(Some(record));
             }
         }
         Ok(None)
     }
 
-    /// Where to begin in the active segment, whose index may have been damaged when it was read: the
-    /// batch that it names has to have its timestamp.
-    fn active_start_position(&self, piece: SegmentView<'_>) -> Result<u32, DiskError> {
-        let found = find_batch(piece.file, self.hint_position, piece.size_bytes, self.hint_offset)?;
-        let is_true = |found: &PositionedHeader| {
-            self.hint_timestamp.is_none_or(|ms| ms == found.header.max_timestamp)
+    /// Returns where to start searching the active segment. Its time index may have been loaded
+    /// from a corrupt file, so the hint is used only if its batch has the indexed timestamp.
+    fn active_start_position(&self, segment: SegmentView<'_>) -> Result<u32, DiskError> {
+        let batch =
+            find_batch(segment.file, self.hint_position, segment.size_bytes, self.hint_offset)?;
+        let matches_index = |batch: &PositionedHeader| {
+            self.hint_timestamp.is_none_or(|ms| ms == batch.header.max_timestamp)
         };
-        let place = found.filter(is_true).map(|found| found.position);
-        if place.is_none() && self.hint_timestamp.is_some() {
-            piece.file.report_corrupt_index(FileKind::TimeIndex);
+        let position = batch.filter(matches_index).map(|batch| batch.position);
+        if position.is_none() && self.hint_timestamp.is_some() {
+            segment.file.report_corrupt_index(FileKind::TimeIndex);
         }
-        Ok(place.unwrap_or(0))
+        Ok(position.unwrap_or(0))
     }
 
     fn search_segment(
         &self,
-        piece: SegmentView<'_>,
+        segment: SegmentView<'_>,
     ) -> Result<Option<TimestampAndOffset>, DiskError> {
-        let from = match piece.sealed {
+        let from = match segment.sealed {
             Some(sealed) => {
-                let entry = lookup::<TimeEntry>(&piece.file.time_index()?, self.timestamp);
-                let place = entry.map(|entry| sealed.locate_time_entry(&entry)).transpose()?;
-                place.flatten().unwrap_or(0)
+                let entry = lookup::<TimeEntry>(&segment.file.time_index()?, self.timestamp);
+                let indexed_position =
+                    entry.map(|entry| sealed.locate_time_entry(&entry)).transpose()?;
+                indexed_position.flatten().unwrap_or(0)
             }
-            // The index may be damaged: a batch has to be there.
-            None => self.active_start_position(piece)?,
+            None => self.active_start_position(segment)?,
         };
-        let mut headers = HeaderReader::new(piece.file, from, piece.size_bytes)?;
+        let mut headers = HeaderReader::new(segment.file, from, segment.size_bytes)?;
         while let Some((position, header)) = headers.next()? {
-            let late = header.max_timestamp >= self.timestamp;
-            if late && header.last_offset() >= self.start_offset {
-                let wanted = |timestamp| timestamp >= self.timestamp;
-                let found = find_record(piece.file, position, &header, self.start_offset, wanted)?;
-                if found.is_some() {
-                    return Ok(found);
+            let reaches_target = header.max_timestamp >= self.timestamp;
+            if reaches_target && header.last_offset() >= self.start_offset {
+                let predicate = |timestamp| timestamp >= self.timestamp;
+                let record =
+                    find_record(segment.file, position, &header, self.start_offset, predicate)?;
+                if record.is_some() {
+                    return Ok(record);
                 }
             }
         }
         Ok(None)
     }
 
-    /// The first record that has the largest timestamp of the log (ListOffsets -3); as in Kafka also
-    /// one below the log start, as long as its segment is there (C022).
+    /// Finds the first record with the log's largest timestamp (ListOffsets -3). As in Kafka, it
+    /// may be below the log start offset as long as its segment exists (C022).
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub fn find_max(&self) -> Result<Option<TimestampAndOffset>, DiskError> {
         let mut best: Option<(MaxTimestamp, usize)> = None;
-        for at in 0..self.view.segment_count() {
-            let max = match self.view.segment(at).sealed {
+        for index in 0..self.view.segment_count() {
+            let max = match self.view.segment(index).sealed {
                 Some(sealed) => sealed.max_timestamp()?,
                 None => self.active_max,
             };
-            if best.is_none_or(|(known, _)| max.timestamp > known.timestamp) {
-                best = Some((max, at));
+            if best.is_none_or(|(best_max, _)| max.timestamp > best_max.timestamp) {
+                best = Some((max, index));
             }
         }
-        let Some((max, at)) = best.filter(|(max, _)| max.timestamp >= 0) else { return Ok(None) };
-        let piece = self.view.segment(at);
-        let from = match piece.sealed {
+        let Some((max, index)) = best.filter(|(max, _)| max.timestamp >= 0) else {
+            return Ok(None);
+        };
+        let segment = self.view.segment(index);
+        let from = match segment.sealed {
             Some(sealed) => sealed.position_before(max.offset)?,
             None => self.hint_position,
         };
-        let Some(found) = find_batch(piece.file, from, piece.size_bytes, max.offset)? else {
+        let Some(batch) = find_batch(segment.file, from, segment.size_bytes, max.offset)? else {
             return Ok(None);
         };
-        let wanted = |timestamp| timestamp >= max.timestamp;
-        find_record(piece.file, found.position, &found.header, 0, wanted)
+        let predicate = |timestamp| timestamp >= max.timestamp;
+        find_record(segment.file, batch.position, &batch.header, 0, predicate)
     }
 }
 
-/// The first record of a batch at or above `start_offset` whose timestamp is wanted.
+/// Finds the first record in a batch that is at or above `start_offset` and matches the predicate.
 fn find_record(
     file: &Arc<SegmentFiles>,
     position: u32,
     header: &BatchHeader,
     start_offset: Offset,
-    wanted: impl Fn(i64) -> bool,
+    predicate: impl Fn(i64) -> bool,
 ) -> Result<Option<TimestampAndOffset>, DiskError> {
-    let damage = |error| DiskError::corrupt(&file.path(FileKind::Log), format!("{error}"));
-    let mut scan = RecordScanner::new(&read_batch(file, position, header)?).map_err(damage)?;
-    while let Some(record) = scan.next_stamp().map_err(damage)? {
-        if wanted(record.timestamp) && record.offset >= start_offset {
+    let corrupt = |error| DiskError::corrupt(&file.path(FileKind::Log), format!("{error}"));
+    let mut scan = RecordScanner::new(&read_batch(file, position, header)?).map_err(corrupt)?;
+    while let Some(record) = scan.next_stamp().map_err(corrupt)? {
+        if predicate(record.timestamp) && record.offset >= start_offset {
             let leader_epoch = header.leader_epoch;
             let (timestamp, offset) = (record.timestamp, record.offset);
             return Ok(Some(TimestampAndOffset { timestamp, offset, leader_epoch }));
@@ -470,11 +478,11 @@ fn find_record(
 }
 
 impl Log {
-    /// Plans a read of `from..until`; to be looked up with [`ReadPlan::locate`], without the lock.
-    /// `until` (a high watermark, a last stable offset, the end) is a border between batches.
+    /// Plans a read of `from..until`. `until` must be a batch boundary: the high watermark, the
+    /// last stable offset or the log end offset.
     ///
     /// # Errors
-    /// [`ClientFault::OutOfRange`]: `from` is below the log start or above the log end.
+    /// [`LogClientError::OffsetOutOfRange`] if `from` is outside the log.
     pub fn plan_read(&self, from: Offset, until: Offset) -> Result<ReadPlan, StorageError> {
         let (start, end) = (self.start_offset, self.end_offset);
         if from < start || from > end {
@@ -491,10 +499,10 @@ impl Log {
         })
     }
 
-    /// [`Log::plan_read`] and [`ReadPlan::locate`] in one.
+    /// Combines [`Log::plan_read`] and [`ReadPlan::locate`].
     ///
     /// # Errors
-    /// Those of both.
+    /// The errors of both.
     pub fn read(
         &self,
         from: Offset,
@@ -505,52 +513,52 @@ impl Log {
         Ok(self.plan_read(from, until)?.locate(max_bytes, min_one)?)
     }
 
-    /// Plans [`TimePlan::first_at_or_after`] for `timestamp`.
+    /// Plans [`TimestampSearch::first_at_or_after`] for `timestamp`.
     pub fn plan_timestamp_search(&self, timestamp: i64) -> TimestampSearch {
         let base_offset = self.active.base_offset();
         let entry = self.active.time_index.lookup(timestamp);
         let relative = entry.map_or(0, |entry| entry.relative_offset);
-        let near_ms = entry.map(|entry| entry.timestamp);
+        let hint_timestamp = entry.map(|entry| entry.timestamp);
         TimestampSearch {
-            hint_timestamp: near_ms,
+            hint_timestamp,
             ..self.new_timestamp_search(timestamp, base_offset + i64::from(relative))
         }
     }
 
-    /// Plans [`TimePlan::max`].
+    /// Plans [`TimestampSearch::find_max`].
     pub fn plan_max_timestamp(&self) -> TimestampSearch {
         self.new_timestamp_search(i64::MAX, self.active.max_timestamp.offset)
     }
 
-    fn new_timestamp_search(&self, timestamp: i64, near: Offset) -> TimestampSearch {
+    fn new_timestamp_search(&self, timestamp: i64, hint_offset: Offset) -> TimestampSearch {
         TimestampSearch {
             view: LogView::new(self),
             start_offset: self.start_offset,
             active_max: self.active.max_timestamp,
             timestamp,
-            hint_offset: near,
+            hint_offset,
             hint_timestamp: None,
-            hint_position: self.active.position_before(near),
+            hint_position: self.active.position_before(hint_offset),
         }
     }
 
-    /// [`Log::plan_time`] and its search in one; `None` when the record is not below `until`.
+    /// Plans and runs a timestamp search. Returns `None` unless the record is below `until`.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub fn offset_for_timestamp(
         &self,
         timestamp: i64,
         until: Offset,
     ) -> Result<Option<TimestampAndOffset>, DiskError> {
-        let found = self.plan_timestamp_search(timestamp).first_at_or_after()?;
-        Ok(found.filter(|found| found.offset < until))
+        let record = self.plan_timestamp_search(timestamp).first_at_or_after()?;
+        Ok(record.filter(|record| record.offset < until))
     }
 
-    /// [`Log::plan_max_timestamp`] and its search in one.
+    /// Plans and runs a search for the largest timestamp.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub fn max_timestamp(&self) -> Result<Option<TimestampAndOffset>, DiskError> {
         self.plan_max_timestamp().find_max()
     }

@@ -1,4 +1,4 @@
-//! Walking over the batches of a segment file: headers only, or whole batches with their CRC.
+//! Readers that iterate over the batches of a data file: headers only, or whole batches with CRCs.
 
 use std::io;
 use std::ops::Range;
@@ -15,20 +15,20 @@ use crate::common::Offset;
 use crate::env::File;
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES, compute_crc};
 
-/// Read ahead for headers: small batches come many to a read.
+/// The read-ahead size for headers, so that one read covers many small batches.
 const HEADER_WINDOW_BYTES: usize = 4 << 10;
-/// Of what is looked at without being kept.
+/// The read size of a [`FileWindow`].
 const FILE_WINDOW_BYTES: usize = 128 << 10;
-/// Read ahead for whole batches.
+/// The read-ahead size for whole batches during recovery.
 const SCAN_BYTES: usize = 1 << 20;
 
-/// The headers of the batches in `position..end` of a segment, in order.
+/// Reads the batch headers in `position..end` of a segment.
 pub(super) struct HeaderReader {
     file: Arc<File>,
     segment: Arc<SegmentFiles>,
     position: u64,
     end: u64,
-    /// Offsets only grow.
+    /// The lowest valid base offset for the next batch.
     next_offset: Offset,
     window: [u8; HEADER_WINDOW_BYTES],
     window_position: u64,
@@ -36,8 +36,10 @@ pub(super) struct HeaderReader {
 }
 
 impl HeaderReader {
+    /// Opens the segment's data file. `position` must be a batch boundary.
+    ///
     /// # Errors
-    /// [`DiskError`] when the segment cannot be opened.
+    /// [`DiskError`] if a file operation fails.
     pub(super) fn new(
         segment: &Arc<SegmentFiles>,
         position: u32,
@@ -55,63 +57,64 @@ impl HeaderReader {
         })
     }
 
-    /// The next header and its position; `None` at the end.
+    /// Returns the next header with its position, or `None` at the end.
     ///
     /// # Errors
-    /// [`DiskError`]; damage when there is no batch, or one that runs over the end.
+    /// [`DiskError`] on an I/O error, or if the header, its length or its offsets are invalid.
     pub(super) fn next(&mut self) -> Result<Option<(u32, BatchHeader)>, DiskError> {
         if self.position >= self.end {
             return Ok(None);
         }
-        let at = self.position;
-        let inside = at >= self.window_position
-            && at + HEADER_BYTES as u64 <= self.window_position + self.window_size as u64;
-        if !inside {
-            let want = (self.end - at).min(HEADER_WINDOW_BYTES as u64) as usize;
-            let read = self.file.read_at(&mut self.window[..want], at);
+        let position = self.position;
+        let is_buffered = position >= self.window_position
+            && position + HEADER_BYTES as u64 <= self.window_position + self.window_size as u64;
+        if !is_buffered {
+            let read_size = (self.end - position).min(HEADER_WINDOW_BYTES as u64) as usize;
+            let read = self.file.read_at(&mut self.window[..read_size], position);
             self.window_size = read.context("read", &self.path())?;
-            self.window_position = at;
+            self.window_position = position;
         }
-        let from = (at - self.window_position) as usize;
+        let from = (position - self.window_position) as usize;
         let header = BatchHeader::parse(&self.window[from..self.window_size])
-            .map_err(|error| self.corruption(&format!("no batch at byte {at}: {error}")))?;
-        self.position = at + header.size_bytes() as u64;
+            .map_err(|error| self.corruption(&format!("no batch at byte {position}: {error}")))?;
+        self.position = position + header.size_bytes() as u64;
         if self.position > self.end {
-            return Err(self.corruption(&format!("the batch at byte {at} runs over the end")));
+            return Err(self.corruption(&format!("the batch at byte {position} runs over the end")));
         }
         let in_order = header.base_offset >= self.next_offset && header.last_offset_delta >= 0;
         if !in_order || header.last_offset() - self.segment.base_offset > i64::from(i32::MAX) {
             let (base, last) = (header.base_offset, header.last_offset());
-            let what = format!("the batch at byte {at} has the offsets {base} to {last}");
-            return Err(self.corruption(&what));
+            let reason = format!("the batch at byte {position} has the offsets {base} to {last}");
+            return Err(self.corruption(&reason));
         }
         self.next_offset = header.next_offset();
-        Ok(Some((at as u32, header)))
+        Ok(Some((position as u32, header)))
     }
 
     fn path(&self) -> PathBuf {
         self.segment.path(FileKind::Log)
     }
 
-    fn corruption(&self, what: &str) -> DiskError {
-        DiskError::corrupt(&self.path(), what)
+    fn corruption(&self, reason: &str) -> DiskError {
+        DiskError::corrupt(&self.path(), reason)
     }
 }
 
-/// Shows the headers of a segment as far as they can be read; told and returned is what ends that.
+/// Visits a segment's batch headers. Corruption ends the iteration; it is logged and returned as
+/// `Ok(Some(_))`.
 pub(super) fn for_each_header(
     file: &Arc<SegmentFiles>,
     size_bytes: u32,
-    mut see: impl FnMut(u32, &BatchHeader) -> Result<(), DiskError>,
+    mut visit: impl FnMut(u32, &BatchHeader) -> Result<(), DiskError>,
 ) -> Result<Option<DiskError>, DiskError> {
     let mut headers = HeaderReader::new(file, 0, size_bytes)?;
     loop {
-        let seen = match headers.next() {
-            Ok(Some((position, header))) => see(position, &header),
+        let result = match headers.next() {
+            Ok(Some((position, header))) => visit(position, &header),
             Ok(None) => return Ok(None),
             Err(error) => Err(error),
         };
-        match seen {
+        match result {
             Ok(()) => {}
             Err(error) if error.is_corruption() => {
                 file.report_corruption(&error);
@@ -122,20 +125,19 @@ pub(super) fn for_each_header(
     }
 }
 
-/// What batches that were not looked at since the start have to be like.
+/// The limits that every batch of a segment must respect.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct SegmentBounds {
-    /// All batches end below.
+    /// The segment's end offset (exclusive).
     pub end_offset: Offset,
-    /// Where the segment ends, in bytes.
     pub size_bytes: u64,
 }
 
-/// A file as [`look_at`] sees it: some of it at a time, whatever the size of a batch.
+/// A sliding window over a file, which bounds memory use regardless of batch size.
 pub(super) struct FileWindow<'a> {
     file: &'a File,
     bytes: Vec<u8>,
-    /// Where `bytes` begin in the file.
+    /// The file position of `bytes`.
     position: u64,
 }
 
@@ -144,115 +146,116 @@ impl<'a> FileWindow<'a> {
         Self { file, bytes: Vec::new(), position: 0 }
     }
 
-    /// Bytes from `at` on: some if there are any before `end`, and `least` if there are so many.
-    pub(super) fn get(&mut self, at: u64, least: usize, end: u64) -> io::Result<&[u8]> {
-        let left = end.saturating_sub(at);
-        let least = left.min(least as u64);
-        let there = self.position..self.position + self.bytes.len() as u64;
-        if at < there.start || at + least > there.end {
-            let count = left.min(FILE_WINDOW_BYTES as u64) as usize;
+    /// Returns a prefix of `position..end` that has at least `min_bytes`, or all of it if shorter.
+    pub(super) fn get(&mut self, position: u64, min_bytes: usize, end: u64) -> io::Result<&[u8]> {
+        let remaining = end.saturating_sub(position);
+        let min_bytes = remaining.min(min_bytes as u64);
+        let buffered = self.position..self.position + self.bytes.len() as u64;
+        if position < buffered.start || position + min_bytes > buffered.end {
+            let count = remaining.min(FILE_WINDOW_BYTES as u64) as usize;
             self.bytes.clear();
-            self.file.read_append(&mut self.bytes, at, count)?;
-            self.position = at;
+            self.file.read_append(&mut self.bytes, position, count)?;
+            self.position = position;
         }
-        let bytes = &self.bytes[(at - self.position) as usize..];
-        Ok(&bytes[..bytes.len().min(left as usize)])
+        let bytes = &self.bytes[(position - self.position) as usize..];
+        Ok(&bytes[..bytes.len().min(remaining as usize)])
     }
 
-    /// The CRC of the batch in `batch`.
+    /// Computes the CRC of the batch that occupies the byte range `batch`.
     pub(super) fn batch_crc(&mut self, batch: Range<u64>) -> io::Result<u32> {
         let first = self.get(batch.start, HEADER_BYTES, batch.end)?;
-        let (mut crc, mut at) = (compute_crc(first), batch.start + first.len() as u64);
-        while at < batch.end {
-            let next = self.get(at, 1, batch.end)?;
+        let (mut crc, mut position) = (compute_crc(first), batch.start + first.len() as u64);
+        while position < batch.end {
+            let next = self.get(position, 1, batch.end)?;
             crc = crc32c::crc32c_append(crc, next);
-            at += next.len() as u64;
+            position += next.len() as u64;
         }
         Ok(crc)
     }
 }
 
-/// What [`look_at`] says of a part of a segment.
+/// The result of [`verify_batches`].
 pub(super) struct BatchVerification {
-    /// Batches that are whole, in order, with the right CRC.
+    /// The batches that are complete, in order and have valid CRCs.
     pub verified: VerifiedRange,
-    /// What is wrong with the batch that begins there.
+    /// The reason the batch after `verified` is invalid, if it is.
     pub corruption: Option<String>,
 }
 
-/// Goes through the batches that begin behind `known` and before `until`, up to the first damaged one.
-/// What follows is looked at too, as far as it says whether the last offset can be.
+/// Extends `start` over the batches that begin before byte `until`, stopping at the first corrupt
+/// one. The CRC does not cover the base offset, so the following header is read to cross-check it.
 pub(super) fn verify_batches(
     window: &mut FileWindow<'_>,
-    known: VerifiedRange,
+    start: VerifiedRange,
     until: u64,
-    expected: &SegmentBounds,
+    bounds: &SegmentBounds,
 ) -> io::Result<BatchVerification> {
-    let mut sound = known;
-    let damaged = |sound, what| Ok(BatchVerification { verified: sound, corruption: Some(what) });
-    // What was sound before the last batch, while that one's own offset is in doubt.
-    let mut doubted: Option<VerifiedRange> = None;
-    while sound.bytes.end + HEADER_BYTES as u64 <= expected.size_bytes {
-        let at = sound.bytes.end;
-        let header = match BatchHeader::parse(window.get(at, HEADER_BYTES, expected.size_bytes)?) {
-            Ok(header) => header,
-            Err(error) => return damaged(sound, error.to_string()),
-        };
+    let mut verified = start;
+    let corrupt = |verified, reason| Ok(BatchVerification { verified, corruption: Some(reason) });
+    // This holds the range without its last batch while that batch's offset is unconfirmed.
+    let mut confirmed: Option<VerifiedRange> = None;
+    while verified.bytes.end + HEADER_BYTES as u64 <= bounds.size_bytes {
+        let position = verified.bytes.end;
+        let header =
+            match BatchHeader::parse(window.get(position, HEADER_BYTES, bounds.size_bytes)?) {
+                Ok(header) => header,
+                Err(error) => return corrupt(verified, error.to_string()),
+            };
         let (base, next) = (header.base_offset, header.next_offset());
-        if base < sound.end_offset {
-            // One of the two offsets is wrong: this one, unless only the other is in doubt.
-            let what = format!("offset {base} stands behind {}", sound.end_offset - 1);
-            return damaged(doubted.unwrap_or(sound), what);
+        if base < verified.end_offset {
+            // One of the two offsets is wrong. Blame the previous batch if it is unconfirmed.
+            let reason = format!("offset {base} stands behind {}", verified.end_offset - 1);
+            return corrupt(confirmed.unwrap_or(verified), reason);
         }
-        if header.last_offset_delta < 0 || next > expected.end_offset {
-            return damaged(sound, format!("offsets {base} to {} cannot be here", next - 1));
+        if header.last_offset_delta < 0 || next > bounds.end_offset {
+            return corrupt(verified, format!("offsets {base} to {} cannot be here", next - 1));
         }
-        let end = at + header.size_bytes() as u64;
-        if at >= until || end > expected.size_bytes {
+        let end = position + header.size_bytes() as u64;
+        if position >= until || end > bounds.size_bytes {
             break;
         }
-        if window.batch_crc(at..end)? != header.crc {
-            return damaged(sound, "the CRC is wrong".to_owned());
+        if window.batch_crc(position..end)? != header.crc {
+            return corrupt(verified, "the CRC is wrong".to_owned());
         }
-        doubted = (base != sound.end_offset || sound.bytes.is_empty()).then(|| sound.clone());
-        (sound.bytes.end, sound.end_offset) = (end, next);
+        confirmed =
+            (base != verified.end_offset || verified.bytes.is_empty()).then(|| verified.clone());
+        (verified.bytes.end, verified.end_offset) = (end, next);
     }
-    Ok(BatchVerification { verified: sound, corruption: None })
+    Ok(BatchVerification { verified, corruption: None })
 }
 
-/// One batch that [`ValidBatches`] found.
+/// A batch returned by [`RecoveryReader`].
 pub(super) struct ValidBatch<'a> {
     pub header: BatchHeader,
     pub bytes: &'a [u8],
 }
 
-/// Whole, CRC-valid batches from the front of a segment, as recovery reads it: whatever is not
-/// one ends the walk without an error.
+/// Reads complete batches with valid CRCs from the start of a segment. Anything else ends the
+/// iteration without an error.
 pub(super) struct RecoveryReader {
     file: Arc<File>,
     path: PathBuf,
     buffer: Vec<u8>,
-    /// Where the buffer starts in the file.
     buffer_position: u64,
     position: u64,
     size_bytes: u64,
-    /// The next batch begins here, or above where holes are allowed.
+    /// The next batch's expected base offset, or its lower bound where gaps are allowed.
     next_offset: Offset,
     contiguous_from: Option<Offset>,
     base_offset: Offset,
 }
 
 impl RecoveryReader {
-    /// - `next_offset`: where the first batch begins, or above.
-    /// - `tear_from`: from this offset on a hole in the offsets ends the walk: writes behind it
-    ///   reached the disk, those before did not. `None`: holes are compaction's.
+    /// The first batch must start at or above `next_offset`. An offset gap past `contiguous_from`
+    /// ends the iteration, because later writes reached the disk while earlier ones did not. With
+    /// `None`, all gaps are attributed to compaction.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     pub(super) fn new(
         segment: &Arc<SegmentFiles>,
         next_offset: Offset,
-        tear_from: Option<Offset>,
+        contiguous_from: Option<Offset>,
     ) -> Result<Self, DiskError> {
         let (file, path) = (segment.open_log()?, segment.path(FileKind::Log));
         let size_bytes = file.size_bytes().context("stat", &path)?;
@@ -264,12 +267,12 @@ impl RecoveryReader {
             position: 0,
             size_bytes,
             next_offset: next_offset.max(segment.base_offset),
-            contiguous_from: tear_from,
+            contiguous_from,
             base_offset: segment.base_offset,
         })
     }
 
-    /// Bytes of valid batches so far: where the file is to be cut when the walk has ended.
+    /// The size of the valid batches read so far, to which recovery finally truncates the file.
     pub(super) fn valid_bytes(&self) -> u64 {
         self.position
     }
@@ -278,46 +281,46 @@ impl RecoveryReader {
         self.size_bytes
     }
 
-    /// The next batch, until the next call.
+    /// Returns the next valid batch.
     ///
     /// # Errors
-    /// [`DiskError`] of reading.
+    /// [`DiskError`] if a file operation fails.
     pub(super) fn next(&mut self) -> Result<Option<ValidBatch<'_>>, DiskError> {
-        let at = self.position;
+        let position = self.position;
         let Some(head) = self.peek(HEADER_BYTES)? else { return Ok(None) };
         let Ok(header) = BatchHeader::parse(head) else { return Ok(None) };
         let limit = self.base_offset + i64::from(i32::MAX);
-        // A hole of compaction lies where all was durable.
-        let torn = self.contiguous_from.is_some_and(|from| header.base_offset > from);
-        let fits = header.base_offset >= self.next_offset
-            && (header.base_offset == self.next_offset || !torn)
+        // Compaction leaves gaps only in the part of the log that was durable.
+        let must_be_contiguous = self.contiguous_from.is_some_and(|from| header.base_offset > from);
+        let is_plausible = header.base_offset >= self.next_offset
+            && (header.base_offset == self.next_offset || !must_be_contiguous)
             && header.last_offset_delta >= 0
             && header.last_offset() <= limit
-            && at + header.size_bytes() as u64 <= i32::MAX as u64;
-        if !fits {
+            && position + header.size_bytes() as u64 <= i32::MAX as u64;
+        if !is_plausible {
             return Ok(None);
         }
-        let whole = self.peek(header.size_bytes())?;
-        if whole.is_none_or(|bytes| compute_crc(bytes) != header.crc) {
+        let batch = self.peek(header.size_bytes())?;
+        if batch.is_none_or(|bytes| compute_crc(bytes) != header.crc) {
             return Ok(None);
         }
-        self.position = at + header.size_bytes() as u64;
+        self.position = position + header.size_bytes() as u64;
         self.next_offset = header.next_offset();
-        let from = (at - self.buffer_position) as usize;
+        let from = (position - self.buffer_position) as usize;
         let bytes = &self.buffer[from..from + header.size_bytes()];
         Ok(Some(ValidBatch { header, bytes }))
     }
 
-    /// `count` bytes from the position on; `None` where the file ends before.
+    /// Returns `count` bytes at the current position, or `None` if the file ends first.
     fn peek(&mut self, count: usize) -> Result<Option<&[u8]>, DiskError> {
         if self.size_bytes - self.position < count as u64 {
             return Ok(None);
         }
         let from = (self.position - self.buffer_position) as usize;
         if self.buffer.len() < from + count {
-            let want = (self.size_bytes - self.position).min(SCAN_BYTES.max(count) as u64);
+            let read_size = (self.size_bytes - self.position).min(SCAN_BYTES.max(count) as u64);
             self.buffer.clear();
-            let read = self.file.read_append(&mut self.buffer, self.position, want as usize);
+            let read = self.file.read_append(&mut self.buffer, self.position, read_size as usize);
             read.context("read", &self.path)?;
             self.buffer_position = self.position;
         }
@@ -326,10 +329,10 @@ impl RecoveryReader {
     }
 }
 
-/// The bytes of the batch at `position`.
+/// Reads the batch at `position` and verifies its CRC.
 ///
 /// # Errors
-/// [`DiskError`]; damage when the CRC is wrong.
+/// [`DiskError`] on an I/O error or a wrong CRC.
 pub(super) fn read_batch(
     segment: &Arc<SegmentFiles>,
     position: u32,
@@ -340,8 +343,8 @@ pub(super) fn read_batch(
         segment.open_log()?.read_append(&mut bytes, u64::from(position), header.size_bytes());
     read.context("read", &segment.path(FileKind::Log))?;
     if compute_crc(&bytes) != header.crc {
-        let what = format!("the batch at byte {position}: the CRC is wrong");
-        let error = DiskError::corrupt(&segment.path(FileKind::Log), what);
+        let reason = format!("the batch at byte {position}: the CRC is wrong");
+        let error = DiskError::corrupt(&segment.path(FileKind::Log), reason);
         segment.report_corruption(&error);
         return Err(error);
     }

@@ -1,4 +1,4 @@
-//! What stays of one batch: Kafka's rules of compaction, record by record.
+//! Kafka's compaction rules: which batches and records the cleaner retains.
 
 use bytes::Bytes;
 
@@ -12,90 +12,90 @@ use crate::protocol::batch::{
 };
 use crate::storage::txn_index::AbortedTxn;
 
-/// What a pass decides by.
+/// The inputs and counters for filtering the batches of one cleaner pass.
 pub(super) struct BatchFilter<'a> {
     pub map: &'a OffsetMap,
     pub txns: CleanerTxnTracker,
-    /// Whose batches are the last ones of their producers.
     pub last_records: &'a LastRecords,
-    /// Where the pass ends: the last batch before it stays, so that the offsets below it do.
+    /// The end of the pass (exclusive). The header of the last batch below it is always retained,
+    /// so that the cleaned range still ends at this offset.
     pub end_offset: Offset,
     pub now_ms: i64,
     pub delete_retention_ms: i64,
-    /// Records seen so far.
     pub records_read: u64,
     pub records_retained: u64,
-    /// Without a key: what a topic that was not always compacted may hold.
+    /// The number of records dropped for having no key. A topic can contain such records if it was
+    /// not always compacted.
     pub keyless_records: u64,
 }
 
-/// What stays of a batch.
+/// How a batch is copied to the cleaned segment.
 pub(super) enum BatchRetention {
     Discard,
     Unchanged,
     Rewritten(BatchHeader, Bytes),
 }
 
-/// What stays, and what the transaction index of its segment gets.
+/// The decision on one batch, with the transaction index entry that it requires, if any.
 pub(super) struct FilteredBatch {
     pub retention: BatchRetention,
     pub aborted_txn: Option<AbortedTxn>,
 }
 
 impl BatchFilter<'_> {
-    /// Judges the next batch; they must come in order.
-    /// - `bytes`: the whole batch.
+    /// Filters the next batch; `bytes` includes its header. Batches must arrive in offset order.
     ///
     /// # Errors
-    /// [`BatchError`]: it cannot be read.
+    /// [`BatchError`] if the batch cannot be decoded.
     pub(super) fn filter_batch(
         &mut self,
         header: &BatchHeader,
         bytes: &Bytes,
     ) -> Result<FilteredBatch, BatchError> {
-        let (can_go, entry) = self.track_transactions(header, bytes)?;
+        let (can_discard, aborted_txn) = self.track_transactions(header, bytes)?;
         let horizon = header.delete_horizon();
-        let is_over = horizon.is_some_and(|horizon| horizon <= self.now_ms);
-        let goes_whole = can_go && (is_over || !header.is_control());
-        let header_stays =
+        let is_past_horizon = horizon.is_some_and(|horizon| horizon <= self.now_ms);
+        let discard_records = can_discard && (is_past_horizon || !header.is_control());
+        let retain_header =
             self.last_records.is_last(header) || header.next_offset() == self.end_offset;
         self.records_read += header.records_count.max(0) as u64;
-        if goes_whole && !header_stays {
-            return Ok(FilteredBatch { retention: BatchRetention::Discard, aborted_txn: entry });
+        if discard_records && !retain_header {
+            return Ok(FilteredBatch { retention: BatchRetention::Discard, aborted_txn });
         }
-        let (mut verdicts, mut has_tombstones) = (Vec::new(), false);
-        if !goes_whole {
+        let (mut retained, mut has_tombstones) = (Vec::new(), false);
+        if !discard_records {
             let mut scan = RecordScanner::new(bytes)?;
             while let Some(record) = scan.next_summary()? {
-                let stays = header.is_control() || self.should_retain(&record, is_over);
-                has_tombstones |= stays && record.is_tombstone;
-                verdicts.push(stays);
+                let retain = header.is_control() || self.should_retain(&record, is_past_horizon);
+                has_tombstones |= retain && record.is_tombstone;
+                retained.push(retain);
             }
         }
-        let kept_count = verdicts.iter().filter(|stays| **stays).count();
-        self.records_retained += kept_count as u64;
-        let ends_nothing = header.is_control() && can_go;
-        let begins_horizon = (has_tombstones || ends_nothing) && horizon.is_none();
-        let kept = match kept_count {
-            0 if header_stays => {
+        let retained_count = retained.iter().filter(|retain| **retain).count();
+        self.records_retained += retained_count as u64;
+        let is_obsolete_marker = header.is_control() && can_discard;
+        let sets_horizon = (has_tombstones || is_obsolete_marker) && horizon.is_none();
+        let retention = match retained_count {
+            0 if retain_header => {
                 let (header, bytes) = build_empty_batch(header);
                 BatchRetention::Rewritten(header, bytes)
             }
             0 => BatchRetention::Discard,
-            all if all as i64 == i64::from(header.records_count) && !begins_horizon => {
+            all if all as i64 == i64::from(header.records_count) && !sets_horizon => {
                 BatchRetention::Unchanged
             }
             _ => {
-                let new =
-                    begins_horizon.then(|| self.now_ms.saturating_add(self.delete_retention_ms));
-                let (header, bytes) = retain_records(bytes, &verdicts, new.or(horizon))?;
+                let new_horizon =
+                    sets_horizon.then(|| self.now_ms.saturating_add(self.delete_retention_ms));
+                let (header, bytes) = retain_records(bytes, &retained, new_horizon.or(horizon))?;
                 BatchRetention::Rewritten(header, bytes)
             }
         };
-        Ok(FilteredBatch { retention: kept, aborted_txn: entry })
+        Ok(FilteredBatch { retention, aborted_txn })
     }
 
-    /// Whether the batch may go for its transaction's sake.
+    /// Updates the transaction tracker. Returns whether the batch is discardable (aborted data or
+    /// an obsolete marker), and the transaction index entry for a retained abort marker.
     fn track_transactions(
         &mut self,
         header: &BatchHeader,
@@ -104,17 +104,15 @@ impl BatchFilter<'_> {
         if !header.is_control() {
             return Ok((self.txns.observe_data(header), None));
         }
-        let MarkerDecision { can_discard: can_go, aborted_txn: entry } =
-            match parse_control_batch(bytes)? {
-                ControlBatch::Marker(marker) => self.txns.observe_marker(header, Some(marker)),
-                ControlBatch::Emptied => self.txns.observe_marker(header, None),
-                ControlBatch::Other => MarkerDecision { can_discard: false, aborted_txn: None },
-            };
-        Ok((can_go, entry))
+        let MarkerDecision { can_discard, aborted_txn } = match parse_control_batch(bytes)? {
+            ControlBatch::Marker(marker) => self.txns.observe_marker(header, Some(marker)),
+            ControlBatch::Emptied => self.txns.observe_marker(header, None),
+            ControlBatch::Other => MarkerDecision { can_discard: false, aborted_txn: None },
+        };
+        Ok((can_discard, aborted_txn))
     }
 
-    /// - `is_over`: the batch's delete horizon has passed.
-    fn should_retain(&mut self, record: &RecordSummary<'_>, is_over: bool) -> bool {
+    fn should_retain(&mut self, record: &RecordSummary<'_>, is_past_horizon: bool) -> bool {
         if record.offset > self.map.latest_offset() {
             return true;
         }
@@ -123,20 +121,22 @@ impl BatchFilter<'_> {
             return false;
         };
         let is_newest = self.map.get(key).is_none_or(|newest| record.offset >= newest);
-        is_newest && (!record.is_tombstone || !is_over)
+        is_newest && (!record.is_tombstone || !is_past_horizon)
     }
 }
 
-/// What a control batch is.
+/// The content of a control batch.
 pub(super) enum ControlBatch {
     Marker(EndTxnMarker),
-    /// Compaction took its record.
+    /// An earlier pass removed the record and retained only the header.
     Emptied,
     Other,
 }
 
+/// Classifies a control batch by its first record.
+///
 /// # Errors
-/// [`BatchError`]: it cannot be read.
+/// [`BatchError`] if the record cannot be decoded.
 pub(super) fn parse_control_batch(batch: &Bytes) -> Result<ControlBatch, BatchError> {
     let Some(record) = records(batch).next() else { return Ok(ControlBatch::Emptied) };
     let Record { key, value, .. } = record?;

@@ -1,9 +1,20 @@
-//! Compaction of one log (Kafka's cleaner): a first look over what is not cleaned yet notes the
-//! newest offset of each key, then all segments up to there are copied without what is superseded
-//! and take the place of the old ones. Offsets never change.
-//! Lives here: one pass, the swap of segments. May not live here: which log is cleaned when, and
-//! the partition's lock (`replica::cleaner`); recovery of a swap (`leftovers.rs`).
-//! Invariant: until the last rename of a swap the old segments have all that was ever answered.
+//! Log compaction: one pass of Kafka's log cleaner over one log.
+//!
+//! A pass first reads the dirty range and records the latest offset of each key. It then copies all
+//! segments up to that point, without the superseded records, into `.cleaned` files. Neither step
+//! holds the partition lock, which is taken only to rename the result into place.
+//!
+//! - `view.rs`: the cleaner's snapshot of a log, and the cleanable range.
+//! - `offset_map.rs`: the latest offset of each key.
+//! - `filter.rs`, `transactions.rs`: which records and markers are retained.
+//! - `segments.rs`: reading the old segments and writing the new one.
+//! - `swap.rs`: the renames (`.cleaned`, `.swap`, `.deleted`).
+//!
+//! Invariants: offsets never change. The old segments stay complete until the last rename of a
+//! swap. A batch with a wrong CRC is never compacted; it fails the pass.
+//!
+//! Scheduling and locking belong to `replica::cleaner`. A swap that a crash interrupted is
+//! completed or rolled back by `storage::startup_cleanup`.
 
 mod filter;
 mod offset_map;
@@ -32,106 +43,103 @@ use transactions::CleanerTxnTracker;
 pub use segments::CleanedSegment as Cleaned;
 pub use view::{CleanBounds, CleanContext, CleanView, CleanableRange};
 
-/// Why a pass ended early. The log is as it was, or cleaned in part.
+/// The reason a pass ended early. The log is unchanged or partly cleaned.
 #[derive(Debug, thiserror::Error)]
 pub enum CleanError {
-    /// Its owner does not want it to go on, or the log's segments are others by now.
+    /// The caller stopped the pass, or the segments being cleaned are no longer in the log.
     #[error("the pass was called off")]
     Aborted,
-    /// Not a key fits in the memory: a setting to change.
+    /// The configured memory does not hold a single key.
     #[error(
         "no key fits in the cleaner's memory: raise log.cleaner.dedupe.buffer.size or lower \
          log.cleaner.threads"
     )]
     OffsetMapTooSmall,
-    /// Also of a damaged batch.
+    /// An I/O error or a corrupt batch.
     #[error(transparent)]
     Disk(#[from] DiskError),
 }
 
-/// What a pass may take, and the topic's wish.
+/// The resource limits and settings of one pass.
 #[derive(Debug, Clone, Copy)]
 pub struct CleanLimits {
-    /// For the keys, in bytes.
+    /// The memory limit of the offset map.
     pub map_bytes: u64,
-    /// How full that may get, as a part of 1.
+    /// The fraction of the offset map that may be filled.
     pub load_factor: f64,
-    /// For reading, and for writing, in bytes each.
+    /// The size of the read buffer, and also of the write buffer.
     pub io_bytes: usize,
     /// `delete.retention.ms`
     pub delete_retention_ms: i64,
     pub now_ms: i64,
 }
 
-/// What a pass has done.
+/// The statistics of a completed pass.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct CleanStats {
-    /// Below it everything is cleaned now.
+    /// All offsets below this one are now clean.
     pub clean_until: Offset,
-    /// Bytes looked through for keys, not counting the copying.
+    /// The bytes read to build the offset map; `read_bytes` does not include them.
     pub map_bytes: u64,
     pub read_bytes: u64,
     pub written_bytes: u64,
     pub records_read: u64,
     pub records_retained: u64,
-    /// Records without a key, dropped.
+    /// The number of records dropped for having no key.
     pub keyless_records: u64,
-    /// Part of the memory for keys that was used.
+    /// The fraction of the offset map's memory limit that was used.
     pub map_utilization: f64,
 }
 
-/// The owner's side of a pass.
+/// The callbacks through which the caller throttles a pass and locks the partition.
 pub trait CleanerHooks {
-    /// Told of bytes read or written; may wait. `false` calls the pass off.
+    /// Called after `bytes` were read or written, and may sleep. Returning `false` aborts the pass.
     fn should_continue(&mut self, bytes: u64) -> bool;
 
-    /// Puts the segment in its place in the log with [`Log::swap_in`](super::Log::swap_in), under
-    /// the partition's lock; `false`: the log does not have the old ones any more.
+    /// Calls [`Log::swap_in`](super::Log::swap_in) under the partition lock. Returns `false` if the
+    /// source segments are no longer in the log.
     ///
     /// # Errors
-    /// [`DiskError`].
+    /// [`DiskError`] if a file operation fails.
     fn swap_in(&mut self, cleaned: &Cleaned) -> Result<bool, DiskError>;
 }
 
-/// Cleans what `cleanable` names: [`Cleanable::first_dirty`] to [`Cleanable::until`], or as far as
-/// the memory for keys reaches.
+/// Compacts the log up to the end of `cleanable`, or as far as the offset map can hold the keys.
 ///
 /// # Errors
-/// [`CleanError`]; what was swapped in by then stays.
+/// Any [`CleanError`]. Segments that were already swapped in remain in the log.
 pub fn clean(
     view: &CleanView,
-    order: &CleanContext,
+    context: &CleanContext,
     cleanable: &CleanableRange,
     limits: &CleanLimits,
-    owner: &mut dyn CleanerHooks,
+    hooks: &mut dyn CleanerHooks,
 ) -> Result<CleanStats, CleanError> {
-    let mut pass = CleanerPass {
-        view,
-        context: order,
-        cleanable,
-        limits,
-        hooks: owner,
-        stats: CleanStats::default(),
-    };
+    let mut pass =
+        CleanerPass { view, context, cleanable, limits, hooks, stats: CleanStats::default() };
     let map = pass.build_offset_map()?;
-    let (end, until) = (map.latest_offset() + 1, cleanable.end_offset);
-    let first = view.segments_below(end).first().map_or(0, |segment| segment.base_offset());
+    let (clean_until, end_offset) = (map.latest_offset() + 1, cleanable.end_offset);
+    let first = view.segments_below(clean_until).first().map_or(0, |segment| segment.base_offset());
     let mut filter = BatchFilter {
-        txns: CleanerTxnTracker::new(view.aborted_txns(first, until, &order.active_aborted)?),
+        txns: CleanerTxnTracker::new(view.aborted_txns(
+            first,
+            end_offset,
+            &context.active_aborted,
+        )?),
         map: &map,
-        last_records: &order.last_records,
-        end_offset: until,
+        last_records: &context.last_records,
+        end_offset,
         now_ms: limits.now_ms,
         delete_retention_ms: limits.delete_retention_ms,
         records_read: 0,
         records_retained: 0,
         keyless_records: 0,
     };
-    for group in pass.group_segments(view.segments_below(end))? {
+    for group in pass.group_segments(view.segments_below(clean_until))? {
         pass.clean_group(group, &mut filter)?;
     }
     Ok(CleanStats {
-        clean_until: end,
+        clean_until,
         records_read: filter.records_read,
         records_retained: filter.records_retained,
         keyless_records: filter.keyless_records,
@@ -159,20 +167,22 @@ impl CleanerPass<'_> {
     }
 
     fn build_offset_map(&mut self) -> Result<OffsetMap, CleanError> {
-        let CleanableRange { first_dirty_offset: first_dirty, end_offset: until, .. } =
-            *self.cleanable;
+        let CleanableRange { first_dirty_offset, end_offset, .. } = *self.cleanable;
         let random = &self.view.dir.random;
         let secret = (random.next_u64(), random.next_u64());
-        // What is not cleaned has no holes but those of gone transactions: offsets count records.
-        let keys_max = until.saturating_sub(first_dirty).max(0) as u64;
+        // The dirty range has hardly any gaps, so its length is a close bound on the record count.
+        let keys_max = end_offset.saturating_sub(first_dirty_offset).max(0) as u64;
         let CleanLimits { map_bytes, load_factor, .. } = *self.limits;
         let map = OffsetMap::new(map_bytes, load_factor, keys_max, secret);
         let mut map = map.ok_or(CleanError::OffsetMapTooSmall)?;
-        map.set_latest_offset(first_dirty - 1);
+        map.set_latest_offset(first_dirty_offset - 1);
         let active = &self.context.active_aborted;
-        let mut txns =
-            CleanerTxnTracker::new(self.view.aborted_txns(first_dirty, until, active)?);
-        for segment in self.view.segments_between(first_dirty, until) {
+        let mut txns = CleanerTxnTracker::new(self.view.aborted_txns(
+            first_dirty_offset,
+            end_offset,
+            active,
+        )?);
+        for segment in self.view.segments_between(first_dirty_offset, end_offset) {
             if !self.map_segment(segment, &mut map, &mut txns)? {
                 break;
             }
@@ -180,31 +190,32 @@ impl CleanerPass<'_> {
         Ok(map)
     }
 
-    /// `false`: the map is full.
+    /// Adds a segment's keys to `map`. Returns `false` if the map filled up first.
     fn map_segment(
         &mut self,
         segment: &Arc<SealedSegment>,
         map: &mut OffsetMap,
         txns: &mut CleanerTxnTracker,
     ) -> Result<bool, CleanError> {
-        let first_dirty = self.cleanable.first_dirty_offset;
-        let from = segment.position_before(first_dirty)?;
+        let first_dirty_offset = self.cleanable.first_dirty_offset;
+        let from = segment.position_before(first_dirty_offset)?;
         let mut batches = CleanerReader::new(segment, from, self.limits.io_bytes)?;
         while let Some((header, bytes)) = batches.next()? {
             let read = batches.take_read_bytes();
             self.stats.map_bytes += read;
             self.throttle(read)?;
-            let damaged = |error| batches.corrupt_batch_error(&header, &error);
+            let corrupt = |error| batches.corrupt_batch_error(&header, &error);
             if header.is_control() {
                 if let ControlBatch::Marker(marker) =
-                    parse_control_batch(&bytes).map_err(damaged)?
+                    parse_control_batch(&bytes).map_err(corrupt)?
                 {
                     txns.observe_marker(&header, Some(marker));
                 }
             } else if !txns.observe_data(&header) {
-                let mut scan = RecordScanner::new(&bytes).map_err(damaged)?;
-                while let Some(record) = scan.next_summary().map_err(damaged)? {
-                    let Some(key) = record.key.filter(|_| record.offset >= first_dirty) else {
+                let mut scan = RecordScanner::new(&bytes).map_err(corrupt)?;
+                while let Some(record) = scan.next_summary().map_err(corrupt)? {
+                    let Some(key) = record.key.filter(|_| record.offset >= first_dirty_offset)
+                    else {
                         continue;
                     };
                     if map.is_full() {
@@ -213,7 +224,7 @@ impl CleanerPass<'_> {
                     map.put(key, record.offset);
                 }
             }
-            if header.last_offset() >= first_dirty {
+            if header.last_offset() >= first_dirty_offset {
                 map.set_latest_offset(header.last_offset());
             }
         }
@@ -221,33 +232,33 @@ impl CleanerPass<'_> {
         Ok(true)
     }
 
-    /// Neighbours that fit into one segment together, by size, by indexes, by offsets.
+    /// Groups adjacent segments whose data, indexes and offset range fit into one segment.
     fn group_segments<'s>(
         &self,
         segments: &'s [Arc<SealedSegment>],
     ) -> Result<Vec<&'s [Arc<SealedSegment>]>, CleanError> {
         let mut groups = Vec::new();
-        let (mut from, mut sizes) = (0, [0; 3]);
-        for (at, segment) in segments.iter().enumerate() {
+        let (mut group_start, mut sizes) = (0, [0; 3]);
+        for (index, segment) in segments.iter().enumerate() {
             let index_bytes = |kind| self.file_size(segment, kind);
-            let more = [
+            let added = [
                 u64::from(segment.size_bytes),
                 index_bytes(FileKind::OffsetIndex)?,
                 index_bytes(FileKind::TimeIndex)?,
             ];
-            let most =
+            let limits =
                 [self.context.segment_bytes, self.context.index_bytes, self.context.index_bytes];
-            let together = |of: usize| sizes[of] + more[of] <= most[of];
-            let reach = segment.next_base_offset - 1 - segments[from].base_offset();
-            let near = segment.size_bytes == 0 || reach <= i64::from(i32::MAX);
-            if at > from && !(near && (0..3).all(together)) {
-                groups.push(&segments[from..at]);
-                (from, sizes) = (at, [0; 3]);
+            let fits = |file: usize| sizes[file] + added[file] <= limits[file];
+            let offset_span = segment.next_base_offset - 1 - segments[group_start].base_offset();
+            let offsets_fit = segment.size_bytes == 0 || offset_span <= i64::from(i32::MAX);
+            if index > group_start && !(offsets_fit && (0..3).all(fits)) {
+                groups.push(&segments[group_start..index]);
+                (group_start, sizes) = (index, [0; 3]);
             }
-            (0..3).for_each(|of| sizes[of] += more[of]);
+            (0..3).for_each(|file| sizes[file] += added[file]);
         }
-        if from < segments.len() {
-            groups.push(&segments[from..]);
+        if group_start < segments.len() {
+            groups.push(&segments[group_start..]);
         }
         Ok(groups)
     }
@@ -263,18 +274,18 @@ impl CleanerPass<'_> {
         filter: &mut BatchFilter<'_>,
     ) -> Result<(), CleanError> {
         let mut cleaned = CleanedSegment::create(self.view, group, self.limits.now_ms)?;
-        let done = self.copy_retained(&mut cleaned, filter).and_then(|()| {
+        let result = self.copy_retained(&mut cleaned, filter).and_then(|()| {
             cleaned.finish()?;
             match self.hooks.swap_in(&cleaned)? {
                 true => Ok(cleaned.sync_dir()?),
                 false => Err(CleanError::Aborted),
             }
         });
-        if done.is_err() {
-            // What cannot be removed now goes with the next start.
+        if result.is_err() {
+            // The next startup removes any files that cannot be removed now.
             drop(cleaned.discard());
         }
-        done
+        result
     }
 
     fn copy_retained(

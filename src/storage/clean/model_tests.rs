@@ -1,7 +1,6 @@
-//! Compaction against a simple model, a list of all records ever written: whatever is appended,
-//! rolled, cleaned, trimmed, truncated, stopped, killed or crashed, a reader finds the newest
-//! committed record of each key, no record that was not written, and below the last pass nothing
-//! that is superseded or aborted.
+//! Model-based tests of compaction. After any sequence of appends, rolls, passes, truncations and
+//! restarts, a reader must see the latest committed record of each key, no record that was never
+//! written, and no superseded or aborted record in the cleaned range.
 
 use std::collections::BTreeMap;
 
@@ -19,16 +18,16 @@ use crate::storage::{Log, LogDir};
 
 #[derive(Debug, Clone)]
 enum CleanerAction {
-    /// A batch of keys, some of them deleted, in a codec.
+    /// Appends (key, is tombstone) records, compressed with the codec at the given index.
     Append(Vec<(u8, bool)>, usize),
-    /// One record by the idempotent producer.
+    /// Appends one record as the idempotent producer.
     Produce(u8),
-    /// A transaction of one batch, and how it ends.
+    /// Appends a one-batch transaction and commits (`true`) or aborts it.
     Transact(Vec<u8>, bool),
     Roll,
-    /// So many hours later, with memory for so many keys.
+    /// Advances the clock by some hours, then cleans with the given number of offset map slots.
     Clean(u8, u8),
-    /// To this part of the cleaned log.
+    /// Advances the log start offset by this many 512ths of the log.
     Trim(u8),
     Truncate(u8),
     Stop,
@@ -57,14 +56,14 @@ struct ModelRecord {
     key: String,
     value: Option<String>,
     aborted: bool,
-    /// When a deletion may go: set by the first pass over it.
+    /// The delete horizon, set by the first pass that copies the record.
     horizon: Option<i64>,
 }
 
 struct CleanerHarness {
     disk: TestDisk,
     open: Option<(LogDir, Log)>,
-    /// By offset; markers are not in it.
+    /// The expected records by offset, without markers.
     model: BTreeMap<Offset, ModelRecord>,
     clean_until: Option<Offset>,
     now_ms: i64,
@@ -78,7 +77,7 @@ impl CleanerHarness {
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         append(&mut log, &plain_batch(&[("k0", Some("first"))])).unwrap();
-        let mut world = Self {
+        let mut harness = Self {
             disk,
             open: Some((dir, log)),
             model: BTreeMap::new(),
@@ -87,8 +86,8 @@ impl CleanerHarness {
             sequence: 0,
             epochs: 0,
         };
-        world.add_to_model(0, &[(0, false)], &["first".to_owned()], false);
-        world
+        harness.add_to_model(0, &[(0, false)], &["first".to_owned()], false);
+        harness
     }
 
     fn log(&mut self) -> &mut Log {
@@ -102,10 +101,10 @@ impl CleanerHarness {
         values: &[String],
         aborted: bool,
     ) {
-        for (at, ((key, deleted), value)) in keys.iter().zip(values).enumerate() {
+        for (index, ((key, deleted), value)) in keys.iter().zip(values).enumerate() {
             let value = (!deleted).then(|| value.clone());
             let written = ModelRecord { key: format!("k{key}"), value, aborted, horizon: None };
-            self.model.insert(base + at as Offset, written);
+            self.model.insert(base + index as Offset, written);
         }
     }
 
@@ -116,16 +115,17 @@ impl CleanerHarness {
         producer: Option<BatchProducer>,
     ) -> Offset {
         let end = self.log().end_offset();
-        let values: Vec<String> = (0..keys.len()).map(|at| format!("value {end} {at}")).collect();
+        let values: Vec<String> =
+            (0..keys.len()).map(|index| format!("value {end} {index}")).collect();
         let names: Vec<String> = keys.iter().map(|(key, _)| format!("k{key}")).collect();
-        let record = |at: usize| {
-            let value = (!keys[at].1).then_some(values[at].as_str());
-            (names[at].as_str(), value)
+        let record = |index: usize| {
+            let value = (!keys[index].1).then_some(values[index].as_str());
+            (names[index].as_str(), value)
         };
         let records: Vec<(&str, Option<&str>)> = (0..keys.len()).map(record).collect();
-        let sent =
+        let batch =
             KeyedBatch { records: &records, producer, codec: Compression::ALL[codec] }.build();
-        let base = append(self.log(), &sent).unwrap();
+        let base = append(self.log(), &batch).unwrap();
         assert_eq!(base, end);
         self.add_to_model(base, keys, &values, false);
         base
@@ -136,8 +136,8 @@ impl CleanerHarness {
         BatchProducer { id, epoch, base_sequence, transactional }
     }
 
-    fn apply(&mut self, step: &CleanerAction) {
-        match step {
+    fn apply(&mut self, action: &CleanerAction) {
+        match action {
             CleanerAction::Append(keys, codec) => drop(self.append(keys, *codec, None)),
             CleanerAction::Produce(key) => {
                 let producer = Self::producer(1, 0, self.sequence, false);
@@ -165,23 +165,24 @@ impl CleanerHarness {
             }
             CleanerAction::Truncate(back) => {
                 let end = self.log().end_offset();
-                let least = self.clean_until.unwrap_or(0).max(self.log().start_offset()) + 5;
+                let floor = self.clean_until.unwrap_or(0).max(self.log().start_offset()) + 5;
                 let to = end - Offset::from(*back) % 8;
-                // Only what is not committed is ever cut, and no transaction is here.
+                // Real truncation removes only uncommitted records; this model also avoids
+                // transactions.
                 let open = self.model.range(to..).next().is_none_or(|(_, r)| !r.aborted);
-                if to > least && self.epochs == 0 && open {
+                if to > floor && self.epochs == 0 && open {
                     self.log().truncate_to(to, NOW).unwrap();
                     let end = self.log().end_offset();
                     drop(self.model.split_off(&end));
-                    // The caller's duty, before anything is appended.
+                    // `truncate_to` requires a checkpoint before the next append.
                     let (dir, log) = self.open.as_ref().expect("open");
                     dir.write_checkpoints([row(log)]).unwrap();
-                    let known = self.log().producers().get(ProducerId(1));
-                    self.sequence = known.map_or(0, |producer| producer.last_sequence() + 1);
+                    let state = self.log().producers().get(ProducerId(1));
+                    self.sequence = state.map_or(0, |producer| producer.last_sequence() + 1);
                 }
             }
             CleanerAction::Stop | CleanerAction::Kill | CleanerAction::Crash(_) => {
-                self.restart(step)
+                self.restart(action)
             }
         }
     }
@@ -198,7 +199,7 @@ impl CleanerHarness {
             Err(error) => panic!("{error}"),
         };
         self.clean_until = Some(until);
-        // The last segment is copied to its end, though only a part of its keys is known.
+        // The last segment is copied to its end even if the offset map covers only part of it.
         let copied = segments.iter().filter(|segment| segment.base_offset < until);
         let copied_until = copied.map(|segment| segment.next_base_offset).max().unwrap_or(until);
         for (_, record) in self.model.range_mut(..copied_until) {
@@ -208,21 +209,21 @@ impl CleanerHarness {
         for (offset, record) in self.model.range(..until).filter(|(_, record)| !record.aborted) {
             newest.insert(record.key.clone(), *offset);
         }
-        // What a pass may take away is away, and is asked for no more.
+        // Everything that the pass was allowed to remove must be gone.
         self.model.retain(|offset, record| {
             if *offset >= until {
                 return true;
             }
-            let over =
+            let is_expired =
                 record.value.is_none() && record.horizon.is_some_and(|horizon| now_ms >= horizon);
-            newest.get(&record.key) == Some(offset) && !over
+            newest.get(&record.key) == Some(offset) && !is_expired
         });
     }
 
-    fn restart(&mut self, how: &CleanerAction) {
+    fn restart(&mut self, action: &CleanerAction) {
         let (dir, mut log) = self.open.take().expect("open");
         let mut last = None;
-        match how {
+        match action {
             CleanerAction::Stop => {
                 self.disk.shut_down(dir, log);
                 last = Some(7);
@@ -241,7 +242,7 @@ impl CleanerHarness {
         }
         let start = self.model_start();
         self.open = Some(self.disk.reopen(last));
-        // The start that no checkpoint told of.
+        // Restore a log start offset that was not checkpointed.
         if self.log().start_offset() < start {
             self.log().advance_start_offset(start).unwrap();
         }
@@ -254,28 +255,30 @@ impl CleanerHarness {
     fn check(&mut self) {
         let until = self.clean_until.unwrap_or(0);
         let start = self.model_start().max(self.log().start_offset());
-        let found = retained_records(self.log());
-        let read: BTreeMap<Offset, (String, Option<String>)> = found
+        let records = retained_records(self.log());
+        let read: BTreeMap<Offset, (String, Option<String>)> = records
             .into_iter()
-            // What is aborted and not cleaned yet may be there or not.
-            .filter(|(at, ..)| *at >= start && !self.model.get(at).is_some_and(|r| r.aborted))
+            // Aborted records outside the cleaned range may or may not be present.
+            .filter(|(index, ..)| {
+                *index >= start && !self.model.get(index).is_some_and(|r| r.aborted)
+            })
             .map(|(offset, key, value)| (offset, (key, value)))
             .collect();
-        let want: BTreeMap<Offset, (String, Option<String>)> = self
+        let expected: BTreeMap<Offset, (String, Option<String>)> = self
             .model
             .iter()
             .filter(|(_, record)| !record.aborted)
             .map(|(offset, record)| (*offset, (record.key.clone(), record.value.clone())))
             .collect();
-        assert_eq!(read, want, "cleaned until {until}");
+        assert_eq!(read, expected, "cleaned until {until}");
         let batches = all_batches(self.log());
         let ordered = |pair: &[(crate::protocol::batch::BatchHeader, _)]| {
             pair[0].0.last_offset() < pair[1].0.base_offset
         };
         assert!(batches.windows(2).all(ordered), "offsets ascend");
-        let known = self.log().producers().get(ProducerId(1)).map(|p| p.last_sequence());
+        let state = self.log().producers().get(ProducerId(1)).map(|p| p.last_sequence());
         if let Some(last) = self.sequence.checked_sub(1).filter(|last| *last >= 0) {
-            assert_eq!(known, Some(last), "the idempotent producer goes on");
+            assert_eq!(state, Some(last), "the idempotent producer goes on");
         }
     }
 }
@@ -288,15 +291,15 @@ proptest! {
     })]
 
     #[test]
-    fn the_compacted_log_matches_the_model(steps in prop::collection::vec(any_action(), 1..60)) {
-        let mut world = CleanerHarness::new();
-        for step in &steps {
-            world.apply(step);
-            let quiet = matches!(step, CleanerAction::Append(..) | CleanerAction::Produce(_) | CleanerAction::Transact(..));
-            if !quiet {
-                world.check();
+    fn the_compacted_log_matches_the_model(actions in prop::collection::vec(any_action(), 1..60)) {
+        let mut harness = CleanerHarness::new();
+        for action in &actions {
+            harness.apply(action);
+            let is_append = matches!(action, CleanerAction::Append(..) | CleanerAction::Produce(_) | CleanerAction::Transact(..));
+            if !is_append {
+                harness.check();
             }
         }
-        world.check();
+        harness.check();
     }
 }

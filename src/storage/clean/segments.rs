@@ -1,5 +1,4 @@
-//! Reading sealed segments batch by batch with their checksums, and writing the one that takes
-//! their place.
+//! The cleaner's I/O: reading sealed segments and writing their replacement.
 
 use std::sync::Arc;
 
@@ -15,16 +14,16 @@ use crate::storage::fd_cache::SegmentFiles;
 use crate::storage::names::{CLEANED_SUFFIX, FileKind};
 use crate::storage::segment::{ActiveSegment, BatchBounds, SEGMENT_BYTES_MAX, SealedSegment};
 
-/// The batches of a sealed segment.
+/// Reads the batches of a sealed segment and verifies their CRCs.
 pub(super) struct CleanerReader {
     segment: Arc<SegmentFiles>,
     file: Arc<File>,
     size_bytes: u64,
     chunk_bytes: usize,
-    /// Read and not yet given out, from `position` on.
+    /// The read-ahead bytes, which start at `position`.
     buffer: Bytes,
     position: u64,
-    /// Bytes read since [`Batches::take_read`].
+    /// The bytes read since the last call of [`CleanerReader::take_read_bytes`].
     read_bytes: u64,
 }
 
@@ -45,44 +44,44 @@ impl CleanerReader {
         })
     }
 
-    /// The next batch, whole.
+    /// Returns the next batch, or `None` at the end of the segment.
     ///
     /// # Errors
-    /// [`DiskError`]; damage when there is none, or its checksum is wrong.
+    /// [`DiskError`] on an I/O error or a corrupt batch.
     pub(super) fn next(&mut self) -> Result<Option<(BatchHeader, Bytes)>, DiskError> {
         if self.position >= self.size_bytes {
             return Ok(None);
         }
-        let at = self.position;
+        let position = self.position;
         self.fill(HEADER_BYTES)?;
         let header = BatchHeader::parse(&self.buffer)
-            .map_err(|error| self.corruption_at(at, format!("no batch: {error}")))?;
+            .map_err(|error| self.corruption_at(position, format!("no batch: {error}")))?;
         let size_bytes = header.size_bytes();
-        if at + size_bytes as u64 > self.size_bytes {
-            return Err(self.corruption_at(at, "the batch runs over the end".to_owned()));
+        if position + size_bytes as u64 > self.size_bytes {
+            return Err(self.corruption_at(position, "the batch runs over the end".to_owned()));
         }
         self.fill(size_bytes)?;
         let bytes = self.buffer.split_to(size_bytes);
         self.position += size_bytes as u64;
         if compute_crc(&bytes) != header.crc {
-            return Err(self.corruption_at(at, "the batch's checksum is wrong".to_owned()));
+            return Err(self.corruption_at(position, "the batch's checksum is wrong".to_owned()));
         }
-        let reach = header.last_offset() - self.segment.base_offset;
-        if !(0..=i64::from(i32::MAX)).contains(&reach) || header.last_offset_delta < 0 {
-            return Err(self.corruption_at(at, "offsets that do not belong here".to_owned()));
+        let relative_offset = header.last_offset() - self.segment.base_offset;
+        if !(0..=i64::from(i32::MAX)).contains(&relative_offset) || header.last_offset_delta < 0 {
+            return Err(self.corruption_at(position, "offsets that do not belong here".to_owned()));
         }
         Ok(Some((header, bytes)))
     }
 
-    /// Sees to it that `count` bytes, or all that are left, are in the buffer.
+    /// Ensures that the buffer holds `count` bytes, or the rest of the segment if that is less.
     fn fill(&mut self, count: usize) -> Result<(), DiskError> {
-        let left = (self.size_bytes - self.position) as usize;
-        if self.buffer.len() >= count.min(left) {
+        let remaining_bytes = (self.size_bytes - self.position) as usize;
+        if self.buffer.len() >= count.min(remaining_bytes) {
             return Ok(());
         }
-        let want = left.min(self.chunk_bytes.max(count));
+        let read_size = remaining_bytes.min(self.chunk_bytes.max(count));
         let mut bytes = Vec::new();
-        let read = self.file.read_append(&mut bytes, self.position, want);
+        let read = self.file.read_append(&mut bytes, self.position, read_size);
         read.context("read", &self.segment.path(FileKind::Log))?;
         self.read_bytes += bytes.len() as u64;
         self.buffer = Bytes::from(bytes);
@@ -93,7 +92,7 @@ impl CleanerReader {
         std::mem::take(&mut self.read_bytes)
     }
 
-    /// The batch before the position cannot be read.
+    /// Builds the error for a decoding failure in the batch that was returned last.
     pub(super) fn corrupt_batch_error(
         &self,
         header: &BatchHeader,
@@ -102,43 +101,43 @@ impl CleanerReader {
         self.corruption_at(self.position - header.size_bytes() as u64, error.to_string())
     }
 
-    fn corruption_at(&self, at: u64, what: String) -> DiskError {
-        DiskError::corrupt(&self.segment.path(FileKind::Log), format!("byte {at}: {what}"))
+    fn corruption_at(&self, position: u64, reason: String) -> DiskError {
+        DiskError::corrupt(&self.segment.path(FileKind::Log), format!("byte {position}: {reason}"))
     }
 }
 
-/// A segment that takes the place of others.
+/// The compacted replacement for one or more adjacent segments.
 pub struct CleanedSegment {
     files: Files,
     sources: Vec<Arc<SealedSegment>>,
     segment: ActiveSegment,
-    /// Noted in the segment's indexes, not yet in its file.
+    /// Batches that are already indexed but not yet written to the file.
     write_buffer: Vec<u8>,
     written_bytes: u32,
 }
 
 impl CleanedSegment {
-    /// An empty one for `old`, under `.cleaned` names.
+    /// Creates an empty replacement for `sources`, with `.cleaned` file names.
     pub(super) fn create(
         view: &CleanView,
-        old: &[Arc<SealedSegment>],
+        sources: &[Arc<SealedSegment>],
         now_ms: i64,
     ) -> Result<Self, DiskError> {
-        let (shared, place) = (&view.dir, view.location.clone());
-        let base_offset = old.first().map_or(0, |segment| segment.base_offset());
-        let (files, cache) = (shared.files.clone(), shared.fd_cache.clone());
+        let (dir, location) = (&view.dir, view.location.clone());
+        let base_offset = sources.first().map_or(0, |segment| segment.base_offset());
+        let (files, cache) = (dir.files.clone(), dir.fd_cache.clone());
         let file =
-            SegmentFiles::with_suffix(files.clone(), place, base_offset, cache, CLEANED_SUFFIX);
-        // Of an earlier pass that failed.
+            SegmentFiles::with_suffix(files.clone(), location, base_offset, cache, CLEANED_SUFFIX);
+        // An earlier pass that failed may have left files under these names.
         file.remove()?;
         let path = file.path(FileKind::Log);
         files.open(&path, OpenMode::CreateNew).context("create", &path)?;
         let segment = ActiveSegment::empty(file, now_ms, 0);
-        let (old, unwritten) = (old.to_vec(), Vec::new());
-        Ok(Self { files, sources: old, segment, write_buffer: unwritten, written_bytes: 0 })
+        let (sources, write_buffer) = (sources.to_vec(), Vec::new());
+        Ok(Self { files, sources, segment, write_buffer, written_bytes: 0 })
     }
 
-    /// The segments it was made from, at least one.
+    /// The segments that this one replaces; never empty.
     pub(in crate::storage) fn sources(&self) -> &[Arc<SealedSegment>] {
         &self.sources
     }
@@ -147,14 +146,13 @@ impl CleanedSegment {
         &self.segment.file
     }
 
-    /// The segment as a log keeps it.
     pub(in crate::storage) fn to_sealed(&self) -> SealedSegment {
         let next = self.sources.last().map_or(0, |segment| segment.next_base_offset);
         SealedSegment::new(self.segment.file.clone(), self.segment.size_bytes, next)
             .with_max_timestamp(self.segment.max_timestamp)
     }
 
-    /// Takes in what stays of a batch.
+    /// Appends the retained part of a batch.
     pub(super) fn push(
         &mut self,
         filtered: FilteredBatch,
@@ -168,9 +166,9 @@ impl CleanedSegment {
             BatchRetention::Unchanged => (*header, bytes.clone()),
             BatchRetention::Rewritten(header, bytes) => (header, bytes),
         };
-        let reach = header.last_offset() - self.segment.base_offset();
+        let relative_offset = header.last_offset() - self.segment.base_offset();
         let size_bytes = u64::from(self.segment.size_bytes) + bytes.len() as u64;
-        if reach > i64::from(i32::MAX) || size_bytes > SEGMENT_BYTES_MAX {
+        if relative_offset > i64::from(i32::MAX) || size_bytes > SEGMENT_BYTES_MAX {
             let path = self.segment.file.path(FileKind::Log);
             return Err(DiskError::corrupt(&path, "what is cleaned does not fit one segment"));
         }
@@ -179,10 +177,10 @@ impl CleanedSegment {
         Ok(())
     }
 
-    /// Writes what has gathered if it is more than `bytes`; returns how much was written.
-    pub(super) fn write_if_above(&mut self, bytes: usize) -> Result<u64, DiskError> {
+    /// Writes the buffer if it exceeds `threshold_bytes`. Returns the number of bytes written.
+    pub(super) fn write_if_above(&mut self, threshold_bytes: usize) -> Result<u64, DiskError> {
         let count = self.write_buffer.len();
-        if count <= bytes {
+        if count <= threshold_bytes {
             return Ok(0);
         }
         let file = self.segment.file.open_log()?;
@@ -193,7 +191,7 @@ impl CleanedSegment {
         Ok(count as u64)
     }
 
-    /// Completes the indexes and makes all of it durable.
+    /// Completes the indexes and syncs all of the segment's files.
     pub(super) fn finish(&mut self) -> Result<(), DiskError> {
         crate::invariant!(self.written_bytes == self.segment.size_bytes, "all is written");
         self.segment.seal_indexes(&self.files)?;
@@ -204,19 +202,19 @@ impl CleanedSegment {
         plan.run(&self.files)
     }
 
-    /// Makes the new names durable, before anything else is renamed or removed.
+    /// Makes the renames of a swap durable. This must precede any further rename or removal.
     pub(super) fn sync_dir(&self) -> Result<(), DiskError> {
         let path = self.segment.file.path(FileKind::Log);
         let dir = path.parent().unwrap_or(&path);
         self.files.sync_dir(dir).context("sync", dir)
     }
 
-    /// Removes its files, unless it is in the log.
+    /// Removes the segment's files, unless it has been swapped into the log.
     pub(super) fn discard(&self) -> Result<(), DiskError> {
         if self.segment.file.is_in_log() { Ok(()) } else { self.segment.file.remove() }
     }
 
-    /// Base offset of the first segment, and of what follows the last.
+    /// The base offsets of this segment and of the next one.
     pub fn range(&self) -> (Offset, Offset) {
         let next = self.sources.last().map_or(0, |segment| segment.next_base_offset);
         (self.segment.base_offset(), next)

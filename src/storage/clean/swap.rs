@@ -1,5 +1,7 @@
-//! Putting a cleaned segment in the place of the old ones. A crash at any rename leaves the old
-//! segments or the new one whole; `leftovers.rs` tells which by the suffixes.
+//! Replacing segments with their compacted copy.
+//!
+//! A crash at any rename leaves either the old segments or the new one complete.
+//! `startup_cleanup.rs` determines which from the file suffixes.
 
 use std::sync::Arc;
 
@@ -12,22 +14,22 @@ use crate::storage::segment::SealedSegment;
 use crate::storage::trim::DeletedSegments;
 
 impl Log {
-    /// Puts a cleaned segment in the place of those it was made from; `None`: the log does not
-    /// have them any more (retention, a truncation). Renames only, no fsync.
+    /// Replaces the source segments of `cleaned` with it, using renames only and no fsync. Returns
+    /// `None` if retention or truncation has removed one of the sources in the meantime.
     ///
     /// # Errors
-    /// [`DiskError`]: the log is as it was. Where even that failed, the error is none of a full
-    /// disk, and the next start puts the files in order.
+    /// [`DiskError`] if a rename fails; the log is then unchanged. If the rollback fails too, the
+    /// error is never transient, and the next startup repairs the files.
     pub fn swap_in(
         &mut self,
         cleaned: &CleanedSegment,
     ) -> Result<Option<DeletedSegments>, DiskError> {
         let old = cleaned.sources();
         let first = old.first().map_or(0, |segment| segment.base_offset());
-        let at = self.sealed.partition_point(|segment| segment.base_offset() < first);
-        let found = self.sealed.get(at..at + old.len());
+        let index = self.sealed.partition_point(|segment| segment.base_offset() < first);
+        let current = self.sealed.get(index..index + old.len());
         let same = |pair: (&Arc<SealedSegment>, &Arc<SealedSegment>)| Arc::ptr_eq(pair.0, pair.1);
-        if !found.is_some_and(|found| found.iter().zip(old).all(same)) {
+        if !current.is_some_and(|current| current.iter().zip(old).all(same)) {
             return Ok(None);
         }
         let new = cleaned.file();
@@ -41,17 +43,18 @@ impl Log {
             return Err(roll_back_renames(old, error));
         }
         let sealed = Arc::new(cleaned.to_sealed());
-        Arc::make_mut(&mut self.sealed).splice(at..at + old.len(), [sealed]);
+        Arc::make_mut(&mut self.sealed).splice(index..index + old.len(), [sealed]);
         self.dir_unsynced = true;
-        // What cannot be removed now goes with the next load.
+        // The next startup removes any snapshots that cannot be removed now.
         drop(self.remove_snapshots(&old[1..]));
         Ok(Some(DeletedSegments::new(old)))
     }
 
-    /// No segment begins there any more, so no recovery does.
-    fn remove_snapshots(&self, gone: &[Arc<SealedSegment>]) -> Result<(), DiskError> {
+    /// Removes the producer snapshots of segments that were merged into an earlier one. Recovery
+    /// starts only at a segment's base offset, so it can no longer use them.
+    fn remove_snapshots(&self, merged: &[Arc<SealedSegment>]) -> Result<(), DiskError> {
         let files: &Files = &self.dir.files;
-        for segment in gone {
+        for segment in merged {
             let offset = segment.base_offset();
             let needed = self.producers.snapshot_offset == offset
                 || self.snapshots_unsynced.contains(&offset);
@@ -64,14 +67,15 @@ impl Log {
     }
 }
 
-/// Gives the old segments their names back.
+/// Restores the original names of `renamed` after `error`, and returns the error to report.
 fn roll_back_renames(renamed: &[Arc<SealedSegment>], error: DiskError) -> DiskError {
     for segment in renamed.iter().rev() {
-        if let Err(second) = segment.file.change_suffix("") {
-            // Half of a swap is on the disk: worse than any shortage that may be behind it.
-            let DiskError { operation: doing, path, source } = second;
+        if let Err(rollback_error) = segment.file.change_suffix("") {
+            // The swap is left half done. Erasing the error kind takes the directory offline even
+            // if the cause was transient.
+            let DiskError { operation, path, source } = rollback_error;
             let source = std::io::Error::other(source.to_string());
-            return DiskError { operation: doing, path, source };
+            return DiskError { operation, path, source };
         }
     }
     error

@@ -1,5 +1,4 @@
-//! Behaviours of compaction over one log: what stays, under which headers, and what a crash at any
-//! step of a swap leaves.
+//! Tests of compaction: which records and headers are retained, and crashes during a swap.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +16,7 @@ use crate::storage::{DeletedSegments, Log, LogConfig, LogDir};
 
 pub(super) const DAY_MS: i64 = 24 * 3_600_000;
 
-/// Segments of some batches, compacted.
+/// A compacted log whose segments hold a few batches each.
 pub(super) fn config() -> LogConfig {
     LogConfig {
         segment_bytes: 600,
@@ -62,11 +61,11 @@ fn producer_batch(
     KeyedBatch { records, producer: Some(producer), codec: Compression::None }.build()
 }
 
-/// Lets every pass go on, and swaps in.
+/// Hooks that swap segments in directly and never throttle.
 pub(super) struct TestHooks<'a> {
     pub log: &'a mut Log,
     pub replaced: Vec<DeletedSegments>,
-    /// Calls of `goes_on` that still say yes.
+    /// `should_continue` returns `false` once this counts down to zero.
     pub remaining_calls: u64,
 }
 
@@ -103,7 +102,7 @@ pub(super) fn bounds(log: &mut Log, clean_until: Option<Offset>) -> CleanBounds 
     }
 }
 
-/// One pass from `from` on, flushed before as the flusher does; what was set aside is removed.
+/// Flushes the log, runs one pass starting at `from`, and removes the replaced segments.
 pub(super) fn run_pass_with(
     log: &mut Log,
     from: Option<Offset>,
@@ -113,10 +112,10 @@ pub(super) fn run_pass_with(
     let bounds = bounds(log, from);
     let view = log.clean_view();
     let cleanable = view.cleanable_range(&bounds)?;
-    let order = log.clean_context();
-    let mut owner = TestHooks { log, replaced: Vec::new(), remaining_calls: u64::MAX };
-    let stats = clean(&view, &order, &cleanable, limits, &mut owner)?;
-    owner.replaced.iter().try_for_each(DeletedSegments::remove)?;
+    let context = log.clean_context();
+    let mut hooks = TestHooks { log, replaced: Vec::new(), remaining_calls: u64::MAX };
+    let stats = clean(&view, &context, &cleanable, limits, &mut hooks)?;
+    hooks.replaced.iter().try_for_each(DeletedSegments::remove)?;
     Ok(stats)
 }
 
@@ -124,23 +123,23 @@ pub(super) fn run_pass(log: &mut Log, from: Option<Offset>, now_ms: i64) -> Clea
     run_pass_with(log, from, &limits(now_ms)).unwrap()
 }
 
-/// All batches of the log as a reader gets them.
+/// Reads all batches of the log.
 pub(super) fn all_batches(log: &Log) -> Vec<(BatchHeader, Vec<Record>)> {
-    let (mut found, mut next) = (Vec::new(), log.start_offset());
+    let (mut all, mut next) = (Vec::new(), log.start_offset());
     while next < log.end_offset() {
         let bytes = log.read(next, log.end_offset(), 1 << 20, true).unwrap().read().unwrap();
         for batch in batches(&bytes) {
             let (header, batch) = batch.unwrap();
             assert_eq!(header.crc, crate::protocol::batch::compute_crc(&batch));
             next = header.next_offset();
-            found.push((header, records(&batch).map(Result::unwrap).collect()));
+            all.push((header, records(&batch).map(Result::unwrap).collect()));
         }
         assert!(!bytes.is_empty(), "nothing at {next}");
     }
-    found
+    all
 }
 
-/// Offset, key, value of each record.
+/// Returns the offset, key and value of each data record.
 pub(super) fn retained_records(log: &Log) -> Vec<(Offset, String, Option<String>)> {
     let text = |bytes: &bytes::Bytes| String::from_utf8_lossy(bytes).into_owned();
     let row = |record: Record| {
@@ -165,10 +164,10 @@ fn keys(log: &Log) -> Vec<(Offset, String)> {
     retained_records(log).into_iter().map(|(offset, key, _)| (offset, key)).collect()
 }
 
-/// `count` batches of one record, keys in turn `0..of`, and a fresh active segment.
-fn fill(log: &mut Log, count: usize, of: usize) {
+/// Appends `count` one-record batches that cycle through `key_count` keys, then rolls.
+fn fill(log: &mut Log, count: usize, key_count: usize) {
     for at in 0..count {
-        let (key, value) = (format!("k{}", at % of), format!("value {at}"));
+        let (key, value) = (format!("k{}", at % key_count), format!("value {at}"));
         append(log, &plain_batch(&[(&key, Some(&value))])).unwrap();
     }
     log.roll(NOW).unwrap();
@@ -182,14 +181,14 @@ fn the_last_value_of_each_key_keeps_its_offset_and_the_active_segment_is_untouch
     let before = log.segment_count();
     let stats = run_pass(&mut log, None, NOW);
     assert_eq!(stats.clean_until, 40);
-    let want: Vec<_> = (36..40).map(|at| (at, format!("k{}", at - 36))).collect();
-    assert_eq!(keys(&log)[..4], want, "the last of each");
+    let expected: Vec<_> = (36..40).map(|at| (at, format!("k{}", at - 36))).collect();
+    assert_eq!(keys(&log)[..4], expected, "the last of each");
     assert_eq!(retained_records(&log)[4], (40, "k0".to_owned(), Some("active".to_owned())));
     assert_eq!(log.segment_count(), before, "by the sizes that they had");
     run_pass(&mut log, None, NOW);
     assert!(log.segment_count() < before, "merged");
     assert_eq!((log.start_offset(), log.end_offset()), (0, 41));
-    // Every offset can be asked for, also one in a hole.
+    // Every offset can be fetched, even one in a gap.
     for from in 0..41 {
         let first = contents(&log, from).first().unwrap().0;
         assert_eq!(first, from.max(36), "from {from}");
@@ -207,12 +206,12 @@ fn timestamp_lookup_works_on_both_sides_of_an_offset_gap() {
     }
     log.roll(NOW).unwrap();
     run_pass(&mut log, None, NOW);
-    let left: Vec<Offset> = keys(&log).iter().map(|(offset, _)| *offset).collect();
-    assert_eq!(left, [0, 10, 20, 30, 39]);
-    for asked in 0..40 {
-        let found = log.offset_for_timestamp(NOW + asked * 10, log.end_offset()).unwrap().unwrap();
-        let want = left.iter().copied().find(|offset| *offset >= asked).unwrap();
-        assert_eq!((found.offset, found.timestamp), (want, NOW + want * 10), "at {asked}");
+    let remaining: Vec<Offset> = keys(&log).iter().map(|(offset, _)| *offset).collect();
+    assert_eq!(remaining, [0, 10, 20, 30, 39]);
+    for target in 0..40 {
+        let found = log.offset_for_timestamp(NOW + target * 10, log.end_offset()).unwrap().unwrap();
+        let expected = remaining.iter().copied().find(|offset| *offset >= target).unwrap();
+        assert_eq!((found.offset, found.timestamp), (expected, NOW + expected * 10), "at {target}");
     }
     assert_eq!(log.max_timestamp().unwrap().map(|found| found.offset), Some(39));
 }
@@ -262,15 +261,15 @@ fn kip_534_a_tombstone_is_retained_until_the_delete_horizon_set_by_the_first_pas
         append(&mut log, &plain_batch(&[("last", Some("v"))])).unwrap();
         log.roll(NOW).unwrap();
         run_pass(&mut log, None, NOW);
-        let (header, left) = all_batches(&log).remove(0);
+        let (header, remaining) = all_batches(&log).remove(0);
         assert_eq!(header.delete_horizon(), Some(NOW + DAY_MS));
         assert_eq!((header.base_offset, header.last_offset()), (0, 2));
-        let times: Vec<_> = left.iter().map(|r| (r.offset, r.timestamp)).collect();
+        let times: Vec<_> = remaining.iter().map(|r| (r.offset, r.timestamp)).collect();
         assert_eq!(times, [(1, NOW + 1), (2, NOW + 2)], "timestamps are kept");
         // Later passes leave the horizon as it is.
         run_pass(&mut log, None, NOW + DAY_MS - 1);
-        let (again, left) = all_batches(&log).remove(0);
-        assert_eq!((again.delete_horizon(), left.len()), (Some(NOW + DAY_MS), 2));
+        let (again, remaining) = all_batches(&log).remove(0);
+        assert_eq!((again.delete_horizon(), remaining.len()), (Some(NOW + DAY_MS), 2));
         run_pass(&mut log, None, NOW + DAY_MS);
         assert_eq!(keys(&log), [(1, "stays".to_owned()), (3, "last".to_owned())]);
         let (last, _) = all_batches(&log).remove(0);
@@ -297,26 +296,27 @@ fn markers_outlive_their_records_until_the_delete_horizon() {
     let text = |rows: &[(Offset, &str)]| -> Vec<(Offset, String)> {
         rows.iter().map(|(at, value)| (*at, (*value).to_owned())).collect()
     };
-    // What was aborted is gone, though it is newer, and does not shadow what was committed.
-    let left: Vec<(Offset, String)> = values(&log);
-    assert_eq!(left, text(&[(0, "1"), (4, "2"), (6, "3")]));
+    // The aborted record is removed and, although newer, does not supersede the committed one.
+    let remaining: Vec<(Offset, String)> = values(&log);
+    assert_eq!(remaining, text(&[(0, "1"), (4, "2"), (6, "3")]));
     let offsets = |log: &Log| -> Vec<(Offset, usize, Option<i64>)> {
         let row = |(header, records): (BatchHeader, Vec<Record>)| {
             (header.base_offset, records.len(), header.delete_horizon())
         };
         all_batches(log).into_iter().map(row).collect()
     };
-    // 2 is emptied, since it has the last sequence of producer 8; so its marker and its entry stay.
-    let want = [(0, 1), (1, 1), (2, 0), (3, 1), (4, 1), (5, 1), (6, 1)];
-    assert_eq!(offsets(&log), want.map(|(at, count)| (at, count, None)));
+    // Batch 2 keeps its header, which has producer 8's last sequence. Its marker and its
+    // transaction index entry are therefore retained too.
+    let expected = [(0, 1), (1, 1), (2, 0), (3, 1), (4, 1), (5, 1), (6, 1)];
+    assert_eq!(offsets(&log), expected.map(|(at, count)| (at, count, None)));
     assert_eq!(abort_marker_offsets(&log, 0).unwrap(), [3]);
-    // Producers that are silent for long are forgotten: nothing holds the batches any more.
+    // Once the producers expire, their last batches no longer need to be retained.
     log.expire_producers(NOW + 30 * DAY_MS);
     append(&mut log, &plain_batch(&[("a", Some("4")), ("b", Some("5"))])).unwrap();
     log.roll(NOW).unwrap();
     run_pass(&mut log, Some(end), NOW + 30 * DAY_MS);
-    let left: Vec<(Offset, String)> = values(&log);
-    assert_eq!(left, text(&[(6, "3"), (7, "4"), (8, "5")]));
+    let remaining: Vec<(Offset, String)> = values(&log);
+    assert_eq!(remaining, text(&[(6, "3"), (7, "4"), (8, "5")]));
     run_pass(&mut log, Some(end), NOW + 30 * DAY_MS);
     let horizon = Some(NOW + 31 * DAY_MS);
     let markers: Vec<_> = offsets(&log).into_iter().filter(|(at, ..)| *at < 6).collect();
@@ -339,7 +339,7 @@ fn an_emptied_batch_keeps_the_last_sequence_so_that_a_retry_is_known_after_a_res
     let empty: Vec<_> = all_batches(&log).into_iter().filter(|(_, r)| r.is_empty()).collect();
     assert_eq!(empty.len(), 1, "the last of the producer, without records");
     assert_eq!((empty[0].0.base_offset, empty[0].0.last_sequence()), (2, 2));
-    // Snapshots gone too: all is read from the log.
+    // Without snapshots, the producer state must be rebuilt from the log.
     for base in 0..6 {
         let path = disk.path.join(format!("orders-0/{base:020}.snapshot"));
         drop(disk.files.remove_file(&path));
@@ -391,20 +391,20 @@ fn replaced_segments_stay_readable_until_their_files_are_removed() {
     fill(&mut log, 40, 4);
     log.flush().unwrap();
     let plan = log.plan_read(0, 40).unwrap();
-    let want = plan.locate(10_000, true).unwrap().read().unwrap();
+    let expected = plan.locate(10_000, true).unwrap().read().unwrap();
     let bounds = bounds(&mut log, None);
     let view = log.clean_view();
     let cleanable = view.cleanable_range(&bounds).unwrap();
-    let order = log.clean_context();
+    let context = log.clean_context();
     for _ in 0..2 {
         let view = log.clean_view();
-        let mut owner =
+        let mut hooks =
             TestHooks { log: &mut log, replaced: Vec::new(), remaining_calls: u64::MAX };
-        clean(&view, &order, &cleanable, &limits(NOW), &mut owner).unwrap();
-        std::mem::forget(owner.replaced);
-        // Three files at most are open: the old ones are opened again under their new names.
+        clean(&view, &context, &cleanable, &limits(NOW), &mut hooks).unwrap();
+        std::mem::forget(hooks.replaced);
+        // The cache holds three files, so the old segments are reopened under their new names.
         assert_eq!(contents(&log, 0).len(), 4);
-        assert_eq!(plan.locate(10_000, true).unwrap().read().unwrap(), want);
+        assert_eq!(plan.locate(10_000, true).unwrap().read().unwrap(), expected);
     }
 }
 
@@ -416,20 +416,20 @@ fn a_pass_that_is_aborted_or_overtaken_by_retention_changes_nothing() {
     let before = retained_records(&log);
     let bounds = bounds(&mut log, None);
     let view = log.clean_view();
-    let (cleanable, order) = (view.cleanable_range(&bounds).unwrap(), log.clean_context());
-    let mut owner = TestHooks { log: &mut log, replaced: Vec::new(), remaining_calls: 3 };
-    let called_off = clean(&view, &order, &cleanable, &limits(NOW), &mut owner);
-    assert!(matches!(called_off, Err(CleanError::Aborted)));
+    let (cleanable, context) = (view.cleanable_range(&bounds).unwrap(), log.clean_context());
+    let mut hooks = TestHooks { log: &mut log, replaced: Vec::new(), remaining_calls: 3 };
+    let result = clean(&view, &context, &cleanable, &limits(NOW), &mut hooks);
+    assert!(matches!(result, Err(CleanError::Aborted)));
     assert_eq!(retained_records(&log), before);
-    // Retention takes the first segment meanwhile.
+    // Retention deletes the first segment during the pass.
     let first = log.segments()[0].next_base_offset;
     log.delete_segments_below(first).unwrap();
-    let mut owner = TestHooks { log: &mut log, replaced: Vec::new(), remaining_calls: u64::MAX };
-    let overtaken = clean(&view, &order, &cleanable, &limits(NOW), &mut owner);
+    let mut hooks = TestHooks { log: &mut log, replaced: Vec::new(), remaining_calls: u64::MAX };
+    let overtaken = clean(&view, &context, &cleanable, &limits(NOW), &mut hooks);
     assert!(overtaken.is_err());
     assert_eq!(retained_records(&log), before[first as usize..]);
-    let left = disk.files.list(&disk.path.join("orders-0")).unwrap();
-    assert!(left.iter().all(|entry| !entry.name.contains(".cleaned")), "{left:?}");
+    let remaining = disk.files.list(&disk.path.join("orders-0")).unwrap();
+    assert!(remaining.iter().all(|entry| !entry.name.contains(".cleaned")), "{remaining:?}");
 }
 
 #[test]
@@ -456,76 +456,84 @@ fn a_corrupt_batch_fails_the_pass_with_its_file_and_position() {
     assert_eq!(log.size_bytes(), before);
 }
 
-/// What is in the log of these keys, by key.
+/// Returns the latest offset and value of each key.
 fn latest_by_key(log: &Log) -> BTreeMap<String, (Offset, Option<String>)> {
     retained_records(log).into_iter().map(|(offset, key, value)| (key, (offset, value))).collect()
 }
 
-/// One swap is so many calls that make, rename or remove a name, with what comes around it.
+/// The number of create, rename and remove calls to inject a fault into; covers a whole swap.
 const DIR_OPERATIONS_PER_PASS: u64 = 60;
 
 #[test]
 fn a_crash_at_any_step_of_a_swap_leaves_the_old_or_the_new_segments() {
-    let mut undone = 0;
-    for spare in 0..DIR_OPERATIONS_PER_PASS {
-        for kind in [None, Some(spare)] {
+    let mut failures = 0;
+    for skipped_calls in 0..DIR_OPERATIONS_PER_PASS {
+        for crash_seed in [None, Some(skipped_calls)] {
             let (disk, dir, mut log) = new_log();
             fill(&mut log, 40, 4);
             append(&mut log, &plain_batch(&[("active", Some("v"))])).unwrap();
             log.flush().unwrap();
             dir.write_checkpoints([row(&log)]).unwrap();
-            let want = latest_by_key(&log);
-            // The power goes, or the process is killed, when the call fails.
-            disk.sim.inject_fault(FileOp::DirChange, spare, 5);
-            let done = run_pass_with(&mut log, None, &limits(NOW));
-            undone += u64::from(done.is_err());
-            assert_eq!(latest_by_key(&log), want, "the log goes on, {spare}: {done:?}");
+            let expected = latest_by_key(&log);
+            // The failing call is followed by a power loss or a kill.
+            disk.sim.inject_fault(FileOp::DirChange, skipped_calls, 5);
+            let result = run_pass_with(&mut log, None, &limits(NOW));
+            failures += u64::from(result.is_err());
+            assert_eq!(
+                latest_by_key(&log),
+                expected,
+                "the log goes on, {skipped_calls}: {result:?}"
+            );
             drop((dir, log));
-            match kind {
+            match crash_seed {
                 None => disk.sim.kill(),
                 Some(seed) => disk.sim.crash(seed),
             }
             let (_dir, mut log) = disk.reopen(None);
-            assert_eq!(latest_by_key(&log), want, "{spare} {kind:?}");
-            assert_eq!((log.start_offset(), log.end_offset()), (0, 41), "{spare} {kind:?}");
+            assert_eq!(latest_by_key(&log), expected, "{skipped_calls} {crash_seed:?}");
+            assert_eq!(
+                (log.start_offset(), log.end_offset()),
+                (0, 41),
+                "{skipped_calls} {crash_seed:?}"
+            );
             run_pass(&mut log, None, NOW);
-            assert_eq!(latest_by_key(&log), want);
-            assert_eq!(retained_records(&log).len(), 5, "{spare} {kind:?}");
+            assert_eq!(latest_by_key(&log), expected);
+            assert_eq!(retained_records(&log).len(), 5, "{skipped_calls} {crash_seed:?}");
         }
     }
-    assert!(undone > 40, "{undone} failed");
+    assert!(failures > 40, "{failures} failed");
 }
 
 #[test]
 fn a_swap_interrupted_after_any_rename_is_completed_or_rolled_back() {
-    // The files as each rename leaves them, with everything before it durable.
+    // Each iteration stops after one more rename; a kill preserves all earlier ones.
     for steps in 0..30 {
         let (disk, dir, mut log) = new_log();
         fill(&mut log, 40, 4);
         log.flush().unwrap();
         dir.write_checkpoints([row(&log)]).unwrap();
-        let want = latest_by_key(&log);
+        let expected = latest_by_key(&log);
         let bounds = bounds(&mut log, None);
         let view = log.clean_view();
-        let (cleanable, order) = (view.cleanable_range(&bounds).unwrap(), log.clean_context());
+        let (cleanable, context) = (view.cleanable_range(&bounds).unwrap(), log.clean_context());
         let cut = CrashingHooks { log: &mut log, sim: disk.sim.clone(), steps };
-        let mut owner = cut;
-        let done = clean(&view, &order, &cleanable, &limits(NOW), &mut owner);
-        drop((dir, log, view, done));
+        let mut hooks = cut;
+        let result = clean(&view, &context, &cleanable, &limits(NOW), &mut hooks);
+        drop((dir, log, view, result));
         disk.sim.kill();
         let (_dir, mut log) = disk.reopen(None);
-        assert_eq!(latest_by_key(&log), want, "after {steps} renames");
+        assert_eq!(latest_by_key(&log), expected, "after {steps} renames");
         assert_eq!(log.end_offset(), 40);
-        let left = disk.files.list(&disk.path.join("orders-0")).unwrap();
+        let remaining = disk.files.list(&disk.path.join("orders-0")).unwrap();
         let stray =
             |name: &str| [".cleaned", ".swap", ".deleted"].iter().any(|s| name.ends_with(s));
-        assert!(left.iter().all(|entry| !stray(&entry.name)), "after {steps}: {left:?}");
+        assert!(remaining.iter().all(|entry| !stray(&entry.name)), "after {steps}: {remaining:?}");
         run_pass(&mut log, None, NOW);
         assert_eq!(retained_records(&log).len(), 4, "after {steps} renames");
     }
 }
 
-/// Dies in the first swap after so many renames: each later call fails, cleaning up included.
+/// Hooks that simulate a crash after `steps` renames: all later calls fail, including the rollback.
 struct CrashingHooks<'a> {
     log: &'a mut Log,
     sim: crate::env::SimFiles,
@@ -546,7 +554,7 @@ impl CleanerHooks for CrashingHooks<'_> {
 #[test]
 fn emptied_segments_keep_the_log_start_offset_and_survive_recovery() {
     let (disk, dir, mut log) = new_log();
-    // Three segments that cannot be merged, the first two without anything of their own.
+    // These three segments are too large to merge, and the third supersedes the other two.
     for round in 0..3 {
         for at in 0..4 {
             let value = format!("{round} {at} {}", "x".repeat(60));
@@ -558,7 +566,7 @@ fn emptied_segments_keep_the_log_start_offset_and_survive_recovery() {
     run_pass(&mut log, None, NOW);
     let sizes: Vec<u64> = log.segments().iter().map(|s| s.size_bytes).collect();
     assert_eq!(sizes[..2], [0, 0], "{sizes:?}");
-    let (want, end) = (retained_records(&log), log.end_offset());
+    let (expected, end) = (retained_records(&log), log.end_offset());
     assert_eq!(log.offset_for_timestamp(NOW, end).unwrap().map(|found| found.offset), Some(8));
     drop((dir, log));
     disk.sim.kill();
@@ -566,11 +574,11 @@ fn emptied_segments_keep_the_log_start_offset_and_survive_recovery() {
     let (dir, mut log) = disk.reopen(None);
     assert_eq!(
         (retained_records(&log), log.start_offset(), log.end_offset()),
-        (want.clone(), 0, end)
+        (expected.clone(), 0, end)
     );
     run_pass(&mut log, None, NOW);
-    assert_eq!(retained_records(&log), want);
+    assert_eq!(retained_records(&log), expected);
     disk.shut_down(dir, log);
     let (_dir, log) = disk.reopen(Some(7));
-    assert_eq!(retained_records(&log), want);
+    assert_eq!(retained_records(&log), expected);
 }

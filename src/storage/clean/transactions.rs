@@ -1,5 +1,5 @@
-//! Which transactions a pass is inside of: whether a batch belongs to an aborted one, and whether
-//! all of a transaction is gone, so that its marker may go too.
+//! Transaction tracking during a cleaner pass: which batches were aborted, and which markers can be
+//! discarded because no data of their transaction remains.
 
 use std::collections::{HashMap, HashSet};
 
@@ -7,26 +7,26 @@ use crate::common::{Offset, ProducerId};
 use crate::protocol::batch::{BatchHeader, EndTxnMarker};
 use crate::storage::txn_index::AbortedTxn;
 
-/// The state of one pass, from the first segment to the last.
+/// The open transactions at the cleaner's current position in the log.
 pub(super) struct CleanerTxnTracker {
-    /// To come, the first one last.
+    /// The aborted transactions not yet reached, by descending first offset.
     upcoming_aborted: Vec<AbortedTxn>,
-    /// Begun and not ended; whether a batch of it was seen.
+    /// The open transactions that will abort, and whether a batch of each has been observed.
     open_aborted: HashMap<ProducerId, (AbortedTxn, bool)>,
     open_committed: HashSet<ProducerId>,
 }
 
-/// What a marker leads to.
+/// The decision on one transaction marker.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct MarkerDecision {
-    /// Nothing of its transaction is left.
+    /// No data of the marker's transaction remains.
     pub can_discard: bool,
-    /// The transaction's entry for the index of the segment that the marker stays in.
+    /// The entry for the transaction index of the cleaned segment.
     pub aborted_txn: Option<AbortedTxn>,
 }
 
 impl CleanerTxnTracker {
-    /// - `aborted`: those that overlap what the pass will see.
+    /// `aborted` lists the aborted transactions that overlap the range to be read.
     pub(super) fn new(mut aborted: Vec<AbortedTxn>) -> Self {
         aborted.sort_by_key(|txn| std::cmp::Reverse(txn.first_offset));
         Self {
@@ -36,21 +36,21 @@ impl CleanerTxnTracker {
         }
     }
 
-    /// Whether the data batch is of an aborted transaction.
+    /// Records a data batch and returns whether it belongs to an aborted transaction.
     pub(super) fn observe_data(&mut self, header: &BatchHeader) -> bool {
         self.open_aborted_up_to(header.last_offset());
         if !header.is_transactional() {
             return false;
         }
-        if let Some((_, seen)) = self.open_aborted.get_mut(&header.producer_id) {
-            *seen = true;
+        if let Some((_, has_data)) = self.open_aborted.get_mut(&header.producer_id) {
+            *has_data = true;
             return true;
         }
         self.open_committed.insert(header.producer_id);
         false
     }
 
-    /// - `marker`: what the control batch says; `None` when it was emptied before.
+    /// Records a control batch. `marker` is `None` if an earlier pass emptied the batch.
     pub(super) fn observe_marker(
         &mut self,
         header: &BatchHeader,
@@ -61,8 +61,8 @@ impl CleanerTxnTracker {
             return MarkerDecision { can_discard: true, aborted_txn: None };
         };
         if marker.commit {
-            let can_go = !self.open_committed.remove(&header.producer_id);
-            return MarkerDecision { can_discard: can_go, aborted_txn: None };
+            let can_discard = !self.open_committed.remove(&header.producer_id);
+            return MarkerDecision { can_discard, aborted_txn: None };
         }
         match self.open_aborted.remove(&header.producer_id) {
             Some((txn, true)) => MarkerDecision { can_discard: false, aborted_txn: Some(txn) },

@@ -1,4 +1,4 @@
-//! What the cleaner sees of a log: taken under the partition's lock, looked at without it.
+//! The cleaner's snapshot of a log, taken under the partition lock and used without it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::storage::segment::SealedSegment;
 use crate::storage::txn_index::AbortedTxn;
 use crate::storage::walk::HeaderReader;
 
-/// The sealed segments of a log at one moment, and what bounds a pass over them.
+/// The sealed segments and the offsets of a log at one point in time.
 pub struct CleanView {
     pub(super) dir: Arc<LogDirContext>,
     pub(super) location: Arc<LogLocation>,
@@ -21,14 +21,14 @@ pub struct CleanView {
     start_offset: Offset,
     end_offset: Offset,
     active_base_offset: Offset,
-    /// Segments from here on may still be written by a flush that knows them by name.
+    /// Segments from this offset on must not be replaced: a flush may still open them by name.
     unsynced_from: Offset,
 }
 
-/// How a topic and the moment bound what may be cleaned.
+/// The inputs that limit the cleanable range.
 #[derive(Debug, Clone, Copy)]
 pub struct CleanBounds {
-    /// Where the last pass ended; `None`: there was none.
+    /// The end of the previous pass, or `None` if the log was never cleaned.
     pub clean_until: Option<Offset>,
     pub last_stable_offset: Offset,
     /// `min.compaction.lag.ms`
@@ -38,24 +38,24 @@ pub struct CleanBounds {
     pub now_ms: i64,
 }
 
-/// What there is to clean in a log.
+/// The part of a log that can be cleaned now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CleanableRange {
     pub first_dirty_offset: Offset,
-    /// A segment's base offset; what lies there and above is left alone.
+    /// The end of the range (exclusive), which is always a segment's base offset.
     pub end_offset: Offset,
     pub clean_bytes: u64,
     pub cleanable_bytes: u64,
-    /// For how long `max.compaction.lag.ms` is over, in milliseconds.
+    /// The time by which `max.compaction.lag.ms` has been exceeded.
     pub overdue_ms: i64,
-    /// The last pass's end does not fit the log (any more).
+    /// The end of the previous pass lies outside the log, so cleaning restarts at the log start.
     pub is_checkpoint_reset: bool,
-    /// Sealed segments wait for their fsync; what is above them waits too.
+    /// Some sealed segments are excluded because they have not been flushed yet.
     pub awaits_flush: bool,
 }
 
 impl CleanableRange {
-    /// The part of the log that is not cleaned yet; 0 for an empty log.
+    /// The cleanable fraction of the clean and cleanable bytes; 0 for an empty log.
     pub fn dirty_ratio(&self) -> f64 {
         match self.clean_bytes + self.cleanable_bytes {
             0 => 0.0,
@@ -65,50 +65,52 @@ impl CleanableRange {
 }
 
 impl CleanView {
-    /// Kafka's rule of what may be cleaned: no active segment, nothing at or above the last stable
-    /// offset, nothing within `min.compaction.lag.ms`. Reads time indexes and first headers.
+    /// Computes the cleanable range. As in Kafka, it excludes the active segment, everything from
+    /// the last stable offset on, and segments within `min.compaction.lag.ms`. This reads time
+    /// indexes and the first batch header of each dirty segment.
     ///
     /// # Errors
-    /// [`DiskError`]; also when retention has removed a segment since.
+    /// [`DiskError`] on an I/O error, or if retention has removed a segment since the snapshot.
     pub fn cleanable_range(&self, bounds: &CleanBounds) -> Result<CleanableRange, DiskError> {
-        let known = bounds.clean_until.unwrap_or(self.start_offset);
-        let fits = (self.start_offset..=self.end_offset).contains(&known);
-        let first_dirty = if fits { known } else { self.start_offset };
-        let dirty = &self.sealed[self.segment_index(first_dirty)..];
+        let checkpoint = bounds.clean_until.unwrap_or(self.start_offset);
+        let is_in_range = (self.start_offset..=self.end_offset).contains(&checkpoint);
+        let first_dirty_offset = if is_in_range { checkpoint } else { self.start_offset };
+        let dirty = &self.sealed[self.segment_index(first_dirty_offset)..];
         let flushed = self.unsynced_from.min(self.active_base_offset);
-        let mut stop = bounds.last_stable_offset.min(flushed);
+        let mut limit = bounds.last_stable_offset.min(flushed);
         if bounds.min_lag_ms > 0 {
             for segment in dirty {
                 let newest = segment.max_timestamp()?.timestamp;
                 if newest > bounds.now_ms.saturating_sub(bounds.min_lag_ms) {
-                    stop = stop.min(segment.base_offset());
+                    limit = limit.min(segment.base_offset());
                     break;
                 }
             }
         }
-        let until = self.segment_base_offset(stop.max(first_dirty).min(flushed));
+        let end_offset = self.segment_base_offset(limit.max(first_dirty_offset).min(flushed));
         let sizes = |segments: &[Arc<SealedSegment>]| -> u64 {
             segments.iter().map(|segment| u64::from(segment.size_bytes)).sum()
         };
-        let clean = self.sealed.partition_point(|segment| segment.base_offset() < first_dirty);
-        let cleanable = self.segments_between(first_dirty, until);
+        let clean =
+            self.sealed.partition_point(|segment| segment.base_offset() < first_dirty_offset);
+        let cleanable = self.segments_between(first_dirty_offset, end_offset);
         Ok(CleanableRange {
-            first_dirty_offset: first_dirty,
-            end_offset: until,
+            first_dirty_offset,
+            end_offset,
             clean_bytes: sizes(&self.sealed[..clean]),
             cleanable_bytes: sizes(cleanable),
             overdue_ms: overdue_ms(dirty, bounds)?,
-            is_checkpoint_reset: !fits,
+            is_checkpoint_reset: !is_in_range,
             awaits_flush: self.unsynced_from < self.active_base_offset,
         })
     }
 
-    /// Whether the log still has all these segments.
+    /// Returns whether the log's sealed segments are unchanged since the snapshot.
     pub fn is_current(&self, log: &Log) -> bool {
         Arc::ptr_eq(&self.sealed, &log.sealed)
     }
 
-    /// The base of the segment that holds `offset`: of the one after the sealed ones, if it does.
+    /// The base offset of the segment that contains `offset`, which may be the active one.
     fn segment_base_offset(&self, offset: Offset) -> Offset {
         if offset >= self.active_base_offset {
             return self.active_base_offset;
@@ -117,17 +119,17 @@ impl CleanView {
         self.sealed.get(self.segment_index(offset)).map_or(self.active_base_offset, base)
     }
 
-    /// Number of the last segment that begins at or below `offset`.
+    /// The index of the sealed segment that contains `offset`, or else of the next segment.
     fn segment_index(&self, offset: Offset) -> usize {
         let after = self.sealed.partition_point(|segment| segment.base_offset() <= offset);
         match after.checked_sub(1) {
-            Some(at) if self.sealed[at].next_base_offset > offset => at,
-            Some(at) => at + 1,
+            Some(index) if self.sealed[index].next_base_offset > offset => index,
+            Some(index) => index + 1,
             None => 0,
         }
     }
 
-    /// The segments from the one that holds `from` on that begin below `until`.
+    /// The segments that overlap `from..until`.
     pub(super) fn segments_between(&self, from: Offset, until: Offset) -> &[Arc<SealedSegment>] {
         let end = self.sealed.partition_point(|segment| segment.base_offset() < until);
         &self.sealed[self.segment_index(from).min(end)..end]
@@ -137,30 +139,30 @@ impl CleanView {
         &self.sealed[..self.sealed.partition_point(|segment| segment.base_offset() < until)]
     }
 
-    /// The aborted transactions that overlap `from..until`, those of the sealed segments and of
-    /// `active`.
+    /// Returns the aborted transactions that overlap `from..until`. `active` lists those of the
+    /// active segment.
     pub(super) fn aborted_txns(
         &self,
         from: Offset,
         until: Offset,
         active: &[AbortedTxn],
     ) -> Result<Vec<AbortedTxn>, DiskError> {
-        let mut found = Vec::new();
+        let mut overlapping = Vec::new();
         for segment in &self.sealed[self.segment_index(from).min(self.sealed.len())..] {
-            if !collect_overlapping(&segment.aborted_txns()?, from, until, &mut found) {
-                return Ok(found);
+            if !collect_overlapping(&segment.aborted_txns()?, from, until, &mut overlapping) {
+                return Ok(overlapping);
             }
         }
-        collect_overlapping(active, from, until, &mut found);
-        Ok(found)
+        collect_overlapping(active, from, until, &mut overlapping);
+        Ok(overlapping)
     }
 }
 
-/// For how long the oldest record that is not cleaned should have been, by its segment's first
-/// batch.
+/// Returns how long ago the oldest dirty record exceeded `max.compaction.lag.ms`, judging each
+/// segment by its first batch.
 fn overdue_ms(dirty: &[Arc<SealedSegment>], bounds: &CleanBounds) -> Result<i64, DiskError> {
-    let latest = bounds.now_ms.saturating_sub(bounds.max_lag_ms.max(0));
-    if latest <= 0 {
+    let deadline_ms = bounds.now_ms.saturating_sub(bounds.max_lag_ms.max(0));
+    if deadline_ms <= 0 {
         return Ok(0);
     }
     let mut oldest = i64::MAX;
@@ -169,24 +171,24 @@ fn overdue_ms(dirty: &[Arc<SealedSegment>], bounds: &CleanBounds) -> Result<i64,
         let timestamp = first.map(|(_, header)| header.max_timestamp);
         oldest = oldest.min(timestamp.filter(|timestamp| *timestamp > 0).unwrap_or(i64::MAX));
     }
-    Ok(latest.saturating_sub(oldest).max(0))
+    Ok(deadline_ms.saturating_sub(oldest).max(0))
 }
 
-/// The last record of each producer that may still write: compaction keeps the header of its batch.
+/// The epoch and last data offset of each active producer.
 #[derive(Debug, Default)]
 pub(super) struct LastRecords(BTreeMap<ProducerId, (ProducerEpoch, Option<Offset>)>);
 
 impl LastRecords {
     fn from_log(log: &Log) -> Self {
         let last = |producer: &crate::storage::ProducerEntry| {
-            let seen = producer.batches().last().map(|batch| batch.last_offset);
-            (producer.epoch, seen)
+            let last_offset = producer.batches().last().map(|batch| batch.last_offset);
+            (producer.epoch, last_offset)
         };
         Self(log.producers.iter().map(|(id, producer)| (id, last(producer))).collect())
     }
 
-    /// A producer's last data batch has its last sequence; where it wrote none, a marker has its
-    /// epoch.
+    /// Returns whether this header must be retained to preserve its producer's state. The last data
+    /// batch carries the last sequence; if there is none, a marker carries the epoch.
     pub(super) fn is_last(&self, header: &BatchHeader) -> bool {
         header.has_producer_id()
             && self.0.get(&header.producer_id).is_some_and(|(epoch, offset)| match offset {
@@ -196,7 +198,7 @@ impl LastRecords {
     }
 }
 
-/// What a pass must know beside the segments.
+/// The log state that a pass needs in addition to its [`CleanView`].
 pub struct CleanContext {
     pub(super) last_records: LastRecords,
     pub(super) active_aborted: Arc<Vec<AbortedTxn>>,
@@ -206,7 +208,7 @@ pub struct CleanContext {
 }
 
 impl Log {
-    /// For [`CleanView::measure`]; constant time.
+    /// Takes a snapshot for the cleaner, in constant time.
     pub fn clean_view(&self) -> CleanView {
         CleanView {
             dir: self.dir.clone(),
@@ -219,7 +221,7 @@ impl Log {
         }
     }
 
-    /// For a pass over a view of this log.
+    /// Captures the producer state and settings for a cleaner pass.
     pub fn clean_context(&self) -> CleanContext {
         let config = self.config.load();
         CleanContext {
