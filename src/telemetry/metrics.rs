@@ -49,7 +49,7 @@ impl Metrics {
     /// Renders all metrics in the Prometheus text format, version 0.0.4.
     pub fn render(&self) -> String {
         let mut page = MetricsPage::new();
-        lock(&self.readers).iter_mut().for_each(|callback| read(&mut page));
+        lock(&self.readers).iter_mut().for_each(|callback| callback(&mut page));
         self.sections().chain(page.0).map(FamilySection::finish).collect()
     }
 }
