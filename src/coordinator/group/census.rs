@@ -1,4 +1,4 @@
-//! How many groups and offsets there are, counted when somebody scrapes.
+//! Gauges of groups, offsets and coordinator partitions, computed at each metrics scrape.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +12,10 @@ const CLASSIC_STATES: [&str; 5] =
     ["Empty", "PreparingRebalance", "CompletingRebalance", "Stable", "Dead"];
 const CONSUMER_STATES: [&str; 5] = ["Empty", "Assigning", "Reconciling", "Stable", "Dead"];
 
-/// Counts by the name of a state.
+/// Counts keyed by the name of a state.
 type CountsByState = BTreeMap<&'static str, usize>;
 
-/// What the partitions that are led here hold.
+/// Totals over the partitions of `__consumer_offsets` that this broker leads.
 #[derive(Debug, Default)]
 pub struct GroupCounts {
     pub(super) classic: CountsByState,
@@ -26,7 +26,7 @@ pub struct GroupCounts {
 
 impl GroupCounts {
     pub(super) fn add_shard(&mut self, shard: &Runtime<GroupMachine>) {
-        let state = match shard.peek(|groups, soft| self.add_groups(groups, soft)) {
+        let state = match shard.peek(|machine, soft| self.add_groups(machine, soft)) {
             Ok(()) => "active",
             Err(SubmitError::Loading) => "loading",
             Err(SubmitError::NotReady(NotReadyError::Storage)) => "failed",
@@ -35,10 +35,10 @@ impl GroupCounts {
         *self.partitions.entry(state).or_default() += 1;
     }
 
-    fn add_groups(&mut self, groups: &GroupMachine, soft: &GroupSoftState) {
-        self.offsets += groups.offset_count();
-        for (id, kept) in groups.groups_from(GroupId::default()) {
-            let count = match kept {
+    fn add_groups(&mut self, machine: &GroupMachine, soft: &GroupSoftState) {
+        self.offsets += machine.offset_count();
+        for (id, stored) in machine.groups_from(GroupId::default()) {
+            let count = match stored {
                 StoredGroup::Classic(_) => {
                     let state = soft
                         .classic_groups

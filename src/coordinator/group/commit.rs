@@ -1,4 +1,5 @@
-//! OffsetCommit, TxnOffsetCommit and OffsetDelete: what is kept of a group's progress.
+//! Decides OffsetCommit, TxnOffsetCommit and OffsetDelete: validates the sender against the group,
+//! then writes a record for each offset.
 
 use std::sync::Arc;
 
@@ -17,56 +18,56 @@ use crate::machine::AppendMode;
 type OffsetResults = Result<Vec<OffsetTopicResult>, GroupError>;
 
 impl GroupDecider<'_> {
-    pub fn decide_commit(&mut self, groups: &ClassicGroups, ask: OffsetCommitParams) {
-        let outcomes = self.commit_offsets(groups, &ask);
-        self.respond(GroupAnswer::Commit(outcomes));
+    pub fn decide_commit(&mut self, groups: &ClassicGroups, params: OffsetCommitParams) {
+        let results = self.commit_offsets(groups, &params);
+        self.respond(GroupAnswer::Commit(results));
     }
 
     fn commit_offsets(
         &mut self,
         groups: &ClassicGroups,
-        ask: &OffsetCommitParams,
+        params: &OffsetCommitParams,
     ) -> OffsetResults {
-        if ask.group_id.len() > NAME_BYTES_MAX {
+        if params.group_id.len() > NAME_BYTES_MAX {
             return Err(GroupClientError::NameTooLong.into());
         }
-        let consumer = self.state.consumer_group(&ask.group_id).cloned();
-        let behind = match &consumer {
-            Some(group) => group.validate_offset_commit(ask)?,
+        let consumer = self.state.consumer_group(&params.group_id).cloned();
+        let stale_member = match &consumer {
+            Some(group) => group.validate_offset_commit(params)?,
             None => {
-                match ask.transaction {
-                    None => self.validate_classic_commit(groups, ask)?,
-                    Some(_) => self.validate_transactional_commit(groups, ask)?,
+                match params.transaction {
+                    None => self.validate_classic_commit(groups, params)?,
+                    Some(_) => self.validate_transactional_commit(groups, params)?,
                 }
                 None
             }
         };
         let now_ms = self.cx.now_ms;
-        let expire_timestamp_ms = ask.retention_ms.map(|ms| now_ms.saturating_add(ms));
+        let expire_timestamp_ms = params.retention_ms.map(|ms| now_ms.saturating_add(ms));
         let mut records = Vec::new();
-        let mut outcomes = Vec::with_capacity(ask.topics.len());
-        for topic in &ask.topics {
+        let mut results = Vec::with_capacity(params.topics.len());
+        for topic in &params.topics {
             let mut partitions = Vec::with_capacity(topic.partitions.len());
-            for sent in &topic.partitions {
-                let metadata = sent.metadata.as_deref().unwrap_or_default();
+            for commit in &topic.partitions {
+                let metadata = commit.metadata.as_deref().unwrap_or_default();
                 if self.is_metadata_too_large(metadata, expire_timestamp_ms.is_some()) {
                     partitions
-                        .push((sent.partition, Err(GroupClientError::MetadataTooLarge.into())));
+                        .push((commit.partition, Err(GroupClientError::MetadataTooLarge.into())));
                     continue;
                 }
-                // One partition that the member has lost refuses the whole commit (KIP-1251).
-                if let Some(member) = behind {
-                    member.validate_partition_commit(ask, topic.id, sent.partition)?;
+                // A single partition that the member has lost fails the whole commit (KIP-1251).
+                if let Some(member) = stale_member {
+                    member.validate_partition_commit(params, topic.id, commit.partition)?;
                 }
-                partitions.push((sent.partition, Ok(())));
-                let (key, value) = to_committed_offset(&ask.group_id, topic, sent, now_ms);
+                partitions.push((commit.partition, Ok(())));
+                let (key, value) = to_committed_offset(&params.group_id, topic, commit, now_ms);
                 let value = CommittedOffset { expire_timestamp_ms, ..value };
                 records.push(GroupRecord::Offset { key, value: Some(value) });
             }
-            outcomes.push(OffsetTopicResult { id: topic.id, name: topic.name.clone(), partitions });
+            results.push(OffsetTopicResult { id: topic.id, name: topic.name.clone(), partitions });
         }
         self.try_add_records(records)?;
-        if let Some(transaction) = ask.transaction {
+        if let Some(transaction) = params.transaction {
             let OffsetTransaction { producer_id, producer_epoch, guard: proof } = transaction;
             self.decision.mode = AppendMode::Transactional {
                 producer_id,
@@ -74,105 +75,112 @@ impl GroupDecider<'_> {
                 verification_guard: proof,
             };
         }
-        Ok(outcomes)
+        Ok(results)
     }
 
-    /// Whoever names itself in a transaction must be a member of the current generation; clients
-    /// before KIP-447 do not. The group may be in any state.
+    /// Validates a TxnOffsetCommit to a classic group, which may be in any state. A client that
+    /// identifies itself must be a member of the current generation; clients that predate KIP-447
+    /// commit anonymously.
     fn validate_transactional_commit(
         &self,
         groups: &ClassicGroups,
-        ask: &OffsetCommitParams,
+        params: &OffsetCommitParams,
     ) -> Result<(), GroupError> {
-        let is_unmanaged = ask.generation_id < 0;
-        let Some(group) = groups.get(&ask.group_id) else {
-            return self.validate_commit_without_members(ask);
+        let is_unmanaged = params.generation_id < 0;
+        let Some(group) = groups.get(&params.group_id) else {
+            return self.validate_commit_without_members(params);
         };
-        if is_unmanaged && (ask.is_anonymous() || group.state == ClassicGroupState::Empty) {
+        if is_unmanaged && (params.is_anonymous() || group.state == ClassicGroupState::Empty) {
             return Ok(());
         }
-        group.validate_member(&ask.member_id, ask.group_instance_id.as_ref())?;
-        Ok(group.validate_generation(ask.generation_id)?)
+        group.validate_member(&params.member_id, params.group_instance_id.as_ref())?;
+        Ok(group.validate_generation(params.generation_id)?)
     }
 
-    /// Who may commit to a group that has no members, or is not there yet: the commit makes it.
-    fn validate_commit_without_members(&self, ask: &OffsetCommitParams) -> Result<(), GroupError> {
-        match self.state.classic_metadata(&ask.group_id) {
-            _ if ask.generation_id < 0 => Ok(()),
+    /// Validates a commit to a group that is empty or does not exist yet. Only a commit without a
+    /// generation is valid; it creates the group if necessary.
+    fn validate_commit_without_members(
+        &self,
+        params: &OffsetCommitParams,
+    ) -> Result<(), GroupError> {
+        match self.state.classic_metadata(&params.group_id) {
+            _ if params.generation_id < 0 => Ok(()),
             Some(_) => Err(GroupClientError::UnknownMember.into()),
-            None if ask.supports_group_not_found => Err(group_not_found(&ask.group_id)),
+            None if params.supports_group_not_found => Err(group_not_found(&params.group_id)),
             None => {
-                let sent = ask.generation_id;
-                Err(GroupClientError::IllegalGeneration { sent, current: -1 }.into())
+                let commit = params.generation_id;
+                Err(GroupClientError::IllegalGeneration { sent: commit, current: -1 }.into())
             }
         }
     }
 
-    /// Writes the end of a producer's transaction: what was committed in it counts from here on,
-    /// or is gone.
+    /// Writes a transaction marker. Replaying it publishes or discards the producer's pending
+    /// offsets.
     pub fn decide_end_transaction(&mut self, end: TxnEnd) {
         self.decision.mode = AppendMode::Marker(end);
         self.respond(GroupAnswer::EndTransaction);
     }
 
-    /// Who may commit: a member of the current generation, and anybody while the group is empty.
+    /// Validates an OffsetCommit to a classic group. Members of the current generation may commit,
+    /// and so may any client without a generation while the group is empty.
     fn validate_classic_commit(
         &mut self,
         groups: &ClassicGroups,
-        ask: &OffsetCommitParams,
+        params: &OffsetCommitParams,
     ) -> Result<(), GroupError> {
-        let is_unmanaged = ask.generation_id < 0;
-        let Some(group) = groups.get(&ask.group_id) else {
-            return self.validate_commit_without_members(ask);
+        let is_unmanaged = params.generation_id < 0;
+        let Some(group) = groups.get(&params.group_id) else {
+            return self.validate_commit_without_members(params);
         };
         if is_unmanaged && group.state == ClassicGroupState::Empty {
             return Ok(());
         }
-        if is_unmanaged && ask.is_anonymous() {
+        if is_unmanaged && params.is_anonymous() {
             return Err(GroupClientError::UnknownMember.into());
         }
-        group.validate_member(&ask.member_id, ask.group_instance_id.as_ref())?;
-        group.validate_generation(ask.generation_id)?;
+        group.validate_member(&params.member_id, params.group_instance_id.as_ref())?;
+        group.validate_generation(params.generation_id)?;
         match group.state {
-            // It has heard of the generation, but not of its assignment.
+            // The member knows the new generation but has not received its assignment yet.
             ClassicGroupState::CompletingRebalance => {
                 Err(RetriableGroupError::RebalanceInProgress.into())
             }
             ClassicGroupState::Stable | ClassicGroupState::PreparingRebalance => {
-                self.renew_session(group, &ask.member_id);
+                self.renew_session(group, &params.member_id);
                 Ok(())
             }
             ClassicGroupState::Empty => Ok(()),
         }
     }
 
-    /// - `expires`: the record's version with an expiry has two bytes for the length.
-    fn is_metadata_too_large(&self, metadata: &str, expires: bool) -> bool {
-        let most = usize::try_from(self.config.offset_metadata_max_bytes).unwrap_or(0);
-        // No character takes more UTF-16 units than bytes.
-        let is_over = metadata.len() > most && metadata.encode_utf16().count() > most;
-        is_over || expires && metadata.len() > NAME_BYTES_MAX
+    /// Whether `metadata` exceeds `offset.metadata.max.bytes`, counted in UTF-16 code units. A
+    /// commit with an expiry time has a second limit: its record version has a two-byte length.
+    fn is_metadata_too_large(&self, metadata: &str, has_expiry: bool) -> bool {
+        let length_max = usize::try_from(self.config.offset_metadata_max_bytes).unwrap_or(0);
+        // A string never has more UTF-16 code units than bytes, so short ones need no count.
+        let is_over = metadata.len() > length_max && metadata.encode_utf16().count() > length_max;
+        is_over || has_expiry && metadata.len() > NAME_BYTES_MAX
     }
 
-    pub fn decide_delete_offsets(&mut self, groups: &ClassicGroups, ask: OffsetDeleteParams) {
-        let live = groups.get(&ask.group_id).map(|group| &**group);
-        let outcomes = match validate_offset_delete(live) {
-            _ if !self.state.has_group(&ask.group_id) => Err(group_not_found(&ask.group_id)),
-            Err(fault) => Err(fault.into()),
-            Ok(()) => self.delete_offsets(live, ask),
+    pub fn decide_delete_offsets(&mut self, groups: &ClassicGroups, params: OffsetDeleteParams) {
+        let classic = groups.get(&params.group_id).map(|group| &**group);
+        let results = match validate_offset_delete(classic) {
+            _ if !self.state.has_group(&params.group_id) => Err(group_not_found(&params.group_id)),
+            Err(error) => Err(error.into()),
+            Ok(()) => self.delete_offsets(classic, params),
         };
-        self.respond(GroupAnswer::DeleteOffsets(outcomes));
+        self.respond(GroupAnswer::DeleteOffsets(results));
     }
 
     fn delete_offsets(
         &mut self,
         group: Option<&ClassicGroup>,
-        ask: OffsetDeleteParams,
+        params: OffsetDeleteParams,
     ) -> OffsetResults {
         let mut records = Vec::new();
-        let mut outcomes = Vec::with_capacity(ask.topics.len());
-        let consumer = self.state.consumer_group(&ask.group_id);
-        for (name, partitions) in ask.topics {
+        let mut outcomes = Vec::with_capacity(params.topics.len());
+        let consumer = self.state.consumer_group(&params.group_id);
+        for (name, partitions) in params.topics {
             let is_subscribed = group.is_some_and(|group| group.is_subscribed(&name))
                 || consumer.is_some_and(|group| group.is_subscribed(&name));
             let mut results = Vec::with_capacity(partitions.len());
@@ -182,7 +190,7 @@ impl GroupDecider<'_> {
                     continue;
                 }
                 results.push((partition, Ok(())));
-                let key = OffsetKey::new(ask.group_id.clone(), name.clone(), partition);
+                let key = OffsetKey::new(params.group_id.clone(), name.clone(), partition);
                 if self.state.committed_offset(&key).is_some() || self.state.is_pending(&key) {
                     records.push(GroupRecord::Offset { key, value: None });
                 }
@@ -196,7 +204,8 @@ impl GroupDecider<'_> {
     }
 }
 
-/// While it has members only a consumers' group can say which topics are not in use.
+/// A group with members allows OffsetDelete only if it uses the consumer protocol. For other
+/// protocols the coordinator cannot know which topics are in use.
 fn validate_offset_delete(group: Option<&ClassicGroup>) -> Result<(), GroupClientError> {
     match group {
         Some(group)
@@ -211,14 +220,14 @@ fn validate_offset_delete(group: Option<&ClassicGroup>) -> Result<(), GroupClien
 fn to_committed_offset(
     group_id: &Arc<str>,
     topic: &OffsetCommitTopic,
-    sent: &OffsetCommitPartition,
+    commit: &OffsetCommitPartition,
     now_ms: i64,
 ) -> (OffsetKey, CommittedOffset) {
-    let key = OffsetKey::new(group_id.clone(), topic.name.clone(), sent.partition);
+    let key = OffsetKey::new(group_id.clone(), topic.name.clone(), commit.partition);
     let value = CommittedOffset {
-        offset: sent.offset,
-        leader_epoch: sent.leader_epoch,
-        metadata: sent.metadata.clone().unwrap_or_default(),
+        offset: commit.offset,
+        leader_epoch: commit.leader_epoch,
+        metadata: commit.metadata.clone().unwrap_or_default(),
         commit_timestamp_ms: now_ms,
         expire_timestamp_ms: None,
         topic_id: topic.id,

@@ -1,5 +1,6 @@
-//! All groups of this broker: finds the partition of `__consumer_offsets` that keeps a group and
-//! asks its machine. Follows the metadata: partitions that come and go, deleted topics.
+//! The entry point for request handlers. [`GroupCoordinator`] routes each request to the shard that
+//! owns the group: the runtime of one partition of `__consumer_offsets`. It also follows the
+//! metadata, to start and stop shards and to delete the offsets of deleted topics.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -31,10 +32,10 @@ use crate::env::{Env, Headroom};
 use crate::machine::{Journal, NotReadyError, Runtime, SubmitError};
 use crate::metadata::{ConfigResourceType, GROUP_TOPIC, Image, MetadataDelta, MetadataSubscriber};
 
-/// Told what has happened in groups, after it is committed.
+/// Receives each [`GroupEffect`] after the decision that produced it is committed.
 pub type GroupEffectHandler = Arc<dyn Fn(GroupEffect) + Send + Sync>;
 
-/// The group coordinator of one broker. Cloning shares it.
+/// The group coordinator of one broker. Clones share the same coordinator.
 #[derive(Clone)]
 pub struct GroupCoordinator {
     inner: Arc<GroupCoordinatorInner>,
@@ -50,7 +51,8 @@ pub(super) struct GroupCoordinatorInner {
 }
 
 impl GroupCoordinator {
-    /// - `config`: looked at afresh by each decision, so that it can be swapped.
+    /// Creates a coordinator without shards; they start as metadata is published. Each decision
+    /// reloads `config`, so the caller may swap it at any time.
     pub fn new(
         env: Env,
         broker_id: BrokerId,
@@ -61,24 +63,24 @@ impl GroupCoordinator {
     ) -> Self {
         let world = Arc::new(ArcSwap::from_pointee(GroupWorld::new(config.clone())));
         let shards = Shards::new(GROUP_TOPIC, broker_id, journals);
-        let shared = GroupCoordinatorInner { env, config, world, on_effect, shards, headroom };
-        Self { inner: Arc::new(shared) }
+        let inner = GroupCoordinatorInner { env, config, world, on_effect, shards, headroom };
+        Self { inner: Arc::new(inner) }
     }
 
     pub(super) fn image(&self) -> Arc<Image> {
         self.inner.world.load().image.load_full()
     }
 
-    /// The partition of `__consumer_offsets` that keeps `group_id`, whether or not the topic is
-    /// there yet.
+    /// The partition of `__consumer_offsets` that owns `group_id`. Until that topic exists, the
+    /// configured partition count is used.
     pub fn coordinator_partition(&self, group_id: &str) -> i32 {
         let image = self.image();
         let partitions = image.topic(GROUP_TOPIC).map(|topic| topic.partition_count());
-        let planned = self.inner.config.load().offsets_topic_num_partitions;
-        partition_for(group_id, partitions.unwrap_or(planned))
+        let configured = self.inner.config.load().offsets_topic_num_partitions;
+        partition_for(group_id, partitions.unwrap_or(configured))
     }
 
-    /// The machine that keeps `group_id`, if this broker has it.
+    /// The shard that owns `group_id`, or `NotCoordinator` if it is not on this broker.
     pub(super) fn shard_for_group(
         &self,
         group_id: &str,
@@ -94,8 +96,9 @@ impl GroupCoordinator {
         shard.ok_or_else(|| RetriableGroupError::NotCoordinator.into())
     }
 
-    /// Decides before this returns; the future is the answer. Dropping it gives a parked join or
-    /// sync up.
+    /// Submits `request` to the shard that owns `group_id`. The decision is made before this
+    /// returns; the future resolves to the response. Dropping the future abandons the response to a
+    /// parked join or sync.
     pub(super) fn submit(
         &self,
         group_id: &str,
@@ -104,7 +107,7 @@ impl GroupCoordinator {
         self.submit_to_partition(self.coordinator_partition(group_id), request)
     }
 
-    /// As [`Self::ask`], of a partition.
+    /// Like [`Self::submit`], for a given partition of `__consumer_offsets`.
     pub(super) fn submit_to_partition(
         &self,
         partition: i32,
@@ -119,43 +122,44 @@ impl GroupCoordinator {
         }
     }
 
-    /// Refuses what the memory ceiling has no room for: first new groups, and last a request that
-    /// `adds` members or offsets to a group that exists.
+    /// Enforces the memory ceiling (D12). New groups are rejected once the headroom is exhausted.
+    /// When it is critical, so is a request that adds members or offsets to an existing group, as
+    /// reported by `adds_state`.
     pub(super) fn check_memory(
         &self,
         group_id: &str,
-        adds: impl FnOnce(&GroupMachine) -> bool,
+        adds_state: impl FnOnce(&GroupMachine) -> bool,
     ) -> Result<(), GroupError> {
         if !self.inner.headroom.is_exhausted() {
             return Ok(());
         }
         let is_critical = self.inner.headroom.is_critical();
-        let is_refused = self
+        let is_rejected = self
             .shard_for_group(group_id)?
-            .peek(|groups, _| !groups.has_group(group_id) || is_critical && adds(groups));
-        match is_refused {
+            .peek(|machine, _| !machine.has_group(group_id) || is_critical && adds_state(machine));
+        match is_rejected {
             Ok(true) => Err(RetriableGroupError::NotAvailable.into()),
             _ => Ok(()),
         }
     }
 
-    /// JoinGroup: waits until the group has a new generation, or for the refusal.
-    pub async fn join_group(&self, ask: JoinParams) -> Result<JoinResult, JoinGroupError> {
-        let (group_id, member_id) = (ask.group_id.clone(), ask.member_id.clone());
-        let refused = |error| JoinGroupError { member_id: member_id.clone(), error };
-        self.validate_join(&ask).map_err(|fault| refused(fault.into()))?;
-        self.check_memory(&group_id, |_| member_id.is_empty()).map_err(refused)?;
-        match self.submit(&group_id, GroupRequest::Join(ask)).await {
-            Ok(GroupAnswer::Join(outcome)) => outcome,
+    /// Handles JoinGroup. If the join takes part in a rebalance, this waits for the new generation.
+    pub async fn join_group(&self, params: JoinParams) -> Result<JoinResult, JoinGroupError> {
+        let (group_id, member_id) = (params.group_id.clone(), params.member_id.clone());
+        let reject = |error| JoinGroupError { member_id: member_id.clone(), error };
+        self.validate_join(&params).map_err(|fault| reject(fault.into()))?;
+        self.check_memory(&group_id, |_| member_id.is_empty()).map_err(reject)?;
+        match self.submit(&group_id, GroupRequest::Join(params)).await {
+            Ok(GroupAnswer::Join(result)) => result,
             Ok(other) => mismatched(&other),
-            // Kafka leaves the member id out where the coordinator itself did not answer.
+            // Kafka omits the member id if the error does not come from the group itself.
             Err(error) => Err(JoinGroupError { member_id: "".into(), error }),
         }
     }
 
-    fn validate_join(&self, ask: &JoinParams) -> Result<(), GroupClientError> {
-        validate_group_id(&ask.group_id)?;
-        let (config, sent_ms) = (self.inner.config.load(), ask.session_timeout_ms);
+    fn validate_join(&self, params: &JoinParams) -> Result<(), GroupClientError> {
+        validate_group_id(&params.group_id)?;
+        let (config, sent_ms) = (self.inner.config.load(), params.session_timeout_ms);
         let (min_ms, max_ms) = (config.min_session_timeout_ms, config.max_session_timeout_ms);
         if (min_ms..=max_ms).contains(&sent_ms) {
             Ok(())
@@ -164,92 +168,94 @@ impl GroupCoordinator {
         }
     }
 
-    /// SyncGroup: a follower waits for its leader's assignment.
-    pub async fn sync_group(&self, ask: SyncParams) -> Result<SyncResult, GroupError> {
-        validate_group_id(&ask.group_id)?;
-        match self.submit(&ask.group_id.clone(), GroupRequest::Sync(ask)).await? {
-            GroupAnswer::Sync(outcome) => outcome,
+    /// Handles SyncGroup. A follower waits until the leader has sent the assignment.
+    pub async fn sync_group(&self, params: SyncParams) -> Result<SyncResult, GroupError> {
+        validate_group_id(&params.group_id)?;
+        match self.submit(&params.group_id.clone(), GroupRequest::Sync(params)).await? {
+            GroupAnswer::Sync(result) => result,
             other => mismatched(&other),
         }
     }
 
-    /// Heartbeat. While the groups are being loaded it is well: nobody has missed anything yet.
-    pub async fn heartbeat(&self, ask: HeartbeatParams) -> Result<(), GroupError> {
-        validate_group_id(&ask.group_id)?;
-        match self.submit(&ask.group_id.clone(), GroupRequest::Heartbeat(ask)).await {
-            Ok(GroupAnswer::Heartbeat(outcome)) => outcome,
+    /// Handles a Heartbeat of the classic protocol. It succeeds while the shard is loading, because
+    /// sessions only start to run when loading is complete.
+    pub async fn heartbeat(&self, params: HeartbeatParams) -> Result<(), GroupError> {
+        validate_group_id(&params.group_id)?;
+        match self.submit(&params.group_id.clone(), GroupRequest::Heartbeat(params)).await {
+            Ok(GroupAnswer::Heartbeat(result)) => result,
             Ok(other) => mismatched(&other),
             Err(GroupError::Retriable(RetriableGroupError::Loading)) => Ok(()),
             Err(error) => Err(error),
         }
     }
 
-    /// ConsumerGroupHeartbeat (KIP-848).
+    /// Handles ConsumerGroupHeartbeat (KIP-848).
     ///
     /// # Errors
-    /// Kafka's codes and sentences; a member that is fenced or unknown joins anew with epoch 0.
+    /// The errors carry Kafka's messages. A fenced or unknown member must rejoin with epoch 0.
     pub async fn consumer_heartbeat(
         &self,
-        ask: ConsumerHeartbeatParams,
+        params: ConsumerHeartbeatParams,
     ) -> Result<ConsumerHeartbeatResult, GroupError> {
-        consumer::validate_heartbeat(&ask, &self.inner.config.load())?;
-        self.check_memory(&ask.group_id, |groups| {
-            let group = groups.consumer_group(&ask.group_id);
-            ask.member_epoch == consumer::JOIN_EPOCH
-                && !group.is_some_and(|group| group.members.contains_key(&ask.member_id))
+        consumer::validate_heartbeat(&params, &self.inner.config.load())?;
+        self.check_memory(&params.group_id, |machine| {
+            let group = machine.consumer_group(&params.group_id);
+            params.member_epoch == consumer::JOIN_EPOCH
+                && !group.is_some_and(|group| group.members.contains_key(&params.member_id))
         })?;
-        match self.submit(&ask.group_id.clone(), GroupRequest::ConsumerHeartbeat(ask)).await? {
-            GroupAnswer::ConsumerHeartbeat(outcome) => outcome,
+        match self.submit(&params.group_id.clone(), GroupRequest::ConsumerHeartbeat(params)).await?
+        {
+            GroupAnswer::ConsumerHeartbeat(result) => result,
             other => mismatched(&other),
         }
     }
 
-    /// ConsumerGroupDescribe: in the order asked for.
+    /// Handles ConsumerGroupDescribe. Results are in request order.
     pub async fn describe_consumer_groups(
         &self,
         ids: Vec<GroupId>,
     ) -> Vec<(GroupId, Result<ConsumerGroupDescription, GroupError>)> {
         let mut described = Vec::with_capacity(ids.len());
         for id in ids {
-            let outcome = match validate_group_id(&id) {
+            let result = match validate_group_id(&id) {
                 Err(fault) => Err(fault.into()),
                 Ok(()) => {
                     match self.submit(&id, GroupRequest::DescribeConsumer(id.clone())).await {
-                        Ok(GroupAnswer::DescribeConsumer(outcome)) => outcome,
+                        Ok(GroupAnswer::DescribeConsumer(result)) => result,
                         Ok(other) => mismatched(&other),
                         Err(error) => Err(error),
                     }
                 }
             };
-            described.push((id, outcome));
+            described.push((id, result));
         }
         described
     }
 
-    /// LeaveGroup: an outcome for each member, in the order asked for.
+    /// Handles LeaveGroup. Returns one result per member, in request order.
     pub async fn leave_group(
         &self,
-        ask: LeaveParams,
+        params: LeaveParams,
     ) -> Result<Vec<MemberLeaveResult>, GroupError> {
-        validate_group_id(&ask.group_id)?;
-        match self.submit(&ask.group_id.clone(), GroupRequest::Leave(ask)).await? {
-            GroupAnswer::Leave(left) => Ok(left),
+        validate_group_id(&params.group_id)?;
+        match self.submit(&params.group_id.clone(), GroupRequest::Leave(params)).await? {
+            GroupAnswer::Leave(ignored) => Ok(ignored),
             other => mismatched(&other),
         }
     }
 
-    /// DescribeGroups: in the order asked for. An unknown group is [`ClientFault::GroupNotFound`],
-    /// which versions before 6 show as a group in state [`GroupState::DEAD`](super::GroupState).
+    /// Handles DescribeGroups. Results are in request order. An unknown group yields
+    /// [`GroupClientError::GroupNotFound`], which versions before 6 report as state `Dead`.
     pub async fn describe_groups(
         &self,
         ids: Vec<GroupId>,
     ) -> Vec<(GroupId, Result<ClassicGroupDescription, GroupError>)> {
-        let ask = |id: GroupId| (self.submit(&id, GroupRequest::Describe(id.clone())), id);
-        let asked: Vec<_> = ids.into_iter().map(ask).collect();
+        let params = |id: GroupId| (self.submit(&id, GroupRequest::Describe(id.clone())), id);
+        let asked: Vec<_> = ids.into_iter().map(params).collect();
         let mut described = Vec::with_capacity(asked.len());
         for (answer, id) in asked {
             match answer.await {
-                Ok(GroupAnswer::Describe(outcome)) => described.push((id, outcome)),
+                Ok(GroupAnswer::Describe(result)) => described.push((id, result)),
                 Ok(other) => mismatched(&other),
                 Err(error) => described.push((id, Err(error))),
             }
@@ -257,12 +263,12 @@ impl GroupCoordinator {
         described
     }
 
-    /// ListGroups: the groups that this broker coordinates.
+    /// Handles ListGroups for the groups that this broker coordinates.
     pub async fn list_groups(
         &self,
-        ask: &ListGroupsParams,
+        params: &ListGroupsParams,
     ) -> Result<Vec<GroupListing>, GroupError> {
-        let filter = ListGroupsFilter::from(ask);
+        let filter = ListGroupsFilter::from(params);
         let asked: Vec<_> = {
             let shards = self.inner.shards.all();
             shards.values().map(|shard| shard.submit(GroupRequest::List(filter.clone()))).collect()
@@ -270,7 +276,7 @@ impl GroupCoordinator {
         let mut listed = Vec::new();
         for answer in asked {
             match answer.await {
-                Ok((GroupAnswer::List(groups), _)) => listed.extend(groups),
+                Ok((GroupAnswer::List(machine), _)) => listed.extend(machine),
                 Ok((other, _)) => mismatched(&other),
                 Err(error) => match to_group_error(&error) {
                     GroupError::Retriable(RetriableGroupError::NotCoordinator) => {}
@@ -281,39 +287,40 @@ impl GroupCoordinator {
         Ok(listed)
     }
 
-    /// DeleteGroups: an outcome for each group, however often it is named, in the order asked for.
+    /// Handles DeleteGroups. Returns one result per distinct group id, in request order.
     pub async fn delete_groups(&self, ids: Vec<GroupId>) -> Vec<(GroupId, Result<(), GroupError>)> {
         let mut deleted = Vec::with_capacity(ids.len());
         for id in ids.into_iter().collect::<IndexSet<_>>() {
-            let outcome = loop {
+            let result = loop {
                 match self.submit(&id, GroupRequest::Delete(id.clone())).await {
                     Ok(GroupAnswer::Delete(Ok(DeletionProgress::Partial))) => {}
-                    Ok(GroupAnswer::Delete(outcome)) => break outcome.map(|_| ()),
+                    Ok(GroupAnswer::Delete(result)) => break result.map(|_| ()),
                     Ok(other) => mismatched(&other),
                     Err(error) => break Err(error),
                 }
             };
-            deleted.push((id, outcome));
+            deleted.push((id, result));
         }
         deleted
     }
 
-    /// Walks all groups, holding one partition's lock at a time.
+    /// Counts all groups and offsets, locking one shard at a time.
     pub fn count_groups(&self) -> GroupCounts {
-        let mut census = GroupCounts::default();
-        self.inner.shards.all().values().for_each(|shard| census.add_shard(shard));
-        census
+        let mut counts = GroupCounts::default();
+        self.inner.shards.all().values().for_each(|shard| counts.add_shard(shard));
+        counts
     }
 
-    /// Commits are counted from their answers: an effect would wake the machine's task for each.
+    /// Reports the successful commits in `commits` to the metrics and returns `commits` unchanged.
+    /// An effect of the decision would wake the shard's task for every commit.
     pub(super) fn report_commits(&self, commits: Vec<OffsetTopicResult>) -> Vec<OffsetTopicResult> {
         let partitions = commits.iter().flat_map(|topic| &topic.partitions);
-        let count = partitions.filter(|(_, outcome)| outcome.is_ok()).count();
+        let count = partitions.filter(|(_, result)| result.is_ok()).count();
         (self.inner.on_effect)(GroupEffect::OffsetsCommitted { count });
         commits
     }
 
-    /// No decision after this.
+    /// Stops all shards. No request is decided afterwards.
     pub fn stop(&self) {
         self.inner.shards.stop();
     }
@@ -328,9 +335,12 @@ impl MetadataSubscriber for GroupCoordinator {
         }
         warn_about_ignored_configs(delta);
         self.inner.shards.apply_delta(delta, |journal| self.inner.start_shard(journal));
-        let is_other = |name: &TopicName| **name != *GROUP_TOPIC;
-        let deleted: Vec<TopicName> =
-            delta.deleted_topics().map(|topic| topic.name.clone()).filter(is_other).collect();
+        let is_not_offsets_topic = |name: &TopicName| **name != *GROUP_TOPIC;
+        let deleted: Vec<TopicName> = delta
+            .deleted_topics()
+            .map(|topic| topic.name.clone())
+            .filter(is_not_offsets_topic)
+            .collect();
         if !deleted.is_empty() {
             let shards = self.inner.shards.all();
             self.inner.env.tasks.spawn_data(delete_offsets_of_topics(shards, deleted));
@@ -338,18 +348,22 @@ impl MetadataSubscriber for GroupCoordinator {
     }
 }
 
-/// Settings of groups that another version wrote: each is told when it comes or changes.
+/// Warns about group configs that another version wrote and this one cannot apply. Each is logged
+/// once, when it appears or changes.
 fn warn_about_ignored_configs(delta: &MetadataDelta) {
     for resource in
         delta.changed_configs().filter(|resource| resource.kind == ConfigResourceType::Group)
     {
-        let left_out = |image: &Image| {
-            image.configs(resource).map(|own| ignored_group_settings(own)).unwrap_or_default()
+        let ignored_configs = |image: &Image| {
+            image
+                .configs(resource)
+                .map(|configs| ignored_group_settings(configs))
+                .unwrap_or_default()
         };
-        let before = left_out(&delta.before);
-        let is_new = |left: &IgnoredSetting| !before.contains(left);
-        for left in left_out(&delta.after).into_iter().filter(is_new) {
-            let IgnoredSetting { name: key, value, reason, fallback: instead } = left;
+        let before = ignored_configs(&delta.before);
+        let is_new = |ignored: &IgnoredSetting| !before.contains(ignored);
+        for ignored in ignored_configs(&delta.after).into_iter().filter(is_new) {
+            let IgnoredSetting { name: key, value, reason, fallback: instead } = ignored;
             let group = &*resource.name;
             tracing::warn!(group, key, value, reason, %instead, "group setting left out");
         }
@@ -358,13 +372,13 @@ fn warn_about_ignored_configs(delta: &MetadataDelta) {
 
 impl GroupCoordinatorInner {
     fn start_shard(self: &Arc<Self>, journal: Arc<dyn Journal>) -> Runtime<GroupMachine> {
-        let (env, world, tell) = (self.env.clone(), self.world.clone(), self.on_effect.clone());
-        let shared = Arc::downgrade(self);
+        let (env, world, report) = (self.env.clone(), self.world.clone(), self.on_effect.clone());
+        let inner = Arc::downgrade(self);
         let on_effect = Box::new(move |effect, _epoch| match effect {
             GroupEffect::ResolveRegexes { group_id, regexes } => {
-                spawn_regex_resolution(&shared, group_id, regexes);
+                spawn_regex_resolution(&inner, group_id, regexes);
             }
-            effect => tell(effect),
+            effect => report(effect),
         });
         let runtime = Runtime::new(GroupMachine::default(), journal, env, world, on_effect);
         self.env.tasks.spawn_data(runtime.run());
@@ -372,27 +386,28 @@ impl GroupCoordinatorInner {
     }
 }
 
-/// Looks the topics of a group's regular expressions up, and tells the group.
+/// Matches a group's regular expressions against all topics on the blocking pool, then submits the
+/// result to the group's shard.
 fn spawn_regex_resolution(
-    shared: &Weak<GroupCoordinatorInner>,
+    inner: &Weak<GroupCoordinatorInner>,
     group_id: GroupId,
     regexes: Vec<Arc<str>>,
 ) {
-    let Some(shared) = shared.upgrade() else { return };
-    let env = shared.env.clone();
+    let Some(inner) = inner.upgrade() else { return };
+    let env = inner.env.clone();
     env.tasks.clone().spawn_data(async move {
-        let coordinator = GroupCoordinator { inner: shared };
+        let coordinator = GroupCoordinator { inner };
         let (image, now_ms) = (coordinator.image(), env.clock.wall_ms());
         let resolve = move || consumer::resolve_regexes(&regexes, &image, now_ms);
         let Ok(resolved) = env.tasks.spawn_blocking(resolve).await else { return };
         let resolved = GroupRequest::RegexesResolved(group_id.clone(), resolved);
-        // Nobody waits: a coordinator that is gone takes the question with it.
+        // Errors can be ignored: if the shard is gone, so is its record of this resolution.
         drop(coordinator.submit(&group_id, resolved));
     });
 }
 
-/// Writes tombstones for the offsets of topics that are gone. What a partition misses (it is not
-/// led here, or fails) its next leader keeps until it expires, as in Kafka.
+/// Writes tombstones for the offsets of deleted topics. If a shard fails or is not led by this
+/// broker, its offsets remain until they expire, as in Kafka.
 async fn delete_offsets_of_topics(shards: Arc<ShardMap<GroupMachine>>, topics: Vec<TopicName>) {
     for shard in shards.values() {
         let request = || GroupRequest::TopicsDeleted(topics.clone());
@@ -406,10 +421,10 @@ pub(super) fn validate_group_id(group_id: &str) -> Result<(), GroupClientError> 
     if group_id.is_empty() { Err(GroupClientError::InvalidGroupId) } else { Ok(()) }
 }
 
-/// What it means that a machine gave no answer. Kafka sends the client to another broker where
-/// this one's storage failed or its leadership ended.
+/// Maps a runtime failure to a group error. As in Kafka, the client is sent to another broker if
+/// this one's storage has failed or its leadership has ended.
 pub(super) fn to_group_error(error: &SubmitError) -> GroupError {
-    let not_now = match error {
+    let retriable = match error {
         SubmitError::NotReady(NotReadyError::NotEnoughReplicas) => {
             RetriableGroupError::NotAvailable
         }
@@ -418,5 +433,5 @@ pub(super) fn to_group_error(error: &SubmitError) -> GroupError {
         SubmitError::Loading => RetriableGroupError::Loading,
         SubmitError::ProducerRejected(fault) => return (*fault).into(),
     };
-    not_now.into()
+    retriable.into()
 }

@@ -1,4 +1,4 @@
-//! How groups and offsets end: DeleteGroups, deleted topics, retention.
+//! Deletion of groups: DeleteGroups, and the cleanup shared with expiry and group conversion.
 
 use std::collections::BTreeSet;
 
@@ -14,14 +14,14 @@ use super::timers::GroupTimer;
 use super::types::{ClassicGroupState, GroupId};
 use crate::common::TopicName;
 
-/// Groups looked at in one decision of the search for expired offsets.
+/// The maximum number of groups that the expiry scan visits in one decision.
 const EXPIRY_GROUPS_MAX: usize = 1_000;
 
 impl GroupDecider<'_> {
-    /// DeleteGroups, one group: its offsets, then itself.
+    /// Deletes an empty group: first its offsets, then the group itself.
     pub fn decide_delete(&mut self, groups: &mut ClassicGroups, group_id: &GroupId) {
-        let outcome = self.delete_group(groups, group_id);
-        self.respond(GroupAnswer::Delete(outcome));
+        let result = self.delete_group(groups, group_id);
+        self.respond(GroupAnswer::Delete(result));
     }
 
     fn delete_group(
@@ -44,7 +44,7 @@ impl GroupDecider<'_> {
             committed.chain(self.state.pending_offset_keys(group_id)).collect();
         let tombstones = keys.into_iter().map(|key| GroupRecord::offset_tombstone(key.clone()));
         let group = match self.state.unsupported_group(group_id) {
-            Some(other) => other.tombstones(group_id).collect(),
+            Some(unsupported) => unsupported.tombstones(group_id).collect(),
             None => group_tombstones(group_id, consumer.as_deref()),
         };
         let progress = self.add_records_that_fit(tombstones.chain(group))?;
@@ -54,13 +54,13 @@ impl GroupDecider<'_> {
         Ok(progress)
     }
 
-    /// Nothing is remembered of a group of any kind that is gone.
+    /// Drops the soft state of a deleted group of any type.
     fn drop_soft_state(&mut self, groups: &mut ClassicGroups, group_id: &GroupId) {
         self.topic_watches.remove(group_id);
         self.unload_classic_group(groups, group_id);
     }
 
-    /// Removes an empty consumer group whose place a classic one takes; its offsets stay.
+    /// Deletes an empty consumer group so that a classic group can replace it. Its offsets remain.
     pub fn delete_empty_consumer_group(
         &mut self,
         group_id: &GroupId,
@@ -70,8 +70,8 @@ impl GroupDecider<'_> {
         self.try_add_records(group_tombstones(group_id, Some(group)))
     }
 
-    /// A classic group is gone, or no classic one any more: who waits is to ask again, and ids
-    /// that were handed out for it are not known any more.
+    /// Drops the soft state of a classic group that was deleted or upgraded. Parked joins and syncs
+    /// get `RebalanceInProgress`, and pending member ids become unknown.
     pub fn unload_classic_group(&mut self, groups: &mut ClassicGroups, group_id: &GroupId) {
         let Some(mut group) = groups.remove(group_id) else { return };
         for member_id in group.members.keys().cloned().collect::<Vec<_>>() {
@@ -89,27 +89,27 @@ impl GroupDecider<'_> {
         self.timers.cancel(&GroupTimer::Sync(group_id.clone()));
     }
 
-    /// Offsets of topics that are gone.
+    /// Deletes as many offsets of the deleted `topics` as fit in one batch.
     pub fn decide_topics_deleted(&mut self, topics: Vec<TopicName>) {
         let topics: BTreeSet<TopicName> = topics.into_iter().collect();
         let keys: BTreeSet<&OffsetKey> =
             self.state.all_offset_keys().filter(|key| topics.contains(&key.topic)).collect();
         let tombstones = keys.into_iter().map(|key| GroupRecord::offset_tombstone(key.clone()));
-        // One that fits no batch stays until the group goes, as what no leader tells us of does.
+        // An offset whose tombstone is too large for any batch is left in place.
         let progress = self.add_records_that_fit(tombstones).unwrap_or(DeletionProgress::Done);
         self.respond(GroupAnswer::TopicsDeleted(progress));
     }
 
-    /// One bounded step of the search for expired offsets; groups that are left without any are
-    /// deleted. Goes on at `from`, and arms itself again.
-    pub fn expire_offsets(&mut self, groups: &mut ClassicGroups, from: &mut Option<GroupId>) {
-        let first = from.take().unwrap_or_default();
+    /// Runs one bounded step of the expiry scan, starting at `cursor`, and re-arms the timer. Empty
+    /// groups that have no offsets left are deleted.
+    pub fn expire_offsets(&mut self, groups: &mut ClassicGroups, cursor: &mut Option<GroupId>) {
+        let first = cursor.take().unwrap_or_default();
         let state = self.state;
-        for (seen, (group_id, kept)) in state.groups_from(first).enumerate() {
-            let is_whole = seen < EXPIRY_GROUPS_MAX
-                && self.expire_group(groups, group_id, kept) == DeletionProgress::Done;
-            if !is_whole {
-                *from = Some(group_id.clone());
+        for (visited, (group_id, stored)) in state.groups_from(first).enumerate() {
+            let is_finished = visited < EXPIRY_GROUPS_MAX
+                && self.expire_group(groups, group_id, stored) == DeletionProgress::Done;
+            if !is_finished {
+                *cursor = Some(group_id.clone());
                 break;
             }
         }
@@ -118,7 +118,7 @@ impl GroupDecider<'_> {
         if count > 0 {
             self.decision.effects.push(GroupEffect::OffsetsExpired { count });
         }
-        match from {
+        match cursor {
             Some(_) => self.timers.arm(GroupTimer::OffsetExpiry, self.cx.now),
             None => self.arm_expiry_timer(),
         }
@@ -128,20 +128,20 @@ impl GroupDecider<'_> {
         &mut self,
         groups: &mut ClassicGroups,
         group_id: &GroupId,
-        kept: &StoredGroup,
+        stored: &StoredGroup,
     ) -> DeletionProgress {
-        let live = groups.get(group_id);
-        let (metadata, consumer) = match kept {
+        let classic = groups.get(group_id);
+        let (metadata, consumer) = match stored {
             StoredGroup::Classic(metadata) => (Some(metadata), None),
             StoredGroup::Consumer(group) => (None, Some(group)),
-            // Its members cannot commit here, so that age says nothing.
+            // Its members cannot commit to this broker, so old offsets may still be needed.
             StoredGroup::Unsupported(_) => return DeletionProgress::Done,
         };
-        let is_empty = live.is_none_or(|group| group.state == ClassicGroupState::Empty)
+        let is_empty = classic.is_none_or(|group| group.state == ClassicGroupState::Empty)
             && consumer.is_none_or(|group| group.members.is_empty());
         let (mut records, mut all_expired) = (Vec::new(), true);
         for (key, committed) in self.state.group_offsets(group_id) {
-            let base_ms = match (live, consumer) {
+            let start_ms = match (classic, consumer) {
                 (_, Some(group)) => {
                     let is_unused = !group.is_subscribed(&key.topic);
                     is_unused.then_some(committed.commit_timestamp_ms)
@@ -151,50 +151,50 @@ impl GroupDecider<'_> {
                 }
                 _ => metadata.map(|metadata| retention_start_in_empty_group(metadata, committed)),
             };
-            let is_expired = base_ms.is_some_and(|base| self.is_expired(committed, base));
+            let is_expired = start_ms.is_some_and(|start| self.is_expired(committed, start));
             if is_expired && !self.state.is_pending(key) {
                 records.push(GroupRecord::offset_tombstone(key.clone()));
             } else {
                 all_expired = false;
             }
         }
-        let is_gone =
+        let deletes_group =
             all_expired && is_empty && self.state.pending_offset_keys(group_id).next().is_none();
-        if is_gone {
+        if deletes_group {
             records.extend(group_tombstones(group_id, consumer.map(|group| &**group)));
         }
         let progress = self.add_records_that_fit(records);
-        if is_gone && progress == Ok(DeletionProgress::Done) {
+        if deletes_group && progress == Ok(DeletionProgress::Done) {
             self.drop_soft_state(groups, group_id);
         }
-        // What fits no batch is passed over, else the search would never end.
+        // Skip a record that is too large for any batch, or the scan would never end.
         progress.unwrap_or(DeletionProgress::Done)
     }
 
-    /// A retention of the client's own (OffsetCommit 2 to 4) goes before the broker's.
-    fn is_expired(&self, committed: &CommittedOffset, base_ms: i64) -> bool {
+    /// A retention time sent by the client (OffsetCommit v2 to v4) overrides the broker's.
+    fn is_expired(&self, committed: &CommittedOffset, start_ms: i64) -> bool {
         let retention_ms = i64::from(self.config.offsets_retention_minutes) * 60_000;
-        let expires_ms = base_ms.saturating_add(retention_ms);
+        let expires_ms = start_ms.saturating_add(retention_ms);
         self.cx.now_ms >= committed.expire_timestamp_ms.unwrap_or(expires_ms)
     }
 }
 
-/// What ends a group without members.
+/// The tombstones that delete an empty group: `consumer` if given, otherwise a classic group.
 fn group_tombstones(group_id: &GroupId, consumer: Option<&ConsumerGroup>) -> Vec<GroupRecord> {
     let Some(group) = consumer else { return vec![GroupRecord::group_tombstone(group_id.clone())] };
-    let all = tombstones(group).into_iter();
-    all.map(|change| GroupRecord::Consumer { group_id: group_id.clone(), change }).collect()
+    let changes = tombstones(group).into_iter();
+    changes.map(|change| GroupRecord::Consumer { group_id: group_id.clone(), change }).collect()
 }
 
-/// From when on the offset of a group without members ages: since it lost its members, or, if it
-/// never had any, since the commit.
+/// Retention in an empty group starts when its last member left or, if it never had members, at the
+/// commit.
 fn retention_start_in_empty_group(metadata: &GroupMetadata, committed: &CommittedOffset) -> i64 {
-    let since_empty = metadata.protocol_type.as_ref().and(metadata.state_timestamp_ms);
-    since_empty.unwrap_or(committed.commit_timestamp_ms)
+    let empty_since_ms = metadata.protocol_type.as_ref().and(metadata.state_timestamp_ms);
+    empty_since_ms.unwrap_or(committed.commit_timestamp_ms)
 }
 
-/// With members only a stable consumers' group is sure of which topics it does not use; their
-/// offsets age from their commit.
+/// In a group with members, only offsets of unsubscribed topics expire, counting from the commit.
+/// Returns `None` for other offsets, and unless the group is stable with known subscriptions.
 fn retention_start_in_active_group(
     group: &ClassicGroup,
     key: &OffsetKey,

@@ -1,4 +1,4 @@
-//! DescribeGroups and ListGroups.
+//! Decides DescribeGroups (classic groups only) and ListGroups (all group types).
 
 use super::error::GroupClientError;
 use super::live::{ClassicGroup, ClassicMember};
@@ -10,35 +10,35 @@ use super::types::{
     ClassicMemberDescription, GroupId, GroupListing, ListGroupsParams,
 };
 
-/// [`ListGroups`] made ready to compare.
+/// [`ListGroupsParams`] normalized for comparison.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ListGroupsFilter {
-    /// In lower case; empty: all.
+    /// Lower-case state names; an empty list matches every state.
     states: Vec<String>,
-    /// In lower case; empty: all.
+    /// Lower-case group types; an empty list matches every type.
     types: Vec<String>,
 }
 
 impl From<&ListGroupsParams> for ListGroupsFilter {
-    fn from(ask: &ListGroupsParams) -> Self {
-        let states = ask.states.iter().map(|state| state.trim().to_lowercase()).collect();
-        let types = ask.types.iter().map(|name| name.to_lowercase()).collect();
+    fn from(params: &ListGroupsParams) -> Self {
+        let states = params.states.iter().map(|state| state.trim().to_lowercase()).collect();
+        let types = params.types.iter().map(|name| name.to_lowercase()).collect();
         Self { states, types }
     }
 }
 
 impl ListGroupsFilter {
     fn matches(&self, group: &GroupListing) -> bool {
-        let has = |names: &[String], name: &str| {
-            names.is_empty() || names.iter().any(|of| of.eq_ignore_ascii_case(name))
+        let allows = |names: &[String], name: &str| {
+            names.is_empty() || names.iter().any(|allowed| allowed.eq_ignore_ascii_case(name))
         };
-        has(&self.types, group.group_type) && has(&self.states, group.state)
+        allows(&self.types, group.group_type) && allows(&self.states, group.state)
     }
 }
 
 impl GroupDecider<'_> {
     pub fn decide_describe(&mut self, groups: &ClassicGroups, id: &GroupId) {
-        let outcome = match (groups.get(id), self.state.classic_metadata(id)) {
+        let result = match (groups.get(id), self.state.classic_metadata(id)) {
             (Some(group), _) => Ok(describe_loaded_group(group)),
             (None, Some(metadata)) => Ok(describe_empty_group(metadata)),
             (None, None) if self.state.has_group(id) => {
@@ -46,20 +46,20 @@ impl GroupDecider<'_> {
             }
             (None, None) => Err(group_not_found(id)),
         };
-        self.respond(GroupAnswer::Describe(outcome));
+        self.respond(GroupAnswer::Describe(result));
     }
 
-    /// In order of their ids.
+    /// Lists the matching groups, ordered by id.
     pub fn decide_list(&mut self, groups: &ClassicGroups, filter: &ListGroupsFilter) {
-        let all = self.state.groups_from(GroupId::default()).map(|(id, kept)| {
-            let (protocol_type, state, group_type) = match (groups.get(id), kept) {
+        let listings = self.state.groups_from(GroupId::default()).map(|(id, stored)| {
+            let (protocol_type, state, group_type) = match (groups.get(id), stored) {
                 (_, StoredGroup::Consumer(group)) => (
                     Some(subscription::CONSUMER_PROTOCOL_TYPE.into()),
                     group.state(),
                     CONSUMER_TYPE,
                 ),
                 (_, StoredGroup::Unsupported(group)) => {
-                    // Its members are gone: nobody here hears of them.
+                    // Its members cannot heartbeat to this broker, so it counts as empty.
                     let name = group.type_name();
                     (Some(name.into()), ClassicGroupState::Empty.name(), name)
                 }
@@ -71,7 +71,7 @@ impl GroupDecider<'_> {
             let (group_id, protocol_type) = (id.clone(), protocol_type.unwrap_or_default());
             GroupListing { group_id, protocol_type, state, group_type }
         });
-        let listed = all.filter(|group| filter.matches(group)).collect();
+        let listed = listings.filter(|group| filter.matches(group)).collect();
         self.respond(GroupAnswer::List(listed));
     }
 }
@@ -85,7 +85,8 @@ fn describe_empty_group(metadata: &GroupMetadata) -> ClassicGroupDescription {
     }
 }
 
-/// The protocol and the members' metadata are only settled while the group is stable.
+/// The protocol and the member metadata are only reported while the group is stable; during a
+/// rebalance they may still change.
 fn describe_loaded_group(group: &ClassicGroup) -> ClassicGroupDescription {
     let protocol = match group.state {
         ClassicGroupState::Stable => group.protocol_name.clone(),

@@ -1,34 +1,34 @@
-//! Why the group coordinator said no, by who has to act.
+//! Errors of the group coordinator. The broker maps them to Kafka error codes.
 
 use super::consumer::ConsumerGroupError;
 use crate::common::TopicId;
 use crate::coordinator::txn::TxnCoordinatorError;
 use crate::machine::JournalProducerError;
 
-/// The answer to a request that was refused.
+/// Why the group coordinator rejected a request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum GroupError {
-    /// The client did wrong, or knows too little; the same request will fail again.
+    /// The request is invalid or the client's state is stale; an identical retry fails again.
     #[error(transparent)]
     Client(#[from] GroupClientError),
-    /// Nobody did wrong; the same request can succeed later, or elsewhere.
+    /// The same request may succeed later or on another broker.
     #[error(transparent)]
     Retriable(#[from] RetriableGroupError),
-    /// A consumer group refused its member.
+    /// A consumer group (KIP-848) rejected the request.
     #[error(transparent)]
     Consumer(#[from] ConsumerGroupError),
-    /// The offsets' log takes nothing of the producer that commits in a transaction.
+    /// The offsets log rejected the producer of a transactional commit or marker.
     #[error(transparent)]
     Producer(#[from] JournalProducerError),
-    /// The transaction coordinator does not let offsets into the transaction.
+    /// The transaction coordinator did not admit the offsets to the transaction.
     #[error(transparent)]
     Transaction(#[from] TxnCoordinatorError),
-    /// We cannot store what was asked for; nobody can help that but the operator.
+    /// The records exceed the batch size limit, which only the operator can raise.
     #[error("{bytes} bytes of records do not fit a batch of __consumer_offsets ({bytes_max})")]
     TooLarge { bytes: usize, bytes_max: usize },
 }
 
-/// What the client must change.
+/// An error that the client must fix before it retries.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum GroupClientError {
     #[error("the group id must not be empty")]
@@ -39,25 +39,25 @@ pub enum GroupClientError {
     UnknownMember,
     #[error("generation {sent} is not the current one, {current}")]
     IllegalGeneration { sent: i32, current: i32 },
-    /// Another member carries this `group.instance.id` now (KIP-345).
+    /// Another member now owns this `group.instance.id` (KIP-345).
     #[error("the group instance id belongs to another member")]
     FencedInstance,
     #[error("the protocol type or the protocols do not fit the group's")]
     InconsistentProtocol,
     #[error("the group has {size_max} members, its largest size")]
     GroupFull { size_max: usize },
-    /// A member id that was handed out to a dynamic member came back with an instance id.
+    /// A member id issued to a dynamic member was sent back together with an instance id.
     #[error("a pending member must not carry a group instance id")]
     PendingMemberWithInstance,
-    /// The text is Kafka's: DescribeGroups and DeleteGroups show it.
+    /// The message is Kafka's; DescribeGroups and DeleteGroups return it to the client.
     #[error("Group {0} not found.")]
     GroupNotFound(String),
-    /// The text is Kafka's.
+    /// The message is Kafka's.
     #[error("Group {0} is not a classic group.")]
     NotClassic(String),
     #[error("The group is not empty.")]
     GroupNotEmpty,
-    /// A group id, client id or protocol that no record can hold.
+    /// A group id, client id or protocol name is too long to be stored in a record.
     #[error("a name is longer than 32767 bytes")]
     NameTooLong,
     #[error("members of the group are subscribed to the topic")]
@@ -70,15 +70,15 @@ pub enum GroupClientError {
     UnknownTopicId(TopicId),
 }
 
-/// What to wait for, or where to go.
+/// A temporary condition: the client should retry, rejoin or look up the coordinator again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RetriableGroupError {
-    /// Join again with the member id that the refusal carries (KIP-394).
+    /// The client must join again with the member id in the response (KIP-394).
     #[error("join again with the member id given")]
     MemberIdRequired,
     #[error("the group is rebalancing")]
     RebalanceInProgress,
-    /// A transaction that commits this offset is not finished (KIP-447).
+    /// An open transaction has a pending commit for this offset (KIP-447).
     #[error("a transaction that commits the offset is still open")]
     UnstableOffset,
     #[error("the coordinator is reading its partition")]

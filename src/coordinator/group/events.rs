@@ -1,4 +1,4 @@
-//! What groups tell their operator: a log line for each rebalance with its reason, and counters.
+//! Telemetry for [`GroupEffect`]s: counters, and one log line per rebalance with its cause.
 
 use std::sync::Arc;
 
@@ -6,27 +6,28 @@ use super::machine::GroupEffect;
 use super::types::{GroupId, MemberId};
 use crate::telemetry::{Event, Metrics};
 
-/// A client's text is cut to this length in the log; Kafka's clients cut their reasons likewise.
+/// Client-supplied strings are truncated to this length in the log. Kafka's clients apply the same
+/// limit to their reasons.
 const TEXT_CHARS_MAX: usize = 255;
 
-/// A rebalance that has begun.
+/// The start of a rebalance, as it is logged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RebalanceStart {
     pub group_id: GroupId,
-    /// `classic` or `consumer`.
+    /// The group type: `classic` or `consumer`.
     pub protocol: &'static str,
-    /// The generation or group epoch that it leads to.
+    /// The generation or group epoch that the rebalance leads to.
     pub epoch: i32,
     pub cause: RebalanceCause,
 }
 
-/// Why a rebalance begins, and because of whom.
+/// Why a rebalance started, and which member triggered it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RebalanceCause {
     pub reason: RebalanceReason,
-    /// The first one, where several members go together.
+    /// The triggering member; the first one if several are removed together.
     pub member_id: Option<MemberId>,
-    /// What that member gave as its own reason (KIP-800).
+    /// The reason that this member sent in its request (KIP-800).
     pub client_reason: Option<Arc<str>>,
 }
 
@@ -84,7 +85,7 @@ impl RebalanceCause {
 impl Event for GroupEffect {
     fn emit(self, metrics: &Metrics) {
         match self {
-            // As fields of type `str`, clients' texts are quoted and escaped: none can end the line.
+            // `str` fields are quoted and escaped, so a client cannot inject a line break.
             Self::RebalanceStarted(RebalanceStart { group_id, protocol, epoch, cause }) => {
                 tracing::info!(
                     group = truncate_for_log(&group_id),
@@ -101,7 +102,7 @@ impl Event for GroupEffect {
             Self::OffsetsCommitted { count } => metrics.offset_commits.inc_by(count as u64),
             Self::OffsetsDeleted { count } => metrics.offset_deletions.inc_by(count as u64),
             Self::OffsetsExpired { count } => metrics.offset_expirations.inc_by(count as u64),
-            // This one is work for the coordinator itself.
+            // The coordinator executes this effect itself; there is nothing to report.
             Self::ResolveRegexes { .. } => {}
         }
     }

@@ -1,4 +1,4 @@
-//! JoinGroup: who comes in, under which id, and what that does to the group.
+//! Decides JoinGroup: admits new, rejoining and static members, and triggers rebalances.
 
 use uuid::Uuid;
 
@@ -12,59 +12,59 @@ use super::types::{
 };
 use crate::env::Random;
 
-/// How long a new member waits in its first rebalance: it has no id yet to send heartbeats with,
-/// and a client that gave up would otherwise stay forever. Kafka's fixed 5 minutes.
+/// How long a new member may wait in its first rebalance (fixed at 5 minutes, as in Kafka). It
+/// cannot heartbeat yet, so without this limit a client that gave up would stay forever.
 const NEW_MEMBER_TIMEOUT_MS: i32 = 5 * 60 * 1000;
 
 impl GroupDecider<'_> {
-    pub fn decide_join(&mut self, groups: &mut ClassicGroups, ask: JoinParams) {
-        let id = ask.group_id.clone();
-        if !names_fit_in_record(&ask) {
-            return self.reject_join(ask.member_id, GroupClientError::NameTooLong);
+    pub fn decide_join(&mut self, groups: &mut ClassicGroups, params: JoinParams) {
+        let id = params.group_id.clone();
+        if !names_fit_in_record(&params) {
+            return self.reject_join(params.member_id, GroupClientError::NameTooLong);
         }
         if let Some(group) = self.state.unsupported_group(&id) {
             if !group.is_replaceable_by_classic() {
                 return self
                     .reject_join(MemberId::default(), GroupClientError::InconsistentProtocol);
             }
-            if ask.member_id.is_empty()
+            if params.member_id.is_empty()
                 && let Err(error) = self.try_add_records(group.tombstones(&id).collect())
             {
-                return self.reject_join(ask.member_id, error);
+                return self.reject_join(params.member_id, error);
             }
         }
         let is_new_group = self.state.classic_metadata(&id).is_none();
         if let Some(group) = self.state.consumer_group(&id).cloned() {
             if !group.members.is_empty() {
-                return self.join_in_consumer_group(groups, &group, ask);
+                return self.join_in_consumer_group(groups, &group, params);
             }
-            if ask.member_id.is_empty()
+            if params.member_id.is_empty()
                 && let Err(error) = self.delete_empty_consumer_group(&id, &group)
             {
-                return self.reject_join(ask.member_id, error);
+                return self.reject_join(params.member_id, error);
             }
         }
-        let written = self.decision.records.len();
+        let records_before = self.decision.records.len();
         if is_new_group {
-            if !ask.member_id.is_empty() {
-                return self.reject_join(ask.member_id, GroupClientError::UnknownMember);
+            if !params.member_id.is_empty() {
+                return self.reject_join(params.member_id, GroupClientError::UnknownMember);
             }
             let group = ClassicGroup::new(id.clone(), self.cx.now_ms);
             groups.insert(id.clone(), Box::new(group));
         }
         let Some(group) = self.load_classic_group(groups, &id) else { return };
-        if !self.has_capacity_for(group, &ask.member_id) {
-            group.remove_member(&ask.member_id);
-            self.cancel_session_timer(group, &ask.member_id);
+        if !self.has_capacity_for(group, &params.member_id) {
+            group.remove_member(&params.member_id);
+            self.cancel_session_timer(group, &params.member_id);
             let size_max = self.classic_size_max();
             self.reject_join(MemberId::default(), GroupClientError::GroupFull { size_max });
-        } else if ask.member_id.is_empty() {
-            self.join_new_member(group, ask);
+        } else if params.member_id.is_empty() {
+            self.join_new_member(group, params);
         } else {
-            self.join_existing_member(group, ask);
+            self.join_existing_member(group, params);
         }
-        if is_new_group && self.decision.records.len() == written {
-            // As in Kafka, a group is in the log from its first join on, whatever came of it.
+        if is_new_group && self.decision.records.len() == records_before {
+            // As in Kafka, the first join writes the group's record even if it is rejected.
             let group = ClassicGroup::new(id.clone(), self.cx.now_ms);
             self.add_record(GroupRecord::group(id.clone(), group.to_metadata()));
         }
@@ -72,20 +72,20 @@ impl GroupDecider<'_> {
     }
 
     fn reject_join(&mut self, member_id: MemberId, error: impl Into<GroupError>) {
-        let refused = JoinGroupError { member_id, error: error.into() };
-        self.respond(GroupAnswer::Join(Err(refused)));
+        let rejection = JoinGroupError { member_id, error: error.into() };
+        self.respond(GroupAnswer::Join(Err(rejection)));
     }
 
-    /// `group.max.size`. While members gather it counts those that wait, so that of a group above
-    /// the limit (it was lowered) the last ones to rejoin are kept out.
+    /// Checks `group.max.size`. While a rebalance is being prepared, only members that have
+    /// rejoined count, so a group above a lowered limit drops the last ones to rejoin.
     fn has_capacity_for(&self, group: &ClassicGroup, member_id: &MemberId) -> bool {
         let size_max = self.classic_size_max();
         let member = group.members.get(member_id);
         match group.state {
             ClassicGroupState::Empty => true,
             ClassicGroupState::PreparingRebalance => {
-                let waits = member.is_some_and(|member| member.awaiting_join.is_some());
-                waits || group.awaiting_join_count() < size_max
+                let has_rejoined = member.is_some_and(|member| member.awaiting_join.is_some());
+                has_rejoined || group.awaiting_join_count() < size_max
             }
             ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => {
                 member.is_some() || group.members.len() < size_max
@@ -93,42 +93,42 @@ impl GroupDecider<'_> {
         }
     }
 
-    fn join_new_member(&mut self, group: &mut ClassicGroup, ask: JoinParams) {
-        if !group.supports_protocols(&ask.protocol_type, &ask.protocols) {
+    fn join_new_member(&mut self, group: &mut ClassicGroup, params: JoinParams) {
+        if !group.supports_protocols(&params.protocol_type, &params.protocols) {
             return self.reject_join(MemberId::default(), GroupClientError::InconsistentProtocol);
         }
-        let prefix = ask.group_instance_id.as_ref().unwrap_or(&ask.client_id);
+        let prefix = params.group_instance_id.as_ref().unwrap_or(&params.client_id);
         let uuid: Uuid = Random::seeded(self.cx.seed).uuid();
         let member_id = MemberId::from(format!("{prefix}-{uuid}"));
-        match &ask.group_instance_id {
+        match &params.group_instance_id {
             Some(instance) => match group.static_members.get(instance).cloned() {
-                Some(replaced) => self.replace_static_member(group, ask, &replaced, member_id),
-                None => self.add_member(group, ask, member_id),
+                Some(replaced) => self.replace_static_member(group, params, &replaced, member_id),
+                None => self.add_member(group, params, member_id),
             },
-            None if ask.requires_member_id => {
+            None if params.requires_member_id => {
                 group.pending_join.insert(member_id.clone());
-                self.arm_session_timer(group, &member_id, ask.session_timeout_ms);
+                self.arm_session_timer(group, &member_id, params.session_timeout_ms);
                 self.reject_join(member_id, RetriableGroupError::MemberIdRequired);
             }
-            None => self.add_member(group, ask, member_id),
+            None => self.add_member(group, params, member_id),
         }
     }
 
-    fn add_member(&mut self, group: &mut ClassicGroup, ask: JoinParams, member_id: MemberId) {
+    fn add_member(&mut self, group: &mut ClassicGroup, params: JoinParams, member_id: MemberId) {
         if let Some(initial) = &mut group.initial_delay {
             initial.is_extended = true;
         }
         if group.members.is_empty() {
-            group.protocol_type = Some(ask.protocol_type.clone());
+            group.protocol_type = Some(params.protocol_type.clone());
         }
         group.add_member(ClassicMember {
             id: member_id.clone(),
-            rebalance_timeout_ms: ask.rebalance_timeout_ms,
-            session_timeout_ms: ask.session_timeout_ms,
-            group_instance_id: ask.group_instance_id,
-            client_id: ask.client_id,
-            client_host: ask.client_host,
-            protocols: ask.protocols,
+            rebalance_timeout_ms: params.rebalance_timeout_ms,
+            session_timeout_ms: params.session_timeout_ms,
+            group_instance_id: params.group_instance_id,
+            client_id: params.client_id,
+            client_host: params.client_host,
+            protocols: params.protocols,
             assignment: bytes::Bytes::new(),
             awaiting_join: Some(self.cx.ticket),
             awaiting_sync: None,
@@ -136,31 +136,31 @@ impl GroupDecider<'_> {
         });
         self.arm_session_timer(group, &member_id, NEW_MEMBER_TIMEOUT_MS);
         let cause =
-            RebalanceReason::Join.caused_by(&member_id).with_client_reason(ask.reason.as_ref());
+            RebalanceReason::Join.caused_by(&member_id).with_client_reason(params.reason.as_ref());
         self.prepare_or_complete_rebalance(group, cause);
     }
 
-    fn join_existing_member(&mut self, group: &mut ClassicGroup, ask: JoinParams) {
-        let member_id = ask.member_id.clone();
-        if !group.supports_protocols(&ask.protocol_type, &ask.protocols) {
+    fn join_existing_member(&mut self, group: &mut ClassicGroup, params: JoinParams) {
+        let member_id = params.member_id.clone();
+        if !group.supports_protocols(&params.protocol_type, &params.protocols) {
             return self.reject_join(member_id, GroupClientError::InconsistentProtocol);
         }
         if group.pending_join.contains(&member_id) {
-            if ask.group_instance_id.is_some() {
+            if params.group_instance_id.is_some() {
                 return self.reject_join(member_id, GroupClientError::PendingMemberWithInstance);
             }
-            return self.add_member(group, ask, member_id);
+            return self.add_member(group, params, member_id);
         }
-        if let Err(fault) = group.validate_member(&member_id, ask.group_instance_id.as_ref()) {
-            return self.reject_join(member_id, fault);
+        if let Err(error) = group.validate_member(&member_id, params.group_instance_id.as_ref()) {
+            return self.reject_join(member_id, error);
         }
         let is_changed =
-            group.members.get(&member_id).is_none_or(|member| member.protocols != ask.protocols);
+            group.members.get(&member_id).is_none_or(|member| member.protocols != params.protocols);
         let rejoins = match group.state {
             ClassicGroupState::PreparingRebalance => true,
             ClassicGroupState::CompletingRebalance => is_changed,
-            // The leader rejoins when it has seen something that only it can see, such as new
-            // partitions.
+            // The leader rejoins when it detects a change that the coordinator does not track, such
+            // as new partitions.
             ClassicGroupState::Stable => is_changed || group.is_leader(&member_id),
             ClassicGroupState::Empty => {
                 return self.reject_join(member_id, GroupClientError::UnknownMember);
@@ -172,45 +172,50 @@ impl GroupDecider<'_> {
             } else {
                 RebalanceReason::LeaderRejoin
             };
-            let cause = reason.caused_by(&member_id).with_client_reason(ask.reason.as_ref());
+            let cause = reason.caused_by(&member_id).with_client_reason(params.reason.as_ref());
 
-            self.rejoin_member(group, ask, &member_id);
+            self.rejoin_member(group, params, &member_id);
             self.prepare_or_complete_rebalance(group, cause);
         } else {
-            // It did not get the answer; in a stable group it is a follower.
+            // The member missed the previous response. If the group is stable, it is a follower.
             let joined = Self::join_result(group, &member_id);
             self.respond(GroupAnswer::Join(Ok(joined)));
         }
     }
 
-    /// The member waits again, with what it now says of itself.
-    fn rejoin_member(&mut self, group: &mut ClassicGroup, ask: JoinParams, member_id: &MemberId) {
-        let timeouts_ms = (ask.session_timeout_ms, ask.rebalance_timeout_ms);
-        let before = group.rejoin(member_id, ask.protocols, timeouts_ms, self.cx.ticket);
-        self.reject_superseded_join(before, member_id);
+    /// Updates the member from `params` and parks its join.
+    fn rejoin_member(
+        &mut self,
+        group: &mut ClassicGroup,
+        params: JoinParams,
+        member_id: &MemberId,
+    ) {
+        let timeouts_ms = (params.session_timeout_ms, params.rebalance_timeout_ms);
+        let superseded = group.rejoin(member_id, params.protocols, timeouts_ms, self.cx.ticket);
+        self.reject_superseded_join(superseded, member_id);
     }
 
-    /// A static member came back without its id (it restarted): it takes its place, its
-    /// assignment and, if it led, the leadership over under a new id.
+    /// Handles a restarted static member, which joins without a member id. It gets a new id and
+    /// inherits the old member's assignment and, if it was the leader, its leadership.
     fn replace_static_member(
         &mut self,
         group: &mut ClassicGroup,
-        ask: JoinParams,
+        params: JoinParams,
         replaced: &MemberId,
         member_id: MemberId,
     ) {
         let before = group.clone();
-        let Some(instance) = ask.group_instance_id.clone() else { return };
-        let can_skip_assignment = ask.can_skip_assignment;
+        let Some(instance) = params.group_instance_id.clone() else { return };
+        let can_skip_assignment = params.can_skip_assignment;
         let cause = RebalanceReason::StaticRejoin
             .caused_by(&member_id)
-            .with_client_reason(ask.reason.as_ref());
+            .with_client_reason(params.reason.as_ref());
         self.change_member_id(group, &instance, replaced, member_id.clone());
         self.renew_session(group, &member_id);
-        self.rejoin_member(group, ask, &member_id);
+        self.rejoin_member(group, params, &member_id);
         match group.state {
             ClassicGroupState::PreparingRebalance => self.complete_if_all_joined(group),
-            // The leader may already assign to the id that is gone.
+            // The leader may already be computing an assignment for the old member id.
             ClassicGroupState::CompletingRebalance => self.prepare_rebalance(group, cause),
             ClassicGroupState::Empty => {}
             ClassicGroupState::Stable if group.select_protocol() != group.protocol_name => {
@@ -231,8 +236,9 @@ impl GroupDecider<'_> {
         }
     }
 
-    /// Without a rebalance a leader must not assign: it is told so, or (before version 9) told
-    /// that somebody else leads, by the id that it had before.
+    /// The response to a static member that returns without a rebalance. A returning leader must
+    /// not compute an assignment: from v9 on it gets `skip_assignment`, and older versions get its
+    /// previous id as the leader, so that it acts as a follower.
     fn static_rejoin_result(
         group: &ClassicGroup,
         member_id: &MemberId,
@@ -248,7 +254,7 @@ impl GroupDecider<'_> {
         }
     }
 
-    /// Gives a static member a new id; whoever still waits with the old one is fenced.
+    /// Gives a static member a new id, and fences any join or sync parked under the old one.
     fn change_member_id(
         &mut self,
         group: &mut ClassicGroup,
@@ -258,10 +264,10 @@ impl GroupDecider<'_> {
     ) {
         let fenced = || GroupError::from(GroupClientError::FencedInstance);
         if let Some(ticket) = group.take_join_ticket(old) {
-            let refused = JoinGroupError { member_id: old.clone(), error: fenced() };
-            self.decision.responses.push((ticket, GroupAnswer::Join(Err(refused))));
+            let rejection = JoinGroupError { member_id: old.clone(), error: fenced() };
+            self.decision.responses.push((ticket, GroupAnswer::Join(Err(rejection))));
         }
-        let leads = group.is_leader(old);
+        let was_leader = group.is_leader(old);
         let Some(mut member) = group.remove_member(old) else { return };
         self.cancel_session_timer(group, old);
         if let Some(ticket) = member.awaiting_sync.take() {
@@ -270,25 +276,25 @@ impl GroupDecider<'_> {
         member.id = new.clone();
         member.is_new = false;
         group.add_member(member);
-        if leads {
+        if was_leader {
             group.leader = Some(new.clone());
         }
         group.static_members.insert(instance.clone(), new);
     }
 }
 
-/// Whether all that goes into the group's records can be written; ids made of the client's get
-/// a dash and a UUID.
-fn names_fit_in_record(ask: &JoinParams) -> bool {
+/// Whether every string that ends up in the group's record is short enough. A generated member id
+/// is the client id or instance id followed by a dash and a UUID.
+fn names_fit_in_record(params: &JoinParams) -> bool {
     const MEMBER_ID_SUFFIX_BYTES: usize = 37;
-    let instance = ask.group_instance_id.as_deref().unwrap_or_default();
-    let protocols = ask.protocols.iter().map(|protocol| protocol.name.len());
+    let instance = params.group_instance_id.as_deref().unwrap_or_default();
+    let protocols = params.protocols.iter().map(|protocol| protocol.name.len());
     [
-        ask.group_id.len(),
-        ask.client_id.len() + MEMBER_ID_SUFFIX_BYTES,
+        params.group_id.len(),
+        params.client_id.len() + MEMBER_ID_SUFFIX_BYTES,
         instance.len() + MEMBER_ID_SUFFIX_BYTES,
-        ask.client_host.len(),
-        ask.protocol_type.len(),
+        params.client_host.len(),
+        params.protocol_type.len(),
     ]
     .into_iter()
     .chain(protocols)

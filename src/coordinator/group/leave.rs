@@ -1,4 +1,4 @@
-//! LeaveGroup: members go by themselves, or an administrator removes static ones.
+//! Decides LeaveGroup, sent by a departing member or by an administrator removing static members.
 
 use super::error::{GroupClientError, GroupError};
 use super::events::RebalanceReason;
@@ -7,34 +7,34 @@ use super::machine::{ClassicGroups, GroupAnswer, GroupDecider};
 use super::types::{ClassicGroupState, LeaveParams, LeavingMember, MemberId, MemberLeaveResult};
 
 impl GroupDecider<'_> {
-    pub fn decide_leave(&mut self, groups: &mut ClassicGroups, ask: LeaveParams) {
-        if let Some(group) = self.state.consumer_group(&ask.group_id).cloned() {
-            return self.leave_in_consumer_group(groups, &group, ask);
+    pub fn decide_leave(&mut self, groups: &mut ClassicGroups, params: LeaveParams) {
+        if let Some(group) = self.state.consumer_group(&params.group_id).cloned() {
+            return self.leave_in_consumer_group(groups, &group, params);
         }
-        let Some(group) = groups.get_mut(&ask.group_id) else {
-            let left = ask.members.into_iter().map(|member| MemberLeaveResult {
+        let Some(group) = groups.get_mut(&params.group_id) else {
+            let results = params.members.into_iter().map(|member| MemberLeaveResult {
                 member,
                 result: Err(GroupClientError::UnknownMember.into()),
             });
-            return self.respond(GroupAnswer::Leave(left.collect()));
+            return self.respond(GroupAnswer::Leave(results.collect()));
         };
-        let mut left = Vec::with_capacity(ask.members.len());
+        let mut results = Vec::with_capacity(params.members.len());
         let mut cause = None;
-        for member in ask.members {
-            let outcome = self.remove_leaving_member(group, &member).map(|id| {
+        for member in params.members {
+            let result = self.remove_leaving_member(group, &member).map(|id| {
                 cause.get_or_insert_with(|| {
                     RebalanceReason::Leave.caused_by(&id).with_client_reason(member.reason.as_ref())
                 });
             });
-            left.push(MemberLeaveResult { member, result: outcome });
+            results.push(MemberLeaveResult { member, result });
         }
         if let Some(cause) = cause
             && group.state != ClassicGroupState::Empty
         {
             self.prepare_or_complete_rebalance(group, cause);
         }
-        self.respond(GroupAnswer::Leave(left));
-        self.unload_if_idle(groups, &ask.group_id);
+        self.respond(GroupAnswer::Leave(results));
+        self.unload_if_idle(groups, &params.group_id);
     }
 
     fn remove_leaving_member(
@@ -44,8 +44,8 @@ impl GroupDecider<'_> {
     ) -> Result<MemberId, GroupError> {
         let member_id = if leaving.member_id.is_empty() {
             let instance = leaving.group_instance_id.as_ref();
-            let found = instance.and_then(|instance| group.static_members.get(instance));
-            found.cloned().ok_or(GroupClientError::UnknownMember)?
+            let owner = instance.and_then(|instance| group.static_members.get(instance));
+            owner.cloned().ok_or(GroupClientError::UnknownMember)?
         } else {
             leaving.member_id.clone()
         };

@@ -1,5 +1,6 @@
-//! A group with members, as its leader holds it in memory: soft state. Only a finished rebalance
-//! reaches the log ([`Live::metadata`]); what failover loses here it also loses in Kafka.
+//! [`ClassicGroup`], the in-memory state of a classic group. This is soft state: only the result of
+//! a rebalance is written to the log ([`ClassicGroup::to_metadata`]). A failover loses the rest, as
+//! it does in Kafka.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use crate::common::TopicName;
 use crate::coordinator::hash::java_bucket;
 use crate::machine::Ticket;
 
-/// A member, from its first complete join until it leaves or times out.
+/// A member of a classic group, from its first accepted join until it leaves or times out.
 #[derive(Debug, Clone)]
 pub struct ClassicMember {
     pub id: MemberId,
@@ -23,28 +24,29 @@ pub struct ClassicMember {
     pub client_host: Arc<str>,
     pub rebalance_timeout_ms: i32,
     pub session_timeout_ms: i32,
-    /// In order of preference.
+    /// The supported protocols, in order of preference.
     pub protocols: Vec<JoinProtocol>,
     pub assignment: Bytes,
     pub awaiting_join: Option<Ticket>,
     pub awaiting_sync: Option<Ticket>,
-    /// In its first rebalance: it can time out even while it waits, since it has no id yet with
-    /// which it could send heartbeats.
+    /// Whether the member is in its first rebalance. It cannot heartbeat yet, so it can time out
+    /// even while its join is parked.
     pub is_new: bool,
 }
 
-/// How long the first rebalance of an empty group still waits for more members.
+/// Tracks `group.initial.rebalance.delay.ms`: the first rebalance of an empty group waits for more
+/// members, in rounds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct InitialRebalanceDelay {
-    /// Of the wait that runs now.
+    /// The length of the current round.
     pub delay_ms: i32,
-    /// What may come after it.
+    /// The time available for further rounds.
     pub remaining_ms: i32,
-    /// A member came during this wait.
+    /// Whether a member joined during the current round, which earns another round.
     pub is_extended: bool,
 }
 
-/// A group that has members or may get them.
+/// A classic group that has members or pending members.
 #[derive(Debug, Clone)]
 pub struct ClassicGroup {
     pub id: GroupId,
@@ -55,15 +57,15 @@ pub struct ClassicGroup {
     pub leader: Option<MemberId>,
     pub state_timestamp_ms: Option<i64>,
     pub members: BTreeMap<MemberId, ClassicMember>,
-    /// Member ids of the static members.
+    /// The current member id of each static member.
     pub static_members: BTreeMap<InstanceId, MemberId>,
-    /// Ids handed out with MEMBER_ID_REQUIRED that have not joined with it yet.
+    /// Member ids issued with MEMBER_ID_REQUIRED whose clients have not rejoined yet.
     pub pending_join: BTreeSet<MemberId>,
-    /// Members of this generation that have not fetched their assignment.
+    /// Members of this generation that have not sent SyncGroup yet.
     pub pending_sync: BTreeSet<MemberId>,
-    /// Topics of all members; `None` where that is not known.
+    /// The union of the members' subscriptions, or `None` if it is unknown.
     pub subscribed_topics: Option<BTreeSet<TopicName>>,
-    /// In the first rebalance of an empty group.
+    /// Set only during the first rebalance of an empty group.
     pub initial_delay: Option<InitialRebalanceDelay>,
     /// How many members support each protocol.
     protocol_support: BTreeMap<Arc<str>, usize>,
@@ -71,7 +73,7 @@ pub struct ClassicGroup {
 }
 
 impl ClassicGroup {
-    /// The group that `metadata` tells of: stable with its members, or empty.
+    /// Restores a group from its record. It is `Stable` if it has members, otherwise `Empty`.
     pub fn from_metadata(id: GroupId, metadata: &GroupMetadata) -> Self {
         let mut group = Self {
             id,
@@ -98,14 +100,14 @@ impl ClassicGroup {
         group
     }
 
-    /// A group that nobody has heard of.
+    /// Creates an empty group that has no record yet.
     pub fn new(id: GroupId, now_ms: i64) -> Self {
         let state_timestamp_ms = Some(now_ms);
         Self::from_metadata(id, &GroupMetadata { state_timestamp_ms, ..GroupMetadata::default() })
     }
 
-    /// The group's record: what a coordinator that takes over will know. The members' metadata is
-    /// that of the chosen protocol.
+    /// Builds the group's record, from which the next coordinator restores it. Only the member
+    /// metadata for the selected protocol is stored.
     pub fn to_metadata(&self) -> GroupMetadata {
         let protocol = self.protocol_name.as_deref().unwrap_or_default();
         let members = self.members.values().map(|member| MemberMetadata {
@@ -128,7 +130,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Nothing that its record does not say: it need not be kept in memory.
+    /// Whether the group's record describes it completely, so that it can be unloaded.
     pub fn is_idle(&self) -> bool {
         self.state == ClassicGroupState::Empty && self.pending_join.is_empty()
     }
@@ -142,8 +144,7 @@ impl ClassicGroup {
         self.leader.as_deref() == Some(member_id)
     }
 
-    /// Adds a member with its ticket, if it waits; the first one leads and brings the protocol
-    /// type.
+    /// Adds a member, including its parked join if it has one. The first member becomes the leader.
     pub fn add_member(&mut self, member: ClassicMember) {
         if let Some(instance) = &member.group_instance_id {
             self.static_members.insert(instance.clone(), member.id.clone());
@@ -155,7 +156,7 @@ impl ClassicGroup {
         self.members.insert(member.id.clone(), member);
     }
 
-    /// Forgets a member, joined or pending; another one leads if it led.
+    /// Removes a member or a pending member. If it was the leader, another member takes over.
     pub fn remove_member(&mut self, member_id: &str) -> Option<ClassicMember> {
         let removed = self.members.remove(member_id);
         if let Some(member) = &removed {
@@ -173,20 +174,20 @@ impl ClassicGroup {
         removed
     }
 
-    fn update_protocol_support(&mut self, protocols: &[JoinProtocol], change: isize) {
-        // Members are counted, so one that names a protocol twice counts once.
+    fn update_protocol_support(&mut self, protocols: &[JoinProtocol], delta: isize) {
+        // A member that lists a protocol twice still counts once.
         let mut names = BTreeSet::new();
         for protocol in protocols.iter().filter(|protocol| names.insert(&protocol.name)) {
             let count = self.protocol_support.entry(protocol.name.clone()).or_default();
-            *count = count.saturating_add_signed(change);
+            *count = count.saturating_add_signed(delta);
             if *count == 0 {
                 self.protocol_support.remove(&protocol.name);
             }
         }
     }
 
-    /// A member joins again, with what it now says of itself.
-    /// - Returns the ticket of an earlier join that it no longer waits for.
+    /// Updates a rejoining member from `params` and parks its join under `ticket`. Returns the
+    /// ticket of an earlier join that this one supersedes.
     pub fn rejoin(
         &mut self,
         member_id: &str,
@@ -199,13 +200,13 @@ impl ClassicGroup {
         self.update_protocol_support(&protocols, 1);
         member.protocols = protocols;
         (member.session_timeout_ms, member.rebalance_timeout_ms) = timeouts_ms;
-        let before = member.awaiting_join.replace(ticket);
-        self.awaiting_join_count += usize::from(before.is_none());
+        let superseded = member.awaiting_join.replace(ticket);
+        self.awaiting_join_count += usize::from(superseded.is_none());
         self.members.insert(member.id.clone(), member);
-        before
+        superseded
     }
 
-    /// Takes the ticket of a member that waits for its generation.
+    /// Takes the ticket of the member's parked join, if it has one.
     pub fn take_join_ticket(&mut self, member_id: &str) -> Option<Ticket> {
         let ticket = self.members.get_mut(member_id)?.awaiting_join.take();
         self.awaiting_join_count -= usize::from(ticket.is_some());
@@ -220,13 +221,13 @@ impl ClassicGroup {
         self.awaiting_join_count == self.members.len() && self.pending_join.is_empty()
     }
 
-    /// The longest of the members', so that nobody is thrown out early.
+    /// The longest rebalance timeout among the members, so that none is removed early.
     pub fn rebalance_timeout_ms(&self) -> i32 {
         self.members.values().map(|member| member.rebalance_timeout_ms).fold(0, i32::max)
     }
 
-    /// Whether a joining member can be served: it speaks the group's protocol type, and at least
-    /// one protocol that every member has.
+    /// Whether a joining member is compatible: it must use the group's protocol type and list at
+    /// least one protocol that all members support.
     pub fn supports_protocols(&self, protocol_type: &str, protocols: &[JoinProtocol]) -> bool {
         if self.state == ClassicGroupState::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();
@@ -239,7 +240,8 @@ impl ClassicGroup {
         self.protocol_support.get(protocol).copied().unwrap_or(0) == self.members.len()
     }
 
-    /// Who is asking: by instance id first, so that a replaced static member learns of it.
+    /// Checks that the sender is a member. The instance id is checked first, so that a replaced
+    /// static member learns that it was fenced.
     pub fn validate_member(
         &self,
         member_id: &str,
@@ -268,8 +270,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Keeps the leader if it has joined, else takes another one that has.
-    /// - Returns false when nobody has.
+    /// Keeps the leader if it has rejoined, otherwise elects a member that has. Returns `false` if
+    /// no member has rejoined.
     pub fn elect_leader(&mut self) -> bool {
         let has_joined = |member: &ClassicMember| member.awaiting_join.is_some();
         let leader = self.leader.as_ref().and_then(|id| self.members.get(id));
@@ -277,17 +279,17 @@ impl ClassicGroup {
             None => false,
             Some(leader) if has_joined(leader) => true,
             Some(_) => {
-                let other = self.members.values().find(|member| has_joined(member));
-                let id = other.map(|member| member.id.clone());
-                let found = id.is_some();
+                let successor = self.members.values().find(|member| has_joined(member));
+                let id = successor.map(|member| member.id.clone());
+                let is_elected = id.is_some();
                 self.leader = id.or(self.leader.take());
-                found
+                is_elected
             }
         }
     }
 
-    /// Each member votes for the first of its protocols that all support; most votes win, and of
-    /// equals the one that Java's `HashMap` walks over first, as Kafka has it.
+    /// Selects the protocol by vote: each member votes for its first protocol that all members
+    /// support. Ties are broken by the iteration order of Java's `HashMap`, to match Kafka.
     pub fn select_protocol(&self) -> Option<Arc<str>> {
         let mut votes: Vec<(Arc<str>, usize)> = Vec::new();
         for member in self.members.values() {
@@ -302,7 +304,7 @@ impl ClassicGroup {
         votes.into_iter().next().map(|(name, _)| name)
     }
 
-    /// Counts the generation up: the members wait for their assignment, or the group is empty.
+    /// Increments the generation and moves to `CompletingRebalance`, or to `Empty` without members.
     pub fn start_next_generation(&mut self, now_ms: i64) {
         self.generation_id += 1;
         let is_empty = self.members.is_empty();
@@ -318,13 +320,13 @@ impl ClassicGroup {
         self.pending_sync.clear();
     }
 
-    /// Its members have come or changed by other ways than a rebalance.
+    /// Recomputes the subscribed topics after the members have changed outside a rebalance.
     pub fn refresh_subscribed_topics(&mut self) {
         self.subscribed_topics = self.compute_subscribed_topics();
     }
 
-    /// Topics of all members by their metadata; `None` if the group is no consumers' group or
-    /// one member's metadata cannot be read.
+    /// Returns `None` if the group does not use the consumer protocol or if any member's metadata
+    /// cannot be parsed.
     fn compute_subscribed_topics(&self) -> Option<BTreeSet<TopicName>> {
         if !self.uses_consumer_protocol() {
             return None;
@@ -333,20 +335,20 @@ impl ClassicGroup {
             return Some(BTreeSet::new());
         }
         let protocol = self.protocol_name.as_deref()?;
-        let mut all = BTreeSet::new();
+        let mut topics = BTreeSet::new();
         for member in self.members.values() {
-            all.extend(subscription::parse_topics(&member.metadata(protocol))?);
+            topics.extend(subscription::parse_topics(&member.metadata(protocol))?);
         }
-        Some(all)
+        Some(topics)
     }
 
-    /// Whether the members speak the consumer protocol.
+    /// Whether the protocol type is `consumer`, as opposed to `connect`, for example.
     pub fn uses_consumer_protocol(&self) -> bool {
         self.protocol_type.as_deref() == Some(subscription::CONSUMER_PROTOCOL_TYPE)
     }
 
-    /// Whether offsets of `topic` are in use. Where the topics are not known, a consumers' group
-    /// uses them all, another one none.
+    /// Whether the group uses the offsets of `topic`. If the subscriptions are unknown, a group of
+    /// consumers is assumed to use every topic and any other group none.
     pub fn is_subscribed(&self, topic: &str) -> bool {
         match &self.subscribed_topics {
             Some(topics) => topics.contains(topic),
@@ -354,7 +356,7 @@ impl ClassicGroup {
         }
     }
 
-    /// All members, as the leader needs them.
+    /// The member list for the leader's JoinGroup response.
     pub fn joined_members(&self) -> Vec<JoinedMember> {
         let protocol = self.protocol_name.as_deref().unwrap_or_default();
         let members = self.members.values().map(|member| JoinedMember {
@@ -367,30 +369,30 @@ impl ClassicGroup {
 }
 
 impl ClassicMember {
-    /// Of a member in the log only the chosen protocol is known.
-    fn from_metadata(from: &MemberMetadata, protocol: Arc<str>) -> Self {
+    /// Restores a member from the group's record, which stores only the selected protocol.
+    fn from_metadata(stored: &MemberMetadata, protocol: Arc<str>) -> Self {
         Self {
-            id: from.member_id.clone(),
-            group_instance_id: from.group_instance_id.clone(),
-            client_id: from.client_id.clone(),
-            client_host: from.client_host.clone(),
-            rebalance_timeout_ms: from.rebalance_timeout_ms,
-            session_timeout_ms: from.session_timeout_ms,
-            protocols: vec![JoinProtocol { name: protocol, metadata: from.subscription.clone() }],
-            assignment: from.assignment.clone(),
+            id: stored.member_id.clone(),
+            group_instance_id: stored.group_instance_id.clone(),
+            client_id: stored.client_id.clone(),
+            client_host: stored.client_host.clone(),
+            rebalance_timeout_ms: stored.rebalance_timeout_ms,
+            session_timeout_ms: stored.session_timeout_ms,
+            protocols: vec![JoinProtocol { name: protocol, metadata: stored.subscription.clone() }],
+            assignment: stored.assignment.clone(),
             awaiting_join: None,
             awaiting_sync: None,
             is_new: false,
         }
     }
 
-    /// What it says of itself for a protocol; empty if it does not have it.
+    /// The member's metadata for `protocol`; empty if the member does not support it.
     pub fn metadata(&self, protocol: &str) -> Bytes {
-        let found = self.protocols.iter().find(|p| *p.name == *protocol);
-        found.map(|p| p.metadata.clone()).unwrap_or_default()
+        let entry = self.protocols.iter().find(|p| *p.name == *protocol);
+        entry.map(|p| p.metadata.clone()).unwrap_or_default()
     }
 
-    /// Who waits for us need not send heartbeats, unless it is new.
+    /// A member with a parked join or sync does not have to heartbeat, unless it is new.
     pub fn is_exempt_from_heartbeats(&self) -> bool {
         !self.is_new && (self.awaiting_join.is_some() || self.awaiting_sync.is_some())
     }

@@ -1,4 +1,5 @@
-//! The machine: which request goes where, and what a decision works with.
+//! The [`Machine`] implementation for one partition of `__consumer_offsets`, with its inputs, soft
+//! state and effects.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,25 +29,25 @@ use crate::env::Instant;
 use crate::machine::{Context, Decision, JournalBatch, Machine, Position, ReplayEntry};
 use crate::metadata::Image;
 
-/// Due timers that one look handles; the rest follow at once.
+/// The maximum number of expired timers handled in one round; the next round follows immediately.
 const DUE_TIMERS_MAX: usize = 256;
 
-/// The broker's settings for groups.
+/// The broker's group settings.
 pub use crate::config::GroupKeys as GroupConfig;
 
-/// What decisions look at beside the groups; swapped while they are made.
+/// The inputs of a decision other than the machine's own state. They are updated concurrently.
 #[derive(Debug)]
 pub struct GroupWorld {
     pub config: Arc<ArcSwap<GroupConfig>>,
     pub image: ArcSwap<Image>,
-    /// End offset of the last image that brought new topics.
+    /// The end offset of the latest image that created a topic.
     pub last_topic_creation_offset: AtomicI64,
 }
 
 impl GroupWorld {
     pub fn new(config: Arc<ArcSwap<GroupConfig>>) -> Self {
-        let (image, topics_made_at) = (ArcSwap::default(), AtomicI64::new(0));
-        Self { config, image, last_topic_creation_offset: topics_made_at }
+        let (image, last_topic_creation_offset) = (ArcSwap::default(), AtomicI64::new(0));
+        Self { config, image, last_topic_creation_offset }
     }
 }
 
@@ -74,7 +75,7 @@ pub enum GroupRequest {
     TimerFired(GroupTimer, Instant),
 }
 
-/// How far a request has come whose records may not fit one batch.
+/// The progress of a deletion whose tombstones may need several batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeletionProgress {
     Partial,
@@ -99,12 +100,12 @@ pub enum GroupAnswer {
     List(Vec<GroupListing>),
 }
 
-/// What has happened, for those who count it, and what is to be done aside.
+/// A side effect of a decision, delivered after the commit: telemetry or background work.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GroupEffect {
     RebalanceStarted(RebalanceStart),
     RebalanceCompleted,
-    /// A consumer group's epoch went up; as in Kafka, not counted where a member went.
+    /// A consumer group's epoch was bumped. As in Kafka, bumps for removed members are not counted.
     ConsumerEpochBumped,
     OffsetsCommitted {
         count: usize,
@@ -115,20 +116,20 @@ pub enum GroupEffect {
     OffsetsExpired {
         count: usize,
     },
-    /// To be answered with [`GroupRequest::RegexesResolved`].
+    /// The coordinator must resolve these regular expressions and submit the result to the group.
     ResolveRegexes {
         group_id: GroupId,
         regexes: Vec<Arc<str>>,
     },
 }
 
-/// What a failover loses: members of a rebalance under way, who waits for it, and all deadlines.
+/// The state that a failover loses: rebalances in progress, parked requests and all timers.
 #[derive(Debug, Default)]
 pub struct GroupSoftState {
     pub(super) classic_groups: BTreeMap<GroupId, Box<ClassicGroup>>,
     pub(super) timers: GroupTimers,
     pub(super) topic_watches: TopicWatches,
-    /// Where the running search for expired offsets goes on.
+    /// The group at which the current expiry scan resumes.
     pub(super) expiry_cursor: Option<GroupId>,
 }
 
@@ -142,16 +143,17 @@ impl Machine for GroupMachine {
     type Effect = GroupEffect;
     type SoftState = GroupSoftState;
 
-    /// Members of the last finished generations get a whole session timeout to be heard of.
+    /// Rebuilds the soft state. Every stored member gets a full session timeout to reach the new
+    /// coordinator.
     fn on_elected(&self, cx: &GroupContext<'_>) -> (GroupSoftState, Decision<Self>) {
         let mut soft = GroupSoftState::default();
-        let mut turn = GroupDecider::new(self, &mut soft.timers, &mut soft.topic_watches, cx);
-        turn.arm_expiry_timer();
-        for (id, kept) in self.groups_from(GroupId::default()) {
-            let metadata = match kept {
+        let mut decider = GroupDecider::new(self, &mut soft.timers, &mut soft.topic_watches, cx);
+        decider.arm_expiry_timer();
+        for (id, stored) in self.groups_from(GroupId::default()) {
+            let metadata = match stored {
                 StoredGroup::Classic(metadata) => metadata,
                 StoredGroup::Consumer(group) => {
-                    turn.arm_consumer_group_timers(id, group);
+                    decider.arm_consumer_group_timers(id, group);
                     continue;
                 }
                 StoredGroup::Unsupported(_) => continue,
@@ -160,14 +162,14 @@ impl Machine for GroupMachine {
                 continue;
             }
             let mut group = Box::new(ClassicGroup::from_metadata(id.clone(), metadata));
-            turn.renew_all_sessions(&group);
-            if group.members.len() > turn.classic_size_max() {
-                // The limit was lowered: whoever rejoins first stays.
-                turn.prepare_rebalance(&mut group, RebalanceReason::GroupTooLarge.into());
+            decider.renew_all_sessions(&group);
+            if group.members.len() > decider.classic_size_max() {
+                // `group.max.size` was lowered. The members that rejoin first stay.
+                decider.prepare_rebalance(&mut group, RebalanceReason::GroupTooLarge.into());
             }
             soft.classic_groups.insert(id.clone(), group);
         }
-        let decision = turn.decision;
+        let decision = decider.decision;
         (soft, decision)
     }
 
@@ -180,38 +182,40 @@ impl Machine for GroupMachine {
         let GroupSoftState {
             classic_groups: groups,
             timers,
-            topic_watches: watches,
+            topic_watches,
             expiry_cursor: expiry_from,
         } = soft;
-        let mut turn = GroupDecider::new(self, timers, watches, cx);
+        let mut decider = GroupDecider::new(self, timers, topic_watches, cx);
         match request {
-            GroupRequest::Join(ask) => turn.decide_join(groups, ask),
-            GroupRequest::Sync(ask) => turn.decide_sync(groups, ask),
-            GroupRequest::Heartbeat(ask) => turn.decide_heartbeat(groups, &ask),
-            GroupRequest::ConsumerHeartbeat(ask) => turn.decide_consumer_heartbeat(groups, &ask),
-            GroupRequest::RegexesResolved(id, resolved) => {
-                turn.store_resolved_regexes(groups, &id, resolved);
+            GroupRequest::Join(params) => decider.decide_join(groups, params),
+            GroupRequest::Sync(params) => decider.decide_sync(groups, params),
+            GroupRequest::Heartbeat(params) => decider.decide_heartbeat(groups, &params),
+            GroupRequest::ConsumerHeartbeat(params) => {
+                decider.decide_consumer_heartbeat(groups, &params)
             }
-            GroupRequest::DescribeConsumer(id) => turn.decide_describe_consumer(&id),
-            GroupRequest::Leave(ask) => turn.decide_leave(groups, ask),
-            GroupRequest::Commit(ask) => turn.decide_commit(groups, ask),
-            GroupRequest::EndTransaction(end) => turn.decide_end_transaction(end),
-            GroupRequest::DeleteOffsets(ask) => turn.decide_delete_offsets(groups, ask),
-            GroupRequest::Delete(group_id) => turn.decide_delete(groups, &group_id),
-            GroupRequest::TopicsDeleted(topics) => turn.decide_topics_deleted(topics),
-            GroupRequest::Describe(id) => turn.decide_describe(groups, &id),
-            GroupRequest::List(filter) => turn.decide_list(groups, &filter),
+            GroupRequest::RegexesResolved(id, resolved) => {
+                decider.store_resolved_regexes(groups, &id, resolved);
+            }
+            GroupRequest::DescribeConsumer(id) => decider.decide_describe_consumer(&id),
+            GroupRequest::Leave(params) => decider.decide_leave(groups, params),
+            GroupRequest::Commit(params) => decider.decide_commit(groups, params),
+            GroupRequest::EndTransaction(end) => decider.decide_end_transaction(end),
+            GroupRequest::DeleteOffsets(params) => decider.decide_delete_offsets(groups, params),
+            GroupRequest::Delete(group_id) => decider.decide_delete(groups, &group_id),
+            GroupRequest::TopicsDeleted(topics) => decider.decide_topics_deleted(topics),
+            GroupRequest::Describe(id) => decider.decide_describe(groups, &id),
+            GroupRequest::List(filter) => decider.decide_list(groups, &filter),
             GroupRequest::TimerFired(timer, at) => {
-                if turn.timers.fire(&timer, at) {
+                if decider.timers.fire(&timer, at) {
                     if timer == GroupTimer::OffsetExpiry {
-                        turn.expire_offsets(groups, expiry_from);
+                        decider.expire_offsets(groups, expiry_from);
                     } else {
-                        turn.handle_group_timer(groups, timer);
+                        decider.handle_group_timer(groups, timer);
                     }
                 }
             }
         }
-        turn.decision
+        decider.decision
     }
 
     fn replay(&mut self, entry: ReplayEntry<&GroupRecord>, at: Position) {
@@ -223,8 +227,8 @@ impl Machine for GroupMachine {
         soft: &mut GroupSoftState,
         cx: &GroupContext<'_>,
     ) -> Vec<GroupRequest> {
-        let passed = soft.timers.expired(cx.now, DUE_TIMERS_MAX).into_iter();
-        passed.map(|(timer, at)| GroupRequest::TimerFired(timer, at)).collect()
+        let expired = soft.timers.expired(cx.now, DUE_TIMERS_MAX).into_iter();
+        expired.map(|(timer, at)| GroupRequest::TimerFired(timer, at)).collect()
     }
 
     fn next_deadline(&self, soft: &GroupSoftState) -> Option<Instant> {
@@ -232,10 +236,10 @@ impl Machine for GroupMachine {
     }
 }
 
-/// The live groups of a partition.
+/// The classic groups of a shard that are loaded into memory.
 pub(super) type ClassicGroups = BTreeMap<GroupId, Box<ClassicGroup>>;
 
-/// One decision in the making.
+/// Builds one [`Decision`]. Its methods are spread over the files that implement each request.
 pub(super) struct GroupDecider<'a> {
     pub state: &'a GroupMachine,
     pub timers: &'a mut GroupTimers,
@@ -245,7 +249,7 @@ pub(super) struct GroupDecider<'a> {
     pub last_topic_creation_offset: Offset,
     pub cx: &'a GroupContext<'a>,
     pub decision: Decision<GroupMachine>,
-    /// Upper bound of the batch that the decision's records make.
+    /// An upper bound on the size of the batch that holds the decision's records.
     batch_bytes: usize,
 }
 
@@ -253,13 +257,13 @@ impl<'a> GroupDecider<'a> {
     fn new(
         state: &'a GroupMachine,
         timers: &'a mut GroupTimers,
-        watches: &'a mut TopicWatches,
+        topic_watches: &'a mut TopicWatches,
         cx: &'a GroupContext<'a>,
     ) -> Self {
         Self {
             state,
             timers,
-            topic_watches: watches,
+            topic_watches,
             config: cx.inputs.config.load_full(),
             image: cx.inputs.image.load_full(),
             last_topic_creation_offset: cx
@@ -272,19 +276,19 @@ impl<'a> GroupDecider<'a> {
         }
     }
 
-    /// `group.max.size`.
+    /// The value of `group.max.size`.
     pub fn classic_size_max(&self) -> usize {
         usize::try_from(self.config.max_size).unwrap_or(0)
     }
 
-    /// The next search for expired offsets.
+    /// Schedules the next scan for expired offsets.
     pub fn arm_expiry_timer(&mut self) {
         let interval_ms = self.config.offsets_retention_check_interval_ms;
         let interval = Duration::from_millis(u64::try_from(interval_ms).unwrap_or(0));
         self.timers.arm(GroupTimer::OffsetExpiry, self.cx.now + interval);
     }
 
-    /// The group in memory, brought there from its record if it has one.
+    /// Returns the classic group, loading it from its record if it is not in memory.
     pub fn load_classic_group<'g>(
         &self,
         groups: &'g mut ClassicGroups,
@@ -297,28 +301,28 @@ impl<'a> GroupDecider<'a> {
         groups.get_mut(id).map(|group| &mut **group)
     }
 
-    /// Forgets the group if its record says all there is to know.
+    /// Drops the group from memory if its record describes it completely.
     pub fn unload_if_idle(&self, groups: &mut ClassicGroups, id: &GroupId) {
         if groups.get(id).is_some_and(|group| group.is_idle()) {
             groups.remove(id);
         }
     }
 
-    /// Answers the one who asks.
+    /// Responds to the request that is being decided.
     pub fn respond(&mut self, answer: GroupAnswer) {
         self.decision.responses.push((self.cx.ticket, answer));
     }
 
-    /// Adds a small record that always fits.
+    /// Adds a record without a size check. Use it only for small records.
     pub fn add_record(&mut self, record: GroupRecord) {
         self.batch_bytes += record.size_bytes_max();
         self.decision.records.push(record);
     }
 
-    /// Adds records if they still fit this decision's batch.
+    /// Adds all of `records` if they fit in this decision's batch.
     ///
     /// # Errors
-    /// [`GroupError::TooLarge`]: nothing was added.
+    /// [`GroupError::TooLarge`] if they do not; nothing is added.
     pub fn try_add_records(&mut self, records: Vec<GroupRecord>) -> Result<(), GroupError> {
         let bytes_max = self.cx.batch_bytes_max;
         let added: usize = records.iter().map(GroupRecord::size_bytes_max).sum();
@@ -331,10 +335,10 @@ impl<'a> GroupDecider<'a> {
         Ok(())
     }
 
-    /// As many of `records` as still fit this decision's batch; says whether some are left.
+    /// Adds as many of `records` as fit in this decision's batch, and returns whether any remain.
     ///
     /// # Errors
-    /// [`GroupError::TooLarge`]: there is one that fits no batch at all.
+    /// [`GroupError::TooLarge`] if a record does not even fit in an empty batch.
     pub fn add_records_that_fit(
         &mut self,
         records: impl IntoIterator<Item = GroupRecord>,
@@ -344,9 +348,9 @@ impl<'a> GroupDecider<'a> {
             let bytes = self.batch_bytes + record.size_bytes_max();
             let count = self.decision.records.len() + 1;
             if bytes > bytes_max || count > Decision::<GroupMachine>::RECORDS_MAX {
-                let has_some = !self.decision.records.is_empty();
+                let has_records = !self.decision.records.is_empty();
                 let too_large = GroupError::TooLarge { bytes, bytes_max };
-                return if has_some { Ok(DeletionProgress::Partial) } else { Err(too_large) };
+                return if has_records { Ok(DeletionProgress::Partial) } else { Err(too_large) };
             }
             self.add_record(record);
         }

@@ -1,5 +1,5 @@
-//! The coordinator's offset requests: topics are checked against the image, those that are there
-//! go to the group's machine.
+//! The offset methods of [`GroupCoordinator`]. They resolve topics against the metadata image,
+//! reject unknown partitions and pass the rest on to the group's shard.
 
 use std::future::ready;
 
@@ -19,79 +19,81 @@ use crate::coordinator::txn::TxnCoordinatorError;
 use crate::metadata::Image;
 
 impl GroupCoordinator {
-    /// OffsetCommit: an outcome for each partition; topics that are not there come first, as Kafka
-    /// has it. What the group itself refuses, it refuses for every partition that is there.
-    pub async fn commit_offsets(&self, ask: OffsetCommitParams) -> Vec<OffsetTopicResult> {
-        self.report_commits(self.resolve_and_commit(ask, ready(Ok(None))).await)
+    /// Handles OffsetCommit. Returns one result per partition, with unknown topics first, as in
+    /// Kafka. A group-level error is reported for every partition that exists.
+    pub async fn commit_offsets(&self, params: OffsetCommitParams) -> Vec<OffsetTopicResult> {
+        self.report_commits(self.resolve_and_commit(params, ready(Ok(None))).await)
     }
 
-    /// TxnOffsetCommit, answered as [`Self::commit_offsets`]. What is committed counts once its
-    /// transaction has ended.
-    /// - `admitted`: awaited unless no partition is there.
+    /// Handles TxnOffsetCommit, with results as for [`Self::commit_offsets`]. The offsets become
+    /// visible when the transaction commits. `admission` is the transaction coordinator's approval;
+    /// it is not awaited if none of the partitions exists.
     pub async fn commit_in_transaction(
         &self,
-        ask: OffsetCommitParams,
-        admitted: impl Future<Output = Result<OffsetTransaction, TxnCoordinatorError>> + Send,
+        params: OffsetCommitParams,
+        admission: impl Future<Output = Result<OffsetTransaction, TxnCoordinatorError>> + Send,
     ) -> Vec<OffsetTopicResult> {
-        let group_id = ask.group_id.clone();
-        let admitted = async move {
+        let group_id = params.group_id.clone();
+        let admission = async move {
             validate_group_id(&group_id)?;
-            Ok(Some(admitted.await?))
+            Ok(Some(admission.await?))
         };
-        self.report_commits(self.resolve_and_commit(ask, admitted).await)
+        self.report_commits(self.resolve_and_commit(params, admission).await)
     }
 
     async fn resolve_and_commit(
         &self,
-        mut ask: OffsetCommitParams,
+        mut params: OffsetCommitParams,
         transaction: impl Future<Output = Result<Option<OffsetTransaction>, GroupError>> + Send,
     ) -> Vec<OffsetTopicResult> {
         let image = self.image();
-        let mut outcomes = Vec::new();
-        let mut known = Vec::with_capacity(ask.topics.len());
-        for topic in std::mem::take(&mut ask.topics) {
-            match split_off_unknown_partitions(&image, topic, ask.by_topic_id) {
-                Ok((is_there, None)) => known.push(is_there),
-                Ok((is_there, Some(unknown))) => {
-                    outcomes.push(unknown);
-                    known.extend(Some(is_there).filter(|topic| !topic.partitions.is_empty()));
+        let mut rejected = Vec::new();
+        let mut known = Vec::with_capacity(params.topics.len());
+        for topic in std::mem::take(&mut params.topics) {
+            match split_off_unknown_partitions(&image, topic, params.by_topic_id) {
+                Ok((existing, None)) => known.push(existing),
+                Ok((existing, Some(unknown))) => {
+                    rejected.push(unknown);
+                    known.extend(Some(existing).filter(|topic| !topic.partitions.is_empty()));
                 }
-                Err(unknown) => outcomes.push(unknown),
+                Err(unknown) => rejected.push(unknown),
             }
         }
         if known.is_empty() {
-            return merge_results(outcomes, Vec::new());
+            return merge_results(rejected, Vec::new());
         }
-        ask.topics = known;
-        let sent: Vec<(TopicId, TopicName, Vec<i32>)> =
-            ask.topics.iter().map(topic_partitions).collect();
+        params.topics = known;
+        let requested: Vec<(TopicId, TopicName, Vec<i32>)> =
+            params.topics.iter().map(topic_partitions).collect();
         let committed = match transaction.await {
-            Ok(transaction) => self.submit_commit(OffsetCommitParams { transaction, ..ask }).await,
+            Ok(transaction) => {
+                self.submit_commit(OffsetCommitParams { transaction, ..params }).await
+            }
             Err(error) => Err(error),
         };
         let committed = committed.unwrap_or_else(|error| {
-            let refuse = |(id, name, partitions)| reject_partitions(id, name, partitions, &error);
-            sent.into_iter().map(refuse).collect()
+            let reject = |(id, name, partitions)| reject_partitions(id, name, partitions, &error);
+            requested.into_iter().map(reject).collect()
         });
-        merge_results(outcomes, committed)
+        merge_results(rejected, committed)
     }
 
     async fn submit_commit(
         &self,
-        ask: OffsetCommitParams,
+        params: OffsetCommitParams,
     ) -> Result<Vec<OffsetTopicResult>, GroupError> {
-        self.check_memory(&ask.group_id, |groups| adds_offsets(groups, &ask))?;
-        match self.submit(&ask.group_id.clone(), GroupRequest::Commit(ask)).await? {
-            GroupAnswer::Commit(outcome) => outcome,
+        self.check_memory(&params.group_id, |machine| adds_offsets(machine, &params))?;
+        match self.submit(&params.group_id.clone(), GroupRequest::Commit(params)).await? {
+            GroupAnswer::Commit(result) => result,
             other => mismatched(&other),
         }
     }
 
-    /// Writes the end of a transaction into a partition of `__consumer_offsets` before this
-    /// returns; it is committed when the future is done.
+    /// Appends a transaction marker to a partition of `__consumer_offsets`. The append happens
+    /// before this returns; the future resolves when it is committed.
     ///
     /// # Errors
-    /// [`NotNow`]: tried again it may succeed; [`GroupError::Producer`]: it never will.
+    /// [`GroupError::Retriable`] if a retry may succeed, [`GroupError::Producer`] if it never will.
     pub fn end_transaction(
         &self,
         partition: i32,
@@ -106,45 +108,46 @@ impl GroupCoordinator {
         }
     }
 
-    /// OffsetFetch for one group: an entry for each partition asked for, unknown topic ids last.
+    /// Handles OffsetFetch for one group. Returns one entry per requested partition, with unknown
+    /// topic ids last.
     pub async fn fetch_offsets(
         &self,
-        ask: OffsetFetchParams,
+        params: OffsetFetchParams,
     ) -> Result<Vec<FetchedTopicOffsets>, GroupError> {
         let image = self.image();
-        let (mut asked, mut unknown) = (None, Vec::new());
-        if let Some(topics) = ask.topics {
+        let (mut requested, mut unknown) = (None, Vec::new());
+        if let Some(topics) = params.topics {
             let mut known = Vec::with_capacity(topics.len());
             for topic in topics {
-                match resolve_topic_name(&image, topic.id, &topic.name, ask.by_topic_id) {
+                match resolve_topic_name(&image, topic.id, &topic.name, params.by_topic_id) {
                     Some(name) => known.push(OffsetFetchTopic { name, ..topic }),
                     None => unknown.push(reject_unknown_topic_id(topic)),
                 }
             }
-            asked = Some(known);
+            requested = Some(known);
         }
-        let shard = self.shard_for_group(&ask.group_id)?;
-        let fetch = shard.read(|groups| {
-            if let Some(group) = groups.consumer_group(&ask.group_id) {
+        let shard = self.shard_for_group(&params.group_id)?;
+        let fetch = shard.read(|machine| {
+            if let Some(group) = machine.consumer_group(&params.group_id) {
                 group.validate_offset_fetch(
-                    &ask.group_id,
-                    ask.member_id.as_ref(),
-                    ask.member_epoch,
+                    &params.group_id,
+                    params.member_id.as_ref(),
+                    params.member_epoch,
                 )?;
             }
-            Ok(groups.fetch_offsets(&ask.group_id, asked.as_deref(), ask.require_stable))
+            Ok(machine.fetch_offsets(&params.group_id, requested.as_deref(), params.require_stable))
         });
         let fetched: Result<_, GroupError> =
             fetch.await.map_err(|error| match to_group_error(&error) {
-                // Consumers before 3.9 do not know the other code here and would give up.
+                // Consumers before 3.9 treat COORDINATOR_NOT_AVAILABLE as fatal here.
                 GroupError::Retriable(RetriableGroupError::NotAvailable) => {
                     RetriableGroupError::NotCoordinator.into()
                 }
                 error => error,
             })?;
         let mut fetched = fetched?;
-        if ask.by_topic_id && asked.is_none() {
-            // What has no id cannot be said.
+        if params.by_topic_id && requested.is_none() {
+            // The response identifies topics by id, so topics without one are omitted.
             fetched.retain_mut(|topic| {
                 topic.id = image.topics().id(&topic.name).unwrap_or(TopicId::NONE);
                 topic.id != TopicId::NONE
@@ -154,43 +157,48 @@ impl GroupCoordinator {
         Ok(fetched)
     }
 
-    /// OffsetDelete: an outcome for each partition; those that are not there come first.
+    /// Handles OffsetDelete. Returns one result per partition, with unknown partitions first.
     pub async fn delete_offsets(
         &self,
-        mut ask: OffsetDeleteParams,
+        mut params: OffsetDeleteParams,
     ) -> Result<Vec<OffsetTopicResult>, GroupError> {
-        validate_group_id(&ask.group_id)?;
+        validate_group_id(&params.group_id)?;
         let image = self.image();
-        let (mut outcomes, mut known) = (Vec::new(), Vec::new());
-        for (name, partitions) in std::mem::take(&mut ask.topics) {
+        let (mut rejected, mut known) = (Vec::new(), Vec::new());
+        for (name, partitions) in std::mem::take(&mut params.topics) {
             let topic = image.topic(&name);
-            let is_there = |index: &i32| topic.is_some_and(|t| t.partition(*index).is_some());
-            let (there, missing): (Vec<i32>, Vec<i32>) = partitions.into_iter().partition(is_there);
+            let exists = |index: &i32| topic.is_some_and(|t| t.partition(*index).is_some());
+            let (existing, missing): (Vec<i32>, Vec<i32>) =
+                partitions.into_iter().partition(exists);
             if !missing.is_empty() {
                 let error = GroupClientError::UnknownTopicOrPartition.into();
-                outcomes.push(reject_partitions(TopicId::NONE, name.clone(), missing, &error));
+                rejected.push(reject_partitions(TopicId::NONE, name.clone(), missing, &error));
             }
-            if !there.is_empty() {
-                known.push((name, there));
+            if !existing.is_empty() {
+                known.push((name, existing));
             }
         }
-        ask.topics = known;
-        match self.submit(&ask.group_id.clone(), GroupRequest::DeleteOffsets(ask)).await? {
-            GroupAnswer::DeleteOffsets(deleted) => Ok(merge_results(outcomes, deleted?)),
+        params.topics = known;
+        match self.submit(&params.group_id.clone(), GroupRequest::DeleteOffsets(params)).await? {
+            GroupAnswer::DeleteOffsets(deleted) => Ok(merge_results(rejected, deleted?)),
             other => mismatched(&other),
         }
     }
 }
 
-/// Whether the commit names a partition for which its group has no offset yet.
-fn adds_offsets(groups: &GroupMachine, ask: &OffsetCommitParams) -> bool {
-    ask.topics.iter().any(|topic| {
-        let key = |partition| OffsetKey::new(ask.group_id.clone(), topic.name.clone(), partition);
-        topic.partitions.iter().any(|sent| groups.committed_offset(&key(sent.partition)).is_none())
+/// Whether the commit includes a partition for which the group has no offset yet.
+fn adds_offsets(machine: &GroupMachine, params: &OffsetCommitParams) -> bool {
+    params.topics.iter().any(|topic| {
+        let key =
+            |partition| OffsetKey::new(params.group_id.clone(), topic.name.clone(), partition);
+        topic
+            .partitions
+            .iter()
+            .any(|commit| machine.committed_offset(&key(commit.partition)).is_none())
     })
 }
 
-/// The name of a topic that was asked for by id or by name; `None` for an id that no topic has.
+/// Returns the name of a topic requested by id or by name, or `None` for an unknown id.
 fn resolve_topic_name(
     image: &Image,
     id: TopicId,
@@ -203,36 +211,39 @@ fn resolve_topic_name(
     image.topics().by_id(id).map(|topic| topic.name.clone())
 }
 
-/// Parts the partitions that are there from those that are not. An error: none is.
+/// Splits `topic` into the partitions that exist and the errors for those that do not. Returns
+/// `Err` if the topic itself is unknown.
 fn split_off_unknown_partitions(
     image: &Image,
     topic: OffsetCommitTopic,
     by_id: bool,
 ) -> Result<(OffsetCommitTopic, Option<OffsetTopicResult>), OffsetTopicResult> {
-    let (id, _, all) = topic_partitions(&topic);
+    let (id, _, indexes) = topic_partitions(&topic);
     let Some(name) = resolve_topic_name(image, id, &topic.name, by_id) else {
         return Err(reject_partitions(
             id,
             topic.name,
-            all,
+            indexes,
             &GroupClientError::UnknownTopicId(id).into(),
         ));
     };
     let error = GroupClientError::UnknownTopicOrPartition.into();
-    let Some(found) = image.topic(&name) else {
-        return Err(reject_partitions(id, name, all, &error));
+    let Some(image_topic) = image.topic(&name) else {
+        return Err(reject_partitions(id, name, indexes, &error));
     };
-    let (there, missing): (Vec<_>, Vec<_>) =
-        topic.partitions.into_iter().partition(|sent| found.partition(sent.partition).is_some());
-    let missing: Vec<i32> = missing.iter().map(|sent| sent.partition).collect();
+    let (existing, missing): (Vec<_>, Vec<_>) = topic
+        .partitions
+        .into_iter()
+        .partition(|commit| image_topic.partition(commit.partition).is_some());
+    let missing: Vec<i32> = missing.iter().map(|commit| commit.partition).collect();
     let unknown =
         (!missing.is_empty()).then(|| reject_partitions(id, name.clone(), missing, &error));
-    // Kafka 4.4 keeps the id with an offset that is committed by name, too.
-    Ok((OffsetCommitTopic { id: found.id, name, partitions: there }, unknown))
+    // Kafka 4.4 stores the topic id even if the offset was committed by name.
+    Ok((OffsetCommitTopic { id: image_topic.id, name, partitions: existing }, unknown))
 }
 
 fn topic_partitions(topic: &OffsetCommitTopic) -> (TopicId, TopicName, Vec<i32>) {
-    let partitions = topic.partitions.iter().map(|sent| sent.partition).collect();
+    let partitions = topic.partitions.iter().map(|commit| commit.partition).collect();
     (topic.id, topic.name.clone(), partitions)
 }
 
@@ -242,8 +253,8 @@ fn reject_partitions(
     partitions: Vec<i32>,
     error: &GroupError,
 ) -> OffsetTopicResult {
-    let refuse = |partition| (partition, Err(error.clone()));
-    OffsetTopicResult { id, name, partitions: partitions.into_iter().map(refuse).collect() }
+    let reject = |partition| (partition, Err(error.clone()));
+    OffsetTopicResult { id, name, partitions: partitions.into_iter().map(reject).collect() }
 }
 
 fn reject_unknown_topic_id(topic: OffsetFetchTopic) -> FetchedTopicOffsets {
@@ -254,21 +265,21 @@ fn reject_unknown_topic_id(topic: OffsetFetchTopic) -> FetchedTopicOffsets {
     FetchedTopicOffsets { id: topic.id, partitions: partitions.collect(), name: topic.name }
 }
 
-/// One entry for each topic, with its refused partitions first. Where none was refused Kafka leaves
-/// the entries as they were asked for, even two of the same topic.
+/// Merges the results into one entry per topic, with rejected partitions first. If nothing was
+/// rejected, the entries stay as requested, including duplicate topics, as in Kafka.
 fn merge_results(
-    refused: Vec<OffsetTopicResult>,
+    rejected: Vec<OffsetTopicResult>,
     decided: Vec<OffsetTopicResult>,
 ) -> Vec<OffsetTopicResult> {
-    if refused.is_empty() {
+    if rejected.is_empty() {
         return decided;
     }
     let mut merged: IndexMap<_, OffsetTopicResult> = IndexMap::new();
-    for outcome in refused.into_iter().chain(decided) {
-        // An id that no topic has comes without a name.
-        match merged.entry((outcome.name.clone(), outcome.name.is_empty().then_some(outcome.id))) {
-            Entry::Occupied(topic) => topic.into_mut().partitions.extend(outcome.partitions),
-            Entry::Vacant(place) => _ = place.insert(outcome),
+    for result in rejected.into_iter().chain(decided) {
+        // Entries for unknown topic ids have no name, so they are keyed by id.
+        match merged.entry((result.name.clone(), result.name.is_empty().then_some(result.id))) {
+            Entry::Occupied(topic) => topic.into_mut().partitions.extend(result.partitions),
+            Entry::Vacant(entry) => _ = entry.insert(result),
         }
     }
     merged.into_values().collect()

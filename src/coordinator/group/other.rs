@@ -1,5 +1,5 @@
-//! Share and streams groups: nothing here works with them yet, but what Kafka wrote of them stays,
-//! their offsets too, until somebody deletes them.
+//! Share and streams groups. Ottla does not serve them yet, but it retains the records and offsets
+//! that Kafka wrote for them until the group is deleted.
 
 use bytes::Bytes;
 use imbl::OrdSet;
@@ -8,7 +8,7 @@ use super::record::GroupRecord;
 use super::types::GroupId;
 use crate::protocol::records::group::{UnsupportedGroupRecord, UnsupportedGroupType};
 
-/// A group by the keys of its records.
+/// A share or streams group, tracked only by the keys of its records.
 #[derive(Debug, Clone)]
 pub struct UnsupportedGroup {
     kind: UnsupportedGroupType,
@@ -20,7 +20,7 @@ impl UnsupportedGroup {
         Self { kind, keys: OrdSet::new() }
     }
 
-    /// Takes in one of its records; says whether the group is still there.
+    /// Applies one of the group's records. Returns whether the group still exists.
     pub fn apply(&mut self, record: &UnsupportedGroupRecord) -> bool {
         match record.value {
             Some(_) => self.keys.insert(record.key.clone()),
@@ -29,7 +29,7 @@ impl UnsupportedGroup {
         !self.keys.is_empty()
     }
 
-    /// Kafka's name of the kind.
+    /// Kafka's name for the group type.
     pub fn type_name(&self) -> &'static str {
         match self.kind {
             UnsupportedGroupType::Share => "share",
@@ -37,13 +37,13 @@ impl UnsupportedGroup {
         }
     }
 
-    /// Whether a classic member may take the group over, with its offsets: as in Kafka, where a
-    /// streams group has no members.
+    /// Whether a classic group may replace this group and inherit its offsets. Kafka allows that
+    /// for an empty streams group.
     pub fn is_replaceable_by_classic(&self) -> bool {
         self.kind == UnsupportedGroupType::Streams
     }
 
-    /// What ends the group.
+    /// The tombstones that delete the group.
     pub fn tombstones(&self, group_id: &GroupId) -> impl Iterator<Item = GroupRecord> {
         let (kind, group_id) = (self.kind, group_id.clone());
         let tombstone = move |key: Bytes| {

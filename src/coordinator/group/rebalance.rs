@@ -1,4 +1,4 @@
-//! The rebalance itself: from "members are to join again" to "everybody knows the generation".
+//! The state transitions of a classic rebalance, and the join, sync and session timeouts.
 
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
 use super::events::{RebalanceCause, RebalanceReason, RebalanceStart};
@@ -12,7 +12,7 @@ use super::types::{
 use crate::machine::Ticket;
 
 impl GroupDecider<'_> {
-    /// Starts a rebalance where one can start, else looks whether the running one is complete.
+    /// Starts a rebalance or, if one is being prepared, checks whether its join phase is complete.
     pub fn prepare_or_complete_rebalance(
         &mut self,
         group: &mut ClassicGroup,
@@ -25,7 +25,8 @@ impl GroupDecider<'_> {
         }
     }
 
-    /// The first rebalance of an empty group only ends by its delay.
+    /// Ends the join phase if all members have joined. The first rebalance of an empty group always
+    /// waits for its initial delay instead.
     pub fn complete_if_all_joined(&mut self, group: &mut ClassicGroup) {
         let is_preparing = group.state == ClassicGroupState::PreparingRebalance;
         if is_preparing && group.initial_delay.is_none() && group.have_all_members_joined() {
@@ -33,7 +34,7 @@ impl GroupDecider<'_> {
         }
     }
 
-    /// Everybody is to join again. Who waits for an assignment is told so.
+    /// Moves to `PreparingRebalance`, in which all members must rejoin. Parked syncs are rejected.
     pub fn prepare_rebalance(&mut self, group: &mut ClassicGroup, cause: RebalanceCause) {
         let (group_id, epoch) = (group.id.clone(), group.generation_id.wrapping_add(1));
         let rebalance = RebalanceStart { group_id, protocol: CLASSIC_TYPE, epoch, cause };
@@ -58,13 +59,13 @@ impl GroupDecider<'_> {
         }
     }
 
-    /// Time to join is over.
+    /// Extends the initial delay if a member joined during it; otherwise ends the join phase.
     fn handle_join_timeout(&mut self, group: &mut ClassicGroup) {
         match &mut group.initial_delay {
             Some(initial) if initial.is_extended && initial.remaining_ms != 0 => {
                 initial.is_extended = false;
-                let longest = self.config.initial_rebalance_delay_ms;
-                let next_ms = longest.min(initial.remaining_ms);
+                let delay_max_ms = self.config.initial_rebalance_delay_ms;
+                let next_ms = delay_max_ms.min(initial.remaining_ms);
                 initial.remaining_ms = (initial.remaining_ms - initial.delay_ms).max(0);
                 initial.delay_ms = next_ms;
                 self.arm_join_timer(group, next_ms);
@@ -73,20 +74,22 @@ impl GroupDecider<'_> {
         }
     }
 
-    /// The next generation: dynamic members that have not joined are gone, the others hear of it.
+    /// Ends the join phase: removes dynamic members that have not rejoined, starts the next
+    /// generation and responds to all parked joins.
     pub fn complete_join(&mut self, group: &mut ClassicGroup) {
         self.timers.cancel(&GroupTimer::Join(group.id.clone()));
-        let is_gone = |member: &&ClassicMember| {
+        let is_absent = |member: &&ClassicMember| {
             member.awaiting_join.is_none() && member.group_instance_id.is_none()
         };
-        let gone: Vec<MemberId> =
-            group.members.values().filter(is_gone).map(|member| member.id.clone()).collect();
-        for member_id in &gone {
+        let absent: Vec<MemberId> =
+            group.members.values().filter(is_absent).map(|member| member.id.clone()).collect();
+        for member_id in &absent {
             group.remove_member(member_id);
             self.cancel_session_timer(group, member_id);
         }
         if !group.elect_leader() && !group.members.is_empty() {
-            // Static members only, and none is back: their sessions decide.
+            // Only static members remain and none has rejoined. Wait until one does or their
+            // sessions expire.
             self.arm_join_timer(group, group.rebalance_timeout_ms());
             return;
         }
@@ -111,7 +114,7 @@ impl GroupDecider<'_> {
         self.timers.arm(GroupTimer::Sync(group.id.clone()), self.cx.now + timeout);
     }
 
-    /// What a member is told of the current generation; the leader gets everybody's metadata.
+    /// The JoinGroup response for the current generation. Only the leader gets the member list.
     pub fn join_result(group: &ClassicGroup, member_id: &MemberId) -> JoinResult {
         JoinResult {
             member_id: member_id.clone(),
@@ -124,10 +127,10 @@ impl GroupDecider<'_> {
         }
     }
 
-    /// Members that have not fetched their assignment in time are gone.
+    /// Removes the members that did not send SyncGroup in time and starts another rebalance.
     fn handle_sync_timeout(&mut self, group: &mut ClassicGroup) {
-        let Some(late) = group.pending_sync.first() else { return };
-        let cause = RebalanceReason::SyncTimeout.caused_by(late);
+        let Some(late_member) = group.pending_sync.first() else { return };
+        let cause = RebalanceReason::SyncTimeout.caused_by(late_member);
         for member_id in std::mem::take(&mut group.pending_sync) {
             group.remove_member(&member_id);
             self.cancel_session_timer(group, &member_id);
@@ -135,7 +138,7 @@ impl GroupDecider<'_> {
         self.prepare_rebalance(group, cause);
     }
 
-    /// Takes all assignments back and tells those who wait for one why.
+    /// Clears all assignments and rejects the parked syncs with `error`.
     pub fn reset_assignments(&mut self, group: &mut ClassicGroup, error: &GroupError) {
         for member in group.members.values_mut() {
             member.assignment = bytes::Bytes::new();
@@ -143,16 +146,17 @@ impl GroupDecider<'_> {
         self.respond_to_parked_syncs(group, Some(error));
     }
 
-    /// Answers everybody who waits for an assignment; their sessions start anew.
+    /// Responds to every parked sync, with `error` or else the member's assignment, and renews the
+    /// sessions of those members.
     pub fn respond_to_parked_syncs(
         &mut self,
         group: &mut ClassicGroup,
         error: Option<&GroupError>,
     ) {
-        let mut answered = Vec::new();
+        let mut responded = Vec::new();
         for member in group.members.values_mut() {
             let Some(ticket) = member.awaiting_sync.take() else { continue };
-            let outcome = match error {
+            let result = match error {
                 Some(error) => Err(error.clone()),
                 None => Ok(SyncResult {
                     protocol_type: group.protocol_type.clone(),
@@ -160,22 +164,22 @@ impl GroupDecider<'_> {
                     assignment: member.assignment.clone(),
                 }),
             };
-            self.decision.responses.push((ticket, GroupAnswer::Sync(outcome)));
-            answered.push(member.id.clone());
+            self.decision.responses.push((ticket, GroupAnswer::Sync(result)));
+            responded.push(member.id.clone());
         }
-        for member_id in answered {
+        for member_id in responded {
             self.renew_session(group, &member_id);
         }
     }
 
-    /// A deadline of a group passed.
+    /// Dispatches an expired timer to its classic group or consumer group.
     pub fn handle_group_timer(&mut self, groups: &mut ClassicGroups, timer: GroupTimer) {
         let id = match &timer {
             GroupTimer::Join(id) | GroupTimer::Sync(id) => id,
             GroupTimer::Session(id, _) if self.state.consumer_group(id).is_none() => id,
             _ => return self.handle_member_timeout(groups, &timer),
         };
-        // A group that is only in the log has no members and no deadlines.
+        // A group that is not loaded has neither members nor timers.
         let Some(group) = groups.get_mut(id) else { return };
         match &timer {
             GroupTimer::Join(_) => self.handle_join_timeout(group),
@@ -186,7 +190,7 @@ impl GroupDecider<'_> {
         self.unload_if_idle(groups, id);
     }
 
-    /// A member has not been heard of for its session timeout, or never came back with its id.
+    /// Removes a member whose session has expired, or a pending member that never rejoined.
     fn handle_session_timeout(&mut self, group: &mut ClassicGroup, member_id: &MemberId) {
         if group.pending_join.contains(member_id) {
             group.remove_member(member_id);
@@ -210,14 +214,14 @@ impl GroupDecider<'_> {
         }
     }
 
-    /// Removes a member; who waits with its id learns that it is no longer known.
+    /// Removes a member and rejects its parked join or sync with `UnknownMember`.
     pub fn remove_member(&mut self, group: &mut ClassicGroup, member_id: &MemberId) {
         let Some(member) = group.remove_member(member_id) else { return };
         self.cancel_session_timer(group, member_id);
         if let Some(ticket) = member.awaiting_join {
             let error = GroupClientError::UnknownMember.into();
-            let refused = JoinGroupError { member_id: MemberId::default(), error };
-            self.decision.responses.push((ticket, GroupAnswer::Join(Err(refused))));
+            let rejection = JoinGroupError { member_id: MemberId::default(), error };
+            self.decision.responses.push((ticket, GroupAnswer::Join(Err(rejection))));
         }
         if let Some(ticket) = member.awaiting_sync {
             let error = Err(GroupClientError::UnknownMember.into());
@@ -225,12 +229,13 @@ impl GroupDecider<'_> {
         }
     }
 
-    /// An earlier join of the same member, from a connection that it has given up.
+    /// Rejects a parked join that is obsolete, typically because the member abandoned that
+    /// connection and joined again.
     pub fn reject_superseded_join(&mut self, ticket: Option<Ticket>, member_id: &MemberId) {
         if let Some(ticket) = ticket {
             let error = RetriableGroupError::RebalanceInProgress.into();
-            let refused = JoinGroupError { member_id: member_id.clone(), error };
-            self.decision.responses.push((ticket, GroupAnswer::Join(Err(refused))));
+            let rejection = JoinGroupError { member_id: member_id.clone(), error };
+            self.decision.responses.push((ticket, GroupAnswer::Join(Err(rejection))));
         }
     }
 
@@ -239,7 +244,7 @@ impl GroupDecider<'_> {
             .arm(GroupTimer::Join(group.id.clone()), self.cx.now + timeout_from_ms(timeout_ms));
     }
 
-    /// The member was heard of.
+    /// Restarts the member's session timeout.
     pub fn renew_session(&mut self, group: &ClassicGroup, member_id: &MemberId) {
         if let Some(member) = group.members.get(member_id) {
             self.arm_session_timer(group, member_id, member.session_timeout_ms);

@@ -1,4 +1,4 @@
-//! Records of `__consumer_offsets`, between the state's types and those of the log.
+//! [`GroupRecord`], and its conversion to and from Kafka's record format in `__consumer_offsets`.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::coordinator::expect_encoded;
 use crate::machine::{JournalRecord, Record};
 use crate::protocol::records::group as stored;
 
-/// One change of the state; `None` removes.
+/// One change to the replicated state. A `None` value is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GroupRecord {
     Group {
@@ -25,11 +25,11 @@ pub enum GroupRecord {
         key: OffsetKey,
         value: Option<CommittedOffset>,
     },
-    /// Of a group that is kept, but not served.
+    /// A record of a share or streams group.
     Unsupported(stored::UnsupportedGroupRecord),
 }
 
-/// Longest name that a record can hold, in bytes (two bytes of length).
+/// The longest string that a record can hold, given its two-byte length prefix.
 pub const NAME_BYTES_MAX: usize = i16::MAX as usize;
 
 impl GroupRecord {
@@ -45,9 +45,9 @@ impl GroupRecord {
         Self::Offset { key, value: None }
     }
 
-    /// An upper bound of its size in a batch, found without encoding it.
+    /// An upper bound on the record's size in a batch, computed without encoding it.
     pub fn size_bytes_max(&self) -> usize {
-        /// What the batch puts around a record, fields of fixed size, and length fields.
+        /// Covers the framing in the batch, the fixed-size fields and the length prefixes.
         const RECORD_OVERHEAD_BYTES: usize = 30 + 64;
         const MEMBER_OVERHEAD_BYTES: usize = 32;
         let text = |text: &Option<Arc<str>>| text.as_ref().map_or(0, |text| text.len());
@@ -108,8 +108,8 @@ impl Record for GroupRecord {
 
     fn decode(record: &JournalRecord) -> Result<Option<Self>, String> {
         let Some(key) = &record.key else { return Err("a record without a key".to_owned()) };
-        let found = stored::GroupRecord::decode(key, record.value.as_deref());
-        Ok(match found.map_err(|error| error.to_string())? {
+        let decoded = stored::GroupRecord::decode(key, record.value.as_deref());
+        Ok(match decoded.map_err(|error| error.to_string())? {
             stored::GroupRecord::GroupMetadata(key, value) => {
                 let value = value.map(|value| Arc::new(value.into()));
                 Some(Self::Group { group_id: key.group, value })
@@ -192,7 +192,7 @@ impl From<stored::GroupMetadataValue> for GroupMetadata {
 
 impl From<stored::MemberMetadata> for MemberMetadata {
     fn from(member: stored::MemberMetadata) -> Self {
-        // Before version 1 there was one timeout for both.
+        // Record version 0 has no rebalance timeout; the session timeout serves as both.
         let rebalance_timeout_ms = match member.rebalance_timeout {
             -1 => member.session_timeout,
             timeout => timeout,
@@ -210,7 +210,7 @@ impl From<stored::MemberMetadata> for MemberMetadata {
     }
 }
 
-/// -1 stands for "not known" in Kafka's timestamps.
+/// Kafka stores an absent timestamp as -1.
 fn optional_timestamp(timestamp_ms: i64) -> Option<i64> {
     (timestamp_ms != NO_TIMESTAMP).then_some(timestamp_ms)
 }

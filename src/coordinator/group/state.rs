@@ -1,4 +1,4 @@
-//! The replicated state of one partition of `__consumer_offsets`: what its records say.
+//! The replicated state of one partition of `__consumer_offsets`, and how records change it.
 
 use std::sync::Arc;
 
@@ -17,19 +17,19 @@ use crate::common::{NO_OFFSET, Offset, ProducerId, TopicId, TopicName};
 use crate::machine::{EntryKind, Position, ReplayEntry};
 use crate::protocol::records::group::UnsupportedGroupRecord;
 
-/// The groups of one partition of `__consumer_offsets`, as far as they are durable: offsets, and
-/// each group's last finished generation. A rebalance under way is soft, as in Kafka.
+/// The durable state of one shard: committed offsets, consumer groups, and the last completed
+/// generation of each classic group. A classic rebalance in progress is soft state, as in Kafka.
 #[derive(Debug, Clone, Default)]
 pub struct GroupMachine {
     groups: OrdMap<GroupId, StoredGroup>,
     offsets: OrdMap<OffsetKey, Arc<StoredOffset>>,
-    /// Offsets committed in transactions that are not finished, by producer.
+    /// Offsets committed in open transactions, ordered by producer.
     pending_offsets: OrdMap<(ProducerId, OffsetKey), Arc<StoredOffset>>,
-    /// The keys of `pending` by offset.
+    /// The keys of `pending_offsets`, ordered by offset key.
     pending_by_key: OrdSet<(OffsetKey, ProducerId)>,
 }
 
-/// A group by its kind.
+/// The replicated state of a group of any type.
 #[derive(Debug, Clone)]
 pub enum StoredGroup {
     Classic(Arc<GroupMetadata>),
@@ -37,20 +37,20 @@ pub enum StoredGroup {
     Unsupported(UnsupportedGroup),
 }
 
-/// A classic group's last record.
+/// The latest record of a classic group.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct GroupMetadata {
-    /// `None`: a group that only keeps offsets (a "simple" one), or has never had a member.
+    /// `None` for a "simple" group, which only stores offsets, and before the first member joins.
     pub protocol_type: Option<Arc<str>>,
     pub generation_id: i32,
     pub protocol_name: Option<Arc<str>>,
     pub leader: Option<MemberId>,
-    /// When the state was entered that led to this record; `None` where it is not known.
+    /// When the group entered the state in which this record was written, if known.
     pub state_timestamp_ms: Option<i64>,
     pub members: Vec<MemberMetadata>,
 }
 
-/// A member in a group's last record.
+/// A member as stored in [`GroupMetadata`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberMetadata {
     pub member_id: MemberId,
@@ -59,12 +59,12 @@ pub struct MemberMetadata {
     pub client_host: Arc<str>,
     pub rebalance_timeout_ms: i32,
     pub session_timeout_ms: i32,
-    /// Metadata of the chosen protocol.
+    /// The member's metadata for the selected protocol.
     pub subscription: Bytes,
     pub assignment: Bytes,
 }
 
-/// Names one committed offset.
+/// Identifies a committed offset.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OffsetKey {
     pub group_id: GroupId,
@@ -72,22 +72,22 @@ pub struct OffsetKey {
     pub partition: i32,
 }
 
-/// One committed offset.
+/// The value of an offset commit record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommittedOffset {
     pub offset: Offset,
-    /// -1: unknown.
+    /// The leader epoch, or -1 if unknown.
     pub leader_epoch: i32,
     pub metadata: Arc<str>,
     pub commit_timestamp_ms: i64,
-    /// Given by the client in versions 2 to 4 of OffsetCommit.
+    /// Set if the client sent a retention time (OffsetCommit v2 to v4).
     pub expire_timestamp_ms: Option<i64>,
-    /// Of the topic at the time of the commit; zero in records of Kafka before 4.4, and where a
-    /// transaction commits.
+    /// The topic's id at the time of the commit. It is zero in records that carry none, such as
+    /// those of Kafka before 4.4.
     pub topic_id: TopicId,
 }
 
-/// A committed offset and where its record stands.
+/// A committed offset with the position of its record in the journal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredOffset {
     pub value: CommittedOffset,
@@ -95,7 +95,7 @@ pub struct StoredOffset {
 }
 
 impl GroupMachine {
-    pub(super) fn apply(&mut self, entry: ReplayEntry<&GroupRecord>, at: Position) {
+    pub(super) fn apply(&mut self, entry: ReplayEntry<&GroupRecord>, position: Position) {
         match (entry.kind, entry.record) {
             (EntryKind::Marker { producer_id, commit, .. }, _) => {
                 self.complete_transaction(producer_id, commit)
@@ -116,11 +116,11 @@ impl GroupMachine {
             (_, Some(GroupRecord::Unsupported(record))) => self.apply_unsupported(record),
             (_, Some(GroupRecord::Offset { key, value: None })) => self.remove_offset(key),
             (kind, Some(GroupRecord::Offset { key, value: Some(value) })) => {
-                // A commit makes its group: an empty one, without a protocol.
+                // A commit implicitly creates an empty classic group without a protocol type.
                 if !self.groups.contains_key(&key.group_id) {
                     self.groups.insert(key.group_id.clone(), StoredGroup::Classic(Arc::default()));
                 }
-                let committed = Arc::new(StoredOffset { value: value.clone(), position: at });
+                let committed = Arc::new(StoredOffset { value: value.clone(), position });
                 if let EntryKind::Transactional { producer_id, .. } = kind {
                     self.pending_offsets.insert((producer_id, key.clone()), committed);
                     self.pending_by_key.insert((key.clone(), producer_id));
@@ -131,8 +131,8 @@ impl GroupMachine {
         }
     }
 
-    /// A consumer group is there from its first record that is no tombstone on, in the place of a
-    /// classic one that only kept offsets, and until its epoch is removed.
+    /// A consumer group is created by its first record other than a tombstone, replacing any
+    /// offsets-only classic group. The tombstone of its epoch deletes it.
     fn apply_consumer_change(&mut self, group_id: &GroupId, change: &ConsumerChange) {
         if let Some(StoredGroup::Consumer(group)) = self.groups.get_mut(group_id) {
             if matches!(change, ConsumerChange::Epoch(None)) {
@@ -147,7 +147,7 @@ impl GroupMachine {
         }
     }
 
-    /// Takes the place of a classic group that only kept offsets.
+    /// Applies a record of a share or streams group, which replaces any offsets-only classic group.
     fn apply_unsupported(&mut self, record: &UnsupportedGroupRecord) {
         let mut group = match self.groups.get(&record.group_id) {
             Some(StoredGroup::Unsupported(group)) => group.clone(),
@@ -161,20 +161,20 @@ impl GroupMachine {
         }
     }
 
-    /// A transaction is over: its offsets count, or are dropped.
+    /// Publishes the producer's pending offsets on commit, or discards them on abort.
     fn complete_transaction(&mut self, producer_id: ProducerId, commit: bool) {
         let first = (producer_id, OffsetKey::min_for_group("".into()));
-        let ended: Vec<_> = self
+        let pending: Vec<_> = self
             .pending_offsets
             .range(first..)
             .take_while(|((producer, _), _)| *producer == producer_id)
             .map(|((_, key), committed)| (key.clone(), committed.clone()))
             .collect();
-        for (key, committed) in ended {
+        for (key, committed) in pending {
             self.pending_by_key.remove(&(key.clone(), producer_id));
             self.pending_offsets.remove(&(producer_id, key.clone()));
-            // A plain commit that came later stays; the log may have lost one in between to
-            // compaction, so only the records' places tell.
+            // A later non-transactional commit wins. Compaction may have removed records in
+            // between, so only the positions in the journal give the order.
             let is_newer =
                 self.offsets.get(&key).is_none_or(|old| old.position < committed.position);
             if commit && is_newer {
@@ -183,20 +183,20 @@ impl GroupMachine {
         }
     }
 
-    /// A new key shares its names with its neighbour. Each record of the log brings copies of its
-    /// own, with which offsets would take more memory after a restart than before it.
+    /// Stores an offset. A new key shares its strings with a neighbouring key: every decoded record
+    /// has its own copies, so offsets would otherwise use more memory after a restart.
     fn put_offset(&mut self, key: &OffsetKey, committed: Arc<StoredOffset>) {
         if let Some(old) = self.offsets.get_mut(key) {
             *old = committed;
             return;
         }
         let neighbours = [self.offsets.get_prev(key), self.offsets.get_next(key)];
-        let names = neighbours
+        let same_topic = neighbours
             .into_iter()
             .flatten()
             .map(|(other, _)| other)
             .find(|other| other.group_id == key.group_id && other.topic == key.topic);
-        let key = OffsetKey { partition: key.partition, ..names.unwrap_or(key).clone() };
+        let key = OffsetKey { partition: key.partition, ..same_topic.unwrap_or(key).clone() };
         self.offsets.insert(key, committed);
     }
 
@@ -232,7 +232,7 @@ impl GroupMachine {
         }
     }
 
-    /// A group that is kept, but not served.
+    /// The share or streams group with this id.
     pub fn unsupported_group(&self, group_id: &str) -> Option<&UnsupportedGroup> {
         match self.groups.get(group_id)? {
             StoredGroup::Unsupported(group) => Some(group),
@@ -240,7 +240,7 @@ impl GroupMachine {
         }
     }
 
-    /// Groups in order of their ids, from `first` on.
+    /// Iterates over the groups in id order, starting at `first`.
     pub fn groups_from(&self, first: GroupId) -> impl Iterator<Item = (&GroupId, &StoredGroup)> {
         self.groups.range(first..)
     }
@@ -249,12 +249,12 @@ impl GroupMachine {
         self.offsets.get(key).map(|committed| &committed.value)
     }
 
-    /// Whether a transaction that is not finished commits this offset.
+    /// Whether an open transaction has a pending commit for `key`.
     pub fn is_pending(&self, key: &OffsetKey) -> bool {
         self.pending_producers(key).next().is_some()
     }
 
-    /// All offsets of a group, in order of topic and partition.
+    /// The committed offsets of a group, ordered by topic and partition.
     pub fn group_offsets(
         &self,
         group_id: &GroupId,
@@ -265,27 +265,28 @@ impl GroupMachine {
             .map(|(key, committed)| (key, &committed.value))
     }
 
-    /// Offsets of a group that unfinished transactions commit; one may come more than once.
+    /// The keys of a group's pending offsets. A key appears once for each open transaction.
     pub fn pending_offset_keys(&self, group_id: &GroupId) -> impl Iterator<Item = &OffsetKey> {
         let first = (OffsetKey::min_for_group(group_id.clone()), ProducerId(i64::MIN));
         let range = self.pending_by_key.range(first..).map(|(key, _)| key);
         range.take_while(|key| key.group_id == *group_id)
     }
 
-    /// Every key with a committed or pending offset; one that has both comes twice.
+    /// The keys of all committed and pending offsets, possibly with duplicates.
     pub fn all_offset_keys(&self) -> impl Iterator<Item = &OffsetKey> {
         self.offsets.keys().chain(self.pending_by_key.iter().map(|(key, _)| key))
     }
 
-    /// Offsets asked for, one entry each, in the order asked for; `topics: None` asks for all.
-    /// - `require_stable`: where a transaction is open the entry fails with [`NotNow::UnstableOffset`].
+    /// Returns the offsets of `topics` in request order, or all offsets of the group for `None`.
+    /// With `require_stable`, a partition with a pending transactional commit fails with
+    /// [`RetriableGroupError::UnstableOffset`].
     pub fn fetch_offsets(
         &self,
         group_id: &GroupId,
         topics: Option<&[OffsetFetchTopic]>,
         require_stable: bool,
     ) -> Vec<FetchedTopicOffsets> {
-        // Offsets of a group that is gone may linger in the log; nobody sees them.
+        // Offsets of a deleted group may linger in the log and must stay hidden.
         let exists = self.groups.contains_key(group_id);
         let Some(topics) = topics else {
             return if exists {
@@ -350,7 +351,7 @@ impl GroupMachine {
 }
 
 impl GroupMetadata {
-    /// The state that a group is in when all that is known of it is its last record.
+    /// The state of a group that is restored from this record.
     pub fn state(&self) -> ClassicGroupState {
         if self.members.is_empty() { ClassicGroupState::Empty } else { ClassicGroupState::Stable }
     }
@@ -371,7 +372,7 @@ impl OffsetKey {
 }
 
 impl CommittedOffset {
-    /// Whether it was committed for the topic with this id, as far as both are known.
+    /// Whether the offset was committed for `topic_id`. An unknown id on either side matches.
     fn matches_topic_id(&self, topic_id: TopicId) -> bool {
         self.topic_id == topic_id || self.topic_id == TopicId::NONE || topic_id == TopicId::NONE
     }

@@ -1,15 +1,14 @@
-//! What the coordinator may know of the consumer protocol: a subscription's topics. Everything
-//! else in a member's metadata, and all of its assignment, is opaque.
+//! Extracts the subscribed topics from a classic member's metadata. A classic group treats the rest
+//! of the metadata, and the whole assignment, as opaque bytes.
 
 use crate::common::TopicName;
 use crate::protocol::text::decode_lossy;
 
-/// Protocol type of consumers; groups of other types (Connect) have metadata of their own.
+/// The protocol type of consumers. Other types, such as Connect's, have their own metadata format.
 pub const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
-/// Topics of a `ConsumerProtocolSubscription`: int16 version, then version 0's fields (topics,
-/// nullable user data), which every later version begins with.
-/// - Returns `None` where the bytes are not that.
+/// Parses the topics of a `ConsumerProtocolSubscription`, or returns `None` if it is malformed.
+/// Every version starts with an int16 version, the topics and nullable user data.
 pub fn parse_topics(mut metadata: &[u8]) -> Option<Vec<TopicName>> {
     let bytes = &mut metadata;
     let _version = take_bytes::<2>(bytes)?;
@@ -50,9 +49,10 @@ mod tests {
             (b"\0\0\0\0\0\x01\0\x01\xff\xff\xff\xff\xff",         Some(&["\u{fffd}"])), // not UTF-8
         ];
         for (bytes, expected) in table {
-            let got = parse_topics(bytes);
-            let got: Option<Vec<&str>> = got.as_ref().map(|t| t.iter().map(|n| &**n).collect());
-            assert_eq!(got.as_deref(), expected, "{bytes:?}");
+            let actual = parse_topics(bytes);
+            let actual: Option<Vec<&str>> =
+                actual.as_ref().map(|t| t.iter().map(|n| &**n).collect());
+            assert_eq!(actual.as_deref(), expected, "{bytes:?}");
         }
     }
 }

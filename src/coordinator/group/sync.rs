@@ -1,4 +1,4 @@
-//! SyncGroup and Heartbeat: a generation's assignment, and staying in it.
+//! Decides SyncGroup: stores the leader's assignment and distributes it to the members.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,17 +14,17 @@ use super::timers::GroupTimer;
 use super::types::{ClassicGroupState, HeartbeatParams, MemberId, SyncParams, SyncResult};
 
 impl GroupDecider<'_> {
-    pub fn decide_sync(&mut self, groups: &mut ClassicGroups, ask: SyncParams) {
-        if let Some(group) = self.state.consumer_group(&ask.group_id).cloned() {
-            let outcome = self.sync_in_consumer_group(&group, ask);
-            return self.respond(GroupAnswer::Sync(outcome));
+    pub fn decide_sync(&mut self, groups: &mut ClassicGroups, params: SyncParams) {
+        if let Some(group) = self.state.consumer_group(&params.group_id).cloned() {
+            let result = self.sync_in_consumer_group(&group, params);
+            return self.respond(GroupAnswer::Sync(result));
         }
-        // Who is not in memory has no members.
-        let Some(group) = groups.get_mut(&ask.group_id) else {
+        // A group that is not loaded has no members.
+        let Some(group) = groups.get_mut(&params.group_id) else {
             return self.respond(GroupAnswer::Sync(Err(GroupClientError::UnknownMember.into())));
         };
-        if let Err(fault) = validate_sync(group, &ask) {
-            return self.respond(GroupAnswer::Sync(Err(fault.into())));
+        if let Err(error) = validate_sync(group, &params) {
+            return self.respond(GroupAnswer::Sync(Err(error.into())));
         }
         match group.state {
             ClassicGroupState::Empty => {
@@ -35,12 +35,12 @@ impl GroupDecider<'_> {
                     RetriableGroupError::RebalanceInProgress.into()
                 )));
             }
-            ClassicGroupState::CompletingRebalance => self.sync_while_completing(group, ask),
+            ClassicGroupState::CompletingRebalance => self.sync_while_completing(group, params),
             ClassicGroupState::Stable => {
-                self.mark_synced(group, &ask.member_id);
-                // It has been heard of, perhaps for the first time since the rebalance ended.
-                self.renew_session(group, &ask.member_id);
-                let member = group.members.get(&ask.member_id);
+                self.mark_synced(group, &params.member_id);
+                // This may be the member's first request since the rebalance ended.
+                self.renew_session(group, &params.member_id);
+                let member = group.members.get(&params.member_id);
                 let assignment = member.map(|member| member.assignment.clone());
                 self.respond(GroupAnswer::Sync(Ok(SyncResult {
                     protocol_type: group.protocol_type.clone(),
@@ -51,21 +51,22 @@ impl GroupDecider<'_> {
         }
     }
 
-    /// A follower waits for the leader; the leader's assignment makes the group stable.
-    fn sync_while_completing(&mut self, group: &mut ClassicGroup, ask: SyncParams) {
-        if let Some(member) = group.members.get_mut(&ask.member_id) {
-            let before = member.awaiting_sync.replace(self.cx.ticket);
-            if let Some(ticket) = before {
-                // From a connection that the member has given up.
+    /// Parks the sync. The leader's sync carries the assignment, which makes the group stable and
+    /// releases all parked syncs.
+    fn sync_while_completing(&mut self, group: &mut ClassicGroup, params: SyncParams) {
+        if let Some(member) = group.members.get_mut(&params.member_id) {
+            let superseded = member.awaiting_sync.replace(self.cx.ticket);
+            if let Some(ticket) = superseded {
+                // The earlier sync came from a connection that the member has abandoned.
                 let error = Err(RetriableGroupError::RebalanceInProgress.into());
                 self.decision.responses.push((ticket, GroupAnswer::Sync(error)));
             }
         }
-        self.mark_synced(group, &ask.member_id);
-        if !group.is_leader(&ask.member_id) {
+        self.mark_synced(group, &params.member_id);
+        if !group.is_leader(&params.member_id) {
             return;
         }
-        let mut assignments: BTreeMap<MemberId, Bytes> = ask.assignments.into_iter().collect();
+        let mut assignments: BTreeMap<MemberId, Bytes> = params.assignments.into_iter().collect();
         for member in group.members.values_mut() {
             member.assignment = assignments.remove(&member.id).unwrap_or_default();
         }
@@ -80,13 +81,13 @@ impl GroupDecider<'_> {
                 self.reset_assignments(group, &error);
                 self.prepare_rebalance(
                     group,
-                    RebalanceReason::AssignmentTooLarge.caused_by(&ask.member_id),
+                    RebalanceReason::AssignmentTooLarge.caused_by(&params.member_id),
                 );
             }
         }
     }
 
-    /// The member has asked for its assignment.
+    /// Records that the member has sent SyncGroup, and cancels the sync timer once all have.
     fn mark_synced(&mut self, group: &mut ClassicGroup, member_id: &MemberId) {
         group.pending_sync.remove(member_id);
         if group.pending_sync.is_empty() {
@@ -94,24 +95,26 @@ impl GroupDecider<'_> {
         }
     }
 
-    pub fn decide_heartbeat(&mut self, groups: &mut ClassicGroups, ask: &HeartbeatParams) {
-        let outcome =
-            match (self.state.consumer_group(&ask.group_id).cloned(), groups.get(&ask.group_id)) {
-                (Some(group), _) => self.heartbeat_in_consumer_group(&group, ask),
-                (None, Some(group)) => self.heartbeat_in_classic_group(group, ask),
-                (None, None) => Err(GroupClientError::UnknownMember.into()),
-            };
-        self.respond(GroupAnswer::Heartbeat(outcome));
+    pub fn decide_heartbeat(&mut self, groups: &mut ClassicGroups, params: &HeartbeatParams) {
+        let result = match (
+            self.state.consumer_group(&params.group_id).cloned(),
+            groups.get(&params.group_id),
+        ) {
+            (Some(group), _) => self.heartbeat_in_consumer_group(&group, params),
+            (None, Some(group)) => self.heartbeat_in_classic_group(group, params),
+            (None, None) => Err(GroupClientError::UnknownMember.into()),
+        };
+        self.respond(GroupAnswer::Heartbeat(result));
     }
 
     fn heartbeat_in_classic_group(
         &mut self,
         group: &ClassicGroup,
-        ask: &HeartbeatParams,
+        params: &HeartbeatParams,
     ) -> Result<(), GroupError> {
-        group.validate_member(&ask.member_id, ask.group_instance_id.as_ref())?;
-        group.validate_generation(ask.generation_id)?;
-        self.renew_session(group, &ask.member_id);
+        group.validate_member(&params.member_id, params.group_instance_id.as_ref())?;
+        group.validate_generation(params.generation_id)?;
+        self.renew_session(group, &params.member_id);
         match group.state {
             ClassicGroupState::PreparingRebalance => {
                 Err(RetriableGroupError::RebalanceInProgress.into())
@@ -123,14 +126,14 @@ impl GroupDecider<'_> {
     }
 }
 
-fn validate_sync(group: &ClassicGroup, ask: &SyncParams) -> Result<(), GroupClientError> {
-    group.validate_member(&ask.member_id, ask.group_instance_id.as_ref())?;
-    group.validate_generation(ask.generation_id)?;
+fn validate_sync(group: &ClassicGroup, params: &SyncParams) -> Result<(), GroupClientError> {
+    group.validate_member(&params.member_id, params.group_instance_id.as_ref())?;
+    group.validate_generation(params.generation_id)?;
     let differs = |sent: &Option<Arc<str>>, current: &Option<Arc<str>>| {
         sent.is_some() && current.is_some() && sent != current
     };
-    if differs(&ask.protocol_type, &group.protocol_type)
-        || differs(&ask.protocol_name, &group.protocol_name)
+    if differs(&params.protocol_type, &group.protocol_type)
+        || differs(&params.protocol_name, &group.protocol_name)
     {
         return Err(GroupClientError::InconsistentProtocol);
     }

@@ -1,4 +1,4 @@
-//! Deadlines of groups: soft state, armed again by every leader for itself.
+//! The timers of a shard. They are soft state: each new leader arms its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -6,26 +6,26 @@ use std::time::Duration;
 use super::types::{GroupId, MemberId};
 use crate::env::Instant;
 
-/// What a deadline is for; arming one again moves it.
+/// Identifies a timer. Arming it again replaces its deadline.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GroupTimer {
-    /// The member has not been heard of.
+    /// The session timeout of a member, in either group type.
     Session(GroupId, MemberId),
-    /// Time for a member of a consumer group to give partitions back is over.
+    /// The deadline for a member of a consumer group to revoke partitions.
     Revocation(GroupId, MemberId),
-    /// Time for a classic member of a consumer group to join again is over.
+    /// The deadline for a classic member of a consumer group to rejoin.
     ClassicJoin(GroupId, MemberId),
-    /// Time for a classic member of a consumer group to fetch its assignment is over.
+    /// The deadline for a classic member of a consumer group to send SyncGroup.
     ClassicSync(GroupId, MemberId),
-    /// Time for members to join is over.
+    /// The end of a classic group's join phase.
     Join(GroupId),
-    /// Time for members to fetch their assignment is over.
+    /// The deadline for all members of a classic group to send SyncGroup.
     Sync(GroupId),
-    /// Look for offsets to expire.
+    /// The next scan for expired offsets.
     OffsetExpiry,
 }
 
-/// All deadlines of one partition's groups.
+/// The armed timers of one shard.
 #[derive(Debug, Default)]
 pub struct GroupTimers {
     by_deadline: BTreeSet<(Instant, GroupTimer)>,
@@ -33,19 +33,19 @@ pub struct GroupTimers {
 }
 
 impl GroupTimers {
-    pub fn arm(&mut self, timer: GroupTimer, at: Instant) {
-        if let Some(before) = self.deadlines.insert(timer.clone(), at) {
-            let old = (before, timer);
+    pub fn arm(&mut self, timer: GroupTimer, deadline: Instant) {
+        if let Some(previous) = self.deadlines.insert(timer.clone(), deadline) {
+            let old = (previous, timer);
             self.by_deadline.remove(&old);
-            self.by_deadline.insert((at, old.1));
+            self.by_deadline.insert((deadline, old.1));
         } else {
-            self.by_deadline.insert((at, timer));
+            self.by_deadline.insert((deadline, timer));
         }
     }
 
     pub fn cancel(&mut self, timer: &GroupTimer) {
-        if let Some((timer, at)) = self.deadlines.remove_entry(timer) {
-            self.by_deadline.remove(&(at, timer));
+        if let Some((timer, deadline)) = self.deadlines.remove_entry(timer) {
+            self.by_deadline.remove(&(deadline, timer));
         }
     }
 
@@ -53,27 +53,29 @@ impl GroupTimers {
         self.deadlines.contains_key(timer)
     }
 
-    /// Consumes `timer` if it is still due at `at`: neither cancelled nor moved since it was seen.
-    pub fn fire(&mut self, timer: &GroupTimer, at: Instant) -> bool {
-        let fires = self.deadlines.get(timer) == Some(&at);
+    /// Disarms `timer` and returns `true`, unless it was cancelled or moved away from `deadline`
+    /// after [`Self::expired`] returned it.
+    pub fn fire(&mut self, timer: &GroupTimer, deadline: Instant) -> bool {
+        let fires = self.deadlines.get(timer) == Some(&deadline);
         if fires {
             self.cancel(timer);
         }
         fires
     }
 
-    /// At most `limit` deadlines that have passed; they stay until [`Timers::fire`].
+    /// Returns up to `limit` expired timers. They stay armed until [`Self::fire`] is called.
     pub fn expired(&self, now: Instant, limit: usize) -> Vec<(GroupTimer, Instant)> {
-        let passed = self.by_deadline.iter().take_while(|(at, _)| *at <= now).take(limit);
-        passed.map(|(at, timer)| (timer.clone(), *at)).collect()
+        let expired =
+            self.by_deadline.iter().take_while(|(deadline, _)| *deadline <= now).take(limit);
+        expired.map(|(deadline, timer)| (timer.clone(), *deadline)).collect()
     }
 
     pub fn next_deadline(&self) -> Option<Instant> {
-        self.by_deadline.first().map(|(at, _)| *at)
+        self.by_deadline.first().map(|(deadline, _)| *deadline)
     }
 }
 
-/// A client's timeout; a negative one is over at once, as in Kafka.
+/// Converts a client's timeout. A negative one expires immediately, as in Kafka.
 pub fn timeout_from_ms(timeout_ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0))
 }

@@ -1,5 +1,5 @@
-//! What clients ask the group coordinator, and what it answers: domain types, with what depends on
-//! the request's API version as flags. `broker/handlers` shapes them from and to the wire.
+//! Parameters and results of the classic group, offset and admin APIs. The broker's handlers
+//! convert them from and to wire messages; behaviour that depends on the API version is a flag.
 
 use std::sync::Arc;
 
@@ -9,42 +9,42 @@ use super::error::GroupError;
 use crate::common::{Offset, ProducerEpoch, ProducerId, TopicId, TopicName, VerificationGuard};
 
 pub type GroupId = Arc<str>;
-/// Given out by the coordinator; empty: not known yet.
+/// Identifies a member within its group. It is empty until the member has been given an id.
 pub type MemberId = Arc<str>;
-/// `group.instance.id` of a static member (KIP-345).
+/// The `group.instance.id` of a static member (KIP-345).
 pub type InstanceId = Arc<str>;
 
-/// One way of assigning partitions that a member can follow, with what it tells the leader.
+/// An assignment protocol that a member supports, with the metadata that it sends to the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinProtocol {
     pub name: Arc<str>,
     pub metadata: Bytes,
 }
 
-/// JoinGroup (key 11).
+/// The parameters of JoinGroup (key 11).
 #[derive(Debug, Clone)]
 pub struct JoinParams {
     pub group_id: GroupId,
     pub member_id: MemberId,
     pub group_instance_id: Option<InstanceId>,
     pub client_id: Arc<str>,
-    /// As Kafka shows it: `/` and the address.
+    /// The client's address in Kafka's format, with a leading `/`.
     pub client_host: Arc<str>,
     pub session_timeout_ms: i32,
-    /// The session timeout in version 0, which has no other.
+    /// Version 0 has no such field and uses the session timeout.
     pub rebalance_timeout_ms: i32,
     pub protocol_type: Arc<str>,
-    /// In the member's order of preference.
+    /// The supported protocols, in order of preference.
     pub protocols: Vec<JoinProtocol>,
-    /// Version 4 and later: a new dynamic member is sent back with its id first (KIP-394).
+    /// From v4: a new dynamic member first gets an id and must rejoin with it (KIP-394).
     pub requires_member_id: bool,
-    /// Version 9 and later: a returning static leader is told to skip the assignment (KIP-814).
+    /// From v9: a returning static leader can be instructed to skip the assignment (KIP-814).
     pub can_skip_assignment: bool,
-    /// Version 8 and later: why the client joins, for the log (KIP-800).
+    /// From v8: the client's reason for joining, which is logged (KIP-800).
     pub reason: Option<Arc<str>>,
 }
 
-/// A member has a generation.
+/// The result of a successful JoinGroup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinResult {
     pub member_id: MemberId,
@@ -53,11 +53,11 @@ pub struct JoinResult {
     pub protocol_name: Option<Arc<str>>,
     pub leader: MemberId,
     pub skip_assignment: bool,
-    /// Everyone, to the leader; empty to the others.
+    /// All members if the recipient is the leader; otherwise empty.
     pub members: Vec<JoinedMember>,
 }
 
-/// What the leader learns of a member.
+/// A member as listed in the leader's [`JoinResult`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinedMember {
     pub member_id: MemberId,
@@ -65,7 +65,7 @@ pub struct JoinedMember {
     pub metadata: Bytes,
 }
 
-/// A join that failed; the wire carries a member id with the code.
+/// A rejected JoinGroup. The response carries a member id along with the error code.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{error}")]
 pub struct JoinGroupError {
@@ -73,22 +73,23 @@ pub struct JoinGroupError {
     pub error: GroupError,
 }
 
-/// SyncGroup (key 14).
+/// The parameters of SyncGroup (key 14).
 #[derive(Debug, Clone)]
 pub struct SyncParams {
     pub group_id: GroupId,
     pub generation_id: i32,
     pub member_id: MemberId,
     pub group_instance_id: Option<InstanceId>,
-    /// Version 5 and later; `None` is not compared.
+    /// From v5: must match the group's protocol type if present.
     pub protocol_type: Option<Arc<str>>,
-    /// Version 5 and later; `None` is not compared.
+    /// From v5: must match the group's protocol if present.
     pub protocol_name: Option<Arc<str>>,
-    /// By member; only the leader's count.
+    /// The assignment of each member. It is ignored unless the sender is the leader.
     pub assignments: Vec<(MemberId, Bytes)>,
 }
 
-/// A member's assignment, byte for byte what the leader sent; empty when it sent none.
+/// The result of a successful SyncGroup. The assignment is exactly the bytes that the leader sent
+/// for this member, or empty if it sent none.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SyncResult {
     pub protocol_type: Option<Arc<str>>,
@@ -96,7 +97,7 @@ pub struct SyncResult {
     pub assignment: Bytes,
 }
 
-/// Heartbeat (key 12).
+/// The parameters of Heartbeat (key 12).
 #[derive(Debug, Clone)]
 pub struct HeartbeatParams {
     pub group_id: GroupId,
@@ -105,57 +106,57 @@ pub struct HeartbeatParams {
     pub group_instance_id: Option<InstanceId>,
 }
 
-/// LeaveGroup (key 13); before version 3 with one member.
+/// The parameters of LeaveGroup (key 13). Before v3 there is exactly one member.
 #[derive(Debug, Clone)]
 pub struct LeaveParams {
     pub group_id: GroupId,
     pub members: Vec<LeavingMember>,
 }
 
-/// Who leaves: by member id, or by instance id alone when an administrator removes it.
+/// A member to remove. An administrator may identify it by its instance id alone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeavingMember {
     pub member_id: MemberId,
     pub group_instance_id: Option<InstanceId>,
-    /// Version 5 and later: why it leaves, for the log (KIP-800).
+    /// From v5: the client's reason for leaving, which is logged (KIP-800).
     pub reason: Option<Arc<str>>,
 }
 
-/// What became of a [`LeavingMember`].
+/// The result for one [`LeavingMember`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberLeaveResult {
     pub member: LeavingMember,
     pub result: Result<(), GroupError>,
 }
 
-/// OffsetCommit (key 8), TxnOffsetCommit (key 28).
+/// The parameters of OffsetCommit (key 8) and TxnOffsetCommit (key 28).
 #[derive(Debug, Clone)]
 pub struct OffsetCommitParams {
     pub group_id: GroupId,
-    /// -1: a consumer without group management, or an administrator.
+    /// The generation or member epoch; -1 for an administrator or a manually assigned consumer.
     pub generation_id: i32,
     pub member_id: MemberId,
     pub group_instance_id: Option<InstanceId>,
-    /// Versions 2 to 4; `None` (-1 on the wire): the broker's retention.
+    /// Only in v2 to v4. `None` (-1 on the wire) selects the broker's retention.
     pub retention_ms: Option<i64>,
-    /// Version 9 and later (6 of TxnOffsetCommit): an unknown group is called that, not an illegal
-    /// generation.
+    /// From v9 (TxnOffsetCommit v6): an unknown group yields GROUP_ID_NOT_FOUND instead of
+    /// ILLEGAL_GENERATION.
     pub supports_group_not_found: bool,
-    /// Version 10 and later (6 of TxnOffsetCommit): topics come by id.
+    /// From v10 (TxnOffsetCommit v6): topics are identified by id.
     pub by_topic_id: bool,
     pub topics: Vec<OffsetCommitTopic>,
-    /// Of which the offsets become valid with its end.
+    /// If set, the offsets stay pending until this transaction commits.
     pub transaction: Option<OffsetTransaction>,
 }
 
 impl OffsetCommitParams {
-    /// It names neither a member nor an instance.
+    /// Whether the commit has neither a member id nor an instance id.
     pub fn is_anonymous(&self) -> bool {
         self.member_id.is_empty() && self.group_instance_id.is_none()
     }
 }
 
-/// The transaction that offsets are committed in (KIP-98).
+/// The transaction that an offset commit belongs to (KIP-98).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OffsetTransaction {
     pub producer_id: ProducerId,
@@ -163,7 +164,7 @@ pub struct OffsetTransaction {
     pub guard: VerificationGuard,
 }
 
-/// Offsets of one topic, named by id or by name.
+/// The offsets to commit for one topic, which is identified by id or by name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetCommitTopic {
     pub id: TopicId,
@@ -171,18 +172,18 @@ pub struct OffsetCommitTopic {
     pub partitions: Vec<OffsetCommitPartition>,
 }
 
-/// One offset to keep.
+/// The offset to commit for one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetCommitPartition {
     pub partition: i32,
     pub offset: Offset,
-    /// -1: unknown.
+    /// The leader epoch, or -1 if unknown.
     pub leader_epoch: i32,
-    /// `None` is kept as empty.
+    /// `None` is stored as an empty string.
     pub metadata: Option<Arc<str>>,
 }
 
-/// Outcomes by partition of one topic; of OffsetCommit and OffsetDelete.
+/// The per-partition results of OffsetCommit or OffsetDelete for one topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetTopicResult {
     pub id: TopicId,
@@ -190,22 +191,22 @@ pub struct OffsetTopicResult {
     pub partitions: Vec<(i32, Result<(), GroupError>)>,
 }
 
-/// OffsetFetch (key 9) for one group.
+/// The parameters of OffsetFetch (key 9) for one group.
 #[derive(Debug, Clone)]
 pub struct OffsetFetchParams {
     pub group_id: GroupId,
-    /// `None`: all that the group has committed.
+    /// `None` requests all committed offsets of the group.
     pub topics: Option<Vec<OffsetFetchTopic>>,
-    /// Version 9 and later: who asks; `None` with epoch -1: an administrator.
+    /// From v9: the requesting member. An administrator sends `None` and epoch -1.
     pub member_id: Option<MemberId>,
     pub member_epoch: i32,
-    /// Version 7 and later: say so where an open transaction may change the offset (KIP-447).
+    /// From v7: fail partitions whose offset an open transaction may still change (KIP-447).
     pub require_stable: bool,
-    /// Version 10 and later: topics come and go by id.
+    /// From v10: topics are identified by id in both the request and the response.
     pub by_topic_id: bool,
 }
 
-/// Partitions of a topic, named by id or by name.
+/// The requested partitions of one topic, which is identified by id or by name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetFetchTopic {
     pub id: TopicId,
@@ -213,7 +214,7 @@ pub struct OffsetFetchTopic {
     pub partitions: Vec<i32>,
 }
 
-/// Committed offsets of one topic.
+/// The result of OffsetFetch for one topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FetchedTopicOffsets {
     pub id: TopicId,
@@ -221,7 +222,8 @@ pub struct FetchedTopicOffsets {
     pub partitions: Vec<FetchedOffset>,
 }
 
-/// One committed offset; -1 with epoch -1 and empty metadata when there is none.
+/// The result of OffsetFetch for one partition. Without a committed offset, the offset and the
+/// leader epoch are -1 and the metadata is empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FetchedOffset {
     pub partition: i32,
@@ -231,76 +233,76 @@ pub struct FetchedOffset {
     pub result: Result<(), GroupError>,
 }
 
-/// A group as DescribeGroups (key 15) shows it.
+/// The result of DescribeGroups (key 15) for one group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClassicGroupDescription {
     pub state: ClassicGroupState,
     pub protocol_type: Arc<str>,
-    /// The protocol's name; empty unless the group is stable.
+    /// The name of the selected protocol; empty unless the group is stable.
     pub protocol_data: Arc<str>,
     pub members: Vec<ClassicMemberDescription>,
 }
 
-/// A member as DescribeGroups shows it.
+/// A member in a [`ClassicGroupDescription`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClassicMemberDescription {
     pub member_id: MemberId,
     pub group_instance_id: Option<InstanceId>,
     pub client_id: Arc<str>,
     pub client_host: Arc<str>,
-    /// Empty unless the group is stable.
+    /// The metadata for the selected protocol; empty unless the group is stable.
     pub metadata: Bytes,
     pub assignment: Bytes,
 }
 
-/// Which groups ListGroups (key 16) shows; an empty list lets all pass.
+/// The filters of ListGroups (key 16). An empty list matches every group.
 #[derive(Debug, Clone, Default)]
 pub struct ListGroupsParams {
-    /// Names of states, in any case.
+    /// State names, compared case-insensitively.
     pub states: Vec<String>,
-    /// Names of group types, in any case.
+    /// Group types, compared case-insensitively.
     pub types: Vec<String>,
 }
 
-/// A group as ListGroups shows it.
+/// One group in the result of ListGroups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupListing {
     pub group_id: GroupId,
     pub protocol_type: Arc<str>,
-    /// Kafka's name of it.
+    /// Kafka's name for the group's state.
     pub state: &'static str,
     pub group_type: &'static str,
 }
 
-/// OffsetDelete (key 47).
+/// The parameters of OffsetDelete (key 47).
 #[derive(Debug, Clone)]
 pub struct OffsetDeleteParams {
     pub group_id: GroupId,
     pub topics: Vec<(TopicName, Vec<i32>)>,
 }
 
-/// The types of group that there are, as ListGroups names them.
+/// The name of the classic group type in ListGroups, metrics and logs.
 pub const CLASSIC_TYPE: &str = "classic";
 pub const CONSUMER_TYPE: &str = "consumer";
 
-/// Where a classic group stands. Kafka's `Dead` is a group that is not there.
+/// The state of a classic group. Kafka's `Dead` has no variant: such a group does not exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClassicGroupState {
-    /// No members; offsets may be there.
+    /// The group has no members but may have offsets.
     Empty,
-    /// Waiting for members to join.
+    /// The group is waiting for its members to join.
     PreparingRebalance,
-    /// Waiting for the leader's assignment.
+    /// The group is waiting for the leader's assignment.
     CompletingRebalance,
-    /// Members have their assignment.
+    /// The assignment for the current generation is stored.
     Stable,
 }
 
 impl ClassicGroupState {
-    /// What DescribeGroups says of a group that is not there.
+    /// The state that DescribeGroups reports for a group that does not exist.
     pub const DEAD: &str = "Dead";
 
-    /// Kafka's name.
+    /// Kafka's name for the state.
     pub fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",

@@ -1,4 +1,4 @@
-//! One change of a consumer group, between the state's types and those of the log.
+//! [`ConsumerChange`], and its conversion to and from Kafka's consumer group records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,11 +11,11 @@ use crate::common::TopicId;
 use crate::coordinator::group::types::{GroupId, JoinProtocol, MemberId};
 use crate::protocol::records::consumer_group::{self as stored, ConsumerGroupRecord as Stored};
 
-/// One record of a consumer group; `None` removes. Without its epoch there is no group.
+/// One record of a consumer group. A `None` value is a tombstone; `Epoch(None)` deletes the group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConsumerChange {
     Epoch(Option<GroupEpoch>),
-    /// Kafka before 4.1 wrote one; its content follows from the image.
+    /// Written by Kafka before 4.1. Its content is ignored because the image has the same data.
     PartitionMetadata {
         exists: bool,
     },
@@ -39,7 +39,7 @@ impl ConsumerChange {
         }
     }
 
-    /// An upper bound of key and value without the group's id, found without encoding them.
+    /// An upper bound on the size of key and value, excluding the group id, without encoding them.
     pub fn size_bytes_max(&self) -> usize {
         const LENGTH_BYTES: usize = 5;
         const UUID_BYTES: usize = 16;
@@ -47,19 +47,21 @@ impl ConsumerChange {
             |text: &Option<Arc<str>>| LENGTH_BYTES + text.as_ref().map_or(0, |text| text.len());
         match self {
             Self::Epoch(_) | Self::PartitionMetadata { .. } | Self::TargetEpoch(_) => 0,
-            Self::Member(id, about) => {
-                let about = about.as_ref().map_or(0, |about| {
-                    let topics = about.topics.iter().map(|topic| LENGTH_BYTES + topic.len());
-                    let classic = about.classic.iter().flat_map(|classic| &classic.protocols);
+            Self::Member(id, subscription) => {
+                let subscription = subscription.as_ref().map_or(0, |subscription| {
+                    let topics = subscription.topics.iter().map(|topic| LENGTH_BYTES + topic.len());
+                    let classic =
+                        subscription.classic.iter().flat_map(|classic| &classic.protocols);
                     let protocols =
                         classic.map(|p| 2 * LENGTH_BYTES + p.name.len() + p.metadata.len());
-                    let names = [&about.instance_id, &about.rack_id, &about.assignor];
+                    let names =
+                        [&subscription.instance_id, &subscription.rack_id, &subscription.assignor];
                     let names: usize = names.into_iter().map(text).sum();
-                    let client = about.client_id.len() + about.client_host.len();
+                    let client = subscription.client_id.len() + subscription.client_host.len();
                     let sum = topics.sum::<usize>() + protocols.sum::<usize>();
-                    names + client + about.regex.len() + sum
+                    names + client + subscription.regex.len() + sum
                 });
-                id.len() + about
+                id.len() + subscription
             }
             Self::Target(id, target) => {
                 let topics = target.iter().flat_map(|target| target.values());
@@ -92,9 +94,9 @@ impl ConsumerChange {
                 stored::ConsumerGroupPartitionMetadataKey { group_id },
                 exists.then(stored::ConsumerGroupPartitionMetadataValue::default),
             ),
-            Self::Member(member_id, about) => Stored::MemberMetadata(
+            Self::Member(member_id, subscription) => Stored::MemberMetadata(
                 stored::ConsumerGroupMemberMetadataKey { group_id, member_id: member_id.clone() },
-                about.as_deref().map(Into::into),
+                subscription.as_deref().map(Into::into),
             ),
             Self::TargetEpoch(epoch) => Stored::TargetMetadata(
                 stored::ConsumerGroupTargetAssignmentMetadataKey { group_id },
@@ -148,8 +150,8 @@ impl ConsumerChange {
                 (key.group_id, Self::PartitionMetadata { exists: value.is_some() })
             }
             Stored::MemberMetadata(key, value) => {
-                let about = value.map(|value| Arc::new(value.into()));
-                (key.group_id, Self::Member(key.member_id, about))
+                let subscription = value.map(|value| Arc::new(value.into()));
+                (key.group_id, Self::Member(key.member_id, subscription))
             }
             Stored::TargetMetadata(key, value) => {
                 let epoch = value.map(|value| TargetEpoch {
@@ -184,8 +186,8 @@ impl ConsumerChange {
 }
 
 impl From<&MemberSubscription> for stored::ConsumerGroupMemberMetadataValue {
-    fn from(about: &MemberSubscription) -> Self {
-        let classic = about.classic.as_ref().map(|classic| {
+    fn from(subscription: &MemberSubscription) -> Self {
+        let classic = subscription.classic.as_ref().map(|classic| {
             let protocol = |p: &JoinProtocol| stored::ClassicProtocol {
                 name: p.name.clone(),
                 metadata: p.metadata.clone(),
@@ -196,14 +198,14 @@ impl From<&MemberSubscription> for stored::ConsumerGroupMemberMetadataValue {
             }
         });
         Self {
-            instance_id: about.instance_id.clone(),
-            rack_id: about.rack_id.clone(),
-            client_id: about.client_id.clone(),
-            client_host: about.client_host.clone(),
-            subscribed_topic_names: about.topics.iter().cloned().collect(),
-            subscribed_topic_regex: Some(about.regex.clone()),
-            rebalance_timeout_ms: about.rebalance_timeout_ms,
-            server_assignor: about.assignor.clone(),
+            instance_id: subscription.instance_id.clone(),
+            rack_id: subscription.rack_id.clone(),
+            client_id: subscription.client_id.clone(),
+            client_host: subscription.client_host.clone(),
+            subscribed_topic_names: subscription.topics.iter().cloned().collect(),
+            subscribed_topic_regex: Some(subscription.regex.clone()),
+            rebalance_timeout_ms: subscription.rebalance_timeout_ms,
+            server_assignor: subscription.assignor.clone(),
             classic_member_metadata: classic,
         }
     }
@@ -251,7 +253,7 @@ impl From<stored::ConsumerGroupCurrentMemberAssignmentValue> for CurrentAssignme
             2 => MemberState::Unreleased,
             _ => MemberState::Unknown,
         };
-        // Before 4.3 the epochs were not kept: the member's own stands for them.
+        // Kafka before 4.3 did not store assignment epochs; they default to the member epoch.
         let epoch = value.member_epoch.max(0);
         Self {
             epoch: value.member_epoch,
@@ -283,7 +285,7 @@ fn owned_from_stored(topics: Vec<stored::TopicPartitions>, epoch: i32) -> OwnedP
     topics.collect()
 }
 
-/// Without the epochs.
+/// Strips the assignment epochs from `owned`.
 pub fn without_epochs(owned: &OwnedPartitions) -> Assignment {
     let topics = owned
         .iter()

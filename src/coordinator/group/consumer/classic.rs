@@ -1,6 +1,6 @@
-//! Members of a consumer group that speak the classic protocol, while their application is being
-//! upgraded: a generation is the member's epoch, the coordinator assigns, and "rejoin" is how a
-//! member takes the next step.
+//! Serves classic-protocol members of a consumer group during a rolling upgrade of the clients. The
+//! member epoch acts as the generation, the coordinator computes the assignment, and the member
+//! advances its reconciliation by rejoining.
 
 use std::collections::BTreeSet;
 
@@ -32,155 +32,160 @@ use crate::protocol::records::consumer_protocol::{
 };
 
 impl GroupDecider<'_> {
-    /// JoinGroup by a member of a consumer group: it is told its epoch, never others.
+    /// Handles JoinGroup. The response has the member epoch, but no leader and no member list.
     pub fn join_in_consumer_group(
         &mut self,
         groups: &mut ClassicGroups,
         group: &ConsumerGroup,
-        ask: JoinParams,
+        params: JoinParams,
     ) {
-        let member_id = match ask.member_id.is_empty() {
+        let member_id = match params.member_id.is_empty() {
             true => format_uuid(Random::seeded(self.cx.seed).uuid()).into(),
-            false => ask.member_id.clone(),
+            false => params.member_id.clone(),
         };
-        let outcome = self.join_classic_member(groups, group, ask, &member_id).map_err(|error| {
-            // As Kafka has it: no id with another refusal, not even the one that came.
+        let result = self.join_classic_member(groups, group, params, &member_id).map_err(|error| {
+            // As in Kafka, other errors carry no member id, not even the one in the request.
             let needs_id = error == RetriableGroupError::MemberIdRequired.into();
             JoinGroupError { member_id: if needs_id { member_id } else { "".into() }, error }
         });
-        self.respond(GroupAnswer::Join(outcome));
+        self.respond(GroupAnswer::Join(result));
     }
 
     fn join_classic_member(
         &mut self,
         groups: &mut ClassicGroups,
         group: &ConsumerGroup,
-        ask: JoinParams,
+        params: JoinParams,
         member_id: &MemberId,
     ) -> Result<JoinResult, GroupError> {
         if self.config.consumer_migration_policy == MigrationPolicy::Disabled {
             return Err(GroupClientError::InconsistentProtocol.into());
         }
-        let instance = ask.group_instance_id.as_ref();
+        let instance = params.group_instance_id.as_ref();
         self.check_capacity(group, member_id, instance)?;
-        if !supports_protocols(group, &ask) {
+        if !supports_protocols(group, &params) {
             return Err(GroupClientError::InconsistentProtocol.into());
         }
-        if ask.requires_member_id && ask.member_id.is_empty() && instance.is_none() {
+        if params.requires_member_id && params.member_id.is_empty() && instance.is_none() {
             return Err(RetriableGroupError::MemberIdRequired.into());
         }
-        let first = ask.protocols.first().ok_or(GroupClientError::InconsistentProtocol)?.clone();
-        let (wanted, _) = ConsumerProtocolSubscription::parse(&first.metadata)
+        let protocol =
+            params.protocols.first().ok_or(GroupClientError::InconsistentProtocol)?.clone();
+        let (embedded, _) = ConsumerProtocolSubscription::parse(&protocol.metadata)
             .map_err(|_| GroupClientError::InconsistentProtocol)?;
         let replaced = instance.and_then(|instance| group.static_member(instance));
         let downgrades =
             replaced.is_some_and(|(_, member)| self.can_downgrade_by_replacing(group, member));
-        let mut work = GroupDraft::new(&ask.group_id, group);
-        let cause = work.rebalance_cause(member_id).with_client_reason(ask.reason.as_ref());
-        let before = get_or_create_member(&mut work, &ask, member_id)?;
-        let (session_ms, rebalance_ms) = (ask.session_timeout_ms, ask.rebalance_timeout_ms);
-        let owned = resolve_topic_ids(&wanted.owned_partitions, &self.image);
-        let about = merge_subscription(&before.subscription, ask, wanted);
-        let changed =
-            self.update_subscription(&mut work, member_id, &before.subscription, about)?;
-        self.update_group_epoch(&mut work, changed.topics_changed.then(|| cause.clone()));
+        let mut draft = GroupDraft::new(&params.group_id, group);
+        let cause = draft.rebalance_cause(member_id).with_client_reason(params.reason.as_ref());
+        let previous = get_or_create_member(&mut draft, &params, member_id)?;
+        let (session_timeout_ms, rebalance_timeout_ms) =
+            (params.session_timeout_ms, params.rebalance_timeout_ms);
+        let owned = resolve_topic_ids(&embedded.owned_partitions, &self.image);
+        let subscription = merge_subscription(&previous.subscription, params, embedded);
+        let update =
+            self.update_subscription(&mut draft, member_id, &previous.subscription, subscription)?;
+        self.update_group_epoch(&mut draft, update.topics_changed.then(|| cause.clone()));
         if downgrades {
-            let is_stale = work.group.target_epoch.epoch < work.group.epoch.epoch;
+            let is_stale = draft.group.target_epoch.epoch < draft.group.epoch.epoch;
             if !is_stale {
-                self.reconcile_member(&mut work, member_id, changed.topics_changed, Some(&owned))?;
+                self.reconcile_member(&mut draft, member_id, update.topics_changed, Some(&owned))?;
             }
-            let generation_id = member_generation(&work.group, member_id);
+            let generation_id = member_generation(&draft.group, member_id);
             self.downgrade_to_classic_group(
                 groups,
-                work,
+                draft,
                 &BTreeSet::new(),
                 is_stale.then_some(cause),
             )?;
-            return Ok(join_result(member_id, generation_id, &first.name));
+            return Ok(join_result(member_id, generation_id, &protocol.name));
         }
-        self.update_target_assignment(&mut work)?;
-        self.reconcile_member(&mut work, member_id, changed.topics_changed, Some(&owned))?;
-        self.write_draft(groups, &mut work)?;
-        let id = &work.id;
+        self.update_target_assignment(&mut draft)?;
+        self.reconcile_member(&mut draft, member_id, update.topics_changed, Some(&owned))?;
+        self.write_draft(groups, &mut draft)?;
+        let id = &draft.id;
         self.timers.cancel(&GroupTimer::ClassicJoin(id.clone(), member_id.clone()));
-        self.arm_member_timer(GroupTimer::Session, id, member_id, session_ms);
-        self.arm_member_timer(GroupTimer::ClassicSync, id, member_id, rebalance_ms);
-        Ok(join_result(member_id, member_generation(&work.group, member_id), &first.name))
+        self.arm_member_timer(GroupTimer::Session, id, member_id, session_timeout_ms);
+        self.arm_member_timer(GroupTimer::ClassicSync, id, member_id, rebalance_timeout_ms);
+        Ok(join_result(member_id, member_generation(&draft.group, member_id), &protocol.name))
     }
 
-    /// SyncGroup: what the member has now.
+    /// Handles SyncGroup by returning the member's current assignment.
     pub fn sync_in_consumer_group(
         &mut self,
         group: &ConsumerGroup,
-        ask: SyncParams,
+        params: SyncParams,
     ) -> Result<SyncResult, GroupError> {
-        let instance = ask.group_instance_id.as_ref();
+        let instance = params.group_instance_id.as_ref();
         let (member, classic) = validate_classic_member(
             group,
-            &ask.group_id,
-            &ask.member_id,
+            &params.group_id,
+            &params.member_id,
             instance,
-            ask.generation_id,
+            params.generation_id,
         )?;
-        let first = classic.protocols.first().ok_or(GroupClientError::InconsistentProtocol)?;
-        let fits_type =
-            ask.protocol_type.as_deref().is_none_or(|sent| sent == CONSUMER_PROTOCOL_TYPE);
-        if !fits_type || ask.protocol_name.as_ref().is_some_and(|sent| *sent != first.name) {
+        let protocol = classic.protocols.first().ok_or(GroupClientError::InconsistentProtocol)?;
+        let type_matches =
+            params.protocol_type.as_deref().is_none_or(|sent| sent == CONSUMER_PROTOCOL_TYPE);
+        if !type_matches || params.protocol_name.as_ref().is_some_and(|sent| *sent != protocol.name)
+        {
             return Err(GroupClientError::InconsistentProtocol.into());
         }
         let is_behind = group.target_epoch.epoch > member.current.epoch;
         if is_behind && member.current.state != MemberState::Unrevoked {
-            self.arm_rejoin_timer(&ask.group_id, &ask.member_id, member);
+            self.arm_rejoin_timer(&params.group_id, &params.member_id, member);
             return Err(RetriableGroupError::RebalanceInProgress.into());
         }
-        self.timers.cancel(&GroupTimer::ClassicSync(ask.group_id.clone(), ask.member_id.clone()));
+        self.timers
+            .cancel(&GroupTimer::ClassicSync(params.group_id.clone(), params.member_id.clone()));
         self.arm_member_timer(
             GroupTimer::Session,
-            &ask.group_id,
-            &ask.member_id,
+            &params.group_id,
+            &params.member_id,
             classic.session_timeout_ms,
         );
         let assigned = super::change::without_epochs(&member.current.assigned);
         Ok(SyncResult {
-            assignment: encode_assignment(&assigned, &first.metadata, &self.image)?,
-            protocol_type: ask.protocol_type,
-            protocol_name: ask.protocol_name,
+            assignment: encode_assignment(&assigned, &protocol.metadata, &self.image)?,
+            protocol_type: params.protocol_type,
+            protocol_name: params.protocol_name,
         })
     }
 
-    /// Heartbeat: a member that could take a step is told to join again.
+    /// Handles Heartbeat. A member whose reconciliation can advance gets `RebalanceInProgress`,
+    /// which makes it rejoin.
     pub fn heartbeat_in_consumer_group(
         &mut self,
         group: &ConsumerGroup,
-        ask: &HeartbeatParams,
+        params: &HeartbeatParams,
     ) -> Result<(), GroupError> {
-        let instance = ask.group_instance_id.as_ref();
+        let instance = params.group_instance_id.as_ref();
         let (member, classic) = validate_classic_member(
             group,
-            &ask.group_id,
-            &ask.member_id,
+            &params.group_id,
+            &params.member_id,
             instance,
-            ask.generation_id,
+            params.generation_id,
         )?;
         self.arm_member_timer(
             GroupTimer::Session,
-            &ask.group_id,
-            &ask.member_id,
+            &params.group_id,
+            &params.member_id,
             classic.session_timeout_ms,
         );
-        let can_move = match member.current.state {
+        let can_advance = match member.current.state {
             MemberState::Unrevoked => true,
-            MemberState::Unreleased => !has_unreleased_partitions(group, &ask.member_id, member),
+            MemberState::Unreleased => !has_unreleased_partitions(group, &params.member_id, member),
             MemberState::Stable | MemberState::Unknown => false,
         };
-        if can_move || member.current.epoch < group.target_epoch.epoch {
-            self.arm_rejoin_timer(&ask.group_id, &ask.member_id, member);
+        if can_advance || member.current.epoch < group.target_epoch.epoch {
+            self.arm_rejoin_timer(&params.group_id, &params.member_id, member);
             return Err(RetriableGroupError::RebalanceInProgress.into());
         }
         Ok(())
     }
 
-    /// From the first time that it is asked to, a member has its rebalance timeout to join.
+    /// Gives the member its rebalance timeout to rejoin, counted from the first notification.
     fn arm_rejoin_timer(&mut self, group: &GroupId, id: &MemberId, member: &ConsumerMember) {
         if !self.timers.is_armed(&GroupTimer::ClassicJoin(group.clone(), id.clone())) {
             self.arm_member_timer(
@@ -192,38 +197,42 @@ impl GroupDecider<'_> {
         }
     }
 
-    /// LeaveGroup.
+    /// Handles LeaveGroup by fencing all valid members together.
     pub fn leave_in_consumer_group(
         &mut self,
         groups: &mut ClassicGroups,
         group: &ConsumerGroup,
-        ask: LeaveParams,
+        params: LeaveParams,
     ) {
-        let (mut gone, mut cause) = (BTreeSet::new(), None);
-        let mut left = Vec::with_capacity(ask.members.len());
-        for member in ask.members {
-            let outcome = match resolve_leaving_member(group, &member, &ask.group_id) {
+        let (mut member_ids, mut cause) = (BTreeSet::new(), None);
+        let mut results = Vec::with_capacity(params.members.len());
+        for member in params.members {
+            let result = match resolve_leaving_member(group, &member, &params.group_id) {
                 Ok(id) => {
                     cause.get_or_insert_with(|| {
                         RebalanceReason::Leave
                             .caused_by(&id)
                             .with_client_reason(member.reason.as_ref())
                     });
-                    gone.insert(id);
+                    member_ids.insert(id);
                     Ok(())
                 }
                 Err(error) => Err(error),
             };
-            left.push(MemberLeaveResult { member, result: outcome });
+            results.push(MemberLeaveResult { member, result });
         }
         if let Some(cause) = cause
-            && let Err(error) =
-                self.fence_members(groups, GroupDraft::new(&ask.group_id, group), &gone, cause)
+            && let Err(error) = self.fence_members(
+                groups,
+                GroupDraft::new(&params.group_id, group),
+                &member_ids,
+                cause,
+            )
         {
-            let failed = left.iter_mut().filter(|member| member.result.is_ok());
+            let failed = results.iter_mut().filter(|member| member.result.is_ok());
             failed.for_each(|member| member.result = Err(error.clone()));
         }
-        self.respond(GroupAnswer::Leave(left));
+        self.respond(GroupAnswer::Leave(results));
     }
 }
 
@@ -237,8 +246,8 @@ fn resolve_leaving_member(
         None if group.members.contains_key(id) => Ok(id.clone()),
         None => Err(unknown_member_error(id, group_id).into()),
         Some(instance) => {
-            let found = group.static_member(instance);
-            let (owner, _) = found.ok_or(GroupClientError::UnknownMember)?;
+            let static_member = group.static_member(instance);
+            let (owner, _) = static_member.ok_or(GroupClientError::UnknownMember)?;
             if !id.is_empty() && owner != id {
                 return Err(GroupClientError::FencedInstance.into());
             }
@@ -247,7 +256,7 @@ fn resolve_leaving_member(
     }
 }
 
-/// The member's epoch is its generation.
+/// The generation of a classic member is its member epoch.
 fn member_generation(group: &ConsumerGroup, id: &MemberId) -> i32 {
     group.members.get(id).map_or(0, |member| member.current.epoch)
 }
@@ -268,28 +277,30 @@ fn join_result(
     }
 }
 
-/// Whether it speaks the consumer protocol, with an assignor that all classic members have.
-fn supports_protocols(group: &ConsumerGroup, ask: &JoinParams) -> bool {
+/// Whether the joining member is a consumer and lists a protocol that all classic members support.
+fn supports_protocols(group: &ConsumerGroup, params: &JoinParams) -> bool {
     let classic =
         || group.members.values().filter_map(|member| member.subscription.classic.as_ref());
-    let all_have = |name| classic().all(|side| side.protocols.iter().any(|p| p.name == name));
-    *ask.protocol_type == *CONSUMER_PROTOCOL_TYPE
-        && ask.protocols.iter().any(|protocol| all_have(protocol.name.clone()))
+    let all_support =
+        |name| classic().all(|settings| settings.protocols.iter().any(|p| p.name == name));
+    *params.protocol_type == *CONSUMER_PROTOCOL_TYPE
+        && params.protocols.iter().any(|protocol| all_support(protocol.name.clone()))
 }
 
 fn get_or_create_member(
-    work: &mut GroupDraft,
-    ask: &JoinParams,
+    draft: &mut GroupDraft,
+    params: &JoinParams,
     id: &MemberId,
 ) -> Result<ConsumerMember, GroupError> {
-    let known = work.group.members.get(id).cloned().unwrap_or_default();
-    let Some(instance) = &ask.group_instance_id else { return Ok(known) };
-    let found = work.group.static_member(instance).map(|(id, member)| (id.clone(), member.clone()));
-    match found {
-        None if ask.member_id.is_empty() => Ok(known),
+    let existing = draft.group.members.get(id).cloned().unwrap_or_default();
+    let Some(instance) = &params.group_instance_id else { return Ok(existing) };
+    let static_member =
+        draft.group.static_member(instance).map(|(id, member)| (id.clone(), member.clone()));
+    match static_member {
+        None if params.member_id.is_empty() => Ok(existing),
         None => Err(ConsumerGroupError::UnknownInstance(instance.clone()).into()),
-        Some((owner, member)) if ask.member_id.is_empty() => {
-            Ok(replace_static_member(work, &owner, &member, id))
+        Some((owner, member)) if params.member_id.is_empty() => {
+            Ok(replace_static_member(draft, &owner, &member, id))
         }
         Some((owner, member)) => {
             validate_instance_owner(id, instance, &owner)?;
@@ -299,31 +310,31 @@ fn get_or_create_member(
 }
 
 fn merge_subscription(
-    before: &MemberSubscription,
-    ask: JoinParams,
-    wanted: ConsumerProtocolSubscription,
+    previous: &MemberSubscription,
+    params: JoinParams,
+    embedded: ConsumerProtocolSubscription,
 ) -> MemberSubscription {
-    let rack_id = wanted.rack_id.filter(|rack| !rack.is_empty());
+    let rack_id = embedded.rack_id.filter(|rack| !rack.is_empty());
     MemberSubscription {
-        instance_id: ask.group_instance_id.or_else(|| before.instance_id.clone()),
-        rack_id: rack_id.or_else(|| before.rack_id.clone()),
-        client_id: ask.client_id,
-        client_host: ask.client_host,
-        topics: wanted.topics.into_iter().collect(),
+        instance_id: params.group_instance_id.or_else(|| previous.instance_id.clone()),
+        rack_id: rack_id.or_else(|| previous.rack_id.clone()),
+        client_id: params.client_id,
+        client_host: params.client_host,
+        topics: embedded.topics.into_iter().collect(),
         regex: "".into(),
-        rebalance_timeout_ms: match ask.rebalance_timeout_ms {
-            -1 => before.rebalance_timeout_ms,
+        rebalance_timeout_ms: match params.rebalance_timeout_ms {
+            -1 => previous.rebalance_timeout_ms,
             timeout_ms => timeout_ms,
         },
-        assignor: before.assignor.clone(),
+        assignor: previous.assignor.clone(),
         classic: Some(ClassicMemberSettings {
-            session_timeout_ms: ask.session_timeout_ms,
-            protocols: ask.protocols,
+            session_timeout_ms: params.session_timeout_ms,
+            protocols: params.protocols,
         }),
     }
 }
 
-/// A member that speaks the classic protocol, in the generation that it says.
+/// Looks up the sender and checks that it is a classic member with the given generation.
 fn validate_classic_member<'g>(
     group: &'g ConsumerGroup,
     group_id: &GroupId,
@@ -334,9 +345,10 @@ fn validate_classic_member<'g>(
     let member = match instance {
         None => group.members.get(id).ok_or_else(|| unknown_member_error(id, group_id))?,
         Some(instance) => {
-            let found = group.static_member(instance).ok_or(GroupClientError::UnknownMember)?;
-            validate_instance_owner(id, instance, found.0)?;
-            found.1
+            let static_member =
+                group.static_member(instance).ok_or(GroupClientError::UnknownMember)?;
+            validate_instance_owner(id, instance, static_member.0)?;
+            static_member.1
         }
     };
     let classic = member.subscription.classic.as_ref().ok_or(GroupClientError::UnknownMember)?;
@@ -347,7 +359,7 @@ fn validate_classic_member<'g>(
     Ok((member, classic))
 }
 
-/// Whether something that the member is to have is still with somebody else.
+/// Whether another member still owns a partition of this member's target assignment.
 fn has_unreleased_partitions(
     group: &ConsumerGroup,
     id: &MemberId,
@@ -361,7 +373,7 @@ fn has_unreleased_partitions(
     })
 }
 
-/// Partitions of topics that are there.
+/// Converts partitions listed by topic name to an [`Assignment`], skipping unknown topics.
 pub fn resolve_topic_ids(topics: &[TopicPartition], image: &Image) -> Assignment {
     let topics = topics.iter().filter_map(|topic| {
         let partitions = topic.partitions.iter().copied().collect();
@@ -370,10 +382,10 @@ pub fn resolve_topic_ids(topics: &[TopicPartition], image: &Image) -> Assignment
     topics.collect()
 }
 
-/// An assignment as a member wants it whose metadata is `metadata`.
+/// Encodes an assignment for a classic member, in the version of its subscription `metadata`.
 ///
 /// # Errors
-/// [`ClientFault::InconsistentProtocol`]: the metadata is not a consumer's.
+/// [`GroupClientError::InconsistentProtocol`] if `metadata` is not a consumer subscription.
 pub fn encode_assignment(
     assignment: &Assignment,
     metadata: &[u8],

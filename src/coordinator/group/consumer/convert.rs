@@ -1,6 +1,6 @@
-//! A classic group becomes a consumer group when the first member of the next generation joins it,
-//! and a classic one again when the last of them has gone, if `group.consumer.migration.policy`
-//! lets it.
+//! Online migration between group types, subject to `group.consumer.migration.policy`. A classic
+//! group is upgraded when the first KIP-848 member joins it, and downgraded again when only classic
+//! members remain.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,62 +32,65 @@ impl GroupDecider<'_> {
         policy == direction || policy == MigrationPolicy::Bidirectional
     }
 
+    /// Returns a draft that converts the classic group, with its members and their assignments.
+    ///
     /// # Errors
-    /// Kafka's sentence, as "no such group": the member must stay with the classic protocol.
+    /// `GroupNotFound` with Kafka's explanation; the client has to use the classic protocol.
     pub fn upgrade_to_consumer_group(
         &mut self,
         groups: &ClassicGroups,
         id: &GroupId,
     ) -> Result<GroupDraft, GroupError> {
-        let refused = |why: &str| {
+        let reject = |reason: &str| {
             not_found_error(format!(
-                "Cannot upgrade classic group {id} to consumer group because {why}"
+                "Cannot upgrade classic group {id} to consumer group because {reason}"
             ))
         };
         let Some(group) = groups.get(id) else { return Ok(GroupDraft::replacing_classic(id)) };
         if !self.is_migration_allowed(MigrationPolicy::Upgrade) {
-            return Err(refused("online upgrade is disabled."));
+            return Err(reject("online upgrade is disabled."));
         }
         if !group.uses_consumer_protocol() {
-            return Err(refused("the group does not use the consumer embedded protocol."));
+            return Err(reject("the group does not use the consumer embedded protocol."));
         }
         if group.members.len() > usize::try_from(self.config.consumer_max_size).unwrap_or(0) {
-            return Err(refused("the group size exceeds the consumer group maximum size."));
+            return Err(reject("the group size exceeds the consumer group maximum size."));
         }
         let protocol = group.protocol_name.clone().or_else(|| group.select_protocol());
         let protocol = protocol.unwrap_or_default();
         let mut members = Vec::with_capacity(group.members.len());
         for member in group.members.values() {
-            let (about, assigned) =
-                self.upgrade_member(member, &protocol).map_err(|why| refused(why.message()))?;
-            members.push((member.id.clone(), Arc::new(about), Arc::new(assigned)));
+            let (subscription, assigned) = self
+                .upgrade_member(member, &protocol)
+                .map_err(|reason| reject(reason.message()))?;
+            members.push((member.id.clone(), Arc::new(subscription), Arc::new(assigned)));
         }
-        let mut work = GroupDraft::replacing_classic(id);
+        let mut draft = GroupDraft::replacing_classic(id);
         // A group that is still in its first rebalance has generation 0.
         let epoch = group.generation_id.max(FIRST_EPOCH);
-        for (id, about, _) in &members {
-            work.push(ConsumerChange::Member(id.clone(), Some(about.clone())));
+        for (id, subscription, _) in &members {
+            draft.push(ConsumerChange::Member(id.clone(), Some(subscription.clone())));
         }
-        let metadata_hash = hash::hash_topics(&work.group.subscribed_topics(), &self.image);
-        work.push(ConsumerChange::Epoch(Some(GroupEpoch { epoch, metadata_hash })));
+        let metadata_hash = hash::hash_topics(&draft.group.subscribed_topics(), &self.image);
+        draft.push(ConsumerChange::Epoch(Some(GroupEpoch { epoch, metadata_hash })));
         for (id, _, assigned) in &members {
-            work.push(ConsumerChange::Target(id.clone(), Some(assigned.clone())));
+            draft.push(ConsumerChange::Target(id.clone(), Some(assigned.clone())));
         }
-        work.push(ConsumerChange::TargetEpoch(Some(TargetEpoch { epoch, timestamp_ms: 0 })));
+        draft.push(ConsumerChange::TargetEpoch(Some(TargetEpoch { epoch, timestamp_ms: 0 })));
         for (id, _, assigned) in members {
-            let since = |(topic, partitions): (&_, &BTreeSet<i32>)| {
+            let with_epoch = |(topic, partitions): (&_, &BTreeSet<i32>)| {
                 (*topic, partitions.iter().map(|partition| (*partition, epoch)).collect())
             };
             let current = CurrentAssignment {
                 epoch,
                 previous_epoch: epoch,
                 state: MemberState::Stable,
-                assigned: assigned.iter().map(since).collect(),
+                assigned: assigned.iter().map(with_epoch).collect(),
                 ..CurrentAssignment::default()
             };
-            work.push(ConsumerChange::Current(id, Some(Arc::new(current))));
+            draft.push(ConsumerChange::Current(id, Some(Arc::new(current))));
         }
-        Ok(work)
+        Ok(draft)
     }
 
     fn upgrade_member(
@@ -104,14 +107,14 @@ impl GroupDecider<'_> {
             }
             assigned = resolve_topic_ids(&parsed.assigned_partitions, &self.image);
         }
-        let (wanted, _) = ConsumerProtocolSubscription::parse(&member.metadata(protocol))
+        let (embedded, _) = ConsumerProtocolSubscription::parse(&member.metadata(protocol))
             .map_err(|_| GroupUpgradeError::Malformed)?;
-        let about = MemberSubscription {
+        let subscription = MemberSubscription {
             instance_id: member.group_instance_id.clone(),
-            rack_id: wanted.rack_id.filter(|rack| !rack.is_empty()),
+            rack_id: embedded.rack_id.filter(|rack| !rack.is_empty()),
             client_id: member.client_id.clone(),
             client_host: member.client_host.clone(),
-            topics: wanted.topics.into_iter().collect(),
+            topics: embedded.topics.into_iter().collect(),
             regex: "".into(),
             rebalance_timeout_ms: member.rebalance_timeout_ms,
             assignor: None,
@@ -120,18 +123,19 @@ impl GroupDecider<'_> {
                 protocols: member.protocols.clone(),
             }),
         };
-        Ok((about, assigned))
+        Ok((subscription, assigned))
     }
 
-    /// Whether only classic members are left when `leaving` are gone, and some are.
+    /// Whether the group can be downgraded once `leaving` are removed: at least one member remains,
+    /// and all remaining members are classic.
     pub fn can_downgrade_without(
         &self,
         group: &ConsumerGroup,
         leaving: &BTreeSet<MemberId>,
     ) -> bool {
-        let stays = group.members.iter().filter(|(id, _)| !leaving.contains(*id));
+        let remaining = group.members.iter().filter(|(id, _)| !leaving.contains(*id));
         let mut count = 0;
-        for (_, member) in stays {
+        for (_, member) in remaining {
             if member.subscription.classic.is_none() {
                 return false;
             }
@@ -142,71 +146,74 @@ impl GroupDecider<'_> {
             && count <= self.classic_size_max()
     }
 
-    /// The same for a static member that a classic one replaces.
+    /// Whether the group can be downgraded once a classic member replaces the static `member`.
     pub fn can_downgrade_by_replacing(
         &self,
         group: &ConsumerGroup,
         member: &ConsumerMember,
     ) -> bool {
-        let (all, classic) = (group.members.len(), group.classic_member_count());
+        let (member_count, classic_count) = (group.members.len(), group.classic_member_count());
         member.subscription.classic.is_none()
-            && classic + 1 == all
+            && classic_count + 1 == member_count
             && self.is_migration_allowed(MigrationPolicy::Downgrade)
-            && all <= self.classic_size_max()
+            && member_count <= self.classic_size_max()
     }
 
+    /// Replaces the consumer group with a classic group of all members except `leaving`. If
+    /// `rebalance` is set, the new group starts to rebalance immediately.
+    ///
     /// # Errors
-    /// No batch can take it, or a member's metadata is damaged: nothing has changed.
+    /// The records do not fit in a batch, or a member's metadata is malformed. Nothing is changed.
     pub fn downgrade_to_classic_group(
         &mut self,
         groups: &mut ClassicGroups,
-        mut work: GroupDraft,
+        mut draft: GroupDraft,
         leaving: &BTreeSet<MemberId>,
         rebalance: Option<RebalanceCause>,
     ) -> Result<(), GroupError> {
-        let mut live = ClassicGroup::new(work.id.clone(), self.cx.now_ms);
-        live.state = ClassicGroupState::Stable;
-        live.generation_id = work.group.epoch.epoch;
-        live.protocol_type = Some(CONSUMER_PROTOCOL_TYPE.into());
-        for (id, member) in work.group.members.iter().filter(|(id, _)| !leaving.contains(*id)) {
-            live.add_member(to_classic_member(id, member));
+        let mut classic = ClassicGroup::new(draft.id.clone(), self.cx.now_ms);
+        classic.state = ClassicGroupState::Stable;
+        classic.generation_id = draft.group.epoch.epoch;
+        classic.protocol_type = Some(CONSUMER_PROTOCOL_TYPE.into());
+        for (id, member) in draft.group.members.iter().filter(|(id, _)| !leaving.contains(*id)) {
+            classic.add_member(to_classic_member(id, member));
         }
-        live.protocol_name = live.select_protocol();
-        let protocol = live.protocol_name.clone().unwrap_or_default();
-        for member in live.members.values_mut() {
-            let target = work.group.target_assignment(&member.id);
+        classic.protocol_name = classic.select_protocol();
+        let protocol = classic.protocol_name.clone().unwrap_or_default();
+        for member in classic.members.values_mut() {
+            let target = draft.group.target_assignment(&member.id);
             let metadata = member.metadata(&protocol);
             member.assignment =
                 encode_assignment(&target, &metadata, &self.image).map_err(|error| {
                     not_found_error(format!(
                         "Cannot downgrade the classic group {}: {error}.",
-                        work.id
+                        draft.id
                     ))
                 })?;
         }
-        live.refresh_subscribed_topics();
-        for change in tombstones(&work.group) {
-            work.push(change);
+        classic.refresh_subscribed_topics();
+        for change in tombstones(&draft.group) {
+            draft.push(change);
         }
-        work.push_classic_record(GroupRecord::group(work.id.clone(), live.to_metadata()));
-        let members: Vec<MemberId> = work.group.members.keys().cloned().collect();
-        // A rebalance that this decision began goes on as the classic one, which is told below.
-        work.effects.retain(|effect| !matches!(effect, GroupEffect::RebalanceStarted(_)));
-        self.write_draft(groups, &mut work)?;
-        self.topic_watches.remove(&work.id);
+        draft.push_classic_record(GroupRecord::group(draft.id.clone(), classic.to_metadata()));
+        let members: Vec<MemberId> = draft.group.members.keys().cloned().collect();
+        // A rebalance started in this draft continues as the classic one, which is reported below.
+        draft.effects.retain(|effect| !matches!(effect, GroupEffect::RebalanceStarted(_)));
+        self.write_draft(groups, &mut draft)?;
+        self.topic_watches.remove(&draft.id);
         for id in members.iter().chain(leaving) {
-            self.cancel_member_timers(&work.id, id);
+            self.cancel_member_timers(&draft.id, id);
         }
-        self.renew_all_sessions(&live);
+        self.renew_all_sessions(&classic);
         if let Some(cause) = rebalance {
-            self.prepare_rebalance(&mut live, cause);
+            self.prepare_rebalance(&mut classic, cause);
         }
-        groups.insert(work.id.clone(), Box::new(live));
+        groups.insert(draft.id.clone(), Box::new(classic));
         Ok(())
     }
 }
 
-/// Why a classic group cannot be converted, in Kafka's words.
+/// Why a member prevents the upgrade of its classic group. The messages are Kafka's.
 enum GroupUpgradeError {
     Malformed,
     CustomAssignor,
@@ -225,16 +232,16 @@ impl GroupUpgradeError {
 }
 
 fn to_classic_member(id: &MemberId, member: &ConsumerMember) -> ClassicMember {
-    let about = &member.subscription;
-    let classic = about.classic.clone();
+    let subscription = &member.subscription;
+    let classic = subscription.classic.clone();
     let (session_timeout_ms, protocols) =
         classic.map_or((0, Vec::new()), |classic| (classic.session_timeout_ms, classic.protocols));
     ClassicMember {
         id: id.clone(),
-        group_instance_id: about.instance_id.clone(),
-        client_id: about.client_id.clone(),
-        client_host: about.client_host.clone(),
-        rebalance_timeout_ms: about.rebalance_timeout_ms,
+        group_instance_id: subscription.instance_id.clone(),
+        client_id: subscription.client_id.clone(),
+        client_host: subscription.client_host.clone(),
+        rebalance_timeout_ms: subscription.rebalance_timeout_ms,
         session_timeout_ms,
         protocols,
         assignment: bytes::Bytes::new(),
@@ -244,15 +251,16 @@ fn to_classic_member(id: &MemberId, member: &ConsumerMember) -> ClassicMember {
     }
 }
 
-/// All that removes a group, itself last.
+/// The tombstones that delete a consumer group. The one for the group epoch comes last.
 pub fn tombstones(group: &ConsumerGroup) -> Vec<ConsumerChange> {
     let ids = || group.members.keys().cloned();
-    let mut all: Vec<ConsumerChange> = ids().map(|id| ConsumerChange::Current(id, None)).collect();
-    all.extend(ids().map(|id| ConsumerChange::Target(id, None)));
-    all.push(ConsumerChange::TargetEpoch(None));
-    all.extend(ids().map(|id| ConsumerChange::Member(id, None)));
-    all.extend(group.regexes.keys().map(|regex| ConsumerChange::Regex(regex.clone(), None)));
-    all.push(ConsumerChange::PartitionMetadata { exists: false });
-    all.push(ConsumerChange::Epoch(None));
-    all
+    let mut changes: Vec<ConsumerChange> =
+        ids().map(|id| ConsumerChange::Current(id, None)).collect();
+    changes.extend(ids().map(|id| ConsumerChange::Target(id, None)));
+    changes.push(ConsumerChange::TargetEpoch(None));
+    changes.extend(ids().map(|id| ConsumerChange::Member(id, None)));
+    changes.extend(group.regexes.keys().map(|regex| ConsumerChange::Regex(regex.clone(), None)));
+    changes.push(ConsumerChange::PartitionMetadata { exists: false });
+    changes.push(ConsumerChange::Epoch(None));
+    changes
 }

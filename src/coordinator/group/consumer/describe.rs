@@ -1,4 +1,4 @@
-//! ConsumerGroupDescribe.
+//! Decides ConsumerGroupDescribe.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::coordinator::group::machine::{GroupAnswer, GroupDecider};
 use crate::coordinator::group::types::{GroupId, MemberId};
 use crate::metadata::Image;
 
-/// A group as ConsumerGroupDescribe (key 69) shows it.
+/// The result of ConsumerGroupDescribe (key 69) for one group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumerGroupDescription {
     pub state: &'static str,
@@ -21,17 +21,17 @@ pub struct ConsumerGroupDescription {
     pub members: Vec<ConsumerMemberDescription>,
 }
 
-/// A member of it.
+/// A member in a [`ConsumerGroupDescription`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumerMemberDescription {
     pub id: MemberId,
     pub member: ConsumerMember,
-    /// What it is yet to give back included.
+    /// The current assignment, including partitions pending revocation.
     pub assigned: Vec<AssignedTopic>,
     pub target: Vec<AssignedTopic>,
 }
 
-/// Partitions of a topic that is there.
+/// The assigned partitions of one existing topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AssignedTopic {
     pub id: TopicId,
@@ -41,9 +41,9 @@ pub struct AssignedTopic {
 
 impl GroupDecider<'_> {
     pub fn decide_describe_consumer(&mut self, id: &GroupId) {
-        let outcome =
+        let result =
             find_consumer_group(self.state, id).map(|group| self.describe_consumer_group(group));
-        self.respond(GroupAnswer::DescribeConsumer(outcome));
+        self.respond(GroupAnswer::DescribeConsumer(result));
     }
 
     fn describe_consumer_group(&self, group: &ConsumerGroup) -> ConsumerGroupDescription {

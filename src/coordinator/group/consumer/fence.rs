@@ -1,4 +1,5 @@
-//! How members of consumer groups go: by themselves, or because they were not heard of in time.
+//! Removes ("fences") members of a consumer group when they leave or miss a deadline, and manages
+//! their timers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,122 +19,132 @@ use crate::coordinator::group::timers::{GroupTimer, timeout_from_ms};
 use crate::coordinator::group::types::{GroupId, InstanceId, MemberId};
 
 impl GroupDecider<'_> {
-    /// A member says that it leaves; a static one may say that it will be back.
+    /// Handles a heartbeat with a leave epoch. A static member that leaves temporarily keeps its
+    /// assignment.
     pub fn handle_leave_heartbeat(
         &mut self,
         groups: &mut ClassicGroups,
-        ask: &ConsumerHeartbeatParams,
+        params: &ConsumerHeartbeatParams,
     ) -> Result<ConsumerHeartbeatResult, GroupError> {
-        let id = &ask.group_id;
+        let id = &params.group_id;
         let group = find_consumer_group(self.state, id)?;
-        let member = find_leaving_member(group, ask)?;
-        let mut work = GroupDraft::new(id, group);
-        if ask.member_epoch == STATIC_LEAVE_EPOCH {
+        let member = find_leaving_member(group, params)?;
+        let mut draft = GroupDraft::new(id, group);
+        if params.member_epoch == STATIC_LEAVE_EPOCH {
             let mut current = CurrentAssignment {
                 epoch: STATIC_LEAVE_EPOCH,
                 ..CurrentAssignment::clone(&member.current)
             };
             current.revoking.clear();
             current.assigned.values_mut().flat_map(|p| p.values_mut()).for_each(|epoch| *epoch = 0);
-            let member_id = ask.member_id.clone();
-            work.push(ConsumerChange::Current(member_id, Some(Arc::new(current))));
-            self.write_draft(groups, &mut work)?;
+            let member_id = params.member_id.clone();
+            draft.push(ConsumerChange::Current(member_id, Some(Arc::new(current))));
+            self.write_draft(groups, &mut draft)?;
         } else {
-            let cause = RebalanceReason::Leave.caused_by(&ask.member_id);
-            self.fence_members(groups, work, &BTreeSet::from([ask.member_id.clone()]), cause)?;
+            let cause = RebalanceReason::Leave.caused_by(&params.member_id);
+            self.fence_members(groups, draft, &BTreeSet::from([params.member_id.clone()]), cause)?;
         }
         Ok(ConsumerHeartbeatResult {
-            member_id: ask.member_id.clone(),
-            member_epoch: ask.member_epoch,
+            member_id: params.member_id.clone(),
+            member_epoch: params.member_epoch,
             heartbeat_interval_ms: 0,
             assignment: None,
         })
     }
 
-    /// Removes members; where only classic ones are left, the group becomes classic.
+    /// Removes `members` and bumps the group epoch, or downgrades the group if only classic members
+    /// remain.
     pub fn fence_members(
         &mut self,
         groups: &mut ClassicGroups,
-        mut work: GroupDraft,
+        mut draft: GroupDraft,
         members: &BTreeSet<MemberId>,
         cause: RebalanceCause,
     ) -> Result<(), GroupError> {
-        if self.can_downgrade_without(&work.group, members) {
-            self.downgrade_to_classic_group(groups, work, members, Some(cause))?;
+        if self.can_downgrade_without(&draft.group, members) {
+            self.downgrade_to_classic_group(groups, draft, members, Some(cause))?;
         } else {
-            members.iter().for_each(|id| work.remove_member(id));
-            let mut unused: Vec<Arc<str>> = work.group.regexes.keys().cloned().collect();
-            unused.retain(|regex| work.group.regex_subscriber_count(regex) == 0);
+            members.iter().for_each(|id| draft.remove_member(id));
+            let mut unused: Vec<Arc<str>> = draft.group.regexes.keys().cloned().collect();
+            unused.retain(|regex| draft.group.regex_subscriber_count(regex) == 0);
             for regex in unused {
-                work.push(ConsumerChange::Regex(regex, None));
+                draft.push(ConsumerChange::Regex(regex, None));
             }
-            let metadata_hash = hash::hash_topics(&work.group.subscribed_topics(), &self.image);
-            work.bump_epoch(metadata_hash, cause);
-            if work.group.members.is_empty() {
-                // Whoever comes next is assigned to at once.
-                let target = TargetEpoch { epoch: work.group.epoch.epoch, timestamp_ms: 0 };
-                work.push(ConsumerChange::TargetEpoch(Some(target)));
+            let metadata_hash = hash::hash_topics(&draft.group.subscribed_topics(), &self.image);
+            draft.bump_epoch(metadata_hash, cause);
+            if draft.group.members.is_empty() {
+                // Timestamp 0 exempts the next member from the assignment interval.
+                let target = TargetEpoch { epoch: draft.group.epoch.epoch, timestamp_ms: 0 };
+                draft.push(ConsumerChange::TargetEpoch(Some(target)));
             }
-            let id = work.id.clone();
-            self.write_draft(groups, &mut work)?;
+            let id = draft.id.clone();
+            self.write_draft(groups, &mut draft)?;
             members.iter().for_each(|member| self.cancel_member_timers(&id, member));
         }
         Ok(())
     }
 
-    /// Starts a deadline of a member, or starts it anew.
+    /// Starts or restarts one of a member's timers.
     pub fn arm_member_timer(
         &mut self,
         timer: fn(GroupId, MemberId) -> GroupTimer,
-        group: &GroupId,
-        member: &MemberId,
+        group_id: &GroupId,
+        member_id: &MemberId,
         timeout_ms: i32,
     ) {
-        self.timers
-            .arm(timer(group.clone(), member.clone()), self.cx.now + timeout_from_ms(timeout_ms));
+        self.timers.arm(
+            timer(group_id.clone(), member_id.clone()),
+            self.cx.now + timeout_from_ms(timeout_ms),
+        );
     }
 
-    pub fn cancel_member_timers(&mut self, group: &GroupId, member: &MemberId) {
+    pub fn cancel_member_timers(&mut self, group_id: &GroupId, member_id: &MemberId) {
         for timer in [
             GroupTimer::Session,
             GroupTimer::Revocation,
             GroupTimer::ClassicJoin,
             GroupTimer::ClassicSync,
         ] {
-            self.timers.cancel(&timer(group.clone(), member.clone()));
+            self.timers.cancel(&timer(group_id.clone(), member_id.clone()));
         }
     }
 
-    /// A deadline of a member of a consumer group passed.
+    /// Fences the member of a consumer group whose timer has expired.
     pub fn handle_member_timeout(&mut self, groups: &mut ClassicGroups, timer: &GroupTimer) {
-        let (id, member, reason) = match timer {
-            GroupTimer::Session(id, member) => (id, member, RebalanceReason::SessionTimeout),
-            GroupTimer::Revocation(id, member) => (id, member, RebalanceReason::RevocationTimeout),
-            GroupTimer::ClassicJoin(id, member) => (id, member, RebalanceReason::JoinTimeout),
-            GroupTimer::ClassicSync(id, member) => (id, member, RebalanceReason::SyncTimeout),
+        let (id, member_id, reason) = match timer {
+            GroupTimer::Session(id, member_id) => (id, member_id, RebalanceReason::SessionTimeout),
+            GroupTimer::Revocation(id, member_id) => {
+                (id, member_id, RebalanceReason::RevocationTimeout)
+            }
+            GroupTimer::ClassicJoin(id, member_id) => (id, member_id, RebalanceReason::JoinTimeout),
+            GroupTimer::ClassicSync(id, member_id) => (id, member_id, RebalanceReason::SyncTimeout),
             GroupTimer::Join(_) | GroupTimer::Sync(_) | GroupTimer::OffsetExpiry => return,
         };
         let Some(group) = self.state.consumer_group(id) else { return };
-        let Some(found) = group.members.get(member) else { return };
-        let has_revoked = found.current.state != MemberState::Unrevoked;
+        let Some(member) = group.members.get(member_id) else { return };
+        let has_revoked = member.current.state != MemberState::Unrevoked;
         if matches!(timer, GroupTimer::Revocation(..)) && has_revoked {
             return;
         }
-        let gone = BTreeSet::from([member.clone()]);
-        let fenced =
-            self.fence_members(groups, GroupDraft::new(id, group), &gone, reason.caused_by(member));
-        if fenced.is_err() {
-            // No batch can take it: looked at again later, like a member that is still heard of.
-            let session_ms = self.group_settings(id).session_timeout_ms;
-            self.timers.arm(timer.clone(), self.cx.now + timeout_from_ms(session_ms));
+        let member_ids = BTreeSet::from([member_id.clone()]);
+        let result = self.fence_members(
+            groups,
+            GroupDraft::new(id, group),
+            &member_ids,
+            reason.caused_by(member_id),
+        );
+        if result.is_err() {
+            // The member could not be removed. Retry after another session timeout.
+            let session_timeout_ms = self.group_settings(id).session_timeout_ms;
+            self.timers.arm(timer.clone(), self.cx.now + timeout_from_ms(session_timeout_ms));
         }
     }
 
-    /// A new coordinator gives every member a whole session to be heard of.
+    /// Arms the timers of a group after a failover. Every member gets a full session timeout.
     pub fn arm_consumer_group_timers(&mut self, id: &GroupId, group: &ConsumerGroup) {
-        let session_ms = self.group_settings(id).session_timeout_ms;
+        let session_timeout_ms = self.group_settings(id).session_timeout_ms;
         for (member_id, member) in &group.members {
-            self.arm_member_timer(GroupTimer::Session, id, member_id, session_ms);
+            self.arm_member_timer(GroupTimer::Session, id, member_id, session_timeout_ms);
             self.update_revocation_timer(id, member_id, &CurrentAssignment::default(), member);
         }
     }
@@ -141,21 +152,23 @@ impl GroupDecider<'_> {
 
 fn find_leaving_member<'g>(
     group: &'g ConsumerGroup,
-    ask: &ConsumerHeartbeatParams,
+    params: &ConsumerHeartbeatParams,
 ) -> Result<&'g ConsumerMember, ConsumerGroupError> {
-    let Some(instance) = &ask.instance_id else {
-        let member = group.members.get(&ask.member_id);
-        return member.ok_or_else(|| unknown_member_error(&ask.member_id, &ask.group_id));
+    let Some(instance) = &params.instance_id else {
+        let member = group.members.get(&params.member_id);
+        return member.ok_or_else(|| unknown_member_error(&params.member_id, &params.group_id));
     };
     let (owner, member) = group
         .static_member(instance)
         .ok_or_else(|| ConsumerGroupError::UnknownInstance(instance.clone()))?;
-    validate_instance_owner(&ask.member_id, instance, owner)?;
+    validate_instance_owner(&params.member_id, instance, owner)?;
     Ok(member)
 }
 
+/// Checks that `member` is the `owner` of the instance id.
+///
 /// # Errors
-/// [`ConsumerFault::InstanceFenced`]: another member carries the instance id.
+/// [`ConsumerGroupError::InstanceFenced`] if it is not.
 pub fn validate_instance_owner(
     member: &MemberId,
     instance: &InstanceId,

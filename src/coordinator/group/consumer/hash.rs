@@ -1,6 +1,6 @@
-//! The hash that a group keeps of its topics (KIP-1101): a topic that is made, deleted, made anew
-//! or gets partitions changes it, and so do racks. The bytes hashed are Kafka's, so that a
-//! coordinator that takes over finds the group unchanged.
+//! The metadata hash of a group's subscribed topics (KIP-1101). It changes when a topic is created,
+//! deleted or recreated, gains partitions, or moves to other racks. The hashed bytes are the same
+//! as in Kafka, so taking over a group does not trigger a rebalance.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::Xxh3;
 use crate::common::TopicName;
 use crate::metadata::{Image, TopicImage};
 
-/// Of the topics that are there; 0 without any.
+/// Hashes those of `topics` that exist in `image`. Returns 0 if none does.
 pub fn hash_topics(topics: &BTreeSet<TopicName>, image: &Image) -> i64 {
     let mut hasher = Xxh3::new();
     let mut is_empty = true;
@@ -41,7 +41,7 @@ fn hash_topic(topic: &TopicImage, image: &Image) -> u64 {
     hasher.digest()
 }
 
-/// UTF-16, then how many units.
+/// Hashes the UTF-16 code units of `text`, followed by their count.
 fn hash_string(hasher: &mut Xxh3, text: &str) {
     let mut count = 0i32;
     for unit in text.encode_utf16() {

@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat: who comes in, what it now wants, and what it is given.
+//! Decides ConsumerGroupHeartbeat. `handle_heartbeat` is the outline of the whole protocol.
 
 use std::sync::Arc;
 
@@ -26,66 +26,67 @@ use crate::coordinator::group::types::{ClassicGroupState, GroupId, InstanceId, M
 use crate::env::Random;
 use crate::metadata::ConfigResource;
 
-/// Regular expressions of a group are looked up again at most this often.
+/// The minimum time between two resolutions of a group's regular expressions.
 const REGEX_REFRESH_MIN_INTERVAL_MS: i64 = 10_000;
 
-/// What a heartbeat changed of what its group is subscribed to.
+/// The consequences of updating a member's subscription.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SubscriptionUpdate {
     pub topics_changed: bool,
-    /// The group needs a new target for it.
+    /// Whether the group needs a new epoch, and with it a new target assignment.
     pub needs_epoch_bump: bool,
 }
 
-/// What is wrong with the request itself, whatever the group says.
+/// Runs the checks that do not depend on the state of the group.
 ///
 /// # Errors
-/// [`ConsumerFault::InvalidRequest`], [`ConsumerFault::UnsupportedAssignor`].
+/// [`ConsumerGroupError::InvalidRequest`] or [`ConsumerGroupError::UnsupportedAssignor`].
 pub fn validate_heartbeat(
-    ask: &ConsumerHeartbeatParams,
+    params: &ConsumerHeartbeatParams,
     config: &GroupConfig,
 ) -> Result<(), ConsumerGroupError> {
     let is_blank = |text: &str| text.trim().is_empty();
     let is_blank_option = |text: &Option<Arc<str>>| text.as_deref().is_some_and(is_blank);
-    let invalid = |why| Err(ConsumerGroupError::InvalidRequest(why));
-    let needs_id =
-        ask.requires_member_id || ask.member_epoch > JOIN_EPOCH || ask.member_epoch == LEAVE_EPOCH;
-    if needs_id && is_blank(&ask.member_id) {
+    let invalid = |message| Err(ConsumerGroupError::InvalidRequest(message));
+    let needs_id = params.requires_member_id
+        || params.member_epoch > JOIN_EPOCH
+        || params.member_epoch == LEAVE_EPOCH;
+    if needs_id && is_blank(&params.member_id) {
         return invalid("MemberId can't be empty.");
     }
-    if is_blank(&ask.group_id) {
+    if is_blank(&params.group_id) {
         return invalid("GroupId can't be empty.");
     }
-    if is_blank_option(&ask.instance_id) {
+    if is_blank_option(&params.instance_id) {
         return invalid("InstanceId can't be empty.");
     }
-    if is_blank_option(&ask.rack_id) {
+    if is_blank_option(&params.rack_id) {
         return invalid("RackId can't be empty.");
     }
-    match ask.member_epoch {
-        JOIN_EPOCH if ask.rebalance_timeout_ms == -1 => {
+    match params.member_epoch {
+        JOIN_EPOCH if params.rebalance_timeout_ms == -1 => {
             return invalid("RebalanceTimeoutMs must be provided in first request.");
         }
-        JOIN_EPOCH if ask.owned.as_ref().is_none_or(|owned| !owned.is_empty()) => {
+        JOIN_EPOCH if params.owned.as_ref().is_none_or(|owned| !owned.is_empty()) => {
             return invalid("TopicPartitions must be empty when (re-)joining.");
         }
-        JOIN_EPOCH if ask.topics.is_none() && ask.regex.is_none() => {
+        JOIN_EPOCH if params.topics.is_none() && params.regex.is_none() => {
             return invalid(
                 "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.",
             );
         }
-        STATIC_LEAVE_EPOCH if ask.instance_id.is_none() => {
+        STATIC_LEAVE_EPOCH if params.instance_id.is_none() => {
             return invalid("InstanceId can't be null.");
         }
         epoch if epoch < STATIC_LEAVE_EPOCH => return invalid("MemberEpoch is invalid."),
         _ => {}
     }
-    let Some(sent) = &ask.assignor else { return Ok(()) };
-    let known = config.consumer_assignors.iter().map(|name| match Assignor::from_name(name) {
+    let Some(sent) = &params.assignor else { return Ok(()) };
+    let names = config.consumer_assignors.iter().map(|name| match Assignor::from_name(name) {
         Some(assignor) => assignor.name(),
         None => name,
     });
-    let supported: Vec<&str> = known.collect();
+    let supported: Vec<&str> = names.collect();
     if supported.contains(&&**sent) {
         return Ok(());
     }
@@ -97,73 +98,80 @@ impl GroupDecider<'_> {
     pub fn decide_consumer_heartbeat(
         &mut self,
         groups: &mut ClassicGroups,
-        ask: &ConsumerHeartbeatParams,
+        params: &ConsumerHeartbeatParams,
     ) {
-        let outcome = match ask.member_epoch {
-            LEAVE_EPOCH | STATIC_LEAVE_EPOCH => self.handle_leave_heartbeat(groups, ask),
-            _ => self.handle_heartbeat(groups, ask),
+        let result = match params.member_epoch {
+            LEAVE_EPOCH | STATIC_LEAVE_EPOCH => self.handle_leave_heartbeat(groups, params),
+            _ => self.handle_heartbeat(groups, params),
         };
-        self.respond(GroupAnswer::ConsumerHeartbeat(outcome));
+        self.respond(GroupAnswer::ConsumerHeartbeat(result));
     }
 
-    /// The group's own settings, or the broker's.
+    /// The group's dynamic configs, with the broker's settings as defaults.
     pub fn group_settings(&self, id: &GroupId) -> GroupSettings {
-        let own = self.image.configs(&ConfigResource::group(id.clone()));
-        GroupSettings::resolve(own.map(|own| &**own), &self.config)
+        let overrides = self.image.configs(&ConfigResource::group(id.clone()));
+        GroupSettings::resolve(overrides.map(|overrides| &**overrides), &self.config)
     }
 
     fn handle_heartbeat(
         &mut self,
         groups: &mut ClassicGroups,
-        ask: &ConsumerHeartbeatParams,
+        params: &ConsumerHeartbeatParams,
     ) -> Result<ConsumerHeartbeatResult, GroupError> {
-        let mut work = self.open_draft(groups, &ask.group_id, ask.member_epoch == JOIN_EPOCH)?;
-        self.check_capacity(&work.group, &ask.member_id, ask.instance_id.as_ref())?;
-        let member_id = match ask.member_id.is_empty() {
+        let mut draft =
+            self.open_draft(groups, &params.group_id, params.member_epoch == JOIN_EPOCH)?;
+        self.check_capacity(&draft.group, &params.member_id, params.instance_id.as_ref())?;
+        let member_id = match params.member_id.is_empty() {
             true => format_uuid(Random::seeded(self.cx.seed).uuid()).into(),
-            false => ask.member_id.clone(),
+            false => params.member_id.clone(),
         };
-        let cause = work.rebalance_cause(&member_id);
-        let before = get_or_create_member(&mut work, ask, &member_id)?;
-        let about = merge_subscription(&before.subscription, ask);
-        let changed =
-            self.update_subscription(&mut work, &member_id, &before.subscription, about)?;
-        self.update_group_epoch(&mut work, changed.needs_epoch_bump.then_some(cause));
-        self.update_target_assignment(&mut work)?;
-        self.reconcile_member(&mut work, &member_id, changed.topics_changed, ask.owned.as_ref())?;
-        self.write_draft(groups, &mut work)?;
-        let settings = self.group_settings(&work.id);
+        let cause = draft.rebalance_cause(&member_id);
+        let previous = get_or_create_member(&mut draft, params, &member_id)?;
+        let subscription = merge_subscription(&previous.subscription, params);
+        let update =
+            self.update_subscription(&mut draft, &member_id, &previous.subscription, subscription)?;
+        self.update_group_epoch(&mut draft, update.needs_epoch_bump.then_some(cause));
+        self.update_target_assignment(&mut draft)?;
+        self.reconcile_member(
+            &mut draft,
+            &member_id,
+            update.topics_changed,
+            params.owned.as_ref(),
+        )?;
+        self.write_draft(groups, &mut draft)?;
+        let settings = self.group_settings(&draft.id);
         self.arm_member_timer(
             GroupTimer::Session,
-            &work.id,
+            &draft.id,
             &member_id,
             settings.session_timeout_ms,
         );
-        let member = work.group.members.get(&member_id).cloned().unwrap_or_default();
-        self.update_revocation_timer(&work.id, &member_id, &before.current, &member);
-        let is_full = ask.rebalance_timeout_ms != -1
-            && (ask.topics.is_some() || ask.regex.is_some())
-            && ask.owned.is_some();
-        let is_told = ask.member_epoch == JOIN_EPOCH
-            || is_full
-            || before.current.assigned != member.current.assigned;
+        let member = draft.group.members.get(&member_id).cloned().unwrap_or_default();
+        self.update_revocation_timer(&draft.id, &member_id, &previous.current, &member);
+        let is_full_request = params.rebalance_timeout_ms != -1
+            && (params.topics.is_some() || params.regex.is_some())
+            && params.owned.is_some();
+        let sends_assignment = params.member_epoch == JOIN_EPOCH
+            || is_full_request
+            || previous.current.assigned != member.current.assigned;
         Ok(ConsumerHeartbeatResult {
             member_id,
             member_epoch: member.current.epoch,
             heartbeat_interval_ms: settings.heartbeat_interval_ms,
-            assignment: is_told.then(|| without_epochs(&member.current.assigned)),
+            assignment: sends_assignment.then(|| without_epochs(&member.current.assigned)),
         })
     }
 
-    /// The time to give partitions back runs while a member is to do so.
+    /// Arms the revocation timer if the member now has partitions to revoke, and cancels it
+    /// otherwise. An unchanged assignment leaves the timer alone.
     pub fn update_revocation_timer(
         &mut self,
         group_id: &GroupId,
         member_id: &MemberId,
-        before: &CurrentAssignment,
+        previous: &CurrentAssignment,
         member: &ConsumerMember,
     ) {
-        if *before == *member.current || member.subscription.classic.is_some() {
+        if *previous == *member.current || member.subscription.classic.is_some() {
             return;
         }
         if member.current.state == MemberState::Unrevoked {
@@ -174,24 +182,24 @@ impl GroupDecider<'_> {
         }
     }
 
-    /// The group to work on: one that is there, or a new one for a member that joins. An empty
-    /// classic group makes room, one with members is converted.
+    /// Starts a draft of the consumer group. A joining member creates the group if necessary: an
+    /// empty classic group is replaced, and one with members is upgraded.
     fn open_draft(
         &mut self,
         groups: &mut ClassicGroups,
         id: &GroupId,
-        joins: bool,
+        is_joining: bool,
     ) -> Result<GroupDraft, GroupError> {
         if let Some(group) = self.state.consumer_group(id) {
             return Ok(GroupDraft::new(id, group));
         }
         if !self.state.has_group(id) {
-            return match joins {
+            return match is_joining {
                 true => Ok(GroupDraft::new(id, &ConsumerGroup::default())),
                 false => Err(not_found_error(format!("Consumer group {id} not found."))),
             };
         }
-        if !joins || self.state.unsupported_group(id).is_some() {
+        if !is_joining || self.state.unsupported_group(id).is_some() {
             return Err(not_found_error(format!("Group {id} is not a consumer group.")));
         }
         match groups.get(id).is_some_and(|group| group.state != ClassicGroupState::Empty) {
@@ -200,7 +208,7 @@ impl GroupDecider<'_> {
         }
     }
 
-    /// `group.consumer.max.size` holds for those that are not members yet.
+    /// Enforces `group.consumer.max.size`. Existing members are always admitted.
     pub fn check_capacity(
         &self,
         group: &ConsumerGroup,
@@ -209,88 +217,88 @@ impl GroupDecider<'_> {
     ) -> Result<(), ConsumerGroupError> {
         let size_max = self.config.consumer_max_size;
         let is_static_member = instance.is_some_and(|i| group.static_member(i).is_some());
-        let has_room = group.members.len() < usize::try_from(size_max).unwrap_or(0);
-        if has_room || is_static_member || group.members.contains_key(member_id) {
+        let has_capacity = group.members.len() < usize::try_from(size_max).unwrap_or(0);
+        if has_capacity || is_static_member || group.members.contains_key(member_id) {
             return Ok(());
         }
         Err(ConsumerGroupError::GroupFull(size_max))
     }
 
-    /// Takes in what a member now says of itself.
+    /// Records the member's subscription in the draft if it has changed.
     pub fn update_subscription(
         &mut self,
-        work: &mut GroupDraft,
+        draft: &mut GroupDraft,
         id: &MemberId,
-        before: &MemberSubscription,
-        about: MemberSubscription,
+        previous: &MemberSubscription,
+        subscription: MemberSubscription,
     ) -> Result<SubscriptionUpdate, GroupError> {
-        let names_changed = before.topics != about.topics;
-        let (old, new) = (before.regex.clone(), about.regex.clone());
+        let names_changed = previous.topics != subscription.topics;
+        let (old, new) = (previous.regex.clone(), subscription.regex.clone());
         let mut assignor_changed = false;
-        if *before != about {
-            let assignor = self.assignor_name(&work.group);
-            work.push(ConsumerChange::Member(id.clone(), Some(Arc::new(about))));
-            assignor_changed = assignor != self.assignor_name(&work.group);
+        if *previous != subscription {
+            let assignor = self.assignor_name(&draft.group);
+            draft.push(ConsumerChange::Member(id.clone(), Some(Arc::new(subscription))));
+            assignor_changed = assignor != self.assignor_name(&draft.group);
         }
-        let is_resolved = self.update_regexes(work, &old, &new)?;
+        let is_resolved = self.update_regexes(draft, &old, &new)?;
         Ok(SubscriptionUpdate {
             topics_changed: names_changed || old != new,
             needs_epoch_bump: names_changed || is_resolved || assignor_changed,
         })
     }
 
-    /// A member goes from one regular expression to another; either may be none. Asks for those
-    /// of the group to be resolved where that is due. Returns whether the topics of the new one
-    /// are known already.
+    /// Moves a member from the regular expression `old` to `new` (either may be empty), and
+    /// requests a resolution of the group's expressions if one is due. Returns whether the
+    /// expression changed and its topics are already known.
     fn update_regexes(
         &mut self,
-        work: &mut GroupDraft,
+        draft: &mut GroupDraft,
         old: &Arc<str>,
         new: &Arc<str>,
     ) -> Result<bool, ConsumerGroupError> {
         let (mut is_resolved, mut is_due) = (false, false);
         if old != new {
-            if !old.is_empty() && work.group.regex_subscriber_count(old) == 0 {
-                work.push(ConsumerChange::Regex(old.clone(), None));
+            if !old.is_empty() && draft.group.regex_subscriber_count(old) == 0 {
+                draft.push(ConsumerChange::Regex(old.clone(), None));
             }
             if new.is_empty() {
                 is_resolved = true;
-            } else if work.group.regex_subscriber_count(new) == 1 {
+            } else if draft.group.regex_subscriber_count(new) == 1 {
                 regex::validate_regex(new)?;
                 is_due = true;
             } else {
-                is_resolved = work.group.regexes.contains_key(new);
+                is_resolved = draft.group.regexes.contains_key(new);
             }
         }
-        let regexes = work.group.subscribed_regexes();
+        let regexes = draft.group.subscribed_regexes();
         if regexes.len() == 0 {
             return Ok(is_resolved);
         }
-        let watch = self.topic_watches.entry(work.id.clone()).or_default();
+        let watch = self.topic_watches.entry(draft.id.clone()).or_default();
         if watch.is_resolving {
             return Ok(is_resolved);
         }
-        let last = work.group.regexes.values().next();
+        let last = draft.group.regexes.values().next();
         if last
             .is_some_and(|last| self.cx.now_ms <= last.timestamp_ms + REGEX_REFRESH_MIN_INTERVAL_MS)
         {
             return Ok(is_resolved);
         }
         let refresh_ms = i64::from(self.config.consumer_regex_refresh_interval_ms);
-        is_due |= regexes.len() != work.group.regexes.len();
+        is_due |= regexes.len() != draft.group.regexes.len();
         is_due |= last.is_none_or(|last| {
             last.version < self.last_topic_creation_offset
                 || self.cx.now_ms > last.timestamp_ms + refresh_ms
         });
         if is_due {
             watch.is_resolving = true;
-            let (group_id, regexes) = (work.id.clone(), regexes.cloned().collect());
+            let (group_id, regexes) = (draft.id.clone(), regexes.cloned().collect());
             self.decision.effects.push(GroupEffect::ResolveRegexes { group_id, regexes });
         }
         Ok(is_resolved)
     }
 
-    /// Regular expressions of a group have been resolved aside.
+    /// Stores the result of a background resolution, and bumps the epoch if the topics changed.
     pub fn store_resolved_regexes(
         &mut self,
         groups: &mut ClassicGroups,
@@ -299,95 +307,98 @@ impl GroupDecider<'_> {
     ) {
         self.topic_watches.entry(id.clone()).or_default().is_resolving = false;
         let Some(group) = self.state.consumer_group(id) else { return };
-        let mut work = GroupDraft::new(id, group);
-        let mut bump = false;
+        let mut draft = GroupDraft::new(id, group);
+        let mut topics_changed = false;
         for (regex, resolved) in
             resolved.into_iter().filter(|(r, _)| group.regex_subscriber_count(r) > 0)
         {
-            bump |= match group.regexes.get(&regex) {
-                Some(before) => before.topics != resolved.topics,
+            topics_changed |= match group.regexes.get(&regex) {
+                Some(previous) => previous.topics != resolved.topics,
                 None => !resolved.topics.is_empty(),
             };
-            work.push(ConsumerChange::Regex(regex, Some(resolved)));
+            draft.push(ConsumerChange::Regex(regex, Some(resolved)));
         }
-        self.update_group_epoch(&mut work, bump.then(|| RebalanceReason::Topics.into()));
-        // What fits no batch is asked for again with the next refresh.
-        let _ = self.write_draft(groups, &mut work);
+        self.update_group_epoch(&mut draft, topics_changed.then(|| RebalanceReason::Topics.into()));
+        // If the records do not fit in a batch, the next refresh tries again.
+        let _ = self.write_draft(groups, &mut draft);
     }
 }
 
-pub fn not_found_error(text: String) -> GroupError {
-    ConsumerGroupError::GroupNotFound(text).into()
+pub fn not_found_error(message: String) -> GroupError {
+    ConsumerGroupError::GroupNotFound(message).into()
 }
 
+/// Looks up an existing consumer group.
+///
 /// # Errors
-/// [`ConsumerFault::GroupNotFound`]: there is no such group, or it is a classic one.
+/// [`ConsumerGroupError::GroupNotFound`] if the group does not exist or has another type.
 pub fn find_consumer_group<'g>(
-    groups: &'g GroupMachine,
+    machine: &'g GroupMachine,
     id: &GroupId,
 ) -> Result<&'g ConsumerGroup, GroupError> {
-    match groups.consumer_group(id) {
+    match machine.consumer_group(id) {
         Some(group) => Ok(group),
-        None if groups.has_group(id) => {
+        None if machine.has_group(id) => {
             Err(not_found_error(format!("Group {id} is not a consumer group.")))
         }
         None => Err(not_found_error(format!("Group {id} not found."))),
     }
 }
 
-/// The member as the group knows it by now; of a new one nothing is known. A static member takes
-/// the place of the one that left under its instance id.
+/// Validates the sender and returns its state before this heartbeat, or the default for a new
+/// member. A joining static member replaces the departed member with the same instance id.
 fn get_or_create_member(
-    work: &mut GroupDraft,
-    ask: &ConsumerHeartbeatParams,
+    draft: &mut GroupDraft,
+    params: &ConsumerHeartbeatParams,
     id: &MemberId,
 ) -> Result<ConsumerMember, ConsumerGroupError> {
-    let joins = ask.member_epoch == JOIN_EPOCH;
-    let Some(instance) = &ask.instance_id else {
-        let Some(member) = work.group.members.get(id) else {
-            return joins
+    let is_joining = params.member_epoch == JOIN_EPOCH;
+    let Some(instance) = &params.instance_id else {
+        let Some(member) = draft.group.members.get(id) else {
+            return is_joining
                 .then(ConsumerMember::default)
-                .ok_or_else(|| unknown_member_error(id, &work.id));
+                .ok_or_else(|| unknown_member_error(id, &draft.id));
         };
-        validate_member_epoch(&member.current, ask)?;
+        validate_member_epoch(&member.current, params)?;
         return Ok(member.clone());
     };
-    let known = work.group.static_member(instance).map(|(id, member)| (id.clone(), member.clone()));
-    let Some((owner, member)) = known else {
-        if !joins {
+    let static_member =
+        draft.group.static_member(instance).map(|(id, member)| (id.clone(), member.clone()));
+    let Some((owner, member)) = static_member else {
+        if !is_joining {
             return Err(ConsumerGroupError::UnknownInstance(instance.clone()));
         }
-        return Ok(work.group.members.get(id).cloned().unwrap_or_default());
+        return Ok(draft.group.members.get(id).cloned().unwrap_or_default());
     };
-    if joins {
+    if is_joining {
         if member.subscription.classic.is_none() && member.current.epoch != STATIC_LEAVE_EPOCH {
             let (member, instance) = (id.clone(), instance.clone());
             return Err(ConsumerGroupError::InstanceUnreleased { member, instance, owner });
         }
-        return Ok(replace_static_member(work, &owner, &member, id));
+        return Ok(replace_static_member(draft, &owner, &member, id));
     }
     validate_instance_owner(id, instance, &owner)?;
-    validate_member_epoch(&member.current, ask)?;
+    validate_member_epoch(&member.current, params)?;
     Ok(member)
 }
 
-/// A static member goes on under a new id, with all that the old one had.
+/// Moves a static member's subscription and assignments to a new member id.
 pub fn replace_static_member(
-    work: &mut GroupDraft,
+    draft: &mut GroupDraft,
     old: &MemberId,
     member: &ConsumerMember,
     new: &MemberId,
 ) -> ConsumerMember {
-    let target = work.group.target_assignment(old);
-    work.remove_member(old);
+    let target = draft.group.target_assignment(old);
+    draft.remove_member(old);
     let current = Arc::new(CurrentAssignment {
         epoch: 0,
         previous_epoch: 0,
         ..CurrentAssignment::clone(&member.current)
     });
-    work.push(ConsumerChange::Member(new.clone(), Some(member.subscription.clone())));
-    work.push(ConsumerChange::Target(new.clone(), Some(target)));
-    work.push(ConsumerChange::Current(new.clone(), Some(current.clone())));
+    draft.push(ConsumerChange::Member(new.clone(), Some(member.subscription.clone())));
+    draft.push(ConsumerChange::Target(new.clone(), Some(target)));
+    draft.push(ConsumerChange::Current(new.clone(), Some(current.clone())));
     ConsumerMember { subscription: member.subscription.clone(), current }
 }
 
@@ -395,49 +406,51 @@ pub fn unknown_member_error(member: &MemberId, group: &GroupId) -> ConsumerGroup
     ConsumerGroupError::UnknownMember { member: member.clone(), group: group.clone() }
 }
 
-/// The epoch before the current one will do if the answer with the current one may have been
-/// lost: the member owns nothing that it was not given.
+/// Accepts the current epoch and the join epoch. The previous epoch is also accepted if the member
+/// owns only partitions that are assigned to it, because it may have missed the last response.
 fn validate_member_epoch(
     current: &CurrentAssignment,
-    ask: &ConsumerHeartbeatParams,
+    params: &ConsumerHeartbeatParams,
 ) -> Result<(), ConsumerGroupError> {
-    let sent = ask.member_epoch;
+    let sent = params.member_epoch;
     let is_subset = |owned: &Assignment| {
         owned.iter().all(|(topic, partitions)| {
             let assigned = current.assigned.get(topic);
             assigned.is_some_and(|a| partitions.iter().all(|p| a.contains_key(p)))
         })
     };
-    let is_retry = || sent == current.previous_epoch && ask.owned.as_ref().is_some_and(is_subset);
+    let is_retry =
+        || sent == current.previous_epoch && params.owned.as_ref().is_some_and(is_subset);
     if sent == JOIN_EPOCH || sent == current.epoch || sent < current.epoch && is_retry() {
         return Ok(());
     }
     Err(ConsumerGroupError::Fenced { sent, current: current.epoch })
 }
 
-/// What the member has told by now.
+/// Applies a heartbeat to the member's previous subscription. Omitted fields keep their values.
 fn merge_subscription(
-    before: &MemberSubscription,
-    ask: &ConsumerHeartbeatParams,
+    previous: &MemberSubscription,
+    params: &ConsumerHeartbeatParams,
 ) -> MemberSubscription {
-    let or_before =
-        |new: &Option<Arc<str>>, before: &Option<Arc<str>>| new.clone().or_else(|| before.clone());
-    let rebalance_timeout_ms = match ask.rebalance_timeout_ms {
-        -1 => before.rebalance_timeout_ms,
+    let or_previous = |new: &Option<Arc<str>>, previous: &Option<Arc<str>>| {
+        new.clone().or_else(|| previous.clone())
+    };
+    let rebalance_timeout_ms = match params.rebalance_timeout_ms {
+        -1 => previous.rebalance_timeout_ms,
         timeout => timeout,
     };
     MemberSubscription {
-        instance_id: or_before(&ask.instance_id, &before.instance_id),
-        rack_id: or_before(&ask.rack_id, &before.rack_id),
-        client_id: ask.client_id.clone(),
-        client_host: ask.client_host.clone(),
-        topics: match &ask.topics {
+        instance_id: or_previous(&params.instance_id, &previous.instance_id),
+        rack_id: or_previous(&params.rack_id, &previous.rack_id),
+        client_id: params.client_id.clone(),
+        client_host: params.client_host.clone(),
+        topics: match &params.topics {
             Some(topics) => topics.iter().cloned().collect(),
-            None => before.topics.clone(),
+            None => previous.topics.clone(),
         },
-        regex: ask.regex.clone().unwrap_or_else(|| before.regex.clone()),
+        regex: params.regex.clone().unwrap_or_else(|| previous.regex.clone()),
         rebalance_timeout_ms,
-        assignor: or_before(&ask.assignor, &before.assignor),
+        assignor: or_previous(&params.assignor, &previous.assignor),
         classic: None,
     }
 }

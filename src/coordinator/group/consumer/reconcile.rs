@@ -1,6 +1,6 @@
-//! From what a member has to what it is to have, one step at a time (KIP-848, "Member
-//! reconciliation"): it gives back first, then moves to the target's epoch, and gets the others'
-//! partitions as they are given back.
+//! Moves a member from its current assignment towards its target, one step per heartbeat (KIP-848,
+//! "Member reconciliation"). The member first revokes the partitions that it loses, then advances
+//! to the target epoch, and receives new partitions as their owners release them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,24 +8,24 @@ use super::state::{Assignment, CurrentAssignment, MemberState, OwnedPartitions};
 use super::types::ConsumerGroupError;
 use crate::common::TopicId;
 
-/// What one step depends on beside the member.
+/// The inputs of one reconciliation step, which is a pure function.
 pub struct Reconciler<'a> {
     pub target_epoch: i32,
     pub target: &'a Assignment,
-    /// Topics that the member is subscribed to now, which the target may be older than.
+    /// The topics that the member subscribes to now; the target may predate this subscription.
     pub subscribed: &'a BTreeSet<TopicId>,
     pub subscription_changed: bool,
-    /// What the member says it owns; `None`: nothing new.
+    /// The partitions that the member reports as owned; `None` if the heartbeat omits them.
     pub owned: Option<&'a Assignment>,
-    /// Whether somebody has the partition or is yet to give it back.
+    /// Whether any member is assigned the partition or has yet to revoke it.
     pub has_owner: &'a dyn Fn(TopicId, i32) -> bool,
 }
 
 impl Reconciler<'_> {
-    /// The member after the step; the same one if it cannot move.
+    /// Returns the member's next assignment, which equals `member` if it cannot advance.
     ///
     /// # Errors
-    /// [`ConsumerFault::Fenced`]: a member in a state that is not known must start anew.
+    /// [`ConsumerGroupError::UnknownState`] if the member is in an unknown state and must rejoin.
     pub fn reconcile(
         &self,
         member: &CurrentAssignment,
@@ -54,7 +54,7 @@ impl Reconciler<'_> {
         })
     }
 
-    /// Whether the member has not said that it gave all of `revoking` back.
+    /// Whether the member has yet to confirm that it revoked all of `revoking`.
     fn still_owns(&self, revoking: &OwnedPartitions) -> bool {
         let Some(owned) = self.owned else { return true };
         owned.iter().any(|(topic, partitions)| {
@@ -63,16 +63,16 @@ impl Reconciler<'_> {
         })
     }
 
-    /// The member has changed its subscription: what it no longer wants it gives back, without
-    /// waiting for the next target.
+    /// Revokes the partitions of topics that the member has unsubscribed from, without waiting for
+    /// the next target assignment.
     fn revoke_unsubscribed_topics(&self, member: &CurrentAssignment) -> CurrentAssignment {
-        let is_kept = |topic: &TopicId| self.subscribed.contains(topic);
-        if member.assigned.keys().all(is_kept) {
+        let is_subscribed = |topic: &TopicId| self.subscribed.contains(topic);
+        if member.assigned.keys().all(is_subscribed) {
             return member.clone();
         }
         let (mut assigned, mut revoking) = (OwnedPartitions::new(), member.revoking.clone());
         for (topic, partitions) in &member.assigned {
-            if is_kept(topic) {
+            if is_subscribed(topic) {
                 assigned.insert(*topic, partitions.clone());
             } else {
                 revoking.entry(*topic).or_default().extend(partitions);
@@ -86,15 +86,15 @@ impl Reconciler<'_> {
     }
 
     fn move_towards_target(&self, member: &CurrentAssignment, epoch: i32) -> CurrentAssignment {
-        let nothing = BTreeSet::new();
+        let empty = BTreeSet::new();
         let (mut assigned, mut revoking) = (OwnedPartitions::new(), OwnedPartitions::new());
-        for (topic, has) in &member.assigned {
-            let wanted = self.target.get(topic).filter(|_| self.subscribed.contains(topic));
-            let wanted = wanted.unwrap_or(&nothing);
-            let (kept, given_back): (BTreeMap<i32, i32>, BTreeMap<i32, i32>) =
-                has.iter().partition(|(partition, _)| wanted.contains(partition));
-            assigned.extend((!kept.is_empty()).then_some((*topic, kept)));
-            revoking.extend((!given_back.is_empty()).then_some((*topic, given_back)));
+        for (topic, current) in &member.assigned {
+            let target = self.target.get(topic).filter(|_| self.subscribed.contains(topic));
+            let target = target.unwrap_or(&empty);
+            let (retained, revoked): (BTreeMap<i32, i32>, BTreeMap<i32, i32>) =
+                current.iter().partition(|(partition, _)| target.contains(partition));
+            assigned.extend((!retained.is_empty()).then_some((*topic, retained)));
+            revoking.extend((!revoked.is_empty()).then_some((*topic, revoked)));
         }
         if !revoking.is_empty() && self.still_owns(&revoking) {
             return CurrentAssignment {
@@ -104,24 +104,24 @@ impl Reconciler<'_> {
                 ..empty_at_epoch(member, epoch)
             };
         }
-        let mut waits = false;
-        for (topic, wanted) in self.target.iter().filter(|(t, _)| self.subscribed.contains(t)) {
-            let has = assigned.get(topic).cloned().unwrap_or_default();
-            let own = member.revoking.get(topic);
-            let missing = wanted.iter().filter(|partition| !has.contains_key(partition));
+        let mut has_unreleased = false;
+        for (topic, target) in self.target.iter().filter(|(t, _)| self.subscribed.contains(t)) {
+            let current = assigned.get(topic).cloned().unwrap_or_default();
+            let own_revoking = member.revoking.get(topic);
+            let missing = target.iter().filter(|partition| !current.contains_key(partition));
             let is_free = |partition: &&i32| {
-                // What it was to give back itself, it may keep.
-                own.is_some_and(|own| own.contains_key(partition))
+                // A partition that this member was revoking itself can go straight back to it.
+                own_revoking.is_some_and(|own_revoking| own_revoking.contains_key(partition))
                     || !(self.has_owner)(*topic, **partition)
             };
-            let (free, taken): (Vec<&i32>, Vec<&i32>) = missing.partition(is_free);
-            waits |= !taken.is_empty();
+            let (free, unreleased): (Vec<&i32>, Vec<&i32>) = missing.partition(is_free);
+            has_unreleased |= !unreleased.is_empty();
             if !free.is_empty() {
-                let gets = free.into_iter().map(|partition| (*partition, self.target_epoch));
-                assigned.entry(*topic).or_default().extend(gets);
+                let added = free.into_iter().map(|partition| (*partition, self.target_epoch));
+                assigned.entry(*topic).or_default().extend(added);
             }
         }
-        let state = if waits { MemberState::Unreleased } else { MemberState::Stable };
+        let state = if has_unreleased { MemberState::Unreleased } else { MemberState::Stable };
         CurrentAssignment {
             state,
             assigned,
@@ -131,7 +131,7 @@ impl Reconciler<'_> {
     }
 }
 
-/// The member in `epoch`, without partitions.
+/// Returns `member` moved to `epoch`, without any partitions.
 fn empty_at_epoch(member: &CurrentAssignment, epoch: i32) -> CurrentAssignment {
     let (assigned, revoking) = (OwnedPartitions::new(), OwnedPartitions::new());
     CurrentAssignment {

@@ -1,5 +1,5 @@
-//! Subscriptions by regular expression: checked when they come, resolved aside, since a cluster may
-//! have many topics.
+//! Subscriptions by regular expression. An expression is validated in the heartbeat, but matched
+//! against the topics outside the shard's lock, because a cluster may have many topics.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,20 +10,22 @@ use crate::common::TopicName;
 use crate::coordinator::pattern::{Alphabet, compile};
 use crate::metadata::Image;
 
+/// Checks that `regex` compiles.
+///
 /// # Errors
-/// [`ConsumerFault::InvalidRegex`].
+/// [`ConsumerGroupError::InvalidRegex`] if it does not.
 pub fn validate_regex(regex: &str) -> Result<(), ConsumerGroupError> {
     let invalid = |why| ConsumerGroupError::InvalidRegex { regex: regex.to_owned(), why };
     compile(regex, Alphabet::Ascii).map(drop).map_err(invalid)
 }
 
-/// The topics that each of `regexes` stands for in `image`; none for one that is invalid.
+/// Matches each of `regexes` against the topics in `image`. An invalid one matches nothing.
 pub fn resolve_regexes(
     regexes: &[Arc<str>],
     image: &Image,
     now_ms: i64,
 ) -> Vec<(Arc<str>, Arc<ResolvedRegex>)> {
-    let of = |regex: &Arc<str>| {
+    let resolve = |regex: &Arc<str>| {
         let topics: BTreeSet<TopicName> = match compile(regex, Alphabet::Ascii) {
             Ok(compiled) => {
                 let names = image.topics().names();
@@ -34,7 +36,7 @@ pub fn resolve_regexes(
         let resolved = ResolvedRegex { topics, version: image.end_offset, timestamp_ms: now_ms };
         (regex.clone(), Arc::new(resolved))
     };
-    regexes.iter().map(of).collect()
+    regexes.iter().map(resolve).collect()
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The replicated state of a consumer group: what its records say, and what follows from them.
+//! The replicated state of a consumer group, and the indexes derived from it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,12 +9,12 @@ use super::change::ConsumerChange;
 use crate::common::{TopicId, TopicName};
 use crate::coordinator::group::types::{InstanceId, JoinProtocol, MemberId};
 
-/// Partitions by topic.
+/// A set of partitions, grouped by topic.
 pub type Assignment = BTreeMap<TopicId, BTreeSet<i32>>;
-/// Partitions by topic, each with the epoch since which a member has it.
+/// A member's partitions, grouped by topic. Each maps to the epoch at which it was assigned.
 pub type OwnedPartitions = BTreeMap<TopicId, BTreeMap<i32, i32>>;
 
-/// What a member says of itself; an empty `regex` is none.
+/// The subscription and client details that a member has sent. An empty `regex` means none.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct MemberSubscription {
     pub instance_id: Option<InstanceId>,
@@ -25,40 +25,40 @@ pub struct MemberSubscription {
     pub regex: Arc<str>,
     pub rebalance_timeout_ms: i32,
     pub assignor: Option<Arc<str>>,
-    /// Of a member that speaks the classic protocol.
+    /// Set if the member uses the classic protocol.
     pub classic: Option<ClassicMemberSettings>,
 }
 
-/// What only a classic member has.
+/// The additional JoinGroup fields of a member that uses the classic protocol.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClassicMemberSettings {
     pub session_timeout_ms: i32,
-    /// In order of preference.
+    /// The supported protocols, in order of preference.
     pub protocols: Vec<JoinProtocol>,
 }
 
-/// How far a member is on its way to its target assignment; the numbers are Kafka's.
+/// A member's reconciliation state. The discriminants are the values in Kafka's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum MemberState {
     #[default]
     Stable = 0,
-    /// It is to give partitions back first.
+    /// The member must revoke partitions before it can advance.
     Unrevoked = 1,
-    /// It waits for partitions that others still have.
+    /// The member is waiting for partitions that other members still own.
     Unreleased = 2,
-    /// Written by a later version.
+    /// The record holds a state that was introduced by a later version.
     Unknown = 127,
 }
 
-/// What a member has.
+/// A member's epoch and the partitions that it currently owns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CurrentAssignment {
-    /// -1: it has left; -2: a static member that will be back.
+    /// The member epoch; -1 after it has left, -2 while a static member is temporarily away.
     pub epoch: i32,
     pub previous_epoch: i32,
     pub state: MemberState,
     pub assigned: OwnedPartitions,
-    /// What it is to give back.
+    /// The partitions pending revocation.
     pub revoking: OwnedPartitions,
 }
 
@@ -75,36 +75,36 @@ impl CurrentAssignment {
     }
 }
 
-/// A member: the last of its two records.
+/// A member of a consumer group. Each field is the latest value of one record.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ConsumerMember {
     pub subscription: Arc<MemberSubscription>,
     pub current: Arc<CurrentAssignment>,
 }
 
-/// Of a new group; 0 would tell a member to join.
+/// The epoch of a new group. Epoch 0 is reserved for joining members.
 pub const FIRST_EPOCH: i32 = 1;
 
-/// The group's epoch and the hash of its topics (see [`hash`](super::hash)).
+/// The group epoch and the [hash](super::metadata_hash) of the subscribed topics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GroupEpoch {
     pub epoch: i32,
     pub metadata_hash: i64,
 }
 
-/// For which epoch the target assignment was made, and when.
+/// The group epoch for which the target assignment was computed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct TargetEpoch {
     pub epoch: i32,
-    /// 0: the next one may follow at once.
+    /// When it was computed; 0 lets the next assignment skip the assignment interval.
     pub timestamp_ms: i64,
 }
 
-/// The topics that a regular expression stands for.
+/// The topics that match a regular expression.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ResolvedRegex {
     pub topics: BTreeSet<TopicName>,
-    /// End offset of the image that they were looked up in.
+    /// The end offset of the image that the expression was matched against.
     pub version: i64,
     pub timestamp_ms: i64,
 }
@@ -117,13 +117,13 @@ pub struct ConsumerGroup {
     pub members: OrdMap<MemberId, ConsumerMember>,
     pub targets: OrdMap<MemberId, Arc<Assignment>>,
     pub regexes: OrdMap<Arc<str>, Arc<ResolvedRegex>>,
-    /// Member ids of the static members; follows from `members`.
+    /// The member id of each static member. Derived from `members`.
     static_members: OrdMap<InstanceId, MemberId>,
-    /// How many members subscribe by each regular expression; follows from `members`.
+    /// The number of members that use each regular expression. Derived from `members`.
     regex_subscribers: OrdMap<Arc<str>, usize>,
-    /// Epoch of the member that has a partition, or is to give it back; follows from `members`.
+    /// The epoch of the member that owns or is revoking each partition. Derived from `members`.
     partition_epochs: OrdMap<(TopicId, i32), i32>,
-    /// A record of Kafka before 4.1 that is to go.
+    /// Whether a partition metadata record from Kafka before 4.1 still needs a tombstone.
     pub has_partition_metadata: bool,
 }
 
@@ -131,7 +131,7 @@ impl Default for ConsumerGroup {
     fn default() -> Self {
         Self {
             epoch: GroupEpoch { epoch: FIRST_EPOCH, metadata_hash: 0 },
-            // Nobody has been assigned anything yet, which needs no record.
+            // The initial target assignment is empty and needs no record.
             target_epoch: TargetEpoch { epoch: FIRST_EPOCH, timestamp_ms: 0 },
             members: OrdMap::new(),
             targets: OrdMap::new(),
@@ -145,12 +145,14 @@ impl Default for ConsumerGroup {
 }
 
 impl ConsumerGroup {
-    /// One record. The end of the group itself is its owner's business.
+    /// Applies one record. The caller handles `Epoch(None)`, which deletes the whole group.
     pub fn apply(&mut self, change: &ConsumerChange) {
         match change {
             ConsumerChange::Epoch(epoch) => self.epoch = epoch.unwrap_or(self.epoch),
             ConsumerChange::PartitionMetadata { exists } => self.has_partition_metadata = *exists,
-            ConsumerChange::Member(id, Some(about)) => self.set_subscription(id, about),
+            ConsumerChange::Member(id, Some(subscription)) => {
+                self.set_subscription(id, subscription)
+            }
             ConsumerChange::Member(id, None) => self.remove_member(id),
             ConsumerChange::TargetEpoch(epoch) => self.target_epoch = epoch.unwrap_or_default(),
             ConsumerChange::Target(id, Some(target)) => {
@@ -162,12 +164,12 @@ impl ConsumerGroup {
             ConsumerChange::Current(id, current) => match current {
                 Some(current) => self.set_current_assignment(id, current.clone()),
                 None if self.members.contains_key(id) => {
-                    let gone = CurrentAssignment {
+                    let departed = CurrentAssignment {
                         epoch: -1,
                         previous_epoch: -1,
                         ..CurrentAssignment::default()
                     };
-                    self.set_current_assignment(id, Arc::new(gone));
+                    self.set_current_assignment(id, Arc::new(departed));
                 }
                 None => {}
             },
@@ -180,22 +182,21 @@ impl ConsumerGroup {
         }
     }
 
-    fn set_subscription(&mut self, id: &MemberId, about: &Arc<MemberSubscription>) {
+    fn set_subscription(&mut self, id: &MemberId, subscription: &Arc<MemberSubscription>) {
         let member = self.members.entry(id.clone()).or_default();
-        let before = std::mem::replace(&mut member.subscription, about.clone());
-        if let Some(instance) = &before.instance_id {
+        let previous = std::mem::replace(&mut member.subscription, subscription.clone());
+        if let Some(instance) = &previous.instance_id {
             self.static_members.remove(instance);
         }
-        if let Some(instance) = &about.instance_id {
+        if let Some(instance) = &subscription.instance_id {
             self.static_members.insert(instance.clone(), id.clone());
         }
-        self.remove_regex_subscriber(&before.regex);
-        if !about.regex.is_empty() {
-            *self.regex_subscribers.entry(about.regex.clone()).or_default() += 1;
+        self.remove_regex_subscriber(&previous.regex);
+        if !subscription.regex.is_empty() {
+            *self.regex_subscribers.entry(subscription.regex.clone()).or_default() += 1;
         }
     }
 
-    /// One member less subscribes by `regex`.
     fn remove_regex_subscriber(&mut self, regex: &Arc<str>) {
         match self.regex_subscribers.get_mut(regex) {
             Some(count) if *count > 1 => *count -= 1,
@@ -205,8 +206,8 @@ impl ConsumerGroup {
 
     fn set_current_assignment(&mut self, id: &MemberId, current: Arc<CurrentAssignment>) {
         let member = self.members.entry(id.clone()).or_default();
-        let before = std::mem::replace(&mut member.current, current.clone());
-        self.release_partitions(&before);
+        let previous = std::mem::replace(&mut member.current, current.clone());
+        self.release_partitions(&previous);
         for (topic, partitions) in current.assigned.iter().chain(&current.revoking) {
             for partition in partitions.keys() {
                 self.partition_epochs.insert((*topic, *partition), current.epoch);
@@ -214,7 +215,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Forgets what `member` has, unless somebody has got it meanwhile.
+    /// Marks the partitions of `member` as unowned, except those that already have a new owner.
     fn release_partitions(&mut self, member: &CurrentAssignment) {
         for (topic, partitions) in member.assigned.iter().chain(&member.revoking) {
             for partition in partitions.keys() {
@@ -230,7 +231,7 @@ impl ConsumerGroup {
         let Some(member) = self.members.remove(id) else { return };
         self.release_partitions(&member.current);
         self.remove_regex_subscriber(&member.subscription.regex);
-        // Who replaced it may carry its instance id by now.
+        // The instance id may already belong to the member's replacement.
         if let Some(instance) = &member.subscription.instance_id
             && self.static_members.get(instance) == Some(id)
         {
@@ -243,12 +244,12 @@ impl ConsumerGroup {
         self.members.get_key_value(id)
     }
 
-    /// Whether a member has the partition or is yet to give it back.
+    /// Whether any member is assigned the partition or has yet to revoke it.
     pub fn has_owner(&self, topic: TopicId, partition: i32) -> bool {
         self.partition_epochs.contains_key(&(topic, partition))
     }
 
-    /// Kafka's name of the group's state.
+    /// Kafka's name for the group's state.
     pub fn state(&self) -> &'static str {
         let target = self.target_epoch.epoch;
         if self.members.is_empty() {
@@ -262,7 +263,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Topics of all members, those that their regular expressions stand for included.
+    /// The topics that any member subscribes to, by name or by regular expression.
     pub fn subscribed_topics(&self) -> BTreeSet<TopicName> {
         let named = self.members.values().flat_map(|member| &member.subscription.topics);
         let matched = self.regexes.values().flat_map(|resolved| &resolved.topics);
@@ -274,24 +275,23 @@ impl ConsumerGroup {
             || self.regexes.values().any(|resolved| resolved.topics.contains(topic))
     }
 
-    /// The topics of one member.
-    pub fn member_topics(&self, about: &MemberSubscription) -> BTreeSet<TopicName> {
-        let resolved = self.regexes.get(&about.regex);
+    /// The topics that `subscription` covers, by name or by regular expression.
+    pub fn member_topics(&self, subscription: &MemberSubscription) -> BTreeSet<TopicName> {
+        let resolved = self.regexes.get(&subscription.regex);
         let matched = resolved.into_iter().flat_map(|resolved| &resolved.topics);
-        about.topics.iter().chain(matched).cloned().collect()
+        subscription.topics.iter().chain(matched).cloned().collect()
     }
 
-    /// How many members subscribe by `regex`.
     pub fn regex_subscriber_count(&self, regex: &str) -> usize {
         self.regex_subscribers.get(regex).copied().unwrap_or(0)
     }
 
-    /// The regular expressions that members subscribe by.
+    /// The distinct regular expressions of the members, whether resolved or not.
     pub fn subscribed_regexes(&self) -> impl ExactSizeIterator<Item = &Arc<str>> {
         self.regex_subscribers.keys()
     }
 
-    /// The assignor that most members ask for, if any asks for one.
+    /// The assignor that most members request, or `None` if no member has a preference.
     pub fn preferred_assignor(&self) -> Option<&Arc<str>> {
         let mut votes: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
         for assignor in
@@ -302,12 +302,11 @@ impl ConsumerGroup {
         votes.into_iter().max_by_key(|(_, count)| *count).map(|(name, _)| name)
     }
 
-    /// What a member is to have.
+    /// The member's target assignment; empty if none has been computed for it.
     pub fn target_assignment(&self, id: &MemberId) -> Arc<Assignment> {
         self.targets.get(id).cloned().unwrap_or_default()
     }
 
-    /// How many members speak the classic protocol.
     pub fn classic_member_count(&self) -> usize {
         self.members.values().filter(|member| member.subscription.classic.is_some()).count()
     }

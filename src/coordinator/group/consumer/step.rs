@@ -1,5 +1,5 @@
-//! A decision on one consumer group in the making: records are applied to a copy of the group as
-//! they are decided, so that each part of the decision sees what the parts before it did.
+//! [`GroupDraft`], the working copy of a consumer group during one decision. Each record is applied
+//! to the copy as it is produced, so later steps see the changes of earlier ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,26 +16,26 @@ use crate::coordinator::group::record::GroupRecord;
 use crate::coordinator::group::timers::GroupTimer;
 use crate::coordinator::group::types::{CONSUMER_TYPE, GroupId, MemberId};
 
-/// What a coordinator remembers of a consumer group beside its records.
+/// Soft state that tracks whether a consumer group is up to date with the cluster's topics.
 #[derive(Debug, Default)]
 pub struct TopicWatch {
-    /// End offset of the image that the group's topics were last compared with.
+    /// The end offset of the image from which the metadata hash was last computed.
     pub checked_image_offset: Option<Offset>,
-    /// Its regular expressions are being resolved.
+    /// Whether the group's regular expressions are being resolved in the background.
     pub is_resolving: bool,
 }
 
 pub type TopicWatches = BTreeMap<GroupId, TopicWatch>;
 
-/// The copy of the group with the records that made it.
+/// A cheap copy of a group, and the records applied to it so far. Dropping it discards them.
 pub struct GroupDraft {
     pub id: GroupId,
     pub group: ConsumerGroup,
     records: Vec<GroupRecord>,
     checked_image_offset: Option<Offset>,
-    /// Told only if the records are written.
+    /// Effects that are emitted only if the records are written.
     pub effects: Vec<GroupEffect>,
-    /// The group was a classic one until now.
+    /// Whether this draft replaces a classic group.
     pub was_classic: bool,
 }
 
@@ -52,12 +52,12 @@ impl GroupDraft {
         }
     }
 
-    /// A group that takes the place of a classic one.
+    /// Starts an empty consumer group that replaces the classic group with the same id.
     pub fn replacing_classic(id: &GroupId) -> Self {
-        let mut work = Self::new(id, &ConsumerGroup::default());
-        work.records.push(GroupRecord::group_tombstone(id.clone()));
-        work.was_classic = true;
-        work
+        let mut draft = Self::new(id, &ConsumerGroup::default());
+        draft.records.push(GroupRecord::group_tombstone(id.clone()));
+        draft.was_classic = true;
+        draft
     }
 
     pub fn push(&mut self, change: ConsumerChange) {
@@ -65,7 +65,7 @@ impl GroupDraft {
         self.records.push(GroupRecord::Consumer { group_id: self.id.clone(), change });
     }
 
-    /// Begins a rebalance.
+    /// Increments the group epoch, which starts a rebalance.
     pub fn bump_epoch(&mut self, metadata_hash: i64, cause: RebalanceCause) {
         let (group_id, epoch) = (self.id.clone(), self.group.epoch.epoch + 1);
         self.push(ConsumerChange::Epoch(Some(GroupEpoch { epoch, metadata_hash })));
@@ -73,7 +73,8 @@ impl GroupDraft {
         self.effects.push(GroupEffect::RebalanceStarted(rebalance));
     }
 
-    /// The cause of the rebalance, should what this member is about to say begin one.
+    /// The cause to report if this member's request starts a rebalance. Call it before the member
+    /// is added to the draft.
     pub fn rebalance_cause(&self, id: &MemberId) -> RebalanceCause {
         if self.group.members.contains_key(id) {
             RebalanceReason::Subscription
@@ -83,7 +84,7 @@ impl GroupDraft {
         .caused_by(id)
     }
 
-    /// A record that is not of the consumer group.
+    /// Adds the record of the classic group that replaces this group in a downgrade.
     pub fn push_classic_record(&mut self, record: GroupRecord) {
         self.records.push(record);
     }
@@ -96,79 +97,80 @@ impl GroupDraft {
 }
 
 impl GroupDecider<'_> {
-    /// Puts the records into the decision.
+    /// Moves the draft's records and effects into the decision, and updates the soft state.
     ///
     /// # Errors
-    /// [`GroupError::TooLarge`]: nothing has changed.
+    /// [`GroupError::TooLarge`] if the records do not fit in a batch; nothing is changed.
     pub fn write_draft(
         &mut self,
         groups: &mut ClassicGroups,
-        work: &mut GroupDraft,
+        draft: &mut GroupDraft,
     ) -> Result<(), GroupError> {
-        self.try_add_records(std::mem::take(&mut work.records))?;
-        self.decision.effects.append(&mut work.effects);
-        if work.was_classic {
-            self.unload_classic_group(groups, &work.id);
-            for (id, member) in &work.group.members {
+        self.try_add_records(std::mem::take(&mut draft.records))?;
+        self.decision.effects.append(&mut draft.effects);
+        if draft.was_classic {
+            self.unload_classic_group(groups, &draft.id);
+            for (id, member) in &draft.group.members {
                 let Some(classic) = &member.subscription.classic else { continue };
                 self.arm_member_timer(
                     GroupTimer::Session,
-                    &work.id,
+                    &draft.id,
                     id,
                     classic.session_timeout_ms,
                 );
             }
         }
-        if let Some(checked) = work.checked_image_offset {
-            self.topic_watches.entry(work.id.clone()).or_default().checked_image_offset =
-                Some(checked);
+        if let Some(checked_offset) = draft.checked_image_offset {
+            self.topic_watches.entry(draft.id.clone()).or_default().checked_image_offset =
+                Some(checked_offset);
         }
         Ok(())
     }
 
-    /// Compares the group with the image where that is due; the group's epoch goes up if its
-    /// topics have changed, or for the `cause` that is given.
-    pub fn update_group_epoch(&mut self, work: &mut GroupDraft, cause: Option<RebalanceCause>) {
-        let checked = self.topic_watches.get(&work.id).and_then(|watch| watch.checked_image_offset);
-        if cause.is_none() && checked == Some(self.image.end_offset) {
+    /// Bumps the group epoch if a `cause` is given or the metadata of the subscribed topics has
+    /// changed. Without a cause, the hash is computed only once per image.
+    pub fn update_group_epoch(&mut self, draft: &mut GroupDraft, cause: Option<RebalanceCause>) {
+        let checked_offset =
+            self.topic_watches.get(&draft.id).and_then(|watch| watch.checked_image_offset);
+        if cause.is_none() && checked_offset == Some(self.image.end_offset) {
             return;
         }
-        let metadata_hash = hash::hash_topics(&work.group.subscribed_topics(), &self.image);
-        if cause.is_some() || metadata_hash != work.group.epoch.metadata_hash {
-            work.bump_epoch(metadata_hash, cause.unwrap_or(RebalanceReason::Topics.into()));
-            work.effects.push(GroupEffect::ConsumerEpochBumped);
+        let metadata_hash = hash::hash_topics(&draft.group.subscribed_topics(), &self.image);
+        if cause.is_some() || metadata_hash != draft.group.epoch.metadata_hash {
+            draft.bump_epoch(metadata_hash, cause.unwrap_or(RebalanceReason::Topics.into()));
+            draft.effects.push(GroupEffect::ConsumerEpochBumped);
         }
-        if work.group.has_partition_metadata {
-            work.push(ConsumerChange::PartitionMetadata { exists: false });
+        if draft.group.has_partition_metadata {
+            draft.push(ConsumerChange::PartitionMetadata { exists: false });
         }
-        work.checked_image_offset = Some(self.image.end_offset);
+        draft.checked_image_offset = Some(self.image.end_offset);
     }
 
-    /// A new target for the group's epoch, unless the last one is too fresh: a rebalance that many
-    /// members join costs one assignment per interval (KIP-1263).
-    pub fn update_target_assignment(&mut self, work: &mut GroupDraft) -> Result<(), GroupError> {
-        let (epoch, last) = (work.group.epoch.epoch, work.group.target_epoch);
+    /// Computes a new target assignment if the group epoch is ahead of it, but at most once per
+    /// assignment interval, so that many joining members share one computation (KIP-1263).
+    pub fn update_target_assignment(&mut self, draft: &mut GroupDraft) -> Result<(), GroupError> {
+        let (epoch, last) = (draft.group.epoch.epoch, draft.group.target_epoch);
         if last.epoch >= epoch {
             return Ok(());
         }
-        let interval_ms = i64::from(self.group_settings(&work.id).assignment_interval_ms);
+        let interval_ms = i64::from(self.group_settings(&draft.id).assignment_interval_ms);
         let next_ms = last.timestamp_ms.saturating_add(interval_ms);
         if last.timestamp_ms != 0 && self.cx.now_ms < next_ms {
             return Ok(());
         }
-        let assignor = self.select_assignor(&work.group)?;
-        let spec = self.group_spec(&work.group);
+        let assignor = self.select_assignor(&draft.group)?;
+        let spec = self.group_spec(&draft.group);
         for (member, target) in spec.members.iter().zip(assignor.assign(&spec)) {
-            if work.group.targets.get(&member.id).is_none_or(|before| **before != target) {
-                work.push(ConsumerChange::Target(member.id.clone(), Some(Arc::new(target))));
+            if draft.group.targets.get(&member.id).is_none_or(|previous| **previous != target) {
+                draft.push(ConsumerChange::Target(member.id.clone(), Some(Arc::new(target))));
             }
         }
         let target = TargetEpoch { epoch, timestamp_ms: self.cx.now_ms };
-        work.push(ConsumerChange::TargetEpoch(Some(target)));
+        draft.push(ConsumerChange::TargetEpoch(Some(target)));
         Ok(())
     }
 
-    /// The assignor that most members want, else the broker's first.
+    /// The assignor that most members request, or else the first one configured on the broker.
     fn select_assignor(
         &self,
         group: &ConsumerGroup,
@@ -178,7 +180,7 @@ impl GroupDecider<'_> {
             .ok_or_else(|| ConsumerGroupError::Assignor(format!("there is no assignor {name}")))
     }
 
-    /// By the name that clients know.
+    /// The short name of the group's assignor, as clients know it.
     pub fn assignor_name(&self, group: &ConsumerGroup) -> Arc<str> {
         let first = || self.config.consumer_assignors.first().map(|name| Arc::from(&**name));
         let name = group.preferred_assignor().cloned().or_else(first).unwrap_or_default();
@@ -186,11 +188,11 @@ impl GroupDecider<'_> {
     }
 
     fn group_spec(&self, group: &ConsumerGroup) -> assignor::GroupSpec {
-        let mut partitions = BTreeMap::new();
+        let mut partition_counts = BTreeMap::new();
         let members = group.members.iter().map(|(id, member)| {
             let topics = self.subscribed_topic_ids(group, &member.subscription);
             for topic in topics.iter().filter_map(|id| self.image.topics().by_id(*id)) {
-                partitions.insert(topic.id, topic.partition_count());
+                partition_counts.insert(topic.id, topic.partition_count());
             }
             assignor::MemberSpec {
                 id: id.clone(),
@@ -200,46 +202,46 @@ impl GroupDecider<'_> {
             }
         });
         let members = members.collect();
-        assignor::GroupSpec { members, partition_counts: partitions }
+        assignor::GroupSpec { members, partition_counts }
     }
 
-    /// Topics of a member that are there.
+    /// The ids of the existing topics that `subscription` covers.
     fn subscribed_topic_ids(
         &self,
         group: &ConsumerGroup,
-        about: &MemberSubscription,
+        subscription: &MemberSubscription,
     ) -> BTreeSet<TopicId> {
-        let names = group.member_topics(about);
+        let names = group.member_topics(subscription);
         names.iter().filter_map(|name| self.image.topics().id(name)).collect()
     }
 
-    /// Takes a member one step on towards its target.
+    /// Advances a member one step towards its target assignment.
     ///
     /// # Errors
-    /// [`ConsumerFault::UnknownState`].
+    /// [`ConsumerGroupError::UnknownState`] if the member must rejoin.
     pub fn reconcile_member(
         &mut self,
-        work: &mut GroupDraft,
+        draft: &mut GroupDraft,
         id: &MemberId,
         subscription_changed: bool,
         owned: Option<&Assignment>,
     ) -> Result<(), GroupError> {
-        let Some(member) = work.group.members.get(id).cloned() else { return Ok(()) };
-        let target_epoch = work.group.target_epoch.epoch;
+        let Some(member) = draft.group.members.get(id).cloned() else { return Ok(()) };
+        let target_epoch = draft.group.target_epoch.epoch;
         if !subscription_changed && member.current.is_reconciled_to(target_epoch) {
             return Ok(());
         }
-        let step = reconcile::Reconciler {
+        let reconciler = reconcile::Reconciler {
             target_epoch,
-            target: &work.group.target_assignment(id),
-            subscribed: &self.subscribed_topic_ids(&work.group, &member.subscription),
+            target: &draft.group.target_assignment(id),
+            subscribed: &self.subscribed_topic_ids(&draft.group, &member.subscription),
             subscription_changed,
             owned,
-            has_owner: &|topic, partition| work.group.has_owner(topic, partition),
+            has_owner: &|topic, partition| draft.group.has_owner(topic, partition),
         };
-        let next = step.reconcile(&member.current)?;
+        let next = reconciler.reconcile(&member.current)?;
         if next != *member.current {
-            work.push(ConsumerChange::Current(id.clone(), Some(Arc::new(next))));
+            draft.push(ConsumerChange::Current(id.clone(), Some(Arc::new(next))));
         }
         Ok(())
     }

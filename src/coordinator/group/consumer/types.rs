@@ -1,4 +1,4 @@
-//! What members of consumer groups ask, what they are answered, and why they are refused.
+//! The parameters, result and errors of ConsumerGroupHeartbeat.
 
 use std::sync::Arc;
 
@@ -7,46 +7,46 @@ use crate::common::TopicName;
 use crate::coordinator::group::types::{GroupId, InstanceId, MemberId};
 use crate::coordinator::pattern::PatternError;
 
-/// Member epochs that are no epochs.
+/// The member epoch that a member sends to join or rejoin.
 pub const JOIN_EPOCH: i32 = 0;
 pub const LEAVE_EPOCH: i32 = -1;
 pub const STATIC_LEAVE_EPOCH: i32 = -2;
 
-/// ConsumerGroupHeartbeat (key 68); `None` is "as before".
+/// The parameters of ConsumerGroupHeartbeat (key 68). `None` means unchanged since the last one.
 #[derive(Debug, Clone)]
 pub struct ConsumerHeartbeatParams {
     pub group_id: GroupId,
-    /// Empty in version 0 of a member that has no id yet.
+    /// Empty in v0 until the coordinator has generated an id.
     pub member_id: MemberId,
     pub member_epoch: i32,
     pub instance_id: Option<InstanceId>,
     pub rack_id: Option<Arc<str>>,
-    /// -1: as before.
+    /// -1 means unchanged.
     pub rebalance_timeout_ms: i32,
     pub topics: Option<Vec<TopicName>>,
-    /// Empty: no longer by regular expression.
+    /// An empty string ends the subscription by regular expression.
     pub regex: Option<Arc<str>>,
     pub assignor: Option<Arc<str>>,
-    /// What the member owns.
+    /// The partitions that the member currently owns.
     pub owned: Option<Assignment>,
     pub client_id: Arc<str>,
-    /// As Kafka shows it: `/` and the address.
+    /// The client's address in Kafka's format, with a leading `/`.
     pub client_host: Arc<str>,
-    /// Version 1 and later: the member makes its own id (KIP-1082).
+    /// From v1: the client must generate its own member id (KIP-1082).
     pub requires_member_id: bool,
 }
 
-/// What a member is told.
+/// The result of a successful ConsumerGroupHeartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumerHeartbeatResult {
     pub member_id: MemberId,
     pub member_epoch: i32,
     pub heartbeat_interval_ms: i32,
-    /// `None`: as before.
+    /// The partitions that the member may use, or `None` if they are unchanged.
     pub assignment: Option<Assignment>,
 }
 
-/// Why a consumer group refused. The texts are Kafka's: clients show them.
+/// Why a consumer group rejected a request. Clients display the messages, so they match Kafka's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConsumerGroupError {
     #[error("{0}")]
@@ -81,7 +81,7 @@ pub enum ConsumerGroupError {
     InstanceUnreleased { member: MemberId, instance: InstanceId, owner: MemberId },
     #[error("Static member {member} with instance id {instance} was fenced by member {owner}.")]
     InstanceFenced { member: MemberId, instance: InstanceId, owner: MemberId },
-    /// A commit or fetch of offsets with an epoch that is not the member's.
+    /// An offset commit or fetch carried an epoch other than the member's.
     #[error("member epoch {0} is not the current one")]
     StaleEpoch(i32),
     #[error("members of consumer groups commit with OffsetCommit 9 or later")]

@@ -1,4 +1,5 @@
-//! One machine on virtual time: every decision is written through the log's format and replayed.
+//! A fixture that drives one [`GroupMachine`] directly on virtual time, and request builders. Every
+//! record makes a round trip through the log format and is then replayed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use crate::metadata::Image;
 
 pub const START_MS: i64 = 1_700_000_000_000;
 
-/// Asks, and remembers what was answered and written.
+/// Stands in for the runtime: submits requests and collects responses, records and effects.
 pub struct GroupFixture {
     pub config: GroupConfig,
     pub image: Arc<Image>,
@@ -40,7 +41,7 @@ impl GroupFixture {
     }
 
     pub fn with_config(config: GroupConfig) -> Self {
-        let mut bench = Self {
+        let mut fixture = Self {
             config,
             image: Arc::default(),
             machine: GroupMachine::default(),
@@ -52,8 +53,8 @@ impl GroupFixture {
             now: Duration::ZERO,
             last_ticket: 0,
         };
-        bench.fail_over();
-        bench
+        fixture.fail_over();
+        fixture
     }
 
     pub fn now_ms(&self) -> i64 {
@@ -102,7 +103,7 @@ impl GroupFixture {
         ticket
     }
 
-    /// One entry of the log, as a coordinator meets it that loads or appends.
+    /// Replays one log entry, as the runtime does while loading and after an append.
     pub fn replay(&mut self, kind: EntryKind, record: Option<GroupRecord>) {
         let at = Position(self.log.len() as i64);
         self.machine.replay(ReplayEntry { kind, record: record.as_ref() }, at);
@@ -110,10 +111,10 @@ impl GroupFixture {
     }
 
     pub fn submit(&mut self, request: GroupRequest) -> Ticket {
-        self.decide(|groups, soft, cx| groups.decide(soft, request, cx))
+        self.decide(|machine, soft, cx| machine.decide(soft, request, cx))
     }
 
-    /// What was answered by now, once.
+    /// Takes the response to a request, or returns `None` while the request is parked.
     pub fn take_response(&mut self, ticket: Ticket) -> Option<GroupAnswer> {
         self.responses.remove(&ticket)
     }
@@ -123,36 +124,36 @@ impl GroupFixture {
         self.take_response(ticket).expect("an answer at once")
     }
 
-    /// Time passes; deadlines are met in their order.
+    /// Advances the clock, firing timers in deadline order.
     pub fn advance_ms(&mut self, ms: u64) {
         let until = self.now + Duration::from_millis(ms);
         while let Some(due) = self.machine.next_deadline(&self.soft).filter(|due| due.0 <= until) {
             self.now = self.now.max(due.0);
-            let mut passed = Vec::new();
-            self.decide(|groups, soft, cx| {
-                passed = groups.expired_timers(soft, cx);
+            let mut expired = Vec::new();
+            self.decide(|machine, soft, cx| {
+                expired = machine.expired_timers(soft, cx);
                 Decision::default()
             });
-            for request in passed {
+            for request in expired {
                 self.submit(request);
             }
         }
         self.now = until;
     }
 
-    /// Another coordinator takes over, with what is in the log.
+    /// Simulates a failover by rebuilding the soft state from the replicated state.
     pub fn fail_over(&mut self) {
         let mut soft = GroupSoftState::default();
-        self.decide(|groups, _, cx| {
-            let (elected, decision) = groups.on_elected(cx);
+        self.decide(|machine, _, cx| {
+            let (elected, decision) = machine.on_elected(cx);
             soft = elected;
             decision
         });
         self.soft = soft;
     }
 
-    pub fn join(&mut self, ask: JoinParams) -> Ticket {
-        self.submit(GroupRequest::Join(ask))
+    pub fn join(&mut self, params: JoinParams) -> Ticket {
+        self.submit(GroupRequest::Join(params))
     }
 
     pub fn expect_joined(&mut self, ticket: Ticket) -> JoinResult {
@@ -164,18 +165,18 @@ impl GroupFixture {
 
     pub fn expect_join_error(&mut self, ticket: Ticket) -> JoinGroupError {
         match self.take_response(ticket) {
-            Some(GroupAnswer::Join(Err(refused))) => refused,
+            Some(GroupAnswer::Join(Err(rejection))) => rejection,
             other => panic!("not refused: {other:?}"),
         }
     }
 
-    /// A member of version 4 and later: gets its id, then waits with it.
-    pub fn join_with_id(&mut self, ask: JoinParams) -> (MemberId, Ticket) {
-        let ticket = self.join(ask.clone());
-        let refused = self.expect_join_error(ticket);
-        assert_eq!(refused.error, RetriableGroupError::MemberIdRequired.into());
-        let member_id = refused.member_id;
-        let ticket = self.join(JoinParams { member_id: member_id.clone(), ..ask });
+    /// Joins like a client of v4 or later: obtains a member id, then joins with it.
+    pub fn join_with_id(&mut self, params: JoinParams) -> (MemberId, Ticket) {
+        let ticket = self.join(params.clone());
+        let rejection = self.expect_join_error(ticket);
+        assert_eq!(rejection.error, RetriableGroupError::MemberIdRequired.into());
+        let member_id = rejection.member_id;
+        let ticket = self.join(JoinParams { member_id: member_id.clone(), ..params });
         (member_id, ticket)
     }
 
@@ -184,11 +185,11 @@ impl GroupFixture {
         joined: &JoinResult,
         assignments: &[(&MemberId, &'static [u8])],
     ) -> Ticket {
-        let own = |(id, bytes): &(&MemberId, &'static [u8])| {
+        let to_owned = |(id, bytes): &(&MemberId, &'static [u8])| {
             (MemberId::clone(id), Bytes::from_static(bytes))
         };
         self.submit(GroupRequest::Sync(SyncParams {
-            assignments: assignments.iter().map(own).collect(),
+            assignments: assignments.iter().map(to_owned).collect(),
             ..sync_as(&joined.member_id, joined.generation_id)
         }))
     }
@@ -200,7 +201,7 @@ impl GroupFixture {
         }
     }
 
-    /// `members` dynamic members of group `g`, stable; the leader first.
+    /// Brings group `g` to `Stable` with `members` dynamic members. The leader is returned first.
     pub fn create_stable_group(&mut self, members: usize) -> Vec<JoinResult> {
         let tickets: Vec<Ticket> = (0..members).map(|_| self.join_with_id(join_as("")).1).collect();
         self.advance_ms(10_000);
@@ -213,18 +214,18 @@ impl GroupFixture {
     }
 
     pub fn heartbeat(&mut self, member_id: &str, generation_id: i32) -> String {
-        let ask = HeartbeatParams {
+        let params = HeartbeatParams {
             group_id: "g".into(),
             generation_id,
             member_id: member_id.into(),
             group_instance_id: None,
         };
-        summarize(&self.call(GroupRequest::Heartbeat(ask)))
+        summarize(&self.call(GroupRequest::Heartbeat(params)))
     }
 
     pub fn describe(&mut self, group_id: &str) -> Result<ClassicGroupDescription, GroupError> {
         match self.call(GroupRequest::Describe(group_id.into())) {
-            GroupAnswer::Describe(outcome) => outcome,
+            GroupAnswer::Describe(result) => result,
             other => panic!("{other:?}"),
         }
     }
@@ -233,22 +234,22 @@ impl GroupFixture {
         self.describe("g").map_or(ClassicGroupState::DEAD, |group| group.state.name())
     }
 
-    pub fn commit(&mut self, ask: OffsetCommitParams) -> String {
-        summarize(&self.call(GroupRequest::Commit(ask)))
+    pub fn commit(&mut self, params: OffsetCommitParams) -> String {
+        summarize(&self.call(GroupRequest::Commit(params)))
     }
 
-    /// Committed offsets of `g`, as `topic-partition=offset`.
+    /// The committed offsets of group `g`, formatted as `topic-partition=offset`.
     pub fn offsets(&self) -> Vec<String> {
         let all = self.machine.fetch_offsets(&"g".into(), None, false);
-        let one = |topic: &FetchedTopicOffsets| {
+        let format_topic = |topic: &FetchedTopicOffsets| {
             let name = topic.name.clone();
             let all = topic.partitions.iter();
             all.map(|p| format!("{name}-{}={}", p.partition, p.offset)).collect::<Vec<_>>()
         };
-        all.iter().flat_map(one).collect()
+        all.iter().flat_map(format_topic).collect()
     }
 
-    /// The last record written for `g`'s members.
+    /// The most recently written record of a classic group.
     pub fn last_group_record(&self) -> &GroupMetadata {
         let last = self.log.iter().rev().find_map(|record| match record {
             GroupRecord::Group { value: Some(metadata), .. } => Some(&**metadata),
@@ -258,12 +259,12 @@ impl GroupFixture {
     }
 }
 
-/// Kafka's defaults.
+/// Kafka's default settings.
 pub fn default_config() -> GroupConfig {
     BrokerConfig::default().group
 }
 
-/// A dynamic consumer of topic `t`, as JoinGroup 9 sends it.
+/// A JoinGroup v9 of a dynamic consumer of topic `t` in group `g`.
 pub fn join_as(member_id: &str) -> JoinParams {
     JoinParams {
         group_id: "g".into(),
@@ -281,7 +282,7 @@ pub fn join_as(member_id: &str) -> JoinParams {
     }
 }
 
-/// A static consumer.
+/// Like [`join_as`], for a static member.
 pub fn static_join_as(member_id: &str, instance: &str) -> JoinParams {
     JoinParams { group_instance_id: Some(instance.into()), ..join_as(member_id) }
 }
@@ -298,13 +299,13 @@ pub fn sync_as(member_id: &str, generation_id: i32) -> SyncParams {
     }
 }
 
-/// Subscribed to topic `t`.
+/// A protocol whose metadata subscribes to topic `t`.
 pub fn protocol(name: &str) -> JoinProtocol {
     let metadata = b"\0\x01\0\0\0\x01\0\x01t\xff\xff\xff\xff\0\0\0\0";
     JoinProtocol { name: name.into(), metadata: Bytes::from_static(metadata) }
 }
 
-/// Commits `offset` for `t-0`.
+/// A commit of `offset` for partition `t-0`.
 pub fn commit_as(member_id: &str, generation_id: i32, offset: i64) -> OffsetCommitParams {
     let partition = OffsetCommitPartition {
         partition: 0,
@@ -341,32 +342,32 @@ pub fn leave_request(members: Vec<LeavingMember>) -> GroupRequest {
     GroupRequest::Leave(LeaveParams { group_id: "g".into(), members })
 }
 
-/// An answer in a word.
+/// Summarizes a response as a short label for use in tables.
 pub fn summarize(answer: &GroupAnswer) -> String {
-    let all = |outcomes: &[OffsetTopicResult]| {
-        let each = outcomes.iter().flat_map(|topic| &topic.partitions);
-        each.map(|(_, outcome)| result_label(outcome)).collect::<Vec<_>>().join(" ")
+    let all = |results: &[OffsetTopicResult]| {
+        let each = results.iter().flat_map(|topic| &topic.partitions);
+        each.map(|(_, result)| result_label(result)).collect::<Vec<_>>().join(" ")
     };
     match answer {
-        GroupAnswer::Join(outcome) => {
-            result_label(&outcome.as_ref().map(|_| ()).map_err(|refused| refused.error.clone()))
+        GroupAnswer::Join(result) => {
+            result_label(&result.as_ref().map(|_| ()).map_err(|rejection| rejection.error.clone()))
         }
-        GroupAnswer::Sync(outcome) => {
-            result_label(&outcome.as_ref().map(|_| ()).map_err(Clone::clone))
+        GroupAnswer::Sync(result) => {
+            result_label(&result.as_ref().map(|_| ()).map_err(Clone::clone))
         }
-        GroupAnswer::Heartbeat(outcome) => result_label(outcome),
+        GroupAnswer::Heartbeat(result) => result_label(result),
         GroupAnswer::Leave(left) => {
             left.iter().map(|member| result_label(&member.result)).collect::<Vec<_>>().join(" ")
         }
-        GroupAnswer::Commit(outcome) | GroupAnswer::DeleteOffsets(outcome) => match outcome {
-            Ok(outcomes) => all(outcomes),
+        GroupAnswer::Commit(result) | GroupAnswer::DeleteOffsets(result) => match result {
+            Ok(results) => all(results),
             Err(error) => result_label(&Err(error.clone())),
         },
-        GroupAnswer::Delete(outcome) => {
-            result_label(&outcome.as_ref().map(|_| ()).map_err(Clone::clone))
+        GroupAnswer::Delete(result) => {
+            result_label(&result.as_ref().map(|_| ()).map_err(Clone::clone))
         }
-        GroupAnswer::ConsumerHeartbeat(outcome) => {
-            result_label(&outcome.as_ref().map(|_| ()).map_err(Clone::clone))
+        GroupAnswer::ConsumerHeartbeat(result) => {
+            result_label(&result.as_ref().map(|_| ()).map_err(Clone::clone))
         }
         GroupAnswer::EndTransaction => "ok".to_owned(),
         GroupAnswer::Describe(_)
@@ -376,13 +377,13 @@ pub fn summarize(answer: &GroupAnswer) -> String {
     }
 }
 
-fn result_label(outcome: &Result<(), GroupError>) -> String {
-    let word = match outcome {
+fn result_label(result: &Result<(), GroupError>) -> String {
+    let label = match result {
         Ok(()) => "ok",
         Err(GroupError::TooLarge { .. }) => "too large",
         Err(GroupError::Producer(_)) => "producer",
         Err(GroupError::Transaction(_)) => "transaction",
-        Err(GroupError::Retriable(not_now)) => match not_now {
+        Err(GroupError::Retriable(error)) => match error {
             RetriableGroupError::MemberIdRequired => "id required",
             RetriableGroupError::RebalanceInProgress => "rebalance",
             RetriableGroupError::UnstableOffset => "unstable",
@@ -425,5 +426,5 @@ fn result_label(outcome: &Result<(), GroupError>) -> String {
             GroupClientError::NameTooLong => "name",
         },
     };
-    word.to_owned()
+    label.to_owned()
 }

@@ -1,4 +1,4 @@
-//! A coordinator over journals in memory, in a cluster whose topics come and go.
+//! A fixture that runs a [`GroupCoordinator`] on in-memory journals and publishes metadata to it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -28,23 +28,24 @@ pub struct CoordinatorFixture {
 }
 
 impl CoordinatorFixture {
-    /// `__consumer_offsets` with two partitions here and one elsewhere, topic `t` with one.
+    /// Starts with three partitions of `__consumer_offsets`, of which this broker leads 0 and 1,
+    /// and a topic `t` with one partition.
     pub async fn start() -> Self {
         Self::start_with(simulated_env(1), default_config(), 1).await
     }
 
-    /// As [`Cluster::start`]; topic `t` has `partitions`.
+    /// Like [`Self::start`], with the given number of `partitions` in topic `t`.
     pub async fn start_with(env: Env, config: GroupConfig, partitions: usize) -> Self {
         let journals = MemoryJournals::default();
         let coordinator = new_coordinator(&env, &config, &journals);
-        let mut cluster = Self { env, coordinator, config, journals, image: Arc::default() };
-        cluster.add_topic(GROUP_TOPIC, 1, &[1, 1, 2]);
-        cluster.add_topic("t", 2, &vec![1; partitions]);
-        cluster.settle().await;
-        cluster
+        let mut fixture = Self { env, coordinator, config, journals, image: Arc::default() };
+        fixture.add_topic(GROUP_TOPIC, 1, &[1, 1, 2]);
+        fixture.add_topic("t", 2, &vec![1; partitions]);
+        fixture.settle().await;
+        fixture
     }
 
-    /// The coordinator is gone with all that it had in memory, and another one begins.
+    /// Replaces the coordinator with a new one on the same journals, as after a crash.
     pub fn restart(&mut self) {
         self.coordinator.stop();
         self.coordinator = new_coordinator(&self.env, &self.config, &self.journals);
@@ -52,7 +53,7 @@ impl CoordinatorFixture {
             .on_metadata_update(&MetadataDelta::between(Arc::default(), self.image.clone()));
     }
 
-    /// Lets every task come to rest.
+    /// Waits until all tasks are idle.
     pub async fn settle(&self) {
         self.env.clock.sleep(std::time::Duration::from_millis(1)).await;
     }
@@ -60,8 +61,8 @@ impl CoordinatorFixture {
     pub fn publish(&mut self, changes: &[MetadataRecord]) {
         let mut after = Image::clone(&self.image);
         for record in changes {
-            let at = Position(after.end_offset);
-            after.apply(record, at);
+            let position = Position(after.end_offset);
+            after.apply(record, position);
         }
         let after = Arc::new(after);
         self.coordinator
@@ -69,7 +70,7 @@ impl CoordinatorFixture {
         self.image = after;
     }
 
-    /// A topic with a partition on each of `brokers`.
+    /// Creates a topic with one partition on each of `brokers`.
     pub fn add_topic(&mut self, name: &str, id: u128, brokers: &[i32]) {
         self.publish(&topic_records(name, id, brokers));
     }
@@ -78,7 +79,7 @@ impl CoordinatorFixture {
         self.journals.lock().expect("no panic before")[&partition].clone()
     }
 
-    /// A group id that partition `partition` of three keeps.
+    /// Finds a group id that hashes to `partition` of `__consumer_offsets`.
     pub fn group_id_for_partition(&self, partition: i32) -> GroupId {
         let mut ids = (0..).map(|n| GroupId::from(format!("g{n}")));
         let id = ids.find(|id| self.coordinator.coordinator_partition(id) == partition);
@@ -86,7 +87,7 @@ impl CoordinatorFixture {
     }
 }
 
-/// What makes a topic with a partition on each of `brokers`.
+/// The metadata records that create a topic with one partition on each of `brokers`.
 pub fn topic_records(name: &str, id: u128, brokers: &[i32]) -> Vec<MetadataRecord> {
     let topic_id = uuid::Uuid::from_u128(id);
     let partitions = (0..).zip(brokers).map(|(partition_id, broker)| {
@@ -106,10 +107,10 @@ pub fn topic_records(name: &str, id: u128, brokers: &[i32]) -> Vec<MetadataRecor
 }
 
 fn new_coordinator(env: &Env, config: &GroupConfig, journals: &MemoryJournals) -> GroupCoordinator {
-    let made = journals.clone();
-    let make = move |partition| {
-        let mut made = made.lock().expect("no panic before");
-        let journal = made.entry(partition).or_insert_with(MemoryJournal::new).clone();
+    let shared_journals = journals.clone();
+    let open_journal = move |partition| {
+        let mut shared_journals = shared_journals.lock().expect("no panic before");
+        let journal = shared_journals.entry(partition).or_insert_with(MemoryJournal::new).clone();
         Some(journal as Arc<dyn Journal>)
     };
     let config = Arc::new(ArcSwap::from_pointee(config.clone()));
@@ -117,7 +118,7 @@ fn new_coordinator(env: &Env, config: &GroupConfig, journals: &MemoryJournals) -
         env.clone(),
         LOCAL_BROKER,
         config,
-        Box::new(make),
+        Box::new(open_journal),
         Arc::new(|_| {}),
         Default::default(),
     )

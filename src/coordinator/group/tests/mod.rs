@@ -1,4 +1,5 @@
-//! Behaviours of the group coordinator, asked of the machine without sockets and sleeps.
+//! Tests of the group coordinator. They use virtual time and no sockets. Most drive the machine
+//! directly (`fixture.rs`); `coordinator.rs` and `sim/` use runtimes (`coordinator_fixture.rs`).
 
 mod bench;
 mod cluster;

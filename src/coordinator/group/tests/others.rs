@@ -1,24 +1,25 @@
-//! Share and streams groups, as a Kafka left them: they stay, and nobody works with them by mistake.
+//! Share and streams groups written by Kafka are retained and not mistaken for another type.
 
 use super::super::*;
 use super::bench::*;
 use crate::machine::{EntryKind, JournalRecord, Record};
 
-/// A record of group `g` with this key type.
+/// A record of group `g` with the key type `kind`.
 fn record(kind: u8, rest: &[u8], value: Option<&'static [u8]>) -> GroupRecord {
     let key = [&[0, kind][..], b"\0\x01g", rest].concat();
     let record = JournalRecord { key: Some(key.into()), value: value.map(Into::into) };
     GroupRecord::decode(&record).unwrap().unwrap()
 }
 
-/// With the records of a group of that type, and an offset of it.
+/// A fixture whose group `g` has one offset and two records of the given key types.
 fn fixture_with_group(metadata: u8, member: u8) -> GroupFixture {
-    let mut bench = GroupFixture::new();
-    bench.commit(commit_as("", -1, 5));
-    let kept = [record(metadata, b"", Some(b"epoch")), record(member, b"\0\x01m", Some(b"member"))];
-    kept.into_iter().for_each(|record| bench.replay(EntryKind::Plain, Some(record)));
-    bench.fail_over();
-    bench
+    let mut fixture = GroupFixture::new();
+    fixture.commit(commit_as("", -1, 5));
+    let records =
+        [record(metadata, b"", Some(b"epoch")), record(member, b"\0\x01m", Some(b"member"))];
+    records.into_iter().for_each(|record| fixture.replay(EntryKind::Plain, Some(record)));
+    fixture.fail_over();
+    fixture
 }
 
 const SHARE: (u8, u8) = (11, 10);
@@ -27,16 +28,19 @@ const STREAMS: (u8, u8) = (17, 19);
 #[test]
 fn unsupported_group_is_listed_and_keeps_its_offsets() {
     for ((metadata, member), name) in [(SHARE, "share"), (STREAMS, "streams")] {
-        let mut bench = fixture_with_group(metadata, member);
-        let GroupAnswer::List(listed) = bench.call(GroupRequest::List(ListGroupsFilter::default()))
+        let mut fixture = fixture_with_group(metadata, member);
+        let GroupAnswer::List(listed) =
+            fixture.call(GroupRequest::List(ListGroupsFilter::default()))
         else {
             panic!("a list")
         };
         assert_eq!((listed.len(), listed[0].group_type), (1, name));
-        assert!(bench.describe("g").unwrap_err().to_string().ends_with("is not a classic group."));
+        assert!(
+            fixture.describe("g").unwrap_err().to_string().ends_with("is not a classic group.")
+        );
         let month_ms = 30 * 24 * 3_600_000;
-        bench.advance_ms(month_ms);
-        assert_eq!(bench.offsets().len(), 1, "no member could commit here meanwhile");
+        fixture.advance_ms(month_ms);
+        assert_eq!(fixture.offsets().len(), 1, "no member could commit here meanwhile");
     }
 }
 
@@ -56,10 +60,10 @@ fn classic_group_can_replace_a_streams_group_but_not_a_share_group() {
 
 #[test]
 fn a_deleted_group_leaves_no_record() {
-    let mut bench = fixture_with_group(SHARE.0, SHARE.1);
-    let deleted = bench.call(GroupRequest::Delete("g".into()));
+    let mut fixture = fixture_with_group(SHARE.0, SHARE.1);
+    let deleted = fixture.call(GroupRequest::Delete("g".into()));
     assert_eq!(deleted, GroupAnswer::Delete(Ok(DeletionProgress::Done)));
-    assert_eq!((bench.machine.group_count(), bench.machine.offset_count()), (0, 0));
-    let ends = |record: &&GroupRecord| matches!(record, GroupRecord::Unsupported(it) if it.value.is_none());
-    assert_eq!(bench.log.iter().filter(ends).count(), 2);
+    assert_eq!((fixture.machine.group_count(), fixture.machine.offset_count()), (0, 0));
+    let is_tombstone = |record: &&GroupRecord| matches!(record, GroupRecord::Unsupported(it) if it.value.is_none());
+    assert_eq!(fixture.log.iter().filter(is_tombstone).count(), 2);
 }

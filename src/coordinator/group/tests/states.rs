@@ -1,42 +1,43 @@
-//! What each request is answered in each state of a group.
+//! The response to each request in each state of a classic group.
 
 use super::super::*;
 use super::bench::*;
 
-/// The states a request can meet, `g` having one member but for the first three.
+/// The states under test. Group `g` has a member in the last three; `Pending` is an empty group
+/// that has issued a member id.
 const STATES: [&str; 6] =
     ["Dead", "Empty", "Pending", "PreparingRebalance", "CompletingRebalance", "Stable"];
 
-/// A bench with group `g` in `state`, and the id and generation of its member.
+/// Returns a fixture with group `g` in `state`, and the id and generation of its member.
 fn fixture_in_state(state: &str) -> (GroupFixture, MemberId, i32) {
-    let mut bench = GroupFixture::new();
-    let nobody = MemberId::from("nobody");
+    let mut fixture = GroupFixture::new();
+    let unknown_id = MemberId::from("nobody");
     match state {
-        "Dead" => (bench, nobody, 0),
+        "Dead" => (fixture, unknown_id, 0),
         "Empty" => {
-            let member = bench.create_stable_group(1).remove(0);
-            bench.call(leave_request(vec![leaving_member(&member.member_id, None)]));
-            (bench, nobody, 2)
+            let member = fixture.create_stable_group(1).remove(0);
+            fixture.call(leave_request(vec![leaving_member(&member.member_id, None)]));
+            (fixture, unknown_id, 2)
         }
         "Pending" => {
-            let ticket = bench.join(join_as(""));
-            let member_id = bench.expect_join_error(ticket).member_id;
-            (bench, member_id, 0)
+            let ticket = fixture.join(join_as(""));
+            let member_id = fixture.expect_join_error(ticket).member_id;
+            (fixture, member_id, 0)
         }
         "PreparingRebalance" => {
-            let member = bench.create_stable_group(1).remove(0);
-            bench.join_with_id(join_as(""));
-            (bench, member.member_id, 1)
+            let member = fixture.create_stable_group(1).remove(0);
+            fixture.join_with_id(join_as(""));
+            (fixture, member.member_id, 1)
         }
         "CompletingRebalance" => {
-            let ticket = bench.join_with_id(join_as("")).1;
-            bench.advance_ms(10_000);
-            let member = bench.expect_joined(ticket);
-            (bench, member.member_id, 1)
+            let ticket = fixture.join_with_id(join_as("")).1;
+            fixture.advance_ms(10_000);
+            let member = fixture.expect_joined(ticket);
+            (fixture, member.member_id, 1)
         }
         _ => {
-            let member = bench.create_stable_group(1).remove(0);
-            (bench, member.member_id, 1)
+            let member = fixture.create_stable_group(1).remove(0);
+            (fixture, member.member_id, 1)
         }
     }
 }
@@ -52,8 +53,8 @@ fn responses_match_kafka_in_every_state() {
         HeartbeatParams { group_id, generation_id, member_id, group_instance_id: None }
     }
     fn old_clients_commit(member_id: &str, generation_id: i32) -> GroupRequest {
-        let ask = commit_as(member_id, generation_id, 1);
-        GroupRequest::Commit(OffsetCommitParams { supports_group_not_found: false, ..ask })
+        let params = commit_as(member_id, generation_id, 1);
+        GroupRequest::Commit(OffsetCommitParams { supports_group_not_found: false, ..params })
     }
     fn delete_offset(topic: &str) -> GroupRequest {
         let topics = vec![(topic.into(), vec![0])];
@@ -82,13 +83,13 @@ fn responses_match_kafka_in_every_state() {
         ("instance unknown",    |m, _| GroupRequest::Join(static_join_as(m, "i")),                ["unknown member", "unknown member", "pending with instance", "unknown member", "unknown member", "unknown member"]),
         ("a new one joins",     |_, _| GroupRequest::Join(join_as("")),                    ["id required",    "id required",    "id required",    "id required",    "id required",    "id required"]),
     ];
-    for (name, ask, answers) in table {
-        for (state, expected) in STATES.iter().zip(answers) {
-            let (mut bench, member_id, generation_id) = fixture_in_state(state);
-            let shown = if *state == "Pending" { "Empty" } else { state };
-            assert_eq!(bench.state(), shown);
-            let answer = bench.call(ask(&member_id, generation_id));
-            assert_eq!(summarize(&answer), expected, "{name} in {state}");
+    for (name, params, responses) in table {
+        for (state, expected) in STATES.iter().zip(responses) {
+            let (mut fixture, member_id, generation_id) = fixture_in_state(state);
+            let described_state = if *state == "Pending" { "Empty" } else { state };
+            assert_eq!(fixture.state(), described_state);
+            let response = fixture.call(params(&member_id, generation_id));
+            assert_eq!(summarize(&response), expected, "{name} in {state}");
         }
     }
 }
@@ -102,14 +103,18 @@ fn group_with_members_rejects_incompatible_protocols() {
     for state in STATES {
         let is_empty = ["Dead", "Empty", "Pending"].contains(&state);
         let expected = if is_empty { "id required" } else { "protocol" };
-        for (ask, expected) in [
+        for (params, expected) in [
             (other_type(), expected),
             (other_name(), expected),
             (no_type(), "protocol"),
             (no_protocol(), "protocol"),
         ] {
-            let mut bench = fixture_in_state(state).0;
-            assert_eq!(summarize(&bench.call(GroupRequest::Join(ask))), expected, "in {state}");
+            let mut fixture = fixture_in_state(state).0;
+            assert_eq!(
+                summarize(&fixture.call(GroupRequest::Join(params))),
+                expected,
+                "in {state}"
+            );
         }
     }
 }
@@ -117,17 +122,17 @@ fn group_with_members_rejects_incompatible_protocols() {
 #[test]
 fn rejected_requests_write_only_the_first_record_of_a_new_group() {
     for state in STATES {
-        let (mut bench, member_id, generation_id) = fixture_in_state(state);
-        let before = bench.log.len();
-        bench.heartbeat("other", generation_id);
-        bench.call(GroupRequest::Sync(sync_as(&member_id, generation_id + 1)));
-        bench.call(GroupRequest::Join(join_as("other")));
-        bench.call(leave_request(vec![leaving_member("other", None)]));
-        assert_eq!(bench.log.len(), before, "{state}");
-        let nothing = JoinParams { protocols: Vec::new(), ..join_as("") };
-        bench.call(GroupRequest::Join(nothing));
+        let (mut fixture, member_id, generation_id) = fixture_in_state(state);
+        let before = fixture.log.len();
+        fixture.heartbeat("other", generation_id);
+        fixture.call(GroupRequest::Sync(sync_as(&member_id, generation_id + 1)));
+        fixture.call(GroupRequest::Join(join_as("other")));
+        fixture.call(leave_request(vec![leaving_member("other", None)]));
+        assert_eq!(fixture.log.len(), before, "{state}");
+        let no_protocols = JoinParams { protocols: Vec::new(), ..join_as("") };
+        fixture.call(GroupRequest::Join(no_protocols));
         let is_first = usize::from(state == "Dead");
-        assert_eq!(bench.log.len(), before + is_first, "{state}");
+        assert_eq!(fixture.log.len(), before + is_first, "{state}");
     }
 }
 
@@ -141,12 +146,12 @@ fn sync_validates_the_protocol_if_it_is_given() {
         (Some("consumer"), Some("other"), "protocol"),
     ];
     for (protocol_type, name, expected) in table {
-        let (mut bench, member_id, generation_id) = fixture_in_state("Stable");
-        let answer = bench.call(GroupRequest::Sync(SyncParams {
+        let (mut fixture, member_id, generation_id) = fixture_in_state("Stable");
+        let response = fixture.call(GroupRequest::Sync(SyncParams {
             protocol_type: protocol_type.map(Into::into),
             protocol_name: name.map(Into::into),
             ..sync_as(&member_id, generation_id)
         }));
-        assert_eq!(summarize(&answer), expected, "{protocol_type:?} {name:?}");
+        assert_eq!(summarize(&response), expected, "{protocol_type:?} {name:?}");
     }
 }

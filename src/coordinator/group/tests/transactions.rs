@@ -1,4 +1,4 @@
-//! Offsets committed in transactions, and what their ends do.
+//! Transactional offset commits and transaction markers.
 
 use super::super::*;
 use super::bench::*;
@@ -6,11 +6,11 @@ use crate::common::{ProducerEpoch, ProducerId, TopicId, TxnEnd, VerificationGuar
 
 const PRODUCER: (ProducerId, ProducerEpoch) = (ProducerId(9), ProducerEpoch(0));
 
-pub fn in_transaction(ask: OffsetCommitParams) -> OffsetCommitParams {
+pub fn in_transaction(params: OffsetCommitParams) -> OffsetCommitParams {
     let (producer_id, producer_epoch) = PRODUCER;
-    let proof = VerificationGuard::Required(None);
-    let transaction = Some(OffsetTransaction { producer_id, producer_epoch, guard: proof });
-    OffsetCommitParams { transaction, ..ask }
+    let guard = VerificationGuard::Required(None);
+    let transaction = Some(OffsetTransaction { producer_id, producer_epoch, guard });
+    OffsetCommitParams { transaction, ..params }
 }
 
 fn end_transaction(commit: bool) -> GroupRequest {
@@ -24,62 +24,63 @@ fn end_transaction(commit: bool) -> GroupRequest {
     })
 }
 
-/// C053: an open transaction is only told to those who ask for stable offsets.
+/// C053: only a fetch that requires stable offsets notices an open transaction.
 #[test]
 fn transactional_offsets_become_visible_when_the_transaction_commits() {
     for commits in [true, false] {
-        let mut bench = GroupFixture::new();
-        bench.commit(commit_as("", -1, 1));
-        assert_eq!(bench.commit(in_transaction(commit_as("", -1, 2))), "ok");
+        let mut fixture = GroupFixture::new();
+        fixture.commit(commit_as("", -1, 1));
+        assert_eq!(fixture.commit(in_transaction(commit_as("", -1, 2))), "ok");
         let partitions = vec![0, 1];
-        let asked = [OffsetFetchTopic { id: TopicId::NONE, name: "t".into(), partitions }];
-        let stable = bench.machine.fetch_offsets(&"g".into(), Some(&asked), true);
-        let outcomes: Vec<_> = stable[0].partitions.iter().map(|p| p.result.clone()).collect();
-        assert_eq!(outcomes, [Err(RetriableGroupError::UnstableOffset.into()), Ok(())]);
+        let requested = [OffsetFetchTopic { id: TopicId::NONE, name: "t".into(), partitions }];
+        let stable = fixture.machine.fetch_offsets(&"g".into(), Some(&requested), true);
+        let results: Vec<_> = stable[0].partitions.iter().map(|p| p.result.clone()).collect();
+        assert_eq!(results, [Err(RetriableGroupError::UnstableOffset.into()), Ok(())]);
         assert!(
-            bench.machine.fetch_offsets(&"g".into(), None, true)[0].partitions[0].result.is_err()
+            fixture.machine.fetch_offsets(&"g".into(), None, true)[0].partitions[0].result.is_err()
         );
-        assert_eq!(bench.offsets(), ["t-0=1"]);
-        assert_eq!(bench.call(end_transaction(commits)), GroupAnswer::EndTransaction);
-        assert_eq!(bench.offsets(), [if commits { "t-0=2" } else { "t-0=1" }]);
+        assert_eq!(fixture.offsets(), ["t-0=1"]);
+        assert_eq!(fixture.call(end_transaction(commits)), GroupAnswer::EndTransaction);
+        assert_eq!(fixture.offsets(), [if commits { "t-0=2" } else { "t-0=1" }]);
         assert!(
-            bench.machine.fetch_offsets(&"g".into(), None, true)[0].partitions[0].result.is_ok()
+            fixture.machine.fetch_offsets(&"g".into(), None, true)[0].partitions[0].result.is_ok()
         );
     }
 }
 
 #[test]
 fn marker_without_an_open_transaction_changes_nothing() {
-    let mut bench = GroupFixture::new();
-    bench.commit(commit_as("", -1, 1));
-    assert_eq!(bench.call(end_transaction(true)), GroupAnswer::EndTransaction);
-    assert_eq!(bench.offsets(), ["t-0=1"]);
+    let mut fixture = GroupFixture::new();
+    fixture.commit(commit_as("", -1, 1));
+    assert_eq!(fixture.call(end_transaction(true)), GroupAnswer::EndTransaction);
+    assert_eq!(fixture.offsets(), ["t-0=1"]);
 }
 
 #[test]
 fn later_plain_commit_wins_over_a_transactional_one() {
-    let mut bench = GroupFixture::new();
-    bench.commit(in_transaction(commit_as("", -1, 1)));
-    bench.commit(commit_as("", -1, 3));
-    bench.call(end_transaction(true));
-    assert_eq!(bench.offsets(), ["t-0=3"]);
+    let mut fixture = GroupFixture::new();
+    fixture.commit(in_transaction(commit_as("", -1, 1)));
+    fixture.commit(commit_as("", -1, 3));
+    fixture.call(end_transaction(true));
+    assert_eq!(fixture.offsets(), ["t-0=3"]);
 }
 
-/// A tombstone takes what a transaction has under way with it.
+/// A tombstone also removes the pending commits for its key.
 #[test]
 fn deleting_an_offset_drops_its_transactional_commits() {
-    let mut bench = GroupFixture::new();
-    bench.commit(in_transaction(commit_as("", -1, 1)));
-    assert_eq!(summarize(&bench.call(GroupRequest::Delete("g".into()))), "ok");
-    bench.call(end_transaction(true));
-    assert_eq!((bench.offsets(), bench.state()), (vec![], "Dead"));
+    let mut fixture = GroupFixture::new();
+    fixture.commit(in_transaction(commit_as("", -1, 1)));
+    assert_eq!(summarize(&fixture.call(GroupRequest::Delete("g".into()))), "ok");
+    fixture.call(end_transaction(true));
+    assert_eq!((fixture.offsets(), fixture.state()), (vec![], "Dead"));
 }
 
-/// KIP-447: who names itself must be a member; who does not is let in whatever the group does.
+/// KIP-447: a client that identifies itself must be a member. An anonymous one is accepted in every
+/// state.
 #[test]
 fn classic_group_accepts_transactional_commits_from_members_and_anonymous_clients() {
-    let mut bench = GroupFixture::new();
-    let members = bench.create_stable_group(2);
+    let mut fixture = GroupFixture::new();
+    let members = fixture.create_stable_group(2);
     let id = &*members[0].member_id;
     let table = [
         (id, 1, "ok"),
@@ -90,25 +91,25 @@ fn classic_group_accepts_transactional_commits_from_members_and_anonymous_client
         ("", -1, "ok"),
     ];
     for (member, generation, expected) in table {
-        let ask = in_transaction(commit_as(member, generation, 1));
-        assert_eq!(bench.commit(ask), expected, "stable: {member} {generation}");
+        let params = in_transaction(commit_as(member, generation, 1));
+        assert_eq!(fixture.commit(params), expected, "stable: {member} {generation}");
     }
-    bench.join(join_as(id));
+    fixture.join(join_as(id));
     for (member, generation, expected) in table {
-        let ask = in_transaction(commit_as(member, generation, 1));
-        assert_eq!(bench.commit(ask), expected, "rebalancing: {member} {generation}");
+        let params = in_transaction(commit_as(member, generation, 1));
+        assert_eq!(fixture.commit(params), expected, "rebalancing: {member} {generation}");
     }
 }
 
 #[test]
 fn commit_without_a_generation_creates_the_group() {
-    for (knows, expected) in [(true, "no group"), (false, "generation")] {
-        let mut bench = GroupFixture::new();
-        let ask = in_transaction(commit_as("a", 1, 1));
-        let ask = OffsetCommitParams { supports_group_not_found: knows, ..ask };
-        assert_eq!(bench.commit(ask), expected);
-        assert_eq!(bench.commit(in_transaction(commit_as("a", -1, 1))), "ok");
-        bench.call(end_transaction(true));
-        assert_eq!(bench.offsets(), ["t-0=1"]);
+    for (supports_group_not_found, expected) in [(true, "no group"), (false, "generation")] {
+        let mut fixture = GroupFixture::new();
+        let params = in_transaction(commit_as("a", 1, 1));
+        let params = OffsetCommitParams { supports_group_not_found, ..params };
+        assert_eq!(fixture.commit(params), expected);
+        assert_eq!(fixture.commit(in_transaction(commit_as("a", -1, 1))), "ok");
+        fixture.call(end_transaction(true));
+        assert_eq!(fixture.offsets(), ["t-0=1"]);
     }
 }

@@ -1,5 +1,8 @@
-//! Who is to have which partitions: pure functions of members, their subscriptions and what they
-//! are to have now. Lives here: the two assignors that Kafka has on its brokers, by its names.
+//! The server-side assignors `uniform` and `range`, one file each, under Kafka's names.
+//!
+//! An assignor is a pure function from the subscriptions and the previous target assignment to a
+//! new target. It gives every partition of a subscribed topic to exactly one subscriber. Handing
+//! partitions over safely is the job of `reconcile.rs`.
 
 mod range;
 mod uniform;
@@ -11,37 +14,37 @@ use super::state::Assignment;
 use crate::common::TopicId;
 use crate::coordinator::group::types::{InstanceId, MemberId};
 
-/// A member as an assignor sees it.
+/// The assignor's input for one member.
 #[derive(Debug, Clone)]
 pub struct MemberSpec {
     pub id: MemberId,
     pub instance_id: Option<InstanceId>,
-    /// Those that are there.
+    /// The subscribed topics that exist.
     pub topics: BTreeSet<TopicId>,
-    /// What it is to have so far.
+    /// The member's previous target assignment.
     pub target: Arc<Assignment>,
 }
 
-/// What an assignor works with.
+/// The assignor's input for a group.
 #[derive(Debug, Clone, Default)]
 pub struct GroupSpec {
-    /// In order of their ids.
+    /// The members, ordered by id.
     pub members: Vec<MemberSpec>,
-    /// How many partitions each subscribed topic has.
+    /// The partition count of each subscribed topic.
     pub partition_counts: BTreeMap<TopicId, i32>,
 }
 
-/// An assignor of the broker (`group.consumer.assignors`).
+/// A server-side assignor (`group.consumer.assignors`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Assignor {
-    /// Even over all members, and moves as little as it can.
+    /// Balances partitions across all members while moving as few as possible.
     Uniform,
-    /// Topic by topic, a run of partitions each, members in order.
+    /// Gives each member, in order, a contiguous range of each topic.
     Range,
 }
 
 impl Assignor {
-    /// The one with Kafka's name, or the name of its class.
+    /// Looks up an assignor by Kafka's short name or Java class name.
     pub fn from_name(name: &str) -> Option<Self> {
         match name {
             "uniform" | "org.apache.kafka.coordinator.group.assignor.UniformAssignor" => {
@@ -61,7 +64,7 @@ impl Assignor {
         }
     }
 
-    /// What each member is to have, in the order of `group.members`.
+    /// Returns the new target assignment of each member, in the order of `group.members`.
     pub fn assign(self, group: &GroupSpec) -> Vec<Assignment> {
         match self {
             Self::Uniform => uniform::assign(group),

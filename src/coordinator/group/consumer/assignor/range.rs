@@ -1,4 +1,5 @@
-//! Each topic's partitions in runs over its subscribers, so that equal topics are cut alike.
+//! The range assignor splits each topic into contiguous ranges, one per subscriber. Topics with the
+//! same partition count and subscribers are split identically.
 
 use std::collections::BTreeMap;
 
@@ -7,27 +8,27 @@ use crate::common::TopicId;
 
 pub fn assign(group: &GroupSpec) -> Vec<Assignment> {
     let mut order: Vec<usize> = (0..group.members.len()).collect();
-    // Static members first, by their lasting names.
-    order.sort_by_key(|at| {
-        let MemberSpec { instance_id, id, .. } = &group.members[*at];
+    // Static members come first, ordered by instance id, which survives restarts.
+    order.sort_by_key(|index| {
+        let MemberSpec { instance_id, id, .. } = &group.members[*index];
         (instance_id.is_none(), instance_id.clone(), id.clone())
     });
     let mut subscribers: BTreeMap<TopicId, Vec<usize>> = BTreeMap::new();
-    for at in order {
-        for topic in &group.members[at].topics {
-            subscribers.entry(*topic).or_default().push(at);
+    for index in order {
+        for topic in &group.members[index].topics {
+            subscribers.entry(*topic).or_default().push(index);
         }
     }
     let mut assigned = vec![Assignment::new(); group.members.len()];
     for (topic, members) in subscribers {
         let partitions = group.partition_counts.get(&topic).copied().unwrap_or(0);
         let count = members.len() as i32;
-        let (each, extra) = (partitions / count, partitions % count);
+        let (quota, extra) = (partitions / count, partitions % count);
         let mut next = 0;
-        for (nth, at) in (0..).zip(members) {
-            let end = next + each + i32::from(nth < extra);
+        for (rank, index) in (0..).zip(members) {
+            let end = next + quota + i32::from(rank < extra);
             if next < end {
-                assigned[at].insert(topic, (next..end).collect());
+                assigned[index].insert(topic, (next..end).collect());
             }
             next = end;
         }

@@ -1,4 +1,4 @@
-//! What the assignors promise, for groups of every shape.
+//! Examples and property tests for the assignors.
 
 use proptest::prelude::*;
 
@@ -8,7 +8,7 @@ fn topic(n: u128) -> TopicId {
     TopicId(uuid::Uuid::from_u128(n))
 }
 
-/// Members of `(id, topics)`, and the partitions of topics 1, 2, ….
+/// Builds a group from `(member id, topics)` pairs and the partition counts of topics 1, 2, ….
 fn group(members: &[(&str, &[u128])], partitions: &[i32]) -> GroupSpec {
     let member = |(id, topics): &(&str, &[u128])| MemberSpec {
         id: (*id).into(),
@@ -23,22 +23,23 @@ fn group(members: &[(&str, &[u128])], partitions: &[i32]) -> GroupSpec {
 }
 
 fn format_assignments(assigned: &[Assignment]) -> Vec<String> {
-    let one = |(topic, partitions): (&TopicId, &BTreeSet<i32>)| {
+    let format_topic = |(topic, partitions): (&TopicId, &BTreeSet<i32>)| {
         let partitions: Vec<String> = partitions.iter().map(ToString::to_string).collect();
         format!("{}:{}", topic.0.as_u128(), partitions.join(","))
     };
-    let member = |assigned: &Assignment| assigned.iter().map(one).collect::<Vec<_>>().join(" ");
-    assigned.iter().map(member).collect()
+    let format_member =
+        |assigned: &Assignment| assigned.iter().map(format_topic).collect::<Vec<_>>().join(" ");
+    assigned.iter().map(format_member).collect()
 }
 
 #[test]
 fn range_splits_every_topic_the_same_way() {
-    let alike = group(&[("a", &[1, 2]), ("b", &[1, 2]), ("c", &[1])], &[5, 2]);
+    let homogeneous = group(&[("a", &[1, 2]), ("b", &[1, 2]), ("c", &[1])], &[5, 2]);
     assert_eq!(
-        format_assignments(&Assignor::Range.assign(&alike)),
+        format_assignments(&Assignor::Range.assign(&homogeneous)),
         ["1:0,1 2:0", "1:2,3 2:1", "1:4"]
     );
-    let mut with_static = alike;
+    let mut with_static = homogeneous;
     with_static.members[2].instance_id = Some("i".into());
     let assigned = Assignor::Range.assign(&with_static);
     assert_eq!(
@@ -50,25 +51,25 @@ fn range_splits_every_topic_the_same_way() {
 
 #[test]
 fn uniform_balances_across_topics() {
-    let alike = group(&[("a", &[1, 2]), ("b", &[1, 2])], &[3, 2]);
-    assert_eq!(format_assignments(&Assignor::Uniform.assign(&alike)), ["1:0,1,2", "2:0,1"]);
+    let homogeneous = group(&[("a", &[1, 2]), ("b", &[1, 2])], &[3, 2]);
+    assert_eq!(format_assignments(&Assignor::Uniform.assign(&homogeneous)), ["1:0,1,2", "2:0,1"]);
     let mixed = group(&[("a", &[1]), ("b", &[1, 2])], &[4, 2]);
     assert_eq!(format_assignments(&Assignor::Uniform.assign(&mixed)), ["1:0,1,2", "1:3 2:0,1"]);
 }
 
 #[test]
 fn uniform_moves_as_few_partitions_as_possible() {
-    let mut three = group(&[("a", &[1]), ("b", &[1])], &[6]);
-    let first = Assignor::Uniform.assign(&three);
-    for (member, target) in three.members.iter_mut().zip(first) {
+    let mut spec = group(&[("a", &[1]), ("b", &[1])], &[6]);
+    let first = Assignor::Uniform.assign(&spec);
+    for (member, target) in spec.members.iter_mut().zip(first) {
         member.target = Arc::new(target);
     }
-    let one = three.members[0].clone();
-    three.members.push(MemberSpec { id: "c".into(), target: Arc::default(), ..one });
-    assert_eq!(format_assignments(&Assignor::Uniform.assign(&three)), ["1:0,1", "1:3,4", "1:2,5"]);
+    let template = spec.members[0].clone();
+    spec.members.push(MemberSpec { id: "c".into(), target: Arc::default(), ..template });
+    assert_eq!(format_assignments(&Assignor::Uniform.assign(&spec)), ["1:0,1", "1:3,4", "1:2,5"]);
 }
 
-/// Groups of 1 to 6 members over 4 topics, with targets that may be outdated in every way.
+/// Generates groups of 1 to 6 members over 4 topics, with arbitrarily outdated targets.
 fn any_group() -> impl Strategy<Value = GroupSpec> {
     let topics = proptest::collection::btree_set(1u128..5, 0..4);
     let target = proptest::collection::btree_set((1u128..6, 0i32..8), 0..12);
@@ -78,9 +79,9 @@ fn any_group() -> impl Strategy<Value = GroupSpec> {
         let mut taken = BTreeSet::new();
         let members = members.into_iter().enumerate().map(|(n, (topics, wanted))| {
             let mut target = Assignment::new();
-            for (of, partition) in wanted {
-                if taken.insert((of, partition)) {
-                    target.entry(topic(of)).or_default().insert(partition);
+            for (topic_number, partition) in wanted {
+                if taken.insert((topic_number, partition)) {
+                    target.entry(topic(topic_number)).or_default().insert(partition);
                 }
             }
             let topics = topics.into_iter().map(topic).collect();
@@ -97,8 +98,8 @@ proptest! {
         for assignor in [Assignor::Uniform, Assignor::Range] {
             let assigned = assignor.assign(&group);
             let mut owned = BTreeSet::new();
-            for (member, has) in group.members.iter().zip(&assigned) {
-                for (topic, partitions) in has {
+            for (member, assignment) in group.members.iter().zip(&assigned) {
+                for (topic, partitions) in assignment {
                     prop_assert!(member.topics.contains(topic), "{assignor:?} {topic}");
                     prop_assert!(!partitions.is_empty());
                     for partition in partitions {
@@ -114,7 +115,6 @@ proptest! {
         }
     }
 
-    /// Asked again with its own answer it gives the same one.
     #[test]
     fn uniform_does_not_change_its_own_assignment(group in any_group()) {
         let assigned = Assignor::Uniform.assign(&group);
@@ -127,11 +127,11 @@ proptest! {
 
     #[test]
     fn uniform_sizes_differ_by_at_most_one_for_equal_subscriptions(group in any_group()) {
-        let mut alike = group;
-        let topics = alike.members[0].topics.clone();
-        alike.members.iter_mut().for_each(|member| member.topics = topics.clone());
-        let sizes = Assignor::Uniform.assign(&alike);
-        let sizes = sizes.iter().map(|has| has.values().map(BTreeSet::len).sum::<usize>());
+        let mut homogeneous = group;
+        let topics = homogeneous.members[0].topics.clone();
+        homogeneous.members.iter_mut().for_each(|member| member.topics = topics.clone());
+        let sizes = Assignor::Uniform.assign(&homogeneous);
+        let sizes = sizes.iter().map(|assignment| assignment.values().map(BTreeSet::len).sum::<usize>());
         let (least, most) = sizes.fold((usize::MAX, 0), |(l, m), n| (l.min(n), m.max(n)));
         prop_assert!(most - least <= 1);
     }

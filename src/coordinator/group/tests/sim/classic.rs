@@ -1,4 +1,4 @@
-//! A member that speaks the classic protocol.
+//! A simulated member that uses the classic protocol.
 
 use bytes::Bytes;
 
@@ -12,7 +12,7 @@ use crate::protocol::records::consumer_protocol::{ConsumerProtocolAssignment, To
 /// How a generation ended for a member.
 enum GenerationEnd {
     Rejoin,
-    /// It is not known any more.
+    /// The coordinator no longer knows the member.
     Evicted,
     Crash,
 }
@@ -24,9 +24,9 @@ impl SimMember {
             self.release_partitions();
             let coordinator = self.sim.coordinator();
             let joining = coordinator.join_group(self.join_params(&member_id));
-            let Some(outcome) = self.await_response("a join", joining).await else { continue };
-            self.trace(&format!("join {outcome:?}"));
-            match outcome {
+            let Some(result) = self.await_response("a join", joining).await else { continue };
+            self.trace(&format!("join {result:?}"));
+            match result {
                 Ok(joined) => {
                     member_id = joined.member_id.clone();
                     match self.run_generation(&joined).await {
@@ -35,12 +35,12 @@ impl SimMember {
                         GenerationEnd::Crash => return,
                     }
                 }
-                Err(JoinGroupError { member_id: given, error }) => match error {
+                Err(JoinGroupError { member_id: issued_id, error }) => match error {
                     GroupError::Retriable(RetriableGroupError::MemberIdRequired) => {
-                        member_id = given
+                        member_id = issued_id
                     }
                     GroupError::Retriable(_) => self.sleep_up_to_ms(300).await,
-                    // A join whose answer it did not hear has its instance id.
+                    // An earlier join, whose response was dropped, may have taken the instance id.
                     GroupError::Client(
                         GroupClientError::FencedInstance | GroupClientError::UnknownMember,
                     )
@@ -78,11 +78,11 @@ impl SimMember {
         }
         let coordinator = self.sim.coordinator();
         let syncing = coordinator.sync_group(self.sync_params(joined, joined.generation_id));
-        let Some(outcome) = self.await_response("a sync", syncing).await else {
+        let Some(result) = self.await_response("a sync", syncing).await else {
             return GenerationEnd::Rejoin;
         };
-        self.trace(&format!("sync {outcome:?}"));
-        let synced = match outcome {
+        self.trace(&format!("sync {result:?}"));
+        let synced = match result {
             Ok(synced) => synced,
             Err(GroupError::Retriable(_)) => return GenerationEnd::Rejoin,
             Err(GroupError::Client(GroupClientError::IllegalGeneration { .. })) => {
@@ -99,32 +99,34 @@ impl SimMember {
     }
 
     async fn sync_with_future_generation(&self, joined: &JoinResult) {
-        let ask = self.sync_params(joined, joined.generation_id + 1);
+        let params = self.sync_params(joined, joined.generation_id + 1);
         let coordinator = self.sim.coordinator();
-        let Some(outcome) = self.await_response("a wrong sync", coordinator.sync_group(ask)).await
+        let Some(result) =
+            self.await_response("a wrong sync", coordinator.sync_group(params)).await
         else {
             return;
         };
-        assert!(outcome.is_err(), "a sync of a generation to come: {outcome:?}");
+        assert!(result.is_err(), "a sync of a generation to come: {result:?}");
     }
 
     fn sync_params(&self, joined: &JoinResult, generation_id: i32) -> SyncParams {
         let all: Vec<i32> = (0..PARTITIONS as i32).collect();
         let count = joined.members.len();
-        let share = |at: usize| all.iter().copied().skip(at).step_by(count).collect::<Vec<_>>();
-        let is_asked = !joined.skip_assignment;
-        let members = joined.members.iter().enumerate().filter(|_| is_asked);
+        let share =
+            |index: usize| all.iter().copied().skip(index).step_by(count).collect::<Vec<_>>();
+        let must_assign = !joined.skip_assignment;
+        let members = joined.members.iter().enumerate().filter(|_| must_assign);
         SyncParams {
             group_id: self.group_id.clone(),
             group_instance_id: self.instance_id.clone(),
             assignments: members
-                .map(|(at, member)| (member.member_id.clone(), encode_assignment(&share(at))))
+                .map(|(index, member)| (member.member_id.clone(), encode_assignment(&share(index))))
                 .collect(),
             ..sync_as(&joined.member_id, generation_id)
         }
     }
 
-    /// Reads its partitions, with a heartbeat now and then.
+    /// Consumes `partitions`, with periodic heartbeats and commits, until the generation ends.
     async fn consume(&self, joined: &JoinResult, partitions: &[i32]) -> GenerationEnd {
         let mut is_in_time = true;
         for _ in 0..self.random.below(25) {
@@ -134,24 +136,24 @@ impl SimMember {
                 is_in_time = false;
                 self.sleep_up_to_ms(15_000).await;
             }
-            let ask = HeartbeatParams {
+            let params = HeartbeatParams {
                 group_id: self.group_id.clone(),
                 generation_id: joined.generation_id,
                 member_id: joined.member_id.clone(),
                 group_instance_id: self.instance_id.clone(),
             };
             let coordinator = self.sim.coordinator();
-            let beat = self.await_response("a heartbeat", coordinator.heartbeat(ask)).await;
-            self.trace(&format!("heartbeat {beat:?}"));
-            match beat {
+            let response = self.await_response("a heartbeat", coordinator.heartbeat(params)).await;
+            self.trace(&format!("heartbeat {response:?}"));
+            match response {
                 Some(Ok(())) => {}
-                // It may have been told to join again.
+                // The dropped response may have been a request to rejoin.
                 None => is_in_time = false,
                 Some(Err(GroupError::Retriable(RetriableGroupError::RebalanceInProgress))) => {
                     return GenerationEnd::Rejoin;
                 }
                 Some(Err(GroupError::Retriable(_))) => {}
-                // A group that changes its kind may be ahead of its members.
+                // A group that changes its type may be a generation ahead of its members.
                 Some(Err(GroupError::Client(GroupClientError::IllegalGeneration { .. })))
                     if self.protocols == ProtocolMix::Mixed =>
                 {
@@ -169,14 +171,14 @@ impl SimMember {
 
     async fn leave(&self, member_id: &MemberId) {
         let member = leaving_member(member_id, self.instance_id.as_deref());
-        let ask = LeaveParams { group_id: self.group_id.clone(), members: vec![member] };
+        let params = LeaveParams { group_id: self.group_id.clone(), members: vec![member] };
         let coordinator = self.sim.coordinator();
-        let left = self.await_response("a leave", coordinator.leave_group(ask)).await;
-        self.trace(&format!("leave {left:?}"));
+        let response = self.await_response("a leave", coordinator.leave_group(params)).await;
+        self.trace(&format!("leave {response:?}"));
     }
 }
 
-/// Partitions of topic `t`, as a leader tells them.
+/// Encodes an assignment of partitions of topic `t`, as a group leader does.
 fn encode_assignment(partitions: &[i32]) -> Bytes {
     let partitions = TopicPartition { topic: "t".into(), partitions: partitions.to_vec() };
     let assigned_partitions = vec![partitions];
@@ -184,7 +186,7 @@ fn encode_assignment(partitions: &[i32]) -> Bytes {
     assignment.to_bytes(0).expect("short names")
 }
 
-/// The partitions of topic `t`, as a member reads them; a leader may have told none.
+/// Decodes the assigned partitions of topic `t`. The leader may have sent no assignment.
 fn decode_assignment(assignment: &[u8]) -> Vec<i32> {
     if assignment.is_empty() {
         return Vec::new();

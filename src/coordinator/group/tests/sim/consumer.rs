@@ -1,4 +1,4 @@
-//! A member that speaks the consumer protocol (KIP-848).
+//! A simulated member that uses the consumer protocol (KIP-848).
 
 use super::super::super::consumer::{
     Assignment, ConsumerGroupError, ConsumerHeartbeatParams, ConsumerHeartbeatResult, LEAVE_EPOCH,
@@ -9,20 +9,20 @@ use super::REBALANCE_TIMEOUT_MS;
 use super::member::SimMember;
 use crate::common::TopicId;
 
-/// What a member knows of itself.
+/// The client-side state of a member.
 struct SimConsumerState {
     member_id: MemberId,
     epoch: i32,
     owned: Vec<i32>,
-    /// The coordinator may not know what this member last said, or the member not its answer.
+    /// The last request or its response may have been lost, so all fields must be sent again.
     needs_full_heartbeat: bool,
-    /// It may be put out: it was silent, or did not hear an answer.
+    /// The member paused or missed a response, so the coordinator may legitimately fence it.
     may_be_fenced: bool,
 }
 
 impl SimMember {
     pub async fn run_consumer_session(&self) {
-        let mut known = SimConsumerState {
+        let mut state = SimConsumerState {
             member_id: self.random.uuid().to_string().into(),
             epoch: 0,
             owned: Vec::new(),
@@ -31,55 +31,55 @@ impl SimMember {
         };
         let by_regex = self.one_in(4);
         for _ in 0..3 + self.random.below(40) {
-            let ask = self.heartbeat_params(&known, by_regex);
+            let params = self.heartbeat_params(&state, by_regex);
             let coordinator = self.sim.coordinator();
-            let beat =
-                self.await_response("a heartbeat", coordinator.consumer_heartbeat(ask)).await;
-            self.trace(&format!("heartbeat {beat:?}"));
-            match beat {
-                Some(Ok(told)) => self.apply_response(&mut known, told),
+            let response =
+                self.await_response("a heartbeat", coordinator.consumer_heartbeat(params)).await;
+            self.trace(&format!("heartbeat {response:?}"));
+            match response {
+                Some(Ok(result)) => self.apply_response(&mut state, result),
                 None | Some(Err(GroupError::Retriable(_))) => {
-                    (known.needs_full_heartbeat, known.may_be_fenced) = (true, true);
+                    (state.needs_full_heartbeat, state.may_be_fenced) = (true, true);
                 }
                 Some(Err(error)) => {
-                    if !self.reset_after_error(&mut known, &error) {
+                    if !self.reset_after_error(&mut state, &error) {
                         return;
                     }
                 }
             }
-            self.commit_or_verify_offset(&known.member_id, known.epoch, &known.owned).await;
+            self.commit_or_verify_offset(&state.member_id, state.epoch, &state.owned).await;
             self.sim.sleep_ms(100 + self.random.below(1_200)).await;
             if self.one_in(25) {
                 self.release_partitions();
-                (known.owned, known.needs_full_heartbeat, known.may_be_fenced) =
+                (state.owned, state.needs_full_heartbeat, state.may_be_fenced) =
                     (Vec::new(), true, true);
                 self.sleep_up_to_ms(15_000).await;
             }
         }
         self.release_partitions();
-        self.leave_or_crash(&known).await;
+        self.leave_or_crash(&state).await;
     }
 
     fn heartbeat_params(
         &self,
-        known: &SimConsumerState,
+        state: &SimConsumerState,
         by_regex: bool,
     ) -> ConsumerHeartbeatParams {
-        let SimConsumerState { needs_full_heartbeat: says_all, .. } = *known;
-        let owned: Assignment = match known.owned.is_empty() {
+        let SimConsumerState { needs_full_heartbeat, .. } = *state;
+        let owned: Assignment = match state.owned.is_empty() {
             true => Assignment::new(),
-            false => [(topic_t(), known.owned.iter().copied().collect())].into(),
+            false => [(topic_t(), state.owned.iter().copied().collect())].into(),
         };
         let topics = if by_regex { Vec::new() } else { vec!["t".into()] };
         ConsumerHeartbeatParams {
             group_id: self.group_id.clone(),
-            member_id: known.member_id.clone(),
-            member_epoch: known.epoch,
+            member_id: state.member_id.clone(),
+            member_epoch: state.epoch,
             instance_id: self.instance_id.clone(),
             rack_id: None,
-            rebalance_timeout_ms: if says_all { REBALANCE_TIMEOUT_MS } else { -1 },
-            topics: says_all.then_some(topics),
-            regex: (says_all && by_regex).then(|| "t.*".into()),
+            rebalance_timeout_ms: if needs_full_heartbeat { REBALANCE_TIMEOUT_MS } else { -1 },
+            topics: needs_full_heartbeat.then_some(topics),
+            regex: (needs_full_heartbeat && by_regex).then(|| "t.*".into()),
             assignor: None,
             owned: Some(owned),
             client_id: "c".into(),
@@ -88,54 +88,55 @@ impl SimMember {
         }
     }
 
-    fn apply_response(&self, known: &mut SimConsumerState, told: ConsumerHeartbeatResult) {
-        let (before, epoch) = (known.epoch, told.member_epoch);
-        assert!(epoch >= before, "{}: its epoch goes from {before} to {epoch}", self.id);
-        known.epoch = epoch;
-        (known.needs_full_heartbeat, known.may_be_fenced) = (false, false);
-        let Some(assignment) = told.assignment else { return };
+    fn apply_response(&self, state: &mut SimConsumerState, result: ConsumerHeartbeatResult) {
+        let (previous, epoch) = (state.epoch, result.member_epoch);
+        assert!(epoch >= previous, "{}: its epoch goes from {previous} to {epoch}", self.id);
+        state.epoch = epoch;
+        (state.needs_full_heartbeat, state.may_be_fenced) = (false, false);
+        let Some(assignment) = result.assignment else { return };
         let target = assignment.get(&topic_t());
         let target: Vec<i32> = target.into_iter().flatten().copied().collect();
-        let new: Vec<i32> = target.iter().copied().filter(|p| !known.owned.contains(p)).collect();
+        let new: Vec<i32> = target.iter().copied().filter(|p| !state.owned.contains(p)).collect();
         let mut model = self.sim.model();
         model.release_all_except(self.id, &target);
         model.acquire(self.id, &self.group_id, &new);
-        known.owned = target;
+        state.owned = target;
     }
 
-    /// Whether a refused member may.
-    fn reset_after_error(&self, known: &mut SimConsumerState, error: &GroupError) -> bool {
+    /// Checks that `error` is legitimate and prepares to rejoin. Returns `false` if it cannot.
+    fn reset_after_error(&self, state: &mut SimConsumerState, error: &GroupError) -> bool {
         use ConsumerGroupError::*;
-        let GroupError::Consumer(fault) = error else {
+        let GroupError::Consumer(consumer_error) = error else {
             panic!("{} of {}: {error:?}", self.id, self.group_id);
         };
-        match fault {
+        match consumer_error {
             InstanceUnreleased { .. } => false,
-            // The group may be a classic one by now.
+            // The group may have been downgraded in the meantime.
             GroupNotFound(_)
             | Fenced { .. }
             | UnknownMember { .. }
             | UnknownState
             | UnknownInstance(_) => {
-                assert!(known.may_be_fenced, "{} of {} is out: {error}", self.id, self.group_id);
+                assert!(state.may_be_fenced, "{} of {} is out: {error}", self.id, self.group_id);
                 self.release_partitions();
-                (known.epoch, known.owned, known.needs_full_heartbeat) = (0, Vec::new(), true);
+                (state.epoch, state.owned, state.needs_full_heartbeat) = (0, Vec::new(), true);
                 true
             }
             _ => panic!("{} of {}: {error:?}", self.id, self.group_id),
         }
     }
 
-    async fn leave_or_crash(&self, known: &SimConsumerState) {
+    async fn leave_or_crash(&self, state: &SimConsumerState) {
         let member_epoch = match self.random.below(3) {
             0 => return,
             1 if self.instance_id.is_some() => STATIC_LEAVE_EPOCH,
             _ => LEAVE_EPOCH,
         };
-        let ask = ConsumerHeartbeatParams { member_epoch, ..self.heartbeat_params(known, false) };
+        let params =
+            ConsumerHeartbeatParams { member_epoch, ..self.heartbeat_params(state, false) };
         let coordinator = self.sim.coordinator();
-        let left = self.await_response("a leave", coordinator.consumer_heartbeat(ask)).await;
-        self.trace(&format!("leave {left:?}"));
+        let response = self.await_response("a leave", coordinator.consumer_heartbeat(params)).await;
+        self.trace(&format!("leave {response:?}"));
     }
 }
 

@@ -1,4 +1,5 @@
-//! A member between its lives, and what both protocols share.
+//! A simulated client, which runs several sessions in a row, and the steps common to both
+//! protocols.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -10,15 +11,15 @@ use super::GroupSim;
 use crate::common::{Offset, TopicId};
 use crate::env::Random;
 
-/// Longer than every deadline that a join or sync may be held for.
+/// Longer than any time for which a join or sync may be parked.
 const RESPONSE_TIMEOUT_MS: u64 = 45_000;
 
-/// Which protocols a group's members speak.
+/// The protocols that the members of a group use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProtocolMix {
     Classic,
     Consumer,
-    /// Each life anew, so that the group changes its kind.
+    /// Each session picks a protocol at random, so the group migrates back and forth.
     Mixed,
 }
 
@@ -34,30 +35,30 @@ pub struct SimMember {
     pub group_id: GroupId,
     pub random: Random,
     pub protocols: ProtocolMix,
-    /// A static member, in all its lives.
+    /// Set for a static member, which keeps this id across sessions.
     pub instance_id: Option<InstanceId>,
 }
 
 impl SimMember {
     pub fn new(
-        lab: Arc<GroupSim>,
+        sim: Arc<GroupSim>,
         id: u64,
-        (group_id, plan): (GroupId, ProtocolMix),
+        (group_id, protocols): (GroupId, ProtocolMix),
         random: Random,
     ) -> Self {
         let is_static = random.below(3) == 0;
         let instance_id = is_static.then(|| format!("i{id}").into());
-        Self { sim: lab, id, group_id, random, protocols: plan, instance_id }
+        Self { sim, id, group_id, random, protocols, instance_id }
     }
 
     pub async fn run(self) {
         for _ in 0..=self.random.below(4) {
-            let speaks_classic = match self.protocols {
+            let uses_classic = match self.protocols {
                 ProtocolMix::Classic => true,
                 ProtocolMix::Consumer => false,
                 ProtocolMix::Mixed => self.one_in(2),
             };
-            if speaks_classic {
+            if uses_classic {
                 self.run_classic_session().await;
             } else {
                 self.run_consumer_session().await;
@@ -67,38 +68,43 @@ impl SimMember {
         }
     }
 
-    pub fn one_in(&self, of: u64) -> bool {
-        self.random.below(of) == 0
+    pub fn one_in(&self, n: u64) -> bool {
+        self.random.below(n) == 0
     }
 
     pub async fn sleep_up_to_ms(&self, ms: u64) {
         self.sim.sleep_ms(self.random.below(ms)).await;
     }
 
-    /// From here on others may read what this member read.
+    /// Stops consuming, which allows other members to acquire this member's partitions.
     pub fn release_partitions(&self) {
         self.sim.model().release_all(self.id);
     }
 
-    pub fn trace(&self, what: &str) {
-        self.sim.trace(&format!("{} of {}: {what}", self.id, self.group_id));
+    pub fn trace(&self, label: &str) {
+        self.sim.trace(&format!("{} of {}: {label}", self.id, self.group_id));
     }
 
-    /// The answer, which must come in time; `None` where this member does not wait for it.
-    pub async fn await_response<T>(&self, what: &str, work: impl Future<Output = T>) -> Option<T> {
+    /// Awaits a response and panics if it is overdue. Occasionally the member gives up early
+    /// instead, and `None` is returned.
+    pub async fn await_response<T>(
+        &self,
+        label: &str,
+        request: impl Future<Output = T>,
+    ) -> Option<T> {
         let clock = &self.sim.env.clock;
         if self.one_in(25) {
-            let patience = Duration::from_millis(self.random.below(300));
-            return clock.timeout_at(clock.deadline_in(patience), work).await;
+            let timeout = Duration::from_millis(self.random.below(300));
+            return clock.timeout_at(clock.deadline_in(timeout), request).await;
         }
-        let answer = clock
-            .timeout_at(clock.deadline_in(Duration::from_millis(RESPONSE_TIMEOUT_MS)), work)
+        let response = clock
+            .timeout_at(clock.deadline_in(Duration::from_millis(RESPONSE_TIMEOUT_MS)), request)
             .await;
-        assert!(answer.is_some(), "{what} of {} in {} is not answered", self.id, self.group_id);
-        answer
+        assert!(response.is_some(), "{label} of {} in {} is not answered", self.id, self.group_id);
+        response
     }
 
-    /// Commits for one of `partitions` as a member of `epoch`, or looks what is committed.
+    /// Picks one of `partitions` at random and commits an offset or verifies the committed one.
     pub async fn commit_or_verify_offset(
         &self,
         member_id: &MemberId,
@@ -115,14 +121,15 @@ impl SimMember {
             return;
         }
         let offset = self.sim.model().next_offset();
-        let ask = self.commit_params(member_id, epoch, *partition, offset);
+        let params = self.commit_params(member_id, epoch, *partition, offset);
         let coordinator = self.sim.coordinator();
-        let Some(outcomes) = self.await_response("a commit", coordinator.commit_offsets(ask)).await
+        let Some(results) =
+            self.await_response("a commit", coordinator.commit_offsets(params)).await
         else {
             return;
         };
-        self.trace(&format!("commit {outcomes:?}"));
-        if outcomes[0].partitions[0].1.is_ok() {
+        self.trace(&format!("commit {results:?}"));
+        if results[0].partitions[0].1.is_ok() {
             let mut model = self.sim.model();
             model.stats.commits += 1;
             model.acknowledge(&self.group_id, *partition, offset);
@@ -136,18 +143,18 @@ impl SimMember {
         partition: i32,
         offset: Offset,
     ) -> OffsetCommitParams {
-        let mut ask = commit_as(member_id, epoch, offset);
-        ask.topics[0].partitions[0].partition = partition;
+        let mut params = commit_as(member_id, epoch, offset);
+        params.topics[0].partitions[0].partition = partition;
         OffsetCommitParams {
             group_id: self.group_id.clone(),
             group_instance_id: self.instance_id.clone(),
-            ..ask
+            ..params
         }
     }
 
     async fn verify_committed_offset(&self, partition: i32) {
-        let promised = self.sim.model().acknowledged_offset(&self.group_id, partition);
-        let ask = OffsetFetchParams {
+        let acknowledged = self.sim.model().acknowledged_offset(&self.group_id, partition);
+        let params = OffsetFetchParams {
             group_id: self.group_id.clone(),
             topics: Some(vec![OffsetFetchTopic {
                 id: TopicId::NONE,
@@ -160,14 +167,17 @@ impl SimMember {
             by_topic_id: false,
         };
         let coordinator = self.sim.coordinator();
-        let fetched = self.await_response("a look", coordinator.fetch_offsets(ask)).await;
+        let fetched = self.await_response("a look", coordinator.fetch_offsets(params)).await;
         let Some(Ok(topics)) = fetched else { return };
-        let found = topics[0].partitions[0].offset;
-        self.trace(&format!("committed {found}"));
-        let least = promised.unwrap_or(-1);
-        assert!(found >= least, "{partition}: {found} is committed, {least} was promised");
-        if found >= 0 {
-            self.sim.model().acknowledge(&self.group_id, partition, found);
+        let committed = topics[0].partitions[0].offset;
+        self.trace(&format!("committed {committed}"));
+        let minimum = acknowledged.unwrap_or(-1);
+        assert!(
+            committed >= minimum,
+            "{partition}: {committed} is committed, {minimum} was promised"
+        );
+        if committed >= 0 {
+            self.sim.model().acknowledge(&self.group_id, partition, committed);
         }
     }
 }

@@ -1,6 +1,9 @@
-//! Groups under members that do anything, at random, in both protocols: they vanish, come back
-//! late, drop answers and speak for generations that are over, while the journals are slow and
-//! coordinators crash or lose their leadership. One seed replays decision for decision.
+//! A randomized simulation of groups with members of both protocols. Members crash, stall, drop
+//! responses and send wrong generations, while journals commit late and coordinators crash or lose
+//! leadership. A seed determines the whole run.
+//!
+//! Client behaviour belongs in `classic.rs`, `consumer.rs` or (for both) `member.rs`, and the
+//! invariants in `model.rs`. `seeds.rs` has the tests.
 
 mod classic;
 mod consumer;
@@ -22,25 +25,25 @@ use crate::machine::{Journal, Machine, Record, ReplayEntry};
 use member::{ProtocolMix, SimMember};
 use model::GroupModel;
 
-/// Partitions of topic `t`, which all members read.
+/// The partition count of topic `t`, which all members consume.
 const PARTITIONS: usize = 5;
-/// Kafka's least for classic members; the same for those of consumer groups.
+/// Kafka's minimum for classic members, used for both protocols.
 const SESSION_TIMEOUT_MS: i32 = 6_000;
 const REBALANCE_TIMEOUT_MS: i32 = 10_000;
-/// A day: no group goes while it is looked at.
+/// One day, so that no group expires during a run.
 const EXPIRY_INTERVAL_MS: i64 = 86_400_000;
-/// By then whoever is gone is out of the group.
+/// Long enough for every departed member to time out.
 const QUIET_PERIOD: Duration = Duration::from_secs(120);
 
-/// What the parts of one run share.
+/// The state shared by all tasks of one run.
 struct GroupSim {
     env: Env,
     cluster: Mutex<CoordinatorFixture>,
     model: Mutex<GroupModel>,
-    /// All members have lived their lives; leadership stays.
+    /// Set when all members have finished; there are no failovers after that.
     is_quiet: AtomicBool,
     is_over: AtomicBool,
-    /// `OTTLA_SIM_TRACE`: what happens is printed.
+    /// Whether `OTTLA_SIM_TRACE` is set, which prints every event.
     prints_trace: bool,
 }
 
@@ -57,14 +60,14 @@ impl GroupSim {
         self.model.lock().expect("no member has panicked")
     }
 
-    /// Something has happened.
-    fn trace(&self, what: &str) {
+    /// Adds an event to the trace.
+    fn trace(&self, event: &str) {
         let now_us = self.env.clock.now().0.as_micros();
         let trace = &mut self.model().stats.trace;
         trace.update(&now_us.to_be_bytes());
-        trace.update(what.as_bytes());
+        trace.update(event.as_bytes());
         if self.prints_trace {
-            println!("{:>8} ms  {what}", now_us / 1_000);
+            println!("{:>8} ms  {event}", now_us / 1_000);
         }
     }
 
@@ -73,18 +76,18 @@ impl GroupSim {
     }
 }
 
-/// What a run came to.
+/// The statistics of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct GroupSimStats {
-    /// Assignments that members took up.
+    /// The number of non-empty assignments that members acquired.
     assignments: u64,
     commits: u64,
     failovers: u64,
-    /// Of all answers and failovers.
+    /// A digest of all responses and failovers.
     trace: TraceHash,
 }
 
-/// Runs one seed; panics where the coordinator broke a promise.
+/// Runs one seed, and panics if the coordinator violates an invariant.
 fn run_seed(seed: u64) -> GroupSimStats {
     on_virtual_time(async {
         let random = Random::seeded(seed);
@@ -95,7 +98,7 @@ fn run_seed(seed: u64) -> GroupSimStats {
         let cluster =
             CoordinatorFixture::start_with(env.clone(), random_config(&random), PARTITIONS).await;
         let groups = [cluster.group_id_for_partition(0), cluster.group_id_for_partition(1)];
-        let lab = Arc::new(GroupSim {
+        let sim = Arc::new(GroupSim {
             env: env.clone(),
             cluster: Mutex::new(cluster),
             model: Mutex::default(),
@@ -103,32 +106,32 @@ fn run_seed(seed: u64) -> GroupSimStats {
             is_over: AtomicBool::new(false),
             prints_trace: std::env::var_os("OTTLA_SIM_TRACE").is_some(),
         });
-        let hands = (0..2).map(|partition| {
-            let (lab, random) = (lab.clone(), Random::seeded(random.next_u64()));
+        let drivers = (0..2).map(|partition| {
+            let (sim, random) = (sim.clone(), Random::seeded(random.next_u64()));
             env.tasks.spawn_data(async move {
-                JournalDriver::new(&lab, partition, random).run(&lab).await
+                JournalDriver::new(&sim, partition, random).run(&sim).await
             })
         });
-        let hands: Vec<_> = hands.collect();
-        let plans = groups.map(|group_id| (group_id, ProtocolMix::choose(&random)));
+        let drivers: Vec<_> = drivers.collect();
+        let mixes = groups.map(|group_id| (group_id, ProtocolMix::choose(&random)));
         let members = (0..2 + random.below(7)).map(|id| {
-            let group = plans[random.below(2) as usize].clone();
-            let member = SimMember::new(lab.clone(), id, group, Random::seeded(random.next_u64()));
+            let group = mixes[random.below(2) as usize].clone();
+            let member = SimMember::new(sim.clone(), id, group, Random::seeded(random.next_u64()));
             env.tasks.spawn_data(member.run())
         });
         for member in members.collect::<Vec<_>>() {
             member.await.expect("no promise is broken");
         }
-        lab.is_quiet.store(true, Ordering::Relaxed);
+        sim.is_quiet.store(true, Ordering::Relaxed);
         env.clock.sleep(QUIET_PERIOD).await;
-        lab.is_over.store(true, Ordering::Relaxed);
-        for hand in hands {
-            hand.await.expect("no promise is broken");
+        sim.is_over.store(true, Ordering::Relaxed);
+        for driver in drivers {
+            driver.await.expect("no promise is broken");
         }
-        assert_groups_are_empty(&lab).await;
-        lab.coordinator().stop();
+        assert_groups_are_empty(&sim).await;
+        sim.coordinator().stop();
         assert_eq!(env.tasks.panicked_count(), 0, "a task panicked");
-        lab.model().stats
+        sim.model().stats
     })
 }
 
@@ -143,95 +146,95 @@ fn random_config(random: &Random) -> GroupConfig {
     }
 }
 
-/// All members are gone, so all groups are empty.
-async fn assert_groups_are_empty(lab: &GroupSim) {
-    let listed = lab.coordinator().list_groups(&ListGroupsParams::default()).await;
+/// Every group must be empty after the quiet period.
+async fn assert_groups_are_empty(sim: &GroupSim) {
+    let listed = sim.coordinator().list_groups(&ListGroupsParams::default()).await;
     for group in listed.expect("the groups") {
         assert_eq!(group.state, "Empty", "{}: its members are long gone", group.group_id);
     }
 }
 
-/// Moves one journal: commits late, in steps; loses what is not committed when leadership moves.
+/// Controls one journal: delays commits, and drops uncommitted batches at a failover.
 struct JournalDriver {
     partition: i32,
     journal: Arc<MemoryJournal>,
     random: Random,
     epoch: i32,
-    /// Ends that the log has had: whole decisions. Ascending, none below what is committed.
+    /// End offsets that the journal has had, ascending and not below the committed offset.
     batch_ends: Vec<Offset>,
 }
 
 impl JournalDriver {
-    fn new(lab: &GroupSim, partition: i32, random: Random) -> Self {
-        let journal = lab.cluster().journal(partition);
+    fn new(sim: &GroupSim, partition: i32, random: Random) -> Self {
+        let journal = sim.cluster().journal(partition);
         journal.hold_commits();
         Self { partition, journal, random, epoch: 1, batch_ends: Vec::new() }
     }
 
-    async fn run(mut self, lab: &GroupSim) {
-        while !lab.is_over.load(Ordering::Relaxed) {
+    async fn run(mut self, sim: &GroupSim) {
+        while !sim.is_over.load(Ordering::Relaxed) {
             let pause_ms = if self.random.below(30) == 0 { 1_500 } else { 60 };
-            lab.sleep_ms(self.random.below(pause_ms)).await;
+            sim.sleep_ms(self.random.below(pause_ms)).await;
             self.batch_ends.push(self.journal.end_offset());
-            if self.random.below(200) == 0 && !lab.is_quiet.load(Ordering::Relaxed) {
-                self.fail_over(lab).await;
+            if self.random.below(200) == 0 && !sim.is_quiet.load(Ordering::Relaxed) {
+                self.fail_over(sim).await;
             } else if self.random.below(400) == 0 {
-                self.assert_state_matches_journal(lab).await;
+                self.assert_state_matches_journal(sim).await;
             }
             self.commit_to(self.random.below(self.batch_ends.len() as u64) as usize);
         }
         self.journal.commit_to(self.journal.end_offset());
-        self.assert_state_matches_journal(lab).await;
+        self.assert_state_matches_journal(sim).await;
     }
 
-    fn commit_to(&mut self, at: usize) {
-        self.journal.commit_to(self.batch_ends[at]);
-        self.batch_ends.drain(..at);
+    fn commit_to(&mut self, index: usize) {
+        self.journal.commit_to(self.batch_ends[index]);
+        self.batch_ends.drain(..index);
     }
 
-    /// Another leader has what was committed, and perhaps more; then this broker leads again.
-    async fn fail_over(&mut self, lab: &GroupSim) {
-        lab.model().stats.failovers += 1;
-        lab.trace(&format!("partition {} loses its leader", self.partition));
+    /// Moves leadership away and back. All committed batches survive, and possibly some more.
+    async fn fail_over(&mut self, sim: &GroupSim) {
+        sim.model().stats.failovers += 1;
+        sim.trace(&format!("partition {} loses its leader", self.partition));
         let crashes = self.random.below(2) == 0;
         self.epoch += 1;
         self.journal.resign(self.epoch);
         if !crashes {
-            lab.sleep_ms(self.random.below(3_000)).await;
+            sim.sleep_ms(self.random.below(3_000)).await;
         }
         let committed = *self.journal.committed().borrow();
-        let kept =
+        let retained_end =
             self.batch_ends.get(self.random.below(self.batch_ends.len() as u64 + 1) as usize);
-        let kept = kept.copied().unwrap_or(committed);
-        self.journal.truncate_to(kept);
-        self.batch_ends = vec![kept];
+        let retained_end = retained_end.copied().unwrap_or(committed);
+        self.journal.truncate_to(retained_end);
+        self.batch_ends = vec![retained_end];
         self.epoch += 1;
         self.journal.become_leader(self.epoch);
         if crashes {
-            lab.cluster().restart();
+            sim.cluster().restart();
         }
     }
 
-    /// What the coordinator has is what its journal says, committed or not.
-    async fn assert_state_matches_journal(&self, lab: &GroupSim) {
-        let coordinator = lab.coordinator();
-        let group_id = lab.cluster().group_id_for_partition(self.partition);
+    /// The shard's state must equal a replay of its whole journal, committed or not.
+    async fn assert_state_matches_journal(&self, sim: &GroupSim) {
+        let coordinator = sim.coordinator();
+        let group_id = sim.cluster().group_id_for_partition(self.partition);
         let shard = coordinator.shard_for_group(&group_id).expect("a machine");
-        let look = shard.read(|groups| {
+        let check = shard.read(|machine| {
             let replayed = format!("{:?}", replay_journal(&self.journal));
-            assert_eq!(format!("{groups:?}"), replayed, "state and journal have parted");
+            assert_eq!(format!("{machine:?}"), replayed, "state and journal have parted");
         });
-        // It looks at once; what this hand has yet to commit is not waited for.
-        tokio::select! { biased; _ = look => {}, () = std::future::ready(()) => {} }
+        // The closure runs at the first poll. Do not wait for the commit, which is this task's job.
+        tokio::select! { biased; _ = check => {}, () = std::future::ready(()) => {} }
     }
 }
 
 fn replay_journal(journal: &MemoryJournal) -> GroupMachine {
-    let mut groups = GroupMachine::default();
+    let mut machine = GroupMachine::default();
     for entry in journal.entries() {
         let decode = |record| GroupRecord::decode(record).expect("a record").expect("a known one");
         let record = entry.record.as_ref().map(decode);
-        groups.replay(ReplayEntry { kind: entry.kind, record: record.as_ref() }, entry.position);
+        machine.replay(ReplayEntry { kind: entry.kind, record: record.as_ref() }, entry.position);
     }
-    groups
+    machine
 }

@@ -1,4 +1,5 @@
-//! What must hold: who has which partition, and which offsets were promised.
+//! The invariants of the simulation: a partition has at most one consumer per group, and an
+//! acknowledged offset is never lost.
 
 use std::collections::BTreeMap;
 
@@ -6,40 +7,42 @@ use super::super::super::GroupId;
 use super::GroupSimStats;
 use crate::common::Offset;
 
-/// A group and one of its partitions.
+/// A group and a partition of topic `t`.
 type GroupPartition = (GroupId, i32);
 
 #[derive(Debug, Default)]
 pub struct GroupModel {
-    /// Who reads a partition now, as far as the member that reads it knows.
+    /// The member that is consuming each partition, from the client's point of view.
     owners: BTreeMap<GroupPartition, u64>,
-    /// Least that must be found: acknowledged, or found before.
+    /// The highest offset acknowledged or fetched so far. A fetch must return at least this.
     acknowledged: BTreeMap<GroupPartition, Offset>,
     last_offset: Offset,
     pub stats: GroupSimStats,
 }
 
 impl GroupModel {
-    /// A member begins to read partitions that it was given.
+    /// Records that `member` starts to consume `partitions`, and panics if another member still
+    /// does.
     pub fn acquire(&mut self, member: u64, group_id: &GroupId, partitions: &[i32]) {
         self.stats.assignments += u64::from(!partitions.is_empty());
         for partition in partitions {
-            let place = (group_id.clone(), *partition);
-            let other = self.owners.insert(place.clone(), member).filter(|other| *other != member);
-            assert_eq!(other, None, "{place:?} is given to {member} while another reads it");
+            let key = (group_id.clone(), *partition);
+            let other = self.owners.insert(key.clone(), member).filter(|other| *other != member);
+            assert_eq!(other, None, "{key:?} is given to {member} while another reads it");
         }
     }
 
-    /// A member reads nothing any more but `kept`.
-    pub fn release_all_except(&mut self, member: u64, kept: &[i32]) {
-        self.owners.retain(|(_, partition), owner| *owner != member || kept.contains(partition));
+    /// Records that `member` stops consuming all partitions except `retained`.
+    pub fn release_all_except(&mut self, member: u64, retained: &[i32]) {
+        self.owners
+            .retain(|(_, partition), owner| *owner != member || retained.contains(partition));
     }
 
     pub fn release_all(&mut self, member: u64) {
         self.release_all_except(member, &[]);
     }
 
-    /// An offset above all that were committed before.
+    /// Returns an offset higher than any committed before.
     pub fn next_offset(&mut self) -> Offset {
         self.last_offset += 1;
         self.last_offset
@@ -49,10 +52,10 @@ impl GroupModel {
         self.acknowledged.get(&(group_id.clone(), partition)).copied()
     }
 
-    /// An offset is acknowledged, or was found.
+    /// Records that a commit of `offset` was acknowledged or that a fetch returned it.
     pub fn acknowledge(&mut self, group_id: &GroupId, partition: i32, offset: Offset) {
         assert!(offset <= self.last_offset, "{offset} was never committed");
-        let promised = self.acknowledged.entry((group_id.clone(), partition)).or_default();
-        *promised = offset.max(*promised);
+        let highest = self.acknowledged.entry((group_id.clone(), partition)).or_default();
+        *highest = offset.max(*highest);
     }
 }

@@ -1,24 +1,24 @@
-//! Which seeds run when.
+//! The tests that run the simulation: fixed seeds by default, and any range on request.
 
 use super::{GroupSimStats, run_seed};
 use crate::env::seeds;
 
 fn run_seeds(seeds: std::ops::Range<u64>) -> GroupSimStats {
-    let mut all = GroupSimStats::default();
-    for outcome in seeds::run_each(seeds, run_seed) {
-        all.assignments += outcome.assignments;
-        all.commits += outcome.commits;
-        all.failovers += outcome.failovers;
+    let mut total = GroupSimStats::default();
+    for stats in seeds::run_each(seeds, run_seed) {
+        total.assignments += stats.assignments;
+        total.commits += stats.commits;
+        total.failovers += stats.failovers;
     }
-    all
+    total
 }
 
 #[test]
 fn invariants_hold_for_seeds_0_to_249() {
-    let all = run_seeds(0..250);
-    // A simulation that does nothing shows nothing.
-    let did = [all.assignments, all.commits, all.failovers];
-    assert!(did.iter().all(|count| *count >= 250), "{all:?}");
+    let total = run_seeds(0..250);
+    // Guard against a simulation that passes because it does nothing.
+    let counts = [total.assignments, total.commits, total.failovers];
+    assert!(counts.iter().all(|count| *count >= 250), "{total:?}");
 }
 
 #[test]
@@ -33,9 +33,9 @@ fn the_same_seed_produces_the_same_run() {
 fn simulation_of_many_groups() {
     let seeds = seeds::from_env();
     let (first, count) = (seeds.start, seeds.end - seeds.start);
-    let all = run_seeds(seeds);
+    let total = run_seeds(seeds);
     println!(
         "simulation of groups: {count} seeds from {first}, {} assignments, {} commits, {} failovers",
-        all.assignments, all.commits, all.failovers
+        total.assignments, total.commits, total.failovers
     );
 }
