@@ -1,5 +1,5 @@
-//! Topics that come to be because somebody asked for them: by Metadata (`auto.create.topics.enable`)
-//! and the internal topics of the coordinators.
+//! Automatic topic creation: topics named by a Metadata request (`auto.create.topics.enable`) and
+//! the coordinators' internal topics.
 
 use std::sync::Arc;
 
@@ -9,21 +9,21 @@ use super::memory::PartitionMemoryError;
 use crate::controller::{ControllerError, CreateTopicsParams, NewTopic, check_topic_name};
 use crate::protocol::error::ErrorCode;
 
-/// What Metadata says of each name that has no topic, in order; missing topics are made first
-/// where that is allowed, so that the code matters only for those that are still missing.
+/// Creates the missing topics among `names` if the request and the configuration allow it. Returns
+/// one error code per name, which Metadata reports if that topic still does not exist.
 pub async fn create_missing_topics(
     broker: &Broker,
     names: &[Arc<str>],
     may_create: bool,
 ) -> Vec<ErrorCode> {
     let image = broker.image();
-    let wanted = names.iter().filter(|name| image.topic(name).is_none());
-    let wanted: Vec<&Arc<str>> = wanted.collect();
+    let missing = names.iter().filter(|name| image.topic(name).is_none());
+    let missing: Vec<&Arc<str>> = missing.collect();
     let is_enabled = may_create && broker.config.load().topics.auto_create_topics_enable;
-    let mut refused = Vec::new();
-    if is_enabled && !wanted.is_empty() {
-        let topics: Vec<_> = wanted.iter().map(|name| new_topic(broker, name)).collect();
-        refused = match broker.reserve_topics(&topics) {
+    let mut rejected = Vec::new();
+    if is_enabled && !missing.is_empty() {
+        let topics: Vec<_> = missing.iter().map(|name| new_topic(broker, name)).collect();
+        rejected = match broker.reserve_topics(&topics) {
             Ok(_reservation) => create_topics(broker, topics).await,
             Err(_) => {
                 let new =
@@ -33,8 +33,8 @@ pub async fn create_missing_topics(
         };
     }
     let code = |name: &Arc<str>| {
-        let refusal = refused.iter().find(|(of, _)| of == name).map(|(_, code)| *code);
-        refusal.unwrap_or_else(|| match check_topic_name(name) {
+        let rejection = rejected.iter().find(|(of, _)| of == name).map(|(_, code)| *code);
+        rejection.unwrap_or_else(|| match check_topic_name(name) {
             Ok(()) => ErrorCode::UnknownTopicOrPartition,
             Err(_) => ErrorCode::InvalidTopicException,
         })
@@ -42,7 +42,7 @@ pub async fn create_missing_topics(
     names.iter().map(code).collect()
 }
 
-/// Makes the internal topic `name` unless it is there.
+/// Creates the internal topic `name` unless it exists.
 pub async fn ensure_internal_topic(broker: &Broker, name: &str) {
     if broker.image().topic(name).is_none() {
         create_topics(broker, vec![new_topic(broker, name)]).await;
@@ -53,14 +53,15 @@ fn new_topic(broker: &Broker, name: &str) -> NewTopic {
     NewTopic::for_auto_creation(name, &broker.config.load())
 }
 
+/// Returns the topics that the controller rejected. A topic that already exists is not an error.
 async fn create_topics(broker: &Broker, topics: Vec<NewTopic>) -> Vec<(Arc<str>, ErrorCode)> {
-    let ask = CreateTopicsParams { topics, validate_only: false };
-    let Ok(results) = broker.call_controller(ask, broker.request_timeout_ms()).await else {
+    let params = CreateTopicsParams { topics, validate_only: false };
+    let Ok(results) = broker.call_controller(params, broker.request_timeout_ms()).await else {
         return Vec::new();
     };
-    let refused = results.into_iter().filter_map(|result| match result.result {
+    let rejected = results.into_iter().filter_map(|result| match result.result {
         Ok(_) | Err(ControllerError::TopicExists(_)) => None,
-        Err(refusal) => Some((result.name, border::controller_code(&refusal))),
+        Err(error) => Some((result.name, border::controller_code(&error))),
     });
-    refused.collect()
+    rejected.collect()
 }

@@ -1,5 +1,5 @@
-//! Where the errors of the rooms become Kafka's codes: the only file that knows both sides. No `_`
-//! arm: a new variant is decided here.
+//! Maps the typed errors of the lower modules to Kafka's error codes. Matches on those errors have
+//! no `_` arm, so a new variant does not compile until it has a code here.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +22,6 @@ use crate::protocol::error::ErrorCode;
 use crate::replica::{FetchSessionError, ReplicaClientError, ReplicaError, RetriableReplicaError};
 use crate::storage::LogClientError as LogFault;
 
-/// What a group request is answered with.
 pub fn group_code(error: &GroupError) -> ErrorCode {
     match error {
         GroupError::Client(fault) => group_client_code(fault),
@@ -41,7 +40,6 @@ pub fn group_code(error: &GroupError) -> ErrorCode {
     }
 }
 
-/// What a request to the transaction coordinator is answered with.
 pub fn txn_code(refusal: &TxnCoordinatorError) -> ErrorCode {
     match refusal {
         TxnCoordinatorError::Retriable(TxnNotNow::Loading) => ErrorCode::CoordinatorLoadInProgress,
@@ -63,36 +61,37 @@ pub fn txn_code(refusal: &TxnCoordinatorError) -> ErrorCode {
     }
 }
 
-/// As [`txn_code`], for versions that know PRODUCER_FENCED from `knows_fenced` on.
+/// Like [`txn_code`], but versions before `first_fenced_version` get INVALID_PRODUCER_EPOCH instead
+/// of PRODUCER_FENCED (KIP-588).
 pub fn txn_code_for_version(
-    refusal: &TxnCoordinatorError,
+    error: &TxnCoordinatorError,
     version: i16,
-    knows_fenced: i16,
+    first_fenced_version: i16,
 ) -> ErrorCode {
-    if version < knows_fenced { txn_write_code(refusal) } else { txn_code(refusal) }
+    if version < first_fenced_version { txn_write_code(error) } else { txn_code(error) }
 }
 
-/// What a transactional write is refused with: whoever writes is told of its epoch.
-fn txn_write_code(refusal: &TxnCoordinatorError) -> ErrorCode {
-    match txn_code(refusal) {
+/// The code for a rejected transactional write, where fencing is reported as an invalid epoch.
+fn txn_write_code(error: &TxnCoordinatorError) -> ErrorCode {
+    match txn_code(error) {
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
         code => code,
     }
 }
 
-/// What Produce says of a partition that is not part of the transaction, or of which nobody can
-/// say it: clients try that again after NOT_ENOUGH_REPLICAS. The texts are Kafka's.
+/// The Produce error for a partition that could not be enrolled in the transaction. Transient
+/// coordinator errors become NOT_ENOUGH_REPLICAS, which clients retry. The messages are Kafka's.
 pub fn enrollment_error(
-    refusal: &TxnCoordinatorError,
-    joining: PartitionEnrollment,
+    error: &TxnCoordinatorError,
+    enrollment: PartitionEnrollment,
 ) -> PartitionProduceError {
-    let underlying = txn_write_code(refusal);
+    let underlying = txn_write_code(error);
     let (code, message) = match underlying {
         ErrorCode::InvalidTxnState => {
             (underlying, Some("Partition was not added to the transaction".to_owned()))
         }
-        // These clients know it: their next transaction may begin before the last is complete.
-        ErrorCode::ConcurrentTransactions if joining == PartitionEnrollment::Implicit => {
+        // These clients expect the code: they may begin a transaction before the last completes.
+        ErrorCode::ConcurrentTransactions if enrollment == PartitionEnrollment::Implicit => {
             (underlying, None)
         }
         ErrorCode::ConcurrentTransactions
@@ -110,17 +109,17 @@ pub fn enrollment_error(
     PartitionProduceError { code, message, record_errors: Vec::new() }
 }
 
-/// A log takes nothing of a producer.
-fn producer_code(fault: JournalProducerError) -> ErrorCode {
-    match fault {
+/// The code for a journal that rejected a producer's write.
+fn producer_code(error: JournalProducerError) -> ErrorCode {
+    match error {
         JournalProducerError::StaleEpoch => ErrorCode::InvalidProducerEpoch,
         JournalProducerError::StaleCoordinatorEpoch => ErrorCode::TransactionCoordinatorFenced,
         JournalProducerError::NoTransaction => ErrorCode::InvalidTxnState,
     }
 }
 
-fn consumer_group_code(fault: &ConsumerGroupError) -> ErrorCode {
-    match fault {
+fn consumer_group_code(error: &ConsumerGroupError) -> ErrorCode {
+    match error {
         ConsumerGroupError::InvalidRequest(_) => ErrorCode::InvalidRequest,
         ConsumerGroupError::UnsupportedAssignor { .. } => ErrorCode::UnsupportedAssignor,
         ConsumerGroupError::InvalidRegex { .. } => ErrorCode::InvalidRegularExpression,
@@ -140,8 +139,8 @@ fn consumer_group_code(fault: &ConsumerGroupError) -> ErrorCode {
     }
 }
 
-fn group_client_code(fault: &GroupFault) -> ErrorCode {
-    match fault {
+fn group_client_code(error: &GroupFault) -> ErrorCode {
+    match error {
         GroupFault::InvalidGroupId => ErrorCode::InvalidGroupId,
         GroupFault::InvalidSessionTimeout { .. } => ErrorCode::InvalidSessionTimeout,
         GroupFault::UnknownMember | GroupFault::PendingMemberWithInstance => {
@@ -161,18 +160,18 @@ fn group_client_code(fault: &GroupFault) -> ErrorCode {
     }
 }
 
-/// The code of an outcome: 0 for success.
+/// The wire code for a group operation's result: 0 on success.
 pub fn group_result_code<T>(outcome: &Result<T, GroupError>) -> i16 {
     outcome.as_ref().err().map_or(ErrorCode::None, group_code) as i16
 }
 
-/// The controller was not asked, or its answer was lost.
+/// The code for a request that did not reach the controller, or whose response was lost.
 pub fn controller_call_code(error: &ControllerCallError) -> ErrorCode {
     match error {
         ControllerCallError::Controller(
             SubmitError::NotReady(_) | SubmitError::Loading | SubmitError::Interrupted,
         ) => ErrorCode::NotController,
-        // The controller writes for no producer.
+        // This does not occur in practice: the controller never writes for a producer.
         ControllerCallError::Controller(SubmitError::ProducerRejected(fault)) => {
             producer_code(*fault)
         }
@@ -180,9 +179,9 @@ pub fn controller_call_code(error: &ControllerCallError) -> ErrorCode {
     }
 }
 
-/// The controller said no to one item.
-pub fn controller_code(refusal: &ControllerRefusal) -> ErrorCode {
-    match refusal {
+/// The code for one item that the controller rejected.
+pub fn controller_code(error: &ControllerRefusal) -> ErrorCode {
+    match error {
         ControllerRefusal::TopicExists(_) => ErrorCode::TopicAlreadyExists,
         ControllerRefusal::TopicName(_) => ErrorCode::InvalidTopicException,
         ControllerRefusal::UnknownTopic | ControllerRefusal::NoTopicToConfigure(_) => {
@@ -207,17 +206,17 @@ pub fn controller_code(refusal: &ControllerRefusal) -> ErrorCode {
     }
 }
 
-/// Code and message of one resource's config change.
+/// The error code and message for one resource's config change.
 pub fn config_code_and_message(
     outcome: &Result<(), ControllerRefusal>,
 ) -> (ErrorCode, Option<String>) {
     match outcome {
         Ok(()) => (ErrorCode::None, None),
-        Err(refusal) => (controller_code(refusal), Some(refusal.to_string())),
+        Err(error) => (controller_code(error), Some(error.to_string())),
     }
 }
 
-/// No producer id can be given now; clients come back.
+/// The code for a failed producer id allocation. It is retriable unless the ids are exhausted.
 pub fn producer_ids_code(error: &ProducerIdError) -> ErrorCode {
     match error {
         ProducerIdError::Retriable(_) => ErrorCode::CoordinatorLoadInProgress,
@@ -228,7 +227,7 @@ pub fn producer_ids_code(error: &ProducerIdError) -> ErrorCode {
     }
 }
 
-/// What a partition's refusal is answered with, Produce included.
+/// The code for an error on one partition, in Produce, Fetch or any other API.
 pub fn replica_code(error: &ReplicaError) -> ErrorCode {
     match error {
         ReplicaError::Client(refusal) => replica_client_code(refusal),
@@ -277,7 +276,7 @@ fn batch_code(error: &BatchError) -> ErrorCode {
         BatchError::TooLarge { .. } => ErrorCode::MessageTooLarge,
         BatchError::ZstdUnsupported { .. } => ErrorCode::UnsupportedCompressionType,
         BatchError::Invalid(_) => ErrorCode::InvalidRecord,
-        BatchError::InvalidRecords(faults) if faults.has_timestamp_error() => {
+        BatchError::InvalidRecords(errors) if errors.has_timestamp_error() => {
             ErrorCode::InvalidTimestamp
         }
         BatchError::InvalidRecords(_) => ErrorCode::InvalidRecord,
@@ -287,8 +286,8 @@ fn batch_code(error: &BatchError) -> ErrorCode {
     }
 }
 
-fn log_code(fault: &LogFault) -> ErrorCode {
-    match fault {
+fn log_code(error: &LogFault) -> ErrorCode {
+    match error {
         LogFault::OffsetOutOfRange { .. } => ErrorCode::OffsetOutOfRange,
         LogFault::BatchExceedsSegment { .. } => ErrorCode::RecordListTooLarge,
         LogFault::OutOfOrderSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
@@ -300,7 +299,7 @@ fn log_code(fault: &LogFault) -> ErrorCode {
     }
 }
 
-/// AlterReplicaLogDirs says of a replica on another node that it is not available here.
+/// AlterReplicaLogDirs reports a replica on another node as REPLICA_NOT_AVAILABLE.
 pub fn move_code(error: &ReplicaError) -> ErrorCode {
     match replica_code(error) {
         ErrorCode::NotLeaderOrFollower => ErrorCode::ReplicaNotAvailable,
@@ -308,7 +307,7 @@ pub fn move_code(error: &ReplicaError) -> ErrorCode {
     }
 }
 
-/// ListOffsets before v5 does not know "not available yet".
+/// ListOffsets has OFFSET_NOT_AVAILABLE only since v5.
 pub fn list_offsets_code(error: &ReplicaError, version: i16) -> ErrorCode {
     match replica_code(error) {
         ErrorCode::OffsetNotAvailable if version < 5 => ErrorCode::LeaderNotAvailable,
@@ -316,7 +315,6 @@ pub fn list_offsets_code(error: &ReplicaError, version: i16) -> ErrorCode {
     }
 }
 
-/// A Fetch is refused for its session.
 pub fn fetch_session_code(error: &FetchSessionError) -> ErrorCode {
     match error {
         FetchSessionError::NotFound { .. } => ErrorCode::FetchSessionIdNotFound,
@@ -325,15 +323,15 @@ pub fn fetch_session_code(error: &FetchSessionError) -> ErrorCode {
     }
 }
 
-/// What Produce says of a partition that refused.
+/// The error fields of one partition in a Produce response.
 pub struct PartitionProduceError {
     pub code: ErrorCode,
     pub message: Option<String>,
-    /// (number in the batch, why), for refused records (KIP-467).
+    /// The index in the batch and the reason, for each rejected record (KIP-467).
     pub record_errors: Vec<(i32, Option<String>)>,
 }
 
-/// `partition` as Kafka writes it, `topic-0`, for the sentences that name it.
+/// `partition` is quoted in error messages and must display in Kafka's format, `topic-0`.
 pub fn produce_error(
     error: &ReplicaError,
     partition: &dyn std::fmt::Display,
@@ -342,8 +340,8 @@ pub fn produce_error(
     let (message, records) = match error {
         ReplicaError::Client(ReplicaClientError::Batch(error)) => {
             let records = match error {
-                BatchError::InvalidRecords(faults) => {
-                    let named = faults.listed.iter();
+                BatchError::InvalidRecords(errors) => {
+                    let named = errors.listed.iter();
                     named.map(|fault| (fault.batch_index, Some(fault.message(partition)))).collect()
                 }
                 _ => Vec::new(),
@@ -355,14 +353,15 @@ pub fn produce_error(
     PartitionProduceError { code, message, record_errors: records }
 }
 
-/// Collects the leaders that refusals name, for the answer's endpoints (KIP-951).
+/// Collects the leaders that a response redirects the client to, so that the response can include
+/// their endpoints (KIP-951).
 pub struct LeaderHints<'a> {
     broker: &'a Broker,
     listener: &'a ListenerInfo,
     leader_ids: BTreeSet<i32>,
 }
 
-/// A broker's address on the asking listener.
+/// A leader's address on the listener that the client is connected to.
 pub struct LeaderEndpoint {
     pub id: i32,
     pub host: StrBytes,
@@ -375,7 +374,8 @@ impl<'a> LeaderHints<'a> {
         Self { broker, listener, leader_ids: BTreeSet::new() }
     }
 
-    /// The leader to go to and its epoch, when the refusal is that this broker is not it.
+    /// If `error` says that this broker is not the leader, records the actual leader and returns
+    /// its id and epoch.
     pub fn record_leader(&mut self, error: &ReplicaError) -> Option<(i32, i32)> {
         let ReplicaError::Retriable(RetriableReplicaError::NotLeader { leader, epoch }) = error
         else {

@@ -1,5 +1,5 @@
-//! What is counted of requests, by key. Every request and error code is counted. Times and sizes
-//! are taken of a sample, because reading the clock costs more than all the counting together.
+//! Request metrics per API key. Every request and error code is counted. Times and sizes are only
+//! sampled, because reading the clock costs more than all the counting together.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -14,20 +14,21 @@ use crate::telemetry::{Distribution, MetricsPage, ScrapedMetric};
 
 /// Requests of one key and version that are further apart than this are all sampled.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
-/// So are the first ones of a burst.
+/// The number of requests at the start of a burst that are all sampled.
 const BURST_SAMPLES: u64 = 64;
-/// At least one in so many is sampled. A prime, so that clients that take turns are all seen.
+/// At least one in this many requests is sampled. It is prime so that clients that alternate are
+/// all sampled.
 const STRIDE_MAX: u64 = 127;
 
-/// The counters of all keys, by the key's number.
+/// The counters of all APIs, indexed by API key.
 pub struct RequestCounters(Vec<ApiCounters>);
 
 #[derive(Default)]
 struct ApiCounters {
-    /// By version, from 0 on.
+    /// Indexed by API version.
     versions: Vec<VersionCounters>,
     successes: AtomicU64,
-    /// By code, other than NONE.
+    /// The count per error code, excluding NONE.
     errors: Mutex<BTreeMap<i16, u64>>,
     samples: Mutex<RequestDistributions>,
 }
@@ -35,7 +36,7 @@ struct ApiCounters {
 #[derive(Default)]
 struct VersionCounters {
     requests: AtomicU64,
-    /// The number of the request that is sampled next.
+    /// The sequence number of the next request to sample.
     next_sample: AtomicU64,
     last_sample: Mutex<LastSample>,
 }
@@ -44,7 +45,7 @@ struct VersionCounters {
 struct LastSample {
     request_number: u64,
     taken_at: Instant,
-    /// Samples since requests were last rare.
+    /// The number of samples taken in the current burst.
     burst: u64,
 }
 
@@ -59,15 +60,15 @@ struct RequestDistributions {
 /// A request that is being timed.
 #[derive(Debug, Clone, Copy)]
 pub struct RequestSample {
-    /// How many requests it stands for.
+    /// The number of requests that this sample represents.
     weight: u64,
     started_at: Instant,
 }
 
-/// What was seen of a sampled request.
+/// The size and timestamps of a sampled request.
 pub struct RequestMeasurement {
     pub body_bytes: usize,
-    /// When it was answered or began to wait.
+    /// The time at which the request completed or first had to wait.
     pub local_end: Instant,
     pub end: Instant,
 }
@@ -85,7 +86,7 @@ impl Default for RequestCounters {
 }
 
 impl RequestCounters {
-    /// Counts a request of a version that is served, and says whether it is to be timed.
+    /// Counts a request of a supported version. Returns a sample if the request should be timed.
     #[inline]
     pub fn count(&self, key: ApiKey, version: i16, clock: &Clock) -> Option<RequestSample> {
         let counters = self.0.get(key as usize)?.versions.get(version as usize)?;
@@ -109,16 +110,16 @@ impl RequestCounters {
     pub fn record(
         &self,
         key: ApiKey,
-        RequestSample { weight: requests, started_at: begun }: RequestSample,
-        seen: &RequestMeasurement,
+        RequestSample { weight, started_at }: RequestSample,
+        measurement: &RequestMeasurement,
     ) {
         let Some(counters) = self.0.get(key as usize) else { return };
         let micros = |from: Instant, to: Instant| (to - from).as_micros() as u64;
-        let (mut samples, now) = (lock(&counters.samples), seen.end.0);
-        samples.total_us.record(micros(begun, seen.end), requests, now);
-        samples.local_us.record(micros(begun, seen.local_end), requests, now);
-        samples.remote_us.record(micros(seen.local_end, seen.end), requests, now);
-        samples.bytes.record(seen.body_bytes as u64, requests, now);
+        let (mut samples, now) = (lock(&counters.samples), measurement.end.0);
+        samples.total_us.record(micros(started_at, measurement.end), weight, now);
+        samples.local_us.record(micros(started_at, measurement.local_end), weight, now);
+        samples.remote_us.record(micros(measurement.local_end, measurement.end), weight, now);
+        samples.bytes.record(measurement.body_bytes as u64, weight, now);
     }
 
     pub fn report_metrics(&self, page: &mut MetricsPage) {
@@ -127,7 +128,7 @@ impl RequestCounters {
             counters.report_errors(page, name);
             counters.report_requests(page, name, row.min_version);
             if row.key == ApiKey::Fetch {
-                // Kafka shows each Fetch a second time, by who sent it. Only consumers are served.
+                // Kafka reports each Fetch again by sender type. Only consumers are served here.
                 counters.report_requests(page, "FetchConsumer", row.min_version);
             }
         }
@@ -135,7 +136,7 @@ impl RequestCounters {
 }
 
 impl VersionCounters {
-    /// The stride grows slowly and falls at once.
+    /// Takes a sample and schedules the next one. The stride grows slowly and shrinks at once.
     #[cold]
     fn take_sample(&self, number: u64, now: Instant) -> Option<RequestSample> {
         let mut last = lock(&self.last_sample);
@@ -214,7 +215,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn rare_requests_are_all_timed_and_frequent_ones_are_sampled() {
         let (counters, clock) = (RequestCounters::default(), Clock::simulated(0));
-        let (mut sent, mut stood_for) = (0, 0);
+        let (mut sent, mut total_weight) = (0, 0);
         let table =
             [(50, 200, 50..=50), (60, 0, 60..=60), (100_000, 0, 787..=900), (300, 200, 173..=300)];
         for (requests, pause_ms, expected) in table {
@@ -227,9 +228,9 @@ mod tests {
             }
             assert!(expected.contains(&samples.len()), "{} of {requests}", samples.len());
             sent += requests;
-            stood_for += samples.iter().map(|sample| sample.weight).sum::<u64>();
+            total_weight += samples.iter().map(|sample| sample.weight).sum::<u64>();
         }
-        assert_eq!(stood_for, sent);
+        assert_eq!(total_weight, sent);
         assert_reported(counters, &[r#"requests_total{request="Produce",version="9"} 100410"#]);
     }
 

@@ -17,7 +17,7 @@ use crate::protocol::header::{RequestHeader, write_response_header};
 use crate::protocol::wire::{ResponseChunks, WireOutput as _, WireRequest, WireResponse};
 use crate::security::Allowed;
 
-/// Of one thing in a request to describe it.
+/// How often one request may name the same item to describe (decision D10).
 const REPEATS_MAX: usize = 16;
 
 /// Serves the requests of all listeners of one broker.
@@ -36,8 +36,8 @@ impl Service for Dispatcher {
         let (broker, header) = (&self.broker, &incoming.header);
         if !incoming.is_version_supported {
             let response = api_versions::unsupported_version_response();
-            let asked = RequestHeader { version: 0, ..header.clone() };
-            return RequestProgress::Done(encode_response(broker, &asked, &response));
+            let v0_header = RequestHeader { version: 0, ..header.clone() };
+            return RequestProgress::Done(encode_response(broker, &v0_header, &response));
         }
         match broker.request_counters.count(header.key, header.version, &broker.env.clock) {
             None => handlers::route(broker, incoming).await,
@@ -46,7 +46,7 @@ impl Service for Dispatcher {
     }
 }
 
-/// Serves a request and records its times once it has its answer.
+/// Serves a sampled request and records its times once the response is ready.
 async fn route_timed(
     broker: &Arc<Broker>,
     incoming: IncomingRequest,
@@ -61,9 +61,9 @@ async fn route_timed(
         let local_end = *first_poll_end.get_or_insert(now);
         progress.map(|progress| (progress, RequestMeasurement { body_bytes, local_end, end: now }))
     });
-    let (progress, seen) = served.await;
+    let (progress, measurement) = served.await;
     let RequestProgress::AwaitingAcks(reply) = progress else {
-        broker.request_counters.record(key, sample, &seen);
+        broker.request_counters.record(key, sample, &measurement);
         return progress;
     };
     let broker = broker.clone();
@@ -72,7 +72,7 @@ async fn route_timed(
         broker.request_counters.record(
             key,
             sample,
-            &RequestMeasurement { end: broker.env.clock.now(), ..seen },
+            &RequestMeasurement { end: broker.env.clock.now(), ..measurement },
         );
         reply
     }))
@@ -94,20 +94,21 @@ pub async fn serve<H: Handler>(broker: &Broker, incoming: IncomingRequest) -> Re
     RequestProgress::Done(encode_response(broker, &call.header, &response))
 }
 
-/// Clients name a thing once; who names it a thousand times wants our memory, not an answer.
+/// Finds an item that occurs more than [`REPEATS_MAX`] times. Real clients name an item once;
+/// repeats would let a small request allocate a huge response.
 fn find_excessive_repeat<'a>(
-    mut described: impl Iterator<Item = RepeatLimitedItem<'a>>,
+    mut items: impl Iterator<Item = RepeatLimitedItem<'a>>,
 ) -> Option<RepeatLimitedItem<'a>> {
-    let mut mentions: HashMap<RepeatLimitedItem, usize> = HashMap::new();
-    described.find(|one| {
-        let count = mentions.entry(*one).or_default();
+    let mut repeats: HashMap<RepeatLimitedItem, usize> = HashMap::new();
+    items.find(|item| {
+        let count = repeats.entry(*item).or_default();
         *count += 1;
         *count > REPEATS_MAX
     })
 }
 
 /// # Errors
-/// The reply that closes the connection, when the body is no request of its key and version.
+/// Returns a reply that closes the connection if the body is not valid for its key and version.
 pub fn decode_request<R: WireRequest>(incoming: IncomingRequest) -> Result<Call<R>, Reply> {
     let IncomingRequest { header, mut body, peer, listener, session, .. } = incoming;
     match R::decode(&mut body, header.version) {
@@ -119,7 +120,7 @@ pub fn decode_request<R: WireRequest>(incoming: IncomingRequest) -> Result<Call<
     }
 }
 
-/// The whole frame of an answer, whose error codes are counted.
+/// Encodes a complete response frame and counts its error codes.
 pub fn encode_response<R: WireResponse>(
     broker: &Broker,
     header: &RequestHeader,
@@ -147,9 +148,9 @@ mod tests {
 
     #[test]
     fn only_repeats_of_the_same_item_count_towards_the_limit() {
-        let mentions = |count: usize| std::iter::repeat_n((&b"g"[..], &b"t"[..], 0), count);
-        assert_eq!(find_excessive_repeat(mentions(REPEATS_MAX)), None);
-        assert_eq!(find_excessive_repeat(mentions(REPEATS_MAX + 1)), mentions(1).next());
+        let repeats = |count: usize| std::iter::repeat_n((&b"g"[..], &b"t"[..], 0), count);
+        assert_eq!(find_excessive_repeat(repeats(REPEATS_MAX)), None);
+        assert_eq!(find_excessive_repeat(repeats(REPEATS_MAX + 1)), repeats(1).next());
         let names: Vec<String> = (0..1_000).map(|number| number.to_string()).collect();
         assert_eq!(
             find_excessive_repeat(names.iter().map(|name| (name.as_bytes(), &b""[..], 0))),

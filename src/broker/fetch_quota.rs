@@ -1,5 +1,6 @@
-//! Keeps Fetches within the memory ceiling. One that waits for records holds memory for each of its
-//! partitions, so those that find no room poll instead: they pause, look once, and are answered.
+//! Keeps Fetch requests within the memory ceiling. A Fetch that waits for records holds memory for
+//! each of its partitions. When the quota is exhausted it polls instead: it sleeps briefly, reads
+//! once and responds.
 
 use std::time::Duration;
 
@@ -7,25 +8,25 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::env::Clock;
 
-/// What a Fetch holds for each partition while it waits.
+/// The memory that a waiting Fetch holds per partition.
 const PARTITION_BYTES: u64 = 512;
-/// Keeps a consumer that finds nothing from asking in a tight loop.
+/// Keeps a consumer that finds no records from polling in a tight loop.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Room for the partitions that Fetches name. Those of sessions have a limit of their own.
+/// Limits the partitions named by concurrent Fetch requests. Fetch sessions have their own limit.
 pub struct FetchQuota {
     partitions: Semaphore,
     polls: Semaphore,
 }
 
-/// Lets one Fetch run until it is dropped.
+/// Held for as long as a Fetch runs.
 pub struct FetchPermit<'a> {
     pub may_wait: bool,
     _permit: Option<SemaphorePermit<'a>>,
 }
 
 impl FetchQuota {
-    /// So many are paid for by their connection's share of the ceiling.
+    /// A Fetch of up to this many partitions is covered by its connection's share of the ceiling.
     pub const FREE_PARTITIONS: usize = 32;
 
     pub fn new(bytes_max: u64) -> Self {
@@ -33,7 +34,7 @@ impl FetchQuota {
         Self { partitions, polls: Semaphore::new(1) }
     }
 
-    /// Never waits for a Fetch that waits for records, which may take as long as its client likes.
+    /// Never queues behind a Fetch that waits for records, because its client controls that wait.
     pub async fn acquire(
         &self,
         partitions: usize,

@@ -1,8 +1,8 @@
-//! The levels of this process's logs as configs of the resource BROKER_LOGGER (KIP-412). They live as
-//! long as the process, so that no controller is asked.
+//! Exposes log levels as configs of the BROKER_LOGGER resource (KIP-412). Changes last until the
+//! process exits, so the controller is not involved.
 //!
-//! `kafka-configs` refuses a colon in a name, so the module `ottla::net` is the logger `ottla.net`.
-//! Both spellings are understood.
+//! `kafka-configs` rejects colons in names, so the module `ottla::net` is listed as the logger
+//! `ottla.net`. Both spellings are accepted.
 
 use crate::common::BrokerId;
 use crate::controller::{
@@ -14,10 +14,10 @@ use crate::telemetry::loggers::{Level, Loggers, ROOT};
 
 use super::shape::wire_str;
 
-/// `config_source` of a logger's level.
+/// The `config_source` of a log level (DYNAMIC_BROKER_LOGGER_CONFIG).
 const LOGGER_CONFIG_SOURCE: i8 = 6;
 
-/// Kafka's names of levels. Nothing here is worse than an error, so that FATAL shows errors too.
+/// Kafka's level names. `tracing` has no level above ERROR, so FATAL maps to it.
 const LEVELS: [(&str, Level); 6] = [
     ("TRACE", Level::TRACE),
     ("DEBUG", Level::DEBUG),
@@ -27,55 +27,55 @@ const LEVELS: [(&str, Level); 6] = [
     ("FATAL", Level::ERROR),
 ];
 
-/// - `names`: those asked for; empty: all.
+/// Describes the loggers in `names`, or all loggers if it is empty.
 pub fn describe(loggers: Option<&Loggers>, names: &[&str]) -> Vec<DescribeConfigsResourceResult> {
     let levels = loggers.map(Loggers::levels).unwrap_or_default();
-    let asked = levels.iter().filter_map(|(module, level)| match names {
+    let selected = levels.iter().filter_map(|(module, level)| match names {
         [] => Some((logger_name(module), level)),
         _ => Some(((*names.iter().find(|name| is_name_of(name, module))?).to_owned(), level)),
     });
-    let rows = asked.map(|(name, level)| {
-        let known = LEVELS.iter().find(|(_, of)| of == level);
+    let rows = selected.map(|(name, level)| {
+        let known = LEVELS.iter().find(|(_, candidate)| candidate == level);
         DescribeConfigsResourceResult::default()
             .with_name(wire_str(&name))
-            .with_value(Some(wire_str(known.map_or("OFF", |(word, _)| word))))
+            .with_value(Some(wire_str(known.map_or("OFF", |(level_name, _)| level_name))))
             .with_config_source(LOGGER_CONFIG_SOURCE)
     });
     rows.collect()
 }
 
-/// Changes levels as IncrementalAlterConfigs says: of each resource all or none.
+/// Applies IncrementalAlterConfigs edits to the log levels, atomically per resource.
 pub fn alter(
     loggers: Option<&Loggers>,
-    at: BrokerId,
+    broker_id: BrokerId,
     resources: &[ConfigEdits],
     validate_only: bool,
 ) -> Vec<AlterConfigResult> {
-    let one = |ask: &ConfigEdits| {
-        let is_double = resources.iter().filter(|other| other.name == ask.name).count() > 1;
-        let outcome = match is_double {
+    let apply = |resource: &ConfigEdits| {
+        let is_duplicate = resources.iter().filter(|other| other.name == resource.name).count() > 1;
+        let outcome = match is_duplicate {
             true => Err(InvalidRequestError::DuplicateResource.into()),
-            false => alter_resource(loggers, at, ask, validate_only),
+            false => alter_resource(loggers, broker_id, resource, validate_only),
         };
-        AlterConfigResult { kind: ask.kind, name: ask.name.clone(), result: outcome }
+        AlterConfigResult { kind: resource.kind, name: resource.name.clone(), result: outcome }
     };
-    resources.iter().map(one).collect()
+    resources.iter().map(apply).collect()
 }
 
 fn alter_resource(
     loggers: Option<&Loggers>,
-    at: BrokerId,
-    ask: &ConfigEdits,
+    broker_id: BrokerId,
+    resource: &ConfigEdits,
     validate_only: bool,
 ) -> Result<(), ControllerError> {
-    let operations = ask.parse_operations()?;
-    let received = parse_node_id(&ask.name)?;
-    if received != at.0 {
-        return Err(InvalidRequestError::UnexpectedNodeId { expected: at, received }.into());
+    let operations = resource.parse_operations()?;
+    let received = parse_node_id(&resource.name)?;
+    if received != broker_id.0 {
+        return Err(InvalidRequestError::UnexpectedNodeId { expected: broker_id, received }.into());
     }
     let levels = loggers.map(Loggers::levels).unwrap_or_default();
     let mut changes = Vec::with_capacity(operations.len());
-    for (edit, operation) in ask.edits.iter().zip(operations) {
+    for (edit, operation) in resource.edits.iter().zip(operations) {
         if matches!(operation, ConfigOperation::Append | ConfigOperation::Subtract) {
             return Err(InvalidRequestError::LoggerOperation(operation.name()).into());
         }
@@ -84,7 +84,7 @@ fn alter_resource(
             return Err(InvalidConfigError::UnknownLogger(name.to_owned()).into());
         };
         let level = match (operation, &edit.value) {
-            (ConfigOperation::Set, Some(word)) => Some(parse_level(name, word)?),
+            (ConfigOperation::Set, Some(level_name)) => Some(parse_level(name, level_name)?),
             _ if name == ROOT => return Err(InvalidRequestError::RootLogger.into()),
             _ => None,
         };
@@ -108,10 +108,10 @@ fn is_name_of(name: &str, module: &str) -> bool {
     name == module || name.split('.').eq(module.split("::"))
 }
 
-fn parse_level(logger: &str, word: &str) -> Result<Level, InvalidConfigError> {
-    let known = LEVELS.iter().find(|(known, _)| *known == word);
+fn parse_level(logger: &str, level_name: &str) -> Result<Level, InvalidConfigError> {
+    let known = LEVELS.iter().find(|(known, _)| *known == level_name);
     known.map(|(_, level)| *level).ok_or_else(|| {
-        let (logger, level) = (logger.to_owned(), word.to_owned());
+        let (logger, level) = (logger.to_owned(), level_name.to_owned());
         InvalidConfigError::LogLevel { logger, level }
     })
 }
@@ -149,22 +149,22 @@ mod tests {
             (edits("1", &[("ottla", SET, None)]), "Null value not supported for : ottla"),
         ];
         let loggers = Loggers::detached("info");
-        for (resource, refusal) in table {
-            let what = format!("{resource:?}");
+        for (resource, expected) in table {
+            let case = format!("{resource:?}");
             let results = alter(Some(&loggers), BrokerId(1), &[resource], false);
-            let told = results[0].result.as_ref().err().map(ToString::to_string);
-            assert_eq!(told.unwrap_or_default(), refusal, "{what}");
+            let message = results[0].result.as_ref().err().map(ToString::to_string);
+            assert_eq!(message.unwrap_or_default(), expected, "{case}");
         }
-        let shown = describe(Some(&loggers), &["ottla::net", "ottla::broker", "nobody"]);
-        let shown: Vec<_> = shown.iter().map(|row| row.value.as_deref().unwrap()).collect();
-        assert_eq!(shown, ["INFO", "DEBUG"]);
+        let described = describe(Some(&loggers), &["ottla::net", "ottla::broker", "nobody"]);
+        let described: Vec<_> = described.iter().map(|row| row.value.as_deref().unwrap()).collect();
+        assert_eq!(described, ["INFO", "DEBUG"]);
     }
 
     #[test]
     fn validate_only_changes_no_level() {
         let loggers = Loggers::detached("info");
-        let asked = [edits("1", &[("root", SET, Some("TRACE"))])];
-        assert!(alter(Some(&loggers), BrokerId(1), &asked, true)[0].result.is_ok());
+        let resources = [edits("1", &[("root", SET, Some("TRACE"))])];
+        assert!(alter(Some(&loggers), BrokerId(1), &resources, true)[0].result.is_ok());
         assert_eq!(loggers.levels()[ROOT], Level::INFO);
     }
 
@@ -174,8 +174,8 @@ mod tests {
         for row in describe(Some(&loggers), &[]) {
             let name = row.name.as_str();
             assert!(name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c)), "{name}");
-            let asked = [edits("1", &[(name, SET, Some("TRACE"))])];
-            assert!(alter(Some(&loggers), BrokerId(1), &asked, false)[0].result.is_ok());
+            let resources = [edits("1", &[(name, SET, Some("TRACE"))])];
+            assert!(alter(Some(&loggers), BrokerId(1), &resources, false)[0].result.is_ok());
             assert_eq!(loggers.levels()[&name.replace('.', "::")], Level::TRACE);
         }
     }

@@ -1,5 +1,5 @@
-//! Keeps new partitions within the memory ceiling. They are counted, because a partition takes most
-//! of its memory only when it is written to, which must not be refused.
+//! Keeps new partitions within the memory ceiling. Partitions are counted, not measured: most of
+//! their memory is allocated on the first write, which must not be rejected.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -9,9 +9,9 @@ use crate::controller::{NewPartitions, NewTopic, PARTITIONS_MAX, check_topic_nam
 use crate::protocol::error::ErrorCode;
 use crate::telemetry::RateLimit;
 
-/// What a partition takes with its metadata once it has records and a producer.
+/// The memory of a partition that has records and a producer, including its metadata.
 const PARTITION_BYTES: u64 = 8 << 10;
-/// What a new topic takes until its creator has been told all of its settings.
+/// The memory that a new topic's configs take until the CreateTopics response is sent.
 const RESPONSE_BYTES_PER_TOPIC: u64 = 12 << 10;
 
 #[derive(Debug, thiserror::Error)]
@@ -26,10 +26,10 @@ impl PartitionMemoryError {
     pub const CODE: ErrorCode = ErrorCode::PolicyViolation;
 }
 
-/// How many partitions the node may have.
+/// Limits the number of partitions on this node.
 pub struct PartitionQuota {
     count_max: Option<u64>,
-    /// Those that are being created.
+    /// The number of partitions that are being created.
     pending: AtomicU64,
     warnings: RateLimit,
 }
@@ -44,7 +44,7 @@ impl PartitionQuota {
     }
 }
 
-/// Keeps other requests from taking the same room. To be held until the partitions exist.
+/// Keeps concurrent requests from claiming the same quota. Hold it until the partitions exist.
 #[must_use]
 pub struct PartitionReservation<'a> {
     quota: &'a PartitionQuota,
@@ -58,8 +58,10 @@ impl Drop for PartitionReservation<'_> {
 }
 
 impl Broker {
+    /// Reserves quota for the partitions of new topics.
+    ///
     /// # Errors
-    /// Those of `topics` that have [`Broker::new_partitions`] would not fit.
+    /// The topics that have a [`Broker::new_partition_count`] do not fit together.
     pub fn reserve_topics(
         &self,
         topics: &[NewTopic],
@@ -69,8 +71,10 @@ impl Broker {
         self.reserve(counts.iter().sum(), counts.len() as u64 * RESPONSE_BYTES_PER_TOPIC)
     }
 
+    /// Reserves quota for additional partitions of existing topics.
+    ///
     /// # Errors
-    /// Those of `topics` that have [`Broker::added_partitions`] would not fit.
+    /// The topics that have a [`Broker::added_partition_count`] do not fit together.
     pub fn reserve_partitions(
         &self,
         topics: &[NewPartitions],
@@ -78,7 +82,8 @@ impl Broker {
         self.reserve(topics.iter().filter_map(|topic| self.added_partition_count(topic)).sum(), 0)
     }
 
-    /// Returns `None` for what the controller refuses in Kafka's words, such as a topic that exists.
+    /// Returns `None` for a topic that the controller will reject with Kafka's own error, such as
+    /// one that already exists.
     pub(super) fn new_partition_count(&self, topic: &NewTopic) -> Option<u64> {
         if self.image().topic(&topic.name).is_some() || check_topic_name(&topic.name).is_err() {
             return None;
@@ -90,7 +95,7 @@ impl Broker {
         })
     }
 
-    /// As [`Broker::new_partitions`], for a topic that is to grow.
+    /// Like [`Broker::new_partition_count`], for a topic that gains partitions.
     pub(super) fn added_partition_count(&self, topic: &NewPartitions) -> Option<u64> {
         let present = self.image().topic(&topic.name)?.partition_count();
         valid_count(i64::from(topic.count) - i64::from(present))
@@ -99,7 +104,7 @@ impl Broker {
     fn reserve(
         &self,
         count: u64,
-        answer_bytes: u64,
+        response_bytes: u64,
     ) -> Result<PartitionReservation<'_>, PartitionMemoryError> {
         let quota = &self.partition_quota;
         let pending = quota.pending.fetch_add(count, Ordering::SeqCst) + count;
@@ -118,7 +123,7 @@ impl Broker {
             }
             return Err(PartitionMemoryError(count));
         }
-        match self.headroom.is_critical_with(pending * PARTITION_BYTES + answer_bytes) {
+        match self.headroom.is_critical_with(pending * PARTITION_BYTES + response_bytes) {
             true => Err(PartitionMemoryError(count)),
             false => Ok(reservation),
         }

@@ -1,13 +1,13 @@
-//! Requests that name a thing more than once. Where Kafka reads a request into a map, the thing is
-//! dealt with and answered once.
+//! Duplicate items in requests. Where Kafka reads a request into a map, a duplicate is processed
+//! once and appears once in the response.
 
 use std::collections::HashMap;
 use std::hash::Hash;
 
 use indexmap::IndexMap;
 
-/// What a request asks of each partition, under its topic, in the order of first mention. Of several
-/// mentions the last counts, and a topic without partitions is left out.
+/// Groups per-partition values by topic, in order of first occurrence. The last value of a
+/// duplicate wins, and topics without partitions are dropped.
 pub fn dedup_partitions<T: Hash + Eq, V>(
     topics: impl IntoIterator<Item = (T, impl IntoIterator<Item = (i32, V)>)>,
 ) -> IndexMap<T, IndexMap<i32, V>> {
@@ -19,7 +19,7 @@ pub fn dedup_partitions<T: Hash + Eq, V>(
     merged
 }
 
-/// Whether any of `names` comes exactly once.
+/// Whether any of `names` occurs exactly once.
 pub fn has_unique<T: Hash + Eq>(names: impl IntoIterator<Item = T>) -> bool {
     let mut counts: HashMap<T, usize> = HashMap::new();
     names.into_iter().for_each(|name| *counts.entry(name).or_default() += 1);

@@ -1,8 +1,23 @@
-//! Requests to answers: dispatch, one handler per API key, and the border where the errors of the
-//! rooms become Kafka's codes.
-//! Lives here: which handler serves a key, decoding and encoding around it, the mapping of errors.
-//! May not live here: state (a handler reads a request, asks one lower room, shapes the answer),
-//! and rules that a lower room could keep itself.
+//! The Kafka API layer: turns a validated request into a response.
+//!
+//! `dispatch.rs` decodes a request, authorizes it (`authorization.rs`), runs the handler for its
+//! API key (`handlers/`, one file per key) and encodes the response into pieces that are sent with
+//! one vectored write. A handler converts the request, calls one lower module and builds the
+//! response. Handlers share these files:
+//!
+//! - `error_mapping.rs`: the errors of lower modules as Kafka's error codes.
+//! - `convert.rs`, `duplicates.rs`: conversion of wire types; items that a request repeats.
+//! - `leader_hints.rs`: the current leaders in Produce and Fetch responses (KIP-951).
+//! - `auto_create.rs`: automatic topic creation.
+//! - `txn_enrollment.rs`: the check that precedes a transactional write (KIP-890).
+//! - `txn_markers.rs`: writes transaction markers to the local partitions.
+//! - `fetch_quota.rs`, `partition_quota.rs`: limits under a memory ceiling.
+//! - `loggers.rs`, `request_metrics.rs`: dynamic log levels; metrics per API key.
+//!
+//! Invariants: a handler receives only the parts of a request that the client is authorized for.
+//! Every broker address that a client should connect to comes from [`Broker::endpoint_for`].
+//!
+//! State, and rules that a lower module can enforce itself, do not belong here.
 
 mod auto_create;
 mod border;
@@ -41,7 +56,7 @@ pub use fetch_quota::FetchQuota;
 pub use memory::PartitionQuota;
 pub use txn_markers::LocalMarkerWriter;
 
-/// Why the controller's answer is missing; the change may have happened.
+/// The controller did not respond. The requested change may still have been applied.
 #[derive(Debug, thiserror::Error)]
 pub enum ControllerCallError {
     #[error(transparent)]
@@ -50,7 +65,7 @@ pub enum ControllerCallError {
     TimedOut,
 }
 
-/// The rooms that handlers ask. One per node.
+/// The components that handlers call. There is one per node.
 pub struct Broker {
     pub id: BrokerId,
     pub cluster_id: Arc<str>,
@@ -65,7 +80,7 @@ pub struct Broker {
     pub controller: ControllerHandle,
     /// The metadata log.
     pub quorum: Arc<dyn Journal>,
-    /// Where this node is asked as a controller.
+    /// The endpoints of this node's controller listeners.
     pub controller_endpoints: Vec<Endpoint>,
     pub producer_ids: Arc<ProducerIdAllocator>,
     pub authorizer: Authorizer,
@@ -77,24 +92,25 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// Asks the active controller; `Err` with a code for the whole request when it cannot say.
+    /// Sends a request to the active controller and waits for the result.
     ///
     /// # Errors
-    /// [`Unanswered`]: by the deadline, or for lack of a controller.
+    /// The timeout expired or there is no active controller. The error applies to the whole
+    /// request.
     pub async fn call_controller<Q: ControllerRequest>(
         &self,
-        ask: Q,
+        request: Q,
         timeout_ms: i32,
     ) -> Result<Q::Answer, ControllerCallError> {
-        let answer = self.controller.submit(ask);
-        Ok(with_request_timeout(&self.env.clock, timeout_ms, self.request_timeout_ms(), answer)
+        let response = self.controller.submit(request);
+        Ok(with_request_timeout(&self.env.clock, timeout_ms, self.request_timeout_ms(), response)
             .await??)
     }
 
-    /// The time for a request about topics. Kafka refuses what is wrong by its form alone before it
-    /// looks at the clock, so a request that leaves the controller no work cannot time out.
-    pub fn topics_timeout_ms(&self, sent_ms: i32, has_work: bool) -> i32 {
-        if has_work { sent_ms } else { self.request_timeout_ms() }
+    /// The timeout for a request that changes topics. Kafka rejects malformed items before it
+    /// checks the deadline, so a request that leaves the controller no work cannot time out.
+    pub fn topics_timeout_ms(&self, requested_ms: i32, has_work: bool) -> i32 {
+        if has_work { requested_ms } else { self.request_timeout_ms() }
     }
 
     /// `request.timeout.ms`: how long a request without a timeout of its own may take.
@@ -102,14 +118,16 @@ impl Broker {
         self.config.load().network.request_timeout_ms.max(1)
     }
 
-    /// Whether consumer groups (KIP-848) are on: by the cluster's `group.version`, and here.
+    /// Whether consumer groups (KIP-848) are enabled both by the cluster's `group.version` and by
+    /// this broker's configuration.
     pub fn has_consumer_groups(&self) -> bool {
         let config = self.config.load();
-        let here = config.group.rebalance_protocols.iter().any(|name| name == "consumer");
-        here && self.image().feature_level(GROUP_FEATURE) > 0
+        let is_configured = config.group.rebalance_protocols.iter().any(|name| name == "consumer");
+        is_configured && self.image().feature_level(GROUP_FEATURE) > 0
     }
 
-    /// A broker that is up: clients send it what is for the controller, it passes that on.
+    /// Picks the broker that responses name as the controller, or -1 if none is alive. Any broker
+    /// accepts requests that are meant for the controller.
     pub fn random_alive_broker_id(&self, image: &Image) -> i32 {
         let alive = image.alive_brokers().count() as u64;
         if alive == 0 {
@@ -119,7 +137,8 @@ impl Broker {
         image.alive_brokers().nth(nth).map_or(-1, |node| node.id.0)
     }
 
-    /// Where a client of `listener` reaches `node`, which has registered `endpoints`.
+    /// The address at which a client of `listener` reaches `node`, given the node's registered
+    /// `endpoints`.
     pub fn endpoint_for(
         &self,
         listener: &ListenerInfo,
@@ -136,25 +155,25 @@ impl Broker {
         Some(endpoint)
     }
 
-    /// The cluster as this broker knows it.
+    /// The latest cluster metadata that this broker has applied.
     pub fn image(&self) -> Arc<Image> {
         self.publisher.image()
     }
 }
 
-/// As in Kafka, a request's timeout is the time for its change to *begin*, which here it does at once
-/// unless there is no time at all. What has begun is waited for, `patience_ms` at least, so that
-/// "timed out" is not said of a change that merely takes an fsync.
+/// As in Kafka, a request's timeout limits when its change may *start*. Here a change starts at
+/// once unless the timeout is not positive. It is then awaited for at least `min_wait_ms`, so that
+/// a change that merely waits for an fsync is not reported as timed out.
 async fn with_request_timeout<T>(
     clock: &Clock,
     timeout_ms: i32,
-    patience_ms: i32,
+    min_wait_ms: i32,
     change: impl Future<Output = T>,
 ) -> Result<T, ControllerCallError> {
     if timeout_ms <= 0 {
         return Err(ControllerCallError::TimedOut);
     }
-    let wait = Duration::from_millis(timeout_ms.max(patience_ms) as u64);
+    let wait = Duration::from_millis(timeout_ms.max(min_wait_ms) as u64);
     clock.timeout_at(clock.deadline_in(wait), change).await.ok_or(ControllerCallError::TimedOut)
 }
 

@@ -1,4 +1,4 @@
-//! Small conversions between the wire's strings and ids and the rooms' own.
+//! Conversions between wire types and the types of the lower modules.
 
 use std::sync::Arc;
 
@@ -24,7 +24,8 @@ pub fn optional_arc_str(text: Option<&StrBytes>) -> Option<Arc<str>> {
     text.map(|text| Arc::from(&**text))
 }
 
-/// A message that quotes a long name is cut, since no client could read the answer otherwise.
+/// Truncates `text` to the protocol's string limit. Otherwise a message that quotes a long name
+/// would make the response unreadable.
 pub fn wire_str(text: &str) -> StrBytes {
     StrBytes::from_string(truncate_to_wire_limit(text).to_owned())
 }
@@ -33,8 +34,8 @@ pub fn optional_wire_str(text: Option<&Arc<str>>) -> Option<StrBytes> {
     text.map(|text| self::wire_str(text))
 }
 
-/// The leader epoch that a client believes in. Only -1 means none; a lower one is merely old.
-/// Fetch differs: it takes every negative epoch for none.
+/// The leader epoch that a client sent. Only -1 means unknown; a lower value is just stale. Fetch
+/// differs: it treats every negative epoch as unknown.
 pub fn current_epoch(sent: i32) -> Option<LeaderEpoch> {
     Some(LeaderEpoch(sent)).filter(|epoch| *epoch != LeaderEpoch::NONE)
 }
@@ -64,8 +65,13 @@ mod tests {
 
     #[test]
     fn a_long_string_is_truncated_at_a_character_boundary() {
-        for (letter, count, kept) in [("x", 0, 0), ("x", 32_768, 32_767), ("é", 20_000, 16_383)] {
-            assert!(*wire_str(&letter.repeat(count)) == letter.repeat(kept), "{count} of {letter}");
+        for (letter, count, expected_count) in
+            [("x", 0, 0), ("x", 32_768, 32_767), ("é", 20_000, 16_383)]
+        {
+            assert!(
+                *wire_str(&letter.repeat(count)) == letter.repeat(expected_count),
+                "{count} of {letter}"
+            );
         }
     }
 }

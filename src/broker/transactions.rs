@@ -1,6 +1,10 @@
-//! The gate of transactional writes (KIP-890): before a batch begins a transaction in a partition,
-//! the transaction coordinator is asked whether the partition is part of it; with clients that
-//! leave that to the broker it is added.
+//! Enrolls partitions in a transaction before a transactional Produce or TxnOffsetCommit writes to
+//! them (KIP-890).
+//!
+//! A partition in which the producer's transaction is already open needs no check. For any other,
+//! the log issues a verification guard, and the coordinator verifies that the partition is part of
+//! the transaction, or adds it for clients that leave that to the broker. The append then presents
+//! the guard, which any marker written in between invalidates.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,17 +17,16 @@ use crate::coordinator::txn::{
 };
 use crate::replica::{Partition, VerificationParams};
 
-/// How a client's partitions come into its transaction.
+/// How partitions become part of a client's transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PartitionEnrollment {
-    /// It has added them before.
+    /// The client adds them with AddPartitionsToTxn, and the broker only verifies that it did.
     Explicit { supports_abortable: bool },
-    /// They are added when it first writes to them (transaction version 2).
+    /// The broker adds them on the first write (transaction version 2).
     Implicit,
 }
 
 impl PartitionEnrollment {
-    /// Of a Produce request.
     pub fn for_produce(version: i16) -> Self {
         if version >= 12 {
             Self::Implicit
@@ -32,7 +35,6 @@ impl PartitionEnrollment {
         }
     }
 
-    /// Of a TxnOffsetCommit request.
     pub fn for_offset_commit(version: i16) -> Self {
         if version >= 5 {
             Self::Implicit
@@ -42,7 +44,7 @@ impl PartitionEnrollment {
     }
 }
 
-/// Who writes in which transaction.
+/// A producer that is about to write in a transaction.
 #[derive(Debug, Clone)]
 pub struct TransactionalWriter {
     pub transactional_id: TransactionalId,
@@ -50,18 +52,18 @@ pub struct TransactionalWriter {
     pub enrollment: PartitionEnrollment,
 }
 
-/// Where something is about to be written.
+/// A partition that is about to be written to.
 pub struct EnrollmentTarget {
     pub partition: Arc<Partition>,
     pub base_sequence: i32,
 }
 
-/// What each target is written with, or why it may not be.
+/// For each target, the guard to append with, or the reason why the write is rejected.
 pub type EnrollmentResults = Vec<Result<VerificationGuard, TxnCoordinatorError>>;
 
-/// Asks the coordinator for all targets at once, again for a while where the transaction before is
-/// not complete yet; clients that add partitions themselves have waited for that. A partition whose
-/// transaction is open needs nobody's word.
+/// Enrolls all targets with one coordinator call. With implicit enrollment it retries for a limited
+/// time while the previous transaction is still completing; other clients have already waited for
+/// that in AddPartitionsToTxn.
 pub async fn enroll_partitions(
     broker: &Broker,
     writer: &TransactionalWriter,
@@ -73,15 +75,15 @@ pub async fn enroll_partitions(
         return targets.iter().map(|_| Ok(VerificationGuard::NotRequired)).collect();
     }
     let millis = |ms: i32| Duration::from_millis(ms.max(0) as u64);
-    let most_ms = config.add_retry_backoff_max_ms.min(broker.request_timeout_ms());
-    let deadline = broker.env.clock.deadline_in(millis(most_ms));
+    let retry_timeout_ms = config.add_retry_backoff_max_ms.min(broker.request_timeout_ms());
+    let deadline = broker.env.clock.deadline_in(millis(retry_timeout_ms));
     loop {
-        let admitted = try_enroll_partitions(broker, writer, targets).await;
+        let results = try_enroll_partitions(broker, writer, targets).await;
         let concurrent = Err(TxnError::ConcurrentTransactions.into());
-        let is_later =
-            writer.enrollment == PartitionEnrollment::Implicit && admitted.contains(&concurrent);
-        if !is_later || broker.env.clock.now() >= deadline {
-            return admitted;
+        let should_retry =
+            writer.enrollment == PartitionEnrollment::Implicit && results.contains(&concurrent);
+        if !should_retry || broker.env.clock.now() >= deadline {
+            return results;
         }
         broker.env.clock.sleep(millis(config.add_retry_backoff_ms)).await;
     }
@@ -92,32 +94,33 @@ async fn try_enroll_partitions(
     writer: &TransactionalWriter,
     targets: &[EnrollmentTarget],
 ) -> EnrollmentResults {
-    let mut admitted: EnrollmentResults =
+    let mut results: EnrollmentResults =
         targets.iter().map(|target| Ok(begin_verification(broker, writer, target))).collect();
-    let is_asked = |proof: &Result<VerificationGuard, _>| {
-        matches!(proof, Ok(VerificationGuard::Required(Some(_))))
+    let needs_coordinator = |guard: &Result<VerificationGuard, _>| {
+        matches!(guard, Ok(VerificationGuard::Required(Some(_))))
     };
-    let asked: Vec<usize> = (0..targets.len()).filter(|at| is_asked(&admitted[*at])).collect();
-    if asked.is_empty() {
-        return admitted;
+    let unverified: Vec<usize> =
+        (0..targets.len()).filter(|index| needs_coordinator(&results[*index])).collect();
+    if unverified.is_empty() {
+        return results;
     }
-    let names = asked.iter().map(|at| targets[*at].partition.name()).collect();
-    let answers = match writer.enrollment {
+    let names = unverified.iter().map(|index| targets[*index].partition.name()).collect();
+    let responses = match writer.enrollment {
         PartitionEnrollment::Implicit => add_partitions(broker, writer, names).await,
-        PartitionEnrollment::Explicit { supports_abortable: knows_abortable } => {
-            verify_partitions(broker, writer, names, knows_abortable).await
+        PartitionEnrollment::Explicit { supports_abortable } => {
+            verify_partitions(broker, writer, names, supports_abortable).await
         }
     };
-    for (at, answer) in asked.into_iter().zip(answers) {
-        if let Err(refusal) = answer {
-            admitted[at] = Err(refusal);
+    for (index, response) in unverified.into_iter().zip(responses) {
+        if let Err(error) = response {
+            results[index] = Err(error);
         }
     }
-    admitted
+    results
 }
 
-/// Where the partition is not led here the append will say so; should that change until then, it
-/// needs an open transaction.
+/// If this broker does not lead the partition, the append reports that. Should it become the leader
+/// before then, the append requires an open transaction.
 fn begin_verification(
     broker: &Broker,
     writer: &TransactionalWriter,
@@ -129,8 +132,8 @@ fn begin_verification(
         base_sequence: target.base_sequence,
         bumps_epoch: writer.enrollment == PartitionEnrollment::Implicit,
     };
-    let begun = broker.replicas.begin_verification(&target.partition, batch);
-    begun.unwrap_or(VerificationGuard::Required(None))
+    let guard = broker.replicas.begin_verification(&target.partition, batch);
+    guard.unwrap_or(VerificationGuard::Required(None))
 }
 
 async fn add_partitions(
@@ -152,23 +155,25 @@ async fn verify_partitions(
     broker: &Broker,
     writer: &TransactionalWriter,
     partitions: Vec<TopicPartition>,
-    knows_abortable: bool,
+    supports_abortable: bool,
 ) -> Vec<Result<(), TxnCoordinatorError>> {
     let count = partitions.len();
-    let ask = VerifyPartitionsParams {
+    let params = VerifyPartitionsParams {
         transactional_id: writer.transactional_id.clone(),
         producer: writer.producer,
         partitions,
     };
-    let missing = match knows_abortable {
+    let not_enrolled = match supports_abortable {
         true => TxnError::TransactionAbortable,
         false => TxnError::InvalidTxnState,
     };
-    match broker.txns.verify_partitions(ask).await {
+    match broker.txns.verify_partitions(params).await {
         Ok(verified) => {
-            let verdict = |(_, is_in): (_, bool)| if is_in { Ok(()) } else { Err(missing.into()) };
-            verified.into_iter().map(verdict).collect()
+            let to_result = |(_, is_enrolled): (_, bool)| {
+                if is_enrolled { Ok(()) } else { Err(not_enrolled.into()) }
+            };
+            verified.into_iter().map(to_result).collect()
         }
-        Err(refusal) => vec![Err(refusal); count],
+        Err(error) => vec![Err(error); count],
     }
 }

@@ -1,5 +1,6 @@
-//! Where the ends of transactions are written: partitions of groups' offsets by their coordinator,
-//! all others by the replicas of this broker.
+//! Writes transaction markers. The group coordinator writes those for `__consumer_offsets`, because
+//! a marker there also commits or discards the transaction's offsets. All others go to the replicas
+//! directly.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use crate::metadata::{GROUP_TOPIC, Publisher};
 use crate::protocol::error::ErrorCode;
 use crate::replica::{Replicas, RetriableReplicaError};
 
-/// The rooms that keep partitions.
+/// Writes markers to the partitions on this broker.
 #[derive(Clone)]
 pub struct LocalMarkerWriter {
     pub env: Env,
@@ -29,33 +30,37 @@ pub struct LocalMarkerWriter {
 }
 
 impl LocalMarkerWriter {
-    /// What became of each end in its partition, in order.
-    pub async fn write(&self, ends: Vec<(TopicPartition, TxnEnd)>) -> Vec<ErrorCode> {
+    /// Writes one marker per partition and returns the error codes in the same order.
+    pub async fn write(&self, partition_markers: Vec<(TopicPartition, TxnEnd)>) -> Vec<ErrorCode> {
         let timeout_ms = self.config.load().network.request_timeout_ms;
         let timeout = Duration::from_millis(timeout_ms.max(0) as u64);
-        let mut codes = vec![ErrorCode::None; ends.len()];
-        let (mut of_groups, mut of_others) = (Vec::new(), Vec::new());
-        for (at, (partition, end)) in ends.into_iter().enumerate() {
-            if end.producer_id.0 < 0 || end.producer_epoch.0 < 0 {
-                // Kafka has no better word for it either.
-                codes[at] = ErrorCode::UnknownServerError;
+        let mut codes = vec![ErrorCode::None; partition_markers.len()];
+        let (mut offset_writes, mut replica_writes) = (Vec::new(), Vec::new());
+        for (index, (partition, marker)) in partition_markers.into_iter().enumerate() {
+            if marker.producer_id.0 < 0 || marker.producer_epoch.0 < 0 {
+                // Kafka has no more specific code for this either.
+                codes[index] = ErrorCode::UnknownServerError;
                 continue;
             }
-            let found = self.replicas.partition(&partition.topic, partition.partition);
-            if *partition.topic == *GROUP_TOPIC && found.is_some() {
-                of_groups.push((at, self.write_offsets_marker(partition.partition, end, timeout)));
+            let replica = self.replicas.partition(&partition.topic, partition.partition);
+            if *partition.topic == *GROUP_TOPIC && replica.is_some() {
+                offset_writes
+                    .push((index, self.write_offsets_marker(partition.partition, marker, timeout)));
             } else {
-                of_others
-                    .push((at, (found.ok_or(RetriableReplicaError::UnknownPartition.into()), end)));
+                replica_writes.push((
+                    index,
+                    (replica.ok_or(RetriableReplicaError::UnknownPartition.into()), marker),
+                ));
             }
         }
-        let (places, of_others): (Vec<usize>, Vec<_>) = of_others.into_iter().unzip();
-        let outcomes = self.replicas.write_markers(of_others, timeout).await;
-        for (at, outcome) in places.into_iter().zip(outcomes) {
-            codes[at] = outcome.result.as_ref().err().map_or(ErrorCode::None, border::replica_code);
+        let (indexes, replica_writes): (Vec<usize>, Vec<_>) = replica_writes.into_iter().unzip();
+        let outcomes = self.replicas.write_markers(replica_writes, timeout).await;
+        for (index, outcome) in indexes.into_iter().zip(outcomes) {
+            codes[index] =
+                outcome.result.as_ref().err().map_or(ErrorCode::None, border::replica_code);
         }
-        for (at, ended) in of_groups {
-            codes[at] = ended.await;
+        for (index, write) in offset_writes {
+            codes[index] = write.await;
         }
         codes
     }
@@ -63,16 +68,17 @@ impl LocalMarkerWriter {
     fn write_offsets_marker(
         &self,
         partition: i32,
-        end: TxnEnd,
+        marker: TxnEnd,
         timeout: Duration,
     ) -> impl Future<Output = ErrorCode> + Send + use<> {
-        let (clock, ended) = (self.env.clock.clone(), self.groups.end_transaction(partition, end));
+        let (clock, write) =
+            (self.env.clock.clone(), self.groups.end_transaction(partition, marker));
         let deadline = clock.deadline_in(timeout);
         async move {
-            match clock.timeout_at(deadline, ended).await {
+            match clock.timeout_at(deadline, write).await {
                 None => ErrorCode::RequestTimedOut,
                 Some(Ok(())) => ErrorCode::None,
-                // Whoever owes markers looks for leaders, not for coordinators of groups.
+                // The sender of a marker addresses partition leaders, not group coordinators.
                 Some(Err(GroupError::Retriable(
                     GroupNotNow::NotCoordinator | GroupNotNow::NotAvailable | GroupNotNow::Loading,
                 ))) => ErrorCode::NotLeaderOrFollower,
@@ -81,8 +87,8 @@ impl LocalMarkerWriter {
         }
     }
 
-    /// Whether the end is written, or will never have to be: the partition is gone, or its
-    /// producer has gone on.
+    /// Whether the marker was written or is no longer needed, because the partition was deleted or
+    /// the producer has a newer epoch.
     fn is_done(&self, partition: &TopicPartition, code: ErrorCode) -> bool {
         match code {
             ErrorCode::None | ErrorCode::InvalidProducerEpoch => true,
@@ -103,17 +109,18 @@ impl MarkerWriter for LocalMarkerWriter {
     ) -> Pin<Box<dyn Future<Output = PartitionsToRetry> + Send>> {
         let this = self.clone();
         Box::pin(async move {
-            let ends = markers.iter().flat_map(|one| {
-                let end = to_marker(one);
-                one.partitions.iter().map(move |partition| (partition.clone(), end))
+            let partition_markers = markers.iter().flat_map(|txn| {
+                let marker = to_marker(txn);
+                txn.partitions.iter().map(move |partition| (partition.clone(), marker))
             });
-            let mut codes = Self::write(&this, ends.collect()).await.into_iter();
-            let left = markers.iter().map(|one| {
-                let left = one.partitions.iter().zip(&mut codes);
-                let left = left.filter(|(partition, code)| !this.is_done(partition, *code));
-                left.map(|(partition, _)| partition.clone()).collect::<OrdSet<_>>()
+            let mut codes = Self::write(&this, partition_markers.collect()).await.into_iter();
+            let remaining = markers.iter().map(|txn| {
+                let remaining = txn.partitions.iter().zip(&mut codes);
+                let remaining =
+                    remaining.filter(|(partition, code)| !this.is_done(partition, *code));
+                remaining.map(|(partition, _)| partition.clone()).collect::<OrdSet<_>>()
             });
-            left.collect()
+            remaining.collect()
         })
     }
 }

@@ -1,20 +1,21 @@
-//! From a frame to an admitted request: header, version, guard. Nothing is decoded here.
+//! Validates a request frame: parses the header, checks the version and runs the guard, which walks
+//! the body by its schema without allocating. The body is not decoded here.
 
 use bytes::Bytes;
 
 use crate::protocol::guard;
 use crate::protocol::header::RequestHeader;
 
-/// A request whose every length and count was checked against its bytes.
+/// A request in which every length and count has been checked against the frame's size.
 pub struct ValidatedRequest {
     pub header: RequestHeader,
     pub body: Bytes,
     pub is_version_supported: bool,
-    /// What decoding it takes at most.
+    /// An upper bound on the memory that decoding the body allocates.
     pub decoded_bytes: usize,
 }
 
-/// Why the connection is closed.
+/// A frame failed validation, so its connection is closed.
 #[derive(Debug, PartialEq, Eq)]
 pub struct InvalidFrameError {
     pub api_key: Option<i16>,
@@ -22,26 +23,28 @@ pub struct InvalidFrameError {
     pub reason: String,
 }
 
-/// Checks one frame (without its size field).
+/// Validates one frame, given without its size field.
 ///
 /// # Errors
-/// [`Refused`]: the bytes are no request, of no served key or version, or would not decode within
-/// their budget. ApiVersions of any version passes (KIP-511).
+/// The frame is malformed, has an unsupported key or version, or would exceed its memory budget
+/// when decoded. ApiVersions is accepted in any version (KIP-511).
 pub fn validate_frame(
     mut frame: Bytes,
     decoded_bytes_max: usize,
 ) -> Result<ValidatedRequest, InvalidFrameError> {
-    let number = |at: usize| Some(i16::from_be_bytes([*frame.get(at)?, *frame.get(at + 1)?]));
-    let (api_key, version) = (number(0), number(2));
-    let refuse = |reason: String| InvalidFrameError { api_key, version, reason };
-    let header = RequestHeader::parse(&mut frame).map_err(|error| refuse(error.to_string()))?;
-    let version_known = header.key.row().is_some_and(|row| row.supports_version(header.version));
-    let decoded_bytes = if version_known {
+    let read_i16 =
+        |offset: usize| Some(i16::from_be_bytes([*frame.get(offset)?, *frame.get(offset + 1)?]));
+    let (api_key, version) = (read_i16(0), read_i16(2));
+    let invalid = |reason: String| InvalidFrameError { api_key, version, reason };
+    let header = RequestHeader::parse(&mut frame).map_err(|error| invalid(error.to_string()))?;
+    let is_version_supported =
+        header.key.row().is_some_and(|row| row.supports_version(header.version));
+    let decoded_bytes = if is_version_supported {
         let charge_max = guard::charge_max(frame.len()).min(decoded_bytes_max);
         guard::check(header.key, header.version, &frame, charge_max)
-            .map_err(|error| refuse(error.to_string()))?
+            .map_err(|error| invalid(error.to_string()))?
     } else {
         0
     };
-    Ok(ValidatedRequest { header, body: frame, is_version_supported: version_known, decoded_bytes })
+    Ok(ValidatedRequest { header, body: frame, is_version_supported, decoded_bytes })
 }

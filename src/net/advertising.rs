@@ -1,4 +1,4 @@
-//! The address under which one client can reach this node again, where none is advertised.
+//! Chooses the host to advertise to each client when the configuration names none.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -8,15 +8,15 @@ use crate::env::{Files, container};
 /// Docker Desktop forwards the host's connections from the gateway of its virtual machine.
 const DOCKER_DESKTOP_HOST: Ipv4Addr = Ipv4Addr::new(192, 168, 65, 1);
 
-/// The host that answers on a listener name as this node's.
+/// The host that responses on a listener give for this node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum AdvertisedHost {
-    /// The one in the node's registration.
+    /// The host in the node's registration.
     #[default]
     Registered,
-    /// It is chosen as each connection is accepted.
+    /// The host is chosen whenever a connection is accepted.
     PerClient,
-    /// The choice for this connection.
+    /// The host that was chosen for this connection.
     Chosen(Arc<str>),
 }
 

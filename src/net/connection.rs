@@ -1,5 +1,5 @@
-//! One connection: starts requests in order, writes answers in order. What was received whole is
-//! worked off, whatever becomes of the peer.
+//! One client connection. Requests start in order and responses are written in order. Every
+//! completely received request is processed, even if the peer has disconnected since.
 
 mod waiting;
 
@@ -29,39 +29,40 @@ use crate::security::Session;
 use crate::telemetry::{Event as _, Metrics};
 use waiting::{BoxedTimer, ConnectionEvent, FrameReservation, timer_at};
 
-/// Frames and bytes taken in one turn, before other tasks get theirs.
+/// A connection yields to other tasks after this many frames or bytes.
 const FRAMES_PER_TURN: usize = 64;
 const BYTES_PER_TURN: usize = 1 << 20;
-/// And how long, when each of them is much work.
+/// It also yields after this much time, which matters when requests are expensive.
 const TIME_PER_TURN: Duration = Duration::from_millis(1);
-/// Produces of one connection that may await their acknowledgement together.
+/// The number of Produce requests per connection that may await their acknowledgement.
 const PENDING_ACKS_MAX: usize = 64;
-/// Unwritten answers above which nothing new is started.
+/// No new request starts while more response bytes than this are unsent.
 const UNSENT_BYTES_MAX: usize = 1 << 20;
 
-/// The answer to a Produce that is not acknowledged yet, or that one before it is not.
+/// The reply to a Produce that awaits its own acknowledgement or that of an earlier one.
 struct PendingReply {
     reply: Pin<Box<dyn Future<Output = Reply> + Send>>,
-    /// For the frame, which the answer is made from; a slow disk has many of them wait.
+    /// The response is built from the request frame, so the frame stays charged. With a slow disk
+    /// many of them are pending.
     _frame_charge: Option<MemoryCharge>,
 }
 
-/// What the connections of a node share.
+/// The settings and resources that connections share.
 pub struct NetworkContext {
     pub env: Env,
     pub limits: ConnectionSettings,
-    /// Frames that arrive or are served (`queued.max.request.bytes`).
+    /// Memory of the frames being received or served (`queued.max.request.bytes`).
     pub frame_memory: MemoryPool,
-    /// What decoded requests may take together while they are worked on.
+    /// Memory of the decoded requests being processed.
     pub decoded_memory: MemoryPool,
-    /// Answers that peers have not taken yet; when it is full, who has not taken one gets no other.
+    /// Memory of unsent responses. While it is full, a connection with a charged response starts no
+    /// new request.
     pub response_memory: MemoryPool,
     pub metrics: Arc<Metrics>,
     pub warn_limits: WarningRateLimits,
     pub shutdown: ShutdownSignal,
 }
 
-/// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
 enum DisconnectReason {
     #[error("closed by the peer")]
@@ -76,11 +77,11 @@ enum DisconnectReason {
     Io(#[from] io::Error),
 }
 
-/// What may still come in.
+/// Whether more requests can arrive.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum InputState {
     Open,
-    /// What has arrived already: the broker stops, or the peer takes no answers any more.
+    /// Only bytes that have already arrived are read, because of a shutdown or a failed write.
     Draining,
     Closed,
 }
@@ -95,19 +96,19 @@ pub struct Connection<S> {
     inbound: FrameBuffer,
     input: InputState,
     outbound: ResponseQueue,
-    /// Pays for what is in `outbound`, above a small amount.
+    /// The charge for the bytes in `outbound`, once they exceed [`SMALL_BYTES`].
     unsent_charge: Option<MemoryCharge>,
-    /// One answer was given up, so none may leave after it.
+    /// Set once a response was dropped: sending later ones would break the response order.
     discards_responses: bool,
     pending_acks: VecDeque<PendingReply>,
-    /// The large frame at the front, until its turn comes.
+    /// The memory reserved for the large frame at the front of `inbound`, until its request starts.
     reservation: Option<FrameReservation>,
     last_active: Instant,
     throttled_until: Option<Instant>,
     timer: BoxedTimer,
     shutdown_signal: BoxedTimer,
     is_shutting_down: bool,
-    /// Why it ends, once what was received is worked off.
+    /// The reason to report once all received requests are processed.
     disconnect_reason: DisconnectReason,
 }
 
@@ -117,10 +118,10 @@ impl<S: Service> Connection<S> {
         peer: SocketAddr,
         listener: Arc<ListenerInfo>,
         service: Arc<S>,
-        shared: Arc<NetworkContext>,
+        context: Arc<NetworkContext>,
     ) -> Self {
-        let now = shared.env.clock.now();
-        let stop = shared.shutdown.clone();
+        let now = context.env.clock.now();
+        let shutdown = context.shutdown.clone();
         Self {
             stream,
             peer,
@@ -136,30 +137,30 @@ impl<S: Service> Connection<S> {
             reservation: None,
             last_active: now,
             throttled_until: None,
-            timer: timer_at(&shared, now + shared.limits.idle_timeout),
-            shutdown_signal: Box::pin(async move { stop.triggered().await }),
+            timer: timer_at(&context, now + context.limits.idle_timeout),
+            shutdown_signal: Box::pin(async move { shutdown.triggered().await }),
             is_shutting_down: false,
             disconnect_reason: DisconnectReason::PeerClosed,
-            context: shared,
+            context,
         }
     }
 
-    /// Serves until either side ends it.
+    /// Serves requests until either side closes the connection.
     pub async fn run(mut self) {
-        let Err(mut end) = self.serve().await;
-        if matches!(end, DisconnectReason::Closed(_)) {
-            // What was answered before still goes out.
-            let last = async {
+        let Err(mut reason) = self.serve().await;
+        if matches!(reason, DisconnectReason::Closed(_)) {
+            // Responses to earlier requests are still sent.
+            let finish = async {
                 self.finish_acks().await?;
                 self.flush().await
             };
-            end = last.await.err().unwrap_or(end);
+            reason = finish.await.err().unwrap_or(reason);
         }
         let closed = ConnectionClosed {
             listener: &self.listener.name,
             peer: self.peer,
-            reason: &end.to_string(),
-            was_idle: matches!(end, DisconnectReason::Idle),
+            reason: &reason.to_string(),
+            was_idle: matches!(reason, DisconnectReason::Idle),
         };
         closed.emit(&self.context.metrics);
     }
@@ -189,10 +190,11 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Starts the requests that are complete in the buffer; true when a further turn has work.
+    /// Starts the complete requests in the buffer. Returns true if it stopped at a limit and may
+    /// have more work.
     async fn run_turn(&mut self) -> Result<bool, DisconnectReason> {
-        // A turn begins right after an event, which has read the clock.
-        let (begun, mut started_bytes) = (self.last_active, 0);
+        // A turn starts right after an event, so `last_active` saves a clock read.
+        let (turn_start, mut started_bytes) = (self.last_active, 0);
         for _ in 0..FRAMES_PER_TURN {
             if self.input == InputState::Open && self.is_throttled() {
                 return Ok(false);
@@ -200,7 +202,7 @@ impl<S: Service> Connection<S> {
             if started_bytes > BYTES_PER_TURN || self.has_response_backlog() {
                 return Ok(true);
             }
-            if started_bytes > 0 && self.context.env.clock.now() - begun >= TIME_PER_TURN {
+            if started_bytes > 0 && self.context.env.clock.now() - turn_start >= TIME_PER_TURN {
                 return Ok(true);
             }
             let frame = match self.inbound.next_frame(self.context.limits.frame_bytes_max) {
@@ -216,33 +218,33 @@ impl<S: Service> Connection<S> {
                 }
             };
             started_bytes += frame.len();
-            let paid = self.reservation.take().and_then(FrameReservation::into_charge);
+            let reserved = self.reservation.take().and_then(FrameReservation::into_charge);
             let charge =
-                paid.unwrap_or_else(|| self.context.frame_memory.force_charge(frame.len()));
-            let admitted = validate_frame(frame, self.context.limits.decoded_bytes_max)
-                .map_err(|refused| self.reject_frame(&refused))?;
-            self.start_request(admitted, charge).await?;
+                reserved.unwrap_or_else(|| self.context.frame_memory.force_charge(frame.len()));
+            let request = validate_frame(frame, self.context.limits.decoded_bytes_max)
+                .map_err(|invalid| self.reject_frame(&invalid))?;
+            self.start_request(request, charge).await?;
         }
         Ok(true)
     }
 
-    /// Whether the peer has to take answers before anything new is started.
+    /// Whether the peer must read some responses before another request starts.
     fn has_response_backlog(&self) -> bool {
         self.outbound.unsent_bytes() > UNSENT_BYTES_MAX
             || self.unsent_charge.is_some() && self.context.response_memory.is_full()
     }
 
-    fn reject_frame(&self, refused: &InvalidFrameError) -> DisconnectReason {
-        let told = FrameRejected {
+    fn reject_frame(&self, invalid: &InvalidFrameError) -> DisconnectReason {
+        let event = FrameRejected {
             peer: self.peer,
-            api_key: refused.api_key,
-            version: refused.version,
-            reason: &refused.reason,
+            api_key: invalid.api_key,
+            version: invalid.version,
+            reason: &invalid.reason,
             limits: &self.context.warn_limits,
             now: self.context.env.clock.now(),
         };
-        told.emit(&self.context.metrics);
-        CloseReason::BadRequest(refused.reason.clone()).into()
+        event.emit(&self.context.metrics);
+        CloseReason::BadRequest(invalid.reason.clone()).into()
     }
 
     fn is_throttled(&mut self) -> bool {
@@ -253,21 +255,21 @@ impl<S: Service> Connection<S> {
 
     async fn start_request(
         &mut self,
-        admitted: ValidatedRequest,
+        request: ValidatedRequest,
         frame: MemoryCharge,
     ) -> Result<(), DisconnectReason> {
-        let key = admitted.header.key;
+        let key = request.header.key;
         let is_produce = key == ApiKey::Produce;
         if !self.pending_acks.is_empty()
             && (!is_produce || self.pending_acks.len() >= PENDING_ACKS_MAX)
         {
             self.finish_acks().await?;
         }
-        let decoded = self.charge_decoded(admitted.decoded_bytes).await?;
+        let decoded = self.charge_decoded(request.decoded_bytes).await?;
         let incoming = IncomingRequest {
-            header: admitted.header,
-            body: admitted.body,
-            is_version_supported: admitted.is_version_supported,
+            header: request.header,
+            body: request.body,
+            is_version_supported: request.is_version_supported,
             peer: self.peer,
             listener: self.listener.clone(),
             session: self.session.clone(),
@@ -289,15 +291,15 @@ impl<S: Service> Connection<S> {
                 Ok(())
             }
             Err(panic) => {
-                let told = HandlerPanicked { api_key: key.name(), panic: &panic };
-                told.emit(&self.context.metrics);
+                let event = HandlerPanicked { api_key: key.name(), panic: &panic };
+                event.emit(&self.context.metrics);
                 Err(CloseReason::Panicked.into())
             }
         }
     }
 
-    /// Waits for the memory that a decoded request takes. Earlier answers leave meanwhile: what they
-    /// hold, and their turn at the disk, others may be waiting for.
+    /// Waits for the memory to decode a request. Earlier requests keep making progress meanwhile,
+    /// because other connections may be waiting for their memory or their disk access.
     async fn charge_decoded(&mut self, bytes: usize) -> Result<MemoryCharge, DisconnectReason> {
         if bytes <= SMALL_BYTES {
             return Ok(self.context.decoded_memory.force_charge(bytes));
@@ -316,8 +318,8 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Runs the request to its progress; meanwhile earlier answers leave and the peer is watched.
-    /// - `charges`: for the request's memory; given back early where it waits for others.
+    /// Runs the service call while sending earlier responses and watching the socket. `charges` is
+    /// released early if the request waits for other clients. The inner error is a panic message.
     async fn call_service(
         &mut self,
         incoming: IncomingRequest,
@@ -333,7 +335,7 @@ impl<S: Service> Connection<S> {
                     return Poll::Ready(ConnectionEvent::CallFinished(progress));
                 }
                 if waits_for_others {
-                    // It may be long, and others need the memory to start.
+                    // The wait can be long, and other requests need the memory to start.
                     *charges = None;
                     if self.discards_responses || self.is_shutting_down {
                         return Poll::Ready(ConnectionEvent::CallAbandoned);
@@ -361,8 +363,9 @@ impl<S: Service> Connection<S> {
                 for piece in rest {
                     if let ResponseChunk::Bytes(bytes) = &piece {
                         in_memory += bytes.len();
-                    } else if let Some(most) = self.context.limits.sendfile_connections_max
-                        && self.context.shutdown.connection_count() > most
+                    } else if let Some(connections_max) =
+                        self.context.limits.sendfile_connections_max
+                        && self.context.shutdown.connection_count() > connections_max
                     {
                         self.outbound.disable_sendfile(&self.stream);
                     }
@@ -387,8 +390,9 @@ impl<S: Service> Connection<S> {
     }
 }
 
-/// Requests whose answer is due when other clients do something. Nobody needs it when the peer is
-/// gone or the broker stops; what they have changed by then stays. All others are run to their end.
+/// Whether a request's completion depends on other clients. Such a request is abandoned on a
+/// connection error or at shutdown, and the changes it has made remain. All other requests run to
+/// completion.
 fn waits_for_other_clients(key: ApiKey) -> bool {
     matches!(key, ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup)
 }

@@ -1,5 +1,5 @@
-//! The order of requests on one connection, with a service that answers on command. What becomes of
-//! them when one side ends it: `ends`; what connections hold: `bounds`.
+//! Tests of request ordering on one connection, and the fake service that all connection tests use.
+//! `disconnect` covers closing and shutdown, `backpressure` memory and fairness.
 
 #[path = "connection/bounds_tests.rs"]
 mod bounds;
@@ -17,20 +17,20 @@ use tokio::task::JoinHandle;
 use super::*;
 use crate::env::{Clock, Files, Net, Random, Tasks};
 
-/// What became of a request, in the order it happened.
+/// Records which requests were started and dropped, in order.
 type EventLog = Arc<Mutex<Vec<String>>>;
-/// Answers by correlation id: those not in the list are given at once.
+/// The correlation ids whose response waits for a signal. All others get theirs at once.
 type HeldRequests = Arc<Mutex<Vec<(i32, oneshot::Receiver<()>)>>>;
 
-/// The id of a request that the service panics on.
+/// The correlation id on which the service panics.
 const PANICKING_ID: i32 = -1;
-/// Of one that is a turn's work.
+/// The correlation id of a request that uses up a whole turn.
 const SLOW_ID: i32 = -2;
 
 struct FakeService {
     events: EventLog,
     held: HeldRequests,
-    /// What an answer to Metadata has after its head.
+    /// The body of every Metadata response.
     metadata: Bytes,
 }
 
@@ -46,7 +46,7 @@ impl FakeService {
     }
 }
 
-/// Tells when a request is given up.
+/// Records that a request was abandoned.
 struct DropRecorder(EventLog, i32);
 
 impl Drop for DropRecorder {
@@ -73,11 +73,10 @@ impl Service for FakeService {
         }
         let held = {
             let mut held = self.held.lock().expect("held");
-            held.iter().position(|(of, _)| *of == id).map(|at| held.remove(at).1)
+            held.iter().position(|(held_id, _)| *held_id == id).map(|index| held.remove(index).1)
         };
-        let wants_no_answer =
-            incoming.header.key == ApiKey::Produce && incoming.body[2..4] == [0; 2];
-        if wants_no_answer {
+        let is_acks_zero = incoming.header.key == ApiKey::Produce && incoming.body[2..4] == [0; 2];
+        if is_acks_zero {
             return RequestProgress::Done(Reply::NoResponse);
         }
         let Some(held) = held else { return RequestProgress::Done(self.reply_to(&incoming)) };
@@ -132,12 +131,11 @@ fn connect() -> TestClient {
     connect_to(&test_context())
 }
 
-fn connect_to(shared: &Arc<NetworkContext>) -> TestClient {
-    connect_over(Stream::pair(1 << 16), shared)
+fn connect_to(context: &Arc<NetworkContext>) -> TestClient {
+    connect_over(Stream::pair(1 << 16), context)
 }
 
-/// - `streams`: the client's end, then the broker's.
-fn connect_over((ours, theirs): (Stream, Stream), shared: &Arc<NetworkContext>) -> TestClient {
+fn connect_over((ours, theirs): (Stream, Stream), context: &Arc<NetworkContext>) -> TestClient {
     let (events, held) = (EventLog::default(), HeldRequests::default());
     let info = Arc::new(ListenerInfo {
         name: "PLAINTEXT".into(),
@@ -147,15 +145,15 @@ fn connect_over((ours, theirs): (Stream, Stream), shared: &Arc<NetworkContext>) 
     let metadata = Bytes::from(vec![0; METADATA_BYTES]);
     let service = Arc::new(FakeService { events: events.clone(), held: held.clone(), metadata });
     let peer = SocketAddr::from(([127, 0, 0, 1], 1));
-    let connection = Connection::new(theirs, peer, info, service, shared.clone());
+    let connection = Connection::new(theirs, peer, info, service, context.clone());
     let connection = tokio::task::spawn_local(connection.run());
     TestClient { stream: ours, events, held, connection }
 }
 
-/// Of a cluster with some thousand topics.
+/// The size of a Metadata response in a cluster with a few thousand topics.
 const METADATA_BYTES: usize = 600 << 10;
 
-/// A whole frame.
+/// Builds a complete frame, including the size field.
 fn request_frame(key: ApiKey, id: i32, body: &[u8]) -> BytesMut {
     let version: i16 = match key {
         ApiKey::Produce => 3,
@@ -172,7 +170,7 @@ fn request_frame(key: ApiKey, id: i32, body: &[u8]) -> BytesMut {
     frame
 }
 
-/// One of each shape.
+/// Builds the smallest valid request for `key`.
 fn minimal_request(key: ApiKey, id: i32) -> BytesMut {
     let body: &[u8] = match key {
         // No transactional id, acks -1, timeout 0, no topics.
@@ -192,7 +190,7 @@ fn minimal_request(key: ApiKey, id: i32) -> BytesMut {
     request_frame(key, id, body)
 }
 
-/// A Produce with acks=0 of one topic and partition, with so many bytes of records.
+/// Builds a Produce with acks=0 for a single partition.
 fn produce_without_acks(id: i32, records_bytes: usize) -> BytesMut {
     produce(id, 0, records_bytes)
 }
@@ -212,7 +210,7 @@ fn produce(id: i32, acks: i16, records_bytes: usize) -> BytesMut {
 }
 
 impl TestClient {
-    /// Requests with these ids will wait until their sender is used.
+    /// Delays the response to request `id` until the returned sender fires.
     fn hold(&self, id: i32) -> oneshot::Sender<()> {
         let (sender, receiver) = oneshot::channel();
         self.held.lock().expect("held").push((id, receiver));
@@ -233,7 +231,7 @@ impl TestClient {
         i32::from_be_bytes([frame[4], frame[5], frame[6], frame[7]])
     }
 
-    /// What happened once everybody had a turn.
+    /// Lets all tasks run, then returns the events since the last call.
     async fn take_events(&self) -> Vec<String> {
         tokio::time::advance(Duration::from_millis(1)).await;
         for _ in 0..20 {
@@ -243,7 +241,7 @@ impl TestClient {
     }
 }
 
-/// Runs `test` on one thread in real time, which it does not look at.
+/// Runs `test` on one thread without pausing time, as real sockets require.
 fn run_in_real_time(test: impl Future<Output = ()>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     tokio::task::LocalSet::new().block_on(&runtime.expect("runtime"), test);
@@ -282,12 +280,12 @@ fn only_produce_starts_while_acknowledgements_are_pending() {
         second.send(()).expect("waiting");
         assert!(client.take_events().await.is_empty(), "the answer of 2 waits for that of 1");
         first.send(()).expect("waiting");
-        let answers = (
+        let ids = (
             client.read_response_id().await,
             client.read_response_id().await,
             client.read_response_id().await,
         );
-        assert_eq!(answers, (1, 2, 3));
+        assert_eq!(ids, (1, 2, 3));
     });
 }
 

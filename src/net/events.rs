@@ -1,4 +1,4 @@
-//! What the network side tells: counters with their log lines.
+//! Telemetry events of the network layer, each with its counters and its log line.
 
 use std::io;
 use std::net::SocketAddr;
@@ -10,10 +10,10 @@ use crate::env::Instant;
 use crate::protocol::api::ApiKey;
 use crate::telemetry::{Event, Metrics, RateLimit};
 
-/// One line per interval for what a peer can cause as often as it likes.
+/// A warning that a peer can trigger at will is logged at most once per interval.
 const WARN_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The limits on this room's warnings; one set per node.
+/// The rate limits of this module's warnings.
 pub struct WarningRateLimits {
     pub frames: RateLimit,
     pub accepts: RateLimit,
@@ -42,7 +42,7 @@ impl Event for AcceptFailed<'_> {
     }
 }
 
-/// Over `max.connections.per.ip`; closed at once, as Kafka does. So is one over the memory ceiling.
+/// A connection exceeded `max.connections.per.ip` or the memory ceiling and was closed at once.
 pub struct ConnectionRejected<'a> {
     pub limit: &'a str,
     pub listener: &'a str,
@@ -69,7 +69,7 @@ impl Event for ConnectionAccepted<'_> {
     fn emit(self, metrics: &Metrics) {
         metrics.connections.with_label_values(&[self.listener]).inc();
         metrics.connections_accepted.with_label_values(&[self.listener]).inc();
-        // A series has to be there at zero for its first step to show in a rate.
+        // Create the series at zero, or its first increment would not show in a rate.
         metrics.connections_closed.with_label_values(&[self.listener]);
         debug!(self.listener, peer = %self.peer, "connection accepted");
     }
@@ -93,7 +93,7 @@ impl Event for ConnectionClosed<'_> {
     }
 }
 
-/// A frame that is no request, or one that no budget would hold; its connection is closed.
+/// A frame was malformed or over its budget, and its connection is closed.
 pub struct FrameRejected<'a> {
     pub peer: SocketAddr,
     pub api_key: Option<i16>,
@@ -120,7 +120,7 @@ impl Event for FrameRejected<'_> {
     }
 }
 
-/// Our own mistake: the request's connection is closed, the node goes on.
+/// A handler panicked, which is a bug. Its connection is closed and the node keeps running.
 pub struct HandlerPanicked<'a> {
     pub api_key: &'a str,
     pub panic: &'a str,

@@ -1,5 +1,6 @@
-//! Framing: a buffer that grows with what has arrived, never with what a length field claims. A claim
-//! is believed only as far as the connection has sent such a frame before.
+//! Splits received bytes into frames. The buffer grows with the bytes that have arrived, not with
+//! the size that a frame claims. A claim of up to 2 MB is allocated at once only if the connection
+//! has already sent a frame of half that size.
 
 use std::future::Future;
 use std::io;
@@ -11,14 +12,13 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use super::memory::SMALL_BYTES;
 use crate::env::heap;
 
-/// Space asked for a first read, and for each step of a growing frame. A connection whose reads
-/// fill it gets twice as much the next time, so that few calls fetch what a busy client sends;
-/// at most as much as malloc still takes from its heap instead of mapping it anew each time.
+/// The initial read size. It doubles while reads fill it, so that a busy client needs few system
+/// calls. The maximum stays below the size at which malloc switches from its heap to `mmap`.
 const STEP_BYTES: usize = 16 << 10;
 const STEP_BYTES_MAX: usize = 120 << 10;
-/// So much more is not there for sure.
+/// Before growing by this much, the buffer checks that the memory is available.
 const CHECKED_ALLOCATION_BYTES: usize = 1 << 20;
-/// The largest frame that gets its memory at once; producers send 1 MB unless told otherwise.
+/// The largest frame that is allocated in one piece. Producers send up to 1 MB by default.
 const TRUSTED_BYTES_MAX: usize = 2 << 20;
 const SIZE_FIELD_BYTES: usize = 4;
 
@@ -33,13 +33,14 @@ pub enum FrameSizeError {
     TooLarge { size: i32, max: i32 },
 }
 
-/// Received bytes of one connection.
+/// The receive buffer of one connection.
 #[derive(Debug)]
 pub struct FrameBuffer {
     bytes: BytesMut,
     step_bytes: usize,
     small_bytes: usize,
-    /// Twice the largest frame so far. Growing a buffer step by step copies it and faults its pages in.
+    /// Frames up to this size, twice the largest so far, are allocated in one piece. Growing a
+    /// buffer in steps would copy it and fault its pages in.
     trusted_bytes: usize,
 }
 
@@ -55,13 +56,13 @@ impl Default for FrameBuffer {
 }
 
 impl FrameBuffer {
-    /// What may be held without an account. A larger buffer is given back once it is empty.
+    /// The bytes that may be buffered without a reservation. A larger buffer is freed once empty.
     pub fn small_bytes(&self) -> usize {
         self.small_bytes
     }
 
-    /// In a crowd a connection reads little at a time. Every larger frame has been paid for, so it
-    /// gets a buffer of its size at once.
+    /// While the node has many connections, each reads little at a time. Memory for every larger
+    /// frame is then reserved, so it is allocated in one piece.
     pub fn set_crowded(&mut self, is_crowded: bool) {
         self.small_bytes = if is_crowded { STEP_BYTES } else { SMALL_BYTES };
         if is_crowded {
@@ -69,27 +70,27 @@ impl FrameBuffer {
         }
     }
 
-    /// Reads once; `Ready(0)` when the peer has closed its side.
+    /// Reads once. Returns `Ready(Ok(0))` when the peer has closed its side.
     ///
     /// # Errors
-    /// What the system says.
+    /// The read failed, or there is no memory for the buffer.
     pub fn poll_read(
         &mut self,
         stream: &mut (impl AsyncRead + Unpin),
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
-        // A buffer that has doubled has room for much of the next frame, which is not paid for.
-        let most = self.front_frame_bytes().saturating_sub(self.len()) + 2 * self.small_bytes;
+        // Limit the read: a doubled buffer could take much of the next, unreserved frame.
+        let bytes_max = self.front_frame_bytes().saturating_sub(self.len()) + 2 * self.small_bytes;
         let space = self.reserve_space()?;
-        let free = most.min(space.capacity() - space.len());
-        let mut space = space.limit(most);
+        let free = bytes_max.min(space.capacity() - space.len());
+        let mut space = space.limit(bytes_max);
         let read = std::pin::pin!(stream.read_buf(&mut space));
         let read = ready!(read.poll(cx))?;
         self.adjust_step(free, read);
         Poll::Ready(Ok(read))
     }
 
-    /// The next step, after `read` bytes of `free` space were filled.
+    /// Adapts the read size after a read filled `read` of `free` bytes.
     fn adjust_step(&mut self, free: usize, read: usize) {
         if read == free {
             self.step_bytes = (2 * self.step_bytes).min(STEP_BYTES_MAX);
@@ -98,44 +99,44 @@ impl FrameBuffer {
         }
     }
 
-    /// The size that the frame at the front claims, once its size field is there.
+    /// The size that the first frame claims, once its size field has arrived.
     pub fn claimed_bytes(&self) -> Option<i32> {
         let size = self.bytes.get(..SIZE_FIELD_BYTES)?;
         Some(i32::from_be_bytes([size[0], size[1], size[2], size[3]]))
     }
 
-    /// Whether the frame at the front has arrived, or can be refused without waiting for it.
+    /// Whether the first frame is complete, or can be rejected without waiting for the rest.
     pub fn has_frame(&self, max_bytes: i32) -> bool {
         self.front_frame_bytes() <= self.len()
             || self.claimed_bytes().is_some_and(|size| size > max_bytes)
     }
 
-    /// Of the frame at the front with its size field, as far as that is known.
+    /// The size of the first frame including its size field, as far as it is known.
     fn front_frame_bytes(&self) -> usize {
         SIZE_FIELD_BYTES + self.claimed_bytes().map_or(0, |size| size.max(0) as usize)
     }
 
-    /// Where the next read goes: at least a quarter of a step free, at most a step more than is
-    /// there, or twice of that; a large frame gets no more than it needs to be whole.
+    /// Makes space for the next read: at least a quarter of a step. The buffer grows by one step or
+    /// doubles, and a large frame gets no more than it needs.
     ///
     /// # Errors
-    /// The system has no memory for it: this connection has to go, not the node.
+    /// The system is out of memory. That closes this connection instead of aborting the node.
     fn reserve_space(&mut self) -> io::Result<&mut BytesMut> {
-        let (held, whole) = (self.bytes.len(), self.front_frame_bytes());
-        let missing = whole.saturating_sub(held);
-        if missing > 0 && whole > self.small_bytes && whole <= self.trusted_bytes {
-            if self.bytes.capacity() < whole {
-                // With the size of the next frame and no more of it, so that it is not copied either.
-                let mut fitting = BytesMut::with_capacity(whole + SIZE_FIELD_BYTES);
-                fitting.extend_from_slice(&self.bytes);
-                self.bytes = fitting;
+        let (buffered, frame_bytes) = (self.bytes.len(), self.front_frame_bytes());
+        let missing = frame_bytes.saturating_sub(buffered);
+        if missing > 0 && frame_bytes > self.small_bytes && frame_bytes <= self.trusted_bytes {
+            if self.bytes.capacity() < frame_bytes {
+                // Fit only the next frame's size field, so that its body is not copied either.
+                let mut resized = BytesMut::with_capacity(frame_bytes + SIZE_FIELD_BYTES);
+                resized.extend_from_slice(&self.bytes);
+                self.bytes = resized;
             }
-        } else if self.bytes.capacity() - held < self.step_bytes / 4 {
-            let more = held.min(missing).max(self.step_bytes);
-            if more >= CHECKED_ALLOCATION_BYTES && !heap::can_allocate(held + more) {
+        } else if self.bytes.capacity() - buffered < self.step_bytes / 4 {
+            let growth = buffered.min(missing).max(self.step_bytes);
+            if growth >= CHECKED_ALLOCATION_BYTES && !heap::can_allocate(buffered + growth) {
                 return Err(io::ErrorKind::OutOfMemory.into());
             }
-            self.bytes.reserve(more);
+            self.bytes.reserve(growth);
         }
         Ok(&mut self.bytes)
     }
@@ -148,7 +149,7 @@ impl FrameBuffer {
         self.bytes.is_empty()
     }
 
-    /// Gives memory back once nothing is buffered: an idle connection keeps no buffer.
+    /// Frees the buffer if it is empty, so that an idle connection holds no memory.
     pub fn release(&mut self) {
         if self.is_empty() {
             self.bytes = BytesMut::new();
@@ -167,18 +168,18 @@ impl FrameBuffer {
         if size > max_bytes {
             return Err(FrameSizeError::TooLarge { size, max: max_bytes });
         }
-        let whole = SIZE_FIELD_BYTES + size as usize;
-        if self.bytes.len() < whole {
+        let frame_bytes = SIZE_FIELD_BYTES + size as usize;
+        if self.bytes.len() < frame_bytes {
             return Ok(None);
         }
         self.bytes.advance(SIZE_FIELD_BYTES);
         let frame = self.bytes.split_to(size as usize).freeze();
-        if whole > self.small_bytes {
-            self.trusted_bytes = self.trusted_bytes.max(2 * whole).min(TRUSTED_BYTES_MAX);
-            // The next one is likely to be large too, and its first step will be copied.
+        if frame_bytes > self.small_bytes {
+            self.trusted_bytes = self.trusted_bytes.max(2 * frame_bytes).min(TRUSTED_BYTES_MAX);
+            // The next frame is probably large too, and its first read will be copied.
             self.step_bytes = STEP_BYTES;
             if self.bytes.len() < frame.len() {
-                // What is left would keep the memory of this frame.
+                // The remaining bytes would otherwise keep this frame's allocation alive.
                 self.bytes = BytesMut::from(&self.bytes[..]);
             }
         } else if self.bytes.is_empty() && self.bytes.capacity() > self.small_bytes {
@@ -239,7 +240,7 @@ mod tests {
     fn a_partial_frame_does_not_retain_the_previous_frames_memory() {
         let large = [&(1_i32 << 20).to_be_bytes()[..], &[7; 1 << 20]].concat();
         let mut buffer = FrameBuffer::default();
-        // Read as the last of it comes, with what follows.
+        // The read that completes the frame also brings the start of the next one.
         buffer.bytes.reserve(2 << 20);
         buffer.bytes.put_slice(&large);
         buffer.bytes.put_slice(&[0, 0, 0, 2, 8]);
@@ -256,7 +257,7 @@ mod tests {
         [&(size as u32).to_be_bytes()[..], &vec![7; size]].concat()
     }
 
-    /// Reads all of `sent`; returns the sizes of the frames that came out.
+    /// Reads all of `sent` and returns the sizes of the complete frames.
     fn receive(buffer: &mut FrameBuffer, mut sent: &[u8]) -> Vec<usize> {
         let (mut context, mut sizes) = (Context::from_waker(std::task::Waker::noop()), Vec::new());
         while !sent.is_empty() {
@@ -277,8 +278,8 @@ mod tests {
             let sent = sizes.map(frame_of).concat();
             let used =
                 allocation_counter::measure(|| assert_eq!(receive(&mut buffer, &sent), sizes));
-            let beside = used.bytes_total as usize - sent.len();
-            assert!(beside < 3 * STEP_BYTES, "{beside} bytes beside frames of {size}");
+            let overhead = used.bytes_total as usize - sent.len();
+            assert!(overhead < 3 * STEP_BYTES, "{overhead} bytes beside frames of {size}");
         }
     }
 
@@ -305,7 +306,8 @@ mod tests {
     #[test]
     fn read_ahead_beyond_the_reserved_frame_is_bounded() {
         let mut cx = Context::from_waker(std::task::Waker::noop());
-        for (is_crowded, size, most) in [(false, 600_000, 128 << 10), (true, 60_000, 16 << 10)] {
+        for (is_crowded, size, bytes_max) in [(false, 600_000, 128 << 10), (true, 60_000, 16 << 10)]
+        {
             let sent = [&i32::to_be_bytes(size)[..], &vec![0; size as usize]].concat().repeat(9);
             let (mut stream, mut buffer) = (&sent[..], FrameBuffer::default());
             for _ in 0..9 {
@@ -313,7 +315,7 @@ mod tests {
                     buffer.set_crowded(is_crowded);
                     assert!(matches!(buffer.poll_read(&mut stream, &mut cx), Poll::Ready(Ok(1..))));
                 }
-                assert!(buffer.len() <= most, "{} bytes after {size}", buffer.len());
+                assert!(buffer.len() <= bytes_max, "{} bytes after {size}", buffer.len());
             }
         }
     }

@@ -1,4 +1,4 @@
-//! How many connections, how large a frame, how long idle: Kafka's settings of the network side.
+//! Connection limits: counts, creation rates, frame size and idle time.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -11,20 +11,20 @@ use super::ListenerInfo;
 use crate::common::{Quota, TokenBucket};
 use crate::env::Clock;
 
-/// Above what the memory ceiling allows, for the health check and tools on the broker's own host.
+/// Extra connections above the memory ceiling's limit, for the health check and local tools.
 const LOCAL_RESERVE: usize = 8;
 
-/// Settings of one connection.
+/// The limits that apply within each connection.
 #[derive(Debug, Clone, Copy)]
 pub struct ConnectionSettings {
     /// `socket.request.max.bytes`, or less under a memory ceiling.
     pub frame_bytes_max: i32,
-    /// What one request may take once it is decoded.
+    /// The memory that one decoded request may take.
     pub decoded_bytes_max: usize,
-    /// With more connections than this, each holds less that no account pays for. `None` without a
+    /// Above this many connections, each buffers less without a reservation. `None` without a
     /// memory ceiling.
     pub crowded_threshold: Option<usize>,
-    /// With more connections than this, records are copied into sockets.
+    /// Above this many connections, records are copied into sockets instead of using `sendfile`.
     pub sendfile_connections_max: Option<usize>,
     /// `connections.max.idle.ms`.
     pub idle_timeout: Duration,
@@ -37,40 +37,40 @@ pub struct ConnectionLimit {
     pub rate: Quota,
 }
 
-/// All limits on connections. A change concerns new connections; those that are open stay.
+/// The limits on accepting connections. A change does not close open connections.
 #[derive(Debug, Clone)]
 pub struct ConnectionLimits {
-    /// How many the process has file descriptors for.
+    /// The number of connections that the file descriptor limit allows.
     pub descriptors: usize,
-    /// How many the memory ceiling has room for. More are closed, because the health check would
-    /// have to queue behind them if they waited.
+    /// The number of connections that the memory ceiling allows. Further ones are closed, because
+    /// the health check would queue behind them if they waited.
     pub memory: usize,
     pub broker: ConnectionLimit,
-    /// By name. A listener that is not here has the broker's limit as its own.
+    /// Limits by listener name. A listener without an entry uses the broker's limit.
     pub listeners: HashMap<Arc<str>, ConnectionLimit>,
-    /// The inter-broker listener, if there are others: clients must not be able to fill it up, so
-    /// only its own limit holds for it (KIP-402).
+    /// The inter-broker listener, if there are other listeners. Only its own limit applies to it,
+    /// so that clients cannot lock brokers out (KIP-402).
     pub protected_listener: Option<Arc<str>>,
     pub per_ip: usize,
     pub per_ip_overrides: HashMap<IpAddr, usize>,
-    /// The longest that a rate holds up one connection.
+    /// The longest that a rate limit delays one connection.
     pub delay_max: Duration,
 }
 
 /// Counts the connections of a node and keeps them within their [`ConnectionLimits`].
 pub struct ConnectionQuotas {
     state: Mutex<ConnectionQuotaState>,
-    /// A connection has ended, or the limits have changed.
+    /// Notified when a connection closes or the limits change.
     vacancy: Notify,
 }
 
 struct ConnectionQuotaState {
     limits: ConnectionLimits,
-    /// The broker and the controller, by `is_controller`: in Kafka each counts for itself.
+    /// Indexed by `is_controller`: as in Kafka, the broker and the controller count separately.
     roles: [ConnectionUsage; 2],
     by_ip: HashMap<(bool, IpAddr), usize>,
     listeners: HashMap<Arc<str>, ConnectionUsage>,
-    /// The number of connections at which the log last said that no more fit.
+    /// The number of connections when the limit was last reported as reached.
     warned_at: Option<usize>,
 }
 
@@ -80,7 +80,7 @@ struct ConnectionUsage {
     creations: TokenBucket,
 }
 
-/// A connection's share of the limits; dropping frees it.
+/// Counts a connection against the limits until it is dropped.
 pub struct ConnectionSlot {
     quotas: Arc<ConnectionQuotas>,
     listener: Arc<ListenerInfo>,
@@ -100,7 +100,7 @@ impl ConnectionQuotas {
         self.vacancy.notify_waiters();
     }
 
-    /// Whether the memory ceiling has room for another connection.
+    /// Whether the memory ceiling allows another connection.
     pub fn has_memory(&self, is_local: bool) -> bool {
         let state = self.lock_state();
         state.total_connections()
@@ -108,7 +108,7 @@ impl ConnectionQuotas {
     }
 
     /// Waits until the rates and counts allow another connection, as Kafka's acceptor does. Returns
-    /// `None` when `ip` has as many as it may have: that one is to be closed at once.
+    /// `None` if `ip` is at its limit, in which case the caller closes the connection.
     pub async fn acquire(
         self: &Arc<Self>,
         listener: &Arc<ListenerInfo>,
@@ -144,17 +144,18 @@ impl ConnectionQuotaState {
         self.roles.iter().map(|role| role.count).sum()
     }
 
-    /// What a connection of this listener is counted in, each with the limit that it has to keep.
+    /// The counters that a connection on `listener` is added to, each with its limit.
     fn usages(
         &mut self,
         listener: &ListenerInfo,
     ) -> [(&mut ConnectionUsage, Option<ConnectionLimit>); 2] {
         let (limits, name) = (&self.limits, &listener.name);
-        let own = limits.listeners.get(name).copied().unwrap_or(limits.broker);
-        let shared = (limits.protected_listener.as_ref() != Some(name)).then_some(limits.broker);
+        let listener_limit = limits.listeners.get(name).copied().unwrap_or(limits.broker);
+        let broker_limit =
+            (limits.protected_listener.as_ref() != Some(name)).then_some(limits.broker);
         [
-            (&mut self.roles[usize::from(listener.is_controller)], shared),
-            (self.listeners.entry(name.clone()).or_default(), Some(own)),
+            (&mut self.roles[usize::from(listener.is_controller)], broker_limit),
+            (self.listeners.entry(name.clone()).or_default(), Some(listener_limit)),
         ]
     }
 
@@ -165,7 +166,7 @@ impl ConnectionQuotaState {
         delays.max().unwrap_or_default().min(self.limits.delay_max)
     }
 
-    /// The setting that allows no further connection now, if there is one.
+    /// Names the setting that currently prevents another connection, if any.
     fn limit_reached(&mut self, listener: &ListenerInfo) -> Option<&'static str> {
         if self.total_connections() >= self.limits.descriptors {
             return Some("ulimit -n");
@@ -195,7 +196,8 @@ impl ConnectionQuotaState {
         }
         self.by_ip.insert((listener.is_controller, ip), count + 1);
         self.usages(listener).into_iter().for_each(|(usage, _)| usage.count += 1);
-        // At the limit each one that ends lets one in, so the warning waits until many have gone.
+        // At the limit each closed connection admits a new one, so the warning is re-armed only
+        // after the count has dropped by an eighth.
         let total = self.total_connections();
         self.warned_at.take_if(|full| total < *full - *full / 8);
         true

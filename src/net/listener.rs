@@ -1,4 +1,4 @@
-//! The accept loop of one listener, and the count of its connections.
+//! The accept loop of one listener, and the signal that shuts it and its connections down.
 
 use std::io;
 use std::net::IpAddr;
@@ -15,10 +15,10 @@ use super::{ListenerInfo, Service};
 use crate::env::{Env, Files, Listener, Stream};
 use crate::telemetry::Event as _;
 
-/// Pause after a failed accept (`EMFILE` passes when a connection ends).
+/// The pause after a failed accept. `EMFILE` clears when a connection closes.
 const ACCEPT_RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
-/// Tells connections to end, and tells when they have.
+/// Signals connections to close, and tracks how many are still open.
 #[derive(Clone)]
 pub struct ShutdownSignal {
     is_triggered: watch::Sender<bool>,
@@ -32,7 +32,7 @@ impl Default for ShutdownSignal {
 }
 
 impl ShutdownSignal {
-    /// A stop for one listener alone, whose connections are counted in this one.
+    /// Creates a separate signal for one listener, which shares this signal's connection count.
     #[must_use]
     pub fn for_listener(&self) -> Self {
         Self {
@@ -41,18 +41,18 @@ impl ShutdownSignal {
         }
     }
 
-    /// Nothing new is accepted or started; Produces in flight still get their answers.
+    /// Stops accepting connections and new requests. Produces in flight still get their responses.
     pub fn trigger(&self) {
         self.is_triggered.send_replace(true);
     }
 
-    /// Ends when [`Stop::begin`] was called.
+    /// Completes once [`ShutdownSignal::trigger`] has been called.
     pub async fn triggered(&self) {
         // The sender lives in `self`, so waiting cannot fail.
-        let _ = self.is_triggered.subscribe().wait_for(|begun| *begun).await;
+        let _ = self.is_triggered.subscribe().wait_for(|is_triggered| *is_triggered).await;
     }
 
-    /// Ends when no connection is open.
+    /// Completes once no connection is open.
     pub async fn drained(&self) {
         let _ = self.open_connections.subscribe().wait_for(|open| *open == 0).await;
     }
@@ -75,62 +75,63 @@ impl Drop for OpenConnectionGuard {
     }
 }
 
-/// Accepts until `stop` begins. Connections of a controller listener run on the control runtime.
+/// Accepts connections until shutdown. Those of a controller listener run on the control runtime.
 pub async fn serve<S: Service>(
     listener: Listener,
     info: Arc<ListenerInfo>,
     service: Arc<S>,
-    shared: Arc<NetworkContext>,
+    context: Arc<NetworkContext>,
     quotas: Arc<ConnectionQuotas>,
 ) {
-    let begun = shared.shutdown.clone();
-    let mut begun = std::pin::pin!(begun.triggered());
+    let shutdown = context.shutdown.clone();
+    let mut shutdown = std::pin::pin!(shutdown.triggered());
     loop {
         let accepted = async {
             let (stream, peer) = listener.accept().await?;
             if !quotas.has_memory(stream.local_ip() == Some(peer.ip())) {
                 return Ok((stream, peer, Err("the memory ceiling")));
             }
-            // In this order, as in Kafka: a listener that nobody calls takes no place from others.
-            let slot = quotas.acquire(&info, peer.ip(), &shared.env.clock).await;
+            // As in Kafka, accept before acquiring, so that an idle listener holds no slot.
+            let slot = quotas.acquire(&info, peer.ip(), &context.env.clock).await;
             Ok((stream, peer, slot.ok_or("max.connections.per.ip")))
         };
         let accepted: io::Result<_> = tokio::select! {
             biased;
-            () = &mut begun => return,
+            () = &mut shutdown => return,
             accepted = accepted => accepted,
         };
         let (stream, peer, slot) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                let (listener, limits) = (&info.name, &shared.warn_limits);
-                let now = shared.env.clock.now();
-                AcceptFailed { listener, error: &error, limits, now }.emit(&shared.metrics);
-                shared.env.clock.sleep(ACCEPT_RETRY_BACKOFF).await;
+                let (listener, limits) = (&info.name, &context.warn_limits);
+                let now = context.env.clock.now();
+                AcceptFailed { listener, error: &error, limits, now }.emit(&context.metrics);
+                context.env.clock.sleep(ACCEPT_RETRY_BACKOFF).await;
                 continue;
             }
         };
         let slot = match slot {
             Ok(slot) => slot,
             Err(limit) => {
-                let (listener, limits) = (&info.name, &shared.warn_limits);
-                let now = shared.env.clock.now();
-                ConnectionRejected { limit, listener, peer, limits, now }.emit(&shared.metrics);
+                let (listener, limits) = (&info.name, &context.warn_limits);
+                let now = context.env.clock.now();
+                ConnectionRejected { limit, listener, peer, limits, now }.emit(&context.metrics);
                 continue;
             }
         };
-        ConnectionAccepted { listener: &info.name, peer }.emit(&shared.metrics);
-        let view = listener_info_for_client(&info, &stream, peer.ip(), &shared.env.files);
-        let connection = Connection::new(stream, peer, view, service.clone(), shared.clone());
-        let open = shared.shutdown.track_connection();
-        spawn(&shared.env, info.is_controller, async move {
+        ConnectionAccepted { listener: &info.name, peer }.emit(&context.metrics);
+        let client_info = listener_info_for_client(&info, &stream, peer.ip(), &context.env.files);
+        let connection =
+            Connection::new(stream, peer, client_info, service.clone(), context.clone());
+        let open = context.shutdown.track_connection();
+        spawn(&context.env, info.is_controller, async move {
             connection.run().await;
             drop((slot, open));
         });
     }
 }
 
-/// The listener as one client sees it.
+/// Fills in the advertised host for this client, if the listener chooses it per client.
 fn listener_info_for_client(
     info: &Arc<ListenerInfo>,
     stream: &Stream,

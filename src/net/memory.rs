@@ -1,5 +1,5 @@
-//! Memory of what is in flight, over all connections. Who needs little never waits; when an
-//! account is used up, large things wait for their turn; nothing is refused.
+//! Memory accounting for requests and responses in flight, across all connections. Small charges
+//! never wait. When a pool is exhausted larger ones queue; none is rejected.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -8,13 +8,13 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use tokio::sync::{Mutex, Notify};
 
-/// Up to this nobody waits, so that large requests of some cannot hold up small ones of others.
+/// Charges up to this size never wait, so that large requests cannot delay small ones.
 pub const SMALL_BYTES: usize = 64 << 10;
-/// Up to this, which holds what producers send unless told otherwise, nobody waits for anything
-/// larger: that may take its sender minutes.
+/// Charges up to this size, which covers a producer's default, never queue behind larger ones,
+/// whose frames can take minutes to arrive.
 const MEDIUM_BYTES: usize = 2 << 20;
 
-/// One account of a node. Cloning shares it.
+/// A node-wide memory budget. Clones share it.
 #[derive(Clone)]
 pub struct MemoryPool {
     state: Arc<MemoryPoolState>,
@@ -23,31 +23,31 @@ pub struct MemoryPool {
 struct MemoryPoolState {
     used_bytes: AtomicUsize,
     max_bytes: usize,
-    /// Of the usual sizes, and of the larger ones.
+    /// One queue for charges up to [`MEDIUM_BYTES`], and one for larger charges.
     queues: [MemoryWaitQueue; 2],
 }
 
 #[derive(Default)]
 struct MemoryWaitQueue {
-    /// How many wait.
     waiter_count: AtomicUsize,
-    /// Held by the one that waits longest; the others wait for it.
+    /// Held by the oldest waiter. The others queue on this lock.
     head: Mutex<()>,
     freed: Notify,
 }
 
 impl MemoryPool {
     pub fn new(max_bytes: usize) -> Self {
-        let shared = MemoryPoolState {
+        let state = MemoryPoolState {
             used_bytes: AtomicUsize::new(0),
             max_bytes,
             queues: Default::default(),
         };
-        Self { state: Arc::new(shared) }
+        Self { state: Arc::new(state) }
     }
 
-    /// Waits until `bytes` fit, or half of the account is free: so it is never more than half over,
-    /// but for one thing that is larger than that. The usual sizes have that half for themselves.
+    /// Waits until `bytes` fit or half of the pool is free. The pool is therefore exceeded by at
+    /// most half, unless a single charge is larger than that. Medium charges may always use that
+    /// extra half.
     pub async fn charge(&self, bytes: usize) -> MemoryCharge {
         if bytes <= SMALL_BYTES {
             return self.force_charge(bytes);
@@ -62,8 +62,8 @@ impl MemoryPool {
         {
             return charge;
         }
-        let _waits = MemoryWaiterGuard::new(queue);
-        let _turn = queue.head.lock().await;
+        let _waiter = MemoryWaiterGuard::new(queue);
+        let _head = queue.head.lock().await;
         loop {
             if let Some(charge) = self.try_charge(bytes) {
                 return charge;
@@ -72,12 +72,12 @@ impl MemoryPool {
         }
     }
 
-    /// [`RequestMemory::charge`] as a value to keep and poll. Here small amounts wait as well.
+    /// Like [`MemoryPool::charge`], as a future that can be stored. Small charges wait too.
     pub fn charge_owned(self, bytes: usize) -> Pin<Box<dyn Future<Output = MemoryCharge> + Send>> {
         Box::pin(async move { self.charge_queued(bytes).await })
     }
 
-    /// For what is in memory already, whatever the account says.
+    /// Charges memory that is already allocated, even if the pool is full.
     pub fn force_charge(&self, bytes: usize) -> MemoryCharge {
         self.state.used_bytes.fetch_add(bytes, SeqCst);
         MemoryCharge { pool: self.state.clone(), bytes }
@@ -87,8 +87,8 @@ impl MemoryPool {
         let max = self.state.max_bytes;
         let fits = |used: usize| {
             let after = used.saturating_add(bytes);
-            let room = if bytes <= MEDIUM_BYTES { max.saturating_add(max / 2) } else { max };
-            (after <= room || used <= max / 2).then_some(after)
+            let limit = if bytes <= MEDIUM_BYTES { max.saturating_add(max / 2) } else { max };
+            (after <= limit || used <= max / 2).then_some(after)
         };
         self.state.used_bytes.fetch_update(SeqCst, SeqCst, fits).ok()?;
         Some(MemoryCharge { pool: self.state.clone(), bytes })
@@ -102,7 +102,6 @@ impl MemoryPool {
         self.used_bytes() >= self.state.max_bytes
     }
 
-    /// Whether somebody waits.
     pub fn has_waiters(&self) -> bool {
         self.state.queues.iter().any(MemoryWaitQueue::has_waiters)
     }
@@ -129,14 +128,14 @@ impl Drop for MemoryWaiterGuard<'_> {
     }
 }
 
-/// Bytes taken from an account; dropping gives them back.
+/// Bytes charged to a pool until this is dropped.
 pub struct MemoryCharge {
     pool: Arc<MemoryPoolState>,
     bytes: usize,
 }
 
 impl MemoryCharge {
-    /// As [`RequestMemory::take`].
+    /// Increases the charge without waiting, like [`MemoryPool::force_charge`].
     pub fn add(&mut self, bytes: usize) {
         self.pool.used_bytes.fetch_add(bytes, SeqCst);
         self.bytes += bytes;
@@ -183,15 +182,15 @@ mod tests {
     async fn a_huge_charge_is_not_overtaken_by_later_large_ones() {
         let memory = MemoryPool::new(10 * MB);
         let (first, second) = (memory.charge(4 * MB).await, memory.charge(4 * MB).await);
-        let mut giant = memory.clone().charge_owned(1000 * MB);
-        assert!(!is_ready(giant.as_mut()));
-        // It would fit, and so would the next thousand.
+        let mut huge = memory.clone().charge_owned(1000 * MB);
+        assert!(!is_ready(huge.as_mut()));
+        // A later charge must queue behind it, or a stream of them could starve it.
         let mut later = memory.clone().charge_owned(3 * MB);
         assert!(!is_ready(later.as_mut()));
         drop(first);
-        let giant = giant.await;
+        let huge = huge.await;
         assert!(!is_ready(later.as_mut()));
-        drop((second, giant));
+        drop((second, huge));
         later.await;
     }
 
@@ -199,27 +198,27 @@ mod tests {
     async fn medium_charges_do_not_queue_behind_huge_ones() {
         let memory = MemoryPool::new(100 * MB);
         let held = memory.charge(100 * MB).await;
-        let mut giant = memory.clone().charge_owned(50 * MB);
-        assert!(!is_ready(giant.as_mut()));
-        let usual: Vec<_> = (0..51).map(|_| memory.clone().charge_owned(MB)).collect();
-        let mut usual = usual.into_iter();
-        let served: Vec<_> = usual
+        let mut huge = memory.clone().charge_owned(50 * MB);
+        assert!(!is_ready(huge.as_mut()));
+        let medium: Vec<_> = (0..51).map(|_| memory.clone().charge_owned(MB)).collect();
+        let mut medium = medium.into_iter();
+        let served: Vec<_> = medium
             .by_ref()
             .take(50)
-            .filter_map(|mut one| {
+            .filter_map(|mut pending| {
                 let mut context = Context::from_waker(Waker::noop());
-                match one.as_mut().poll(&mut context) {
+                match pending.as_mut().poll(&mut context) {
                     std::task::Poll::Ready(charge) => Some(charge),
                     std::task::Poll::Pending => None,
                 }
             })
             .collect();
         assert_eq!(served.len(), 50);
-        let mut last = usual.next().expect("one more");
+        let mut last = medium.next().expect("one more");
         assert!(!is_ready(last.as_mut()), "they are bounded, too");
         drop(served);
         drop((last.await, held));
-        giant.await;
+        huge.await;
     }
 
     #[tokio::test]

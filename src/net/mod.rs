@@ -1,9 +1,24 @@
-//! Listeners and connections: bytes in, frames through the guard, answers out in order.
-//! Lives here: framing, admission, the order of requests on a connection, memory of requests in
-//! flight, connection limits. May not live here: what a request means (a [`Service`] knows), and
-//! nothing that touches a topic or a group.
-//! Invariant: a request starts when all earlier ones on its connection are answered; only Produce
-//! may start while earlier Produces still await their acknowledgement.
+//! The network layer: accepts connections, validates request frames and writes responses in order.
+//!
+//! - `listener.rs` accepts connections within the limits of `limits.rs`; `advertising.rs` chooses
+//!   the advertised host where none is configured.
+//! - `connection/` owns one connection. It reads into `frames.rs`, checks each frame with
+//!   `validation.rs` and calls the [`Service`], whose panics `panics.rs` catches. An invalid frame
+//!   closes the connection with a rate-limited warning.
+//! - `response_queue.rs` writes responses, and sends records straight from their files.
+//! - `memory.rs` bounds the memory of all connections (decision D11); `events.rs` has the metrics
+//!   and log lines.
+//!
+//! Invariants:
+//!
+//! - A request starts when all earlier ones on its connection have a response. Only a Produce may
+//!   start while earlier Produces await their acknowledgement.
+//! - A completely received request is processed even after a half-close (the peer still gets its
+//!   responses), a reset or the start of shutdown.
+//! - Only requests that wait for other clients (Fetch, JoinGroup, SyncGroup) are abandoned, after a
+//!   reset or at shutdown. As in Kafka, an orderly close is noticed only by the next write.
+//!
+//! The meaning of a request, and anything about topics or groups, does not belong here.
 
 mod admission;
 mod advertising;
@@ -35,48 +50,48 @@ pub use limits::{ConnectionLimit, ConnectionLimits, ConnectionQuotas, Connection
 pub use listener::{ShutdownSignal, serve};
 pub use memory::{MemoryCharge, MemoryPool};
 
-/// The listener that a request came in by; its name picks the endpoints that answers name.
+/// The listener that received a request. Its name selects the endpoints in responses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListenerInfo {
-    /// As in `listeners`, upper case (`PLAINTEXT`, `CONTROLLER`, …).
+    /// The name in `listeners`, in upper case (`PLAINTEXT`, `CONTROLLER`, …).
     pub name: Arc<str>,
     /// Whether it is one of `controller.listener.names`.
     pub is_controller: bool,
     pub host: AdvertisedHost,
 }
 
-/// One admitted request.
+/// A validated request whose body is not decoded yet.
 pub struct IncomingRequest {
     pub header: RequestHeader,
-    /// The bytes after the header; slices of the frame, not copies.
+    /// The bytes after the header, as a slice of the frame.
     pub body: Bytes,
-    /// False for an ApiVersions request of a version that is not served: its body is unknown.
+    /// False only for an unsupported version of ApiVersions, whose body cannot be decoded.
     pub is_version_supported: bool,
     pub peer: SocketAddr,
     pub listener: Arc<ListenerInfo>,
     pub session: Session,
 }
 
-/// How far a request is when its turn is over.
+/// The state of a request when [`Service::call`] returns.
 pub enum RequestProgress {
-    /// Answered.
+    /// The request is complete.
     Done(Reply),
-    /// A Produce that is appended and awaits its acknowledgement: the next Produce may start.
+    /// A Produce is appended and awaits its acknowledgement. The next Produce may start.
     AwaitingAcks(Pin<Box<dyn Future<Output = Reply> + Send>>),
 }
 
-/// What goes back.
+/// How the connection responds to a request.
 pub enum Reply {
-    /// A whole frame, size field included: its first bytes and what follows them. The connection
-    /// starts nothing for `throttle` after it.
+    /// Sends a frame: `head`, which starts with the size field, then `rest`. The connection starts
+    /// no request for `throttle` afterwards.
     Frame { head: Bytes, rest: Vec<ResponseChunk>, throttle: Duration },
-    /// No answer is due (Produce with acks=0).
+    /// Sends nothing (Produce with acks=0).
     NoResponse,
-    /// The connection is closed once all earlier answers are written.
+    /// Closes the connection once all earlier responses are written.
     Close(CloseReason),
 }
 
-/// Why a connection is closed by the broker, for the log line.
+/// Why the broker closes a connection, as shown in the log.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CloseReason {
     #[error("request refused: {0}")]
@@ -87,8 +102,8 @@ pub enum CloseReason {
     Panicked,
 }
 
-/// Serves admitted requests: `broker::Dispatch` for clients.
+/// Serves validated requests. `broker::Dispatcher` implements it.
 pub trait Service: Send + Sync + 'static {
-    /// Runs one request; dropped when its connection closes.
+    /// Runs one request. The future may be dropped when the connection closes.
     fn call(&self, incoming: IncomingRequest) -> impl Future<Output = RequestProgress> + Send;
 }

@@ -1,4 +1,4 @@
-//! Finished answers of one wake-up, written together.
+//! Queues a connection's responses and writes them with as few system calls as possible.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -12,41 +12,41 @@ use tokio::io::AsyncWrite;
 use crate::env::{FileSlice, Stream};
 use crate::protocol::wire::ResponseChunk;
 
-/// Slices given to one vectored write (well below the system's limit of 1 024).
+/// The number of slices per vectored write, well below the system's limit of 1 024.
 const SLICES_MAX: usize = 64;
 
-/// Bytes of files that are made sure of at a time before they are sent: what a slow peer has the
-/// page cache hold for it. Consumers ask for as much unless told otherwise: one call sends it.
+/// The file bytes that are prefetched at a time, which bounds the page cache that a slow peer
+/// occupies. It matches a consumer's default fetch size, so one call usually sends it all.
 const PREFETCH_BYTES: usize = 1 << 20;
-/// Slices that are made sure of at a time.
+/// The number of file slices that are prefetched at a time.
 const PREFETCH_SLICES: usize = 64;
-/// In the place of [`CACHED_BYTES`] where memory is short.
+/// Replaces [`PREFETCH_BYTES`] when `sendfile` is disabled to save memory.
 const COPY_PREFETCH_BYTES: usize = 256 << 10;
 /// Kafka's default for `socket.send.buffer.bytes`.
 const SEND_BUFFER_BYTES: usize = 100 << 10;
 
 type PageCacheLoad = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
 
-/// Whole frames on their way out, in order. Records of files are not held: they are sent from the
-/// page cache, and what may have to come from a disk is brought there just before, by others.
+/// The unsent response frames, in order. Records in files are sent from the page cache. Reader
+/// threads prefetch those that may be on disk only, just before they are sent.
 #[derive(Default)]
 pub struct ResponseQueue {
     pieces: VecDeque<ResponseChunk>,
     unsent_bytes: usize,
-    /// Bytes of the next files that are in the page cache.
+    /// How many of the next file bytes are known to be in the page cache.
     cached_bytes: usize,
-    /// The peer was waited for, for as long as it liked.
+    /// Whether a send has blocked on the peer, which can take arbitrarily long.
     has_waited: bool,
-    /// It was since `cached_bytes` were: they may be there no more.
+    /// Whether a send has blocked since the last prefetch, whose pages may have been evicted.
     is_stale: bool,
-    /// Brings `cached_bytes` there.
+    /// The running prefetch of `cached_bytes`.
     loading: Option<PageCacheLoad>,
     copies_files: bool,
 }
 
 impl ResponseQueue {
-    /// Does without `sendfile` from now on. The kernel cannot drop the pages that it has sent that
-    /// way until the peer has them, so that slow consumers would fill a small container with them.
+    /// Copies records into the socket from now on. The kernel cannot reclaim pages queued by
+    /// `sendfile` until the peer has them, so slow consumers could fill a small container.
     pub fn disable_sendfile(&mut self, stream: &Stream) {
         if !std::mem::replace(&mut self.copies_files, true) {
             stream.limit_send_buffer(SEND_BUFFER_BYTES);
@@ -62,16 +62,16 @@ impl ResponseQueue {
         self.pieces.is_empty()
     }
 
-    /// Bytes not written yet.
     pub fn unsent_bytes(&self) -> usize {
         self.unsent_bytes
     }
 
-    /// Writes what the peer takes now; `Ready` once something was written or all is out.
+    /// Writes as much as the socket accepts. Returns `Ready` after any progress, or if the queue is
+    /// empty.
     ///
     /// # Errors
-    /// What the system says, `WriteZero` when the peer takes nothing any more, `UnexpectedEof` when
-    /// a file is shorter than was answered.
+    /// The socket's error, `WriteZero` if it accepts no more bytes, or `UnexpectedEof` if a file is
+    /// shorter than the response announced.
     pub fn poll_write(
         &mut self,
         stream: &mut Stream,
@@ -89,14 +89,14 @@ impl ResponseQueue {
         Poll::Ready(Ok(()))
     }
 
-    /// Writes the pieces before the next one of a file.
+    /// Writes the in-memory pieces that precede the next file piece.
     fn poll_write_bytes(
         &self,
         stream: &mut Stream,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
         if let (1, Some(ResponseChunk::Bytes(only))) = (self.pieces.len(), self.pieces.front()) {
-            // This is `send`, whose way through the kernel is shorter than that of `writev`.
+            // This uses `send`, which is cheaper in the kernel than `writev`.
             return Pin::new(stream).poll_write(cx, only);
         }
         let mut slices = [IoSlice::new(&[]); SLICES_MAX];
@@ -111,13 +111,13 @@ impl ResponseQueue {
             count += 1;
         }
         match file_follows {
-            // One packet less, and one wake-up less of the peer.
+            // Announcing more data saves a packet and a wake-up of the peer.
             true => stream.poll_write_more(cx, &slices[..count]),
             false => Pin::new(stream).poll_write_vectored(cx, &slices[..count]),
         }
     }
 
-    /// Sends of the file at the front.
+    /// Sends bytes of the file piece at the front.
     fn poll_send_file(
         &mut self,
         stream: &mut Stream,
@@ -139,7 +139,7 @@ impl ResponseQueue {
         sent
     }
 
-    /// How much of the file at the front can be sent without waiting for a disk, once some can.
+    /// Waits until part of the first file piece can be sent without disk I/O, and returns its size.
     fn poll_prefetch(&mut self, stream: &Stream, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         if let Some(loading) = &mut self.loading {
             let loaded = ready!(loading.as_mut().poll(cx));
@@ -157,30 +157,30 @@ impl ResponseQueue {
         if was_cached && !self.is_stale {
             return Poll::Ready(Ok(front.size_bytes.min(self.cached_bytes)));
         }
-        // For a peer that takes nothing nothing is read.
+        // Do not read from disk for a peer that is not reading.
         ready!(stream.poll_writable(cx))?;
         let step_bytes = if self.copies_files { COPY_PREFETCH_BYTES } else { PREFETCH_BYTES };
         let slices = self.next_slices(if was_cached { self.cached_bytes } else { step_bytes });
-        // Where nobody can tell, what was read is taken to be there still.
-        let is_there =
+        // If the file system cannot report what is cached, assume that earlier reads still are.
+        let is_cached =
             |slice: &FileSlice| slice.is_cached().unwrap_or(was_cached || !slice.is_cold);
-        let loading = (!slices.iter().all(is_there)).then(|| readers.clone());
+        let loading = (!slices.iter().all(is_cached)).then(|| readers.clone());
         self.cached_bytes = slices.iter().map(|slice| slice.size_bytes).sum();
         self.is_stale = false;
         self.loading = loading.map(|readers| Box::pin(readers.prefetch(slices)) as PageCacheLoad);
         self.poll_prefetch(stream, cx)
     }
 
-    /// The next bytes of files, `bytes_max` of them.
+    /// The next file slices in the queue, up to `bytes_max` in total.
     fn next_slices(&self, bytes_max: usize) -> Vec<FileSlice> {
-        let mut left = bytes_max;
+        let mut remaining_bytes = bytes_max;
         let slices = self.pieces.iter().filter_map(|piece| match piece {
             ResponseChunk::File(slice) => Some(slice),
             ResponseChunk::Bytes(_) => None,
         });
         let next = slices.map_while(|slice| {
-            let size_bytes = slice.size_bytes.min(left);
-            left -= size_bytes;
+            let size_bytes = slice.size_bytes.min(remaining_bytes);
+            remaining_bytes -= size_bytes;
             (size_bytes > 0).then(|| FileSlice { size_bytes, ..slice.clone() })
         });
         next.take(PREFETCH_SLICES).collect()
@@ -214,22 +214,22 @@ mod tests {
     use super::*;
     use crate::env::{DiskReaders, File, Files, OpenMode, Tasks};
 
-    /// Writes all; what the peer read, and how it ended.
+    /// Drains the queue. Returns the bytes that the peer read and the result of the last write.
     async fn send(mut outbound: ResponseQueue, pipe_bytes: usize) -> (Vec<u8>, io::Result<()>) {
-        let (mut ours, mut theirs) = Stream::pair(pipe_bytes);
+        let (mut server, mut client) = Stream::pair(pipe_bytes);
         let write = async {
-            let mut ended = Ok(());
-            while ended.is_ok() && !outbound.is_empty() {
-                ended = std::future::poll_fn(|cx| outbound.poll_write(&mut ours, cx)).await;
+            let mut result = Ok(());
+            while result.is_ok() && !outbound.is_empty() {
+                result = std::future::poll_fn(|cx| outbound.poll_write(&mut server, cx)).await;
             }
-            assert!(ended.is_err() || outbound.unsent_bytes() == 0);
-            drop(ours);
-            ended
+            assert!(result.is_err() || outbound.unsent_bytes() == 0);
+            drop(server);
+            result
         };
-        let mut got = Vec::new();
-        let (ended, read) = tokio::join!(write, theirs.read_to_end(&mut got));
-        assert_eq!(read.expect("closed pipe"), got.len());
-        (got, ended)
+        let mut received = Vec::new();
+        let (result, read) = tokio::join!(write, client.read_to_end(&mut received));
+        assert_eq!(read.expect("closed pipe"), received.len());
+        (received, result)
     }
 
     fn open(files: &Files, path: &str) -> Arc<File> {
@@ -266,9 +266,9 @@ mod tests {
                 _ => expected.extend_from_slice(&stored[n as usize..][..size_bytes]),
             }
         }
-        let (got, ended) = send(outbound, 5).await;
-        assert!(ended.is_ok());
-        assert_eq!(got, expected);
+        let (received, result) = send(outbound, 5).await;
+        assert!(result.is_ok());
+        assert_eq!(received, expected);
     }
 
     /// A socket that held the file's own pages would deliver what is written into them later.
@@ -278,19 +278,19 @@ mod tests {
         let bound = net.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = bound.local_addr().unwrap().to_string();
         let listener = bound.listen().unwrap();
-        let mut theirs = net.connect(&address).await.unwrap();
-        let (mut ours, _) = listener.accept().await.unwrap();
+        let mut client = net.connect(&address).await.unwrap();
+        let (mut server, _) = listener.accept().await.unwrap();
         let file = Arc::new(File::Real(tempfile::tempfile().unwrap()));
         file.write_all_at(&[b"a"], 0).unwrap();
         let mut outbound = ResponseQueue::default();
-        outbound.disable_sendfile(&ours);
+        outbound.disable_sendfile(&server);
         outbound.push(ResponseChunk::File(FileSlice::new(file.clone(), 0, 1)));
-        std::future::poll_fn(|cx| outbound.poll_write(&mut ours, cx)).await.unwrap();
+        std::future::poll_fn(|cx| outbound.poll_write(&mut server, cx)).await.unwrap();
         file.write_all_at(&[b"b"], 0).unwrap();
-        assert_eq!(theirs.read_u8().await.unwrap(), b'a');
+        assert_eq!(client.read_u8().await.unwrap(), b'a');
     }
 
-    /// Those in `/proc` can be read, and their file system cannot tell what is cached.
+    /// Uses `/proc`, whose file system cannot report what is cached.
     #[tokio::test]
     async fn cold_records_are_prefetched_off_the_runtime_thread() {
         let stored = Files::Real.read(Path::new("/proc/version")).unwrap();
@@ -300,25 +300,25 @@ mod tests {
             outbound.push(cold_piece(&file, 0, stored.len()));
             outbound.push(ResponseChunk::Bytes(Bytes::from_static(b"|")));
         }
-        let (mut ours, _theirs) = Stream::pair(1 << 20);
+        let (mut server, _client) = Stream::pair(1 << 20);
         let mut once =
-            std::pin::pin!(std::future::poll_fn(|cx| outbound.poll_write(&mut ours, cx)));
+            std::pin::pin!(std::future::poll_fn(|cx| outbound.poll_write(&mut server, cx)));
         let mut context = Context::from_waker(std::task::Waker::noop());
         assert!(
             once.as_mut().poll(&mut context).is_pending(),
             "the runtime's thread does not wait"
         );
-        let (got, ended) = send(outbound, 1000).await;
-        assert!(ended.is_ok());
-        assert_eq!(got, [&stored[..], b"|"].concat().repeat(3 * PREFETCH_SLICES));
+        let (received, result) = send(outbound, 1000).await;
+        assert!(result.is_ok());
+        assert_eq!(received, [&stored[..], b"|"].concat().repeat(3 * PREFETCH_SLICES));
     }
 
     #[tokio::test]
     async fn a_deleted_file_is_still_sent_and_a_truncated_one_ends_the_connection() {
         for is_cold in [false, true] {
             let files = Files::Sim(Default::default());
-            let stored: Vec<u8> = (0..200_000).map(|at| (at % 251) as u8).collect();
-            for cut in [None, Some(90_000)] {
+            let stored: Vec<u8> = (0..200_000).map(|index| (index % 251) as u8).collect();
+            for truncate_to in [None, Some(90_000)] {
                 let path = Path::new("/stored");
                 files.write(path, &stored).unwrap();
                 let file = Arc::new(files.open(path, OpenMode::ReadWrite).unwrap());
@@ -327,22 +327,24 @@ mod tests {
                     true => cold_piece(&file, 0, stored.len()),
                     false => ResponseChunk::File(FileSlice::new(file.clone(), 0, stored.len())),
                 });
-                // Some of it is out when it happens.
-                let (mut ours, theirs) = Stream::pair(70_000);
-                std::future::poll_fn(|cx| outbound.poll_write(&mut ours, cx)).await.unwrap();
+                // Part of the file is sent before it is deleted or truncated.
+                let (mut server, client) = Stream::pair(70_000);
+                std::future::poll_fn(|cx| outbound.poll_write(&mut server, cx)).await.unwrap();
                 let sent = stored.len() - outbound.unsent_bytes();
                 assert!(sent > 0 && sent <= 70_000);
-                drop(theirs);
-                match cut {
+                drop(client);
+                match truncate_to {
                     Some(size_bytes) => file.set_len(size_bytes).unwrap(),
                     None => files.remove_file(path).unwrap(),
                 }
-                let (got, ended) = send(outbound, 1000).await;
-                let end = cut.map_or(stored.len(), |size_bytes| size_bytes as usize);
-                assert!(stored[sent..end].starts_with(&got), "nothing else is sent");
-                match cut {
-                    None => assert_eq!((got.len(), ended.is_ok()), (stored.len() - sent, true)),
-                    Some(_) => assert_eq!(ended.unwrap_err().kind(), io::ErrorKind::UnexpectedEof),
+                let (received, result) = send(outbound, 1000).await;
+                let end = truncate_to.map_or(stored.len(), |size_bytes| size_bytes as usize);
+                assert!(stored[sent..end].starts_with(&received), "nothing else is sent");
+                match truncate_to {
+                    None => {
+                        assert_eq!((received.len(), result.is_ok()), (stored.len() - sent, true))
+                    }
+                    Some(_) => assert_eq!(result.unwrap_err().kind(), io::ErrorKind::UnexpectedEof),
                 }
             }
         }

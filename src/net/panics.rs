@@ -5,11 +5,10 @@ use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 
-/// Runs a future, which stays where it is, and turns its panic into an error with the panic's
-/// message. State behind locks that the panic passed is poisoned, and a poisoned partition or
-/// machine lock stops the process.
-pub async fn catch_panic<F: Future>(mut work: Pin<&mut F>) -> Result<F::Output, String> {
-    poll_fn(move |cx| match catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(cx))) {
+/// Polls a pinned future and turns a panic into an error with the panic's message. Locks that were
+/// held are poisoned, and a poisoned partition or machine lock stops the process.
+pub async fn catch_panic<F: Future>(mut future: Pin<&mut F>) -> Result<F::Output, String> {
+    poll_fn(move |cx| match catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(cx))) {
         Ok(polled) => polled.map(Ok),
         Err(panic) => std::task::Poll::Ready(Err(panic_message(panic.as_ref()))),
     })
@@ -30,7 +29,7 @@ mod tests {
     #[tokio::test]
     async fn a_panic_becomes_its_message() {
         assert_eq!(catch_panic(pin!(async { 7 })).await, Ok(7));
-        let shattered = pin!(async { panic!("broken {}", 1) });
-        assert_eq!(catch_panic(shattered).await, Err::<(), _>("broken 1".to_owned()));
+        let panicking = pin!(async { panic!("broken {}", 1) });
+        assert_eq!(catch_panic(panicking).await, Err::<(), _>("broken 1".to_owned()));
     }
 }

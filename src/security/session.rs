@@ -1,18 +1,18 @@
-//! The authentication of one connection.
+//! The authentication state of one connection.
 
 use std::fmt;
 use std::sync::Arc;
 
-/// A name that rights are given to, written `User:alice`.
+/// The identity that permissions are granted to, displayed as `User:alice`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Principal {
-    /// `User`, for everyone whom Kafka itself authenticates.
+    /// Always `User` for principals that Kafka's built-in mechanisms authenticate.
     pub principal_type: Arc<str>,
     pub name: Arc<str>,
 }
 
 impl Principal {
-    /// Who has not shown who they are.
+    /// The principal of an unauthenticated client.
     pub fn anonymous() -> Self {
         Self { principal_type: "User".into(), name: "ANONYMOUS".into() }
     }
@@ -24,21 +24,21 @@ impl fmt::Display for Principal {
     }
 }
 
-/// Owned by its connection, from the first byte to the last.
+/// The authentication state of a connection. It lives as long as the connection does.
 #[derive(Debug, Clone)]
 pub struct Session {
     listener: Arc<str>,
     state: AuthenticationState,
 }
 
-/// The states after which requests are served; those before it (TLS, SASL) come with security.
+/// A state in which requests are served. TLS and SASL handshakes are not implemented.
 #[derive(Debug, Clone)]
 enum AuthenticationState {
     Anonymous(Principal),
 }
 
 impl Session {
-    /// A connection on a plaintext listener: ready at once.
+    /// Creates the session of a plaintext connection, which needs no handshake.
     pub fn anonymous(listener: impl Into<Arc<str>>) -> Self {
         Self {
             listener: listener.into(),
@@ -46,7 +46,7 @@ impl Session {
         }
     }
 
-    /// Name of the listener that the connection came in by.
+    /// The name of the listener that accepted the connection.
     pub fn listener(&self) -> &Arc<str> {
         &self.listener
     }

@@ -1,5 +1,5 @@
-//! AddOffsetsToTxn (key 25): a group's partition of `__consumer_offsets` becomes part of a
-//! transaction (KIP-98); clients of transaction version 2 leave that to TxnOffsetCommit.
+//! AddOffsetsToTxn (key 25): adds a group's partition of `__consumer_offsets` to a transaction
+//! (KIP-98). Clients with transaction version 2 leave that to TxnOffsetCommit.
 
 use super::{Call, Handler};
 use crate::broker::Broker;
@@ -29,17 +29,17 @@ impl Handler for Api {
         let request = &call.request;
         let partition = broker.groups.coordinator_partition(&request.group_id);
         let partition = TopicPartition::new(arc_str(GROUP_TOPIC), partition);
-        let added = broker.txns.add_partitions(AddPartitionsParams {
+        let result = broker.txns.add_partitions(AddPartitionsParams {
             transactional_id: arc_str(&request.transactional_id),
             producer: ProducerIdAndEpoch::new(*request.producer_id, request.producer_epoch),
             partitions: [partition].into_iter().collect(),
             client_version: TransactionVersion::default(),
         });
         let response = AddOffsetsToTxnResponse::default();
-        match added.await {
+        match result.await {
             Ok(()) => response,
-            Err(refusal) => {
-                let code = border::txn_code_for_version(&refusal, call.header.version, 2);
+            Err(error) => {
+                let code = border::txn_code_for_version(&error, call.header.version, 2);
                 response.with_error_code(code as i16)
             }
         }

@@ -1,5 +1,5 @@
-//! AddPartitionsToTxn (key 24): partitions become part of a transaction (KIP-98). From v4 on it is
-//! a broker that asks, for several transactions at once, and whether they are (KIP-890).
+//! AddPartitionsToTxn (key 24): adds partitions to a transaction (KIP-98). v4 and later are sent by
+//! brokers, batch several transactions and can verify instead of add (KIP-890).
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ use crate::protocol::messages::add_partitions_to_txn_response::{
 use crate::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use crate::security::{Access, Operation, Resource};
 
-/// The first version that brokers send.
+/// Earlier versions are sent by producers.
 const FIRST_BROKER_VERSION: i16 = 4;
 
 pub struct Api;
@@ -69,7 +69,7 @@ impl Handler for Api {
 
 type TopicResults = Vec<AddPartitionsToTxnTopicResult>;
 
-/// All partitions of a transaction or none.
+/// Adds or verifies the partitions of one transaction. If any is invalid, none is attempted.
 async fn handle_transaction(
     broker: &Broker,
     transaction: &AddPartitionsToTxnTransaction,
@@ -82,8 +82,8 @@ async fn handle_transaction(
             return Some(ErrorCode::TopicAuthorizationFailed);
         }
         let topic = image.topic(&partition.topic);
-        let is_there = topic.is_some_and(|topic| topic.partition(partition.partition).is_some());
-        (!is_there).then_some(ErrorCode::UnknownTopicOrPartition)
+        let exists = topic.is_some_and(|topic| topic.partition(partition.partition).is_some());
+        (!exists).then_some(ErrorCode::UnknownTopicOrPartition)
     };
     if topics.iter().flat_map(topic_partitions).any(|partition| refusal(&partition).is_some()) {
         let rest = ErrorCode::OperationNotAttempted;
@@ -115,32 +115,32 @@ async fn add_partitions(
     transaction: &AddPartitionsToTxnTransaction,
     version: i16,
 ) -> Result<(), TxnCoordinatorError> {
-    let is_newest = version >= FIRST_BROKER_VERSION;
-    let ask = AddPartitionsParams {
+    let is_from_broker = version >= FIRST_BROKER_VERSION;
+    let params = AddPartitionsParams {
         transactional_id: arc_str(&transaction.transactional_id),
         producer: ProducerIdAndEpoch::new(*transaction.producer_id, transaction.producer_epoch),
         partitions: transaction.topics.iter().flat_map(topic_partitions).collect(),
-        client_version: if is_newest {
+        client_version: if is_from_broker {
             TransactionVersion::V2
         } else {
             TransactionVersion::default()
         },
     };
-    broker.txns.add_partitions(ask).await
+    broker.txns.add_partitions(params).await
 }
 
-/// The partitions that are not part of the transaction.
+/// Returns the partitions that are not part of the transaction.
 async fn find_missing_partitions(
     broker: &Broker,
     transaction: &AddPartitionsToTxnTransaction,
 ) -> Result<BTreeSet<TopicPartition>, TxnCoordinatorError> {
-    let ask = VerifyPartitionsParams {
+    let params = VerifyPartitionsParams {
         transactional_id: arc_str(&transaction.transactional_id),
         producer: ProducerIdAndEpoch::new(*transaction.producer_id, transaction.producer_epoch),
         partitions: transaction.topics.iter().flat_map(topic_partitions).collect(),
     };
-    let verified = broker.txns.verify_partitions(ask).await?.into_iter();
-    Ok(verified.filter(|(_, is_in)| !is_in).map(|(partition, _)| partition).collect())
+    let verified = broker.txns.verify_partitions(params).await?.into_iter();
+    Ok(verified.filter(|(_, is_enrolled)| !is_enrolled).map(|(partition, _)| partition).collect())
 }
 
 fn topic_partitions(topic: &AddPartitionsToTxnTopic) -> impl Iterator<Item = TopicPartition> + '_ {
@@ -148,8 +148,8 @@ fn topic_partitions(topic: &AddPartitionsToTxnTopic) -> impl Iterator<Item = Top
     topic.partitions.iter().map(move |index| TopicPartition::new(name.clone(), *index))
 }
 
-/// Where partitions are judged one by one Kafka answers each once; one outcome for all of them
-/// repeats the request as it came.
+/// Kafka lists each partition once when the partitions have individual results. When all share one
+/// result, it mirrors the request, duplicates included.
 fn dedup_topics(topics: &[AddPartitionsToTxnTopic]) -> Vec<AddPartitionsToTxnTopic> {
     let merged = dedup_partitions(
         topics.iter().map(|topic| (&topic.name, topic.partitions.iter().map(|index| (*index, ())))),

@@ -1,4 +1,4 @@
-//! AlterConfigs (key 33): replaces all configs of a resource; kept for old clients (KIP-133).
+//! AlterConfigs (key 33): replaces all configs of a resource (KIP-133). Only old clients use it.
 
 use super::{Call, Handler};
 use crate::broker::Broker;
@@ -23,22 +23,22 @@ impl Handler for Api {
 
     async fn handle(broker: &Broker, call: &Call<AlterConfigsRequest>) -> AlterConfigsResponse {
         let request = &call.request;
-        let ask = ReplaceConfigsParams {
+        let params = ReplaceConfigsParams {
             recipient: call.recipient(broker),
             resources: request.resources.iter().map(to_new_configs).collect(),
             validate_only: request.validate_only,
         };
-        let responses = match broker.call_controller(ask, broker.request_timeout_ms()).await {
+        let responses = match broker.call_controller(params, broker.request_timeout_ms()).await {
             Ok(results) => results.iter().map(resource_response).collect(),
             Err(error) => {
                 let code = border::controller_call_code(&error) as i16;
-                let refuse = |resource: &AlterConfigsResource| {
+                let to_error = |resource: &AlterConfigsResource| {
                     AlterConfigsResourceResponse::default()
                         .with_error_code(code)
                         .with_resource_type(resource.resource_type)
                         .with_resource_name(resource.resource_name.clone())
                 };
-                request.resources.iter().map(refuse).collect()
+                request.resources.iter().map(to_error).collect()
             }
         };
         AlterConfigsResponse::default().with_responses(responses)

@@ -1,4 +1,4 @@
-//! AlterReplicaLogDirs (key 34): replicas move to other log directories of this broker (KIP-113).
+//! AlterReplicaLogDirs (key 34): moves replicas between this broker's log directories (KIP-113).
 
 use std::collections::BTreeMap;
 
@@ -28,26 +28,26 @@ impl Handler for Api {
         broker: &Broker,
         call: &Call<AlterReplicaLogDirsRequest>,
     ) -> AlterReplicaLogDirsResponse {
-        // Named twice, the last directory counts.
-        let mut asked: BTreeMap<(TopicName, i32), String> = BTreeMap::new();
+        // If a partition is listed twice, the last directory wins.
+        let mut destinations: BTreeMap<(TopicName, i32), String> = BTreeMap::new();
         for dir in &call.request.dirs {
             for topic in &dir.topics {
                 for index in &topic.partitions {
-                    asked.insert((topic.name.clone(), *index), dir.path.to_string());
+                    destinations.insert((topic.name.clone(), *index), dir.path.to_string());
                 }
             }
         }
         let replicas = broker.replicas.clone();
-        let moving = broker.env.tasks.spawn_blocking(move || {
-            let answer = |((topic, index), path): ((TopicName, i32), String)| {
+        let task = broker.env.tasks.spawn_blocking(move || {
+            let start_move = |((topic, index), path): ((TopicName, i32), String)| {
                 let outcome = replicas.move_replica(&TopicPartition::new(&**topic, index), &path);
                 let code = outcome.err().map_or(ErrorCode::None, |error| border::move_code(&error));
                 (topic, index, code)
             };
-            asked.into_iter().map(answer).collect::<Vec<_>>()
+            destinations.into_iter().map(start_move).collect::<Vec<_>>()
         });
         let mut results: Vec<AlterReplicaLogDirTopicResult> = Vec::new();
-        let outcomes = match moving.await {
+        let outcomes = match task.await {
             Ok(outcomes) => outcomes,
             Err(error) => std::panic::resume_unwind(error.into_panic()),
         };

@@ -1,6 +1,6 @@
-//! ApiVersions (key 18): what is served here, and which features the cluster has agreed on. v3
-//! names the client (KIP-511) and carries features (KIP-584); v5 says which node of which cluster
-//! the client means to talk to (KIP-1242).
+//! ApiVersions (key 18): lists the supported APIs and the cluster's finalized features. v3 adds the
+//! client's software name (KIP-511) and features (KIP-584); v5 adds the cluster and node that the
+//! client expects to reach (KIP-1242).
 
 use super::{Call, Handler};
 use crate::broker::Broker;
@@ -46,8 +46,8 @@ impl Handler for Api {
     }
 }
 
-/// The answer to a version that is not served: version 0's layout, naming the versions that are
-/// (KIP-511).
+/// The response to an unsupported version. It is encoded as v0 and lists the supported versions of
+/// ApiVersions (KIP-511).
 pub fn unsupported_version_response() -> ApiVersionsResponse {
     let row = ApiKey::ApiVersions.row();
     let api_keys = row.map(|row| ApiVersion {
@@ -67,9 +67,9 @@ fn validation_error(
     request: &ApiVersionsRequest,
     version: i16,
 ) -> Option<ErrorCode> {
-    let named = is_software_name(&request.client_software_name)
+    let has_valid_software = is_software_name(&request.client_software_name)
         && is_software_name(&request.client_software_version);
-    if version >= 3 && !named {
+    if version >= 3 && !has_valid_software {
         return Some(ErrorCode::InvalidRequest);
     }
     if request.cluster_id.is_some() != (request.node_id >= 0) {
@@ -80,7 +80,7 @@ fn validation_error(
     (other_cluster || other_node).then_some(ErrorCode::RebootstrapRequired)
 }
 
-/// `[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?`
+/// Whether `name` matches `[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?`.
 fn is_software_name(name: &str) -> bool {
     let bytes = name.as_bytes();
     let inner = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.');
@@ -89,7 +89,7 @@ fn is_software_name(name: &str) -> bool {
         && bytes.iter().all(inner)
 }
 
-/// Versions before 4 are not told of features that start at level 0: clients of then fail on them.
+/// Before v4, features with a minimum level of 0 are omitted, because older clients fail on them.
 fn with_features(
     image: &Image,
     version: i16,

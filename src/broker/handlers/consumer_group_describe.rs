@@ -1,5 +1,5 @@
-//! ConsumerGroupDescribe (key 69, KIP-848): epochs, members and their assignments. v1 says which
-//! protocol a member speaks (KIP-1099).
+//! ConsumerGroupDescribe (key 69): describes a consumer group's epochs, members and assignments
+//! (KIP-848). v1 adds each member's protocol (KIP-1099).
 
 use super::{Call, Handler, RepeatLimitedItem};
 use crate::broker::Broker;
@@ -18,7 +18,6 @@ use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
-/// `member_type`.
 const MEMBER_TYPE_CLASSIC: i8 = 0;
 const MEMBER_TYPE_CONSUMER: i8 = 1;
 
@@ -43,11 +42,11 @@ impl Handler for Api {
         let request = &call.request;
         let response = ConsumerGroupDescribeResponse::default();
         if !broker.has_consumer_groups() {
-            let refused = |id: &GroupId| {
+            let to_error = |id: &GroupId| {
                 let code = ErrorCode::UnsupportedVersion as i16;
                 DescribedGroup::default().with_group_id(id.clone()).with_error_code(code)
             };
-            return response.with_groups(request.group_ids.iter().map(refused).collect());
+            return response.with_groups(request.group_ids.iter().map(to_error).collect());
         }
         let operations = operations(request.include_authorized_operations, GROUP_OPERATIONS);
         let ids = request.group_ids.iter().map(|group| arc_str(group)).collect();
@@ -66,12 +65,12 @@ fn described_group(
     operations: i32,
 ) -> DescribedGroup {
     match outcome {
-        Ok(found) => group
-            .with_group_state(wire_str(found.state))
-            .with_group_epoch(found.epoch)
-            .with_assignment_epoch(found.target_epoch)
-            .with_assignor_name(wire_str(&found.assignor))
-            .with_members(found.members.iter().map(described_member).collect())
+        Ok(description) => group
+            .with_group_state(wire_str(description.state))
+            .with_group_epoch(description.epoch)
+            .with_assignment_epoch(description.target_epoch)
+            .with_assignor_name(wire_str(&description.assignor))
+            .with_members(description.members.iter().map(described_member).collect())
             .with_authorized_operations(operations),
         Err(error) => {
             let group = group.with_error_code(border::group_code(error) as i16);
@@ -86,20 +85,20 @@ fn described_group(
 }
 
 fn described_member(described: &ConsumerMemberDescription) -> answer::Member {
-    let (about, current) = (&described.member.subscription, &described.member.current);
-    let topics = about.topics.iter().map(|name| messages::TopicName(wire_str(name)));
+    let (subscription, current) = (&described.member.subscription, &described.member.current);
+    let topics = subscription.topics.iter().map(|name| messages::TopicName(wire_str(name)));
     answer::Member::default()
         .with_member_id(wire_str(&described.id))
-        .with_instance_id(optional_wire_str(about.instance_id.as_ref()))
-        .with_rack_id(optional_wire_str(about.rack_id.as_ref()))
+        .with_instance_id(optional_wire_str(subscription.instance_id.as_ref()))
+        .with_rack_id(optional_wire_str(subscription.rack_id.as_ref()))
         .with_member_epoch(current.epoch)
-        .with_client_id(wire_str(&about.client_id))
-        .with_client_host(wire_str(&about.client_host))
+        .with_client_id(wire_str(&subscription.client_id))
+        .with_client_host(wire_str(&subscription.client_host))
         .with_subscribed_topic_names(topics.collect())
-        .with_subscribed_topic_regex(Some(wire_str(&about.regex)))
+        .with_subscribed_topic_regex(Some(wire_str(&subscription.regex)))
         .with_assignment(wire_assignment(&described.assigned))
         .with_target_assignment(wire_assignment(&described.target))
-        .with_member_type(if about.classic.is_some() {
+        .with_member_type(if subscription.classic.is_some() {
             MEMBER_TYPE_CLASSIC
         } else {
             MEMBER_TYPE_CONSUMER

@@ -1,6 +1,6 @@
-//! ConsumerGroupHeartbeat (key 68, KIP-848): joins, keeps and leaves a consumer group, and carries
-//! subscription and assignment. v1 subscribes by regular expression and brings the member's own id
-//! (KIP-1082).
+//! ConsumerGroupHeartbeat (key 68): joins, stays in or leaves a consumer group, and exchanges
+//! subscription and assignment (KIP-848). v1 adds regular expressions and client-generated member
+//! ids (KIP-1082).
 
 use super::{Call, Handler};
 use crate::broker::Broker;
@@ -35,7 +35,7 @@ impl Handler for Api {
             return response.with_error_code(ErrorCode::UnsupportedVersion as i16);
         }
         match broker.groups.consumer_heartbeat(to_params(call)).await {
-            Ok(told) => to_response(&told),
+            Ok(result) => to_response(&result),
             Err(error) => response
                 .with_error_code(border::group_code(&error) as i16)
                 .with_error_message(Some(wire_str(&error.to_string()))),
@@ -71,8 +71,8 @@ fn to_params(call: &Call<ConsumerGroupHeartbeatRequest>) -> ConsumerHeartbeatPar
     }
 }
 
-fn to_response(told: &ConsumerHeartbeatResult) -> ConsumerGroupHeartbeatResponse {
-    let assignment = told.assignment.as_ref().map(|assignment| {
+fn to_response(result: &ConsumerHeartbeatResult) -> ConsumerGroupHeartbeatResponse {
+    let assignment = result.assignment.as_ref().map(|assignment| {
         let topics = assignment.iter().map(|(topic, partitions)| {
             answer::TopicPartitions::default()
                 .with_topic_id(topic.0)
@@ -81,8 +81,8 @@ fn to_response(told: &ConsumerHeartbeatResult) -> ConsumerGroupHeartbeatResponse
         answer::Assignment::default().with_topic_partitions(topics.collect())
     });
     ConsumerGroupHeartbeatResponse::default()
-        .with_member_id(Some(wire_str(&told.member_id)))
-        .with_member_epoch(told.member_epoch)
-        .with_heartbeat_interval_ms(told.heartbeat_interval_ms)
+        .with_member_id(Some(wire_str(&result.member_id)))
+        .with_member_epoch(result.member_epoch)
+        .with_heartbeat_interval_ms(result.heartbeat_interval_ms)
         .with_assignment(assignment)
 }

@@ -1,4 +1,4 @@
-//! CreatePartitions (key 37): more partitions for topics that exist (KIP-195).
+//! CreatePartitions (key 37): adds partitions to existing topics (KIP-195).
 
 use super::{Call, Handler};
 use crate::broker::Broker;
@@ -30,32 +30,32 @@ impl Handler for Api {
         call: &Call<CreatePartitionsRequest>,
     ) -> CreatePartitionsResponse {
         let request = &call.request;
-        let mut ask = CreatePartitionsParams {
+        let mut params = CreatePartitionsParams {
             topics: request.topics.iter().map(to_params).collect(),
             validate_only: request.validate_only,
         };
-        let reservation = broker.reserve_partitions(&ask.topics);
-        let mut refusals = Vec::new();
+        let reservation = broker.reserve_partitions(&params.topics);
+        let mut over_quota = Vec::new();
         if let Err(shortage) = &reservation {
             let grows = |topic: &mut NewPartitions| broker.added_partition_count(topic).is_some();
-            refusals.extend(ask.topics.extract_if(.., grows).map(|topic| {
+            over_quota.extend(params.topics.extract_if(.., grows).map(|topic| {
                 CreatePartitionsTopicResult::default()
                     .with_name(TopicName(wire_str(&topic.name)))
                     .with_error_code(PartitionMemoryError::CODE as i16)
                     .with_error_message(Some(wire_str(&shortage.to_string())))
             }));
         }
-        let has_work = has_unique(ask.topics.iter().map(|topic| &topic.name));
+        let has_work = has_unique(params.topics.iter().map(|topic| &topic.name));
         let timeout_ms = broker.topics_timeout_ms(request.timeout_ms, has_work);
-        let results = match broker.call_controller(ask, timeout_ms).await {
-            Ok(results) => results.iter().map(topic_result).chain(refusals).collect(),
+        let results = match broker.call_controller(params, timeout_ms).await {
+            Ok(results) => results.iter().map(topic_result).chain(over_quota).collect(),
             Err(error) => {
                 let code = border::controller_call_code(&error) as i16;
-                let refuse = |topic: &CreatePartitionsTopic| {
+                let to_error = |topic: &CreatePartitionsTopic| {
                     let name = topic.name.clone();
                     CreatePartitionsTopicResult::default().with_name(name).with_error_code(code)
                 };
-                request.topics.iter().map(refuse).collect()
+                request.topics.iter().map(to_error).collect()
             }
         };
         CreatePartitionsResponse::default().with_results(results)
@@ -65,22 +65,24 @@ impl Handler for Api {
 fn to_params(topic: &CreatePartitionsTopic) -> NewPartitions {
     let assignments = topic.assignments.as_ref().map(|assignments| {
         let brokers = assignments.iter();
-        brokers.map(|one| one.broker_ids.iter().map(|id| BrokerId(id.0)).collect()).collect()
+        brokers
+            .map(|assignment| assignment.broker_ids.iter().map(|id| BrokerId(id.0)).collect())
+            .collect()
     });
     NewPartitions { name: arc_str(&topic.name), count: topic.count, assignments }
 }
 
 fn topic_result(result: &CreatePartitionsResult) -> CreatePartitionsTopicResult {
-    let shaped =
+    let response =
         CreatePartitionsTopicResult::default().with_name(TopicName(wire_str(&result.name)));
     match &result.result {
-        Ok(()) => shaped,
-        Err(refusal) => {
-            // Kafka has no words for this one here.
+        Ok(()) => response,
+        Err(error) => {
+            // Kafka sends no message for an unknown topic in this API.
             let message =
-                (*refusal != ControllerError::UnknownTopic).then(|| wire_str(&refusal.to_string()));
-            shaped
-                .with_error_code(border::controller_code(refusal) as i16)
+                (*error != ControllerError::UnknownTopic).then(|| wire_str(&error.to_string()));
+            response
+                .with_error_code(border::controller_code(error) as i16)
                 .with_error_message(message)
         }
     }

@@ -1,5 +1,5 @@
-//! CreateTopics (key 19): each topic is judged alone. v5 tells the topic's configs (KIP-525), v7
-//! its id (KIP-516).
+//! CreateTopics (key 19): creates topics, each of which succeeds or fails on its own. v5 returns
+//! the topic's configs (KIP-525), v7 its id (KIP-516).
 
 use super::{Call, Handler};
 use crate::broker::Broker;
@@ -31,30 +31,31 @@ impl Handler for Api {
 
     async fn handle(broker: &Broker, call: &Call<CreateTopicsRequest>) -> CreateTopicsResponse {
         let request = &call.request;
-        let mut ask = CreateTopicsParams {
+        let mut params = CreateTopicsParams {
             topics: request.topics.iter().map(to_new_topic).collect(),
             validate_only: request.validate_only,
         };
-        let reservation = broker.reserve_topics(&ask.topics);
-        let mut refusals = Vec::new();
+        let reservation = broker.reserve_topics(&params.topics);
+        let mut over_quota = Vec::new();
         if let Err(shortage) = &reservation {
-            // Applications create their topics at each start, and must hear that they exist.
+            // Existing topics must still get TOPIC_ALREADY_EXISTS: applications create their topics
+            // on every startup.
             for topic in
-                ask.topics.extract_if(.., |topic| broker.new_partition_count(topic).is_some())
+                params.topics.extract_if(.., |topic| broker.new_partition_count(topic).is_some())
             {
                 let name = TopicName(wire_str(&topic.name));
-                refusals.push(topic_error(
+                over_quota.push(topic_error(
                     name,
                     PartitionMemoryError::CODE,
                     Some(shortage.to_string()),
                 ));
             }
         }
-        let names = ask.topics.iter().map(|topic| &*topic.name);
+        let names = params.topics.iter().map(|topic| &*topic.name);
         let has_work = has_unique(names.filter(|name| *name != METADATA_TOPIC));
         let timeout_ms = broker.topics_timeout_ms(request.timeout_ms, has_work);
-        let topics = match broker.call_controller(ask, timeout_ms).await {
-            Ok(results) => results.into_iter().map(topic_result).chain(refusals).collect(),
+        let topics = match broker.call_controller(params, timeout_ms).await {
+            Ok(results) => results.into_iter().map(topic_result).chain(over_quota).collect(),
             Err(error) => {
                 let code = border::controller_call_code(&error);
                 request
@@ -90,9 +91,9 @@ fn topic_result(result: CreateTopicResult) -> CreatableTopicResult {
     let name = TopicName(wire_str(&result.name));
     match result.result {
         Ok(created) => created_topic_result(name, &created),
-        Err(refusal) => {
-            let code = border::controller_code(&refusal);
-            topic_error(name, code, Some(refusal.to_string()))
+        Err(error) => {
+            let code = border::controller_code(&error);
+            topic_error(name, code, Some(error.to_string()))
         }
     }
 }

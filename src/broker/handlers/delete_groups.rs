@@ -1,5 +1,5 @@
-//! DeleteGroups (key 42): removes groups without members, with their offsets. v3 says why not in
-//! words (KIP-1331).
+//! DeleteGroups (key 42): deletes empty groups and their offsets. v3 adds an error message
+//! (KIP-1331).
 
 use super::{Call, Handler};
 use crate::broker::Broker;
@@ -25,7 +25,7 @@ impl Handler for Api {
         let results = deleted.into_iter().map(|(id, outcome)| DeletableGroupResult {
             group_id: wire_str(&id),
             error_code: border::group_result_code(&outcome),
-            // Kafka has words only for a failure of a plugin (KIP-1331).
+            // Kafka sends a message only when a plugin fails (KIP-1331).
             error_message: None,
         });
         DeleteGroupsResponse { results: results.collect(), ..DeleteGroupsResponse::default() }

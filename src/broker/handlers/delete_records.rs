@@ -1,4 +1,4 @@
-//! DeleteRecords (key 21): moves the log start offset (KIP-107).
+//! DeleteRecords (key 21): advances the log start offset (KIP-107).
 
 use super::{Call, Handler};
 use crate::broker::Broker;
@@ -13,7 +13,7 @@ use crate::protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use crate::replica::{ReplicaError, RetriableReplicaError};
 use crate::security::{Access, Operation, Resource};
 
-/// What Kafka answers for a low watermark that is not known.
+/// The low watermark that Kafka reports with an error.
 const NO_LOW_WATERMARK: i64 = -1;
 
 pub struct Api;
@@ -27,10 +27,16 @@ impl Handler for Api {
     }
 
     async fn handle(broker: &Broker, call: &Call<DeleteRecordsRequest>) -> DeleteRecordsResponse {
-        let asked = dedup_partitions(call.request.topics.iter().map(|topic| {
-            (&topic.name, topic.partitions.iter().map(|one| (one.partition_index, one.offset)))
+        let offsets_by_topic = dedup_partitions(call.request.topics.iter().map(|topic| {
+            (
+                &topic.name,
+                topic
+                    .partitions
+                    .iter()
+                    .map(|partition| (partition.partition_index, partition.offset)),
+            )
         }));
-        let topics = asked.into_iter().map(|(name, offsets)| {
+        let topics = offsets_by_topic.into_iter().map(|(name, offsets)| {
             let partitions = offsets.into_iter().map(|(index, offset)| {
                 let outcome = delete_records(broker, name, index, offset);
                 let (code, low_watermark) = match outcome {

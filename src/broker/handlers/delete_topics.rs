@@ -1,4 +1,5 @@
-//! DeleteTopics (key 20): by name, since v6 by id too (KIP-516). v5 says why not in words.
+//! DeleteTopics (key 20): deletes topics by name or, since v6, by id (KIP-516). v5 adds an error
+//! message.
 
 use super::{Call, Handler};
 use crate::broker::Broker;
@@ -18,8 +19,8 @@ impl Handler for Api {
     type Request = DeleteTopicsRequest;
 
     fn access(request: &DeleteTopicsRequest) -> Access<'_> {
-        let states = request.topics.iter().filter_map(|topic| topic.name.as_ref());
-        let names = request.topic_names.iter().chain(states);
+        let references = request.topics.iter().filter_map(|topic| topic.name.as_ref());
+        let names = request.topic_names.iter().chain(references);
         Access::each(names.map(|name| Resource::Topic(name)), Operation::Delete)
     }
 
@@ -27,21 +28,21 @@ impl Handler for Api {
         let request = &call.request;
         let version = call.header.version;
         let topics = topic_references(request, version);
-        let ask = DeleteTopicsParams { topics: topics.clone() };
+        let params = DeleteTopicsParams { topics: topics.clone() };
         let has_work = broker.config.load().topics.delete_topic_enable
             && has_unique(topics.iter().filter(|topic| topic.is_well_formed()));
         let timeout_ms = broker.topics_timeout_ms(request.timeout_ms, has_work);
-        let responses = match broker.call_controller(ask, timeout_ms).await {
+        let responses = match broker.call_controller(params, timeout_ms).await {
             Ok(results) => results.iter().map(|result| topic_result(result, version)).collect(),
             Err(error) => {
                 let code = border::controller_call_code(&error) as i16;
-                let refuse = |topic: &TopicReference| {
+                let to_error = |topic: &TopicReference| {
                     DeletableTopicResult::default()
                         .with_name(topic.name.as_deref().map(|name| TopicName(wire_str(name))))
                         .with_topic_id(topic.id.0)
                         .with_error_code(code)
                 };
-                topics.iter().map(refuse).collect()
+                topics.iter().map(to_error).collect()
             }
         };
         DeleteTopicsResponse::default().with_responses(responses)
@@ -51,9 +52,9 @@ impl Handler for Api {
 fn topic_references(request: &DeleteTopicsRequest, version: i16) -> Vec<TopicReference> {
     if version < 6 {
         let names = request.topic_names.iter();
-        let named =
+        let references =
             names.map(|name| TopicReference { name: Some(arc_str(name)), id: TopicId::NONE });
-        return named.collect();
+        return references.collect();
     }
     let states = request.topics.iter().map(|topic| TopicReference {
         name: topic.name.as_ref().map(|name| arc_str(name)),
@@ -63,22 +64,22 @@ fn topic_references(request: &DeleteTopicsRequest, version: i16) -> Vec<TopicRef
 }
 
 /// Clients know TOPIC_DELETION_DISABLED since v3.
-fn error_code_for_version(refusal: &ControllerError, version: i16) -> ErrorCode {
-    match border::controller_code(refusal) {
+fn error_code_for_version(error: &ControllerError, version: i16) -> ErrorCode {
+    match border::controller_code(error) {
         ErrorCode::TopicDeletionDisabled if version < 3 => ErrorCode::InvalidRequest,
         code => code,
     }
 }
 
 fn topic_result(result: &DeleteTopicResult, version: i16) -> DeletableTopicResult {
-    let shaped = DeletableTopicResult::default()
+    let response = DeletableTopicResult::default()
         .with_name(result.name.as_deref().map(|name| TopicName(wire_str(name))))
         .with_topic_id(result.id.0);
     match &result.result {
-        Ok(()) => shaped,
-        Err(refusal) => shaped
-            .with_error_code(error_code_for_version(refusal, version) as i16)
-            .with_error_message(Some(wire_str(&refusal.to_string()))),
+        Ok(()) => response,
+        Err(error) => response
+            .with_error_code(error_code_for_version(error, version) as i16)
+            .with_error_message(Some(wire_str(&error.to_string()))),
     }
 }
 

@@ -1,5 +1,5 @@
-//! DescribeCluster (key 60): the brokers and the cluster's id. v1 can ask for the controllers, which
-//! is for their listeners only (KIP-919), v2 shows fenced brokers (KIP-1073).
+//! DescribeCluster (key 60): returns the cluster id and the brokers. v1 can list the controllers,
+//! on a controller listener only (KIP-919); v2 can include fenced brokers (KIP-1073).
 
 use super::{Call, Handler};
 use crate::broker::Broker;
@@ -14,7 +14,7 @@ use crate::security::{Access, Operation, Resource};
 
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
-/// The metadata version (3.7-IV0) since which controllers say where they are.
+/// The first metadata version (3.7-IV0) in which controllers register their endpoints.
 const CONTROLLER_REGISTRATION_VERSION: i16 = 15;
 
 pub struct Api;
@@ -31,38 +31,40 @@ impl Handler for Api {
         call: &Call<DescribeClusterRequest>,
     ) -> DescribeClusterResponse {
         let (request, version) = (&call.request, call.header.version);
-        let own = if call.listener.is_controller { CONTROLLERS } else { BROKERS };
+        let listener_type = if call.listener.is_controller { CONTROLLERS } else { BROKERS };
         let image = broker.image();
-        if own == CONTROLLERS
+        if listener_type == CONTROLLERS
             && image.feature_level(METADATA_FEATURE) < CONTROLLER_REGISTRATION_VERSION
         {
             let message = "Direct-to-controller communication is not supported with the current \
                            MetadataVersion.";
             return error_response(ErrorCode::UnsupportedVersion, message);
         }
-        if let Some((code, message)) = endpoint_type_error(own, request.endpoint_type, version) {
+        if let Some((code, message)) =
+            endpoint_type_error(listener_type, request.endpoint_type, version)
+        {
             return error_response(code, &message);
         }
-        let asked = request.include_cluster_authorized_operations;
+        let requested = request.include_cluster_authorized_operations;
         let response = DescribeClusterResponse::default()
-            .with_endpoint_type(own)
+            .with_endpoint_type(listener_type)
             .with_cluster_id(wire_str(&broker.cluster_id))
-            .with_cluster_authorized_operations(operations(asked, CLUSTER_OPERATIONS));
+            .with_cluster_authorized_operations(operations(requested, CLUSTER_OPERATIONS));
         let listener = &call.listener;
-        if own == CONTROLLERS {
+        if listener_type == CONTROLLERS {
             let endpoint = broker.endpoint_for(listener, broker.id, &broker.controller_endpoints);
             let node = endpoint.map(|endpoint| described_node(broker.id, &endpoint));
             return response
                 .with_controller_id(BrokerId(broker.id.0))
                 .with_brokers(node.into_iter().collect());
         }
-        let shown =
+        let nodes =
             image.brokers().filter(|node| request.include_fenced_brokers || !node.is_fenced);
-        let brokers = shown.filter_map(|node| {
-            let shaped =
+        let brokers = nodes.filter_map(|node| {
+            let entry =
                 described_node(node.id, &broker.endpoint_for(listener, node.id, &node.endpoints)?);
             Some(
-                shaped
+                entry
                     .with_rack(optional_wire_str(node.rack.as_ref()))
                     .with_is_fenced(node.is_fenced),
             )
@@ -73,16 +75,21 @@ impl Handler for Api {
     }
 }
 
-/// Why who listens here is not who was asked for. v0 cannot ask for anybody, nor knows the codes.
-fn endpoint_type_error(own: i8, asked: i8, version: i16) -> Option<(ErrorCode, String)> {
+/// The error for a request that expects another endpoint type than this listener's. v0 has neither
+/// the field nor the specific error codes.
+fn endpoint_type_error(
+    listener_type: i8,
+    requested: i8,
+    version: i16,
+) -> Option<(ErrorCode, String)> {
     let name = |endpoint_type| if endpoint_type == BROKERS { "BROKER" } else { "CONTROLLER" };
-    let (code, message) = match asked {
-        asked if asked == own => return None,
+    let (code, message) = match requested {
+        requested if requested == listener_type => return None,
         BROKERS | CONTROLLERS => {
-            let (own, asked) = (name(own), name(asked));
+            let (listener_type, requested) = (name(listener_type), name(requested));
             let message = format!(
-                "The request was sent to an endpoint of type {own}, but we wanted an endpoint of \
-                 type {asked}"
+                "The request was sent to an endpoint of type {listener_type}, but we wanted an endpoint of \
+                 type {requested}"
             );
             (ErrorCode::MismatchedEndpointType, message)
         }
@@ -121,9 +128,10 @@ mod tests {
             (CONTROLLERS, BROKERS,     0,       Some(ErrorCode::InvalidRequest)),
             (BROKERS,     3,           2,       Some(ErrorCode::UnsupportedEndpointType)),
         ];
-        for (own, asked, version, code) in table {
-            let found = endpoint_type_error(own, asked, version).map(|(code, _)| code);
-            assert_eq!(found, code, "{asked} of {own}, v{version}");
+        for (listener_type, requested, version, code) in table {
+            let actual =
+                endpoint_type_error(listener_type, requested, version).map(|(code, _)| code);
+            assert_eq!(actual, code, "{requested} of {listener_type}, v{version}");
         }
     }
 }

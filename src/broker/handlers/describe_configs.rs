@@ -1,5 +1,5 @@
-//! DescribeConfigs (key 32): effective configs with their sources. v1 synonyms (KIP-226), v3 types
-//! and docs (KIP-569).
+//! DescribeConfigs (key 32): returns effective configs and their sources. v1 adds synonyms
+//! (KIP-226), v3 types and documentation (KIP-569).
 
 use super::{Call, Handler, RepeatLimitedItem};
 use crate::broker::shape::{config_resource, wire_str};
@@ -19,7 +19,7 @@ use crate::protocol::messages::describe_configs_response::{
 use crate::security::{Access, Operation};
 use crate::telemetry::loggers::global;
 
-/// `config_source` of what a client-metrics subscription sets.
+/// The `config_source` of a client-metrics subscription's configs.
 const CLIENT_METRICS_SOURCE: i8 = 7;
 
 pub struct Api;
@@ -73,11 +73,11 @@ fn describe_resource(
 ) -> Result<Vec<DescribeConfigsResourceResult>, CodeAndMessage> {
     let keys: Vec<&str> = resource.configuration_keys.iter().flatten().map(|key| &**key).collect();
     let name: &str = &resource.resource_name;
-    let shape =
+    let to_entries =
         |rows: Vec<ConfigEntry>| rows.iter().map(|row| config_entry(row, request)).collect();
     match ConfigResourceType::from_number(resource.resource_type) {
-        Some(ConfigResourceType::Topic) => describe_topic(broker, name, &keys).map(shape),
-        Some(ConfigResourceType::Broker) => describe_broker(broker, name, &keys).map(shape),
+        Some(ConfigResourceType::Topic) => describe_topic(broker, name, &keys).map(to_entries),
+        Some(ConfigResourceType::Broker) => describe_broker(broker, name, &keys).map(to_entries),
         Some(ConfigResourceType::BrokerLogger) if name.is_empty() => {
             Err((ErrorCode::InvalidRequest, "Broker id must not be empty".to_owned()))
         }
@@ -93,9 +93,9 @@ fn describe_resource(
             Err((ErrorCode::InvalidRequest, "Group name must not be empty".to_owned()))
         }
         Some(ConfigResourceType::Group) => {
-            let own = broker.image().configs(&ConfigResource::group(name)).map(to_values);
-            let rows = broker.config.load().describe_group(&own.unwrap_or_default(), &keys);
-            Ok(shape(rows))
+            let overrides = broker.image().configs(&ConfigResource::group(name)).map(to_values);
+            let rows = broker.config.load().describe_group(&overrides.unwrap_or_default(), &keys);
+            Ok(to_entries(rows))
         }
         None => {
             let message = "This most likely occurs because of a request being malformed by the \
@@ -111,8 +111,8 @@ fn describe_topic(
     name: &str,
     keys: &[&str],
 ) -> Result<Vec<ConfigEntry>, CodeAndMessage> {
-    if let Err(fault) = crate::controller::check_topic_name(name) {
-        return Err((ErrorCode::InvalidTopicException, fault.to_string()));
+    if let Err(error) = crate::controller::check_topic_name(name) {
+        return Err((ErrorCode::InvalidTopicException, error.to_string()));
     }
     let image = broker.image();
     if image.topic(name).is_none() {
@@ -137,8 +137,9 @@ fn describe_broker(
     Ok(broker.config.load().describe_broker(keys))
 }
 
-/// - `or`: what else the name may be, in Kafka's words.
-fn check_broker_id(broker: &Broker, name: &str, or: &str) -> Result<(), CodeAndMessage> {
+/// Checks that `name` is this broker's id. `alternative` is the part of Kafka's error message that
+/// names other accepted values.
+fn check_broker_id(broker: &Broker, name: &str, alternative: &str) -> Result<(), CodeAndMessage> {
     let invalid = |message: String| (ErrorCode::InvalidRequest, message);
     let id: i32 = name
         .parse()
@@ -146,13 +147,13 @@ fn check_broker_id(broker: &Broker, name: &str, or: &str) -> Result<(), CodeAndM
     if id != broker.id.0 {
         let expected = broker.id;
         return Err(invalid(format!(
-            "Unexpected broker id, expected {expected}{or} but received {name}"
+            "Unexpected broker id, expected {expected}{alternative} but received {name}"
         )));
     }
     Ok(())
 }
 
-/// What is set for a subscription: there is no table of its keys here.
+/// Lists only the configs that are set, because there is no table of subscription keys.
 fn describe_client_metrics(
     broker: &Broker,
     name: &str,
@@ -162,8 +163,9 @@ fn describe_client_metrics(
     let resource = ConfigResource { kind: ConfigResourceType::ClientMetrics, name: name.into() };
     let configs = image.configs(&resource).map(to_values);
     let configs = configs.unwrap_or_default();
-    let asked = configs.iter().filter(|(key, _)| keys.is_empty() || keys.contains(&key.as_str()));
-    let rows = asked.map(|(key, value)| {
+    let selected =
+        configs.iter().filter(|(key, _)| keys.is_empty() || keys.contains(&key.as_str()));
+    let rows = selected.map(|(key, value)| {
         DescribeConfigsResourceResult::default()
             .with_name(wire_str(key))
             .with_value(Some(wire_str(value)))

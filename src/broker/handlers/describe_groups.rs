@@ -1,5 +1,5 @@
-//! DescribeGroups (key 15): state, protocol and members of classic groups. An unknown group is
-//! state Dead; v6 also says GROUP_ID_NOT_FOUND with a message (KIP-1043).
+//! DescribeGroups (key 15): describes the state, protocol and members of classic groups. An unknown
+//! group is reported as Dead, since v6 also with GROUP_ID_NOT_FOUND (KIP-1043).
 
 use super::{Call, Handler, RepeatLimitedItem};
 use crate::broker::Broker;

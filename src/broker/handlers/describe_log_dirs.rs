@@ -1,5 +1,5 @@
-//! DescribeLogDirs (key 35): what is in each log directory of this broker. v4 says how large the
-//! volume is (KIP-827), v5 whether the directory takes no new replicas (KIP-1066).
+//! DescribeLogDirs (key 35): lists the logs in each of this broker's log directories. v4 adds the
+//! volume's size (KIP-827), v5 whether the directory is cordoned (KIP-1066).
 
 use std::collections::HashSet;
 
@@ -29,17 +29,16 @@ impl Handler for Api {
         broker: &Broker,
         call: &Call<DescribeLogDirsRequest>,
     ) -> DescribeLogDirsResponse {
-        let only: Option<HashSet<TopicPartition>> = call.request.topics.as_ref().map(|topics| {
-            let of = |topic: &str, index: &i32| TopicPartition::new(topic, *index);
+        let filter: Option<HashSet<TopicPartition>> = call.request.topics.as_ref().map(|topics| {
+            let to_partition = |topic: &str, index: &i32| TopicPartition::new(topic, *index);
             let all = topics.iter().flat_map(|topic| {
-                topic.partitions.iter().map(move |index| of(&topic.topic, index))
+                topic.partitions.iter().map(move |index| to_partition(&topic.topic, index))
             });
             all.collect()
         });
         let replicas = broker.replicas.clone();
-        let looking =
-            broker.env.tasks.spawn_blocking(move || replicas.describe_dirs(only.as_ref()));
-        let dirs = match looking.await {
+        let task = broker.env.tasks.spawn_blocking(move || replicas.describe_dirs(filter.as_ref()));
+        let dirs = match task.await {
             Ok(dirs) => dirs,
             Err(error) => std::panic::resume_unwind(error.into_panic()),
         };
@@ -57,7 +56,7 @@ fn dir_result(dir: LogDirDescription, has_cordons: bool) -> DescribeLogDirsResul
     };
     let bytes = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
     let mut topics: Vec<DescribeLogDirsTopic> = Vec::new();
-    // Sorted by partition.
+    // The logs are sorted, so the partitions of a topic are adjacent.
     for log in &online.logs {
         let name = &log.partition.topic;
         match topics.last_mut().filter(|last| *last.name == **name) {

@@ -1,5 +1,5 @@
-//! DescribeProducers (key 61): what partitions know of their idempotent producers, and which of
-//! these have a transaction open (KIP-664).
+//! DescribeProducers (key 61): lists a partition's idempotent producers and their open transactions
+//! (KIP-664).
 
 use super::{Call, Handler, RepeatLimitedItem};
 use crate::broker::Broker;
@@ -41,13 +41,13 @@ impl Handler for Api {
         call: &Call<DescribeProducersRequest>,
     ) -> DescribeProducersResponse {
         let topics = call.request.topics.iter().map(|topic| {
-            let refusal = topic_error(broker, &topic.name);
+            let error = topic_error(broker, &topic.name);
             let partitions = topic.partition_indexes.iter().map(|index| {
                 let response = PartitionResponse::default().with_partition_index(*index);
-                match &refusal {
-                    Some((code, why)) => response
+                match &error {
+                    Some((code, message)) => response
                         .with_error_code(*code as i16)
-                        .with_error_message(Some(wire_str(why))),
+                        .with_error_message(Some(wire_str(message))),
                     None => describe_partition(broker, &topic.name, response),
                 }
             });
@@ -59,10 +59,10 @@ impl Handler for Api {
     }
 }
 
-/// Why all partitions of a topic are refused, with what clients show.
+/// The error code and message that apply to every partition of `topic`, if any.
 fn topic_error(broker: &Broker, topic: &str) -> Option<(ErrorCode, String)> {
-    if let Err(fault) = check_topic_name(topic) {
-        return Some((ErrorCode::InvalidTopicException, fault.to_string()));
+    if let Err(error) = check_topic_name(topic) {
+        return Some((ErrorCode::InvalidTopicException, error.to_string()));
     }
     let is_unknown = broker.image().topic(topic).is_none();
     is_unknown

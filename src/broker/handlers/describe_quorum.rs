@@ -1,5 +1,5 @@
-//! DescribeQuorum (key 55): who leads the metadata log, and how far its voters are (KIP-595). v1 says
-//! when they were heard of (KIP-836), v2 where they are (KIP-853).
+//! DescribeQuorum (key 55): describes the metadata log's leader and the progress of its voters
+//! (KIP-595). v1 adds their fetch timestamps (KIP-836), v2 their endpoints (KIP-853).
 
 use super::{Call, Handler};
 use crate::broker::Broker;
@@ -25,27 +25,27 @@ impl Handler for Api {
 
     async fn handle(broker: &Broker, call: &Call<DescribeQuorumRequest>) -> DescribeQuorumResponse {
         let topics = &call.request.topics;
-        let is_ours = is_metadata_partition_only(topics);
+        let is_metadata_log = is_metadata_partition_only(topics);
         let described = topics.iter().map(|topic| {
             let partitions = topic.partitions.iter();
-            let partitions = partitions.map(|one| match is_ours {
+            let partitions = partitions.map(|partition| match is_metadata_log {
                 true => describe_metadata_partition(broker),
-                false => unknown_partition(one.partition_index),
+                false => unknown_partition(partition.partition_index),
             });
             TopicData::default()
                 .with_topic_name(topic.topic_name.clone())
                 .with_partitions(partitions.collect())
         });
-        let answer = DescribeQuorumResponse::default().with_topics(described.collect());
+        let response = DescribeQuorumResponse::default().with_topics(described.collect());
         if call.header.version < 2 {
-            return without_error_messages(answer);
+            return without_error_messages(response);
         }
-        let nodes = if is_ours { vec![local_node(broker)] } else { Vec::new() };
-        answer.with_error_message(Some(wire_str(""))).with_nodes(nodes)
+        let nodes = if is_metadata_log { vec![local_node(broker)] } else { Vec::new() };
+        response.with_error_message(Some(wire_str(""))).with_nodes(nodes)
     }
 }
 
-/// The one partition of the metadata log, and nothing else.
+/// Whether the request names exactly the single partition of the metadata log.
 fn is_metadata_partition_only(topics: &[AskedTopic]) -> bool {
     let [topic] = topics else { return false };
     let [partition] = &topic.partitions[..] else { return false };
@@ -60,19 +60,19 @@ fn unknown_partition(partition_index: i32) -> PartitionData {
         .with_error_message(Some(wire_str(&unknown.to_string())))
 }
 
-/// v2 began to say what is wrong in words.
-fn without_error_messages(mut answer: DescribeQuorumResponse) -> DescribeQuorumResponse {
-    answer.error_message = None;
-    for partition in answer.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+/// Error messages exist only since v2.
+fn without_error_messages(mut response: DescribeQuorumResponse) -> DescribeQuorumResponse {
+    response.error_message = None;
+    for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
         partition.error_message = None;
     }
-    answer
+    response
 }
 
-/// This node is the only voter, and its brokers are no observers of their own.
+/// This node is the only voter, and its broker role is not listed as a separate observer.
 fn describe_metadata_partition(broker: &Broker) -> PartitionData {
     let now_ms = broker.env.clock.wall_ms();
-    let own = ReplicaState::default()
+    let voter = ReplicaState::default()
         .with_replica_id(BrokerId(broker.id.0))
         .with_log_end_offset(broker.quorum.end_offset())
         .with_last_fetch_timestamp(now_ms)
@@ -82,7 +82,7 @@ fn describe_metadata_partition(broker: &Broker) -> PartitionData {
         .with_leader_id(BrokerId(broker.id.0))
         .with_leader_epoch(broker.quorum.leadership().borrow().epoch)
         .with_high_watermark(*broker.quorum.committed().borrow())
-        .with_current_voters(vec![own])
+        .with_current_voters(vec![voter])
 }
 
 fn local_node(broker: &Broker) -> Node {

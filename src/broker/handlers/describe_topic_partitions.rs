@@ -1,4 +1,5 @@
-//! DescribeTopicPartitions (key 75): partitions of topics in pages, with ELR (KIP-966).
+//! DescribeTopicPartitions (key 75): describes partitions page by page, including their eligible
+//! leader replicas (KIP-966).
 
 use std::collections::BTreeSet;
 
@@ -42,7 +43,7 @@ impl Handler for Api {
         if request.topics.iter().any(|topic| topic.name.is_empty()) {
             return error_response(request, ErrorCode::UnknownServerError);
         }
-        // Kafka shows one partition at least.
+        // Kafka returns at least one partition.
         let limit = request.response_partition_limit.min(page_max).max(1) as usize;
         let mut names: BTreeSet<&str> = request.topics.iter().map(|topic| &**topic.name).collect();
         if names.is_empty() {
@@ -63,11 +64,11 @@ impl Handler for Api {
     }
 }
 
-/// Where the last page ended: at a partition of a topic that is asked for.
+/// A cursor must point at a partition of a requested topic.
 fn is_valid_cursor(cursor: &AskedCursor, request: &DescribeTopicPartitionsRequest) -> bool {
-    let is_asked = |topic: &TopicRequest| topic.name == cursor.topic_name;
+    let is_cursor_topic = |topic: &TopicRequest| topic.name == cursor.topic_name;
     let topics = &request.topics;
-    cursor.partition_index >= 0 && (topics.is_empty() || topics.iter().any(is_asked))
+    cursor.partition_index >= 0 && (topics.is_empty() || topics.iter().any(is_cursor_topic))
 }
 
 fn error_response(
@@ -86,7 +87,7 @@ fn cursor_at(topic: &str, partition: i32) -> Cursor {
     Cursor::default().with_topic_name(TopicName(wire_str(topic))).with_partition_index(partition)
 }
 
-/// Fills one answer up to its limit of partitions.
+/// Fills one response up to its partition limit.
 struct PageBuilder<'a> {
     image: &'a Image,
     listener: &'a str,
@@ -95,7 +96,7 @@ struct PageBuilder<'a> {
 }
 
 impl PageBuilder<'_> {
-    /// A topic for which nothing is left, even one that does not exist, begins the next page.
+    /// Once the page is full, the next topic starts the next page, even if it does not exist.
     fn describe_topics(
         &mut self,
         names: &BTreeSet<&str>,
@@ -124,7 +125,7 @@ impl PageBuilder<'_> {
         start: i32,
         was_named: bool,
     ) -> Option<DescribeTopicPartitionsResponseTopic> {
-        let shaped = DescribeTopicPartitionsResponseTopic::default()
+        let response = DescribeTopicPartitionsResponseTopic::default()
             .with_name(Some(TopicName(wire_str(name))))
             .with_topic_authorized_operations(TOPIC_OPERATIONS);
         let Some(topic) = self.image.topic(name) else {
@@ -133,8 +134,8 @@ impl PageBuilder<'_> {
                 Ok(()) => ErrorCode::UnknownTopicOrPartition,
                 Err(_) => ErrorCode::InvalidTopicException,
             };
-            let shaped = shaped.with_error_code(code as i16).with_is_internal(is_internal);
-            return was_named.then_some(shaped);
+            let response = response.with_error_code(code as i16).with_is_internal(is_internal);
+            return was_named.then_some(response);
         };
         let mut partitions = Vec::new();
         for (index, partition) in topic.partitions.range(start..) {
@@ -145,11 +146,11 @@ impl PageBuilder<'_> {
             self.remaining_partitions -= 1;
             partitions.push(self.describe_partition(*index, partition));
         }
-        let shaped = shaped
+        let response = response
             .with_topic_id(topic.id.0)
             .with_is_internal(topic.is_internal())
             .with_partitions(partitions);
-        Some(shaped)
+        Some(response)
     }
 
     fn describe_partition(
@@ -157,17 +158,18 @@ impl PageBuilder<'_> {
         index: i32,
         partition: &PartitionRegistration,
     ) -> DescribeTopicPartitionsResponsePartition {
-        let is_here = |id: &common::BrokerId| {
+        let is_reachable = |id: &common::BrokerId| {
             self.image.broker(*id).is_some_and(|node| {
                 !node.is_fenced && node.endpoints.iter().any(|e| *e.name == *self.listener)
             })
         };
         let ids =
             |ids: &[common::BrokerId]| ids.iter().map(|id| BrokerId(id.0)).collect::<Vec<_>>();
-        let leader = partition.leader.filter(is_here);
+        let leader = partition.leader.filter(is_reachable);
         let code = if leader.is_some() { ErrorCode::None } else { ErrorCode::LeaderNotAvailable };
-        let is_online =
-            |id: &common::BrokerId| is_here(id) && self.image.has_online_replica(partition, *id);
+        let is_online = |id: &common::BrokerId| {
+            is_reachable(id) && self.image.has_online_replica(partition, *id)
+        };
         let offline: Vec<common::BrokerId> =
             partition.replicas.iter().filter(|id| !is_online(id)).copied().collect();
         DescribeTopicPartitionsResponsePartition::default()
@@ -189,7 +191,7 @@ mod tests {
     use crate::machine::Position;
     use crate::protocol::records::metadata::{PartitionRecord, TopicRecord};
 
-    /// Topic `a` with two partitions.
+    /// An image that holds topic `a` with two partitions.
     fn image() -> Image {
         let topic_id = uuid::Uuid::from_u128(1);
         let partition =
@@ -204,11 +206,11 @@ mod tests {
     #[test]
     fn a_full_page_ends_before_the_next_topic_even_if_it_is_unknown() {
         let image = image();
-        let page = |names: &[&str], left| {
+        let page = |names: &[&str], limit| {
             let mut page = PageBuilder {
                 image: &image,
                 listener: "",
-                remaining_partitions: left,
+                remaining_partitions: limit,
                 next_cursor: None,
             };
             let topics = page.describe_topics(&names.iter().copied().collect(), None, true);

@@ -1,4 +1,4 @@
-//! DescribeTransactions (key 65): what the coordinator knows of transactional ids (KIP-664).
+//! DescribeTransactions (key 65): describes the current state of transactional ids (KIP-664).
 
 use super::{Call, Handler, RepeatLimitedItem};
 use crate::broker::Broker;
@@ -35,9 +35,9 @@ impl Handler for Api {
         for id in &call.request.transactional_ids {
             states.push(match broker.txns.describe(&arc_str(id)).await {
                 Ok(txn) => transaction_state(id, &txn),
-                Err(refusal) => TransactionState::default()
+                Err(error) => TransactionState::default()
                     .with_transactional_id(id.clone())
-                    .with_error_code(border::txn_code(&refusal) as i16),
+                    .with_error_code(border::txn_code(&error) as i16),
             });
         }
         DescribeTransactionsResponse::default().with_transaction_states(states)

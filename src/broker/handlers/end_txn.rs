@@ -1,5 +1,5 @@
-//! EndTxn (key 26): a transaction is committed or aborted. v5 answers with the producer's next
-//! epoch (KIP-890).
+//! EndTxn (key 26): commits or aborts a transaction. v5 returns the producer's next epoch
+//! (KIP-890).
 
 use super::{Call, Handler};
 use crate::broker::Broker;
@@ -20,7 +20,7 @@ impl Handler for Api {
 
     async fn handle(broker: &Broker, call: &Call<EndTxnRequest>) -> EndTxnResponse {
         let (request, version) = (&call.request, call.header.version);
-        let ended = broker.txns.end_txn(EndTxnParams {
+        let result = broker.txns.end_txn(EndTxnParams {
             transactional_id: arc_str(&request.transactional_id),
             producer: ProducerIdAndEpoch::new(*request.producer_id, request.producer_epoch),
             commit: request.committed,
@@ -32,13 +32,13 @@ impl Handler for Api {
             new_producer_id: None,
         });
         let response = EndTxnResponse::default();
-        match ended.await {
+        match result.await {
             Ok(None) => response,
-            Ok(Some(owner)) => response
-                .with_producer_id(messages::ProducerId(owner.id.0))
-                .with_producer_epoch(owner.epoch.0),
-            Err(refusal) => {
-                let code = border::txn_code_for_version(&refusal, version, 2);
+            Ok(Some(producer)) => response
+                .with_producer_id(messages::ProducerId(producer.id.0))
+                .with_producer_epoch(producer.epoch.0),
+            Err(error) => {
+                let code = border::txn_code_for_version(&error, version, 2);
                 response.with_error_code(code as i16)
             }
         }

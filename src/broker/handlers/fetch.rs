@@ -1,5 +1,5 @@
-//! Fetch (key 1): reads batches as they are stored. v7 sessions (KIP-227), v12 truncation
-//! (KIP-595), v13 topics by id (KIP-516), v16 the leader where it is another (KIP-951).
+//! Fetch (key 1): returns record batches as they are stored. v7 adds sessions (KIP-227), v12
+//! divergence detection (KIP-595), v13 topic ids (KIP-516), v16 leader hints (KIP-951).
 
 use std::time::Duration;
 
@@ -50,22 +50,22 @@ impl Handler for Api {
             Ok(fetching) => fetching,
             Err(error) => return error_response(border::fetch_session_code(&error)),
         };
-        let asked = fetching.partitions.clone();
-        let mut ask = fetch_params(request, version, isolation, fetching.partitions);
+        let requested = fetching.partitions.clone();
+        let mut params = fetch_params(request, version, isolation, fetching.partitions);
         if permit.as_ref().is_some_and(|permit| !permit.may_wait) {
-            ask.max_wait = Duration::ZERO;
+            params.max_wait = Duration::ZERO;
         }
-        let mut answer = broker.replicas.fetch(ask).await;
+        let mut result = broker.replicas.fetch(params).await;
         if is_follower(request) {
-            reject_follower(broker, &mut answer);
+            reject_follower(broker, &mut result);
         }
         let now = broker.env.clock.now();
-        let session_id = match sessions.finish_fetch(fetching.ticket, &mut answer, asked, now) {
+        let session_id = match sessions.finish_fetch(fetching.ticket, &mut result, requested, now) {
             Ok(session_id) => session_id,
             Err(error) => return error_response(border::fetch_session_code(&error)),
         };
-        let records = broker.replicas.prepare_records(&mut answer).await;
-        to_response(broker, call, answer, records, session_id)
+        let records = broker.replicas.prepare_records(&mut result).await;
+        to_response(broker, call, result, records, session_id)
     }
 }
 
@@ -73,11 +73,11 @@ fn error_response(code: ErrorCode) -> FetchResponse {
     FetchResponse { error_code: code as i16, ..FetchResponse::default() }
 }
 
-/// Kafka does not know the isolation level either, and says so for everything.
+/// Kafka fails the request and each named partition when the isolation level is unknown.
 fn invalid_isolation_response(request: &FetchRequest, version: i16) -> FetchResponse {
     let code = ErrorCode::UnknownServerError;
-    let named = request.topics.iter().filter(|_| version < 13);
-    let responses = named.map(|topic| FetchableTopicResponse {
+    let topics = request.topics.iter().filter(|_| version < 13);
+    let responses = topics.map(|topic| FetchableTopicResponse {
         topic: topic.topic.clone(),
         topic_id: topic.topic_id,
         partitions: topic
@@ -93,9 +93,9 @@ fn is_follower(request: &FetchRequest) -> bool {
     request.replica_id >= 0 || request.replica_state.replica_id >= 0
 }
 
-/// No partition has a follower in this version, so nobody may read as one.
-fn reject_follower(broker: &Broker, answer: &mut FetchResult) {
-    for part in answer.partitions.iter_mut().filter(|part| part.result.is_ok()) {
+/// Partitions have no followers, so a fetch that claims to come from one is rejected.
+fn reject_follower(broker: &Broker, result: &mut FetchResult) {
+    for part in result.partitions.iter_mut().filter(|part| part.result.is_ok()) {
         let partition = broker.replicas.partition(&part.topic.name(), part.partition);
         let epoch = partition.map_or(LeaderEpoch::NONE, |partition| partition.leader_epoch());
         part.result =
@@ -170,14 +170,14 @@ fn fetch_params(
 fn to_response(
     broker: &Broker,
     call: &Call<FetchRequest>,
-    answer: FetchResult,
+    result: FetchResult,
     records: Vec<ResponseRecords>,
     session_id: i32,
 ) -> FetchResponse {
     let mut leaders = LeaderHints::new(broker, &call.listener);
     let mut responses: Vec<FetchableTopicResponse> = Vec::new();
     let mut last: Option<TopicRef> = None;
-    for (part, records) in answer.partitions.into_iter().zip(records) {
+    for (part, records) in result.partitions.into_iter().zip(records) {
         if !last.as_ref().is_some_and(|topic| topic.is_same(&part.topic)) {
             responses.push(FetchableTopicResponse {
                 topic: wire_str(&part.topic.name()),
@@ -199,7 +199,7 @@ fn to_response(
     });
     let mut node_endpoints: Vec<NodeEndpoint> = node_endpoints.collect();
     if is_follower(&call.request) {
-        // Followers know the leaders from the metadata.
+        // Followers learn the leaders from the metadata log.
         node_endpoints.clear();
     }
     FetchResponse { session_id, responses, node_endpoints, ..FetchResponse::default() }
@@ -215,17 +215,17 @@ fn partition_response(
         Ok(read) => partition_data(part.partition, read, records),
         Err(error) => {
             let code = border::replica_code(&error);
-            // Kafka names no transactions for what it refused to read, and an empty list for what
-            // it did not look for.
+            // Kafka sends null aborted transactions for a failed read, and an empty list for a
+            // partition that it did not try to read.
             let is_unknown =
                 matches!(code, ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId);
-            let mut refused = partition_error(part.partition, code, is_unknown.then(Vec::new));
+            let mut response = partition_error(part.partition, code, is_unknown.then(Vec::new));
             if version >= 16
                 && let Some((leader_id, leader_epoch)) = leaders.record_leader(&error)
             {
-                refused.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
+                response.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
             }
-            refused
+            response
         }
     }
 }
@@ -251,11 +251,11 @@ fn partition_data(
     records: ResponseRecords,
 ) -> PartitionData {
     let aborted = read.aborted_transactions.map(|aborted| {
-        let named = aborted.iter().map(|txn| AbortedTransaction {
+        let transactions = aborted.iter().map(|txn| AbortedTransaction {
             producer_id: txn.producer_id.0,
             first_offset: txn.first_offset,
         });
-        named.collect()
+        transactions.collect()
     });
     let diverging = read
         .diverging_epoch

@@ -1,5 +1,5 @@
-//! FindCoordinator (key 10): which broker keeps a group or a transactional id. v4 asks for several
-//! keys (KIP-699), v6 knows share groups (KIP-932).
+//! FindCoordinator (key 10): finds the broker that coordinates a group or a transactional id. v4
+//! batches keys (KIP-699); v6 adds share groups (KIP-932).
 
 use super::{Call, Handler};
 use crate::broker::Broker;
@@ -19,7 +19,6 @@ const SHARE: i8 = 2;
 
 pub struct Api;
 
-/// Where a coordinator is.
 struct CoordinatorEndpoint {
     id: BrokerId,
     host: StrBytes,
@@ -56,10 +55,10 @@ impl Handler for Api {
         }
         let mut coordinators = Vec::with_capacity(request.coordinator_keys.len());
         for key in &request.coordinator_keys {
-            let found = find_coordinator(broker, call, key).await;
-            // Kafka has words only for a kind that it does not know at all.
-            let is_known = matches!(request.key_type, GROUP | TRANSACTION | SHARE);
-            coordinators.push(coordinator_entry(key, found, is_known));
+            let result = find_coordinator(broker, call, key).await;
+            // Kafka sends an error message only for an unknown key type.
+            let is_known_type = matches!(request.key_type, GROUP | TRANSACTION | SHARE);
+            coordinators.push(coordinator_entry(key, result, is_known_type));
         }
         FindCoordinatorResponse::default().with_coordinators(coordinators)
     }
@@ -97,16 +96,16 @@ async fn find_coordinator(
 }
 
 fn single_key_response(
-    found: Result<CoordinatorEndpoint, Nowhere>,
+    result: Result<CoordinatorEndpoint, Nowhere>,
     version: i16,
 ) -> FindCoordinatorResponse {
     let response = FindCoordinatorResponse::default();
-    match found {
-        Ok(place) => response
+    match result {
+        Ok(endpoint) => response
             .with_error_message(Some(wire_str("NONE")).filter(|_| version >= 1))
-            .with_node_id(messages::BrokerId(place.id.0))
-            .with_host(place.host)
-            .with_port(place.port),
+            .with_node_id(messages::BrokerId(endpoint.id.0))
+            .with_host(endpoint.host)
+            .with_port(endpoint.port),
         Err(nowhere) => {
             let message = error_message(&nowhere);
             response
@@ -120,19 +119,23 @@ fn single_key_response(
 
 fn coordinator_entry(
     key: &StrBytes,
-    found: Result<CoordinatorEndpoint, Nowhere>,
-    is_known: bool,
+    result: Result<CoordinatorEndpoint, Nowhere>,
+    is_known_type: bool,
 ) -> Coordinator {
     let coordinator = Coordinator::default().with_key(key.clone());
-    match found {
-        Ok(place) => coordinator
-            .with_node_id(messages::BrokerId(place.id.0))
-            .with_host(place.host)
-            .with_port(place.port)
+    match result {
+        Ok(endpoint) => coordinator
+            .with_node_id(messages::BrokerId(endpoint.id.0))
+            .with_host(endpoint.host)
+            .with_port(endpoint.port)
             .with_error_message(Some(wire_str(""))),
         Err(nowhere) => coordinator
             .with_error_code(nowhere.code as i16)
-            .with_error_message(Some(if is_known { wire_str("") } else { error_message(&nowhere) }))
+            .with_error_message(Some(if is_known_type {
+                wire_str("")
+            } else {
+                error_message(&nowhere)
+            }))
             .with_node_id(messages::BrokerId(-1))
             .with_port(-1),
     }

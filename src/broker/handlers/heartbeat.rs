@@ -1,4 +1,4 @@
-//! Heartbeat (key 12): keeps a classic member in its group. Since v3 by instance id too (KIP-345).
+//! Heartbeat (key 12): keeps a classic member in its group. v3 adds instance ids (KIP-345).
 
 use super::{Call, Handler};
 use crate::broker::Broker;

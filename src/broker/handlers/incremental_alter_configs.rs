@@ -1,4 +1,4 @@
-//! IncrementalAlterConfigs (key 44): edits named configs of resources (KIP-339).
+//! IncrementalAlterConfigs (key 44): changes individual configs of resources (KIP-339).
 
 use std::collections::BTreeMap;
 
@@ -34,25 +34,27 @@ impl Handler for Api {
             return error_response(request, ErrorCode::UnknownServerError as i16);
         }
         let resources = request.resources.iter().map(to_config_edits);
-        let (levels, others): (Vec<_>, Vec<_>) = resources.partition(is_logger);
+        let (logger_edits, controller_edits): (Vec<_>, Vec<_>) = resources.partition(is_logger);
         let validate_only = request.validate_only;
         let mut results = Vec::new();
-        if !others.is_empty() {
-            let at = call.recipient(broker);
-            let ask = AlterConfigsParams { recipient: at, resources: others, validate_only };
-            match broker.call_controller(ask, broker.request_timeout_ms()).await {
-                Ok(of_others) => results = of_others,
+        if !controller_edits.is_empty() {
+            let recipient = call.recipient(broker);
+            let params =
+                AlterConfigsParams { recipient, resources: controller_edits, validate_only };
+            match broker.call_controller(params, broker.request_timeout_ms()).await {
+                Ok(controller_results) => results = controller_results,
                 Err(error) => {
                     return error_response(request, border::controller_call_code(&error) as i16);
                 }
             }
         }
-        results.extend(loggers::alter(global(), broker.id, &levels, validate_only));
-        // In the order of the request: clients of Kafka's get it so.
+        results.extend(loggers::alter(global(), broker.id, &logger_edits, validate_only));
+        // Kafka returns the results in request order.
         let resources = request.resources.iter().enumerate().rev();
-        let places: BTreeMap<_, _> =
-            resources.map(|(place, it)| ((it.resource_type, &*it.resource_name), place)).collect();
-        results.sort_by_cached_key(|result| places.get(&(result.kind, &*result.name)).copied());
+        let positions: BTreeMap<_, _> = resources
+            .map(|(position, it)| ((it.resource_type, &*it.resource_name), position))
+            .collect();
+        results.sort_by_cached_key(|result| positions.get(&(result.kind, &*result.name)).copied());
         IncrementalAlterConfigsResponse::default()
             .with_responses(results.iter().map(resource_response).collect())
     }
@@ -62,7 +64,7 @@ fn is_logger(resource: &ConfigEdits) -> bool {
     resource.kind == ConfigResourceType::BrokerLogger as i8
 }
 
-/// Kafka refuses the whole request for one operation that it does not know.
+/// Kafka fails the whole request if any operation is unknown.
 fn has_unknown_operation(resource: &AlterConfigsResource) -> bool {
     resource.configs.iter().any(|config| !(0..=3).contains(&config.config_operation))
 }

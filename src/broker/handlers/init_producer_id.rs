@@ -1,5 +1,5 @@
-//! InitProducerId (key 22): a fresh producer id for idempotence, or the next incarnation of a
-//! transactional producer (KIP-98); v3 names the one before (KIP-360).
+//! InitProducerId (key 22): allocates an id for an idempotent producer, or starts a transactional
+//! producer's next epoch (KIP-98). v3 adds the previous id and epoch (KIP-360).
 
 use super::{Call, Handler};
 use crate::broker::Broker;
@@ -26,39 +26,41 @@ impl Handler for Api {
 
     async fn handle(broker: &Broker, call: &Call<InitProducerIdRequest>) -> InitProducerIdResponse {
         let request = &call.request;
-        let sent = ProducerIdAndEpoch::new(*request.producer_id, request.producer_epoch);
-        let outcome = match (&request.transactional_id, sent.id.0 == -1, sent.epoch.0 == -1) {
+        let previous = ProducerIdAndEpoch::new(*request.producer_id, request.producer_epoch);
+        let outcome = match (&request.transactional_id, previous.id.0 == -1, previous.epoch.0 == -1)
+        {
             (_, true, false) | (_, false, true) => Err(ErrorCode::InvalidRequest),
             _ if lacks_memory(broker, request).await => Err(ErrorCode::CoordinatorLoadInProgress),
             (None, ..) => {
-                let fresh = broker.producer_ids.allocate().await;
-                let fresh = fresh.map(|id| ProducerIdAndEpoch::new(id.0, 0));
-                fresh.map_err(|error| border::producer_ids_code(&error))
+                let allocated = broker.producer_ids.allocate().await;
+                let allocated = allocated.map(|id| ProducerIdAndEpoch::new(id.0, 0));
+                allocated.map_err(|error| border::producer_ids_code(&error))
             }
             (Some(id), is_new, _) => {
-                // A client that knows of one broker only may not have asked for a coordinator (D2).
+                // A client that knows only one broker may have skipped FindCoordinator (decision
+                // D2).
                 auto_create::ensure_internal_topic(broker, TXN_TOPIC).await;
-                let owner = broker.txns.init_producer_id(InitProducerIdParams {
+                let producer = broker.txns.init_producer_id(InitProducerIdParams {
                     transactional_id: arc_str(id),
                     timeout_ms: request.transaction_timeout_ms,
-                    expected_producer: (!is_new).then_some(sent),
+                    expected_producer: (!is_new).then_some(previous),
                     new_producer_id: None,
                 });
                 let version = call.header.version;
-                owner.await.map_err(|refusal| border::txn_code_for_version(&refusal, version, 4))
+                producer.await.map_err(|refusal| border::txn_code_for_version(&refusal, version, 4))
             }
         };
         let response = InitProducerIdResponse::default();
         let (response, ProducerIdAndEpoch { id, epoch }) = match outcome {
-            Ok(owner) => (response, owner),
+            Ok(producer) => (response, producer),
             Err(code) => (response.with_error_code(code as i16), ProducerIdAndEpoch::new(-1, -1)),
         };
         response.with_producer_id(ProducerId(id.0)).with_producer_epoch(epoch.0)
     }
 }
 
-/// Whether the producer has to wait until the memory ceiling has room for its state. Nearly every
-/// client needs a plain producer id, so those are refused last.
+/// Whether the producer must wait because its state would exceed the memory ceiling. Nearly every
+/// client needs a non-transactional producer id, so those are rejected last.
 async fn lacks_memory(broker: &Broker, request: &InitProducerIdRequest) -> bool {
     match &request.transactional_id {
         None => broker.headroom.is_critical(),

@@ -1,6 +1,6 @@
-//! JoinGroup (key 11): a member enters the next generation of its classic group and waits until
-//! that has begun. v4 hands out the member id first (KIP-394), v5 instance ids (KIP-345), v9
-//! `skip_assignment` (KIP-814).
+//! JoinGroup (key 11): joins a classic group and waits for its next generation. v4 assigns the
+//! member id in a first round (KIP-394), v5 adds instance ids (KIP-345), v9 `skip_assignment`
+//! (KIP-814).
 
 use super::{Call, Handler};
 use crate::broker::Broker;
@@ -24,8 +24,8 @@ impl Handler for Api {
         let version = call.header.version;
         let outcome = broker.groups.join_group(to_params(call)).await;
         match outcome {
-            Ok(joined) => to_response(&joined, version),
-            Err(refused) => error_response(&refused, version),
+            Ok(result) => to_response(&result, version),
+            Err(rejection) => error_response(&rejection, version),
         }
     }
 }
@@ -55,7 +55,7 @@ fn to_params(call: &Call<JoinGroupRequest>) -> JoinParams {
     }
 }
 
-/// Version 0 has no such timeout, and the session's stands for it.
+/// v0 has no rebalance timeout and uses the session timeout instead.
 fn rebalance_timeout_ms(request: &JoinGroupRequest, version: i16) -> i32 {
     match version {
         0 => request.session_timeout_ms,
@@ -63,31 +63,31 @@ fn rebalance_timeout_ms(request: &JoinGroupRequest, version: i16) -> i32 {
     }
 }
 
-fn to_response(joined: &JoinResult, version: i16) -> JoinGroupResponse {
-    let members = joined.members.iter().map(|member| {
+fn to_response(result: &JoinResult, version: i16) -> JoinGroupResponse {
+    let members = result.members.iter().map(|member| {
         JoinGroupResponseMember::default()
             .with_member_id(wire_str(&member.member_id))
             .with_group_instance_id(optional_wire_str(member.group_instance_id.as_ref()))
             .with_metadata(member.metadata.clone())
     });
-    let protocol_type = optional_wire_str(joined.protocol_type.as_ref()).filter(|_| version >= 7);
+    let protocol_type = optional_wire_str(result.protocol_type.as_ref()).filter(|_| version >= 7);
     JoinGroupResponse::default()
-        .with_generation_id(joined.generation_id)
+        .with_generation_id(result.generation_id)
         .with_protocol_type(protocol_type)
-        .with_protocol_name(optional_wire_str(joined.protocol_name.as_ref()))
-        .with_leader(wire_str(&joined.leader))
-        .with_skip_assignment(joined.skip_assignment)
-        .with_member_id(wire_str(&joined.member_id))
+        .with_protocol_name(optional_wire_str(result.protocol_name.as_ref()))
+        .with_leader(wire_str(&result.leader))
+        .with_skip_assignment(result.skip_assignment)
+        .with_member_id(wire_str(&result.member_id))
         .with_members(members.collect())
 }
 
-fn error_response(refused: &JoinGroupError, version: i16) -> JoinGroupResponse {
+fn error_response(rejection: &JoinGroupError, version: i16) -> JoinGroupResponse {
     JoinGroupResponse::default()
-        .with_error_code(border::group_code(&refused.error) as i16)
+        .with_error_code(border::group_code(&rejection.error) as i16)
         .with_generation_id(-1)
         .with_protocol_type(None)
         .with_protocol_name(if version >= 7 { None } else { Some(wire_str("")) })
-        .with_member_id(wire_str(&refused.member_id))
+        .with_member_id(wire_str(&rejection.member_id))
 }
 
 #[cfg(test)]
@@ -97,7 +97,7 @@ mod tests {
     #[test]
     fn version_0_uses_the_session_timeout_as_rebalance_timeout() {
         let request = JoinGroupRequest::default().with_session_timeout_ms(6_000);
-        // What the codec gives to a field that the version does not have.
+        // The codec decodes a field that the version lacks as -1.
         let v0 = request.clone().with_rebalance_timeout_ms(-1);
         assert_eq!(rebalance_timeout_ms(&v0, 0), 6_000);
         assert_eq!(rebalance_timeout_ms(&request.with_rebalance_timeout_ms(9_000), 1), 9_000);

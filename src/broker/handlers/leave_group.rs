@@ -1,5 +1,5 @@
-//! LeaveGroup (key 13): members of a classic group go. Before v3 one, whose error is the answer's;
-//! from v3 on several, each with its own (KIP-345).
+//! LeaveGroup (key 13): removes members from a classic group. Before v3 it names one member, whose
+//! error is the top-level one; later versions name several, each with its own (KIP-345).
 
 use super::{Call, Handler};
 use crate::broker::Broker;
@@ -24,11 +24,12 @@ impl Handler for Api {
         let outcome = broker.groups.leave_group(to_params(&call.request, version)).await;
         let response = LeaveGroupResponse::default();
         match outcome {
-            Ok(left) if version < 3 => {
-                let code = left.first().map_or(0, |one| border::group_result_code(&one.result));
+            Ok(results) if version < 3 => {
+                let code =
+                    results.first().map_or(0, |result| border::group_result_code(&result.result));
                 response.with_error_code(code)
             }
-            Ok(left) => response.with_members(left.iter().map(member_response).collect()),
+            Ok(results) => response.with_members(results.iter().map(member_response).collect()),
             Err(error) => response.with_error_code(border::group_code(&error) as i16),
         }
     }
@@ -40,19 +41,19 @@ fn to_params(request: &LeaveGroupRequest, version: i16) -> LeaveParams {
         vec![LeavingMember { member_id, group_instance_id: None, reason: None }]
     } else {
         let members = request.members.iter();
-        let read = members.map(|member| LeavingMember {
+        let leaving_members = members.map(|member| LeavingMember {
             member_id: arc_str(&member.member_id),
             group_instance_id: optional_arc_str(member.group_instance_id.as_ref()),
             reason: optional_arc_str(member.reason.as_ref()),
         });
-        read.collect()
+        leaving_members.collect()
     };
     LeaveParams { group_id: arc_str(&request.group_id), members }
 }
 
-fn member_response(left: &MemberLeaveResult) -> MemberResponse {
+fn member_response(result: &MemberLeaveResult) -> MemberResponse {
     MemberResponse::default()
-        .with_member_id(wire_str(&left.member.member_id))
-        .with_group_instance_id(optional_wire_str(left.member.group_instance_id.as_ref()))
-        .with_error_code(border::group_result_code(&left.result))
+        .with_member_id(wire_str(&result.member.member_id))
+        .with_group_instance_id(optional_wire_str(result.member.group_instance_id.as_ref()))
+        .with_error_code(border::group_result_code(&result.result))
 }

@@ -1,5 +1,5 @@
-//! ListConfigResources (key 74): names of things that have configs. v0 client-metrics
-//! subscriptions only (KIP-714), v1 any kind (KIP-1142).
+//! ListConfigResources (key 74): lists the resources that have configs. v0 lists only
+//! client-metrics subscriptions (KIP-714), v1 any resource type (KIP-1142).
 
 use super::{Call, Handler};
 use crate::broker::Broker;
@@ -10,7 +10,7 @@ use crate::protocol::messages::list_config_resources_response::ConfigResource;
 use crate::protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 use crate::security::{Access, Operation, Resource};
 
-/// In the order of Kafka's answer.
+/// The resource types in the order of Kafka's response.
 const KINDS: &[ConfigResourceType] = &[
     ConfigResourceType::Group,
     ConfigResourceType::ClientMetrics,
@@ -32,19 +32,20 @@ impl Handler for Api {
         broker: &Broker,
         call: &Call<ListConfigResourcesRequest>,
     ) -> ListConfigResourcesResponse {
-        let known: &[ConfigResourceType] = match call.header.version {
+        let supported: &[ConfigResourceType] = match call.header.version {
             0 => &[ConfigResourceType::ClientMetrics],
             _ => KINDS,
         };
-        let asked = &call.request.resource_types;
-        if asked.iter().any(|number| !known.iter().any(|kind| *kind as i8 == *number)) {
+        let requested = &call.request.resource_types;
+        if requested.iter().any(|number| !supported.iter().any(|kind| *kind as i8 == *number)) {
             return ListConfigResourcesResponse::default()
                 .with_error_code(ErrorCode::UnsupportedVersion as i16);
         }
         let image = broker.image();
-        let wanted =
-            |kind: &&ConfigResourceType| asked.is_empty() || asked.contains(&(**kind as i8));
-        let resources = known.iter().filter(wanted).flat_map(|kind| {
+        let is_requested = |kind: &&ConfigResourceType| {
+            requested.is_empty() || requested.contains(&(**kind as i8))
+        };
+        let resources = supported.iter().filter(is_requested).flat_map(|kind| {
             let kind = *kind;
             resource_names(&image, kind, &call.listener.name).into_iter().map(move |name| {
                 ConfigResource::default()
@@ -56,7 +57,7 @@ impl Handler for Api {
     }
 }
 
-/// Brokers and topics have configs as soon as they are there, the others once one is set.
+/// Every broker and topic is listed; other resources only once they have a config set.
 fn resource_names(image: &Image, kind: ConfigResourceType, listener: &str) -> Vec<String> {
     match kind {
         ConfigResourceType::Topic => image.topics().names().map(ToString::to_string).collect(),
@@ -67,8 +68,8 @@ fn resource_names(image: &Image, kind: ConfigResourceType, listener: &str) -> Ve
             reachable.map(|broker| broker.id.to_string()).collect()
         }
         ConfigResourceType::Group | ConfigResourceType::ClientMetrics => {
-            let own = image.all_configs().filter(|(resource, _)| resource.kind == kind);
-            own.map(|(resource, _)| resource.name.to_string()).collect()
+            let configured = image.all_configs().filter(|(resource, _)| resource.kind == kind);
+            configured.map(|(resource, _)| resource.name.to_string()).collect()
         }
     }
 }

@@ -1,5 +1,5 @@
-//! ListGroups (key 16): the groups that this broker coordinates. v4 filters by state (KIP-518),
-//! v5 by type (KIP-848).
+//! ListGroups (key 16): lists the groups that this broker coordinates. v4 filters by state
+//! (KIP-518), v5 by type (KIP-848).
 
 use super::{Call, Handler};
 use crate::broker::Broker;

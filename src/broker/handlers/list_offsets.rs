@@ -1,5 +1,5 @@
-//! ListOffsets (key 2): offsets by timestamp, and the special ones. v4 knows leader epochs, v7 the
-//! largest timestamp (KIP-734), v8, v9, v11 tiered storage.
+//! ListOffsets (key 2): looks up offsets by timestamp or by a marker such as earliest or latest. v4
+//! adds leader epochs, v7 the largest timestamp (KIP-734), and v8, v9 and v11 tiered storage.
 
 use std::collections::HashSet;
 
@@ -31,33 +31,37 @@ impl Handler for Api {
     async fn handle(broker: &Broker, call: &Call<ListOffsetsRequest>) -> ListOffsetsResponse {
         let (request, version) = (&call.request, call.header.version);
         let isolation = IsolationLevel::from_wire(request.isolation_level);
-        let twice = duplicate_partitions(request);
-        let mut asks = Vec::new();
+        let duplicates = duplicate_partitions(request);
+        let mut lookups = Vec::new();
         let merged = dedup_partitions(request.topics.iter().map(|topic| {
-            (&topic.name, topic.partitions.iter().map(|asked| (asked.partition_index, asked)))
+            (
+                &topic.name,
+                topic.partitions.iter().map(|requested| (requested.partition_index, requested)),
+            )
         }));
         let topics = merged.into_iter().map(|(name, partitions)| {
-            let partitions = partitions.into_values().map(|asked| {
+            let partitions = partitions.into_values().map(|requested| {
                 let outcome = match isolation {
-                    // As for a Fetch, for everything.
+                    // As in Fetch, an unknown isolation level fails every partition.
                     None => Err(ErrorCode::UnknownServerError),
-                    Some(_) if twice.contains(&(name.as_str(), asked.partition_index)) => {
+                    Some(_) if duplicates.contains(&(name.as_str(), requested.partition_index)) => {
                         Err(ErrorCode::InvalidRequest)
                     }
-                    Some(isolation) => to_params(broker, name, asked, isolation, version),
+                    Some(isolation) => to_params(broker, name, requested, isolation, version),
                 };
-                let outcome = outcome.map(|ask| asks.push(ask));
-                partition_response(asked.partition_index, outcome.map(|()| ListedOffset::NONE))
+                let outcome = outcome.map(|params| lookups.push(params));
+                partition_response(requested.partition_index, outcome.map(|()| ListedOffset::NONE))
             });
             ListOffsetsTopicResponse { name: name.clone(), partitions: partitions.collect() }
         });
         let mut topics: Vec<_> = topics.collect();
-        let found = broker.replicas.list_offsets(asks).await;
-        // The partitions that were not refused above are those that were asked, in the same order.
+        let result = broker.replicas.list_offsets(lookups).await;
+        // The partitions without an error so far are those that were looked up, in the same order.
         let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
-        let asked = partitions.filter(|partition| partition.error_code == ErrorCode::None as i16);
-        for (partition, found) in asked.zip(found) {
-            let outcome = found.map_err(|error| border::list_offsets_code(&error, version));
+        let requested =
+            partitions.filter(|partition| partition.error_code == ErrorCode::None as i16);
+        for (partition, result) in requested.zip(result) {
+            let outcome = result.map_err(|error| border::list_offsets_code(&error, version));
             *partition = partition_response(partition.partition_index, outcome);
         }
         ListOffsetsResponse { topics, ..ListOffsetsResponse::default() }
@@ -65,33 +69,34 @@ impl Handler for Api {
 }
 
 fn duplicate_partitions(request: &ListOffsetsRequest) -> HashSet<(&str, i32)> {
-    let (mut seen, mut twice) = (HashSet::new(), HashSet::new());
+    let (mut seen, mut duplicates) = (HashSet::new(), HashSet::new());
     for topic in &request.topics {
         for partition in &topic.partitions {
             let name = (&*topic.name, partition.partition_index);
             if !seen.insert(name) {
-                twice.insert(name);
+                duplicates.insert(name);
             }
         }
     }
-    twice
+    duplicates
 }
 
 fn to_params(
     broker: &Broker,
     topic: &str,
-    asked: &ListOffsetsPartition,
+    requested: &ListOffsetsPartition,
     isolation: IsolationLevel,
     version: i16,
 ) -> Result<ListOffsetParams, ErrorCode> {
-    let lookup = OffsetSpec::from_wire(asked.timestamp)
+    let lookup = OffsetSpec::from_wire(requested.timestamp)
         .ok()
         .filter(|lookup| version >= first_version(*lookup))
         .ok_or(ErrorCode::UnsupportedVersion)?;
-    let epoch = current_epoch(asked.current_leader_epoch);
+    let epoch = current_epoch(requested.current_leader_epoch);
     let unknown =
         || border::list_offsets_code(&RetriableReplicaError::UnknownPartition.into(), version);
-    let partition = broker.replicas.partition(topic, asked.partition_index).ok_or_else(unknown)?;
+    let partition =
+        broker.replicas.partition(topic, requested.partition_index).ok_or_else(unknown)?;
     Ok(ListOffsetParams { partition, spec: lookup, isolation, current_leader_epoch: epoch })
 }
 
@@ -109,15 +114,15 @@ fn partition_response(
     partition_index: i32,
     outcome: Result<ListedOffset, ErrorCode>,
 ) -> ListOffsetsPartitionResponse {
-    let (code, found) = match outcome {
-        Ok(found) => (ErrorCode::None, found),
+    let (code, result) = match outcome {
+        Ok(result) => (ErrorCode::None, result),
         Err(code) => (code, ListedOffset::NONE),
     };
     ListOffsetsPartitionResponse {
         partition_index,
         error_code: code as i16,
-        timestamp: found.timestamp,
-        offset: found.offset,
-        leader_epoch: found.leader_epoch.0,
+        timestamp: result.timestamp,
+        offset: result.offset,
+        leader_epoch: result.leader_epoch.0,
     }
 }

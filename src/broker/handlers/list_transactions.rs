@@ -1,5 +1,5 @@
-//! ListTransactions (key 66): the transactional ids that this broker coordinates (KIP-664). v1
-//! filters by duration (KIP-994), v2 by pattern (KIP-1152).
+//! ListTransactions (key 66): lists the transactional ids that this broker coordinates (KIP-664).
+//! v1 filters by duration (KIP-994), v2 by pattern (KIP-1152).
 
 use std::collections::HashSet;
 
@@ -17,7 +17,7 @@ use crate::protocol::messages::{
 };
 use crate::security::Access;
 
-/// States that Kafka knows by name and that are never shown.
+/// State names that Kafka accepts in a filter but that are never listed.
 const UNLISTED_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 pub struct Api;
@@ -25,7 +25,6 @@ pub struct Api;
 impl Handler for Api {
     type Request = ListTransactionsRequest;
 
-    /// What may not be described is left out.
     fn access(_: &ListTransactionsRequest) -> Access<'_> {
         Access::none()
     }
@@ -57,9 +56,10 @@ impl Handler for Api {
             Ok(listed) => {
                 response.with_transaction_states(listed.iter().map(transaction_state).collect())
             }
-            // Nothing was looked at.
-            Err(refusal) => ListTransactionsResponse::default()
-                .with_error_code(border::txn_code(&refusal) as i16),
+            // An error response does not report the unknown state filters.
+            Err(error) => {
+                ListTransactionsResponse::default().with_error_code(border::txn_code(&error) as i16)
+            }
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Metadata (key 3): brokers, and topics with their leaders. v4 may make missing topics, v8 tells
-//! permitted operations (KIP-430), v10 topic ids (KIP-516), v12 asks by id.
+//! Metadata (key 3): lists brokers, and topics with their leaders. v4 lets the client control topic
+//! creation, v8 adds authorized operations (KIP-430), v10 topic ids (KIP-516), v12 lookup by id.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::security::{Access, Operation, Resource};
 
 pub struct Api;
 
-/// What the answer depends on beside the image.
+/// The properties of a request that affect how a topic is described.
 struct ResponseOptions<'a> {
     listener: &'a str,
     version: i16,
@@ -41,7 +41,7 @@ impl Handler for Api {
 
     async fn handle(broker: &Broker, call: &Call<MetadataRequest>) -> MetadataResponse {
         let (request, version) = (&call.request, call.header.version);
-        let asked = ResponseOptions {
+        let options = ResponseOptions {
             listener: &call.listener.name,
             version,
             topic_operations: operations(
@@ -49,40 +49,40 @@ impl Handler for Api {
                 TOPIC_OPERATIONS,
             ),
         };
-        let named = match &request.topics {
+        let requested = match &request.topics {
             Some(topics) if version > 0 || !topics.is_empty() => topics,
             _ => {
                 let image = broker.image();
                 let topics =
-                    image.topics().iter().map(|topic| describe_topic(topic, &image, &asked));
+                    image.topics().iter().map(|topic| describe_topic(topic, &image, &options));
                 return to_response(broker, &image, call, topics.collect());
             }
         };
-        if named.iter().any(|topic| !is_valid_for_version(topic, version)) {
-            return invalid_request_response(named);
+        if requested.iter().any(|topic| !is_valid_for_version(topic, version)) {
+            return invalid_request_response(requested);
         }
-        if named.iter().any(|topic| !topic.topic_id.is_nil()) {
+        if requested.iter().any(|topic| !topic.topic_id.is_nil()) {
             let image = broker.image();
-            let topics = describe_topics_by_id(named, &image, &asked);
+            let topics = describe_topics_by_id(requested, &image, &options);
             return to_response(broker, &image, call, topics);
         }
-        let names = distinct_names(named);
+        let names = distinct_names(requested);
         let may_create = request.allow_auto_topic_creation;
-        let refused = auto_create::create_missing_topics(broker, &names, may_create).await;
+        let codes = auto_create::create_missing_topics(broker, &names, may_create).await;
         let image = broker.image();
-        let (mut found, mut missing) = (Vec::new(), Vec::new());
-        for (name, refusal) in names.iter().zip(refused) {
-            match (image.topic(name), refusal) {
-                (Some(topic), _) => found.push(describe_topic(topic, &image, &asked)),
-                (None, code) => missing.push(topic_error(Some(name), Uuid::nil(), code, &asked)),
+        let (mut existing, mut missing) = (Vec::new(), Vec::new());
+        for (name, error_code) in names.iter().zip(codes) {
+            match (image.topic(name), error_code) {
+                (Some(topic), _) => existing.push(describe_topic(topic, &image, &options)),
+                (None, code) => missing.push(topic_error(Some(name), Uuid::nil(), code, &options)),
             }
         }
-        found.append(&mut missing);
-        to_response(broker, &image, call, found)
+        existing.append(&mut missing);
+        to_response(broker, &image, call, existing)
     }
 }
 
-/// Only v12 and later may leave the name out, or ask by id.
+/// Only v12 and later may omit the name or give an id.
 fn is_valid_for_version(topic: &MetadataRequestTopic, version: i16) -> bool {
     version >= 12 || (topic.name.is_some() && topic.topic_id.is_nil())
 }
@@ -96,7 +96,7 @@ fn distinct_names(topics: &[MetadataRequestTopic]) -> Vec<Arc<str>> {
 fn describe_topics_by_id(
     topics: &[MetadataRequestTopic],
     image: &Image,
-    asked: &ResponseOptions<'_>,
+    options: &ResponseOptions<'_>,
 ) -> Vec<MetadataResponseTopic> {
     let mut seen = HashSet::new();
     let ids = topics.iter().map(|topic| topic.topic_id);
@@ -104,23 +104,23 @@ fn describe_topics_by_id(
     let is_known = |id: &Uuid| image.topics().by_id(TopicId(*id)).is_some();
     let (known, unknown_ids): (Vec<Uuid>, Vec<Uuid>) = ids.into_iter().partition(is_known);
     let unknown_ids = unknown_ids.into_iter();
-    let mut shaped: Vec<MetadataResponseTopic> =
-        unknown_ids.map(|id| topic_error(None, id, ErrorCode::UnknownTopicId, asked)).collect();
+    let mut entries: Vec<MetadataResponseTopic> =
+        unknown_ids.map(|id| topic_error(None, id, ErrorCode::UnknownTopicId, options)).collect();
     let known = known.into_iter().filter_map(|id| image.topics().by_id(TopicId(id)));
-    shaped.extend(known.map(|topic| describe_topic(topic, image, asked)));
-    shaped
+    entries.extend(known.map(|topic| describe_topic(topic, image, options)));
+    entries
 }
 
 fn topic_error(
     name: Option<&Arc<str>>,
     id: Uuid,
     code: ErrorCode,
-    asked: &ResponseOptions<'_>,
+    options: &ResponseOptions<'_>,
 ) -> MetadataResponseTopic {
     let is_internal = name.is_some_and(|name| metadata::is_internal_topic(name));
     let name = name.map(|name| TopicName(wire_str(name)));
     let name =
-        if asked.version < 12 { name.or_else(|| Some(TopicName(wire_str("")))) } else { name };
+        if options.version < 12 { name.or_else(|| Some(TopicName(wire_str("")))) } else { name };
     MetadataResponseTopic::default()
         .with_error_code(code as i16)
         .with_name(name)
@@ -132,52 +132,52 @@ fn topic_error(
 fn describe_topic(
     topic: &TopicImage,
     image: &Image,
-    asked: &ResponseOptions<'_>,
+    options: &ResponseOptions<'_>,
 ) -> MetadataResponseTopic {
     let partitions = topic.partitions.iter();
     let partitions =
-        partitions.map(|(index, partition)| describe_partition(*index, partition, image, asked));
+        partitions.map(|(index, partition)| describe_partition(*index, partition, image, options));
     MetadataResponseTopic::default()
         .with_name(Some(TopicName(wire_str(&topic.name))))
         .with_topic_id(topic.id.0)
         .with_is_internal(topic.is_internal())
         .with_partitions(partitions.collect())
-        .with_topic_authorized_operations(asked.topic_operations)
+        .with_topic_authorized_operations(options.topic_operations)
 }
 
 fn describe_partition(
     index: i32,
     partition: &PartitionRegistration,
     image: &Image,
-    asked: &ResponseOptions<'_>,
+    options: &ResponseOptions<'_>,
 ) -> MetadataResponsePartition {
-    let is_here = |id: &crate::common::BrokerId| {
+    let is_reachable = |id: &crate::common::BrokerId| {
         image.broker(*id).is_some_and(|node| {
-            !node.is_fenced && listener_endpoint(node, asked.listener).is_some()
+            !node.is_fenced && listener_endpoint(node, options.listener).is_some()
         })
     };
     let ids = |ids: &[crate::common::BrokerId]| {
-        // Version 0 names only replicas that can be reached.
-        let shown = ids.iter().filter(|id| asked.version > 0 || is_here(id));
-        shown.map(|id| BrokerId(id.0)).collect::<Vec<_>>()
+        // v0 lists only reachable replicas.
+        let listed = ids.iter().filter(|id| options.version > 0 || is_reachable(id));
+        listed.map(|id| BrokerId(id.0)).collect::<Vec<_>>()
     };
-    let leader = partition.leader.filter(is_here);
+    let leader = partition.leader.filter(is_reachable);
     let code = match partition.leader {
         None => ErrorCode::LeaderNotAvailable,
         Some(id) if leader.is_none() => {
             let is_alive = image.broker(id).is_some_and(|node| !node.is_fenced);
-            if is_alive && asked.version >= 6 {
+            if is_alive && options.version >= 6 {
                 ErrorCode::ListenerNotFound
             } else {
                 ErrorCode::LeaderNotAvailable
             }
         }
-        Some(_) if asked.version == 0 && !partition.replicas.iter().all(is_here) => {
+        Some(_) if options.version == 0 && !partition.replicas.iter().all(is_reachable) => {
             ErrorCode::ReplicaNotAvailable
         }
         Some(_) => ErrorCode::None,
     };
-    let is_online = |id| is_here(id) && image.has_online_replica(partition, *id);
+    let is_online = |id| is_reachable(id) && image.has_online_replica(partition, *id);
     let offline = partition.replicas.iter().filter(|id| !is_online(id));
     MetadataResponsePartition::default()
         .with_error_code(code as i16)
@@ -214,18 +214,18 @@ fn to_response(
 ) -> MetadataResponse {
     let brokers = image.alive_brokers().filter_map(|node| {
         let endpoint = broker.endpoint_for(&call.listener, node.id, &node.endpoints)?;
-        let shaped = MetadataResponseBroker::default()
+        let entry = MetadataResponseBroker::default()
             .with_node_id(BrokerId(node.id.0))
             .with_host(wire_str(&endpoint.host))
             .with_port(i32::from(endpoint.port))
             .with_rack(optional_wire_str(node.rack.as_ref()));
-        Some(shaped)
+        Some(entry)
     });
-    let asked = call.request.include_cluster_authorized_operations;
+    let include_operations = call.request.include_cluster_authorized_operations;
     MetadataResponse::default()
         .with_brokers(brokers.collect())
         .with_cluster_id(Some(wire_str(&broker.cluster_id)))
         .with_controller_id(BrokerId(broker.random_alive_broker_id(image)))
         .with_topics(topics)
-        .with_cluster_authorized_operations(operations(asked, CLUSTER_OPERATIONS))
+        .with_cluster_authorized_operations(operations(include_operations, CLUSTER_OPERATIONS))
 }

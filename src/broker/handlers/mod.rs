@@ -162,7 +162,7 @@ handlers! {
     write_txn_markers
 }
 
-/// Every served key has a handler and every handler serves its key, at compile time.
+/// Checks at compile time that the handlers and the API table list the same keys.
 const _: () = {
     let mut at = 0;
     let mut handled = 0;
@@ -181,12 +181,12 @@ const _: () = {
 };
 
 const fn contains(keys: &[ApiKey], key: ApiKey) -> bool {
-    let mut at = 0;
-    while at < keys.len() {
-        if keys[at] as i16 == key as i16 {
+    let mut index = 0;
+    while index < keys.len() {
+        if keys[index] as i16 == key as i16 {
             return true;
         }
-        at += 1;
+        index += 1;
     }
     false
 }

@@ -1,5 +1,5 @@
-//! OffsetCommit (key 8): keeps positions of a group. v6 with leader epochs (KIP-320), v7 instance
-//! ids (KIP-345), v10 topics by id (KIP-848).
+//! OffsetCommit (key 8): stores a group's offsets. v6 adds leader epochs (KIP-320), v7 instance ids
+//! (KIP-345), v10 topic ids (KIP-848).
 
 use super::{Call, Handler};
 use crate::broker::Broker;

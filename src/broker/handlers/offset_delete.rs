@@ -1,4 +1,5 @@
-//! OffsetDelete (key 47): forgets positions of topics that no member is subscribed to (KIP-496).
+//! OffsetDelete (key 47): deletes a group's offsets for topics that no member is subscribed to
+//! (KIP-496).
 
 use super::{Call, Handler};
 use crate::broker::Broker;
@@ -25,11 +26,11 @@ impl Handler for Api {
             let partitions = topic.partitions.iter().map(|partition| partition.partition_index);
             (arc_str(&topic.name), partitions.collect())
         });
-        let ask = OffsetDeleteParams {
+        let params = OffsetDeleteParams {
             group_id: arc_str(&call.request.group_id),
             topics: topics.collect(),
         };
-        match broker.groups.delete_offsets(ask).await {
+        match broker.groups.delete_offsets(params).await {
             Ok(topics) => OffsetDeleteResponse::default()
                 .with_topics(topics.iter().map(topic_response).collect()),
             Err(error) => {

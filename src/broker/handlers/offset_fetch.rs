@@ -1,5 +1,5 @@
-//! OffsetFetch (key 9): a group's committed positions. v2 can ask for all, v7 waits for open
-//! transactions (KIP-447), v8 asks for several groups (KIP-709), v10 by topic id (KIP-848).
+//! OffsetFetch (key 9): returns a group's committed offsets. v2 can request all topics, v7 stable
+//! offsets only (KIP-447), v8 several groups (KIP-709), v10 topics by id (KIP-848).
 
 use super::{Call, Handler, RepeatLimitedItem};
 use crate::broker::Broker;
@@ -31,12 +31,12 @@ impl Handler for Api {
     fn repeat_limited_items(
         request: &OffsetFetchRequest,
     ) -> impl Iterator<Item = RepeatLimitedItem<'_>> {
-        let one = request.topics.iter().flatten().flat_map(|topic| {
+        let single_group = request.topics.iter().flatten().flat_map(|topic| {
             let name = topic.name.as_bytes();
             let id = request.group_id.as_bytes();
             topic.partition_indexes.iter().map(move |index| (id, name, *index))
         });
-        let several = request.groups.iter().flat_map(|group| {
+        let batched_groups = request.groups.iter().flat_map(|group| {
             let id = group.group_id.as_bytes();
             let topics = group.topics.iter().flatten().flat_map(move |topic| {
                 let by_id = topic.topic_id.as_bytes().as_slice();
@@ -45,7 +45,7 @@ impl Handler for Api {
             });
             topics.chain([(id, [].as_slice(), 0)])
         });
-        one.chain(several)
+        single_group.chain(batched_groups)
     }
 
     async fn handle(broker: &Broker, call: &Call<OffsetFetchRequest>) -> OffsetFetchResponse {
@@ -56,8 +56,8 @@ impl Handler for Api {
         }
         let mut groups = Vec::with_capacity(request.groups.len());
         for group in &request.groups {
-            let ask = group_params(group, request.require_stable, version);
-            groups.push(group_response(group, broker.groups.fetch_offsets(ask).await));
+            let params = group_params(group, request.require_stable, version);
+            groups.push(group_response(group, broker.groups.fetch_offsets(params).await));
         }
         OffsetFetchResponse { groups, ..OffsetFetchResponse::default() }
     }
@@ -77,7 +77,8 @@ fn single_group_params(request: &OffsetFetchRequest) -> OffsetFetchParams {
     OffsetFetchParams { group_id, topics, member_id, member_epoch, require_stable, by_topic_id }
 }
 
-/// Version 1 has no error of its own: every partition that was asked for carries it.
+/// Builds the response before v8. v1 has no top-level error code, so every requested partition
+/// carries the group's error.
 fn single_group_response(
     request: &OffsetFetchRequest,
     outcome: Result<Vec<FetchedTopicOffsets>, GroupError>,

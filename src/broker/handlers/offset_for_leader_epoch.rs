@@ -1,5 +1,5 @@
-//! OffsetForLeaderEpoch (key 23): where a leader's epoch ends, to find what was truncated
-//! (KIP-320).
+//! OffsetForLeaderEpoch (key 23): returns the end offset of a leader epoch, which clients use to
+//! detect truncation (KIP-320).
 
 use super::{Call, Handler};
 use crate::broker::Broker;
@@ -30,8 +30,10 @@ impl Handler for Api {
         call: &Call<OffsetForLeaderEpochRequest>,
     ) -> OffsetForLeaderEpochResponse {
         let topics = call.request.topics.iter().map(|topic| {
-            let partitions =
-                topic.partitions.iter().map(|asked| epoch_end_offset(broker, &topic.topic, asked));
+            let partitions = topic
+                .partitions
+                .iter()
+                .map(|requested| epoch_end_offset(broker, &topic.topic, requested));
             OffsetForLeaderTopicResult::default()
                 .with_topic(topic.topic.clone())
                 .with_partitions(partitions.collect())
@@ -43,27 +45,27 @@ impl Handler for Api {
 fn epoch_end_offset(
     broker: &Broker,
     topic: &str,
-    asked: &OffsetForLeaderPartition,
+    requested: &OffsetForLeaderPartition,
 ) -> EpochEndOffset {
-    let current = current_epoch(asked.current_leader_epoch);
+    let current = current_epoch(requested.current_leader_epoch);
     let partition = broker
         .replicas
-        .partition(topic, asked.partition)
+        .partition(topic, requested.partition)
         .ok_or(RetriableReplicaError::UnknownPartition.into());
-    let found = partition.and_then(|partition| {
-        partition.offset_for_leader_epoch(LeaderEpoch(asked.leader_epoch), current)
+    let result = partition.and_then(|partition| {
+        partition.offset_for_leader_epoch(LeaderEpoch(requested.leader_epoch), current)
     });
-    let nothing = (LeaderEpoch::NONE, NO_OFFSET);
-    let (code, (epoch, offset)) = match found {
-        Ok(found) => (ErrorCode::None, found.unwrap_or(nothing)),
+    let undefined = (LeaderEpoch::NONE, NO_OFFSET);
+    let (code, (epoch, offset)) = match result {
+        Ok(result) => (ErrorCode::None, result.unwrap_or(undefined)),
         Err(error) => {
             let error: ReplicaError = error;
-            (border::replica_code(&error), nothing)
+            (border::replica_code(&error), undefined)
         }
     };
     EpochEndOffset::default()
         .with_error_code(code as i16)
-        .with_partition(asked.partition)
+        .with_partition(requested.partition)
         .with_leader_epoch(epoch.0)
         .with_end_offset(offset)
 }

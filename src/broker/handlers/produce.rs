@@ -1,6 +1,6 @@
-//! Produce (key 0): appends batches. v8 names refused records (KIP-467), v10 the leader where it
-//! is another (KIP-951), v13 topics by id (KIP-516). It answers in two steps, so that the next
-//! Produce may start while this one awaits its acknowledgement.
+//! Produce (key 0): appends record batches. v8 reports rejected records (KIP-467), v10 adds leader
+//! hints (KIP-951), v13 topic ids (KIP-516). The response can be deferred, so that the next Produce
+//! starts while this one awaits its acknowledgement.
 
 use std::collections::HashSet;
 use std::fmt::Display;
@@ -33,7 +33,7 @@ use crate::replica::{
     ReplicaError, RetriableReplicaError,
 };
 
-/// The one client id that may write internal topics, as in Kafka.
+/// As in Kafka, only this client id may write to internal topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 
 /// Runs one Produce up to its appends.
@@ -43,77 +43,84 @@ pub async fn serve(broker: &Arc<Broker>, incoming: IncomingRequest) -> RequestPr
         Err(reply) => return RequestProgress::Done(reply),
     };
     remove_duplicate_partitions(&mut call.request);
-    let admitted = match &call.request.transactional_id {
+    let enrollments = match &call.request.transactional_id {
         None if has_transactional_records(&call.request) => {
             let code = ErrorCode::TransactionalIdAuthorizationFailed;
             return RequestProgress::Done(reject_request(broker, &call, code, None));
         }
         None => Vec::new(),
         Some(id) => match Box::pin(enroll_transactional_partitions(broker, id, &call)).await {
-            Ok(admitted) => admitted,
+            Ok(enrollments) => enrollments,
             Err((code, message)) => {
                 return RequestProgress::Done(reject_request(broker, &call, code, Some(message)));
             }
         },
     };
-    match broker.replicas.produce(to_params(broker, &call, &admitted)).await {
+    match broker.replicas.produce(to_params(broker, &call, &enrollments)).await {
         ProduceResult::Complete(outcomes) => {
-            RequestProgress::Done(to_reply(broker, &call, &admitted, outcomes))
+            RequestProgress::Done(to_reply(broker, &call, &enrollments, outcomes))
         }
         ProduceResult::Delayed(acks) => {
             let broker = broker.clone();
             RequestProgress::AwaitingAcks(Box::pin(async move {
                 let outcomes = acks.wait().await;
-                to_reply(&broker, &call, &admitted, outcomes)
+                to_reply(&broker, &call, &enrollments, outcomes)
             }))
         }
     }
 }
 
-/// By partition of a transactional request, in its order.
+/// One entry per partition in request order; empty for a request without a transactional id.
 type Enrollments = Vec<Result<VerificationGuard, PartitionProduceError>>;
 
-/// Makes sure that what is transactional is part of the producer's transaction.
+/// Ensures that each partition with a transactional batch is part of the producer's transaction.
 ///
 /// # Errors
-/// What the whole request is refused with.
+/// Returns the code and message that the whole request is rejected with.
 async fn enroll_transactional_partitions(
     broker: &Broker,
     id: &StrBytes,
     call: &Call<ProduceRequest>,
 ) -> Result<Enrollments, (ErrorCode, &'static str)> {
     let version = call.header.version;
-    let (mut admitted, mut targets, mut producer) = (Vec::new(), Vec::new(), None);
+    let (mut enrollments, mut targets, mut producer) = (Vec::new(), Vec::new(), None);
     for data in &call.request.topic_data {
         for part in &data.partition_data {
-            let at = admitted.len();
-            admitted.push(Ok(VerificationGuard::NotRequired));
+            let position = enrollments.len();
+            enrollments.push(Ok(VerificationGuard::NotRequired));
             let header = part.records.as_ref().and_then(transactional_header);
             let Some(header) = header.filter(BatchHeader::has_producer_id) else { continue };
-            let owner = ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch };
-            if *producer.get_or_insert(owner) != owner {
-                let why = "Transactional records contained more than one producer ID";
-                return Err((ErrorCode::InvalidProducerIdMapping, why));
+            let batch_producer =
+                ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch };
+            if *producer.get_or_insert(batch_producer) != batch_producer {
+                let message = "Transactional records contained more than one producer ID";
+                return Err((ErrorCode::InvalidProducerIdMapping, message));
             }
-            let found =
+            let replica =
                 find_topic(broker, data, version).and_then(|topic| topic.partition(part.index));
-            // Where there is none the append says so.
-            let Ok(partition) = found else { continue };
-            targets.push((at, EnrollmentTarget { partition, base_sequence: header.base_sequence }));
+            // The append reports an unknown partition.
+            let Ok(partition) = replica else { continue };
+            targets.push((
+                position,
+                EnrollmentTarget { partition, base_sequence: header.base_sequence },
+            ));
         }
     }
-    let Some(owner) = producer else { return Ok(admitted) };
-    let joining = PartitionEnrollment::for_produce(version);
+    let Some(batch_producer) = producer else { return Ok(enrollments) };
+    let enrollment = PartitionEnrollment::for_produce(version);
     let writer =
-        TransactionalWriter { transactional_id: arc_str(id), producer: owner, enrollment: joining };
-    let (places, targets): (Vec<usize>, Vec<EnrollmentTarget>) = targets.into_iter().unzip();
-    for (at, proof) in places.into_iter().zip(enroll_partitions(broker, &writer, &targets).await) {
-        admitted[at] = proof.map_err(|refusal| border::enrollment_error(&refusal, joining));
+        TransactionalWriter { transactional_id: arc_str(id), producer: batch_producer, enrollment };
+    let (positions, targets): (Vec<usize>, Vec<EnrollmentTarget>) = targets.into_iter().unzip();
+    for (position, guard) in
+        positions.into_iter().zip(enroll_partitions(broker, &writer, &targets).await)
+    {
+        enrollments[position] =
+            guard.map_err(|rejection| border::enrollment_error(&rejection, enrollment));
     }
-    Ok(admitted)
+    Ok(enrollments)
 }
 
-/// A partition named twice counts once, with what was said last, as in Kafka.
+/// As in Kafka, only the last entry of a duplicate partition counts.
 fn remove_duplicate_partitions(request: &mut ProduceRequest) {
     let parts: usize = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
     if parts < 2 {
@@ -129,18 +136,19 @@ fn remove_duplicate_partitions(request: &mut ProduceRequest) {
     request.topic_data.retain(|topic| !topic.partition_data.is_empty());
 }
 
-/// What is to be appended: all that was not refused before.
+/// Collects the partitions to append to, skipping those whose enrollment failed.
 fn to_params(
     broker: &Broker,
     call: &Call<ProduceRequest>,
-    admitted: &Enrollments,
+    enrollments: &Enrollments,
 ) -> ProduceParams {
     let (request, version) = (&call.request, call.header.version);
     let mut parts = Vec::with_capacity(request.topic_data.len());
-    let mut admitted = admitted.iter();
+    let mut enrollments = enrollments.iter();
     for data in &request.topic_data {
         for partition in &data.partition_data {
-            let Ok(proof) = admitted.next().unwrap_or(&Ok(VerificationGuard::NotRequired)) else {
+            let Ok(guard) = enrollments.next().unwrap_or(&Ok(VerificationGuard::NotRequired))
+            else {
                 continue;
             };
             let records = partition.records.clone().unwrap_or_default();
@@ -149,7 +157,7 @@ fn to_params(
                 topic,
                 partition: partition.index,
                 records,
-                verification_guard: *proof,
+                verification_guard: *guard,
             });
         }
     }
@@ -186,21 +194,21 @@ fn has_transactional_records(request: &ProduceRequest) -> bool {
     })
 }
 
-/// A partition's answer: of its append, or what it was refused with before.
+/// The result of a partition's append, or the error that prevented the append.
 enum PartitionOutcome<'a> {
     Appended(PartitionAppendResult),
     Rejected(&'a PartitionProduceError),
 }
 
-/// Both kinds of answers, in the request's order.
+/// Merges enrollment errors and append results back into request order.
 fn merge_outcomes(
-    admitted: &Enrollments,
+    enrollments: &Enrollments,
     outcomes: Vec<PartitionAppendResult>,
 ) -> impl Iterator<Item = PartitionOutcome<'_>> {
-    let mut admitted = admitted.iter();
+    let mut enrollments = enrollments.iter();
     let mut outcomes = outcomes.into_iter();
-    std::iter::from_fn(move || match admitted.next() {
-        Some(Err(refusal)) => Some(PartitionOutcome::Rejected(refusal)),
+    std::iter::from_fn(move || match enrollments.next() {
+        Some(Err(rejection)) => Some(PartitionOutcome::Rejected(rejection)),
         Some(Ok(_)) | None => outcomes.next().map(PartitionOutcome::Appended),
     })
 }
@@ -208,33 +216,33 @@ fn merge_outcomes(
 fn to_reply(
     broker: &Broker,
     call: &Call<ProduceRequest>,
-    admitted: &Enrollments,
+    enrollments: &Enrollments,
     outcomes: Vec<PartitionAppendResult>,
 ) -> Reply {
     let mut failure = None;
     if call.request.acks == 0 {
-        let refused = admitted.iter().filter_map(|admitted| admitted.as_ref().err());
-        let refused = refused.map(|refusal| &refusal.code as &dyn Display);
+        let rejected = enrollments.iter().filter_map(|enrollments| enrollments.as_ref().err());
+        let rejected = rejected.map(|rejection| &rejection.code as &dyn Display);
         let failed = outcomes.iter().filter_map(|outcome| outcome.result.as_ref().err());
-        let Some(error) = refused.chain(failed.map(|error| error as _)).next() else {
+        let Some(error) = rejected.chain(failed.map(|error| error as _)).next() else {
             return Reply::NoResponse;
         };
         failure = Some(error.to_string());
     }
     let version = call.header.version;
     let mut leaders = LeaderHints::new(broker, &call.listener);
-    let mut answers = merge_outcomes(admitted, outcomes);
+    let mut results = merge_outcomes(enrollments, outcomes);
     let responses = call.request.topic_data.iter().map(|topic| TopicProduceResponse {
         name: topic.name.clone(),
         topic_id: topic.topic_id,
         partition_responses: topic
             .partition_data
             .iter()
-            .zip(&mut answers)
-            .map(|(part, answer)| match answer {
-                PartitionOutcome::Rejected(refusal) => with_error(
+            .zip(&mut results)
+            .map(|(part, result)| match result {
+                PartitionOutcome::Rejected(rejection) => with_error(
                     PartitionProduceResponse { index: part.index, ..empty_partition_response() },
-                    refusal,
+                    rejection,
                 ),
                 PartitionOutcome::Appended(outcome) => {
                     let name = || topic_name(broker, topic, version);
@@ -258,8 +266,8 @@ fn to_reply(
     }
 }
 
-/// A producer that wants no answer learns of a failure by losing its connection, and the operator
-/// by the error codes that the answer would have had.
+/// With acks=0 the producer learns of a failure only by losing its connection. The error codes of
+/// the unsent response are still counted, for the operator.
 #[cold]
 fn close_connection(
     broker: &Broker,
@@ -271,7 +279,7 @@ fn close_connection(
     Reply::Close(CloseReason::FailedWithoutAcks(failure))
 }
 
-/// The topic's name for sentences that show it.
+/// The topic's name, for error messages.
 fn topic_name(broker: &Broker, topic: &TopicProduceData, version: i16) -> String {
     if version < 13 {
         return topic.name.to_string();
@@ -287,41 +295,41 @@ fn partition_response(
     version: i16,
     leaders: &mut LeaderHints<'_>,
 ) -> PartitionProduceResponse {
-    let shaped = PartitionProduceResponse {
+    let response = PartitionProduceResponse {
         index,
         base_offset: outcome.base_offset,
         log_append_time_ms: outcome.log_append_time_ms,
         log_start_offset: outcome.log_start_offset,
         ..PartitionProduceResponse::default()
     };
-    let Err(error) = &outcome.result else { return shaped };
-    let refusal = border::produce_error(error, &format_args!("{}-{index}", topic()));
-    let mut shaped = with_error(shaped, &refusal);
+    let Err(error) = &outcome.result else { return response };
+    let rejection = border::produce_error(error, &format_args!("{}-{index}", topic()));
+    let mut response = with_error(response, &rejection);
     if version >= 10
         && let Some((leader_id, leader_epoch)) = leaders.record_leader(error)
     {
-        shaped.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
+        response.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
     }
-    shaped
+    response
 }
 
 fn with_error(
-    shaped: PartitionProduceResponse,
-    refusal: &PartitionProduceError,
+    response: PartitionProduceResponse,
+    rejection: &PartitionProduceError,
 ) -> PartitionProduceResponse {
-    let records = refusal.record_errors.iter().map(|(batch_index, message)| {
+    let records = rejection.record_errors.iter().map(|(batch_index, message)| {
         let batch_index_error_message = message.as_deref().map(wire_str);
         BatchIndexAndErrorMessage { batch_index: *batch_index, batch_index_error_message }
     });
     PartitionProduceResponse {
-        error_code: refusal.code as i16,
-        error_message: refusal.message.as_deref().map(wire_str),
+        error_code: rejection.code as i16,
+        error_message: rejection.message.as_deref().map(wire_str),
         record_errors: records.collect(),
-        ..shaped
+        ..response
     }
 }
 
-/// Of a partition that nothing was appended to.
+/// The response for a partition to which nothing was appended.
 fn empty_partition_response() -> PartitionProduceResponse {
     PartitionProduceResponse { base_offset: NO_OFFSET, ..PartitionProduceResponse::default() }
 }

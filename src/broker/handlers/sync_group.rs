@@ -1,5 +1,5 @@
-//! SyncGroup (key 14): the leader of a classic group hands in the assignment, everyone gets their
-//! share. v5 carries the protocol's type and name, which must fit (KIP-559).
+//! SyncGroup (key 14): the leader of a classic group submits the assignment, and each member
+//! receives its part. v5 adds the protocol type and name, which must match the group's (KIP-559).
 
 use super::{Call, Handler};
 use crate::broker::Broker;

@@ -1,6 +1,6 @@
-//! TxnOffsetCommit (key 28): positions of a group that count once the transaction is committed
-//! (KIP-98). v3 names the member (KIP-447), v5 takes the partition into the transaction (KIP-890),
-//! v6 has topics by id (KIP-1319).
+//! TxnOffsetCommit (key 28): stores offsets that take effect when the transaction commits (KIP-98).
+//! v3 identifies the member (KIP-447), v5 adds the offsets partition to the transaction (KIP-890),
+//! v6 has topic ids (KIP-1319).
 
 use super::{Call, Handler};
 use crate::broker::Broker;
@@ -41,7 +41,7 @@ impl Handler for Api {
         call: &Call<TxnOffsetCommitRequest>,
     ) -> TxnOffsetCommitResponse {
         let (request, version) = (&call.request, call.header.version);
-        let ask = OffsetCommitParams {
+        let params = OffsetCommitParams {
             group_id: arc_str(&request.group_id),
             generation_id: request.generation_id_or_member_epoch,
             member_id: arc_str(&request.member_id),
@@ -54,14 +54,14 @@ impl Handler for Api {
         };
         let outcomes = broker
             .groups
-            .commit_in_transaction(ask, enroll_offsets_partition(broker, request, version));
+            .commit_in_transaction(params, enroll_offsets_partition(broker, request, version));
         let topics = outcomes.await.iter().map(|topic| topic_response(topic, version)).collect();
         TxnOffsetCommitResponse { topics, ..TxnOffsetCommitResponse::default() }
     }
 }
 
-/// Takes the group's partition of `__consumer_offsets` into the transaction, or makes sure that it
-/// is in it.
+/// Adds the group's partition of `__consumer_offsets` to the transaction, or verifies that the
+/// client did.
 async fn enroll_offsets_partition(
     broker: &Broker,
     request: &TxnOffsetCommitRequest,
@@ -77,12 +77,12 @@ async fn enroll_offsets_partition(
         producer: ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch },
         enrollment: PartitionEnrollment::for_offset_commit(version),
     };
-    let admitted =
+    let results =
         enroll_partitions(broker, &writer, &[EnrollmentTarget { partition, base_sequence: -1 }])
             .await;
-    let proof =
-        admitted.into_iter().next().unwrap_or(Err(RetriableTxnError::NotCoordinator.into()))?;
-    Ok(OffsetTransaction { producer_id, producer_epoch, guard: proof })
+    let guard =
+        results.into_iter().next().unwrap_or(Err(RetriableTxnError::NotCoordinator.into()))?;
+    Ok(OffsetTransaction { producer_id, producer_epoch, guard })
 }
 
 fn to_commit_topic(topic: &TxnOffsetCommitRequestTopic) -> OffsetCommitTopic {
@@ -99,7 +99,7 @@ fn to_commit_topic(topic: &TxnOffsetCommitRequestTopic) -> OffsetCommitTopic {
 fn topic_response(topic: &OffsetTopicResult, version: i16) -> TxnOffsetCommitResponseTopic {
     let partitions = topic.partitions.iter().map(|(partition_index, outcome)| {
         let mut error_code = border::group_result_code(outcome);
-        // Clients before 2.0 crash on the other code (KAFKA-7296).
+        // Clients before 2.0 crash on COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).
         if version < 2 && error_code == ErrorCode::CoordinatorLoadInProgress as i16 {
             error_code = ErrorCode::CoordinatorNotAvailable as i16;
         }

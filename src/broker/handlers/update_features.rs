@@ -1,5 +1,5 @@
-//! UpdateFeatures (key 57): finalized levels of features go up or down (KIP-584). v1 upgrade types
-//! and validation alone (KIP-778), v2 no results per feature.
+//! UpdateFeatures (key 57): upgrades or downgrades finalized feature levels (KIP-584). v1 adds
+//! upgrade types and `validate_only` (KIP-778); v2 drops the per-feature results.
 
 use super::{Call, Handler};
 use crate::broker::Broker;
@@ -22,40 +22,40 @@ impl Handler for Api {
 
     async fn handle(broker: &Broker, call: &Call<UpdateFeaturesRequest>) -> UpdateFeaturesResponse {
         let request = &call.request;
-        let ask = UpdateFeaturesParams {
+        let params = UpdateFeaturesParams {
             updates: request.feature_updates.iter().map(to_feature_update).collect(),
             validate_only: request.validate_only,
         };
-        let answer = UpdateFeaturesResponse::default();
-        match broker.call_controller(ask, broker.request_timeout_ms()).await {
+        let response = UpdateFeaturesResponse::default();
+        match broker.call_controller(params, broker.request_timeout_ms()).await {
             Ok(Ok(())) if call.header.version <= 1 => {
-                let done = request.feature_updates.iter().map(|update| {
+                let results = request.feature_updates.iter().map(|update| {
                     UpdatableFeatureResult::default()
                         .with_feature(update.feature.clone())
-                        // Kafka's text for "no error".
+                        // Kafka sends this message on success.
                         .with_error_message(Some(wire_str("NONE")))
                 });
-                answer.with_error_message(None).with_results(done.collect())
+                response.with_error_message(None).with_results(results.collect())
             }
-            Ok(Ok(())) => answer.with_error_message(None),
+            Ok(Ok(())) => response.with_error_message(None),
             Ok(Err(refusal)) => {
                 let message = format!(
                     "The update failed for all features since the following feature had an \
                      error: {refusal}"
                 );
-                answer
+                response
                     .with_error_code(border::controller_code(&refusal) as i16)
                     .with_error_message(Some(wire_str(&message)))
             }
-            Err(error) => answer
+            Err(error) => response
                 .with_error_code(border::controller_call_code(&error) as i16)
                 .with_error_message(None),
         }
     }
 }
 
-/// v0 has no upgrade type, so that it is the default, an upgrade: like Kafka's controller it does
-/// not look at `allow_downgrade`.
+/// v0 has no upgrade type, so the default (an upgrade) applies. Like Kafka's controller, this
+/// ignores `allow_downgrade`.
 fn to_feature_update(update: &FeatureUpdateKey) -> FeatureUpdate {
     FeatureUpdate {
         feature: update.feature.to_string(),

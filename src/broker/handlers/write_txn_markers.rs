@@ -1,5 +1,6 @@
-//! WriteTxnMarkers (key 27): a transaction coordinator, or an administrator who aborts what hangs
-//! (KIP-664), ends transactions in partitions. v2 tells their version (KIP-1228).
+//! WriteTxnMarkers (key 27): ends transactions in partitions. It is sent by a transaction
+//! coordinator, or by an operator who aborts a hanging transaction (KIP-664). v2 adds the
+//! transaction version (KIP-1228).
 
 use std::collections::BTreeMap;
 
@@ -29,13 +30,13 @@ impl Handler for Api {
         call: &Call<WriteTxnMarkersRequest>,
     ) -> WriteTxnMarkersResponse {
         let markers = &call.request.markers;
-        let ends: Vec<(TopicPartition, TxnEnd)> =
+        let writes: Vec<(TopicPartition, TxnEnd)> =
             markers.iter().flat_map(partition_markers).collect();
-        let codes = broker.markers.write(ends.clone()).await;
-        // Kafka answers by producer; of a partition that is named twice the last counts.
-        let of_each = markers.iter().map(|marker| (marker.producer_id, CodesByTopic::new()));
-        let mut results: BTreeMap<i64, CodesByTopic> = of_each.collect();
-        for ((partition, end), code) in ends.into_iter().zip(codes) {
+        let codes = broker.markers.write(writes.clone()).await;
+        // Kafka groups the results by producer. For a duplicate partition the last result wins.
+        let empty_results = markers.iter().map(|marker| (marker.producer_id, CodesByTopic::new()));
+        let mut results: BTreeMap<i64, CodesByTopic> = empty_results.collect();
+        for ((partition, end), code) in writes.into_iter().zip(codes) {
             let topics = results.entry(end.producer_id.0).or_default();
             topics.entry(partition.topic).or_default().insert(partition.partition, code);
         }
@@ -43,7 +44,7 @@ impl Handler for Api {
     }
 }
 
-/// What became of one producer's markers.
+/// The error codes of one producer's markers, by topic and partition.
 type CodesByTopic = BTreeMap<TopicName, BTreeMap<i32, ErrorCode>>;
 
 fn partition_markers(

@@ -1,4 +1,4 @@
-//! The peer's end, a reset, the broker's stop: what was received whole is worked off.
+//! Tests that completely received requests are processed after a close, a reset or a shutdown.
 
 use super::*;
 
@@ -8,14 +8,14 @@ fn start_events(ids: impl IntoIterator<Item = i32>) -> Vec<String> {
     ids.into_iter().map(|id| format!("started {id}")).collect()
 }
 
-/// Both ends of a real connection, the client's first: a reset is the system's doing.
+/// Returns the client's and the server's end of a real TCP connection, which a reset requires.
 async fn tcp_pair() -> (Stream, Stream) {
     let net = Net::default();
     let bound = net.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
     let listener = bound.listen().expect("a listener");
     let address = listener.local_addr().expect("its address").to_string();
-    let (near, far) = tokio::join!(net.connect(&address), listener.accept());
-    (near.expect("connected"), far.expect("accepted").0)
+    let (client, server) = tokio::join!(net.connect(&address), listener.accept());
+    (client.expect("connected"), server.expect("accepted").0)
 }
 
 #[test]
@@ -27,7 +27,7 @@ fn a_half_closed_client_still_gets_every_response_in_order() {
             for id in 1..=3 {
                 client.send(key, id).await;
             }
-            // A frame that is cut off is dropped without a word.
+            // An incomplete frame is dropped silently.
             client.write(&minimal_request(key, 4)[..9]).await;
             client.stream.shutdown().await.expect("open connection");
             assert_eq!(client.take_events().await[0], "started 1", "{key}");
@@ -47,9 +47,9 @@ fn a_half_closed_client_still_gets_every_response_in_order() {
 #[test]
 fn produces_without_acks_are_processed_after_the_client_closes() {
     run_in_paused_time(async {
-        // Records of each request, how many requests.
+        // Each case gives the record bytes per request and the number of requests.
         for (records_bytes, count) in [(10, 3000), (70_000, 100), (3 << 20, 5), (0, 1)] {
-            for is_half in [true, false] {
+            for is_half_close in [true, false] {
                 let mut client = connect();
                 client.send(ApiKey::ApiVersions, 0).await;
                 for id in 1..=count {
@@ -57,11 +57,11 @@ fn produces_without_acks_are_processed_after_the_client_closes() {
                 }
                 client.write(&produce_without_acks(9999, 10)[..20]).await;
                 let TestClient { mut stream, events, connection, .. } = client;
-                if is_half {
+                if is_half_close {
                     stream.shutdown().await.expect("open connection");
                     connection.await.expect("it ended in order");
                 } else {
-                    // The answer to the first request finds nobody.
+                    // Writing the first response fails, because the client is gone.
                     drop(stream);
                     connection.await.expect("it ended in order");
                 }
@@ -81,7 +81,7 @@ fn requests_received_before_a_reset_are_processed() {
         for waiting in WAITING_APIS.into_iter().map(Some).chain([None]) {
             let mut client = connect_over(tcp_pair().await, &test_context());
             let _held = client.hold(1);
-            // In one write, so that all of it is there before the reset.
+            // A single write ensures that everything arrives before the reset.
             let mut sent = minimal_request(ApiKey::ApiVersions, 0);
             sent.extend(waiting.map(|key| minimal_request(key, 1)).into_iter().flatten());
             (2..200).for_each(|id| sent.extend(produce_without_acks(id, 100)));
@@ -90,7 +90,7 @@ fn requests_received_before_a_reset_are_processed() {
             client.write(&sent).await;
             let TestClient { stream, events, connection, .. } = client;
             if let Stream::Tcp(stream) = &stream {
-                // The answer to the first request lies there unread, so that closing resets.
+                // Closing a socket with an unread response sends a reset.
                 stream.readable().await.expect("an answer");
             }
             drop(stream);
@@ -107,15 +107,15 @@ fn requests_received_before_a_reset_are_processed() {
 fn shutdown_abandons_waiting_requests_and_completes_the_rest() {
     run_in_paused_time(async {
         for key in WAITING_APIS.into_iter().chain([ApiKey::Produce, ApiKey::ApiVersions]) {
-            let shared = test_context();
-            let mut client = connect_to(&shared);
+            let context = test_context();
+            let mut client = connect_to(&context);
             let held = client.hold(1);
             client.send(key, 1).await;
             for id in 2..100 {
                 client.write(&produce_without_acks(id, 100)).await;
             }
             client.take_events().await;
-            shared.shutdown.trigger();
+            context.shutdown.trigger();
             client.take_events().await;
             let is_waited_for = !WAITING_APIS.contains(&key);
             assert_eq!(held.send(()).is_ok(), is_waited_for, "{key}");
@@ -131,13 +131,13 @@ fn shutdown_abandons_waiting_requests_and_completes_the_rest() {
 #[test]
 fn shutdown_processes_requests_sent_before_it() {
     run_in_paused_time(async {
-        let shared = test_context();
-        let mut client = connect_to(&shared);
+        let context = test_context();
+        let mut client = connect_to(&context);
         client.take_events().await;
         for id in 0..100 {
             client.write(&produce_without_acks(id, 100)).await;
         }
-        shared.shutdown.trigger();
+        context.shutdown.trigger();
         client.connection.await.expect("it ended in order");
         assert_eq!(*client.events.lock().expect("events"), start_events(0..100));
     });
@@ -146,10 +146,10 @@ fn shutdown_processes_requests_sent_before_it() {
 #[test]
 fn a_very_long_idle_timeout_is_honoured() {
     run_in_paused_time(async {
-        let mut shared = test_context();
+        let mut context = test_context();
         let never = Duration::from_secs(i32::MAX as u64);
-        Arc::get_mut(&mut shared).expect("not shared yet").limits.idle_timeout = never;
-        let mut client = connect_to(&shared);
+        Arc::get_mut(&mut context).expect("not shared yet").limits.idle_timeout = never;
+        let mut client = connect_to(&context);
         client.take_events().await;
         tokio::time::advance(Duration::from_secs(10 * 365 * 86_400)).await;
         client.send(ApiKey::ApiVersions, 1).await;

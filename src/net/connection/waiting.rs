@@ -1,4 +1,4 @@
-//! What a connection waits for: bytes either way, acknowledgements, time, the broker's stop.
+//! Polls and handles a connection's events: socket I/O, acknowledgements, timers and shutdown.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -14,28 +14,28 @@ use crate::net::memory::MemoryCharge;
 use crate::net::outbound::ResponseQueue;
 use crate::net::{Reply, RequestProgress, Service};
 
-/// Taken at the end of what has arrived but was not read yet; the system holds less by default.
+/// The most that one drain of the socket reads. The default receive buffer is smaller.
 const DRAIN_BYTES_MAX: usize = 8 << 20;
-/// No timer is armed for less, so that a wait always yields.
+/// The shortest timer, so that waiting for one always yields.
 const MIN_WAIT: Duration = Duration::from_millis(1);
 
-/// While others wait for memory, a large frame has to arrive at this rate after the first seconds.
+/// While other frames wait for memory, a large frame must arrive at this rate after a grace period.
 const ARRIVAL_BYTES_PER_SECOND: u64 = 256 << 10;
 const ARRIVAL_GRACE: Duration = Duration::from_secs(15);
-/// How often a frame that takes longer looks whether others wait.
+/// How often the rate is checked after the grace period.
 const ARRIVAL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub type BoxedTimer = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-pub fn timer_at(shared: &NetworkContext, at: Instant) -> BoxedTimer {
-    let clock = shared.env.clock.clone();
-    Box::pin(async move { clock.sleep_until(at).await })
+pub fn timer_at(context: &NetworkContext, deadline: Instant) -> BoxedTimer {
+    let clock = context.env.clock.clone();
+    Box::pin(async move { clock.sleep_until(deadline).await })
 }
 
-/// What happened while the connection waited.
+/// An event that wakes a connection.
 pub enum ConnectionEvent {
     CallFinished(Result<RequestProgress, String>),
-    /// Nobody needs the answer any more.
+    /// The running request's response is no longer needed.
     CallAbandoned,
     Acked(Reply),
     Wrote(io::Result<()>),
@@ -44,10 +44,10 @@ pub enum ConnectionEvent {
     Shutdown,
 }
 
-/// A large frame whose memory is reserved before it is read.
+/// The memory of a large frame, which is reserved before the frame is read.
 pub enum FrameReservation {
     Pending(Pin<Box<dyn Future<Output = MemoryCharge> + Send>>),
-    /// - `timed_from`: when its rate begins to count.
+    /// The frame's arrival rate is measured from `grace_end`.
     Granted {
         charge: MemoryCharge,
         grace_end: Instant,
@@ -64,14 +64,14 @@ impl FrameReservation {
 }
 
 impl<S: Service> Connection<S> {
-    /// Waits for bytes, an acknowledgement, the end of a mute, or the idle limit.
+    /// Waits for bytes, an acknowledgement, the end of throttling or the idle timeout.
     pub(super) async fn wait_for_event(&mut self) -> Result<(), DisconnectReason> {
         if let Some(until) = self.throttled_until {
             self.arm_timer(until);
         }
         let event = poll_fn(|cx| {
             let event = self.poll_event(cx);
-            // Looking for bytes made space for them.
+            // The read attempt allocated a buffer, which an idle connection should not hold.
             if event.is_pending() && self.outbound.is_empty() && self.pending_acks.is_empty() {
                 self.inbound.release();
             }
@@ -84,7 +84,7 @@ impl<S: Service> Connection<S> {
     }
 
     /// Lets other tasks run after a full turn. Yielding makes the runtime wake a second thread, so
-    /// a connection that has to wait for its next request anyway, as a consumer's does, only waits.
+    /// a connection that must wait for its next request anyway, as a consumer's does, just waits.
     pub(super) async fn yield_turn(&mut self) -> Result<(), DisconnectReason> {
         let mut has_waited = false;
         if self.input == InputState::Open
@@ -113,22 +113,22 @@ impl<S: Service> Connection<S> {
         Ok(())
     }
 
-    /// Writes all answers. Nothing is read meanwhile, however long the peer takes.
+    /// Writes all queued responses. Nothing is read meanwhile, however slow the peer is.
     pub(super) async fn flush(&mut self) -> Result<(), DisconnectReason> {
         if !self.outbound.is_empty()
             && matches!(self.reservation, Some(FrameReservation::Pending(_)))
         {
-            // Its turn would come unseen, and nobody else's after it.
+            // The reservation is not polled here, so it would block the queue behind it.
             self.reservation = None;
         }
         while !self.outbound.is_empty() {
             let event = poll_fn(|cx| {
-                // Its frame is held until then.
+                // A pending Produce holds its frame until its acknowledgement is polled.
                 if let Poll::Ready(reply) = self.poll_ack(cx) {
                     return Poll::Ready(ConnectionEvent::Acked(reply));
                 }
-                if let Poll::Ready(wrote) = self.outbound.poll_write(&mut self.stream, cx) {
-                    return Poll::Ready(ConnectionEvent::Wrote(wrote));
+                if let Poll::Ready(result) = self.outbound.poll_write(&mut self.stream, cx) {
+                    return Poll::Ready(ConnectionEvent::Wrote(result));
                 }
                 self.timer.as_mut().poll(cx).map(|()| ConnectionEvent::Timer)
             });
@@ -140,28 +140,28 @@ impl<S: Service> Connection<S> {
         Ok(())
     }
 
-    /// Reads what the system has received by now, and no more.
+    /// Reads the bytes that the kernel has already received, without waiting for more.
     pub(super) async fn drain_socket(&mut self) {
-        let mut left = DRAIN_BYTES_MAX;
-        // The first look may find nothing only because the runtime has not been told yet.
-        let mut looks = 2;
-        while looks > 0 && left > 0 {
+        let mut remaining_bytes = DRAIN_BYTES_MAX;
+        // The first read may be pending only because the runtime has not polled for readiness yet.
+        let mut attempts_left = 2;
+        while attempts_left > 0 && remaining_bytes > 0 {
             let read =
                 |cx: &mut Context<'_>| Poll::Ready(self.inbound.poll_read(&mut self.stream, cx));
             match poll_fn(read).await {
                 Poll::Ready(Ok(count)) if count > 0 => {
-                    left = left.saturating_sub(count);
-                    looks = 2;
+                    remaining_bytes = remaining_bytes.saturating_sub(count);
+                    attempts_left = 2;
                 }
-                Poll::Ready(_) => looks = 0,
+                Poll::Ready(_) => attempts_left = 0,
                 Poll::Pending => {
-                    looks -= 1;
+                    attempts_left -= 1;
                     tokio::task::yield_now().await;
                 }
             }
         }
-        // A peer that is gone sends nothing more, so the rest can be read after this is served.
-        if looks == 0 || self.is_shutting_down {
+        // A disconnected peer sends nothing more, so the rest can be drained in a later round.
+        if attempts_left == 0 || self.is_shutting_down {
             self.input = InputState::Closed;
         }
     }
@@ -178,9 +178,9 @@ impl<S: Service> Connection<S> {
             return Poll::Ready(ConnectionEvent::Acked(reply));
         }
         if !self.outbound.is_empty()
-            && let Poll::Ready(wrote) = self.outbound.poll_write(&mut self.stream, cx)
+            && let Poll::Ready(result) = self.outbound.poll_write(&mut self.stream, cx)
         {
-            return Poll::Ready(ConnectionEvent::Wrote(wrote));
+            return Poll::Ready(ConnectionEvent::Wrote(result));
         }
         if self.may_read(cx)
             && let Poll::Ready(read) = self.inbound.poll_read(&mut self.stream, cx)
@@ -196,38 +196,39 @@ impl<S: Service> Connection<S> {
         Poll::Pending
     }
 
-    /// Reading goes on while the frame at the front is paid for; else it waits for memory.
+    /// Whether to read now. A large frame is read only once its memory is reserved.
     fn may_read(&mut self, cx: &mut Context<'_>) -> bool {
         if self.input == InputState::Closed {
             return false;
         }
-        if let Some(crowd) = self.context.limits.crowded_threshold {
-            self.inbound.set_crowded(self.context.shutdown.connection_count() > crowd);
+        if let Some(threshold) = self.context.limits.crowded_threshold {
+            self.inbound.set_crowded(self.context.shutdown.connection_count() > threshold);
         }
         let buffered = self.inbound.len();
         let Some(claimed) = self.inbound.claimed_bytes() else { return true };
         if claimed > self.context.limits.frame_bytes_max {
-            // It is refused when its turn comes.
+            // The frame is rejected once the requests before it have started.
             return false;
         }
         let claimed = claimed.max(0) as usize;
         if claimed + 4 <= buffered {
-            // Reading ahead while a request waits shows a peer that goes behind pipelined requests.
+            // Reading ahead detects a disconnect that follows pipelined requests.
             return buffered < self.inbound.small_bytes();
         }
-        // A frame that began to wait in a crowd has to take its turn, or nobody gets one after it.
+        // A reservation that was queued while the node was crowded must still be polled, or it
+        // would block the queue.
         if claimed <= self.inbound.small_bytes() && self.reservation.is_none() {
             return true;
         }
         let frames = &self.context.frame_memory;
-        let arriving = self
+        let reservation = self
             .reservation
             .get_or_insert_with(|| FrameReservation::Pending(frames.clone().charge_owned(claimed)));
-        if let FrameReservation::Pending(charging) = arriving {
+        if let FrameReservation::Pending(charging) = reservation {
             let Poll::Ready(charge) = charging.as_mut().poll(cx) else { return false };
-            let timed_from = self.context.env.clock.now() + ARRIVAL_GRACE;
-            *arriving = FrameReservation::Granted { charge, grace_end: timed_from };
-            self.arm_timer(timed_from + ARRIVAL_CHECK_INTERVAL);
+            let grace_end = self.context.env.clock.now() + ARRIVAL_GRACE;
+            *reservation = FrameReservation::Granted { charge, grace_end };
+            self.arm_timer(grace_end + ARRIVAL_CHECK_INTERVAL);
         }
         true
     }
@@ -255,7 +256,7 @@ impl<S: Service> Connection<S> {
         Ok(())
     }
 
-    /// As [`Connection::handle`], while requests are outstanding: that is not idleness.
+    /// Like [`Connection::handle_event`], but a connection with outstanding requests is not idle.
     pub(super) fn handle_event_while_busy(
         &mut self,
         event: ConnectionEvent,
@@ -267,8 +268,8 @@ impl<S: Service> Connection<S> {
         self.handle_timer()
     }
 
-    /// Nobody takes answers any more; what has arrived is still worked off, as Kafka does: a
-    /// producer with acks=0 waits for nothing.
+    /// Discards all responses. As in Kafka, received requests are still processed, because a
+    /// producer with acks=0 does not wait before it disconnects.
     fn handle_io_error(&mut self, error: io::Error, input: InputState) {
         self.outbound = ResponseQueue::default();
         self.unsent_charge = None;
@@ -284,28 +285,28 @@ impl<S: Service> Connection<S> {
         let now = self.context.env.clock.now();
         let idle = self.context.limits.idle_timeout;
         let idle_at = self.last_active + idle;
-        // Who takes no answers is idle, though others are due to it.
-        let is_owed = !self.pending_acks.is_empty() && self.outbound.is_empty();
-        if now >= idle_at && !is_owed && !self.is_throttled() {
+        // A peer that does not read its responses is idle, even with acknowledgements pending.
+        let is_awaiting_acks = !self.pending_acks.is_empty() && self.outbound.is_empty();
+        if now >= idle_at && !is_awaiting_acks && !self.is_throttled() {
             return Err(DisconnectReason::Idle);
         }
         let mut next = if now >= idle_at { now + idle } else { idle_at };
-        // A frame that is whole waits for its turn, which is not the peer's slowness.
-        if let Some(FrameReservation::Granted { grace_end: timed_from, .. }) = &self.reservation
+        // A complete frame only waits for earlier requests, so the peer is not being slow.
+        if let Some(FrameReservation::Granted { grace_end, .. }) = &self.reservation
             && !self.inbound.has_frame(self.context.limits.frame_bytes_max)
         {
-            let expected = (now - *timed_from).as_secs() * ARRIVAL_BYTES_PER_SECOND;
+            let expected = (now - *grace_end).as_secs() * ARRIVAL_BYTES_PER_SECOND;
             if expected > self.inbound.len() as u64 && self.context.frame_memory.has_waiters() {
                 self.drop_slow_frame();
             } else {
-                next = next.min(now.max(*timed_from) + ARRIVAL_CHECK_INTERVAL);
+                next = next.min(now.max(*grace_end) + ARRIVAL_CHECK_INTERVAL);
             }
         }
         self.arm_timer(next);
         Ok(())
     }
 
-    /// Reads nothing more; requests that came before are worked off.
+    /// Drops the partial frame and stops reading. Earlier requests are still processed.
     fn drop_slow_frame(&mut self) {
         let reason = "it arrives too slowly while others wait for memory".to_owned();
         self.disconnect_reason =
@@ -314,7 +315,7 @@ impl<S: Service> Connection<S> {
         self.input = InputState::Closed;
     }
 
-    fn arm_timer(&mut self, at: Instant) {
-        self.timer = timer_at(&self.context, at.max(self.context.env.clock.now() + MIN_WAIT));
+    fn arm_timer(&mut self, deadline: Instant) {
+        self.timer = timer_at(&self.context, deadline.max(self.context.env.clock.now() + MIN_WAIT));
     }
 }
