@@ -1,12 +1,13 @@
-//! Fuzz targets: everything that reads bytes from a peer or a disk. Each takes any bytes and must
-//! neither panic nor read back something else than it wrote.
-//! Lives here: the table of targets; they stand in their rooms. May not live here: an engine
-//! (`compat-tests/fuzz` has one; the tests below replay findings and mutate good input).
+//! The table of fuzz targets, which cover every decoder of bytes from a peer or from disk. A target
+//! accepts arbitrary input; it must not panic, and whatever it encodes must decode unchanged.
+//!
+//! The targets are defined in their own modules, and the fuzzing engine is in `compat-tests/fuzz`.
+//! The tests below replay past findings and try random input without that engine.
 
-/// Its name, and what takes the bytes.
+/// The name and entry point of a target.
 pub type FuzzTarget = (&'static str, fn(&[u8]));
 
-/// All of them.
+/// All fuzz targets.
 pub const TARGETS: &[FuzzTarget] = &[
     ("requests", crate::protocol::fuzz::requests),
     ("batches", crate::protocol::fuzz::batches),
@@ -33,7 +34,7 @@ mod tests {
     use super::TARGETS;
     use crate::env::{Files, Random};
 
-    /// Inputs that once broke a target: `compat-tests/fuzz/findings/<target>/…`.
+    /// Replays the inputs in `compat-tests/fuzz/findings/<target>/`.
     #[test]
     fn past_findings_no_longer_panic() {
         let findings = Path::new(env!("CARGO_MANIFEST_DIR")).join("compat-tests/fuzz/findings");
@@ -47,7 +48,7 @@ mod tests {
 
     const MUTATIONS_PER_TARGET: usize = 1_000;
 
-    /// A short walk without an engine, so that a broken target shows in every test run.
+    /// A short random run, so that a broken target is noticed without the fuzzing engine.
     #[test]
     fn nothing_panics_on_mutated_bytes() {
         for (name, run) in TARGETS {
@@ -59,8 +60,8 @@ mod tests {
                     1 => bytes.extend((0..random.below(40)).map(|_| random.next_u64() as u8)),
                     2 => bytes.extend([0; 9]),
                     _ if !bytes.is_empty() => {
-                        let at = random.below(bytes.len() as u64) as usize;
-                        bytes[at] = random.next_u64() as u8;
+                        let index = random.below(bytes.len() as u64) as usize;
+                        bytes[index] = random.next_u64() as u8;
                     }
                     _ => {}
                 }

@@ -1,36 +1,34 @@
-//! The API keys, said once: every key of Kafka 4.4 by number, and for those served here their
-//! versions, first flexible version, listeners and whether the controller answers them.
-//! ApiVersions, header decoding, the guard and dispatch derive from this table; a test compares
-//! it with a real Kafka.
+//! The table of API keys. It lists every key of Kafka 4.4 and, for the supported ones, the version
+//! range, the first flexible version, the listeners, and whether the controller handles them.
+//!
+//! ApiVersions, header decoding, the guard and dispatch all derive from this table. A test compares
+//! it with a real Kafka broker.
 
 use std::fmt;
 
-/// Where a key is served.
+/// The listeners on which an API is available.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ListenerScope {
-    /// On broker listeners only.
+    /// Broker listeners only.
     Broker,
-    /// On broker and controller listeners.
+    /// Broker and controller listeners.
     Both,
 }
 
-/// What is served of one key.
+/// The versions and routing of one supported API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ApiSpec {
     pub key: ApiKey,
-    /// Lowest version that is accepted.
     pub min_version: i16,
-    /// Highest version that is accepted.
     pub max_version: i16,
-    /// First version with compact lengths and tagged fields; `i16::MAX` where none ever has.
+    /// The first version with compact lengths and tagged fields, or `i16::MAX` if there is none.
     pub first_flexible_version: i16,
     pub scope: ListenerScope,
-    /// Whether a broker passes the request on to the active controller.
+    /// Whether a broker forwards the request to the active controller.
     pub is_forwarded: bool,
 }
 
 impl ApiSpec {
-    /// Whether a request of `version` is accepted.
     pub const fn supports_version(&self, version: i16) -> bool {
         self.min_version <= version && version <= self.max_version
     }
@@ -40,8 +38,8 @@ impl ApiSpec {
         version >= self.first_flexible_version
     }
 
-    /// Lowest version that ApiVersions names. Produce is named from 0 though 0 to 2 are refused:
-    /// librdkafka switches features off otherwise (KAFKA-18659).
+    /// The lowest version listed in ApiVersions. Produce is advertised from 0 although versions 0
+    /// to 2 are rejected, because librdkafka otherwise disables features (KAFKA-18659).
     pub const fn advertised_min_version(&self) -> i16 {
         match self.key {
             ApiKey::Produce => 0,
@@ -53,7 +51,7 @@ impl ApiSpec {
 macro_rules! api_keys {
     ($($key:literal $name:ident
         $($min:literal ..= $max:literal $flexible:tt $scope:ident $where:ident)?;)*) => {
-        /// A request kind of Kafka 4.4, served or not. `as i16` gives its number on the wire.
+        /// An API of Kafka 4.4, supported or not. `as i16` gives its number on the wire.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
         #[repr(i16)]
         pub enum ApiKey {
@@ -61,10 +59,10 @@ macro_rules! api_keys {
         }
 
         impl ApiKey {
-            /// Every key, ascending.
+            /// All keys in ascending order.
             pub const ALL: &[Self] = &[$(Self::$name,)*];
 
-            /// What is served of this key; nothing is for `None`.
+            /// Returns `None` if this API is not supported.
             pub const fn row(self) -> Option<&'static ApiSpec> {
                 match self {
                     $(Self::$name => api_keys!(
@@ -73,7 +71,7 @@ macro_rules! api_keys {
                 }
             }
 
-            /// Kafka's name, without `Request`.
+            /// Kafka's name for the API, without the `Request` suffix.
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Self::$name => stringify!($name),)*
@@ -111,7 +109,6 @@ macro_rules! api_keys {
     (@forwarded forwarded) => { true };
 }
 
-/// A number that is no API key of Kafka 4.4.
 #[derive(Debug, Clone, Copy, thiserror::Error, PartialEq, Eq)]
 #[error("{0} is not an API key of Kafka 4.4")]
 pub struct UnknownApiKey(pub i16);
@@ -122,7 +119,7 @@ impl fmt::Display for ApiKey {
     }
 }
 
-/// The keys that are served, ascending.
+/// Iterates over the supported APIs in key order.
 pub fn supported_apis() -> impl Iterator<Item = &'static ApiSpec> {
     ApiKey::ALL.iter().filter_map(|key| key.row())
 }

@@ -1,6 +1,8 @@
-//! How each type of the schema table stands on the wire. The structs of [`super::messages`] and
-//! [`super::records`] are built from these by the macros of [`super::dsl`].
-//! Source: protocol guide, "Protocol Primitive Types"; KIP-482 for compact lengths and tags.
+//! The wire encoding of each type in the schema table. The macros of [`super::dsl`] combine these
+//! into the codecs of [`super::messages`] and [`super::records`].
+//!
+//! See "Protocol Primitive Types" in Kafka's protocol guide, and KIP-482 for compact lengths and
+//! tagged fields.
 
 use std::sync::Arc;
 
@@ -13,18 +15,18 @@ use super::text::decode_lossy;
 use super::wire::{DecodeError, EncodeError, FieldError, ResponseRecords, WireOutput};
 use crate::common::varint::{self, VarintError};
 
-/// Elements that an array may have; Kafka 4.4 refuses more.
+/// The array length limit, as in Kafka 4.4.
 pub const ARRAY_ELEMENTS_MAX: usize = 1_000_000;
-/// Bytes of the longest string, in every version; Kafka refuses longer ones.
+/// The string length limit, which Kafka applies in every version.
 pub const STRING_BYTES_MAX: usize = 32_767;
-/// Tagged fields that a struct may have; Kafka 4.4 refuses more.
+/// The limit on tagged fields per struct, as in Kafka 4.4.
 pub const TAGGED_FIELDS_MAX: u32 = 10_000;
 
-/// The version that is read or written.
+/// The message version being read or written.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct WireFormat {
     pub version: i16,
-    /// Whether it has compact lengths and tagged fields.
+    /// Whether this version uses compact lengths and tagged fields.
     pub flexible: bool,
 }
 
@@ -66,7 +68,7 @@ impl<T: WireValue> WireValue for Option<T> {
     }
 }
 
-/// Reads the value of `field`, checking that it is not null where it may not be.
+/// Reads the value of `field`, rejecting null if this version does not allow it.
 #[inline]
 pub(crate) fn read_field<T: WireValue>(
     bytes: &mut Bytes,
@@ -80,7 +82,7 @@ pub(crate) fn read_field<T: WireValue>(
     Ok(value)
 }
 
-/// Writes the value of `field`.
+/// Writes the value of `field`, rejecting null if this version does not allow it.
 #[inline]
 pub(crate) fn write_field<T: WireValue, O: WireOutput>(
     value: &T,
@@ -94,10 +96,10 @@ pub(crate) fn write_field<T: WireValue, O: WireOutput>(
     value.write(out, at).map_err(|error| error.in_field(field.name))
 }
 
-/// The tagged fields of one struct while it is written; those at their default are left out.
+/// Collects the tagged fields of a struct being written, omitting those with default values.
 #[derive(Default)]
 pub(crate) struct TaggedFieldWriter {
-    /// Ascending by tag, as KIP-482 wants them.
+    /// The encoded fields in ascending tag order, as KIP-482 requires.
     fields: Vec<(u32, BytesMut)>,
 }
 
@@ -116,8 +118,8 @@ impl TaggedFieldWriter {
         let Some(tag) = field.tag.filter(|_| *value != default) else { return Ok(()) };
         let mut body = BytesMut::new();
         write_field(value, &mut body, at, field)?;
-        let place = self.fields.partition_point(|(before, _)| *before < tag);
-        self.fields.insert(place, (tag, body));
+        let index = self.fields.partition_point(|(other_tag, _)| *other_tag < tag);
+        self.fields.insert(index, (tag, body));
         Ok(())
     }
 
@@ -137,7 +139,7 @@ impl TaggedFieldWriter {
     }
 }
 
-/// Reads a struct that may be null: a byte says whether it follows.
+/// Reads a nullable struct, which is preceded by a presence byte.
 pub(crate) fn read_nullable_struct<T: WireValue>(
     bytes: &mut Bytes,
     at: WireFormat,
@@ -145,7 +147,7 @@ pub(crate) fn read_nullable_struct<T: WireValue>(
     if i8::read(bytes, at)? < 0 { Ok(None) } else { T::read(bytes, at).map(Some) }
 }
 
-/// Writes a struct that may be null.
+/// Writes a nullable struct, preceded by a presence byte.
 pub(crate) fn write_nullable_struct<T: WireValue, O: WireOutput>(
     value: Option<&T>,
     out: &mut O,
@@ -156,7 +158,7 @@ pub(crate) fn write_nullable_struct<T: WireValue, O: WireOutput>(
     value.write(out, at)
 }
 
-/// Reads a message of a version that it has.
+/// Decodes a top-level message after checking that `version` exists.
 pub(crate) fn decode_message<T: WireValue + HasMessageSchema>(
     bytes: &mut Bytes,
     version: i16,
@@ -168,7 +170,7 @@ pub(crate) fn decode_message<T: WireValue + HasMessageSchema>(
     T::read(bytes, WireFormat { version, flexible: message.flexible.contains(version) })
 }
 
-/// Writes a message in a version that it has.
+/// Encodes a top-level message after checking that `version` exists.
 pub(crate) fn encode_message<T: WireValue + HasMessageSchema, O: WireOutput>(
     value: &T,
     out: &mut O,
@@ -181,8 +183,8 @@ pub(crate) fn encode_message<T: WireValue + HasMessageSchema, O: WireOutput>(
     value.write(out, WireFormat { version, flexible: message.flexible.contains(version) })
 }
 
-/// Reads the tagged fields of one struct; `read` is given each tag with its bytes and ignores the
-/// ones that it does not know.
+/// Calls `read` with the tag and bytes of each tagged field of a struct. The callback should ignore
+/// unknown tags.
 #[inline]
 pub(crate) fn read_tagged_fields(
     bytes: &mut Bytes,
@@ -204,8 +206,8 @@ pub(crate) fn read_tagged_fields(
 pub(crate) fn read_varint(bytes: &mut Bytes) -> Result<u32, FieldError> {
     let mut rest = &bytes[..];
     let value = varint::read_u32(&mut rest)?;
-    let read = bytes.len() - rest.len();
-    bytes.advance(read);
+    let consumed = bytes.len() - rest.len();
+    bytes.advance(consumed);
     Ok(value)
 }
 
@@ -272,8 +274,8 @@ impl WireValue for Uuid {
     }
 }
 
-/// Reads a length in four bytes, or a varint of length + 1; `None` is null, which any negative
-/// length says.
+/// Reads an `int32` length, or in flexible versions a varint of the length plus one. Any negative
+/// length means null and yields `None`.
 pub(super) fn read_length(bytes: &mut Bytes, at: WireFormat) -> Result<Option<usize>, DecodeError> {
     if at.flexible {
         return Ok((read_varint(bytes)? as usize).checked_sub(1));
@@ -355,8 +357,8 @@ impl WireValue for ResponseRecords {
     }
 }
 
-/// Reads a string: its length has two bytes, or is a varint of length + 1. Bytes that are not UTF-8
-/// are replaced, as Kafka does.
+/// Reads a string with an `int16` length, or in flexible versions a varint of the length plus one.
+/// Invalid UTF-8 is replaced, as in Kafka.
 fn read_string(bytes: &mut Bytes, at: WireFormat) -> Result<Option<StrBytes>, DecodeError> {
     let length = if at.flexible {
         (read_varint(bytes)? as usize).checked_sub(1)
@@ -435,7 +437,7 @@ impl<T: WireValue> WireValue for Vec<T> {
         if length > ARRAY_ELEMENTS_MAX {
             return Err(FieldError::TooManyElements.into());
         }
-        // An element takes one byte at least, so that this reserves what can really follow.
+        // Every element takes at least one byte, so the input size bounds the allocation below.
         if length > bytes.len() {
             return Err(FieldError::InvalidLength.into());
         }

@@ -1,4 +1,4 @@
-//! Ottla's codecs and tables against kafka-protocol, an independent reader of the same bytes.
+//! Tests of Ottla's codecs and schema table, with kafka-protocol as an independent implementation.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use super::wire::{
 };
 use crate::env::{FileSlice, Files, OpenMode};
 
-/// Newest version that the crate has, where it lags: (request, response).
+/// The latest request and response versions that kafka-protocol implements for `key`.
 fn library_max_versions(key: ApiKey) -> (i16, i16) {
     match key {
         ApiKey::OffsetCommit | ApiKey::OffsetFetch => (9, 10),
@@ -38,7 +38,7 @@ fn find_schema(name: &str) -> &'static MessageSchema {
 #[test]
 fn samples_round_trip_through_kafka_protocol() {
     for row in api::supported_apis() {
-        let crate_key = CrateKey::try_from(row.key as i16).unwrap();
+        let library_key = CrateKey::try_from(row.key as i16).unwrap();
         let request = find_schema(&format!("{}Request", row.key));
         let response = find_schema(&format!("{}Response", row.key));
         for (version, seed) in
@@ -49,14 +49,14 @@ fn samples_round_trip_through_kafka_protocol() {
             if version <= request_max {
                 let body = Bytes::from(generate_sample(request, version, seed, 3).bytes);
                 let mut rest = body.clone();
-                let decoded = RequestKind::decode(crate_key, &mut rest, version).unwrap();
+                let decoded = RequestKind::decode(library_key, &mut rest, version).unwrap();
                 decoded.encode(&mut out, version).unwrap();
                 assert_eq!((out.split().freeze(), rest.len()), (body, 0), "{row:?} {version}");
             }
             if version <= response_max {
                 let body = Bytes::from(generate_sample(response, version, seed, 3).bytes);
                 let mut rest = body.clone();
-                let decoded = ResponseKind::decode(crate_key, &mut rest, version).unwrap();
+                let decoded = ResponseKind::decode(library_key, &mut rest, version).unwrap();
                 decoded.encode(&mut out, version).unwrap();
                 assert_eq!((out.split().freeze(), rest.len()), (body, 0), "{row:?} {version}");
             }
@@ -64,16 +64,16 @@ fn samples_round_trip_through_kafka_protocol() {
     }
 }
 
-/// The bytes of pieces of which none is a file.
+/// Concatenates in-memory chunks. Panics on a file chunk.
 fn concat_chunks(pieces: &[ResponseChunk]) -> Vec<u8> {
-    let bytes = |piece: &ResponseChunk| match piece {
+    let bytes = |chunk: &ResponseChunk| match chunk {
         ResponseChunk::Bytes(bytes) => bytes.clone(),
         ResponseChunk::File(slice) => panic!("{slice:?}"),
     };
     pieces.iter().map(bytes).collect::<Vec<Bytes>>().concat()
 }
 
-/// Reads and writes every sample of every version; also as pieces.
+/// Asserts that samples of every version re-encode to the same bytes, contiguously and as chunks.
 macro_rules! assert_round_trips {
     ($($message:ty),* $(,)?) => {$({
         let message = &<$message as HasMessageSchema>::MESSAGE;
@@ -162,13 +162,13 @@ fn records_of_a_fetch_response_are_not_copied() {
     let partition = fetch::PartitionData { records: Some(stored), ..Default::default() };
     let topic = fetch::FetchableTopicResponse { partitions: vec![partition], ..Default::default() };
     let response = FetchResponse { responses: vec![topic], ..Default::default() };
-    let (mut whole, mut pieces) = (BytesMut::new(), ResponseChunks::new());
-    WireResponse::encode(&response, &mut whole, 16).unwrap();
+    let (mut contiguous, mut pieces) = (BytesMut::new(), ResponseChunks::new());
+    WireResponse::encode(&response, &mut contiguous, 16).unwrap();
     response.encode_chunks(&mut pieces, 16).unwrap();
-    assert_eq!(pieces.size_bytes(), whole.len());
+    assert_eq!(pieces.size_bytes(), contiguous.len());
     let pieces = pieces.finish();
-    assert_eq!(concat_chunks(&pieces), whole);
-    let is_shared = |piece: &ResponseChunk| match piece {
+    assert_eq!(concat_chunks(&pieces), contiguous);
+    let is_shared = |chunk: &ResponseChunk| match chunk {
         ResponseChunk::Bytes(bytes) => bytes.as_ptr() == records.as_ptr(),
         ResponseChunk::File(_) => false,
     };
@@ -185,9 +185,9 @@ fn decode_errors_name_the_malformed_field() {
         (b"\xff\xff\0\x01\0\0\0\0\xff\xff\xff\xff", 8, "topic_data", FieldError::UnexpectedNull),
         (b"\x00\0\x01\0\0\0\0\xff\xff\xff\x7f",     9, "topic_data", FieldError::TooManyElements),
     ];
-    for (body, version, field, fault) in table {
+    for (body, version, field, cause) in table {
         let error = ProduceRequest::decode(&mut Bytes::from_static(body), version).unwrap_err();
-        assert_eq!(error, DecodeError::Field { field, error: fault });
+        assert_eq!(error, DecodeError::Field { field, error: cause });
     }
     let error = ProduceRequest::decode(&mut Bytes::new(), 2).unwrap_err();
     assert_eq!(error, DecodeError::Version { message: "ProduceRequest", version: 2 });
@@ -228,7 +228,7 @@ fn file_backed_records_become_a_separate_chunk() {
     files.write(Path::new("/stored"), &[7; 100]).unwrap();
     let file = Arc::new(files.open(Path::new("/stored"), OpenMode::Read).unwrap());
     let slice = FileSlice::new(file, 10, 80);
-    let answer = |stored| {
+    let response_with = |stored| {
         let partition = fetch::PartitionData { records: Some(stored), ..Default::default() };
         let partitions = vec![partition];
         let topic = fetch::FetchableTopicResponse { partitions, ..Default::default() };
@@ -236,22 +236,24 @@ fn file_backed_records_become_a_separate_chunk() {
     };
     for version in [4, 11, 12, 18] {
         let mut pieces = ResponseChunks::new();
-        answer(ResponseRecords::InFile(slice.clone())).encode_chunks(&mut pieces, version).unwrap();
-        let mut read = BytesMut::new();
+        response_with(ResponseRecords::InFile(slice.clone()))
+            .encode_chunks(&mut pieces, version)
+            .unwrap();
+        let mut expected = BytesMut::new();
         let stored = ResponseRecords::InMemory(Bytes::from(vec![7; 80]));
-        WireResponse::encode(&answer(stored), &mut read, version).unwrap();
-        assert_eq!(pieces.size_bytes(), read.len());
-        let (mut out, mut of_file) = (Vec::new(), 0);
-        for piece in pieces.finish() {
-            match piece {
+        WireResponse::encode(&response_with(stored), &mut expected, version).unwrap();
+        assert_eq!(pieces.size_bytes(), expected.len());
+        let (mut out, mut file_chunks) = (Vec::new(), 0);
+        for chunk in pieces.finish() {
+            match chunk {
                 ResponseChunk::Bytes(bytes) => out.extend_from_slice(&bytes),
                 ResponseChunk::File(sent) => {
                     assert_eq!(sent, slice);
-                    of_file += 1;
+                    file_chunks += 1;
                     out.extend_from_slice(&[7; 80]);
                 }
             }
         }
-        assert_eq!((&out[..], of_file), (&read[..], 1), "version {version}");
+        assert_eq!((&out[..], file_chunks), (&expected[..], 1), "version {version}");
     }
 }

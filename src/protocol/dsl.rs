@@ -1,21 +1,27 @@
-//! The macros behind the schema table. One line is one field:
+//! The macros that declare the schema table.
+//!
+//! - `messages!` declares schemas together with their Rust structs and codecs.
+//! - `schemas!` declares only schemas, for structs of the kafka-protocol library.
+//!
+//! A struct with a version range is a top-level message. A struct without one is part of the
+//! message above it. Each line declares one field:
 //!
 //! ```text
 //! name: type, "versions" [, null "versions"] [, tag number] [= default];
 //! ```
 //!
-//! Versions are written as in Kafka's schema files (`"3+"`, `"0-12"`, `"4"`). Types are Kafka's
-//! `bool int8 int16 uint16 int32 uint32 int64 float64 uuid string bytes records`, a struct's name,
-//! or `[type]` for an array; `text` is a string that the struct owns (for records, which outlive
-//! the batch that they came in) where `string` is a slice of the frame; `stored` are records of an
-//! answer that may be sent from their file. A field with `null` is an `Option`. Without a default a field starts as its type's own default, a nullable one as
-//! `Some` of it, as Kafka's do.
+//! Versions use the notation of Kafka's schema files (`"3+"`, `"0-12"`, `"4"`). A type is one of:
 //!
-//! A struct with versions is a whole message; those without belong to the message above them.
-//! - `messages!` declares the table, the Rust structs and their codec.
-//! - `schemas!` declares the table of what the kafka-protocol crate decodes.
+//! - Kafka's `bool int8 int16 uint16 int32 uint32 int64 float64 uuid string bytes records`;
+//! - the name of a struct, or `[type]` for an array;
+//! - `text`, an owned string for records that outlive their batch (`string` is a slice of the
+//!   frame);
+//! - `stored`, the records of a response, which may be sent directly from their file.
+//!
+//! A field with `null` is an `Option`. Without an explicit default a field has its type's default,
+//! wrapped in `Some` if it is nullable, as in Kafka.
 
-/// Declares messages: table, structs, codec.
+/// Declares messages with their schemas, structs and codecs.
 macro_rules! messages {
     ($(
         $(#[$doc:meta])*
@@ -30,7 +36,7 @@ macro_rules! messages {
     )+};
 }
 
-/// Declares the table of messages whose structs are kafka-protocol's, all of one of its modules.
+/// Declares the schemas of the structs in one module of kafka-protocol.
 macro_rules! schemas {
     ($module:ident: $(
         struct $name:ident $($versions:literal flexible $flexible:literal)? { $($fields:tt)* }
@@ -45,7 +51,7 @@ macro_rules! schemas {
     };
 }
 
-/// A Rust struct with its defaults and its place on the wire.
+/// Defines a struct and implements `Default` and `WireValue` for it.
 macro_rules! define_struct {
     ($(#[$doc:meta])* $name:ident { $(
         $field:ident: $kind:tt, $versions:literal
@@ -74,7 +80,7 @@ macro_rules! define_struct {
             ) -> Result<Self, $crate::protocol::wire::DecodeError> {
                 use $crate::protocol::codec;
                 let mut this = Self::default();
-                let _fields = &mut this; // underscored: a struct may have none
+                let _fields = &mut this; // unused if the struct has no fields
                 $({
                     const FIELD: &$crate::protocol::schema::Field = &$crate::protocol::dsl::field!(
                         $field: $kind, $versions $(, null $null)? $(, tag $tag)?
@@ -143,14 +149,15 @@ macro_rules! define_struct {
     };
 }
 
-/// `decode` and `encode` of a whole message.
+/// Implements `decode` and `encode` for a top-level message.
 macro_rules! impl_message_codec {
     ($name:ident) => {
         impl $name {
-            /// Reads one from the front of `bytes`; strings, bytes and records are slices of it.
+            /// Decodes a message from the start of `bytes`. Its strings, bytes and records are
+            /// slices of the input.
             ///
             /// # Errors
-            /// [`DecodeError`](crate::protocol::wire::DecodeError): not a message of `version`.
+            /// [`DecodeError`](crate::protocol::wire::DecodeError) if the input is malformed.
             pub fn decode(
                 bytes: &mut bytes::Bytes,
                 version: i16,
@@ -158,10 +165,10 @@ macro_rules! impl_message_codec {
                 $crate::protocol::codec::decode_message(bytes, version)
             }
 
-            /// Appends it to `out`. Fields that `version` has not are left out.
+            /// Appends the message to `out`, omitting fields that do not exist in `version`.
             ///
             /// # Errors
-            /// [`EncodeError`](crate::protocol::wire::EncodeError): `out` then holds a part of it.
+            /// [`EncodeError`](crate::protocol::wire::EncodeError); `out` is then partly written.
             pub fn encode<O: $crate::protocol::wire::WireOutput>(
                 &self,
                 out: &mut O,
@@ -173,7 +180,8 @@ macro_rules! impl_message_codec {
     };
 }
 
-/// The table's side of a struct (`own` codec or the crate's) and of a message.
+/// Implements the schema traits for a struct with our `own` codec, for a struct of the `library`,
+/// or for a top-level `message`.
 macro_rules! describe {
     (own $name:ident $fields:tt) => {
         $crate::protocol::dsl::describe! { @struct $name $fields false }
@@ -216,7 +224,7 @@ macro_rules! describe {
     };
 }
 
-/// One [`Field`](crate::protocol::schema::Field).
+/// Expands to a [`Field`](crate::protocol::schema::Field).
 macro_rules! field {
     ($name:ident: $kind:tt, $versions:literal
         $(, null $null:literal)? $(, tag $tag:literal)? $(= $default:expr)?) => {
@@ -233,7 +241,7 @@ macro_rules! field {
     };
 }
 
-/// The Rust type of a field; `null` and the versions in which it may be null come second.
+/// Expands to the Rust type of a field, which is an `Option` if `null` follows the type.
 macro_rules! rust_type {
     ($kind:tt, null $versions:literal) => { Option<$crate::protocol::dsl::rust_type!($kind)> };
     (int8) => { i8 };
@@ -253,7 +261,7 @@ macro_rules! rust_type {
     ($name:ident) => { $name };
 }
 
-/// The [`Kind`](crate::protocol::schema::Kind) of a field.
+/// Expands to the [`FieldType`](crate::protocol::schema::FieldType) of a field.
 macro_rules! kind {
     (bool) => {
         $crate::protocol::schema::FieldType::Bool
@@ -307,7 +315,7 @@ macro_rules! kind {
     };
 }
 
-/// What a field starts as.
+/// Expands to the default value of a field.
 macro_rules! default_value {
     ($(null $null:literal)? = $default:expr) => {
         $default
@@ -320,7 +328,7 @@ macro_rules! default_value {
     };
 }
 
-/// The second value where there is one.
+/// Expands to the second argument if there is one, and otherwise to the first.
 macro_rules! or {
     ($first:expr) => {
         $first

@@ -1,6 +1,7 @@
-//! Kafka's error codes, one row each: number, our name, Kafka's name, whether a client may retry.
-//! Used by `broker/` only: lower rooms have typed errors, `broker::border` maps them.
-//! Source: Kafka 4.4's own table; a compat test compares the two.
+//! The table of Kafka's error codes: number, variant, Kafka's name, and whether it is retriable. A
+//! compat test compares it with that of Kafka 4.4.
+//!
+//! Modules below `broker` do not use these codes. They return typed errors, which `broker` maps.
 
 use std::fmt;
 
@@ -14,7 +15,7 @@ macro_rules! error_codes {
         }
 
         impl ErrorCode {
-            /// Every code, ascending.
+            /// All codes in ascending order.
             pub const ALL: &[Self] = &[$(Self::$name,)*];
 
             /// Kafka's name of the code, as in its documentation.
@@ -47,7 +48,6 @@ macro_rules! error_codes {
     (@is_retriable) => { false };
 }
 
-/// A number that is no error code of Kafka 4.4.
 #[derive(Debug, Clone, Copy, thiserror::Error, PartialEq, Eq)]
 #[error("{0} is not an error code of Kafka 4.4")]
 pub struct UnknownErrorCode(pub i16);

@@ -1,9 +1,9 @@
-//! The error codes in an answer, at whatever depth, for those who count them. The schema table
-//! says where they are.
+//! Finds the error codes at any depth of a response, for the error metrics. The traversal is
+//! generated from the schema table.
 
 /// Implemented for every struct of the schema table.
 pub trait ErrorCodes {
-    /// Gives `found` each code that `version` has on the wire, 0 included.
+    /// Calls `visit` with each error code that is on the wire in `version`, including 0.
     fn error_codes(&self, version: i16, found: &mut impl FnMut(i16));
 }
 
@@ -21,7 +21,7 @@ impl<T: ErrorCodes> ErrorCodes for Option<T> {
     }
 }
 
-/// What one field adds: itself if it is a code, its elements' codes if it is an array of structs.
+/// Visits a field if it is an error code, or recurses if it is an array of structs.
 macro_rules! visit_field_error_codes {
     (error_code int16, $value:expr, $version:ident, $found:ident) => {
         $found($value)

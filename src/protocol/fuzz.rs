@@ -1,4 +1,4 @@
-//! Fuzz targets of what clients send and what logs hold.
+//! Fuzz targets for the decoders of requests, record batches and stored records.
 
 use bytes::Bytes;
 
@@ -8,17 +8,17 @@ use super::header::RequestHeader;
 use super::records::{group::GroupRecord, metadata::MetadataRecord, txn::TransactionRecord};
 use super::{guard, messages};
 
-/// Key and version from the first two bytes, the body from the rest: what the guard passes, the
-/// decoder must take or refuse. The same bytes as a whole frame, too.
+/// Parses `data` as a request header. Then uses its first two bytes to pick an API key and version,
+/// and passes the rest through the guard and the decoder.
 pub fn requests(data: &[u8]) {
     let frame = Bytes::copy_from_slice(data);
-    // A refusal is as good as a request.
+    // Errors are expected; only a panic is a finding.
     let _ = RequestHeader::parse(&mut frame.clone());
     let [key, version, ..] = data else { return };
-    let rows: Vec<&ApiSpec> = supported_apis().collect();
-    let row = rows[usize::from(*key) % rows.len()];
-    let versions = i16::from(*version) % (row.max_version - row.min_version + 1);
-    check_and_decode(row.key, row.min_version + versions, frame.slice(2..));
+    let specs: Vec<&ApiSpec> = supported_apis().collect();
+    let row = specs[usize::from(*key) % specs.len()];
+    let version_offset = i16::from(*version) % (row.max_version - row.min_version + 1);
+    check_and_decode(row.key, row.min_version + version_offset, frame.slice(2..));
 }
 
 fn check_and_decode(key: ApiKey, version: i16, mut body: Bytes) {
@@ -27,31 +27,32 @@ fn check_and_decode(key: ApiKey, version: i16, mut body: Bytes) {
     }
 }
 
-/// The first byte chooses codec and rules; a batch of any bytes gets the length, magic and CRC
-/// that let it in, unless the byte says otherwise.
+/// Validates and reads a batch. The first byte selects the codec and rules, and whether the length,
+/// magic and CRC are fixed up so that the input gets past the header checks.
 pub fn batches(data: &[u8]) {
-    let [how, rest @ ..] = data else { return };
+    let [flags, rest @ ..] = data else { return };
     let mut bytes = rest.to_vec();
-    if how & 1 == 0 && bytes.len() >= 61 {
+    if flags & 1 == 0 && bytes.len() >= 61 {
         let length = (bytes.len() - 12) as u32;
         bytes[8..12].copy_from_slice(&length.to_be_bytes());
         bytes[16] = 2;
         let crc = crc32c::crc32c(&bytes[21..]);
         bytes[17..21].copy_from_slice(&crc.to_be_bytes());
     }
-    let into = [None, Some(Compression::None), Some(Compression::Lz4), Some(Compression::Zstd)];
+    let target_codecs =
+        [None, Some(Compression::None), Some(Compression::Lz4), Some(Compression::Zstd)];
     let rules = BatchRules {
         max_bytes: 1 << 20,
         max_record_bytes: 1 << 20,
-        is_compacted: how & 2 != 0,
-        timestamp_type: match how & 4 {
+        is_compacted: flags & 2 != 0,
+        timestamp_type: match flags & 4 {
             0 => TimestampType::CreateTime,
             _ => TimestampType::LogAppendTime,
         },
         timestamp_before_max_ms: i64::MAX,
         timestamp_after_max_ms: i64::MAX,
         now_ms: 1_700_000_000_000,
-        codec: into[usize::from(how >> 3 & 3)].map(Codec::with_default_level),
+        codec: target_codecs[usize::from(flags >> 3 & 3)].map(Codec::with_default_level),
     };
     let bytes = Bytes::from(bytes);
     let _ = BatchHeader::parse(&bytes);
@@ -70,23 +71,23 @@ pub fn txn_records(data: &[u8]) {
     assert_round_trip(data, |key, value| TransactionRecord::decode(key, value).ok()?.encode().ok());
 }
 
-/// The first byte says how long the key is.
-/// - `again`: reads a record and writes it, if it can.
+/// Splits `data` into a key and a value, with the first byte as the key length, and asserts that
+/// re-encoding is stable. `reencode` returns `None` if it cannot decode or encode the record.
 fn assert_round_trip(
     data: &[u8],
-    again: impl Fn(&[u8], Option<&[u8]>) -> Option<(Bytes, Option<Bytes>)>,
+    reencode: impl Fn(&[u8], Option<&[u8]>) -> Option<(Bytes, Option<Bytes>)>,
 ) {
     let [key_bytes, rest @ ..] = data else { return };
     let (key, value) = rest.split_at(usize::from(*key_bytes).min(rest.len()));
     for value in [None, Some(value)] {
-        let Some((key, value)) = again(key, value) else { continue };
-        assert_eq!(again(&key, value.as_deref()), Some((key, value)), "what we wrote");
+        let Some((key, value)) = reencode(key, value) else { continue };
+        assert_eq!(reencode(&key, value.as_deref()), Some((key, value)), "what we wrote");
     }
 }
 
 pub fn metadata_records(data: &[u8]) {
     let Ok(record) = MetadataRecord::decode(data) else { return };
     let Ok(bytes) = record.encode() else { return };
-    let again = MetadataRecord::decode(&bytes).expect("what we wrote");
-    assert_eq!(again.encode().expect("again"), bytes);
+    let decoded = MetadataRecord::decode(&bytes).expect("what we wrote");
+    assert_eq!(decoded.encode().expect("again"), bytes);
 }

@@ -1,13 +1,14 @@
-//! The guard before every decoder: walks a request body by the schema table, allocates nothing, and
-//! refuses what no honest client sends before anything is reserved for it. (A 4-byte Metadata body
-//! makes kafka-protocol reserve 154 GB.)
+//! Validates a request body against the schema table before it is decoded, without allocating.
+//! Unguarded, a 4-byte Metadata body would make kafka-protocol reserve 154 GB. Any body that the
+//! guard accepts decodes without error.
 //!
-//! Where Kafka 4.4 is lenient, so is the guard (tried on a real one): bytes after the body are
-//! ignored, any negative length is null, unknown tagged fields are skipped. It is stricter where a
-//! decoder could lose step with it: a tagged field fills exactly the size that it names, a varint
-//! fits its type. Of messages that kafka-protocol decodes null is -1; our own codecs take any
-//! negative length, as Kafka does.
-//! What it passes, the decoder behind it reads without an error.
+//! The guard is as lenient as Kafka 4.4 was observed to be: it ignores bytes after the body, treats
+//! any negative length as null, and skips unknown tagged fields. It is stricter only where the
+//! decoder could otherwise parse the body differently from the guard:
+//!
+//! - A tagged field must have exactly its declared size.
+//! - A varint must fit its type.
+//! - In messages that kafka-protocol decodes, only -1 means null (decision D5).
 
 use super::api::ApiKey;
 use super::codec::{ARRAY_ELEMENTS_MAX, STRING_BYTES_MAX, TAGGED_FIELDS_MAX};
@@ -17,7 +18,7 @@ use super::text::replaced_bytes_max;
 use super::wire::FieldError;
 use crate::common::varint;
 
-/// Why a body is not decoded; the connection is closed with one warning.
+/// The reason why a body is rejected. The caller logs one warning and closes the connection.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum GuardError {
     #[error("`{field}`: {error}")]
@@ -28,59 +29,56 @@ pub enum GuardError {
     Unsupported { key: ApiKey, version: i16 },
 }
 
-/// Heap bytes that decoding a body of `body_bytes` may take: an honest one stays below 16 times its
-/// size but for the smallest.
+/// The heap limit, in bytes, for decoding a body of `body_bytes`. Legitimate requests need less
+/// than 16 times their size; the constant term covers very small ones.
 pub const fn charge_max(body_bytes: usize) -> usize {
     16 * body_bytes + 64 * 1024
 }
 
-/// Heap bytes of the map of unknown tagged fields that the crate keeps per struct: one node for the
-/// first, then each one's share of half-filled nodes.
+/// The heap cost of kafka-protocol's per-struct map of unknown tagged fields. The first entry
+/// allocates a node, and each further entry takes a share of a half-full node.
 const FIRST_TAG_BYTES: usize = 432;
 const NEXT_TAG_BYTES: usize = 96;
 
-/// Checks a request body before it is decoded.
-/// - `version`: one that the table serves.
-/// - `charge_max`: limit of the charge, as by [`charge_max`].
-/// - Returns the charge: an upper bound of the heap bytes that decoding takes, the frame itself not
-///   counted.
-/// - Cost: one walk over the body, no allocation.
+/// Checks a request body in one pass and returns its *charge*: an upper bound on the heap bytes
+/// that decoding needs, excluding the frame itself.
 ///
 /// # Errors
-/// [`GuardError`]: the connection is closed.
+/// [`GuardError`] if the key or version is unsupported, the body is malformed, or the charge
+/// exceeds `charge_max`, which normally comes from [`charge_max`].
 pub fn check(
     key: ApiKey,
     version: i16,
     body: &[u8],
     charge_max: usize,
 ) -> Result<usize, GuardError> {
-    let served = key.row().is_some_and(|row| row.supports_version(version));
-    let message = messages::request_schema(key).filter(|_| served);
+    let is_supported = key.row().is_some_and(|row| row.supports_version(version));
+    let message = messages::request_schema(key).filter(|_| is_supported);
     let message = message.ok_or(GuardError::Unsupported { key, version })?;
-    let mut walk = BodyWalker::new(message, version, body, charge_max);
-    walk.add_charge(message.schema.decoded_bytes)?;
-    walk.check_struct(message.schema)?;
-    Ok(walk.charge)
+    let mut walker = BodyWalker::new(message, version, body, charge_max);
+    walker.add_charge(message.schema.decoded_bytes)?;
+    walker.check_struct(message.schema)?;
+    Ok(walker.charge)
 }
 
-/// The strings of a body that are not UTF-8, in order, each as the number of bytes from its start to
-/// the end of the body. Allocates only if there are any.
+/// Locates the strings of `body` that are not UTF-8, in order. Each is identified by the distance
+/// from its start to the end of the body. This allocates only if there are any.
 pub(super) fn find_invalid_utf8(message: &MessageSchema, version: i16, body: &[u8]) -> Vec<usize> {
-    let mut walk = BodyWalker::new(message, version, body, usize::MAX);
-    walk.invalid_utf8 = Some(Vec::new());
-    // What else may be wrong with the body is for `check` to say.
-    let _ = walk.check_struct(message.schema);
-    walk.invalid_utf8.unwrap_or_default()
+    let mut walker = BodyWalker::new(message, version, body, usize::MAX);
+    walker.invalid_utf8 = Some(Vec::new());
+    // Reporting a malformed body is the job of `check`.
+    let _ = walker.check_struct(message.schema);
+    walker.invalid_utf8.unwrap_or_default()
 }
 
-/// The place in a body, and what it costs so far.
+/// A cursor over a request body that accumulates the charge.
 struct BodyWalker<'a> {
     rest: &'a [u8],
     version: i16,
     flexible: bool,
     charge: usize,
     charge_max: usize,
-    /// Kept for [`strings_not_utf8`] only.
+    /// Collected only for [`find_invalid_utf8`].
     invalid_utf8: Option<Vec<usize>>,
 }
 
@@ -103,7 +101,7 @@ impl<'a> BodyWalker<'a> {
             if !field.is_untagged_in(self.version) {
                 continue;
             }
-            // Most fields are numbers, which only have to be there.
+            // Most fields have a fixed size and only need a bounds check.
             match fixed_size_bytes(&field.kind).and_then(|size| self.rest.get(size..)) {
                 Some(rest) => self.rest = rest,
                 None => self.check_field(field, schema)?,
@@ -112,14 +110,13 @@ impl<'a> BodyWalker<'a> {
         if self.flexible { self.check_tagged_fields(schema) } else { Ok(()) }
     }
 
-    /// The tagged fields at the end of a struct.
     fn check_tagged_fields(&mut self, schema: &'static Schema) -> Result<(), GuardError> {
-        let malformed = |fault| GuardError::Malformed { field: schema.name, error: fault };
+        let malformed = |error| GuardError::Malformed { field: schema.name, error };
         let count = self.read_varint().map_err(malformed)?;
         if count > TAGGED_FIELDS_MAX {
             return Err(malformed(FieldError::TooManyTags));
         }
-        let mut unknown = 0;
+        let mut unknown_count = 0;
         for _ in 0..count {
             let tag = self.read_varint().map_err(malformed)?;
             let size = self.read_varint().map_err(malformed)? as usize;
@@ -137,9 +134,13 @@ impl<'a> BodyWalker<'a> {
                 }
             } else {
                 self.rest = after;
-                unknown += 1;
+                unknown_count += 1;
                 if schema.uses_library_codec {
-                    self.add_charge(if unknown == 1 { FIRST_TAG_BYTES } else { NEXT_TAG_BYTES })?;
+                    self.add_charge(if unknown_count == 1 {
+                        FIRST_TAG_BYTES
+                    } else {
+                        NEXT_TAG_BYTES
+                    })?;
                 }
             }
         }
@@ -149,29 +150,29 @@ impl<'a> BodyWalker<'a> {
     fn check_field(
         &mut self,
         field: &'static Field,
-        of: &'static Schema,
+        parent: &'static Schema,
     ) -> Result<(), GuardError> {
-        let malformed = |fault| GuardError::Malformed { field: field.name, error: fault };
-        let present = match &field.kind {
+        let malformed = |error| GuardError::Malformed { field: field.name, error };
+        let is_present = match &field.kind {
             FieldType::Struct(schema) => {
-                let nullable = field.nullable.contains(self.version);
-                let present = !nullable || self.read_presence(of).map_err(malformed)?;
-                if present {
+                let is_nullable = field.nullable.contains(self.version);
+                let is_present = !is_nullable || self.read_presence(parent).map_err(malformed)?;
+                if is_present {
                     self.check_struct(schema)?;
                 }
-                present
+                is_present
             }
-            FieldType::Array(element) => match self.read_array_length(of).map_err(malformed)? {
+            FieldType::Array(element) => match self.read_array_length(parent).map_err(malformed)? {
                 None => false,
                 Some(count) => {
                     self.add_charge(count.saturating_mul(element.decoded_bytes()))?;
-                    self.check_elements(count, element, field, of)?;
+                    self.check_elements(count, element, field, parent)?;
                     true
                 }
             },
-            kind => self.check_scalar(kind, field, of)?,
+            kind => self.check_scalar(kind, field, parent)?,
         };
-        if present || field.nullable.contains(self.version) {
+        if is_present || field.nullable.contains(self.version) {
             Ok(())
         } else {
             Err(malformed(FieldError::UnexpectedNull))
@@ -183,57 +184,58 @@ impl<'a> BodyWalker<'a> {
         count: usize,
         element: &'static FieldType,
         field: &'static Field,
-        of: &'static Schema,
+        parent: &'static Schema,
     ) -> Result<(), GuardError> {
-        let malformed = |fault| GuardError::Malformed { field: field.name, error: fault };
+        let malformed = |error| GuardError::Malformed { field: field.name, error };
         if let Some(size) = fixed_size_bytes(element) {
             return self.skip(count * size).map_err(malformed);
         }
         for _ in 0..count {
-            let present = match element {
+            let is_present = match element {
                 FieldType::Struct(schema) => {
                     self.check_struct(schema)?;
                     true
                 }
-                kind => self.check_scalar(kind, field, of)?,
+                kind => self.check_scalar(kind, field, parent)?,
             };
-            if !present {
+            if !is_present {
                 return Err(malformed(FieldError::UnexpectedNull));
             }
         }
         Ok(())
     }
 
-    /// A value that is neither struct nor array; returns whether it is there (not null).
+    /// Checks a value that is neither a struct nor an array. Returns `false` if it is null.
     fn check_scalar(
         &mut self,
         kind: &'static FieldType,
         field: &'static Field,
-        of: &'static Schema,
+        parent: &'static Schema,
     ) -> Result<bool, GuardError> {
-        let malformed = |fault| GuardError::Malformed { field: field.name, error: fault };
+        let malformed = |error| GuardError::Malformed { field: field.name, error };
         if let Some(size) = fixed_size_bytes(kind) {
             return self.skip(size).map(|()| true).map_err(malformed);
         }
-        let is_text = matches!(kind, FieldType::String);
-        let length = if is_text { self.read_string_length(of) } else { self.read_length(of) };
+        let is_string = matches!(kind, FieldType::String);
+        let length =
+            if is_string { self.read_string_length(parent) } else { self.read_length(parent) };
         let Some(length) = length.map_err(malformed)? else { return Ok(false) };
         let value = self.rest;
         self.skip(length).map_err(malformed)?;
-        if is_text && std::str::from_utf8(&value[..length]).is_err() {
-            if let Some(places) = &mut self.invalid_utf8 {
-                places.push(value.len());
+        if is_string && std::str::from_utf8(&value[..length]).is_err() {
+            if let Some(positions) = &mut self.invalid_utf8 {
+                positions.push(value.len());
             }
             self.add_charge(replaced_bytes_max(length))?;
         }
         Ok(true)
     }
 
-    /// Whether a struct that may be null follows. To Kafka any number from 0 on says yes, to
-    /// kafka-protocol 1 only.
-    fn read_presence(&mut self, of: &Schema) -> Result<bool, FieldError> {
+    /// Reads the presence byte of a nullable struct. Kafka treats any non-negative value as
+    /// present, but kafka-protocol only 1.
+    fn read_presence(&mut self, parent: &Schema) -> Result<bool, FieldError> {
         match i8::from_be_bytes(self.read_fixed()?) {
-            marker if of.uses_library_codec && !matches!(marker, -1 | 1) => {
+            marker if parent.uses_library_codec && !matches!(marker, -1 | 1) => {
                 Err(FieldError::InvalidPresenceByte)
             }
             marker => Ok(marker >= 0),
@@ -255,19 +257,19 @@ impl<'a> BodyWalker<'a> {
         Ok(*number)
     }
 
-    /// The length of bytes or of an array; `None` is null.
-    fn read_length(&mut self, of: &Schema) -> Result<Option<usize>, FieldError> {
+    /// Reads the length of a bytes or array field. Returns `None` for null.
+    fn read_length(&mut self, parent: &Schema) -> Result<Option<usize>, FieldError> {
         if self.flexible {
             return Ok((self.read_varint()? as usize).checked_sub(1));
         }
-        nullable_length(i32::from_be_bytes(self.read_fixed()?), of)
+        nullable_length(i32::from_be_bytes(self.read_fixed()?), parent)
     }
 
-    fn read_string_length(&mut self, of: &Schema) -> Result<Option<usize>, FieldError> {
+    fn read_string_length(&mut self, parent: &Schema) -> Result<Option<usize>, FieldError> {
         let length = if self.flexible {
             (self.read_varint()? as usize).checked_sub(1)
         } else {
-            nullable_length(i16::from_be_bytes(self.read_fixed()?).into(), of)?
+            nullable_length(i16::from_be_bytes(self.read_fixed()?).into(), parent)?
         };
         match length {
             Some(length) if length > STRING_BYTES_MAX => Err(FieldError::InvalidLength),
@@ -275,9 +277,9 @@ impl<'a> BodyWalker<'a> {
         }
     }
 
-    /// The number of elements, none of which takes less than a byte.
-    fn read_array_length(&mut self, of: &Schema) -> Result<Option<usize>, FieldError> {
-        match self.read_length(of)? {
+    /// Reads an array length, which cannot exceed the remaining bytes since no element is empty.
+    fn read_array_length(&mut self, parent: &Schema) -> Result<Option<usize>, FieldError> {
+        match self.read_length(parent)? {
             Some(count) if count > self.rest.len() => Err(FieldError::InvalidLength),
             Some(count) if count > ARRAY_ELEMENTS_MAX => Err(FieldError::TooManyElements),
             length => Ok(length),
@@ -285,15 +287,15 @@ impl<'a> BodyWalker<'a> {
     }
 }
 
-/// A length that is not compact; any negative one is null, for kafka-protocol only -1.
-fn nullable_length(length: i32, of: &Schema) -> Result<Option<usize>, FieldError> {
-    if of.uses_library_codec && length < -1 {
+/// Interprets a non-compact length. Any negative value is null, but kafka-protocol allows only -1.
+fn nullable_length(length: i32, parent: &Schema) -> Result<Option<usize>, FieldError> {
+    if parent.uses_library_codec && length < -1 {
         return Err(FieldError::InvalidLength);
     }
     Ok(usize::try_from(length).ok())
 }
 
-/// Bytes on the wire of a type that always takes the same.
+/// The wire size of a fixed-size type.
 const fn fixed_size_bytes(kind: &FieldType) -> Option<usize> {
     match kind {
         FieldType::Bool | FieldType::Int8 => Some(1),

@@ -1,5 +1,7 @@
-//! Request and response headers. Own code: the crate's panics on frames below four bytes.
-//! Source: protocol guide; KIP-482 (headers v2 and v1), KIP-511 (ApiVersions of any version).
+//! Request and response headers. They are parsed here because kafka-protocol's parser panics on
+//! frames shorter than four bytes.
+//!
+//! See Kafka's protocol guide, KIP-482 (flexible headers) and KIP-511 (ApiVersions of any version).
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -8,18 +10,17 @@ use super::api::{ApiKey, ApiSpec, UnknownApiKey};
 use super::codec::{self, WireFormat, WireValue};
 use super::wire::DecodeError;
 
-/// What stands before the body of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestHeader {
     pub key: ApiKey,
-    /// Served by this key, but for ApiVersions, where it may be any.
+    /// A supported version of `key`, except for ApiVersions, where it can be any value.
     pub version: i16,
-    /// Returned with the answer.
+    /// The id that the response echoes.
     pub correlation_id: i32,
     pub client_id: Option<StrBytes>,
 }
 
-/// Why a frame has no header that we can go on with; the connection is closed, as Kafka does.
+/// The reason why a header is rejected. As in Kafka, the connection is then closed.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum HeaderError {
     #[error(transparent)]
@@ -32,16 +33,15 @@ pub enum HeaderError {
     Malformed(#[from] DecodeError),
 }
 
-/// Headers are read at this place: lengths of two bytes, whatever the version (only the tagged
-/// fields after them are new in version 2).
+/// Header fields never use compact lengths. Header version 2 only appends tagged fields.
 const HEADER_FORMAT: WireFormat = WireFormat { version: 0, flexible: false };
 
 impl RequestHeader {
-    /// Reads the header off the front of a frame and leaves the body.
+    /// Consumes the header at the start of `frame`, leaving the body.
     ///
     /// # Errors
-    /// [`HeaderError`]: the connection is closed. An ApiVersions request of a version that is not
-    /// served is no error: it gets an answer that says so.
+    /// [`HeaderError`] if the header is malformed or its key or version is unsupported. An
+    /// unsupported ApiVersions version is accepted, because it gets an error response instead.
     pub fn parse(frame: &mut Bytes) -> Result<Self, HeaderError> {
         let key =
             i16::read(frame, HEADER_FORMAT).map_err(|error| error.in_field("request_api_key"))?;
@@ -64,8 +64,8 @@ impl RequestHeader {
     }
 }
 
-/// Appends the header of an answer. ApiVersions answers without tagged fields in every version,
-/// since its asker cannot know yet what we speak.
+/// Appends a response header to `out`. The ApiVersions header never has tagged fields, because the
+/// client does not yet know which versions the broker supports.
 pub fn write_response_header(key: ApiKey, version: i16, correlation_id: i32, out: &mut BytesMut) {
     out.put_i32(correlation_id);
     let flexible = key.row().is_some_and(|row| row.is_flexible(version));
@@ -90,8 +90,8 @@ mod tests {
         for (frame, (key, version, client_id)) in table {
             let mut frame = Bytes::from_static(frame);
             let header = RequestHeader::parse(&mut frame).unwrap();
-            let got = (header.key, header.version, header.client_id.as_deref());
-            assert_eq!(got, (key, version, client_id));
+            let actual = (header.key, header.version, header.client_id.as_deref());
+            assert_eq!(actual, (key, version, client_id));
             assert_eq!((header.correlation_id, &frame[..]), (7, &b"BODY"[..]));
         }
     }

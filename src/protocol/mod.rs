@@ -1,10 +1,27 @@
-//! Kafka's wire protocol: API keys, error codes, request headers, the schema table with its guard,
-//! codecs of messages and stored records, the view of a record batch.
-//! Lives here: what a byte on the wire or in a stored record means, per version; what is refused
-//! before anything is decoded.
-//! May not live here: I/O, what a request does, which error code answers what (`broker::border`).
-//! Which codec serves a message (Ottla's own or the kafka-protocol crate's) is decided in
-//! [`messages`] and seen nowhere else.
+//! Kafka's wire protocol and record formats: what the bytes mean in each version, and which input
+//! is rejected before it is decoded.
+//!
+//! A request frame passes through [`header`], then through the [`guard`], which validates the body
+//! without allocating and estimates the memory needed to decode it, and then through its decoder in
+//! [`messages`].
+//!
+//! - [`api`], [`error`]: the tables of API keys and error codes.
+//! - [`schema`]: the schema table, which describes every message as data. It is declared with the
+//!   macros of `dsl.rs` in `messages/`, `schemas/` and `records/`.
+//! - `codec.rs`, [`text`]: the encoding of primitive types, and the handling of invalid UTF-8.
+//! - [`wire`]: the request and response traits, codec errors and output buffers.
+//! - [`error_codes`]: finds the error codes in a response, for metrics.
+//! - [`batch`]: record batches.
+//! - [`records`]: the records of the metadata log and the internal topics.
+//!
+//! # Invariants
+//!
+//! - A body that the guard accepts decodes without error, within the memory that it was charged.
+//! - Only [`messages`] decides whether a message uses Ottla's codec or that of the kafka-protocol
+//!   library (decision D4). Other modules cannot tell the difference.
+//!
+//! I/O, request handling and the mapping of errors to error codes do not belong here; see `net` and
+//! `broker`.
 
 pub mod api;
 pub mod batch;

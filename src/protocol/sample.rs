@@ -1,4 +1,5 @@
-//! For tests: random bodies of any message of the schema table, with the places of their lengths.
+//! Generates random valid bodies of any message for tests, and records where their length fields
+//! are.
 
 use bytes::BufMut;
 use rand::rngs::StdRng;
@@ -7,40 +8,39 @@ use rand::{Rng, SeedableRng};
 use super::schema::{Field, FieldType, MessageSchema, Schema};
 use crate::common::varint;
 
-/// What stands at a place of a body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum LengthKind {
     ArrayLength,
-    /// The length of a string, bytes or records.
+    /// The length of a string, bytes or records field.
     ByteLength,
     TagCount,
 }
 
-/// A body that is right to the last byte.
+/// A valid message body without trailing bytes.
 #[derive(Default)]
 pub(super) struct SampleBody {
     pub bytes: Vec<u8>,
-    /// Where each length begins.
+    /// The kind and byte position of each length field.
     pub length_fields: Vec<(LengthKind, usize)>,
 }
 
-/// A random body. No value is its field's default, so that each tagged field has to be written.
-/// - `elements_max`: of each array; at least one element stands in each.
+/// Generates a body whose arrays have 1 to `elements_max` elements. No value equals its field's
+/// default, so re-encoding has to write every tagged field.
 pub(super) fn generate_sample(
     message: &MessageSchema,
     version: i16,
     seed: u64,
     elements_max: usize,
 ) -> SampleBody {
-    let mut sampler = SampleGenerator {
+    let mut generator = SampleGenerator {
         version,
         flexible: message.flexible.contains(version),
         elements_max,
         random: StdRng::seed_from_u64(seed),
         sample: SampleBody { bytes: Vec::new(), length_fields: Vec::new() },
     };
-    sampler.write_struct(message.schema);
-    sampler.sample
+    generator.write_struct(message.schema);
+    generator.sample
 }
 
 struct SampleGenerator {
@@ -81,41 +81,41 @@ impl SampleGenerator {
             varint::write_u64(&mut self.sample.bytes, value.bytes.len() as u64);
             let start = self.sample.bytes.len();
             self.sample.bytes.extend(value.bytes);
-            self.sample
-                .length_fields
-                .extend(value.length_fields.iter().map(|(spot, at)| (*spot, at + start)));
+            self.sample.length_fields.extend(
+                value.length_fields.iter().map(|(kind, position)| (*kind, position + start)),
+            );
         }
     }
 
     fn write_field(&mut self, field: &Field) {
-        let null = field.tag.is_none()
+        let is_null = field.tag.is_none()
             && field.nullable.contains(self.version)
             && self.random.gen_bool(0.2);
         match field.kind {
             FieldType::Struct(schema) => {
                 if field.nullable.contains(self.version) {
-                    self.sample.bytes.put_i8(if null { -1 } else { 1 });
+                    self.sample.bytes.put_i8(if is_null { -1 } else { 1 });
                 }
-                if !null {
+                if !is_null {
                     self.write_struct(schema);
                 }
             }
             FieldType::Array(element) => {
                 let count = self.random.gen_range(1..=self.elements_max);
                 self.mark_length_field(LengthKind::ArrayLength);
-                self.write_length((!null).then_some(count));
-                for _ in 0..if null { 0 } else { count } {
+                self.write_length((!is_null).then_some(count));
+                for _ in 0..if is_null { 0 } else { count } {
                     match element {
                         FieldType::Struct(schema) => self.write_struct(schema),
                         kind => self.write_scalar(kind, false),
                     }
                 }
             }
-            kind => self.write_scalar(&kind, null),
+            kind => self.write_scalar(&kind, is_null),
         }
     }
 
-    fn write_scalar(&mut self, kind: &FieldType, null: bool) {
+    fn write_scalar(&mut self, kind: &FieldType, is_null: bool) {
         let number = self.random.gen_range(1..100_u8);
         let out = &mut self.sample.bytes;
         match kind {
@@ -130,11 +130,11 @@ impl SampleGenerator {
                 let length = usize::from(number % 20 + 1);
                 self.mark_length_field(LengthKind::ByteLength);
                 if !matches!(kind, FieldType::String) || self.flexible {
-                    self.write_length((!null).then_some(length));
+                    self.write_length((!is_null).then_some(length));
                 } else {
-                    self.sample.bytes.put_i16(if null { -1 } else { length as i16 });
+                    self.sample.bytes.put_i16(if is_null { -1 } else { length as i16 });
                 }
-                self.sample.bytes.put_bytes(b'a' + number % 26, if null { 0 } else { length });
+                self.sample.bytes.put_bytes(b'a' + number % 26, if is_null { 0 } else { length });
             }
             FieldType::Struct(_) | FieldType::Array(_) => {
                 unreachable!("no array of arrays in Kafka")
@@ -150,7 +150,7 @@ impl SampleGenerator {
         }
     }
 
-    fn mark_length_field(&mut self, spot: LengthKind) {
-        self.sample.length_fields.push((spot, self.sample.bytes.len()));
+    fn mark_length_field(&mut self, kind: LengthKind) {
+        self.sample.length_fields.push((kind, self.sample.bytes.len()));
     }
 }

@@ -1,12 +1,14 @@
-//! The schema table: fields, types and versions of every message and stored record, as values.
-//! The codecs of [`super::messages`] are expanded from the same lines; the guard walks the table;
-//! a compat test compares [`to_json`] with Kafka's own schema files.
+//! The schema table, which describes the fields, types and versions of every message and stored
+//! record as data.
+//!
+//! The guard walks this table, and Ottla's codecs are generated from the same declarations. A
+//! compat test compares its JSON form with Kafka's schema files.
 
 use std::fmt::Write as _;
 
 use super::{messages, records};
 
-/// A range of versions, both ends included; empty when `first > last`.
+/// An inclusive range of versions, which is empty if `first > last`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Versions {
     pub first: i16,
@@ -16,23 +18,23 @@ pub struct Versions {
 impl Versions {
     pub const NONE: Self = Self { first: 0, last: -1 };
 
-    /// Reads Kafka's notation: `"3+"`, `"0-12"`, `"1"`, `"none"`. For tables only: another text
-    /// does not compile.
+    /// Parses Kafka's notation: `"3+"`, `"0-12"`, `"1"` or `"none"`. This is meant for constants,
+    /// where invalid text is a compile error.
     pub const fn parse(text: &str) -> Self {
         let bytes = text.as_bytes();
         if matches!(bytes, b"none") {
             return Self::NONE;
         }
-        let (first, at) = parse_number(bytes, 0);
-        if at == bytes.len() {
+        let (first, index) = parse_number(bytes, 0);
+        if index == bytes.len() {
             return Self { first, last: first };
         }
-        if bytes[at] == b'+' {
-            assert!(at + 1 == bytes.len(), "nothing follows the plus");
+        if bytes[index] == b'+' {
+            assert!(index + 1 == bytes.len(), "nothing follows the plus");
             return Self { first, last: i16::MAX };
         }
-        assert!(bytes[at] == b'-', "versions are written as 3+, 0-12, 1 or none");
-        let (last, end) = parse_number(bytes, at + 1);
+        assert!(bytes[index] == b'-', "versions are written as 3+, 0-12, 1 or none");
+        let (last, end) = parse_number(bytes, index + 1);
         assert!(end == bytes.len() && first <= last, "a range runs upwards and ends the text");
         Self { first, last }
     }
@@ -45,7 +47,7 @@ impl Versions {
         self.first > self.last
     }
 
-    /// Kafka's notation.
+    /// The inverse of [`Versions::parse`].
     pub fn to_notation(self) -> String {
         match self {
             _ if self.is_empty() => "none".to_owned(),
@@ -57,16 +59,15 @@ impl Versions {
 }
 
 const fn parse_number(bytes: &[u8], start: usize) -> (i16, usize) {
-    let (mut value, mut at) = (0, start);
-    while at < bytes.len() && bytes[at].is_ascii_digit() {
-        value = value * 10 + (bytes[at] - b'0') as i16;
-        at += 1;
+    let (mut value, mut index) = (0, start);
+    while index < bytes.len() && bytes[index].is_ascii_digit() {
+        value = value * 10 + (bytes[index] - b'0') as i16;
+        index += 1;
     }
-    assert!(at > start, "a version is a number");
-    (value, at)
+    assert!(index > start, "a version is a number");
+    (value, index)
 }
 
-/// What a field holds.
 #[derive(Debug, Clone, Copy)]
 pub enum FieldType {
     Bool,
@@ -80,15 +81,15 @@ pub enum FieldType {
     Uuid,
     String,
     Bytes,
-    /// Record batches; on the wire the same as `Bytes`.
+    /// Record batches, which are encoded like `Bytes`.
     Records,
     Struct(&'static Schema),
     Array(&'static FieldType),
 }
 
 impl FieldType {
-    /// Bytes that one value takes inside the struct or array that holds it, once decoded. What it
-    /// points to is charged where it is decoded; strings and bytes are slices of the frame.
+    /// The inline size of one decoded value within its struct or array. Array contents are charged
+    /// separately, and strings and bytes are slices of the frame.
     pub const fn decoded_bytes(&self) -> usize {
         match self {
             Self::Bool | Self::Int8 => 1,
@@ -102,7 +103,7 @@ impl FieldType {
         }
     }
 
-    /// Kafka's name of the type, `[]` before the element's for arrays.
+    /// The type's name in Kafka's schema files, such as `int32` or `[]string`.
     pub fn name(&self) -> String {
         match self {
             Self::Bool => "bool".into(),
@@ -131,39 +132,39 @@ pub struct Field {
     pub kind: FieldType,
     /// Versions that have the field.
     pub versions: Versions,
-    /// Versions in which it may be null.
+    /// Versions in which the field may be null.
     pub nullable: Versions,
-    /// Its number among the tagged fields; fields without one stand in order.
+    /// The tag of a tagged field. Untagged fields are encoded in declaration order.
     pub tag: Option<u32>,
-    /// Rust text of the default; empty where it is the type's own (0, false, "", []).
+    /// The default as Rust source text, or empty for the type's own default (0, false, "", []).
     pub default: &'static str,
 }
 
 impl Field {
-    /// Whether it stands among the fields in order in `version`.
+    /// Whether the field exists in `version` as a regular, untagged field.
     pub const fn is_untagged_in(&self, version: i16) -> bool {
         self.tag.is_none() && self.versions.contains(version)
     }
 
-    /// Whether it is the tagged field `tag` of `version`.
+    /// Whether the field exists in `version` and has this `tag`.
     pub const fn is_tagged_as(&self, tag: u32, version: i16) -> bool {
-        matches!(self.tag, Some(own) if own == tag) && self.versions.contains(version)
+        matches!(self.tag, Some(own_tag) if own_tag == tag) && self.versions.contains(version)
     }
 }
 
-/// The fields of one struct, in the order of the wire.
+/// The fields of one struct, in wire order.
 #[derive(Debug, Clone, Copy)]
 pub struct Schema {
     pub name: &'static str,
     pub fields: &'static [Field],
-    /// Bytes that one decoded value takes, without what it points to.
+    /// The size of the decoded struct, excluding its heap allocations.
     pub decoded_bytes: usize,
-    /// Whether kafka-protocol decodes it: it keeps unknown tagged fields, which the guard has to
-    /// charge, and is stricter than Kafka with strings and nulls.
+    /// Whether kafka-protocol decodes the struct. That library stores unknown tagged fields, which
+    /// the guard must charge for, and is stricter than Kafka about strings and nulls.
     pub uses_library_codec: bool,
 }
 
-/// A whole request, response or stored record.
+/// The schema of a top-level request, response or stored record.
 #[derive(Debug, Clone, Copy)]
 pub struct MessageSchema {
     pub schema: &'static Schema,
@@ -196,14 +197,15 @@ pub fn all_messages() -> Vec<&'static MessageSchema> {
     .concat()
 }
 
-/// The whole table as JSON: an array of messages, each with `name`, `validVersions`,
-/// `flexibleVersions` and `fields`; a field has `name`, `type`, `versions`, where they apply
-/// `nullableVersions`, `tag`, `default`, and for structs its own `fields`. Keys and version
-/// notation are those of Kafka's schema files; names are in `snake_case`.
+/// Renders the table as a JSON array of messages, with the keys and version notation of Kafka's
+/// schema files but with field names in `snake_case`.
+///
+/// A message has `name`, `validVersions`, `flexibleVersions` and `fields`. A field has `name`,
+/// `type` and `versions`, and where applicable `nullableVersions`, `tag`, `default` and `fields`.
 pub fn to_json() -> String {
     let messages = all_messages();
     let mut out = String::from("[\n");
-    for (at, message) in messages.iter().enumerate() {
+    for (index, message) in messages.iter().enumerate() {
         let _ = write!(
             out,
             "{{\"name\":\"{}\",\"validVersions\":\"{}\",\"flexibleVersions\":\"{}\",\"fields\":",
@@ -212,7 +214,7 @@ pub fn to_json() -> String {
             message.flexible.to_notation()
         );
         write_fields(&mut out, message.schema.fields);
-        out.push_str(if at + 1 < messages.len() { "},\n" } else { "}\n" });
+        out.push_str(if index + 1 < messages.len() { "},\n" } else { "}\n" });
     }
     out.push_str("]\n");
     out
@@ -220,8 +222,8 @@ pub fn to_json() -> String {
 
 fn write_fields(out: &mut String, fields: &[Field]) {
     out.push('[');
-    for (at, field) in fields.iter().enumerate() {
-        if at > 0 {
+    for (index, field) in fields.iter().enumerate() {
+        if index > 0 {
             out.push(',');
         }
         let (kind, versions) = (field.kind.name(), field.versions.to_notation());
@@ -238,7 +240,7 @@ fn write_fields(out: &mut String, fields: &[Field]) {
         }
         match field.default {
             "" => {}
-            "None" if matches!(field.kind, FieldType::Records) => {} // records are never anything else
+            "None" if matches!(field.kind, FieldType::Records) => {} // null is implied
             "None" => out.push_str(",\"default\":\"null\""),
             "i32::MIN" => out.push_str(",\"default\":\"-2147483648\""),
             "i32::MAX" => out.push_str(",\"default\":\"2147483647\""),

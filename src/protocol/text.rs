@@ -1,5 +1,5 @@
-//! Strings that are not UTF-8, as C clients in a Latin-1 locale send them. Kafka reads U+FFFD for
-//! the bad bytes and serves the request; so does every decoder here.
+//! Handles strings that are not UTF-8, such as those from C clients in a Latin-1 locale. Like
+//! Kafka, all decoders replace the invalid bytes with U+FFFD and serve the request.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -11,14 +11,14 @@ use super::codec::STRING_BYTES_MAX;
 use super::guard;
 use super::schema::MessageSchema;
 
-/// Heap bytes that a string of `length` bytes takes when it is not UTF-8: each byte may become the
-/// three of U+FFFD, somebody counts who shares them, and [`LossyBody`] notes where it stands.
+/// An upper bound on the heap use of an invalid string of `length` bytes. Each byte can expand to
+/// the three bytes of U+FFFD; the constant covers a reference count and an entry in [`LossyBody`].
 pub(super) const fn replaced_bytes_max(length: usize) -> usize {
     3 * length + 96
 }
 
-/// The text that Java makes of `bytes`. What the replacements push beyond the longest string of the
-/// protocol is cut off, since no record and no answer could hold it.
+/// Decodes `bytes` with the same replacements as Java. If they push the string beyond the
+/// protocol's length limit it is truncated, since no record or response could hold it.
 pub fn decode_lossy(mut bytes: &[u8]) -> Cow<'_, str> {
     if let Ok(text) = std::str::from_utf8(bytes) {
         return text.into();
@@ -28,7 +28,7 @@ pub fn decode_lossy(mut bytes: &[u8]) -> Cow<'_, str> {
         text.push_str(chunk.valid());
         bytes = match &bytes[chunk.valid().len()..] {
             [] => break,
-            // An encoded surrogate is one mistake to Java, and one for each byte to Rust.
+            // Java replaces an encoded surrogate once, whereas Rust would replace each byte.
             [0xed, 0xa0..=0xbf, 0x80..=0xbf, rest @ ..] | [0xed, 0xa0..=0xbf, rest @ ..] => rest,
             rest => &rest[chunk.invalid().len()..],
         };
@@ -38,25 +38,27 @@ pub fn decode_lossy(mut bytes: &[u8]) -> Cow<'_, str> {
     text.into()
 }
 
-/// As much of `text` as a string of the protocol holds.
+/// Truncates `text` to the protocol's string length limit, at a character boundary.
 pub fn truncate_to_wire_limit(text: &str) -> &str {
     (0..=text.len().min(STRING_BYTES_MAX)).rev().find_map(|end| text.get(..end)).unwrap_or_default()
 }
 
-/// A request body for kafka-protocol, which refuses strings that are not UTF-8. The crate takes each
-/// string with one `get_bytes`, and is handed the [`lossy`] text for those; opaque bytes, which it
-/// takes the same way, are told from them by their place.
+/// Wraps a request body for kafka-protocol, which rejects strings that are not UTF-8.
+///
+/// The library reads each string with one `get_bytes` call, for which this wrapper substitutes the
+/// result of [`decode_lossy`]. Opaque bytes are read the same way, so the invalid strings are
+/// recognised by their position.
 pub(super) struct LossyBody<'a> {
     body: &'a mut Bytes,
-    /// For each bad string the number of bytes from its start to the end of the body, ascending.
+    /// The distance from the start of each invalid string to the end of the body, ascending.
     invalid_strings: Vec<usize>,
 }
 
 impl<'a> LossyBody<'a> {
     pub fn new(body: &'a mut Bytes, message: &MessageSchema, version: i16) -> Self {
-        let mut places = guard::find_invalid_utf8(message, version, body);
-        places.reverse();
-        Self { body, invalid_strings: places }
+        let mut invalid_strings = guard::find_invalid_utf8(message, version, body);
+        invalid_strings.reverse();
+        Self { body, invalid_strings }
     }
 }
 
@@ -80,9 +82,9 @@ impl ByteBuf for LossyBody<'_> {
     }
 
     fn get_bytes(&mut self, size: usize) -> Bytes {
-        let is_bad = self.invalid_strings.binary_search(&self.body.len()).is_ok();
+        let is_invalid_string = self.invalid_strings.binary_search(&self.body.len()).is_ok();
         let bytes = self.body.split_to(size);
-        if is_bad { decode_lossy(&bytes).into_owned().into() } else { bytes }
+        if is_invalid_string { decode_lossy(&bytes).into_owned().into() } else { bytes }
     }
 }
 
@@ -122,7 +124,10 @@ mod tests {
         let body = b"\0\x02g\xe9\0\0\0\x07\0\x01m\0\0\0\x01\0\x01\xe9\0\0\0\x01\xe9";
         let request = SyncGroupRequest::decode(&mut Bytes::from_static(body), 0).unwrap();
         assert_eq!((request.group_id.as_str(), request.member_id.as_str()), ("g\u{fffd}", "m"));
-        let sent = &request.assignments[0];
-        assert_eq!((sent.member_id.as_str(), &sent.assignment[..]), ("\u{fffd}", &b"\xe9"[..]));
+        let assignment = &request.assignments[0];
+        assert_eq!(
+            (assignment.member_id.as_str(), &assignment.assignment[..]),
+            ("\u{fffd}", &b"\xe9"[..])
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! The traits by which dispatch reads requests and writes answers, whichever codec serves them,
-//! and where encoded bytes go.
+//! The codec-independent traits through which dispatch decodes requests and encodes responses, with
+//! their errors and output buffers.
 
 use bytes::{Bytes, BytesMut};
 
@@ -7,7 +7,7 @@ use super::api::ApiKey;
 use super::error_codes::ErrorCodes;
 use crate::env::FileSlice;
 
-/// What is wrong with bytes that a peer sent.
+/// The way in which a field is malformed.
 #[derive(Debug, Clone, Copy, thiserror::Error, PartialEq, Eq)]
 pub enum FieldError {
     #[error("the bytes end inside it")]
@@ -28,7 +28,7 @@ pub enum FieldError {
     TooManyTags,
 }
 
-/// The bytes are not the message that their sender says they are.
+/// The input is not a valid encoding of the expected message.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum DecodeError {
     #[error("`{field}`: {error}")]
@@ -37,28 +37,28 @@ pub enum DecodeError {
     Version { message: &'static str, version: i16 },
     #[error("{kind} {id} is not known")]
     UnknownKind { kind: &'static str, id: i64 },
-    /// kafka-protocol's own words.
+    /// An error reported by kafka-protocol.
     #[error("{message}: {reason}")]
     Library { message: &'static str, reason: String },
 }
 
 impl From<FieldError> for DecodeError {
-    fn from(fault: FieldError) -> Self {
-        Self::Field { field: "", error: fault }
+    fn from(error: FieldError) -> Self {
+        Self::Field { field: "", error }
     }
 }
 
 impl DecodeError {
-    /// Names the field, unless an inner one is already named.
+    /// Attributes the error to the field `name`, unless it already names a nested field.
     pub(crate) fn in_field(self, name: &'static str) -> Self {
         match self {
-            Self::Field { field: "", error: fault } => Self::Field { field: name, error: fault },
+            Self::Field { field: "", error } => Self::Field { field: name, error },
             named => named,
         }
     }
 }
 
-/// We tried to say what the protocol cannot.
+/// A value cannot be represented in the requested version.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum EncodeError {
     #[error("`{field}` is null, which version {version} does not allow")]
@@ -69,7 +69,7 @@ pub enum EncodeError {
     Version { message: &'static str, version: i16 },
     #[error("its records are still in their file")]
     RecordsInFile,
-    /// kafka-protocol's own words.
+    /// An error reported by kafka-protocol.
     #[error("{message}: {reason}")]
     Library { message: &'static str, reason: String },
 }
@@ -84,49 +84,49 @@ impl EncodeError {
     }
 }
 
-/// A request as dispatch sees it.
+/// A request body, linked to its API key and response type.
 pub trait WireRequest: Sized {
     const KEY: ApiKey;
     type Response: WireResponse;
 
-    /// Reads a body that the guard has passed. Strings, bytes and records are slices of `body`.
+    /// Decodes a body that the guard has accepted. Strings, bytes and records are slices of `body`.
     ///
     /// # Errors
-    /// [`DecodeError`]: the connection is closed, as Kafka does.
+    /// [`DecodeError`] if the body is malformed. As in Kafka, the connection is then closed.
     fn decode(body: &mut Bytes, version: i16) -> Result<Self, DecodeError>;
 }
 
-/// An answer as dispatch sees it.
+/// A response body.
 pub trait WireResponse: ErrorCodes + Sized {
     /// Appends the body, without the header, to `out`.
     ///
     /// # Errors
-    /// [`EncodeError`]: our mistake; `out` then holds half a body.
+    /// [`EncodeError`], which indicates a bug in the broker. `out` is then partly written.
     fn encode(&self, out: &mut BytesMut, version: i16) -> Result<(), EncodeError>;
 
-    /// As [`WireResponse::encode`], but large records are passed on instead of copied.
+    /// Like [`WireResponse::encode`], but references large record sets instead of copying them.
     ///
     /// # Errors
-    /// As [`WireResponse::encode`].
+    /// The same as [`WireResponse::encode`].
     fn encode_chunks(&self, out: &mut ResponseChunks, version: i16) -> Result<(), EncodeError> {
         self.encode(out.buffer(), version)
     }
 }
 
-/// Where encoded bytes go.
+/// A destination for encoded bytes.
 pub trait WireOutput {
     /// The buffer that small values are appended to.
     fn buffer(&mut self) -> &mut BytesMut;
 
-    /// Appends bytes that somebody else may go on holding.
+    /// Appends `bytes`, by reference if the output supports that.
     fn put_shared(&mut self, bytes: &Bytes) {
         self.buffer().extend_from_slice(bytes);
     }
 
-    /// Appends bytes of a file.
+    /// Appends a reference to a range of a file.
     ///
     /// # Errors
-    /// [`EncodeError::NotRead`] where only bytes can go.
+    /// [`EncodeError::RecordsInFile`] if the output can only hold bytes in memory.
     fn put_file(&mut self, _: &FileSlice) -> Result<(), EncodeError> {
         Err(EncodeError::RecordsInFile)
     }
@@ -138,12 +138,12 @@ impl WireOutput for BytesMut {
     }
 }
 
-/// From this size on bytes are passed on; below, a copy is cheaper than a piece more to write.
+/// Below this size, copying bytes is cheaper than writing them as a separate chunk.
 const SHARED_BYTES_MIN: usize = 1024;
-/// Most answers to Produce and Fetch, their records left aside, fit without growing.
+/// Most Produce and Fetch responses fit in this capacity, not counting their records.
 const INITIAL_CAPACITY_BYTES: usize = 160;
 
-/// Records of an answer, read or left in the file that they are sent from.
+/// The records of a response, either in memory or still in the file that they will be sent from.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ResponseRecords {
     InMemory(Bytes),
@@ -156,7 +156,7 @@ impl Default for ResponseRecords {
     }
 }
 
-/// A part of an answer.
+/// A contiguous part of an encoded response.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ResponseChunk {
     Bytes(Bytes),
@@ -172,7 +172,8 @@ impl ResponseChunk {
     }
 }
 
-/// An answer as pieces for few writes; large records stay where they are.
+/// An encoded response, split into chunks for vectored writes so that large record sets need not be
+/// copied.
 #[derive(Debug)]
 pub struct ResponseChunks {
     chunks: Vec<ResponseChunk>,
@@ -190,19 +191,19 @@ impl ResponseChunks {
         Self { chunks: Vec::new(), buffer: BytesMut::with_capacity(INITIAL_CAPACITY_BYTES) }
     }
 
-    /// Bytes of all pieces.
+    /// The total size of the response so far.
     pub fn size_bytes(&self) -> usize {
         self.chunks.iter().map(ResponseChunk::size_bytes).sum::<usize>() + self.buffer.len()
     }
 
-    /// The pieces in order; none is empty.
+    /// Returns the chunks in order. None of them is empty.
     pub fn finish(mut self) -> Vec<ResponseChunk> {
         self.flush_buffer();
         self.chunks
     }
 
-    /// The first piece, to be written to again, and those after it. Most answers are one piece, which
-    /// is handed over without an allocation.
+    /// Returns the first chunk as a mutable buffer, and the remaining chunks. Most responses have
+    /// only one chunk, in which case this does not allocate.
     pub fn into_head_and_rest(self) -> (BytesMut, Vec<ResponseChunk>) {
         if self.chunks.is_empty() {
             return (self.buffer, self.chunks);

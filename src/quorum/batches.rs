@@ -1,4 +1,4 @@
-//! Between the seam's batches and Kafka's record batches, which is what the log holds.
+//! Conversion between journal records and the Kafka record batches that Raft entries carry.
 
 use bytes::{Bytes, BytesMut};
 
@@ -6,53 +6,53 @@ use crate::common::{LeaderEpoch, Offset};
 use crate::machine::{EntryKind, JournalBatch, JournalEntry, JournalRecord, Position};
 use crate::protocol::batch::{self, BatchBuilder, BatchError, BatchHeader};
 
-/// `records` as one batch from `base` on, decided under `epoch`.
+/// Encodes `records` as one batch, stamped with the epoch and base offset they were decided for.
 pub(super) fn encode(
     records: &[JournalRecord],
     timestamp_ms: i64,
     epoch: i32,
-    base: Offset,
+    base_offset: Offset,
 ) -> Bytes {
-    let mut builder = BatchBuilder::new(base).leader_epoch(LeaderEpoch(epoch));
+    let mut builder = BatchBuilder::new(base_offset).leader_epoch(LeaderEpoch(epoch));
     for record in records {
         builder.push(timestamp_ms, record.key.as_deref(), record.value.as_deref(), &[]);
     }
     builder.build()
 }
 
-/// The batches one after the other from offset 0 on, as the first payload of a fresh log.
+/// Concatenates `batches`, with offsets starting at 0, into the first payload of a new log.
 pub(super) fn encode_all(batches: &[JournalBatch], epoch: i32) -> Bytes {
-    let (mut out, mut base) = (BytesMut::new(), 0);
+    let (mut out, mut base_offset) = (BytesMut::new(), 0);
     for batch in batches {
-        out.extend_from_slice(&encode(&batch.records, batch.timestamp_ms, epoch, base));
-        base += batch.records.len() as Offset;
+        out.extend_from_slice(&encode(&batch.records, batch.timestamp_ms, epoch, base_offset));
+        base_offset += batch.records.len() as Offset;
     }
     out.freeze()
 }
 
-/// The records of one batch; their bytes are slices of it.
+/// Appends the records of `batch` to `entries`. Keys and values are slices of `batch`.
 ///
 /// # Errors
-/// [`BatchError`]: our own log holds a batch that is none.
-pub(super) fn decode(batch: &Bytes, into: &mut Vec<JournalEntry>) -> Result<(), BatchError> {
+/// [`BatchError`] if the batch is corrupt.
+pub(super) fn decode(batch: &Bytes, entries: &mut Vec<JournalEntry>) -> Result<(), BatchError> {
     for record in batch::records(batch) {
         let record = record?;
         let position = Position(record.offset);
         let record = JournalRecord { key: record.key, value: record.value };
-        into.push(JournalEntry { position, kind: EntryKind::Plain, record: Some(record) });
+        entries.push(JournalEntry { position, kind: EntryKind::Plain, record: Some(record) });
     }
     Ok(())
 }
 
-/// The batches of a payload. What stands in the log was whole when it was proposed, so a batch
-/// that cannot be read, or does not end with the payload, is damage.
+/// Splits the payload of a Raft entry into its batches.
 ///
 /// # Errors
-/// [`BatchError`].
+/// [`BatchError`] if a batch is unreadable or truncated. Only complete batches are ever proposed,
+/// so either case means corruption.
 pub(super) fn split(payload: &Bytes) -> Result<Vec<(BatchHeader, Bytes)>, BatchError> {
     let batches: Vec<_> = batch::batches(payload).collect::<Result<_, _>>()?;
-    let whole: usize = batches.iter().map(|(_, bytes)| bytes.len()).sum();
-    if whole < payload.len() {
+    let parsed_bytes: usize = batches.iter().map(|(_, bytes)| bytes.len()).sum();
+    if parsed_bytes < payload.len() {
         return Err(BatchError::Corrupt { size_bytes: payload.len(), crc: 0 });
     }
     Ok(batches)

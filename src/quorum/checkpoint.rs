@@ -1,6 +1,8 @@
-//! Snapshots as Kafka's `.checkpoint` files: a stream of record batches that starts with a
-//! snapshot header, ends with a snapshot footer (both control records), and has the records
-//! that make the state from nothing in between. `kafka-dump-log` reads them.
+//! The snapshot file format, which is that of Kafka's `.checkpoint` files, so `kafka-dump-log` can
+//! read it.
+//!
+//! A file is a sequence of record batches: a snapshot header, the records that rebuild the state
+//! from scratch, and a snapshot footer. The header and the footer are control records.
 
 use bytes::Bytes;
 
@@ -9,11 +11,11 @@ use crate::machine::JournalRecord;
 use crate::protocol::batch::{self, BatchBuilder, BatchHeader, compute_crc};
 use crate::protocol::records::control::{SNAPSHOT_FOOTER, SNAPSHOT_HEADER, control_key};
 
-/// Records go into a batch until it has this size.
+/// A new batch is started once the current one reaches this size.
 const BATCH_TARGET_BYTES: usize = 64 << 10;
 
-/// Which state a snapshot holds: that of the log up to `end` (exclusive), whose last record was
-/// written in `epoch`.
+/// Identifies a snapshot. It covers the log up to `end_offset` (exclusive), and the last record of
+/// that range was written in `epoch`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct CheckpointId {
     pub end_offset: Offset,
@@ -21,28 +23,30 @@ pub(super) struct CheckpointId {
 }
 
 impl CheckpointId {
-    /// As in the file's name: `00000000000000000123-0000000001`.
+    /// The file name without its extension, such as `00000000000000000123-0000000001`. It also
+    /// serves as openraft's snapshot id.
     pub fn file_stem(self) -> String {
         format!("{:020}-{:010}", self.end_offset, self.epoch)
     }
 
+    /// The inverse of [`CheckpointId::file_stem`].
     pub fn parse(text: &str) -> Option<Self> {
-        let (end, epoch) = text.split_once('-')?;
-        Some(Self { end_offset: end.parse().ok()?, epoch: epoch.parse().ok()? })
+        let (end_offset, epoch) = text.split_once('-')?;
+        Some(Self { end_offset: end_offset.parse().ok()?, epoch: epoch.parse().ok()? })
     }
 
     pub fn file_name(self) -> String {
         format!("{}.checkpoint", self.file_stem())
     }
 
-    /// The id in a file's name; `None` for a file that is no snapshot.
+    /// Returns `None` if `name` is not the name of a snapshot file.
     pub fn from_file_name(name: &str) -> Option<Self> {
         Self::parse(name.strip_suffix(".checkpoint")?)
     }
 }
 
-/// The content of a checkpoint file.
-/// - `last_timestamp_ms`: of the last record of the log that went into the state.
+/// Encodes a checkpoint file. `last_timestamp_ms` is the timestamp of the last log record that the
+/// snapshot covers.
 pub(super) fn encode(
     id: CheckpointId,
     records: &[JournalRecord],
@@ -51,9 +55,9 @@ pub(super) fn encode(
     encode_with_control_records(id, &[], records, last_timestamp_ms)
 }
 
-/// The snapshot that `kafka-storage format` leaves for a metadata log to begin with.
+/// The initial snapshot of a metadata log, as written by `kafka-storage format`.
 pub struct BootstrapCheckpoint {
-    /// Control records that follow the header in its batch: the version and voters of the quorum.
+    /// The quorum's version and voters. They follow the snapshot header in the first batch.
     pub control_records: Vec<JournalRecord>,
     pub records: Vec<JournalRecord>,
 }
@@ -72,63 +76,71 @@ impl BootstrapCheckpoint {
 
 fn encode_with_control_records(
     id: CheckpointId,
-    controls: &[JournalRecord],
+    control_records: &[JournalRecord],
     records: &[JournalRecord],
     last_timestamp_ms: i64,
 ) -> Vec<u8> {
-    let builder = |base| BatchBuilder::new(base).leader_epoch(LeaderEpoch(id.epoch));
+    let new_batch =
+        |base_offset| BatchBuilder::new(base_offset).leader_epoch(LeaderEpoch(id.epoch));
     let mut header = Vec::from([0, 0]);
     header.extend_from_slice(&last_timestamp_ms.to_be_bytes());
     header.push(0);
-    let mut first = builder(0).control();
-    first.push(last_timestamp_ms, Some(&control_key(SNAPSHOT_HEADER)), Some(&header), &[]);
-    for control in controls {
-        first.push(last_timestamp_ms, control.key.as_deref(), control.value.as_deref(), &[]);
+    let mut header_batch = new_batch(0).control();
+    header_batch.push(last_timestamp_ms, Some(&control_key(SNAPSHOT_HEADER)), Some(&header), &[]);
+    for control in control_records {
+        header_batch.push(last_timestamp_ms, control.key.as_deref(), control.value.as_deref(), &[]);
     }
-    let mut base = Offset::from(first.records_count());
-    let mut out = Vec::from(first.build());
+    let mut base_offset = Offset::from(header_batch.records_count());
+    let mut out = Vec::from(header_batch.build());
 
-    let mut open = builder(base);
+    let mut current_batch = new_batch(base_offset);
     for record in records {
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
-        open.push(last_timestamp_ms, key, value, &[]);
-        if open.size_bytes() >= BATCH_TARGET_BYTES {
-            base += Offset::from(open.records_count());
-            out.extend_from_slice(&std::mem::replace(&mut open, builder(base)).build());
+        current_batch.push(last_timestamp_ms, key, value, &[]);
+        if current_batch.size_bytes() >= BATCH_TARGET_BYTES {
+            base_offset += Offset::from(current_batch.records_count());
+            out.extend_from_slice(
+                &std::mem::replace(&mut current_batch, new_batch(base_offset)).build(),
+            );
         }
     }
-    if open.records_count() > 0 {
-        base += Offset::from(open.records_count());
-        out.extend_from_slice(&open.build());
+    if current_batch.records_count() > 0 {
+        base_offset += Offset::from(current_batch.records_count());
+        out.extend_from_slice(&current_batch.build());
     }
-    let mut last = builder(base).control();
-    last.push(last_timestamp_ms, Some(&control_key(SNAPSHOT_FOOTER)), Some(&[0, 0, 0]), &[]);
-    out.extend_from_slice(&last.build());
+    let mut footer_batch = new_batch(base_offset).control();
+    footer_batch.push(
+        last_timestamp_ms,
+        Some(&control_key(SNAPSHOT_FOOTER)),
+        Some(&[0, 0, 0]),
+        &[],
+    );
+    out.extend_from_slice(&footer_batch.build());
     out
 }
 
-/// The records of a checkpoint file, without header and footer.
+/// Decodes the records of a checkpoint file, leaving out the control records.
 ///
 /// # Errors
-/// Where the file is damaged or cut short, and why.
+/// The byte position and the reason if the file is corrupt or truncated.
 pub(super) fn decode(file: &Bytes) -> Result<Vec<JournalRecord>, (usize, String)> {
-    let (mut records, mut at, mut controls) = (Vec::new(), 0, Vec::new());
+    let (mut records, mut position, mut control_types) = (Vec::new(), 0, Vec::new());
     for item in batch::batches(file) {
-        let (header, bytes) = item.map_err(|error| (at, error.to_string()))?;
+        let (header, bytes) = item.map_err(|error| (position, error.to_string()))?;
         if compute_crc(&bytes) != header.crc {
-            return Err((at, "a batch's CRC is wrong".into()));
+            return Err((position, "a batch's CRC is wrong".into()));
         }
-        let is_last = at + bytes.len() == file.len();
-        decode_batch(&header, &bytes, &mut records, &mut controls)
-            .map_err(|reason| (at, reason))?;
-        at += bytes.len();
-        if controls.contains(&SNAPSHOT_FOOTER) && !is_last {
-            return Err((at, "records behind the snapshot footer".into()));
+        let is_last = position + bytes.len() == file.len();
+        decode_batch(&header, &bytes, &mut records, &mut control_types)
+            .map_err(|reason| (position, reason))?;
+        position += bytes.len();
+        if control_types.contains(&SNAPSHOT_FOOTER) && !is_last {
+            return Err((position, "records behind the snapshot footer".into()));
         }
     }
-    match controls[..] {
-        [SNAPSHOT_HEADER, .., SNAPSHOT_FOOTER] if at == file.len() => Ok(records),
-        _ => Err((at, "the snapshot has no header, or no footer".into())),
+    match control_types[..] {
+        [SNAPSHOT_HEADER, .., SNAPSHOT_FOOTER] if position == file.len() => Ok(records),
+        _ => Err((position, "the snapshot has no header, or no footer".into())),
     }
 }
 
@@ -136,7 +148,7 @@ fn decode_batch(
     header: &BatchHeader,
     bytes: &Bytes,
     records: &mut Vec<JournalRecord>,
-    controls: &mut Vec<i16>,
+    control_types: &mut Vec<i16>,
 ) -> Result<(), String> {
     for record in batch::records(bytes) {
         let record = record.map_err(|error| error.to_string())?;
@@ -145,7 +157,7 @@ fn decode_batch(
             continue;
         }
         match record.key.as_deref() {
-            Some([_, _, high, low]) => controls.push(i16::from_be_bytes([*high, *low])),
+            Some([_, _, high, low]) => control_types.push(i16::from_be_bytes([*high, *low])),
             _ => return Err("a control record without a type".into()),
         }
     }
@@ -184,14 +196,14 @@ mod tests {
     #[test]
     fn a_truncated_or_corrupt_file_is_rejected() {
         let file = encode(ID, &records(300), 5);
-        for cut in [0, 1, 61, 80, file.len() / 2, file.len() - 1] {
-            let found = decode(&Bytes::copy_from_slice(&file[..cut]));
-            assert!(found.is_err(), "cut at {cut}");
+        for length in [0, 1, 61, 80, file.len() / 2, file.len() - 1] {
+            let result = decode(&Bytes::copy_from_slice(&file[..length]));
+            assert!(result.is_err(), "cut at {length}");
         }
-        for spoilt in [30, 200, file.len() - 3] {
+        for position in [30, 200, file.len() - 3] {
             let mut file = file.clone();
-            file[spoilt] ^= 1;
-            assert!(decode(&Bytes::from(file)).is_err(), "byte {spoilt}");
+            file[position] ^= 1;
+            assert!(decode(&Bytes::from(file)).is_err(), "byte {position}");
         }
         let twice = Bytes::from([file.clone(), file].concat());
         assert!(decode(&twice).is_err(), "two snapshots in one file");

@@ -1,4 +1,4 @@
-//! The quorum on a simulated disk: power loss, kill, failed writes and fsyncs.
+//! Tests of the quorum on a simulated disk: power loss, kills, and failed writes and fsyncs.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,7 +18,7 @@ const DIR: &str = "/data/__ottla_metadata";
 const EIO: i32 = 5;
 const ENOSPC: i32 = 28;
 
-/// A disk on which the quorum's directory has been made and its name is durable.
+/// Creates a disk on which the quorum's directory exists durably.
 fn new_disk() -> SimFiles {
     let disk = SimFiles::default();
     let files = Files::Sim(disk.clone());
@@ -33,74 +33,75 @@ fn env_with_disk(disk: &SimFiles) -> Env {
 }
 
 async fn open(disk: &SimFiles, config: QuorumConfig) -> (Arc<Quorum>, Arc<RecordingSink>) {
-    let book = Arc::new(RecordingSink::default());
+    let sink = Arc::new(RecordingSink::default());
     let env = env_with_disk(disk);
-    let found = QuorumStorage::load(&env.files, &config.dir, book.clone()).expect("read");
-    let quorum = Quorum::open(config, found, env).await.expect("opened");
-    (quorum, book)
+    let storage = QuorumStorage::load(&env.files, &config.dir, sink.clone()).expect("read");
+    let quorum = Quorum::open(config, storage, env).await.expect("opened");
+    (quorum, sink)
 }
 
 #[test]
 fn startup_performs_only_the_required_fsyncs() {
     let disk = new_disk();
-    let syncs_of = |life: fn(SimFiles, bool), close| {
+    let count_syncs = |run: fn(SimFiles, bool), shuts_down| {
         let before = disk.counts().syncs;
-        life(disk.clone(), close);
+        run(disk.clone(), shuts_down);
         disk.counts().syncs - before
     };
-    let life = |disk: SimFiles, close: bool| {
+    let run = |disk: SimFiles, shuts_down: bool| {
         on_virtual_time(async {
             let (quorum, _) = open(&disk, config(Path::new(DIR))).await;
-            if close {
+            if shuts_down {
                 quorum.shutdown().await.expect("closed");
             }
         });
-        if !close {
+        if !shuts_down {
             disk.kill();
         }
     };
-    assert_eq!(syncs_of(life, true), 2, "fresh");
-    assert_eq!(syncs_of(life, true), 0, "closed in order");
-    assert_eq!(syncs_of(life, false), 0, "closed in order, then nothing written");
-    assert_eq!(syncs_of(life, true), 0, "killed before it wrote anything");
+    assert_eq!(count_syncs(run, true), 2, "fresh");
+    assert_eq!(count_syncs(run, true), 0, "closed in order");
+    assert_eq!(count_syncs(run, false), 0, "closed in order, then nothing written");
+    assert_eq!(count_syncs(run, true), 0, "killed before it wrote anything");
 }
 
 #[test]
 fn a_failed_write_or_fsync_is_reported_once_and_ends_leadership() {
-    for (on, spare) in [(FileOp::Sync, 0), (FileOp::Write, 0)] {
-        let (disk, told) = (new_disk(), Arc::new(AtomicUsize::new(0)));
+    for (on, after_calls) in [(FileOp::Sync, 0), (FileOp::Write, 0)] {
+        let (disk, fatal_errors) = (new_disk(), Arc::new(AtomicUsize::new(0)));
         on_virtual_time(async {
-            let teller = told.clone();
+            let counter = fatal_errors.clone();
             let on_fatal = Arc::new(move |error: &QuorumError| {
                 let text = error.to_string();
                 assert!(text.contains("quorum.log"), "{text}");
-                teller.fetch_add(1, Ordering::Relaxed);
+                counter.fetch_add(1, Ordering::Relaxed);
             });
             let config = QuorumConfig { on_fatal, ..config(Path::new(DIR)) };
-            let (quorum, book) = open(&disk, config).await;
-            disk.inject_fault(on, spare, EIO);
+            let (quorum, sink) = open(&disk, config).await;
+            disk.inject_fault(on, after_calls, EIO);
             let mut leadership = quorum.leadership();
             quorum.append(1, 2, batch(&numbered_values(0..1))).expect("taken in");
-            leadership.wait_for(|now| !now.is_leader).await.expect("told");
+            leadership.wait_for(|current| !current.is_leader).await.expect("told");
             assert_eq!(quorum.check_ready(), Err(NotReadyError::NotLeader));
-            assert_eq!(book.values(), with_bootstrap(&[]), "never acknowledged");
+            assert_eq!(sink.values(), with_bootstrap(&[]), "never acknowledged");
         });
-        assert_eq!(told.load(Ordering::Relaxed), 1, "{on:?}");
+        assert_eq!(fatal_errors.load(Ordering::Relaxed), 1, "{on:?}");
         disk.crash(1);
         on_virtual_time(async {
-            let (quorum, book) = open(&disk, config(Path::new(DIR))).await;
-            let found = book.values();
+            let (quorum, sink) = open(&disk, config(Path::new(DIR))).await;
+            let recovered = sink.values();
             assert!(
-                found == with_bootstrap(&[]) || found == with_bootstrap(&numbered_values(0..1)),
-                "{found:?}"
+                recovered == with_bootstrap(&[])
+                    || recovered == with_bootstrap(&numbered_values(0..1)),
+                "{recovered:?}"
             );
             append_all(&quorum, &numbered_values(5..6)).await;
         });
     }
 }
 
-/// The kernel shows what a failed fsync did not save; a start that believed it would tell of
-/// records that a power loss takes back.
+/// After a failed fsync the page cache still serves the unsaved data. A startup that trusted it
+/// would publish records that a power loss could then take back.
 #[test]
 fn unsynced_records_are_made_durable_at_startup() {
     let disk = new_disk();
@@ -110,20 +111,20 @@ fn unsynced_records_are_made_durable_at_startup() {
         disk.inject_fault(FileOp::Sync, 0, EIO);
         let mut leadership = quorum.leadership();
         quorum.append(1, 2, batch(&numbered_values(0..1))).expect("taken in");
-        leadership.wait_for(|now| !now.is_leader).await.expect("told");
+        leadership.wait_for(|current| !current.is_leader).await.expect("told");
     });
     disk.kill();
     for _ in 0..2 {
         on_virtual_time(async {
-            let (_, book) = open(&disk, config(Path::new(DIR))).await;
-            assert_eq!(book.values(), with_bootstrap(&numbered_values(0..1)));
+            let (_, sink) = open(&disk, config(Path::new(DIR))).await;
+            assert_eq!(sink.values(), with_bootstrap(&numbered_values(0..1)));
         });
         disk.crash(1);
     }
 }
 
-/// The last write of a clean stop is not waited for: what stands behind it may not call it
-/// durable, or a power loss that tears it leaves a log that nobody opens again.
+/// The last write of a clean shutdown is not synced, so the next sync marker must not claim that it
+/// is durable. Otherwise a power loss that tears that write would make the log look corrupt.
 #[test]
 fn a_power_loss_right_after_a_clean_restart_leaves_a_log_that_opens() {
     for seed in 0..128 {
@@ -141,13 +142,13 @@ fn a_power_loss_right_after_a_clean_restart_leaves_a_log_that_opens() {
             let mut leadership = quorum.leadership();
             let (epoch, end) = (leadership.borrow().epoch, quorum.end_offset());
             quorum.append(epoch, end, batch(&numbered_values(1..2))).expect("taken in");
-            leadership.wait_for(|now| !now.is_leader).await.expect("told");
+            leadership.wait_for(|current| !current.is_leader).await.expect("told");
         });
         disk.crash(seed);
         on_virtual_time(async {
-            let (_, book) = open(&disk, config(Path::new(DIR))).await;
+            let (_, sink) = open(&disk, config(Path::new(DIR))).await;
             assert!(
-                book.values().starts_with(&with_bootstrap(&numbered_values(0..1))),
+                sink.values().starts_with(&with_bootstrap(&numbered_values(0..1))),
                 "seed {seed}"
             );
         });
@@ -161,27 +162,28 @@ fn a_full_disk_delays_appends_without_losing_them() {
     runtime.expect("a runtime").block_on(async {
         let config =
             QuorumConfig { write_mode: WalWriteMode::DedicatedThread, ..config(Path::new(DIR)) };
-        let (quorum, book) = open(&disk, config).await;
+        let (quorum, sink) = open(&disk, config).await;
         disk.inject_fault(FileOp::Write, 0, ENOSPC);
         append_all(&quorum, &numbered_values(0..3)).await;
-        assert_eq!(book.values(), with_bootstrap(&numbered_values(0..3)));
+        assert_eq!(sink.values(), with_bootstrap(&numbered_values(0..3)));
         assert_eq!(quorum.check_ready(), Ok(()));
         quorum.shutdown().await.expect("closed");
     });
     on_virtual_time(async {
-        let (_, book) = open(&disk, config(Path::new(DIR))).await;
-        assert_eq!(book.values(), with_bootstrap(&numbered_values(0..3)));
+        let (_, sink) = open(&disk, config(Path::new(DIR))).await;
+        assert_eq!(sink.values(), with_bootstrap(&numbered_values(0..3)));
     });
 }
 
-/// One life of a node, and how it ends.
+/// What a node does between startup and termination.
 #[derive(Debug, Clone)]
 struct RunPlan {
-    /// Each appended and waited for.
+    /// The number of records that are appended and awaited one by one.
     acknowledged_count: usize,
     takes_snapshot: bool,
-    /// Appended at the end and not waited for, with so many turns of the tasks after them.
+    /// The number of records that are appended at the end without being awaited.
     pending_count: usize,
+    /// How often the test yields to other tasks after the pending appends.
     yield_count: usize,
     termination: Termination,
 }
@@ -194,57 +196,56 @@ enum Termination {
 }
 
 fn any_run_plan() -> impl Strategy<Value = RunPlan> {
-    let end = prop_oneof![
+    let termination = prop_oneof![
         Just(Termination::Shutdown),
         Just(Termination::Kill),
         any::<u64>().prop_map(Termination::PowerLoss),
     ];
-    (0..40_usize, any::<bool>(), 0..4_usize, 0..12_usize, end).prop_map(
-        |(acknowledged, snapshot, pending, turns, end)| RunPlan {
-            acknowledged_count: acknowledged,
-            takes_snapshot: snapshot,
-            pending_count: pending,
-            yield_count: turns,
-            termination: end,
+    (0..40_usize, any::<bool>(), 0..4_usize, 0..12_usize, termination).prop_map(
+        |(acknowledged_count, takes_snapshot, pending_count, yield_count, termination)| RunPlan {
+            acknowledged_count,
+            takes_snapshot,
+            pending_count,
+            yield_count,
+            termination,
         },
     )
 }
 
-/// Lives `life` on `disk`; returns what was there at its start, and all that was acknowledged in
-/// it or appended without an answer.
+/// Runs a node on `disk` according to `plan`.
 fn run_node(
     disk: &SimFiles,
-    life: &RunPlan,
-    name: usize,
+    plan: &RunPlan,
+    run: usize,
 ) -> (Vec<String>, Vec<String>, Vec<String>) {
     let values = |kind: &str, count: usize| -> Vec<String> {
-        (0..count).map(|n| format!("{kind} {n} of life {name}")).collect()
+        (0..count).map(|n| format!("{kind} {n} of life {run}")).collect()
     };
     let lived = Mutex::new((Vec::new(), Vec::new(), Vec::new()));
     on_virtual_time(async {
-        let (quorum, book) = open(disk, config(Path::new(DIR))).await;
-        lived.lock().expect("lived").0 = book.values();
-        for value in values("acknowledged", life.acknowledged_count) {
+        let (quorum, sink) = open(disk, config(Path::new(DIR))).await;
+        lived.lock().expect("lived").0 = sink.values();
+        for value in values("acknowledged", plan.acknowledged_count) {
             append_all(&quorum, std::slice::from_ref(&value)).await;
             lived.lock().expect("lived").1.push(value);
         }
-        if life.takes_snapshot {
+        if plan.takes_snapshot {
             quorum.trigger_snapshot().await.expect("asked for");
         }
         let epoch = quorum.leadership().borrow().epoch;
-        for value in values("pending", life.pending_count) {
-            let one = batch(std::slice::from_ref(&value));
-            quorum.append(epoch, quorum.end_offset(), one).expect("taken in");
+        for value in values("pending", plan.pending_count) {
+            let single = batch(std::slice::from_ref(&value));
+            quorum.append(epoch, quorum.end_offset(), single).expect("taken in");
             lived.lock().expect("lived").2.push(value);
         }
-        for _ in 0..life.yield_count {
+        for _ in 0..plan.yield_count {
             tokio::task::yield_now().await;
         }
-        if matches!(life.termination, Termination::Shutdown) {
+        if matches!(plan.termination, Termination::Shutdown) {
             quorum.shutdown().await.expect("closed");
         }
     });
-    match life.termination {
+    match plan.termination {
         Termination::Shutdown | Termination::Kill => disk.kill(),
         Termination::PowerLoss(seed) => disk.crash(seed),
     }
@@ -261,16 +262,16 @@ proptest! {
     /// What was acknowledged is there after any number of lives, in order; of what was not, a
     /// prefix.
     #[test]
-    fn acknowledged_records_survive_any_termination(lives in prop::collection::vec(any_run_plan(), 1..6)) {
+    fn acknowledged_records_survive_any_termination(plans in prop::collection::vec(any_run_plan(), 1..6)) {
         let disk = new_disk();
-        let mut certain = with_bootstrap(&[]);
-        let mut doubtful: Vec<String> = Vec::new();
-        for (name, life) in lives.iter().enumerate() {
-            let (found, acknowledged, pending) = run_node(&disk, life, name);
-            prop_assert!(found.starts_with(&certain), "life {name} lost something acknowledged");
-            prop_assert!(doubtful.starts_with(&found[certain.len()..]), "life {name}: {found:?}");
-            certain = [found, acknowledged].concat();
-            doubtful = pending;
+        let mut durable = with_bootstrap(&[]);
+        let mut in_doubt: Vec<String> = Vec::new();
+        for (run, plan) in plans.iter().enumerate() {
+            let (recovered, acknowledged, pending) = run_node(&disk, plan, run);
+            prop_assert!(recovered.starts_with(&durable), "life {run} lost something acknowledged");
+            prop_assert!(in_doubt.starts_with(&recovered[durable.len()..]), "life {run}: {recovered:?}");
+            durable = [recovered, acknowledged].concat();
+            in_doubt = pending;
         }
     }
 }

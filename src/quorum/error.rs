@@ -1,38 +1,42 @@
-//! What can go wrong below the seam.
+//! Fatal errors of the metadata quorum.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::env::Tasks;
 
-/// Why the quorum does not start, or stopped. Each ends the node; the operator has to act.
+/// The reason why the quorum failed to start or has stopped. Every variant terminates the node and
+/// needs the operator's attention.
 #[derive(Debug, thiserror::Error)]
 pub enum QuorumError {
-    /// The directory is that of another node, or of another disk of this one.
+    /// The log was created by another node, or on another disk of this node.
     #[error("`{}` belongs to {actual}, this is {expected}", path.display())]
     WrongOwner { path: PathBuf, actual: String, expected: String },
-    /// Another process, or another node of this one, uses the directory.
+    /// Another process, or another node in this process, has locked the directory.
     #[error("`{}` is in use: {source}", path.display())]
     InUse { path: PathBuf, source: io::Error },
-    /// What was once durable is not readable any more.
+    /// Data that had been synced is no longer readable.
     #[error("`{}` is damaged at byte {position}: {reason}", path.display())]
     Corrupt { path: PathBuf, position: usize, reason: String },
-    /// What the system said; whether the change is on the disk is unknown.
+    /// An I/O operation failed. If it was a write, the change may or may not be on disk.
     #[error("`{}`: {source}", path.display())]
     Io { path: PathBuf, source: io::Error },
-    /// The consensus engine ended by itself.
+    /// openraft stopped unexpectedly.
     #[error("consensus engine: {0}")]
     Raft(String),
 }
 
 impl QuorumError {
+    /// Returns a `map_err` adapter that attaches `path` to an I/O error.
     pub(super) fn io(path: &Path) -> impl Fn(io::Error) -> Self + '_ {
         move |source| Self::Io { path: path.to_path_buf(), source }
     }
 }
 
-/// Stops the process by name. After a failed fsync nothing that is in memory can be trusted to be
-/// on the disk; the next start rewrites the log's tail before it believes it.
+/// Logs `error` and terminates the process.
+///
+/// After a failed fsync, nothing in memory can be assumed to be on disk. The next startup rewrites
+/// the log before relying on it.
 pub fn exit_on_fatal_error(error: &QuorumError, tasks: &Tasks) {
     tracing::error!(%error, "metadata quorum failed, stopping");
     tasks.abort_process();

@@ -1,12 +1,14 @@
-//! Frames of the write-ahead log: length, CRC-32C, kind, body. Little-endian.
+//! The file format of the write-ahead log. All integers are little-endian.
 //!
 //! ```text
-//! frame  = length u32 (of kind and body), crc u32 (over kind and body), kind u8, body
-//! file   = Head, then writes; every write is one Mark and the frames that belong to it
+//! frame = length u32 (of kind and body), CRC-32C u32 (of kind and body), kind u8, body
+//! write = SyncMarker, frame*
+//! file  = FileHeader, frame*, write*
 //! ```
-//! A Mark says up to which byte the file was durable when the write was made. So a frame that
-//! cannot be read is the torn end of the last write, or, where a later Mark says that it was
-//! durable, a damaged file.
+//!
+//! A sync marker records how much of the file was durable when its write was issued. This tells a
+//! crash from corruption: an unreadable frame is a torn write, unless the file header or a later
+//! marker says that it was already durable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -22,40 +24,42 @@ use super::types::{
 };
 use crate::env::File;
 
-/// Length and CRC.
+/// The size of the length and CRC fields.
 const PREFIX_BYTES: usize = 8;
-/// Largest frame: a payload of 8 MiB and what is around it.
+/// The size limit of a frame. It leaves ample space for the largest payload, which is 8 MiB.
 pub(super) const FRAME_BYTES_MAX: usize = 16 << 20;
-/// Raised when an older version could misread the file.
+/// Increment this when an older release could misread the file.
 const FORMAT_VERSION: u16 = 1;
 
-/// One statement of the log; later ones overrule earlier ones.
+/// One item in the WAL. Frames are replayed in order, and later ones override earlier ones.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum WalFrame {
-    /// The first of each file: whose it is, and how many bytes were durable before it got its
-    /// name.
+    /// The first frame of every file. It names the owner, and the number of bytes that were synced
+    /// before the file was renamed into place.
     FileHeader {
         member: ReplicaKey,
         durable_bytes: u64,
     },
-    /// Before this write the file was durable up to here.
+    /// Starts a write. The first `durable_bytes` of the file had been synced before it.
     SyncMarker {
         durable_bytes: u64,
     },
     Vote(Vote),
     Entry(RaftEntry),
-    /// Entries from this index on are void.
+    /// Discards the entries from this index on.
     Truncate(u64),
-    /// Entries up to this one stand in a snapshot and are not kept.
+    /// The entries up to and including this one are covered by a snapshot and have been dropped.
     Purged(LogId),
-    /// A hint, never waited for: entries up to this one are committed.
+    /// The entries up to and including this one are committed. This is only a hint, so it is
+    /// written without an fsync.
     Committed(LogId),
-    /// The newest snapshot; its file was durable before.
+    /// Points to the latest snapshot, whose file was synced before this frame was written.
     Snapshot(SnapshotMeta),
-    /// The last of a file that was closed in order.
+    /// The last frame written by a clean shutdown.
     CleanShutdown,
 }
 
+/// The values of a frame's `kind` byte.
 mod kind {
     pub const FILE_HEADER: u8 = 0;
     pub const SYNC_MARKER: u8 = 1;
@@ -71,7 +75,7 @@ mod kind {
 }
 
 impl WalFrame {
-    /// How much of the file it calls durable.
+    /// The length of the file prefix that this frame declares durable, if any.
     pub fn durable_bytes(&self) -> Option<u64> {
         match self {
             Self::FileHeader { durable_bytes, .. } | Self::SyncMarker { durable_bytes } => {
@@ -83,13 +87,13 @@ impl WalFrame {
 
     /// Appends the frame to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        let at = out.len();
+        let start = out.len();
         out.put_bytes(0, PREFIX_BYTES);
         self.encode_content(out);
-        let content = &out[at + PREFIX_BYTES..];
+        let content = &out[start + PREFIX_BYTES..];
         let (length, crc) = (content.len() as u32, crc32c::crc32c(content));
-        out[at..at + 4].copy_from_slice(&length.to_le_bytes());
-        out[at + 4..at + 8].copy_from_slice(&crc.to_le_bytes());
+        out[start..start + 4].copy_from_slice(&length.to_le_bytes());
+        out[start + 4..start + 8].copy_from_slice(&crc.to_le_bytes());
     }
 
     fn encode_content(&self, out: &mut Vec<u8>) {
@@ -135,8 +139,8 @@ impl WalFrame {
         }
     }
 
-    /// Reads the content of a frame whose CRC holds. `None`: a kind or form that this version
-    /// does not know.
+    /// Decodes the kind and body of a frame whose CRC has been verified. Returns `None` if this
+    /// release does not know the kind or the layout.
     fn decode_content(mut content: Bytes) -> Option<Self> {
         let content = &mut content;
         Some(match content.try_get_u8().ok()? {
@@ -152,10 +156,10 @@ impl WalFrame {
             kind::VOTE => {
                 let term = content.try_get_u64_le().ok()?;
                 let committed = content.try_get_u8().ok()? == 1;
-                let is_for_somebody = content.try_get_u8().ok()? == 1;
+                let has_candidate = content.try_get_u8().ok()? == 1;
                 let member = get_member(content)?;
                 let mut vote = Vote::new(term, member);
-                vote.leader_id.voted_for = is_for_somebody.then_some(member);
+                vote.leader_id.voted_for = has_candidate.then_some(member);
                 vote.committed = committed;
                 Self::Vote(vote)
             }
@@ -173,10 +177,10 @@ impl WalFrame {
             kind::COMMITTED => Self::Committed(get_log_id(content)?),
             kind::SNAPSHOT => {
                 let last_log_id = get_optional_log_id(content)?;
-                let of_membership = get_optional_log_id(content)?;
+                let membership_log_id = get_optional_log_id(content)?;
                 let snapshot_id = get_string(content)?;
                 let membership = get_membership(content)?;
-                let last_membership = StoredMembership::new(of_membership, membership);
+                let last_membership = StoredMembership::new(membership_log_id, membership);
                 Self::Snapshot(SnapshotMeta { last_log_id, last_membership, snapshot_id })
             }
             kind::CLEAN_SHUTDOWN => Self::CleanShutdown,
@@ -213,9 +217,9 @@ fn put_member(out: &mut Vec<u8>, member: ReplicaKey) {
     out.put_u128_le(member.directory_id.as_u128());
 }
 
-fn get_member(from: &mut Bytes) -> Option<ReplicaKey> {
-    let node_id = from.try_get_i32_le().ok()?;
-    let directory_id = Uuid::from_u128(from.try_get_u128_le().ok()?);
+fn get_member(input: &mut Bytes) -> Option<ReplicaKey> {
+    let node_id = input.try_get_i32_le().ok()?;
+    let directory_id = Uuid::from_u128(input.try_get_u128_le().ok()?);
     Some(ReplicaKey { node_id, directory_id })
 }
 
@@ -224,9 +228,9 @@ fn put_log_id(out: &mut Vec<u8>, id: &LogId) {
     out.put_u64_le(id.index);
 }
 
-fn get_log_id(from: &mut Bytes) -> Option<LogId> {
-    let term = from.try_get_u64_le().ok()?;
-    Some(log_id(term, from.try_get_u64_le().ok()?))
+fn get_log_id(input: &mut Bytes) -> Option<LogId> {
+    let term = input.try_get_u64_le().ok()?;
+    Some(log_id(term, input.try_get_u64_le().ok()?))
 }
 
 fn put_optional_log_id(out: &mut Vec<u8>, id: Option<&LogId>) {
@@ -236,10 +240,10 @@ fn put_optional_log_id(out: &mut Vec<u8>, id: Option<&LogId>) {
     }
 }
 
-fn get_optional_log_id(from: &mut Bytes) -> Option<Option<LogId>> {
-    match from.try_get_u8().ok()? {
+fn get_optional_log_id(input: &mut Bytes) -> Option<Option<LogId>> {
+    match input.try_get_u8().ok()? {
         0 => Some(None),
-        _ => get_log_id(from).map(Some),
+        _ => get_log_id(input).map(Some),
     }
 }
 
@@ -248,12 +252,12 @@ fn put_string(out: &mut Vec<u8>, text: &str) {
     out.extend_from_slice(text.as_bytes());
 }
 
-fn get_string(from: &mut Bytes) -> Option<String> {
-    let length = from.try_get_u32_le().ok()? as usize;
-    if length > from.len() {
+fn get_string(input: &mut Bytes) -> Option<String> {
+    let length = input.try_get_u32_le().ok()? as usize;
+    if length > input.len() {
         return None;
     }
-    String::from_utf8(from.split_to(length).to_vec()).ok()
+    String::from_utf8(input.split_to(length).to_vec()).ok()
 }
 
 fn put_membership(out: &mut Vec<u8>, membership: &Membership) {
@@ -271,36 +275,37 @@ fn put_membership(out: &mut Vec<u8>, membership: &Membership) {
     }
 }
 
-fn get_membership(from: &mut Bytes) -> Option<Membership> {
+fn get_membership(input: &mut Bytes) -> Option<Membership> {
     let mut configs = Vec::new();
-    for _ in 0..from.try_get_u32_le().ok()? {
+    for _ in 0..input.try_get_u32_le().ok()? {
         let mut config = BTreeSet::new();
-        for _ in 0..from.try_get_u32_le().ok()? {
-            config.insert(get_member(from)?);
+        for _ in 0..input.try_get_u32_le().ok()? {
+            config.insert(get_member(input)?);
         }
         configs.push(config);
     }
     let mut nodes = BTreeMap::new();
-    for _ in 0..from.try_get_u32_le().ok()? {
-        nodes.insert(get_member(from)?, BasicNode::new(get_string(from)?));
+    for _ in 0..input.try_get_u32_le().ok()? {
+        nodes.insert(get_member(input)?, BasicNode::new(get_string(input)?));
     }
     Some(Membership::new(configs, nodes))
 }
 
-/// What a frame means to somebody who reads the file for its record batches.
+/// The layout of one WAL frame, for tools that read the record batches in the file.
 pub struct WalFrameSummary {
-    /// The position of its batches, which reach to its end. Most kinds of frames have none.
+    /// The file position of the frame's batches, which extend to `end`. It equals `end` for the
+    /// frame types that carry no batches.
     pub batches_start: u64,
     pub end: u64,
-    /// The index from which it makes earlier entries void.
+    /// For a truncation frame, the index of the first discarded entry.
     pub truncate_from_index: Option<u64>,
 }
 
 impl WalFrameSummary {
-    /// The frame at the start of `range`; `None` if it is not whole or cannot be read.
+    /// Reads the frame at the start of `range`. Returns `None` if it is incomplete or invalid.
     ///
     /// # Errors
-    /// What the system says.
+    /// Any I/O error from reading `file`.
     pub fn read(file: &File, range: Range<u64>) -> io::Result<Option<Self>> {
         let mut length = [0; 4];
         file.read_at(&mut length, range.start)?;
@@ -325,39 +330,39 @@ impl WalFrameSummary {
     }
 }
 
-/// What [`scan`] found.
+/// The readable part of a WAL file.
 #[derive(Debug)]
 pub(super) struct WalScanResult {
     pub frames: Vec<WalFrame>,
-    /// Bytes of whole frames; what follows was torn off by a crash.
+    /// The total size of `frames`. Any bytes after them belong to a write that a crash tore.
     pub valid_bytes: usize,
 }
 
-/// A frame that was durable cannot be read.
+/// A frame that had been synced is unreadable.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct WalScanError {
     pub position: usize,
     pub reason: &'static str,
 }
 
-/// Reads the frames of a file, whose payloads are slices of it.
+/// Decodes all frames of a file. Entry payloads are slices of `file`.
 ///
 /// # Errors
-/// [`Damage`] where more than the end of the last write is unreadable.
+/// [`WalScanError`] if anything other than an unsynced tail is unreadable.
 pub(super) fn scan(file: &Bytes) -> Result<WalScanResult, WalScanError> {
-    let (mut frames, mut at) = (Vec::new(), 0);
-    while let Some(content) = verified_content_at(file, at) {
+    let (mut frames, mut position) = (Vec::new(), 0);
+    while let Some(content) = verified_content_at(file, position) {
         let size = PREFIX_BYTES + content.len();
         match WalFrame::decode_content(content) {
             Some(frame) => frames.push(frame),
             None => {
                 return Err(WalScanError {
-                    position: at,
+                    position,
                     reason: "written by a later version of Ottla",
                 });
             }
         }
-        at += size;
+        position += size;
     }
     let durable = match frames.first() {
         Some(WalFrame::FileHeader { durable_bytes, .. }) => *durable_bytes,
@@ -368,44 +373,46 @@ pub(super) fn scan(file: &Bytes) -> Result<WalScanResult, WalScanError> {
             });
         }
     };
-    if (at as u64) < durable.max(max_durable_bytes_after(file, at)) {
+    if (position as u64) < durable.max(max_durable_bytes_after(file, position)) {
         return Err(WalScanError {
-            position: at,
+            position,
             reason: "bytes that were once durable are not readable",
         });
     }
-    Ok(WalScanResult { frames, valid_bytes: at })
+    Ok(WalScanResult { frames, valid_bytes: position })
 }
 
-/// The content of the frame at `at`, if it is whole and its CRC holds.
-fn verified_content_at(file: &Bytes, at: usize) -> Option<Bytes> {
-    let front = file.get(at..at + PREFIX_BYTES)?;
-    let length = u32::from_le_bytes([front[0], front[1], front[2], front[3]]) as usize;
-    let crc = u32::from_le_bytes([front[4], front[5], front[6], front[7]]);
-    let end = at + PREFIX_BYTES + length;
+/// Returns the kind and body of the frame at `position` if it is complete and its CRC matches.
+fn verified_content_at(file: &Bytes, position: usize) -> Option<Bytes> {
+    let prefix = file.get(position..position + PREFIX_BYTES)?;
+    let length = u32::from_le_bytes([prefix[0], prefix[1], prefix[2], prefix[3]]) as usize;
+    let crc = u32::from_le_bytes([prefix[4], prefix[5], prefix[6], prefix[7]]);
+    let end = position + PREFIX_BYTES + length;
     if length == 0 || length > FRAME_BYTES_MAX || end > file.len() {
         return None;
     }
-    let content = file.slice(at + PREFIX_BYTES..end);
+    let content = file.slice(position + PREFIX_BYTES..end);
     (crc32c::crc32c(&content) == crc).then_some(content)
 }
 
-/// The furthest byte that a Mark behind `at` calls durable. Marks have one length, so only that
-/// is looked for, byte by byte.
-fn max_durable_bytes_after(file: &Bytes, at: usize) -> u64 {
+/// Returns the longest prefix that any sync marker from `position` on declares durable.
+///
+/// Frame boundaries are unknown after a bad frame. All markers have the same length, so this
+/// searches for that length field byte by byte.
+fn max_durable_bytes_after(file: &Bytes, position: usize) -> u64 {
     const SYNC_MARKER_LENGTH: [u8; 4] = [9, 0, 0, 0];
-    let mut furthest = 0;
-    for at in at..file.len().saturating_sub(PREFIX_BYTES) {
-        if file[at..at + 4] != SYNC_MARKER_LENGTH {
+    let mut max_bytes = 0;
+    for position in position..file.len().saturating_sub(PREFIX_BYTES) {
+        if file[position..position + 4] != SYNC_MARKER_LENGTH {
             continue;
         }
         if let Some(WalFrame::SyncMarker { durable_bytes }) =
-            verified_content_at(file, at).and_then(WalFrame::decode_content)
+            verified_content_at(file, position).and_then(WalFrame::decode_content)
         {
-            furthest = furthest.max(durable_bytes);
+            max_bytes = max_bytes.max(durable_bytes);
         }
     }
-    furthest
+    max_bytes
 }
 
 #[cfg(test)]
@@ -423,13 +430,13 @@ mod tests {
         let membership = Membership::new(joint.to_vec(), nodes);
         let last_membership = StoredMembership::new(Some(log_id(3, 8)), membership.clone());
         let normal = EntryPayload::Normal(Proposal(Bytes::from_static(b"batches")));
-        let mut nobody = Vote::new(9, member(1));
-        nobody.leader_id.voted_for = None;
+        let mut without_candidate = Vote::new(9, member(1));
+        without_candidate.leader_id.voted_for = None;
         vec![
             WalFrame::FileHeader { member: member(7), durable_bytes: 0 },
             WalFrame::SyncMarker { durable_bytes: 0 },
             WalFrame::Vote(Vote::new_committed(u64::MAX, member(-1))),
-            WalFrame::Vote(nobody),
+            WalFrame::Vote(without_candidate),
             entry_frame(log_id(1, 0), EntryPayload::Blank),
             entry_frame(log_id(1, 1), normal),
             entry_frame(log_id(1, 2), EntryPayload::Membership(membership)),
@@ -469,22 +476,25 @@ mod tests {
     fn a_truncated_file_loses_only_its_torn_frame() {
         let frames = sample_frames();
         let file = encode_frames(&frames);
-        let head = encode_frames(&frames[..1]).len();
-        for cut in head..file.len() {
-            let scanned = scan(&Bytes::copy_from_slice(&file[..cut])).expect("a torn end");
-            assert_eq!(scanned.frames, frames[..scanned.frames.len()], "cut at {cut}");
-            assert!(scanned.valid_bytes <= cut);
-            let kept = encode_frames(&scanned.frames).len();
+        let header = encode_frames(&frames[..1]).len();
+        for length in header..file.len() {
+            let scanned = scan(&Bytes::copy_from_slice(&file[..length])).expect("a torn end");
+            assert_eq!(scanned.frames, frames[..scanned.frames.len()], "cut at {length}");
+            assert!(scanned.valid_bytes <= length);
+            let valid_bytes = encode_frames(&scanned.frames).len();
             let next = encode_frames(&frames[..scanned.frames.len() + 1]).len();
-            assert!(kept <= cut && cut < next, "cut at {cut}: {kept} bytes kept");
+            assert!(
+                valid_bytes <= length && length < next,
+                "cut at {length}: {valid_bytes} bytes kept"
+            );
         }
     }
 
     #[test]
     fn a_flipped_bit_is_an_error_only_in_the_durable_part() {
-        let head = WalFrame::FileHeader { member: member(1), durable_bytes: 0 };
+        let header = WalFrame::FileHeader { member: member(1), durable_bytes: 0 };
         let first = encode_frames(&[
-            head.clone(),
+            header.clone(),
             WalFrame::SyncMarker { durable_bytes: 0 },
             WalFrame::Truncate(1),
         ]);
@@ -495,12 +505,12 @@ mod tests {
             WalFrame::Truncate(2),
         ]));
         let length = file.len();
-        for spoilt in encode_frames(&[head]).len()..length {
+        for position in encode_frames(&[header]).len()..length {
             let mut file = file.clone();
-            file[spoilt] ^= 0x10;
-            let found = scan(&Bytes::from(file)).map(|scanned| scanned.frames.len());
-            let was_durable = spoilt < first.len();
-            assert_eq!(found.is_err(), was_durable, "byte {spoilt}: {found:?}");
+            file[position] ^= 0x10;
+            let result = scan(&Bytes::from(file)).map(|scanned| scanned.frames.len());
+            let was_durable = position < first.len();
+            assert_eq!(result.is_err(), was_durable, "byte {position}: {result:?}");
         }
     }
 
@@ -511,6 +521,6 @@ mod tests {
             WalFrame::Vote(Vote::new(1, member(1))),
         ];
         let file = Bytes::from(encode_frames(&frames));
-        assert_eq!(scan(&file).map(|_| ()).map_err(|damage| damage.position), Err(file.len()));
+        assert_eq!(scan(&file).map(|_| ()).map_err(|error| error.position), Err(file.len()));
     }
 }

@@ -1,14 +1,14 @@
-//! Fuzz targets of the quorum's files.
+//! Fuzz targets for the WAL and snapshot decoders.
 
 use bytes::Bytes;
 
 use super::frame::scan;
 use super::{batches, checkpoint};
 
-/// The bytes as they are; then cut into contents (a byte says how long each is), each in a frame
-/// with the length and CRC that let it in.
+/// Scans `data` as it is, then again split into frames with a valid length and CRC, so that the
+/// input reaches the frame decoder. One input byte gives the length of each frame.
 pub fn log(data: &[u8]) {
-    // Damage is told, not passed over; here only panics count.
+    // Errors are expected; only a panic is a finding.
     let _ = scan(&Bytes::copy_from_slice(data));
     let (mut file, mut rest) = (Vec::new(), data);
     while let [length, after @ ..] = rest {

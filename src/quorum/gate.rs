@@ -1,4 +1,4 @@
-//! The way in: takes batches while this node leads, and hands them to Raft in groups.
+//! The proposal gate: accepts batches while this node leads and proposes them to Raft in groups.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,28 +12,32 @@ use super::types::{Proposal, Raft};
 use crate::common::Offset;
 use crate::machine::{AppendMode, JournalBatch, JournalError, Leadership, NotReadyError};
 
-/// Largest batch: 10 000 records of 800 bytes.
+/// The size limit of one batch, enough for 10,000 records of 800 bytes.
 pub(super) const BATCH_BYTES_MAX: usize = 8 << 20;
-/// Batches go into one Raft entry, and so share one fsync, up to this size.
+/// Batches are grouped into one Raft entry, sharing one fsync, up to this size. A larger batch is
+/// proposed on its own.
 const PROPOSAL_BYTES_MAX: usize = 1 << 20;
-/// With more than this waiting, the disk or the quorum has stalled and nothing more is taken.
+/// A longer queue means that the disk or the quorum has stalled; the gate then reports not ready.
 const QUEUED_BYTES_MAX: usize = 64 << 20;
 
-/// Open while this node leads and has applied all that earlier leaders committed.
+/// The queue between `Journal::append` and Raft.
+///
+/// The gate is open while this node leads and has applied everything that earlier leaders
+/// committed.
 pub(super) struct ProposalGate {
     state: Mutex<GateState>,
     leadership: watch::Sender<Leadership>,
     is_writer_stalled: Arc<AtomicBool>,
-    /// Something to propose, or the end.
+    /// Notified when a batch is queued or the gate is stopped.
     pub wake_proposer: Notify,
-    /// A proposal's fate is unknown: the gate has closed until the log has been looked at again.
+    /// Notified when the gate is stopped, or has closed itself because a proposal is in doubt.
     pub wake_monitor: Notify,
 }
 
 #[derive(Default)]
 struct GateState {
     leadership: Leadership,
-    /// Of the log with everything that was taken in.
+    /// The log end offset, including batches that are accepted but not yet committed.
     end_offset: Offset,
     queue: VecDeque<Bytes>,
     queued_bytes: usize,
@@ -41,12 +45,12 @@ struct GateState {
 }
 
 impl ProposalGate {
-    /// - `is_full`: the disk has no room; raised and lowered by the log's writer.
-    pub fn new(is_full: Arc<AtomicBool>) -> Arc<Self> {
+    /// Creates a closed gate. The WAL writer sets `is_writer_stalled` while it cannot write.
+    pub fn new(is_writer_stalled: Arc<AtomicBool>) -> Arc<Self> {
         Arc::new(Self {
             state: Mutex::default(),
             leadership: watch::channel(Leadership::default()).0,
-            is_writer_stalled: is_full,
+            is_writer_stalled,
             wake_proposer: Notify::new(),
             wake_monitor: Notify::new(),
         })
@@ -65,10 +69,10 @@ impl ProposalGate {
     }
 
     pub fn check_ready(&self) -> Result<(), NotReadyError> {
-        let inner = self.lock();
-        if !inner.leadership.is_leader {
+        let state = self.lock();
+        if !state.leadership.is_leader {
             Err(NotReadyError::NotLeader)
-        } else if inner.queued_bytes > QUEUED_BYTES_MAX
+        } else if state.queued_bytes > QUEUED_BYTES_MAX
             || self.is_writer_stalled.load(Ordering::Relaxed)
         {
             Err(NotReadyError::Storage)
@@ -81,10 +85,11 @@ impl ProposalGate {
         self.lock().end_offset
     }
 
-    /// See `Journal::append`.
+    /// Queues `batch` and returns the new end offset. This implements `Journal::append`.
     ///
     /// # Errors
-    /// As there; nothing has changed.
+    /// [`JournalError`] if the batch is too large, the gate is not open in `epoch`, or the log does
+    /// not end at `expected`. Nothing is queued in that case.
     pub fn append(
         &self,
         epoch: i32,
@@ -96,51 +101,55 @@ impl ProposalGate {
         if size_bytes > most_bytes {
             return Err(JournalError::TooLarge { size_bytes, bytes_max: most_bytes });
         }
-        let mut inner = self.lock();
-        if inner.leadership != (Leadership { epoch, is_leader: true }) {
+        let mut state = self.lock();
+        if state.leadership != (Leadership { epoch, is_leader: true }) {
             return Err(JournalError::NotLeader { epoch });
         }
-        if inner.end_offset != expected {
-            return Err(JournalError::OffsetMismatch { expected, actual: inner.end_offset });
+        if state.end_offset != expected {
+            return Err(JournalError::OffsetMismatch { expected, actual: state.end_offset });
         }
         if !batch.records.is_empty() {
             let bytes = batches::encode(&batch.records, batch.timestamp_ms, epoch, expected);
-            inner.queued_bytes += bytes.len();
-            inner.queue.push_back(bytes);
-            inner.end_offset += batch.records.len() as Offset;
+            state.queued_bytes += bytes.len();
+            state.queue.push_back(bytes);
+            state.end_offset += batch.records.len() as Offset;
         }
-        let end = inner.end_offset;
-        drop(inner);
+        let end_offset = state.end_offset;
+        drop(state);
         self.wake_proposer.notify_one();
-        Ok(end)
+        Ok(end_offset)
     }
 
-    /// From now on batches are taken, from offset `end` on. Told even where the same leadership
-    /// was told before: what was taken then may be lost.
-    pub fn open(&self, epoch: i32, end: Offset) {
-        let mut inner = self.lock();
-        if inner.is_stopped {
+    /// Starts accepting batches at `end_offset`.
+    ///
+    /// Subscribers are notified even if the leadership is unchanged, because batches that were
+    /// accepted earlier may have been lost.
+    pub fn open(&self, epoch: i32, end_offset: Offset) {
+        let mut state = self.lock();
+        if state.is_stopped {
             return;
         }
-        inner.end_offset = end;
-        inner.leadership = Leadership { epoch, is_leader: true };
-        self.leadership.send_replace(inner.leadership);
+        state.end_offset = end_offset;
+        state.leadership = Leadership { epoch, is_leader: true };
+        self.leadership.send_replace(state.leadership);
     }
 
-    /// From now on nothing is taken; what is queued is dropped, its fate is "lost".
+    /// Stops accepting batches and drops the queued ones, which will never be committed.
     pub fn close(&self, epoch: i32) {
-        let mut inner = self.lock();
-        inner.queue.clear();
-        inner.queued_bytes = 0;
-        inner.leadership = Leadership { epoch, is_leader: false };
-        self.leadership
-            .send_if_modified(|told| std::mem::replace(told, inner.leadership) != inner.leadership);
+        let mut state = self.lock();
+        state.queue.clear();
+        state.queued_bytes = 0;
+        state.leadership = Leadership { epoch, is_leader: false };
+        self.leadership.send_if_modified(|published| {
+            std::mem::replace(published, state.leadership) != state.leadership
+        });
     }
 
     pub fn is_open_in_epoch(&self, epoch: i32) -> bool {
         self.lock().leadership == Leadership { epoch, is_leader: true }
     }
 
+    /// Closes the gate permanently and lets the proposer and monitor tasks exit.
     pub fn stop(&self) {
         self.lock().is_stopped = true;
         self.close(self.epoch());
@@ -152,37 +161,38 @@ impl ProposalGate {
         self.lock().is_stopped
     }
 
-    /// What goes into the next Raft entry; at least one batch where there is one.
+    /// Dequeues the batches for the next Raft entry. Returns `None` only if the queue is empty.
     fn next_proposal(&self) -> Option<Proposal> {
-        let mut inner = self.lock();
-        let first = inner.queue.pop_front()?;
-        inner.queued_bytes -= first.len();
+        let mut state = self.lock();
+        let first = state.queue.pop_front()?;
+        state.queued_bytes -= first.len();
         let fits = |total: usize, next: Option<&Bytes>| {
             next.is_some_and(|next| total + next.len() <= PROPOSAL_BYTES_MAX)
         };
-        if !fits(first.len(), inner.queue.front()) {
+        if !fits(first.len(), state.queue.front()) {
             return Some(Proposal(first));
         }
         let mut group = BytesMut::from(&first[..]);
-        while fits(group.len(), inner.queue.front()) {
-            let Some(next) = inner.queue.pop_front() else { break };
-            inner.queued_bytes -= next.len();
+        while fits(group.len(), state.queue.front()) {
+            let Some(next) = state.queue.pop_front() else { break };
+            state.queued_bytes -= next.len();
             group.extend_from_slice(&next);
         }
         Some(Proposal(group.freeze()))
     }
 
-    /// Proposes what is taken in, one group at a time, until stopped. Whatever else than success
-    /// a proposal comes to, it may still be committed later: the gate closes, and opens only
-    /// after the log has been looked at.
+    /// Proposes the queued batches, one Raft entry at a time, until the gate is stopped.
+    ///
+    /// A proposal that does not succeed is *in doubt*: it may still be committed later. The gate
+    /// then closes until the monitor has established where the committed log ends.
     pub async fn run_proposer(self: Arc<Self>, raft: Raft) {
         while !self.is_stopped() {
             let Some(payload) = self.next_proposal() else {
                 self.wake_proposer.notified().await;
                 continue;
             };
-            let outcome = raft.client_write(payload).await;
-            let reason = match outcome {
+            let result = raft.client_write(payload).await;
+            let reason = match result {
                 Ok(response) if response.data.is_fully_applied => continue,
                 Ok(_) => "it did not fit any more".to_owned(),
                 Err(error) => error.to_string(),

@@ -1,4 +1,5 @@
-//! Raft's log storage over the write-ahead log: readable at once, acknowledged when durable.
+//! openraft's log storage on top of the WAL. Entries are readable as soon as they are appended, and
+//! acknowledged once they are durable.
 
 use std::fmt::Debug;
 use std::io;
@@ -14,19 +15,19 @@ use super::types::{LogId, RaftEntry, RaftStorageError, ReplicaKey, Types, Vote};
 use super::wal::RaftLog;
 use super::writer::WalWriter;
 
-/// How many entries pass between two hints of what is committed. After a crash the hint only
-/// saves a follower the wait for its leader.
+/// The number of entries between two `Committed` frames. After a crash, this hint merely saves a
+/// follower from waiting for the leader's commit index.
 const COMMIT_HINT_INTERVAL_ENTRIES: u64 = 256;
-/// Payload bytes of one replication message.
+/// The payload limit of one replication message.
 const READ_BYTES_MAX: usize = 1 << 20;
 
-/// The content, shared by log, state machine and the writer's work.
+/// The in-memory log, shared by the log store, the state machine, the monitor and writer jobs.
 #[derive(Clone, Default)]
 pub(super) struct SharedRaftLog(Arc<Mutex<RaftLog>>);
 
 impl SharedRaftLog {
-    pub fn new(content: RaftLog) -> Self {
-        Self(Arc::new(Mutex::new(content)))
+    pub fn new(log: RaftLog) -> Self {
+        Self(Arc::new(Mutex::new(log)))
     }
 
     pub fn lock(&self) -> MutexGuard<'_, RaftLog> {
@@ -34,13 +35,14 @@ impl SharedRaftLog {
     }
 }
 
+/// Applies each change both to the in-memory log and to the WAL file.
 #[derive(Clone)]
 pub(super) struct LogStore {
     pub member: ReplicaKey,
     pub log: SharedRaftLog,
     pub state: Arc<CommittedState>,
     pub writer: WalWriter,
-    /// Index that the last hint spoke of.
+    /// The index in the latest `Committed` frame.
     pub last_hint_index: u64,
 }
 
@@ -79,8 +81,8 @@ impl RaftLogStorage<Types> for LogStore {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<Types>, RaftStorageError> {
-        let content = self.log.lock();
-        let (last_purged_log_id, last_log_id) = (content.last_purged, content.last_log_id());
+        let log = self.log.lock();
+        let (last_purged_log_id, last_log_id) = (log.last_purged, log.last_log_id());
         Ok(LogState { last_purged_log_id, last_log_id })
     }
 
@@ -91,8 +93,8 @@ impl RaftLogStorage<Types> for LogStore {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), RaftStorageError> {
         let mut frames = Vec::new();
         WalFrame::Vote(*vote).encode(&mut frames);
-        let saved = self.writer.run(move |file| file.append(&frames, true)).await;
-        saved.map_err(|error| StorageIOError::write_vote(&error))?;
+        let result = self.writer.run(move |file| file.append(&frames, true)).await;
+        result.map_err(|error| StorageIOError::write_vote(&error))?;
         self.log.lock().vote = Some(*vote);
         Ok(())
     }
@@ -111,7 +113,7 @@ impl RaftLogStorage<Types> for LogStore {
         self.last_hint_index = id.index;
         let mut frames = Vec::new();
         WalFrame::Committed(id).encode(&mut frames);
-        // Only a hint: a failure is told to `on_fatal` and stops the next real write.
+        // The result can be ignored: a failure is reported to `on_fatal` and fails the next write.
         self.writer.submit(move |file| drop(file.append(&frames, false)));
         Ok(())
     }
@@ -131,12 +133,12 @@ impl RaftLogStorage<Types> for LogStore {
     {
         let mut frames = Vec::new();
         {
-            let mut content = self.log.lock();
+            let mut log = self.log.lock();
             for entry in entries {
                 let frame = WalFrame::Entry(entry);
                 frame.encode(&mut frames);
                 if let WalFrame::Entry(entry) = frame {
-                    content.push(entry);
+                    log.push(entry);
                 }
             }
         }
@@ -161,9 +163,10 @@ impl RaftLogStorage<Types> for LogStore {
         let log = self.log.clone();
         let replaced = self.writer.run(move |file| {
             file.replace(&content)?;
-            // A snapshot whose pointer was written between the look and now must not be lost.
-            let newest = log.lock().snapshot.clone();
-            match newest {
+            // A snapshot may have been saved since the new file was encoded. Its pointer went into
+            // the replaced file, so write it again.
+            let latest = log.lock().snapshot.clone();
+            match latest {
                 Some(meta) if snapshot.as_ref() != Some(&meta) => {
                     let mut frames = Vec::new();
                     WalFrame::Snapshot(meta).encode(&mut frames);

@@ -1,5 +1,4 @@
-//! The way to other members. In this version the quorum has one voter, so there is nobody to
-//! reach, and saying so is the whole truth.
+//! openraft's transport. The quorum has a single voter for now, so every RPC fails as unreachable.
 
 use openraft::error::{InstallSnapshotError, RPCError, RaftError, Unreachable};
 use openraft::network::RPCOption;
@@ -11,7 +10,7 @@ use openraft::{BasicNode, RaftNetwork, RaftNetworkFactory};
 
 use super::types::{ReplicaKey, Types};
 
-/// Why a message to another member does not leave.
+/// The error that every RPC returns.
 #[derive(Debug, thiserror::Error)]
 #[error("{0} is not reachable: in this version of Ottla the quorum has one voter, itself")]
 struct SingleVoterError(ReplicaKey);

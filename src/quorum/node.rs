@@ -1,4 +1,4 @@
-//! One member of the quorum: opening, the `Journal` over it, shutting down.
+//! The local member of the quorum: startup, the `Journal` implementation, and shutdown.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -27,31 +27,33 @@ use crate::machine::{
     CommitSink, Journal, JournalBatch, JournalEntry, JournalError, Leadership, NotReadyError,
 };
 
-/// Told once, by name, when the quorum cannot go on; see [`super::end_process`].
+/// Called at most once, when the quorum cannot continue. See [`super::exit_on_fatal_error`].
 pub type FatalErrorHandler = Arc<dyn Fn(&QuorumError) + Send + Sync>;
 
-/// Entries behind a snapshot that stay in the log, for members that are a little late.
+/// This many entries stay in the log although a snapshot covers them, so that a slightly lagging
+/// member can catch up without the snapshot.
 const ENTRIES_RETAINED_BEFORE_SNAPSHOT: u64 = 100;
 const HEARTBEAT_INTERVAL_MS: u64 = 200;
 const LOCK_FILE_NAME: &str = ".lock";
 
-/// What a member needs to know of itself.
+/// The settings of the local quorum member.
 pub struct QuorumConfig {
-    /// The quorum's own directory, made if missing. Its name is durable once its parent is
-    /// synced: make it before the parent's `meta.properties` is written, which does that.
+    /// The quorum's directory, which is created if it is missing. It becomes durable only when its
+    /// parent is synced, so create it before writing the parent's `meta.properties`, which does
+    /// that.
     pub dir: PathBuf,
     pub node_id: BrokerId,
-    /// Of the disk that the log is on: a wiped disk is another member.
+    /// The id of the log directory that holds the log. A node with a wiped disk is a new member.
     pub directory_id: Uuid,
-    /// Where other members would reach this one, `host:port`; kept in the membership.
+    /// The `host:port` at which other members would reach this one. It is stored in the membership.
     pub address: String,
-    /// What a fresh log begins with, from offset 0 on. Not looked at when there is a log.
+    /// The first batches of a new log, starting at offset 0. They are ignored if a log exists.
     pub bootstrap_batches: Vec<JournalBatch>,
     pub write_mode: WalWriteMode,
     pub on_fatal: FatalErrorHandler,
 }
 
-/// A running member. In this version it is the only voter.
+/// A running quorum member, which for now is the only voter.
 pub struct Quorum {
     raft: Raft,
     gate: Arc<ProposalGate>,
@@ -62,86 +64,90 @@ pub struct Quorum {
     clock: Clock,
 }
 
-/// The log of a directory, held and read; dropped, the directory is as it was.
+/// A quorum directory that has been locked and read, ready for [`Quorum::open`]. Dropping it leaves
+/// the directory unchanged.
 pub struct QuorumStorage {
-    /// `None`: there is no directory yet.
+    /// `None` if the directory does not exist yet.
     lock: Option<FileLock>,
+    /// `None` if there is no log yet.
     wal: Option<wal::LoadedWal>,
     state: Arc<CommittedState>,
 }
 
 impl QuorumStorage {
-    /// Reads the log in `dir` and tells `sink` all that it says. Whoever opens the log with it is
-    /// told of the entries behind the snapshot once more.
+    /// Loads the directory and passes everything in it to `sink`: the snapshot, then all later
+    /// entries, committed or not. [`Quorum::open`] delivers those later entries a second time.
     ///
     /// # Errors
-    /// [`QuorumError`].
+    /// [`QuorumError`] if the directory is locked, corrupt or unreadable.
     pub fn load_and_preview(
         files: &Files,
         dir: &Path,
         sink: Arc<dyn CommitSink>,
     ) -> Result<Self, QuorumError> {
-        let found = Self::load(files, dir, sink)?;
-        if let Some(read) = &found.wal {
-            let applied = found.state.applied_state().0.map_or(0, |id| id.index);
-            let behind = read.log.entries.iter().filter(|entry| entry.log_id.index > applied);
-            let told = found.state.preview(behind.cloned());
-            told.map_err(|error| QuorumError::Corrupt {
+        let storage = Self::load(files, dir, sink)?;
+        if let Some(wal) = &storage.wal {
+            let snapshot_index = storage.state.applied_state().0.map_or(0, |id| id.index);
+            let unapplied =
+                wal.log.entries.iter().filter(|entry| entry.log_id.index > snapshot_index);
+            let result = storage.state.preview(unapplied.cloned());
+            result.map_err(|error| QuorumError::Corrupt {
                 path: dir.join(wal::FILE_NAME),
                 position: 0,
                 reason: error.to_string(),
             })?;
         }
-        Ok(found)
+        Ok(storage)
     }
 
-    /// As [`Found::look`], but of what is in the snapshot only.
+    /// Like [`QuorumStorage::load_and_preview`], but passes only the snapshot to `sink`.
     pub(super) fn load(
         files: &Files,
         dir: &Path,
         sink: Arc<dyn CommitSink>,
     ) -> Result<Self, QuorumError> {
         let lock = if files.exists(dir) { Some(lock_dir(files, dir)?) } else { None };
-        let (read, state) = (wal::load(files, dir)?, CommittedState::new(sink));
-        if let Some(read) = &read {
-            restore_latest_snapshot(files, dir, &read.log, &state)?;
+        let (wal, state) = (wal::load(files, dir)?, CommittedState::new(sink));
+        if let Some(wal) = &wal {
+            restore_latest_snapshot(files, dir, &wal.log, &state)?;
         }
-        Ok(Self { lock, wal: read, state })
+        Ok(Self { lock, wal, state })
     }
 
-    /// Whose log it is: a node, and the directory whose disk it was made on. `None`: there is none.
+    /// The node id and directory id that the log was created with, or `None` if there is no log.
     pub fn owner(&self) -> Option<(BrokerId, Uuid)> {
-        let read = self.wal.as_ref()?;
-        Some((BrokerId(read.member.node_id), read.member.directory_id))
+        let wal = self.wal.as_ref()?;
+        Some((BrokerId(wal.member.node_id), wal.member.directory_id))
     }
 }
 
 impl Quorum {
-    /// Opens the log, or makes one, and returns when this node leads it: what was committed has
-    /// been told to the sink by then. A fresh directory costs two fsyncs, a log closed in order
-    /// none, any other two.
+    /// Opens or creates the log and waits until this node leads. By then the sink has received all
+    /// committed records.
+    ///
+    /// This takes no fsync after a clean shutdown, and two for a new log or after a crash.
     ///
     /// # Errors
-    /// [`QuorumError`]; nothing runs then.
+    /// [`QuorumError`] if the log cannot be opened or Raft fails to start. Nothing is left running.
     pub async fn open(
         config: QuorumConfig,
-        found: QuorumStorage,
+        storage: QuorumStorage,
         env: Env,
     ) -> Result<Arc<Self>, QuorumError> {
-        // openraft spawns where it is made.
+        // openraft spawns its tasks on the runtime that creates it; use the control runtime.
         let opening =
-            env.tasks.clone().spawn_control(Self::open_on_current_runtime(config, found, env));
+            env.tasks.clone().spawn_control(Self::open_on_current_runtime(config, storage, env));
         opening.await.map_err(|error| QuorumError::Raft(error.to_string()))?
     }
 
     async fn open_on_current_runtime(
         config: QuorumConfig,
-        found: QuorumStorage,
+        storage: QuorumStorage,
         env: Env,
     ) -> Result<Arc<Self>, QuorumError> {
         let member = ReplicaKey { node_id: config.node_id.0, directory_id: config.directory_id };
         let files = env.files.clone();
-        let (dir, QuorumStorage { lock: held, wal: read, state }) = (config.dir, found);
+        let (dir, QuorumStorage { lock: held, wal, state }) = (config.dir, storage);
         let lock = match held {
             Some(lock) => lock,
             None => {
@@ -150,7 +156,7 @@ impl Quorum {
             }
         };
         let first = batches::encode_all(&config.bootstrap_batches, wal::FIRST_TERM as i32);
-        let opened = wal::recover_or_create(&files, &dir, read, member, &config.address, first)?;
+        let opened = wal::recover_or_create(&files, &dir, wal, member, &config.address, first)?;
         remove_stale_snapshots(&files, &dir, &opened.log)?;
         let log = SharedRaftLog::new(opened.log);
 
@@ -216,17 +222,17 @@ impl Quorum {
         Ok(Arc::new(Self { raft, gate, state, log, writer, stall: full, clock: env.clock }))
     }
 
-    /// Stops taking batches, ends the engine, and closes the log in order, so that the next start
-    /// believes it as it is. What was appended and is not committed yet may be lost.
+    /// Stops accepting batches, stops Raft and closes the WAL, so that the next startup needs no
+    /// recovery. Batches that are appended but not yet committed may be lost.
     ///
     /// # Errors
-    /// [`QuorumError`]: the log was not closed in order.
+    /// [`QuorumError`] if the WAL was not closed cleanly.
     pub async fn shutdown(&self) -> Result<(), QuorumError> {
         self.gate.stop();
         tokio::select! {
             biased;
-            closed = self.close() => closed,
-            // The writer waits for room for as long as it takes, which a stop cannot.
+            result = self.close() => result,
+            // The writer waits for disk space indefinitely, but shutdown must not.
             () = self.stall.wait_until_persistent(&self.clock) => {
                 let source = std::io::Error::other("there is no room to close it, the next start recovers");
                 Err(QuorumError::Io { path: wal::FILE_NAME.into(), source })
@@ -244,32 +250,31 @@ impl Quorum {
         closing.await.map_err(|source| QuorumError::Io { path: wal::FILE_NAME.into(), source })
     }
 
-    /// Makes a snapshot of what is committed now, and lets the log before it go; both happen in
-    /// the background.
+    /// Starts a snapshot of the committed state. It is written, and the log is purged, in the
+    /// background.
     ///
     /// # Errors
-    /// [`QuorumError::Engine`]: it has ended.
+    /// [`QuorumError::Raft`] if Raft has stopped.
     pub async fn trigger_snapshot(&self) -> Result<(), QuorumError> {
-        let asked = self.raft.trigger().snapshot().await;
-        asked.map_err(|error| QuorumError::Raft(error.to_string()))
+        let result = self.raft.trigger().snapshot().await;
+        result.map_err(|error| QuorumError::Raft(error.to_string()))
     }
 }
 
-/// What tests of this room see and do beside the seam.
+/// Test access to internals that the `Journal` trait hides.
 #[cfg(test)]
 impl Quorum {
-    /// A log file like ours, but of a node that asked for `vote` and fell before the answer.
+    /// Encodes this log as if the node had saved `vote` and crashed before the election ended.
     pub(super) fn encode_log_with_vote(
         &self,
         vote: super::types::Vote,
         member: ReplicaKey,
     ) -> Vec<u8> {
-        let mut content = self.log.lock();
-        content.vote = Some(vote);
-        content.encode_file(member)
+        let mut log = self.log.lock();
+        log.vote = Some(vote);
+        log.encode_file(member)
     }
 
-    /// Proposes whole batches past the gate.
     pub(super) async fn propose_bypassing_gate(
         &self,
         batches: bytes::Bytes,
@@ -278,7 +283,7 @@ impl Quorum {
         proposed.expect("committed").data
     }
 
-    /// Index of the newest Raft entry.
+    /// The index of the last Raft entry.
     pub(super) fn last_index(&self) -> u64 {
         self.log.lock().last_log_id().map_or(0, |id| id.index)
     }
@@ -298,17 +303,18 @@ fn lock_dir(files: &Files, dir: &Path) -> Result<FileLock, QuorumError> {
     })
 }
 
-/// A failed write ends the engine as well; the first reason is the one to tell.
+/// Wraps `on_fatal` so that it runs only once. A failed write also stops Raft, and the first error
+/// is the root cause.
 fn report_first_error_only(on_fatal: FatalErrorHandler) -> FatalErrorHandler {
-    let told = AtomicBool::new(false);
+    let has_reported = AtomicBool::new(false);
     Arc::new(move |error| {
-        if !told.swap(true, Ordering::Relaxed) {
+        if !has_reported.swap(true, Ordering::Relaxed) {
             on_fatal(error);
         }
     })
 }
 
-/// A literal, since `Config::default` runs a command-line parser.
+/// Builds the config as a struct literal, because `Config::default` runs a command-line parser.
 #[expect(deprecated, reason = "a literal names every field, `send_snapshot_timeout` included")]
 fn raft_config() -> Config {
     Config {
@@ -320,14 +326,14 @@ fn raft_config() -> Config {
         send_snapshot_timeout: 0,
         max_payload_entries: 64,
         replication_lag_threshold: 20_000,
-        // By bytes and entries, which `Watch` looks at.
+        // `RaftMonitor` triggers snapshots, by size as well as by entry count.
         snapshot_policy: SnapshotPolicy::Never,
         snapshot_max_chunk_size: 3 << 20,
         max_in_snapshot_log_to_keep: ENTRIES_RETAINED_BEFORE_SNAPSHOT,
         purge_batch_size: 1,
         enable_tick: true,
         enable_heartbeat: true,
-        // The election timer is `Watch`'s.
+        // `RaftMonitor` runs the election timer.
         enable_elect: false,
     }
 }

@@ -1,4 +1,5 @@
-//! The quorum where the process is short of descriptors or memory: it waits, and nothing ends.
+//! Tests that the quorum retries instead of failing when file descriptors, memory or disk space run
+//! out.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -12,43 +13,50 @@ use crate::machine::testing::{on_virtual_time, simulated_env};
 
 const DIR: &str = "/data/__ottla_metadata";
 
-async fn open(disk: &SimFiles, writes: WalWriteMode) -> (Arc<Quorum>, Arc<RecordingSink>) {
-    let book = Arc::new(RecordingSink::default());
+async fn open(disk: &SimFiles, write_mode: WalWriteMode) -> (Arc<Quorum>, Arc<RecordingSink>) {
+    let sink = Arc::new(RecordingSink::default());
     let env = Env { files: Files::Sim(disk.clone()), ..simulated_env(1) };
-    let config = QuorumConfig { write_mode: writes, ..config(Path::new(DIR)) };
-    let found = QuorumStorage::load(&env.files, &config.dir, book.clone()).expect("read");
-    (Quorum::open(config, found, env).await.expect("opened"), book)
+    let config = QuorumConfig { write_mode, ..config(Path::new(DIR)) };
+    let storage = QuorumStorage::load(&env.files, &config.dir, sink.clone()).expect("read");
+    (Quorum::open(config, storage, env).await.expect("opened"), sink)
 }
 
-/// Records and a snapshot, whose file replaces the log before it.
-async fn run_workload(disk: &SimFiles, writes: WalWriteMode, faults: impl Fn()) {
-    let (quorum, book) = open(disk, writes).await;
-    faults();
+/// Appends records and takes a snapshot, which also rewrites the WAL file.
+async fn run_workload(disk: &SimFiles, write_mode: WalWriteMode, inject_faults: impl Fn()) {
+    let (quorum, sink) = open(disk, write_mode).await;
+    inject_faults();
     append_all(&quorum, &numbered_values(0..200)).await;
     quorum.trigger_snapshot().await.expect("asked for");
-    for at in 200..220 {
-        append_all(&quorum, &numbered_values(at..at + 1)).await;
+    for index in 200..220 {
+        append_all(&quorum, &numbered_values(index..index + 1)).await;
     }
-    assert_eq!(book.values(), with_bootstrap(&numbered_values(0..220)));
+    assert_eq!(sink.values(), with_bootstrap(&numbered_values(0..220)));
     quorum.shutdown().await.expect("closed");
 }
 
 #[test]
 fn a_shortage_at_any_call_is_retried_without_data_loss() {
-    let mut hit = 0;
+    let mut faults_hit = 0;
     // EMFILE, ENOMEM, EINTR.
     for (on, errno) in [(FileOp::Open, 24), (FileOp::Write, 12), (FileOp::Write, 4)] {
-        for (writes, spare) in [0, 1, 2, 3, 4, 5, 9, 15].map(|spare| (WalWriteMode::Inline, spare))
+        for (write_mode, after_calls) in
+            [0, 1, 2, 3, 4, 5, 9, 15].map(|after_calls| (WalWriteMode::Inline, after_calls))
         {
             let disk = SimFiles::default();
-            on_virtual_time(run_workload(&disk, writes, || disk.inject_fault(on, spare, errno)));
-            hit += disk.faults_hit();
+            on_virtual_time(run_workload(&disk, write_mode, || {
+                disk.inject_fault(on, after_calls, errno)
+            }));
+            faults_hit += disk.faults_hit();
             disk.kill();
-            let (_, book) = on_virtual_time(open(&disk, writes));
-            assert_eq!(book.values(), with_bootstrap(&numbered_values(0..220)), "{on:?} {spare}");
+            let (_, sink) = on_virtual_time(open(&disk, write_mode));
+            assert_eq!(
+                sink.values(),
+                with_bootstrap(&numbered_values(0..220)),
+                "{on:?} {after_calls}"
+            );
         }
     }
-    assert!(hit > 12, "{hit} faults were met");
+    assert!(faults_hit > 12, "{faults_hit} faults were met");
 }
 
 #[test]
@@ -56,13 +64,15 @@ fn the_writer_retries_until_a_shortage_ends() {
     let disk = SimFiles::default();
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().build().expect("a runtime");
-    let faults = || (0..5).for_each(|_| disk.inject_fault(FileOp::Write, 1, 12));
-    let lived = runtime.block_on(async {
+    let inject_faults = || (0..5).for_each(|_| disk.inject_fault(FileOp::Write, 1, 12));
+    let result = runtime.block_on(async {
         let clock = Clock::real();
         let deadline = clock.deadline_in(Duration::from_secs(60));
-        clock.timeout_at(deadline, run_workload(&disk, WalWriteMode::DedicatedThread, faults)).await
+        clock
+            .timeout_at(deadline, run_workload(&disk, WalWriteMode::DedicatedThread, inject_faults))
+            .await
     });
-    lived.expect("it went on");
+    result.expect("it went on");
     assert_eq!(disk.faults_hit(), 5);
 }
 
@@ -77,9 +87,9 @@ fn shutdown_gives_up_if_the_disk_stays_full() {
         let clock = Clock::real();
         let stopped =
             clock.timeout_at(clock.deadline_in(Duration::from_secs(60)), quorum.shutdown());
-        let said = stopped.await.expect("it ended").expect_err("not closed").to_string();
-        assert!(said.contains("no room"), "{said}");
-        // Lets the writer's thread end.
+        let message = stopped.await.expect("it ended").expect_err("not closed").to_string();
+        assert!(message.contains("no room"), "{message}");
+        // Let the writer thread exit.
         disk.set_full(false);
     });
 }

@@ -1,5 +1,5 @@
-//! Raft's state machine: applies committed entries to [`State`], makes, installs and hands out
-//! its snapshots.
+//! openraft's state machine. It applies committed entries to [`CommittedState`], and builds,
+//! installs and serves snapshots.
 
 use std::io::{self, Cursor};
 use std::path::{Path, PathBuf};
@@ -30,8 +30,8 @@ pub(super) struct StateMachineStore {
     pub dir: PathBuf,
 }
 
-/// One snapshot to be made: the state was taken when this was, so that later entries do not
-/// show in it.
+/// Builds one snapshot. The state is captured when the builder is created, so entries that are
+/// applied later do not leak into it.
 pub(super) struct SnapshotBuilder {
     store: StateMachineStore,
     capture: Option<StateCapture>,
@@ -40,7 +40,7 @@ pub(super) struct SnapshotBuilder {
 type SavedSnapshot = (SnapshotMeta, Arc<Vec<u8>>);
 
 impl StateMachineStore {
-    /// Writes the snapshot's file, then the pointer to it, and removes the file of the one before.
+    /// Writes the snapshot file, points the WAL at it, and then deletes the previous snapshot.
     async fn save_snapshot(
         &self,
         meta: SnapshotMeta,
@@ -55,11 +55,11 @@ impl StateMachineStore {
             let mut frames = Vec::new();
             WalFrame::Snapshot(meta.clone()).encode(&mut frames);
             file.append(&frames, true)?;
-            let before = log.lock().snapshot.replace(meta.clone());
-            let before = before.and_then(|meta| CheckpointId::parse(&meta.snapshot_id));
-            if let Some(before) = before.filter(|before| *before != id) {
-                // What stays is removed by the next start.
-                let _ = file.files.remove_file(&dir.join(before.file_name()));
+            let previous = log.lock().snapshot.replace(meta.clone());
+            let previous = previous.and_then(|meta| CheckpointId::parse(&meta.snapshot_id));
+            if let Some(previous) = previous.filter(|previous| *previous != id) {
+                // If this fails, the next startup removes the file.
+                let _ = file.files.remove_file(&dir.join(previous.file_name()));
             }
             Ok((meta, Arc::new(content)))
         });
@@ -67,20 +67,20 @@ impl StateMachineStore {
     }
 }
 
-/// Puts the newest snapshot of a log into `state`.
+/// Loads the snapshot that `log` points to, if any, into `state`.
 ///
 /// # Errors
-/// [`QuorumError::Damaged`], [`QuorumError::Io`].
+/// [`QuorumError::Corrupt`] or [`QuorumError::Io`] if the snapshot is corrupt or missing.
 pub(super) fn restore_latest_snapshot(
     files: &Files,
     dir: &Path,
-    content: &RaftLog,
+    log: &RaftLog,
     state: &CommittedState,
 ) -> Result<(), QuorumError> {
-    let damaged = |path: PathBuf, at, reason: &str| {
-        Err(QuorumError::Corrupt { path, position: at, reason: reason.to_owned() })
+    let corrupt = |path: PathBuf, position, reason: &str| {
+        Err(QuorumError::Corrupt { path, position, reason: reason.to_owned() })
     };
-    match (&content.snapshot, latest_checkpoint_id(content)) {
+    match (&log.snapshot, latest_checkpoint_id(log)) {
         (Some(meta), Some(id)) => {
             let path = dir.join(id.file_name());
             let file = Bytes::from(files.read(&path).map_err(QuorumError::io(&path))?);
@@ -90,32 +90,32 @@ pub(super) fn restore_latest_snapshot(
                     state.install_snapshot(id, meta.last_log_id, membership, &records);
                     Ok(())
                 }
-                Err((at, reason)) => damaged(path, at, &reason),
+                Err((position, reason)) => corrupt(path, position, &reason),
             }
         }
-        (None, _) if content.last_purged.is_none() => Ok(()),
-        _ => damaged(dir.to_path_buf(), 0, "the log refers to a snapshot that it does not name"),
+        (None, _) if log.last_purged.is_none() => Ok(()),
+        _ => corrupt(dir.to_path_buf(), 0, "the log refers to a snapshot that it does not name"),
     }
 }
 
-fn latest_checkpoint_id(content: &RaftLog) -> Option<CheckpointId> {
-    content.snapshot.as_ref().and_then(|meta| CheckpointId::parse(&meta.snapshot_id))
+fn latest_checkpoint_id(log: &RaftLog) -> Option<CheckpointId> {
+    log.snapshot.as_ref().and_then(|meta| CheckpointId::parse(&meta.snapshot_id))
 }
 
-/// Removes the snapshots that the log does not refer to: made, but their pointer was not; or
-/// replaced.
+/// Deletes the snapshot files that `log` does not point to. They have either been superseded, or a
+/// crash came before their pointer was written.
 ///
 /// # Errors
-/// [`QuorumError::Io`].
+/// [`QuorumError::Io`] if the directory cannot be listed or a file cannot be deleted.
 pub(super) fn remove_stale_snapshots(
     files: &Files,
     dir: &Path,
-    content: &RaftLog,
+    log: &RaftLog,
 ) -> Result<(), QuorumError> {
-    let newest = latest_checkpoint_id(content);
+    let latest = latest_checkpoint_id(log);
     for entry in files.list(dir).map_err(QuorumError::io(dir))? {
-        let found = CheckpointId::from_file_name(&entry.name);
-        if found.is_some() && found != newest {
+        let id = CheckpointId::from_file_name(&entry.name);
+        if id.is_some() && id != latest {
             files.remove_file(&dir.join(&entry.name)).map_err(QuorumError::io(dir))?;
         }
     }
@@ -124,18 +124,18 @@ pub(super) fn remove_stale_snapshots(
 
 impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, RaftStorageError> {
-        let gone = || StorageIOError::write_snapshot(None, AnyError::error("made before"));
-        let StateCapture { last_applied: applied, membership, id, last_timestamp_ms, records } =
-            self.capture.take().ok_or_else(gone)?;
+        let already_built = || StorageIOError::write_snapshot(None, AnyError::error("made before"));
+        let StateCapture { last_applied, membership, id, last_timestamp_ms, records } =
+            self.capture.take().ok_or_else(already_built)?;
         let meta = SnapshotMeta {
-            last_log_id: applied,
+            last_log_id: last_applied,
             last_membership: membership,
             snapshot_id: id.file_stem(),
         };
         let content = move || checkpoint::encode(id, &records, last_timestamp_ms);
-        let saved = self.store.save_snapshot(meta, content).await;
+        let result = self.store.save_snapshot(meta, content).await;
         let (meta, content) =
-            saved.map_err(|error| StorageIOError::write_snapshot(None, &error))?;
+            result.map_err(|error| StorageIOError::write_snapshot(None, &error))?;
         Ok(to_raft_snapshot(meta, &content))
     }
 }
@@ -158,8 +158,8 @@ impl RaftStateMachine<Types> for StateMachineStore {
         I: IntoIterator<Item = RaftEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let applied = self.state.apply(entries);
-        Ok(applied.map_err(|error| StorageIOError::read_logs(&error))?)
+        let results = self.state.apply(entries);
+        Ok(results.map_err(|error| StorageIOError::read_logs(&error))?)
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
@@ -175,16 +175,16 @@ impl RaftStateMachine<Types> for StateMachineStore {
         meta: &SnapshotMeta,
         snapshot: Box<Cursor<Vec<u8>>>,
     ) -> Result<(), RaftStorageError> {
-        let wrong = |reason: String| {
+        let invalid = |reason: String| {
             StorageIOError::read_snapshot(Some(meta.signature()), AnyError::error(reason))
         };
         let content = Bytes::from(snapshot.into_inner());
         let id = CheckpointId::parse(&meta.snapshot_id)
-            .ok_or_else(|| wrong(format!("`{}` is no snapshot id", meta.snapshot_id)))?;
+            .ok_or_else(|| invalid(format!("`{}` is no snapshot id", meta.snapshot_id)))?;
         let records: Vec<JournalRecord> = checkpoint::decode(&content)
-            .map_err(|(at, reason)| wrong(format!("{at}: {reason}")))?;
-        let saved = self.save_snapshot(meta.clone(), move || content.to_vec()).await;
-        saved.map_err(|error| StorageIOError::write_snapshot(Some(meta.signature()), &error))?;
+            .map_err(|(position, reason)| invalid(format!("{position}: {reason}")))?;
+        let result = self.save_snapshot(meta.clone(), move || content.to_vec()).await;
+        result.map_err(|error| StorageIOError::write_snapshot(Some(meta.signature()), &error))?;
         self.state.install_snapshot(id, meta.last_log_id, meta.last_membership.clone(), &records);
         Ok(())
     }
@@ -193,7 +193,7 @@ impl RaftStateMachine<Types> for StateMachineStore {
         let dir = self.dir.clone();
         let log = self.log.clone();
         let reading = self.writer.run(move |file| {
-            // In the writer's turn, so that the file is not removed in between.
+            // This runs as a writer job so that a newer snapshot cannot delete the file meanwhile.
             let Some(meta) = log.lock().snapshot.clone() else { return Ok(None) };
             let id = CheckpointId::parse(&meta.snapshot_id);
             let id = id.ok_or_else(|| io::Error::other("the snapshot's id is not one of ours"))?;

@@ -1,4 +1,5 @@
-//! What is committed: which batches count, at which offsets, and who is told.
+//! The committed part of the log. Applying an entry skips its stale batches, passes the others to
+//! the sink, and keeps them for `Journal::read`.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,10 +15,10 @@ use crate::common::Offset;
 use crate::machine::{CommitSink, JournalEntry, JournalError, JournalRecord};
 use crate::protocol::batch::{BatchError, BatchHeader};
 
-/// The sink is told of so many records at a time.
+/// While a long run of entries is applied, records are published whenever this many have built up.
 const PUBLISH_THRESHOLD_RECORDS: usize = 1_024;
 
-/// The committed state of the log, without the meaning of its records: that is the sink's.
+/// The committed batches and their offsets. Interpreting the records is left to the sink.
 pub(super) struct CommittedState {
     inner: Mutex<CommittedStateInner>,
     committed: watch::Sender<Offset>,
@@ -28,13 +29,13 @@ pub(super) struct CommittedState {
 struct CommittedStateInner {
     last_applied: Option<LogId>,
     membership: StoredMembership,
-    /// Ascending, without holes; the last one ends at `last.end`.
+    /// Contiguous batches from `start_offset` to `last_batch.end_offset`.
     batches: VecDeque<CommittedBatch>,
     start_offset: Offset,
     last_batch: LastAppliedBatch,
 }
 
-/// Where the last applied batch ends, and what it said of itself.
+/// The header fields of the last applied batch, which are needed even after it has been purged.
 #[derive(Debug, Clone, Copy, Default)]
 struct LastAppliedBatch {
     end_offset: Offset,
@@ -42,14 +43,14 @@ struct LastAppliedBatch {
     timestamp_ms: i64,
 }
 
-/// A batch that counts, while its Raft entry is in the log.
+/// An applied batch, retained until its Raft entry is purged.
 struct CommittedBatch {
     entry_index: u64,
     end_offset: Offset,
     bytes: Bytes,
 }
 
-/// What a snapshot is made from.
+/// A copy of the state from which a snapshot is built.
 pub(super) struct StateCapture {
     pub last_applied: Option<LogId>,
     pub membership: StoredMembership,
@@ -64,15 +65,15 @@ impl CommittedState {
         Arc::new(Self { inner: Mutex::default(), committed, sink })
     }
 
-    /// Tells the sink of `entries`, which are behind this state, without a change to it: they will
-    /// be applied once they are known to be committed.
+    /// Passes `entries`, which directly follow this state, to the sink without applying them. They
+    /// are applied later, once they are known to be committed.
     ///
     /// # Errors
-    /// As for [`State::apply`].
+    /// The same as [`CommittedState::apply`].
     pub fn preview(&self, entries: impl IntoIterator<Item = RaftEntry>) -> Result<(), BatchError> {
-        let ahead = Self::new(self.sink.clone());
-        ahead.lock().last_batch = self.lock().last_batch;
-        ahead.apply(entries).map(drop)
+        let scratch = Self::new(self.sink.clone());
+        scratch.lock().last_batch = self.lock().last_batch;
+        scratch.apply(entries).map(drop)
     }
 
     fn lock(&self) -> MutexGuard<'_, CommittedStateInner> {
@@ -92,19 +93,24 @@ impl CommittedState {
         (inner.last_applied, inner.membership.clone())
     }
 
-    /// Applies committed entries in order. A batch counts if it was decided in the term it was
-    /// written in, on the state right before it; any other does nothing, on every member alike.
+    /// Applies committed entries in order.
+    ///
+    /// A batch takes effect only if its epoch equals the entry's term and its base offset equals
+    /// the current end offset. Any other batch was decided on a different state and is skipped. The
+    /// rule depends only on the log, so all members skip the same batches.
     ///
     /// # Errors
-    /// [`BatchError`]: our own log holds bytes that are no batch.
+    /// [`BatchError`] if an entry contains a corrupt batch.
     pub fn apply(
         &self,
         entries: impl IntoIterator<Item = RaftEntry>,
     ) -> Result<Vec<ProposalResult>, BatchError> {
-        let (mut results, mut news) = (Vec::new(), Vec::new());
+        let (mut results, mut unpublished) = (Vec::new(), Vec::new());
         for entry in entries {
-            let fitted = match &entry.payload {
-                EntryPayload::Normal(payload) => self.apply_payload(&entry, payload, &mut news)?,
+            let is_fully_applied = match &entry.payload {
+                EntryPayload::Normal(payload) => {
+                    self.apply_payload(&entry, payload, &mut unpublished)?
+                }
                 EntryPayload::Blank | EntryPayload::Membership(_) => true,
             };
             let mut inner = self.lock();
@@ -112,61 +118,60 @@ impl CommittedState {
             if let EntryPayload::Membership(membership) = entry.payload {
                 inner.membership = StoredMembership::new(Some(entry.log_id), membership);
             }
-            results.push(ProposalResult {
-                is_fully_applied: fitted,
-                end_offset: inner.last_batch.end_offset,
-            });
+            results
+                .push(ProposalResult { is_fully_applied, end_offset: inner.last_batch.end_offset });
             drop(inner);
-            if news.len() >= PUBLISH_THRESHOLD_RECORDS {
-                self.publish(&mut news);
+            if unpublished.len() >= PUBLISH_THRESHOLD_RECORDS {
+                self.publish(&mut unpublished);
             }
         }
-        self.publish(&mut news);
+        self.publish(&mut unpublished);
         Ok(results)
     }
 
+    /// Applies the batches of one entry. Returns `false` if any of them was skipped as stale.
     fn apply_payload(
         &self,
         entry: &RaftEntry,
         payload: &Proposal,
-        news: &mut Vec<JournalEntry>,
+        unpublished: &mut Vec<JournalEntry>,
     ) -> Result<bool, BatchError> {
-        let mut all_fit = true;
+        let mut is_fully_applied = true;
         for (header, bytes) in batches::split(&payload.0)? {
             let mut inner = self.lock();
-            let fits = i64::from(header.leader_epoch.0) == entry.log_id.leader_id.term as i64
+            let is_current = i64::from(header.leader_epoch.0) == entry.log_id.leader_id.term as i64
                 && header.base_offset == inner.last_batch.end_offset;
-            if !fits {
-                all_fit = false;
+            if !is_current {
+                is_fully_applied = false;
                 continue;
             }
-            batches::decode(&bytes, news)?;
+            batches::decode(&bytes, unpublished)?;
             inner.last_batch = LastAppliedBatch::from_header(&header);
-            let (index, end) = (entry.log_id.index, header.next_offset());
-            inner.batches.push_back(CommittedBatch { entry_index: index, end_offset: end, bytes });
+            let (entry_index, end_offset) = (entry.log_id.index, header.next_offset());
+            inner.batches.push_back(CommittedBatch { entry_index, end_offset, bytes });
         }
-        Ok(all_fit)
+        Ok(is_fully_applied)
     }
 
-    /// The sink first, then everybody who waits for the commit.
-    fn publish(&self, news: &mut Vec<JournalEntry>) {
-        if let Some(last) = news.last() {
-            let end = last.position.0 + 1;
-            self.sink.on_commit(news);
-            self.committed.send_replace(end);
-            news.clear();
+    /// Passes the records to the sink, and only then wakes the tasks that wait for their commit.
+    fn publish(&self, unpublished: &mut Vec<JournalEntry>) {
+        if let Some(last) = unpublished.last() {
+            let end_offset = last.position.0 + 1;
+            self.sink.on_commit(unpublished);
+            self.committed.send_replace(end_offset);
+            unpublished.clear();
         }
     }
 
-    /// Entries up to `index` have left the log.
+    /// Drops the batches of the entries up to and including `index`.
     pub fn purge(&self, index: u64) {
         let mut inner = self.lock();
-        let gone = inner.batches.partition_point(|kept| kept.entry_index <= index);
-        let last = inner.batches.drain(..gone).next_back();
+        let purged_count = inner.batches.partition_point(|batch| batch.entry_index <= index);
+        let last = inner.batches.drain(..purged_count).next_back();
         inner.start_offset = last.map_or(inner.start_offset, |last| last.end_offset);
     }
 
-    /// The state as it is between two calls of [`State::apply`].
+    /// Copies the state. This must not run concurrently with [`CommittedState::apply`].
     pub fn capture(&self) -> StateCapture {
         let records = self.sink.snapshot();
         let inner = self.lock();
@@ -182,11 +187,11 @@ impl CommittedState {
         }
     }
 
-    /// Replaces everything by what a snapshot holds.
+    /// Replaces this state and the sink's with the contents of a snapshot.
     pub fn install_snapshot(
         &self,
         id: CheckpointId,
-        applied: Option<LogId>,
+        last_applied: Option<LogId>,
         membership: StoredMembership,
         records: &[JournalRecord],
     ) {
@@ -199,36 +204,36 @@ impl CommittedState {
             epoch: id.epoch,
             timestamp_ms: inner.last_batch.timestamp_ms,
         };
-        inner.last_applied = applied;
+        inner.last_applied = last_applied;
         inner.membership = membership;
         drop(inner);
         self.committed.send_replace(id.end_offset);
     }
 
-    /// Whole batches from the one that holds `from` on, without the records before `from`, until
-    /// `bytes_max` is reached.
+    /// Reads the records from offset `from` on, in whole batches up to `bytes_max`. The first batch
+    /// is returned even if it exceeds the limit.
     ///
     /// # Errors
-    /// [`JournalError::Storage`] where `from` has left the log.
+    /// [`JournalError::Storage`] if `from` has been purged.
     pub fn read(&self, from: Offset, bytes_max: usize) -> Result<Vec<JournalEntry>, JournalError> {
-        let taken: Vec<Bytes> = {
+        let selected: Vec<Bytes> = {
             let inner = self.lock();
             if from < inner.start_offset {
                 let start = inner.start_offset;
-                let what = format!("offset {from} has left the log, which starts at {start}");
-                return Err(JournalError::Storage(what));
+                let message = format!("offset {from} has left the log, which starts at {start}");
+                return Err(JournalError::Storage(message));
             }
-            let first = inner.batches.partition_point(|kept| kept.end_offset <= from);
+            let first = inner.batches.partition_point(|batch| batch.end_offset <= from);
             let mut bytes = 0;
-            let fits = |kept: &&CommittedBatch| {
+            let fits = |batch: &&CommittedBatch| {
                 let is_first = bytes == 0;
-                bytes += kept.bytes.len();
+                bytes += batch.bytes.len();
                 is_first || bytes <= bytes_max
             };
-            inner.batches.range(first..).take_while(fits).map(|kept| kept.bytes.clone()).collect()
+            inner.batches.range(first..).take_while(fits).map(|batch| batch.bytes.clone()).collect()
         };
         let mut entries = Vec::new();
-        for bytes in taken {
+        for bytes in selected {
             let decoded = batches::decode(&bytes, &mut entries);
             decoded.map_err(|error| JournalError::Storage(error.to_string()))?;
         }

@@ -1,4 +1,4 @@
-//! openraft's own suite for log storage and state machine, over ours.
+//! Runs openraft's storage conformance suite against our log store and state machine.
 
 use std::sync::Arc;
 
@@ -32,8 +32,8 @@ impl StoreBuilder<Types, LogStore, StateMachineStore, TempDir> for TempDirStoreB
         Files::Real.write_atomic(&path, &content).expect("an empty log");
         let lock = Files::Real.lock(&dir.path().join(".lock")).expect("the lock");
         let known = (content.len() as u64, content.len() as u64);
-        let full = WriteStall::new(WalWriteMode::Inline);
-        let file = WalFile::open(Files::Real, path, lock, known, full, panic_on_fatal());
+        let stall = WriteStall::new(WalWriteMode::Inline);
+        let file = WalFile::open(Files::Real, path, lock, known, stall, panic_on_fatal());
         let file = file.expect("the log");
         let tasks = simulated_env(1).tasks;
         let writer = WalWriter::start(file, WalWriteMode::Inline, &tasks).expect("a writer");

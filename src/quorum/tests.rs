@@ -1,4 +1,4 @@
-//! The quorum from outside: laws of the seam, restarts, crashes, snapshots.
+//! Black-box tests of the quorum: the journal contract, restarts, crashes and snapshots.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -24,7 +24,7 @@ use crate::machine::{
     NotReadyError, Runtime,
 };
 
-/// A sink that keeps what it was told: values in order, and how it got them.
+/// A sink that stores the committed values in order and counts the snapshots it installs.
 #[derive(Default)]
 pub(super) struct RecordingSink {
     values: Mutex<Vec<(Offset, String)>>,
@@ -42,9 +42,12 @@ impl CommitSink for RecordingSink {
         let mut values = self.values.lock().expect("values");
         for entry in entries {
             let record = entry.record.clone().expect("plain records");
-            let at = entry.position.0;
-            assert!(values.last().is_none_or(|(last, _)| *last < at), "{at} told twice");
-            values.push((at, record_value(&record)));
+            let position = entry.position.0;
+            assert!(
+                values.last().is_none_or(|(last, _)| *last < position),
+                "{position} told twice"
+            );
+            values.push((position, record_value(&record)));
         }
     }
 
@@ -56,7 +59,8 @@ impl CommitSink for RecordingSink {
     fn install_snapshot(&self, records: &[JournalRecord], end: Offset) {
         self.snapshot_installs.fetch_add(1, Ordering::Relaxed);
         let first = end - records.len() as Offset;
-        let numbered = (first..).zip(records).map(|(at, record)| (at, record_value(record)));
+        let numbered =
+            (first..).zip(records).map(|(position, record)| (position, record_value(record)));
         *self.values.lock().expect("values") = numbered.collect();
     }
 }
@@ -93,18 +97,18 @@ pub(super) fn config(dir: &Path) -> QuorumConfig {
 pub(super) async fn open(
     config: QuorumConfig,
 ) -> Result<(Arc<Quorum>, Arc<RecordingSink>), QuorumError> {
-    let book = Arc::new(RecordingSink::default());
+    let sink = Arc::new(RecordingSink::default());
     let env = simulated_env(1);
-    let found = QuorumStorage::load(&env.files, &config.dir, book.clone())?;
-    let quorum = Quorum::open(config, found, env).await?;
-    Ok((quorum, book))
+    let storage = QuorumStorage::load(&env.files, &config.dir, sink.clone())?;
+    let quorum = Quorum::open(config, storage, env).await?;
+    Ok((quorum, sink))
 }
 
 async fn open_in(dir: &Path) -> (Arc<Quorum>, Arc<RecordingSink>) {
     open(config(dir)).await.expect("opened")
 }
 
-/// Appends one record after the other without waiting, then waits for all.
+/// Appends each value as its own batch, then waits until all are committed.
 pub(super) async fn append_all(quorum: &Quorum, values: &[String]) {
     let epoch = quorum.leadership().borrow().epoch;
     let mut end = quorum.end_offset();
@@ -120,11 +124,12 @@ pub(super) fn numbered_values(range: std::ops::Range<usize>) -> Vec<String> {
     range.map(|n| format!("value {n}")).collect()
 }
 
+/// Returns the values of the bootstrap batch followed by `more`.
 pub(super) fn with_bootstrap(more: &[String]) -> Vec<String> {
     [&["first".to_owned(), "second".to_owned()], more].concat()
 }
 
-/// What the disk would hold if the process were killed now.
+/// Copies `dir`, which gives the files that a kill at this moment would leave.
 fn copy_dir(dir: &Path) -> TempDir {
     let copy = tempfile::tempdir().expect("a directory");
     for entry in Files::Real.list(dir).expect("listed") {
@@ -141,11 +146,11 @@ fn list_checkpoints(dir: &Path) -> Vec<String> {
 
 #[test]
 fn the_quorum_satisfies_the_journal_contract() {
-    for writes in [WalWriteMode::Inline, WalWriteMode::DedicatedThread] {
+    for write_mode in [WalWriteMode::Inline, WalWriteMode::DedicatedThread] {
         let dir = tempfile::tempdir().expect("a directory");
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         runtime.expect("a runtime").block_on(async {
-            let config = QuorumConfig { write_mode: writes, ..config(dir.path()) };
+            let config = QuorumConfig { write_mode, ..config(dir.path()) };
             let (quorum, _) = open(config).await.expect("opened");
             assert_journal_contract(quorum.clone()).await;
             quorum.shutdown().await.expect("closed");
@@ -157,8 +162,8 @@ fn the_quorum_satisfies_the_journal_contract() {
 fn a_new_quorum_leads_immediately_with_its_bootstrap_records_committed() {
     let dir = tempfile::tempdir().expect("a directory");
     on_virtual_time(async {
-        let (quorum, book) = open_in(&dir.path().join("made/too")).await;
-        assert_eq!(book.values(), ["first", "second"]);
+        let (quorum, sink) = open_in(&dir.path().join("made/too")).await;
+        assert_eq!(sink.values(), ["first", "second"]);
         assert_eq!(quorum.check_ready(), Ok(()));
         assert_eq!((quorum.end_offset(), quorum.start_offset()), (2, 0));
         assert_eq!(quorum.leadership().borrow().epoch, 1);
@@ -171,11 +176,11 @@ fn committed_records_survive_a_restart() {
     let values = numbered_values(0..1_000);
     for (round, chunk) in values.chunks(250).enumerate() {
         on_virtual_time(async {
-            let (quorum, book) = open_in(dir.path()).await;
-            assert_eq!(book.values(), with_bootstrap(&values[..round * 250]));
+            let (quorum, sink) = open_in(dir.path()).await;
+            assert_eq!(sink.values(), with_bootstrap(&values[..round * 250]));
             append_all(&quorum, chunk).await;
-            let closed = round % 2 == 0;
-            if closed {
+            let shuts_down = round % 2 == 0;
+            if shuts_down {
                 quorum.shutdown().await.expect("closed");
                 assert_eq!(quorum.check_ready(), Err(NotReadyError::NotLeader));
             }
@@ -193,9 +198,9 @@ fn acknowledged_records_survive_a_kill() {
             append_all(&quorum, chunk).await;
             acknowledged.extend_from_slice(chunk);
             let disk = copy_dir(dir.path());
-            let (after, book) = open_in(disk.path()).await;
-            assert_eq!(book.values(), with_bootstrap(&acknowledged));
-            append_all(&after, &["goes on".into()]).await;
+            let (restarted, sink) = open_in(disk.path()).await;
+            assert_eq!(sink.values(), with_bootstrap(&acknowledged));
+            append_all(&restarted, &["goes on".into()]).await;
         }
     });
 }
@@ -206,16 +211,16 @@ fn a_torn_tail_is_truncated_and_appends_continue() {
     on_virtual_time(async {
         let (quorum, _) = open_in(dir.path()).await;
         append_all(&quorum, &numbered_values(0..1)).await;
-        let whole = Files::Real.read(&dir.path().join(FILE_NAME)).expect("read").len();
+        let valid_bytes = Files::Real.read(&dir.path().join(FILE_NAME)).expect("read").len();
         append_all(&quorum, &numbered_values(1..2)).await;
         let file = Files::Real.read(&dir.path().join(FILE_NAME)).expect("read");
-        for cut in whole..file.len() {
+        for length in valid_bytes..file.len() {
             let disk = copy_dir(dir.path());
-            Files::Real.write(&disk.path().join(FILE_NAME), &file[..cut]).expect("cut");
-            let (after, book) = open_in(disk.path()).await;
-            assert_eq!(book.values(), with_bootstrap(&numbered_values(0..1)), "cut at {cut}");
-            append_all(&after, &numbered_values(1..3)).await;
-            assert_eq!(book.values(), with_bootstrap(&numbered_values(0..3)), "cut at {cut}");
+            Files::Real.write(&disk.path().join(FILE_NAME), &file[..length]).expect("cut");
+            let (restarted, sink) = open_in(disk.path()).await;
+            assert_eq!(sink.values(), with_bootstrap(&numbered_values(0..1)), "cut at {length}");
+            append_all(&restarted, &numbered_values(1..3)).await;
+            assert_eq!(sink.values(), with_bootstrap(&numbered_values(0..3)), "cut at {length}");
         }
     });
 }
@@ -230,11 +235,11 @@ fn corruption_of_durable_data_fails_startup() {
         let disk = copy_dir(dir.path());
         let path = disk.path().join(FILE_NAME);
         let mut file = Files::Real.read(&path).expect("read");
-        let at = file.windows(7).position(|window| window == b"value 0").expect("written");
-        file[at] ^= 1;
+        let position = file.windows(7).position(|window| window == b"value 0").expect("written");
+        file[position] ^= 1;
         Files::Real.write(&path, &file).expect("spoilt");
-        let refused = open(config(disk.path())).await.err();
-        assert!(matches!(refused, Some(QuorumError::Corrupt { .. })), "{refused:?}");
+        let error = open(config(disk.path())).await.err();
+        assert!(matches!(error, Some(QuorumError::Corrupt { .. })), "{error:?}");
     });
 }
 
@@ -273,14 +278,14 @@ fn a_snapshot_replaces_the_log_prefix() {
         let start = quorum.start_offset();
         assert!(start > 100 && start < 302, "starts at {start}");
         assert_eq!(quorum.read(start, 1).expect("read")[0].position.0, start);
-        let gone = quorum.read(start - 1, 1);
-        assert!(matches!(gone, Err(JournalError::Storage(_))), "{gone:?}");
+        let purged = quorum.read(start - 1, 1);
+        assert!(matches!(purged, Err(JournalError::Storage(_))), "{purged:?}");
         append_all(&quorum, &values[300..]).await;
     });
     on_virtual_time(async {
-        let (quorum, book) = open_in(dir.path()).await;
-        assert_eq!(book.values(), with_bootstrap(&values));
-        assert_eq!(book.snapshot_installs.load(Ordering::Relaxed), 1);
+        let (quorum, sink) = open_in(dir.path()).await;
+        assert_eq!(sink.values(), with_bootstrap(&values));
+        assert_eq!(sink.snapshot_installs.load(Ordering::Relaxed), 1);
         assert_eq!((quorum.start_offset(), quorum.end_offset()), (302, 402));
         quorum.trigger_snapshot().await.expect("asked for");
         simulated_env(1).clock.sleep(Duration::from_secs(1)).await;
@@ -288,8 +293,8 @@ fn a_snapshot_replaces_the_log_prefix() {
         quorum.shutdown().await.expect("closed");
     });
     on_virtual_time(async {
-        let (quorum, book) = open_in(dir.path()).await;
-        assert_eq!(book.values(), with_bootstrap(&values));
+        let (quorum, sink) = open_in(dir.path()).await;
+        assert_eq!(sink.values(), with_bootstrap(&values));
         assert_eq!(quorum.end_offset(), 402);
     });
 }
@@ -303,22 +308,22 @@ fn a_missing_snapshot_or_log_fails_startup_and_an_orphan_snapshot_is_removed() {
         let disk = copy_dir(dir.path());
         let orphan = disk.path().join("00000000000000000099-0000000001.checkpoint");
         Files::Real.write(&orphan, b"never referred to").expect("written");
-        let (_, book) = open_in(disk.path()).await;
-        assert_eq!(book.values(), with_bootstrap(&numbered_values(0..5)));
+        let (_, sink) = open_in(disk.path()).await;
+        assert_eq!(sink.values(), with_bootstrap(&numbered_values(0..5)));
         assert!(list_checkpoints(disk.path()).is_empty());
 
         quorum.trigger_snapshot().await.expect("asked for");
         simulated_env(1).clock.sleep(Duration::from_secs(1)).await;
         let disk = copy_dir(dir.path());
-        let only = list_checkpoints(disk.path()).remove(0);
-        Files::Real.remove_file(&disk.path().join(only)).expect("removed");
-        let refused = open(config(disk.path())).await.err();
-        assert!(matches!(refused, Some(QuorumError::Io { .. })), "{refused:?}");
+        let snapshot_name = list_checkpoints(disk.path()).remove(0);
+        Files::Real.remove_file(&disk.path().join(snapshot_name)).expect("removed");
+        let error = open(config(disk.path())).await.err();
+        assert!(matches!(error, Some(QuorumError::Io { .. })), "{error:?}");
 
         let disk = copy_dir(dir.path());
         Files::Real.remove_file(&disk.path().join(FILE_NAME)).expect("removed");
-        let refused = open(config(disk.path())).await.err();
-        assert!(matches!(refused, Some(QuorumError::Corrupt { .. })), "{refused:?}");
+        let error = open(config(disk.path())).await.err();
+        assert!(matches!(error, Some(QuorumError::Corrupt { .. })), "{error:?}");
     });
 }
 
@@ -326,9 +331,9 @@ fn a_missing_snapshot_or_log_fails_startup_and_an_orphan_snapshot_is_removed() {
 fn queued_appends_share_a_raft_entry() {
     let dir = tempfile::tempdir().expect("a directory");
     on_virtual_time(async {
-        let (quorum, book) = open_in(dir.path()).await;
+        let (quorum, sink) = open_in(dir.path()).await;
         append_all(&quorum, &numbered_values(0..500)).await;
-        assert_eq!(book.values(), with_bootstrap(&numbered_values(0..500)));
+        assert_eq!(sink.values(), with_bootstrap(&numbered_values(0..500)));
         let entries = quorum.last_index();
         assert!(entries <= 4, "{entries} entries for 500 appends");
         assert_eq!(quorum.read(250, 1).expect("read").len(), 1);
@@ -356,21 +361,21 @@ fn an_uncommitted_vote_causes_an_election_in_a_new_epoch() {
         let file = quorum.encode_log_with_vote(Vote::new(4, member), member);
         let disk = tempfile::tempdir().expect("a directory");
         Files::Real.write(&disk.path().join(FILE_NAME), &file).expect("written");
-        let (after, book) = open_in(disk.path()).await;
-        assert_eq!(after.leadership().borrow().epoch, 5);
-        assert_eq!(book.values(), with_bootstrap(&numbered_values(0..3)));
-        append_all(&after, &numbered_values(3..5)).await;
-        assert_eq!(book.values(), with_bootstrap(&numbered_values(0..5)));
-        assert_eq!(book.snapshot_installs.load(Ordering::Relaxed), 0);
+        let (restarted, sink) = open_in(disk.path()).await;
+        assert_eq!(restarted.leadership().borrow().epoch, 5);
+        assert_eq!(sink.values(), with_bootstrap(&numbered_values(0..3)));
+        append_all(&restarted, &numbered_values(3..5)).await;
+        assert_eq!(sink.values(), with_bootstrap(&numbered_values(0..5)));
+        assert_eq!(sink.snapshot_installs.load(Ordering::Relaxed), 0);
     });
 }
 
-/// Somebody else's batch gets in first, as one of an earlier, doubtful proposal would.
+/// Another batch is committed first, as can happen with an earlier in-doubt proposal.
 #[test]
 fn a_stale_batch_is_skipped_and_briefly_closes_the_gate() {
     let dir = tempfile::tempdir().expect("a directory");
     on_virtual_time(async {
-        let (quorum, book) = open_in(dir.path()).await;
+        let (quorum, sink) = open_in(dir.path()).await;
         let mut leadership = quorum.leadership();
         leadership.borrow_and_update();
         let ahead = quorum.propose_bypassing_gate(batches::encode(&[record("ahead")], 0, 1, 2));
@@ -378,8 +383,8 @@ fn a_stale_batch_is_skipped_and_briefly_closes_the_gate() {
         let (ahead, end) = tokio::join!(ahead, end);
         assert!(ahead.is_fully_applied);
         leadership.changed().await.expect("told");
-        quorum.leadership().wait_for(|now| now.is_leader).await.expect("leads again");
-        assert_eq!(book.values(), with_bootstrap(&["ahead".into()]));
+        quorum.leadership().wait_for(|current| current.is_leader).await.expect("leads again");
+        assert_eq!(sink.values(), with_bootstrap(&["ahead".into()]));
         assert_eq!((end, quorum.end_offset()), (Ok(3), 3));
         append_all(&quorum, &numbered_values(0..1)).await;
     });
@@ -389,7 +394,7 @@ fn a_stale_batch_is_skipped_and_briefly_closes_the_gate() {
 fn an_in_doubt_proposal_that_commits_late_advances_the_end_offset() {
     let dir = tempfile::tempdir().expect("a directory");
     on_virtual_time(async {
-        let (quorum, book) = open_in(dir.path()).await;
+        let (quorum, sink) = open_in(dir.path()).await;
         let mut leadership = quorum.leadership();
         leadership.borrow_and_update();
         let late = quorum.propose_bypassing_gate(batches::encode(&[record("late")], 0, 1, 2)).await;
@@ -401,7 +406,7 @@ fn an_in_doubt_proposal_that_commits_late_advances_the_end_offset() {
         assert!(!quorum.propose_bypassing_gate(old_epoch).await.is_fully_applied);
         let other_base = batches::encode(&[record("of another state")], 0, 1, 5);
         assert!(!quorum.propose_bypassing_gate(other_base).await.is_fully_applied);
-        assert_eq!(book.values(), with_bootstrap(&["late".into(), "value 0".into()]));
+        assert_eq!(sink.values(), with_bootstrap(&["late".into(), "value 0".into()]));
     });
 }
 

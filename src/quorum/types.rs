@@ -1,4 +1,4 @@
-//! openraft's type parameters, filled in.
+//! openraft's type configuration, and aliases for its generic types.
 
 use std::fmt;
 use std::future::Future;
@@ -12,7 +12,7 @@ use uuid::Uuid;
 use crate::common::Offset;
 use crate::env::Random;
 
-/// A member of the quorum: a node with a certain disk, so that a wiped disk is a new member.
+/// Identifies a quorum member. The directory id makes a node with a wiped disk a new member.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct ReplicaKey {
     pub node_id: i32,
@@ -26,17 +26,17 @@ impl fmt::Display for ReplicaKey {
     }
 }
 
-/// What one Raft entry carries: whole Kafka record batches, undecoded. Base offset and leader
-/// epoch in each header say what it was decided on.
+/// The payload of a Raft entry: one or more encoded Kafka record batches. The base offset and
+/// leader epoch in each batch header identify the state that the batch was decided on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Proposal(pub Bytes);
 
-/// What applying an entry came to.
+/// The result of applying one Raft entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ProposalResult {
-    /// Every batch of the entry fitted.
+    /// `false` if any batch of the entry was skipped as stale.
     pub is_fully_applied: bool,
-    /// The first offset not applied.
+    /// The offset after the last applied record.
     pub end_offset: Offset,
 }
 
@@ -65,8 +65,10 @@ pub(super) fn log_id(term: u64, index: u64) -> LogId {
     LogId::new(openraft::CommittedLeaderId::new(term, ReplicaKey::default()), index)
 }
 
-/// Tokio, whose clock a test may pause, without its random numbers: those that openraft draws
-/// feed election timeouts that are never used (the timer is ours), so a fixed sequence will do.
+/// openraft's Tokio runtime with a fixed random sequence, which keeps simulations deterministic.
+///
+/// openraft uses random numbers only for its election timer, and that timer is disabled in favour
+/// of the monitor's.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct RaftRuntime;
 
@@ -119,8 +121,8 @@ impl AsyncRuntime for RaftRuntime {
         Tokio::spawn(future)
     }
 
-    fn sleep(wait: Duration) -> Self::Sleep {
-        Tokio::sleep(wait)
+    fn sleep(duration: Duration) -> Self::Sleep {
+        Tokio::sleep(duration)
     }
 
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
@@ -128,10 +130,10 @@ impl AsyncRuntime for RaftRuntime {
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(
-        wait: Duration,
+        duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        Tokio::timeout(wait, future)
+        Tokio::timeout(duration, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(

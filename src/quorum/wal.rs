@@ -1,4 +1,5 @@
-//! The write-ahead log as a whole: what it says, how it is made, opened and rewritten.
+//! The in-memory Raft log, and how it is loaded from the write-ahead log (WAL), recovered after a
+//! crash, or created for a new cluster. The file format is in `frame.rs`.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -14,47 +15,49 @@ use super::types::{
 };
 use crate::env::Files;
 
-/// The log of Raft: entries, vote, and what stands in the newest snapshot.
+/// The name of the WAL file, which holds the entries, the vote and a pointer to the latest
+/// snapshot.
 pub const FILE_NAME: &str = "quorum.log";
-/// Term of the first leader; the epoch of the first records.
+/// The term of the first leader, and thus the epoch of the bootstrap records.
 pub(super) const FIRST_TERM: u64 = 1;
 
-/// What the log says, in memory. Payloads are slices of the file as it was read.
+/// The contents of the WAL in memory. Loaded payloads are slices of the buffer it was read into.
 #[derive(Debug, Default)]
 pub(super) struct RaftLog {
-    /// Consecutive, the first one right behind `purged`.
+    /// Consecutive entries, starting directly after `last_purged`.
     pub entries: VecDeque<RaftEntry>,
     pub last_purged: Option<LogId>,
     pub vote: Option<Vote>,
     pub committed: Option<LogId>,
     pub snapshot: Option<SnapshotMeta>,
-    /// Of the payloads of all entries read and pushed since the start.
+    /// The total payload size of the entries loaded or appended since startup. It never decreases.
     pub appended_bytes: usize,
 }
 
 impl RaftLog {
+    /// Rebuilds the log from `frames`. The flag says whether they end with a clean shutdown.
     fn replay(frames: Vec<WalFrame>) -> (Self, bool) {
-        let (mut content, mut closed) = (Self::default(), false);
+        let (mut log, mut had_clean_shutdown) = (Self::default(), false);
         for frame in frames {
-            closed = matches!(frame, WalFrame::CleanShutdown);
+            had_clean_shutdown = matches!(frame, WalFrame::CleanShutdown);
             match frame {
                 WalFrame::FileHeader { .. }
                 | WalFrame::SyncMarker { .. }
                 | WalFrame::CleanShutdown => {}
-                WalFrame::Vote(vote) => content.vote = Some(vote),
-                WalFrame::Entry(entry) => content.push(entry),
-                WalFrame::Truncate(index) => content.truncate(index),
-                WalFrame::Purged(id) => content.purge(id),
-                WalFrame::Committed(id) => content.committed = Some(id),
-                WalFrame::Snapshot(meta) => content.snapshot = Some(meta),
+                WalFrame::Vote(vote) => log.vote = Some(vote),
+                WalFrame::Entry(entry) => log.push(entry),
+                WalFrame::Truncate(index) => log.truncate(index),
+                WalFrame::Purged(id) => log.purge(id),
+                WalFrame::Committed(id) => log.committed = Some(id),
+                WalFrame::Snapshot(meta) => log.snapshot = Some(meta),
             }
         }
-        // The hint was not waited for and may be of entries that the crash took.
-        content.committed = content.committed.min(content.last_log_id());
-        (content, closed)
+        // The commit hint is not synced and may refer to entries that a crash has lost.
+        log.committed = log.committed.min(log.last_log_id());
+        (log, had_clean_shutdown)
     }
 
-    /// Index of the first entry kept.
+    /// The index of the first retained entry, or 0 if there is none.
     fn first_index(&self) -> u64 {
         self.entries.front().map_or(0, |entry| entry.log_id.index)
     }
@@ -68,30 +71,30 @@ impl RaftLog {
         self.entries.push_back(entry);
     }
 
-    /// Entries with indexes in `from..until`, as far as they are kept and take at most
-    /// `bytes_max`; at least one where there is one.
+    /// Returns the retained entries with indexes in `from..until`, up to `bytes_max` of payload.
+    /// The first entry is returned even if it exceeds the limit.
     pub fn read_range(&self, from: u64, until: u64, bytes_max: usize) -> Vec<RaftEntry> {
         let first = self.first_index();
         let skipped = from.saturating_sub(first) as usize;
         let end = (until.saturating_sub(first) as usize).min(self.entries.len());
-        let (mut taken, mut bytes) = (Vec::new(), 0);
+        let (mut entries, mut bytes) = (Vec::new(), 0);
         for entry in self.entries.range(skipped.min(end)..end) {
             bytes += payload_bytes(entry);
-            if bytes > bytes_max && !taken.is_empty() {
+            if bytes > bytes_max && !entries.is_empty() {
                 break;
             }
-            taken.push(entry.clone());
+            entries.push(entry.clone());
         }
-        taken
+        entries
     }
 
-    /// Voids the entries from `index` on.
+    /// Drops the entries from `index` on.
     pub fn truncate(&mut self, index: u64) {
-        let kept = index.saturating_sub(self.first_index()) as usize;
-        self.entries.truncate(kept);
+        let retained_count = index.saturating_sub(self.first_index()) as usize;
+        self.entries.truncate(retained_count);
     }
 
-    /// Forgets the entries up to `id`.
+    /// Drops the entries up to and including `id`.
     pub fn purge(&mut self, id: LogId) {
         while self.entries.front().is_some_and(|entry| entry.log_id.index <= id.index) {
             self.entries.pop_front();
@@ -99,11 +102,12 @@ impl RaftLog {
         self.last_purged = self.last_purged.max(Some(id));
     }
 
-    /// A file that says the same, for [`Files::write_atomic`].
+    /// Encodes the log as a new WAL file. The header declares the whole file durable, so it must be
+    /// written with [`Files::write_atomic`].
     pub fn encode_file(&self, member: ReplicaKey) -> Vec<u8> {
         let mut out = Vec::new();
-        let mut head = WalFrame::FileHeader { member, durable_bytes: 0 };
-        head.encode(&mut out);
+        let mut header = WalFrame::FileHeader { member, durable_bytes: 0 };
+        header.encode(&mut out);
         let frames = [
             self.last_purged.map(WalFrame::Purged),
             self.snapshot.clone().map(WalFrame::Snapshot),
@@ -116,10 +120,10 @@ impl RaftLog {
         if let Some(id) = self.committed {
             WalFrame::Committed(id).encode(&mut out);
         }
-        head = WalFrame::FileHeader { member, durable_bytes: out.len() as u64 };
-        let mut front = Vec::new();
-        head.encode(&mut front);
-        out[..front.len()].copy_from_slice(&front);
+        header = WalFrame::FileHeader { member, durable_bytes: out.len() as u64 };
+        let mut header_bytes = Vec::new();
+        header.encode(&mut header_bytes);
+        out[..header_bytes.len()].copy_from_slice(&header_bytes);
         out
     }
 }
@@ -131,103 +135,90 @@ fn payload_bytes(entry: &RaftEntry) -> usize {
     }
 }
 
-/// A log file as it was read; nothing is changed by that.
+/// A WAL that has been read but not yet recovered.
 pub(super) struct LoadedWal {
     pub member: ReplicaKey,
     pub log: RaftLog,
     valid_bytes: u64,
     durable_bytes: u64,
-    /// Behind the last whole frame.
+    /// The number of bytes after the last valid frame.
     torn_bytes: usize,
     had_clean_shutdown: bool,
 }
 
-/// A log that can be written to.
+/// A WAL that is ready for appends.
 pub(super) struct RecoveredWal {
     pub log: RaftLog,
-    /// Where the next write goes.
+    /// The file position of the next write.
     pub valid_bytes: u64,
-    /// Up to where the file is known to be on the disk.
+    /// The length of the file prefix that is known to be on disk.
     pub durable_bytes: u64,
 }
 
-/// Reads the log in `dir`; `None`: the directory is fresh.
+/// Reads the WAL in `dir` without modifying it. Returns `None` if there is none yet.
 ///
 /// # Errors
-/// [`QuorumError::Damaged`], [`QuorumError::Io`].
+/// [`QuorumError::Corrupt`] or [`QuorumError::Io`].
 pub(super) fn load(files: &Files, dir: &Path) -> Result<Option<LoadedWal>, QuorumError> {
     let path = dir.join(FILE_NAME);
     if !files.exists(&path) {
         return ensure_no_snapshots(files, dir, &path).map(|()| None);
     }
     let file = Bytes::from(files.read(&path).map_err(QuorumError::io(&path))?);
-    let damaged = |at, reason: &str| QuorumError::Corrupt {
+    let corrupt = |position, reason: &str| QuorumError::Corrupt {
         path: path.clone(),
-        position: at,
+        position,
         reason: reason.to_owned(),
     };
-    let scanned = scan(&file).map_err(|damage| damaged(damage.position, damage.reason))?;
+    let scanned = scan(&file).map_err(|error| corrupt(error.position, error.reason))?;
     let Some(WalFrame::FileHeader { member, .. }) = scanned.frames.first() else {
-        return Err(damaged(0, "the file does not begin as Ottla's log"));
+        return Err(corrupt(0, "the file does not begin as Ottla's log"));
     };
-    let (member, whole_bytes) = (*member, scanned.valid_bytes);
-    // The end of a file that was closed in order was not waited for.
+    let (member, valid_bytes) = (*member, scanned.valid_bytes);
+    // Even a clean shutdown does not sync its last write, so rely on the last marker only.
     let durable_bytes = scanned.frames.iter().rev().find_map(WalFrame::durable_bytes).unwrap_or(0);
-    let (content, is_closed) = RaftLog::replay(scanned.frames);
-    ensure_consecutive(&path, &content)?;
-    let (torn_bytes, whole_bytes) = (file.len() - whole_bytes, whole_bytes as u64);
-    Ok(Some(LoadedWal {
-        member,
-        log: content,
-        valid_bytes: whole_bytes,
-        durable_bytes,
-        torn_bytes,
-        had_clean_shutdown: is_closed,
-    }))
+    let (log, had_clean_shutdown) = RaftLog::replay(scanned.frames);
+    ensure_consecutive(&path, &log)?;
+    let (torn_bytes, valid_bytes) = (file.len() - valid_bytes, valid_bytes as u64);
+    Ok(Some(LoadedWal { member, log, valid_bytes, durable_bytes, torn_bytes, had_clean_shutdown }))
 }
 
-/// Goes on with the log that was `read` in `dir`, or makes one that has `member` as its only voter
-/// and leader and holds `first` (batches, or nothing) as committed records: two fsyncs, and no
-/// election afterwards.
+/// Prepares the `loaded` WAL for appends, or creates one if there is none.
 ///
-/// A log that was not closed in order is written anew before it is believed (two fsyncs): what
-/// was read may be in the page cache only, and its end may be torn.
+/// A new WAL has `member` as its only voter and elected leader, and holds `bootstrap_batches`,
+/// which may be empty. Creating it takes two fsyncs, and no election is needed afterwards.
+///
+/// A WAL that was not closed cleanly is rewritten, which also takes two fsyncs: its tail may be
+/// torn, and the data that was read may exist only in the page cache.
 ///
 /// # Errors
-/// [`QuorumError::Foreign`], [`QuorumError::Io`].
+/// [`QuorumError::WrongOwner`] or [`QuorumError::Io`].
 pub(super) fn recover_or_create(
     files: &Files,
     dir: &Path,
-    read: Option<LoadedWal>,
+    loaded: Option<LoadedWal>,
     member: ReplicaKey,
     address: &str,
-    first: Bytes,
+    bootstrap_batches: Bytes,
 ) -> Result<RecoveredWal, QuorumError> {
     let path = dir.join(FILE_NAME);
-    let Some(read) = read else {
-        return rewrite(files, &path, member, bootstrap_log(member, address, first));
+    let Some(loaded) = loaded else {
+        return rewrite(files, &path, member, bootstrap_log(member, address, bootstrap_batches));
     };
-    if read.member != member {
-        let (found, expected) = (read.member.to_string(), member.to_string());
-        return Err(QuorumError::WrongOwner { path, actual: found, expected });
+    if loaded.member != member {
+        let (actual, expected) = (loaded.member.to_string(), member.to_string());
+        return Err(QuorumError::WrongOwner { path, actual, expected });
     }
-    let LoadedWal {
-        log: content,
-        valid_bytes: whole_bytes,
-        durable_bytes,
-        torn_bytes,
-        had_clean_shutdown: is_closed,
-        ..
-    } = read;
-    if is_closed && torn_bytes == 0 {
-        return Ok(RecoveredWal { log: content, valid_bytes: whole_bytes, durable_bytes });
+    let LoadedWal { log, valid_bytes, durable_bytes, torn_bytes, had_clean_shutdown, .. } = loaded;
+    if had_clean_shutdown && torn_bytes == 0 {
+        return Ok(RecoveredWal { log, valid_bytes, durable_bytes });
     }
     tracing::info!(torn_bytes, "metadata log was not closed in order");
-    rewrite(files, &path, member, content)
+    rewrite(files, &path, member, log)
 }
 
-/// A directory with snapshots is not fresh: its log is missing, and a new one would be another,
-/// empty cluster.
+/// Fails if `dir` has a snapshot although the WAL is missing. The WAL has then been lost, and
+/// creating a new one would silently start a different, empty cluster.
 fn ensure_no_snapshots(files: &Files, dir: &Path, path: &Path) -> Result<(), QuorumError> {
     if !files.exists(dir) {
         return Ok(());
@@ -247,40 +238,40 @@ fn rewrite(
     files: &Files,
     path: &Path,
     member: ReplicaKey,
-    content: RaftLog,
+    log: RaftLog,
 ) -> Result<RecoveredWal, QuorumError> {
-    let file = content.encode_file(member);
+    let file = log.encode_file(member);
     files.write_atomic(path, &file).map_err(QuorumError::io(path))?;
-    let whole_bytes = file.len() as u64;
-    Ok(RecoveredWal { log: content, valid_bytes: whole_bytes, durable_bytes: whole_bytes })
+    let valid_bytes = file.len() as u64;
+    Ok(RecoveredWal { log, valid_bytes, durable_bytes: valid_bytes })
 }
 
-/// Raft relies on entries without a hole; the file is ours, so a hole is damage.
-fn ensure_consecutive(path: &Path, content: &RaftLog) -> Result<(), QuorumError> {
-    let expected = content.last_purged.map_or(0, |purged| purged.index + 1)..;
-    let is_wrong = |(entry, expected): (&RaftEntry, u64)| entry.log_id.index != expected;
-    if content.entries.iter().zip(expected).any(is_wrong) {
+/// Fails if the entry indexes have a gap. Raft never writes one, so it means corruption.
+fn ensure_consecutive(path: &Path, log: &RaftLog) -> Result<(), QuorumError> {
+    let expected = log.last_purged.map_or(0, |purged| purged.index + 1)..;
+    let is_misplaced = |(entry, expected): (&RaftEntry, u64)| entry.log_id.index != expected;
+    if log.entries.iter().zip(expected).any(is_misplaced) {
         let reason = "the entries are not consecutive".to_owned();
         return Err(QuorumError::Corrupt { path: path.to_path_buf(), position: 0, reason });
     }
     Ok(())
 }
 
-/// A quorum of one that has elected itself and committed `first`.
-fn bootstrap_log(member: ReplicaKey, address: &str, first: Bytes) -> RaftLog {
+/// Creates the log of a single voter that has elected itself and appended `bootstrap_batches`.
+fn bootstrap_log(member: ReplicaKey, address: &str, bootstrap_batches: Bytes) -> RaftLog {
     let nodes = [(member, openraft::BasicNode::new(address))];
     let membership = Membership::new(
         vec![[member].into()],
         nodes.into_iter().collect::<std::collections::BTreeMap<_, _>>(),
     );
-    let mut content = RaftLog::default();
+    let mut log = RaftLog::default();
     let payload = EntryPayload::Membership(membership);
-    content.push(RaftEntry { log_id: log_id(0, 0), payload });
-    content.push(RaftEntry { log_id: log_id(FIRST_TERM, 1), payload: EntryPayload::Blank });
-    if !first.is_empty() {
-        let payload = EntryPayload::Normal(Proposal(first));
-        content.push(RaftEntry { log_id: log_id(FIRST_TERM, 2), payload });
+    log.push(RaftEntry { log_id: log_id(0, 0), payload });
+    log.push(RaftEntry { log_id: log_id(FIRST_TERM, 1), payload: EntryPayload::Blank });
+    if !bootstrap_batches.is_empty() {
+        let payload = EntryPayload::Normal(Proposal(bootstrap_batches));
+        log.push(RaftEntry { log_id: log_id(FIRST_TERM, 2), payload });
     }
-    content.vote = Some(Vote::new_committed(FIRST_TERM, member));
-    content
+    log.vote = Some(Vote::new_committed(FIRST_TERM, member));
+    log
 }

@@ -1,5 +1,5 @@
-//! Who leads, and when that counts: the barrier after an election, the lease, the election
-//! timer, and when a snapshot is due.
+//! The task that follows Raft's status. It opens the proposal gate once leadership is confirmed,
+//! closes it when leadership or the lease is lost, and triggers elections and snapshots.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,14 +15,15 @@ use super::state::CommittedState;
 use super::types::{Raft, ReplicaKey};
 use crate::env::{Env, Instant};
 
-/// A leader that no quorum has answered for so long is none. Longer than any fsync should take.
+/// A leader stops accepting batches if no majority has acknowledged it for this long. The lease is
+/// longer than any fsync should take.
 pub(super) const LEADER_LEASE: Duration = Duration::from_millis(1_000);
-/// Shortest wait before standing for election where there are others who could.
+/// The shortest interval between two attempts to get elected or to confirm leadership.
 pub(super) const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 
-/// A snapshot is made when the entries behind the last one take this much…
+/// A snapshot is taken once this many payload bytes have been appended since the last one.
 const SNAPSHOT_INTERVAL_BYTES: usize = 4 << 20;
-/// …or are this many: a start reads and applies all of them.
+/// A snapshot is also taken after this many entries, since startup has to replay them all.
 const SNAPSHOT_INTERVAL_ENTRIES: u64 = 10_000;
 
 pub(super) struct RaftMonitor {
@@ -33,13 +34,12 @@ pub(super) struct RaftMonitor {
     pub log: SharedRaftLog,
     pub env: Env,
     pub on_fatal: FatalErrorHandler,
-    /// When the vote of the last campaign was asked for.
+    /// When this node last started an election; `None` once it leads.
     pub last_election: Option<Instant>,
-    /// Index of the last entry, and bytes logged, when the last snapshot was asked for.
     pub last_snapshot_trigger: (u64, usize),
 }
 
-/// The engine has ended by itself; why.
+/// openraft has stopped with a fatal error.
 #[derive(Debug)]
 pub(super) struct RaftStoppedError(String);
 
@@ -49,9 +49,10 @@ impl From<Fatal<ReplicaKey>> for RaftStoppedError {
     }
 }
 
-/// What the engine says of itself.
+/// The parts of openraft's metrics that the monitor acts on.
 struct RaftStatus {
     epoch: i32,
+    /// Whether this node leads and its lease has not expired.
     is_leader: bool,
     is_voter: bool,
     voter_count: usize,
@@ -60,13 +61,13 @@ struct RaftStatus {
 }
 
 impl RaftMonitor {
-    /// Until stopped, or until the engine ends by itself.
+    /// Runs until the gate is stopped or Raft fails.
     pub async fn run(mut self) {
         let mut metrics = self.raft.metrics();
         loop {
             metrics.borrow_and_update();
-            let wait = match self.reconcile().await {
-                Ok(wait) => wait,
+            let delay = match self.reconcile().await {
+                Ok(delay) => delay,
                 Err(_) if self.gate.is_stopped() => return,
                 Err(RaftStoppedError(reason)) => {
                     self.gate.close(self.gate.epoch());
@@ -77,8 +78,8 @@ impl RaftMonitor {
                 return;
             }
             let timer = async {
-                match wait {
-                    Some(wait) => self.env.clock.sleep(wait).await,
+                match delay {
+                    Some(delay) => self.env.clock.sleep(delay).await,
                     None => std::future::pending().await,
                 }
             };
@@ -91,24 +92,25 @@ impl RaftMonitor {
         }
     }
 
-    /// Opens or closes the gate, stands for election, asks for a snapshot; returns when to look
-    /// again without a change.
+    /// Opens or closes the gate to match Raft's status, and triggers an election or a snapshot if
+    /// one is due. Returns the delay after which to run again even if nothing changes.
     ///
     /// # Errors
-    /// [`Ended`].
+    /// [`RaftStoppedError`] if Raft has stopped.
     pub async fn reconcile(&mut self) -> Result<Option<Duration>, RaftStoppedError> {
-        let standing = self.read_status()?;
-        if !standing.is_leader {
-            self.gate.close(standing.epoch);
-            return self.maybe_start_election(&standing).await;
+        let status = self.read_status()?;
+        if !status.is_leader {
+            self.gate.close(status.epoch);
+            return self.maybe_start_election(&status).await;
         }
         self.last_election = None;
-        // Past its end only a doubtful proposal of before can have been committed.
+        // The committed offset passes the gate's end only if an in-doubt proposal was committed
+        // after all. The gate must then reopen at the new offset.
         let is_overtaken = *self.state.committed().borrow() > self.gate.end_offset();
-        if is_overtaken || !self.gate.is_open_in_epoch(standing.epoch) {
+        if is_overtaken || !self.gate.is_open_in_epoch(status.epoch) {
             match self.raft.ensure_linearizable().await {
-                // All that earlier leaders committed is applied, and the sink knows it.
-                Ok(_) => self.gate.open(standing.epoch, *self.state.committed().borrow()),
+                // Everything that earlier leaders committed has now reached the sink.
+                Ok(_) => self.gate.open(status.epoch, *self.state.committed().borrow()),
                 Err(RaftError::Fatal(fatal)) => return Err(fatal.into()),
                 Err(RaftError::APIError(error)) => {
                     tracing::info!(%error, "leadership of the metadata quorum is not confirmed");
@@ -116,9 +118,9 @@ impl RaftMonitor {
                 }
             }
         }
-        self.maybe_trigger_snapshot(&standing).await?;
-        // A leader of many looks whether it still has them; one voter has itself.
-        Ok((standing.voter_count > 1).then_some(LEADER_LEASE / 4))
+        self.maybe_trigger_snapshot(&status).await?;
+        // With other voters the lease has to be polled. A single voter cannot lose it.
+        Ok((status.voter_count > 1).then_some(LEADER_LEASE / 4))
     }
 
     fn read_status(&self) -> Result<RaftStatus, RaftStoppedError> {
@@ -126,32 +128,34 @@ impl RaftMonitor {
         let metrics = metrics.borrow();
         metrics.running_state.clone()?;
         let membership = metrics.membership_config.membership();
-        let voters = membership.voter_ids().count();
-        let acknowledged = metrics.millis_since_quorum_ack.map(Duration::from_millis);
-        let has_lease = voters == 1 || acknowledged.is_some_and(|since| since < LEADER_LEASE);
+        let voter_count = membership.voter_ids().count();
+        let since_quorum_ack = metrics.millis_since_quorum_ack.map(Duration::from_millis);
+        let has_lease =
+            voter_count == 1 || since_quorum_ack.is_some_and(|elapsed| elapsed < LEADER_LEASE);
         Ok(RaftStatus {
             epoch: i32::try_from(metrics.current_term).unwrap_or(i32::MAX),
             is_leader: metrics.state == ServerState::Leader && has_lease,
             is_voter: membership.voter_ids().any(|voter| voter == self.member),
-            voter_count: voters,
+            voter_count,
             last_applied_index: metrics.last_applied.map_or(0, |id| id.index),
             snapshot_index: metrics.snapshot.map_or(0, |id| id.index),
         })
     }
 
-    /// A single voter elects itself at once. With others, who would have to be asked first
-    /// whether they miss a leader too (pre-vote), a campaign waits for the way to reach them:
-    /// the network of this version knows none.
+    /// Starts an election immediately if this node is the only voter.
+    ///
+    /// With several voters this does nothing yet. A candidate would first have to ask whether the
+    /// others have lost the leader too (pre-vote), and `network.rs` cannot reach them.
     async fn maybe_start_election(
         &mut self,
-        standing: &RaftStatus,
+        status: &RaftStatus,
     ) -> Result<Option<Duration>, RaftStoppedError> {
-        if !standing.is_voter || standing.voter_count > 1 {
+        if !status.is_voter || status.voter_count > 1 {
             return Ok(None);
         }
         let now = self.env.clock.now();
-        let again = self.last_election.map(|asked| asked + ELECTION_TIMEOUT_MIN);
-        if again.is_none_or(|again| again <= now) {
+        let retry_at = self.last_election.map(|started_at| started_at + ELECTION_TIMEOUT_MIN);
+        if retry_at.is_none_or(|retry_at| retry_at <= now) {
             self.last_election = Some(now);
             self.raft.trigger().elect().await?;
         }
@@ -160,16 +164,16 @@ impl RaftMonitor {
 
     async fn maybe_trigger_snapshot(
         &mut self,
-        standing: &RaftStatus,
+        status: &RaftStatus,
     ) -> Result<(), RaftStoppedError> {
         let (asked_index, asked_bytes) = self.last_snapshot_trigger;
-        let logged_bytes = self.log.lock().appended_bytes;
+        let appended_bytes = self.log.lock().appended_bytes;
         let entries =
-            standing.last_applied_index.saturating_sub(asked_index.max(standing.snapshot_index));
+            status.last_applied_index.saturating_sub(asked_index.max(status.snapshot_index));
         if entries >= SNAPSHOT_INTERVAL_ENTRIES
-            || logged_bytes - asked_bytes >= SNAPSHOT_INTERVAL_BYTES
+            || appended_bytes - asked_bytes >= SNAPSHOT_INTERVAL_BYTES
         {
-            self.last_snapshot_trigger = (standing.last_applied_index, logged_bytes);
+            self.last_snapshot_trigger = (status.last_applied_index, appended_bytes);
             self.raft.trigger().snapshot().await?;
         }
         Ok(())

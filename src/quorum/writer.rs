@@ -1,4 +1,5 @@
-//! The one writer of the log file: a thread with a queue, or inline where time is virtual.
+//! The single writer of the WAL and snapshot files. It runs jobs in order, on a dedicated thread
+//! or, in simulations, inline.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -14,58 +15,61 @@ use super::node::FatalErrorHandler;
 use crate::env::{Clock, File, FileLock, Files, OpenMode, Tasks, is_resource_shortage};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// A stop finds no room so many times in a row before it gives up.
+/// Shutdown gives up after finding the writer stalled this many times in a row.
 const SHUTDOWN_STALL_CHECKS_MAX: u32 = 10;
-/// Where writes are inline nothing can be waited for: how often one is tried that met a shortage.
+/// An inline writer cannot sleep, so after a resource shortage it retries immediately, up to this
+/// many attempts.
 const INLINE_ATTEMPTS_MAX: u32 = 10;
 
-/// Where the log's bytes are written and synced.
+/// Where the WAL's writes and fsyncs run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WalWriteMode {
-    /// On a thread of their own: a slow disk delays proposals, never the tasks.
+    /// On a thread of their own, so that a slow disk delays proposals but never blocks async tasks.
     DedicatedThread,
-    /// In the task that asks. For simulated files, and for virtual time, which would run away
-    /// while a thread works.
+    /// In the calling task. This is for simulated files and for virtual time, which would jump
+    /// ahead while another thread works.
     Inline,
 }
 
-/// The open log file. After a failed write or fsync it refuses everything: what the disk holds
-/// is unknown then.
+/// The open WAL file. After a failed write or fsync its contents are unknown, so it rejects all
+/// further writes.
 pub(super) struct WalFile {
     pub files: Files,
     pub path: PathBuf,
     file: File,
-    /// Where the next write goes.
+    /// The file position of the next write.
     size_bytes: u64,
-    /// Up to where the file is known to be on the disk.
+    /// The length of the file prefix that is known to be on disk.
     durable_bytes: u64,
     state: WalFileState,
     on_fatal: FatalErrorHandler,
     stall: WriteStall,
-    /// Keeps other processes out while something may still be written.
+    /// The directory lock, held for as long as a write is possible.
     lock: Option<FileLock>,
 }
 
-/// A full disk is not a broken one, nor is a process that is short of descriptors or memory: what a
-/// write left is cut off and the write is made again, until there is room.
+/// Tracks whether the writer is waiting for disk space, file descriptors or memory.
+///
+/// Such shortages are not fatal: the partial write is truncated and retried until it succeeds.
 #[derive(Clone)]
 pub(super) struct WriteStall {
     pub is_stalled: Arc<AtomicBool>,
-    /// Whether to wait for room; where writes are inline a full disk is an error like others.
+    /// Whether the writer may sleep between retries. If it may not, a full disk is fatal.
     may_block: bool,
 }
 
 impl WriteStall {
-    pub fn new(writes: WalWriteMode) -> Self {
-        Self { is_stalled: Arc::default(), may_block: writes == WalWriteMode::DedicatedThread }
+    pub fn new(write_mode: WalWriteMode) -> Self {
+        Self { is_stalled: Arc::default(), may_block: write_mode == WalWriteMode::DedicatedThread }
     }
 
-    /// Returns once the writer has waited for room for longer than a stop does.
+    /// Completes once the writer has been stalled for longer than a shutdown is willing to wait.
     pub async fn wait_until_persistent(&self, clock: &Clock) {
-        let mut looks = 0;
-        while looks < SHUTDOWN_STALL_CHECKS_MAX {
+        let mut stalled_checks = 0;
+        while stalled_checks < SHUTDOWN_STALL_CHECKS_MAX {
             clock.sleep(RETRY_INTERVAL).await;
-            looks = if self.is_stalled.load(Ordering::Relaxed) { looks + 1 } else { 0 };
+            stalled_checks =
+                if self.is_stalled.load(Ordering::Relaxed) { stalled_checks + 1 } else { 0 };
         }
     }
 }
@@ -78,14 +82,13 @@ enum WalFileState {
 }
 
 impl WalFile {
-    /// Opens a file of which so many bytes are whole, and so many of these durable; the rest is
-    /// void.
+    /// Opens a recovered WAL file for appends.
     pub fn open(
         files: Files,
         path: PathBuf,
         lock: FileLock,
         (whole_bytes, durable_bytes): (u64, u64),
-        full: WriteStall,
+        stall: WriteStall,
         on_fatal: FatalErrorHandler,
     ) -> io::Result<Self> {
         let file = files.open(&path, OpenMode::ReadWrite)?;
@@ -99,99 +102,105 @@ impl WalFile {
             durable_bytes: durable,
             state,
             on_fatal,
-            stall: full,
+            stall,
             lock,
         })
     }
 
-    /// Appends `frames` as one write.
+    /// Appends a sync marker and the encoded `frames` in one write, then syncs if `sync` is set.
     ///
     /// # Errors
-    /// What the system says; `on_fatal` has been told.
+    /// Any I/O error, after reporting it to `on_fatal`.
     pub fn append(&mut self, frames: &[u8], sync: bool) -> io::Result<()> {
-        self.write_or_poison(|log| {
-            let mut mark = Vec::with_capacity(17);
-            WalFrame::SyncMarker { durable_bytes: log.durable_bytes }.encode(&mut mark);
-            log.retry_on_shortage(|log| {
-                let written = log.file.write_all_at(&[&mark, frames], log.size_bytes);
-                written.or_else(|error| log.file.set_len(log.size_bytes).and(Err(error)))
+        self.write_or_poison(|wal| {
+            let mut marker = Vec::with_capacity(17);
+            WalFrame::SyncMarker { durable_bytes: wal.durable_bytes }.encode(&mut marker);
+            wal.retry_on_shortage(|wal| {
+                let written = wal.file.write_all_at(&[&marker, frames], wal.size_bytes);
+                written.or_else(|error| wal.file.set_len(wal.size_bytes).and(Err(error)))
             })?;
-            log.size_bytes += (mark.len() + frames.len()) as u64;
+            wal.size_bytes += (marker.len() + frames.len()) as u64;
             if sync {
-                log.file.sync_data()?;
-                log.durable_bytes = log.size_bytes;
+                wal.file.sync_data()?;
+                wal.durable_bytes = wal.size_bytes;
             }
             Ok(())
         })
     }
 
-    /// Puts a new file in the place of the old one, durably.
+    /// Replaces the file with `content`, atomically and durably.
     ///
     /// # Errors
-    /// As for [`LogFile::append`].
+    /// The same as [`WalFile::append`].
     pub fn replace(&mut self, content: &[u8]) -> io::Result<()> {
-        self.write_or_poison(|log| {
-            log.retry_on_shortage(|log| log.files.write_atomic(&log.path, content))?;
-            log.file =
-                log.retry_on_shortage(|log| log.files.open(&log.path, OpenMode::ReadWrite))?;
-            log.size_bytes = content.len() as u64;
-            log.durable_bytes = log.size_bytes;
+        self.write_or_poison(|wal| {
+            wal.retry_on_shortage(|wal| wal.files.write_atomic(&wal.path, content))?;
+            wal.file =
+                wal.retry_on_shortage(|wal| wal.files.open(&wal.path, OpenMode::ReadWrite))?;
+            wal.size_bytes = content.len() as u64;
+            wal.durable_bytes = wal.size_bytes;
             Ok(())
         })
     }
 
-    /// Writes a file beside the log, durably.
+    /// Writes a snapshot file, atomically and durably.
     ///
     /// # Errors
-    /// As for [`LogFile::append`].
+    /// The same as [`WalFile::append`].
     pub fn write_snapshot_file(&mut self, path: &Path, content: &[u8]) -> io::Result<()> {
-        self.write_or_poison(|log| {
-            log.retry_on_shortage(|log| log.files.write_atomic(path, content))
+        self.write_or_poison(|wal| {
+            wal.retry_on_shortage(|wal| wal.files.write_atomic(path, content))
         })
     }
 
-    /// What a file beside the log holds.
+    /// Reads a snapshot file, retrying during a resource shortage.
     ///
     /// # Errors
-    /// What the system says; `on_fatal` is not told.
+    /// Any other I/O error. It is not reported to `on_fatal`.
     pub fn read_snapshot_file(&self, path: &Path) -> io::Result<Vec<u8>> {
-        self.retry_on_shortage(|log| log.files.read(path))
+        self.retry_on_shortage(|wal| wal.files.read(path))
     }
 
-    /// Marks the file as closed in order and lets others in. Not waited for to be durable: a
-    /// lost mark costs the next start a rewrite.
+    /// Appends `frames` and the clean shutdown frame, and releases the directory lock. The write is
+    /// not synced, because losing it only costs the next startup a rewrite.
     ///
     /// # Errors
-    /// As for [`LogFile::append`].
+    /// The same as [`WalFile::append`].
     pub fn close(&mut self, mut frames: Vec<u8>) -> io::Result<()> {
         WalFrame::CleanShutdown.encode(&mut frames);
-        let closed = self.append(&frames, false);
+        let result = self.append(&frames, false);
         self.state = WalFileState::Closed;
         self.lock = None;
-        closed
+        result
     }
 
-    fn retry_on_shortage<T>(&self, mut work: impl FnMut(&Self) -> io::Result<T>) -> io::Result<T> {
-        let mut tries = 0;
+    /// Runs `operation`, retrying it while disk space or other resources are exhausted.
+    fn retry_on_shortage<T>(
+        &self,
+        mut operation: impl FnMut(&Self) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let mut attempts = 0;
         loop {
-            tries += 1;
-            let error = match work(self) {
-                Ok(done) => {
+            attempts += 1;
+            let error = match operation(self) {
+                Ok(value) => {
                     self.stall.is_stalled.store(false, Ordering::Relaxed);
-                    return Ok(done);
+                    return Ok(value);
                 }
                 Err(error) => error,
             };
-            let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
+            let is_disk_full =
+                matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
             let is_short = is_resource_shortage(&error);
-            let was_full = self.stall.is_stalled.swap(is_full || is_short, Ordering::Relaxed);
-            if !self.stall.may_block && is_short && tries < INLINE_ATTEMPTS_MAX {
+            let was_stalled =
+                self.stall.is_stalled.swap(is_disk_full || is_short, Ordering::Relaxed);
+            if !self.stall.may_block && is_short && attempts < INLINE_ATTEMPTS_MAX {
                 continue;
             }
-            if !self.stall.may_block || !(is_full || is_short) {
+            if !self.stall.may_block || !(is_disk_full || is_short) {
                 return Err(error);
             }
-            if !was_full {
+            if !was_stalled {
                 let path = self.path.display();
                 tracing::error!(%path, %error, "metadata cannot be written now, waiting");
             }
@@ -201,6 +210,8 @@ impl WalFile {
 
     fn write_or_poison(
         &mut self,
+        // Runs `write` if the file is still usable. A failure makes it unusable and calls
+        // `on_fatal`.
         write: impl FnOnce(&mut Self) -> io::Result<()>,
     ) -> io::Result<()> {
         match self.state {
@@ -220,7 +231,8 @@ impl WalFile {
 
 type WalJob = Box<dyn FnOnce(&mut WalFile) + Send>;
 
-/// Hands work to the writer, in order. Cloning shares it; when all are dropped the thread ends.
+/// A cloneable handle that submits jobs to the writer. The thread exits when the last handle is
+/// dropped.
 #[derive(Clone)]
 pub(super) enum WalWriter {
     Thread(mpsc::Sender<WalJob>),
@@ -228,16 +240,18 @@ pub(super) enum WalWriter {
 }
 
 impl WalWriter {
+    /// Starts a writer that owns `file`.
+    ///
     /// # Errors
-    /// What the system says when it cannot start a thread.
-    pub fn start(mut log: WalFile, writes: WalWriteMode, tasks: &Tasks) -> io::Result<Self> {
-        match writes {
-            WalWriteMode::Inline => Ok(Self::Inline(Arc::new(Mutex::new(log)))),
+    /// The OS error if the thread cannot be spawned.
+    pub fn start(mut file: WalFile, write_mode: WalWriteMode, tasks: &Tasks) -> io::Result<Self> {
+        match write_mode {
+            WalWriteMode::Inline => Ok(Self::Inline(Arc::new(Mutex::new(file)))),
             WalWriteMode::DedicatedThread => {
-                let (sender, work) = mpsc::channel::<WalJob>();
+                let (sender, job) = mpsc::channel::<WalJob>();
                 tasks.spawn_thread("quorum-log", move || {
-                    while let Ok(work) = work.recv() {
-                        work(&mut log);
+                    while let Ok(job) = job.recv() {
+                        job(&mut file);
                     }
                 })?;
                 Ok(Self::Thread(sender))
@@ -245,28 +259,28 @@ impl WalWriter {
         }
     }
 
-    /// Runs `work` after all that was handed over before.
-    pub fn submit(&self, work: impl FnOnce(&mut WalFile) + Send + 'static) {
+    /// Schedules `job` to run after all previously submitted jobs.
+    pub fn submit(&self, job: impl FnOnce(&mut WalFile) + Send + 'static) {
         match self {
-            // The thread ends with the last sender, and we hold one.
-            Self::Thread(sender) => drop(sender.send(Box::new(work))),
-            Self::Inline(log) => work(&mut log.lock().unwrap_or_else(PoisonError::into_inner)),
+            // The thread keeps receiving while any sender exists, and this is one.
+            Self::Thread(sender) => drop(sender.send(Box::new(job))),
+            Self::Inline(file) => job(&mut file.lock().unwrap_or_else(PoisonError::into_inner)),
         }
     }
 
-    /// Runs `work` in its turn and waits for what it returns.
+    /// Submits `job` and waits for its result.
     ///
     /// # Errors
-    /// What `work` says.
+    /// The job's error, or an error if the writer thread has exited.
     pub async fn run<R: Send + 'static>(
         &self,
-        work: impl FnOnce(&mut WalFile) -> io::Result<R> + Send + 'static,
+        job: impl FnOnce(&mut WalFile) -> io::Result<R> + Send + 'static,
     ) -> io::Result<R> {
-        let (sender, done) = oneshot::channel();
-        self.submit(move |log| {
-            // Whoever waited may be gone; the work is done either way.
-            let _ = sender.send(work(log));
+        let (sender, receiver) = oneshot::channel();
+        self.submit(move |file| {
+            // The caller may have been cancelled; the job has run regardless.
+            let _ = sender.send(job(file));
         });
-        done.await.unwrap_or_else(|_| Err(io::Error::other("the metadata log's writer ended")))
+        receiver.await.unwrap_or_else(|_| Err(io::Error::other("the metadata log's writer ended")))
     }
 }

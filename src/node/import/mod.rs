@@ -1,7 +1,15 @@
-//! A data directory that Apache Kafka wrote: its `__cluster_metadata-0` becomes the first records of
-//! Ottla's own metadata log, once, and is left as it is. One that `kafka-storage format` made and no
-//! broker has used says which feature levels the cluster begins with. What cannot be taken over is
-//! refused before anything is touched.
+//! Imports the metadata of a data directory written by Apache Kafka, at the first startup.
+//!
+//! Kafka's `__cluster_metadata-0` is converted into the first records of Ottla's own metadata log.
+//! A directory that `kafka-storage format` created and no broker has used provides only the initial
+//! feature levels (`--feature`, `--release-version`). That is the only way to choose them;
+//! otherwise a cluster starts with the levels of a new Kafka 4.4.
+//!
+//! This file finds and reads Kafka's files, `replay.rs` replays their records, and `unsupported.rs`
+//! tracks the metadata that prevents an import.
+//!
+//! This module never writes: Kafka's log stays unchanged, and a directory that cannot be imported
+//! is rejected before anything is modified.
 
 mod others;
 mod reading;
@@ -23,29 +31,31 @@ use reading::KafkaLogReplay;
 
 const KAFKA_METADATA_DIR: &str = "__cluster_metadata-0";
 const CHECKPOINT_SUFFIX: &str = ".checkpoint";
-/// All that `kafka-storage format` leaves before Kafka 4.4: the snapshot that the log begins with.
+/// Before Kafka 4.4, `kafka-storage format` writes the initial records to this file.
 const BOOTSTRAP_FILE_NAME: &str = "bootstrap.checkpoint";
 
-/// What Kafka left for the cluster to begin with.
+/// The initial metadata taken from a Kafka directory.
 #[derive(Debug, PartialEq)]
 pub enum ImportedMetadata {
-    /// The metadata of a node that has served.
+    /// The complete metadata of a node that has been running.
     Cluster(Vec<MetadataRecord>),
-    /// Of a directory that was only formatted: finalized levels of features.
+    /// The finalized feature levels of a directory that was formatted but never used.
     Formatted(FeatureLevels),
 }
 
-/// What to begin with where there is no metadata of ours, if the directories are Kafka's.
+/// Reads Kafka's metadata from `parent`, for a node that has no metadata log of its own. Returns
+/// `None` if there is neither Kafka metadata nor any partition log in `dirs`.
 ///
 /// # Errors
-/// [`NodeError::Import`].
+/// [`NodeError::Import`] if the metadata is corrupt or unsupported, or if there are partition logs
+/// without metadata.
 pub fn read_kafka_metadata(
-    node: BrokerId,
+    node_id: BrokerId,
     files: &Files,
     parent: &Path,
     dirs: &[(PathBuf, LogDirSummary)],
 ) -> Result<Option<ImportedMetadata>, NodeError> {
-    let refuse = |dir: &Path, reason: String| {
+    let reject = |dir: &Path, reason: String| {
         Err(NodeError::Import { dir: dir.display().to_string(), reason })
     };
     let (log, bootstrap) = (parent.join(KAFKA_METADATA_DIR), parent.join(BOOTSTRAP_FILE_NAME));
@@ -54,10 +64,10 @@ pub fn read_kafka_metadata(
         let Some((dir, _)) = dirs.iter().find(|(_, inspected)| inspected.has_logs) else {
             return Ok(None);
         };
-        return refuse(dir, "it has logs, but there is no metadata of their cluster".to_owned());
+        return reject(dir, "it has logs, but there is no metadata of their cluster".to_owned());
     }
-    match read_log_or_bootstrap(files, (&log, &bootstrap), node)
-        .and_then(|read| read.into_imported(node))
+    match read_log_or_bootstrap(files, (&log, &bootstrap), node_id)
+        .and_then(|replay| replay.into_imported(node_id))
     {
         Ok(imported) => {
             if let ImportedMetadata::Cluster(records) = &imported {
@@ -66,7 +76,7 @@ pub fn read_kafka_metadata(
             }
             Ok(Some(imported))
         }
-        Err(reason) => refuse(from, reason),
+        Err(reason) => reject(from, reason),
     }
 }
 
@@ -77,57 +87,58 @@ fn error_with_path(path: &Path, error: &dyn std::fmt::Display) -> String {
 fn read_log_or_bootstrap(
     files: &Files,
     (log, bootstrap): (&Path, &Path),
-    node: BrokerId,
+    node_id: BrokerId,
 ) -> Result<KafkaLogReplay, String> {
-    let mut reading = match files.exists(log) {
-        true => read_log(files, log, node)?,
+    let mut replay = match files.exists(log) {
+        true => read_log(files, log, node_id)?,
         false => KafkaLogReplay::default(),
     };
-    // Before the first broker has run the log may be there, and name nothing but the voters.
-    if reading.is_empty() && files.exists(bootstrap) {
-        read_snapshot(&mut reading, files, bootstrap, node)?;
+    // Before a broker has run, the log may exist but contain only the voters.
+    if replay.is_empty() && files.exists(bootstrap) {
+        read_snapshot(&mut replay, files, bootstrap, node_id)?;
     }
-    Ok(reading)
+    Ok(replay)
 }
 
-/// Reads the newest snapshot and the log behind it, up to the first batch that is not whole.
-fn read_log(files: &Files, dir: &Path, node: BrokerId) -> Result<KafkaLogReplay, String> {
-    let list = files.list(dir).map_err(|error| error_with_path(dir, &error))?;
-    let names: Vec<&str> = list.iter().map(|entry| entry.name.as_str()).collect();
+/// Replays the latest snapshot and the segments after it, up to a torn tail if there is one.
+fn read_log(files: &Files, dir: &Path, node_id: BrokerId) -> Result<KafkaLogReplay, String> {
+    let entries = files.list(dir).map_err(|error| error_with_path(dir, &error))?;
+    let names: Vec<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
     let snapshot = names.iter().rev().find_map(|name| {
         let end = name.strip_suffix(CHECKPOINT_SUFFIX)?.split_once('-')?.0.parse().ok()?;
         Some((dir.join(name), end))
     });
-    let (mut reading, mut next) = (KafkaLogReplay::default(), 0);
+    let (mut replay, mut next_offset) = (KafkaLogReplay::default(), 0);
     if let Some((path, end)) = snapshot {
-        read_snapshot(&mut reading, files, &path, node)?;
-        next = end;
+        read_snapshot(&mut replay, files, &path, node_id)?;
+        next_offset = end;
     }
-    let logs: Vec<PathBuf> =
+    let segments: Vec<PathBuf> =
         names.iter().filter(|name| name.ends_with(".log")).map(|name| dir.join(name)).collect();
-    for (at, path) in logs.iter().enumerate() {
+    for (index, path) in segments.iter().enumerate() {
         let content = Bytes::from(files.read(path).map_err(|error| error_with_path(path, &error))?);
-        let read = reading.replay_file(&content, Some(&mut next), node);
-        let read = read.map_err(|error| error_with_path(path, &error))?;
-        // Only the last write of a crash may be torn.
-        if read < content.len() && at + 1 < logs.len() {
-            return Err(error_with_path(path, &format!("damaged at byte {read}")));
+        let valid_bytes = replay.replay_file(&content, Some(&mut next_offset), node_id);
+        let valid_bytes = valid_bytes.map_err(|error| error_with_path(path, &error))?;
+        // A crash can only tear the last segment.
+        if valid_bytes < content.len() && index + 1 < segments.len() {
+            return Err(error_with_path(path, &format!("damaged at byte {valid_bytes}")));
         }
     }
-    Ok(reading)
+    Ok(replay)
 }
 
 fn read_snapshot(
-    reading: &mut KafkaLogReplay,
+    replay: &mut KafkaLogReplay,
     files: &Files,
     path: &Path,
-    node: BrokerId,
+    node_id: BrokerId,
 ) -> Result<(), String> {
     let content = Bytes::from(files.read(path).map_err(|error| error_with_path(path, &error))?);
-    let read =
-        reading.replay_file(&content, None, node).map_err(|error| error_with_path(path, &error))?;
-    if read < content.len() {
-        return Err(error_with_path(path, &format!("damaged at byte {read}")));
+    let valid_bytes = replay
+        .replay_file(&content, None, node_id)
+        .map_err(|error| error_with_path(path, &error))?;
+    if valid_bytes < content.len() {
+        return Err(error_with_path(path, &format!("damaged at byte {valid_bytes}")));
     }
     Ok(())
 }

@@ -1,16 +1,16 @@
-//! Metadata that Ottla does not serve: as long as some of it counts, a directory is refused.
+//! Tracks metadata that Ottla does not support. A directory is rejected while any of it is active.
 
 use std::collections::BTreeMap;
 
 use crate::protocol::records::metadata::{ClientQuotaRecord, KafkaOnlyRecord};
 
-/// What counts now, each thing by its key, under the name that people are told.
+/// The existing unsupported items, by the category name shown to the operator and then by key.
 #[derive(Debug, Default)]
 pub struct UnsupportedMetadata {
     by_category: BTreeMap<&'static str, BTreeMap<Vec<u8>, ExpiryMs>>,
 }
 
-/// When something ends by itself, in milliseconds since the Unix epoch; `None`: never.
+/// When an item expires, in milliseconds since the Unix epoch, or `None` if it never does.
 type ExpiryMs = Option<i64>;
 
 const ACLS: &str = "ACLs";
@@ -34,43 +34,45 @@ impl UnsupportedMetadata {
             }
             KafkaOnlyRecord::ClientQuota(quota) => self.add(QUOTAS, &quota_key(quota), None),
             KafkaOnlyRecord::DelegationToken(token) => {
-                let until = Some(token.expiration_timestamp);
-                self.add(TOKENS, token.token_id.as_bytes(), until);
+                let expiry_ms = Some(token.expiration_timestamp);
+                self.add(TOKENS, token.token_id.as_bytes(), expiry_ms);
             }
             KafkaOnlyRecord::RemoveDelegationToken(token) => {
                 self.remove(TOKENS, token.token_id.as_bytes());
             }
-            // One node is its only controller, and what came of ZooKeeper is in other records.
+            // These are irrelevant: a single node is its own controller, and metadata migrated from
+            // ZooKeeper is in ordinary records.
             KafkaOnlyRecord::RegisterController(_)
             | KafkaOnlyRecord::UnregisterController(_)
             | KafkaOnlyRecord::ZkMigrationState(_) => {}
-            // They say which records count: who reads the log sees to it.
+            // `KafkaLogReplay` handles transaction boundaries.
             KafkaOnlyRecord::BeginTransaction(_)
             | KafkaOnlyRecord::EndTransaction(_)
             | KafkaOnlyRecord::AbortTransaction(_) => {}
         }
     }
 
-    /// How many of what there are at `now_ms`, for people to read; `None`: nothing is left.
+    /// Summarises the items active at `now_ms`, such as "2 ACLs". Returns `None` if there are none.
     pub fn describe_active(&self, now_ms: i64) -> Option<String> {
-        let counts = |until: &&ExpiryMs| until.is_none_or(|until| until > now_ms);
-        let left: Vec<String> = self
+        let is_active =
+            |expiry_ms: &&ExpiryMs| expiry_ms.is_none_or(|expiry_ms| expiry_ms > now_ms);
+        let summaries: Vec<String> = self
             .by_category
             .iter()
-            .map(|(what, all)| (what, all.values().filter(counts).count()))
+            .map(|(category, items)| (category, items.values().filter(is_active).count()))
             .filter(|(_, count)| *count > 0)
-            .map(|(what, count)| format!("{count} {what}"))
+            .map(|(category, count)| format!("{count} {category}"))
             .collect();
-        (!left.is_empty()).then(|| left.join(", "))
+        (!summaries.is_empty()).then(|| summaries.join(", "))
     }
 
-    fn add(&mut self, what: &'static str, key: &[u8], until: ExpiryMs) {
-        self.by_category.entry(what).or_default().insert(key.to_vec(), until);
+    fn add(&mut self, category: &'static str, key: &[u8], expiry_ms: ExpiryMs) {
+        self.by_category.entry(category).or_default().insert(key.to_vec(), expiry_ms);
     }
 
-    fn remove(&mut self, what: &'static str, key: &[u8]) {
-        if let Some(all) = self.by_category.get_mut(what) {
-            all.remove(key);
+    fn remove(&mut self, category: &'static str, key: &[u8]) {
+        if let Some(items) = self.by_category.get_mut(category) {
+            items.remove(key);
         }
     }
 }
@@ -79,10 +81,11 @@ fn credential_key(user: &str, mechanism: i8) -> Vec<u8> {
     format!("{mechanism} {user}").into_bytes()
 }
 
-/// The order of a quota's entities means nothing.
+/// Builds a key that does not depend on the order of the quota's entities.
 fn quota_key(quota: &ClientQuotaRecord) -> Vec<u8> {
     let entities = quota.entity.iter();
-    let mut entities: Vec<_> = entities.map(|of| (&of.entity_type, &of.entity_name)).collect();
+    let mut entities: Vec<_> =
+        entities.map(|entity| (&entity.entity_type, &entity.entity_name)).collect();
     entities.sort_unstable();
     format!("{:?} {entities:?}", quota.key).into_bytes()
 }

@@ -1,4 +1,4 @@
-//! The records of Kafka's metadata log, and what they come to.
+//! Replays Kafka's metadata log into an image and checks that Ottla can serve the result.
 
 use bytes::Bytes;
 
@@ -12,17 +12,17 @@ use crate::protocol::records::control::{KRAFT_VOTERS, LEADER_CHANGE, control_typ
 use crate::protocol::records::metadata::{KafkaOnlyRecord, MetadataRecord};
 use crate::protocol::wire::DecodeError;
 
-/// The setting of a topic whose old records are elsewhere.
+/// The topic config that moves old records to tiered storage.
 const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
 
-/// What the log has said so far.
+/// The state built from the records replayed so far.
 #[derive(Default)]
 pub struct KafkaLogReplay {
     image: Image,
     unsupported: UnsupportedMetadata,
-    /// Those of a transaction that is not over.
+    /// The buffered records of a metadata transaction that has not ended yet (KIP-868).
     open_transaction: Option<Vec<KafkaLogRecord>>,
-    /// When the newest batch was written, in milliseconds since the Unix epoch.
+    /// The latest batch timestamp, in milliseconds since the Unix epoch.
     last_timestamp_ms: i64,
 }
 
@@ -32,52 +32,54 @@ enum KafkaLogRecord {
 }
 
 impl KafkaLogReplay {
-    /// Takes in the whole batches at the front of `content`; returns how many bytes they are.
-    /// - `next`: the next offset to take; `None` for a snapshot, whose offsets mean nothing.
+    /// Replays the valid batches at the start of `content` and returns their total size.
+    ///
+    /// `next_offset` is the next expected offset and is advanced. It is `None` for a snapshot,
+    /// whose offsets are unrelated to the log's.
     pub fn replay_file(
         &mut self,
         content: &Bytes,
-        mut next: Option<&mut Offset>,
-        node: BrokerId,
+        mut next_offset: Option<&mut Offset>,
+        node_id: BrokerId,
     ) -> Result<usize, String> {
-        let mut at = 0;
+        let mut valid_bytes = 0;
         let mut batches = batch::batches(content);
         while let Some(Ok((header, bytes))) = batches.next() {
             if compute_crc(&bytes) != header.crc {
                 break;
             }
-            at += bytes.len();
+            valid_bytes += bytes.len();
             self.last_timestamp_ms = self.last_timestamp_ms.max(header.max_timestamp);
-            if let Some(next) = &mut next {
-                if header.last_offset() < **next {
+            if let Some(next_offset) = &mut next_offset {
+                if header.last_offset() < **next_offset {
                     continue;
                 }
-                if header.base_offset > **next {
-                    return Err(format!("offset {next} is missing"));
+                if header.base_offset > **next_offset {
+                    return Err(format!("offset {next_offset} is missing"));
                 }
-                **next = header.next_offset();
+                **next_offset = header.next_offset();
             }
-            self.replay_batch(&header, &bytes, node)?;
+            self.replay_batch(&header, &bytes, node_id)?;
         }
-        // What stands behind a bad batch was written after it, so that is no torn end. The bad
-        // one's length may be what is damaged: the next one is looked for at every byte.
-        if (at + 1..content.len()).any(|from| starts_with_valid_batch(&content[from..])) {
-            return Err(format!("damaged at byte {at}"));
+        // A valid batch after a bad one means corruption rather than a torn tail. The bad batch's
+        // length may itself be corrupt, so search at every byte.
+        if (valid_bytes + 1..content.len()).any(|from| starts_with_valid_batch(&content[from..])) {
+            return Err(format!("damaged at byte {valid_bytes}"));
         }
-        Ok(at)
+        Ok(valid_bytes)
     }
 
     fn replay_batch(
         &mut self,
         header: &BatchHeader,
         bytes: &Bytes,
-        node: BrokerId,
+        node_id: BrokerId,
     ) -> Result<(), String> {
         for record in records(bytes) {
             let record = record.map_err(|error| error.to_string())?;
             let value = record.value.unwrap_or_default();
             if header.is_control() {
-                check_voters(&record.key.unwrap_or_default(), &value, node)?;
+                check_voters(&record.key.unwrap_or_default(), &value, node_id)?;
             } else {
                 self.replay_record(&value)?;
             }
@@ -88,7 +90,7 @@ impl KafkaLogReplay {
     fn replay_record(&mut self, value: &[u8]) -> Result<(), String> {
         let record = match MetadataRecord::decode(value) {
             Ok(record) => KafkaLogRecord::Supported(record),
-            // The error of the second look names a type that neither knows.
+            // If this fails too, its error names the type that neither enum knows.
             Err(DecodeError::UnknownKind { .. }) => KafkaLogRecord::KafkaOnly(
                 KafkaOnlyRecord::decode(value).map_err(|error| error.to_string())?,
             ),
@@ -102,8 +104,8 @@ impl KafkaLogReplay {
                 self.open_transaction = None
             }
             (KafkaLogRecord::KafkaOnly(KafkaOnlyRecord::EndTransaction(_)), open) => {
-                let ended = open.take().unwrap_or_default();
-                ended.iter().for_each(|record| self.apply(record));
+                let committed = open.take().unwrap_or_default();
+                committed.iter().for_each(|record| self.apply(record));
             }
             (_, Some(open)) => open.push(record),
             (_, None) => self.apply(&record),
@@ -118,46 +120,46 @@ impl KafkaLogReplay {
         }
     }
 
-    /// Whether no cluster has begun yet.
+    /// Whether no feature level and no broker has been recorded yet.
     pub fn is_empty(&self) -> bool {
         self.image.features().next().is_none() && self.image.brokers().next().is_none()
     }
 
-    /// What a log of Ottla's begins with.
-    pub fn into_imported(self, node: BrokerId) -> Result<ImportedMetadata, String> {
-        if let Some(others) = self.unsupported.describe_active(self.last_timestamp_ms) {
-            return Err(format!("it has {others}, which this version does not know"));
+    /// Converts the replayed state into Ottla's initial metadata, or explains why it cannot.
+    pub fn into_imported(self, node_id: BrokerId) -> Result<ImportedMetadata, String> {
+        if let Some(unsupported) = self.unsupported.describe_active(self.last_timestamp_ms) {
+            return Err(format!("it has {unsupported}, which this version does not know"));
         }
         let levels = self.supported_feature_levels()?;
         let is_formatted = levels.contains_key(METADATA_FEATURE);
         if is_formatted && self.image.brokers().next().is_none() && self.image.topics().is_empty() {
             return Ok(ImportedMetadata::Formatted(levels));
         }
-        if self.image.broker(node).is_none() {
-            return Err(format!("no broker {node} is registered in it: it is a controller's"));
+        if self.image.broker(node_id).is_none() {
+            return Err(format!("no broker {node_id} is registered in it: it is a controller's"));
         }
-        if let Some(other) = self.image.brokers().find(|broker| broker.id != node) {
+        if let Some(other) = self.image.brokers().find(|broker| broker.id != node_id) {
             return Err(format!("it is of a cluster with other brokers, {} is one", other.id));
         }
         self.check_configs()?;
         self.warn_about_unsupported_features(&levels);
-        let served = |record: &MetadataRecord| match record {
+        let is_supported = |record: &MetadataRecord| match record {
             MetadataRecord::FeatureLevel(record) => levels.contains_key(&*record.name),
             _ => true,
         };
-        Ok(ImportedMetadata::Cluster(self.image.to_records().filter(served).collect()))
+        Ok(ImportedMetadata::Cluster(self.image.to_records().filter(is_supported).collect()))
     }
 
-    /// Settings that ask for what is not served: going on without it would lose something.
+    /// Rejects configs that enable unsupported functionality, since ignoring them would lose data.
     fn check_configs(&self) -> Result<(), String> {
-        for (resource, own) in self.image.all_configs() {
+        for (resource, configs) in self.image.all_configs() {
             let name = &resource.name;
             if resource.kind == ConfigResourceType::ClientMetrics {
                 return Err(format!("it has client metrics `{name}`, unknown to this version"));
             }
-            let is_remote = own
+            let is_remote = configs
                 .get(REMOTE_STORAGE_ENABLE)
-                .is_some_and(|on| on.trim().eq_ignore_ascii_case("true"));
+                .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
             if resource.kind == ConfigResourceType::Topic && is_remote {
                 return Err(format!(
                     "topic `{name}` has `{REMOTE_STORAGE_ENABLE}`, and this version reads no remote storage"
@@ -167,7 +169,7 @@ impl KafkaLogReplay {
         Ok(())
     }
 
-    /// Levels of the features that are served; the others are left out.
+    /// Returns the levels of the features that Ottla knows. Fails if one is out of range.
     fn supported_feature_levels(&self) -> Result<FeatureLevels, String> {
         let mut levels = FeatureLevels::new();
         for (name, level) in self.image.features() {
@@ -185,13 +187,16 @@ impl KafkaLogReplay {
         Ok(levels)
     }
 
-    /// Only a cluster that has run can have used them; formatting turns them on without being asked.
-    fn warn_about_unsupported_features(&self, served: &FeatureLevels) {
-        let others = self.image.features().filter(|(name, _)| !served.contains_key(&name[..]));
-        let left: Vec<_> = others.map(|(name, level)| format!("{name}={level}")).collect();
-        if !left.is_empty() {
+    /// Warns about dropped features. This matters only for a cluster that has run and may have used
+    /// them, since formatting enables them by default.
+    fn warn_about_unsupported_features(&self, supported: &FeatureLevels) {
+        let unsupported =
+            self.image.features().filter(|(name, _)| !supported.contains_key(&name[..]));
+        let descriptions: Vec<_> =
+            unsupported.map(|(name, level)| format!("{name}={level}")).collect();
+        if !descriptions.is_empty() {
             tracing::warn!(
-                features = left.join(","),
+                features = descriptions.join(","),
                 "features of Kafka are not served and left out"
             );
         }
@@ -204,23 +209,25 @@ fn starts_with_valid_batch(bytes: &[u8]) -> bool {
     })
 }
 
-/// This node alone may have voted. Both records begin with a version and, the first one, with the
-/// leader; then come the voters, each beginning with its id.
-fn check_voters(key: &[u8], value: &[u8], node: BrokerId) -> Result<(), String> {
-    let skipped = match control_type(key) {
+/// Fails if a LeaderChange or Voters record lists any voter other than this node.
+///
+/// Both records start with a version, followed in LeaderChange by the leader id. Then comes the
+/// array of voters, each starting with its id.
+fn check_voters(key: &[u8], value: &[u8], node_id: BrokerId) -> Result<(), String> {
+    let prefix_bytes = match control_type(key) {
         Some(LEADER_CHANGE) => 6,
         Some(KRAFT_VOTERS) => 2,
         _ => return Ok(()),
     };
-    let mut rest = value.get(skipped..).unwrap_or_default();
-    let count = varint::read_u32(&mut rest).unwrap_or_default();
-    let first = rest.first_chunk().map(|id| i32::from_be_bytes(*id));
-    match (count, first) {
-        // Compact: one more than there are.
-        (2, Some(id)) if id == node.0 => Ok(()),
-        (2, Some(id)) => Err(format!("its only controller is node {id}, this is node {node}")),
-        (count, _) => {
-            let voters = count.saturating_sub(1);
+    let mut rest = value.get(prefix_bytes..).unwrap_or_default();
+    let compact_length = varint::read_u32(&mut rest).unwrap_or_default();
+    let first_voter = rest.first_chunk().map(|id| i32::from_be_bytes(*id));
+    match (compact_length, first_voter) {
+        // A compact array length is the element count plus one.
+        (2, Some(id)) if id == node_id.0 => Ok(()),
+        (2, Some(id)) => Err(format!("its only controller is node {id}, this is node {node_id}")),
+        (compact_length, _) => {
+            let voters = compact_length.saturating_sub(1);
             Err(format!("its quorum has {voters} controllers; a cluster cannot be taken over"))
         }
     }

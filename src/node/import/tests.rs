@@ -1,4 +1,4 @@
-//! What is taken over from Kafka's metadata log, and what is refused by name.
+//! Tests of which Kafka metadata is imported, and of the reasons given when it is rejected.
 
 use super::*;
 use crate::common::Offset;
@@ -42,7 +42,7 @@ fn token(id: &str, expiration_timestamp: i64) -> Vec<u8> {
     kafka_only(DelegationTokenRecord { token_id, expiration_timestamp, ..Default::default() })
 }
 
-/// Of a user and a client, in either order.
+/// Encodes a quota for a user and a client id, given in either order.
 fn quota(entities: [(&str, Option<&str>); 2], key: &str, remove: bool) -> Vec<u8> {
     let entity = entities.map(|(entity_type, entity_name)| EntityData {
         entity_type: entity_type.into(),
@@ -73,17 +73,16 @@ fn batch(base: Offset, values: &[Vec<u8>]) -> Bytes {
     builder.build()
 }
 
-/// Of a log with this content, or why not.
+/// Imports a metadata log that consists of the single segment `log`.
 fn import_log(log: &[u8]) -> Result<ImportedMetadata, String> {
     let (files, dir) = (Files::Sim(SimFiles::default()), Path::new("/m"));
     files.create_dir_all(dir).unwrap();
     files.write(&dir.join("00000000000000000000.log"), log).unwrap();
-    let read = read_log(&files, dir, BrokerId(1));
-    let taken = read.and_then(|it| it.into_imported(BrokerId(1)));
-    taken.map_err(|said| said.replace("`/m/00000000000000000000.log`: ", ""))
+    let replay = read_log(&files, dir, BrokerId(1));
+    let result = replay.and_then(|it| it.into_imported(BrokerId(1)));
+    result.map_err(|message| message.replace("`/m/00000000000000000000.log`: ", ""))
 }
 
-/// Names of the topics taken over, or why not.
 fn import_topic_names(log: &[u8]) -> Result<Vec<String>, String> {
     let ImportedMetadata::Cluster(records) = import_log(log)? else {
         return Err("only formatted".to_owned());
@@ -95,7 +94,7 @@ fn import_topic_names(log: &[u8]) -> Result<Vec<String>, String> {
     Ok(records.iter().filter_map(name).collect())
 }
 
-/// The log's records; the topics taken over, or why not.
+/// The records of a log, and the expected topic names or error.
 type ImportCase<'a> = (Vec<Vec<u8>>, Result<&'a [&'a str], &'a str>);
 
 #[test]
@@ -103,13 +102,14 @@ fn unsupported_metadata_is_rejected_with_the_reason() {
     let (begin, end) = (BeginTransactionRecord::default(), EndTransactionRecord::default());
     let (begin, end, abort) =
         (kafka_only(begin), kafka_only(end), kafka_only(AbortTransactionRecord::default()));
-    let no_acl = |id| kafka_only(RemoveAccessControlEntryRecord { id: uuid::Uuid::from_u128(id) });
-    let no_password = |name: &str, mechanism| {
+    let remove_acl =
+        |id| kafka_only(RemoveAccessControlEntryRecord { id: uuid::Uuid::from_u128(id) });
+    let remove_password = |name: &str, mechanism| {
         kafka_only(RemoveUserScramCredentialRecord { name: name.into(), mechanism })
     };
-    let no_token = kafka_only(RemoveDelegationTokenRecord { token_id: "k".into() });
-    let (ann, mob) = (("user", Some("ann")), ("client-id", None));
-    let unmarked = encode(ClearElrRecord::default().into());
+    let remove_token = kafka_only(RemoveDelegationTokenRecord { token_id: "k".into() });
+    let (user, client) = (("user", Some("ann")), ("client-id", None));
+    let clear_elr = encode(ClearElrRecord::default().into());
     #[rustfmt::skip] // columns
     let table: Vec<ImportCase<'_>> = vec![
         (vec![broker(1), topic("t", 1)],                                    Ok(&["t"])),
@@ -120,25 +120,25 @@ fn unsupported_metadata_is_rejected_with_the_reason() {
         (vec![topic("t", 1)],                                               Err("no broker 1 is registered in it: it is a controller's")),
         (vec![broker(1), broker(2)],                                        Err("it is of a cluster with other brokers, 2 is one")),
         (vec![broker(1), vec![1, 99, 0]],                                   Err("metadata record type 99 is not known")),
-        // What is there and not served, or was.
+        // Unsupported metadata, still active or since removed.
         (vec![broker(1), acl(7)],                                           Err("it has 1 ACLs, which this version does not know")),
-        (vec![broker(1), acl(7), acl(8), no_acl(7)],                        Err("it has 1 ACLs, which this version does not know")),
-        (vec![broker(1), acl(7), no_acl(7)],                                Ok(&[])),
+        (vec![broker(1), acl(7), acl(8), remove_acl(7)],                        Err("it has 1 ACLs, which this version does not know")),
+        (vec![broker(1), acl(7), remove_acl(7)],                                Ok(&[])),
         (vec![broker(1), password("a", 1)],                                 Err("it has 1 SCRAM credentials, which this version does not know")),
-        (vec![broker(1), password("a", 1), no_password("a", 2)],            Err("it has 1 SCRAM credentials, which this version does not know")),
-        (vec![broker(1), password("a", 1), no_password("a", 1)],            Ok(&[])),
-        (vec![broker(1), quota([ann, mob], "q", false)],                    Err("it has 1 client quotas, which this version does not know")),
-        (vec![broker(1), quota([ann, mob], "q", false), quota([ann, mob], "r", true)], Err("it has 1 client quotas, which this version does not know")),
-        (vec![broker(1), quota([ann, mob], "q", false), quota([mob, ann], "q", true)], Ok(&[])),
+        (vec![broker(1), password("a", 1), remove_password("a", 2)],            Err("it has 1 SCRAM credentials, which this version does not know")),
+        (vec![broker(1), password("a", 1), remove_password("a", 1)],            Ok(&[])),
+        (vec![broker(1), quota([user, client], "q", false)],                    Err("it has 1 client quotas, which this version does not know")),
+        (vec![broker(1), quota([user, client], "q", false), quota([user, client], "r", true)], Err("it has 1 client quotas, which this version does not know")),
+        (vec![broker(1), quota([user, client], "q", false), quota([client, user], "q", true)], Ok(&[])),
         (vec![broker(1), token("k", 1)],                                    Err("it has 1 delegation tokens, which this version does not know")),
         (vec![broker(1), token("k", 0)],                                    Ok(&[])), // expired when the log ended
-        (vec![broker(1), token("k", 1), no_token],                          Ok(&[])),
+        (vec![broker(1), token("k", 1), remove_token],                          Ok(&[])),
         (vec![broker(1), config(16, "m", "metrics", Some("*"))],            Err("it has client metrics `m`, unknown to this version")),
         (vec![broker(1), config(16, "m", "metrics", Some("*")), config(16, "m", "metrics", None)], Ok(&[])),
         (vec![broker(1), topic("t", 1), config(2, "t", "remote.storage.enable", Some("true"))],    Err("topic `t` has `remote.storage.enable`, and this version reads no remote storage")),
         (vec![broker(1), topic("t", 1), config(2, "t", "remote.storage.enable", Some("false"))],   Ok(&["t"])),
-        // What has no effect on one node.
-        (vec![broker(1), topic("t", 1), unmarked],                          Ok(&["t"])),
+        // Records that have no effect on a single node.
+        (vec![broker(1), topic("t", 1), clear_elr],                          Ok(&["t"])),
         (vec![broker(1), kafka_only(RegisterControllerRecord::default()), kafka_only(UnregisterControllerRecord::default())], Ok(&[])),
         (vec![broker(1), kafka_only(ZkMigrationStateRecord::default())],         Ok(&[])),
         // Transactions of the metadata log.
@@ -168,12 +168,12 @@ fn a_formatted_but_unused_directory_provides_the_feature_levels() {
         (vec![metadata, feature("a.feature.of.a.later.version", 1)],    [("metadata.version", 30)].into()),
     ];
     for (records, levels) in table {
-        let found = import_log(&batch(0, &records));
-        assert_eq!(found, Ok(ImportedMetadata::Formatted(levels)), "{records:?}");
+        let actual = import_log(&batch(0, &records));
+        assert_eq!(actual, Ok(ImportedMetadata::Formatted(levels)), "{records:?}");
     }
 }
 
-/// Files with their content.
+/// File names with their contents.
 type FileContents<'a> = &'a [(&'a str, &'a [u8])];
 
 #[test]
@@ -182,7 +182,7 @@ fn the_bootstrap_checkpoint_of_any_kafka_version_is_found() {
     let levels: FeatureLevels = [("metadata.version", 30)].into();
     let parent = Path::new("/m");
     let first = "__cluster_metadata-0/00000000000000000000-0000000000.checkpoint";
-    // `--standalone` before Kafka 4.4: this node votes, and the features are beside that.
+    // With `--standalone` before Kafka 4.4, the voters and the features are in separate files.
     let voters = control(6, &[0, 0, 2, 0, 0, 0, 1, 0]);
     let table: [(FileContents<'_>, bool); 4] = [
         (&[("bootstrap.checkpoint", &content)], true),
@@ -190,37 +190,37 @@ fn the_bootstrap_checkpoint_of_any_kafka_version_is_found() {
         (&[(first, &voters), ("bootstrap.checkpoint", &content)], true),
         (&[("other.checkpoint", &content)], false),
     ];
-    for (all, is_found) in table {
+    for (contents, is_found) in table {
         let files = Files::Sim(SimFiles::default());
-        for (name, content) in all {
+        for (name, content) in contents {
             let path = parent.join(name);
             files.create_dir_all(path.parent().unwrap()).unwrap();
             files.write(&path, content).unwrap();
         }
         let dirs = [(parent.to_owned(), LogDirSummary::default())];
-        let found = read_kafka_metadata(BrokerId(1), &files, parent, &dirs).unwrap();
+        let actual = read_kafka_metadata(BrokerId(1), &files, parent, &dirs).unwrap();
         assert_eq!(
-            found,
+            actual,
             is_found.then(|| ImportedMetadata::Formatted(levels.clone())),
             "{}",
-            all[0].0
+            contents[0].0
         );
     }
 }
 
 #[test]
 fn a_torn_tail_is_ignored_and_an_offset_gap_is_rejected() {
-    let whole = batch(0, &[broker(1), topic("t", 1)]);
-    let torn = [&whole[..], &batch(2, &[topic("u", 2)])[..70]].concat();
+    let valid = batch(0, &[broker(1), topic("t", 1)]);
+    let torn = [&valid[..], &batch(2, &[topic("u", 2)])[..70]].concat();
     assert_eq!(import_topic_names(&torn), Ok(vec!["t".to_owned()]));
-    let hole = [&whole[..], &batch(3, &[topic("u", 2)])[..]].concat();
-    assert_eq!(import_topic_names(&hole).unwrap_err(), "offset 2 is missing");
-    let mut damaged =
-        [&whole[..], &batch(2, &[topic("u", 2)]), &batch(3, &[topic("v", 3)])].concat();
-    damaged[whole.len() + 70] ^= 1;
+    let with_gap = [&valid[..], &batch(3, &[topic("u", 2)])[..]].concat();
+    assert_eq!(import_topic_names(&with_gap).unwrap_err(), "offset 2 is missing");
+    let mut corrupt =
+        [&valid[..], &batch(2, &[topic("u", 2)]), &batch(3, &[topic("v", 3)])].concat();
+    corrupt[valid.len() + 70] ^= 1;
     assert_eq!(
-        import_topic_names(&damaged).unwrap_err(),
-        format!("damaged at byte {}", whole.len())
+        import_topic_names(&corrupt).unwrap_err(),
+        format!("damaged at byte {}", valid.len())
     );
 }
 
@@ -228,11 +228,13 @@ fn a_torn_tail_is_ignored_and_an_offset_gap_is_rejected() {
 fn corruption_in_the_middle_of_the_log_is_never_mistaken_for_its_end() {
     let (first, middle) = (batch(0, &[broker(1)]), batch(1, &[topic("t", 1)]));
     let log = [&first[..], &middle, &batch(2, &[topic("u", 2)])].concat();
-    for (at, bit) in (0..middle.len()).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
-        let mut damaged = log.clone();
-        damaged[first.len() + at] ^= 1 << bit;
-        if let Ok(topics) = import_topic_names(&damaged) {
-            assert_eq!(topics, ["t", "u"], "bit {bit} of byte {at}");
+    for (position, bit) in
+        (0..middle.len()).flat_map(|position| (0..8).map(move |bit| (position, bit)))
+    {
+        let mut corrupt = log.clone();
+        corrupt[first.len() + position] ^= 1 << bit;
+        if let Ok(topics) = import_topic_names(&corrupt) {
+            assert_eq!(topics, ["t", "u"], "bit {bit} of byte {position}");
         }
     }
 }
@@ -247,38 +249,38 @@ fn only_a_quorum_with_this_node_as_sole_voter_is_imported() {
         (&[2, 0, 0, 0, 9, 0],                Some("its only controller is node 9, this is node 1")),
         (&[3, 0, 0, 0, 1, 0, 0, 0, 0, 2, 0], Some("its quorum has 2 controllers; a cluster cannot be taken over")),
     ];
-    for (voters, refused) in table {
-        let taken = import_topic_names(&[&leader_change(voters)[..], &rest[..]].concat());
-        assert_eq!(taken.err().as_deref(), refused, "{voters:?}");
+    for (voters, expected_error) in table {
+        let result = import_topic_names(&[&leader_change(voters)[..], &rest[..]].concat());
+        assert_eq!(result.err().as_deref(), expected_error, "{voters:?}");
     }
 }
 
-/// Metadata logs of real nodes, with a topic that was deleted, transactions, groups, and a quota that
-/// was set and removed again.
+/// The fixtures are metadata logs of real nodes. They include a deleted topic, transactions,
+/// groups, and a quota that was set and then removed.
 #[test]
 fn logs_written_by_old_and_new_kafka_versions_are_imported() {
-    let always =
+    let common_topics =
         ["__consumer_offsets", "__transaction_state", "forever", "plain", "sized", "table"];
-    let of_old = ["old-diff", "old-down", "old-format", "old-seg"];
+    let legacy_topics = ["old-diff", "old-down", "old-format", "old-seg"];
     let table: [(&str, &[u8], &[&str]); 3] = [
-        ("3.3.2", include_bytes!("fixtures/3.3.2.log"), &of_old),
-        ("3.9.1", include_bytes!("fixtures/3.9.1.log"), &of_old),
+        ("3.3.2", include_bytes!("fixtures/3.3.2.log"), &legacy_topics),
+        ("3.9.1", include_bytes!("fixtures/3.9.1.log"), &legacy_topics),
         ("4.4.0", include_bytes!("fixtures/4.4.0.log"), &[]),
     ];
-    for (version, log, more) in table {
+    for (version, log, extra_topics) in table {
         let mut expected: Vec<String> =
-            always.iter().chain(more).map(|name| (*name).to_owned()).collect();
+            common_topics.iter().chain(extra_topics).map(|name| (*name).to_owned()).collect();
         expected.sort_unstable();
         assert_eq!(import_topic_names(log), Ok(expected), "{version}");
         let Ok(ImportedMetadata::Cluster(records)) = import_log(log) else {
             unreachable!("taken above")
         };
-        let keeps = |record: &MetadataRecord| match record {
+        let is_unlimited_retention = |record: &MetadataRecord| match record {
             MetadataRecord::Config(config) => {
                 &*config.resource_name == "forever" && config.value.as_deref() == Some("-1")
             }
             _ => false,
         };
-        assert!(records.iter().any(keeps), "{version}");
+        assert!(records.iter().any(is_unlimited_retention), "{version}");
     }
 }

@@ -1,4 +1,4 @@
-//! A client that does anything, at random, and tells the model what it asked and was answered.
+//! A client that performs random actions and reports its requests and their responses to the model.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,31 +18,31 @@ use crate::common::{Offset, ProducerEpoch, ProducerId};
 use crate::env::Random;
 use crate::protocol::batch::{BatchBuilder, BatchProducer, Codec, Compression, batches, records};
 
-/// A partition, and which topic of that name.
+/// A partition of one incarnation of a topic. Recreating a topic starts a new incarnation.
 type PartitionIncarnation = (&'static str, i32, u64);
 
-/// What survives the node's lives.
+/// The state of a client, which persists across broker restarts.
 pub struct SimClient {
     pub id: usize,
     pub random: Random,
     producer: Option<(i64, i16)>,
-    /// Topics change their meaning; a producer id is used for one meaning of all names only, or
-    /// its sequences would not be those that the broker counts.
+    /// The incarnations of all topics when the producer id was obtained. If one changes, the client
+    /// needs a new id, or its sequence numbers would no longer match the broker's.
     producer_incarnations: Vec<u64>,
-    /// Next sequence by place.
+    /// The next sequence number of each partition.
     sequences: BTreeMap<PartitionIncarnation, i32>,
-    /// Sent by the idempotent producer and not answered: to be sent again as they are.
+    /// Idempotent batches that have not been acknowledged and must be resent unchanged.
     pending: BTreeMap<PartitionIncarnation, (Bytes, Vec<RecordValue>)>,
-    /// Never goes back, so that a regress shows.
+    /// This only increases, so that a committed offset that moves backwards is detected.
     pub next_commit_offset: Offset,
 }
 
-/// One batch on its way.
+/// A batch in flight.
 struct SentBatch {
     target: PartitionIncarnation,
     batch: Bytes,
     values: Vec<RecordValue>,
-    /// (is durable, version of that setting) when it was sent.
+    /// Whether the topic flushed every record when the batch was sent.
     durable: (bool, u64),
 }
 
@@ -59,20 +59,20 @@ impl SimClient {
         }
     }
 
-    pub fn one_in(&self, of: u64) -> bool {
-        self.random.below(of) == 0
+    pub fn one_in(&self, odds: u64) -> bool {
+        self.random.below(odds) == 0
     }
 
-    /// Lives for `steps`, or until the node is gone.
-    pub async fn run(&mut self, lab: &SimContext, steps: u64) -> Option<()> {
-        let mut wire = SimConnection::open(lab).await?;
+    /// Performs `steps` random actions, or fewer if the node goes down.
+    pub async fn run(&mut self, context: &SimContext, steps: u64) -> Option<()> {
+        let mut wire = SimConnection::open(context).await?;
         for _ in 0..steps {
-            let done = self.run_random_action(lab, &mut wire).await;
-            if lab.is_down() {
+            let result = self.run_random_action(context, &mut wire).await;
+            if context.is_down() {
                 return None;
             }
-            if done.is_none() || self.one_in(20) {
-                wire = SimConnection::open(lab).await?;
+            if result.is_none() || self.one_in(20) {
+                wire = SimConnection::open(context).await?;
             }
         }
         Some(())
@@ -80,49 +80,49 @@ impl SimClient {
 
     async fn run_random_action(
         &mut self,
-        lab: &SimContext,
+        context: &SimContext,
         wire: &mut SimConnection,
     ) -> Option<()> {
         match self.random.below(19) {
-            0..7 => self.produce(lab, wire).await,
-            7..11 => self.fetch(lab, wire).await,
-            11 => self.list_offsets(lab, wire).await,
-            12 => topics::delete_records(self, lab, wire).await,
-            13 | 14 => topics::change_own_topic(self, lab, wire).await,
-            15 | 16 => groups::commit_or_verify_offset(self, lab, wire).await,
-            17 => groups::join_shared_group(self, lab, wire).await,
+            0..7 => self.produce(context, wire).await,
+            7..11 => self.fetch(context, wire).await,
+            11 => self.list_offsets(context, wire).await,
+            12 => topics::delete_records(self, context, wire).await,
+            13 | 14 => topics::change_own_topic(self, context, wire).await,
+            15 | 16 => groups::commit_or_verify_offset(self, context, wire).await,
+            17 => groups::join_shared_group(self, context, wire).await,
             _ => {
-                self.pause(lab).await;
+                self.pause(context).await;
                 Some(())
             }
         }
     }
 
-    async fn pause(&self, lab: &SimContext) {
-        let most_ms = if self.one_in(6) { 20_000 } else { 200 };
-        lab.env().clock.sleep(Duration::from_millis(self.random.below(most_ms))).await;
+    async fn pause(&self, context: &SimContext) {
+        let pause_ms_max = if self.one_in(6) { 20_000 } else { 200 };
+        context.env().clock.sleep(Duration::from_millis(self.random.below(pause_ms_max))).await;
     }
 
-    pub fn pick_partition(&self, lab: &SimContext) -> Option<PartitionIncarnation> {
-        let mut model = lab.model();
-        let places = model.existing_partitions();
-        let count = places.len() as u64;
-        let (name, index) = *places.get(self.random.below(count.max(1)) as usize)?;
+    pub fn pick_partition(&self, context: &SimContext) -> Option<PartitionIncarnation> {
+        let mut model = context.model();
+        let partitions = model.existing_partitions();
+        let count = partitions.len() as u64;
+        let (name, index) = *partitions.get(self.random.below(count.max(1)) as usize)?;
         Some((name, index, model.topic(name).incarnation))
     }
 
-    async fn produce(&mut self, lab: &SimContext, wire: &mut SimConnection) -> Option<()> {
+    async fn produce(&mut self, context: &SimContext, wire: &mut SimConnection) -> Option<()> {
         let acks = [-1, -1, -1, 1, 0][self.random.below(5) as usize];
         let idempotent = acks == -1 && self.one_in(2);
         if idempotent {
-            self.ensure_producer_id(lab, wire).await?;
+            self.ensure_producer_id(context, wire).await?;
         }
         let idempotent = idempotent && self.producer.is_some();
         let mut sent: Vec<SentBatch> = Vec::new();
         for _ in 0..=self.random.below(3) {
-            let Some(place) = self.pick_partition(lab) else { continue };
-            if sent.iter().all(|other| other.target != place) {
-                sent.push(self.next_batch(lab, place, idempotent));
+            let Some(target) = self.pick_partition(context) else { continue };
+            if sent.iter().all(|other| other.target != target) {
+                sent.push(self.next_batch(context, target, idempotent));
             }
         }
         if sent.is_empty() {
@@ -135,12 +135,12 @@ impl SimClient {
         let response = wire.call(&request, 9).await?;
         for topic in &response.responses {
             for part in &topic.partition_responses {
-                let is = |sent: &&SentBatch| {
+                let is_match = |sent: &&SentBatch| {
                     sent.target.0 == &**topic.name && sent.target.1 == part.index
                 };
-                let sent = sent.iter().find(is).expect("asked for");
+                let sent = sent.iter().find(is_match).expect("asked for");
                 self.handle_produce_response(
-                    lab,
+                    context,
                     sent,
                     part.error_code,
                     part.base_offset,
@@ -153,47 +153,43 @@ impl SimClient {
 
     async fn ensure_producer_id(
         &mut self,
-        lab: &SimContext,
+        context: &SimContext,
         wire: &mut SimConnection,
     ) -> Option<()> {
-        let meaning: Vec<u64> = lab.model().topics.values().map(|t| t.incarnation).collect();
-        if self.producer.is_none() || self.producer_incarnations != meaning {
+        let incarnations: Vec<u64> =
+            context.model().topics.values().map(|t| t.incarnation).collect();
+        if self.producer.is_none() || self.producer_incarnations != incarnations {
             self.pending.clear();
             self.sequences.clear();
-            self.producer = init_producer_id(lab, wire).await?;
-            self.producer_incarnations = meaning;
+            self.producer = init_producer_id(context, wire).await?;
+            self.producer_incarnations = incarnations;
         }
         Some(())
     }
 
     fn next_batch(
         &mut self,
-        lab: &SimContext,
-        place: PartitionIncarnation,
+        context: &SimContext,
+        target: PartitionIncarnation,
         idempotent: bool,
     ) -> SentBatch {
-        let mut model = lab.model();
+        let mut model = context.model();
         let by_default = model.flushes_by_default;
-        let topic = model.topic(place.0);
+        let topic = model.topic(target.0);
         let durable = (topic.is_durable(by_default), topic.flushes_version);
-        if idempotent && let Some((batch, values)) = self.pending.get(&place) {
-            return SentBatch {
-                target: place,
-                batch: batch.clone(),
-                values: values.clone(),
-                durable,
-            };
+        if idempotent && let Some((batch, values)) = self.pending.get(&target) {
+            return SentBatch { target, batch: batch.clone(), values: values.clone(), durable };
         }
         let mut builder = BatchBuilder::new(0).codec(self.pick_codec());
         let count = 1 + self.random.below(4) as i32;
         if let Some((id, epoch)) = self.producer.filter(|_| idempotent) {
-            let next = self.sequences.entry(place).or_default();
+            let next = self.sequences.entry(target).or_default();
             let (id, epoch) = (ProducerId(id), ProducerEpoch(epoch));
             let (base_sequence, transactional) = (*next, false);
             builder = builder.producer(BatchProducer { id, epoch, base_sequence, transactional });
             *next += count;
         }
-        let now_ms = lab.env().clock.wall_ms();
+        let now_ms = context.env().clock.wall_ms();
         let mut values = Vec::new();
         for _ in 0..count {
             let value = model.next_value();
@@ -202,12 +198,12 @@ impl SimClient {
             builder.push(now_ms, None, Some(&bytes), &[]);
             values.push(value);
         }
-        model.topic(place.0).partitions[place.1 as usize].sent_values.extend(&values);
+        model.topic(target.0).partitions[target.1 as usize].sent_values.extend(&values);
         let batch = builder.build();
         if idempotent {
-            self.pending.insert(place, (batch.clone(), values.clone()));
+            self.pending.insert(target, (batch.clone(), values.clone()));
         }
-        SentBatch { target: place, batch, values, durable }
+        SentBatch { target, batch, values, durable }
     }
 
     fn pick_codec(&self) -> Codec {
@@ -222,33 +218,34 @@ impl SimClient {
 
     fn handle_produce_response(
         &mut self,
-        lab: &SimContext,
+        context: &SimContext,
         sent: &SentBatch,
         code: i16,
-        base: Offset,
+        base_offset: Offset,
         idempotent: bool,
     ) {
         let (name, index, incarnation) = sent.target;
-        let mut model = lab.model();
+        let mut model = context.model();
         model.acknowledged_batches += u64::from(code == 0);
         let topic = model.topic(name);
-        let same = topic.incarnation == incarnation;
+        let is_same_incarnation = topic.incarnation == incarnation;
         match code {
-            0 if same => {
+            0 if is_same_incarnation => {
                 let durable = sent.durable.0 && sent.durable.1 == topic.flushes_version;
                 let part = &mut topic.partitions[index as usize];
-                for (at, value) in (base..).zip(&sent.values) {
-                    part.observe_record(at, *value);
+                for (offset, value) in (base_offset..).zip(&sent.values) {
+                    part.observe_record(offset, *value);
                 }
                 if durable {
-                    part.durable_end = part.durable_end.max(base + sent.values.len() as Offset);
+                    part.durable_end =
+                        part.durable_end.max(base_offset + sent.values.len() as Offset);
                 }
             }
-            // The last five are remembered, with their offsets; ours is always one of them.
+            // The topic was deleted or recreated, so there is nothing to record.
             0 | 3 => {}
-            // OUT_OF_ORDER_SEQUENCE_NUMBER, UNKNOWN_PRODUCER_ID: what came before is lost.
-            45 | 59 if idempotent && lab.had_power_loss() => self.producer = None,
-            code => lab.assert_error_allowed(&format!("produce to {name}-{index}"), code),
+            // OUT_OF_ORDER_SEQUENCE_NUMBER or UNKNOWN_PRODUCER_ID: earlier batches were lost.
+            45 | 59 if idempotent && context.had_power_loss() => self.producer = None,
+            code => context.assert_error_allowed(&format!("produce to {name}-{index}"), code),
         }
         if !idempotent {
             return;
@@ -258,53 +255,57 @@ impl SimClient {
         }
     }
 
-    async fn fetch(&mut self, lab: &SimContext, wire: &mut SimConnection) -> Option<()> {
-        let Some(place) = self.pick_partition(lab) else { return Some(()) };
-        let (name, index, incarnation) = place;
-        let end = lab.model().topic(name).partitions[index as usize].known_end();
+    async fn fetch(&mut self, context: &SimContext, wire: &mut SimConnection) -> Option<()> {
+        let Some(target) = self.pick_partition(context) else { return Some(()) };
+        let (name, index, incarnation) = target;
+        let end = context.model().topic(name).partitions[index as usize].known_end();
         let from = self.random.below(end as u64 + 1) as Offset;
         let max_wait_ms = self.random.below(100) as i32;
         let bytes_max = 100 + self.random.below(2_000) as i32;
         let request = fetch_request((name, index), from, max_wait_ms, bytes_max);
         let response = wire.call(&request, 12).await?;
         let part = &response.responses[0].partitions[0];
-        let mut model = lab.model();
+        let mut model = context.model();
         let topic = model.topic(name);
         if topic.incarnation != incarnation {
             return Some(());
         }
         match part.error_code {
             0 => {
-                let known = &mut topic.partitions[index as usize];
-                known.check_start_offset(part.log_start_offset);
-                visit_records(part.records.as_ref(), |at, value| known.observe_record(at, value));
+                let expected = &mut topic.partitions[index as usize];
+                expected.check_start_offset(part.log_start_offset);
+                visit_records(part.records.as_ref(), |offset, value| {
+                    expected.observe_record(offset, value)
+                });
             }
             1 => {
-                let known = &topic.partitions[index as usize];
-                assert!(from < known.requested_start, "{name}-{index}: {from} is out of range");
+                let expected = &topic.partitions[index as usize];
+                assert!(from < expected.requested_start, "{name}-{index}: {from} is out of range");
             }
-            code => lab.assert_error_allowed(&format!("fetch of {name}-{index}"), code),
+            code => context.assert_error_allowed(&format!("fetch of {name}-{index}"), code),
         }
         Some(())
     }
 
-    async fn list_offsets(&mut self, lab: &SimContext, wire: &mut SimConnection) -> Option<()> {
-        let Some((name, index, incarnation)) = self.pick_partition(lab) else { return Some(()) };
-        let least = lab.model().min_end_offset((name, index));
-        let Some((start, end)) = list_offset_range(lab, wire, (name, index)).await? else {
+    async fn list_offsets(&mut self, context: &SimContext, wire: &mut SimConnection) -> Option<()> {
+        let Some((name, index, incarnation)) = self.pick_partition(context) else {
             return Some(());
         };
-        let mut model = lab.model();
+        let min_end = context.model().min_end_offset((name, index));
+        let Some((start, end)) = list_offset_range(context, wire, (name, index)).await? else {
+            return Some(());
+        };
+        let mut model = context.model();
         if model.topic(name).incarnation == incarnation {
-            model.observe_offset_range((name, index), least, (start, end));
+            model.observe_offset_range((name, index), min_end, (start, end));
         }
         Some(())
     }
 }
 
-/// The inner `None`: there is none for now.
+/// Requests a producer id and epoch. Returns `Some(None)` if the broker responds with an error.
 async fn init_producer_id(
-    lab: &SimContext,
+    context: &SimContext,
     wire: &mut SimConnection,
 ) -> Option<Option<(i64, i16)>> {
     let request = InitProducerIdRequest::default()
@@ -314,24 +315,24 @@ async fn init_producer_id(
         .with_producer_epoch(-1);
     let response = wire.call(&request, 4).await?;
     if response.error_code != 0 {
-        lab.assert_error_allowed("a producer id", response.error_code);
+        context.assert_error_allowed("a producer id", response.error_code);
         return Some(None);
     }
     let (id, epoch) = (response.producer_id.0, response.producer_epoch);
-    assert!(lab.model().producer_ids.insert(id), "producer id {id} was given twice");
+    assert!(context.model().producer_ids.insert(id), "producer id {id} was given twice");
     Some(Some((id, epoch)))
 }
 
 fn produce_request(acks: i16, sent: &[SentBatch]) -> ProduceRequest {
     let mut request = ProduceRequest::default().with_acks(acks).with_timeout_ms(30_000);
-    for SentBatch { target: place, batch, .. } in sent {
+    for SentBatch { target, batch, .. } in sent {
         let part =
-            PartitionProduceData::default().with_index(place.1).with_records(Some(batch.clone()));
-        match request.topic_data.iter_mut().find(|topic| &**topic.name == place.0) {
+            PartitionProduceData::default().with_index(target.1).with_records(Some(batch.clone()));
+        match request.topic_data.iter_mut().find(|topic| &**topic.name == target.0) {
             Some(topic) => topic.partition_data.push(part),
             None => request.topic_data.push(
                 TopicProduceData::default()
-                    .with_name(topic_name(place.0))
+                    .with_name(topic_name(target.0))
                     .with_partition_data(vec![part]),
             ),
         }
@@ -363,10 +364,11 @@ pub fn fetch_request(
         .with_topics(vec![topic])
 }
 
-/// Reads the records of whole batches; their offsets are dense from the first on.
+/// Visits the records of all complete batches and asserts that their offsets are consecutive.
+/// Returns the offset after the last record.
 pub fn visit_records(
     bytes: Option<&Bytes>,
-    mut stands: impl FnMut(Offset, RecordValue),
+    mut visit: impl FnMut(Offset, RecordValue),
 ) -> Option<Offset> {
     let mut next = None;
     for batch in batches(bytes?) {
@@ -375,7 +377,7 @@ pub fn visit_records(
             let record = record.expect("a record");
             assert_eq!(*next.get_or_insert(record.offset), record.offset, "a hole");
             let value = record.value.expect("a value");
-            stands(
+            visit(
                 record.offset,
                 RecordValue::from_be_bytes(value[..8].try_into().expect("8 bytes")),
             );
@@ -386,15 +388,15 @@ pub fn visit_records(
     next
 }
 
-/// Earliest and latest offset; the inner `None`: the topic is not there.
+/// Requests the earliest and latest offsets. Returns `Some(None)` if the partition is unavailable.
 pub async fn list_offset_range(
-    lab: &SimContext,
+    context: &SimContext,
     wire: &mut SimConnection,
     (name, index): (&'static str, i32),
 ) -> Option<Option<(Offset, Offset)>> {
     use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-    let mut found = [0; 2];
-    for (timestamp, found) in [-2, -1].into_iter().zip(&mut found) {
+    let mut offsets = [0; 2];
+    for (timestamp, offsets) in [-2, -1].into_iter().zip(&mut offsets) {
         let part =
             ListOffsetsPartition::default().with_partition_index(index).with_timestamp(timestamp);
         let topic =
@@ -405,11 +407,12 @@ pub async fn list_offset_range(
         let part = &response.topics[0].partitions[0];
         if part.error_code != 0 {
             if part.error_code != 3 {
-                lab.assert_error_allowed(&format!("offsets of {name}-{index}"), part.error_code);
+                context
+                    .assert_error_allowed(&format!("offsets of {name}-{index}"), part.error_code);
             }
             return Some(None);
         }
-        *found = part.offset;
+        *offsets = part.offset;
     }
-    Some(Some((found[0], found[1])))
+    Some(Some((offsets[0], offsets[1])))
 }

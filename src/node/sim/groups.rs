@@ -1,4 +1,5 @@
-//! What a client does with groups: commits of its own, and a classic group that all join.
+//! Client actions on groups: committing offsets to a private group, and joining a classic group
+//! that all clients share.
 
 use std::time::Duration;
 
@@ -25,10 +26,11 @@ use super::{SimContext, TOPIC_NAMES};
 use crate::common::Offset;
 
 const SHARED_GROUP: &str = "shared";
-/// Codes that say: later, or anew with a newer generation.
+/// COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE and NOT_COORDINATOR.
 const RETRIABLE_ERRORS: [i16; 3] = [14, 15, 16];
+/// ILLEGAL_GENERATION, UNKNOWN_MEMBER_ID, REBALANCE_IN_PROGRESS and MEMBER_ID_REQUIRED.
 const REJOIN_ERRORS: [i16; 4] = [22, 25, 27, 79];
-/// Tries until a coordinator is loaded.
+/// The number of attempts while waiting for a coordinator to load.
 const ATTEMPTS_MAX: usize = 40;
 
 fn group_id(name: &str) -> GroupId {
@@ -39,53 +41,57 @@ pub fn private_group_name(client: &SimClient) -> String {
     format!("group {}", client.id)
 }
 
-async fn find_coordinator(lab: &SimContext, wire: &mut SimConnection, group: &str) -> Option<bool> {
+async fn find_coordinator(
+    context: &SimContext,
+    wire: &mut SimConnection,
+    group: &str,
+) -> Option<bool> {
     for _ in 0..ATTEMPTS_MAX {
         let request = FindCoordinatorRequest::default()
             .with_coordinator_keys(vec![StrBytes::from_string(group.to_owned())]);
         let response = wire.call(&request, 4).await?;
         match response.coordinators[0].error_code {
             0 => return Some(true),
-            15 => lab.env().clock.sleep(Duration::from_millis(100)).await,
+            15 => context.env().clock.sleep(Duration::from_millis(100)).await,
             code => {
-                lab.assert_error_allowed("find a coordinator", code);
+                context.assert_error_allowed("find a coordinator", code);
                 return Some(false);
             }
         }
     }
-    lab.assert_error_allowed("find a coordinator in time", 15);
+    context.assert_error_allowed("find a coordinator in time", 15);
     Some(false)
 }
 
-/// Commits for the first topic, from no group member, and now and then reads it back.
+/// Commits an offset for the first topic without joining the group, or sometimes reads it back.
 pub async fn commit_or_verify_offset(
     client: &mut SimClient,
-    lab: &SimContext,
+    context: &SimContext,
     wire: &mut SimConnection,
 ) -> Option<()> {
     let group = private_group_name(client);
-    if lab.model().topic(TOPIC_NAMES[0]).exists != Knowledge::Known(true)
-        || !find_coordinator(lab, wire, &group).await?
+    if context.model().topic(TOPIC_NAMES[0]).exists != Knowledge::Known(true)
+        || !find_coordinator(context, wire, &group).await?
     {
         return Some(());
     }
     if client.one_in(3) {
-        return verify_committed_offset(lab, wire, &group, 0).await;
+        return verify_committed_offset(context, wire, &group, 0).await;
     }
     let offset = client.next_commit_offset;
     client.next_commit_offset += 1;
-    commit_offset(lab, wire, &group, offset).await
+    commit_offset(context, wire, &group, offset).await
 }
 
 async fn commit_offset(
-    lab: &SimContext,
+    context: &SimContext,
     wire: &mut SimConnection,
     group: &str,
     offset: Offset,
 ) -> Option<()> {
-    let flushes = lab.model().flushes_by_default;
+    let flushes = context.model().flushes_by_default;
     let key = (group.to_owned(), 0);
-    lab.model().commits.entry(key.clone()).or_default().requested.push(offset);
+    context.model().commits.entry(key.clone()).or_default().requested.push(offset);
     let part = OffsetCommitRequestPartition::default()
         .with_partition_index(0)
         .with_committed_offset(offset);
@@ -100,7 +106,7 @@ async fn commit_offset(
         let response = wire.call(&request, 8).await?;
         match response.topics[0].partitions[0].error_code {
             0 => {
-                let mut model = lab.model();
+                let mut model = context.model();
                 let commits: &mut OffsetCommitModel = model.commits.entry(key).or_default();
                 commits.acknowledged = Some(offset);
                 if flushes {
@@ -108,20 +114,20 @@ async fn commit_offset(
                 }
                 return Some(());
             }
-            14 | 15 => lab.env().clock.sleep(Duration::from_millis(100)).await,
+            14 | 15 => context.env().clock.sleep(Duration::from_millis(100)).await,
             code => {
-                lab.assert_error_allowed("commit", code);
+                context.assert_error_allowed("commit", code);
                 return Some(());
             }
         }
     }
-    lab.assert_error_allowed("commit in time", 14);
+    context.assert_error_allowed("commit in time", 14);
     Some(())
 }
 
-/// What is committed must be what the model says.
+/// Fetches the committed offset and checks it against the model.
 pub async fn verify_committed_offset(
-    lab: &SimContext,
+    context: &SimContext,
     wire: &mut SimConnection,
     group: &str,
     part: i32,
@@ -129,87 +135,88 @@ pub async fn verify_committed_offset(
     let topic = OffsetFetchRequestTopics::default()
         .with_name(topic_name(TOPIC_NAMES[0]))
         .with_partition_indexes(vec![part]);
-    let asked = OffsetFetchRequestGroup::default()
+    let request_group = OffsetFetchRequestGroup::default()
         .with_group_id(group_id(group))
         .with_topics(Some(vec![topic]));
-    let request = OffsetFetchRequest::default().with_groups(vec![asked]);
+    let request = OffsetFetchRequest::default().with_groups(vec![request_group]);
     for _ in 0..ATTEMPTS_MAX {
         let response = wire.call(&request, 8).await?;
-        let found = &response.groups[0];
-        match found.error_code {
+        let response_group = &response.groups[0];
+        match response_group.error_code {
             0 => {
-                let offset = found.topics[0].partitions[0].committed_offset;
-                let mut model = lab.model();
-                let kept = model.unverified_restart.unwrap_or(SurvivingData::Written);
+                let offset = response_group.topics[0].partitions[0].committed_offset;
+                let mut model = context.model();
+                let surviving = model.unverified_restart.unwrap_or(SurvivingData::Written);
                 let commits = model.commits.entry((group.to_owned(), part)).or_default();
-                commits.observe((offset >= 0).then_some(offset), kept);
+                commits.observe((offset >= 0).then_some(offset), surviving);
                 return Some(());
             }
             code if RETRIABLE_ERRORS.contains(&code) => {
-                lab.env().clock.sleep(Duration::from_millis(100)).await;
+                context.env().clock.sleep(Duration::from_millis(100)).await;
             }
             code => {
-                lab.assert_error_allowed("read commits", code);
+                context.assert_error_allowed("read commits", code);
                 return Some(());
             }
         }
     }
-    lab.assert_error_allowed("read commits in time", 14);
+    context.assert_error_allowed("read commits in time", 14);
     Some(())
 }
 
-/// Joins the shared group, takes its assignment, stays for a while, and leaves or vanishes.
+/// Joins the shared group, receives an assignment, heartbeats for a while, and then either leaves
+/// or goes silent.
 pub async fn join_shared_group(
     client: &mut SimClient,
-    lab: &SimContext,
+    context: &SimContext,
     wire: &mut SimConnection,
 ) -> Option<()> {
-    if !find_coordinator(lab, wire, SHARED_GROUP).await? {
+    if !find_coordinator(context, wire, SHARED_GROUP).await? {
         return Some(());
     }
-    let (mut member, mut joined) = (StrBytes::default(), None);
+    let (mut member_id, mut joined) = (StrBytes::default(), None);
     for _ in 0..ATTEMPTS_MAX {
-        let response = wire.call(&join_request(&member), 9).await?;
-        member = response.member_id.clone();
+        let response = wire.call(&join_request(&member_id), 9).await?;
+        member_id = response.member_id.clone();
         match response.error_code {
             0 => {
                 joined = Some(response);
                 break;
             }
             code if REJOIN_ERRORS.contains(&code) || RETRIABLE_ERRORS.contains(&code) => {
-                lab.env().clock.sleep(Duration::from_millis(50)).await;
+                context.env().clock.sleep(Duration::from_millis(50)).await;
             }
             code => {
-                lab.assert_error_allowed("join", code);
+                context.assert_error_allowed("join", code);
                 return Some(());
             }
         }
     }
     let Some(joined) = joined else { return Some(()) };
-    let assignments = joined.members.iter().map(|one| {
+    let assignments = joined.members.iter().map(|peer| {
         SyncGroupRequestAssignment::default()
-            .with_member_id(one.member_id.clone())
-            .with_assignment(Bytes::from(one.member_id.to_string()))
+            .with_member_id(peer.member_id.clone())
+            .with_assignment(Bytes::from(peer.member_id.to_string()))
     });
     let request = SyncGroupRequest::default()
         .with_group_id(group_id(SHARED_GROUP))
         .with_generation_id(joined.generation_id)
-        .with_member_id(member.clone())
+        .with_member_id(member_id.clone())
         .with_protocol_type(Some(StrBytes::from_static_str("consumer")))
         .with_protocol_name(joined.protocol_name.clone())
         .with_assignments(assignments.collect());
     let response = wire.call(&request, 5).await?;
     match response.error_code {
-        0 => assert_eq!(response.assignment, member.as_bytes(), "another's assignment"),
+        0 => assert_eq!(response.assignment, member_id.as_bytes(), "another's assignment"),
         code if REJOIN_ERRORS.contains(&code) || RETRIABLE_ERRORS.contains(&code) => {
             return Some(());
         }
-        code => lab.assert_error_allowed("sync", code),
+        code => context.assert_error_allowed("sync", code),
     }
-    heartbeat_and_leave(client, lab, wire, joined.generation_id, &member).await
+    heartbeat_and_leave(client, context, wire, joined.generation_id, &member_id).await
 }
 
-fn join_request(member: &StrBytes) -> JoinGroupRequest {
+fn join_request(member_id: &StrBytes) -> JoinGroupRequest {
     let protocol = JoinGroupRequestProtocol::default()
         .with_name(StrBytes::from_static_str("range"))
         .with_metadata(Bytes::from_static(&[0; 12]));
@@ -217,42 +224,43 @@ fn join_request(member: &StrBytes) -> JoinGroupRequest {
         .with_group_id(group_id(SHARED_GROUP))
         .with_session_timeout_ms(10_000)
         .with_rebalance_timeout_ms(5_000)
-        .with_member_id(member.clone())
+        .with_member_id(member_id.clone())
         .with_protocol_type(StrBytes::from_static_str("consumer"))
         .with_protocols(vec![protocol])
 }
 
 async fn heartbeat_and_leave(
     client: &SimClient,
-    lab: &SimContext,
+    context: &SimContext,
     wire: &mut SimConnection,
     generation: i32,
-    member: &StrBytes,
+    member_id: &StrBytes,
 ) -> Option<()> {
     for _ in 0..client.random.below(3) {
-        lab.env().clock.sleep(Duration::from_millis(client.random.below(2_000))).await;
+        context.env().clock.sleep(Duration::from_millis(client.random.below(2_000))).await;
         let request = HeartbeatRequest::default()
             .with_group_id(group_id(SHARED_GROUP))
             .with_generation_id(generation)
-            .with_member_id(member.clone());
+            .with_member_id(member_id.clone());
         match wire.call(&request, 4).await?.error_code {
             0 => {}
             code if REJOIN_ERRORS.contains(&code) || RETRIABLE_ERRORS.contains(&code) => {
                 return Some(());
             }
-            code => lab.assert_error_allowed("heartbeat", code),
+            code => context.assert_error_allowed("heartbeat", code),
         }
     }
     if client.one_in(3) {
-        return Some(()); // its session ends by itself
+        return Some(()); // let the session time out
     }
-    let one = MemberIdentity::default().with_member_id(member.clone());
-    let request =
-        LeaveGroupRequest::default().with_group_id(group_id(SHARED_GROUP)).with_members(vec![one]);
+    let identity = MemberIdentity::default().with_member_id(member_id.clone());
+    let request = LeaveGroupRequest::default()
+        .with_group_id(group_id(SHARED_GROUP))
+        .with_members(vec![identity]);
     match wire.call(&request, 5).await?.error_code {
         0 => {}
         code if REJOIN_ERRORS.contains(&code) || RETRIABLE_ERRORS.contains(&code) => {}
-        code => lab.assert_error_allowed("leave", code),
+        code => context.assert_error_allowed("leave", code),
     }
     Some(())
 }

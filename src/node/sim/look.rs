@@ -1,4 +1,5 @@
-//! After each start: everything that the model knows of is looked at.
+//! Checks the broker's topics, configs, records and committed offsets against the model after each
+//! startup.
 
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{DescribeConfigsRequest, MetadataRequest};
@@ -11,57 +12,60 @@ use super::wire::SimConnection;
 use super::{SimContext, TOPIC_NAMES};
 
 const TOPIC_RESOURCE: i8 = 2;
-/// DYNAMIC_TOPIC_CONFIG
+/// The config source of a topic-level override.
 const DYNAMIC_TOPIC_CONFIG: i8 = 1;
 
-/// `None`: the node is gone.
-pub async fn verify_after_startup(lab: &SimContext) -> Option<()> {
-    let mut wire = SimConnection::open(lab).await?;
+/// Returns `None` if the node goes down during the check.
+pub async fn verify_after_startup(context: &SimContext) -> Option<()> {
+    let mut wire = SimConnection::open(context).await?;
     let request = MetadataRequest::default().with_topics(None);
     let metadata = wire.call(&request, 12).await?;
     for name in TOPIC_NAMES {
-        let is = |topic: &&kafka_protocol::messages::metadata_response::MetadataResponseTopic| {
-            topic.name.as_ref().is_some_and(|found| &***found == name)
-        };
-        let found = metadata.topics.iter().find(is);
-        lab.model()
-            .observe_topic(name, found.map(|topic| (topic.topic_id, topic.partitions.len())));
-        if found.is_some() {
-            verify_topic_config(lab, &mut wire, name).await?;
+        let has_name =
+            |topic: &&kafka_protocol::messages::metadata_response::MetadataResponseTopic| {
+                topic.name.as_ref().is_some_and(|actual| &***actual == name)
+            };
+        let actual = metadata.topics.iter().find(has_name);
+        context
+            .model()
+            .observe_topic(name, actual.map(|topic| (topic.topic_id, topic.partitions.len())));
+        if actual.is_some() {
+            verify_topic_config(context, &mut wire, name).await?;
         }
     }
-    let places = lab.model().existing_partitions();
-    for place in places {
-        let Some((start, end)) = list_offset_range(lab, &mut wire, place).await? else { continue };
-        let least = lab.model().min_end_offset(place);
-        lab.model().observe_offset_range(place, least, (start, end));
+    let partitions = context.model().existing_partitions();
+    for id in partitions {
+        let Some((start, end)) = list_offset_range(context, &mut wire, id).await? else { continue };
+        let min_end = context.model().min_end_offset(id);
+        context.model().observe_offset_range(id, min_end, (start, end));
         let mut next = start;
         while next < end {
-            let response = wire.call(&fetch_request(place, next, 0, 600), 12).await?;
+            let response = wire.call(&fetch_request(id, next, 0, 600), 12).await?;
             let part = &response.responses[0].partitions[0];
             if part.error_code != 0 {
-                lab.assert_error_allowed("read all", part.error_code);
+                context.assert_error_allowed("read all", part.error_code);
                 break;
             }
-            let mut model = lab.model();
-            let known = &mut model.topic(place.0).partitions[place.1 as usize];
-            let read =
-                visit_records(part.records.as_ref(), |at, value| known.observe_record(at, value));
-            let read = read.filter(|read| *read > next);
-            next = read.unwrap_or_else(|| panic!("{place:?}: nothing at {next}, end {end}"));
+            let mut model = context.model();
+            let expected = &mut model.topic(id.0).partitions[id.1 as usize];
+            let read_end = visit_records(part.records.as_ref(), |offset, value| {
+                expected.observe_record(offset, value)
+            });
+            let read_end = read_end.filter(|read_end| *read_end > next);
+            next = read_end.unwrap_or_else(|| panic!("{id:?}: nothing at {next}, end {end}"));
         }
     }
-    let commits: Vec<_> = lab.model().commits.keys().cloned().collect();
+    let commits: Vec<_> = context.model().commits.keys().cloned().collect();
     for (group, part) in commits {
-        groups::verify_committed_offset(lab, &mut wire, &group, part).await?;
+        groups::verify_committed_offset(context, &mut wire, &group, part).await?;
     }
-    lab.model().unverified_restart = None;
+    context.model().unverified_restart = None;
     Some(())
 }
 
-/// The topic's own setting is what was last acknowledged.
+/// Asserts that the topic's `flush.messages` override is the last acknowledged one.
 async fn verify_topic_config(
-    lab: &SimContext,
+    context: &SimContext,
     wire: &mut SimConnection,
     name: &'static str,
 ) -> Option<()> {
@@ -72,12 +76,12 @@ async fn verify_topic_config(
         .with_configuration_keys(Some(vec![key]));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
     let response = wire.call(&request, 4).await?;
-    let own = &response.results[0].configs[0];
-    let flushes = own.config_source == DYNAMIC_TOPIC_CONFIG;
-    let mut model = lab.model();
+    let config = &response.results[0].configs[0];
+    let flushes = config.config_source == DYNAMIC_TOPIC_CONFIG;
+    let mut model = context.model();
     let topic = model.topic(name);
     match topic.flushes {
-        Knowledge::Known(known) => assert_eq!(flushes, known, "{name}: its config is lost"),
+        Knowledge::Known(expected) => assert_eq!(flushes, expected, "{name}: its config is lost"),
         Knowledge::Unknown => topic.flushes = Knowledge::Known(flushes),
     }
     Some(())

@@ -1,9 +1,26 @@
-//! A whole broker in one thread: simulated disk, network, clock and random, clients that do
-//! anything, and power that goes at any call. Each life ends in a stop, a kill or a power loss;
-//! the next one is looked at against a simple model of what must be there. One seed replays byte
-//! for byte.
-//! `OTTLA_SIM_SEEDS=FIRST..END cargo test --release -p ottla simulation_of_many -- --ignored`
-//! runs as many as wanted and prints how many, and what they did.
+//! A deterministic simulation of a whole broker in one thread, with a simulated disk, network,
+//! clock and random source.
+//!
+//! A run consists of several *boots* of the node on the same disk. In each boot, clients send
+//! random requests while faults are injected, until a clean shutdown, a kill or a power loss ends
+//! it. The next boot is checked against a model of what must have survived.
+//!
+//! - `client.rs`, `topics.rs`, `groups.rs`: the clients' actions. Add new actions here.
+//! - `model.rs`: the guarantees that the responses imply.
+//! - `verify.rs`: the check after each startup.
+//! - `txns/`: transactional producers and their model.
+//! - `connection.rs`: the client side of the wire protocol.
+//! - `seeds.rs`: the tests.
+//!
+//! A seed replays byte for byte, so nothing here may use real time, threads or randomness.
+//! Functions that talk to the broker return an `Option`, which is `None` if the connection was
+//! lost.
+//!
+//! To run any range of seeds:
+//!
+//! ```text
+//! OTTLA_SIM_SEEDS=FIRST..END cargo test --release -p ottla simulation_of_many -- --ignored
+//! ```
 
 mod client;
 mod groups;
@@ -27,25 +44,25 @@ use txns::{PRODUCER_COUNT, SimTxnProducer};
 
 const ADDRESS: &str = "127.0.0.1:9092";
 const DATA_DIR: &str = "/data";
-/// One topic a client.
+/// Each client owns the topic at the index of its id.
 const TOPIC_NAMES: [&str; 3] = ["base", "left", "right"];
 const START_MS: i64 = 1_700_000_000_000;
 const EIO: i32 = 5;
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 
-/// Codes that a client may see once the disk has failed or was full: the storage, the leadership
-/// and the coordinators that went with it, and a deadline that passed meanwhile.
+/// The error codes that a client may see once the disk has failed or filled up: storage errors, the
+/// resulting loss of leaders and coordinators, and timeouts.
 const ERRORS_ALLOWED_AFTER_FAULT: [i16; 9] = [-1, 5, 6, 7, 14, 15, 16, 41, 56];
 
-/// What the parts of one life share.
+/// The environment and model that all clients share during one boot.
 #[derive(Clone)]
 struct SimContext {
     env: Env,
     disk: SimFiles,
     model: Arc<Mutex<BrokerModel>>,
-    /// Of all answers.
+    /// A digest of all responses and their arrival times.
     response_trace: Arc<Mutex<TraceHash>>,
-    /// A power loss has taken something away in an earlier life.
+    /// Whether an earlier boot ended in a power loss, which may have dropped unsynced data.
     had_power_loss: bool,
 }
 
@@ -58,7 +75,7 @@ impl SimContext {
         self.model.lock().expect("no client has panicked")
     }
 
-    /// Whether the node is gone, whatever it still seems to do.
+    /// Whether the node has crashed. Its tasks may still run briefly, but their output is ignored.
     fn is_down(&self) -> bool {
         !self.disk.has_power() || self.env.tasks.is_aborted()
     }
@@ -68,50 +85,50 @@ impl SimContext {
     }
 
     fn trace_response(&self, bytes: &[u8]) {
-        let mut answers = self.response_trace.lock().expect("no client has panicked");
-        answers.update(&self.env.clock.now().0.as_micros().to_be_bytes());
-        answers.update(bytes);
+        let mut trace = self.response_trace.lock().expect("no client has panicked");
+        trace.update(&self.env.clock.now().0.as_micros().to_be_bytes());
+        trace.update(bytes);
     }
 
-    /// An error is no answer on a sound disk.
-    fn assert_error_allowed(&self, what: &str, code: i16) {
-        assert!(self.disk.faults_hit() > 0, "{what}: error {code} on a sound disk");
-        assert!(ERRORS_ALLOWED_AFTER_FAULT.contains(&code), "{what}: error {code} after a fault");
+    /// Panics unless an injected disk fault explains the error `code`.
+    fn assert_error_allowed(&self, action: &str, code: i16) {
+        assert!(self.disk.faults_hit() > 0, "{action}: error {code} on a sound disk");
+        assert!(ERRORS_ALLOWED_AFTER_FAULT.contains(&code), "{action}: error {code} after a fault");
     }
 }
 
-/// How a life ends, or what happens in it.
+/// The fault injected into one boot. Every plan but `CleanShutdown` ends the boot abruptly.
 #[derive(Debug, Clone, Copy)]
 enum FaultPlan {
-    /// In order.
+    /// The node shuts down normally.
     CleanShutdown,
-    /// After all clients are done.
+    /// The process is killed after all clients have finished.
     Kill,
-    /// At a call that changes the disk; the page cache stays.
+    /// The process is killed after this many disk modifications. The page cache survives.
     KillAt(u64),
-    /// At a call that changes the disk; what was not synced is torn or lost.
+    /// The power fails after this many disk modifications. Unsynced data is torn or lost.
     PowerLossAt(u64),
     /// One call fails with EIO.
     IoError { on: FileOp, after_calls: u64, loses_power: bool },
     /// The disk is full for a while.
     DiskFull { start_ms: u64, duration_ms: u64 },
-    /// The process is short of descriptors or memory: calls in a row fail, and nothing else.
+    /// Several consecutive calls fail for lack of file descriptors or memory.
     Shortage { on: FileOp, after_calls: u64, failures: u64, errno: i32 },
 }
 
-/// What befalls the lives of a run.
+/// The set of fault plans that a run draws from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum FaultMix {
-    /// All but shortages.
+    /// All plans except resource shortages.
     Standard,
-    /// Those too, in every other life.
+    /// Resource shortages in about half of the boots, and the standard plans in the rest.
     WithShortages,
 }
 
-/// What a run came to.
+/// The statistics and digests of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct NodeSimResult {
-    /// Of all answers, and of all that the disk was asked.
+    /// The digests of all responses and of all disk operations.
     trace: (u64, u64),
     boots: u64,
     acknowledged_batches: u64,
@@ -119,6 +136,7 @@ struct NodeSimResult {
     committed_txns: u64,
 }
 
+/// The state that persists across the boots of a run.
 struct NodeSimulation {
     fault_mix: FaultMix,
     random: Random,
@@ -133,16 +151,16 @@ struct NodeSimulation {
     steps: u64,
 }
 
-/// Runs one seed; panics where the broker broke a promise.
-fn run_seed(seed: u64, fates: FaultMix) -> NodeSimResult {
+/// Runs the simulation for one seed. Panics if the broker violates the model.
+fn run_seed(seed: u64, fault_mix: FaultMix) -> NodeSimResult {
     let random = Random::seeded(seed);
     let disk = SimFiles::default();
     let files = Files::Sim(disk.clone());
     files.create_dir_all(DATA_DIR.as_ref()).expect("made");
     files.sync_dir("/".as_ref()).expect("synced");
     let flushes_by_default = random.below(3) == 0;
-    let mut world = NodeSimulation {
-        fault_mix: fates,
+    let mut simulation = NodeSimulation {
+        fault_mix,
         disk,
         model: Arc::new(Mutex::new(BrokerModel::new(&TOPIC_NAMES, flushes_by_default))),
         response_trace: Arc::default(),
@@ -154,23 +172,19 @@ fn run_seed(seed: u64, fates: FaultMix) -> NodeSimResult {
         steps: 4 + random.below(16),
         random,
     };
-    for _ in 0..=world.random.below(3) {
-        let fate = world.pick_fault_plan();
-        world.run_boot(fate);
+    for _ in 0..=simulation.random.below(3) {
+        let plan = simulation.pick_fault_plan();
+        simulation.run_boot(plan);
     }
-    // Whatever happened: it starts by itself, serves, stops in order, and has all of it then.
-    world.run_boot(FaultPlan::CleanShutdown);
-    world.steps = 0;
-    world.run_boot(FaultPlan::CleanShutdown);
-    let trace = (world.response_trace.lock().expect("free").value(), world.disk.trace());
-    let model = world.model.lock().expect("free");
-    let (acknowledged, committed) = (model.acknowledged_batches, model.txns.committed_count);
-    NodeSimResult {
-        trace,
-        boots: world.boots,
-        acknowledged_batches: acknowledged,
-        committed_txns: committed,
-    }
+    // After any faults the node must start unaided, serve, shut down cleanly and keep all data.
+    simulation.run_boot(FaultPlan::CleanShutdown);
+    simulation.steps = 0;
+    simulation.run_boot(FaultPlan::CleanShutdown);
+    let trace = (simulation.response_trace.lock().expect("free").value(), simulation.disk.trace());
+    let model = simulation.model.lock().expect("free");
+    let (acknowledged_batches, committed_txns) =
+        (model.acknowledged_batches, model.txns.committed_count);
+    NodeSimResult { trace, boots: simulation.boots, acknowledged_batches, committed_txns }
 }
 
 impl NodeSimulation {
@@ -179,26 +193,27 @@ impl NodeSimulation {
         if self.fault_mix == FaultMix::WithShortages && random.below(2) == 0 {
             return self.pick_shortage();
         }
-        // Starts are short and worth as much as all the rest.
-        let call = || match random.below(3) {
+        // Favour early calls: startup is short but deserves as much coverage as the rest.
+        let pick_call = || match random.below(3) {
             0 => random.below(40),
             _ => random.below(600),
         };
         match random.below(10) {
             0 => FaultPlan::CleanShutdown,
             1 => FaultPlan::Kill,
-            2..=3 => FaultPlan::KillAt(call()),
-            4..=6 => FaultPlan::PowerLossAt(call()),
+            2..=3 => FaultPlan::KillAt(pick_call()),
+            4..=6 => FaultPlan::PowerLossAt(pick_call()),
             7 | 8 => {
                 let on = [FileOp::Write, FileOp::Sync, FileOp::DirChange][random.below(3) as usize];
-                let spare = random.below(if on == FileOp::Write { 300 } else { 60 });
-                // A directory that cannot be synced ends a file system until the next boot.
+                let after_calls = random.below(if on == FileOp::Write { 300 } else { 60 });
+                // A failed directory sync leaves the file system unusable until the machine
+                // reboots.
                 let on = match on {
                     FileOp::Sync if random.below(2) == 0 => FileOp::SyncData,
                     on => on,
                 };
-                let power = on == FileOp::Sync || random.below(2) == 0;
-                FaultPlan::IoError { on, after_calls: spare, loses_power: power }
+                let loses_power = on == FileOp::Sync || random.below(2) == 0;
+                FaultPlan::IoError { on, after_calls, loses_power }
             }
             _ => FaultPlan::DiskFull {
                 start_ms: random.below(1_000),
@@ -220,59 +235,59 @@ impl NodeSimulation {
         }
     }
 
-    fn run_boot(&mut self, fate: FaultPlan) {
+    fn run_boot(&mut self, plan: FaultPlan) {
         self.boots += 1;
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().start_paused(true).build().expect("a runtime");
         let tasks = runtime.block_on(async {
-            let lab = self.new_context();
-            match fate {
+            let context = self.new_context();
+            match plan {
                 FaultPlan::KillAt(calls) | FaultPlan::PowerLossAt(calls) => {
                     self.disk.lose_power_after(calls)
                 }
-                FaultPlan::IoError { on, after_calls: spare, .. } => {
-                    self.disk.inject_fault(on, spare, EIO)
+                FaultPlan::IoError { on, after_calls, .. } => {
+                    self.disk.inject_fault(on, after_calls, EIO)
                 }
-                FaultPlan::Shortage { on, after_calls: spare, failures: in_a_row, errno } => {
-                    (0..in_a_row).for_each(|_| self.disk.inject_fault(on, spare, errno));
+                FaultPlan::Shortage { on, after_calls, failures, errno } => {
+                    (0..failures).for_each(|_| self.disk.inject_fault(on, after_calls, errno));
                 }
                 FaultPlan::CleanShutdown | FaultPlan::Kill | FaultPlan::DiskFull { .. } => {}
             }
-            let tasks = lab.env.tasks.clone();
-            let down = async {
+            let tasks = context.env.tasks.clone();
+            let crash = async {
                 tokio::select! {
                     biased;
-                    () = lab.disk.power_lost() => {}
+                    () = context.disk.power_lost() => {}
                     () = tasks.wait_for_abort() => {}
                 }
             };
-            let (disk, steps) = (lab.disk.clone(), self.steps);
+            let (disk, steps) = (context.disk.clone(), self.steps);
             let clients = (&mut self.clients, &mut self.producers);
             tokio::select! {
                 biased;
-                () = down => {}
-                () = run_node(&lab, clients, steps, fate) => {}
+                () = crash => {}
+                () = run_node(&context, clients, steps, plan) => {}
             }
-            self.virtual_ms = lab.env.clock.wall_ms() + 1;
+            self.virtual_ms = context.env.clock.wall_ms() + 1;
             disk.set_full(false);
-            lab.env.tasks.clone()
+            context.env.tasks.clone()
         });
         drop(runtime);
         assert_eq!(tasks.panicked_count(), 0, "a task panicked");
-        let is_short = matches!(fate, FaultPlan::Shortage { .. });
-        assert!(!is_short || !tasks.is_aborted(), "a shortage ended the process");
-        let power = matches!(
-            fate,
+        let is_shortage = matches!(plan, FaultPlan::Shortage { .. });
+        assert!(!is_shortage || !tasks.is_aborted(), "a shortage ended the process");
+        let loses_power = matches!(
+            plan,
             FaultPlan::PowerLossAt(_) | FaultPlan::IoError { loses_power: true, .. }
         );
-        if power {
+        if loses_power {
             self.had_power_loss = true;
             self.disk.crash(self.random.next_u64());
         } else {
             self.disk.kill();
         }
-        let kept = if power { SurvivingData::Synced } else { SurvivingData::Written };
-        self.model.lock().expect("free").record_termination(kept);
+        let surviving = if loses_power { SurvivingData::Synced } else { SurvivingData::Written };
+        self.model.lock().expect("free").record_termination(surviving);
     }
 
     fn new_context(&self) -> SimContext {
@@ -293,52 +308,55 @@ impl NodeSimulation {
 }
 
 async fn run_node(
-    lab: &SimContext,
-    (clients, writers): (&mut [SimClient; 3], &mut [SimTxnProducer; PRODUCER_COUNT]),
+    context: &SimContext,
+    (clients, producers): (&mut [SimClient; 3], &mut [SimTxnProducer; PRODUCER_COUNT]),
     steps: u64,
-    fate: FaultPlan,
+    plan: FaultPlan,
 ) {
-    let flushes = lab.model().flushes_by_default;
-    let node = match Node::start(node_settings(flushes), lab.env.clone()).await {
+    let flushes = context.model().flushes_by_default;
+    let node = match Node::start(node_settings(flushes), context.env.clone()).await {
         Ok(node) => node,
         Err(error) => {
-            assert!(lab.is_down() || lab.disk.faults_hit() > 0, "it does not start: {error}");
+            assert!(
+                context.is_down() || context.disk.faults_hit() > 0,
+                "it does not start: {error}"
+            );
             return;
         }
     };
-    if look::verify_after_startup(lab).await.is_none() {
+    if look::verify_after_startup(context).await.is_none() {
         return;
     }
-    // In the last life all has ended; in others what is open goes on, or not.
-    let looked = match steps == 0 || writers[0].should_end_transactions() {
-        true => txns::end_all_and_verify(lab, writers).await,
-        false => txns::verify_committed(lab).await,
+    // The last boot always ends all transactions. Other boots may let open ones continue.
+    let verification = match steps == 0 || producers[0].should_end_transactions() {
+        true => txns::end_all_and_verify(context, producers).await,
+        false => txns::verify_committed(context).await,
     };
-    if looked.is_none() {
+    if verification.is_none() {
         return;
     }
-    let ([first, second, third], [one, other]) = (clients, writers);
-    let filling = async {
-        if let FaultPlan::DiskFull { start_ms: from_ms, duration_ms: for_ms } = fate {
-            lab.env.clock.sleep(Duration::from_millis(from_ms)).await;
-            lab.disk.set_full(true);
-            lab.env.clock.sleep(Duration::from_millis(for_ms)).await;
-            lab.disk.set_full(false);
+    let ([first, second, third], [first_producer, second_producer]) = (clients, producers);
+    let fill_disk = async {
+        if let FaultPlan::DiskFull { start_ms, duration_ms } = plan {
+            context.env.clock.sleep(Duration::from_millis(start_ms)).await;
+            context.disk.set_full(true);
+            context.env.clock.sleep(Duration::from_millis(duration_ms)).await;
+            context.disk.set_full(false);
         }
     };
     tokio::join!(
-        first.run(lab, steps),
-        second.run(lab, steps),
-        third.run(lab, steps),
-        one.run(lab, 2 * steps),
-        other.run(lab, 2 * steps),
-        filling
+        first.run(context, steps),
+        second.run(context, steps),
+        third.run(context, steps),
+        first_producer.run(context, 2 * steps),
+        second_producer.run(context, 2 * steps),
+        fill_disk
     );
-    if matches!(fate, FaultPlan::CleanShutdown) {
-        let stopped = node.shut_down(SHUTDOWN_GRACE).await;
-        if !lab.is_down() {
-            stopped.expect("stopped in order");
-            lab.model().record_clean_shutdown();
+    if matches!(plan, FaultPlan::CleanShutdown) {
+        let result = node.shut_down(SHUTDOWN_GRACE).await;
+        if !context.is_down() {
+            result.expect("stopped in order");
+            context.model().record_clean_shutdown();
         }
     }
 }

@@ -1,5 +1,5 @@
-//! What must be readable: a simple account of what was asked, what was answered, and what each
-//! answer promises.
+//! The model of the broker. It records requests and responses, and asserts that later observations
+//! are consistent with the guarantees that those responses gave.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,16 +11,16 @@ use crate::common::Offset;
 /// A record's value, unique in the whole run.
 pub type RecordValue = u64;
 
-/// How the last life ended, and so what of it must still be there.
+/// The data that must survive a restart, which depends on how the previous boot ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SurvivingData {
-    /// All that was written.
+    /// Everything that was written, after a shutdown or a kill.
     Written,
-    /// All that was synced.
+    /// Only what was synced, after a power loss.
     Synced,
 }
 
-/// Whether something is so; `Unknown` after a change that nobody answered.
+/// A fact about the broker, which is `Unknown` after a change request without a clear result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Knowledge<T> {
     Known(T),
@@ -31,99 +31,106 @@ pub enum Knowledge<T> {
 pub struct TopicModel {
     pub exists: Knowledge<bool>,
     pub id: Option<Uuid>,
-    /// Moves with each creation and deletion that is asked for.
+    /// Incremented by every request to create or delete the topic.
     pub incarnation: u64,
-    /// `flush.messages=1` of its own.
+    /// Whether the topic has the override `flush.messages=1`.
     pub flushes: Knowledge<bool>,
-    /// Moves with each change of `flushes` that is asked for.
+    /// Incremented by every request to change `flushes`.
     pub flushes_version: u64,
-    /// Least and most partitions that it may have.
+    /// The minimum and maximum number of partitions that the topic can have.
     pub partition_count_bounds: (usize, usize),
     pub partitions: Vec<PartitionModel>,
 }
 
-/// One partition.
 #[derive(Debug, Default)]
 pub struct PartitionModel {
-    /// All that was ever sent to a partition of this name.
+    /// Every value ever sent to this partition, in any incarnation of the topic.
     pub sent_values: BTreeSet<RecordValue>,
-    /// What was acknowledged or read.
+    /// The records that were acknowledged or fetched.
     pub values_by_offset: BTreeMap<Offset, RecordValue>,
     offsets_by_value: BTreeMap<RecordValue, Offset>,
-    /// All below is on the disk.
+    /// All records below this offset are on disk.
     pub durable_end: Offset,
-    /// The highest start that DeleteRecords was asked for.
+    /// The highest offset in any DeleteRecords request.
     pub requested_start: Offset,
-    /// The highest end that this life has shown.
+    /// The highest end offset observed during this boot.
     pub observed_end: Offset,
 }
 
 impl PartitionModel {
-    /// The first offset that nobody knows of.
+    /// The offset after the last acknowledged or fetched record.
     pub fn known_end(&self) -> Offset {
         self.values_by_offset.last_key_value().map_or(0, |(offset, _)| offset + 1)
     }
 
-    /// A record stands at an offset: always the same one, sent once, found once.
+    /// Asserts that `value` was sent, that `offset` never held another value, and that the value
+    /// has no other offset.
     pub fn observe_record(&mut self, offset: Offset, value: RecordValue) {
         assert!(self.sent_values.contains(&value), "offset {offset}: {value} was never sent here");
-        let before = *self.values_by_offset.entry(offset).or_insert(value);
-        assert_eq!(before, value, "offset {offset} has changed its record");
-        let at = *self.offsets_by_value.entry(value).or_insert(offset);
-        assert_eq!(at, offset, "record {value} is there twice");
+        let first_value = *self.values_by_offset.entry(offset).or_insert(value);
+        assert_eq!(first_value, value, "offset {offset} has changed its record");
+        let first_offset = *self.offsets_by_value.entry(value).or_insert(offset);
+        assert_eq!(first_offset, offset, "record {value} is there twice");
     }
 
-    /// After a restart: the log is `start..end` now.
-    fn observe_recovery(&mut self, start: Offset, end: Offset, kept: SurvivingData) {
-        let least = match kept {
+    /// Checks the offset range after a restart and forgets the records that were legitimately lost.
+    fn observe_recovery(&mut self, start: Offset, end: Offset, surviving: SurvivingData) {
+        let min_end = match surviving {
             SurvivingData::Written => self.known_end().max(self.observed_end),
             SurvivingData::Synced => self.durable_end,
         };
-        assert!(end >= least, "the log ends at {end}, {least} were promised ({kept:?})");
+        assert!(end >= min_end, "the log ends at {end}, {min_end} were promised ({surviving:?})");
         self.check_start_offset(start);
         self.values_by_offset.split_off(&end);
-        self.offsets_by_value.retain(|_, at| *at < end);
+        self.offsets_by_value.retain(|_, offset| *offset < end);
         self.observed_end = end;
     }
 
     pub fn check_start_offset(&self, start: Offset) {
-        let most = self.requested_start;
-        assert!(start <= most, "the log starts at {start}, nobody asked for more than {most}");
+        let requested = self.requested_start;
+        assert!(
+            start <= requested,
+            "the log starts at {start}, nobody asked for more than {requested}"
+        );
     }
 
-    /// The partition of a new topic of the same name.
+    /// Resets the partition for a new incarnation of its topic.
     fn reset(&mut self) {
         *self = Self { sent_values: std::mem::take(&mut self.sent_values), ..Self::default() };
     }
 }
 
-/// What one group has committed for one partition.
+/// The offsets that one group has committed for one partition.
 #[derive(Debug, Default)]
 pub struct OffsetCommitModel {
-    /// The last that was acknowledged, and all that were asked for, ascending.
+    /// The last acknowledged offset.
     pub acknowledged: Option<Offset>,
+    /// All offsets sent in commit requests, in ascending order.
     pub requested: Vec<Offset>,
     pub durable: Option<Offset>,
 }
 
 impl OffsetCommitModel {
-    /// What is found, while running or after a restart.
-    pub fn observe(&mut self, found: Option<Offset>, kept: SurvivingData) {
-        let least = match kept {
+    /// Checks a committed offset fetched from the broker, during a boot or after a restart.
+    pub fn observe(&mut self, actual: Option<Offset>, surviving: SurvivingData) {
+        let guaranteed = match surviving {
             SurvivingData::Written => self.acknowledged,
             SurvivingData::Synced => self.durable,
         };
-        assert!(found >= least, "committed {found:?}, {least:?} was promised ({kept:?})");
         assert!(
-            found.is_none_or(|at| self.requested.contains(&at)),
-            "{found:?} was never committed"
+            actual >= guaranteed,
+            "committed {actual:?}, {guaranteed:?} was promised ({surviving:?})"
         );
-        self.acknowledged = found;
-        self.requested.retain(|asked| Some(*asked) <= found);
+        assert!(
+            actual.is_none_or(|offset| self.requested.contains(&offset)),
+            "{actual:?} was never committed"
+        );
+        self.acknowledged = actual;
+        self.requested.retain(|requested| Some(*requested) <= actual);
     }
 }
 
-/// All of it.
+/// The expected state of the whole broker.
 #[derive(Debug, Default)]
 pub struct BrokerModel {
     pub topics: BTreeMap<&'static str, TopicModel>,
@@ -132,9 +139,9 @@ pub struct BrokerModel {
     pub txns: TxnModel,
     last_value: RecordValue,
     pub acknowledged_batches: u64,
-    /// How the life before this one ended, until a look at everything.
+    /// Set when a boot ends, and cleared once a later boot has been fully verified.
     pub unverified_restart: Option<SurvivingData>,
-    /// Each topic of the broker's defaults is flushed with every record.
+    /// Whether the broker's default is to flush after every record.
     pub flushes_by_default: bool,
 }
 
@@ -165,28 +172,29 @@ impl BrokerModel {
         self.topics.get_mut(name).expect("a name of the pool")
     }
 
-    /// Partitions that are certainly there.
+    /// The partitions that are certain to exist.
     pub fn existing_partitions(&self) -> Vec<(&'static str, i32)> {
-        let there = self.topics.iter().filter(|(_, topic)| topic.exists == Knowledge::Known(true));
-        let places = there.flat_map(|(name, topic)| {
+        let existing =
+            self.topics.iter().filter(|(_, topic)| topic.exists == Knowledge::Known(true));
+        let partitions = existing.flat_map(|(name, topic)| {
             (0..topic.partition_count_bounds.0).map(|index| (*name, index as i32))
         });
-        places.collect()
+        partitions.collect()
     }
 
-    /// The node is gone.
-    pub fn record_termination(&mut self, kept: SurvivingData) {
-        // A second crash before anybody looked takes no more away than the worse of both.
-        let worse =
-            self.unverified_restart == Some(SurvivingData::Synced) || kept == SurvivingData::Synced;
+    /// Records that a boot has ended.
+    pub fn record_termination(&mut self, surviving: SurvivingData) {
+        // After two crashes without a verification in between, the weaker guarantee applies.
+        let lost_power = self.unverified_restart == Some(SurvivingData::Synced)
+            || surviving == SurvivingData::Synced;
         self.unverified_restart =
-            Some(if worse { SurvivingData::Synced } else { SurvivingData::Written });
-        if kept == SurvivingData::Synced && !self.flushes_by_default {
+            Some(if lost_power { SurvivingData::Synced } else { SurvivingData::Written });
+        if surviving == SurvivingData::Synced && !self.flushes_by_default {
             self.txns.start_generation();
         }
     }
 
-    /// After a clean stop, all that was written is durable.
+    /// Records that everything written so far is durable.
     pub fn record_clean_shutdown(&mut self) {
         for part in self.topics.values_mut().flat_map(|topic| &mut topic.partitions) {
             part.durable_end = part.known_end().max(part.observed_end);
@@ -194,40 +202,41 @@ impl BrokerModel {
         self.commits.values_mut().for_each(|commits| commits.durable = commits.acknowledged);
     }
 
-    /// What the metadata says of a topic: (id, partitions), or that it is not there.
-    pub fn observe_topic(&mut self, name: &str, found: Option<(Uuid, usize)>) {
+    /// Checks a topic from a Metadata response. `actual` is `None` if the response omits the topic.
+    pub fn observe_topic(&mut self, name: &str, actual: Option<(Uuid, usize)>) {
         let topic = self.topic(name);
-        match (topic.exists, found) {
+        match (topic.exists, actual) {
             (Knowledge::Known(true), None) => panic!("topic {name} is lost"),
             (Knowledge::Known(false), Some(_)) => panic!("topic {name} is back"),
-            (_, found) => topic.exists = Knowledge::Known(found.is_some()),
+            (_, actual) => topic.exists = Knowledge::Known(actual.is_some()),
         }
-        let Some((id, count)) = found else { return };
-        let (least, most) = topic.partition_count_bounds;
-        assert!((least..=most).contains(&count), "{name}: {count} partitions of {least}–{most}");
+        let Some((id, count)) = actual else { return };
+        let (min, max) = topic.partition_count_bounds;
+        assert!((min..=max).contains(&count), "{name}: {count} partitions of {min}–{max}");
         topic.record_existence(id, count);
     }
 
-    /// Up to where a partition has been seen.
+    /// The highest end offset that the partition is known to have reached.
     pub fn min_end_offset(&mut self, (name, index): (&str, i32)) -> Offset {
         let part = &self.topic(name).partitions[index as usize];
         part.observed_end.max(part.known_end())
     }
 
-    /// A partition after a restart, or while running: then it had come to `least` before.
+    /// Checks the offset range from ListOffsets. Unless the node has just restarted, the log must
+    /// reach `min_end`, the value of [`BrokerModel::min_end_offset`] before the request.
     pub fn observe_offset_range(
         &mut self,
         (name, index): (&str, i32),
-        least: Offset,
+        min_end: Offset,
         (start, end): (Offset, Offset),
     ) {
-        let restarted = self.unverified_restart;
+        let restart = self.unverified_restart;
         let part = &mut self.topic(name).partitions[index as usize];
-        match restarted {
-            Some(kept) => part.observe_recovery(start, end, kept),
+        match restart {
+            Some(surviving) => part.observe_recovery(start, end, surviving),
             None => {
                 part.check_start_offset(start);
-                assert!(end >= least, "{name}-{index} ends at {end}, it was {least}");
+                assert!(end >= min_end, "{name}-{index} ends at {end}, it was {min_end}");
                 part.observed_end = part.observed_end.max(end);
             }
         }
@@ -235,7 +244,7 @@ impl BrokerModel {
 }
 
 impl TopicModel {
-    /// It is there with `count` partitions; with another id it is another topic.
+    /// Records that the topic exists with `count` partitions. A new id means a new incarnation.
     pub fn record_existence(&mut self, id: Uuid, count: usize) {
         if self.id != Some(id) {
             self.partitions.iter_mut().for_each(PartitionModel::reset);
@@ -251,7 +260,7 @@ impl TopicModel {
         }
     }
 
-    /// Whether what is acknowledged now is on the disk.
+    /// Whether an acknowledgement currently implies that the records are on disk.
     pub fn is_durable(&self, by_default: bool) -> bool {
         self.flushes == Knowledge::Known(true)
             || (by_default && self.flushes == Knowledge::Known(false))

@@ -1,26 +1,26 @@
-//! Which seeds run when.
+//! The simulation's tests and the seeds that they run.
 
 use super::{FaultMix, NodeSimResult, run_seed};
 use crate::env::seeds;
 
-fn run_seeds(seeds: std::ops::Range<u64>, fates: FaultMix) -> NodeSimResult {
-    let mut all =
+fn run_seeds(seeds: std::ops::Range<u64>, fault_mix: FaultMix) -> NodeSimResult {
+    let mut total =
         NodeSimResult { trace: (0, 0), boots: 0, acknowledged_batches: 0, committed_txns: 0 };
-    for outcome in seeds::run_each(seeds, |seed| run_seed(seed, fates)) {
-        all.boots += outcome.boots;
-        all.acknowledged_batches += outcome.acknowledged_batches;
-        all.committed_txns += outcome.committed_txns;
+    for result in seeds::run_each(seeds, |seed| run_seed(seed, fault_mix)) {
+        total.boots += result.boots;
+        total.acknowledged_batches += result.acknowledged_batches;
+        total.committed_txns += result.committed_txns;
     }
-    all
+    total
 }
 
 #[test]
 fn seeds_0_to_249_satisfy_the_model() {
-    let all = run_seeds(0..250, FaultMix::Standard);
-    assert!(all.acknowledged_batches > 0 && all.committed_txns > 0, "{all:?}");
+    let total = run_seeds(0..250, FaultMix::Standard);
+    assert!(total.acknowledged_batches > 0 && total.committed_txns > 0, "{total:?}");
 }
 
-/// Beyond those that always run.
+/// Seeds outside the regular range that have exposed bugs.
 const REGRESSION_SEEDS: &[u64] = &[
     1_205, 9_418, 13_746, 14_724, 38_256, 40_052, 41_011, 47_033, 57_411, 68_293, 69_366, 74_177,
     81_029, 83_295, 85_002, 88_966, 89_798, 90_877,
@@ -35,11 +35,11 @@ fn regression_seeds_satisfy_the_model() {
 
 #[test]
 fn the_node_survives_descriptor_and_memory_shortages() {
-    let all = run_seeds(0..120, FaultMix::WithShortages);
-    assert!(all.acknowledged_batches > 0 && all.committed_txns > 0, "{all:?}");
+    let total = run_seeds(0..120, FaultMix::WithShortages);
+    assert!(total.acknowledged_batches > 0 && total.committed_txns > 0, "{total:?}");
 }
 
-/// Answers, their times, and every call to the disk.
+/// The digests cover all responses, their timing, and every disk operation.
 #[test]
 fn a_seed_replays_byte_for_byte() {
     for seed in 2_000..2_020 {
@@ -53,10 +53,10 @@ fn a_seed_replays_byte_for_byte() {
 fn simulation_of_many() {
     let seeds = seeds::from_env();
     let count = seeds.end - seeds.start;
-    let all = run_seeds(seeds.clone(), FaultMix::Standard);
+    let total = run_seeds(seeds.clone(), FaultMix::Standard);
     println!(
         "simulation: {count} seeds from {}, {} lives, {} acknowledged batches, {} committed \
          transactions",
-        seeds.start, all.boots, all.acknowledged_batches, all.committed_txns
+        seeds.start, total.boots, total.acknowledged_batches, total.committed_txns
     );
 }

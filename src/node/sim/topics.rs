@@ -1,5 +1,5 @@
-//! What a client does to topics. Each changes one name of its own, so that the model knows what
-//! an answer speaks of.
+//! Client actions on topics. Each client creates, alters and deletes only its own topic, so that
+//! the model never has to order concurrent changes.
 
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -27,21 +27,21 @@ const TOPIC_RESOURCE: i8 = 2;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
-/// Creates the client's topic if it is not there; else changes or, rarely, deletes it.
+/// Creates the client's topic if it does not exist. Otherwise alters it or, rarely, deletes it.
 pub async fn change_own_topic(
     client: &mut SimClient,
-    lab: &SimContext,
+    context: &SimContext,
     wire: &mut SimConnection,
 ) -> Option<()> {
     let name = TOPIC_NAMES[client.id];
-    let exists = lab.model().topic(name).exists;
+    let exists = context.model().topic(name).exists;
     match exists {
-        Knowledge::Known(false) => create_topic(client, lab, wire, name).await,
+        Knowledge::Known(false) => create_topic(client, context, wire, name).await,
         Knowledge::Known(true) => match client.random.below(6) {
-            // The first is never deleted: groups commit for it.
-            0 if client.id > 0 => delete_topic(lab, wire, name).await,
-            1 => add_partition(lab, wire, name).await,
-            _ => alter_flush_config(client, lab, wire, name).await,
+            // The first topic is never deleted, because groups commit offsets for it.
+            0 if client.id > 0 => delete_topic(context, wire, name).await,
+            1 => add_partition(context, wire, name).await,
+            _ => alter_flush_config(client, context, wire, name).await,
         },
         Knowledge::Unknown => Some(()),
     }
@@ -49,14 +49,14 @@ pub async fn change_own_topic(
 
 async fn create_topic(
     client: &SimClient,
-    lab: &SimContext,
+    context: &SimContext,
     wire: &mut SimConnection,
     name: &'static str,
 ) -> Option<()> {
     let count = 1 + client.random.below(2) as i32;
     let flushes = client.one_in(3);
     {
-        let mut model = lab.model();
+        let mut model = context.model();
         let topic = model.topic(name);
         topic.exists = Knowledge::Unknown;
         topic.incarnation += 1;
@@ -64,7 +64,7 @@ async fn create_topic(
         (topic.flushes, topic.flushes_version) =
             (Knowledge::Known(flushes), topic.flushes_version + 1);
     }
-    // A batch of four records must fit.
+    // A segment must be large enough for a batch of four records.
     let segment_bytes = 1_200 + client.random.below(1_500);
     let mut configs = vec![
         topic_config("internal.segment.bytes", segment_bytes.to_string()),
@@ -80,15 +80,15 @@ async fn create_topic(
     let request =
         CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
     let response = wire.call(&request, 7).await?;
-    let answer = &response.topics[0];
-    if answer.error_code != 0 {
-        lab.assert_error_allowed(&format!("create {name}"), answer.error_code);
+    let result = &response.topics[0];
+    if result.error_code != 0 {
+        context.assert_error_allowed(&format!("create {name}"), result.error_code);
         return Some(());
     }
-    let mut model = lab.model();
+    let mut model = context.model();
     let topic = model.topic(name);
     topic.exists = Knowledge::Known(true);
-    topic.record_existence(answer.topic_id, count as usize);
+    topic.record_existence(result.topic_id, count as usize);
     Some(())
 }
 
@@ -99,12 +99,12 @@ fn topic_config(name: &'static str, value: String) -> CreatableTopicConfig {
 }
 
 async fn delete_topic(
-    lab: &SimContext,
+    context: &SimContext,
     wire: &mut SimConnection,
     name: &'static str,
 ) -> Option<()> {
     {
-        let mut model = lab.model();
+        let mut model = context.model();
         let topic = model.topic(name);
         topic.exists = Knowledge::Unknown;
         topic.incarnation += 1;
@@ -114,26 +114,26 @@ async fn delete_topic(
         .with_timeout_ms(TIMEOUT_MS);
     let response = wire.call(&request, 5).await?;
     match response.responses[0].error_code {
-        0 => lab.model().topic(name).exists = Knowledge::Known(false),
-        code => lab.assert_error_allowed(&format!("delete {name}"), code),
+        0 => context.model().topic(name).exists = Knowledge::Known(false),
+        code => context.assert_error_allowed(&format!("delete {name}"), code),
     }
     Some(())
 }
 
 async fn add_partition(
-    lab: &SimContext,
+    context: &SimContext,
     wire: &mut SimConnection,
     name: &'static str,
 ) -> Option<()> {
     let count = {
-        let mut model = lab.model();
+        let mut model = context.model();
         let topic = model.topic(name);
-        let (least, most) = topic.partition_count_bounds;
-        if least != most || least >= 4 {
+        let (min, max) = topic.partition_count_bounds;
+        if min != max || min >= 4 {
             return Some(());
         }
-        topic.partition_count_bounds = (least, least + 1);
-        least + 1
+        topic.partition_count_bounds = (min, min + 1);
+        min + 1
     };
     let topic =
         CreatePartitionsTopic::default().with_name(topic_name(name)).with_count(count as i32);
@@ -143,72 +143,74 @@ async fn add_partition(
     let response = wire.call(&request, 3).await?;
     match response.results[0].error_code {
         0 => {
-            let mut model = lab.model();
+            let mut model = context.model();
             let topic = model.topic(name);
             topic.partition_count_bounds = (count, count);
             topic.grow(count);
         }
-        code => lab.assert_error_allowed(&format!("grow {name}"), code),
+        code => context.assert_error_allowed(&format!("grow {name}"), code),
     }
     Some(())
 }
 
 async fn alter_flush_config(
     client: &SimClient,
-    lab: &SimContext,
+    context: &SimContext,
     wire: &mut SimConnection,
     name: &'static str,
 ) -> Option<()> {
     let flushes = client.one_in(2);
     {
-        let mut model = lab.model();
+        let mut model = context.model();
         let topic = model.topic(name);
         (topic.flushes, topic.flushes_version) = (Knowledge::Unknown, topic.flushes_version + 1);
     }
-    let own = AlterableConfig::default()
+    let config = AlterableConfig::default()
         .with_name(StrBytes::from_static_str("flush.messages"))
         .with_config_operation(if flushes { SET } else { DELETE })
         .with_value(flushes.then(|| StrBytes::from_static_str("1")));
     let resource = AlterConfigsResource::default()
         .with_resource_type(TOPIC_RESOURCE)
         .with_resource_name(StrBytes::from_static_str(name))
-        .with_configs(vec![own]);
+        .with_configs(vec![config]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     let response = wire.call(&request, 1).await?;
     match response.responses[0].error_code {
-        0 => lab.model().topic(name).flushes = Knowledge::Known(flushes),
-        code => lab.assert_error_allowed(&format!("alter {name}"), code),
+        0 => context.model().topic(name).flushes = Knowledge::Known(flushes),
+        code => context.assert_error_allowed(&format!("alter {name}"), code),
     }
     Some(())
 }
 
 pub async fn delete_records(
     client: &mut SimClient,
-    lab: &SimContext,
+    context: &SimContext,
     wire: &mut SimConnection,
 ) -> Option<()> {
-    let Some((name, index, incarnation)) = client.pick_partition(lab) else { return Some(()) };
-    let to = {
-        let mut model = lab.model();
+    let Some((name, index, incarnation)) = client.pick_partition(context) else { return Some(()) };
+    let offset = {
+        let mut model = context.model();
         let part = &mut model.topic(name).partitions[index as usize];
-        let to = client.random.below(part.known_end() as u64 + 1) as Offset;
-        part.requested_start = part.requested_start.max(to);
-        to
+        let offset = client.random.below(part.known_end() as u64 + 1) as Offset;
+        part.requested_start = part.requested_start.max(offset);
+        offset
     };
-    let part = DeleteRecordsPartition::default().with_partition_index(index).with_offset(to);
+    let part = DeleteRecordsPartition::default().with_partition_index(index).with_offset(offset);
     let topic =
         DeleteRecordsTopic::default().with_name(topic_name(name)).with_partitions(vec![part]);
     let request =
         DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
     let response = wire.call(&request, 2).await?;
     let part = &response.topics[0].partitions[0];
-    let same = lab.model().topic(name).incarnation == incarnation;
+    let is_same_incarnation = context.model().topic(name).incarnation == incarnation;
     match part.error_code {
-        0 if same => assert!(part.low_watermark >= to, "{name}-{index} is not cut at {to}"),
+        0 if is_same_incarnation => {
+            assert!(part.low_watermark >= offset, "{name}-{index} is not cut at {offset}")
+        }
         0 | 3 => {}
-        // OFFSET_OUT_OF_RANGE: of a topic that is another by now.
-        1 if !same => {}
-        code => lab.assert_error_allowed(&format!("delete records of {name}-{index}"), code),
+        // OFFSET_OUT_OF_RANGE is expected if the topic has been recreated meanwhile.
+        1 if !is_same_incarnation => {}
+        code => context.assert_error_allowed(&format!("delete records of {name}-{index}"), code),
     }
     Some(())
 }

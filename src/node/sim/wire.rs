@@ -1,5 +1,5 @@
-//! A client's connection: one request at a time, encoded and read by another codec than the
-//! broker's own.
+//! A client connection with one request in flight. It uses kafka-protocol's codec, as an
+//! independent check of the broker's own.
 
 use std::time::Duration;
 
@@ -11,26 +11,26 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::SimContext;
 use crate::env::Stream;
 
-/// Every request has a shorter deadline of its own; what is silent for longer is stuck.
+/// This exceeds the timeout of every request, so a broker that stays silent for longer is stuck.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub struct SimConnection {
     stream: Stream,
     context: SimContext,
     correlation_id: i32,
-    /// Something was sent that is answered by a close if it fails.
+    /// Set after an `acks=0` Produce, whose failure the broker signals by closing the connection.
     may_be_closed: bool,
 }
 
 impl SimConnection {
-    /// `None`: the node is not there any more.
-    pub async fn open(lab: &SimContext) -> Option<Self> {
-        let stream = lab.env().net.connect(super::ADDRESS).await.ok()?;
-        Some(Self { stream, context: lab.clone(), correlation_id: 0, may_be_closed: false })
+    /// Connects to the broker. Returns `None` if the node is down.
+    pub async fn open(context: &SimContext) -> Option<Self> {
+        let stream = context.env().net.connect(super::ADDRESS).await.ok()?;
+        Some(Self { stream, context: context.clone(), correlation_id: 0, may_be_closed: false })
     }
 
-    /// Asks and waits for the answer. `None`: there is none, and nobody knows what became of the
-    /// request.
+    /// Sends `request` and waits for the response. Returns `None` if the connection is lost, in
+    /// which case the request may or may not have taken effect.
     pub async fn call<R: Request>(&mut self, request: &R, version: i16) -> Option<R::Response> {
         self.send(request, version).await?;
         let mut frame = self.read_response(R::KEY).await?;
@@ -41,7 +41,7 @@ impl SimConnection {
         Some(response.expect("an answer of that key and version"))
     }
 
-    /// For a Produce that nobody answers; if it fails the connection is closed.
+    /// Sends a Produce request with `acks=0`.
     pub async fn send_without_response<R: Request>(
         &mut self,
         request: &R,
@@ -75,7 +75,7 @@ impl SimConnection {
             Some(Bytes::from(frame))
         };
         let read = clock.timeout_at(clock.deadline_in(RESPONSE_TIMEOUT), read).await;
-        // What arrives after the crash never did.
+        // Discard a response that arrives after the simulated crash.
         if self.context.is_down() {
             return None;
         }

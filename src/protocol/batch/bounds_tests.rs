@@ -1,4 +1,4 @@
-//! What a batch may cost that is small only as long as it is compressed.
+//! Tests of the memory and CPU limits for small batches that decompress to a large size.
 
 use bytes::Bytes;
 
@@ -7,7 +7,7 @@ use super::*;
 
 const NOW_MS: i64 = 1_700_000_000_000;
 
-/// Two records, the second with `value_bytes` zeros and `headers` empty headers.
+/// Builds two records. The second has a value of `value_bytes` zeros and `headers` empty headers.
 fn zero_filled_batch(compression: Compression, value_bytes: usize, headers: usize) -> Bytes {
     let mut builder = BatchBuilder::new(0).codec(Codec::with_default_level(compression));
     let headers = vec![RecordHeader { key: Bytes::new(), value: None }; headers];
@@ -17,57 +17,58 @@ fn zero_filled_batch(compression: Compression, value_bytes: usize, headers: usiz
 }
 
 fn assert_bounded_memory<T>(work: impl FnOnce() -> T) -> T {
-    let mut done = None;
-    let held = allocation_counter::measure(|| done = Some(work())).bytes_max;
-    assert!(held < 2 << 20, "{held} bytes");
-    done.expect("it has run")
+    let mut result = None;
+    let peak_bytes = allocation_counter::measure(|| result = Some(work())).bytes_max;
+    assert!(peak_bytes < 2 << 20, "{peak_bytes} bytes");
+    result.expect("it has run")
 }
 
 #[test]
 fn large_records_are_scanned_compacted_and_recompressed_in_little_memory() {
     for (from, to) in [(Gzip, Snappy), (Snappy, Lz4), (Lz4, Zstd), (Zstd, Gzip)] {
-        let sent = zero_filled_batch(from, 3 << 20, 40_000);
+        let batch = zero_filled_batch(from, 3 << 20, 40_000);
         assert_bounded_memory(|| {
-            let mut scan = RecordScanner::new(&sent).unwrap();
+            let mut scanner = RecordScanner::new(&batch).unwrap();
             for (offset, key, is_tombstone) in [(0, None, true), (1, Some(&b"k"[..]), false)] {
                 assert_eq!(
-                    scan.next_summary(),
+                    scanner.next_summary(),
                     Ok(Some(RecordSummary { offset, key, is_tombstone }))
                 );
             }
-            assert_eq!(scan.next_summary(), Ok(None));
+            assert_eq!(scanner.next_summary(), Ok(None));
         });
         let (_, compacted) =
-            assert_bounded_memory(|| retain_records(&sent, &[false, true], None)).unwrap();
-        assert!(records(&compacted).eq(records(&sent).skip(1)), "{from:?}");
-        let into = |codec| {
+            assert_bounded_memory(|| retain_records(&batch, &[false, true], None)).unwrap();
+        assert!(records(&compacted).eq(records(&batch).skip(1)), "{from:?}");
+        let check_with_codec = |codec| {
             let rules = BatchRules {
                 codec: Some(codec),
                 max_bytes: 400_000,
                 ..BatchRules::defaults(NOW_MS)
             };
-            assert_bounded_memory(|| check(&sent, &rules))
+            assert_bounded_memory(|| check(&batch, &rules))
         };
         assert!(
-            records(&into(Codec::with_default_level(to)).unwrap().bytes).eq(records(&sent)),
+            records(&check_with_codec(Codec::with_default_level(to)).unwrap().bytes)
+                .eq(records(&batch)),
             "{to:?}"
         );
-        assert!(matches!(into(Codec::NONE), Err(BatchError::TooLarge { .. })));
+        assert!(matches!(check_with_codec(Codec::NONE), Err(BatchError::TooLarge { .. })));
     }
 }
 
 #[test]
 fn the_batches_of_a_request_share_one_work_budget() {
     for compression in Compression::ALL {
-        let (sent, rules) =
+        let (batch, rules) =
             (zero_filled_batch(compression, 600_000, 0), BatchRules::defaults(NOW_MS));
-        let fresh = || CheckBudget { work_bytes: 1 << 20, ..CheckBudget::PER_REQUEST };
-        let mut allowance = fresh();
-        let errors = [(); 2].map(|()| check_with_budget(&sent, &rules, &mut allowance).err());
+        let new_budget = || CheckBudget { work_bytes: 1 << 20, ..CheckBudget::PER_REQUEST };
+        let mut budget = new_budget();
+        let errors = [(); 2].map(|()| check_with_budget(&batch, &rules, &mut budget).err());
         let second = (compression != Compression::None).then_some(BatchError::BudgetExceeded);
         assert_eq!(errors, [None, second], "{compression:?}");
         let rules = BatchRules { codec: Some(Codec::with_default_level(Lz4)), ..rules };
-        let error = check_with_budget(&sent, &rules, &mut fresh()).err();
+        let error = check_with_budget(&batch, &rules, &mut new_budget()).err();
         assert_eq!(
             error,
             (compression != Lz4).then_some(BatchError::BudgetExceeded),
@@ -81,15 +82,15 @@ fn all_rejected_records_are_counted_but_the_listed_ones_are_limited_per_request(
     let mut builder = BatchBuilder::new(0);
     (0..9).for_each(|_| builder.push(NOW_MS, None, None, &[]));
     builder.push(2 * NOW_MS, Some(b"k"), None, &[]);
-    let (sent, rules) =
+    let (batch, rules) =
         (builder.build(), BatchRules { is_compacted: true, ..BatchRules::defaults(NOW_MS) });
-    let mut allowance = CheckBudget { listed_errors: 15, ..CheckBudget::PER_REQUEST };
-    for named in [10, 5, 3] {
-        let refused = check_with_budget(&sent, &rules, &mut allowance);
-        let Err(BatchError::InvalidRecords(faults)) = refused else { panic!("{refused:?}") };
+    let mut budget = CheckBudget { listed_errors: 15, ..CheckBudget::PER_REQUEST };
+    for listed in [10, 5, 3] {
+        let result = check_with_budget(&batch, &rules, &mut budget);
+        let Err(BatchError::InvalidRecords(errors)) = result else { panic!("{result:?}") };
         assert_eq!(
-            (faults.listed.len(), faults.count, faults.has_timestamp_error()),
-            (named, 10, true)
+            (errors.listed.len(), errors.count, errors.has_timestamp_error()),
+            (listed, 10, true)
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Making a batch: for journals, control markers and tests.
+//! Builds record batches for journals, transaction markers and tests.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -7,17 +7,17 @@ use super::header::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, compute_crc};
 use super::{Codec, RecordHeader};
 use crate::common::{LeaderEpoch, NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, TxnEnd, varint};
 
-/// Who wrote a batch, where the writer is known (KIP-98).
+/// The header fields that identify an idempotent or transactional producer (KIP-98).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BatchProducer {
     pub id: ProducerId,
     pub epoch: ProducerEpoch,
-    /// Of the first record; -1 for control batches.
+    /// The sequence number of the first record, or -1 for a control batch.
     pub base_sequence: i32,
     pub transactional: bool,
 }
 
-/// The end of a transaction in a partition: a control record.
+/// The control record that ends a transaction in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EndTxnMarker {
     pub commit: bool,
@@ -25,18 +25,18 @@ pub struct EndTxnMarker {
 }
 
 impl EndTxnMarker {
-    /// Key: version 0, then 0 for abort and 1 for commit.
+    /// Encodes the record key: version 0, then type 0 for abort or 1 for commit.
     pub fn key(self) -> [u8; 4] {
         [0, 0, 0, u8::from(self.commit)]
     }
 
-    /// Value: version 0, then the coordinator's epoch.
+    /// Encodes the record value: version 0, then the coordinator epoch.
     pub fn value(self) -> [u8; 6] {
         let epoch = self.coordinator_epoch.to_be_bytes();
         [0, 0, epoch[0], epoch[1], epoch[2], epoch[3]]
     }
 
-    /// `None`: a control record of another type, or cut short.
+    /// Returns `None` if the control record has another type or is truncated.
     pub fn parse(key: &[u8], value: &[u8]) -> Option<Self> {
         let commit = match key.get(2..4)? {
             [0, 0] => false,
@@ -48,7 +48,7 @@ impl EndTxnMarker {
     }
 }
 
-/// Collects records and makes one batch of them; offsets run from the base without holes.
+/// Builds one batch whose records have consecutive offsets.
 pub struct BatchBuilder {
     header: BatchHeader,
     codec: Codec,
@@ -108,14 +108,14 @@ impl BatchBuilder {
         self
     }
 
-    /// The batch will hold control records, which no consumer is shown.
+    /// Marks the batch as a control batch, whose records consumers do not deliver.
     #[must_use]
     pub fn control(mut self) -> Self {
         self.control = true;
         self
     }
 
-    /// The batch of one transaction marker.
+    /// Creates a builder that holds one transaction marker.
     pub fn marker(base_offset: Offset, end: &TxnEnd, timestamp_ms: i64) -> Self {
         let marker = EndTxnMarker { commit: end.commit, coordinator_epoch: end.coordinator_epoch };
         let (id, epoch) = (end.producer_id, end.producer_epoch);
@@ -150,12 +150,12 @@ impl BatchBuilder {
         self.header.records_count
     }
 
-    /// What the batch would take now if it were not compressed.
+    /// The current size of the batch before compression.
     pub fn size_bytes(&self) -> usize {
         HEADER_BYTES + self.records.len()
     }
 
-    /// The header so far; length and CRC come with [`BatchBuilder::build`].
+    /// The header so far. The length and CRC are set only by [`BatchBuilder::build`].
     pub fn header(&self) -> BatchHeader {
         self.header
     }
@@ -164,17 +164,17 @@ impl BatchBuilder {
         self.build_checked().bytes
     }
 
-    /// The batch, ready for a log.
+    /// Builds the batch in the form that a log accepts.
     pub fn build_checked(mut self) -> CheckedBatch {
-        // In memory a codec fails only for lack of memory, which ends the process anyway; a batch
-        // left uncompressed is right as well.
-        let packed = match self.codec.compression {
+        // Compressing into memory fails only when memory runs out, which aborts the process anyway.
+        // An uncompressed batch is a valid fallback.
+        let compressed = match self.codec.compression {
             super::Compression::None => None,
             _ => self.codec.compress(&self.records).ok(),
         };
         let compression =
-            packed.as_ref().map_or(super::Compression::None, |_| self.codec.compression);
-        let payload = packed.as_deref().unwrap_or(&self.records);
+            compressed.as_ref().map_or(super::Compression::None, |_| self.codec.compression);
+        let payload = compressed.as_deref().unwrap_or(&self.records);
         self.header.attributes =
             BatchHeader::encode_attributes(compression, self.transactional, self.control);
         self.header.max_timestamp = self.max_timestamp;
@@ -188,7 +188,7 @@ impl BatchBuilder {
     }
 }
 
-/// Writes one record with its length in front.
+/// Writes one length-prefixed record.
 fn put_record(
     out: &mut BytesMut,
     timestamp_delta: i64,
@@ -221,13 +221,13 @@ fn put_record(
     }
 }
 
-/// The whole batch: `header` with its length and CRC set, then `payload`.
+/// Sets the length and CRC in `header` and returns it encoded, followed by `payload`.
 pub(super) fn assemble(header: &mut BatchHeader, payload: &[u8]) -> Bytes {
     header.batch_length = (HEADER_BYTES - LOG_OVERHEAD_BYTES + payload.len()) as i32;
-    let mut front = [0; HEADER_BYTES];
-    header.write(&mut front);
+    let mut header_bytes = [0; HEADER_BYTES];
+    header.write(&mut header_bytes);
     let mut bytes = BytesMut::with_capacity(HEADER_BYTES + payload.len());
-    bytes.extend_from_slice(&front);
+    bytes.extend_from_slice(&header_bytes);
     bytes.extend_from_slice(payload);
     header.crc = compute_crc(&bytes);
     bytes[17..21].copy_from_slice(&header.crc.to_be_bytes());

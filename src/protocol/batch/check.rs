@@ -1,4 +1,4 @@
-//! Kafka's rules for a batch that a client sends.
+//! Validates the batches of a Produce request by Kafka's rules.
 
 use bytes::Bytes;
 
@@ -11,29 +11,29 @@ use super::{
 };
 use crate::common::{LeaderEpoch, NO_TIMESTAMP, Offset};
 
-/// Size of the smallest record of the oldest format; a smaller batch length is noise.
+/// The size of the smallest record in the oldest format. A smaller batch length is garbage.
 const RECORD_BYTES_MIN: i32 = 14;
-/// Base offset, length, leader epoch, magic.
+/// The combined size of the base offset, length, leader epoch and magic fields.
 const UP_TO_MAGIC_BYTES: usize = 17;
-/// First Produce version that may hold zstd (KIP-110).
+/// The first Produce version that allows zstd (KIP-110).
 const ZSTD_PRODUCE_VERSION_MIN: i16 = 7;
 
-/// A batch whose bytes are known to be whole and by the rules: a client's after [`check`], or one
-/// that we built. Logs take nothing else.
+/// A batch that is known to be valid, because it passed [`check_with_budget`] or the broker built
+/// it. Logs accept no other batches.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckedBatch {
-    /// The whole batch and nothing more, as the producer sent it.
+    /// Exactly one batch, as the producer sent it unless it had to be recompressed.
     pub bytes: Bytes,
     pub header: BatchHeader,
-    /// Of the records, whatever the header says; -1 if none has a timestamp.
+    /// The largest record timestamp, regardless of what the header claims, or -1 if there is none.
     pub max_timestamp: i64,
-    /// Which record (the first such) has it.
+    /// The offset delta of the first record with `max_timestamp`.
     pub offset_delta_of_max_timestamp: i32,
 }
 
 impl CheckedBatch {
-    /// The header to write before the untouched `bytes[HEADER_BYTES..]`.
-    /// - `append_time_ms`: the time for LogAppendTime, `None` for CreateTime.
+    /// Encodes the header that the log writes in front of the unchanged `bytes[HEADER_BYTES..]`.
+    /// `append_time_ms` is the timestamp for LogAppendTime, or `None` for CreateTime.
     pub fn patched_header(
         &self,
         base_offset: Offset,
@@ -51,14 +51,14 @@ impl CheckedBatch {
     }
 }
 
-/// What a topic asks of a batch.
+/// The topic settings that a batch is validated against.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BatchRules {
     /// `max.message.bytes`
     pub max_bytes: usize,
-    /// `max.decompressed.message.bytes`: of a record in a compressed batch.
+    /// `max.decompressed.message.bytes`, which limits each record of a compressed batch.
     pub max_record_bytes: i32,
-    /// `cleanup.policy` has `compact`: every record needs a key.
+    /// Whether `cleanup.policy` includes `compact`, in which case every record needs a key.
     pub is_compacted: bool,
     /// `message.timestamp.type`
     pub timestamp_type: TimestampType,
@@ -67,12 +67,12 @@ pub struct BatchRules {
     /// `message.timestamp.after.max.ms`
     pub timestamp_after_max_ms: i64,
     pub now_ms: i64,
-    /// `compression.type`; `None`: as the producer did.
+    /// `compression.type`, or `None` to keep the producer's codec.
     pub codec: Option<Codec>,
 }
 
 impl BatchRules {
-    /// A topic with all defaults.
+    /// The rules of a topic with default settings.
     pub fn defaults(now_ms: i64) -> Self {
         Self {
             max_bytes: 1_048_588,
@@ -87,13 +87,13 @@ impl BatchRules {
     }
 }
 
-/// The only batch of a partition in a Produce request, header included, cut from bytes that
-/// follow it without being a batch.
+/// Returns the one batch that a Produce request may carry for a partition. An incomplete batch
+/// after it is ignored.
 ///
 /// # Errors
-/// [`BatchError::Unreadable`], [`BatchError::Invalid`], [`BatchError::ZstdTooEarly`],
-/// [`BatchError::UnknownCodec`];
-/// [`BatchError::Corrupt`] for a batch too small for its header.
+/// [`BatchError::Framing`], [`BatchError::Invalid`], [`BatchError::ZstdUnsupported`] or
+/// [`BatchError::UnknownCodec`]; [`BatchError::Corrupt`] if the batch is too small for its header
+/// or is followed by garbage.
 pub fn extract_single_batch(bytes: &Bytes, produce_version: i16) -> Result<Bytes, BatchError> {
     let size_bytes = first_batch_size(bytes)?.ok_or(InvalidBatchError::NoBatch)?;
     let magic = bytes[UP_TO_MAGIC_BYTES - 1] as i8;
@@ -111,12 +111,13 @@ pub fn extract_single_batch(bytes: &Bytes, produce_version: i16) -> Result<Bytes
     }
 }
 
-/// The [`BatchError::Unreadable`] that [`shape`] would find, for which a whole request is refused.
+/// Returns the [`BatchError::Framing`] that [`extract_single_batch`] would report, if any. Such an
+/// error fails the whole request.
 pub fn find_framing_error(bytes: &[u8]) -> Option<BatchError> {
     first_batch_size(bytes).err()
 }
 
-/// How long the batch at the front is; `None` when it is not all there.
+/// Returns the size of the first batch, or `None` if it is incomplete.
 fn first_batch_size(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
     let Some(length) = bytes.get(8..LOG_OVERHEAD_BYTES) else { return Ok(None) };
     let length = i32::from_be_bytes([length[0], length[1], length[2], length[3]]);
@@ -133,54 +134,55 @@ fn first_batch_size(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
     Ok((size_bytes <= bytes.len()).then_some(size_bytes))
 }
 
-/// Compressing a byte, or decoding one that hardly expands, takes as long as decompressing about so
-/// many.
+/// Compressing a byte, or decoding one that barely expands, takes about as long as producing this
+/// many bytes of decompressed output.
 const SLOW_BYTE_COST: usize = 8;
 
-/// What the batches of one request may still cost. Their sizes do not tell: a kilobyte of zstd can
-/// hold a million records.
+/// The remaining validation budget of one request. Batch sizes alone do not bound the cost: a
+/// kilobyte of zstd can hold a million records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CheckBudget {
-    /// Work of the codecs, in decompressed bytes.
+    /// The remaining codec work, measured in decompressed bytes.
     pub work_bytes: usize,
-    /// Refused records that the answer may name, besides the first three of each batch.
+    /// How many more record errors the response may list. A batch can always list its first three.
     pub listed_errors: usize,
 }
 
 impl CheckBudget {
-    /// For a request on its connection's thread, where others would notice more.
+    /// The budget on a connection's thread, where more work would delay other connections.
     pub const PER_REQUEST: Self = Self { work_bytes: 16 << 20, listed_errors: 20_000 };
 
-    /// For a thread that may take its time.
+    /// Lifts the work limit, for use on a thread that may block.
     #[must_use]
     pub fn with_unlimited_work(self) -> Self {
         Self { work_bytes: usize::MAX, ..self }
     }
 
     fn charge_slow_bytes(&mut self, bytes: usize) -> Result<(), BatchError> {
-        let left = self.work_bytes.checked_sub(bytes.saturating_mul(SLOW_BYTE_COST));
-        left.map(|left| self.work_bytes = left).ok_or(BatchError::BudgetExceeded)
+        let remaining = self.work_bytes.checked_sub(bytes.saturating_mul(SLOW_BYTE_COST));
+        remaining.map(|remaining| self.work_bytes = remaining).ok_or(BatchError::BudgetExceeded)
     }
 }
 
-/// As [`check_within`], however long it takes.
+/// Like [`check_with_budget`], but without a work limit.
 ///
 /// # Errors
-/// The same, but for `Heavy`.
+/// The same as [`check_with_budget`], except for `BudgetExceeded`.
 pub fn check(batch: &Bytes, rules: &BatchRules) -> Result<CheckedBatch, BatchError> {
     check_with_budget(batch, rules, &mut CheckBudget::PER_REQUEST.with_unlimited_work())
 }
 
-/// Checks the batch that [`shape`] cut out, by all of Kafka's rules and in its order.
-/// Uncompressed records are walked in place; compressed ones as a stream in constant memory. The
-/// bytes stay the producer's, unless the topic has a codec of its own.
+/// Validates a batch from [`extract_single_batch`], applying Kafka's rules in Kafka's order.
+///
+/// Uncompressed records are read in place, and compressed ones are streamed in constant memory. The
+/// producer's bytes are reused unless the topic requires a different codec.
 ///
 /// # Errors
-/// Every [`BatchError`] but `Unreadable` and `ZstdTooEarly`.
+/// Any [`BatchError`] except `Framing` and `ZstdUnsupported`.
 pub fn check_with_budget(
     batch: &Bytes,
     rules: &BatchRules,
-    allowance: &mut CheckBudget,
+    budget: &mut CheckBudget,
 ) -> Result<CheckedBatch, BatchError> {
     let header = BatchHeader::parse(batch)?;
     if header.base_offset != 0 {
@@ -196,35 +198,35 @@ pub fn check_with_budget(
     let compression = header.compression()?;
     check_header(&header)?;
     if compression != Compression::None {
-        allowance.charge_slow_bytes(size_bytes)?;
+        budget.charge_slow_bytes(size_bytes)?;
     }
-    let work_bytes = allowance.work_bytes;
-    let mut pass = RecordValidator::new(rules, &header, compression, allowance.listed_errors);
-    walk_records(batch, &header, rules.max_record_bytes, &mut allowance.work_bytes, |seen| {
-        pass.visit(seen)
+    let work_bytes = budget.work_bytes;
+    let mut validator = RecordValidator::new(rules, &header, compression, budget.listed_errors);
+    walk_records(batch, &header, rules.max_record_bytes, &mut budget.work_bytes, |record| {
+        validator.visit(record)
     })?;
-    if pass.errors.count > 0 {
-        allowance.listed_errors = allowance.listed_errors.saturating_sub(pass.errors.listed.len());
-        return Err(BatchError::InvalidRecords(pass.errors));
+    if validator.errors.count > 0 {
+        budget.listed_errors = budget.listed_errors.saturating_sub(validator.errors.listed.len());
+        return Err(BatchError::InvalidRecords(validator.errors));
     }
     let (header, bytes) = match rules.codec.filter(|codec| codec.compression != compression) {
         Some(codec) => {
-            let decompressed_bytes = work_bytes - allowance.work_bytes;
-            allowance.charge_slow_bytes(size_bytes.max(decompressed_bytes))?;
+            let decompressed_bytes = work_bytes - budget.work_bytes;
+            budget.charge_slow_bytes(size_bytes.max(decompressed_bytes))?;
             recompress(batch, codec, max_bytes)?
         }
-        None if compression != Compression::None && !pass.has_consecutive_offsets => {
-            // Kafka would have to rewrite the batch here, and fails to.
-            let why = "offsets of compressed records have holes";
-            return Err(BatchError::Undecodable(why.to_owned()));
+        None if compression != Compression::None && !validator.has_consecutive_offsets => {
+            // Kafka would have to rewrite such a batch, and fails when it tries.
+            let reason = "offsets of compressed records have holes";
+            return Err(BatchError::Undecodable(reason.to_owned()));
         }
         None => (header, batch.clone()),
     };
     Ok(CheckedBatch {
         bytes,
         header,
-        max_timestamp: pass.max_timestamp,
-        offset_delta_of_max_timestamp: pass.offset_delta_of_max_timestamp,
+        max_timestamp: validator.max_timestamp,
+        offset_delta_of_max_timestamp: validator.offset_delta_of_max_timestamp,
     })
 }
 
@@ -248,7 +250,7 @@ fn check_header(header: &BatchHeader) -> Result<(), InvalidBatchError> {
     Ok(())
 }
 
-/// What the walk over the records gathers.
+/// Checks each record against the topic's rules and tracks the largest timestamp.
 struct RecordValidator<'a> {
     rules: &'a BatchRules,
     has_log_append_time: bool,
@@ -258,7 +260,7 @@ struct RecordValidator<'a> {
     max_timestamp: i64,
     offset_delta_of_max_timestamp: i32,
     has_consecutive_offsets: bool,
-    /// Of the last record without a fault. Most records have the timestamp of the one before.
+    /// The timestamp of the last valid record. Most records repeat it and need no timestamp check.
     last_valid_timestamp: Option<i64>,
 }
 
@@ -267,14 +269,14 @@ impl<'a> RecordValidator<'a> {
         rules: &'a BatchRules,
         header: &BatchHeader,
         compression: Compression,
-        named_max: usize,
+        listed_errors_max: usize,
     ) -> Self {
         Self {
             rules,
             has_log_append_time: header.timestamp_type() == TimestampType::LogAppendTime,
             is_compressed: compression != Compression::None,
             errors: RecordErrors::default(),
-            listed_errors_max: named_max,
+            listed_errors_max,
             max_timestamp: NO_TIMESTAMP,
             offset_delta_of_max_timestamp: 0,
             has_consecutive_offsets: true,
@@ -283,47 +285,47 @@ impl<'a> RecordValidator<'a> {
     }
 
     #[inline]
-    fn visit(&mut self, seen: RecordInfo) {
-        self.has_consecutive_offsets &= seen.offset_delta == seen.index;
-        let lacks_key = self.rules.is_compacted && seen.key_size < 0;
-        if self.last_valid_timestamp != Some(seen.timestamp) || lacks_key {
-            self.validate(seen);
+    fn visit(&mut self, record: RecordInfo) {
+        self.has_consecutive_offsets &= record.offset_delta == record.index;
+        let lacks_key = self.rules.is_compacted && record.key_size < 0;
+        if self.last_valid_timestamp != Some(record.timestamp) || lacks_key {
+            self.validate(record);
         }
     }
 
     #[inline(never)]
-    fn validate(&mut self, seen: RecordInfo) {
-        if seen.timestamp > self.max_timestamp {
-            self.max_timestamp = seen.timestamp;
-            self.offset_delta_of_max_timestamp = seen.index;
+    fn validate(&mut self, record: RecordInfo) {
+        if record.timestamp > self.max_timestamp {
+            self.max_timestamp = record.timestamp;
+            self.offset_delta_of_max_timestamp = record.index;
         }
-        match self.find_error(&seen) {
-            Some(kind) => self.reject(RecordError { batch_index: seen.index, kind }),
-            None => self.last_valid_timestamp = Some(seen.timestamp),
+        match self.find_error(&record) {
+            Some(kind) => self.reject(RecordError { batch_index: record.index, kind }),
+            None => self.last_valid_timestamp = Some(record.timestamp),
         }
     }
 
     #[cold]
-    fn reject(&mut self, fault: RecordError) {
+    fn reject(&mut self, error: RecordError) {
         self.errors.count += 1;
-        self.errors.null_key_count += u32::from(fault.kind == RecordErrorKind::NullKey);
+        self.errors.null_key_count += u32::from(error.kind == RecordErrorKind::NullKey);
         if self.errors.listed.len() < self.listed_errors_max.max(RecordErrors::QUOTED_MAX) {
-            self.errors.listed.push(fault);
+            self.errors.listed.push(error);
         }
     }
 
     #[inline]
-    fn find_error(&self, seen: &RecordInfo) -> Option<RecordErrorKind> {
+    fn find_error(&self, record: &RecordInfo) -> Option<RecordErrorKind> {
         let rules = self.rules;
-        if rules.is_compacted && seen.key_size < 0 {
+        if rules.is_compacted && record.key_size < 0 {
             return Some(RecordErrorKind::NullKey);
         }
-        let (timestamp, offset) = (seen.timestamp, i64::from(seen.offset_delta));
+        let (timestamp, offset) = (record.timestamp, i64::from(record.offset_delta));
         if rules.timestamp_type == TimestampType::CreateTime && timestamp != NO_TIMESTAMP {
             let age = rules.now_ms.wrapping_sub(timestamp);
-            let outside = age > rules.timestamp_before_max_ms
+            let is_out_of_range = age > rules.timestamp_before_max_ms
                 || age.wrapping_neg() > rules.timestamp_after_max_ms;
-            return outside.then(|| RecordErrorKind::Timestamp {
+            return is_out_of_range.then(|| RecordErrorKind::Timestamp {
                 timestamp,
                 offset,
                 earliest: rules.now_ms.wrapping_sub(rules.timestamp_before_max_ms),
@@ -333,8 +335,8 @@ impl<'a> RecordValidator<'a> {
         self.has_log_append_time.then_some(RecordErrorKind::AppendTime {
             offset,
             timestamp,
-            key_size: seen.key_size,
-            value_size: seen.value_size,
+            key_size: record.key_size,
+            value_size: record.value_size,
             compressed: self.is_compressed,
         })
     }

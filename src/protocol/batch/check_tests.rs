@@ -1,4 +1,4 @@
-//! The rules for a client's batch, as tables.
+//! Table-driven and property tests of batch validation.
 
 use super::*;
 use crate::common::{ProducerEpoch, ProducerId};
@@ -15,10 +15,10 @@ fn three_records(codec: Codec) -> BatchBuilder {
     builder
 }
 
-/// The batch with a header field written over, its CRC made right again.
-fn patch(batch: &Bytes, position: usize, with: &[u8]) -> Bytes {
+/// Overwrites bytes of `batch` at `position` and recomputes the CRC.
+fn patch(batch: &Bytes, position: usize, replacement: &[u8]) -> Bytes {
     let mut bytes = batch.to_vec();
-    bytes[position..position + with.len()].copy_from_slice(with);
+    bytes[position..position + replacement.len()].copy_from_slice(replacement);
     let crc = compute_crc(&bytes).to_be_bytes();
     bytes[17..21].copy_from_slice(&crc);
     bytes.into()
@@ -45,7 +45,7 @@ fn a_valid_batch_keeps_its_bytes_and_gets_its_real_max_timestamp() {
 
 #[test]
 fn invalid_header_fields_are_rejected() {
-    let good = three_records(Codec::NONE).build();
+    let valid = three_records(Codec::NONE).build();
     let with_id = |sequence| {
         let producer = BatchProducer {
             id: ProducerId(7),
@@ -62,43 +62,43 @@ fn invalid_header_fields_are_rejected() {
         builder.push(NOW_MS, None, None, &[]);
         builder.build()
     };
-    let crc = BatchHeader::parse(&good).expect("good").crc;
+    let crc = BatchHeader::parse(&valid).expect("good").crc;
     #[rustfmt::skip]
     let table = [
-        ("base offset",     patch(&good, 0, &5_i64.to_be_bytes()),   InvalidBatchError::BaseOffset(5)),
-        ("negative delta",  patch(&good, 23, &(-1_i32).to_be_bytes()), InvalidBatchError::OffsetRange(-1)),
-        ("no records",      patch(&good, 57, &0_i32.to_be_bytes()),  InvalidBatchError::RecordCount(0)),
-        ("wrong delta",     patch(&good, 23, &5_i32.to_be_bytes()),  InvalidBatchError::CountMismatch { last_offset_delta: 5, count: 3 }),
+        ("base offset",     patch(&valid, 0, &5_i64.to_be_bytes()),   InvalidBatchError::BaseOffset(5)),
+        ("negative delta",  patch(&valid, 23, &(-1_i32).to_be_bytes()), InvalidBatchError::OffsetRange(-1)),
+        ("no records",      patch(&valid, 57, &0_i32.to_be_bytes()),  InvalidBatchError::RecordCount(0)),
+        ("wrong delta",     patch(&valid, 23, &5_i32.to_be_bytes()),  InvalidBatchError::CountMismatch { last_offset_delta: 5, count: 3 }),
         ("control",         control,                                   InvalidBatchError::ControlBatch),
         ("no sequence",     with_id(-1),                               InvalidBatchError::Sequence(-1)),
     ];
     for (name, batch, invalid) in table {
         assert_eq!(check(&batch, &rules()), Err(invalid.into()), "{name}");
     }
-    let mut flipped = good.to_vec();
+    let mut flipped = valid.to_vec();
     flipped[70] ^= 1;
-    let corrupt = BatchError::Corrupt { size_bytes: good.len(), crc };
+    let corrupt = BatchError::Corrupt { size_bytes: valid.len(), crc };
     assert_eq!(check(&flipped.into(), &rules()), Err(corrupt));
     let small = BatchRules { max_bytes: 80, ..rules() };
-    let too_large = BatchError::TooLarge { size_bytes: good.len(), max_bytes: 80 };
-    assert_eq!(check(&good, &small), Err(too_large));
-    let unknown_codec = patch(&good, 21, &5_i16.to_be_bytes());
+    let too_large = BatchError::TooLarge { size_bytes: valid.len(), max_bytes: 80 };
+    assert_eq!(check(&valid, &small), Err(too_large));
+    let unknown_codec = patch(&valid, 21, &5_i16.to_be_bytes());
     assert!(matches!(check(&unknown_codec, &rules()), Err(BatchError::UnknownCodec(_))));
 }
 
 #[test]
 fn record_count_and_bytes_must_agree_in_every_codec() {
     for codec in all_codecs() {
-        let good = three_records(codec).build();
-        for (count, left_over) in [(2, true), (4, false)] {
-            let batch = patch(&good, 57, &i32::to_be_bytes(count));
+        let valid = three_records(codec).build();
+        for (count, has_trailing_bytes) in [(2, true), (4, false)] {
+            let batch = patch(&valid, 57, &i32::to_be_bytes(count));
             let batch = patch(&batch, 23, &(count - 1).to_be_bytes());
             match check(&batch, &rules()) {
                 Err(BatchError::Invalid(InvalidBatchError::TrailingBytes)) => {
-                    assert!(left_over, "{codec:?}")
+                    assert!(has_trailing_bytes, "{codec:?}")
                 }
                 Err(BatchError::Invalid(InvalidBatchError::Record { index: 3, .. })) => {
-                    assert!(!left_over)
+                    assert!(!has_trailing_bytes)
                 }
                 other => panic!("{codec:?}, {count} records: {other:?}"),
             }
@@ -109,19 +109,19 @@ fn record_count_and_bytes_must_agree_in_every_codec() {
 #[test]
 fn a_partition_in_a_request_must_hold_exactly_one_batch() {
     use BatchError::{Framing as No, ZstdUnsupported};
-    let good = three_records(Codec::NONE).build();
+    let valid = three_records(Codec::NONE).build();
     let join = |parts: &[&[u8]]| Bytes::from(parts.concat());
     let zstd = three_records(Codec::with_default_level(Compression::Zstd)).build();
     let corrupt = |error: &BatchError| matches!(error, BatchError::Corrupt { .. });
     #[rustfmt::skip]
     let table = [
         ("nothing",            Bytes::new(),                       9, Err(InvalidBatchError::NoBatch.into())),
-        ("cut short",          good.slice(..good.len() - 1),       9, Err(InvalidBatchError::NoBatch.into())),
-        ("magic 1",            patch(&good, 16, &[1]),           9, Err(InvalidBatchError::Magic(1).into())),
-        ("magic 3",            patch(&good, 16, &[3]),           9, Err(No(BatchFramingError::Magic(3)))),
-        ("size 13",            patch(&good, 8, &[0, 0, 0, 13]),  9, Err(No(BatchFramingError::Size(13)))),
-        ("two",                join(&[&good, &good]),              9, Err(InvalidBatchError::MultipleBatches.into())),
-        ("one and a bit",      join(&[&good, &good[..40]]),        9, Ok(good.clone())),
+        ("cut short",          valid.slice(..valid.len() - 1),       9, Err(InvalidBatchError::NoBatch.into())),
+        ("magic 1",            patch(&valid, 16, &[1]),           9, Err(InvalidBatchError::Magic(1).into())),
+        ("magic 3",            patch(&valid, 16, &[3]),           9, Err(No(BatchFramingError::Magic(3)))),
+        ("size 13",            patch(&valid, 8, &[0, 0, 0, 13]),  9, Err(No(BatchFramingError::Size(13)))),
+        ("two",                join(&[&valid, &valid]),              9, Err(InvalidBatchError::MultipleBatches.into())),
+        ("one and a bit",      join(&[&valid, &valid[..40]]),        9, Ok(valid.clone())),
         ("zstd in v6",         zstd.clone(),                       6, Err(ZstdUnsupported { version: 6 })),
         ("zstd in v7",         zstd.clone(),                       7, Ok(zstd)),
     ];
@@ -129,7 +129,7 @@ fn a_partition_in_a_request_must_hold_exactly_one_batch() {
         assert_eq!(extract_single_batch(&bytes, version), expected, "{name}");
     }
     let headless =
-        extract_single_batch(&patch(&good, 8, &[0, 0, 0, 40]), 9).expect_err("too small");
+        extract_single_batch(&patch(&valid, 8, &[0, 0, 0, 40]), 9).expect_err("too small");
     assert!(corrupt(&headless), "{headless:?}");
 }
 
@@ -137,8 +137,8 @@ fn a_partition_in_a_request_must_hold_exactly_one_batch() {
 fn rejected_records_are_reported_with_kafkas_messages() {
     let compacted = BatchRules { is_compacted: true, ..rules() };
     let error = check(&three_records(Codec::NONE).build(), &compacted).expect_err("null key");
-    let BatchError::InvalidRecords(faults) = &error else { panic!("{error:?}") };
-    assert_eq!(faults.listed, [RecordError { batch_index: 1, kind: RecordErrorKind::NullKey }]);
+    let BatchError::InvalidRecords(errors) = &error else { panic!("{error:?}") };
+    assert_eq!(errors.listed, [RecordError { batch_index: 1, kind: RecordErrorKind::NullKey }]);
     assert_eq!(
         error.message(&"t-0").as_deref(),
         Some(
@@ -150,11 +150,12 @@ fn rejected_records_are_reported_with_kafkas_messages() {
     let strict = BatchRules { timestamp_after_max_ms: 5, timestamp_before_max_ms: 6, ..rules() };
     for codec in all_codecs() {
         let error = check(&three_records(codec).build(), &strict).expect_err("time");
-        let BatchError::InvalidRecords(faults) = &error else { panic!("{error:?}") };
-        let named: Vec<i32> = faults.listed.iter().map(|fault| fault.batch_index).collect();
-        assert_eq!(named, [1, 2], "{codec:?}");
+        let BatchError::InvalidRecords(errors) = &error else { panic!("{error:?}") };
+        let indexes: Vec<i32> =
+            errors.listed.iter().map(|error_entry| error_entry.batch_index).collect();
+        assert_eq!(indexes, [1, 2], "{codec:?}");
         assert_eq!(
-            faults.listed[0].message(&"t-0"),
+            errors.listed[0].message(&"t-0"),
             format!(
                 "Timestamp {} of message with offset 1 is out of range. The timestamp should be \
                  within [{}, {}]",
@@ -174,12 +175,15 @@ fn records_that_share_a_timestamp_are_each_validated() {
     {
         builder.push(timestamp, key, None, &[]);
     }
-    let refused = check(
+    let result = check(
         &builder.build(),
         &BatchRules { is_compacted: true, timestamp_after_max_ms: 5, ..rules() },
     );
-    let Err(BatchError::InvalidRecords(faults)) = refused else { panic!("{refused:?}") };
-    assert_eq!(faults.listed.iter().map(|fault| fault.batch_index).collect::<Vec<_>>(), [1, 2, 3]);
+    let Err(BatchError::InvalidRecords(errors)) = result else { panic!("{result:?}") };
+    assert_eq!(
+        errors.listed.iter().map(|error_entry| error_entry.batch_index).collect::<Vec<_>>(),
+        [1, 2, 3]
+    );
 }
 
 #[test]
@@ -192,7 +196,7 @@ fn a_topic_with_log_append_time_accepts_any_timestamp() {
     assert!(check(&three_records(Codec::NONE).build(), &append).is_ok());
     let stamped = patch(&three_records(Codec::NONE).build(), 21, &8_i16.to_be_bytes());
     let error = check(&stamped, &append).expect_err("producer set the bit");
-    assert!(matches!(error, BatchError::InvalidRecords(faults) if faults.count == 3));
+    assert!(matches!(error, BatchError::InvalidRecords(errors) if errors.count == 3));
 }
 
 #[test]
@@ -217,8 +221,8 @@ fn a_batch_is_recompressed_if_the_topic_uses_another_codec() {
             assert_eq!(checked.header.crc, compute_crc(&checked.bytes));
             assert_eq!(from == to, checked.bytes == sent, "{from:?} to {to:?}");
             let read: Result<Vec<_>, _> = records(&checked.bytes).collect();
-            let wrote: Result<Vec<_>, _> = records(&sent).collect();
-            assert_eq!(read, wrote);
+            let written: Result<Vec<_>, _> = records(&sent).collect();
+            assert_eq!(read, written);
         }
     }
 }
@@ -237,7 +241,7 @@ proptest! {
         rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::with_cases(128)
     })]
 
-    /// Null, empty, repeated: everything of a record comes back as it was sent (C009).
+    /// Null, empty and repeated fields are all read back exactly as they were written.
     #[test]
     fn records_survive_every_codec(parts in any_records(), codec in 0_usize..5) {
         let codec = all_codecs()[codec];
@@ -262,7 +266,7 @@ proptest! {
         prop_assert_eq!(read, Ok(expected));
     }
 
-    /// A batch is never accepted and then unreadable; nothing panics on noise.
+    /// A mutated batch never causes a panic, and is readable if it is accepted.
     #[test]
     fn every_accepted_batch_is_readable(
         parts in any_records(), codec in 0_usize..5, at in 61_usize..400, with: u8,
@@ -272,14 +276,14 @@ proptest! {
             builder.push(*timestamp, key.as_deref(), value.as_deref(), &[]);
         }
         let batch = builder.build();
-        let noisy = patch(&batch, at.min(batch.len() - 1), &[with]);
-        if let Ok(checked) = check(&noisy, &rules()) {
+        let mutated = patch(&batch, at.min(batch.len() - 1), &[with]);
+        if let Ok(checked) = check(&mutated, &rules()) {
             let read: Result<Vec<_>, _> = records(&checked.bytes).collect();
             prop_assert_eq!(read.map(|r| r.len()), Ok(parts.len()));
         }
     }
 }
-/// What the Java client of Kafka 4.4.0 sent for two records, one batch per codec.
+/// Batches of two records captured from the Java client of Kafka 4.4.0, one for each codec.
 const JAVA_CLIENT_BATCHES: [&str; 5] = [
     "0000000000000000000000a70000000002b3a2cd7e000000000001000001a234465748000001a23446577600\
      0000000000000000000000000000000002660000000a66697273745061616161616161616161616161616161\
@@ -314,7 +318,7 @@ fn batches_compressed_by_the_java_client_are_readable() {
         let checked = check(&sent, &lenient).expect("a good batch");
         assert_eq!(checked.header.compression(), Ok(codec.compression));
         let read: Vec<_> = records(&sent).map(|record| record.expect("readable")).collect();
-        let fields = |at: usize| (read[at].key.as_deref(), read[at].value.as_deref());
+        let fields = |index: usize| (read[index].key.as_deref(), read[index].value.as_deref());
         assert_eq!(fields(0), (Some(&b"first"[..]), Some(&[b'a'; 40][..])), "{codec:?}");
         assert_eq!(fields(1), (Some(&b"second"[..]), Some(&[b'b'; 52][..])), "{codec:?}");
     }
@@ -346,7 +350,7 @@ fn an_independent_decoder_reads_built_batches() {
     assert_eq!(headers, [("h".to_owned(), None), (String::new(), Some(Bytes::new()))]);
 }
 
-/// The batch with its records in snappy blocks of `block_bytes`.
+/// Compresses the records of `plain` into snappy blocks of `block_bytes` each.
 fn compress_in_blocks(plain: &Bytes, block_bytes: usize) -> Bytes {
     let mut bytes = plain[..HEADER_BYTES].to_vec();
     for block in plain[HEADER_BYTES..].chunks(block_bytes) {
@@ -365,18 +369,21 @@ fn block_boundaries_do_not_affect_records_or_errors() {
     let mut builder = three_records(Codec::NONE);
     let header = RecordHeader { key: "name".into(), value: Some("value".into()) };
     builder.push(NOW_MS + 100_000, Some(b"key"), Some(&[7; 70]), &[header]);
-    let sound = builder.build();
-    let walked = |batch: &Bytes| {
-        let (header, mut all) = (BatchHeader::parse(batch).expect("a header"), Vec::new());
-        (walk_records(batch, &header, i32::MAX, &mut (1 << 20), |seen| all.push(seen)), all)
+    let valid = builder.build();
+    let walk = |batch: &Bytes| {
+        let (header, mut visited) = (BatchHeader::parse(batch).expect("a header"), Vec::new());
+        (
+            walk_records(batch, &header, i32::MAX, &mut (1 << 20), |record| visited.push(record)),
+            visited,
+        )
     };
-    for at in HEADER_BYTES..sound.len() {
-        for byte in [sound[at], 0, 1, 0xfe] {
-            let plain = patch(&sound, at, &[byte]);
-            for block_bytes in [3, at - HEADER_BYTES + 1, sound.len()] {
-                let packed = compress_in_blocks(&plain, block_bytes);
-                assert_eq!(walked(&packed), walked(&plain), "{byte} at {at}, by {block_bytes}");
-                assert!(records(&packed).flatten().eq(records(&plain).flatten()));
+    for index in HEADER_BYTES..valid.len() {
+        for byte in [valid[index], 0, 1, 0xfe] {
+            let plain = patch(&valid, index, &[byte]);
+            for block_bytes in [3, index - HEADER_BYTES + 1, valid.len()] {
+                let compressed = compress_in_blocks(&plain, block_bytes);
+                assert_eq!(walk(&compressed), walk(&plain), "{byte} at {index}, by {block_bytes}");
+                assert!(records(&compressed).flatten().eq(records(&plain).flatten()));
             }
         }
     }

@@ -1,7 +1,9 @@
-//! Decompression of a batch's payload, block by block, into memory that the thread reuses.
+//! Decompresses a batch's payload block by block, into a reusable thread-local workspace of at most
+//! 1 MB of buffer and 3 MB of zstd context between batches.
 //!
-//! Each codec ends where Kafka's Java reader ends it: what that ignores after the stream is ignored
-//! here, and what it refuses is refused, because no Java consumer could read past such a batch.
+//! Each decoder treats the end of its stream as Kafka's Java reader does. Trailing bytes that Java
+//! ignores are ignored, and input that Java rejects is rejected, because no Java consumer could
+//! read past such a batch.
 
 use std::cell::Cell;
 use std::io::{self, Read};
@@ -15,23 +17,23 @@ use zstd::zstd_safe::{self, DCtx, InBuffer, OutBuffer, ResetDirective};
 use super::codec::{XERIAL_HEADER_BYTES, XERIAL_MAGIC};
 use super::{BatchError, Compression};
 
-/// No batch has more bytes of records than a Java client can hold.
+/// The limit on a batch's decompressed size, which is the most that a Java client can hold.
 const OUTPUT_BYTES_MAX: u64 = i32::MAX as u64;
-/// Output of one step, for the codecs that let the reader choose.
+/// The output size per call, for codecs that let the reader choose it.
 const OUTPUT_BLOCK_BYTES: usize = 128 << 10;
-/// The largest buffer that a thread keeps between batches.
+/// The largest buffer that a thread caches between batches.
 const CACHED_BUFFER_BYTES_MAX: usize = 1 << 20;
-/// The largest zstd context that it keeps: enough for the 2 MB window of the default level.
+/// The largest zstd context that a thread caches. It fits the default level's 2 MB window.
 const CACHED_ZSTD_BYTES_MAX: usize = 3 << 20;
-/// Snappy's densest element makes 64 bytes of 3.
+/// Snappy's densest element expands 3 bytes to 64.
 const SNAPPY_RATIO_MAX: usize = 22;
 
 thread_local! {
-    /// Allocating and zeroing this for each batch costs more than decompressing a small one.
+    /// Allocating and zeroing a workspace per batch costs more than decompressing a small batch.
     static CACHED_WORKSPACE: Cell<DecoderWorkspace> = Cell::default();
 }
 
-/// The memory of the decoders. Nothing that one batch leaves in it has a meaning for the next.
+/// Reusable decoder memory. No state carries over from one batch to the next.
 #[derive(Default)]
 struct DecoderWorkspace {
     buffer: Vec<u8>,
@@ -39,7 +41,7 @@ struct DecoderWorkspace {
     zstd: Option<DCtx<'static>>,
 }
 
-/// The first `size` bytes of `buffer`, to be written over.
+/// Returns the first `size` bytes of `buffer` for overwriting, growing it if necessary.
 fn output_slice(buffer: &mut Vec<u8>, size: usize) -> &mut [u8] {
     if buffer.len() < size {
         // Unlike `resize`, this leaves the pages of a large buffer untouched until they are used.
@@ -48,9 +50,9 @@ fn output_slice(buffer: &mut Vec<u8>, size: usize) -> &mut [u8] {
     &mut buffer[..size]
 }
 
-/// The decompressed bytes of a batch's payload.
+/// Yields the decompressed payload of a batch one block at a time.
 pub(super) struct Decompressor {
-    /// What the decoder has not taken yet.
+    /// The input that the decoder has not consumed yet.
     payload: Bytes,
     decoder: BlockDecoder,
     workspace: DecoderWorkspace,
@@ -70,7 +72,7 @@ enum BlockDecoder {
 
 impl Decompressor {
     /// # Errors
-    /// [`BatchError::Undecodable`]: the payload cannot be of this codec.
+    /// [`BatchError::Undecodable`] if the payload does not start like a stream of this codec.
     pub fn new(compression: Compression, payload: Bytes) -> Result<Self, BatchError> {
         let (decoder, workspace) = (BlockDecoder::Finished, CACHED_WORKSPACE.take());
         let mut this = Self { payload, decoder, workspace, block_bytes: 0, output_bytes: 0 };
@@ -83,8 +85,8 @@ impl Decompressor {
         Ok(match compression {
             Compression::None => BlockDecoder::Uncompressed,
             Compression::Gzip => {
-                let fresh = || Box::new(GzDecoder::new(Bytes::new().reader()));
-                let mut decoder = workspace.gzip.take().unwrap_or_else(fresh);
+                let new_decoder = || Box::new(GzDecoder::new(Bytes::new().reader()));
+                let mut decoder = workspace.gzip.take().unwrap_or_else(new_decoder);
                 decoder.reset(std::mem::take(payload).reader());
                 BlockDecoder::Gzip(decoder)
             }
@@ -101,16 +103,16 @@ impl Decompressor {
         })
     }
 
-    /// What [`Decompressed::advance`] has decompressed last.
+    /// The block produced by the last call to [`Decompressor::advance`].
     #[inline]
     pub fn block(&self) -> &[u8] {
         &self.workspace.buffer[..self.block_bytes]
     }
 
-    /// Decompresses the next block, which is not empty; false at the end of the records.
+    /// Decompresses the next non-empty block. Returns `false` at the end of the stream.
     ///
     /// # Errors
-    /// [`BatchError::Undecodable`]: broken payload, or more output than a batch may have.
+    /// [`BatchError::Undecodable`] if the payload is corrupt or exceeds the output limit.
     pub fn advance(&mut self) -> Result<bool, BatchError> {
         self.block_bytes = 0;
         let (payload, buffer) = (&mut self.payload, &mut self.workspace.buffer);
@@ -133,8 +135,8 @@ impl Decompressor {
         let size = size.map_err(undecodable_error)?;
         self.output_bytes += size as u64;
         if self.output_bytes > OUTPUT_BYTES_MAX {
-            let why = format!("more than {OUTPUT_BYTES_MAX} bytes of records");
-            return Err(BatchError::Undecodable(why));
+            let reason = format!("more than {OUTPUT_BYTES_MAX} bytes of records");
+            return Err(BatchError::Undecodable(reason));
         }
         if size == 0 {
             self.finish();
@@ -143,11 +145,11 @@ impl Decompressor {
         Ok(size > 0)
     }
 
-    /// Reads no further, and puts the decoder's memory back into the workspace.
+    /// Stops decoding and returns the decoder's memory to the workspace.
     fn finish(&mut self) {
         match std::mem::replace(&mut self.decoder, BlockDecoder::Finished) {
             BlockDecoder::Gzip(mut decoder) => {
-                // Even an empty rest of the payload would keep its whole request in memory.
+                // Even an empty slice of the payload would keep the whole request in memory.
                 *decoder.get_mut() = Bytes::new().reader();
                 self.workspace.gzip = Some(decoder);
             }
@@ -166,8 +168,8 @@ impl Drop for Decompressor {
         if workspace.buffer.len() > CACHED_BUFFER_BYTES_MAX {
             workspace.buffer = Vec::new();
         }
-        // A thread that is ending keeps nothing.
-        let _ = CACHED_WORKSPACE.try_with(|kept| kept.set(workspace));
+        // This fails only if the thread is exiting, when there is no need to cache anything.
+        let _ = CACHED_WORKSPACE.try_with(|cached| cached.set(workspace));
     }
 }
 
@@ -179,7 +181,7 @@ fn truncated_error() -> io::Error {
     io::Error::other("the compressed stream is cut short")
 }
 
-/// Members may follow each other. Whatever else follows a member is ignored.
+/// Reads across concatenated gzip members and ignores any other trailing bytes.
 fn read_gzip_block(decoder: &mut GzDecoder<Reader<Bytes>>, out: &mut [u8]) -> io::Result<usize> {
     const MAGIC_AND_METHOD: [u8; 3] = [0x1f, 0x8b, 8];
     const HEADER_AND_TRAILER_BYTES: usize = 18;
@@ -198,11 +200,11 @@ fn has_xerial_header(payload: &[u8]) -> bool {
     payload.len() >= XERIAL_HEADER_BYTES && payload.starts_with(XERIAL_MAGIC)
 }
 
-/// Streams may follow each other. Bytes at the end that are too few for a length are ignored.
+/// Reads across concatenated streams and ignores trailing bytes too short for a length field.
 fn read_xerial_block(payload: &mut Bytes, buffer: &mut Vec<u8>) -> io::Result<usize> {
     loop {
         while has_xerial_header(payload) {
-            // Kafka's reader looks at the version of every stream but the first.
+            // Kafka's reader checks the version of every stream except the first.
             if (&payload[XERIAL_MAGIC.len()..]).get_i32() < 1 {
                 return Err(io::Error::other("snappy stream of an unknown version"));
             }
@@ -218,17 +220,19 @@ fn read_xerial_block(payload: &mut Bytes, buffer: &mut Vec<u8>) -> io::Result<us
     }
 }
 
-fn read_snappy_block(packed: &[u8], buffer: &mut Vec<u8>) -> io::Result<usize> {
-    let size = snap::raw::decompress_len(packed)?;
-    if size > packed.len() * SNAPPY_RATIO_MAX {
+fn read_snappy_block(compressed: &[u8], buffer: &mut Vec<u8>) -> io::Result<usize> {
+    let size = snap::raw::decompress_len(compressed)?;
+    if size > compressed.len() * SNAPPY_RATIO_MAX {
         return Err(io::Error::other("snappy block claims an impossible size"));
     }
-    Ok(snap::raw::Decoder::new().decompress(packed, output_slice(buffer, size))?)
+    Ok(snap::raw::Decoder::new().decompress(compressed, output_slice(buffer, size))?)
 }
 
-/// The descriptor of an lz4 frame ("LZ4 Frame Format Description"). The libraries' readers of frames
-/// bring buffers of their own and differ from Kafka's, which demands the end mark, ignores all that
-/// follows the first frame, and verifies neither the size nor the checksum of the content.
+/// The descriptor of an lz4 frame (see "LZ4 Frame Format Description").
+///
+/// Frames are parsed here because the libraries' readers allocate their own buffers and behave
+/// differently from Kafka's. Kafka requires the end mark, ignores everything after the first frame,
+/// and verifies neither the content size nor the content checksum.
 struct Lz4Frame {
     flags: u8,
     block_bytes_max: usize,
@@ -241,7 +245,7 @@ impl Lz4Frame {
     const BLOCK_CHECKSUMS: u8 = 1 << 4;
     const CONTENT_SIZE: u8 = 1 << 3;
     const CONTENT_CHECKSUM: u8 = 1 << 2;
-    /// In the length of a block that is not compressed.
+    /// This bit of a block's length field marks the block as uncompressed.
     const UNCOMPRESSED: u32 = 1 << 31;
 
     fn open(payload: &mut Bytes) -> io::Result<Self> {
@@ -270,8 +274,8 @@ impl Lz4Frame {
     }
 
     fn read_block(&self, payload: &mut Bytes, buffer: &mut Vec<u8>) -> io::Result<usize> {
-        let word = Self::read_u32(payload)?;
-        let length = (word & !Self::UNCOMPRESSED) as usize;
+        let length_field = Self::read_u32(payload)?;
+        let length = (length_field & !Self::UNCOMPRESSED) as usize;
         if length == 0 {
             if self.flags & Self::CONTENT_CHECKSUM != 0 {
                 Self::read_u32(payload)?;
@@ -281,30 +285,36 @@ impl Lz4Frame {
         if length > self.block_bytes_max {
             return Err(io::Error::other("lz4 block larger than its frame allows"));
         }
-        let (packed, mut rest) = payload.split_at_checked(length).ok_or_else(truncated_error)?;
-        if self.flags & Self::BLOCK_CHECKSUMS != 0 && Self::read_u32(&mut rest)? != xxh32(packed, 0)
+        let (compressed, mut rest) =
+            payload.split_at_checked(length).ok_or_else(truncated_error)?;
+        if self.flags & Self::BLOCK_CHECKSUMS != 0
+            && Self::read_u32(&mut rest)? != xxh32(compressed, 0)
         {
             return Err(io::Error::other("lz4 block with a wrong checksum"));
         }
-        let size = if word & Self::UNCOMPRESSED == 0 {
-            self.decompress_block(packed, buffer)?
+        let size = if length_field & Self::UNCOMPRESSED == 0 {
+            self.decompress_block(compressed, buffer)?
         } else {
-            output_slice(buffer, length).copy_from_slice(packed);
+            output_slice(buffer, length).copy_from_slice(compressed);
             length
         };
         payload.advance(payload.len() - rest.len());
         Ok(size)
     }
 
-    /// Some clients announce blocks of 4 MB for any batch, so a buffer that is kept is tried first.
-    fn decompress_block(&self, packed: &[u8], buffer: &mut Vec<u8>) -> io::Result<usize> {
-        let usual = self.block_bytes_max.min(buffer.len().max(CACHED_BUFFER_BYTES_MAX));
-        let mut within = |size: usize| {
-            lz4::block::decompress_to_buffer(packed, Some(size as i32), output_slice(buffer, size))
+    /// Tries a cacheable buffer size first, since some clients declare 4 MB blocks for every batch.
+    fn decompress_block(&self, compressed: &[u8], buffer: &mut Vec<u8>) -> io::Result<usize> {
+        let cacheable_bytes = self.block_bytes_max.min(buffer.len().max(CACHED_BUFFER_BYTES_MAX));
+        let mut try_with_size = |size: usize| {
+            lz4::block::decompress_to_buffer(
+                compressed,
+                Some(size as i32),
+                output_slice(buffer, size),
+            )
         };
-        match within(usual) {
-            Err(_) if usual < self.block_bytes_max => within(self.block_bytes_max),
-            done => done,
+        match try_with_size(cacheable_bytes) {
+            Err(_) if cacheable_bytes < self.block_bytes_max => try_with_size(self.block_bytes_max),
+            result => result,
         }
     }
 
@@ -313,8 +323,10 @@ impl Lz4Frame {
     }
 }
 
-/// Frames may follow each other, and nothing else may. Kafka's reader takes its input in pieces, and
-/// overlooks that the last frame is cut short if another one has ended in the last piece.
+/// Decodes concatenated zstd frames; no other trailing bytes are allowed.
+///
+/// Kafka's reader consumes its input in chunks and overlooks a truncated last frame if another
+/// frame ended in the last chunk. `may_end` reproduces that.
 struct ZstdFrames {
     context: DCtx<'static>,
     last_chunk_bytes: usize,
@@ -322,20 +334,20 @@ struct ZstdFrames {
 }
 
 impl ZstdFrames {
-    fn open(kept: Option<DCtx<'static>>, payload: &[u8]) -> io::Result<Self> {
-        let mut context = kept.or_else(DCtx::try_create).ok_or(io::ErrorKind::OutOfMemory)?;
+    fn open(cached: Option<DCtx<'static>>, payload: &[u8]) -> io::Result<Self> {
+        let mut context = cached.or_else(DCtx::try_create).ok_or(io::ErrorKind::OutOfMemory)?;
         context.reset(ResetDirective::SessionOnly).map_err(Self::to_io_error)?;
-        let last_piece_bytes = payload.len().saturating_sub(1) % DCtx::in_size() + 1;
-        Ok(Self { context, last_chunk_bytes: last_piece_bytes, may_end: payload.is_empty() })
+        let last_chunk_bytes = payload.len().saturating_sub(1) % DCtx::in_size() + 1;
+        Ok(Self { context, last_chunk_bytes, may_end: payload.is_empty() })
     }
 
     fn read_block(&mut self, payload: &mut Bytes, out: &mut [u8]) -> io::Result<usize> {
         loop {
             let (mut input, mut output) = (InBuffer::around(payload), OutBuffer::around(out));
-            let wanted = self.context.decompress_stream(&mut output, &mut input);
-            let is_frame_whole = wanted.map_err(Self::to_io_error)? == 0;
+            let input_hint = self.context.decompress_stream(&mut output, &mut input);
+            let is_frame_complete = input_hint.map_err(Self::to_io_error)? == 0;
             payload.advance(input.pos());
-            self.may_end |= is_frame_whole && payload.len() < self.last_chunk_bytes;
+            self.may_end |= is_frame_complete && payload.len() < self.last_chunk_bytes;
             match output.pos() {
                 0 if !payload.is_empty() => {}
                 0 if !self.may_end => return Err(truncated_error()),

@@ -1,5 +1,5 @@
-//! Where each codec's stream ends, and what a thread keeps of it. The verdicts are those of the
-//! readers in kafka-clients 4.4.0.
+//! Tests of end-of-stream handling and of the thread-local workspace. The expected results are
+//! those of the readers in kafka-clients 4.4.0.
 
 use std::io::Write;
 
@@ -41,7 +41,7 @@ fn decompress(compression: Compression, payload: impl Into<Bytes>) -> Result<Vec
 fn bytes_after_the_stream_are_ignored_where_kafka_ignores_them() {
     #[rustfmt::skip]
     let table = [
-        // codec  stream                  the most bytes that may follow
+        // codec  stream                  trailing bytes allowed
         (Gzip,    compress(Gzip, TEXT),   usize::MAX),
         (Snappy,  compress(Snappy, TEXT), 3),
         (Snappy,  raw_snappy(TEXT),       0),
@@ -51,10 +51,14 @@ fn bytes_after_the_stream_are_ignored_where_kafka_ignores_them() {
     for (compression, stream, ignored) in table {
         for count in [0, 1, 2, 3, 4, 5, 8, 16, 40, 20_000] {
             for junk in [&b"\0"[..], b"junk"] {
-                let read =
+                let output =
                     decompress(compression, [&stream, &junk.repeat(count)[..count]].concat());
                 let expected = (count <= ignored).then_some(TEXT);
-                assert_eq!(read.ok().as_deref(), expected, "{compression:?}, {count} of {junk:?}");
+                assert_eq!(
+                    output.ok().as_deref(),
+                    expected,
+                    "{compression:?}, {count} of {junk:?}"
+                );
             }
         }
     }
@@ -74,10 +78,10 @@ fn the_first_bytes_of_a_second_stream_are_ignored_where_kafka_ignores_them() {
     for compression in CODECS {
         let stream = compress(compression, TEXT);
         for count in 1..=18 {
-            let read = decompress(compression, [&stream, &stream[..count]].concat());
-            let is_refused = compression == Snappy && (4..XERIAL_HEADER_BYTES).contains(&count);
-            let expected = (!is_refused).then_some(TEXT);
-            assert_eq!(read.ok().as_deref(), expected, "{compression:?}, {count} bytes");
+            let output = decompress(compression, [&stream, &stream[..count]].concat());
+            let is_rejected = compression == Snappy && (4..XERIAL_HEADER_BYTES).contains(&count);
+            let expected = (!is_rejected).then_some(TEXT);
+            assert_eq!(output.ok().as_deref(), expected, "{compression:?}, {count} bytes");
         }
     }
 }
@@ -97,8 +101,8 @@ fn a_truncated_stream_is_rejected_and_does_not_affect_the_next() {
     for compression in CODECS {
         let stream = compress(compression, TEXT);
         for missing in 1..=20 {
-            let read = decompress(compression, stream[..stream.len() - missing].to_vec());
-            assert!(read.is_err(), "{compression:?} without {missing} bytes");
+            let output = decompress(compression, stream[..stream.len() - missing].to_vec());
+            assert!(output.is_err(), "{compression:?} without {missing} bytes");
             assert_eq!(decompress(compression, stream.clone()), Ok(TEXT.into()));
         }
     }
@@ -109,12 +113,12 @@ fn an_lz4_frame_is_verified_except_for_its_content_checksum() {
     let info = FrameInfo::new().block_checksums(true).content_checksum(true);
     for data in [TEXT, b"stored as it is"] {
         let frame = lz4_frame(info.clone().content_size(Some(data.len() as u64)), data);
-        for at in 0..frame.len() {
-            let mut damaged = frame.clone();
-            damaged[at] ^= 1;
-            let expected = (at >= frame.len() - 4).then_some(data);
-            assert_eq!(decompress(Lz4, damaged).ok().as_deref(), expected, "byte {at}");
-            assert!(decompress(Lz4, frame[..at].to_vec()).is_err(), "{at} bytes");
+        for index in 0..frame.len() {
+            let mut corrupt = frame.clone();
+            corrupt[index] ^= 1;
+            let expected = (index >= frame.len() - 4).then_some(data);
+            assert_eq!(decompress(Lz4, corrupt).ok().as_deref(), expected, "byte {index}");
+            assert!(decompress(Lz4, frame[..index].to_vec()).is_err(), "{index} bytes");
         }
     }
     assert!(decompress(Lz4, lz4_frame(info.block_mode(BlockMode::Linked), TEXT)).is_err());
@@ -122,12 +126,12 @@ fn an_lz4_frame_is_verified_except_for_its_content_checksum() {
 
 #[test]
 fn a_thread_allocates_no_buffer_for_its_second_batch() {
-    let announces_much = lz4_frame(FrameInfo::new().block_size(BlockSize::Max4MB), TEXT);
+    let declares_large_blocks = lz4_frame(FrameInfo::new().block_size(BlockSize::Max4MB), TEXT);
     let usual = CODECS.map(|compression| (compression, compress(compression, TEXT)));
-    for (compression, payload) in usual.into_iter().chain([(Lz4, announces_much)]) {
-        let read = || assert_eq!(decompress(compression, payload.clone()), Ok(TEXT.into()));
-        read();
-        let allocated = allocation_counter::measure(read).bytes_total;
+    for (compression, payload) in usual.into_iter().chain([(Lz4, declares_large_blocks)]) {
+        let output = || assert_eq!(decompress(compression, payload.clone()), Ok(TEXT.into()));
+        output();
+        let allocated = allocation_counter::measure(output).bytes_total;
         assert!(allocated < 1000, "{compression:?}: {allocated} bytes");
     }
     assert!(CACHED_WORKSPACE.take().zstd.is_some(), "its memory is not seen by the counter");
@@ -146,34 +150,34 @@ fn a_thread_keeps_neither_large_buffers_nor_the_request() {
         (Zstd, wide.finish().expect("bytes in memory")),
     ] {
         let payload = Bytes::from(payload);
-        assert!(decompress(compression, payload.clone()).is_ok_and(|read| read == large));
+        assert!(decompress(compression, payload.clone()).is_ok_and(|output| output == large));
         assert!(payload.is_unique(), "{compression:?}");
-        let kept = CACHED_WORKSPACE.take();
-        assert!(kept.buffer.capacity() <= CACHED_BUFFER_BYTES_MAX, "{compression:?}");
-        assert!(kept.zstd.is_none_or(|context| context.sizeof() <= CACHED_ZSTD_BYTES_MAX));
+        let cached = CACHED_WORKSPACE.take();
+        assert!(cached.buffer.capacity() <= CACHED_BUFFER_BYTES_MAX, "{compression:?}");
+        assert!(cached.zstd.is_none_or(|context| context.sizeof() <= CACHED_ZSTD_BYTES_MAX));
     }
 }
 
 #[test]
 fn higher_levels_compress_better_and_every_level_round_trips() {
     let text: String = (0_u64..9000)
-        .map(|at| format!("word-{} ", at.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 55))
+        .map(|index| format!("word-{} ", index.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 55))
         .collect();
     #[rustfmt::skip]
     let table = [
-        // codec             levels, each packs more than the one before
+        // codec             levels, by increasing compression
         (Compression::Gzip,  &[1, -1, 9][..]),
         (Compression::Lz4,   &[9, 3, 17][..]),
         (Compression::Zstd,  &[-131_072, 1, 19][..]),
     ];
     for (compression, levels) in table {
-        let packed = |level: &i32| {
-            let packed = Codec { compression, level: *level }.compress(text.as_bytes());
-            let packed = packed.expect("compress");
-            assert_eq!(decompress(compression, packed.clone()), Ok(text.clone().into_bytes()));
-            packed.len()
+        let compressed = |level: &i32| {
+            let compressed = Codec { compression, level: *level }.compress(text.as_bytes());
+            let compressed = compressed.expect("compress");
+            assert_eq!(decompress(compression, compressed.clone()), Ok(text.clone().into_bytes()));
+            compressed.len()
         };
-        let sizes: Vec<usize> = levels.iter().map(packed).collect();
+        let sizes: Vec<usize> = levels.iter().map(compressed).collect();
         assert!(sizes.is_sorted_by(|a, b| a > b), "{compression:?} {levels:?}: {sizes:?}");
     }
 }
@@ -192,8 +196,8 @@ proptest! {
     #[test]
     fn compressed_data_round_trips(data in proptest::collection::vec(0_u8..4, 0..100_000)) {
         for compression in Compression::ALL {
-            let packed = Codec::with_default_level(compression).compress(&data).expect("compress");
-            prop_assert_eq!(decompress(compression, packed), Ok(data.clone()));
+            let compressed = Codec::with_default_level(compression).compress(&data).expect("compress");
+            prop_assert_eq!(decompress(compression, compressed), Ok(data.clone()));
         }
     }
 

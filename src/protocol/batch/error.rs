@@ -1,43 +1,42 @@
-//! Why a batch is refused, by what the sender can do about it.
+//! Batch errors, and the messages that Kafka returns to producers for them.
 
 use std::fmt::{self, Display};
 
-/// Why a batch is not taken, or cannot be read.
+/// The reason why a batch is rejected or cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
-    /// The first bytes are no batch: a size or magic that no version knows. A request holding
-    /// one is refused for all of its partitions, as corrupt (so does Kafka).
+    /// The size or magic is invalid in every format version. As in Kafka, all partitions of the
+    /// request then fail as corrupt.
     #[error("no record batch: {0}")]
     Framing(BatchFramingError),
-    /// Damaged on the way; the same bytes sent again may be whole.
+    /// The CRC or length is wrong. The batch may have been damaged in transit, so a retry can work.
     #[error("record batch is corrupt: size {size_bytes}, stored crc {crc}")]
     Corrupt { size_bytes: usize, crc: u32 },
-    /// Over `max.message.bytes`, as compressed.
+    /// The compressed size exceeds `max.message.bytes`.
     #[error("record batch of {size_bytes} bytes, at most {max_bytes} are allowed")]
     TooLarge { size_bytes: usize, max_bytes: usize },
-    /// zstd in a Produce version that does not know it.
+    /// The batch uses zstd in a Produce version that predates it.
     #[error("Produce v{version} may not hold zstd batches")]
     ZstdUnsupported { version: i16 },
-    /// Against the format's rules; will fail again.
+    /// The batch violates the format. A retry would fail again.
     #[error("invalid record batch: {0}")]
     Invalid(#[from] InvalidBatchError),
-    /// Single records are against the topic's rules; named for the producer (KIP-467).
+    /// Individual records violate the topic's rules. The response lists them (KIP-467).
     #[error("{} records rejected, the first is number {}", .0.count, .0.listed[0].batch_index)]
     InvalidRecords(RecordErrors),
-    /// No verdict yet: the check takes more work than it was allowed, and is to be done again where it
-    /// holds nobody up.
+    /// Validation ran out of budget before reaching a result. The caller should repeat it on a
+    /// thread that may block.
     #[error("the batch takes long to check")]
     BudgetExceeded,
-    /// The payload does not decompress, or its codec is unknown. Kafka has no code for this but
-    /// "unknown server error".
+    /// The payload cannot be decompressed. Kafka reports this as UNKNOWN_SERVER_ERROR.
     #[error("cannot decode the records: {0}")]
     Undecodable(String),
-    /// A codec number that no version knows. Kafka has no code for this either.
+    /// The codec id is unknown. Kafka has no specific error code for this either.
     #[error("compression type {0} is unknown")]
     UnknownCodec(i16),
 }
 
-/// See [`BatchError::Unreadable`].
+/// See [`BatchError::Framing`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BatchFramingError {
     #[error("size {0} is below that of any record")]
@@ -46,7 +45,7 @@ pub enum BatchFramingError {
     Magic(i8),
 }
 
-/// Which rule of the format a batch breaks.
+/// The format rule that a batch violates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidBatchError {
     #[error("no batch")]
@@ -73,18 +72,18 @@ pub enum InvalidBatchError {
     TrailingBytes,
 }
 
-/// The records of a batch that a topic's rules refuse.
+/// The records of one batch that violate the topic's rules.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RecordErrors {
-    /// The first of them; see [`Allowance`](super::Allowance).
+    /// The first errors, as many as the [`CheckBudget`](super::CheckBudget) allows.
     pub listed: Vec<RecordError>,
     pub count: u32,
-    /// How many of them lack a key. The others have a wrong timestamp.
+    /// The number of records without a key. All other errors concern timestamps.
     pub null_key_count: u32,
 }
 
 impl RecordErrors {
-    /// So many are quoted in the message for the partition.
+    /// The number of errors quoted in the partition's error message.
     pub(super) const QUOTED_MAX: usize = 3;
 
     pub fn has_timestamp_error(&self) -> bool {
@@ -92,27 +91,27 @@ impl RecordErrors {
     }
 }
 
-/// One record that a topic's rules refuse.
+/// One record that violates the topic's rules.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordError {
-    /// Which record of the batch, from 0.
+    /// The zero-based index of the record in its batch.
     pub batch_index: i32,
     pub kind: RecordErrorKind,
 }
 
-/// What a record did wrong.
+/// The rule that a record violates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecordErrorKind {
-    /// No key on a compacted topic.
+    /// The record has no key although the topic is compacted.
     NullKey,
-    /// CreateTime outside `message.timestamp.before.max.ms` / `.after.max.ms`.
+    /// The CreateTime is outside `message.timestamp.before.max.ms` or `.after.max.ms`.
     Timestamp { timestamp: i64, offset: i64, earliest: i64, latest: i64 },
     /// The producer set the LogAppendTime bit itself.
     AppendTime { offset: i64, timestamp: i64, key_size: i32, value_size: i32, compressed: bool },
 }
 
 impl RecordError {
-    /// What Kafka tells the producer of this record.
+    /// Kafka's error message for this record.
     pub fn message(&self, partition: &dyn Display) -> String {
         use RecordErrorKind::{AppendTime, NullKey, Timestamp};
         match self.kind {
@@ -123,14 +122,14 @@ impl RecordError {
                 "Timestamp {timestamp} of message with offset {offset} is out of range. \
                  The timestamp should be within [{earliest}, {latest}]"
             ),
-            AppendTime { offset, timestamp, key_size: key, value_size: value, compressed } => {
+            AppendTime { offset, timestamp, key_size, value_size, compressed } => {
                 format!(
                     "Invalid timestamp type in message {}DefaultRecord(offset={offset}, \
                  timestamp={timestamp}, key={} bytes, value={} bytes). Producer should not set \
                  timestamp type to LogAppendTime.",
                     if compressed { "Partial" } else { "" },
-                    key.max(0),
-                    value.max(0),
+                    key_size.max(0),
+                    value_size.max(0),
                 )
             }
         }
@@ -138,10 +137,10 @@ impl RecordError {
 }
 
 impl BatchError {
-    /// The sentence that Kafka answers for the partition, where it answers one.
+    /// Kafka's error message for the partition, or `None` if Kafka sends none for this error.
     pub fn message(&self, partition: &dyn Display) -> Option<String> {
-        let faults = match self {
-            Self::InvalidRecords(faults) => faults,
+        let errors = match self {
+            Self::InvalidRecords(errors) => errors,
             Self::Framing(BatchFramingError::Magic(magic)) => {
                 return Some(format!("Invalid magic found in record: {magic}"));
             }
@@ -152,29 +151,30 @@ impl BatchError {
             }
             _ => return None,
         };
-        if faults.has_timestamp_error() {
+        if errors.has_timestamp_error() {
             return Some(
                 "One or more records have been rejected due to invalid timestamp".to_owned(),
             );
         }
-        let quoted = faults.listed.iter().take(RecordErrors::QUOTED_MAX);
-        let shown: Vec<String> =
-            quoted.map(|fault| RecordErrorDisplay(fault, partition).to_string()).collect();
+        let quoted = errors.listed.iter().take(RecordErrors::QUOTED_MAX);
+        let messages: Vec<String> =
+            quoted.map(|error| RecordErrorDisplay(error, partition).to_string()).collect();
         Some(format!(
             "One or more records have been rejected due to {} record errors in total, and only \
              showing the first three errors at most: [{}]",
-            faults.count,
-            shown.join(", ")
+            errors.count,
+            messages.join(", ")
         ))
     }
 }
 
+/// Formats a record error, given its partition, like `RecordError.toString` in Kafka.
 struct RecordErrorDisplay<'a>(&'a RecordError, &'a dyn Display);
 
 impl Display for RecordErrorDisplay<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self(fault, partition) = self;
-        let message = fault.message(partition);
-        write!(f, "RecordError(batchIndex={}, message='{message}')", fault.batch_index)
+        let Self(error, partition) = self;
+        let message = error.message(partition);
+        write!(f, "RecordError(batchIndex={}, message='{message}')", error.batch_index)
     }
 }

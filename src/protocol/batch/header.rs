@@ -1,15 +1,15 @@
-//! The 61 bytes at the front of a batch.
+//! The fixed 61-byte header of a record batch.
 
 use super::{BatchError, Compression};
 use crate::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
 /// Size of the header of a v2 batch.
 pub const HEADER_BYTES: usize = 61;
-/// Base offset and length, which the length does not count.
+/// The size of the base offset and length fields, which the batch length excludes.
 pub const LOG_OVERHEAD_BYTES: usize = 12;
-/// Where the CRC-covered part begins: after the CRC itself.
+/// The position of the first byte that the CRC covers, directly after the CRC field.
 pub(super) const CRC_START: usize = 21;
-/// Up to this size, summing a batch again is cheaper than the matrices that combine two CRCs.
+/// Up to this body size, recomputing the CRC is cheaper than combining two CRCs.
 const CRC_RECOMPUTE_BYTES_MAX: usize = 512 << 10;
 
 const TIMESTAMP_TYPE: i16 = 1 << 3;
@@ -17,7 +17,7 @@ const TRANSACTIONAL: i16 = 1 << 4;
 const CONTROL: i16 = 1 << 5;
 pub(super) const DELETE_HORIZON: i16 = 1 << 6;
 
-/// Who sets the timestamps of records (`message.timestamp.type`).
+/// Whether the producer or the broker sets record timestamps (`message.timestamp.type`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum TimestampType {
     #[default]
@@ -25,20 +25,22 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
-/// The header, field by field, in wire order. Big-endian: base offset at 0, length 8, leader
-/// epoch 12, magic 16, CRC 17, attributes 21, last offset delta 23, base timestamp 27, max
-/// timestamp 35, producer id 43, producer epoch 51, base sequence 53, record count 57.
+/// A decoded batch header, with its fields in wire order.
+///
+/// The fields are big-endian, at these positions: base offset 0, length 8, leader epoch 12, magic
+/// 16, CRC 17, attributes 21, last offset delta 23, base timestamp 27, max timestamp 35, producer
+/// id 43, producer epoch 51, base sequence 53, record count 57.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BatchHeader {
     pub base_offset: Offset,
-    /// Bytes after this field.
+    /// The number of bytes in the batch after this field.
     pub batch_length: i32,
     pub leader_epoch: LeaderEpoch,
     pub magic: i8,
     pub crc: u32,
     pub attributes: i16,
     pub last_offset_delta: i32,
-    /// The delete horizon, where [`BatchHeader::delete_horizon`] is set (KIP-534).
+    /// Doubles as the delete horizon if [`BatchHeader::delete_horizon`] is set (KIP-534).
     pub base_timestamp: i64,
     pub max_timestamp: i64,
     pub producer_id: ProducerId,
@@ -48,11 +50,11 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// Reads the header at the front of `bytes`; what follows it is not looked at.
+    /// Parses the header at the start of `bytes` and ignores the rest.
     ///
     /// # Errors
-    /// [`BatchError::Corrupt`]: fewer than [`HEADER_BYTES`], or a length below the header's own.
-    /// [`BatchError::Unreadable`]: a magic other than 2.
+    /// - [`BatchError::Corrupt`] if `bytes` or the declared length is too short for a header.
+    /// - [`BatchError::Framing`] if the magic is not 2.
     pub fn parse(bytes: &[u8]) -> Result<Self, BatchError> {
         let Some(bytes) = bytes.first_chunk::<HEADER_BYTES>() else {
             return Err(BatchError::Corrupt { size_bytes: bytes.len(), crc: 0 });
@@ -82,13 +84,12 @@ impl BatchHeader {
         Ok(header)
     }
 
-    /// Of the batch at the front of `bytes`, if that is a producer's transactional one. Of others it
-    /// looks at one byte.
+    /// Parses the header only if the batch is transactional. For other batches this reads one byte.
     pub fn parse_transactional(bytes: &[u8]) -> Option<Self> {
         const ATTRIBUTES_LOW_BYTE: usize = 22;
-        let claims =
+        let is_transactional =
             bytes.get(ATTRIBUTES_LOW_BYTE).is_some_and(|low| i16::from(*low) & TRANSACTIONAL != 0);
-        if claims { Self::parse(bytes).ok() } else { None }
+        if is_transactional { Self::parse(bytes).ok() } else { None }
     }
 
     pub fn write(&self, out: &mut [u8; HEADER_BYTES]) {
@@ -107,22 +108,22 @@ impl BatchHeader {
         out[57..61].copy_from_slice(&self.records_count.to_be_bytes());
     }
 
-    /// The whole batch, header included.
+    /// The size of the whole batch, including the header.
     pub fn size_bytes(&self) -> usize {
         LOG_OVERHEAD_BYTES + usize::try_from(self.batch_length).unwrap_or(0)
     }
 
-    /// Offset of the last record (or of the last one before compaction).
+    /// The offset of the last record that was written, even if compaction has since removed it.
     pub fn last_offset(&self) -> Offset {
         self.base_offset.wrapping_add(i64::from(self.last_offset_delta))
     }
 
-    /// The offset after the last one.
+    /// The first offset after this batch.
     pub fn next_offset(&self) -> Offset {
         self.last_offset().wrapping_add(1)
     }
 
-    /// Sequence of the last record; wraps from 2³¹−1 to 0. -1 without a sequence.
+    /// The sequence number of the last record, or -1 if there is none. It wraps from 2³¹−1 to 0.
     pub fn last_sequence(&self) -> i32 {
         if self.base_sequence < 0 {
             return -1;
@@ -156,7 +157,7 @@ impl BatchHeader {
         self.attributes & CONTROL != 0
     }
 
-    /// When the batch's tombstones and markers may go, in milliseconds since the Unix epoch.
+    /// When compaction may remove the tombstones and markers, in milliseconds since the Unix epoch.
     pub fn delete_horizon(&self) -> Option<i64> {
         (self.attributes & DELETE_HORIZON != 0).then_some(self.base_timestamp)
     }
@@ -171,11 +172,12 @@ impl BatchHeader {
             | if control { CONTROL } else { 0 }
     }
 
-    /// The same header as the log keeps it: its offsets and epoch assigned, and its timestamp
-    /// where the broker sets it. The CRC follows.
+    /// Encodes the header as the log stores it: with the assigned offset, epoch and timestamp, and
+    /// a matching CRC.
+    ///
     /// - `body`: the bytes of the batch after this header.
-    /// - `append_time_ms`: the time for LogAppendTime, `None` for CreateTime.
-    /// - `max_timestamp`: of the records; used for CreateTime.
+    /// - `append_time_ms`: the timestamp for LogAppendTime, or `None` for CreateTime.
+    /// - `max_timestamp`: the largest record timestamp, used for CreateTime.
     pub(super) fn encode_for_append(
         &self,
         body: &[u8],
@@ -203,7 +205,8 @@ impl BatchHeader {
             } else {
                 let mut old = [0; HEADER_BYTES];
                 self.write(&mut old);
-                // CRC is linear: the difference of the two headers is carried past the body.
+                // A CRC is linear, so the difference between the two headers can be applied to the
+                // old CRC without reading the body.
                 crc32c::crc32c_combine(
                     compute_crc(&old) ^ compute_crc(&bytes),
                     self.crc,
@@ -216,7 +219,7 @@ impl BatchHeader {
     }
 }
 
-/// The CRC-32C of a whole batch: everything after the CRC field.
+/// Computes the CRC-32C of a batch, which covers everything after the CRC field.
 pub fn compute_crc(batch: &[u8]) -> u32 {
     crc32c::crc32c(batch.get(CRC_START..).unwrap_or(&[]))
 }

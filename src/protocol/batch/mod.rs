@@ -1,9 +1,22 @@
-//! Record batches of format v2 (magic 2), as producers send them, logs keep them and consumers
-//! get them. Lives here: the header view, the CRC, Kafka's rules for a client's batch
-//! ([`shape`], [`check`]), iteration over records, [`BatchBuilder`], the codecs behind them.
-//! May not live here: I/O, producer state, offsets of a log, Kafka error codes (`broker::border`
-//! maps [`BatchError`]). A client's batch is never re-encoded unless the topic asks for another
-//! codec. Source: protocol guide, "Record Batch".
+//! Record batches in format v2 (magic 2), which producers, logs and consumers all share. See
+//! "Record Batch" in Kafka's protocol guide.
+//!
+//! - `header.rs`: the batch header and the CRC.
+//! - `check.rs`, `walk.rs`: validation of a client's batch, and its hot loop over the records.
+//! - `records.rs`: an iterator over fully decoded records.
+//! - `scan.rs`: [`RecordScanner`], for callers that do not need record values.
+//! - `builder.rs`, `rebuild.rs`: building new batches, and filtering or recompressing existing
+//!   ones.
+//! - `codec.rs`, `decompress.rs`: compression and decompression.
+//!
+//! # Invariants
+//!
+//! - Produce re-encodes a client's batch only if the topic requires a different codec.
+//! - Validation, scanning and rebuilding stream the decompressed records instead of buffering them
+//!   (decision D11).
+//!
+//! I/O, producer state and offset assignment do not belong here. `broker` maps [`BatchError`] to
+//! Kafka's error codes.
 
 #[cfg(test)]
 mod bounds_tests;

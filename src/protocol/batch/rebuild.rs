@@ -1,6 +1,8 @@
-//! A batch made of another: in the codec that its topic asks for, or what compaction leaves of it.
-//! The last offset stays, and with it the producer's last sequence. Records go from decoder to
-//! encoder in pieces, so memory does not grow with what they decompress to.
+//! Rewrites a batch, either in the codec that its topic requires or without the records that
+//! compaction removes.
+//!
+//! The last offset is preserved, and with it the producer's last sequence number. Records stream
+//! from the decoder to the encoder, so memory use does not grow with their decompressed size.
 
 use std::io::{self, BufWriter, Write};
 
@@ -12,19 +14,20 @@ use super::header::DELETE_HORIZON;
 use super::{BatchError, BatchHeader, Codec, HEADER_BYTES, RecordScanner, RecordStamp};
 use crate::common::{NO_TIMESTAMP, varint};
 
-/// The lowest bits of the attributes: the codec.
+/// The attribute bits that hold the codec id.
 const CODEC_MASK: i16 = 7;
 
-/// `batch` with some of its records under their old offsets, in its codec.
-/// - `stays`: for each record whether it is kept; at least one is.
-/// - `delete_horizon_ms`: takes the place of the base timestamp (KIP-534), in milliseconds since
-///   the Unix epoch.
+/// Rebuilds `batch` with a subset of its records, preserving their offsets and the codec.
+///
+/// - `retain`: one flag per record, of which at least one must be set.
+/// - `delete_horizon_ms`: replaces the base timestamp (KIP-534); in milliseconds since the Unix
+///   epoch.
 ///
 /// # Errors
-/// [`BatchError`]: it cannot be read.
+/// [`BatchError`] if the batch cannot be read.
 pub fn retain_records(
     batch: &Bytes,
-    stays: &[bool],
+    retain: &[bool],
     delete_horizon_ms: Option<i64>,
 ) -> Result<(BatchHeader, Bytes), BatchError> {
     let old = BatchHeader::parse(batch)?;
@@ -34,20 +37,20 @@ pub fn retain_records(
         base_timestamp: delete_horizon_ms.unwrap_or(NO_TIMESTAMP),
         ..old
     };
-    let mut stays = stays.iter();
+    let mut retain = retain.iter();
     rewrite(
         batch,
         header,
         Codec::with_default_level(old.compression()?),
         i32::MAX as usize,
-        |stamp| stays.next()?.then_some(stamp.offset.wrapping_sub(old.base_offset) as i32),
+        |stamp| retain.next()?.then_some(stamp.offset.wrapping_sub(old.base_offset) as i32),
     )
 }
 
-/// All records of a client's `batch` in another codec, at offsets without holes.
+/// Re-encodes a client's `batch` with `codec` and renumbers its records consecutively.
 ///
 /// # Errors
-/// [`BatchError::TooLarge`] above `max_bytes`.
+/// [`BatchError::TooLarge`] if the result exceeds `max_bytes`.
 #[cold]
 pub(super) fn recompress(
     batch: &Bytes,
@@ -61,32 +64,32 @@ pub(super) fn recompress(
     rewrite(batch, BatchHeader { attributes, ..old }, codec, max_bytes, |_| offset_deltas.next())
 }
 
-/// The records of `batch` to which `place` gives an offset delta, under `header` with their count
-/// and their timestamps.
+/// Builds a batch from the records for which `assign_delta` returns an offset delta. The record
+/// count and timestamps in `header` are recomputed.
 fn rewrite(
     batch: &Bytes,
     mut header: BatchHeader,
     codec: Codec,
     max_bytes: usize,
-    mut place: impl FnMut(RecordStamp) -> Option<i32>,
+    mut assign_delta: impl FnMut(RecordStamp) -> Option<i32>,
 ) -> Result<(BatchHeader, Bytes), BatchError> {
-    let mut scan = RecordScanner::new(batch)?;
+    let mut scanner = RecordScanner::new(batch)?;
     (header.records_count, header.max_timestamp) = (0, NO_TIMESTAMP);
     let payload = BoundedPayload { bytes: Vec::new(), size_bytes: HEADER_BYTES, max_bytes };
-    let payload = codec.compress_into(payload, &mut |plain| {
-        let mut plain = BufWriter::with_capacity(CHUNK_BYTES, plain);
-        while let Some(stamp) = scan.next_stamp().map_err(io::Error::other)? {
-            let Some(offset_delta) = place(stamp) else { continue };
+    let payload = codec.compress_into(payload, &mut |encoder| {
+        let mut encoder = BufWriter::with_capacity(CHUNK_BYTES, encoder);
+        while let Some(stamp) = scanner.next_stamp().map_err(io::Error::other)? {
+            let Some(offset_delta) = assign_delta(stamp) else { continue };
             if header.records_count == 0 && header.attributes & DELETE_HORIZON == 0 {
                 header.base_timestamp = stamp.timestamp;
             }
             header.records_count += 1;
             header.max_timestamp = header.max_timestamp.max(stamp.timestamp);
             let timestamp_delta = stamp.timestamp.wrapping_sub(header.base_timestamp);
-            copy_record(&mut scan, timestamp_delta, offset_delta, &mut plain)?;
+            copy_record(&mut scanner, timestamp_delta, offset_delta, &mut encoder)?;
         }
-        // A flush would reach the encoder too, and cost it bytes.
-        plain.into_inner().map(drop).map_err(io::IntoInnerError::into_error)
+        // Avoid `flush`, which would also flush the encoder and enlarge its output.
+        encoder.into_inner().map(drop).map_err(io::IntoInnerError::into_error)
     });
     let BoundedPayload { bytes, size_bytes, .. } =
         payload.map_err(|error| BatchError::Undecodable(error.to_string()))?;
@@ -97,36 +100,37 @@ fn rewrite(
     Ok((header, bytes))
 }
 
-/// Writes the record whose stamp was just read, with new deltas.
+/// Copies the scanner's current record to `out` with new timestamp and offset deltas.
 fn copy_record(
-    scan: &mut RecordScanner,
+    scanner: &mut RecordScanner,
     timestamp_delta: i64,
     offset_delta: i32,
     out: &mut impl Write,
 ) -> io::Result<()> {
     const PREFIX_BYTES_MAX: usize = 5 + 1 + 10 + 5;
-    let rest_bytes = scan.remaining_record_bytes().map_err(io::Error::other)?;
-    let size = 1 + varint::size_i64(timestamp_delta) + varint::size_i32(offset_delta) + rest_bytes;
-    let mut front = [0; PREFIX_BYTES_MAX];
-    let mut free = &mut front[..];
+    let remaining_bytes = scanner.remaining_record_bytes().map_err(io::Error::other)?;
+    let size =
+        1 + varint::size_i64(timestamp_delta) + varint::size_i32(offset_delta) + remaining_bytes;
+    let mut prefix = [0; PREFIX_BYTES_MAX];
+    let mut free = &mut prefix[..];
     varint::write_i32(&mut free, i32::try_from(size).map_err(io::Error::other)?);
     free.write_all(&[0])?;
     varint::write_i64(&mut free, timestamp_delta);
     varint::write_i32(&mut free, offset_delta);
-    let front_bytes = PREFIX_BYTES_MAX - free.len();
-    let mut written = out.write_all(&front[..front_bytes]);
-    let read = scan.consume_record(|bytes| {
-        if written.is_ok() {
-            written = out.write_all(bytes);
+    let prefix_bytes = PREFIX_BYTES_MAX - free.len();
+    let mut write_result = out.write_all(&prefix[..prefix_bytes]);
+    let read_result = scanner.consume_record(|bytes| {
+        if write_result.is_ok() {
+            write_result = out.write_all(bytes);
         }
     });
-    read.map_err(io::Error::other).and(written)
+    read_result.map_err(io::Error::other).and(write_result)
 }
 
-/// The compressed records of a new batch. Once that is too large they are only counted.
+/// Collects the compressed records of a new batch. Beyond `max_bytes` it only counts them.
 struct BoundedPayload {
     bytes: Vec<u8>,
-    /// Of the batch, with its header.
+    /// The size of the batch so far, including its header.
     size_bytes: usize,
     max_bytes: usize,
 }
@@ -145,17 +149,17 @@ impl Write for BoundedPayload {
     }
 }
 
-/// The batch of `header` without records: what is left when only its last offset or its producer's
-/// sequence is still needed.
+/// Builds a batch with `header` and no records. Compaction leaves one when only the last offset or
+/// the producer's sequence number is still needed.
 pub fn build_empty_batch(header: &BatchHeader) -> (BatchHeader, Bytes) {
-    let mut made = BatchHeader {
+    let mut new_header = BatchHeader {
         attributes: header.attributes & !(CODEC_MASK | DELETE_HORIZON),
         base_timestamp: NO_TIMESTAMP,
         records_count: 0,
         ..*header
     };
-    let bytes = assemble(&mut made, &[]);
-    (made, bytes)
+    let bytes = assemble(&mut new_header, &[]);
+    (new_header, bytes)
 }
 
 #[cfg(test)]
@@ -165,8 +169,7 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// Whatever is kept reads as it did before, under any codec and horizon; a second rebuild
-        /// too.
+        /// Holds for every codec and delete horizon, and also after a second rebuild.
         #[test]
         fn retained_records_are_unchanged(
             values in proptest::collection::vec((0i64..10_000, "[a-c]{0,3}"), 1..20),
@@ -178,25 +181,25 @@ mod tests {
             for (timestamp, value) in &values {
                 builder.push(*timestamp, Some(b"k"), Some(value.as_bytes()), &[]);
             }
-            let whole = builder.build();
-            let header = BatchHeader::parse(&whole).unwrap();
-            let all: Vec<Record> = records(&whole).map(Result::unwrap).collect();
-            let kept: Vec<Record> =
+            let original = builder.build();
+            let header = BatchHeader::parse(&original).unwrap();
+            let all: Vec<Record> = records(&original).map(Result::unwrap).collect();
+            let retained: Vec<Record> =
                 all.iter().zip(&keep).filter(|(_, keep)| **keep).map(|(r, _)| r.clone()).collect();
-            prop_assume!(!kept.is_empty());
-            let (made, bytes) = retain_records(&whole, &keep, horizon).unwrap();
-            prop_assert_eq!(BatchHeader::parse(&bytes).unwrap(), made);
-            prop_assert_eq!(made.crc, super::super::compute_crc(&bytes));
-            prop_assert_eq!(made.delete_horizon(), horizon);
-            prop_assert_eq!(made.last_offset(), header.last_offset());
-            prop_assert_eq!(made.compression().unwrap(), Compression::ALL[codec]);
+            prop_assume!(!retained.is_empty());
+            let (new_header, bytes) = retain_records(&original, &keep, horizon).unwrap();
+            prop_assert_eq!(BatchHeader::parse(&bytes).unwrap(), new_header);
+            prop_assert_eq!(new_header.crc, super::super::compute_crc(&bytes));
+            prop_assert_eq!(new_header.delete_horizon(), horizon);
+            prop_assert_eq!(new_header.last_offset(), header.last_offset());
+            prop_assert_eq!(new_header.compression().unwrap(), Compression::ALL[codec]);
             let read: Vec<Record> = records(&bytes).map(Result::unwrap).collect();
-            prop_assert_eq!(&read, &kept);
-            prop_assert_eq!(Some(made.max_timestamp), kept.iter().map(|r| r.timestamp).max());
-            let (again, bytes) = retain_records(&bytes, &[true], made.delete_horizon()).unwrap();
-            prop_assert_eq!(again.delete_horizon(), horizon);
+            prop_assert_eq!(&read, &retained);
+            prop_assert_eq!(Some(new_header.max_timestamp), retained.iter().map(|r| r.timestamp).max());
+            let (second_header, bytes) = retain_records(&bytes, &[true], new_header.delete_horizon()).unwrap();
+            prop_assert_eq!(second_header.delete_horizon(), horizon);
             let read: Vec<Record> = records(&bytes).map(Result::unwrap).collect();
-            prop_assert_eq!(&read[..], &kept[..1]);
+            prop_assert_eq!(&read[..], &retained[..1]);
         }
     }
 
@@ -210,17 +213,17 @@ mod tests {
         };
         let gzip = Codec::with_default_level(Compression::Gzip);
         let mut builder = BatchBuilder::new(9).producer(producer).codec(gzip);
-        (0..3).for_each(|at| builder.push(100 + at, Some(b"k"), Some(b"v"), &[]));
+        (0..3).for_each(|index| builder.push(100 + index, Some(b"k"), Some(b"v"), &[]));
         let header = BatchHeader::parse(&builder.build()).unwrap();
-        let (made, bytes) = build_empty_batch(&header);
+        let (new_header, bytes) = build_empty_batch(&header);
         assert_eq!(bytes.len(), super::super::HEADER_BYTES);
-        assert_eq!(BatchHeader::parse(&bytes).unwrap(), made);
+        assert_eq!(BatchHeader::parse(&bytes).unwrap(), new_header);
         assert_eq!(records(&bytes).count(), 0);
-        let kept = |header: &BatchHeader| {
+        let preserved_fields = |header: &BatchHeader| {
             let producer = (header.producer_id, header.producer_epoch, header.last_sequence());
             (producer, header.last_offset(), header.max_timestamp, header.is_transactional())
         };
-        assert_eq!(kept(&made), kept(&header));
-        assert_eq!(made.compression().unwrap(), Compression::None);
+        assert_eq!(preserved_fields(&new_header), preserved_fields(&header));
+        assert_eq!(new_header.compression().unwrap(), Compression::None);
     }
 }

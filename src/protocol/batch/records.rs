@@ -1,4 +1,4 @@
-//! Reading the records of a batch, one at a time.
+//! Iterators over the batches in a buffer and over the decoded records of a batch.
 
 use bytes::Bytes;
 
@@ -6,34 +6,34 @@ use super::walk::StreamSource;
 use super::{BatchError, BatchHeader, Compression, HEADER_BYTES, InvalidBatchError, TimestampType};
 use crate::common::{Offset, varint};
 
-/// A record as a consumer sees it. Null and empty differ, for key, value and header values.
+/// A record as a consumer sees it. Null and empty are distinct in keys, values and header values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
     pub offset: Offset,
-    /// Milliseconds since the Unix epoch: the batch's append time where the broker set it.
+    /// Milliseconds since the Unix epoch. For LogAppendTime this is the batch's append time.
     pub timestamp: i64,
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
-    /// In order; keys may repeat.
+    /// The headers in their original order. Keys may repeat.
     pub headers: Vec<RecordHeader>,
 }
 
-/// A header of a record; the key is UTF-8 by agreement only.
+/// A record header. The key is UTF-8 by convention, but this is not enforced.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordHeader {
     pub key: Bytes,
     pub value: Option<Bytes>,
 }
 
-/// The records of `batch`, which starts with a header; bytes after the batch are not looked at.
-/// The CRC is not checked. Uncompressed records are slices of `batch`; of compressed ones only
-/// the current record is in memory.
+/// Iterates over the records of the batch at the start of `batch`, without verifying its CRC.
+///
+/// Uncompressed records are slices of `batch`. Compressed records are decoded one at a time.
 pub fn records(batch: &Bytes) -> RecordIter {
     records_with_limit(batch, usize::MAX)
 }
 
-/// As [`records`], for a batch that nobody has checked: it is an error if a record decompresses to
-/// more than `bytes_max`, or if the list of its headers would take more.
+/// Like [`records`], but for an untrusted batch. It yields an error if a decompressed record, or
+/// its list of headers, would take more than `bytes_max`.
 pub fn records_with_limit(batch: &Bytes, bytes_max: usize) -> RecordIter {
     let open = || {
         let header = BatchHeader::parse(batch)?;
@@ -42,19 +42,19 @@ pub fn records_with_limit(batch: &Bytes, bytes_max: usize) -> RecordIter {
             return Err(BatchError::Corrupt { size_bytes, crc: header.crc });
         }
         let payload = batch.slice(HEADER_BYTES..size_bytes);
-        let from = match header.compression()? {
+        let input = match header.compression()? {
             Compression::None => RecordInput::Slice(payload),
             compression => RecordInput::Stream(StreamSource::new(compression, payload)?),
         };
-        Ok(RecordCursor { header, input: from, index: 0, bytes_max })
+        Ok(RecordCursor { header, input, index: 0, bytes_max })
     };
     RecordIter(open().map(Some))
 }
 
-/// Whole batches at the front of `bytes`, one slice each; what is cut short ends the iteration.
+/// Iterates over the complete batches in `bytes` and stops at a truncated one.
 ///
 /// # Errors
-/// Of an item: [`BatchHeader::parse`]'s; it is the last one.
+/// Yields the error of [`BatchHeader::parse`] for an invalid header, and then ends.
 pub fn batches(bytes: &Bytes) -> impl Iterator<Item = Result<(BatchHeader, Bytes), BatchError>> {
     let mut rest = bytes.clone();
     std::iter::from_fn(move || {
@@ -72,7 +72,7 @@ pub fn batches(bytes: &Bytes) -> impl Iterator<Item = Result<(BatchHeader, Bytes
     })
 }
 
-/// Iterator of [`records`]; ends after an error.
+/// The iterator returned by [`records`]. It ends after the first error.
 pub struct RecordIter(Result<Option<RecordCursor>, BatchError>);
 
 struct RecordCursor {
@@ -93,8 +93,8 @@ impl Iterator for RecordIter {
     fn next(&mut self) -> Option<Self::Item> {
         let next = match &mut self.0 {
             Ok(None) => return None,
-            Ok(Some(open)) if open.index >= open.header.records_count => return None,
-            Ok(Some(open)) => open.read_record(),
+            Ok(Some(cursor)) if cursor.index >= cursor.header.records_count => return None,
+            Ok(Some(cursor)) => cursor.read_record(),
             Err(error) => Err(error.clone()),
         };
         if next.is_err() {
@@ -108,20 +108,20 @@ impl RecordCursor {
     fn read_record(&mut self) -> Result<Record, BatchError> {
         let index = self.index;
         self.index += 1;
-        let cut = || {
+        let truncated = || {
             BatchError::Invalid(InvalidBatchError::Record { index, reason: "bytes end inside it" })
         };
         let body = match &mut self.input {
             RecordInput::Slice(rest) => {
-                let mut front = &rest[..];
-                let size = varint::read_i32(&mut front).map_err(|_| cut())?;
-                let size = usize::try_from(size).map_err(|_| cut())?;
-                let at = rest.len() - front.len();
-                if size > front.len() {
-                    return Err(cut());
+                let mut after_length = &rest[..];
+                let size = varint::read_i32(&mut after_length).map_err(|_| truncated())?;
+                let size = usize::try_from(size).map_err(|_| truncated())?;
+                let start = rest.len() - after_length.len();
+                if size > after_length.len() {
+                    return Err(truncated());
                 }
-                let body = rest.slice(at..at + size);
-                *rest = rest.slice(at + size..);
+                let body = rest.slice(start..start + size);
+                *rest = rest.slice(start + size..);
                 body
             }
             RecordInput::Stream(stream) => stream.read_record_body(index, self.bytes_max)?.into(),
@@ -133,7 +133,7 @@ impl RecordCursor {
 }
 
 fn parse_record(body: &Bytes, header: &BatchHeader, bytes_max: usize) -> Option<Record> {
-    let mut rest = body.get(1..)?; // the attributes of a record are not used
+    let mut rest = body.get(1..)?; // skip the unused record attributes
     let timestamp_delta = varint::read_i64(&mut rest).ok()?;
     let offset_delta = varint::read_i32(&mut rest).ok()?;
     let key = read_nullable_bytes(body, &mut rest)?;
@@ -155,7 +155,8 @@ fn parse_record(body: &Bytes, header: &BatchHeader, bytes_max: usize) -> Option<
     rest.is_empty().then_some(Record { offset, timestamp, key, value, headers })
 }
 
-/// A field with its length in front, as a slice of `body`; `Some(None)` for null.
+/// Reads a length-prefixed field as a slice of `body`. Returns `Some(None)` for null, and `None` if
+/// the field is malformed.
 fn read_nullable_bytes(body: &Bytes, rest: &mut &[u8]) -> Option<Option<Bytes>> {
     let size = varint::read_i32(rest).ok()?;
     let Ok(size) = usize::try_from(size) else { return Some(None) };

@@ -1,30 +1,33 @@
-//! One pass over the records of a batch without keeping them: structure, timestamps, keys.
+//! A single pass over the records of a batch that checks their structure without buffering them.
+//! This is the hot loop of Produce validation.
 
 use bytes::Bytes;
 
 use super::decompress::Decompressor;
 use super::{BatchError, BatchHeader, Compression, HEADER_BYTES, InvalidBatchError, TimestampType};
 
-/// What the pass tells of each record.
+/// The record fields that [`walk_records`] passes to its visitor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct RecordInfo {
     pub index: i32,
     pub offset_delta: i32,
     pub timestamp: i64,
-    /// Bytes of the key, negative for null.
+    /// The key size in bytes, or -1 for null.
     pub key_size: i32,
-    /// Bytes of the value, negative for null.
+    /// The value size in bytes, or -1 for null.
     pub value_size: i32,
 }
 
-/// Shows every record of `batch` (whole, header included) to `visit`.
-/// - `record_bytes_max`: largest record in a compressed batch, without its length field.
-/// - `work_bytes`: how much may be decompressed; what was is taken off.
+/// Calls `visit` for each record of `batch`, which is one complete batch including its header.
+///
+/// - `record_bytes_max`: the size limit of a record in a compressed batch, excluding its length
+///   field.
+/// - `work_bytes`: the decompression budget, which is reduced by the bytes decompressed.
 ///
 /// # Errors
-/// [`BatchError::Invalid`]: a record's structure is broken, or bytes are missing or left over.
-/// [`BatchError::Undecodable`]: the payload does not decompress.
-/// [`BatchError::Heavy`]: `work_bytes` are used up.
+/// - [`BatchError::Invalid`] if a record is malformed, or bytes are missing or left over.
+/// - [`BatchError::Undecodable`] if the payload cannot be decompressed.
+/// - [`BatchError::BudgetExceeded`] if `work_bytes` runs out.
 pub(super) fn walk_records(
     batch: &Bytes,
     header: &BatchHeader,
@@ -32,20 +35,21 @@ pub(super) fn walk_records(
     work_bytes: &mut usize,
     visit: impl FnMut(RecordInfo),
 ) -> Result<(), BatchError> {
-    let mut walk = RecordWalker { header, next_index: 0, record_bytes_max, visit };
+    let mut walker = RecordWalker { header, next_index: 0, record_bytes_max, visit };
     let has_more = match header.compression()? {
         Compression::None => {
-            walk.record_bytes_max = i32::MAX;
-            let (rest, outcome) = walk.walk_slice(&batch[HEADER_BYTES..]);
-            outcome.map_err(|flaw| flaw.into_batch_error(walk.next_index))?;
-            rest > 0
+            walker.record_bytes_max = i32::MAX;
+            let (remaining_bytes, result) = walker.walk_slice(&batch[HEADER_BYTES..]);
+            result.map_err(|error| error.into_batch_error(walker.next_index))?;
+            remaining_bytes > 0
         }
         compression => {
             let mut stream = StreamSource::new(compression, batch.slice(HEADER_BYTES..))?;
             stream.bytes_max = *work_bytes;
-            let has_more = walk.walk_stream(&mut stream).map(|()| stream.fill());
+            let has_more = walker.walk_stream(&mut stream).map(|()| stream.fill());
             *work_bytes = work_bytes.saturating_sub(stream.position() + stream.buffered().len());
-            let has_more = has_more.map_err(|flaw| stream.to_batch_error(flaw, walk.next_index))?;
+            let has_more =
+                has_more.map_err(|error| stream.to_batch_error(error, walker.next_index))?;
             stream.failure.map_or(Ok(has_more), Err)?
         }
     };
@@ -54,41 +58,41 @@ pub(super) fn walk_records(
 
 struct RecordWalker<'a, V> {
     header: &'a BatchHeader,
-    /// Of the next record.
     next_index: i32,
     record_bytes_max: i32,
     visit: V,
 }
 
 impl<V: FnMut(RecordInfo)> RecordWalker<'_, V> {
-    /// Visits records until the last one, or until one cannot be read from `bytes`. Returns how many
-    /// bytes follow those that were visited. Nearly all of a batch's time is spent in this loop.
+    /// Visits records until the batch ends or one cannot be read from `bytes`. Returns the number
+    /// of bytes after the last visited record. Validation spends nearly all of its time here.
     #[inline(never)]
     fn walk_slice(&mut self, bytes: &[u8]) -> (usize, Result<(), RecordParseError>) {
         let mut source = SliceSource { bytes, position: 0 };
         while self.next_index < self.header.records_count {
             let start = source.position;
-            if let Err(flaw) = self.visit_record(&mut source) {
-                return (bytes.len() - start, Err(flaw));
+            if let Err(error) = self.visit_record(&mut source) {
+                return (bytes.len() - start, Err(error));
             }
         }
         (bytes.len() - source.position, Ok(()))
     }
 
-    /// Walks each block as a slice. Only a record that lies across blocks is read through the stream.
+    /// Walks each decompressed block as a slice. Only a record that spans blocks takes the slower
+    /// path through the stream.
     fn walk_stream(&mut self, stream: &mut StreamSource) -> Result<(), RecordParseError> {
         while self.next_index < self.header.records_count {
             stream.fill();
-            let (rest, outcome) = self.walk_slice(stream.buffered());
-            stream.position_in_block += stream.buffered().len() - rest;
-            if outcome.is_err() {
+            let (remaining_bytes, result) = self.walk_slice(stream.buffered());
+            stream.position_in_block += stream.buffered().len() - remaining_bytes;
+            if result.is_err() {
                 self.visit_record(stream)?;
             }
         }
         Ok(())
     }
 
-    /// Reads one record, and visits it if it is sound.
+    /// Parses one record and visits it if it is well formed.
     #[inline(always)]
     fn visit_record(&mut self, source: &mut impl ByteSource) -> Result<(), RecordParseError> {
         let size = read_varint(source)?;
@@ -96,7 +100,7 @@ impl<V: FnMut(RecordInfo)> RecordWalker<'_, V> {
             return Err(RecordParseError::TooLarge);
         }
         let end = source.position() as i64 + i64::from(size);
-        source.read_byte()?; // attributes of a record are not used
+        source.read_byte()?; // skip the unused record attributes
         let timestamp_delta = read_varlong(source)?;
         let offset_delta = read_varint(source)?;
         let key_size = skip_field(source)?;
@@ -126,7 +130,8 @@ impl<V: FnMut(RecordInfo)> RecordWalker<'_, V> {
     }
 }
 
-/// What is wrong with a record. Unlike a [`BatchError`] it fits a register, which the walk needs.
+/// A structural error in a record. Unlike [`BatchError`] it fits in a register, which keeps the
+/// loop fast.
 #[derive(Clone, Copy)]
 pub(super) enum RecordParseError {
     Truncated,
@@ -140,7 +145,7 @@ pub(super) enum RecordParseError {
 impl RecordParseError {
     #[cold]
     fn into_batch_error(self, index: i32) -> BatchError {
-        let what = match self {
+        let reason = match self {
             Self::Truncated => "bytes end inside it",
             Self::VarintTooLong => "a varint has no end",
             Self::TooLarge => "larger than max.decompressed.message.bytes",
@@ -148,15 +153,15 @@ impl RecordParseError {
             Self::NullHeaderKey => "header without a key",
             Self::SizeMismatch => "size does not match its fields",
         };
-        InvalidBatchError::Record { index, reason: what }.into()
+        InvalidBatchError::Record { index, reason }.into()
     }
 }
 
-/// Bytes taken from the front; [`Flaw::Cut`] when they are not there.
+/// Sequential input. Reading past its end fails with [`RecordParseError::Truncated`].
 pub(super) trait ByteSource {
     fn read_byte(&mut self) -> Result<u8, RecordParseError>;
     fn skip(&mut self, count: usize) -> Result<(), RecordParseError>;
-    /// How many were taken so far.
+    /// The number of bytes consumed so far.
     fn position(&self) -> usize;
 }
 
@@ -185,25 +190,25 @@ impl ByteSource for SliceSource<'_> {
     }
 }
 
-/// The decompressed bytes of a batch without the borders between their blocks.
+/// Presents the decompressed blocks of a batch as one continuous stream.
 pub(super) struct StreamSource {
     decompressor: Decompressor,
-    /// Bytes taken of the current block, and of all before it.
     position_in_block: usize,
+    /// The stream position at which the current block starts.
     block_start: usize,
-    /// No block is begun after so many bytes.
+    /// No further block is decompressed once this many bytes have been consumed.
     bytes_max: usize,
-    /// Why the bytes have ended early, if they have.
+    /// The error that ended the stream early, if any.
     failure: Option<BatchError>,
 }
 
 impl StreamSource {
     /// # Errors
-    /// Those of [`Decompressed::new`].
+    /// The same as [`Decompressor::new`].
     pub fn new(compression: Compression, payload: Bytes) -> Result<Self, BatchError> {
-        let blocks = Decompressor::new(compression, payload)?;
+        let decompressor = Decompressor::new(compression, payload)?;
         Ok(Self {
-            decompressor: blocks,
+            decompressor,
             position_in_block: 0,
             block_start: 0,
             bytes_max: usize::MAX,
@@ -211,11 +216,11 @@ impl StreamSource {
         })
     }
 
-    /// The next record without its length field. Memory grows with the bytes that are there, not with
-    /// what the field claims.
+    /// Reads the next record, without its length field. Memory grows with the bytes actually read,
+    /// not with the declared length.
     ///
     /// # Errors
-    /// As [`walk`].
+    /// The same as [`walk_records`].
     pub fn read_record_body(
         &mut self,
         index: i32,
@@ -228,19 +233,21 @@ impl StreamSource {
                 InvalidBatchError::Record { index, reason: "it is too large to be read" }.into()
             );
         }
-        let read = size.and_then(|size| self.consume(size, |bytes| body.extend_from_slice(bytes)));
-        read.map(|()| body).map_err(|flaw| self.to_batch_error(flaw, index))
+        let result =
+            size.and_then(|size| self.consume(size, |bytes| body.extend_from_slice(bytes)));
+        result.map(|()| body).map_err(|error| self.to_batch_error(error, index))
     }
 
-    pub fn to_batch_error(&self, flaw: RecordParseError, index: i32) -> BatchError {
-        self.failure.clone().unwrap_or_else(|| flaw.into_batch_error(index))
+    /// Converts `error`, unless a stream failure caused it, which is then returned instead.
+    pub fn to_batch_error(&self, error: RecordParseError, index: i32) -> BatchError {
+        self.failure.clone().unwrap_or_else(|| error.into_batch_error(index))
     }
 
     fn buffered(&self) -> &[u8] {
         &self.decompressor.block()[self.position_in_block..]
     }
 
-    /// Whether there is at least one more byte.
+    /// Decompresses the next block if necessary. Returns whether at least one byte is available.
     fn fill(&mut self) -> bool {
         if self.buffered().is_empty() && self.failure.is_none() {
             if self.position() >= self.bytes_max {
@@ -253,7 +260,7 @@ impl StreamSource {
         !self.buffered().is_empty()
     }
 
-    /// Hands the next `count` bytes to `sink`, a piece at a time.
+    /// Passes the next `count` bytes to `sink`, in one or more chunks.
     pub fn consume(
         &mut self,
         mut count: usize,
@@ -263,10 +270,10 @@ impl StreamSource {
             if !self.fill() {
                 return Err(RecordParseError::Truncated);
             }
-            let step = count.min(self.buffered().len());
-            sink(&self.buffered()[..step]);
-            self.position_in_block += step;
-            count -= step;
+            let chunk_bytes = count.min(self.buffered().len());
+            sink(&self.buffered()[..chunk_bytes]);
+            self.position_in_block += chunk_bytes;
+            count -= chunk_bytes;
         }
         Ok(())
     }
@@ -287,7 +294,7 @@ impl ByteSource for StreamSource {
     }
 }
 
-/// Passes over a field with a length in front; returns that length, negative for null.
+/// Skips a length-prefixed field and returns its length, or -1 for null.
 #[inline(always)]
 fn skip_field(source: &mut impl ByteSource) -> Result<i32, RecordParseError> {
     match read_length(source)? {
@@ -296,30 +303,31 @@ fn skip_field(source: &mut impl ByteSource) -> Result<i32, RecordParseError> {
     }
 }
 
-/// A [`varint`], or `None` if it is negative, which its lowest bit tells.
+/// Reads a zig-zag varint as a length. Returns `None` if it is negative (lowest bit set).
 #[inline(always)]
 pub(super) fn read_length(source: &mut impl ByteSource) -> Result<Option<usize>, RecordParseError> {
     let raw = read_unsigned(source, 5)? as u32;
     Ok((raw & 1 == 0).then_some((raw >> 1) as usize))
 }
 
-/// Zig-zag, at most 5 bytes; bits above the 32nd are dropped, as Kafka does.
+/// Reads a zig-zag varint of at most 5 bytes. As in Kafka, bits above the 32nd are dropped.
 #[inline(always)]
 pub(super) fn read_varint(source: &mut impl ByteSource) -> Result<i32, RecordParseError> {
     let raw = read_unsigned(source, 5)? as u32;
     Ok((raw >> 1) as i32 ^ -((raw & 1) as i32))
 }
 
-/// Zig-zag, at most 10 bytes.
+/// Reads a zig-zag varint of at most 10 bytes.
 #[inline(always)]
 pub(super) fn read_varlong(source: &mut impl ByteSource) -> Result<i64, RecordParseError> {
     let raw = read_unsigned(source, 10)?;
     Ok((raw >> 1) as i64 ^ -((raw & 1) as i64))
 }
 
-/// The usual one and two bytes are spelled out, which saves them the loop's variable shifts.
+/// Reads an unsigned varint. The common one- and two-byte cases are unrolled to avoid the loop's
+/// variable shifts.
 #[inline(always)]
-fn read_unsigned(source: &mut impl ByteSource, longest: u32) -> Result<u64, RecordParseError> {
+fn read_unsigned(source: &mut impl ByteSource, bytes_max: u32) -> Result<u64, RecordParseError> {
     let mut value = u64::from(source.read_byte()?);
     if value < 1 << 7 {
         return Ok(value);
@@ -329,9 +337,9 @@ fn read_unsigned(source: &mut impl ByteSource, longest: u32) -> Result<u64, Reco
         return Ok(value);
     }
     value -= 1 << 14;
-    for at in 2..longest {
+    for index in 2..bytes_max {
         let byte = source.read_byte()?;
-        value |= u64::from(byte & 0x7f) << (7 * at);
+        value |= u64::from(byte & 0x7f) << (7 * index);
         if byte < 0x80 {
             return Ok(value);
         }

@@ -1,4 +1,4 @@
-//! ApiVersions (key 18); kafka-protocol ends at version 4.
+//! ApiVersions (key 18). kafka-protocol supports it only up to version 4.
 
 use crate::protocol::dsl::messages;
 

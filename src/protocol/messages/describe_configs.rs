@@ -1,5 +1,5 @@
-//! DescribeConfigs with an answer that is encoded resource by resource. Tools ask for all topics at
-//! once, and a topic's settings take ten times as much memory in structs as on the wire.
+//! A DescribeConfigs response that is encoded one resource at a time. Tools request all topics at
+//! once, and a topic's configs take ten times as much memory as structs as they do on the wire.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::protocol::Encodable;
@@ -15,7 +15,7 @@ use crate::protocol::wire::{
 
 const FIRST_FLEXIBLE_VERSION: i16 = 4;
 
-/// A request that is answered with [`ConfigsAnswer`].
+/// A `DescribeConfigsRequest` whose response type is [`StreamedDescribeConfigsResponse`].
 pub struct StreamedDescribeConfigsRequest(pub DescribeConfigsRequest);
 
 impl WireRequest for StreamedDescribeConfigsRequest {
@@ -27,7 +27,7 @@ impl WireRequest for StreamedDescribeConfigsRequest {
     }
 }
 
-/// A `DescribeConfigsResponse` in one version.
+/// A `DescribeConfigsResponse` whose results are already encoded for one version.
 pub struct StreamedDescribeConfigsResponse {
     error_codes: Vec<i16>,
     results: Result<Bytes, String>,
@@ -36,16 +36,16 @@ pub struct StreamedDescribeConfigsResponse {
 impl StreamedDescribeConfigsResponse {
     pub fn new(mut results: impl Iterator<Item = DescribeConfigsResult>, version: i16) -> Self {
         let (mut error_codes, mut bytes) = (Vec::new(), BytesMut::new());
-        let outcome = results.try_for_each(|result| {
+        let encoding = results.try_for_each(|result| {
             error_codes.push(result.error_code);
             result.encode(&mut bytes, version).map_err(|error| error.to_string())
         });
-        Self { error_codes, results: outcome.map(|()| bytes.freeze()) }
+        Self { error_codes, results: encoding.map(|()| bytes.freeze()) }
     }
 
     fn write(&self, out: &mut impl WireOutput, version: i16) -> Result<(), EncodeError> {
-        let failure = |reason| EncodeError::Library { message: "DescribeConfigsResponse", reason };
-        let (results, count) = (self.results.clone().map_err(failure)?, self.error_codes.len());
+        let to_error = |reason| EncodeError::Library { message: "DescribeConfigsResponse", reason };
+        let (results, count) = (self.results.clone().map_err(to_error)?, self.error_codes.len());
         out.buffer().put_i32(0); // throttle_time_ms
         if version < FIRST_FLEXIBLE_VERSION {
             out.buffer().put_i32(count as i32);
@@ -60,8 +60,8 @@ impl StreamedDescribeConfigsResponse {
 }
 
 impl ErrorCodes for StreamedDescribeConfigsResponse {
-    fn error_codes(&self, _: i16, found: &mut impl FnMut(i16)) {
-        self.error_codes.iter().copied().for_each(found);
+    fn error_codes(&self, _: i16, visit: &mut impl FnMut(i16)) {
+        self.error_codes.iter().copied().for_each(visit);
     }
 }
 
@@ -83,12 +83,12 @@ mod tests {
     #[test]
     fn the_streamed_encoding_matches_the_regular_one() {
         let results = vec![DescribeConfigsResult::default().with_error_code(3); 200];
-        let whole = DescribeConfigsResponse::default().with_results(results.clone());
+        let regular = DescribeConfigsResponse::default().with_results(results.clone());
         for version in 1..=4 {
             let (mut expected, mut bytes) = (BytesMut::new(), BytesMut::new());
-            Encodable::encode(&whole, &mut expected, version).unwrap();
-            let answer = StreamedDescribeConfigsResponse::new(results.iter().cloned(), version);
-            answer.encode(&mut bytes, version).unwrap();
+            Encodable::encode(&regular, &mut expected, version).unwrap();
+            let streamed = StreamedDescribeConfigsResponse::new(results.iter().cloned(), version);
+            streamed.encode(&mut bytes, version).unwrap();
             assert_eq!(bytes, expected, "v{version}");
         }
     }

@@ -1,4 +1,4 @@
-//! DescribeLogDirs (key 35); kafka-protocol ends at version 4.
+//! DescribeLogDirs (key 35). kafka-protocol supports it only up to version 4.
 
 use crate::protocol::dsl::messages;
 

@@ -1,4 +1,4 @@
-//! Fetch (key 1). Hot: records are passed on as the slices they were read into.
+//! Fetch (key 1). This is a hot path, so large record sets go into the response without a copy.
 
 use crate::protocol::dsl::messages;
 

@@ -1,10 +1,11 @@
-//! Every served request and response, from one place whichever codec serves it: Ottla's own where
-//! it is hot or kafka-protocol lags behind Kafka 4.4, the crate's otherwise. This file is the only
-//! one that knows which.
+//! All supported requests and responses. The table at the end of this file selects the codec of
+//! each: Ottla's own on hot paths and where kafka-protocol lags behind Kafka 4.4, and the library's
+//! otherwise.
 //!
-//! Both kinds are plain structs with public fields and `Default`. The crate's are
-//! `#[non_exhaustive]`: start from `default()` and assign, or chain its `with_…` methods. Own parts
-//! are in [`produce`], [`fetch`] and so on, the crate's in its modules, re-exported here.
+//! Both kinds are plain structs with public fields and `Default`. The library's are
+//! `#[non_exhaustive]`, so start from `default()` and assign fields or chain the `with_…` methods.
+//! Nested structs are in [`produce`], [`fetch`] and so on, or in the library's modules, which are
+//! re-exported here.
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::{Decodable, Encodable};
@@ -24,15 +25,15 @@ pub mod offsets;
 pub mod produce;
 pub mod transactions;
 
-/// The crate's newtypes around strings and numbers.
+/// kafka-protocol's newtypes for names and ids.
 pub use kafka_protocol::messages::{BrokerId, GroupId, ProducerId, TopicName, TransactionalId};
 
-/// Which codec serves which message.
+/// Re-exports each request and response, and implements the wire traits with the selected codec.
 macro_rules! api_messages {
     ($($key:ident: $codec:ident $request:ident in $requests:ident, $response:ident in $responses:ident;)*) => {
         $(api_messages! { @$codec $key, $request in $requests, $response in $responses })*
 
-        /// The schema of the requests of `key`; none when it is not served.
+        /// The request schema of `key`, or `None` if the API is not supported.
         pub(crate) const fn request_schema(key: ApiKey) -> Option<&'static MessageSchema> {
             match key {
                 $(ApiKey::$key => Some(&<$request as HasMessageSchema>::MESSAGE),)*
@@ -53,7 +54,7 @@ macro_rules! api_messages {
             }
         }
 
-        /// The schemas of all served messages.
+        /// The schemas of all supported requests and responses.
         pub(crate) const MESSAGES: &[&MessageSchema] = &[$(
             &<$request as HasMessageSchema>::MESSAGE,
             &<$response as HasMessageSchema>::MESSAGE,

@@ -1,4 +1,5 @@
-//! OffsetCommit and OffsetFetch (keys 8, 9); kafka-protocol ends at version 9, before topic ids.
+//! OffsetCommit and OffsetFetch (keys 8 and 9). kafka-protocol supports them only up to version 9,
+//! which has no topic ids.
 
 use crate::protocol::dsl::messages;
 

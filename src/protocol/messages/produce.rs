@@ -1,4 +1,4 @@
-//! Produce (key 0). Hot: records are slices of the frame, never copied, never re-encoded.
+//! Produce (key 0). This is a hot path, so records are decoded as slices of the request frame.
 
 use crate::protocol::dsl::messages;
 

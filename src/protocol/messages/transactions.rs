@@ -1,5 +1,5 @@
-//! WriteTxnMarkers and TxnOffsetCommit (keys 27, 28); kafka-protocol ends at versions 1 and 5,
-//! before the version of a transaction (KIP-1228) and topic ids (KIP-1319).
+//! WriteTxnMarkers and TxnOffsetCommit (keys 27 and 28). kafka-protocol supports them only up to
+//! versions 1 and 5, which lack the transaction version (KIP-1228) and topic ids (KIP-1319).
 
 use crate::protocol::dsl::messages;
 

@@ -10,20 +10,20 @@ use crate::protocol::dsl::{describe, messages};
 use crate::protocol::schema::{HasMessageSchema, MessageSchema};
 use crate::protocol::wire::{DecodeError, EncodeError, WireOutput};
 
-/// Declares the kinds of records: number, name, key and value. All are in version 0.
+/// Declares each record type by its id, variant, key and value. All of them use version 0.
 macro_rules! consumer_group_records {
     ($($(#[$doc:meta])* $kind:literal $name:ident($key:ident, $value:ident);)*) => {
-        /// One record of a consumer group; `None` as value is a tombstone.
+        /// A consumer group record. A value of `None` is a tombstone.
         #[derive(Debug, Clone, PartialEq)]
         pub enum ConsumerGroupRecord {
             $($(#[$doc])* $name($key, Option<$value>),)*
         }
 
         impl ConsumerGroupRecord {
-            /// Key and value of the log record.
+            /// Encodes the key and value of the log record.
             ///
             /// # Errors
-            /// [`EncodeError`]: a field is too long.
+            /// [`EncodeError`] if a field is too long.
             pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
                 match self {
                     $(Self::$name(key, value) => {
@@ -35,11 +35,11 @@ macro_rules! consumer_group_records {
                 }
             }
 
-            /// Reads a record whose key, without the two bytes of its kind, is `key`; `None` for
-            /// a kind that is not of a consumer group.
+            /// Decodes a record whose two-byte type prefix, `kind`, has been removed from `key`.
+            /// Returns `None` if the type does not belong to consumer groups.
             ///
             /// # Errors
-            /// [`DecodeError`]: the record is damaged, or its value has a version above 0.
+            /// [`DecodeError`] if the record is corrupt or its value has a version above 0.
             pub fn decode(
                 kind: i16,
                 key: &mut Bytes,
@@ -74,27 +74,27 @@ macro_rules! consumer_group_records {
 consumer_group_records! {
     /// The group's epoch.
     3 Metadata(ConsumerGroupMetadataKey, ConsumerGroupMetadataValue);
-    /// Topics and racks as Kafka before 4.1 kept them; only read and removed.
+    /// Topics and racks as stored by Kafka before 4.1. Ottla only reads and deletes this record.
     4 PartitionMetadata(ConsumerGroupPartitionMetadataKey, ConsumerGroupPartitionMetadataValue);
-    /// What a member says of itself.
+    /// A member's client details and subscription.
     5 MemberMetadata(ConsumerGroupMemberMetadataKey, ConsumerGroupMemberMetadataValue);
-    /// The epoch that the target assignment was made for.
+    /// The group epoch that the target assignment was computed for.
     6 TargetMetadata(
         ConsumerGroupTargetAssignmentMetadataKey,
         ConsumerGroupTargetAssignmentMetadataValue
     );
-    /// What a member is to have.
+    /// A member's target assignment.
     7 TargetMember(ConsumerGroupTargetAssignmentMemberKey, ConsumerGroupTargetAssignmentMemberValue);
-    /// What a member has.
+    /// A member's current assignment.
     8 CurrentMember(
         ConsumerGroupCurrentMemberAssignmentKey,
         ConsumerGroupCurrentMemberAssignmentValue
     );
-    /// The topics that a regular expression stands for.
+    /// The topics that a regular expression resolves to.
     16 RegularExpression(ConsumerGroupRegularExpressionKey, ConsumerGroupRegularExpressionValue);
 }
 
-/// Of a member that speaks the classic protocol.
+/// The additional metadata of a member that uses the classic protocol.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct ClassicMemberMetadata {
     pub session_timeout_ms: i32,
@@ -108,8 +108,8 @@ describe! {
     }
 }
 
-/// As any struct, but for how it says that it is null: in a tagged field by a varint of 0 where
-/// others have a byte of -1.
+/// This is written by hand because a nullable struct in a tagged field encodes null as the varint 0
+/// instead of the byte -1.
 impl WireValue for ClassicMemberMetadata {
     fn read(bytes: &mut Bytes, at: WireFormat) -> Result<Self, DecodeError> {
         let session_timeout_ms = i32::read(bytes, at)?;
@@ -208,7 +208,7 @@ messages! {
         group_id: text, "0";
     }
 
-    /// When and for which epoch the target assignment was made.
+    /// The epoch and time at which the target assignment was computed.
     struct ConsumerGroupTargetAssignmentMetadataValue "0" flexible "0+" {
         assignment_epoch: int32, "0+";
         assignment_timestamp: int64, "0+", tag 0 = 0;
@@ -220,7 +220,7 @@ messages! {
         member_id: text, "0";
     }
 
-    /// Partitions that a member is to have.
+    /// The partitions in a member's target assignment.
     struct ConsumerGroupTargetAssignmentMemberValue "0" flexible "0+" {
         topic_partitions: [TopicPartition], "0+";
     }
@@ -237,7 +237,7 @@ messages! {
         member_id: text, "0";
     }
 
-    /// Partitions that a member has, and those that it is to give back.
+    /// The partitions that a member owns, and those that it must revoke.
     struct ConsumerGroupCurrentMemberAssignmentValue "0" flexible "0+" {
         member_epoch: int32, "0+";
         previous_member_epoch: int32, "0+";
@@ -246,7 +246,7 @@ messages! {
         partitions_pending_revocation: [TopicPartitions], "0+";
     }
 
-    /// Partitions of a topic, each with the epoch since which the member has it.
+    /// Partitions of a topic, each with the epoch in which it was assigned to the member.
     struct TopicPartitions {
         topic_id: uuid, "0+";
         partitions: [int32], "0+";
@@ -259,7 +259,7 @@ messages! {
         regular_expression: text, "0";
     }
 
-    /// The topics that matched, of which image of the cluster and when.
+    /// The matching topics, with the metadata image version and the time of the resolution.
     struct ConsumerGroupRegularExpressionValue "0" flexible "0+" {
         topics: [text], "0+";
         version: int64, "0+";

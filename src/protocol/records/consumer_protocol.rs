@@ -1,5 +1,5 @@
-//! What consumers put into JoinGroup and SyncGroup: Kafka's "consumer" protocol of classic groups.
-//! Each begins with its version in two bytes; one above those known is read as the newest known.
+//! Kafka's "consumer" protocol, which members of classic groups embed in JoinGroup and SyncGroup.
+//! Each message starts with a two-byte version. Newer versions are read as the latest known one.
 
 use bytes::Bytes;
 
@@ -11,10 +11,10 @@ use crate::protocol::wire::{DecodeError, EncodeError};
 const LATEST_VERSION: i16 = 3;
 
 impl ConsumerProtocolSubscription {
-    /// Reads a member's metadata; returns its version too.
+    /// Parses a member's metadata and returns the subscription with its version.
     ///
     /// # Errors
-    /// [`DecodeError`]: not a subscription.
+    /// [`DecodeError`] if the bytes are not a subscription.
     pub fn parse(metadata: &[u8]) -> Result<(Self, i16), DecodeError> {
         let (mut bytes, version) = split_prefix(metadata)?;
         Ok((Self::decode(&mut bytes, version.clamp(0, LATEST_VERSION))?, version))
@@ -22,19 +22,19 @@ impl ConsumerProtocolSubscription {
 }
 
 impl ConsumerProtocolAssignment {
-    /// Reads a member's assignment.
+    /// Parses a member's assignment.
     ///
     /// # Errors
-    /// [`DecodeError`]: not an assignment.
+    /// [`DecodeError`] if the bytes are not an assignment.
     pub fn parse(assignment: &[u8]) -> Result<Self, DecodeError> {
         let (mut bytes, version) = split_prefix(assignment)?;
         Self::decode(&mut bytes, version.clamp(0, LATEST_VERSION))
     }
 
-    /// The bytes for a member whose metadata had `version`.
+    /// Encodes the assignment for a member whose subscription used `version`.
     ///
     /// # Errors
-    /// [`EncodeError`]: a name is too long.
+    /// [`EncodeError`] if a topic name is too long.
     pub fn to_bytes(&self, version: i16) -> Result<Bytes, EncodeError> {
         let version = version.clamp(0, LATEST_VERSION);
         encode_with_prefix(version, |out| self.encode(out, version))
@@ -46,7 +46,7 @@ pub(crate) const MESSAGES: &[&MessageSchema] =
     &[&ConsumerProtocolSubscription::MESSAGE, &ConsumerProtocolAssignment::MESSAGE];
 
 messages! {
-    /// What a consumer wants, and has.
+    /// The topics that a consumer subscribes to and the partitions that it owns.
     struct ConsumerProtocolSubscription "0-3" flexible "none" {
         topics: [text], "0+";
         user_data: bytes, "0+", null "0+" = None;
@@ -61,7 +61,7 @@ messages! {
         partitions: [int32], "0+";
     }
 
-    /// What a consumer is given.
+    /// The partitions assigned to a consumer.
     struct ConsumerProtocolAssignment "0-3" flexible "none" {
         assigned_partitions: [TopicPartition], "0+";
         user_data: bytes, "0+", null "0+" = None;

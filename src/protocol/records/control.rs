@@ -10,13 +10,13 @@ pub const SNAPSHOT_FOOTER: i16 = 4;
 pub const KRAFT_VERSION: i16 = 5;
 pub const KRAFT_VOTERS: i16 = 6;
 
-/// The key of a control record of this type.
+/// Encodes the key of a control record of type `kind`.
 pub fn control_key(kind: i16) -> [u8; 4] {
     let [high, low] = kind.to_be_bytes();
     [0, 0, high, low]
 }
 
-/// The type that the key of a control record names.
+/// Extracts the type from a control record's key. Returns `None` if the key is too short.
 pub fn control_type(key: &[u8]) -> Option<i16> {
     key.first_chunk().map(|[_, _, high, low]| i16::from_be_bytes([*high, *low]))
 }
@@ -53,7 +53,7 @@ messages! {
         version: int16, "0+";
     }
 
-    /// From level 1 on the log names the voters, not the configuration (KIP-853).
+    /// From `kraft.version` 1 on, the voters come from the log, not the configuration (KIP-853).
     struct KRaftVersionRecord "0" flexible "0+" {
         version: int16, "0+";
         k_raft_version: int16, "0+";

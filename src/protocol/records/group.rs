@@ -12,31 +12,31 @@ use crate::protocol::dsl::messages;
 use crate::protocol::schema::{HasMessageSchema, MessageSchema};
 use crate::protocol::wire::{DecodeError, EncodeError};
 
-/// Key types.
+/// The record types, which prefix each key.
 const LEGACY_OFFSET_COMMIT: i16 = 0;
 const OFFSET_COMMIT: i16 = 1;
 const GROUP_METADATA: i16 = 2;
 
-/// What Kafka 4.4 writes. An offset with an expiry of its own is written in the one version that
-/// has the field.
+/// The value versions that Kafka 4.4 writes. An offset with an explicit expiry uses the only
+/// version that has that field.
 const OFFSET_COMMIT_VERSION: i16 = 4;
 const OFFSET_COMMIT_VERSION_WITH_EXPIRY: i16 = 1;
 const GROUP_METADATA_VERSION: i16 = 3;
 
-/// One record of `__consumer_offsets`; `None` as value is a tombstone.
+/// A record of `__consumer_offsets`. A value of `None` is a tombstone.
 #[derive(Debug, Clone, PartialEq)]
 pub enum GroupRecord {
     OffsetCommit(OffsetCommitKey, Option<OffsetCommitValue>),
     GroupMetadata(GroupMetadataKey, Option<GroupMetadataValue>),
     Consumer(ConsumerGroupRecord),
     Unsupported(UnsupportedGroupRecord),
-    /// Of a kind that Kafka 4.4 does not know; who replays skips it.
+    /// A record type that Kafka 4.4 does not define. Replay skips it.
     Unknown {
         kind: i16,
     },
 }
 
-/// A record of a group that is kept, but not served: as it stands in the log.
+/// A record of an unsupported group type, preserved exactly as it is in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnsupportedGroupRecord {
     pub kind: UnsupportedGroupType,
@@ -45,12 +45,12 @@ pub struct UnsupportedGroupRecord {
     pub value: Option<Bytes>,
 }
 
-/// Kinds of groups that are not served yet.
+/// The group types that Ottla does not support yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UnsupportedGroupType {
-    /// KIP-932.
+    /// A share group (KIP-932).
     Share,
-    /// KIP-1071.
+    /// A streams group (KIP-1071).
     Streams,
 }
 
@@ -65,7 +65,7 @@ impl UnsupportedGroupType {
 }
 
 impl UnsupportedGroupRecord {
-    /// All its keys begin with the type and the group's id.
+    /// Decodes only the record type and the group id, with which all such keys start.
     fn decode(key: &[u8], value: Option<&[u8]>) -> Option<Self> {
         let (mut rest, kind) = split_prefix(key).ok()?;
         let kind = UnsupportedGroupType::from_record_type(kind)?;
@@ -77,10 +77,10 @@ impl UnsupportedGroupRecord {
 }
 
 impl GroupRecord {
-    /// Key and value of the log record. An [`GroupRecord::Unknown`] has none to write.
+    /// Encodes the key and value of the log record.
     ///
     /// # Errors
-    /// [`EncodeError`]: a field is too long, or the kind is unknown.
+    /// [`EncodeError`] if a field is too long or the record is [`GroupRecord::Unknown`].
     pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         match self {
             Self::OffsetCommit(key, value) => {
@@ -105,10 +105,10 @@ impl GroupRecord {
         }
     }
 
-    /// Reads what [`GroupRecord::encode`] or Kafka wrote, in any version.
+    /// Decodes a record of any version written by Ottla or Kafka.
     ///
     /// # Errors
-    /// [`DecodeError`]: the record is damaged, or its value has a version above Kafka 4.4's.
+    /// [`DecodeError`] if the record is corrupt or its value is newer than Kafka 4.4's.
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, DecodeError> {
         if let Some(record) = UnsupportedGroupRecord::decode(key, value) {
             return Ok(Self::Unsupported(record));
@@ -165,14 +165,15 @@ pub(super) fn encode_with_prefix(
     Ok(out.freeze())
 }
 
-/// Splits off the two leading bytes. The copy keeps replayed state from holding a whole batch.
+/// Splits off the two-byte type or version. The rest is copied so that replayed state does not keep
+/// the whole batch in memory.
 pub(super) fn split_prefix(record: &[u8]) -> Result<(Bytes, i16), DecodeError> {
     let mut bytes = Bytes::copy_from_slice(record);
     let prefix = i16::read(&mut bytes, WireFormat { version: 0, flexible: false })?;
     Ok((bytes, prefix))
 }
 
-/// The schemas of the records whose key begins with this type.
+/// The key and value schemas of the record type `kind`.
 pub fn schemas_for_type(kind: i16) -> Option<RecordSchemas> {
     match kind {
         LEGACY_OFFSET_COMMIT => {
@@ -212,7 +213,7 @@ pub(crate) const MESSAGES: &[&MessageSchema] = &[
 ];
 
 messages! {
-    /// Key type 1: whose offset in which partition.
+    /// Key type 1: the group and partition of a committed offset.
     struct OffsetCommitKey "0" flexible "none" {
         group: text, "0";
         topic: text, "0";
@@ -256,14 +257,14 @@ messages! {
         assignment: bytes, "0+";
     }
 
-    /// Key type 0: what Kafka 0.8 wrote; only read.
+    /// Key type 0, as written by Kafka 0.8. Ottla only reads it.
     struct LegacyOffsetCommitKey "0" flexible "none" {
         group: text, "0";
         topic: text, "0";
         partition: int32, "0";
     }
 
-    /// A committed offset under key type 0; only read.
+    /// A committed offset under key type 0. Ottla only reads it.
     struct LegacyOffsetCommitValue "0" flexible "none" {
         offset: int64, "0";
         metadata: text, "0";

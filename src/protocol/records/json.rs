@@ -1,5 +1,5 @@
-//! Stored records as the JSON that Kafka's tools print, made from the schema table. Fields stand in
-//! the order of the schema, and tagged ones only where the record has them.
+//! Formats stored records as the JSON that Kafka's tools print, driven by the schema table. Fields
+//! appear in schema order, and tagged fields only if the record contains them.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use crate::protocol::wire::{DecodeError, FieldError};
 
 type JsonResult = Result<String, DecodeError>;
 
-/// A message at the front of `bytes`.
+/// Formats the message at the start of `bytes`.
 ///
 /// # Errors
-/// [`DecodeError`]: the bytes are not that message in that version.
+/// [`DecodeError`] if the bytes do not match `message` in `version`.
 pub fn format_message(message: &MessageSchema, version: i16, mut bytes: Bytes) -> JsonResult {
     if !message.versions.contains(version) {
         return Err(DecodeError::Version { message: message.schema.name, version });
@@ -30,10 +30,10 @@ pub fn format_message(message: &MessageSchema, version: i16, mut bytes: Bytes) -
         .convert_struct(message.schema, &mut bytes)
 }
 
-/// A value of the metadata log, with its type and version.
+/// Formats a record of the metadata log, including its type and version.
 ///
 /// # Errors
-/// [`DecodeError`]: the record is damaged or of an unknown type.
+/// [`DecodeError`] if the record is corrupt or of an unknown type.
 pub fn format_metadata_record(mut bytes: Bytes) -> JsonResult {
     let (id, version) = metadata::read_frame_header(&mut bytes)?;
     let message = metadata::schema_of(id)?;
@@ -50,7 +50,8 @@ pub fn format_metadata_record(mut bytes: Bytes) -> JsonResult {
 
 struct JsonConverter {
     format: WireFormat,
-    /// Whether the record is of a classic group of consumers, whose members' bytes can be read too.
+    /// Whether the record describes a classic group of consumers, in which case the members'
+    /// subscriptions and assignments are decoded too.
     is_consumer_protocol: bool,
 }
 
@@ -148,7 +149,7 @@ fn quote(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 
-/// As `Double.toString`, which has an exponent from ten million on.
+/// Formats like Java's `Double.toString`, which uses an exponent outside 10⁻³..10⁷.
 fn format_java_double(number: f64) -> String {
     if number == 0.0 || (1e-3..1e7).contains(&number.abs()) {
         return format!("{number:?}");

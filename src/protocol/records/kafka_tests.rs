@@ -1,4 +1,4 @@
-//! Records as an Apache Kafka 4.4.0 node wrote them, read and written again.
+//! Round-trip tests with records captured from an Apache Kafka 4.4.0 node.
 
 use bytes::Bytes;
 
@@ -10,7 +10,7 @@ fn from_hex(hex: &str) -> Bytes {
     let digits = hex.split_whitespace().collect::<String>();
     (0..digits.len())
         .step_by(2)
-        .map(|at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap())
+        .map(|index| u8::from_str_radix(&digits[index..index + 2], 16).unwrap())
         .collect()
 }
 
@@ -51,7 +51,7 @@ fn kafkas_metadata_records_round_trip() {
     }
 }
 
-/// Kafka writes the lowest version that has the fields that are set, we always the newest.
+/// The bytes differ: Kafka writes the lowest version that fits the fields, and Ottla the latest.
 #[test]
 fn kafkas_registration_changes_of_every_version_are_read() {
     let table = [
@@ -97,13 +97,14 @@ fn kafkas_group_records_round_trip() {
     }
 }
 
-/// A group of the new protocol with one member, from its first heartbeat to its end.
+/// The records come from a KIP-848 group with one member.
 #[test]
 fn kafkas_records_of_consumer_groups_are_read() {
     use super::consumer_group::ConsumerGroupRecord::*;
     let member = "00036e65770016304f706a4768384d5431322b7a476546525759564941";
-    let about = "000000000872646b61666b610b2f3132372e302e302e3102027401000493e00001000100";
-    let has =
+    let member_metadata =
+        "000000000872646b61666b610b2f3132372e302e302e3102027401000493e00001000100";
+    let current_assignment =
         "000000000002000000000002cf8d3dba9b764ba3861d1cde867d4d12020000000001000502000000020100";
     let read = |kind: &str, key: &str, value: &str| {
         let (key, value) = (from_hex(&format!("{kind}{key}")), from_hex(value));
@@ -112,7 +113,9 @@ fn kafkas_records_of_consumer_groups_are_read() {
             other => panic!("{other:?}"),
         }
     };
-    let MemberMetadata(key, Some(value)) = read("0005", member, about) else { panic!("a member") };
+    let MemberMetadata(key, Some(value)) = read("0005", member, member_metadata) else {
+        panic!("a member")
+    };
     assert_eq!((&*key.group_id, &*value.client_id), ("new", "rdkafka"));
     assert_eq!((value.rebalance_timeout_ms, value.classic_member_metadata), (300_000, None));
     let Metadata(_, Some(value)) = read("0003", "00036e6577", "00000000000201000808cc785a04ebcb62")
@@ -120,11 +123,13 @@ fn kafkas_records_of_consumer_groups_are_read() {
         panic!("an epoch")
     };
     assert_eq!((value.epoch, value.metadata_hash), (2, 0x08cc_785a_04eb_cb62));
-    let CurrentMember(_, Some(value)) = read("0008", member, has) else { panic!("what it has") };
+    let CurrentMember(_, Some(value)) = read("0008", member, current_assignment) else {
+        panic!("what it has")
+    };
     assert_eq!(value.assigned_partitions[0].assignment_epochs, Some(vec![2]));
 }
 
-/// A transactional id that is new, then a transaction of a client of version 2 from its begin to its end.
+/// The records cover a new transactional id and one complete transaction of version 2.
 #[test]
 fn kafkas_transaction_records_round_trip() {
     let key = from_hex("000000087061796d656e7473");

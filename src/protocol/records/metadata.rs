@@ -9,7 +9,7 @@ use crate::protocol::dsl::messages;
 use crate::protocol::schema::{HasMessageSchema, MessageSchema};
 use crate::protocol::wire::{DecodeError, EncodeError};
 
-/// The only form of the three leading varints so far.
+/// The only frame version that Kafka has defined so far.
 const FRAME_VERSION: u32 = 1;
 
 macro_rules! metadata_records {
@@ -33,10 +33,10 @@ macro_rules! metadata_records {
             })*
 
             impl $kinds {
-                /// The record as the value of a log record.
+                /// Encodes the record as the value of a log record.
                 ///
                 /// # Errors
-                /// [`EncodeError`]: a field is too long or null where it may not be.
+                /// [`EncodeError`] if a field is too long or unexpectedly null.
                 pub fn encode(&self) -> Result<Bytes, EncodeError> {
                     let mut out = BytesMut::with_capacity(64);
                     varint::write_u32(&mut out, FRAME_VERSION);
@@ -50,11 +50,12 @@ macro_rules! metadata_records {
                     Ok(out.freeze())
                 }
 
-                /// Reads what `encode` or Kafka wrote, in any version.
+                /// Decodes a record of any version written by Ottla or Kafka.
                 ///
                 /// # Errors
-                /// [`DecodeError::UnknownKind`] for a frame version or record type that is not
-                /// one of these: a node must not serve without it. Otherwise the record is damaged.
+                /// [`DecodeError::UnknownKind`] for an unknown frame version or a record type
+                /// outside this enum; a node must not skip such a record. Any other error means
+                /// corruption.
                 pub fn decode(value: &[u8]) -> Result<Self, DecodeError> {
                     let mut bytes = Bytes::copy_from_slice(value);
                     let (id, version) = read_frame_header(&mut bytes)?;
@@ -69,10 +70,10 @@ macro_rules! metadata_records {
         /// The schemas of the records above.
         pub(crate) const MESSAGES: &[&MessageSchema] = &[$($(&$record::MESSAGE,)*)+];
 
-        /// The schema of a type of record.
+        /// The schema of the record type `id`.
         ///
         /// # Errors
-        /// [`DecodeError::UnknownKind`].
+        /// [`DecodeError::UnknownKind`] if there is no such type.
         pub fn schema_of(id: u32) -> Result<&'static MessageSchema, DecodeError> {
             match id {
                 $($($id => Ok(&$record::MESSAGE),)*)+
@@ -82,7 +83,7 @@ macro_rules! metadata_records {
     };
 }
 
-/// Takes the three leading varints; returns the type and the version of the record.
+/// Consumes the three leading varints and returns the record's type and version.
 pub(super) fn read_frame_header(bytes: &mut Bytes) -> Result<(u32, i16), DecodeError> {
     let frame = codec::read_varint(bytes)?;
     if frame != FRAME_VERSION {
@@ -95,8 +96,8 @@ pub(super) fn read_frame_header(bytes: &mut Bytes) -> Result<(u32, i16), DecodeE
     Ok((id, version))
 }
 
-fn unknown_kind_error(what: &'static str, id: u32) -> DecodeError {
-    DecodeError::UnknownKind { kind: what, id: i64::from(id) }
+fn unknown_kind_error(kind: &'static str, id: u32) -> DecodeError {
+    DecodeError::UnknownKind { kind, id: i64::from(id) }
 }
 
 metadata_records! {
@@ -119,8 +120,8 @@ metadata_records! {
         28 ClearElr                  ClearElrRecord                 0;
     }
 
-    /// The other records of a metadata log that Kafka wrote: with [`MetadataRecord`] these are all
-    /// of Kafka 4.4. Ottla writes none of them.
+    /// A metadata record that Kafka writes but Ottla's controller does not. Together with
+    /// [`MetadataRecord`] this covers all record types of Kafka 4.4.
     KafkaOnlyRecord {
         10 DelegationToken           DelegationTokenRecord           0;
         11 UserScramCredential       UserScramCredentialRecord       0;
@@ -139,7 +140,7 @@ metadata_records! {
 }
 
 messages! {
-    /// A broker registered: its offset is the broker epoch.
+    /// A broker registered. The offset of this record is the broker epoch.
     struct RegisterBrokerRecord "0-4" flexible "0+" {
         broker_id: int32, "0+";
         is_migrating_zk_broker: bool, "2+";
@@ -167,7 +168,7 @@ messages! {
         max_supported_version: int16, "0+";
     }
 
-    /// A broker was taken out of the cluster for good.
+    /// A broker was permanently removed from the cluster.
     struct UnregisterBrokerRecord "0" flexible "0+" {
         broker_id: int32, "0+";
         broker_epoch: int64, "0+";
@@ -204,7 +205,7 @@ messages! {
         value: text, "0+", null "0+";
     }
 
-    /// What changed of a partition; each change adds one to its partition epoch.
+    /// The changed fields of a partition. Each record increments the partition epoch.
     struct PartitionChangeRecord "0-2" flexible "0+" {
         partition_id: int32, "0+" = -1;
         topic_id: uuid, "0+";
@@ -242,14 +243,14 @@ messages! {
         feature_level: int16, "0+";
     }
 
-    /// A block of producer ids was handed out; `next_producer_id` is the first still free.
+    /// A block of producer ids was allocated. `next_producer_id` is the first unallocated id.
     struct ProducerIdsRecord "0" flexible "0+" {
         broker_id: int32, "0+";
         broker_epoch: int64, "0+" = -1;
         next_producer_id: int64, "0+";
     }
 
-    /// What changed of a registration: fenced 1, unfenced -1, 0 as it was.
+    /// The changed fields of a registration. `fenced` is 1 to fence, -1 to unfence, 0 if unchanged.
     struct BrokerRegistrationChangeRecord "0-3" flexible "0+" {
         broker_id: int32, "0+";
         broker_epoch: int64, "0+";
@@ -259,11 +260,11 @@ messages! {
         cordoned_log_dirs: [uuid], "3+", null "3+", tag 3 = None;
     }
 
-    /// Written by an idle controller to move the offset on.
+    /// Written by an idle controller to advance the offset.
     struct NoOpRecord "0" flexible "0+" {
     }
 
-    /// Eligible leader replicas of a topic, or of all where the name is empty, count no more.
+    /// Clears the eligible leader replicas of a topic, or of all topics if the name is empty.
     struct ClearElrRecord "0" flexible "0+" {
         topic_name: text, "0+";
     }
@@ -283,7 +284,7 @@ messages! {
         token_id: text, "0+";
     }
 
-    /// What a user's password is checked by.
+    /// A user's SCRAM credential was set.
     struct UserScramCredentialRecord "0" flexible "0+" {
         name: text, "0+";
         mechanism: int8, "0+";
@@ -306,7 +307,7 @@ messages! {
         remove: bool, "0+";
     }
 
-    /// Whom a quota is for; null stands for the default of the type.
+    /// The entity that a quota applies to. A null name means the default for the entity type.
     struct EntityData {
         entity_type: text, "0+";
         entity_name: text, "0+", null "0+";
@@ -328,12 +329,12 @@ messages! {
         id: uuid, "0+";
     }
 
-    /// How far the cluster had come on its way from ZooKeeper.
+    /// The progress of the cluster's migration from ZooKeeper.
     struct ZkMigrationStateRecord "0" flexible "0+" {
         zk_migration_state: int8, "0+";
     }
 
-    /// What follows counts once the transaction has ended (KIP-868).
+    /// The following records take effect only when the transaction ends (KIP-868).
     struct BeginTransactionRecord "0" flexible "0+" {
         name: text, "0+", null "0+", tag 0 = None;
     }
@@ -345,7 +346,7 @@ messages! {
         reason: text, "0+", null "0+", tag 0 = None;
     }
 
-    /// A controller said where it is.
+    /// A controller registered its endpoints and features.
     struct RegisterControllerRecord "0" flexible "0+" {
         controller_id: int32, "0+";
         incarnation_id: uuid, "0+";

@@ -1,4 +1,13 @@
-//! Stored records: what the metadata log and `__consumer_offsets` hold, in Kafka's own formats.
+//! The records of the metadata log and the internal topics. Kafka and its tools read the same
+//! bytes, so the formats must match Kafka's exactly.
+//!
+//! - [`metadata`], [`control`]: the metadata log and its snapshots.
+//! - [`group`], [`consumer_group`]: `__consumer_offsets`.
+//! - [`consumer_protocol`]: the subscriptions and assignments embedded in classic groups.
+//! - [`txn`]: `__transaction_state`.
+//! - `json`: the JSON form that the tools print.
+//!
+//! The effect of a record on any state does not belong here; see `metadata` and `coordinator`.
 
 pub mod consumer_group;
 pub mod consumer_protocol;
@@ -13,7 +22,7 @@ pub mod txn;
 
 use super::schema::{HasMessageSchema, MessageSchema};
 
-/// The schemas of one type of a coordinator's records.
+/// The key and value schemas of one coordinator record type.
 pub struct RecordSchemas {
     pub key: MessageSchema,
     pub value: MessageSchema,

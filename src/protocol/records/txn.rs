@@ -9,26 +9,26 @@ use crate::protocol::dsl::messages;
 use crate::protocol::schema::{HasMessageSchema, MessageSchema};
 use crate::protocol::wire::{DecodeError, EncodeError};
 
-/// The key type.
+/// The only record type in this topic.
 const TRANSACTION: i16 = 0;
-/// The first that can say which client wrote, and which producer id comes next (KIP-890).
+/// The first version with the client's transaction version and the next producer id (KIP-890).
 const VALUE_VERSION: i16 = 1;
 
-/// One record of `__transaction_state`; `None` as value is a tombstone.
+/// A record of `__transaction_state`. A value of `None` is a tombstone.
 #[derive(Debug, Clone, PartialEq)]
 pub enum TransactionRecord {
     Transaction(TransactionLogKey, Option<TransactionLogValue>),
-    /// Of a kind that Kafka 4.4 does not know; who replays skips it.
+    /// A record type that Kafka 4.4 does not define. Replay skips it.
     Unknown {
         kind: i16,
     },
 }
 
 impl TransactionRecord {
-    /// Key and value of the log record. An [`TransactionRecord::Unknown`] has none to write.
+    /// Encodes the key and value of the log record.
     ///
     /// # Errors
-    /// [`EncodeError`]: a field is too long, or the kind is unknown.
+    /// [`EncodeError`] if a field is too long or the record is [`TransactionRecord::Unknown`].
     pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         match self {
             Self::Transaction(key, value) => {
@@ -44,10 +44,10 @@ impl TransactionRecord {
         }
     }
 
-    /// Reads what [`TransactionRecord::encode`] or Kafka wrote, in any version.
+    /// Decodes a record of any version written by Ottla or Kafka.
     ///
     /// # Errors
-    /// [`DecodeError`]: the record is damaged, or its value has a version above Kafka 4.4's.
+    /// [`DecodeError`] if the record is corrupt or its value is newer than Kafka 4.4's.
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, DecodeError> {
         let (mut key, kind) = split_prefix(key)?;
         if kind != TRANSACTION {
@@ -64,18 +64,18 @@ impl TransactionRecord {
 pub(crate) const MESSAGES: &[&MessageSchema] =
     &[&TransactionLogKey::MESSAGE, &TransactionLogValue::MESSAGE];
 
-/// The schemas of the records whose key begins with this type.
+/// The key and value schemas of the record type `kind`.
 pub fn schemas_for_type(kind: i16) -> Option<RecordSchemas> {
     (kind == TRANSACTION).then(RecordSchemas::new::<TransactionLogKey, TransactionLogValue>)
 }
 
 messages! {
-    /// Key type 0: whose transactions.
+    /// Key type 0: a transactional id.
     struct TransactionLogKey "0" flexible "none" {
         transactional_id: text, "0";
     }
 
-    /// The newest transaction of a transactional id.
+    /// The state of the latest transaction of a transactional id.
     struct TransactionLogValue "0-1" flexible "1+" {
         producer_id: int64, "0+";
         previous_producer_id: int64, "1+", tag 0 = -1;

@@ -1,4 +1,4 @@
-//! Schemas of what kafka-protocol decodes: what there is and where.
+//! Schemas of the APIs that describe the cluster: brokers, topics, coordinators and the quorum.
 
 use crate::protocol::dsl::schemas;
 

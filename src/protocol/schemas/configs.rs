@@ -1,4 +1,4 @@
-//! Schemas of what kafka-protocol decodes: configs.
+//! Schemas of the APIs that list, describe and alter configs.
 
 use crate::protocol::dsl::schemas;
 

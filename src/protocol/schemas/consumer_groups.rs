@@ -1,4 +1,4 @@
-//! Schemas of what kafka-protocol decodes: consumer groups (KIP-848).
+//! Schemas of the consumer group APIs (KIP-848).
 
 use crate::protocol::dsl::schemas;
 

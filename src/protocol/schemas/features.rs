@@ -1,4 +1,4 @@
-//! Schemas of what kafka-protocol decodes: feature levels.
+//! Schemas of UpdateFeatures.
 
 use crate::protocol::dsl::schemas;
 

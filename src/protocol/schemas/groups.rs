@@ -1,4 +1,4 @@
-//! Schemas of what kafka-protocol decodes: classic groups.
+//! Schemas of the classic group APIs.
 
 use crate::protocol::dsl::schemas;
 

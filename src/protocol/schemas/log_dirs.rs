@@ -1,4 +1,4 @@
-//! Schemas of what kafka-protocol decodes: log directories.
+//! Schemas of AlterReplicaLogDirs.
 
 use crate::protocol::dsl::schemas;
 

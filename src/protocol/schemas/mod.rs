@@ -1,6 +1,9 @@
-//! Schemas of the requests and responses that kafka-protocol reads and writes, for the guard and
-//! for the comparison with Kafka's own files. A struct here must be one of the crate's, since the
-//! guard charges its size: another name does not compile.
+//! Schemas of the requests and responses that use kafka-protocol's codec, one file per API family.
+//! They serve the guard and the comparison with Kafka's schema files.
+//!
+//! Each struct must have the same name as in the library, because the guard charges the size of the
+//! library's type. A wrong name does not compile. Messages with Ottla's own codec belong in
+//! `messages/`.
 
 mod cluster;
 mod configs;

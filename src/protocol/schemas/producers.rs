@@ -1,4 +1,4 @@
-//! Schemas of what kafka-protocol decodes: producer ids, producers and leader epochs.
+//! Schemas of InitProducerId, OffsetForLeaderEpoch and DescribeProducers.
 
 use crate::protocol::dsl::schemas;
 

@@ -1,4 +1,4 @@
-//! Schemas of what kafka-protocol decodes: topics, partitions and their records.
+//! Schemas of CreateTopics, DeleteTopics, CreatePartitions and DeleteRecords.
 
 use crate::protocol::dsl::schemas;
 

@@ -1,4 +1,4 @@
-//! Schemas of what kafka-protocol decodes: transactions.
+//! Schemas of the transaction APIs.
 
 use crate::protocol::dsl::schemas;
 

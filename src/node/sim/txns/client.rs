@@ -1,4 +1,4 @@
-//! A client that writes in transactions, at random, and tells the model what it asked and heard.
+//! A transactional producer that performs random actions and reports them to the model.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,21 +27,23 @@ use crate::protocol::batch::{BatchBuilder, BatchProducer};
 
 type IdAndEpoch = (i64, i16);
 
-/// What survives the node's lives.
+/// The state of a transactional producer, which persists across broker restarts.
 pub struct SimTxnProducer {
     id: usize,
     random: Random,
     generation: u64,
     identity: Option<IdAndEpoch>,
-    /// Transactions end with a new epoch, partitions join by their first batch (KIP-890).
+    /// Whether the producer uses transaction version 2 (KIP-890), in which each transaction bumps
+    /// the epoch and the first batch adds its partition implicitly.
     uses_txn_v2: bool,
     sequences: BTreeMap<i32, i32>,
     open_txn: Option<TxnNumber>,
-    /// Something was sent into it and not answered: it can only be given up.
+    /// A write in the open transaction was not acknowledged, so the transaction must be abandoned.
     is_in_doubt: bool,
-    /// An end that was asked for and not answered.
+    /// The commit flag of an EndTxn request that has to be retried.
     pending_end: Option<bool>,
-    /// Who this client was once: its requests come late.
+    /// A fenced earlier identity of this producer, with its `uses_txn_v2`, for sending late
+    /// requests.
     zombie: Option<(IdAndEpoch, bool)>,
     next_offset: Offset,
 }
@@ -63,33 +65,33 @@ impl SimTxnProducer {
         }
     }
 
-    /// Whether this life begins with the end of all transactions.
+    /// Randomly decides whether this boot starts by ending all transactions.
     pub fn should_end_transactions(&self) -> bool {
         self.random.below(2) == 0
     }
 
-    /// Lives for `steps`, or until the node is gone.
-    pub async fn run(&mut self, lab: &SimContext, steps: u64) -> Option<()> {
-        let mut wire = SimConnection::open(lab).await?;
-        self.sync_generation(lab);
-        if !ensure_topics(lab, &mut wire, self.generation).await? {
+    /// Performs `steps` random actions, or fewer if the node goes down.
+    pub async fn run(&mut self, context: &SimContext, steps: u64) -> Option<()> {
+        let mut wire = SimConnection::open(context).await?;
+        self.sync_generation(context);
+        if !ensure_topics(context, &mut wire, self.generation).await? {
             return Some(());
         }
         for _ in 0..steps {
-            let done = self.run_random_action(lab, &mut wire).await;
-            if lab.is_down() {
+            let result = self.run_random_action(context, &mut wire).await;
+            if context.is_down() {
                 return None;
             }
-            if done.is_none() {
-                wire = SimConnection::open(lab).await?;
+            if result.is_none() {
+                wire = SimConnection::open(context).await?;
             }
         }
         Some(())
     }
 
-    /// Power took what was not synced: this is another client, of another topic.
-    fn sync_generation(&mut self, lab: &SimContext) {
-        let generation = lab.model().txns.generation;
+    /// Starts over as a new producer on a new topic if a power loss has begun a new generation.
+    fn sync_generation(&mut self, context: &SimContext) {
+        let generation = context.model().txns.generation;
         if self.generation != generation {
             let seed = self.random.next_u64();
             *self = Self { generation, ..Self::new(self.id, seed) };
@@ -98,36 +100,36 @@ impl SimTxnProducer {
 
     async fn run_random_action(
         &mut self,
-        lab: &SimContext,
+        context: &SimContext,
         wire: &mut SimConnection,
     ) -> Option<()> {
         if self.identity.is_none() || self.is_in_doubt {
-            return self.init_producer_id(lab, wire).await.map(drop);
+            return self.init_producer_id(context, wire).await.map(drop);
         }
         if let Some(commit) = self.pending_end {
-            return self.end_txn(lab, wire, commit).await;
+            return self.end_txn(context, wire, commit).await;
         }
         match self.random.below(16) {
-            0..6 => self.produce(lab, wire).await,
-            6..8 => self.commit_offset(lab, wire).await,
+            0..6 => self.produce(context, wire).await,
+            6..8 => self.commit_offset(context, wire).await,
             8..11 if self.open_txn.is_some() => {
-                self.end_txn(lab, wire, self.random.below(4) > 0).await
+                self.end_txn(context, wire, self.random.below(4) > 0).await
             }
-            11 => self.send_zombie_end_txn(lab, wire).await,
+            11 => self.send_zombie_end_txn(context, wire).await,
             12 => {
-                // Somebody else begins with the same id; this one does not know yet.
-                self.zombie = self.identity.map(|owner| (owner, self.uses_txn_v2));
-                self.init_producer_id(lab, wire).await.map(drop)
+                // A new instance takes over the transactional id and turns this one into a zombie.
+                self.zombie = self.identity.map(|identity| (identity, self.uses_txn_v2));
+                self.init_producer_id(context, wire).await.map(drop)
             }
             13 => {
-                let most_ms = if self.random.below(5) == 0 { 20_000 } else { 200 };
-                let pause = Duration::from_millis(self.random.below(most_ms));
-                lab.env().clock.sleep(pause).await;
+                let pause_ms_max = if self.random.below(5) == 0 { 20_000 } else { 200 };
+                let pause = Duration::from_millis(self.random.below(pause_ms_max));
+                context.env().clock.sleep(pause).await;
                 Some(())
             }
             _ => {
                 let part = self.random.below(PARTITION_COUNT as u64) as i32;
-                read_committed(lab, wire, (part, 0), 2_000).await.map(drop)
+                read_committed(context, wire, (part, 0), 2_000).await.map(drop)
             }
         }
     }
@@ -136,15 +138,15 @@ impl SimTxnProducer {
         transactional_id(self.generation, self.id)
     }
 
-    /// InitProducerId until it is answered; what was open before is aborted, or was committed.
-    /// The inner value: whether it was.
+    /// Retries InitProducerId, which aborts or completes any previous transaction. Returns
+    /// `Some(true)` on success.
     pub async fn init_producer_id(
         &mut self,
-        lab: &SimContext,
+        context: &SimContext,
         wire: &mut SimConnection,
     ) -> Option<bool> {
-        self.sync_generation(lab);
-        self.abandon_txn(lab);
+        self.sync_generation(context);
+        self.abandon_txn(context);
         let timeout_ms = if self.random.below(3) == 0 { 2_000 } else { 60_000 };
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(self.transactional_id()))
@@ -160,54 +162,53 @@ impl SimTxnProducer {
                     return Some(true);
                 }
                 code if RETRIABLE_ERRORS.contains(&code) => {
-                    lab.env().clock.sleep(Duration::from_millis(100)).await;
+                    context.env().clock.sleep(Duration::from_millis(100)).await;
                 }
                 code => {
-                    lab.assert_error_allowed("take an id over", code);
+                    context.assert_error_allowed("take an id over", code);
                     return Some(false);
                 }
             }
         }
-        lab.assert_error_allowed("take an id over in time", 14);
+        context.assert_error_allowed("take an id over in time", 14);
         Some(false)
     }
 
-    /// What this client was about to do it will not do.
-    fn abandon_txn(&mut self, lab: &SimContext) {
+    /// Gives up the open transaction and the current identity.
+    fn abandon_txn(&mut self, context: &SimContext) {
         if let Some(number) = self.open_txn.take() {
-            lab.model().txns.record_abort(number);
+            context.model().txns.record_abort(number);
         }
         (self.identity, self.pending_end, self.is_in_doubt) = (None, None, false);
         self.sequences.clear();
     }
 
-    /// The transaction that is open, or a new one.
-    fn ensure_open_txn(&mut self, lab: &SimContext) -> TxnNumber {
-        *self.open_txn.get_or_insert_with(|| lab.model().txns.begin(self.id))
+    fn ensure_open_txn(&mut self, context: &SimContext) -> TxnNumber {
+        *self.open_txn.get_or_insert_with(|| context.model().txns.begin(self.id))
     }
 
-    /// What a request came to that could not be done: later again, or never.
-    async fn handle_error(&mut self, lab: &SimContext, what: &str, code: i16) {
+    /// Backs off after a retriable error, and abandons the transaction after any other.
+    async fn handle_error(&mut self, context: &SimContext, action: &str, code: i16) {
         match code {
             code if RETRIABLE_ERRORS.contains(&code) => {
-                lab.env().clock.sleep(Duration::from_millis(50)).await;
+                context.env().clock.sleep(Duration::from_millis(50)).await;
             }
-            code if TXN_ENDED_ERRORS.contains(&code) => self.abandon_txn(lab),
+            code if TXN_ENDED_ERRORS.contains(&code) => self.abandon_txn(context),
             code => {
-                lab.assert_error_allowed(what, code);
-                self.abandon_txn(lab);
+                context.assert_error_allowed(action, code);
+                self.abandon_txn(context);
             }
         }
     }
 
-    async fn produce(&mut self, lab: &SimContext, wire: &mut SimConnection) -> Option<()> {
+    async fn produce(&mut self, context: &SimContext, wire: &mut SimConnection) -> Option<()> {
         let Some((id, epoch)) = self.identity else { return Some(()) };
-        let number = self.ensure_open_txn(lab);
+        let number = self.ensure_open_txn(context);
         let part = self.random.below(PARTITION_COUNT as u64) as i32;
         if !self.uses_txn_v2 {
             let code = self.add_partition(wire, (id, epoch), part).await?;
             if code != 0 {
-                self.handle_error(lab, "add a partition", code).await;
+                self.handle_error(context, "add a partition", code).await;
                 return Some(());
             }
         }
@@ -221,10 +222,10 @@ impl SimTxnProducer {
         let mut builder = BatchBuilder::new(0).producer(producer);
         let count = 1 + self.random.below(3) as i32;
         for _ in 0..count {
-            let mut model = lab.model();
+            let mut model = context.model();
             let value = model.next_value();
             model.txns.record_send(number, value);
-            builder.push(lab.env().clock.wall_ms(), None, Some(&value.to_be_bytes()), &[]);
+            builder.push(context.env().clock.wall_ms(), None, Some(&value.to_be_bytes()), &[]);
         }
         let data =
             PartitionProduceData::default().with_index(part).with_records(Some(builder.build()));
@@ -247,22 +248,22 @@ impl SimTxnProducer {
                     return Some(());
                 }
                 code if RETRIABLE_ERRORS.contains(&code) => {
-                    lab.env().clock.sleep(Duration::from_millis(50)).await;
+                    context.env().clock.sleep(Duration::from_millis(50)).await;
                 }
                 code => {
-                    self.handle_error(lab, "write", code).await;
+                    self.handle_error(context, "write", code).await;
                     return Some(());
                 }
             }
         }
-        lab.assert_error_allowed("write in time", RETRIABLE_ERRORS[0]);
+        context.assert_error_allowed("write in time", RETRIABLE_ERRORS[0]);
         Some(())
     }
 
     async fn add_partition(
         &self,
         wire: &mut SimConnection,
-        owner: IdAndEpoch,
+        identity: IdAndEpoch,
         part: i32,
     ) -> Option<i16> {
         let topic = AddPartitionsToTxnTopic::default()
@@ -270,17 +271,21 @@ impl SimTxnProducer {
             .with_partitions(vec![part]);
         let request = AddPartitionsToTxnRequest::default()
             .with_v3_and_below_transactional_id(self.transactional_id())
-            .with_v3_and_below_producer_id(owner.0.into())
-            .with_v3_and_below_producer_epoch(owner.1)
+            .with_v3_and_below_producer_id(identity.0.into())
+            .with_v3_and_below_producer_epoch(identity.1)
             .with_v3_and_below_topics(vec![topic]);
         let response = wire.call(&request, 3).await?;
         let topic = &response.results_by_topic_v3_and_below[0];
         Some(topic.results_by_partition[0].partition_error_code)
     }
 
-    async fn commit_offset(&mut self, lab: &SimContext, wire: &mut SimConnection) -> Option<()> {
+    async fn commit_offset(
+        &mut self,
+        context: &SimContext,
+        wire: &mut SimConnection,
+    ) -> Option<()> {
         let Some((id, epoch)) = self.identity else { return Some(()) };
-        let number = self.ensure_open_txn(lab);
+        let number = self.ensure_open_txn(context);
         let group = group_id(self.generation, self.id);
         if !self.uses_txn_v2 {
             let request = AddOffsetsToTxnRequest::default()
@@ -290,7 +295,7 @@ impl SimTxnProducer {
                 .with_group_id(group.clone());
             let code = wire.call(&request, 3).await?.error_code;
             if code != 0 {
-                self.handle_error(lab, "add offsets", code).await;
+                self.handle_error(context, "add offsets", code).await;
                 return Some(());
             }
         }
@@ -309,48 +314,50 @@ impl SimTxnProducer {
             .with_producer_epoch(epoch)
             .with_topics(vec![topic]);
         self.is_in_doubt = true;
-        let answer = wire.call(&request, if self.uses_txn_v2 { 5 } else { 3 }).await?;
+        let response = wire.call(&request, if self.uses_txn_v2 { 5 } else { 3 }).await?;
         self.is_in_doubt = false;
-        match answer.topics[0].partitions[0].error_code {
+        match response.topics[0].partitions[0].error_code {
             0 => {
-                if let Some(txn) = lab.model().txns.get_mut(number) {
+                if let Some(txn) = context.model().txns.get_mut(number) {
                     txn.offset = Some(offset);
                 }
             }
-            code => self.handle_error(lab, "commit an offset", code).await,
+            code => self.handle_error(context, "commit an offset", code).await,
         }
         Some(())
     }
 
     async fn end_txn(
         &mut self,
-        lab: &SimContext,
+        context: &SimContext,
         wire: &mut SimConnection,
         commit: bool,
     ) -> Option<()> {
-        let (Some(owner), Some(number)) = (self.identity, self.open_txn) else { return Some(()) };
+        let (Some(identity), Some(number)) = (self.identity, self.open_txn) else {
+            return Some(());
+        };
         if commit {
-            lab.model().txns.record_commit_request(number);
+            context.model().txns.record_commit_request(number);
         }
         let is_retry = self.pending_end.replace(commit).is_some();
-        let response = self.send_end_txn(wire, owner, (self.uses_txn_v2, commit)).await?;
+        let response = self.send_end_txn(wire, identity, (self.uses_txn_v2, commit)).await?;
         match response.error_code {
             0 => {
                 match commit {
-                    true => lab.model().txns.record_commit(number),
-                    false => lab.model().txns.record_abort(number),
+                    true => context.model().txns.record_commit(number),
+                    false => context.model().txns.record_abort(number),
                 }
                 (self.open_txn, self.pending_end) = (None, None);
                 if self.uses_txn_v2 {
                     let next = (response.producer_id.0, response.producer_epoch);
-                    assert_ne!(next, owner, "an end without a new epoch");
+                    assert_ne!(next, identity, "an end without a new epoch");
                     self.identity = Some(next);
                     self.sequences.clear();
                 }
             }
-            // Nothing had been added: there is no transaction to end.
-            48 if !is_retry => self.abandon_txn(lab),
-            code => self.handle_error(lab, "end", code).await,
+            // INVALID_TXN_STATE: nothing had been added, so there is no transaction to end.
+            48 if !is_retry => self.abandon_txn(context),
+            code => self.handle_error(context, "end", code).await,
         }
         Some(())
     }
@@ -358,28 +365,28 @@ impl SimTxnProducer {
     async fn send_end_txn(
         &self,
         wire: &mut SimConnection,
-        owner: IdAndEpoch,
-        (is_new, commit): (bool, bool),
+        identity: IdAndEpoch,
+        (uses_txn_v2, commit): (bool, bool),
     ) -> Option<kafka_protocol::messages::EndTxnResponse> {
         let request = EndTxnRequest::default()
             .with_transactional_id(self.transactional_id())
-            .with_producer_id(owner.0.into())
-            .with_producer_epoch(owner.1)
+            .with_producer_id(identity.0.into())
+            .with_producer_epoch(identity.1)
             .with_committed(commit);
-        wire.call(&request, if is_new { 5 } else { 4 }).await
+        wire.call(&request, if uses_txn_v2 { 5 } else { 4 }).await
     }
 
-    /// Who this client was once ends its transaction: nobody's transaction may end by it.
+    /// Sends EndTxn with a fenced identity, which must not end the current transaction.
     async fn send_zombie_end_txn(
         &mut self,
-        lab: &SimContext,
+        context: &SimContext,
         wire: &mut SimConnection,
     ) -> Option<()> {
-        let Some((owner, is_new)) = self.zombie else { return Some(()) };
+        let Some((identity, uses_txn_v2)) = self.zombie else { return Some(()) };
         let commit = self.random.below(2) == 0;
-        let code = self.send_end_txn(wire, owner, (is_new, commit)).await?.error_code;
+        let code = self.send_end_txn(wire, identity, (uses_txn_v2, commit)).await?.error_code;
         if code != 0 && !RETRIABLE_ERRORS.contains(&code) && !TXN_ENDED_ERRORS.contains(&code) {
-            lab.assert_error_allowed("a late end", code);
+            context.assert_error_allowed("a late end", code);
         }
         Some(())
     }

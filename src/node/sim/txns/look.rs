@@ -1,4 +1,5 @@
-//! Looks at transactions: in between, and once all of them have ended.
+//! Checks the broker against the transaction model, both with open transactions and after ending
+//! them all.
 
 use std::time::Duration;
 
@@ -17,80 +18,82 @@ use super::{
 };
 use crate::common::Offset;
 
-/// Reads all that is committed. `None`: the node is gone.
-pub async fn verify_committed(lab: &SimContext) -> Option<()> {
-    let mut wire = SimConnection::open(lab).await?;
-    let generation = lab.model().txns.generation;
-    if ensure_topics(lab, &mut wire, generation).await? {
-        read_all_partitions(lab, &mut wire).await?;
+/// Reads all committed records and checks each against the model.
+pub async fn verify_committed(context: &SimContext) -> Option<()> {
+    let mut wire = SimConnection::open(context).await?;
+    let generation = context.model().txns.generation;
+    if ensure_topics(context, &mut wire, generation).await? {
+        read_all_partitions(context, &mut wire).await?;
     }
     Some(())
 }
 
-/// Whether all was read to the end: nothing is open.
-async fn read_all_partitions(lab: &SimContext, wire: &mut SimConnection) -> Option<bool> {
-    let mut is_all = true;
+/// Returns whether every read reached the high watermark, meaning that no transaction is open.
+async fn read_all_partitions(context: &SimContext, wire: &mut SimConnection) -> Option<bool> {
+    let mut reached_end = true;
     for part in 0..PARTITION_COUNT {
         let mut from = 0;
         loop {
-            let Some((next, end)) = read_committed(lab, wire, (part, from), 700).await? else {
+            let Some((next, end)) = read_committed(context, wire, (part, from), 700).await? else {
                 return Some(false);
             };
             if next == from {
-                is_all &= next == end;
+                reached_end &= next == end;
                 break;
             }
             from = next;
         }
     }
-    Some(is_all)
+    Some(reached_end)
 }
 
-/// Ends all transactions by taking their ids over: then no partition has anything open, and what
-/// is there is what was promised.
+/// Ends all transactions by reinitialising their producers. Then asserts that none is open and that
+/// the records and committed offsets match the model.
 pub async fn end_all_and_verify(
-    lab: &SimContext,
-    writers: &mut [SimTxnProducer; PRODUCER_COUNT],
+    context: &SimContext,
+    producers: &mut [SimTxnProducer; PRODUCER_COUNT],
 ) -> Option<()> {
-    let mut wire = SimConnection::open(lab).await?;
-    let generation = lab.model().txns.generation;
-    if !ensure_topics(lab, &mut wire, generation).await? {
+    let mut wire = SimConnection::open(context).await?;
+    let generation = context.model().txns.generation;
+    if !ensure_topics(context, &mut wire, generation).await? {
         return Some(());
     }
-    for writer in &mut *writers {
-        if !writer.init_producer_id(lab, &mut wire).await? {
+    for producer in &mut *producers {
+        if !producer.init_producer_id(context, &mut wire).await? {
             return Some(());
         }
     }
-    let is_all = read_all_partitions(lab, &mut wire).await?;
-    let mut positions = Vec::new();
-    for writer in 0..PRODUCER_COUNT {
-        let Some(position) = fetch_committed_offset(lab, &mut wire, (generation, writer)).await?
+    let reached_end = read_all_partitions(context, &mut wire).await?;
+    let mut committed_offsets = Vec::new();
+    for producer in 0..PRODUCER_COUNT {
+        let Some(offset) =
+            fetch_committed_offset(context, &mut wire, (generation, producer)).await?
         else {
             return Some(());
         };
-        positions.push(position);
+        committed_offsets.push(offset);
     }
-    // What a full or broken disk keeps up is looked at in the next life.
-    if lab.disk.faults_hit() > 0 {
+    // A full or failed disk can delay the markers, so leave the check to the next boot.
+    if context.disk.faults_hit() > 0 {
         return Some(());
     }
-    assert!(is_all, "a transaction is open though its id was taken over");
-    lab.model().txns.verify_final_state(&positions);
+    assert!(reached_end, "a transaction is open though its id was taken over");
+    context.model().txns.verify_final_state(&committed_offsets);
     Some(())
 }
 
-/// The position of a writer's group. The outer inner `None`: it cannot be had now.
+/// Fetches the committed offset of a producer's group. Returns `Some(None)` if the broker responds
+/// with an error, and `Some(Some(None))` if nothing is committed.
 async fn fetch_committed_offset(
-    lab: &SimContext,
+    context: &SimContext,
     wire: &mut SimConnection,
-    (generation, writer): (u64, usize),
+    (generation, producer): (u64, usize),
 ) -> Option<Option<Option<Offset>>> {
     let topic = OffsetFetchRequestTopics::default()
         .with_name(topic_name(generation))
         .with_partition_indexes(vec![0]);
     let group = OffsetFetchRequestGroup::default()
-        .with_group_id(group_id(generation, writer))
+        .with_group_id(group_id(generation, producer))
         .with_topics(Some(vec![topic]));
     let request = OffsetFetchRequest::default().with_groups(vec![group]).with_require_stable(true);
     for _ in 0..ATTEMPTS_MAX {
@@ -106,14 +109,14 @@ async fn fetch_committed_offset(
                 return Some(Some(Some(offset).filter(|offset| *offset >= 0)));
             }
             code if RETRIABLE_ERRORS.contains(&code) => {
-                lab.env().clock.sleep(Duration::from_millis(100)).await;
+                context.env().clock.sleep(Duration::from_millis(100)).await;
             }
             code => {
-                lab.assert_error_allowed("a position", code);
+                context.assert_error_allowed("a position", code);
                 return Some(None);
             }
         }
     }
-    lab.assert_error_allowed("a position in time", 14);
+    context.assert_error_allowed("a position in time", 14);
     Some(None)
 }

@@ -1,6 +1,9 @@
-//! Transactions in the simulated broker: clients write to a topic and commit offsets in
-//! transactions, lose answers, are fenced by themselves and send late what they once sent; readers
-//! of committed records must see each transaction whole or not at all.
+//! Transactions in the simulation. Producers write records and commit offsets transactionally, lose
+//! responses, fence their earlier instances and send zombie requests. A `read_committed` consumer
+//! must see each transaction completely or not at all.
+//!
+//! `client.rs` has the producer, `read.rs` the consumer, `model.rs` the expected state, and
+//! `verify.rs` the checks after startup.
 
 mod client;
 mod look;
@@ -22,11 +25,11 @@ use crate::env::Random;
 
 pub const PRODUCER_COUNT: usize = 2;
 const PARTITION_COUNT: i32 = 2;
-/// Codes that say: later.
+/// The three coordinator availability errors, NOT_ENOUGH_REPLICAS and CONCURRENT_TRANSACTIONS.
 const RETRIABLE_ERRORS: [i16; 5] = [14, 15, 16, 19, 51];
-/// Codes that say: another has the transactional id, or the transaction is over.
+/// The error codes which mean that the producer was fenced or its transaction is over.
 const TXN_ENDED_ERRORS: [i16; 5] = [47, 48, 49, 90, 120];
-/// Tries until a coordinator is loaded, or the transaction before is complete.
+/// The number of attempts while a coordinator loads or the previous transaction completes.
 const ATTEMPTS_MAX: usize = 100;
 const TRANSACTION_KEY_TYPE: i8 = 1;
 const TOPIC_ALREADY_EXISTS: i16 = 36;
@@ -39,17 +42,17 @@ fn topic_name(generation: u64) -> TopicName {
     TopicName(StrBytes::from_string(format!("transactional-{generation}")))
 }
 
-fn transactional_id(generation: u64, writer: usize) -> TransactionalId {
-    TransactionalId(StrBytes::from_string(format!("writer-{generation}-{writer}")))
+fn transactional_id(generation: u64, producer: usize) -> TransactionalId {
+    TransactionalId(StrBytes::from_string(format!("writer-{generation}-{producer}")))
 }
 
-fn group_id(generation: u64, writer: usize) -> GroupId {
-    GroupId(StrBytes::from_string(format!("group-{generation}-{writer}")))
+fn group_id(generation: u64, producer: usize) -> GroupId {
+    GroupId(StrBytes::from_string(format!("group-{generation}-{producer}")))
 }
 
-/// Makes the topic, and those of the coordinators. The inner value: whether they are there.
+/// Creates the data topic and the coordinators' internal topics. Returns whether they all exist.
 async fn ensure_topics(
-    lab: &SimContext,
+    context: &SimContext,
     wire: &mut SimConnection,
     generation: u64,
 ) -> Option<bool> {
@@ -60,21 +63,21 @@ async fn ensure_topics(
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
     let code = wire.call(&request, 7).await?.topics[0].error_code;
     if code != 0 && code != TOPIC_ALREADY_EXISTS {
-        lab.assert_error_allowed("create a topic", code);
+        context.assert_error_allowed("create a topic", code);
         return Some(false);
     }
-    for writer in 0..PRODUCER_COUNT {
+    for producer in 0..PRODUCER_COUNT {
         let keys = [
-            (TRANSACTION_KEY_TYPE, transactional_id(generation, writer).0),
-            (0, group_id(generation, writer).0),
+            (TRANSACTION_KEY_TYPE, transactional_id(generation, producer).0),
+            (0, group_id(generation, producer).0),
         ];
-        for (kind, key) in keys {
+        for (key_type, key) in keys {
             let request = FindCoordinatorRequest::default()
-                .with_key_type(kind)
+                .with_key_type(key_type)
                 .with_coordinator_keys(vec![key]);
             let code = wire.call(&request, 4).await?.coordinators[0].error_code;
             if code != 0 {
-                lab.assert_error_allowed("find a coordinator", code);
+                context.assert_error_allowed("find a coordinator", code);
                 return Some(false);
             }
         }

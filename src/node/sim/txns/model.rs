@@ -1,4 +1,4 @@
-//! What became of each transaction, as far as its client can know.
+//! The expected result of each transaction, as far as its producer can know it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,12 +7,12 @@ use crate::common::Offset;
 
 pub type TxnNumber = u64;
 
-/// What a transaction's client has asked for and heard.
+/// The state of a transaction from its producer's point of view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ExpectedTxnState {
-    /// Nobody has asked to commit it; it may be aborted any time.
+    /// No commit has been requested. The broker may abort the transaction at any time.
     Open,
-    /// A commit was asked for and not answered.
+    /// A commit was requested but not acknowledged.
     Unknown,
     Committed,
     Aborted,
@@ -22,28 +22,29 @@ pub enum ExpectedTxnState {
 pub struct TxnExpectation {
     pub producer: usize,
     pub values: BTreeSet<RecordValue>,
-    /// Position of the writer's group.
+    /// The offset that the transaction commits for the producer's group.
     pub offset: Option<Offset>,
     pub state: ExpectedTxnState,
 }
 
-/// The transactions of one generation: power that takes what was not synced begins another one.
+/// The transactions of the current generation. A power loss that can drop acknowledged data starts
+/// a new generation, with its own topic and ids.
 #[derive(Debug, Default)]
 pub struct TxnModel {
     pub generation: u64,
     txns: BTreeMap<TxnNumber, TxnExpectation>,
     txn_by_value: BTreeMap<RecordValue, TxnNumber>,
-    /// What readers of committed records have seen, and where.
+    /// The partition and offset of each value that a `read_committed` consumer has seen.
     observed: BTreeMap<RecordValue, (i32, Offset)>,
     last_number: TxnNumber,
     pub committed_count: u64,
 }
 
 impl TxnModel {
-    pub fn begin(&mut self, writer: usize) -> TxnNumber {
+    pub fn begin(&mut self, producer: usize) -> TxnNumber {
         self.last_number += 1;
         let txn = TxnExpectation {
-            producer: writer,
+            producer,
             values: BTreeSet::new(),
             offset: None,
             state: ExpectedTxnState::Open,
@@ -52,7 +53,7 @@ impl TxnModel {
         self.last_number
     }
 
-    /// Of this generation.
+    /// Returns `None` for a transaction of an earlier generation.
     pub fn get_mut(&mut self, number: TxnNumber) -> Option<&mut TxnExpectation> {
         self.txns.get_mut(&number)
     }
@@ -63,7 +64,6 @@ impl TxnModel {
         self.txn_by_value.insert(value, number);
     }
 
-    /// A commit is asked for.
     pub fn record_commit_request(&mut self, number: TxnNumber) {
         if let Some(txn) =
             self.txns.get_mut(&number).filter(|txn| txn.state == ExpectedTxnState::Open)
@@ -84,7 +84,7 @@ impl TxnModel {
         }
     }
 
-    /// It can be committed no more; what was asked before stays unknown.
+    /// Marks an open transaction as aborted. If its commit was requested, it stays `Unknown`.
     pub fn record_abort(&mut self, number: TxnNumber) {
         if let Some(txn) =
             self.txns.get_mut(&number).filter(|txn| txn.state == ExpectedTxnState::Open)
@@ -93,55 +93,63 @@ impl TxnModel {
         }
     }
 
-    /// What was not synced is gone: nothing of before is spoken of again.
+    /// Forgets all transactions, since any part of them may have been lost.
     pub fn start_generation(&mut self) {
         let (generation, last_number) = (self.generation + 1, self.last_number);
-        let committed = self.committed_count;
-        *self = Self { generation, last_number, committed_count: committed, ..Self::default() };
+        let committed_count = self.committed_count;
+        *self = Self { generation, last_number, committed_count, ..Self::default() };
     }
 
-    /// A reader of committed records sees a value.
-    pub fn observe_record(&mut self, part: i32, at: Offset, value: RecordValue) {
+    /// Asserts that a value seen by a consumer may have been committed and is not a duplicate.
+    pub fn observe_record(&mut self, part: i32, offset: Offset, value: RecordValue) {
         let number = self.txn_by_value.get(&value);
-        let number = number.unwrap_or_else(|| panic!("{value} at {part}:{at} was never sent"));
+        let number = number.unwrap_or_else(|| panic!("{value} at {part}:{offset} was never sent"));
         let txn = &self.txns[number];
-        let may_be = matches!(txn.state, ExpectedTxnState::Unknown | ExpectedTxnState::Committed);
-        assert!(may_be, "{value} of {number} is read at {part}:{at}, {txn:?}");
-        let before = *self.observed.entry(value).or_insert((part, at));
-        assert_eq!(before, (part, at), "{value} of {number} is there twice");
+        let may_be_committed =
+            matches!(txn.state, ExpectedTxnState::Unknown | ExpectedTxnState::Committed);
+        assert!(may_be_committed, "{value} of {number} is read at {part}:{offset}, {txn:?}");
+        let first_location = *self.observed.entry(value).or_insert((part, offset));
+        assert_eq!(first_location, (part, offset), "{value} of {number} is there twice");
     }
 
-    /// All transactions have ended, all markers are written, all was read from the first offset on.
-    /// - `positions`: of each writer's group.
-    pub fn verify_final_state(&mut self, positions: &[Option<Offset>]) {
+    /// Asserts that every transaction was atomic. All markers must have been written and all
+    /// partitions read from the start. `committed_offsets` has one entry per producer's group.
+    pub fn verify_final_state(&mut self, committed_offsets: &[Option<Offset>]) {
         for (number, txn) in &mut self.txns {
-            let seen = txn.values.iter().filter(|value| self.observed.contains_key(value)).count();
-            let (position, offset) = (positions[txn.producer], txn.offset);
-            let is_whole = seen == txn.values.len();
+            let observed_count =
+                txn.values.iter().filter(|value| self.observed.contains_key(value)).count();
+            let (group_offset, offset) = (committed_offsets[txn.producer], txn.offset);
+            let is_complete = observed_count == txn.values.len();
             match txn.state {
                 ExpectedTxnState::Committed => {
-                    assert!(is_whole, "{number}: {seen} are left of {txn:?}")
+                    assert!(is_complete, "{number}: {observed_count} are left of {txn:?}")
                 }
                 ExpectedTxnState::Unknown => {
-                    assert!(seen == 0 || is_whole, "{number} is torn: {seen} of {txn:?}");
-                    let shows = match txn.values.is_empty() {
-                        true => offset.is_some_and(|offset| position >= Some(offset)),
-                        false => is_whole,
+                    assert!(
+                        observed_count == 0 || is_complete,
+                        "{number} is torn: {observed_count} of {txn:?}"
+                    );
+                    let took_effect = match txn.values.is_empty() {
+                        true => offset.is_some_and(|offset| group_offset >= Some(offset)),
+                        false => is_complete,
                     };
-                    txn.state =
-                        if shows { ExpectedTxnState::Committed } else { ExpectedTxnState::Aborted };
+                    txn.state = if took_effect {
+                        ExpectedTxnState::Committed
+                    } else {
+                        ExpectedTxnState::Aborted
+                    };
                 }
                 ExpectedTxnState::Open | ExpectedTxnState::Aborted => {
-                    assert_eq!(seen, 0, "{number} was never committed: {txn:?}");
+                    assert_eq!(observed_count, 0, "{number} was never committed: {txn:?}");
                     txn.state = ExpectedTxnState::Aborted;
                 }
             }
         }
-        for (writer, position) in positions.iter().enumerate() {
-            let committed = self.txns.values().filter(|txn| txn.producer == writer);
+        for (producer, group_offset) in committed_offsets.iter().enumerate() {
+            let committed = self.txns.values().filter(|txn| txn.producer == producer);
             let committed = committed.filter(|txn| txn.state == ExpectedTxnState::Committed);
             let last = committed.filter_map(|txn| txn.offset).max();
-            assert_eq!(*position, last, "position of writer {writer}");
+            assert_eq!(*group_offset, last, "position of writer {producer}");
         }
     }
 }

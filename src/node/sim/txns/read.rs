@@ -1,5 +1,5 @@
-//! Reading committed records, as consumers do: transactional records count unless the answer's list
-//! says that their transaction was aborted.
+//! A `read_committed` consumer, which skips the records of the transactions that the Fetch response
+//! lists as aborted.
 
 use std::collections::BTreeSet;
 
@@ -16,17 +16,17 @@ use crate::protocol::batch::{EndTxnMarker, batches, records};
 
 const READ_COMMITTED: i8 = 1;
 
-/// Reads a partition from `from` on and tells the model what it sees. The inner `None`: it cannot
-/// be read now; else the offset to go on from, and the high watermark.
+/// Fetches once at offset `from` and reports the records to the model. Returns the next fetch
+/// offset and the high watermark, or `Some(None)` if the broker responds with an error.
 pub async fn read_committed(
-    lab: &SimContext,
+    context: &SimContext,
     wire: &mut SimConnection,
-    (part, from): (i32, Offset),
+    (index, from): (i32, Offset),
     bytes_max: i32,
 ) -> Option<Option<(Offset, Offset)>> {
-    let generation = lab.model().txns.generation;
+    let generation = context.model().txns.generation;
     let partition = FetchPartition::default()
-        .with_partition(part)
+        .with_partition(index)
         .with_fetch_offset(from)
         .with_partition_max_bytes(bytes_max);
     let topic =
@@ -40,35 +40,35 @@ pub async fn read_committed(
         .with_session_epoch(-1)
         .with_topics(vec![topic]);
     let response = wire.call(&request, 12).await?;
-    let found = &response.responses[0].partitions[0];
-    if found.error_code != 0 {
-        lab.assert_error_allowed("read committed records", found.error_code);
+    let data = &response.responses[0].partitions[0];
+    if data.error_code != 0 {
+        context.assert_error_allowed("read committed records", data.error_code);
         return Some(None);
     }
-    assert!(found.last_stable_offset <= found.high_watermark);
-    let mut model = lab.model();
-    let next = visit_committed_records(found, from, |at, value| {
-        model.txns.observe_record(part, at, value)
+    assert!(data.last_stable_offset <= data.high_watermark);
+    let mut model = context.model();
+    let next = visit_committed_records(data, from, |offset, value| {
+        model.txns.observe_record(index, offset, value)
     });
-    assert!(next <= found.last_stable_offset.max(from), "read past the last stable offset");
-    Some(Some((next, found.high_watermark)))
+    assert!(next <= data.last_stable_offset.max(from), "read past the last stable offset");
+    Some(Some((next, data.high_watermark)))
 }
 
-/// Shows what counts; the offset after the last batch.
+/// Visits the records that were not aborted and returns the offset after the last batch.
 fn visit_committed_records(
-    found: &PartitionData,
+    data: &PartitionData,
     from: Offset,
-    mut sees: impl FnMut(Offset, RecordValue),
+    mut visit: impl FnMut(Offset, RecordValue),
 ) -> Offset {
-    let mut aborted: Vec<_> = found.aborted_transactions.iter().flatten().collect();
+    let mut aborted: Vec<_> = data.aborted_transactions.iter().flatten().collect();
     aborted.sort_by_key(|txn| std::cmp::Reverse(txn.first_offset));
-    let (mut skipped, mut next) = (BTreeSet::new(), from);
-    let bytes = found.records.clone().unwrap_or_default();
+    let (mut aborted_producers, mut next) = (BTreeSet::new(), from);
+    let bytes = data.records.clone().unwrap_or_default();
     for batch in batches(&bytes) {
         let (header, batch) = batch.expect("a whole batch");
         next = header.next_offset();
         while aborted.last().is_some_and(|txn| txn.first_offset <= header.last_offset()) {
-            skipped.extend(aborted.pop().map(|txn| txn.producer_id.0));
+            aborted_producers.extend(aborted.pop().map(|txn| txn.producer_id.0));
         }
         let producer = header.producer_id.0;
         for record in records(&batch) {
@@ -77,11 +77,11 @@ fn visit_committed_records(
                 let (key, value) = (record.key.expect("a key"), record.value.expect("a value"));
                 let marker = EndTxnMarker::parse(&key, &value).expect("a marker");
                 if !marker.commit {
-                    skipped.remove(&producer);
+                    aborted_producers.remove(&producer);
                 }
-            } else if record.offset >= from && !skipped.contains(&producer) {
+            } else if record.offset >= from && !aborted_producers.contains(&producer) {
                 let value = record.value.expect("a value");
-                sees(
+                visit(
                     record.offset,
                     RecordValue::from_be_bytes(value[..].try_into().expect("8 bytes")),
                 );
